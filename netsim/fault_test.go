@@ -30,25 +30,52 @@ func TestFaultsAffectOnlyNamedNodes(t *testing.T) {
 		make func(*Model) error
 		want []string
 	}{
-		{name: "none", make: func(*Model) error { return nil },
-			want: []string{"a1>a2", "a1>b1", "a2>a1", "a2>b1", "b1>a1", "b1>a2"}},
-		{name: "cut nodes", make: func(m *Model) error { return m.Cut("a1", "b1") },
-			want: []string{"a1>a2", "a2>a1", "a2>b1", "b1>a2"}},
-		{name: "cut one way", make: func(m *Model) error { return m.CutOneWay("a1", "b1") },
-			want: []string{"a1>a2", "a2>a1", "a2>b1", "b1>a1", "b1>a2"}},
+		{
+			name: "none",
+			make: func(*Model) error { return nil },
+			want: []string{"a1>a2", "a1>b1", "a2>a1", "a2>b1", "b1>a1", "b1>a2"},
+		},
+		{
+			name: "cut nodes",
+			make: func(m *Model) error { return m.Cut("a1", "b1") },
+			want: []string{"a1>a2", "a2>a1", "a2>b1", "b1>a2"},
+		},
+		{
+			name: "cut one way",
+			make: func(m *Model) error { return m.CutOneWay("a1", "b1") },
+			want: []string{"a1>a2", "a2>a1", "a2>b1", "b1>a1", "b1>a2"},
+		},
 		{name: "cut zones", make: func(m *Model) error { return m.Cut("a", "b") }, want: []string{"a1>a2", "a2>a1"}},
-		{name: "cut inside a zone", make: func(m *Model) error { return m.Cut("a", "a") },
-			want: []string{"a1>b1", "a2>b1", "b1>a1", "b1>a2"}},
-		{name: "node from zone", make: func(m *Model) error { return m.CutOneWay("a2", "b") },
-			want: []string{"a1>a2", "a1>b1", "a2>a1", "b1>a1", "b1>a2"}},
-		{name: "node from all", make: func(m *Model) error { return m.CutOneWay(AnyNode, "a1") },
-			want: []string{"a1>a2", "a1>b1", "a2>b1", "b1>a2"}},
-		{name: "isolate a node", make: func(m *Model) error { return m.Isolate("a1") },
-			want: []string{"a2>b1", "b1>a2"}},
-		{name: "isolate a zone", make: func(m *Model) error { return m.Isolate("a") },
-			want: []string{"a1>a2", "a2>a1"}},
-		{name: "certain loss", make: func(m *Model) error { return m.Degrade("a", "b", Degradation{Loss: TotalLoss}) },
-			want: []string{"a1>a2", "a2>a1", "b1>a1", "b1>a2"}},
+		{
+			name: "cut inside a zone",
+			make: func(m *Model) error { return m.Cut("a", "a") },
+			want: []string{"a1>b1", "a2>b1", "b1>a1", "b1>a2"},
+		},
+		{
+			name: "node from zone",
+			make: func(m *Model) error { return m.CutOneWay("a2", "b") },
+			want: []string{"a1>a2", "a1>b1", "a2>a1", "b1>a1", "b1>a2"},
+		},
+		{
+			name: "node from all",
+			make: func(m *Model) error { return m.CutOneWay(AnyNode, "a1") },
+			want: []string{"a1>a2", "a1>b1", "a2>b1", "b1>a2"},
+		},
+		{
+			name: "isolate a node",
+			make: func(m *Model) error { return m.Isolate("a1") },
+			want: []string{"a2>b1", "b1>a2"},
+		},
+		{
+			name: "isolate a zone",
+			make: func(m *Model) error { return m.Isolate("a") },
+			want: []string{"a1>a2", "a2>a1"},
+		},
+		{
+			name: "certain loss",
+			make: func(m *Model) error { return m.Degrade("a", "b", Degradation{Loss: TotalLoss}) },
+			want: []string{"a1>a2", "a2>a1", "b1>a1", "b1>a2"},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			topo := UniformTopology("x", 2, 2, Path{}, Path{})

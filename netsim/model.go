@@ -57,8 +57,12 @@ func NewModel(t Topology) (*Model, error) {
 		return nil, err
 	}
 	m := &Model{
-		topo: t, nodes: map[string]*nodeState{}, zones: map[string]*zoneState{}, links: map[[2]string]Path{},
-		pairs: map[[2]string]*nodePair{}, zoneLinks: map[[2]string]*sharedLink{},
+		topo:      t,
+		nodes:     map[string]*nodeState{},
+		zones:     map[string]*zoneState{},
+		links:     map[[2]string]Path{},
+		pairs:     map[[2]string]*nodePair{},
+		zoneLinks: map[[2]string]*sharedLink{},
 	}
 	m.topo.Nodes = nil
 	for _, z := range t.Zones {

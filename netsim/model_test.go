@@ -109,7 +109,9 @@ func TestSameDrawsSameArrivals(t *testing.T) {
 		}
 		return all
 	}
-	first, second, third := run(1), run(1), run(2)
+	first := run(1)
+	second := run(1)
+	third := run(2)
 	differ := false
 	for i := range first {
 		if first[i] != second[i] {
@@ -127,11 +129,15 @@ func TestJitterIsUniform(t *testing.T) {
 	topo := UniformTopology("j", 2, 1, Path{Delay: 50 * ms, Jitter: 10 * ms}, Path{})
 	m, draw := mustModel(t, topo), seeded(3)
 	const n = 20_000
-	low, high, sum := time.Hour, time.Duration(0), time.Duration(0)
+	low := time.Hour
+	high := time.Duration(0)
+	sum := time.Duration(0)
 	for i := range n {
 		now := time.Duration(i) * time.Second
 		at, _, _ := m.Send(now, "a1", "b1", 100, draw)
-		low, high, sum = min(low, at-now), max(high, at-now), sum+at-now
+		low = min(low, at-now)
+		high = max(high, at-now)
+		sum = sum + at - now
 	}
 	if low < 40*ms || low > 40*ms+50*time.Microsecond || high > 60*ms || high < 60*ms-50*time.Microsecond {
 		t.Errorf("delays from %v to %v, want 40 to 60 ms", low, high)
@@ -176,10 +182,18 @@ func TestLinksAreSharedAsDeclared(t *testing.T) {
 		{name: "one pair of zones", sends: ends{{"a1", "b1"}, {"a2", "b2"}}, want: times{11 * ms, 12 * ms}},
 		{name: "two directions", sends: ends{{"a1", "b1"}, {"b1", "a1"}}, want: times{11 * ms, 11 * ms}},
 		{name: "two pairs of zones", sends: ends{{"a1", "b1"}, {"a1", "c1"}}, want: times{11 * ms, 11 * ms}},
-		{name: "one way out", zones: func(t *Topology) { t.Zones[0].Up = 50e6 },
-			sends: ends{{"a1", "b1"}, {"a2", "c1"}, {"b1", "c1"}}, want: times{12 * ms, 14 * ms, 11 * ms}},
-		{name: "one way in", zones: func(t *Topology) { t.Zones[2].Down = 50e6 },
-			sends: ends{{"a1", "c1"}, {"b1", "c2"}, {"c1", "a1"}}, want: times{12 * ms, 14 * ms, 11 * ms}},
+		{
+			name:  "one way out",
+			zones: func(t *Topology) { t.Zones[0].Up = 50e6 },
+			sends: ends{{"a1", "b1"}, {"a2", "c1"}, {"b1", "c1"}},
+			want:  times{12 * ms, 14 * ms, 11 * ms},
+		},
+		{
+			name:  "one way in",
+			zones: func(t *Topology) { t.Zones[2].Down = 50e6 },
+			sends: ends{{"a1", "c1"}, {"b1", "c2"}, {"c1", "a1"}},
+			want:  times{12 * ms, 14 * ms, 11 * ms},
+		},
 		{name: "inside a zone", sends: ends{{"a1", "a2"}, {"a2", "a1"}, {"a1", "a2"}}, want: times{ms, ms, 2 * ms}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

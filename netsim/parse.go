@@ -120,7 +120,9 @@ func (v *topologyValidator) convertLinks(t *Topology, links []fileLink, zoneOf m
 				continue
 			}
 			for _, ends := range l.directions() {
-				from, to, base := ends[0], ends[1], Path{}
+				from := ends[0]
+				to := ends[1]
+				base := Path{}
 				if ofNodes {
 					base = t.zonePath(zones, zoneOf[from], zoneOf[to])
 					base.Bandwidth = 0

@@ -83,12 +83,17 @@ func TestParseReportsEveryError(t *testing.T) {
 		name, file string
 		want       []string
 	}{
-		{name: "unknown keys", file: "nam = 1\n[between]\nlatency = \"1ms\"\n[[zone]]\nname = \"a\"\nregion = 2\n",
+		{
+			name: "unknown keys",
+			file: "nam = 1\n[between]\nlatency = \"1ms\"\n[[zone]]\nname = \"a\"\nregion = 2\n",
 			want: []string{`line 1, column 1: unknown key "nam"`, `line 3, column 1: unknown key "between.latency"`,
-				`line 6, column 1: unknown key "zone.region"`}},
+				`line 6, column 1: unknown key "zone.region"`},
+		},
 		{name: "a float", file: "[between]\ndelay = 0.5\n", want: []string{"line 2, column 9"}},
 		{name: "no TOML", file: "[between\n", want: []string{"line 1"}},
-		{name: "quantities", file: `[between]
+		{
+			name: "quantities",
+			file: `[between]
 delay = "5"
 jitter = "0.5ns"
 loss = "1.23456%"
@@ -96,12 +101,18 @@ bandwidth = "1Tbit/s"`,
 			want: []string{`between: delay: "5": want a number and a unit (h, m, s, ms, us, ns)`,
 				`between: jitter: "0.5ns": too large, or not a whole number of ns`,
 				`between: loss: "1.23456%": too large, or not a whole number of ppm`,
-				`between: bandwidth: "1Tbit/s": unknown unit "Tbit/s"`}},
-		{name: "values", file: "[between]\ndelay = \"2h\"\njitter = \"3h\"\nloss = \"101%\"\nbandwidth = \"1bit/s\"\n",
+				`between: bandwidth: "1Tbit/s": unknown unit "Tbit/s"`},
+		},
+		{
+			name: "values",
+			file: "[between]\ndelay = \"2h\"\njitter = \"3h\"\nloss = \"101%\"\nbandwidth = \"1bit/s\"\n",
 			want: []string{"between: delay 2h0m0s, want 0 to 1h0m0s",
 				"between: jitter 3h0m0s, want 0 to the delay, 2h0m0s",
-				"between: loss 1010000 ppm", "between: bandwidth: 1 bit/s, want 1000 to 1000000000000"}},
-		{name: "names", file: `zone = [{name = "a"}, {name = "a"}, {name = "*"}, {name = "b c"}]
+				"between: loss 1010000 ppm", "between: bandwidth: 1 bit/s, want 1000 to 1000000000000"},
+		},
+		{
+			name: "names",
+			file: `zone = [{name = "a"}, {name = "a"}, {name = "*"}, {name = "b c"}]
 node = [{name = "a", zone = "a"}, {name = "n", zone = "x"}, {name = "m", zone = "a", address = "n"}]
 link = [{from = "a", to = "q"}, {from = "n", to = "a"}, {from = "n", to = "n"},
   {from = "a", to = "a"}, {from = "a", to = "a"}]`,
@@ -109,7 +120,8 @@ link = [{from = "a", to = "q"}, {from = "n", to = "a"}, {from = "n", to = "n"},
 				`node "a": the name is taken by a zone`, `node "n": zone "x" is not declared`,
 				`node "m": address "n" is that of node "n"`, `link "a" to "q": "q" is not declared`,
 				`link "n" to "a": joins a node and a zone`, `link "n" to "n": joins a node to itself`,
-				`link "a" to "a": declared twice`}},
+				`link "a" to "a": declared twice`},
+		},
 		{name: "size", file: strings.Repeat("#", FileMax+1), want: []string{"at most 1048576"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -72,7 +72,9 @@ func TestPipeConservesBandwidth(t *testing.T) {
 			sizes = append(sizes, n)
 		}
 		for i := range slots {
-			bits, first, last := int64(0), slots[i].start, slots[i].end
+			bits := int64(0)
+			first := slots[i].start
+			last := slots[i].end
 			for j := range slots {
 				if slots[j].start >= first && slots[j].end <= last+time.Millisecond {
 					bits += 8 * int64(sizes[j])

@@ -83,7 +83,9 @@ func (s *Stream) transmitTrain(now time.Duration, number uint64) {
 	t := s.trainAt(number)
 	segments := (t.size + int64(s.tcp.Segment) - 1) / int64(s.tcp.Segment)
 	at, ok := s.path.send(now, int(t.size+segments*int64(s.tcp.Header)), s.draw)
-	t.state, t.sentAt, t.order = trainInFlight, now, s.transmissions
+	t.state = trainInFlight
+	t.sentAt = now
+	t.order = s.transmissions
 	s.transmissions++
 	s.inFlight += t.size
 	s.lastSent = now
@@ -110,7 +112,9 @@ func (s *Stream) markMissing(t *segmentTrain) {
 // handleAck processes an acknowledgement that arrives at the sender.
 func (s *Stream) handleAck(e arrivalEvent) {
 	s.windowEnd = max(s.windowEnd, e.windowEnd)
-	before, order, fresh := s.inFlight, uint64(0), int64(0)
+	before := s.inFlight
+	order := uint64(0)
+	fresh := int64(0)
 	if !e.windowOnly && e.train >= s.base {
 		t := s.trainAt(e.train)
 		order = t.order

@@ -180,8 +180,12 @@ func (s *Stream) sendWindowUpdate(now time.Duration) {
 		return
 	}
 	s.advertisedEnd = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, arrivalEvent{at: at, nextExpected: s.nextExpected, windowEnd: s.advertisedEnd,
-		windowOnly: true})
+	s.acks = append(s.acks, arrivalEvent{
+		at:           at,
+		nextExpected: s.nextExpected,
+		windowEnd:    s.advertisedEnd,
+		windowOnly:   true,
+	})
 }
 
 // NextEventTime returns when AdvanceTo must be called next, or false if no event is pending.
@@ -279,8 +283,12 @@ func (s *Stream) enqueueAck(number uint64, at time.Duration, ok bool) {
 		return
 	}
 	s.advertisedEnd = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, arrivalEvent{at: at, train: number, nextExpected: s.nextExpected,
-		windowEnd: s.advertisedEnd})
+	s.acks = append(s.acks, arrivalEvent{
+		at:           at,
+		train:        number,
+		nextExpected: s.nextExpected,
+		windowEnd:    s.advertisedEnd,
+	})
 }
 
 // sendDelayedAck sends the delayed acknowledgement by itself, because no reverse data was sent in time to

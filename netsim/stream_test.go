@@ -156,12 +156,24 @@ func TestLossIsDelay(t *testing.T) {
 		want  time.Duration
 	}{
 		{name: "none", bytes: []int{100, 100}, want: 60 * ms},
-		{name: "the first: noticed when the second is acknowledged", bytes: []int{100, 100}, lost: []int{1},
-			want: 160 * ms},
-		{name: "the last: a time-out after the latest acknowledgement", bytes: []int{100, 100}, lost: []int{2},
-			want: 100*ms + 300*ms + 50*ms},
-		{name: "both: after the time-out of the first", bytes: []int{100, 100}, lost: []int{1, 2},
-			want: 300*ms + 50*ms},
+		{
+			name:  "the first: noticed when the second is acknowledged",
+			bytes: []int{100, 100},
+			lost:  []int{1},
+			want:  160 * ms,
+		},
+		{
+			name:  "the last: a time-out after the latest acknowledgement",
+			bytes: []int{100, 100},
+			lost:  []int{2},
+			want:  100*ms + 300*ms + 50*ms,
+		},
+		{
+			name:  "both: after the time-out of the first",
+			bytes: []int{100, 100},
+			lost:  []int{1, 2},
+			want:  300*ms + 50*ms,
+		},
 		{name: "twice: the time-out doubles", bytes: []int{100}, lost: []int{1, 2}, want: 300*ms + 600*ms + 50*ms},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -378,7 +390,9 @@ func (d *driver) check() {
 		d.t.Fatalf("consumed %d, arrived %d before %d", s.consumed, s.arrived, d.arrived)
 	}
 	d.arrived = s.arrived
-	flight, lost, waits := int64(0), 0, 0
+	flight := int64(0)
+	lost := 0
+	waits := 0
 	for _, t := range s.trains {
 		switch t.state {
 		case trainMissing:

@@ -40,9 +40,16 @@ type TCPParams struct {
 //   - slow start after idle (RFC 5681 §4.1; tcp_slow_start_after_idle).
 func DefaultTCP() TCPParams {
 	return TCPParams{
-		Segment: 1460, Header: 40, InitialWindow: 10, Train: 10, Window: 4 << 20, Receive: 4 << 20,
-		InitialRTO: time.Second, MinRTO: 200 * time.Millisecond, MaxRTO: 120 * time.Second,
-		AckDelay: 40 * time.Millisecond,
+		Segment:       1460,
+		Header:        40,
+		InitialWindow: 10,
+		Train:         10,
+		Window:        4 << 20,
+		Receive:       4 << 20,
+		InitialRTO:    time.Second,
+		MinRTO:        200 * time.Millisecond,
+		MaxRTO:        120 * time.Second,
+		AckDelay:      40 * time.Millisecond,
 	}
 }
 

@@ -95,7 +95,10 @@ func TestCanDial(t *testing.T) {
 	topo := HomeTopology(2, 0, 0, 0)
 	topo.Zones[1].NAT, topo.Zones[2].NAT = true, true
 	for dial, want := range map[[2]string]bool{
-		{"b1", "a1"}: true, {"b1", "b2"}: true, {"a1", "b1"}: false, {"b1", "c1"}: false,
+		{"b1", "a1"}: true,
+		{"b1", "b2"}: true,
+		{"a1", "b1"}: false,
+		{"b1", "c1"}: false,
 	} {
 		if got := topo.CanDial(dial[0], dial[1]); got != want {
 			t.Errorf("CanDial(%s, %s) = %v", dial[0], dial[1], got)

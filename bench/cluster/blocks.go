@@ -76,8 +76,14 @@ func ScanPack(path string) (records []StoredBlock, err error) {
 			continue
 		}
 		size := int64(binary.BigEndian.Uint32(header[36:]))
-		records = append(records, StoredBlock{Hash: block.Hash(header[4:]), Path: path, Offset: at + RecordHeaderSize,
-			Size: size, Start: at, End: at + recordLength(size)})
+		records = append(records, StoredBlock{
+			Hash:   block.Hash(header[4:]),
+			Path:   path,
+			Offset: at + RecordHeaderSize,
+			Size:   size,
+			Start:  at,
+			End:    at + recordLength(size),
+		})
 		at += recordLength(size)
 	}
 }

@@ -29,16 +29,26 @@ func (c *Cluster) S3Client(node int) (*minio.Core, error) {
 	if c.SourceIP != nil {
 		dialer.LocalAddr = &net.TCPAddr{IP: c.SourceIP}
 	}
-	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64,
-		ResponseHeaderTimeout: time.Minute, DisableCompression: true}
+	transport := &http.Transport{
+		DialContext:           dialer.DialContext,
+		MaxIdleConnsPerHost:   64,
+		ResponseHeaderTimeout: time.Minute,
+		DisableCompression:    true,
+	}
 	if c.dial != nil {
 		transport.DialContext = func(_ context.Context, _, address string) (net.Conn, error) {
 			return c.dial(node, address)
 		}
 	}
 	client, err := minio.NewCore(c.Nodes[node].S3,
-		&minio.Options{Region: Region, Transport: transport, MaxRetries: 1, TrailingHeaders: true,
-			BucketLookup: minio.BucketLookupPath, Creds: credentials.NewStaticV4(c.Key.ID, c.Key.Secret, "")})
+		&minio.Options{
+			Region:          Region,
+			Transport:       transport,
+			MaxRetries:      1,
+			TrailingHeaders: true,
+			BucketLookup:    minio.BucketLookupPath,
+			Creds:           credentials.NewStaticV4(c.Key.ID, c.Key.Secret, ""),
+		})
 	if err != nil {
 		return nil, fmt.Errorf("client of %s: %w", c.Nodes[node].Name, err)
 	}

@@ -111,9 +111,13 @@ const wanS3Port = "3900"
 // wanSpecs returns the specs of the nodes of the named network.
 func wanSpecs(wanBinary, network string, nodes []wan.NodeInfo) (specs []NodeSpec) {
 	for _, p := range nodes {
-		specs = append(specs, NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:" + wanS3Port,
+		specs = append(specs, NodeSpec{
+			Name:   p.Name,
+			Zone:   p.Zone,
+			S3:     "127.0.0.1:" + wanS3Port,
 			Peers:  net.JoinHostPort(p.Addr.String(), "3901"),
-			Prefix: []string{wanBinary, "exec", "-name", network, p.Name, "--"}})
+			Prefix: []string{wanBinary, "exec", "-name", network, p.Name, "--"},
+		})
 	}
 	return specs
 }

@@ -61,9 +61,18 @@ func newNode(o Options, name, zone string) (*Node, error) {
 
 // PrepareNode creates a Node from a spec, without starting it.
 func (o Options) PrepareNode(p NodeSpec) *Node {
-	n := &Node{Name: p.Name, Zone: p.Zone, DataDir: filepath.Join(o.Folder, p.Name),
+	n := &Node{
+		Name:    p.Name,
+		Zone:    p.Zone,
+		DataDir: filepath.Join(o.Folder, p.Name),
 		LogFile: filepath.Join(cmp.Or(o.LogFolder, o.Folder), p.Name+".log"),
-		S3:      p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix, cgroup: o.Cgroup}
+		S3:      p.S3,
+		K2V:     p.K2V,
+		Peers:   p.Peers,
+		binary:  o.Binary,
+		prefix:  p.Prefix,
+		cgroup:  o.Cgroup,
+	}
 	for _, e := range os.Environ() {
 		if !strings.HasPrefix(e, "GRANARY_") && !strings.HasPrefix(e, "AWS_") {
 			n.env = append(n.env, e)
@@ -99,7 +108,9 @@ func (n *Node) newCommand(args ...string) *exec.Cmd {
 func (n *Node) RunCommand(ctx context.Context, args ...string) (string, error) {
 	plain := n.newCommand(args...)
 	cmd := exec.CommandContext(ctx, plain.Path, plain.Args[1:]...)
-	cmd.Env, cmd.Dir, cmd.SysProcAttr = plain.Env, plain.Dir, DieWithParent()
+	cmd.Env = plain.Env
+	cmd.Dir = plain.Dir
+	cmd.SysProcAttr = DieWithParent()
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
@@ -273,11 +284,16 @@ func (s adminSocket) String() string { return s.node.Name }
 
 // Send implements route.Client.
 func (s adminSocket) Send(r *http.Request) (*http.Response, error) {
-	client := http.Client{Timeout: s.timeout, Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "unix", filepath.Join(s.node.DataDir, "admin.sock"))
-		}}}
+	client := http.Client{
+		Timeout: s.timeout,
+		Transport: &http.Transport{
+			DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				var d net.Dialer
+				return d.DialContext(ctx, "unix", filepath.Join(s.node.DataDir, "admin.sock"))
+			},
+		},
+	}
 	r.URL.Scheme, r.URL.Host = "http", "admin"
 	return client.Do(r)
 }

@@ -125,8 +125,11 @@ func ReadAndVerify(r io.Reader) (Content, error) {
 		return Content{}, err
 	}
 	size := binary.LittleEndian.Uint64(head[8:])
-	c := Content{ID: binary.LittleEndian.Uint64(head[:]), Size: int64(size &^ compressibleBit),
-		Compressible: size&compressibleBit != 0}
+	c := Content{
+		ID:           binary.LittleEndian.Uint64(head[:]),
+		Size:         int64(size &^ compressibleBit),
+		Compressible: size&compressibleBit != 0,
+	}
 	return c, c.verifyBody(r)
 }
 

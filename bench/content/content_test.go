@@ -13,8 +13,11 @@ import (
 )
 
 func draw(t *rapid.T) Content {
-	return Content{ID: rapid.Uint64().Draw(t, "id"), Size: rapid.Int64Range(HeaderSize, 200_000).Draw(t, "size"),
-		Compressible: rapid.Bool().Draw(t, "compressible")}
+	return Content{
+		ID:           rapid.Uint64().Draw(t, "id"),
+		Size:         rapid.Int64Range(HeaderSize, 200_000).Draw(t, "size"),
+		Compressible: rapid.Bool().Draw(t, "compressible"),
+	}
 }
 
 // TestReadAcceptsContent shows that Read accepts a content, and that Bytes, Reader and ReadAt agree.

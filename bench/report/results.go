@@ -96,7 +96,9 @@ func (t Trial) Add(measurement string, value float64) {
 	}
 	row := &r.Rows[i]
 	row.repetitions = append(row.repetitions, value)
-	row.Median, row.Min, row.Max = Median(row.repetitions), slices.Min(row.repetitions), slices.Max(row.repetitions)
+	row.Median = Median(row.repetitions)
+	row.Min = slices.Min(row.repetitions)
+	row.Max = slices.Max(row.repetitions)
 }
 
 // Notef prints and adds a remark that a reader needs in order to interpret the values.

@@ -50,8 +50,11 @@ func TestTargetsJudgeTheMedianAtTheLastSize(t *testing.T) {
 func TestTables(t *testing.T) {
 	r := exampleResults(t)
 	got := r.FormatSection("s", "", []Target{AtMost("errors", 0)}) + r.FormatOverview(Overview{
-		Columns: []string{"rate", "syncs"}, Formats: map[string]string{"rate": "%.1f"}, Others: []System{Garage},
-		Targets: map[string]Target{"s": AtMost("rate", 1)}})
+		Columns: []string{"rate", "syncs"},
+		Formats: map[string]string{"rate": "%.1f"},
+		Others:  []System{Garage},
+		Targets: map[string]Target{"s": AtMost("rate", 1)},
+	})
 	for _, want := range []string{
 		"| errors |  | at most 0 | not measured |\n",
 		"| objects | 20 | 20 | 10 |\n| rate | 400 (300 to 9000) | 100 | 800 |\n| syncs | 0 | 0 |  |\n|  | rate |",

@@ -26,7 +26,11 @@ func (t Target) Times(other System) Target {
 }
 
 // The verdicts on a target.
-const verdictMet, verdictMissed, verdictUnknown = "met", "**missed**", "not measured"
+const (
+	verdictMet     = "met"
+	verdictMissed  = "**missed**"
+	verdictUnknown = "not measured"
+)
 
 // judgement is the comparison of a result with its target, in words.
 type judgement struct{ name, result, bound, verdict string }
@@ -40,7 +44,9 @@ func (r *Results) judge(scenario string, t Target) judgement {
 	value, remark := own.Median, ""
 	if t.relativeTo != "" {
 		other, ok := r.Find(scenario, t.relativeTo, t.measurement)
-		j.name, value, measured = j.name+", relative to "+string(t.relativeTo), value/other.Median, measured && ok
+		j.name = j.name + ", relative to " + string(t.relativeTo)
+		value = value / other.Median
+		measured = measured && ok
 		if other.Size != own.Size {
 			remark = fmt.Sprintf(" (%d %s against %d)", own.Size, r.SizeName, other.Size)
 		}

@@ -89,8 +89,11 @@ func remoteRoundTrips(t netsim.Topology, node string) ([]rttDistribution, error)
 		if err != nil {
 			return nil, err
 		}
-		r := rttDistribution{mean: float64(out.Delay + back.Delay), wide: float64(max(out.Jitter, back.Jitter)),
-			narrow: float64(min(out.Jitter, back.Jitter))}
+		r := rttDistribution{
+			mean:   float64(out.Delay + back.Delay),
+			wide:   float64(max(out.Jitter, back.Jitter)),
+			narrow: float64(min(out.Jitter, back.Jitter)),
+		}
 		old, seen := best[n.Zone]
 		if !seen {
 			order = append(order, n.Zone)

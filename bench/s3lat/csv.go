@@ -87,10 +87,24 @@ func parseRow(texts []string) (Row, error) {
 	span := func(column int) time.Duration {
 		return time.Duration(number(column) * float64(time.Millisecond)).Round(time.Microsecond)
 	}
-	r := Row{RowKey: RowKey{Source: texts[0], System: texts[1], Topology: texts[2], Operation: Operation(texts[3]),
-		Size: int64(number(4)), Idle: time.Duration(number(5) * float64(time.Second))},
-		Count: int(number(6)), Mean: span(7), Min: span(8), Max: span(9), P50: span(10), P99: span(11),
-		Bound: span(13), Version: texts[15]}
+	r := Row{
+		RowKey: RowKey{
+			Source:    texts[0],
+			System:    texts[1],
+			Topology:  texts[2],
+			Operation: Operation(texts[3]),
+			Size:      int64(number(4)),
+			Idle:      time.Duration(number(5) * float64(time.Second)),
+		},
+		Count:   int(number(6)),
+		Mean:    span(7),
+		Min:     span(8),
+		Max:     span(9),
+		P50:     span(10),
+		P99:     span(11),
+		Bound:   span(13),
+		Version: texts[15],
+	}
 	if !slices.Contains(Operations, r.Operation) {
 		errs = append(errs, fmt.Errorf("operation %q: there are %q", r.Operation, Operations))
 	}

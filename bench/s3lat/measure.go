@@ -142,7 +142,9 @@ func (l Latencies) SummaryRows(template RowKey, p Plan, rtt, quorum time.Duratio
 			continue
 		}
 		b := template
-		b.Operation, b.Size, b.Idle = op, p.Size, p.Idle
+		b.Operation = op
+		b.Size = p.Size
+		b.Idle = p.Idle
 		bound := time.Duration(op.QuorumRounds()) * quorum
 		rows = append(rows, Summarize(b, l[op], rtt, bound))
 	}

@@ -43,10 +43,18 @@ func NewS3Store(e Endpoint) (*S3Store, error) {
 		return nil, fmt.Errorf("endpoint %q: want http://host:port or https://host:port", e.URL)
 	}
 	client, err := minio.NewCore(strings.TrimSuffix(host, "/"), &minio.Options{
-		Creds: credentials.NewStaticV4(e.Key, e.Secret, ""), Secure: scheme == "https", Region: e.Region,
-		BucketLookup: minio.BucketLookupPath, MaxRetries: 1, TrailingHeaders: true,
-		Transport: &http.Transport{MaxIdleConnsPerHost: 4, ResponseHeaderTimeout: time.Minute,
-			DisableCompression: true, DialContext: e.Dial},
+		Creds:           credentials.NewStaticV4(e.Key, e.Secret, ""),
+		Secure:          scheme == "https",
+		Region:          e.Region,
+		BucketLookup:    minio.BucketLookupPath,
+		MaxRetries:      1,
+		TrailingHeaders: true,
+		Transport: &http.Transport{
+			MaxIdleConnsPerHost:   4,
+			ResponseHeaderTimeout: time.Minute,
+			DisableCompression:    true,
+			DialContext:           e.Dial,
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("client of %s: %w", e.URL, err)

@@ -58,8 +58,17 @@ func Summarize(b RowKey, times []time.Duration, rtt, bound time.Duration) Row {
 		sum += d
 	}
 	rank := func(percent int) time.Duration { return t[(len(t)*percent+99)/100-1] }
-	return Row{RowKey: b, Count: len(t), Mean: sum / time.Duration(len(t)), Min: t[0], Max: t[len(t)-1],
-		P50: rank(50), P99: rank(99), RTT: rtt, Bound: bound}
+	return Row{
+		RowKey: b,
+		Count:  len(t),
+		Mean:   sum / time.Duration(len(t)),
+		Min:    t[0],
+		Max:    t[len(t)-1],
+		P50:    rank(50),
+		P99:    rank(99),
+		RTT:    rtt,
+		Bound:  bound,
+	}
 }
 
 // MergeRows combines two sets of rows; a row in fresh replaces the row in old with the same key. The result is

@@ -119,8 +119,14 @@ func TestSummary(t *testing.T) {
 
 func exampleRows() []Row {
 	quick := RowKey{Source: Real, System: "granary", Topology: "t", Operation: ListBuckets}
-	slow := RowKey{Source: Simulated, System: "raftlog, leader's site", Topology: "t", Operation: PutLastByte,
-		Size: 1 << 20, Idle: 10 * time.Second}
+	slow := RowKey{
+		Source:    Simulated,
+		System:    "raftlog, leader's site",
+		Topology:  "t",
+		Operation: PutLastByte,
+		Size:      1 << 20,
+		Idle:      10 * time.Second,
+	}
 	return []Row{
 		Summarize(quick, []time.Duration{1_234_000, 2_345_000}, 100e6, 0),
 		Summarize(slow, []time.Duration{222e6}, 100e6, 190_600_000),
@@ -274,8 +280,15 @@ func TestMeasureStopsAtFirstError(t *testing.T) {
 }
 
 func TestQuorumRounds(t *testing.T) {
-	for op, want := range map[Operation]int{ListBuckets: 0, ListObjects: 1, GetFirstByte: 1, PutObject: 1,
-		PutLastByte: 1, ReplaceObject: 1, RemoveObject: 1} {
+	for op, want := range map[Operation]int{
+		ListBuckets:   0,
+		ListObjects:   1,
+		GetFirstByte:  1,
+		PutObject:     1,
+		PutLastByte:   1,
+		ReplaceObject: 1,
+		RemoveObject:  1,
+	} {
 		if got := op.QuorumRounds(); got != want {
 			t.Errorf("%s: %v rounds, want %v", op, got, want)
 		}

@@ -103,8 +103,15 @@ func onlyPartitionsDoubled(prev *Version, roles []Role, params Params) (doubling
 // splitPartitions returns the successor of prev with the partition count doubled the given number of times.
 // Both halves of a partition stay on its nodes.
 func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
-	v := &Version{Number: prev.Number + 1, Parent: prev.Hash(), Params: prev.Params, Roles: roles,
-		Size: prev.Size >> doublings, Algorithm: Algorithm, Split: prev.Split + uint8(doublings)}
+	v := &Version{
+		Number:    prev.Number + 1,
+		Parent:    prev.Hash(),
+		Params:    prev.Params,
+		Roles:     roles,
+		Size:      prev.Size >> doublings,
+		Algorithm: Algorithm,
+		Split:     prev.Split + uint8(doublings),
+	}
 	v.Params.Partitions <<= doublings
 	for p := range Partition(prev.Params.Partitions) {
 		for range 1 << doublings {

@@ -104,8 +104,12 @@ func (pp *placementProblem) levelBounds() []LevelBound {
 	}
 	all := []LevelBound{node}
 	for i, l := range pp.levels {
-		bound := LevelBound{Name: []string{"zone", "region"}[i], Spread: l.minDomains, domainOf: l.domainOf,
-			domains: make([]uint128, l.count)}
+		bound := LevelBound{
+			Name:     []string{"zone", "region"}[i],
+			Spread:   l.minDomains,
+			domainOf: l.domainOf,
+			domains:  make([]uint128, l.count),
+		}
 		for v, capacity := range pp.capacity {
 			d := &bound.domains[l.domainOf[v]]
 			*d = d.plus(uint128{lo: capacity})

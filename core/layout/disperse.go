@@ -42,9 +42,14 @@ type dispersionSearch struct {
 type replicaSlot struct{ partition, node int }
 
 func newDispersionSearch(c *placementProblem, rows, previous [][]int) *dispersionSearch {
-	d := &dispersionSearch{placementProblem: c, rows: rows, previous: previous, partitionsOf: make([][]int,
-		len(c.capacity)),
-		shared: make(map[uint32]int64)}
+	d := &dispersionSearch{
+		placementProblem: c,
+		rows:             rows,
+		previous:         previous,
+		partitionsOf: make([][]int,
+			len(c.capacity)),
+		shared: make(map[uint32]int64),
+	}
 	for p, row := range rows {
 		for i, v := range row {
 			d.partitionsOf[v] = append(d.partitionsOf[v], p)

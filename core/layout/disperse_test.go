@@ -24,7 +24,9 @@ func overlap(v *Version) (worst, partners int) {
 	}
 	partners = 100
 	for i, a := range v.Roles {
-		elsewhere, met, possible := 0, 0, 0
+		elsewhere := 0
+		met := 0
+		possible := 0
 		for j, b := range v.Roles {
 			if b.Zone != a.Zone && loads[j] > 0 {
 				elsewhere += loads[j]

@@ -29,7 +29,9 @@ func (n *slowNetwork) solve(vertices, source, sink int) (flow, cost int) {
 			for i, a := range n.arcs {
 				d := distance[a.from] + a.cost
 				if a.left > 0 && distance[a.from] < 1<<30 && d < distance[a.to] {
-					distance[a.to], by[a.to], changed = d, i, true
+					distance[a.to] = d
+					by[a.to] = i
+					changed = true
 				}
 			}
 		}
@@ -93,7 +95,9 @@ func TestFlowMatchesReference(t *testing.T) {
 // graph with every pair of partition and node.
 func leastMoves(c *placementProblem, previous [][]int, size uint64) int {
 	const source, sink = 0, 1
-	extra, zonal, nodes := c.replicas-c.minZones, c.minZones-c.minRegions, len(c.capacity)
+	extra := c.replicas - c.minZones
+	zonal := c.minZones - c.minRegions
+	nodes := len(c.capacity)
 	atPartition := func(p int) int { return 2 + nodes + p*(3+len(c.regions)+len(c.zones)) }
 	f := &slowNetwork{}
 	for v := range nodes {

@@ -57,8 +57,12 @@ const (
 func newPlacementFlowGraph(c *placementProblem, previous [][]int, size uint64, targets []int,
 	explicit []bool) *placementFlowGraph {
 	nodes, zones := len(c.capacity), len(c.zones)
-	g := &placementFlowGraph{placementProblem: c, previous: previous, quota: make([]int32, nodes),
-		vertices: fixedVertices + nodes + zones}
+	g := &placementFlowGraph{
+		placementProblem: c,
+		previous:         previous,
+		quota:            make([]int32, nodes),
+		vertices:         fixedVertices + nodes + zones,
+	}
 	for p := range previous {
 		g.addPartition(p, explicit)
 	}
@@ -98,7 +102,9 @@ func (g *placementFlowGraph) addPartition(p int, explicit []bool) {
 	// Only a new replica has a cost, so the cheapest flow is the placement that moves the fewest replicas.
 	for z, members := range g.zones {
 		spread := spreads[z]
-		to, most, cost := g.hubVertex(z), 1+more, int8(1)
+		to := g.hubVertex(z)
+		most := 1 + more
+		cost := int8(1)
 		owners := g.ownersIn(p, z)
 		if len(owners) > 0 || explicit[z] {
 			to, cost = g.addVertex(), 0

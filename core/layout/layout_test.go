@@ -59,7 +59,8 @@ func genCluster() *rapid.Generator[Version] {
 		}
 		n := rapid.IntRange(1, 5).Draw(t, "replicas")
 		v.Params = Params{
-			Replicas: n, MinZones: rapid.IntRange(0, n).Draw(t, "minZones"),
+			Replicas:   n,
+			MinZones:   rapid.IntRange(0, n).Draw(t, "minZones"),
 			Partitions: 1 << rapid.IntRange(0, 5).Draw(t, "partitions"),
 			MinRegions: rapid.IntRange(0, min(n, 3)).Draw(t, "minRegions"),
 		}
@@ -96,8 +97,12 @@ func TestReferenceCluster(t *testing.T) {
 		{name: "node doubled whose zone is no bottleneck", roles: doubled, moves: 0, gb: 14883},
 		{name: "gateway in a zone of its own", roles: append(talk(), role(8, "pluto", 0)), moves: 0, gb: 14883},
 		{name: "giant node where there is enough", roles: giant, moves: 0, gb: 14883},
-		{name: "node added to the bottleneck", roles: append(talk(), role(8, "neptune", 10*terabyte)),
-			moves: 64, gb: 20000},
+		{
+			name:  "node added to the bottleneck",
+			roles: append(talk(), role(8, "neptune", 10*terabyte)),
+			moves: 64,
+			gb:    20000,
+		},
 		{name: "a fourth zone", roles: append(talk(), role(8, "mars", 10*terabyte)), moves: 113, gb: 22456},
 	}
 	if got, want := first.CountMovesFrom(nil), 3*256; got != want {
@@ -209,29 +214,79 @@ func TestAssignErrors(t *testing.T) {
 		text   string
 	}{
 		{name: "no nodes", params: DefaultParams(), want: ErrTooFewNodes, text: "0 storage nodes, 3 needed"},
-		{name: "gateways do not count", roles: []Role{a, b, role(3, "c", 0)}, params: DefaultParams(),
-			want: ErrTooFewNodes, text: "2 storage nodes"},
-		{name: "zones", roles: []Role{a, role(2, "a", 1)}, params: params(2, 2, 1), want: ErrTooFewZones,
-			text: `nodes ["a"], 2 needed`},
+		{
+			name:   "gateways do not count",
+			roles:  []Role{a, b, role(3, "c", 0)},
+			params: DefaultParams(),
+			want:   ErrTooFewNodes,
+			text:   "2 storage nodes",
+		},
+		{
+			name:   "zones",
+			roles:  []Role{a, role(2, "a", 1)},
+			params: params(2, 2, 1),
+			want:   ErrTooFewZones,
+			text:   `nodes ["a"], 2 needed`,
+		},
 		{name: "tiny", roles: []Role{a, b}, params: params(2, 2, 256), want: ErrCapacity, text: "check their units"},
-		{name: "replicas", roles: []Role{a}, params: params(0, 0, 1), want: ErrParams,
-			text: "replicas 0: want 1 to 16"},
-		{name: "zones over replicas", roles: []Role{a, b}, params: params(1, 2, 1), want: ErrParams,
-			text: "zones 2: want 0 to 1"},
-		{name: "partitions", roles: []Role{a}, params: params(1, 1, 100), want: ErrParams,
-			text: "partitions 100: want a power of two"},
-		{name: "partitions over the limit", roles: []Role{a}, params: params(1, 1, 1<<17), want: ErrParams,
-			text: "up to 65536"},
-		{name: "tolerance", roles: []Role{a}, params: Params{Replicas: 1, MinZones: 1, Partitions: 1, Tolerance: 9999},
-			want: ErrParams, text: "tolerance 9999"},
+		{
+			name:   "replicas",
+			roles:  []Role{a},
+			params: params(0, 0, 1),
+			want:   ErrParams,
+			text:   "replicas 0: want 1 to 16",
+		},
+		{
+			name:   "zones over replicas",
+			roles:  []Role{a, b},
+			params: params(1, 2, 1),
+			want:   ErrParams,
+			text:   "zones 2: want 0 to 1",
+		},
+		{
+			name:   "partitions",
+			roles:  []Role{a},
+			params: params(1, 1, 100),
+			want:   ErrParams,
+			text:   "partitions 100: want a power of two",
+		},
+		{
+			name:   "partitions over the limit",
+			roles:  []Role{a},
+			params: params(1, 1, 1<<17),
+			want:   ErrParams,
+			text:   "up to 65536",
+		},
+		{
+			name:   "tolerance",
+			roles:  []Role{a},
+			params: Params{Replicas: 1, MinZones: 1, Partitions: 1, Tolerance: 9999},
+			want:   ErrParams,
+			text:   "tolerance 9999",
+		},
 		{name: "twice", roles: []Role{a, b, a}, params: params(1, 1, 1), want: ErrParams, text: "has two roles"},
 		{name: "no zone", roles: []Role{role(1, "", 5)}, params: params(1, 1, 1), want: ErrParams, text: "zone \"\""},
-		{name: "no id", roles: []Role{{Zone: "a", Capacity: 5}}, params: params(1, 1, 1), want: ErrParams,
-			text: "no node id"},
-		{name: "capacity", roles: []Role{role(1, "a", 1<<61)}, params: params(1, 1, 1), want: ErrParams,
-			text: "want at most"},
-		{name: "tag", roles: []Role{{Node: node(1), Zone: "a", Tags: []string{"\xff"}}},
-			params: params(1, 1, 1), want: ErrParams, text: "tag"},
+		{
+			name:   "no id",
+			roles:  []Role{{Zone: "a", Capacity: 5}},
+			params: params(1, 1, 1),
+			want:   ErrParams,
+			text:   "no node id",
+		},
+		{
+			name:   "capacity",
+			roles:  []Role{role(1, "a", 1<<61)},
+			params: params(1, 1, 1),
+			want:   ErrParams,
+			text:   "want at most",
+		},
+		{
+			name:   "tag",
+			roles:  []Role{{Node: node(1), Zone: "a", Tags: []string{"\xff"}}},
+			params: params(1, 1, 1),
+			want:   ErrParams,
+			text:   "tag",
+		},
 	}
 	for _, tt := range tests {
 		_, err := Assign(tt.roles, tt.params, nil)

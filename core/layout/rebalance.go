@@ -56,8 +56,14 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 	d := newDispersionSearch(c, rows, previous)
 	left -= d.balanceLoads(c.targetLoads(c.optimalSize()), left)
 	d.swapWithinBudget(left)
-	v := &Version{Number: prev.Number + 1, Parent: prev.Hash(), Params: prev.Params, Roles: prev.Roles,
-		Algorithm: Algorithm, Budget: uint32(budget)}
+	v := &Version{
+		Number:    prev.Number + 1,
+		Parent:    prev.Hash(),
+		Params:    prev.Params,
+		Roles:     prev.Roles,
+		Algorithm: Algorithm,
+		Budget:    uint32(budget),
+	}
 	v.Table, v.Size = c.buildTable(d.rows)
 	v.assignPositions(prev)
 	if err := v.Validate(); err != nil {
@@ -123,7 +129,9 @@ func (d *dispersionSearch) bestReplicaToMove(v, w int) (best replicaSlot, ok boo
 			}
 		}
 		if !ok || gain > most || (gain == most && p < best.partition) {
-			best, most, ok = replicaSlot{p, v}, gain, true
+			best = replicaSlot{p, v}
+			most = gain
+			ok = true
 		}
 	}
 	return best, ok

@@ -62,9 +62,15 @@ type receivingNode struct {
 }
 
 func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *transferSchedule {
-	s := &transferSchedule{prev: prev, next: next, perNode: max(1, perNode), down: map[rt.NodeID]bool{},
-		perPartition: max(1, next.Params.Replicas-next.Params.WriteQuorum()), sent: map[rt.NodeID]int{},
-		done: make([]int, next.Params.Partitions)}
+	s := &transferSchedule{
+		prev:         prev,
+		next:         next,
+		perNode:      max(1, perNode),
+		down:         map[rt.NodeID]bool{},
+		perPartition: max(1, next.Params.Replicas-next.Params.WriteQuorum()),
+		sent:         map[rt.NodeID]int{},
+		done:         make([]int, next.Params.Partitions),
+	}
 	for _, node := range down {
 		s.down[node] = true
 	}

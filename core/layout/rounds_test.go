@@ -56,7 +56,9 @@ func replay(t *rapid.T, prev, next *Version, perNode int, down []rt.NodeID) {
 	}
 	moves := 0
 	for _, round := range TransferRounds(prev, next, perNode, down) {
-		in, out, of := map[rt.NodeID]int{}, map[rt.NodeID]int{}, map[Partition]int{}
+		in := map[rt.NodeID]int{}
+		out := map[rt.NodeID]int{}
+		of := map[Partition]int{}
 		for _, m := range round {
 			row := rows[m.Partition]
 			holders := previousNodes(prev, int(m.Partition), partitions)
@@ -107,9 +109,10 @@ func TestRoundCount(t *testing.T) {
 	zone := append(talk(), role(8, "mars", 5*terabyte), role(9, "mars", 5*terabyte))
 	zone = append(zone, role(10, "mars", 9*terabyte))
 	for name, roles := range map[string][]Role{
-		"remove a node of neptune": talk()[:6], "unchanged": talk(),
-		"add a node in neptune": append(talk(), role(8, "neptune", 10*terabyte)),
-		"a new zone of nodes":   zone,
+		"remove a node of neptune": talk()[:6],
+		"unchanged":                talk(),
+		"add a node in neptune":    append(talk(), role(8, "neptune", 10*terabyte)),
+		"a new zone of nodes":      zone,
 	} {
 		next := assign(t, roles, DefaultParams(), first)
 		gained, busiest := map[uint16]int{}, 0

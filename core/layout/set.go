@@ -153,7 +153,9 @@ func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 
 	s.Reduced = true
 	if s.Zones == nil {
-		s.Nodes, s.Write, s.Read = remaining, min(s.Write, len(remaining)), min(s.Read, len(remaining))
+		s.Nodes = remaining
+		s.Write = min(s.Write, len(remaining))
+		s.Read = min(s.Read, len(remaining))
 		return s
 	}
 

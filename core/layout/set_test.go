@@ -33,8 +33,11 @@ func votersOf(list []int) (s QuorumSet, zoneOf []int) {
 	var roles []Role
 	for z, n := range list {
 		for range n {
-			roles = append(roles, Role{Node: rt.NodeID{byte(len(roles) + 1)}, Zone: ZoneName(rune('a' + z)),
-				Capacity: 1})
+			roles = append(roles, Role{
+				Node:     rt.NodeID{byte(len(roles) + 1)},
+				Zone:     ZoneName(rune('a' + z)),
+				Capacity: 1,
+			})
 			zoneOf = append(zoneOf, z)
 		}
 	}
@@ -127,8 +130,14 @@ func TestVotersWithout(t *testing.T) {
 // TestVotersByZone covers the cluster that motivates counting quorums by zone.
 func TestVotersByZone(t *testing.T) {
 	s, _ := votersOf([]int{2, 1, 1})
-	for mask, want := range map[int]bool{0b1100: true, 0b0111: true, 0b1011: true, 0b0101: false,
-		0b0011: false, 0b1001: false} {
+	for mask, want := range map[int]bool{
+		0b1100: true,
+		0b0111: true,
+		0b1011: true,
+		0b0101: false,
+		0b0011: false,
+		0b1001: false,
+	} {
 		if got := s.HasWriteQuorum(these(mask)); got != want {
 			t.Errorf("%0*b writes: %v", bits.Len(15), mask, got)
 		}

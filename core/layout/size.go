@@ -40,8 +40,12 @@ type failureLevel struct {
 //
 // Errors: ErrTooFewNodes, ErrTooFewZones.
 func newPlacementProblem(roles []Role, params Params) (*placementProblem, error) {
-	c := &placementProblem{partitions: params.Partitions, replicas: params.Replicas, minZones: params.MinZones,
-		minRegions: max(1, params.MinRegions)}
+	c := &placementProblem{
+		partitions: params.Partitions,
+		replicas:   params.Replicas,
+		minZones:   params.MinZones,
+		minRegions: max(1, params.MinRegions),
+	}
 	names, regions := domainNames(roles)
 	c.zones, c.regions = make([][]int, len(names)), make([][]int, len(regions))
 	regionOf := make([]int, len(names))

@@ -47,9 +47,14 @@ func (s StagedChanges) Join(o StagedChanges) StagedChanges {
 
 // WithRole returns s with the role r staged. The caller must validate r and take stamp from its clock.
 func (s StagedChanges) WithRole(stamp hlc.Stamp, r Role) StagedChanges {
-	s.Roles = s.Roles.JoinKey(r.Node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{
-		Zone: r.Zone, Capacity: r.Capacity, Tags: slices.Sorted(slices.Values(r.Tags)),
-	}})
+	s.Roles = s.Roles.JoinKey(r.Node, crdt.LWW[StagedRole]{
+		Stamp: stamp,
+		Value: StagedRole{
+			Zone:     r.Zone,
+			Capacity: r.Capacity,
+			Tags:     slices.Sorted(slices.Values(r.Tags)),
+		},
+	})
 	return s
 }
 

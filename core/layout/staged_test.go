@@ -21,8 +21,10 @@ func genStaged() *rapid.Generator[StagedChanges] {
 			case 0:
 				s = s.WithoutRole(stamp, node(id))
 			case 1:
-				s = s.WithParams(stamp, Params{Replicas: rapid.IntRange(1, 3).Draw(t, "replicas"),
-					Partitions: 4})
+				s = s.WithParams(stamp, Params{
+					Replicas:   rapid.IntRange(1, 3).Draw(t, "replicas"),
+					Partitions: 4,
+				})
 			default:
 				r := role(id, "z", rapid.Uint64Range(10, 12).Draw(t, "capacity"))
 				r.Tags = rapid.SampledFrom([][]string{nil, {"b", "a"}}).Draw(t, "tags")

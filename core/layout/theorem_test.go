@@ -80,7 +80,9 @@ func tableExists(roles []Role, params Params, size uint64) bool {
 	}
 	for p := range partitions {
 		regional := atPartition(p)
-		zonal, free, inRegion := regional+1, regional+2, regional+3
+		zonal := regional + 1
+		free := regional + 2
+		inRegion := regional + 3
 		f.left[source][regional], f.left[source][zonal] = params.MinRegions, minZones-params.MinRegions
 		f.left[source][free] = extra
 		for r := range regions {

@@ -25,8 +25,11 @@ func TestValidateRefuses(t *testing.T) {
 		{name: "later without parent", damage: func(v *Version) { v.Number = 2 }, text: "number 2 with parent"},
 		{name: "algorithm", damage: func(v *Version) { v.Algorithm = 0 }, text: "no algorithm"},
 		{name: "parameters", damage: func(v *Version) { v.Params.Replicas = 0 }, text: "replicas 0"},
-		{name: "roles out of order",
-			damage: func(v *Version) { v.Roles[0], v.Roles[1] = v.Roles[1], v.Roles[0] }, text: "not above"},
+		{
+			name:   "roles out of order",
+			damage: func(v *Version) { v.Roles[0], v.Roles[1] = v.Roles[1], v.Roles[0] },
+			text:   "not above",
+		},
 		{name: "role twice", damage: func(v *Version) { v.Roles[1] = v.Roles[0] }, text: "not above"},
 		{name: "bad role", damage: func(v *Version) { v.Roles[0].Zone = "" }, text: "zone \"\""},
 		{name: "short table", damage: func(v *Version) { v.Table = v.Table[1:] }, text: "table of 23 entries: want 24"},
@@ -34,19 +37,32 @@ func TestValidateRefuses(t *testing.T) {
 		{name: "no table", damage: func(v *Version) { v.Table = nil }, text: "table of 0 entries"},
 		{name: "index out of range", damage: func(v *Version) { v.Table[0] = 99 }, text: "entry 0 is role 99"},
 		{name: "gateway stores", damage: func(v *Version) { v.Table[2] = gateway }, text: "entry 2 is role 7"},
-		{name: "row out of order",
-			damage: func(v *Version) { v.Table[0], v.Table[1] = v.Table[1], v.Table[0] }, text: "do not ascend"},
+		{
+			name:   "row out of order",
+			damage: func(v *Version) { v.Table[0], v.Table[1] = v.Table[1], v.Table[0] },
+			text:   "do not ascend",
+		},
 		{name: "node twice", damage: func(v *Version) { v.Table[1] = v.Table[0] }, text: "do not ascend"},
-		{name: "one zone", damage: func(v *Version) { copy(v.Table, []uint16{4, 5, 6}) },
-			text: `in zones ["neptune"], want 2`},
-		{name: "too few nodes", damage: func(v *Version) {
-			v.Params.Replicas, v.Params.Partitions = 8, 2
-			v.Table = v.Table[:16]
-		}, text: "8 needed"},
+		{
+			name:   "one zone",
+			damage: func(v *Version) { copy(v.Table, []uint16{4, 5, 6}) },
+			text:   `in zones ["neptune"], want 2`,
+		},
+		{
+			name: "too few nodes",
+			damage: func(v *Version) {
+				v.Params.Replicas, v.Params.Partitions = 8, 2
+				v.Table = v.Table[:16]
+			},
+			text: "8 needed",
+		},
 		{name: "size too great", damage: func(v *Version) { v.Size++ }, text: "the loads allow"},
 		{name: "size too small", damage: func(v *Version) { v.Size-- }, text: "the loads allow"},
-		{name: "better table exists", damage: func(v *Version) { v.Roles[gateway].Capacity = 20 * terabyte },
-			text: "the optimum is"},
+		{
+			name:   "better table exists",
+			damage: func(v *Version) { v.Roles[gateway].Capacity = 20 * terabyte },
+			text:   "the optimum is",
+		},
 	}
 	for _, tt := range tests {
 		v := *good

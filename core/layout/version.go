@@ -104,8 +104,11 @@ func (v *Version) PartitionOf(x Prefix) Partition { return PartitionOf(x, v.Para
 func (v *Version) QuorumSet(x Prefix) QuorumSet {
 	p := v.PartitionOf(x)
 	return QuorumSet{
-		Version: v.Number, Nodes: v.Replicas(p), Code: v.ErasureCode(p),
-		Write: v.Params.WriteQuorum(), Read: v.Params.ReadQuorum(),
+		Version: v.Number,
+		Nodes:   v.Replicas(p),
+		Code:    v.ErasureCode(p),
+		Write:   v.Params.WriteQuorum(),
+		Read:    v.Params.ReadQuorum(),
 	}
 }
 

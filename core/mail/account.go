@@ -42,10 +42,19 @@ type Account struct {
 }
 
 func newAccount(u *user, p *profile) *Account {
-	return &Account{user: u, address: p.Address, created: p.Created, hashKey: u.env.Secret(keySize),
-		passwords: map[string]cipher.AEAD{}, wrappedKeys: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{},
-		mailboxes: map[MailboxID]*Mailbox{}, summaries: map[BlobID]*Summary{}, usageStale: true,
-		treeMutex: rt.NewMutex(u.env)}
+	return &Account{
+		user:        u,
+		address:     p.Address,
+		created:     p.Created,
+		hashKey:     u.env.Secret(keySize),
+		passwords:   map[string]cipher.AEAD{},
+		wrappedKeys: map[string][]byte{},
+		ciphers:     map[keyID]cipher.AEAD{},
+		mailboxes:   map[MailboxID]*Mailbox{},
+		summaries:   map[BlobID]*Summary{},
+		usageStale:  true,
+		treeMutex:   rt.NewMutex(u.env),
+	}
 }
 
 // Close ends a session. Call it once for each successful Login.

@@ -409,7 +409,9 @@ func (a *appender) checkClaimConflict(ctx context.Context, claim *logRow) (prev 
 		return 0, err
 	}
 
-	prev, top, exclusive := p.Stamp, UID(0), true
+	prev = p.Stamp
+	top := UID(0)
+	exclusive := true
 	for _, item := range slices.Concat(found[:3]...) {
 		r, err := decodeRow(item)
 		if err != nil {

@@ -153,7 +153,9 @@ func decodeArchiveFile(name string, data []byte) (*archiveFile, error) {
 			fields[i], data = data[n:n+int(size)], data[n+int(size):]
 		}
 
-		first, second, last := string(fields[0]), string(fields[1]), len(f.items)-1
+		first := string(fields[0])
+		second := string(fields[1])
+		last := len(f.items) - 1
 		switch {
 		case kind == 'i' && last >= 0 && f.items[last].PK == first && f.items[last].SK == second:
 			f.items[last].Values = append(f.items[last].Values, fields[2])

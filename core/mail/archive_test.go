@@ -11,8 +11,11 @@ import (
 //
 //fuzz:others
 func FuzzArchiveFile(f *testing.F) {
-	sample := archiveFile{items: []client.Entry{{PK: "p", SK: "s", Values: []client.Value{{1}, {}}}},
-		objects: []archivedObject{{"raw/x", []byte("x")}}, messages: []string{BlobID{}.String()}}
+	sample := archiveFile{
+		items:    []client.Entry{{PK: "p", SK: "s", Values: []client.Value{{1}, {}}}},
+		objects:  []archivedObject{{"raw/x", []byte("x")}},
+		messages: []string{BlobID{}.String()},
+	}
 	data := sample.encode("name")
 	f.Add(data[:len(data)-32])
 	f.Fuzz(func(t *testing.T, body []byte) {

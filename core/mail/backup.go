@@ -241,7 +241,9 @@ func (b *bucketClient) copyMail(ctx context.Context, archive Archive, f *archive
 		}
 
 		// Pruning finds the archive's messages only through the snapshots that list them.
-		*f, r.Problems, r.Notes = archiveFile{messages: f.messages}, nil, nil
+		*f = archiveFile{messages: f.messages}
+		r.Problems = nil
+		r.Notes = nil
 	}
 	return errors.New("mail was purged repeatedly during the backup: run it again")
 }
@@ -353,8 +355,10 @@ func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob st
 	} else if err != nil {
 		return false, err
 	}
-	f := archiveFile{objects: []archivedObject{{rawPrefix + blob, content}},
-		items: []client.Entry{{PK: summaryPartition(blob), SK: blob, Values: []client.Value{summary[0]}}}}
+	f := archiveFile{
+		objects: []archivedObject{{rawPrefix + blob, content}},
+		items:   []client.Entry{{PK: summaryPartition(blob), SK: blob, Values: []client.Value{summary[0]}}},
+	}
 	name := messageFile(b.name, blob)
 	err = archive.Put(ctx, name, f.encode(name))
 	return err == nil, err

@@ -22,8 +22,14 @@ func large() *checkpoint {
 // BenchmarkStore is a change of 10,000 messages in a large mailbox.
 func BenchmarkStore(b *testing.B) {
 	base := large()
-	t := logTail{{Stamp: 1<<50 + 1, record: logRecord{Changed: UIDSet{{First: 1, Last: 10_000}}, Op: AddFlags,
-		Flags: Flagged}}}
+	t := logTail{{
+		Stamp: 1<<50 + 1,
+		record: logRecord{
+			Changed: UIDSet{{First: 1, Last: 10_000}},
+			Op:      AddFlags,
+			Flags:   Flagged,
+		},
+	}}
 	for b.Loop() {
 		t.applyTo(base.view)
 	}

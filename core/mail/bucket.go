@@ -171,8 +171,11 @@ func (b *bucketClient) compareAndSwap(ctx context.Context, pk, sk string, token 
 	v []byte) (client.CausalityToken, error) {
 	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	token, err := b.k2v.InsertIf(ctx, pk, sk, client.Condition{Absent: token == "", Token: token,
-		Request: hex.EncodeToString(b.env.Secret(16))}, v)
+	token, err := b.k2v.InsertIf(ctx, pk, sk, client.Condition{
+		Absent:  token == "",
+		Token:   token,
+		Request: hex.EncodeToString(b.env.Secret(16)),
+	}, v)
 	if errors.Is(err, client.ErrPrecondition) || hasErrorCode(err, "ConditionalRequestConflict") {
 		return "", errConflict
 	}

@@ -168,8 +168,14 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 	if len(data) > 0 {
 		return nil, fmt.Errorf("the checkpoint is %w: %d bytes follow its messages", ErrUnsupported, len(data))
 	}
-	v := &View{Messages: NewMessageList(list[:h.Messages]), UIDNext: h.UIDNext, HighestModSeq: h.Stamp,
-		expunged: NewMessageList(list[h.Messages:]), expungeHorizon: h.Forgotten, lastConditional: h.Conditional}
+	v := &View{
+		Messages:        NewMessageList(list[:h.Messages]),
+		UIDNext:         h.UIDNext,
+		HighestModSeq:   h.Stamp,
+		expunged:        NewMessageList(list[h.Messages:]),
+		expungeHorizon:  h.Forgotten,
+		lastConditional: h.Conditional,
+	}
 	v.computeTotals()
 	return newCheckpoint(id, v, h.Folded), nil
 }

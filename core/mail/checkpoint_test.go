@@ -17,8 +17,10 @@ func TestCheckpointListsNewestChanges(t *testing.T) {
 		changes = append(changes, checkpointedRow{Key: fmt.Sprintf("%s%014x", changePrefix, stamp), Stamp: stamp})
 	}
 	claim := []checkpointedRow{{Key: claimKey(1, ""), Stamp: 1}}
-	m := &Mailbox{user: &user{server: &server{config: Config{ConfirmedDate: func() time.Time { return now }}}},
-		base: newCheckpoint(1, &View{}, slices.Concat(changes, claim))}
+	m := &Mailbox{
+		user: &user{server: &server{config: Config{ConfirmedDate: func() time.Time { return now }}}},
+		base: newCheckpoint(1, &View{}, slices.Concat(changes, claim)),
+	}
 	if got := m.carryOverRows(); !slices.Equal(got, slices.Concat(claim, changes[2:])) {
 		t.Errorf("%d rows are listed, want the claim and the newest %d changes", len(got), recentChangesMax)
 	}

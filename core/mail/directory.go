@@ -199,8 +199,13 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	}
 
 	u := s.userByBucket(DirectoryBucket + "-" + hex.EncodeToString(s.env.Secret(8)))
-	p := &profile{Format: formatInitial, Address: name, Quota: quota, Created: s.env.Wall().Unix(),
-		Salt: s.env.Secret(16)}
+	p := &profile{
+		Format:  formatInitial,
+		Address: name,
+		Quota:   quota,
+		Created: s.env.Wall().Unix(),
+		Salt:    s.env.Secret(16),
+	}
 	recovery, err := u.generateRootKey(ctx, p, password, nil)
 	if err != nil {
 		return "", err
@@ -269,8 +274,9 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 			}
 			p, err := s.userByBucket(u.Bucket).readProfile(ctx)
 			if err == nil {
-				u.Quota, u.Created, u.Passwords = p.Quota, time.Unix(p.Created, 0).UTC(),
-					slices.Sorted(maps.Keys(p.Passwords))
+				u.Quota = p.Quota
+				u.Created = time.Unix(p.Created, 0).UTC()
+				u.Passwords = slices.Sorted(maps.Keys(p.Passwords))
 			} else if errors.Is(err, errUserRemoved) || hasErrorCode(err, "AccessDenied") {
 				return nil
 			}

@@ -64,7 +64,9 @@ func (u *user) checkGeneration(p *profile) error {
 // retire discards this server's state of the user, including its content key, and ends the sessions. The caller
 // must hold server.lock.
 func (u *user) retire() {
-	u.retired, u.profile, u.profileExpiry = true, &profile{}, 0
+	u.retired = true
+	u.profile = &profile{}
+	u.profileExpiry = 0
 	if u.users[u.bucket.name] == u {
 		delete(u.users, u.bucket.name)
 	}

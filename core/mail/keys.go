@@ -88,8 +88,12 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	}
 
 	secret := u.env.Secret(keySize)
-	k := &contentKey{id: u.newID(), cipher: u.config.Vault.Cipher(secret), public: public,
-		expiry: u.env.Now() + userIdle}
+	k := &contentKey{
+		id:     u.newID(),
+		cipher: u.config.Vault.Cipher(secret),
+		public: public,
+		expiry: u.env.Now() + userIdle,
+	}
 	k.wrapped, err = u.config.Vault.Wrap(public, k.id[:], secret)
 	if err == nil {
 		_, err = u.bucket.insertItem(ctx, keysPartition, k.id.String(), "", k.wrapped)

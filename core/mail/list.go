@@ -27,7 +27,9 @@ type messagePage struct {
 
 func newMessagePage(messages []Message) messagePage {
 	p := messagePage{messages: messages}
-	seen, last, isSeen := map[Flags]bool{"": false}, Flags(""), false
+	seen := map[Flags]bool{"": false}
+	last := Flags("")
+	isSeen := false
 	for i := range messages {
 		m := &messages[i]
 		if m.Flags != last {

@@ -36,7 +36,9 @@ func mustEqual(t *rapid.T, what string, want, got any) {
 func TestListAgreesWithAMap(t *testing.T) {
 	testtier.SkipSlow(t)
 	rapid.Check(t, func(t *rapid.T) {
-		list, model, edge := MessageList{}, map[UID]Message{}, rapid.SampledFrom(edges)
+		list := MessageList{}
+		model := map[UID]Message{}
+		edge := rapid.SampledFrom(edges)
 		for range 6 {
 			var ranges []UIDRange
 			added := map[UID]Message{}
@@ -48,7 +50,9 @@ func TestListAgreesWithAMap(t *testing.T) {
 			if r := (UIDRange{First: edge.Draw(t, "first"), Last: edge.Draw(t, "last")}); r.First <= r.Last {
 				ranges = append(ranges, r)
 			}
-			uids, old, oldModel := UnionRanges(ranges), list, maps.Clone(model)
+			uids := UnionRanges(ranges)
+			old := list
+			oldModel := maps.Clone(model)
 			outside := func(m Message) bool { return !uids.Has(m.UID) }
 			mustEqual(t, "pick", slices.DeleteFunc(byUID(model), outside), list.copyMessages(uids))
 			maps.DeleteFunc(model, func(uid UID, _ Message) bool { return uids.Has(uid) })

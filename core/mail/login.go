@@ -288,8 +288,12 @@ func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
 		if err != nil {
 			return err
 		}
-		list = append(list, client.BatchWrite{PK: keysPartition, SK: item.SortKey, Token: &item.Token,
-			Value: wrapped})
+		list = append(list, client.BatchWrite{
+			PK:    keysPartition,
+			SK:    item.SortKey,
+			Token: &item.Token,
+			Value: wrapped,
+		})
 	}
 	return a.bucket.insertAll(ctx, list)
 }

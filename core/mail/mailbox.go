@@ -54,8 +54,14 @@ type Mailbox struct {
 }
 
 func newMailbox(a *Account, id MailboxID) *Mailbox {
-	return &Mailbox{user: a.user, owner: a, id: id, mutex: rt.NewMutex(a.env), rows: map[string]*logRow{},
-		changed: rt.NewFuture[struct{}](a.env)}
+	return &Mailbox{
+		user:    a.user,
+		owner:   a,
+		id:      id,
+		mutex:   rt.NewMutex(a.env),
+		rows:    map[string]*logRow{},
+		changed: rt.NewFuture[struct{}](a.env),
+	}
 }
 
 // addSession counts a session that has opened the mailbox. The first session starts the watchLog task.
@@ -160,7 +166,9 @@ func (m *Mailbox) publishView(v *View, weight int) {
 	due := weight >= checkpointWeight || (weight > 1 && m.env.Buggify("mail early checkpoint", 0.2))
 	m.lock.Lock()
 	old, changed := m.view, m.changed
-	m.view, m.tailWeight, m.changed = v, weight, rt.NewFuture[struct{}](m.env)
+	m.view = v
+	m.tailWeight = weight
+	m.changed = rt.NewFuture[struct{}](m.env)
 	m.owner.usageStale = m.owner.usageStale || (old != nil && old.Bytes != v.Bytes)
 	due = due && !m.checkpointing
 	m.checkpointing = m.checkpointing || due
@@ -272,7 +280,9 @@ func (m *Mailbox) recentView(ctx context.Context) (*View, error) {
 func (m *Mailbox) WaitForChange(ctx context.Context, seen *View) (*View, error) {
 	for {
 		m.lock.Lock()
-		v, changed, deleted := m.view, m.changed, m.deleted
+		v := m.view
+		changed := m.changed
+		deleted := m.deleted
 		m.lock.Unlock()
 		if deleted {
 			return nil, ErrNoMailbox

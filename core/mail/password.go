@@ -15,8 +15,10 @@ func (a *Account) isOwnerPassword(p *profile, password string) bool {
 	a.lock.Lock()
 	c := a.passwords[a.hashPassword(password)]
 	a.lock.Unlock()
-	owner := profile{Passwords: map[string][]byte{MainPassword: p.Passwords[MainPassword],
-		RecoveryPassword: p.Passwords[RecoveryPassword]}}
+	owner := profile{Passwords: map[string][]byte{
+		MainPassword:     p.Passwords[MainPassword],
+		RecoveryPassword: p.Passwords[RecoveryPassword],
+	}}
 	return a.decryptRoots(&owner, c) != nil
 }
 

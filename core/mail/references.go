@@ -46,9 +46,15 @@ func (s *accountScan) isEvidenceNeeded(m Message) bool {
 // record.
 func (a *Account) scanAccount(ctx context.Context, purged deletionSet) (*accountScan, error) {
 	began := a.env.Wall()
-	s := &accountScan{retentionStart: a.retentionStart(), blobs: map[BlobID]blobReferences{},
-		objects: map[string]bool{}, expiredBoxes: map[MailboxID]bool{}, expiredRecords: map[MailboxID][]Message{},
-		loggedRecords: map[MailboxID][]Message{}, purged: purged}
+	s := &accountScan{
+		retentionStart: a.retentionStart(),
+		blobs:          map[BlobID]blobReferences{},
+		objects:        map[string]bool{},
+		expiredBoxes:   map[MailboxID]bool{},
+		expiredRecords: map[MailboxID][]Message{},
+		loggedRecords:  map[MailboxID][]Message{},
+		purged:         purged,
+	}
 	t, err := a.readTree(ctx)
 	if err != nil {
 		return nil, err

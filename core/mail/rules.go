@@ -97,7 +97,9 @@ func (f *filingTable) destinations() []MailboxID {
 // chooseMailbox returns the mailbox of the first rule that matches a message. Without one, marked spam
 // belongs in Junk and other mail in INBOX.
 func (f *filingTable) chooseMailbox(message []byte) MailboxID {
-	spam, first, budget := isMarkedSpam(message), len(f.Rules), matchBytesMax
+	spam := isMarkedSpam(message)
+	first := len(f.Rules)
+	budget := matchBytesMax
 	for field := range mime.Fields(message) {
 		value, decoded := "", false
 

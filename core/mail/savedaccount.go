@@ -69,8 +69,16 @@ func (a *Account) openSavedAccount(ctx context.Context, archive Archive, formerP
 		return nil, err
 	}
 
-	s := &savedAccount{server: a.server, archive: archive, bucket: bucket, created: p.Created, blobs: snapshot.messages,
-		partitions: map[string][]client.Item{}, checkpoints: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{}}
+	s := &savedAccount{
+		server:      a.server,
+		archive:     archive,
+		bucket:      bucket,
+		created:     p.Created,
+		blobs:       snapshot.messages,
+		partitions:  map[string][]client.Item{},
+		checkpoints: map[string][]byte{},
+		ciphers:     map[keyID]cipher.AEAD{},
+	}
 	for _, e := range snapshot.items {
 		s.partitions[e.PK] = append(s.partitions[e.PK], client.Item{SortKey: e.SK, Values: e.Values})
 	}

@@ -76,8 +76,14 @@ func New(env rt.Env, c Config) *Store {
 		c.ConfirmedDate = env.Wall
 	}
 
-	s := &server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()), coders: coderPool{pool: env.NewPool()},
-		lock: env.NewLock(), users: map[string]*user{}}
+	s := &server{
+		env:    env,
+		config: c,
+		tasks:  rt.NewGroup(env, env.Background()),
+		coders: coderPool{pool: env.NewPool()},
+		lock:   env.NewLock(),
+		users:  map[string]*user{},
+	}
 	s.directory = &directory{server: s, addresses: map[string]cachedAddress{}}
 	return &Store{s}
 }

@@ -102,9 +102,13 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	if !m.consistent && news.Marker == listingMarker {
 		// A listing does not report deletions. Its own rows were read before the new pointer, so they may have
 		// been deleted too, and only the next listing counts.
-		m.rows, m.published, rows = map[string]*logRow{}, false, nil
+		m.rows = map[string]*logRow{}
+		m.published = false
+		rows = nil
 	}
-	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
+	m.marker = news.Marker
+	m.pointer = p
+	m.pointerToken = token
 
 	for _, item := range news.Items {
 		if m.showsDeletion(item) {
@@ -170,7 +174,9 @@ func (m *Mailbox) pollLogOnce(ctx context.Context, wait time.Duration) error {
 	loadErr := waitLoad()
 	if errors.Is(err, client.ErrMarkerExpired) {
 		m.env.Sometimes("mail marker expired", true)
-		m.marker, m.rows, m.published = "", map[string]*logRow{}, false
+		m.marker = ""
+		m.rows = map[string]*logRow{}
+		m.published = false
 		return nil
 	} else if err == nil {
 		err = m.mergePollResult(ctx, news)

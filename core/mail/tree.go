@@ -126,7 +126,9 @@ func (t *mailboxTree) nextUIDValidity() uint32 {
 func (t *mailboxTree) createMailbox(name, use string) *MailboxInfo {
 	t.LastID++
 	i := t.ensureName(name)
-	i.ID, i.UIDValidity, i.SpecialUse = t.LastID, t.nextUIDValidity(), use
+	i.ID = t.LastID
+	i.UIDValidity = t.nextUIDValidity()
+	i.SpecialUse = use
 	return i
 }
 
@@ -147,7 +149,9 @@ func (t *mailboxTree) linkMailbox(name string, box MailboxInfo) error {
 		t.createMailbox(name, box.SpecialUse)
 	} else {
 		i := t.ensureName(name)
-		i.ID, i.UIDValidity, i.SpecialUse = box.ID, box.UIDValidity, box.SpecialUse
+		i.ID = box.ID
+		i.UIDValidity = box.UIDValidity
+		i.SpecialUse = box.SpecialUse
 	}
 	return nil
 }
@@ -194,7 +198,9 @@ func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, er
 		return a.tree, nil
 	}
 
-	a.tree, a.treeExpiry, a.filing = t, a.env.Now()+cacheTTL, decodeFilingTable(value)
+	a.tree = t
+	a.treeExpiry = a.env.Now() + cacheTTL
+	a.filing = decodeFilingTable(value)
 	live := map[MailboxID]bool{}
 	for _, i := range t.Names {
 		live[i.ID] = true

@@ -63,8 +63,12 @@ func (s *server) userByBucket(name string) *user {
 	defer s.lock.Unlock()
 	u := s.users[name]
 	if u == nil {
-		u = &user{server: s, bucket: s.newBucket(name), keyMutex: rt.NewMutex(s.env),
-			appenders: map[MailboxID]*appender{}}
+		u = &user{
+			server:    s,
+			bucket:    s.newBucket(name),
+			keyMutex:  rt.NewMutex(s.env),
+			appenders: map[MailboxID]*appender{},
+		}
 		s.users[name] = u
 	}
 	u.lastActive = s.env.Now()

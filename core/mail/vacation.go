@@ -85,7 +85,9 @@ func (r *Recipient) ClaimVacationReply(ctx context.Context, sender string, messa
 		return nil, err
 	}
 
-	v, now, own := p.Vacation, u.env.Wall().Unix(), []string{p.Address, NormalizeAddress(r.address)}
+	v := p.Vacation
+	now := u.env.Wall().Unix()
+	own := []string{p.Address, NormalizeAddress(r.address)}
 	if v.Text == "" || now < v.Start || (v.End != 0 && now >= v.End) || !deservesReply(sender, own, message) {
 		return nil, nil
 	}

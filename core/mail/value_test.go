@@ -57,12 +57,17 @@ func TestFlags(t *testing.T) {
 //
 //fuzz:others
 func FuzzCheckpoint(f *testing.F) {
-	v := &View{UIDNext: 10, HighestModSeq: 99, expungeHorizon: 3, lastConditional: 7,
+	v := &View{
+		UIDNext:         10,
+		HighestModSeq:   99,
+		expungeHorizon:  3,
+		lastConditional: 7,
 		Messages: NewMessageList([]Message{
 			{2, 100, 99, BlobID{1}, Seen, 5 << 12},
 			{9, 0, 4, BlobID{2}, "", -8},
 		}),
-		expunged: NewMessageList([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}})}
+		expunged: NewMessageList([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}}),
+	}
 	v.computeTotals()
 	seed, err := newCheckpoint(1, v, []checkpointedRow{{Key: "m9", Token: "t", Stamp: 4}}).marshal()
 	if c, failed := decodeCheckpoint(1, seed); errors.Join(err, failed) != nil ||
@@ -94,12 +99,16 @@ func TestReplayInSteps(t *testing.T) {
 			set = subtractUIDs(set, UIDSet{{First: next, Last: 100}}) // a writer names only what it knows
 			switch rapid.IntRange(0, 3).Draw(t, "kind") {
 			case 0:
-				r.First, r.last, r.record.Entries = next, next+4, make([]messageEntry, 4)
+				r.First = next
+				r.last = next + 4
+				r.record.Entries = make([]messageEntry, 4)
 				next += 5
 			case 1:
-				r.record = logRecord{Changed: set,
-					Op:    rapid.SampledFrom([]FlagOp{AddFlags, RemoveFlags, ReplaceFlags}).Draw(t, "op"),
-					Flags: rapid.SampledFrom([]Flags{Seen, "a", "a b"}).Draw(t, "flags")}
+				r.record = logRecord{
+					Changed: set,
+					Op:      rapid.SampledFrom([]FlagOp{AddFlags, RemoveFlags, ReplaceFlags}).Draw(t, "op"),
+					Flags:   rapid.SampledFrom([]Flags{Seen, "a", "a b"}).Draw(t, "flags"),
+				}
 			case 2:
 				r.record.Expunged = set
 			default:

@@ -33,7 +33,10 @@ func (n *Node) K2V() http.Handler { return n.k2v }
 // requests are not traced.
 func (n *Node) InternalEndpoints() (objects, items http.Handler) {
 	s, k := n.s3Config, n.k2vConfig
-	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
+	s.Rates = nil
+	s.Audit = nil
+	s.BucketsMax = 0
+	s.Domain = nil
 	s.Offline = nil // mail must never act on a stale or missing object
 	k.Rates, k.Audit = nil, nil
 	s.Tracer, k.Tracer = nil, nil

@@ -34,8 +34,16 @@ func (n *Node) createAdminComponents(c Config) {
 		isStopping := c.IsStopping != nil && c.IsStopping()
 		return !isStopping && n.checkOwnReadiness() == nil
 	}
-	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
-		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured, Jobs: n.jobs,
+	n.health = health.New(health.Config{
+		Env:                 env,
+		KV:                  c.KV,
+		Disk:                c.Disk,
+		Blocks:              n.blocks,
+		Repair:              n.repair,
+		Cluster:             n.cluster,
+		Endpoint:            n.endpoint,
+		OnMeasure:           n.alerts.StartIfConfigured,
+		Jobs:                n.jobs,
 		Group:               n.group,
 		ListOwnWarnings:     listOwnWarnings,
 		MeasureMetadataDisk: c.MeasureMetadataDisk,
@@ -44,16 +52,42 @@ func (n *Node) createAdminComponents(c Config) {
 		ListCatchingUp:      n.tables.Repairer.NodesCatchingUp,
 		SyncFailure:         n.tables.Repairer.SyncFailure,
 		ListDataFaults:      func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },
-		CheckRepairLimits:   n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace)})
-	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
-		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
-		Inspector: n.inspector, Jobs: n.jobs, OnSuspectedLoss: n.reportSuspectedLoss})
-	n.losses = loss.NewTracker(loss.TrackerConfig{Env: env, KV: c.KV, Tables: n.tables, Objects: n.objects,
-		Inspector: n.inspector, Verifier: n.verifier, Features: n.features})
+		CheckRepairLimits:   n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
+	})
+	n.verifier = verify.New(verify.Config{
+		Env:             env,
+		KV:              c.KV,
+		Identity:        c.Identity,
+		Cluster:         n.cluster,
+		Buckets:         n.buckets,
+		Objects:         n.objects,
+		Items:           n.items,
+		Blocks:          n.blocks,
+		Endpoint:        n.endpoint,
+		Inspector:       n.inspector,
+		Jobs:            n.jobs,
+		OnSuspectedLoss: n.reportSuspectedLoss,
+	})
+	n.losses = loss.NewTracker(loss.TrackerConfig{
+		Env:       env,
+		KV:        c.KV,
+		Tables:    n.tables,
+		Objects:   n.objects,
+		Inspector: n.inspector,
+		Verifier:  n.verifier,
+		Features:  n.features,
+	})
 	n.adminPeers = peer.NewEndpoint(n.endpoint)
-	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
-		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,
-		Check: c.CheckRestart})
+	n.permits = restart.New(restart.Config{
+		Env:       env,
+		Cluster:   n.cluster,
+		Registers: n.registers,
+		Endpoint:  n.endpoint,
+		Group:     n.group,
+		Status:    n.health.Status,
+		Restart:   c.Restart,
+		Check:     c.CheckRestart,
+	})
 }
 
 func (n *Node) reportSuspectedLoss(l object.SuspectedLoss) { n.losses.ReportSuspect(l) }
@@ -100,15 +134,49 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 }
 
 func (n *Node) adminComponents() admin.Components {
-	losses := &loss.Inventory{Env: n.Env(), Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,
-		Items: n.items, Verifier: n.verifier, Tracker: n.losses, IsBlockLost: n.repair.IsLost}
-	return admin.Components{Env: n.Env(), Cluster: n.cluster, Tables: n.tables, Blocks: n.repair, Keys: n.identities,
-		Buckets: n.buckets, Objects: n.objects, Usage: n.quotas, Previews: n.lifecycle, Lifecycle: n.expirer,
-		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,
-		Alerts: n.alerts, Permits: n.permits, Merger: n.merger, Passwords: n.passwords, OIDC: n.oidc, Jobs: n.jobs,
-		Pause: n.pause, Backups: n.BackupLog(), PolicyScan: &n.policyScan,
-		Items: n.items, Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
-		GarbageBytes: n.reclaimer.GarbageBytes, CheckPort: n.transport.CheckPort, MailKey: mailReservation.Owner}
+	losses := &loss.Inventory{
+		Env:         n.Env(),
+		Tables:      n.tables,
+		Buckets:     n.buckets,
+		Inspector:   n.inspector,
+		Items:       n.items,
+		Verifier:    n.verifier,
+		Tracker:     n.losses,
+		IsBlockLost: n.repair.IsLost,
+	}
+	return admin.Components{
+		Env:          n.Env(),
+		Cluster:      n.cluster,
+		Tables:       n.tables,
+		Blocks:       n.repair,
+		Keys:         n.identities,
+		Buckets:      n.buckets,
+		Objects:      n.objects,
+		Usage:        n.quotas,
+		Previews:     n.lifecycle,
+		Lifecycle:    n.expirer,
+		Webhooks:     n.notifier,
+		Replicator:   n.replicator,
+		Health:       n.health,
+		Verifier:     n.verifier,
+		Losses:       losses,
+		Alerts:       n.alerts,
+		Permits:      n.permits,
+		Merger:       n.merger,
+		Passwords:    n.passwords,
+		OIDC:         n.oidc,
+		Jobs:         n.jobs,
+		Pause:        n.pause,
+		Backups:      n.BackupLog(),
+		PolicyScan:   &n.policyScan,
+		Items:        n.items,
+		Tracer:       n.tracer,
+		Peers:        n.adminPeers,
+		CodeEnabled:  n.blocks.CodeEnabled,
+		GarbageBytes: n.reclaimer.GarbageBytes,
+		CheckPort:    n.transport.CheckPort,
+		MailKey:      mailReservation.Owner,
+	}
 }
 
 // OperatorS3 returns a new endpoint for the S3 requests of operators, for admin.Config.S3.

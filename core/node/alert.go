@@ -25,9 +25,18 @@ func (n *Node) lazyStatus(c Config) func() *admin.Handler {
 // createAlertWorker creates the worker that turns the warnings of the admin API's status into alerts.
 func (n *Node) createAlertWorker(c Config, status func() *admin.Handler) {
 	env := wallClockEnv{n.env, n.clock.Estimate}
-	n.alerts = alert.New(alert.Config{Env: env, KV: c.KV, Files: n.buckets.Cluster(), Members: n.cluster,
-		Features: n.features,
-		Endpoint: n.endpoint, Group: n.group, Sender: c.AlertSender, NodeName: c.Name, IsPaused: n.pause.MayBeRehearsal,
+	n.alerts = alert.New(alert.Config{
+		Env:            env,
+		KV:             c.KV,
+		Files:          n.buckets.Cluster(),
+		Members:        n.cluster,
+		Features:       n.features,
+		Endpoint:       n.endpoint,
+		Group:          n.group,
+		Sender:         c.AlertSender,
+		NodeName:       c.Name,
+		IsPaused:       n.pause.MayBeRehearsal,
 		LocalWarnings:  func(ctx context.Context) (health.Warnings, error) { return status().LocalWarnings(ctx) },
-		StatusWarnings: func(ctx context.Context) (health.Warnings, error) { return status().StatusWarnings(ctx) }})
+		StatusWarnings: func(ctx context.Context) (health.Warnings, error) { return status().StatusWarnings(ctx) },
+	})
 }

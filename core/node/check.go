@@ -126,8 +126,14 @@ func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 		return report, ctx.Err()
 	}
 
-	checker := local.OfflineChecker{Env: c.Env, KV: c.KV, Rows: rows.blocks, Disk: c.Disk, Content: c.Content,
-		Fault: report.AddFault}
+	checker := local.OfflineChecker{
+		Env:     c.Env,
+		KV:      c.KV,
+		Rows:    rows.blocks,
+		Disk:    c.Disk,
+		Content: c.Content,
+		Fault:   report.AddFault,
+	}
 	if c.Leaks {
 		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContentInStore(c.KV, ref) }
 	}

@@ -21,8 +21,10 @@ import (
 	"granary/sim/world"
 )
 
-var adminConfig = admin.Config{ProcessInfo: func(context.Context) (p nodeinfo.Process) { return p },
-	Ready: func() error { return nil }}
+var adminConfig = admin.Config{
+	ProcessInfo: func(context.Context) (p nodeinfo.Process) { return p },
+	Ready:       func() error { return nil },
+}
 
 // adminCluster is a cluster of three nodes, 20 ms apart, that is driven through the admin API.
 type adminCluster struct {
@@ -134,22 +136,43 @@ func TestParallelCommands(t *testing.T) {
 	}{
 		{commands: each("POST", "identities", `{"id":"user/u#"}`), count: principals},
 		{commands: each("POST", photos+"allow", prefixGrant), count: principals, want: 6},
-		{commands: slices.Concat(each("POST", photos+"deny", prefixGrant)[:3],
-			each("DELETE", "identities/user%2Fu#", "")[3:]), count: principals},
-		{commands: each("POST", photos+"tags", `{"set":{"t#":"v"}}`), want: 6,
-			count: func(b bucket.Bucket) int { return len(b.Tags) }},
-		{commands: each("POST", photos+"cors/rules", `{"AllowedOrigins":["https://o#"],"AllowedMethods":["GET"]}`),
-			want: 6, count: func(b bucket.Bucket) int { return len(b.CORS) }},
-		{commands: each("POST", photos+"lifecycle/rules", `{"prefix":"p#/","days":1}`), want: 6,
-			count: func(b bucket.Bucket) int { return len(b.Lifecycle) }},
-		{commands: each("PUT", photos+"notifications", `{"url":"https://hook#.example.org"}`), want: 6,
-			count: func(b bucket.Bucket) int { return len(b.PrivateWebhooks) }},
-		{commands: []command{{"PUT", photos + "quota", `{"quota_bytes":1}`},
-			{"PUT", photos + "quota", `{"quota_objects":1}`}}, want: 2,
-			count: func(b bucket.Bucket) int { return int(b.Quota.Bytes + b.Quota.Objects) }},
-		{commands: []command{{"POST", photos + "deny", `{"key":"user/anna","read":true}`},
-			{"POST", photos + "deny", `{"key":"user/anna","write":true}`}}, want: 1,
-			count: func(b bucket.Bucket) int { return len(b.Grants) }},
+		{
+			commands: slices.Concat(each("POST", photos+"deny", prefixGrant)[:3],
+				each("DELETE", "identities/user%2Fu#", "")[3:]),
+			count: principals,
+		},
+		{
+			commands: each("POST", photos+"tags", `{"set":{"t#":"v"}}`),
+			want:     6,
+			count:    func(b bucket.Bucket) int { return len(b.Tags) },
+		},
+		{
+			commands: each("POST", photos+"cors/rules", `{"AllowedOrigins":["https://o#"],"AllowedMethods":["GET"]}`),
+			want:     6,
+			count:    func(b bucket.Bucket) int { return len(b.CORS) },
+		},
+		{
+			commands: each("POST", photos+"lifecycle/rules", `{"prefix":"p#/","days":1}`),
+			want:     6,
+			count:    func(b bucket.Bucket) int { return len(b.Lifecycle) },
+		},
+		{
+			commands: each("PUT", photos+"notifications", `{"url":"https://hook#.example.org"}`),
+			want:     6,
+			count:    func(b bucket.Bucket) int { return len(b.PrivateWebhooks) },
+		},
+		{
+			commands: []command{{"PUT", photos + "quota", `{"quota_bytes":1}`},
+				{"PUT", photos + "quota", `{"quota_objects":1}`}},
+			want:  2,
+			count: func(b bucket.Bucket) int { return int(b.Quota.Bytes + b.Quota.Objects) },
+		},
+		{
+			commands: []command{{"POST", photos + "deny", `{"key":"user/anna","read":true}`},
+				{"POST", photos + "deny", `{"key":"user/anna","write":true}`}},
+			want:  1,
+			count: func(b bucket.Bucket) int { return len(b.Grants) },
+		},
 	}
 
 	for _, mutant := range sched.MutantsToTest("edit lock: edits are not serialized") {
@@ -176,46 +199,52 @@ func TestEditsOfOutdatedValues(t *testing.T) {
 		mutant string
 		holds  func(*adminCluster) bool
 	}{
-		{mutant: "admin: the previous value is not checked", holds: func(w *adminCluster) bool {
-			w.mustSend(command{"POST", "buckets/photos/website/edit", `{"index":"a","previous":null}`})
-			w.mustSend(command{"POST", "buckets/photos/lifecycle/edit", `{"id":"r","days":1,"previous":null}`})
-			outdated := w.sendTogether(command{"PUT", "buckets/photos/policy", `{"previous":null}`},
-				command{"POST", "buckets/photos/website/edit", `{"index":"b","previous":{"index":"c"}}`},
-				command{"POST", "buckets/photos/lifecycle/edit", `{"id":"r","days":2,"previous":null}`},
-				command{"POST", "buckets/photos/lifecycle/remove", `{"id":"r","previous":{"id":"r","days":3}}`})
-			if slices.ContainsFunc(outdated, func(r *httptest.ResponseRecorder) bool { return r.Code != 409 }) {
-				return false
-			}
-			w.mustSend(command{"PUT", "buckets/photos/policy", `{"previous":` + w.photos().Policy.Document() + `}`},
-				command{"POST", "buckets/photos/lifecycle/remove", `{"id":"r","previous":{"days":1,"id":"r"}}`})
-			return true
-		}},
-		{mutant: "admin: an import writes the local copy back", holds: func(w *adminCluster) bool {
-			const key = `{"id":"GKAPP","secret":"0123456789abcdef0123456789abcdef","name":"%s"}`
-			w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, "old")})
-			w.run(time.Second)
-
-			w.Machines[1].Node.Tables().StoreLocallyFirstForTest() // so that it has the quota before node 0 does
-
-			// The quota changes at successive moments of the import, and so also after node 0 has caught up.
-			for quota := int64(1); quota <= 8; quota++ {
-				m, name := w.Machines[1], fmt.Sprint("new", quota)
-				m.Env.Go("set the quota", func() {
-					ctx := m.Env.Background()
-					_ = m.Env.Sleep(ctx, time.Duration(quota-1)*6*time.Millisecond)
-					if _, err := m.Node.Buckets().SetKeyQuota(ctx, "GKAPP", quota); err != nil {
-						w.t.Error(err)
-					}
-				})
-				w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, name)})
-				w.run(time.Second)
-				k, _ := w.Machines[0].Node.Identities().LocalKey("GKAPP")
-				if k.Name != name || k.QuotaBytes != quota {
+		{
+			mutant: "admin: the previous value is not checked",
+			holds: func(w *adminCluster) bool {
+				w.mustSend(command{"POST", "buckets/photos/website/edit", `{"index":"a","previous":null}`})
+				w.mustSend(command{"POST", "buckets/photos/lifecycle/edit", `{"id":"r","days":1,"previous":null}`})
+				outdated := w.sendTogether(command{"PUT", "buckets/photos/policy", `{"previous":null}`},
+					command{"POST", "buckets/photos/website/edit", `{"index":"b","previous":{"index":"c"}}`},
+					command{"POST", "buckets/photos/lifecycle/edit", `{"id":"r","days":2,"previous":null}`},
+					command{"POST", "buckets/photos/lifecycle/remove", `{"id":"r","previous":{"id":"r","days":3}}`})
+				if slices.ContainsFunc(outdated, func(r *httptest.ResponseRecorder) bool { return r.Code != 409 }) {
 					return false
 				}
-			}
-			return true
-		}},
+				w.mustSend(command{"PUT", "buckets/photos/policy", `{"previous":` + w.photos().Policy.Document() + `}`},
+					command{"POST", "buckets/photos/lifecycle/remove", `{"id":"r","previous":{"days":1,"id":"r"}}`})
+				return true
+			},
+		},
+		{
+			mutant: "admin: an import writes the local copy back",
+			holds: func(w *adminCluster) bool {
+				const key = `{"id":"GKAPP","secret":"0123456789abcdef0123456789abcdef","name":"%s"}`
+				w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, "old")})
+				w.run(time.Second)
+
+				w.Machines[1].Node.Tables().StoreLocallyFirstForTest() // so that it has the quota before node 0 does
+
+				// The quota changes at successive moments of the import, and so also after node 0 has caught up.
+				for quota := int64(1); quota <= 8; quota++ {
+					m, name := w.Machines[1], fmt.Sprint("new", quota)
+					m.Env.Go("set the quota", func() {
+						ctx := m.Env.Background()
+						_ = m.Env.Sleep(ctx, time.Duration(quota-1)*6*time.Millisecond)
+						if _, err := m.Node.Buckets().SetKeyQuota(ctx, "GKAPP", quota); err != nil {
+							w.t.Error(err)
+						}
+					})
+					w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, name)})
+					w.run(time.Second)
+					k, _ := w.Machines[0].Node.Identities().LocalKey("GKAPP")
+					if k.Name != name || k.QuotaBytes != quota {
+						return false
+					}
+				}
+				return true
+			},
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(c.mutant) {
 			if holds := c.holds(newAdminCluster(t, mutant)); holds != (mutant == "") {

@@ -131,9 +131,15 @@ type worker interface {
 func Open(ctx context.Context, c Config) (*Node, error) {
 	commits := &watchedStore{Store: c.KV, env: c.Env, lastDiskProgress: c.LastKVProgress}
 	c.KV = commits
-	n := &Node{env: c.Env, kv: &commitCountingStore{Store: c.KV}, onRollback: c.OnRollback,
-		group: rt.NewGroup(c.Env, c.Env.Background()), recordLevel: c.RecordLevel, commits: commits,
-		dataDirWatchdog: c.DataDirWatchdog}
+	n := &Node{
+		env:             c.Env,
+		kv:              &commitCountingStore{Store: c.KV},
+		onRollback:      c.OnRollback,
+		group:           rt.NewGroup(c.Env, c.Env.Background()),
+		recordLevel:     c.RecordLevel,
+		commits:         commits,
+		dataDirWatchdog: c.DataDirWatchdog,
+	}
 	if n.onRollback == nil {
 		n.onRollback = func(error) {}
 	}
@@ -171,12 +177,22 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		addr = c.Transport.Addr()
 	}
 
-	n.cluster, err = membership.Open(membership.Config{Env: c.Env, Store: n.kv, Clock: n.clock,
-		Group: n.group, Identity: c.Identity,
-		Self:    membership.MemberInfo{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
-		StoreID: n.storeID.ID, Incarnation: n.currentIncarnation, BaseSeq: n.storeID.Base, UncountedStore: c.KV,
-		OnRollback: n.handleRollback, Program: c.Program, RecordLevel: n.raiseStoreLevel,
-		CheckDataFits: n.checkDataFits})
+	n.cluster, err = membership.Open(membership.Config{
+		Env:            c.Env,
+		Store:          n.kv,
+		Clock:          n.clock,
+		Group:          n.group,
+		Identity:       c.Identity,
+		Self:           membership.MemberInfo{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
+		StoreID:        n.storeID.ID,
+		Incarnation:    n.currentIncarnation,
+		BaseSeq:        n.storeID.Base,
+		UncountedStore: c.KV,
+		OnRollback:     n.handleRollback,
+		Program:        c.Program,
+		RecordLevel:    n.raiseStoreLevel,
+		CheckDataFits:  n.checkDataFits,
+	})
 	if err != nil {
 		return nil, err
 	}

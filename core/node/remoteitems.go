@@ -22,9 +22,15 @@ type remoteItems struct {
 func remoteItemsDialer(env rt.Env) func(bucket.ReplicationTarget, outbound.Client) replication.RemoteItems {
 	return func(to bucket.ReplicationTarget, http outbound.Client) replication.RemoteItems {
 		http = outbound.WithStallTimeout(env, http, outbound.StallTimeout)
-		return &remoteItems{client.Client{HTTP: http, Endpoint: to.K2VEndpoint, Bucket: to.Bucket,
-			Region: cmp.Or(to.Region, "us-east-1"), Key: auth.KeyID(to.Key), Secret: auth.Secret(to.Secret),
-			Now: env.Wall}}
+		return &remoteItems{client.Client{
+			HTTP:     http,
+			Endpoint: to.K2VEndpoint,
+			Bucket:   to.Bucket,
+			Region:   cmp.Or(to.Region, "us-east-1"),
+			Key:      auth.KeyID(to.Key),
+			Secret:   auth.Secret(to.Secret),
+			Now:      env.Wall,
+		}}
 	}
 }
 

@@ -91,8 +91,12 @@ func ReadIncarnation(r kv.Reader) (inc membership.StoreIncarnation, err error) {
 // currentIncarnation returns the store's ID, boot count, nonce and commit count, which the node sends in
 // pings so that peers can detect a rollback.
 func (n *Node) currentIncarnation() membership.StoreIncarnation {
-	return membership.StoreIncarnation{Store: n.storeID.ID, Boot: n.storeID.Boot, Nonce: n.storeID.Nonce,
-		Seq: n.kv.commits.Load()}
+	return membership.StoreIncarnation{
+		Store: n.storeID.ID,
+		Boot:  n.storeID.Boot,
+		Nonce: n.storeID.Nonce,
+		Seq:   n.kv.commits.Load(),
+	}
 }
 
 // handleRollback gives a rolled-back store a new identity and asks the caller to reopen the node. Peers then

@@ -12,8 +12,13 @@ import (
 // createPauseDetector creates the detector for pauses of virtual machines, and connects it to pings and hellos.
 // Below membership.FeaturePauseReports, pings name no run, so nothing is recorded and no report is sent.
 func (n *Node) createPauseDetector(c Config, hooks *rpc.Hooks) {
-	n.pauseDetector = vmpause.New(vmpause.Config{Env: c.Env, Run: max(n.storeID.Nonce, 1),
-		Describe: n.cluster.Describe, Restart: c.RestartAfterPause, LimitResetsAt: c.PauseLimitResetsAt})
+	n.pauseDetector = vmpause.New(vmpause.Config{
+		Env:           c.Env,
+		Run:           max(n.storeID.Nonce, 1),
+		Describe:      n.cluster.Describe,
+		Restart:       c.RestartAfterPause,
+		LimitResetsAt: c.PauseLimitResetsAt,
+	})
 
 	// The holder of a join token can connect too, and must not be able to restart the node.
 	isMember := func(id rt.NodeID) bool { return slices.Contains(n.cluster.MemberIDs(), id) }

@@ -112,7 +112,9 @@ func (g *Group) Wait() error {
 // Errors: a PanicError if f panicked; otherwise f's error for the lowest index.
 func Each(ctx context.Context, env Env, name string, concurrency, n int,
 	f func(ctx context.Context, i int) error) error {
-	errs, lock, next := make([]error, n), env.NewLock(), 0
+	errs := make([]error, n)
+	lock := env.NewLock()
+	next := 0
 	nextIndex := func() (i int) {
 		lock.Lock()
 		defer lock.Unlock()

@@ -110,7 +110,9 @@ func (f *Future[T]) Set(val T, err error) bool {
 	if f.set {
 		return false
 	}
-	f.set, f.val, f.err = true, val, err
+	f.set = true
+	f.val = val
+	f.err = err
 	f.waiters.wakeAll()
 	return true
 }

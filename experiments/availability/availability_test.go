@@ -17,7 +17,10 @@ import (
 // reduced returns the parameters of a run of a few seconds.
 func reduced() params {
 	p := defaultParams()
-	p.failAt, p.recoverAt, p.duration, p.seeds = 2*time.Second, 6*time.Second, 8*time.Second, 2
+	p.failAt = 2 * time.Second
+	p.recoverAt = 6 * time.Second
+	p.duration = 8 * time.Second
+	p.seeds = 2
 	return p
 }
 

@@ -34,11 +34,18 @@ func openGranary(p params, t netsim.Topology) (*systemUnderTest, error) {
 		}
 		zones[m.Zone] = append(zones[m.Zone], i)
 	}
-	s3 := &s3client{client: w.S3Client(key, testbed.DefaultTimeout), machine: zones[order[clientZone]][0],
-		value: make([]byte, p.objectSize)}
+	s3 := &s3client{
+		client:  w.S3Client(key, testbed.DefaultTimeout),
+		machine: zones[order[clientZone]][0],
+		value:   make([]byte, p.objectSize),
+	}
 	failing := zones[order[0]]
 	return &systemUnderTest{
-		name: "granary", sched: w.Sched, env: w.Env, run: w.Do, request: s3.sendRequest,
+		name:    "granary",
+		sched:   w.Sched,
+		env:     w.Env,
+		run:     w.Do,
+		request: s3.sendRequest,
 		failZone: func() {
 			for _, i := range failing {
 				w.Crash(w.Machines[i])

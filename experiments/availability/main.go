@@ -22,8 +22,16 @@ type params struct {
 
 // defaultParams returns the parameters of the committed data.
 func defaultParams() params {
-	return params{seed: 1, topology: "3dc-100ms", interval: 100 * time.Millisecond, failAt: 10 * time.Second,
-		recoverAt: 20 * time.Second, duration: 30 * time.Second, objectSize: 256, seeds: 50}
+	return params{
+		seed:       1,
+		topology:   "3dc-100ms",
+		interval:   100 * time.Millisecond,
+		failAt:     10 * time.Second,
+		recoverAt:  20 * time.Second,
+		duration:   30 * time.Second,
+		objectSize: 256,
+		seeds:      50,
+	}
 }
 
 func main() {

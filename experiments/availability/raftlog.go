@@ -17,7 +17,10 @@ func openRaftlog(p params, t netsim.Topology) (*systemUnderTest, error) {
 	client, leader := w.Machines[clientZone].Name, w.Machines[0]
 	value := make([]byte, p.objectSize)
 	return &systemUnderTest{
-		name: "raft log", sched: w.Sched, env: w.Env, run: w.Do,
+		name:  "raft log",
+		sched: w.Sched,
+		env:   w.Env,
+		run:   w.Do,
 		request: func(operation, key string) error {
 			return w.RunOn(client, testbed.DefaultTimeout, func(ctx context.Context, s testbed.Store) error {
 				if operation == put {

@@ -64,7 +64,10 @@ func outagesCSV(runs [][]requestSample) []byte {
 			if o.runs == 0 {
 				o.peakMin = d
 			}
-			o.runs, o.peakSum, o.peakMin, o.peakMax = o.runs+1, o.peakSum+d, min(o.peakMin, d), max(o.peakMax, d)
+			o.runs = o.runs + 1
+			o.peakSum = o.peakSum + d
+			o.peakMin = min(o.peakMin, d)
+			o.peakMax = max(o.peakMax, d)
 		}
 	}
 	var text bytes.Buffer

@@ -22,8 +22,13 @@ func TestOutputIsDeterministic(t *testing.T) {
 	tables := func() string {
 		var cells [][]*run
 		for _, system := range []string{granary, raftTry, raftQueue} {
-			cells = append(cells, []*run{{runConfig: runConfig{system: system, seed: 3, clients: 2, shared: true,
-				window: 6 * time.Second}}})
+			cells = append(cells, []*run{{runConfig: runConfig{
+				system:  system,
+				seed:    3,
+				clients: 2,
+				shared:  true,
+				window:  6 * time.Second,
+			}}})
 		}
 		for _, cell := range cells {
 			if err := measureAll(cell); err != nil {
@@ -43,8 +48,13 @@ func TestDetectsLockHeldTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{runConfig: runConfig{system: raftTry, clients: 2, shared: true, failedZone: noFailure,
-		window: time.Second}}
+	r := &run{runConfig: runConfig{
+		system:     raftTry,
+		clients:    2,
+		shared:     true,
+		failedZone: noFailure,
+		window:     time.Second,
+	}}
 	s, err := openRaft(r, topology)
 	if err != nil {
 		t.Fatal(err)
@@ -61,8 +71,14 @@ func TestDetectsLockHeldTwice(t *testing.T) {
 // it. Each refused attempt reads the row, and may try to complete the holder's pending write.
 func TestContendedLockMakesProgress(t *testing.T) {
 	testtier.SkipSlow(t)
-	r := &run{runConfig: runConfig{system: granary, seed: 1, clients: 32, shared: true, failedZone: noFailure,
-		window: time.Second}}
+	r := &run{runConfig: runConfig{
+		system:     granary,
+		seed:       1,
+		clients:    32,
+		shared:     true,
+		failedZone: noFailure,
+		window:     time.Second,
+	}}
 	if err := r.measure(); err != nil {
 		t.Fatalf("%.200s", err)
 	}

@@ -43,12 +43,18 @@ func openGranary(r *run, t netsim.Topology) (*lockService, error) {
 		}
 		s.zones[at] = append(s.zones[at], i)
 	}
-	return &lockService{sched: w.Sched, env: w.Env, do: w.Do, acquire: s.acquireLock, release: s.releaseLock,
+	return &lockService{
+		sched:   w.Sched,
+		env:     w.Env,
+		do:      w.Do,
+		acquire: s.acquireLock,
+		release: s.releaseLock,
 		failZone: func(zone int) {
 			for _, i := range s.zones[zone] {
 				w.Crash(w.Machines[i])
 			}
-		}}, nil
+		},
+	}, nil
 }
 
 // acquireLock creates the lock object if it does not exist, and returns its ETag as the token.

@@ -22,8 +22,13 @@ type params struct {
 
 // defaultParams returns the parameters of the committed data.
 func defaultParams() params {
-	return params{seed: 1, clients: []int{1, 2, 4, 8, 16}, warmUp: 3 * time.Second, window: 15 * time.Second,
-		seeds: 3}
+	return params{
+		seed:    1,
+		clients: []int{1, 2, 4, 8, 16},
+		warmUp:  3 * time.Second,
+		window:  15 * time.Second,
+		seeds:   3,
+	}
 }
 
 func main() {
@@ -44,8 +49,10 @@ func writeResults(dir string, p params) error {
 	if err := measureAll(slices.Concat(append(faultFree, failing...)...)); err != nil {
 		return err
 	}
-	for name, text := range map[string][]byte{"data.csv": contentionCSV(faultFree),
-		"outages.csv": outagesCSV(failing)} {
+	for name, text := range map[string][]byte{
+		"data.csv":    contentionCSV(faultFree),
+		"outages.csv": outagesCSV(failing),
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o644); err != nil {
 			return err
 		}

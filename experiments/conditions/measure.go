@@ -71,7 +71,10 @@ type lockClient struct {
 }
 
 var systems = map[string]func(*run, netsim.Topology) (*lockService, error){
-	granary: openGranary, raftTry: openRaft, raftQueue: openRaft}
+	granary:   openGranary,
+	raftTry:   openRaft,
+	raftQueue: openRaft,
+}
 
 // measure starts the plan's system and runs the clients against it.
 func (r *run) measure() error {
@@ -101,8 +104,12 @@ func (r *run) runClients(s *lockService) error {
 		holders := map[string]*lockClient{}
 		g := rt.NewGroup(s.env, ctx)
 		for i := range r.clients {
-			c := &lockClient{run: r, zone: r.zoneOf(i), number: i,
-				rand: s.sched.Rand(fmt.Sprintf("client %d", i))}
+			c := &lockClient{
+				run:    r,
+				zone:   r.zoneOf(i),
+				number: i,
+				rand:   s.sched.Rand(fmt.Sprintf("client %d", i)),
+			}
 			lock := "lock"
 			if !r.shared {
 				lock = fmt.Sprintf("lock-%d", i)
@@ -148,8 +155,12 @@ func (c *lockClient) acquireAndRelease(ctx context.Context, s *lockService, lock
 	}
 	holders[lock] = c
 	if now >= zero {
-		c.run.acquisitions = append(c.run.acquisitions, acquisition{zone: c.zone, at: now - zero, latency: now - begin,
-			attempts: tries})
+		c.run.acquisitions = append(c.run.acquisitions, acquisition{
+			zone:     c.zone,
+			at:       now - zero,
+			latency:  now - begin,
+			attempts: tries,
+		})
 	}
 	// Other clients may run now, and must not get the lock.
 	if err := s.env.Sleep(ctx, time.Millisecond); err != nil {

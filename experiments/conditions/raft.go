@@ -28,7 +28,10 @@ func openRaft(r *run, t netsim.Topology) (*lockService, error) {
 			return f(ctx, s.(raftlog.Locker))
 		})
 	}
-	return &lockService{sched: w.Sched, env: w.Env, do: w.Do,
+	return &lockService{
+		sched:    w.Sched,
+		env:      w.Env,
+		do:       w.Do,
 		failZone: func(zone int) { w.Crash(w.Machines[zone]) },
 		acquire: func(c *lockClient, lock string) (token string, err error) {
 			err = on(c, func(ctx context.Context, l raftlog.Locker) error {
@@ -48,5 +51,6 @@ func openRaft(r *run, t netsim.Topology) (*lockService, error) {
 				}
 				return l.Unlock(ctx, lock, id)
 			})
-		}}, nil
+		},
+	}, nil
 }

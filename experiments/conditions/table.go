@@ -22,7 +22,10 @@ func (p params) contentionRuns() (cells [][]*run) {
 			var cell []*run
 			for first := range zoneCount {
 				one := like
-				one.seed, one.clients, one.shared, one.firstZone = p.seed+uint64(first), clients, true, first
+				one.seed = p.seed + uint64(first)
+				one.clients = clients
+				one.shared = true
+				one.firstZone = first
 				cell = append(cell, &run{runConfig: one})
 			}
 			cells = append(cells, cell)
@@ -75,7 +78,9 @@ type lockStats struct {
 }
 
 func summarizeRuns(cell []*run, at int) (s lockStats) {
-	taken, attempts, seconds := 0, 0, 0.0
+	taken := 0
+	attempts := 0
+	seconds := 0.0
 	for _, r := range cell {
 		hasClients := false
 		for i := range r.clients {
@@ -111,8 +116,15 @@ func (p params) failureRuns() (cells [][]*run) {
 			for _, shared := range []bool{false, true} {
 				var cell []*run
 				for i := range p.seeds {
-					cell = append(cell, &run{runConfig: runConfig{system: system, seed: p.seed + uint64(i),
-						clients: zoneCount - 1, shared: shared, failedZone: lost, warmUp: p.warmUp, window: p.window}})
+					cell = append(cell, &run{runConfig: runConfig{
+						system:     system,
+						seed:       p.seed + uint64(i),
+						clients:    zoneCount - 1,
+						shared:     shared,
+						failedZone: lost,
+						warmUp:     p.warmUp,
+						window:     p.window,
+					}})
 				}
 				cells = append(cells, cell)
 			}

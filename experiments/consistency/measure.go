@@ -171,8 +171,11 @@ func (c client) readValue(level table.Consistency) (value int, took time.Duratio
 // object does not exist.
 func (c client) sendRequest(method string, level table.Consistency, content []byte) (answer []byte, took time.Duration,
 	err error) {
-	req := wire.Request{Method: method, Target: "/bench/object",
-		Header: http.Header{"X-Granary-Consistency": {level.String()}}}
+	req := wire.Request{
+		Method: method,
+		Target: "/bench/object",
+		Header: http.Header{"X-Granary-Consistency": {level.String()}},
+	}
 	if content != nil {
 		req.Body, req.Length = bytes.NewReader(content), int64(len(content))
 	}

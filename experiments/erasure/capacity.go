@@ -32,8 +32,11 @@ func capacityCSV() (string, error) {
 		in := plan.ReportInput{Params: layout.DefaultParams()}
 		for z, nodes := range c.zones {
 			for n, capacity := range nodes {
-				in.Roles = append(in.Roles, layout.Role{Node: layout.NodeIDFromName(fmt.Sprint(z, "-", n)),
-					Zone: layout.ZoneName(fmt.Sprint("zone", z)), Capacity: capacity * terabyte})
+				in.Roles = append(in.Roles, layout.Role{
+					Node:     layout.NodeIDFromName(fmt.Sprint(z, "-", n)),
+					Zone:     layout.ZoneName(fmt.Sprint("zone", z)),
+					Capacity: capacity * terabyte,
+				})
 			}
 		}
 		report, err := plan.BuildReport(in)

@@ -22,8 +22,14 @@ type failureRates struct {
 
 // assumedRates returns the rates for uplinks of the given speed, half of which a rebuild gets.
 func assumedRates(mbit float64) failureRates {
-	return failureRates{objectBytes: 8e12, disk: 0.03, zone: 0.005, replacement: 7.0 / 365,
-		repairRate: mbit * 1e6 / 8 / 2, unreadableAt: 8e-15}
+	return failureRates{
+		objectBytes:  8e12,
+		disk:         0.03,
+		zone:         0.005,
+		replacement:  7.0 / 365,
+		repairRate:   mbit * 1e6 / 8 / 2,
+		unreadableAt: 8e-15,
+	}
 }
 
 // scheme is a way to store data on equal nodes, with at most one fragment of a block in each zone. Full copies have

@@ -22,7 +22,8 @@ func TestChainMatchesRAID5Formula(t *testing.T) {
 
 func TestPublishedTablesAreCurrent(t *testing.T) {
 	for file, compute := range map[string]func() (string, error){
-		"capacity.csv": capacityCSV, "durability.csv": durabilityCSV,
+		"capacity.csv":   capacityCSV,
+		"durability.csv": durabilityCSV,
 	} {
 		text, err := compute()
 		if err != nil {

@@ -46,9 +46,15 @@ func newCluster(seed uint64) (*world.World, func(zone int) *client.Client, error
 	}
 	key, err := w.MakeBucket("bucket")
 	return w, func(zone int) *client.Client {
-		return &client.Client{HTTP: w.K2VHTTPClient(zone % len(w.Machines)), Endpoint: "http://sim",
-			Bucket: "bucket",
-			Region: world.Region, Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: w.Env.Wall}
+		return &client.Client{
+			HTTP:     w.K2VHTTPClient(zone % len(w.Machines)),
+			Endpoint: "http://sim",
+			Bucket:   "bucket",
+			Region:   world.Region,
+			Key:      auth.KeyID(key.ID),
+			Secret:   auth.Secret(key.Secret),
+			Now:      w.Env.Wall,
+		}
 	}, err
 }
 

@@ -44,10 +44,20 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 	}
 	round := quorum * 105 / 100
 	limits := map[int64]map[s3lat.Operation]time.Duration{
-		smallSize: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.GetObject: round,
-			s3lat.PutObject: round, s3lat.RemoveObject: round},
-		mediumSize: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.RemoveObject: round,
-			s3lat.GetFirstByte: quorum * 110 / 100, s3lat.PutLastByte: 125 * ms},
+		smallSize: {
+			s3lat.ListBuckets:  3 * ms,
+			s3lat.ListObjects:  round,
+			s3lat.GetObject:    round,
+			s3lat.PutObject:    round,
+			s3lat.RemoveObject: round,
+		},
+		mediumSize: {
+			s3lat.ListBuckets:  3 * ms,
+			s3lat.ListObjects:  round,
+			s3lat.RemoveObject: round,
+			s3lat.GetFirstByte: quorum * 110 / 100,
+			s3lat.PutLastByte:  125 * ms,
+		},
 	}
 	for _, plan := range latencyPlans(s3lat.BaseOperations) {
 		t.Run(fmt.Sprintf("size=%d,idle=%v", plan.Size, plan.Idle), func(t *testing.T) {

@@ -69,9 +69,21 @@ func publishedRows(topology string) (rows []s3lat.Row) {
 	for _, op := range s3lat.BaseOperations {
 		for i, system := range []string{"Garage 0.5", "MinIO 2021-11"} {
 			mean := means[op][i] * time.Millisecond
-			rows = append(rows, s3lat.Row{RowKey: s3lat.RowKey{Source: s3lat.Published, System: system,
-				Topology: topology, Operation: op, Size: smallSize}, Mean: mean, Min: mean, Max: mean,
-				P50: mean, P99: mean, RTT: 100 * time.Millisecond})
+			rows = append(rows, s3lat.Row{
+				RowKey: s3lat.RowKey{
+					Source:    s3lat.Published,
+					System:    system,
+					Topology:  topology,
+					Operation: op,
+					Size:      smallSize,
+				},
+				Mean: mean,
+				Min:  mean,
+				Max:  mean,
+				P50:  mean,
+				P99:  mean,
+				RTT:  100 * time.Millisecond,
+			})
 		}
 	}
 	return rows

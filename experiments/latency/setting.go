@@ -39,8 +39,11 @@ func talkSetting() setting { return uniformSetting(talkReplicas, talkRTT, talkJi
 
 // uniformSetting returns a setting with one zone for each replica.
 func uniformSetting(replicas int, rtt, jitter time.Duration) setting {
-	return setting{topology: uniformZones(replicas, rtt, jitter), replicas: replicas,
-		network: fmt.Sprintf("round trip %v ± %v", rtt, jitter)}
+	return setting{
+		topology: uniformZones(replicas, rtt, jitter),
+		replicas: replicas,
+		network:  fmt.Sprintf("round trip %v ± %v", rtt, jitter),
+	}
 }
 
 // uniformZones returns zones of two nodes, between which a round trip takes rtt ± jitter.

@@ -25,8 +25,12 @@ func (e *experiment) measureDistance() error {
 			return err
 		}
 		defer p.world.Close()
-		cells[i], err = p.measurePlan(0, s3lat.Plan{Count: 100, WarmUp: 10, Size: size,
-			Operations: s3lat.BaseOperations})
+		cells[i], err = p.measurePlan(0, s3lat.Plan{
+			Count:      100,
+			WarmUp:     10,
+			Size:       size,
+			Operations: s3lat.BaseOperations,
+		})
 		return err
 	})
 	if err != nil {

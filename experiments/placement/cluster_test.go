@@ -12,8 +12,12 @@ func source(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
 func TestTalkBounds(t *testing.T) {
 	c := exampleCluster(1)
-	want := map[string]float64{"remove celeri": 10, "add 10 TB in neptune": 20, "io 20 to 40 TB": 15,
-		"4th zone of 10 TB": 22.5}
+	want := map[string]float64{
+		"remove celeri":        10,
+		"add 10 TB in neptune": 20,
+		"io 20 to 40 TB":       15,
+		"4th zone of 10 TB":    22.5,
+	}
 	if got, err := capacityBound(c); err != nil || got != 15*tb {
 		t.Errorf("the talk's cluster: bound %v GB (%v), want 15 TB", got, err)
 	}

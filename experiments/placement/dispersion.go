@@ -42,7 +42,9 @@ func measureDispersion(c cluster, t placementTable, minZones int) dispersion {
 			continue
 		}
 		nodes++
-		possible, met, most := 0, 0, 0
+		possible := 0
+		met := 0
+		most := 0
 		for _, other := range c.nodes {
 			if loads[other.id] == 0 || zones[other.id] == zones[n.id] {
 				continue
@@ -59,7 +61,9 @@ func measureDispersion(c cluster, t placementTable, minZones int) dispersion {
 		d.partners += float64(met) / float64(min(possible, load*(replicas-1)))
 		d.rebuild += float64(t.busiestSourceRows(c, n.id)) / float64(load)
 	}
-	d.partner, d.partners, d.rebuild = d.partner/nodes, d.partners/nodes, d.rebuild/nodes
+	d.partner = d.partner / nodes
+	d.partners = d.partners / nodes
+	d.rebuild = d.rebuild / nodes
 	return d
 }
 

@@ -147,14 +147,18 @@ func measureEvents(settings []scenario, methods []algorithm, seeds int) ([]byte,
 func eventCSV(samples []tableMetrics) string {
 	var bound, usable, usablePct, violations, moved runningStats
 	var pair, excess, partner, partners, rebuild runningStats
-	moves, gained, least := 0, 0, 0
+	moves := 0
+	gained := 0
+	least := 0
 	for _, s := range samples {
 		bound.add(s.bound / tb)
 		usable.add(s.usable / tb)
 		usablePct.add(s.usablePct())
 		violations.add(100 * s.violations)
 		moved.add(s.movedPct())
-		moves, gained, least = moves+s.moves, gained+s.gained, least+s.minMoves
+		moves = moves + s.moves
+		gained = gained + s.gained
+		least = least + s.minMoves
 		pair.add(100 * s.dispersion.pair)
 		excess.add(s.dispersion.excess)
 		partner.add(100 * s.dispersion.partner)

@@ -30,8 +30,10 @@ func (m tableMetrics) movedPct() float64  { return 100 * float64(m.moves) / floa
 func (a algorithm) measureTable(before, after *placementState) (tableMetrics, error) {
 	c, t := after.cluster, after.table
 	s := tableMetrics{
-		usable: t.usableCapacity(c), violations: t.zoneViolations(c), dispersion: measureDispersion(c, t, a.minZones),
-		slots: len(t) * replicas,
+		usable:     t.usableCapacity(c),
+		violations: t.zoneViolations(c),
+		dispersion: measureDispersion(c, t, a.minZones),
+		slots:      len(t) * replicas,
 	}
 	var err error
 	if s.bound, err = capacityBound(c); err != nil || before == nil {

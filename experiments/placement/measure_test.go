@@ -56,8 +56,11 @@ func TestDisperseByHand(t *testing.T) {
 		want  dispersion
 	}{
 		{name: "stiff", table: stiff, want: dispersion{pair: 0.5, excess: 2, partner: 1, partners: 0.5, rebuild: 0.5}},
-		{name: "loose", table: loose,
-			want: dispersion{pair: 0.25, excess: 1, partner: 0.5, partners: 1, rebuild: 0.25}},
+		{
+			name:  "loose",
+			table: loose,
+			want:  dispersion{pair: 0.25, excess: 1, partner: 0.5, partners: 1, rebuild: 0.25},
+		},
 	} {
 		if got := measureDispersion(c, try.table, replicas); got != try.want {
 			t.Errorf("%s: %+v, want %+v", try.name, got, try.want)

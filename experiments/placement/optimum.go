@@ -60,8 +60,11 @@ func assignLayout(c cluster, params layout.Params, before *placementState) (*lay
 func layoutRoles(c cluster) []layout.Role {
 	all := make([]layout.Role, len(c.nodes))
 	for i, n := range c.nodes {
-		all[i] = layout.Role{Node: nodeID(c, n.id), Zone: layout.ZoneName(fmt.Sprintf("zone%02d", n.zone)),
-			Capacity: n.capacity * bytesPerGB}
+		all[i] = layout.Role{
+			Node:     nodeID(c, n.id),
+			Zone:     layout.ZoneName(fmt.Sprintf("zone%02d", n.zone)),
+			Capacity: n.capacity * bytesPerGB,
+		}
 	}
 	return all
 }

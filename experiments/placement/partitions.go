@@ -36,7 +36,9 @@ const partitionsHeader = "nodes,zones,method,log2_partitions,partitions,seeds,us
 // partitions.
 func hashAlgorithms() map[string]func(cluster, int) placementTable {
 	return map[string]func(cluster, int) placementTable{
-		"try 2": maglevPerReplica, "rendezvous": rendezvous, "straw": crushStraws,
+		"try 2":      maglevPerReplica,
+		"rendezvous": rendezvous,
+		"straw":      crushStraws,
 	}
 }
 

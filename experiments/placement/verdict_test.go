@@ -179,7 +179,9 @@ func TestVerdictOfDrift(t *testing.T) {
 		excess := func(tables string) float64 {
 			return drift.where(t, "event", strconv.Itoa(event), "tables", tables).number(t, "excess")
 		}
-		kept, fresh, hashed := excess("kept"), excess("fresh"), excess("rendezvous")
+		kept := excess("kept")
+		fresh := excess("fresh")
+		hashed := excess("rendezvous")
 		if fresh > kept || kept > 2 || hashed < 2.5 {
 			t.Errorf("after %d changes: excess %v fresh, %v kept, %v by rendezvous", event, fresh, kept, hashed)
 		}

@@ -44,7 +44,9 @@ func (s *durationStats) add(d time.Duration) {
 	if s.sum == 0 && s.max == 0 {
 		s.min = d
 	}
-	s.min, s.sum, s.max = min(s.min, d), s.sum+d, max(s.max, d)
+	s.min = min(s.min, d)
+	s.sum = s.sum + d
+	s.max = max(s.max, d)
 }
 
 // measureAll simulates all combinations of quorum sizes and jitter in parallel. The simulations are

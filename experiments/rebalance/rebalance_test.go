@@ -44,8 +44,12 @@ func TestReadAfterWriteDuringLayoutChangeUnderLoad(t *testing.T) {
 }
 
 // variantNames are the names in the README for the variants of totals.csv.
-var variantNames = map[string]string{"all steps": "all", "no fences": "no fences",
-	"no fences or lease": "no fences or lease", "at once": "at once"}
+var variantNames = map[string]string{
+	"all steps":          "all",
+	"no fences":          "no fences",
+	"no fences or lease": "no fences or lease",
+	"at once":            "at once",
+}
 
 // The committed data matches the table and the verdict in README.md, and data.csv adds up to totals.csv.
 func TestReadmeTable(t *testing.T) {
@@ -60,7 +64,9 @@ func TestReadmeTable(t *testing.T) {
 		sums[row[0]+" stale"] += number(t, row[3])
 	}
 	for _, row := range read(t, "totals.csv", 9) {
-		reads, stale, failed := number(t, row[2]), number(t, row[3]), number(t, row[4])
+		reads := number(t, row[2])
+		stale := number(t, row[3])
+		failed := number(t, row[4])
 		want += fmt.Sprintf("| %s | %s | %s | %s | %s s |\n", variantNames[row[0]], grouped(reads),
 			grouped(stale), grouped(failed), row[8])
 		if sums[row[0]] != reads || sums[row[0]+" stale"] != stale {

@@ -65,7 +65,10 @@ func formatResults(r *report.Results, putRatio, sourcesRatio float64) (page stri
 		r.FormatSection(nameRate(homeMbit), "Objects of 24 MiB. The bound is the time of one copy.", home) +
 		r.FormatSection(nameRate(awsMbit), "The AWS CLI uploads 100 MB.", aws) +
 		"\n## All rates\n\nObjects of 8 to 256 MiB.\n\n" +
-		r.FormatOverview(report.Overview{Title: "uplink", Columns: []string{putTime, uplinkBytes, uploadPing},
-			Others: r.ListOthers()})
+		r.FormatOverview(report.Overview{
+			Title:   "uplink",
+			Columns: []string{putTime, uplinkBytes, uploadPing},
+			Others:  r.ListOthers(),
+		})
 	return page, errors.Join(r.CheckTargets(nameRate(homeMbit), home), r.CheckTargets(nameRate(awsMbit), aws))
 }

@@ -102,8 +102,12 @@ func (t *testbed) timeUpload(ctx context.Context, object content.Content,
 	}
 	bound := float64(8*object.Size) / float64(t.mbit*1_000_000)
 	return report.Values{
-		putSeconds: took.Seconds(), putTime: took.Seconds() / bound, copiesTime: copied.Seconds() / bound,
-		uploadPing: pingMillis, smallPutLatency: putMillis, putCPU: (usage.CPU - usageBefore.CPU).Seconds(),
+		putSeconds:      took.Seconds(),
+		putTime:         took.Seconds() / bound,
+		copiesTime:      copied.Seconds() / bound,
+		uploadPing:      pingMillis,
+		smallPutLatency: putMillis,
+		putCPU:          (usage.CPU - usageBefore.CPU).Seconds(),
 	}, nil
 }
 

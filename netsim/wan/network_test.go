@@ -357,8 +357,9 @@ func TestStart(t *testing.T) {
 
 func TestUpRejectsInvalidInput(t *testing.T) {
 	for name, topo := range map[string]netsim.Topology{
-		"empty": {}, "large": netsim.UniformTopology("large", 2, 126, netsim.Path{}, netsim.Path{}),
-		"bad": two(netsim.Path{Jitter: 1}),
+		"empty": {},
+		"large": netsim.UniformTopology("large", 2, 126, netsim.Path{}, netsim.Path{}),
+		"bad":   two(netsim.Path{Jitter: 1}),
 	} {
 		if n, err := StartNetwork(topo, Options{}); !errors.Is(err, netsim.ErrTopology) {
 			t.Errorf("%s: %v, %v", name, n, err)

@@ -56,8 +56,13 @@ func TestErrorQuantiles(t *testing.T) {
 	}
 	e.add(-time.Microsecond)
 	e.add(time.Second)
-	for perMille, want := range map[int64]time.Duration{1: 10 * time.Microsecond, 500: 510 * time.Microsecond,
-		990: 1000 * time.Microsecond, 999: time.Millisecond, 1000: time.Second} {
+	for perMille, want := range map[int64]time.Duration{
+		1:    10 * time.Microsecond,
+		500:  510 * time.Microsecond,
+		990:  1000 * time.Microsecond,
+		999:  time.Millisecond,
+		1000: time.Second,
+	} {
 		if got := e.Quantile(perMille); (got - want).Abs() > bucketWidth {
 			t.Errorf("%d of 1000: %v, want %v", perMille, got, want)
 		}

@@ -77,8 +77,15 @@ func newRouter(m *netsim.Model, nodes []node, gateways []*gateway, queue time.Du
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)
 	}
-	r := &router{byAddr: map[netip.Addr]*node{}, gateways: gateways, queueDelayMax: queue, draw: draw,
-		start: time.Now(), wakeFD: wakeFD, model: m}
+	r := &router{
+		byAddr:        map[netip.Addr]*node{},
+		gateways:      gateways,
+		queueDelayMax: queue,
+		draw:          draw,
+		start:         time.Now(),
+		wakeFD:        wakeFD,
+		model:         m,
+	}
 	for i := range nodes {
 		r.byAddr[nodes[i].addr] = &nodes[i]
 		r.devices = append(r.devices, device{fd: nodes[i].ns.tun, node: &nodes[i]})
@@ -130,9 +137,14 @@ func (r *router) run() error {
 
 // enableRealTime gives the calling thread real-time scheduling, and reports whether it succeeded.
 func enableRealTime() bool {
-	err := unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_DEADLINE,
-		Flags: unix.SCHED_FLAG_RESET_ON_FORK, Runtime: deadlineRuntime, Deadline: deadlinePeriod,
-		Period: deadlinePeriod}, 0)
+	err := unix.SchedSetAttr(0, &unix.SchedAttr{
+		Size:     unix.SizeofSchedAttr,
+		Policy:   unix.SCHED_DEADLINE,
+		Flags:    unix.SCHED_FLAG_RESET_ON_FORK,
+		Runtime:  deadlineRuntime,
+		Deadline: deadlinePeriod,
+		Period:   deadlinePeriod,
+	}, 0)
 	if err == nil {
 		return true
 	}
@@ -142,8 +154,11 @@ func enableRealTime() bool {
 	if current, err := unix.SchedGetAttr(0, 0); err == nil && current.Policy == unix.SCHED_RR {
 		return raiseAllThreads()
 	}
-	return unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_FIFO,
-		Priority: fifoPriority}, 0) == nil
+	return unix.SchedSetAttr(0, &unix.SchedAttr{
+		Size:     unix.SizeofSchedAttr,
+		Policy:   unix.SCHED_FIFO,
+		Priority: fifoPriority,
+	}, 0) == nil
 }
 
 // raiseAllThreads gives the whole process the router's priority, which later threads inherit. It reports whether it

@@ -126,7 +126,11 @@ func (g *generator) finishBackup(fixture string) {
 
 	m := g.manifest
 	m.BackupRuns = runs
-	m.Uploads, m.Warnings, m.Snapshot, m.SnapshotProbes, m.Probes = nil, nil, "", nil, nil
+	m.Uploads = nil
+	m.Warnings = nil
+	m.Snapshot = ""
+	m.SnapshotProbes = nil
+	m.Probes = nil
 	m.Objects = slices.DeleteFunc(slices.Clone(m.Objects),
 		func(o objectEntry) bool { return unsavedRequest.MatchString(o.readRequest("GET").Line) })
 	for _, p := range g.Probes {

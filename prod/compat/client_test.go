@@ -68,8 +68,14 @@ func newCluster(t *testing.T, m manifest) *cluster {
 	for range m.Nodes {
 		a, err := loopback.Reserve(6)
 		check(t, err)
-		c.addrs = append(c.addrs, map[string]string{"peers": a[0], "s3": a[1], "k2v": a[2], "admin": a[3],
-			"mail_imap": a[4], "mail_lmtp": a[5]})
+		c.addrs = append(c.addrs, map[string]string{
+			"peers":     a[0],
+			"s3":        a[1],
+			"k2v":       a[2],
+			"admin":     a[3],
+			"mail_imap": a[4],
+			"mail_lmtp": a[5],
+		})
 	}
 	return c
 }
@@ -91,8 +97,13 @@ func (c *cluster) environment(node int) []string {
 // tryCommand runs a granary command for a node, and returns its standard output.
 func (c *cluster) tryCommand(node int, command, input string) ([]byte, error) {
 	var out, errs bytes.Buffer
-	code := cli.Main(c.t.Context(), cli.Invocation{Args: strings.Fields(command), Env: c.environment(node),
-		In: strings.NewReader(input + "\n"), Out: &out, Err: &errs})
+	code := cli.Main(c.t.Context(), cli.Invocation{
+		Args: strings.Fields(command),
+		Env:  c.environment(node),
+		In:   strings.NewReader(input + "\n"),
+		Out:  &out,
+		Err:  &errs,
+	})
 	if code != 0 {
 		return out.Bytes(), fmt.Errorf("granary %s on node %d: exit %d: %s%s", command, node, code, &out, &errs)
 	}
@@ -197,8 +208,10 @@ type response struct {
 }
 
 // httpClient does not reuse connections, because nodes restart.
-var httpClient = &http.Client{Timeout: testTimeout,
-	Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true}}
+var httpClient = &http.Client{
+	Timeout:   testTimeout,
+	Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true},
+}
 
 func (c *cluster) send(q request) response {
 	c.t.Helper()
@@ -216,10 +229,20 @@ func (c *cluster) send(q request) response {
 	if api == "admin" {
 		r.Header.Set("Authorization", cmp.Or(r.Header.Get("Authorization"), "Bearer "+c.AdminToken))
 	} else if id != anonymous {
-		signer := auth.Signer{Key: auth.KeyID(id), Secret: auth.Secret(c.Secrets[id]), Region: "us-east-1",
-			Service: api}
-		_, err = signer.Sign(&auth.Request{Method: method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
-			Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, time.Now(), hashOf([]byte(q.Body)))
+		signer := auth.Signer{
+			Key:     auth.KeyID(id),
+			Secret:  auth.Secret(c.Secrets[id]),
+			Region:  "us-east-1",
+			Service: api,
+		}
+		_, err = signer.Sign(&auth.Request{
+			Method:        method,
+			Path:          r.URL.EscapedPath(),
+			Query:         r.URL.RawQuery,
+			Host:          r.Host,
+			Header:        r.Header,
+			ContentLength: r.ContentLength,
+		}, time.Now(), hashOf([]byte(q.Body)))
 		check(c.t, err)
 	}
 	reply, err := httpClient.Do(r)
@@ -248,8 +271,12 @@ func (c *cluster) callAdmin(token, path string, in, out any) {
 	c.t.Helper()
 	body, err := json.Marshal(in)
 	check(c.t, err)
-	check(c.t, json.Unmarshal(c.sendOK(request{API: "admin", Line: "POST " + path, Body: string(body),
-		Header: bearerHeader(cmp.Or(token, c.AdminToken))}).body, out))
+	check(c.t, json.Unmarshal(c.sendOK(request{
+		API:    "admin",
+		Line:   "POST " + path,
+		Body:   string(body),
+		Header: bearerHeader(cmp.Or(token, c.AdminToken)),
+	}).body, out))
 }
 
 func bearerHeader(token string) []string { return []string{"Authorization: Bearer " + token} }
@@ -274,14 +301,22 @@ func ssecHeader() []string {
 // newObjectEntry describes the result of an upload to BUCKET/KEY.
 func newObjectEntry(path, content string, header []string) objectEntry {
 	bucket, key, _ := strings.Cut(path, "/")
-	return objectEntry{Bucket: bucket, Key: key, Current: true, SSEC: slices.Contains(header, ssecHeader()[0]),
-		Size: len(content), SHA256: hashOf([]byte(content))}
+	return objectEntry{
+		Bucket:  bucket,
+		Key:     key,
+		Current: true,
+		SSEC:    slices.Contains(header, ssecHeader()[0]),
+		Size:    len(content),
+		SHA256:  hashOf([]byte(content)),
+	}
 }
 
 // readRequest returns a GET or HEAD of the object, which names the version only if it is not the current one.
 func (o objectEntry) readRequest(method string) request {
-	q := request{Line: method + " /" + auth.EscapePath(o.Bucket+"/"+o.Key),
-		Header: []string{"X-Amz-Checksum-Mode: ENABLED"}}
+	q := request{
+		Line:   method + " /" + auth.EscapePath(o.Bucket+"/"+o.Key),
+		Header: []string{"X-Amz-Checksum-Mode: ENABLED"},
+	}
 	if !o.Current {
 		q.Line += "?versionId=" + o.VersionID
 	}
@@ -318,8 +353,13 @@ func (c *cluster) listMail() (lines []string) {
 		if status.NumMessages == 0 {
 			continue
 		}
-		messages, err := client.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{UID: true, Flags: true,
-			Envelope: true, InternalDate: true, BodySection: []*imap.FetchItemBodySection{{Peek: true}}}).Collect()
+		messages, err := client.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{
+			UID:          true,
+			Flags:        true,
+			Envelope:     true,
+			InternalDate: true,
+			BodySection:  []*imap.FetchItemBodySection{{Peek: true}},
+		}).Collect()
 		check(c.t, err)
 		for _, m := range messages {
 			slices.Sort(m.Flags)

@@ -109,9 +109,13 @@ func (c *cluster) startDaemons() (nodes []*daemon.Daemon) {
 	for i := range c.Nodes {
 		loaded, err := config.Load(config.Sources{File: c.configFile(i), Env: c.environment(i)})
 		check(c.t, err)
-		d, err := daemon.Start(c.t.Context(), daemon.Options{Config: loaded.Config, Version: "test",
-			Log: createLog(c.t), Exit: func(code int) { c.t.Errorf("node %d exits with %d", i, code) },
-			MapPeerAddr: func(addr string) string { return listeners[addr] }})
+		d, err := daemon.Start(c.t.Context(), daemon.Options{
+			Config:      loaded.Config,
+			Version:     "test",
+			Log:         createLog(c.t),
+			Exit:        func(code int) { c.t.Errorf("node %d exits with %d", i, code) },
+			MapPeerAddr: func(addr string) string { return listeners[addr] },
+		})
 		check(c.t, err)
 		c.t.Cleanup(func() { c.stopNodes(d) })
 		nodes = append(nodes, d)
@@ -162,9 +166,12 @@ func (c *cluster) checkContent(withLog bool) {
 		}
 	}
 
-	signed := c.sendOK(request{KeyID: anonymous, Line: "POST /.share",
+	signed := c.sendOK(request{
+		KeyID:  anonymous,
+		Line:   "POST /.share",
 		Header: []string{"Authorization: Bearer " + c.ShareLink, "Content-Type: application/json"},
-		Body:   fmt.Sprintf(`{"op":"download","path":%q}`, c.Objects[0].Key)})
+		Body:   fmt.Sprintf(`{"op":"download","path":%q}`, c.Objects[0].Key),
+	})
 	c.checkDownload(request{KeyID: anonymous, Line: "GET " + jsonField(c.t, signed.body, "url")}, c.Objects[0])
 
 	if c.PasskeyUser != "" {

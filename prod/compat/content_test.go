@@ -91,17 +91,25 @@ func (g *generator) uploadParts(path string, header []string, parts ...string) u
 	var created struct {
 		ID string `xml:"UploadId"`
 	}
-	check(g.t, xml.Unmarshal(g.sendOK(request{Line: "POST /" + path + "?uploads",
-		Header: append([]string{"X-Amz-Checksum-Algorithm: SHA256"}, header...)}).body, &created))
+	check(g.t, xml.Unmarshal(g.sendOK(request{
+		Line:   "POST /" + path + "?uploads",
+		Header: append([]string{"X-Amz-Checksum-Algorithm: SHA256"}, header...),
+	}).body, &created))
 	target, list := "/"+path+"?uploadId="+created.ID, ""
 	for i, part := range parts {
-		r := g.sendOK(request{Line: fmt.Sprint("PUT ", target, "&partNumber=", i+1), Body: part,
-			Header: append([]string{"X-Amz-Checksum-Sha256: " + base64SHA256(part)}, header...)})
+		r := g.sendOK(request{
+			Line:   fmt.Sprint("PUT ", target, "&partNumber=", i+1),
+			Body:   part,
+			Header: append([]string{"X-Amz-Checksum-Sha256: " + base64SHA256(part)}, header...),
+		})
 		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag><ChecksumSHA256>%s</ChecksumSHA256>"+
 			"</Part>", i+1, r.header.Get("ETag"), base64SHA256(part))
 	}
-	return uploadEntry{request{Line: "POST " + target, Header: header,
-		Body: "<CompleteMultipartUpload>" + list + "</CompleteMultipartUpload>"},
+	return uploadEntry{request{
+		Line:   "POST " + target,
+		Header: header,
+		Body:   "<CompleteMultipartUpload>" + list + "</CompleteMultipartUpload>",
+	},
 		newObjectEntry(path, strings.Join(parts, ""), header)}
 }
 
@@ -221,8 +229,10 @@ func (g *generator) writeObjects() {
 
 func (g *generator) writeVersions() {
 	setVersioning := func(status string) {
-		g.sendOK(request{Line: "PUT /versions?versioning",
-			Body: "<VersioningConfiguration><Status>" + status + "</Status></VersioningConfiguration>"})
+		g.sendOK(request{
+			Line: "PUT /versions?versioning",
+			Body: "<VersioningConfiguration><Status>" + status + "</Status></VersioningConfiguration>",
+		})
 	}
 	g.putObject("versions/history", "from before versioning")
 	g.putObject("versions/untouched", "also from before versioning")
@@ -230,8 +240,10 @@ func (g *generator) writeVersions() {
 	g.putObject("versions/history", textContent("second", blockSize))
 	g.deleteObject("versions/history")
 	g.putObject("versions/history", "third", "If-None-Match: *")
-	g.sendOK(request{Line: "PUT /versions/history?tagging",
-		Body: "<Tagging><TagSet><Tag><Key>added</Key><Value>later</Value></Tag></TagSet></Tagging>"})
+	g.sendOK(request{
+		Line: "PUT /versions/history?tagging",
+		Body: "<Tagging><TagSet><Tag><Key>added</Key><Value>later</Value></Tag></TagSet></Tagging>",
+	})
 	g.putObject("versions/hidden", "behind a delete marker")
 	g.deleteObject("versions/hidden")
 
@@ -364,8 +376,10 @@ func (g *generator) recordProbes() {
 		/settings?cors /settings?lifecycle /settings?website /settings?tagging`) {
 		g.addProbe(200, request{Line: "GET " + target})
 	}
-	g.addProbe(200, request{Line: "GET /objects/multipart?attributes",
-		Header: []string{"X-Amz-Object-Attributes: Checksum,ObjectParts"}})
+	g.addProbe(200, request{
+		Line:   "GET /objects/multipart?attributes",
+		Header: []string{"X-Amz-Object-Attributes: Checksum,ObjectParts"},
+	})
 	for _, target := range []string{"/deleted", "/objects/deleted", "/objects/open", "/versions/hidden"} {
 		g.addProbe(404, request{Line: "GET " + target})
 	}

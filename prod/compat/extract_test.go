@@ -104,7 +104,9 @@ func checkExtraction(c *cluster, damaged string) {
 		t.Fatalf("extract.py: %v, want exit status 3\n%s", err, &stderr)
 	}
 
-	got, want, skipped := map[string]string{}, map[string]string{}, 0
+	got := map[string]string{}
+	want := map[string]string{}
+	skipped := 0
 	for _, o := range c.Objects {
 		switch name := o.Bucket + "/" + o.Key; {
 		case !o.Current:

@@ -68,8 +68,11 @@ func (g *generator) startEmptyNodes(t *testing.T) {
 	}
 	version, err := exec.Command(*binaryFlag, "version").Output()
 	check(t, err)
-	g.cluster = newCluster(t, manifest{Nodes: nodes,
-		Program: strings.TrimSpace(string(version)), Secrets: map[string]string{}})
+	g.cluster = newCluster(t, manifest{
+		Nodes:   nodes,
+		Program: strings.TrimSpace(string(version)),
+		Secrets: map[string]string{},
+	})
 	for i := range nodes {
 		g.Nodes[i].PeerAddr = g.addrs[i]["peers"]
 		g.prepareDataDir(i)
@@ -171,7 +174,9 @@ func (g *generator) prepareDataDir(node int) {
 func (g *generator) startProcesses(env ...string) {
 	for i := range g.Nodes {
 		cmd, log := exec.Command(*binaryFlag, "server"), createLog(g.t)
-		cmd.Env, cmd.Stdout, cmd.Stderr = append(g.environment(i), env...), log, log
+		cmd.Env = append(g.environment(i), env...)
+		cmd.Stdout = log
+		cmd.Stderr = log
 		check(g.t, cmd.Start())
 		g.processes = append(g.processes, cmd)
 		g.await(func() error {

@@ -24,8 +24,11 @@ func (g *generator) writeAccount() {
 	var session peopleapi.LoginSession
 	g.callAdmin("", "/v1/invitation/accept",
 		peopleapi.AcceptInvitationRequest{Token: invitation, Password: password}, &session)
-	g.addStatusProbe(200, request{API: "admin", Line: "POST /v1/login/password",
-		Body: fmt.Sprintf(`{"name":%q,"password":%q}`, user, password)})
+	g.addStatusProbe(200, request{
+		API:  "admin",
+		Line: "POST /v1/login/password",
+		Body: fmt.Sprintf(`{"name":%q,"password":%q}`, user, password),
+	})
 
 	var token accessapi.Token
 	g.callAdmin(session.Secret, "/v1/tokens", accessapi.CreateTokenRequest{Name: "personal", Scope: "read"}, &token)
@@ -35,8 +38,12 @@ func (g *generator) writeAccount() {
 	g.callAdmin(session.Secret, "/v1/my/passkeys/start",
 		peopleapi.StartPasskeyRequest{Name: "phone", Password: password}, &options)
 	r := newAuthenticator(user).Register(options.Challenge)
-	g.callAdmin(session.Secret, "/v1/my/passkeys", peopleapi.AddPasskeyRequest{Name: "phone", Challenge: r.Challenge,
-		ClientData: r.ClientData, AttestationObject: r.AttestationObject}, &peopleapi.Passkey{})
+	g.callAdmin(session.Secret, "/v1/my/passkeys", peopleapi.AddPasskeyRequest{
+		Name:              "phone",
+		Challenge:         r.Challenge,
+		ClientData:        r.ClientData,
+		AttestationObject: r.AttestationObject,
+	}, &peopleapi.Passkey{})
 	g.PasskeyUser = user
 
 	var other peopleapi.LoginSession
@@ -59,8 +66,10 @@ func (g *generator) writeTrash() {
 	putHeld("family/old-name", "replaced before the rename")
 	g.sendOK(request{Line: "PUT /family/old-name", Body: "renamed"})
 	g.recordOverwrite("family/old-name", "dropped by the rename")
-	version := g.createObject(request{Line: "PUT /family/new-name",
-		Header: []string{"X-Amz-Copy-Source: family/old-name", "X-Amz-Metadata-Directive: MOVE"}},
+	version := g.createObject(request{
+		Line:   "PUT /family/new-name",
+		Header: []string{"X-Amz-Copy-Source: family/old-name", "X-Amz-Metadata-Directive: MOVE"},
+	},
 		newObjectEntry("family/new-name", "renamed", nil))
 	g.addProbe(403, request{Line: "DELETE /family/new-name?versionId=" + version})
 
@@ -89,8 +98,12 @@ func (g *generator) writeLinks() {
 	createLink := func(args string) (visit func(body string) request) {
 		link := g.matchOutput("share create --expires "+lifetime+" "+args, `#(\S+)`)[1]
 		return func(body string) request {
-			return request{KeyID: anonymous, Line: "POST /.share", Body: body,
-				Header: append(bearerHeader(link), "Content-Type: application/json")}
+			return request{
+				KeyID:  anonymous,
+				Line:   "POST /.share",
+				Body:   body,
+				Header: append(bearerHeader(link), "Content-Type: application/json"),
+			}
 		}
 	}
 

@@ -20,8 +20,11 @@ func (g *generator) writePackWithHole() {
 
 	g.putObject("objects/before-hole", textContent("before", blockSize))
 	// The refusal cancels the writes in progress, so the upload has more blocks than can be in progress at once.
-	g.newProbe(400, request{Line: "PUT /objects/refused", Body: textContent("refused", 40<<20),
-		Header: []string{wrongChecksum}})
+	g.newProbe(400, request{
+		Line:   "PUT /objects/refused",
+		Body:   textContent("refused", 40<<20),
+		Header: []string{wrongChecksum},
+	})
 	g.putObject("objects/after-hole", textContent("after", blockSize))
 	g.await(func() error {
 		records, err := pack.Locate(filepath.Join(g.dataDir(0), "blocks", "packs"))
@@ -37,8 +40,10 @@ func (g *generator) writePackWithHole() {
 func (g *generator) writeNullVersion() {
 	const path = "versions/amended"
 	g.putObject(path, "amended, and then replaced")
-	g.sendOK(request{Line: "PUT /" + path + "?tagging",
-		Body: "<Tagging><TagSet><Tag><Key>replaced</Key><Value>yes</Value></Tag></TagSet></Tagging>"})
+	g.sendOK(request{
+		Line: "PUT /" + path + "?tagging",
+		Body: "<Tagging><TagSet><Tag><Key>replaced</Key><Value>yes</Value></Tag></TagSet></Tagging>",
+	})
 	etag := g.sendOK(request{Line: "HEAD /" + path}).header.Get("ETag")
 	g.putObject(path, "written conditionally", "If-Match: "+etag)
 	g.addProbe(200, request{Line: "GET /" + path + "?versionId=null"})
@@ -97,8 +102,11 @@ func (g *generator) startReplication(source, destination string) {
 // writeDatedDeletion leaves the deletion of a version with an explicit date in the backlog of bucket replication.
 func (g *generator) writeDatedDeletion() {
 	g.createReplicaPair("source", "replica")
-	version := g.sendOK(request{Line: "PUT /source/imported", Body: "imported",
-		Header: []string{"X-Granary-Last-Modified: Wed, 01 Jan 2020 00:00:00 GMT"}}).header.Get("X-Amz-Version-Id")
+	version := g.sendOK(request{
+		Line:   "PUT /source/imported",
+		Body:   "imported",
+		Header: []string{"X-Granary-Last-Modified: Wed, 01 Jan 2020 00:00:00 GMT"},
+	}).header.Get("X-Amz-Version-Id")
 	g.startReplication("source", "replica")
 	status := request{API: "admin", Line: "GET /v1/buckets/source/replication"}
 	g.await(func() error {

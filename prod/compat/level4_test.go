@@ -42,8 +42,10 @@ func (g *generator) writeCopiedParts(source, content string) {
 		var part struct {
 			ETag, ChecksumSHA256 string
 		}
-		check(g.t, xml.Unmarshal(g.sendOK(request{Header: []string{"X-Amz-Copy-Source: " + source},
-			Line: strings.Replace(u.Complete.Line, "POST", "PUT", 1) + "&partNumber=1"}).body, &part))
+		check(g.t, xml.Unmarshal(g.sendOK(request{
+			Header: []string{"X-Amz-Copy-Source: " + source},
+			Line:   strings.Replace(u.Complete.Line, "POST", "PUT", 1) + "&partNumber=1",
+		}).body, &part))
 		u.Complete.Body = fmt.Sprintf("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag>"+
 			"<ChecksumSHA256>%s</ChecksumSHA256></Part></CompleteMultipartUpload>", part.ETag, part.ChecksumSHA256)
 		u.Object = newObjectEntry(path, content, nil)
@@ -68,8 +70,11 @@ func (g *generator) writeBoundPolicy(user, userKeyID string) {
 			key, user, namesake, operator)
 	}
 	g.sendOK(request{Line: "PUT /policy"})
-	g.sendOK(request{Line: "PUT /policy?policy", Body: `{"Version":"2012-10-17","Statement":[` +
-		allow("allowed", "NumericGreaterThan") + "," + allow("expired", "NumericLessThan") + "]}"})
+	g.sendOK(request{
+		Line: "PUT /policy?policy",
+		Body: `{"Version":"2012-10-17","Statement":[` +
+			allow("allowed", "NumericGreaterThan") + "," + allow("expired", "NumericLessThan") + "]}",
+	})
 	g.putObject("policy/allowed", "allowed")
 	g.putObject("policy/expired", "expired")
 	for _, id := range []string{userKeyID, namesake} {

@@ -93,8 +93,14 @@ func buildTarGz(list []archiveFile, modified time.Time) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
 	entry := func(name string, kind byte, mode int64, body []byte) error {
-		err := w.WriteHeader(&tar.Header{Typeflag: kind, Name: "./" + name, Mode: mode,
-			Size: int64(len(body)), ModTime: modified, Format: tar.FormatGNU})
+		err := w.WriteHeader(&tar.Header{
+			Typeflag: kind,
+			Name:     "./" + name,
+			Mode:     mode,
+			Size:     int64(len(body)),
+			ModTime:  modified,
+			Format:   tar.FormatGNU,
+		})
 		if err == nil {
 			_, err = w.Write(body)
 		}

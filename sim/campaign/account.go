@@ -127,8 +127,13 @@ func (a *account) addSession(from *invitation, s *bucket.Store, login identity.L
 func (a *account) try(ctx context.Context, node int, s *secret) error {
 	start := a.w.Sched.Now()
 	err := a.call(ctx, node, s.present)
-	s.Uses = append(s.Uses, check.CredentialUse{Node: node, Start: start, End: a.w.Sched.Now(), Succeeded: err == nil,
-		UnnoticedPause: a.w.Machines[node].UnnoticedPause(start)})
+	s.Uses = append(s.Uses, check.CredentialUse{
+		Node:           node,
+		Start:          start,
+		End:            a.w.Sched.Now(),
+		Succeeded:      err == nil,
+		UnnoticedPause: a.w.Machines[node].UnnoticedPause(start),
+	})
 	s.worked = s.worked || err == nil
 	return err
 }

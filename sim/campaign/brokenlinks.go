@@ -28,7 +28,9 @@ func (sim *simulation) checkBrokenLinks() error {
 	}
 	r := sim.w.Sched.Rand("broken links")
 	r.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
-	first, second, third := sim.w.Machines[order[0]], sim.w.Machines[order[1]], sim.w.Machines[order[2]]
+	first := sim.w.Machines[order[0]]
+	second := sim.w.Machines[order[1]]
+	third := sim.w.Machines[order[2]]
 
 	if err := sim.w.CheckFragileCodeRefused(first); err != nil { // this too needs more than three nodes
 		return err

@@ -126,9 +126,15 @@ func (b *browsers) try(ctx context.Context, node int, session *browserSession, m
 		err := b.call(ctx, node, present)
 		denied := errors.Is(err, identity.ErrDenied) || errors.Is(err, identity.ErrInvalidSession) ||
 			errors.Is(err, identity.ErrSessionExpired)
-		session.Uses = append(session.Uses, check.CredentialUse{Node: node, Start: start, End: b.w.Sched.Now(),
+		session.Uses = append(session.Uses, check.CredentialUse{
+			Node:           node,
+			Start:          start,
+			End:            b.w.Sched.Now(),
 			UnnoticedPause: b.w.Machines[node].UnnoticedPause(start),
-			Succeeded:      err == nil, Denied: denied, MustAnswer: mustAnswer})
+			Succeeded:      err == nil,
+			Denied:         denied,
+			MustAnswer:     mustAnswer,
+		})
 		b.w.Env.Sometimes("a session still worked after its sign-out",
 			err == nil && session.RevocationAcked != 0 && start > session.RevocationAcked)
 	}

@@ -30,8 +30,12 @@ type Summary struct {
 
 // NewSummary returns an empty summary.
 func NewSummary() *Summary {
-	return &Summary{Faults: map[fault.Kind]int{}, Sometimes: map[string]int{}, Hashes: map[uint64]bool{},
-		reachedBy: map[uint64][]string{}}
+	return &Summary{
+		Faults:    map[fault.Kind]int{},
+		Sometimes: map[string]int{},
+		Hashes:    map[uint64]bool{},
+		reachedBy: map[uint64][]string{},
+	}
 }
 
 // Add includes the result of one run in the summary.

@@ -139,12 +139,16 @@ func TestPlanRoundTrips(t *testing.T) {
 // TestPlanPartsAreIndependent checks that each part of a plan is drawn independently of the others.
 func TestPlanPartsAreIndependent(t *testing.T) {
 	calm, full := quickOptions(), quickOptions()
-	calm.NoFaults, calm.NoHomes, full.NoHomes = true, true, true
+	calm.NoFaults = true
+	calm.NoHomes = true
+	full.NoHomes = true
 	a, b := DrawPlan(7, calm), DrawPlan(7, full)
 	if len(a.Faults) > 0 || len(b.Faults) == 0 {
 		t.Fatalf("%d and %d faults", len(a.Faults), len(b.Faults))
 	}
-	b.Faults, b.Config.Victims, b.Flags = nil, nil, a.Flags
+	b.Faults = nil
+	b.Config.Victims = nil
+	b.Flags = a.Flags
 	if d := cmp.Diff(a, b); d != "" {
 		t.Error(d)
 	}

@@ -37,12 +37,19 @@ func (p *Plan) drawWrongClocks(r *rand.Rand, span time.Duration, always bool) {
 	}
 	nodes := p.Config.Nodes
 	for range 1 + r.IntN(2) {
-		begin, length, shared := upTo(span*3/4), upTo(span/2), drawOffset()
+		begin := upTo(span * 3 / 4)
+		length := upTo(span / 2)
+		shared := drawOffset()
 		count := pick(r, []int{1, 1 + r.IntN(len(nodes)), len(nodes)/2 + 1, len(nodes)})
 		restartPercent := pick(r, []int{0, 30, 90})
 		for _, i := range r.Perm(len(nodes))[:count] {
-			e := fault.Event{At: begin + upTo(time.Second), Kind: fault.ClockSkew, On: nodes[i], Amount: int64(shared),
-				For: length + upTo(span/8)}
+			e := fault.Event{
+				At:     begin + upTo(time.Second),
+				Kind:   fault.ClockSkew,
+				On:     nodes[i],
+				Amount: int64(shared),
+				For:    length + upTo(span/8),
+			}
 			if r.IntN(6) == 0 {
 				e.Amount = int64(drawOffset())
 			}

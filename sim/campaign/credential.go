@@ -92,8 +92,12 @@ func (sim *simulation) issueAll(ctx context.Context, holders []*credentialHolder
 	owner := sim.w.S3Client(sim.key, time.Minute)
 	for _, key := range []string{objectInside, objectOutside, objectForeign} {
 		err := sim.retrySetup(ctx, func() error {
-			resp, body, err := owner.Fetch(0, wire.Request{Method: http.MethodPut, Target: "/" + bucketName + "/" + key,
-				Body: strings.NewReader("x"), Length: 1})
+			resp, body, err := owner.Fetch(0, wire.Request{
+				Method: http.MethodPut,
+				Target: "/" + bucketName + "/" + key,
+				Body:   strings.NewReader("x"),
+				Length: 1,
+			})
 			if err == nil && resp.Status != http.StatusOK {
 				err = fmt.Errorf("put %s: %s", key, body)
 			}
@@ -105,20 +109,30 @@ func (sim *simulation) issueAll(ctx context.Context, holders []*credentialHolder
 	}
 	err := sim.retrySetup(ctx, func() error {
 		return sim.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
-			return errors.Join(s.Identities().Providers.Put(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
-				Audience: "sim"}),
+			return errors.Join(s.Identities().Providers.Put(ctx, identity.Provider{
+				Issuer:   issuers[0],
+				Name:     "stays",
+				Audience: "sim",
+			}),
 				s.Identities().Providers.Put(ctx,
 					identity.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
-				ensureIdentity(ctx, s, identity.Key{ID: identity.GroupID("extra"),
-					Trust: []identity.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
+				ensureIdentity(ctx, s, identity.Key{
+					ID:    identity.GroupID("extra"),
+					Trust: []identity.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}},
+				}))
 		})
 	})
 	err = errors.Join(err, sim.w.Env.Sleep(ctx, propagationTime))
 	for i := 0; i < len(holders) && err == nil; i++ {
 		c := sim.plan.Config.Credentials[i]
-		h := &credentialHolder{simulation: sim, Credential: c, all: holders, name: fmt.Sprint("p", i),
-			rand:   rand.New(rand.NewPCG(sim.plan.Seed, uint64(1000+i))),
-			client: sim.w.S3Client(identity.Key{}, 3*time.Second)}
+		h := &credentialHolder{
+			simulation: sim,
+			Credential: c,
+			all:        holders,
+			name:       fmt.Sprint("p", i),
+			rand:       rand.New(rand.NewPCG(sim.plan.Seed, uint64(1000+i))),
+			client:     sim.w.S3Client(identity.Key{}, 3*time.Second),
+		}
 		h.requests.Name = fmt.Sprintf("%s %+v", h.name, c)
 		h.steps.Name, holders[i] = "running request of "+h.requests.Name, h
 		err = sim.retrySetup(ctx, func() error { return sim.onStore(ctx, i%len(sim.w.Machines), h.issue) })
@@ -149,11 +163,16 @@ func ensureIdentity(ctx context.Context, s *bucket.Store, k identity.Key) error 
 func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store) (identity.Key, identity.RuleID,
 	error) {
 	ruleOn := func(claim string) []identity.TrustRule {
-		return []identity.TrustRule{{Issuer: h.issuer(),
-			Claims: map[string]string{claim: h.claims(false)[claim].(string)}}}
+		return []identity.TrustRule{{
+			Issuer: h.issuer(),
+			Claims: map[string]string{claim: h.claims(false)[claim].(string)},
+		}}
 	}
-	group := identity.Key{ID: identity.GroupID(h.name), Policy: readPolicy("Allow", objectInside, objectOutside),
-		Trust: ruleOn("team")}
+	group := identity.Key{
+		ID:     identity.GroupID(h.name),
+		Policy: readPolicy("Allow", objectInside, objectOutside),
+		Trust:  ruleOn("team"),
+	}
 	if err := ensureIdentity(ctx, s, group); err != nil {
 		return identity.Key{}, "", err
 	}
@@ -189,8 +208,11 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 	case "limited key":
 		k, err = s.Identities().PutKey(ctx, identity.Key{Parent: k.ID, Limit: limit})
 	case "link":
-		k, err = s.Identities().PutKey(ctx, identity.Key{Parent: k.ID, Expires: end,
-			Share: &identity.Share{Bucket: bucketName, Prefix: "shared/"}})
+		k, err = s.Identities().PutKey(ctx, identity.Key{
+			Parent:  k.ID,
+			Expires: end,
+			Share:   &identity.Share{Bucket: bucketName, Prefix: "shared/"},
+		})
 	}
 	c := identity.Credentials{ID: k.ID, Secret: k.Secret}
 	if h.row = k.ID; err == nil && strings.HasSuffix(h.Kind, "session") {
@@ -198,14 +220,19 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 			identity.Session{Use: identity.UseS3, Expires: end, Rule: rule, Policy: limit})
 	}
 	signer := &h.client.Signer
-	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
+	signer.Key = auth.KeyID(c.ID)
+	signer.Secret = auth.Secret(c.Secret)
+	signer.Token = c.Token
 	return err
 }
 
 // assumeRole creates a role that trusts the holder's user, and assumes it with a new access key of that user.
 func (h *credentialHolder) assumeRole(ctx context.Context, s *bucket.Store, session identity.Session) error {
-	role := identity.Key{ID: identity.RoleID(h.name), Groups: []identity.KeyID{identity.GroupID(h.name)},
-		Trust: []identity.TrustRule{{Key: h.principal}}}
+	role := identity.Key{
+		ID:     identity.RoleID(h.name),
+		Groups: []identity.KeyID{identity.GroupID(h.name)},
+		Trust:  []identity.TrustRule{{Key: h.principal}},
+	}
 	k, err := s.Identities().PutKey(ctx, identity.Key{Parent: h.principal})
 	if err := errors.Join(err, ensureIdentity(ctx, s, role)); err != nil {
 		return err
@@ -218,7 +245,9 @@ func (h *credentialHolder) assumeRole(ctx context.Context, s *bucket.Store, sess
 	c, err := s.Identities().AssumeRole(ctx, who, role.ID, policy.Request{}, session)
 	h.principal, h.row = role.ID, k.ID
 	signer := &h.client.Signer
-	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
+	signer.Key = auth.KeyID(c.ID)
+	signer.Secret = auth.Secret(c.Secret)
+	signer.Token = c.Token
 	return err
 }
 

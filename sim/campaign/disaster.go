@@ -119,8 +119,12 @@ func (sim *simulation) checkDisaster() error {
 	if !sim.plan.Config.Disaster.isEnabled() {
 		return nil
 	}
-	d := &disasterRun{simulation: sim, Disaster: sim.plan.Config.Disaster, nextOpID: firstDisasterOpID,
-		random: rand.New(rand.NewPCG(sim.plan.Seed, disasterOpsStream))}
+	d := &disasterRun{
+		simulation: sim,
+		Disaster:   sim.plan.Config.Disaster,
+		nextOpID:   firstDisasterOpID,
+		random:     rand.New(rand.NewPCG(sim.plan.Seed, disasterOpsStream)),
+	}
 	for _, m := range sim.w.Machines {
 		if slices.Contains(d.Lost, m.Name) {
 			d.lost, d.lostIDs = append(d.lost, m), append(d.lostIDs, m.ID)

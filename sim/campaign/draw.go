@@ -100,8 +100,13 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 	span := o.workloadSpan()
 	if !calm {
 		r := stream(3)
-		scope := fault.Constraints{Topology: t, Length: span, NoSync: p.Config.NoSync,
-			Permanent: r.IntN(2) == 0, Always: o.Always}
+		scope := fault.Constraints{
+			Topology:  t,
+			Length:    span,
+			NoSync:    p.Config.NoSync,
+			Permanent: r.IntN(2) == 0,
+			Always:    o.Always,
+		}
 		victims := scope.DrawVictims(r)
 		p.Faults = fault.DrawPlan(r, scope, victims)
 		p.drawWrongClocks(stream(wrongClocksStream), span, o.Clocks)
@@ -118,10 +123,20 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 		}
 	}
 	if !o.Items {
-		p.Ops = workload.DrawPlan(r.Uint64(), workload.Options{Ops: ops, Nodes: len(p.Config.Nodes), Span: span,
-			Large: 2}).Ops
-		p.Late = workload.DrawPlan(r.Uint64(), workload.Options{Ops: 30, Nodes: len(p.Config.Nodes),
-			Span: 5 * time.Second, Large: -1, Kinds: lateKinds, First: firstLateOpID}).Ops
+		p.Ops = workload.DrawPlan(r.Uint64(), workload.Options{
+			Ops:   ops,
+			Nodes: len(p.Config.Nodes),
+			Span:  span,
+			Large: 2,
+		}).Ops
+		p.Late = workload.DrawPlan(r.Uint64(), workload.Options{
+			Ops:   30,
+			Nodes: len(p.Config.Nodes),
+			Span:  5 * time.Second,
+			Large: -1,
+			Kinds: lateKinds,
+			First: firstLateOpID,
+		}).Ops
 		clients := 0
 		for _, op := range p.Ops {
 			clients = max(clients, op.Client+1)

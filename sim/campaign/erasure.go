@@ -108,7 +108,10 @@ func (p *Plan) drawErasure(stream func(uint64) *rand.Rand) {
 	if zones < 5 && (slices.Contains(kinds, fault.LayoutChange) || r.IntN(4) == 0) {
 		nodes++
 	}
-	c.Focused, c.Zones, c.Nodes, c.Gateways = true, zones, nodeNames(nodes, zones), nil
+	c.Focused = true
+	c.Zones = zones
+	c.Nodes = nodeNames(nodes, zones)
+	c.Gateways = nil
 	if nodes > max(zones, 3) && r.IntN(3) == 0 {
 		c.Gateways = c.Nodes[nodes-1:]
 	}
@@ -165,17 +168,29 @@ func (c *Config) drawErasureSettings(r *rand.Rand) {
 
 func (p *Plan) drawErasureOps(r *rand.Rand) {
 	c := &p.Config
-	o := workload.Options{Ops: 80, Nodes: len(c.Nodes), Span: c.Span, Large: -1, Keys: 4 + r.IntN(12),
-		SizeMin: 33 << 10, SizeMax: max(48<<10, int64(c.Erasure.BlockSize)*9/4)}
+	o := workload.Options{
+		Ops:     80,
+		Nodes:   len(c.Nodes),
+		Span:    c.Span,
+		Large:   -1,
+		Keys:    4 + r.IntN(12),
+		SizeMin: 33 << 10,
+		SizeMax: max(48<<10, int64(c.Erasure.BlockSize)*9/4),
+	}
 	draw := func(codedPercent int) []workload.Op {
 		ops := workload.DrawPlan(r.Uint64(), o).Ops
 		workload.DrawStorageClasses(r, ops, codedPercent)
 		return ops
 	}
 	p.Ops = draw(pick(r, []int{30, 60, 90}))
-	o.Ops, o.Clients, o.First = 24, 2, firstArchiveOpID
+	o.Ops = 24
+	o.Clients = 2
+	o.First = firstArchiveOpID
 	p.Archive = draw(100)
-	o.Ops, o.Span, o.Kinds, o.First = 12, 2*time.Second, lateKinds, firstLateOpID
+	o.Ops = 12
+	o.Span = 2 * time.Second
+	o.Kinds = lateKinds
+	o.First = firstLateOpID
 	p.Late = draw(100)
 }
 
@@ -185,7 +200,9 @@ func (e *Erasure) applyTo(o *world.Options) {
 		return
 	}
 	o.Code, o.ExtraDisks = e.Code, e.ExtraDisks
-	o.BlockSize, o.CodedSizeMin, o.TrimDelay = e.BlockSize, codedSizeMin, e.TrimDelay
+	o.BlockSize = e.BlockSize
+	o.CodedSizeMin = codedSizeMin
+	o.TrimDelay = e.TrimDelay
 	if e.Transition {
 		o.LifecycleDay = shortDay
 	}
@@ -208,7 +225,9 @@ func (sim *simulation) configureErasure() (err error) {
 // archiveClientConfig returns the client configuration for the bucket of Plan.Archive.
 func (sim *simulation) archiveClientConfig() workload.Config {
 	c := sim.clientConfig()
-	c.Bucket, c.Key, c.Secret = archiveBucket, auth.KeyID(sim.archiveKey.ID), auth.Secret(sim.archiveKey.Secret)
+	c.Bucket = archiveBucket
+	c.Key = auth.KeyID(sim.archiveKey.ID)
+	c.Secret = auth.Secret(sim.archiveKey.Secret)
 	c.History = &sim.archive
 	return c
 }
@@ -266,9 +285,14 @@ func (sim *simulation) findUnconverted() (left []check.Violation, err error) {
 			}
 			for _, ref := range page {
 				if !ref.Coded && strings.HasPrefix(ref.Key, transitionPrefix) && ref.Bucket == main {
-					left = append(left, check.Violation{Kind: check.Misplaced, Op: -1, By: -1, Text: fmt.Sprintf(
-						"%s has a standard reference of %q to block %v despite the transition rule",
-						m.Name, ref.Key, ref.Hash)})
+					left = append(left, check.Violation{
+						Kind: check.Misplaced,
+						Op:   -1,
+						By:   -1,
+						Text: fmt.Sprintf(
+							"%s has a standard reference of %q to block %v despite the transition rule",
+							m.Name, ref.Key, ref.Hash),
+					})
 				}
 			}
 		}

@@ -84,7 +84,9 @@ func (p *Plan) drawFocused(r *rand.Rand, stream func(uint64) *rand.Rand) {
 		c.Span, w = time.Duration(35+r.IntN(25))*time.Second, drawWorkloadSet(r, 75)
 	}
 	if c.Replicas > 0 { // the sizes of quorums matter most while a replica syncs
-		c.Span, w.conditional, w.blocks = 40*time.Second, true, false
+		c.Span = 40 * time.Second
+		w.conditional = true
+		w.blocks = false
 		kinds = append(kinds, fault.LostStore)
 	}
 	if w.blocks && r.IntN(2) == 0 {
@@ -154,15 +156,33 @@ func (p *Plan) drawFocusedOps(r *rand.Rand, w workloadSet) {
 	nodes, span := len(p.Config.Nodes), p.Config.Span
 	const batches = 2 // each has its own number of clients and keys
 	if w.objects {
-		o := workload.Options{Ops: 200, Nodes: nodes, Span: span, Large: -1, Keys: 2 + r.IntN(8), SizeMax: 200,
+		o := workload.Options{
+			Ops:     200,
+			Nodes:   nodes,
+			Span:    span,
+			Large:   -1,
+			Keys:    2 + r.IntN(8),
+			SizeMax: 200,
 			Kinds: []workload.Kind{workload.Put, workload.Get, workload.Head, workload.Delete, workload.DeleteMany,
-				workload.List}}
+				workload.List},
+		}
 		if w.blocks {
-			o.Ops, o.Kinds, o.SizeMin, o.SizeMax = 120, nil, 32<<10, 48<<10
+			o.Ops = 120
+			o.Kinds = nil
+			o.SizeMin = 32 << 10
+			o.SizeMax = 48 << 10
 		}
 		p.Ops = workload.DrawPlan(r.Uint64(), o).Ops
-		p.Late = workload.DrawPlan(r.Uint64(), workload.Options{Ops: 15, Nodes: nodes, Span: 2 * time.Second,
-			Large: -1, Keys: o.Keys, SizeMax: o.SizeMax, Kinds: lateKinds, First: firstLateOpID}).Ops
+		p.Late = workload.DrawPlan(r.Uint64(), workload.Options{
+			Ops:     15,
+			Nodes:   nodes,
+			Span:    2 * time.Second,
+			Large:   -1,
+			Keys:    o.Keys,
+			SizeMax: o.SizeMax,
+			Kinds:   lateKinds,
+			First:   firstLateOpID,
+		}).Ops
 		workload.DrawReadConsistency(r, p.Ops)
 	}
 	firstClient, locks := 0, r.IntN(2) == 0
@@ -174,7 +194,9 @@ func (p *Plan) drawFocusedOps(r *rand.Rand, w workloadSet) {
 			ops := workload.DrawConditionalOps(r, nodes, span/batches, firstClient, firstConditionalOpID+i<<10)
 			for j := range ops {
 				if op := &ops[j]; op.Kind == workload.Head && r.IntN(2) == 0 {
-					op.Kind, op.Key, op.Max = workload.List, "", 1000
+					op.Kind = workload.List
+					op.Key = ""
+					op.Max = 1000
 				}
 			}
 			p.Ops = append(p.Ops, ops...)

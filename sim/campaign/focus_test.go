@@ -12,7 +12,9 @@ import (
 
 // Swarm testing leaves nothing out for good: some seed draws each kind of fault, and some are broad.
 func TestSwarmDrawsEveryFaultKind(t *testing.T) {
-	drawn, broad, atHome := map[fault.Kind]bool{}, 0, 0
+	drawn := map[fault.Kind]bool{}
+	broad := 0
+	atHome := 0
 	const count = 600
 	for seed := range uint64(count) {
 		p := DrawPlan(seed, Options{Swarm: true})

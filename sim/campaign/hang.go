@@ -33,7 +33,9 @@ func (p *Plan) drawHangs(stream func(uint64) *rand.Rand) {
 	if r.IntN(3) == 0 {
 		p.drawErasure(stream)
 		p.Faults = slices.DeleteFunc(p.Faults, func(e fault.Event) bool { return e.For == 0 || r.IntN(2) == 0 })
-		c.Span, c.Victims, c.SafetyOnly = span, nil, false
+		c.Span = span
+		c.Victims = nil
+		c.SafetyOnly = false
 		p.drawErasureOps(stream(4))
 	} else {
 		p.drawSmallCluster(r, stream)
@@ -47,8 +49,13 @@ func (p *Plan) drawHangs(stream func(uint64) *rand.Rand) {
 
 	d := disturbanceDrawer{r: r, events: p.Faults}
 	for range 1 + r.IntN(3) {
-		d.add(fault.Event{At: d.drawUpTo(span / 3), Kind: pick(r, fault.Hangs()).Kind, On: pick(r, c.Nodes),
-			For: stall.Timeout/2 + d.drawUpTo(stall.Timeout*3/2), Aimed: r.IntN(4) == 0})
+		d.add(fault.Event{
+			At:    d.drawUpTo(span / 3),
+			Kind:  pick(r, fault.Hangs()).Kind,
+			On:    pick(r, c.Nodes),
+			For:   stall.Timeout/2 + d.drawUpTo(stall.Timeout*3/2),
+			Aimed: r.IntN(4) == 0,
+		})
 	}
 	slices.SortStableFunc(d.events, func(a, b fault.Event) int { return cmp.Compare(a.At, b.At) })
 	p.Faults = d.events

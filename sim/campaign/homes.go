@@ -35,8 +35,11 @@ const downlinkFactor = 5
 func (c *Config) drawHomes(r *rand.Rand) {
 	behindNAT := []int{0, 1, 1, 2, 2}[r.IntN(5)]
 	for zone := range c.Zones {
-		c.Homes = append(c.Homes, Home{Mbit: []int{10, 20, 20, 50, 100}[r.IntN(5)],
-			Queue: time.Duration(100+r.IntN(301)) * time.Millisecond, NAT: zone >= c.Zones-behindNAT})
+		c.Homes = append(c.Homes, Home{
+			Mbit:  []int{10, 20, 20, 50, 100}[r.IntN(5)],
+			Queue: time.Duration(100+r.IntN(301)) * time.Millisecond,
+			NAT:   zone >= c.Zones-behindNAT,
+		})
 	}
 	c.Jitter /= 8 // most of the variation on such a line comes from its queue
 	c.UploadMbit, c.DownloadMbit = []int{0, 0, 0, 8, 16}[r.IntN(5)], []int{0, 0, 0, 0, 16}[r.IntN(5)]
@@ -62,9 +65,16 @@ func (p *Plan) drawLargeUpload(r *rand.Rand, span time.Duration, calm bool) {
 			op.Kind, op.Offset = workload.Put, 0
 		}
 	}
-	p.Ops = append(p.Ops, workload.Op{ID: largeOpID, Client: newWorkloadPlan(p.Ops).Clients,
-		Node: r.IntN(len(p.Config.Nodes)), Pause: time.Duration(r.Int64N(int64(span * 2 / 3))), Kind: workload.Put,
-		Key: "large", Size: 5<<20 + r.Int64N(4<<20), Signed: "none"})
+	p.Ops = append(p.Ops, workload.Op{
+		ID:     largeOpID,
+		Client: newWorkloadPlan(p.Ops).Clients,
+		Node:   r.IntN(len(p.Config.Nodes)),
+		Pause:  time.Duration(r.Int64N(int64(span * 2 / 3))),
+		Kind:   workload.Put,
+		Key:    "large",
+		Size:   5<<20 + r.Int64N(4<<20),
+		Signed: "none",
+	})
 }
 
 // applyHomes sets the connections of the topology's zones.
@@ -74,7 +84,10 @@ func (c *Config) applyHomes(t *netsim.Topology) error {
 	}
 	for i, h := range c.Homes {
 		z, up := &t.Zones[i], netsim.BitRate(h.Mbit)*1_000_000
-		z.Up, z.Down, z.Queue, z.NAT = up, downlinkFactor*up, h.Queue, h.NAT
+		z.Up = up
+		z.Down = downlinkFactor * up
+		z.Queue = h.Queue
+		z.NAT = h.NAT
 	}
 	return nil
 }
@@ -114,7 +127,9 @@ func (sim *simulation) watchMissingCopies() (stop func()) {
 		if stopped {
 			break
 		}
-		env, blocks, repairs := m.Env, m.Node.Blocks(), m.Node.BlockRepair()
+		env := m.Env
+		blocks := m.Node.Blocks()
+		repairs := m.Node.BlockRepair()
 		env.Go("watch missing copies", func() {
 			for !stopped && env.Sleep(env.Background(), missingCopyInterval) == nil {
 				if sim.reportMissingCopies(m, blocks, repairs) {
@@ -135,10 +150,14 @@ func (sim *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store
 	if !missing && lost == 0 {
 		return false
 	}
-	sim.Violations = append(sim.Violations, check.Violation{Kind: check.FalseAlarm, Op: -1, By: -1,
-		Key: "store of " + m.Name,
+	sim.Violations = append(sim.Violations, check.Violation{
+		Kind: check.FalseAlarm,
+		Op:   -1,
+		By:   -1,
+		Key:  "store of " + m.Name,
 		Text: fmt.Sprintf("reports missing blocks (%d of them lost) at %v, without any fault", lost,
-			sim.w.Sched.Now())})
+			sim.w.Sched.Now()),
+	})
 	return true
 }
 
@@ -152,7 +171,11 @@ func (sim *simulation) checkNoDuplicates() {
 		sim.w.Sched.RareStateCounts()["resync left a block to its sender"] > 0)
 	duplicates, hedges := sim.w.Sched.Counter("block_duplicates_total"), sim.w.Sched.Counter("block_write_hedges_total")
 	if duplicates > hedges {
-		sim.Violations = append(sim.Violations, check.Violation{Kind: check.DuplicateBlock, Op: -1, By: -1,
-			Text: fmt.Sprintf("replicas received %v blocks twice, with %v hedged writes", duplicates, hedges)})
+		sim.Violations = append(sim.Violations, check.Violation{
+			Kind: check.DuplicateBlock,
+			Op:   -1,
+			By:   -1,
+			Text: fmt.Sprintf("replicas received %v blocks twice, with %v hedged writes", duplicates, hedges),
+		})
 	}
 }

@@ -63,8 +63,12 @@ func (p *Plan) drawHousehold(stream func(uint64) *rand.Rand) {
 	scope := fault.Constraints{Topology: t, Length: c.Span}
 	p.Faults = fault.DrawFocusedPlan(stream(3), scope, scope.DrawVictims(r), kinds)
 	if r.IntN(3) == 0 { // few of those faults last long enough to test the bound on old sessions
-		p.Faults = append(p.Faults, fault.Event{At: c.Span / 4, Kind: fault.Isolate, On: pick(r, c.Nodes),
-			For: 2 * table.LeaseDuration})
+		p.Faults = append(p.Faults, fault.Event{
+			At:   c.Span / 4,
+			Kind: fault.Isolate,
+			On:   pick(r, c.Nodes),
+			For:  2 * table.LeaseDuration,
+		})
 		slices.SortStableFunc(p.Faults, func(a, b fault.Event) int { return cmp.Compare(a.At, b.At) })
 	}
 }

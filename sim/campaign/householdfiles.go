@@ -72,14 +72,20 @@ type guestUploads struct {
 }
 
 func (g *guestUploads) prepare(ctx context.Context) error {
-	host := identity.Key{ID: identity.UserID("host"), Policy: `{"Version":"2012-10-17","Statement":` +
-		`{"Effect":"Allow","Action":"s3:PutObject","Resource":"arn:aws:s3:::` + bucketName + `/*"}}`}
+	host := identity.Key{
+		ID: identity.UserID("host"),
+		Policy: `{"Version":"2012-10-17","Statement":` +
+			`{"Effect":"Allow","Action":"s3:PutObject","Resource":"arn:aws:s3:::` + bucketName + `/*"}}`,
+	}
 	return g.retrySetup(ctx, func() error {
 		return g.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) (err error) {
 			if err = ensureIdentity(ctx, s, host); err == nil {
 				g.link, err = s.Identities().PutKey(ctx,
-					identity.Key{Parent: host.ID, Expires: g.w.Env.Wall().Add(12 * time.Hour),
-						Share: &identity.Share{Bucket: bucketName, Prefix: g.name + "/", Upload: true}})
+					identity.Key{
+						Parent:  host.ID,
+						Expires: g.w.Env.Wall().Add(12 * time.Hour),
+						Share:   &identity.Share{Bucket: bucketName, Prefix: g.name + "/", Upload: true},
+					})
 			}
 			return err
 		})
@@ -109,8 +115,14 @@ func (g *guestUploads) upload(node int, name string, file int, timeout time.Dura
 	}
 	client := wire.Client{Sched: g.w.Sched, Env: g.w.Env}
 	post := func(target, body string, header http.Header) (string, error) {
-		return readResponse(client.Do(env, handler, wire.Request{Method: http.MethodPost, Host: "sim", Target: target,
-			Header: header, Body: strings.NewReader(body), Length: int64(len(body))}, timeout))
+		return readResponse(client.Do(env, handler, wire.Request{
+			Method: http.MethodPost,
+			Host:   "sim",
+			Target: target,
+			Header: header,
+			Body:   strings.NewReader(body),
+			Length: int64(len(body)),
+		}, timeout))
 	}
 
 	var signed struct {

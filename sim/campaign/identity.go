@@ -48,9 +48,12 @@ func (p *Plan) drawIdentity(stream func(uint64) *rand.Rand) {
 	for range 10 {
 		kind := credentialKinds[r.IntN(len(credentialKinds))]
 		signsIn := (!strings.Contains(kind.name, "role") && r.IntN(2) == 0) || kind.name == "user session"
-		c.Credentials = append(c.Credentials, Credential{Kind: kind.name, SignsIn: signsIn,
+		c.Credentials = append(c.Credentials, Credential{
+			Kind:       kind.name,
+			SignsIn:    signsIn,
 			Revocation: kind.revocations[r.IntN(len(kind.revocations))],
-			At:         time.Duration(1 + r.Int64N(int64(identitySpan-15*time.Second)))})
+			At:         time.Duration(1 + r.Int64N(int64(identitySpan-15*time.Second))),
+		})
 	}
 	t, err := c.buildTopology()
 	if err != nil {
@@ -155,8 +158,12 @@ func (sim *simulation) raceForNames(ctx context.Context, racer int, signIns *[]c
 
 // use reads an object with the credential through a node, and records the outcome.
 func (h *credentialHolder) use(node int, object string, mustAnswer bool) {
-	u := check.CredentialUse{Node: node, Start: h.w.Sched.Now(), MustAnswer: mustAnswer,
-		Forbidden: object == objectForeign || (object == objectOutside && h.isLimited())}
+	u := check.CredentialUse{
+		Node:       node,
+		Start:      h.w.Sched.Now(),
+		MustAnswer: mustAnswer,
+		Forbidden:  object == objectForeign || (object == objectOutside && h.isLimited()),
+	}
 	resp, _, err := h.client.Fetch(node, wire.Request{Method: http.MethodGet, Target: "/" + bucketName + "/" + object})
 	u.UnnoticedPause = h.w.Machines[node].UnnoticedPause(u.Start)
 	if u.End = h.w.Sched.Now(); err == nil {
@@ -240,8 +247,12 @@ func (h *credentialHolder) runLongRequest(ctx context.Context) error {
 			func(ctx context.Context) error {
 				for h.w.Sched.Now() < h.startedAt+identitySpan && env.Sleep(ctx, time.Second) == nil {
 					h.steps.Uses = append(h.steps.Uses,
-						check.CredentialUse{Node: at, Start: h.w.Sched.Now(), Succeeded: true,
-							UnnoticedPause: h.w.Machines[at].UnnoticedPause(h.w.Sched.Now())})
+						check.CredentialUse{
+							Node:           at,
+							Start:          h.w.Sched.Now(),
+							Succeeded:      true,
+							UnnoticedPause: h.w.Machines[at].UnnoticedPause(h.w.Sched.Now()),
+						})
 				}
 				return ctx.Err()
 			})

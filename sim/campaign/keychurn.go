@@ -58,8 +58,13 @@ func (sim *simulation) awaitKeysCollected(keys *churnedKeys) error {
 		for _, m := range sim.w.Machines {
 			for i, id := range slices.Concat(keys.live, keys.deleted) {
 				if live := i < len(keys.live); m.ContainsText(string(id)) != live {
-					found = append(found, check.Violation{Kind: check.Leaked, Key: string(id), Op: -1, By: -1,
-						Text: fmt.Sprintf("deleted: %v, but stored on %s: %v", !live, m.Name, !live)})
+					found = append(found, check.Violation{
+						Kind: check.Leaked,
+						Key:  string(id),
+						Op:   -1,
+						By:   -1,
+						Text: fmt.Sprintf("deleted: %v, but stored on %s: %v", !live, m.Name, !live),
+					})
 				}
 			}
 		}

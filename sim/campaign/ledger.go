@@ -99,9 +99,18 @@ func (p *Plan) drawLedger(stream func(uint64) *rand.Rand) {
 	c.Nodes, c.Gateways = nodeNames(c.Replicas, c.Zones), nil
 	c.drawSimulatorSettings(stream(2))
 	c.drawTiming(r)
-	c.NoSync, c.PauseAntiEntropy, c.TinyLimits = false, false, r.IntN(3) == 0
-	c.Ledger = Ledger{Place: r.IntN(3) == 0, Versioned: r.IntN(2) == 0, Deletions: r.IntN(5) > 0, Items: r.IntN(2) == 0,
-		ReplicaVersioned: r.IntN(3) > 0, SetsDates: r.IntN(2) == 0, OpaqueETags: r.IntN(5) == 0}
+	c.NoSync = false
+	c.PauseAntiEntropy = false
+	c.TinyLimits = r.IntN(3) == 0
+	c.Ledger = Ledger{
+		Place:            r.IntN(3) == 0,
+		Versioned:        r.IntN(2) == 0,
+		Deletions:        r.IntN(5) > 0,
+		Items:            r.IntN(2) == 0,
+		ReplicaVersioned: r.IntN(3) > 0,
+		SetsDates:        r.IntN(2) == 0,
+		OpaqueETags:      r.IntN(5) == 0,
+	}
 
 	// Each plan omits some kinds of step, so that the others interact more often.
 	var kinds []string
@@ -113,9 +122,14 @@ func (p *Plan) drawLedger(stream func(uint64) *rand.Rand) {
 	keys := ledgerKeys[:2+r.IntN(len(ledgerKeys)-1)]
 	for range 40 + r.IntN(40) {
 		pause := pick(r, []time.Duration{time.Millisecond, 2 * time.Second, 8 * time.Second, 40 * time.Second})
-		p.LedgerSteps = append(p.LedgerSteps, LedgerStep{Kind: pick(r, kinds), Key: pick(r, keys), To: pick(r, keys),
-			Pause: time.Duration(r.Int64N(int64(pause))).Round(time.Millisecond), N: r.IntN(12),
-			For: time.Duration(5+r.IntN(120)) * time.Second})
+		p.LedgerSteps = append(p.LedgerSteps, LedgerStep{
+			Kind:  pick(r, kinds),
+			Key:   pick(r, keys),
+			To:    pick(r, keys),
+			Pause: time.Duration(r.Int64N(int64(pause))).Round(time.Millisecond),
+			N:     r.IntN(12),
+			For:   time.Duration(5+r.IntN(120)) * time.Second,
+		})
 	}
 }
 
@@ -152,11 +166,25 @@ type namedContent struct{ key, content string }
 // runLedger runs a plan of the ledger topic.
 func (sim *simulation) runLedger() error {
 	l := sim.plan.Config.Ledger
-	lr := &ledgerRun{simulation: sim, Ledger: l, random: sim.w.Sched.Rand("replica"), faults: map[string]LedgerStep{},
-		faultEnds: map[string]time.Duration{}, contents: map[string]string{}, wereNull: map[string][]string{},
-		unaligned: map[namedContent]bool{}, unsent: map[string]string{}, copyTargets: map[string]bool{}}
-	lr.replica = outside.Replica{Versioned: l.ReplicaVersioned, SetsDates: l.SetsDates, OpaqueETags: l.OpaqueETags,
-		Now: sim.w.Env.Wall, OnRemove: lr.checkRemoval}
+	lr := &ledgerRun{
+		simulation:  sim,
+		Ledger:      l,
+		random:      sim.w.Sched.Rand("replica"),
+		faults:      map[string]LedgerStep{},
+		faultEnds:   map[string]time.Duration{},
+		contents:    map[string]string{},
+		wereNull:    map[string][]string{},
+		unaligned:   map[namedContent]bool{},
+		unsent:      map[string]string{},
+		copyTargets: map[string]bool{},
+	}
+	lr.replica = outside.Replica{
+		Versioned:   l.ReplicaVersioned,
+		SetsDates:   l.SetsDates,
+		OpaqueETags: l.OpaqueETags,
+		Now:         sim.w.Env.Wall,
+		OnRemove:    lr.checkRemoval,
+	}
 	sim.w.Outside[destinationHost] = http.HandlerFunc(lr.serveReplica)
 	if err := errors.Join(lr.createSource(), lr.setDestination(LedgerStep{})); err != nil {
 		return fmt.Errorf("set up the source: %w", err)

@@ -74,8 +74,15 @@ func (lr *ledgerRun) onSource(f func(context.Context, *world.Machine, bucket.Buc
 }
 
 func (lr *ledgerRun) itemClient() *client.Client {
-	return &client.Client{HTTP: lr.w.K2VHTTPClient(0), Endpoint: "http://sim", Bucket: lr.sourceName(),
-		Region: world.Region, Key: auth.KeyID(lr.key.ID), Secret: auth.Secret(lr.key.Secret), Now: lr.w.Env.Wall}
+	return &client.Client{
+		HTTP:     lr.w.K2VHTTPClient(0),
+		Endpoint: "http://sim",
+		Bucket:   lr.sourceName(),
+		Region:   world.Region,
+		Key:      auth.KeyID(lr.key.ID),
+		Secret:   auth.Secret(lr.key.Secret),
+		Now:      lr.w.Env.Wall,
+	}
 }
 
 // readSource lists the versions and items of the source.
@@ -86,8 +93,14 @@ func (lr *ledgerRun) readSource() (s sourceState, err error) {
 			page, err = m.Node.Objects().Lister().ListVersions(ctx, b.ID,
 				object.VersionsQuery{KeyMarker: page.NextKey, VersionMarker: page.NextVersion, Max: object.PageMax})
 			for _, v := range page.Versions {
-				s.versions = append(s.versions, sourceVersion{key: string(v.Key), id: v.Version, current: v.Latest,
-					content: lr.contents[v.ETag], date: v.Modified.Unix(), imported: !v.Modified.Equal(v.Written)})
+				s.versions = append(s.versions, sourceVersion{
+					key:      string(v.Key),
+					id:       v.Version,
+					current:  v.Latest,
+					content:  lr.contents[v.ETag],
+					date:     v.Modified.Unix(),
+					imported: !v.Modified.Equal(v.Written),
+				})
 			}
 		}
 		return err

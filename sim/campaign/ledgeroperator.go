@@ -21,8 +21,13 @@ import (
 // setDestination is "granary bucket replicate" with a URL. The replica must be healthy for its test.
 func (lr *ledgerRun) setDestination(LedgerStep) error {
 	clear(lr.faultEnds)
-	to := bucket.ReplicationTarget{Endpoint: "http://" + destinationHost, Bucket: "replica", Key: lr.sourceName(),
-		Secret: "secret", Deletions: lr.Deletions}
+	to := bucket.ReplicationTarget{
+		Endpoint:  "http://" + destinationHost,
+		Bucket:    "replica",
+		Key:       lr.sourceName(),
+		Secret:    "secret",
+		Deletions: lr.Deletions,
+	}
 	if lr.Items {
 		to.K2VEndpoint = to.Endpoint
 	}
@@ -93,7 +98,9 @@ func (lr *ledgerRun) recoverFromDisaster(step LedgerStep) error {
 	})
 	lr.Versioned = lr.source.bucket.Versioning != bucket.Unversioned
 	lr.generation++
-	lr.snapshot, lr.hasRule, lr.source = nil, false, sourceState{}
+	lr.snapshot = nil
+	lr.hasRule = false
+	lr.source = sourceState{}
 	lr.ledger.LoseSource()
 	clear(lr.unaligned)
 	if err := errors.Join(err, lr.createSource(), lr.observeSource()); err != nil {

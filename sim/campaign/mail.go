@@ -28,7 +28,10 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	c.drawSimulatorSettings(stream(2))
 	c.drawGCAge(stream(7), o.FastGC)
 	r := stream(10)
-	c.Mail, c.Zones, c.Nodes, c.Gateways = true, 3, []string{"a1", "b1", "c1"}, nil
+	c.Mail = true
+	c.Zones = 3
+	c.Nodes = []string{"a1", "b1", "c1"}
+	c.Gateways = nil
 	if r.IntN(6) == 0 {
 		c.Nodes = append(c.Nodes, "a2")
 	}
@@ -37,7 +40,9 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	if access.IntN(3) == 0 {
 		c.Nodes, c.Gateways = append(c.Nodes, "b2"), []string{"b2"}
 	}
-	c.Buggify, c.NoSync, c.PauseAntiEntropy = r.IntN(3) > 0, false, o.PauseAntiEntropy
+	c.Buggify = r.IntN(3) > 0
+	c.NoSync = false
+	c.PauseAntiEntropy = o.PauseAntiEntropy
 	p.Mail = messages.DrawSteps(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
 	if o.NoFaults {
 		return

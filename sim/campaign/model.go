@@ -64,9 +64,16 @@ func (p *Plan) drawStalledUpload(r *rand.Rand) {
 		return
 	}
 	id := len(p.Steps) + 1
-	p.Steps = append(p.Steps, generator.Step{ID: id, Lane: id, Node: r.IntN(len(p.Config.Nodes)), Kind: model.PutObject,
-		Bucket: p.Steps[0].Bucket, Key: "stalled/a", Size: 3 * modelBlockSize,
-		Stall: p.Faults[i].At + p.Faults[i].For*3/4})
+	p.Steps = append(p.Steps, generator.Step{
+		ID:     id,
+		Lane:   id,
+		Node:   r.IntN(len(p.Config.Nodes)),
+		Kind:   model.PutObject,
+		Bucket: p.Steps[0].Bucket,
+		Key:    "stalled/a",
+		Size:   3 * modelBlockSize,
+		Stall:  p.Faults[i].At + p.Faults[i].For*3/4,
+	})
 }
 
 // drawCalmModel fills in a plan of the model topic that has many requests and no faults. In half of these plans the
@@ -97,7 +104,9 @@ func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
 // drawSteps draws the plan's steps, after it has added the cluster's timings to the options.
 func (p *Plan) drawSteps(r *rand.Rand, o generator.Options) {
 	c := &p.Config
-	o.Span, o.RoundTrip, o.BlockSize = c.Span, 2*c.Delay+c.CommitLatency, modelBlockSize
+	o.Span = c.Span
+	o.RoundTrip = 2*c.Delay + c.CommitLatency
+	o.BlockSize = modelBlockSize
 	o.PartSizeMin = modelPartSizeMin
 	p.Steps = generator.Draw(r, o)
 }
@@ -105,7 +114,9 @@ func (p *Plan) drawSteps(r *rand.Rand, o generator.Options) {
 // applyModelTo sets the options of a world that runs generated steps.
 func (p *Plan) applyModelTo(o *world.Options) {
 	if p.Config.Topic == modelTopic {
-		o.BlockSize, o.PartSizeMin, o.LifecycleDay = modelBlockSize, modelPartSizeMin, shortDay
+		o.BlockSize = modelBlockSize
+		o.PartSizeMin = modelPartSizeMin
+		o.LifecycleDay = shortDay
 	}
 }
 
@@ -116,11 +127,15 @@ func (sim *simulation) runModel() error {
 	if err != nil {
 		return fmt.Errorf("create an access key: %w", err)
 	}
-	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
+	*sim.Model = checker.History{
+		Monotonic:   c.Level != "",
+		Replicas:    c.Replicas,
+		Day:         shortDay.Duration(),
 		GCDelay:     min(c.GCAge, time.Minute), // "gc --now" waits for a minute
 		PartSizeMin: modelPartSizeMin,
 		ClockError:  sim.plan.clockErrorMax(),
-		Faultless:   len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && !c.delaysCalls()}
+		Faultless:   len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && !c.delaysCalls(),
+	}
 	sim.Model.Destructive = slices.ContainsFunc(sim.plan.Faults,
 		func(e fault.Event) bool { return e.Kind.Destructive() })
 	clients := sim.w.NewClients()

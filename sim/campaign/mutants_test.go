@@ -41,8 +41,11 @@ var mutants = []mutant{
 	{"block: blocks without references stay", 5, Options{}, nil, ""},
 	{"block: resync fetches blocks in transit", 8, calmHomes(), []check.ViolationKind{check.DuplicateBlock}, ""},
 	{"gc: tombstones stay", 2, Options{FastGC: true}, []check.ViolationKind{check.Leaked}, ""},
-	{name: "kv: acknowledged before the sync", by: []check.ViolationKind{check.Lost},
-		ends: "this node's copy may be out of date"},
+	{
+		name: "kv: acknowledged before the sync",
+		by:   []check.ViolationKind{check.Lost},
+		ends: "this node's copy may be out of date",
+	},
 	{"block: not verified", 0, Options{}, []check.ViolationKind{check.WrongBytes}, ""},
 	{"object: guessed block not compared", 0, Options{}, []check.ViolationKind{check.WrongBytes}, ""},
 	{"listing: filters before merging", 0, Options{}, []check.ViolationKind{check.ListGhost}, ""},
@@ -302,9 +305,12 @@ func TestReportFiles(t *testing.T) {
 		}
 		files := ReportFiles(r.Plan)
 		for name, want := range map[string]string{
-			"report.txt": "replay: go run ./sim/cmd/sim -seed", "failing.plan": planHeader,
-			"nodes.log": "info", "history.html": "<html", "space-time.svg": "bytes, ",
-			"trace.json": "traceEvents",
+			"report.txt":     "replay: go run ./sim/cmd/sim -seed",
+			"failing.plan":   planHeader,
+			"nodes.log":      "info",
+			"history.html":   "<html",
+			"space-time.svg": "bytes, ",
+			"trace.json":     "traceEvents",
 		} {
 			if !strings.Contains(string(files[name]), want) {
 				t.Errorf("%s has no %q", name, want)

@@ -170,8 +170,12 @@ func (d *disturbanceDrawer) drawRestores() {
 		nodes = d.storage
 	}
 	for _, node := range nodes {
-		d.add(fault.Event{At: d.drawUpTo(d.c.Span / 2), Kind: fault.RestoreSnapshot, On: node,
-			For: d.drawUpTo(d.c.Span / 2)})
+		d.add(fault.Event{
+			At:   d.drawUpTo(d.c.Span / 2),
+			Kind: fault.RestoreSnapshot,
+			On:   node,
+			For:  d.drawUpTo(d.c.Span / 2),
+		})
 	}
 }
 
@@ -179,8 +183,13 @@ func (d *disturbanceDrawer) drawRestores() {
 func (d *disturbanceDrawer) drawOfflineDisks() {
 	d.c.Operators.SecondDisk = true
 	for range 1 + d.r.IntN(3) {
-		d.add(fault.Event{At: d.drawUpTo(d.c.Span), Kind: fault.OfflineDisk, On: pick(d.r, d.storage),
-			For: d.drawUpTo(d.c.Span), Aimed: d.r.IntN(4) == 0})
+		d.add(fault.Event{
+			At:    d.drawUpTo(d.c.Span),
+			Kind:  fault.OfflineDisk,
+			On:    pick(d.r, d.storage),
+			For:   d.drawUpTo(d.c.Span),
+			Aimed: d.r.IntN(4) == 0,
+		})
 	}
 }
 
@@ -194,8 +203,12 @@ func (d *disturbanceDrawer) drawLayoutChanges() {
 		before, staging := slices.Clone(d.storage), 200*time.Millisecond+d.drawUpTo(time.Second)
 		shrunk := d.drawLayoutChange(at, staging)
 		if d.c.Operators.SecondDisk && d.r.IntN(2) == 0 {
-			d.add(fault.Event{At: at, Kind: fault.OfflineDisk, On: shrunk,
-				For: pick(d.r, []time.Duration{d.c.Span, d.drawUpTo(d.c.Span)})})
+			d.add(fault.Event{
+				At:   at,
+				Kind: fault.OfflineDisk,
+				On:   shrunk,
+				For:  pick(d.r, []time.Duration{d.c.Span, d.drawUpTo(d.c.Span)}),
+			})
 		}
 		if d.r.IntN(8) == 0 || (at > firstRoundTime && d.r.IntN(2) == 0) {
 			d.drawMigrationPause(at, shrunk)
@@ -292,7 +305,12 @@ func (d *disturbanceDrawer) drawExpeditedGC() {
 		d.c.GCAge = max(d.c.GCAge, expeditedGCAge)
 	}
 	for range 1 + d.r.IntN(2) {
-		d.add(fault.Event{At: d.drawUpTo(d.c.Span * 3 / 4), Kind: fault.ExpediteGC, On: "*", For: time.Second,
-			Aimed: d.r.IntN(4) == 0})
+		d.add(fault.Event{
+			At:    d.drawUpTo(d.c.Span * 3 / 4),
+			Kind:  fault.ExpediteGC,
+			On:    "*",
+			For:   time.Second,
+			Aimed: d.r.IntN(4) == 0,
+		})
 	}
 }

@@ -180,8 +180,12 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	c := &p.Config
 	t, err := c.buildTopology()
 	w := world.DefaultOptions(p.Seed, t)
-	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
-	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
+	w.Sched.Shuffle = c.Shuffle
+	w.Sched.YieldPerMille = c.Yield
+	w.Sched.Buggify = c.Buggify
+	w.Sched.Mutants = p.Mutants
+	w.Sched.Log = o.Log
+	w.Sched.Window = o.Window
 	w.Sched.Sites = []string{"mail early checkpoint", "session use recorded early"}
 	if c.Erasure.isEnabled() || c.Topic == modelTopic { // their small blocks give most objects several
 		w.Sched.Sites = append(w.Sched.Sites, "block: every block waits for a batch")
@@ -189,9 +193,17 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w.Sched.TinyLimits = c.TinyLimits
 	w.Net.Observe = o.Observe
 	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
-	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf
-	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GCConfig{
-		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: downloadDurationMax, Interval: gcInterval}
+	w.CommitLatency = c.CommitLatency
+	w.NoSync = c.NoSync
+	w.Compress = c.Compress
+	w.EncodeSelf = c.EncodeSelf
+	w.PauseAntiEntropy = c.PauseAntiEntropy
+	w.Gateways = c.Gateways
+	w.GC = table.GCConfig{
+		WriteMax: cmp.Or(c.GCAge, time.Minute),
+		ReadMax:  downloadDurationMax,
+		Interval: gcInterval,
+	}
 	w.PingInterval, w.Scan = pingInterval, c.Scan
 	if c.SharedTick {
 		w.Sched.Tick, w.PingInterval = time.Second, 0 // both as in production
@@ -343,8 +355,13 @@ func (p *Plan) parseLine(word, rest string) (err error) {
 	case "op", "late", "version", "expiring", "archive":
 		var op workload.Op
 		err = decodeStrict(rest, &op)
-		list := map[string]*[]workload.Op{"op": &p.Ops, "late": &p.Late, "version": &p.Versions,
-			"expiring": &p.Expiring, "archive": &p.Archive}[word]
+		list := map[string]*[]workload.Op{
+			"op":       &p.Ops,
+			"late":     &p.Late,
+			"version":  &p.Versions,
+			"expiring": &p.Expiring,
+			"archive":  &p.Archive,
+		}[word]
 		*list = append(*list, op)
 	case "mail":
 		var s messages.Step
@@ -391,8 +408,12 @@ func newWorkloadPlan(ops []workload.Op) workload.Plan {
 func (p *Plan) clone() *Plan {
 	q := *p
 	q.Config.SmallDisks.Steps = slices.Clone(p.Config.SmallDisks.Steps)
-	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)
-	q.Versions, q.Expiring, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Expiring), slices.Clone(p.Mail)
+	q.Faults = slices.Clone(p.Faults)
+	q.Ops = slices.Clone(p.Ops)
+	q.Late = slices.Clone(p.Late)
+	q.Versions = slices.Clone(p.Versions)
+	q.Expiring = slices.Clone(p.Expiring)
+	q.Mail = slices.Clone(p.Mail)
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
 	q.Config.Homes, q.Steps = slices.Clone(p.Config.Homes), slices.Clone(p.Steps)

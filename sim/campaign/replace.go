@@ -35,9 +35,12 @@ func (c *Config) drawReplacement(r *rand.Rand) {
 	}
 	lost := c.Nodes[max(c.Zones, 3)-1]
 	inZone := slices.DeleteFunc(slices.Clone(c.Nodes), func(name string) bool { return name[0] != lost[0] })
-	x := Replacement{Lost: lost, Spare: fmt.Sprintf("%c%d", lost[0], len(inZone)+1),
+	x := Replacement{
+		Lost:  lost,
+		Spare: fmt.Sprintf("%c%d", lost[0], len(inZone)+1),
 		How:   pick(r, []world.LossProcedure{world.Unassign, world.RemoveNow, world.AcceptLoss}),
-		Delay: time.Duration(r.Int64N(int64(pick(r, []time.Duration{time.Second, 5 * time.Second}))))}
+		Delay: time.Duration(r.Int64N(int64(pick(r, []time.Duration{time.Second, 5 * time.Second})))),
+	}
 	switch r.IntN(3) {
 	case 0:
 		x.Code = pick(r, erasureCodes[max(c.Zones, 3)])

@@ -30,7 +30,11 @@ const flakyRequestsMin = 100
 // ServeHTTP passes a request to the store. Until the destination is healed, it rejects one request in sixteen with
 // status 503, and drops the connection after serving another one in sixteen.
 func (d *flakyDestination) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	const refuse, disconnect, outcomes = 0, 1, 16
+	const (
+		refuse     = 0
+		disconnect = 1
+		outcomes   = 16
+	)
 	outcome := d.random.IntN(outcomes)
 	d.served++
 	flaky := !d.healed || d.served <= flakyRequestsMin
@@ -52,8 +56,14 @@ func (sim *simulation) configureReplication() error {
 	sim.w.Outside[destinationHost] = &sim.destination
 	for _, c := range sim.bucketClientConfigs() {
 		err := sim.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-			return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://" + destinationHost,
-				Bucket: b.Name, Key: "key", Secret: "secret", Deletions: true, AllowDotSegments: true})
+			return s.SetReplication(ctx, b, &bucket.ReplicationTarget{
+				Endpoint:         "http://" + destinationHost,
+				Bucket:           b.Name,
+				Key:              "key",
+				Secret:           "secret",
+				Deletions:        true,
+				AllowDotSegments: true,
+			})
 		})
 		if err != nil {
 			return err

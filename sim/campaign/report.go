@@ -13,8 +13,16 @@ import (
 
 // Report returns the description of the run from which an explore.Recorder draws it.
 func (r *Result) Report() *explore.Report {
-	return &explore.Report{Seed: r.Seed, Nodes: len(r.Plan.Config.Nodes), Ops: r.Ops, Faults: r.Plan.Faults,
-		Start: r.startedAt, End: r.Virtual, Err: r.Err, Violations: r.Violations, History: r.History,
+	return &explore.Report{
+		Seed:       r.Seed,
+		Nodes:      len(r.Plan.Config.Nodes),
+		Ops:        r.Ops,
+		Faults:     r.Plan.Faults,
+		Start:      r.startedAt,
+		End:        r.Virtual,
+		Err:        r.Err,
+		Violations: r.Violations,
+		History:    r.History,
 		KeyOps: func(key string) []string {
 			for _, v := range r.Violations {
 				if v.Key == key && len(r.Model.Ops) > 0 {
@@ -22,7 +30,8 @@ func (r *Result) Report() *explore.Report {
 				}
 			}
 			return slices.Concat(r.History.FormatKeyOps(key), r.Items.FormatKeyOps(key), r.Mail.FormatMailboxOps(key))
-		}}
+		},
+	}
 }
 
 // WriteReport writes a readable report of the failure, with the command that replays it. It saves

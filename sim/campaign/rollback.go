@@ -89,7 +89,9 @@ func (p *Plan) drawRollback(stream func(uint64) *rand.Rand) {
 	c.keepFewNodes(r, resizes)
 	c.drawSimulatorSettings(stream(2))
 	c.drawTiming(r)
-	c.NoSync, c.PauseAntiEntropy, c.GCAge = false, false, time.Duration(5+r.IntN(5))*time.Second
+	c.NoSync = false
+	c.PauseAntiEntropy = false
+	c.GCAge = time.Duration(5+r.IntN(5)) * time.Second
 
 	if r := stream(secondLossStream); r.IntN(4) == 0 && c.Replicas == 0 {
 		c.Gateways = nil // a gateway has nothing to rebuild, so it would still count as a lost store
@@ -114,8 +116,12 @@ func (p *Plan) drawRollback(stream func(uint64) *rand.Rand) {
 	ways := pick(r, [][]string{{"image"}, {"snapshot"}, {"empty"}, {"image", "image", "snapshot", "empty", ""}})
 	kept, stagger := r.IntN(len(c.Nodes)), pick(r, []time.Duration{time.Millisecond, 8 * time.Second})
 	for i, name := range c.Nodes {
-		restore := Restore{Node: name, How: pick(r, ways), Round: r.IntN(len(b.Rounds)),
-			Delay: time.Duration(r.Int64N(int64(stagger)))}
+		restore := Restore{
+			Node:  name,
+			How:   pick(r, ways),
+			Round: r.IntN(len(b.Rounds)),
+			Delay: time.Duration(r.Int64N(int64(stagger))),
+		}
 		if i == kept && restore.How == "empty" {
 			restore.How = pick(r, []string{"image", ""})
 		}
@@ -140,8 +146,12 @@ type rollbackRun struct {
 
 // runRollback runs a plan of the rollback topic.
 func (sim *simulation) runRollback() error {
-	b := &rollbackRun{simulation: sim, Rollback: sim.plan.Config.Rollback, images: map[string]machine.Backup{},
-		random: rand.New(rand.NewPCG(sim.plan.Seed, rollbackOpsStream))}
+	b := &rollbackRun{
+		simulation: sim,
+		Rollback:   sim.plan.Config.Rollback,
+		images:     map[string]machine.Backup{},
+		random:     rand.New(rand.NewPCG(sim.plan.Seed, rollbackOpsStream)),
+	}
 	if err := b.createSubjects(); err != nil {
 		return fmt.Errorf("create the buckets: %w", err)
 	}

@@ -71,7 +71,9 @@ func (rr *rollbackRun) createSubjects() error {
 		for _, s := range []*subject{rr.objectSubject(plain, fmt.Sprint("object", i)),
 			rr.itemSubject(plain, fmt.Sprint("item", i)), rr.lockSubject(locked, fmt.Sprint("lock", i)),
 			rr.nullVersionSubject(late, fmt.Sprint("null", i)), rr.keySubject(fmt.Sprint("key", i))} {
-			s.States, s.missedBy, s.last = []string{absent}, []string{""}, absent
+			s.States = []string{absent}
+			s.missedBy = []string{""}
+			s.last = absent
 			rr.subjects = append(rr.subjects, s)
 		}
 	}
@@ -101,7 +103,9 @@ func (rr *rollbackRun) changeSubjects(ctx context.Context, round int, absentMach
 		if err != nil {
 			return fmt.Errorf("change %s: %w", s.Name, err)
 		}
-		s.States, s.missedBy, s.last = append(s.States, state), append(s.missedBy, absentMachine), state
+		s.States = append(s.States, state)
+		s.missedBy = append(s.missedBy, absentMachine)
+		s.last = state
 	}
 	return nil
 }
@@ -283,8 +287,15 @@ func (rr *rollbackRun) itemSubject(in rollbackBucket, pk string) *subject {
 	items := func() *client.Client {
 		rr.Ops++
 		signer := rr.w.S3Client(in.key, 0).Signer
-		return &client.Client{HTTP: rr.w.K2VHTTPClient(rr.anyRunningNode()), Endpoint: "http://k2v.test",
-			Bucket: in.Name, Region: world.Region, Key: signer.Key, Secret: signer.Secret, Now: rr.w.Env.Wall}
+		return &client.Client{
+			HTTP:     rr.w.K2VHTTPClient(rr.anyRunningNode()),
+			Endpoint: "http://k2v.test",
+			Bucket:   in.Name,
+			Region:   world.Region,
+			Key:      signer.Key,
+			Secret:   signer.Secret,
+			Now:      rr.w.Env.Wall,
+		}
 	}
 	readItem := func(ctx context.Context) (client.Item, error) {
 		ctx, cancel := rr.w.Env.WithTimeout(ctx, 20*time.Second)

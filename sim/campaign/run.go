@@ -152,16 +152,25 @@ func RunSeed(seed uint64, o Options) *Result { return Run(DrawPlan(seed, o), o) 
 //
 // The result is a pure function of the plan. Only the recording options in o are used.
 func Run(p *Plan, o Options) *Result {
-	r := &Result{Seed: p.Seed, Plan: p, History: &check.History{}, Model: &checker.History{},
-		Items: &check.ItemHistory{Replicas: p.Config.Replicas}, Versions: &check.VersionHistory{},
-		Mail: &check.MailHistory{}}
+	r := &Result{
+		Seed:     p.Seed,
+		Plan:     p,
+		History:  &check.History{},
+		Model:    &checker.History{},
+		Items:    &check.ItemHistory{Replicas: p.Config.Replicas},
+		Versions: &check.VersionHistory{},
+		Mail:     &check.MailHistory{},
+	}
 	options, err := p.worldOptions(o)
 	if err != nil {
 		r.Err = err
 		return r
 	}
-	run := &simulation{Result: r, plan: p,
-		calls: callDelayer{LateCalls: p.Config.LateCalls, referenceDelayMax: p.Config.ReferenceDelayMax}}
+	run := &simulation{
+		Result: r,
+		plan:   p,
+		calls:  callDelayer{LateCalls: p.Config.LateCalls, referenceDelayMax: p.Config.ReferenceDelayMax},
+	}
 	if p.Config.delaysCalls() {
 		options.Intercept = run.calls.intercept
 	}
@@ -176,8 +185,12 @@ func Run(p *Plan, o Options) *Result {
 	if run.blocks != nil { // first, because they are usually the cause of the others
 		r.Violations = append(run.blocks.Violations, r.Violations...)
 	}
-	r.Hash, r.Events, r.Virtual = w.Sched.TraceHash(), w.Sched.EventCount(), w.Sched.Now()
-	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.RareStateCounts(), w.Sched.RecordedEvents(), w.Sched.HashCheckpoints()
+	r.Hash = w.Sched.TraceHash()
+	r.Events = w.Sched.EventCount()
+	r.Virtual = w.Sched.Now()
+	r.Sometimes = w.Sched.RareStateCounts()
+	r.Trace = w.Sched.RecordedEvents()
+	r.Checkpoints = w.Sched.HashCheckpoints()
 	r.Ops += len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops) + len(run.archive.Ops) +
 		len(r.Model.Ops)
 	return r
@@ -394,10 +407,20 @@ func (sim *simulation) settleDuration() time.Duration {
 }
 
 func (sim *simulation) clientConfig() workload.Config {
-	return workload.Config{Sched: sim.w.Sched, Env: sim.w.Env, Serve: sim.w.ServeS3, Nodes: len(sim.w.Machines),
-		Bucket: bucketName, Region: world.Region, Key: auth.KeyID(sim.key.ID),
-		Secret: auth.Secret(sim.key.Secret), Silent: sim.plan.Config.Silent, Level: sim.plan.Config.Level,
-		Link: wire.Link{Delay: time.Millisecond}, History: sim.History}
+	return workload.Config{
+		Sched:   sim.w.Sched,
+		Env:     sim.w.Env,
+		Serve:   sim.w.ServeS3,
+		Nodes:   len(sim.w.Machines),
+		Bucket:  bucketName,
+		Region:  world.Region,
+		Key:     auth.KeyID(sim.key.ID),
+		Secret:  auth.Secret(sim.key.Secret),
+		Silent:  sim.plan.Config.Silent,
+		Level:   sim.plan.Config.Level,
+		Link:    wire.Link{Delay: time.Millisecond},
+		History: sim.History,
+	}
 }
 
 // workloadDeadline returns the virtual time after which clients start no more operations.
@@ -411,10 +434,21 @@ func (sim *simulation) workloadDeadline() time.Duration {
 // runWorkload runs all clients while faults are injected.
 func (sim *simulation) runWorkload(context.Context) error {
 	g := rt.NewGroup(sim.w.Env, sim.w.Env.Background())
-	itemsConfig := items.Config{Sched: sim.w.Sched, Env: sim.w.Env, Serve: sim.w.ServeK2V,
-		Nodes: len(sim.w.Machines), Bucket: bucketName, Region: world.Region, Key: auth.KeyID(sim.key.ID),
-		Secret: auth.Secret(sim.key.Secret), Link: wire.Link{Delay: time.Millisecond}, Seed: sim.plan.Seed,
-		Steps: sim.plan.Items, Until: sim.workloadDeadline(), History: sim.Items}
+	itemsConfig := items.Config{
+		Sched:   sim.w.Sched,
+		Env:     sim.w.Env,
+		Serve:   sim.w.ServeK2V,
+		Nodes:   len(sim.w.Machines),
+		Bucket:  bucketName,
+		Region:  world.Region,
+		Key:     auth.KeyID(sim.key.ID),
+		Secret:  auth.Secret(sim.key.Secret),
+		Link:    wire.Link{Delay: time.Millisecond},
+		Seed:    sim.plan.Seed,
+		Steps:   sim.plan.Items,
+		Until:   sim.workloadDeadline(),
+		History: sim.Items,
+	}
 	itemsConfig.Updates = sim.plan.Config.ItemUpdates
 	if !sim.plan.Config.Focused || len(sim.plan.Items) > 0 || itemsConfig.Updates > 0 {
 		sim.items = items.Start(itemsConfig)
@@ -580,8 +614,12 @@ func (sim *simulation) awaitConvergence() (left []check.Violation, err error) {
 // staysConsistent is the set of destructive faults after which the integrity check must still pass: a lost
 // store is empty, corrupt rows are repaired, an old image contains all data that was synced, and a restore compares
 // its snapshot with the disks.
-var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true,
-	fault.RestoreSnapshot: true}
+var staysConsistent = map[fault.Kind]bool{
+	fault.LostStore:       true,
+	fault.RowRot:          true,
+	fault.Rollback:        true,
+	fault.RestoreSnapshot: true,
+}
 
 // checkIntegrity runs "granary check" on every node and then checks for leaked rows and blocks. It ignores
 // the findings on nodes whose blocks a fault has damaged, because those blocks may not have been repaired

@@ -39,8 +39,12 @@ func (p *Plan) drawSleeps(r *rand.Rand, o Options) {
 	for range 1 + r.IntN(2) {
 		// A sleep does its damage when it ends, so it should end while the clients are still at work.
 		length := upTo(min(sleepMax, lastFault))
-		p.Faults = append(p.Faults, fault.Event{At: upTo(max(lastFault-length, 0)), Kind: pick(r, kinds),
-			On: pick(r, p.Config.Nodes), For: length})
+		p.Faults = append(p.Faults, fault.Event{
+			At:   upTo(max(lastFault-length, 0)),
+			Kind: pick(r, kinds),
+			On:   pick(r, p.Config.Nodes),
+			For:  length,
+		})
 	}
 	slices.SortStableFunc(p.Faults, byTime)
 }

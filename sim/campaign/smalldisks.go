@@ -44,7 +44,9 @@ type SmallDisks struct {
 func (d SmallDisks) applyTo(w *world.Options) {
 	w.Capacity = cmp.Or(uint64(d.Capacity), w.Capacity)
 	if len(d.Disks) > 0 {
-		w.DiskSizes, w.Capacities, w.Spares = d.Disks, d.Capacities, d.Spares
+		w.DiskSizes = d.Disks
+		w.Capacities = d.Capacities
+		w.Spares = d.Spares
 		w.BlockSize, w.Partitions = spaceBlockSize, spacePartitions
 	}
 }
@@ -117,8 +119,12 @@ func (sim *simulation) emptyDisks() error {
 
 	err := sim.pollUntilClean(func() ([]check.Violation, error) {
 		if used := sim.w.UsedBytesMax(); used > capacity/2 {
-			return []check.Violation{{Kind: check.Leaked, Op: -1, By: -1,
-				Text: fmt.Sprintf("a node still uses %d of %d bytes without the filler", used, capacity)}}, nil
+			return []check.Violation{{
+				Kind: check.Leaked,
+				Op:   -1,
+				By:   -1,
+				Text: fmt.Sprintf("a node still uses %d of %d bytes without the filler", used, capacity),
+			}}, nil
 		}
 		return nil, nil
 	})

@@ -68,14 +68,19 @@ func (p *Plan) drawSpace(stream func(uint64) *rand.Rand) {
 	c, r := &p.Config, stream(spaceStream)
 	c.drawNodes(stream(1), false)
 	c.drawSimulatorSettings(stream(2))
-	c.NoSync, c.PauseAntiEntropy, c.Buggify, c.TinyLimits = false, false, false, r.IntN(4) == 0
+	c.NoSync = false
+	c.PauseAntiEntropy = false
+	c.Buggify = false
+	c.TinyLimits = r.IntN(4) == 0
 	c.Replicas, c.GCAge = pick(r, []int{1, 3, 3}), 10*time.Second
 	c.Zones = c.Replicas
 
 	members := c.Replicas + pick(r, []int{0, 0, 0, 1})
 	c.Nodes, c.Gateways = nodeNames(members+sparesPerZone*c.Zones, c.Zones), nil
 	d := &c.SmallDisks
-	d.Disks, d.Capacities, d.Spares = map[string]world.DiskSize{}, map[string]uint64{}, c.Nodes[members:]
+	d.Disks = map[string]world.DiskSize{}
+	d.Capacities = map[string]uint64{}
+	d.Spares = c.Nodes[members:]
 	for _, name := range c.Nodes[:members] {
 		d.drawDisk(r, name)
 	}
@@ -110,8 +115,13 @@ func (d *SmallDisks) drawDisk(r *rand.Rand, name string) {
 func (d *SmallDisks) drawSteps(r *rand.Rand, members []string, replicas int) {
 	inline := pick(r, []int{0, 0, 30, 70, 100})
 	add := func(kind, node string, size int64) {
-		d.Steps = append(d.Steps, SpaceStep{Kind: kind, Node: node, Size: size, Inline: inline,
-			Pause: pick(r, []time.Duration{time.Second, 10 * time.Second, 40 * time.Second})})
+		d.Steps = append(d.Steps, SpaceStep{
+			Kind:   kind,
+			Node:   node,
+			Size:   size,
+			Inline: inline,
+			Pause:  pick(r, []time.Duration{time.Second, 10 * time.Second, 40 * time.Second}),
+		})
 	}
 	victim := members[len(members)-1-r.IntN(max(1, len(members)-1))] // World needs its first machine to survive
 	drained := pick(r, members)

@@ -61,8 +61,15 @@ func (d *disasterRun) viaRunningNodes(c workload.Config, h *check.History) workl
 // itemClient returns a K2V client of a random running node.
 func (d *disasterRun) itemClient() *client.Client {
 	c := d.clientConfig()
-	return &client.Client{HTTP: d.w.K2VHTTPClient(pick(d.random, d.runningNodes())), Endpoint: "http://k2v.test",
-		Bucket: c.Bucket, Region: c.Region, Key: c.Key, Secret: c.Secret, Now: d.w.Env.Wall}
+	return &client.Client{
+		HTTP:     d.w.K2VHTTPClient(pick(d.random, d.runningNodes())),
+		Endpoint: "http://k2v.test",
+		Bucket:   c.Bucket,
+		Region:   c.Region,
+		Key:      c.Key,
+		Secret:   c.Secret,
+		Now:      d.w.Env.Wall,
+	}
 }
 
 // drawOps draws plain operations on inline objects and objects with blocks, and conditional operations. The two
@@ -74,9 +81,16 @@ func (d *disasterRun) drawOps(span time.Duration, plainSuffix, conditionalSuffix
 	sizes := []int64{100, 34 << 10, 42 << 10}
 	var ops []workload.Op
 	for i := range count {
-		ops = append(ops, workload.Op{ID: d.nextOpID + uint64(i), Client: i % clients, Node: d.random.IntN(nodes),
-			Pause: span * clients / count, Kind: pick(d.random, kinds), Signed: "none",
-			Key: fmt.Sprint(d.random.IntN(count/2), plainSuffix), Size: pick(d.random, sizes)})
+		ops = append(ops, workload.Op{
+			ID:     d.nextOpID + uint64(i),
+			Client: i % clients,
+			Node:   d.random.IntN(nodes),
+			Pause:  span * clients / count,
+			Kind:   pick(d.random, kinds),
+			Signed: "none",
+			Key:    fmt.Sprint(d.random.IntN(count/2), plainSuffix),
+			Size:   pick(d.random, sizes),
+		})
 	}
 	if d.plan.Config.Erasure.isEnabled() {
 		workload.DrawStorageClasses(d.random, ops, 60)
@@ -200,8 +214,13 @@ func (d *disasterRun) readKeys(c workload.Config, h *check.History, keys []strin
 	var ops []workload.Op
 	for i, key := range keys {
 		for _, kind := range []workload.Kind{workload.Head, workload.Get} {
-			ops = append(ops, workload.Op{Client: i % 4, Node: d.random.IntN(len(d.w.Machines)), Kind: kind, Key: key,
-				Level: check.ReadAfterWrite})
+			ops = append(ops, workload.Op{
+				Client: i % 4,
+				Node:   d.random.IntN(len(d.w.Machines)),
+				Kind:   kind,
+				Key:    key,
+				Level:  check.ReadAfterWrite,
+			})
 		}
 	}
 	workload.Run(d.viaRunningNodes(c, h), newWorkloadPlan(ops))
@@ -210,8 +229,12 @@ func (d *disasterRun) readKeys(c workload.Config, h *check.History, keys []strin
 // checkListing checks that a listing has every object that one of the reads found.
 func (d *disasterRun) checkListing(c workload.Config, reads *check.History) {
 	h, listed := &check.History{}, map[string]bool{}
-	workload.Run(d.viaRunningNodes(c, h), newWorkloadPlan([]workload.Op{{Node: d.random.IntN(len(d.w.Machines)),
-		Kind: workload.List, Max: 1000, Level: check.ReadAfterWrite}}))
+	workload.Run(d.viaRunningNodes(c, h), newWorkloadPlan([]workload.Op{{
+		Node:  d.random.IntN(len(d.w.Machines)),
+		Kind:  workload.List,
+		Max:   1000,
+		Level: check.ReadAfterWrite,
+	}}))
 	for _, page := range h.Ops[0].Listing.Pages {
 		for _, entry := range page.Entries {
 			listed[entry.Key] = true
@@ -287,8 +310,13 @@ func (d *disasterRun) awaitFullRedundancy() error {
 				was, is := check.NewestRow(b.rows[key]), check.NewestRow(rows[key])
 				unsettled := slices.ContainsFunc(d.unsettled, func(op check.Op) bool { return op.Key == key })
 				if !unsettled && (is.ETag != was.ETag || (was.Restorable && !is.Restorable)) {
-					left = append(left, check.Violation{Kind: check.NotRedundant, Key: key, Op: -1, By: -1,
-						Text: problem})
+					left = append(left, check.Violation{
+						Kind: check.NotRedundant,
+						Key:  key,
+						Op:   -1,
+						By:   -1,
+						Text: problem,
+					})
 				}
 			}
 		}

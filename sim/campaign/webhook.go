@@ -77,7 +77,11 @@ type flakyWebhook struct {
 // ServeHTTP records the events of one delivery. Until the webhook is healed, it rejects one delivery in eight
 // with status 503, and drops the connection after recording another one in eight.
 func (fw *flakyWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	const refuse, disconnect, outcomes = 0, 1, 8
+	const (
+		refuse     = 0
+		disconnect = 1
+		outcomes   = 8
+	)
 	outcome := fw.random.IntN(outcomes)
 	if fw.down || (!fw.healed && outcome == refuse) {
 		w.WriteHeader(http.StatusServiceUnavailable)

@@ -26,8 +26,14 @@ func play(t *testing.T, story string) *History {
 	}
 	for _, line := range strings.Split(strings.TrimSpace(story), "\n") {
 		f := strings.Fields(line)
-		kind, known := map[string]OpKind{"put": Put, "copy": Put, "delete": Delete, "get": Get, "head": Head,
-			"list": List}[f[1]]
+		kind, known := map[string]OpKind{
+			"put":    Put,
+			"copy":   Put,
+			"delete": Delete,
+			"get":    Get,
+			"head":   Head,
+			"list":   List,
+		}[f[1]]
 		if known {
 			op := Op{Client: int(f[0][0] - '0'), Kind: kind, Key: f[2], Size: -1}
 			switch f[1] {
@@ -89,63 +95,121 @@ func TestEachViolationKindIsDetected(t *testing.T) {
 		name, story string
 		want        []ViolationKind
 	}{
-		{name: "quorum of one: the write went to one replica, the read to another",
+		{
+			name:  "quorum of one: the write went to one replica, the read to another",
 			story: "1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1",
-			want:  []ViolationKind{Stale}},
-		{name: "resurrection", story: "1 put a v1\n1 ok\n1 delete a\n1 ok\n2 get a\n2 ok v1",
-			want: []ViolationKind{Resurrected}},
-		{name: "stale read", story: "1 put a v1\n1 ok\n2 put a v2\n2 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1",
-			want: []ViolationKind{Stale}},
-		{name: "lost update", story: "1 put a v1\n1 ok\n2 put a v2\n2 ok\n3 get a\n3 ok v1",
-			want: []ViolationKind{Lost}},
+			want:  []ViolationKind{Stale},
+		},
+		{
+			name:  "resurrection",
+			story: "1 put a v1\n1 ok\n1 delete a\n1 ok\n2 get a\n2 ok v1",
+			want:  []ViolationKind{Resurrected},
+		},
+		{
+			name:  "stale read",
+			story: "1 put a v1\n1 ok\n2 put a v2\n2 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1",
+			want:  []ViolationKind{Stale},
+		},
+		{
+			name:  "lost update",
+			story: "1 put a v1\n1 ok\n2 put a v2\n2 ok\n3 get a\n3 ok v1",
+			want:  []ViolationKind{Lost},
+		},
 		{name: "lost object", story: "1 put a v1\n1 ok\n2 get a\n2 ok -", want: []ViolationKind{Lost}},
 		{name: "thin air", story: "1 put a v1\n1 ok\n2 get a\n2 ok v7", want: []ViolationKind{NeverWritten}},
 		{name: "another key's value", story: "1 put b v1\n1 ok\n2 get a\n2 ok v1", want: []ViolationKind{NeverWritten}},
 		{name: "future", story: "2 get a\n2 ok v1\n1 put a v1\n1 ok", want: []ViolationKind{FutureRead}},
-		{name: "failed write seen", story: "1 put a v1\n1 failed\n2 head a\n2 ok v1",
-			want: []ViolationKind{FailedWriteSeen}},
-		{name: "wrong bytes", story: "1 put a v1\n1 ok\n2 get a\n2 ok v1 byte 5 is wrong",
-			want: []ViolationKind{WrongBytes}},
+		{
+			name:  "failed write seen",
+			story: "1 put a v1\n1 failed\n2 head a\n2 ok v1",
+			want:  []ViolationKind{FailedWriteSeen},
+		},
+		{
+			name:  "wrong bytes",
+			story: "1 put a v1\n1 ok\n2 get a\n2 ok v1 byte 5 is wrong",
+			want:  []ViolationKind{WrongBytes},
+		},
 		{name: "listing misses a key", story: "1 put a v1\n1 ok\n2 list -\n2 ok", want: []ViolationKind{ListMissing}},
-		{name: "listing misses a key between others",
+		{
+			name:  "listing misses a key between others",
 			story: "1 put a v1\n1 ok\n1 put b v2\n1 ok\n1 put c v3\n1 ok\n2 list -\n2 ok a=v1 c=v3 ...",
-			want:  []ViolationKind{ListMissing}},
-		{name: "listing shows a deleted key", story: "1 put a v1\n1 ok\n1 delete a\n1 ok\n2 list -\n2 ok a=v1",
-			want: []ViolationKind{ListGhost}},
-		{name: "listing shows a replaced version",
-			story: "1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 list -\n2 ok a=v1", want: []ViolationKind{ListStale}},
-		{name: "listing out of order", story: "1 put a v1\n1 ok\n1 put b v2\n1 ok\n2 list -\n2 ok b=v2 a=v1",
-			want: []ViolationKind{ListMalformed}},
-		{name: "listing outside of the prefix", story: "1 put a v1\n1 ok\n2 list x\n2 ok a=v1",
-			want: []ViolationKind{ListMalformed}},
-		{name: "listing ignores the delimiter", story: "1 put x/a v1\n1 ok\n2 list - /\n2 ok x/a=v1",
-			want: []ViolationKind{ListMalformed}},
-		{name: "listing shows an empty prefix",
-			story: "1 put x/a v1\n1 ok\n1 delete x/a\n1 ok\n2 list - /\n2 ok x/", want: []ViolationKind{ListGhost}},
-		{name: "listing misses a prefix", story: "1 put x/a v1\n1 ok\n2 list - /\n2 ok",
-			want: []ViolationKind{ListMissing}},
-		{name: "copy holds another value",
+			want:  []ViolationKind{ListMissing},
+		},
+		{
+			name:  "listing shows a deleted key",
+			story: "1 put a v1\n1 ok\n1 delete a\n1 ok\n2 list -\n2 ok a=v1",
+			want:  []ViolationKind{ListGhost},
+		},
+		{
+			name:  "listing shows a replaced version",
+			story: "1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 list -\n2 ok a=v1",
+			want:  []ViolationKind{ListStale},
+		},
+		{
+			name:  "listing out of order",
+			story: "1 put a v1\n1 ok\n1 put b v2\n1 ok\n2 list -\n2 ok b=v2 a=v1",
+			want:  []ViolationKind{ListMalformed},
+		},
+		{
+			name:  "listing outside of the prefix",
+			story: "1 put a v1\n1 ok\n2 list x\n2 ok a=v1",
+			want:  []ViolationKind{ListMalformed},
+		},
+		{
+			name:  "listing ignores the delimiter",
+			story: "1 put x/a v1\n1 ok\n2 list - /\n2 ok x/a=v1",
+			want:  []ViolationKind{ListMalformed},
+		},
+		{
+			name:  "listing shows an empty prefix",
+			story: "1 put x/a v1\n1 ok\n1 delete x/a\n1 ok\n2 list - /\n2 ok x/",
+			want:  []ViolationKind{ListGhost},
+		},
+		{
+			name:  "listing misses a prefix",
+			story: "1 put x/a v1\n1 ok\n2 list - /\n2 ok",
+			want:  []ViolationKind{ListMissing},
+		},
+		{
+			name:  "copy holds another value",
 			story: "1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 copy b a\n2 ok v1\n3 get b\n3 ok v2",
-			want:  []ViolationKind{NeverWritten}},
+			want:  []ViolationKind{NeverWritten},
+		},
 
 		{name: "concurrent write seen", story: "1 put a v1\n2 get a\n2 ok v1\n1 ok", want: nil},
 		{name: "concurrent write not seen", story: "1 put a v1\n2 get a\n2 ok -\n1 ok", want: nil},
-		{name: "two reads disagree on concurrent writes",
+		{
+			name:  "two reads disagree on concurrent writes",
 			story: "1 put a v1\n2 put a v2\n1 ok\n2 ok\n3 get a\n3 ok v1\n3 get a\n3 ok v2\n3 get a\n3 ok v1",
-			want:  nil},
+			want:  nil,
+		},
 		{name: "unknown put seen late", story: "1 put a v1\n1 unknown\n2 put a v2\n2 ok\n3 get a\n3 ok v1", want: nil},
-		{name: "unknown delete",
-			story: "1 put a v1\n1 ok\n2 delete a\n2 unknown\n3 get a\n3 ok -\n3 get a\n3 ok v1", want: nil},
-		{name: "write called during the old read",
-			story: "1 put a v1\n1 ok\n3 get a\n1 put a v2\n1 ok\n3 ok v1", want: nil},
+		{
+			name:  "unknown delete",
+			story: "1 put a v1\n1 ok\n2 delete a\n2 unknown\n3 get a\n3 ok -\n3 get a\n3 ok v1",
+			want:  nil,
+		},
+		{
+			name:  "write called during the old read",
+			story: "1 put a v1\n1 ok\n3 get a\n1 put a v2\n1 ok\n3 ok v1",
+			want:  nil,
+		},
 		{name: "copy", story: "1 put a v1\n1 ok\n2 copy b a\n2 ok v1\n3 get b\n3 ok v1", want: nil},
-		{name: "copy of unknown outcome",
-			story: "1 put a v1\n1 ok\n2 copy b a\n2 unknown\n3 get b\n3 ok v1\n3 get b\n3 ok -", want: nil},
-		{name: "listing behind its last line",
-			story: "1 put a v1\n1 ok\n1 put b v2\n1 ok\n2 list -\n2 ok a=v1 ...", want: nil},
-		{name: "listing with prefix and delimiter",
+		{
+			name:  "copy of unknown outcome",
+			story: "1 put a v1\n1 ok\n2 copy b a\n2 unknown\n3 get b\n3 ok v1\n3 get b\n3 ok -",
+			want:  nil,
+		},
+		{
+			name:  "listing behind its last line",
+			story: "1 put a v1\n1 ok\n1 put b v2\n1 ok\n2 list -\n2 ok a=v1 ...",
+			want:  nil,
+		},
+		{
+			name:  "listing with prefix and delimiter",
 			story: "1 put x/a v1\n1 ok\n1 put x/b/c v2\n1 ok\n1 put y v3\n1 ok\n2 list x/ /\n2 ok x/a=v1 x/b/",
-			want:  nil},
+			want:  nil,
+		},
 		{name: "listing during a delete", story: "1 put a v1\n1 ok\n1 delete a\n2 list -\n2 ok a=v1\n1 ok", want: nil},
 	}
 	for _, tt := range tests {
@@ -176,8 +240,12 @@ func TestPagesOfAListing(t *testing.T) {
 	h := play(t, "1 put a v1\n1 ok\n1 put b v2\n1 ok\n1 put c v3\n1 ok\n1 put d v4\n1 ok")
 	pages := func(second ...ListEntry) []ListPage {
 		p := []ListPage{
-			{Call: h.Tick(), Return: h.Tick(), Entries: []ListEntry{{"a", "e1", 1}, {"b", "e2", 2}},
-				Truncated: true},
+			{
+				Call:      h.Tick(),
+				Return:    h.Tick(),
+				Entries:   []ListEntry{{"a", "e1", 1}, {"b", "e2", 2}},
+				Truncated: true,
+			},
 			{Call: h.Tick(), Return: h.Tick(), Entries: second},
 		}
 		return p
@@ -232,7 +300,9 @@ func TestHTMLOfLongHistory(t *testing.T) {
 	h := regular(rand.New(rand.NewPCG(3, 2)), 6, 700, 1)
 	i := h.Begin(0, Op{Kind: Get, Key: "a", Value: 1, Size: -1})
 	h.End(0, i, OK)
-	h.Ops[0].Kind, h.Ops[0].Value, h.Ops[0].Outcome = Put, 1, OK
+	h.Ops[0].Kind = Put
+	h.Ops[0].Value = 1
+	h.Ops[0].Outcome = OK
 	v := ReadAfterWriteDirect(h)
 	if len(v) == 0 {
 		t.Fatal("the planted stale read passes")

@@ -48,8 +48,12 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 		if op.Outcome == Unknown {
 			ret = Never
 		}
-		of[op.Key] = append(of[op.Key], porcupine.Operation{ClientId: op.Client, Input: op, Call: op.Call,
-			Return: ret})
+		of[op.Key] = append(of[op.Key], porcupine.Operation{
+			ClientId: op.Client,
+			Input:    op,
+			Call:     op.Call,
+			Return:   ret,
+		})
 	}
 	for key, ops := range of { //det:ok sorted below
 		if (plain[key] && !mixed) || !slices.ContainsFunc(ops,
@@ -63,9 +67,14 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 		case steps < 0:
 			unknown++
 		default:
-			all = append(all, Violation{Kind: ConditionViolated, Key: key, Op: -1, By: -1,
+			all = append(all, Violation{
+				Kind:    ConditionViolated,
+				Key:     key,
+				Op:      -1,
+				By:      -1,
 				Picture: &picture.Picture{Model: conditionalModel, Ops: ops},
-				Text:    fmt.Sprintf("no linearization of its %d operations explains their results", len(of[key]))})
+				Text:    fmt.Sprintf("no linearization of its %d operations explains their results", len(of[key])),
+			})
 		}
 	}
 	slices.SortFunc(all, func(a, b Violation) int { return cmp.Compare(a.Key, b.Key) })

@@ -36,19 +36,32 @@ func TestConditions(t *testing.T) {
 		good bool
 		ops  []Op // one after another
 	}{
-		{name: "a log", good: true,
-			ops: []Op{create("a"), swap("a", "b"), read("b"), refused(swap("a", "c")), read("b")}},
+		{
+			name: "a log",
+			good: true,
+			ops:  []Op{create("a"), swap("a", "b"), read("b"), refused(swap("a", "c")), read("b")},
+		},
 		{name: "two creations", good: false, ops: []Op{create("a"), create("b")}},
 		{name: "a refusal without a reason", good: false, ops: []Op{create("a"), refused(swap("a", "b"))}},
 		{name: "a lost write", good: false, ops: []Op{create("a"), swap("a", "b"), read("a")}},
-		{name: "a write that came late", good: true, ops: []Op{unknown(create("a")), read(""), read("a"),
-			refused(create("b"))}},
+		{
+			name: "a write that came late",
+			good: true,
+			ops: []Op{unknown(create("a")), read(""), read("a"),
+				refused(create("b"))},
+		},
 		{name: "one that came back", good: false, ops: []Op{create("a"), swap("a", "b"), read("b"), read("a")}},
-		{name: "a deletion", good: true,
-			ops: []Op{create("a"), {Kind: Delete, Condition: "a", Outcome: OK}, create("b"), read("b")}},
-		{name: "a plain write, which is not judged", good: true,
+		{
+			name: "a deletion",
+			good: true,
+			ops:  []Op{create("a"), {Kind: Delete, Condition: "a", Outcome: OK}, create("b"), read("b")},
+		},
+		{
+			name: "a plain write, which is not judged",
+			good: true,
 			ops: []Op{create("a"), {Kind: Put, ETag: "b", Outcome: OK},
-				create("c")}},
+				create("c")},
+		},
 	} {
 		h := &History{}
 		for _, op := range tc.ops {

@@ -26,8 +26,13 @@ func ReplicasConverged(replicas []ReplicaSnapshot) []Violation {
 			continue
 		}
 		if diff := describeReplicaDiff(f, r); diff != "" {
-			all = append(all, Violation{Kind: Diverged, Op: -1, By: -1, Key: "partition " + r.Partition,
-				Text: fmt.Sprintf("%s and %s differ: %s", f.Node, r.Node, diff)})
+			all = append(all, Violation{
+				Kind: Diverged,
+				Op:   -1,
+				By:   -1,
+				Key:  "partition " + r.Partition,
+				Text: fmt.Sprintf("%s and %s differ: %s", f.Node, r.Node, diff),
+			})
 		}
 	}
 	sortViolations(all)

@@ -27,11 +27,21 @@ func Durable(h *History, since int64) []Violation {
 		at, tried := failed[op.Key]
 		switch {
 		case tried:
-			all = append(all, Violation{Kind: Unreadable, Key: op.Key, Op: at, By: i,
-				Text: h.Ops[at].String()})
+			all = append(all, Violation{
+				Kind: Unreadable,
+				Key:  op.Key,
+				Op:   at,
+				By:   i,
+				Text: h.Ops[at].String(),
+			})
 		case !read[op.Key]:
-			all = append(all, Violation{Kind: Unreadable, Key: op.Key, Op: -1, By: i,
-				Text: fmt.Sprintf("acknowledged by #%d and never read afterwards", i)})
+			all = append(all, Violation{
+				Kind: Unreadable,
+				Key:  op.Key,
+				Op:   -1,
+				By:   i,
+				Text: fmt.Sprintf("acknowledged by #%d and never read afterwards", i),
+			})
 		}
 	}
 	sortViolations(all)

@@ -222,8 +222,13 @@ func (l EventLog) Record(body io.Reader) error {
 		if err != nil {
 			return err
 		}
-		l[bucket] = append(l[bucket], NotificationEvent{Name: record.EventName, Key: key, Version: object.VersionID,
-			ETag: object.ETag, Sequencer: object.Sequencer})
+		l[bucket] = append(l[bucket], NotificationEvent{
+			Name:      record.EventName,
+			Key:       key,
+			Version:   object.VersionID,
+			ETag:      object.ETag,
+			Sequencer: object.Sequencer,
+		})
 	}
 	return nil
 }

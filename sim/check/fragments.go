@@ -74,8 +74,12 @@ func (s BlockState) String() string {
 }
 
 func (s BlockState) newViolation(kind ViolationKind, format string, args ...any) Violation {
-	return Violation{Kind: kind, Op: -1, By: -1,
-		Text: fmt.Sprintf("block %v: %s [%v]", s.Hash, fmt.Sprintf(format, args...), s)}
+	return Violation{
+		Kind: kind,
+		Op:   -1,
+		By:   -1,
+		Text: fmt.Sprintf("block %v: %s [%v]", s.Hash, fmt.Sprintf(format, args...), s),
+	}
 }
 
 // BlockRedundant checks that an acknowledged block survives the loss of any one of the given failure domains,

@@ -171,7 +171,10 @@ func (h *History) Tick() int64 {
 
 // Begin records the call of an operation and returns its index. Its outcome is unknown until End.
 func (h *History) Begin(now time.Duration, op Op) int {
-	op.Call, op.Return, op.CalledAt, op.Outcome = h.Tick(), Never, now, Unknown
+	op.Call = h.Tick()
+	op.Return = Never
+	op.CalledAt = now
+	op.Outcome = Unknown
 	h.Ops = append(h.Ops, op)
 	return len(h.Ops) - 1
 }
@@ -179,7 +182,9 @@ func (h *History) Begin(now time.Duration, op Op) int {
 // End records the return of an operation. The caller writes its result into Ops[i], before or after.
 func (h *History) End(now time.Duration, i int, o Outcome) {
 	op := &h.Ops[i]
-	op.Return, op.ReturnedAt, op.Outcome = h.Tick(), now, o
+	op.Return = h.Tick()
+	op.ReturnedAt = now
+	op.Outcome = o
 }
 
 // FormatKeyOps returns one line of text for each operation on a key, including listings that cover it, in

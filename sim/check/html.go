@@ -39,8 +39,10 @@ func RenderKeyHistory(h *History, key string) ([]byte, error) {
 // regularPicture returns the picture of a key's read-after-write model around event number end.
 func (h *keyedHistory) regularPicture(r *keyHistory, end int64) *picture.Picture {
 	part := r.excerptBefore(end)
-	return &picture.Picture{Ops: h.porcupineOperations(part, displayIntervals),
-		Model: func(steps *int) porcupine.Model { return h.regularModel(part, steps) }}
+	return &picture.Picture{
+		Ops:   h.porcupineOperations(part, displayIntervals),
+		Model: func(steps *int) porcupine.Model { return h.regularModel(part, steps) },
+	}
 }
 
 // addRegularPictures gives the violations of read-after-write consistency one picture for each key, which shows

@@ -36,8 +36,13 @@ type SignIn struct{ Subject, User string }
 func Credentials(h *CredentialHistory, delay time.Duration) (found []Violation) {
 	for i, u := range h.Uses {
 		report := func(kind ViolationKind, text string) {
-			found = append(found, Violation{Kind: kind, Key: h.Name, Op: i, By: -1,
-				Text: fmt.Sprintf("at %v on node %d, %s", u.Start, u.Node, text)})
+			found = append(found, Violation{
+				Kind: kind,
+				Key:  h.Name,
+				Op:   i,
+				By:   -1,
+				Text: fmt.Sprintf("at %v on node %d, %s", u.Start, u.Node, text),
+			})
 		}
 		valid := !u.Forbidden && (h.RevocationBegan == 0 || u.End < h.RevocationBegan)
 		switch {
@@ -58,8 +63,13 @@ func UniqueUserNames(all []SignIn) (found []Violation) {
 	first := map[string]string{}
 	for i, s := range all {
 		if other, ok := first[s.User]; ok && other != s.Subject {
-			found = append(found, Violation{Kind: SharedUserName, Key: s.User, Op: i, By: -1,
-				Text: fmt.Sprintf("both %s and %s signed in under this name", other, s.Subject)})
+			found = append(found, Violation{
+				Kind: SharedUserName,
+				Key:  s.User,
+				Op:   i,
+				By:   -1,
+				Text: fmt.Sprintf("both %s and %s signed in under this name", other, s.Subject),
+			})
 		} else {
 			first[s.User] = s.Subject
 		}

@@ -108,7 +108,9 @@ func (h *ItemHistory) Tick() int64 {
 
 // Begin records the call of an operation and returns its index for End.
 func (h *ItemHistory) Begin(now time.Duration, op ItemOp) int {
-	op.Call, op.CalledAt, op.Return = h.Tick(), now, Never
+	op.Call = h.Tick()
+	op.CalledAt = now
+	op.Return = Never
 	h.Ops = append(h.Ops, op)
 	return len(h.Ops) - 1
 }
@@ -116,7 +118,9 @@ func (h *ItemHistory) Begin(now time.Duration, op ItemOp) int {
 // End records the return of operation i.
 func (h *ItemHistory) End(now time.Duration, i int, o Outcome) {
 	op := &h.Ops[i]
-	op.Return, op.ReturnedAt, op.Outcome = h.Tick(), now, o
+	op.Return = h.Tick()
+	op.ReturnedAt = now
+	op.Outcome = o
 }
 
 // FormatKeyOps returns one line of text for each operation on a K2V item, for failure reports.
@@ -169,8 +173,12 @@ func K2VItems(h *ItemHistory) []Violation {
 		op := &h.Ops[i]
 		j := keys[op.Key]
 		if j == nil {
-			j = &itemChecker{key: op.Key, replicas: h.Replicas, writes: map[string]*ItemOp{},
-				pasts: map[bool]map[string]map[string]bool{false: {}, true: {}}}
+			j = &itemChecker{
+				key:      op.Key,
+				replicas: h.Replicas,
+				writes:   map[string]*ItemOp{},
+				pasts:    map[bool]map[string]map[string]bool{false: {}, true: {}},
+			}
 			keys[op.Key], order = j, append(order, op.Key)
 		}
 		j.ops = append(j.ops, op)
@@ -199,8 +207,13 @@ func K2VItems(h *ItemHistory) []Violation {
 }
 
 func (ic *itemChecker) addViolation(f ViolationKind, op *ItemOp, format string, args ...any) {
-	ic.violations = append(ic.violations, Violation{Kind: f, Key: ic.key, Op: -1, By: -1,
-		Text: fmt.Sprintf(format, args...) + "; " + op.String()})
+	ic.violations = append(ic.violations, Violation{
+		Kind: f,
+		Key:  ic.key,
+		Op:   -1,
+		By:   -1,
+		Text: fmt.Sprintf(format, args...) + "; " + op.String(),
+	})
 }
 
 // causalPast returns the set of K2V values that the token of s covers: the values read with it and,

@@ -57,134 +57,207 @@ func TestItems(t *testing.T) {
 		tell func(s *itemStory)
 		want ViolationKind // empty: none
 	}{
-		"concurrent, then merged": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("b", CausalContext{})
-			s.write("c", s.read("a", "b"))
-			s.read("c")
-		}, want: ""},
-		"a value vanishes": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("b", CausalContext{})
-			s.read("b")
-		}, want: ItemLost},
-		"a token covered what was not read": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			seen := s.read("a")
-			s.write("b", CausalContext{})
-			s.write("c", seen)
-			s.read("c")
-		}, want: ItemLost},
-		"in the past of the past": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("b", s.read("a"))
-			s.write("c", s.read("b"))
-			s.read("c")
-		}, want: ""},
-		"conditional writes that saw each other": {tell: func(s *itemStory) {
-			s.writeIf("a", CausalContext{Deleted: true, At: 1})
-			s.writeIf("b", s.read("a"))
-			s.write("c", CausalContext{})
-			s.writeIf("d", s.read("b", "c"))
-		}, want: ""},
-		"two conditional writes with one token": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			seen := s.read("a")
-			s.writeIf("b", seen)
-			s.writeIf("c", seen)
-		}, want: ItemUnseen},
-		"a conditional write that missed a plain one": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			seen := s.read("a")
-			s.write("b", CausalContext{})
-			s.writeIf("c", seen)
-		}, want: ItemUnseen},
-		"a superseded value is back": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("b", s.read("a"))
-			s.read("a", "b")
-		}, want: ItemSuperseded},
+		"concurrent, then merged": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("b", CausalContext{})
+				s.write("c", s.read("a", "b"))
+				s.read("c")
+			},
+			want: "",
+		},
+		"a value vanishes": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("b", CausalContext{})
+				s.read("b")
+			},
+			want: ItemLost,
+		},
+		"a token covered what was not read": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				seen := s.read("a")
+				s.write("b", CausalContext{})
+				s.write("c", seen)
+				s.read("c")
+			},
+			want: ItemLost,
+		},
+		"in the past of the past": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("b", s.read("a"))
+				s.write("c", s.read("b"))
+				s.read("c")
+			},
+			want: "",
+		},
+		"conditional writes that saw each other": {
+			tell: func(s *itemStory) {
+				s.writeIf("a", CausalContext{Deleted: true, At: 1})
+				s.writeIf("b", s.read("a"))
+				s.write("c", CausalContext{})
+				s.writeIf("d", s.read("b", "c"))
+			},
+			want: "",
+		},
+		"two conditional writes with one token": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				seen := s.read("a")
+				s.writeIf("b", seen)
+				s.writeIf("c", seen)
+			},
+			want: ItemUnseen,
+		},
+		"a conditional write that missed a plain one": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				seen := s.read("a")
+				s.write("b", CausalContext{})
+				s.writeIf("c", seen)
+			},
+			want: ItemUnseen,
+		},
+		"a superseded value is back": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("b", s.read("a"))
+				s.read("a", "b")
+			},
+			want: ItemSuperseded,
+		},
 		"never written": {tell: func(s *itemStory) { s.read("a") }, want: ItemNeverWritten},
-		"failed": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.h.Ops[0].Outcome = Failed
-			s.read("a")
-		}, want: ItemNeverWritten},
-		"deleted": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("", s.read("a"))
-			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-		}, want: ""},
-		"deleted, unread": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("", CausalContext{})
-			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-		}, want: ItemLost},
-		"swept": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.sweep()
-			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-			s.write("b", CausalContext{})
-			s.add(ItemOp{Got: CausalContext{Values: []string{"b"}, Deleted: true}})
-		}, want: ""},
-		"swept, and back": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.sweep()
-			s.read("a")
-		}, want: ItemSuperseded},
-		"written before a sweep ended, and still there": {tell: func(s *itemStory) {
-			i := s.h.Begin(0, ItemOp{Key: "k", Write: true, Sweep: true})
-			s.write("a", CausalContext{})
-			s.h.End(0, i, OK)
-			s.write("b", s.add(ItemOp{Got: CausalContext{Values: []string{"a"}, Deleted: true}}))
-			s.write("c", CausalContext{})
-			s.read("b", "c")
-		}, want: ""},
-		"written after the sweep, and gone": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.sweep()
-			s.write("b", CausalContext{})
-			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-		}, want: ItemLost},
-		"a later token covers less": {tell: func(s *itemStory) {
-			s.add(ItemOp{Write: true, Value: "a", Got: CausalContext{Token: token(1, 5)}})
-			s.add(ItemOp{Got: CausalContext{Values: []string{"a"}, Token: token(1, 4)}})
-		}, want: ItemTokenStale},
-		"a poll misses a write": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			seen := s.read("a")
-			s.write("b", seen)
-			s.add(ItemOp{Poll: true, NoChange: true, From: seen})
-		}, want: PollMissed},
-		"a poll has seen it": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.add(ItemOp{Poll: true, NoChange: true, From: s.read("a")})
-		}, want: ""},
-		"nodes differ": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("b", CausalContext{})
-			s.poll(CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)})
-			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
-			s.add(ItemOp{Node: 2, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 8)}})
-		}, want: ItemsDiffer},
-		"a poll returned the tombstone before it was collected": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.poll(CausalContext{Values: []string{"a"},
-				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}})})
-			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"},
-				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
-		}, want: ""},
-		"a poll lacks a value that its token covers": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.write("b", CausalContext{})
-			s.poll(CausalContext{Values: []string{"b"}, Token: token(1, 9)})
-			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
-		}, want: PollMissed},
-		"a poll missed a change": {tell: func(s *itemStory) {
-			s.write("a", CausalContext{})
-			s.poll(CausalContext{Values: []string{"a"}, Token: token(1, 8)})
-			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"}, Token: token(1, 9)}})
-		}, want: PollMissed},
+		"failed": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.h.Ops[0].Outcome = Failed
+				s.read("a")
+			},
+			want: ItemNeverWritten,
+		},
+		"deleted": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("", s.read("a"))
+				s.add(ItemOp{Got: CausalContext{Deleted: true}})
+			},
+			want: "",
+		},
+		"deleted, unread": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("", CausalContext{})
+				s.add(ItemOp{Got: CausalContext{Deleted: true}})
+			},
+			want: ItemLost,
+		},
+		"swept": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.sweep()
+				s.add(ItemOp{Got: CausalContext{Deleted: true}})
+				s.write("b", CausalContext{})
+				s.add(ItemOp{Got: CausalContext{Values: []string{"b"}, Deleted: true}})
+			},
+			want: "",
+		},
+		"swept, and back": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.sweep()
+				s.read("a")
+			},
+			want: ItemSuperseded,
+		},
+		"written before a sweep ended, and still there": {
+			tell: func(s *itemStory) {
+				i := s.h.Begin(0, ItemOp{Key: "k", Write: true, Sweep: true})
+				s.write("a", CausalContext{})
+				s.h.End(0, i, OK)
+				s.write("b", s.add(ItemOp{Got: CausalContext{Values: []string{"a"}, Deleted: true}}))
+				s.write("c", CausalContext{})
+				s.read("b", "c")
+			},
+			want: "",
+		},
+		"written after the sweep, and gone": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.sweep()
+				s.write("b", CausalContext{})
+				s.add(ItemOp{Got: CausalContext{Deleted: true}})
+			},
+			want: ItemLost,
+		},
+		"a later token covers less": {
+			tell: func(s *itemStory) {
+				s.add(ItemOp{Write: true, Value: "a", Got: CausalContext{Token: token(1, 5)}})
+				s.add(ItemOp{Got: CausalContext{Values: []string{"a"}, Token: token(1, 4)}})
+			},
+			want: ItemTokenStale,
+		},
+		"a poll misses a write": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				seen := s.read("a")
+				s.write("b", seen)
+				s.add(ItemOp{Poll: true, NoChange: true, From: seen})
+			},
+			want: PollMissed,
+		},
+		"a poll has seen it": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.add(ItemOp{Poll: true, NoChange: true, From: s.read("a")})
+			},
+			want: "",
+		},
+		"nodes differ": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("b", CausalContext{})
+				s.poll(CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)})
+				s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
+				s.add(ItemOp{Node: 2, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 8)}})
+			},
+			want: ItemsDiffer,
+		},
+		"a poll returned the tombstone before it was collected": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.poll(CausalContext{
+					Values: []string{"a"},
+					Token:  k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}}),
+				})
+				s.add(ItemOp{
+					Node: 1,
+					Got: CausalContext{
+						Values: []string{"a"},
+						Token:  k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}}),
+					},
+				})
+			},
+			want: "",
+		},
+		"a poll lacks a value that its token covers": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.write("b", CausalContext{})
+				s.poll(CausalContext{Values: []string{"b"}, Token: token(1, 9)})
+				s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
+			},
+			want: PollMissed,
+		},
+		"a poll missed a change": {
+			tell: func(s *itemStory) {
+				s.write("a", CausalContext{})
+				s.poll(CausalContext{Values: []string{"a"}, Token: token(1, 8)})
+				s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"}, Token: token(1, 9)}})
+			},
+			want: PollMissed,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &itemStory{}
@@ -208,31 +281,42 @@ func TestItemsWithTwoReplicas(t *testing.T) {
 	state := func(values []string, dots ...crdt.Dot) CausalContext {
 		return CausalContext{Values: values, Token: k2v.EncodeToken(dots)}
 	}
-	onlyA, onlyB, both := state([]string{"a"}, a), state([]string{"b"}, b), state([]string{"a", "b"}, a, b)
+	onlyA := state([]string{"a"}, a)
+	onlyB := state([]string{"b"}, b)
+	both := state([]string{"a", "b"}, a, b)
 
 	for name, c := range map[string]struct {
 		tell     func(s *itemStory)
 		accepted bool
 	}{
-		"a poll drops an unacknowledged value": {accepted: true, tell: func(s *itemStory) {
-			s.writeUnacknowledged("a")
-			s.poll(onlyA)
-			s.write("b", CausalContext{})
-			s.poll(onlyB)
-			s.readFinal(both)
-		}},
-		"an unacknowledged value is lost with its store": {accepted: true, tell: func(s *itemStory) {
-			s.writeUnacknowledged("a")
-			s.poll(onlyA)
-			s.readFinal(CausalContext{})
-		}},
-		"a poll drops the first copy of a retried value": {accepted: true, tell: func(s *itemStory) {
-			s.writeDuring("a", CausalContext{}, func() {
+		"a poll drops an unacknowledged value": {
+			accepted: true,
+			tell: func(s *itemStory) {
+				s.writeUnacknowledged("a")
 				s.poll(onlyA)
-				s.poll(state([]string{"a"}, b))
-			})
-			s.readFinal(state([]string{"a"}, a, b))
-		}},
+				s.write("b", CausalContext{})
+				s.poll(onlyB)
+				s.readFinal(both)
+			},
+		},
+		"an unacknowledged value is lost with its store": {
+			accepted: true,
+			tell: func(s *itemStory) {
+				s.writeUnacknowledged("a")
+				s.poll(onlyA)
+				s.readFinal(CausalContext{})
+			},
+		},
+		"a poll drops the first copy of a retried value": {
+			accepted: true,
+			tell: func(s *itemStory) {
+				s.writeDuring("a", CausalContext{}, func() {
+					s.poll(onlyA)
+					s.poll(state([]string{"a"}, b))
+				})
+				s.readFinal(state([]string{"a"}, a, b))
+			},
+		},
 		"a poll drops a value that has been acknowledged since": {tell: func(s *itemStory) {
 			s.writeDuring("a", CausalContext{}, func() { s.poll(onlyA) })
 			s.write("b", CausalContext{})
@@ -272,11 +356,14 @@ func TestItemsWithTwoReplicas(t *testing.T) {
 			s.write("", s.read("a"))
 			s.readFinal(CausalContext{})
 		}},
-		"a second copy outlives its successor": {accepted: true, tell: func(s *itemStory) {
-			s.writeUnacknowledged("a")
-			s.write("b", s.read("a"))
-			s.read("a", "b")
-		}},
+		"a second copy outlives its successor": {
+			accepted: true,
+			tell: func(s *itemStory) {
+				s.writeUnacknowledged("a")
+				s.write("b", s.read("a"))
+				s.read("a", "b")
+			},
+		},
 		"a second copy is there at the end": {tell: func(s *itemStory) {
 			s.writeUnacknowledged("a")
 			s.write("b", s.read("a"))

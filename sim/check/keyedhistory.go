@@ -57,8 +57,12 @@ type keyedHistory struct {
 
 // newKeyedHistory groups the reads and writes of h by key. Listings are added separately by addListings.
 func newKeyedHistory(h *History) *keyedHistory {
-	b := &keyedHistory{h: h, registers: map[string]*keyHistory{}, byETag: map[string][]ValueID{},
-		origin: map[ValueID]int{}}
+	b := &keyedHistory{
+		h:         h,
+		registers: map[string]*keyHistory{},
+		byETag:    map[string][]ValueID{},
+		origin:    map[ValueID]int{},
+	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Kind != Put || op.Value == 0 {
@@ -109,8 +113,15 @@ func (h *keyedHistory) addWrite(i int, op *Op) {
 		}
 		return
 	}
-	w := keyWrite{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
-		from: op.CopySource}
+	w := keyWrite{
+		op:     i,
+		call:   op.Call,
+		ret:    op.Return,
+		effect: content,
+		value:  op.Value,
+		etag:   op.ETag,
+		from:   op.CopySource,
+	}
 	if op.Outcome == Unknown {
 		w.ret = Never
 	}
@@ -124,8 +135,15 @@ func (h *keyedHistory) addWrite(i int, op *Op) {
 }
 
 func (h *keyedHistory) addRead(i int, op *Op) {
-	s := keyObservation{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
-		level: op.Level}
+	s := keyObservation{
+		op:     i,
+		call:   op.Call,
+		ret:    op.Return,
+		effect: content,
+		value:  op.Value,
+		etag:   op.ETag,
+		level:  op.Level,
+	}
 	if op.Absent {
 		s.effect = absence
 	} else if op.Value != 0 {

@@ -54,8 +54,14 @@ func (h *keyedHistory) explainIllegal(r *keyHistory, budget int) Violation {
 	}
 	last := sort.Search(len(reads)-1, func(i int) bool { return illegal(0, i) })
 	first := sort.Search(last, func(i int) bool { return !illegal(i+1, last) })
-	v := Violation{Kind: NotLinearizable, Key: r.key, Op: reads[last].op, By: -1, Picture: h.atomicPicture(r),
-		Text: "saw " + h.observationText(&reads[last])}
+	v := Violation{
+		Kind:    NotLinearizable,
+		Key:     r.key,
+		Op:      reads[last].op,
+		By:      -1,
+		Picture: h.atomicPicture(r),
+		Text:    "saw " + h.observationText(&reads[last]),
+	}
 	if first == last {
 		v.Text += ", which no order of the writes explains"
 	} else {

@@ -113,14 +113,26 @@ func (h *keyedHistory) addListedEntries(op int, l *Listing, items []listItem) []
 			continue
 		}
 		p := &l.Pages[it.page]
-		s := keyObservation{op: op, call: p.Call, ret: p.Return, effect: content, etag: it.entry.ETag, list: true,
-			level: h.h.Ops[op].Level}
+		s := keyObservation{
+			op:     op,
+			call:   p.Call,
+			ret:    p.Return,
+			effect: content,
+			etag:   it.entry.ETag,
+			list:   true,
+			level:  h.h.Ops[op].Level,
+		}
 		if v := h.candidateValues(&s); len(v) > 0 && !slices.ContainsFunc(v, func(v ValueID) bool {
 			size := h.h.Ops[h.origin[v]].Size
 			return size < 0 || size == it.entry.Size
 		}) {
-			all = append(all, Violation{Kind: WrongBytes, Key: it.name, Op: op, By: h.origin[v[0]],
-				Text: fmt.Sprintf("listed with %d bytes, that etag is of another size", it.entry.Size)})
+			all = append(all, Violation{
+				Kind: WrongBytes,
+				Key:  it.name,
+				Op:   op,
+				By:   h.origin[v[0]],
+				Text: fmt.Sprintf("listed with %d bytes, that etag is of another size", it.entry.Size),
+			})
 		}
 		r := h.registerFor(it.name)
 		r.observations = append(r.observations, s)
@@ -157,8 +169,12 @@ func (h *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, uni
 	var all []Violation
 	for _, it := range items {
 		if it.common && !alive[it.name] {
-			all = append(all, Violation{Kind: ListGhost, Op: op, By: -1,
-				Text: fmt.Sprintf("no key under the common prefix %q can exist", it.name)})
+			all = append(all, Violation{
+				Kind: ListGhost,
+				Op:   op,
+				By:   -1,
+				Text: fmt.Sprintf("no key under the common prefix %q can exist", it.name),
+			})
 		}
 	}
 	return all

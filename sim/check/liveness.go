@@ -38,8 +38,13 @@ type BucketContents struct {
 
 // NewViolation returns a violation that concerns a key of the bucket, or the whole bucket if key is empty.
 func (c *BucketContents) NewViolation(f ViolationKind, key, format string, args ...any) Violation {
-	return Violation{Kind: f, Key: key, Op: -1, By: -1,
-		Text: fmt.Sprintf("bucket %s: ", c.Bucket) + fmt.Sprintf(format, args...)}
+	return Violation{
+		Kind: f,
+		Key:  key,
+		Op:   -1,
+		By:   -1,
+		Text: fmt.Sprintf("bucket %s: ", c.Bucket) + fmt.Sprintf(format, args...),
+	}
 }
 
 // LifecycleExpired checks a bucket whose lifecycle rules expire all keys under prefix. No version or upload may remain

@@ -16,8 +16,11 @@ func expectFaults(t *testing.T, name string, got []Violation, want ...ViolationK
 
 // deletedKey is a bucket in which a delete marker hides the only version of a key.
 func deletedKey() *BucketContents {
-	return &BucketContents{Versioned: true, Versions: []ListedVersion{
-		{Key: "k", Version: "v2", Latest: true, Marker: true}, {Key: "k", Version: "v1", ETag: "a", Size: 5}}}
+	return &BucketContents{
+		Versioned: true,
+		Versions: []ListedVersion{
+			{Key: "k", Version: "v2", Latest: true, Marker: true}, {Key: "k", Version: "v1", ETag: "a", Size: 5}},
+	}
 }
 
 func TestExpired(t *testing.T) {
@@ -34,8 +37,10 @@ func TestExpired(t *testing.T) {
 func TestUsage(t *testing.T) {
 	expectFaults(t, "equal", UsageMatchesListings(deletedKey(), UsageCounts{Versions: 2, Bytes: 5}))
 	for name, u := range map[string]UsageCounts{
-		"objects": {Objects: 1, Versions: 2, Bytes: 5}, "versions": {Versions: 1, Bytes: 5},
-		"bytes": {Versions: 2}, "uploads": {Versions: 2, Bytes: 5, Uploads: 1},
+		"objects":  {Objects: 1, Versions: 2, Bytes: 5},
+		"versions": {Versions: 1, Bytes: 5},
+		"bytes":    {Versions: 2},
+		"uploads":  {Versions: 2, Bytes: 5, Uploads: 1},
 	} {
 		expectFaults(t, name, UsageMatchesListings(deletedKey(), u), WrongUsage)
 	}

@@ -28,9 +28,14 @@ func ObjectLocksHold(h *VersionHistory, slack time.Duration) (all []Violation) {
 			if !early || !op.showsDeleted(l.key, l.version) {
 				continue
 			}
-			all = append(all, Violation{Kind: LockViolated, Key: l.key, Op: -1, By: -1,
+			all = append(all, Violation{
+				Kind: LockViolated,
+				Key:  l.key,
+				Op:   -1,
+				By:   -1,
 				Text: "version " + l.version + " was locked until " + l.until.String() + ", and is gone at " +
-					op.ReturnedAt.String() + ", according to a " + op.Kind.String()})
+					op.ReturnedAt.String() + ", according to a " + op.Kind.String(),
+			})
 		}
 	}
 	return all

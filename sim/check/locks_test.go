@@ -19,13 +19,21 @@ func TestLocked(t *testing.T) {
 		{name: "read", op: VersionOp{Kind: Get, Key: "k", Version: "v", Value: 1}, at: time.Second, ok: true},
 		{name: "gone", op: VersionOp{Kind: Get, Key: "k", Version: "v"}, at: time.Second},
 		{name: "gone afterwards", op: VersionOp{Kind: Get, Key: "k", Version: "v"}, at: time.Minute, ok: true},
-		{name: "gone within the error of the clocks", op: VersionOp{Kind: Get, Key: "k", Version: "v"},
-			at: time.Minute - time.Second, ok: true},
+		{
+			name: "gone within the error of the clocks",
+			op:   VersionOp{Kind: Get, Key: "k", Version: "v"},
+			at:   time.Minute - time.Second,
+			ok:   true,
+		},
 		{name: "another version", op: VersionOp{Kind: Get, Key: "k", Version: "w"}, at: time.Second, ok: true},
 		{name: "deleted", op: VersionOp{Kind: Delete, Key: "k", Version: "v", ByID: true}, at: time.Second},
 		{name: "not listed", op: VersionOp{Kind: List}, at: time.Second},
-		{name: "listed", op: VersionOp{Kind: List, Listed: []ListedVersion{{Key: "k", Version: "v"}}},
-			at: time.Second, ok: true},
+		{
+			name: "listed",
+			op:   VersionOp{Kind: List, Listed: []ListedVersion{{Key: "k", Version: "v"}}},
+			at:   time.Second,
+			ok:   true,
+		},
 	} {
 		var h VersionHistory
 		h.End(h.Begin(held), OK, 0)

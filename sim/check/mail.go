@@ -74,8 +74,13 @@ func Mail(h *MailHistory) []Violation {
 func (c *mailChecker) addViolation(f ViolationKind, i int, format string, args ...any) {
 	name := c.ops[i].Name
 	if !slices.ContainsFunc(c.violations, func(v Violation) bool { return v.Kind == f && v.Key == name }) {
-		c.violations = append(c.violations, Violation{Kind: f, Key: name, Op: i, By: -1,
-			Text: fmt.Sprintf(format, args...)})
+		c.violations = append(c.violations, Violation{
+			Kind: f,
+			Key:  name,
+			Op:   i,
+			By:   -1,
+			Text: fmt.Sprintf(format, args...),
+		})
 	}
 }
 

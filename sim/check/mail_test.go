@@ -22,8 +22,15 @@ func mailStory(t *testing.T, story string) *MailHistory {
 	h := &MailHistory{}
 	for i, line := range strings.Split(story, ";") {
 		words := strings.Fields(line)
-		op := &MailOp{Kind: MailKind(words[0]), Name: words[1], Box: uint64(words[1][0]), Validity: 1,
-			Call: int64(10*i + 10), Return: int64(10*i + 15), Fresh: true}
+		op := &MailOp{
+			Kind:     MailKind(words[0]),
+			Name:     words[1],
+			Box:      uint64(words[1][0]),
+			Validity: 1,
+			Call:     int64(10*i + 10),
+			Return:   int64(10*i + 15),
+			Fresh:    true,
+		}
 		if op.Kind == MailDelete || op.Kind == MailRename || op.Name == "-" {
 			op.Box, op.Validity = 0, 0
 		}
@@ -44,8 +51,12 @@ func mailStory(t *testing.T, story string) *MailHistory {
 
 func (op *MailOp) readWord(word string) (err error) {
 	name, value, _ := strings.Cut(word, "/")
-	numbers := map[string]any{"next": &op.UIDNext, "validity": &op.Validity, "box": &op.Box,
-		"modseq": &op.ModSeq}
+	numbers := map[string]any{
+		"next":     &op.UIDNext,
+		"validity": &op.Validity,
+		"box":      &op.Box,
+		"modseq":   &op.ModSeq,
+	}
 	switch {
 	case numbers[name] != nil:
 		_, err = fmt.Sscan(value, numbers[name])
@@ -161,16 +172,22 @@ func TestMail(t *testing.T) {
 		{want: MailLost, story: "add - 0=7 topic/spam; view Junk final"},
 		{want: "", story: "add - 0=7 topic/club; view INBOX 1=7 final"},
 		{want: MailMisfiled, story: "add - 0=7 topic/club; view Archive 1=7 final"},
-		{want: "",
-			story: "add - 0=7 topic/club; add Archive 1=7; view INBOX 1=7 final; view Archive 1=7 final"}, // a copy
+		{
+			want:  "",
+			story: "add - 0=7 topic/club; add Archive 1=7; view INBOX 1=7 final; view Archive 1=7 final", // a copy
+		},
 		{want: "", story: "rule Archive topic/club; add - 0=7 topic/club; view Archive 1=7 final"},
 		{want: MailMisfiled, story: "rule Archive topic/school; add - 0=7 topic/club; view Archive 1=7 final"},
 		{want: MailMisfiled, story: "add - 0=7 topic/club; rule Archive topic/club; view Archive 1=7 final"},
-		{want: MailMisfiled,
-			story: "rule Archive topic/club; add - 0=7 topic/club; view INBOX 1=7 final; view Archive final"},
+		{
+			want:  MailMisfiled,
+			story: "rule Archive topic/club; add - 0=7 topic/club; view INBOX 1=7 final; view Archive final",
+		},
 		{want: "", story: "rule Archive topic/club ?; add - 0=7 topic/club; view INBOX 1=7 final; view Archive final"},
-		{want: MailMisfiled,
-			story: "rule Archive topic/club ?; add - 0=7 topic/club; view INBOX 1=7 final; view Archive 1=7 final"},
+		{
+			want:  MailMisfiled,
+			story: "rule Archive topic/club ?; add - 0=7 topic/club; view INBOX 1=7 final; view Archive 1=7 final",
+		},
 		{want: "", story: "rule B topic/club; add - 0=7 topic/club; delete B; view INBOX final"},
 		{want: MailLost, story: "rule B topic/club; delete B; add - 0=7 topic/club; view INBOX final"},
 	} {

@@ -27,8 +27,12 @@ func MailGarbage(h *MailHistory, blobs []MailBlob) (violations []Violation) {
 	c := &mailChecker{ops: h.Ops}
 	for _, b := range blobs {
 		report := func(kind ViolationKind, problem string) {
-			violations = append(violations, Violation{Kind: kind, Op: -1, By: -1,
-				Text: fmt.Sprintf("text %d %s: %+v", b.Text, problem, b)})
+			violations = append(violations, Violation{
+				Kind: kind,
+				Op:   -1,
+				By:   -1,
+				Text: fmt.Sprintf("text %d %s: %+v", b.Text, problem, b),
+			})
 		}
 		mayBeDeleted := c.anyOp(func(op *MailOp) bool { return c.mayHaveDeleted(op, b.Text) })
 		acknowledged := b.Seen && c.anyOp(func(op *MailOp) bool {

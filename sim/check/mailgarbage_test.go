@@ -3,7 +3,11 @@ package check
 import "testing"
 
 func TestMailGarbage(t *testing.T) {
-	const kept, expunged, failed = 1, 2, 3
+	const (
+		kept     = 1
+		expunged = 2
+		failed   = 3
+	)
 	h := &MailHistory{Ops: []*MailOp{
 		{Kind: MailAdd, Call: 1, Return: 2, Messages: []MailMessage{{Text: kept}, {Text: expunged}}},
 		{Kind: MailExpunge, Call: 3, Return: 4, Messages: []MailMessage{{Text: expunged}}},

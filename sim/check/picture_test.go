@@ -23,8 +23,12 @@ func TestEveryViolatedKeyIsPictured(t *testing.T) {
 	conditional, _ := ConditionalWrites(h, 0)
 
 	t.Setenv("TMPDIR", t.TempDir())
-	for want, violations := range map[string][]Violation{"put #2 v2 called": regular.Violations,
-		"read #3: absence": monotonic, "put #2 v2": atomic, "put b if absent": conditional} {
+	for want, violations := range map[string][]Violation{
+		"put #2 v2 called": regular.Violations,
+		"read #3: absence": monotonic,
+		"put #2 v2":        atomic,
+		"put b if absent":  conditional,
+	} {
 		_, dir, _ := strings.Cut(strings.TrimSpace(SavePictures(violations...)), ": ")
 		page, err := os.ReadFile(filepath.Join(dir, "history-2.html"))
 		if err != nil || !strings.Contains(string(page), want) {

@@ -47,8 +47,14 @@ func MonotonicReads(h *History, budget int) (all []Violation, unknown int, err e
 		case verdict == porcupine.Ok && len(direct) > 0:
 			err = fmt.Errorf("check: porcupine finds an order for %q, but: %v", key, direct[0])
 		case verdict == porcupine.Illegal && len(direct) == 0:
-			all = append(all, Violation{Kind: NonMonotonic, Key: key, Op: -1, By: -1, Picture: b.atomicPicture(r),
-				Text: "no order of its writes explains the reads"})
+			all = append(all, Violation{
+				Kind:    NonMonotonic,
+				Key:     key,
+				Op:      -1,
+				By:      -1,
+				Picture: b.atomicPicture(r),
+				Text:    "no order of its writes explains the reads",
+			})
 		}
 	}
 	sortViolations(all)
@@ -100,9 +106,14 @@ func (h *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
 	}
 	slices.SortFunc(long, func(x, y valueInterval) int { return cmp.Compare(x.from, y.from) })
 	fail := func(held, other valueInterval) {
-		all = append(all, Violation{Kind: NonMonotonic, Key: r.key, Op: held.op, By: other.op,
+		all = append(all, Violation{
+			Kind: NonMonotonic,
+			Key:  r.key,
+			Op:   held.op,
+			By:   other.op,
 			Text: fmt.Sprintf("%s was there from %d to %d: in between was #%d",
-				h.writeText(&r.writes[held.w]), held.from, held.to, other.op)})
+				h.writeText(&r.writes[held.w]), held.from, held.to, other.op),
+		})
 	}
 	for i := 1; i < len(long); i++ {
 		if long[i].from < long[i-1].to {
@@ -181,8 +192,10 @@ func (h *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 
 // atomicPicture returns the picture of searchLinearization.
 func (h *keyedHistory) atomicPicture(r *keyHistory) *picture.Picture {
-	return &picture.Picture{Ops: dropImpliedReads(h.atomicOperations(r), atomicReadResult),
-		Model: func(steps *int) porcupine.Model { return h.atomicRegisterModel(r, steps) }}
+	return &picture.Picture{
+		Ops:   dropImpliedReads(h.atomicOperations(r), atomicReadResult),
+		Model: func(steps *int) porcupine.Model { return h.atomicRegisterModel(r, steps) },
+	}
 }
 
 // atomicOperations converts a key's history into the inputs of atomicRegisterModel.

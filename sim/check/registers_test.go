@@ -21,22 +21,42 @@ func (h *History) at(level ConsistencyLevel, readsOnly bool) *History {
 func TestRegistersDetectsViolations(t *testing.T) {
 	for name, tt := range map[string]struct{ story, want string }{
 		"seen, then not": {story: "1 put k v1\n1 ok\n2 put k v2\n3 get k\n3 ok v2\n3 get k\n3 ok v1\n2 ok", want: "#3"},
-		"seen by another, then not": {story: "1 put k v1\n1 ok\n2 put k v2\n3 get k\n3 ok v2\n" +
-			"4 get k\n4 ok v1\n2 unknown", want: "#3"},
-		"seen and overwritten, then seen again": {story: "1 put k v1\n2 put k v2\n3 get k\n3 ok v1\n" +
-			"3 get k\n3 ok v2\n3 get k\n3 ok v1\n1 ok\n2 ok", want: "was there"},
-		"an absence within": {story: "1 put k v1\n2 delete k\n3 get k\n3 ok v1\n3 get k\n3 ok -\n" +
-			"3 get k\n3 ok v1\n1 ok\n2 ok", want: "was there"},
+		"seen by another, then not": {
+			story: "1 put k v1\n1 ok\n2 put k v2\n3 get k\n3 ok v2\n" +
+				"4 get k\n4 ok v1\n2 unknown",
+			want: "#3",
+		},
+		"seen and overwritten, then seen again": {
+			story: "1 put k v1\n2 put k v2\n3 get k\n3 ok v1\n" +
+				"3 get k\n3 ok v2\n3 get k\n3 ok v1\n1 ok\n2 ok",
+			want: "was there",
+		},
+		"an absence within": {
+			story: "1 put k v1\n2 delete k\n3 get k\n3 ok v1\n3 get k\n3 ok -\n" +
+				"3 get k\n3 ok v1\n1 ok\n2 ok",
+			want: "was there",
+		},
 		"a whole deletion within": {story: "1 put k v1\n1 ok\n2 delete k\n2 ok\n3 get k\n3 ok v1", want: "was there"},
-		"absence, a value, absence, with one deletion": {story: "1 put k v1\n3 get k\n3 ok -\n3 get k\n3 ok v1\n" +
-			"3 get k\n3 ok -\n1 ok", want: "no order"},
-		"overlapping reads may differ": {story: "1 put k v1\n1 ok\n2 put k v2\n3 get k\n4 get k\n" +
-			"3 ok v2\n4 ok v1\n2 ok", want: ""},
-		"seen once and for ever": {story: "1 put k v1\n2 put k v2\n3 get k\n3 ok v1\n" +
-			"3 get k\n3 ok v2\n1 ok\n2 ok", want: ""},
+		"absence, a value, absence, with one deletion": {
+			story: "1 put k v1\n3 get k\n3 ok -\n3 get k\n3 ok v1\n" +
+				"3 get k\n3 ok -\n1 ok",
+			want: "no order",
+		},
+		"overlapping reads may differ": {
+			story: "1 put k v1\n1 ok\n2 put k v2\n3 get k\n4 get k\n" +
+				"3 ok v2\n4 ok v1\n2 ok",
+			want: "",
+		},
+		"seen once and for ever": {
+			story: "1 put k v1\n2 put k v2\n3 get k\n3 ok v1\n" +
+				"3 get k\n3 ok v2\n1 ok\n2 ok",
+			want: "",
+		},
 		"unknown, and after all": {story: "1 put k v1\n1 unknown\n2 get k\n2 ok -\n2 get k\n2 ok v1", want: ""},
 		"a listing is a read": {
-			story: "1 put k v1\n1 ok\n2 put k v2\n3 list -\n3 ok k=v2\n3 get k\n3 ok v1\n2 ok", want: "was there"},
+			story: "1 put k v1\n1 ok\n2 put k v2\n3 list -\n3 ok k=v2\n3 get k\n3 ok v1\n2 ok",
+			want:  "was there",
+		},
 		"a listing that misses it": {story: "1 put k v1\n2 get k\n2 ok v1\n3 list -\n3 ok\n1 ok", want: "no order"},
 	} {
 		h := play(t, tt.story).at(Monotonic, false)

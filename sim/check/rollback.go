@@ -34,6 +34,11 @@ func NothingUndone(t Timeline, read string) []Violation {
 	if !slices.Contains(t.States, read) {
 		kind = NeverWritten
 	}
-	return []Violation{{Kind: kind, Key: t.Name, Op: -1, By: -1,
-		Text: fmt.Sprintf("read %q, but a replica had state %d of %q", read, t.Survived, t.States)}}
+	return []Violation{{
+		Kind: kind,
+		Key:  t.Name,
+		Op:   -1,
+		By:   -1,
+		Text: fmt.Sprintf("read %q, but a replica had state %d of %q", read, t.Survived, t.States),
+	}}
 }

@@ -59,9 +59,15 @@ func SurvivorsServe(reads *History, rows map[string][]SurvivingRow, unsettled []
 		case op.Mismatch != "":
 			all = append(all, Violation{Kind: WrongBytes, Key: op.Key, Op: -1, By: -1, Text: op.String()})
 		case op.Outcome == OK && !legal, op.Outcome != OK && (op.Kind == Head || !mayFail):
-			all = append(all, Violation{Kind: SurvivorsNotServing, Key: op.Key, Op: -1, By: -1, Text: fmt.Sprintf(
-				"read %d at %v: %v, but the newest of %d surviving rows has the ETag %q", i, op.CalledAt, op,
-				len(rows[op.Key]), want.ETag)})
+			all = append(all, Violation{
+				Kind: SurvivorsNotServing,
+				Key:  op.Key,
+				Op:   -1,
+				By:   -1,
+				Text: fmt.Sprintf(
+					"read %d at %v: %v, but the newest of %d surviving rows has the ETag %q", i, op.CalledAt, op,
+					len(rows[op.Key]), want.ETag),
+			})
 		}
 	}
 	return all

@@ -63,7 +63,9 @@ func (h *VersionHistory) Begin(op VersionOp) int {
 // End records the return of an operation at a time. Its result is in Ops[i].
 func (h *VersionHistory) End(i int, o Outcome, now time.Duration) {
 	h.events++
-	h.Ops[i].Return, h.Ops[i].Outcome, h.Ops[i].ReturnedAt = h.events, o, now
+	h.Ops[i].Return = h.events
+	h.Ops[i].Outcome = o
+	h.Ops[i].ReturnedAt = now
 }
 
 // NextEvent returns the logical timestamp that the next call or return will get, without allocating it.
@@ -90,8 +92,13 @@ type versionChecker struct {
 func versionMapKey(key, version string) string { return key + "\x00" + version }
 
 func (c *versionChecker) addViolation(f ViolationKind, key, version, format string, args ...any) {
-	c.violations = append(c.violations, Violation{Kind: f, Key: key, Op: -1, By: -1,
-		Text: fmt.Sprintf("version %q ", version) + fmt.Sprintf(format, args...)})
+	c.violations = append(c.violations, Violation{
+		Kind: f,
+		Key:  key,
+		Op:   -1,
+		By:   -1,
+		Text: fmt.Sprintf("version %q ", version) + fmt.Sprintf(format, args...),
+	})
 }
 
 // VersionLifetimes checks that each acknowledged version is listed and readable by its ID until it is deleted by that
@@ -109,8 +116,13 @@ func VersionLifetimes(h *VersionHistory, since int64) []Violation {
 		if op.Version == "" || j.lifetimes[name] != nil {
 			j.addViolation(WrongBytes, op.Key, op.Version, "was acknowledged as a new one by #%d", i)
 		}
-		j.lifetimes[name] = &versionLifetime{createdAt: op.Return, deleteCalledAt: Never, deletedAt: Never,
-			value: op.Value, marker: op.Marker}
+		j.lifetimes[name] = &versionLifetime{
+			createdAt:      op.Return,
+			deleteCalledAt: Never,
+			deletedAt:      Never,
+			value:          op.Value,
+			marker:         op.Marker,
+		}
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]

@@ -31,8 +31,16 @@ func runScript(p *campaign.Plan, script []request) (s simulation, reads []check.
 		if r.kind == workload.Put {
 			value++
 		}
-		p.Ops = append(p.Ops, workload.Op{ID: value, Client: i, Pause: r.at, Kind: r.kind, Node: r.node, Key: "k",
-			Size: 20, Signed: "hash"})
+		p.Ops = append(p.Ops, workload.Op{
+			ID:     value,
+			Client: i,
+			Pause:  r.at,
+			Kind:   r.kind,
+			Node:   r.node,
+			Key:    "k",
+			Size:   20,
+			Signed: "hash",
+		})
 	}
 	s = simulate(p, check.Linearizable)
 	for i := range min(len(script), len(s.History.Ops)) {

@@ -34,8 +34,17 @@ const ms = time.Millisecond
 
 // newPlan returns a simulation without requests or faults, in which a round trip between zones takes 100 ms.
 func newPlan(seed uint64, level check.ConsistencyLevel, mutant string) *campaign.Plan {
-	p := &campaign.Plan{Seed: seed, Config: campaign.Config{Zones: len(nodes), Gateways: []string{nodes[gateway].Name},
-		Delay: 50 * ms, Level: level, Focused: true, SafetyOnly: true}}
+	p := &campaign.Plan{
+		Seed: seed,
+		Config: campaign.Config{
+			Zones:      len(nodes),
+			Gateways:   []string{nodes[gateway].Name},
+			Delay:      50 * ms,
+			Level:      level,
+			Focused:    true,
+			SafetyOnly: true,
+		},
+	}
 	for _, n := range nodes {
 		p.Config.Nodes = append(p.Config.Nodes, n.Name)
 	}
@@ -47,8 +56,14 @@ func newPlan(seed uint64, level check.ConsistencyLevel, mutant string) *campaign
 
 // slowLink returns a fault that delays the messages from one node to another.
 func slowLink(from, to int, delay, at, duration time.Duration) fault.Event {
-	return fault.Event{Kind: fault.Latency, On: nodes[from].Zone, To: nodes[to].Zone, Amount: int64(delay), At: at,
-		For: duration}
+	return fault.Event{
+		Kind:   fault.Latency,
+		On:     nodes[from].Zone,
+		To:     nodes[to].Zone,
+		Amount: int64(delay),
+		At:     at,
+		For:    duration,
+	}
 }
 
 // addRandomRounds adds jitter and several rounds to a plan. In each round, requests of the given kinds compete for a
@@ -58,14 +73,23 @@ func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
 	const rounds, length = 5, 8 * time.Second
 	r := rand.New(rand.NewPCG(p.Seed, 0))
 	upTo := func(limit time.Duration) time.Duration { return time.Duration(1+r.Int64N(int64(limit/ms))) * ms }
-	p.Config.Jitter, p.Config.Shuffle, p.Config.CommitLatency = 10*ms, true, 2*ms
+	p.Config.Jitter = 10 * ms
+	p.Config.Shuffle = true
+	p.Config.CommitLatency = 2 * ms
 	for round := range rounds {
 		start := time.Duration(round) * length
 		for range requests {
 			n := len(p.Ops) // each request has its own client, so that a stalled one delays no other
-			p.Ops = append(p.Ops, workload.Op{ID: uint64(n + 1), Client: n, Node: r.IntN(len(nodes)), Size: 20,
-				Pause: start + upTo(length), Kind: kinds[r.IntN(len(kinds))], Signed: "hash",
-				Key: fmt.Sprint(workload.ConditionalPrefix, round)})
+			p.Ops = append(p.Ops, workload.Op{
+				ID:     uint64(n + 1),
+				Client: n,
+				Node:   r.IntN(len(nodes)),
+				Size:   20,
+				Pause:  start + upTo(length),
+				Kind:   kinds[r.IntN(len(kinds))],
+				Signed: "hash",
+				Key:    fmt.Sprint(workload.ConditionalPrefix, round),
+			})
 		}
 		for range 12 {
 			ends := r.Perm(len(nodes))
@@ -99,7 +123,9 @@ func simulate(p *campaign.Plan, c checker) simulation {
 	r.Violations = slices.DeleteFunc(r.Violations, func(v check.Violation) bool { // found by both
 		return slices.ContainsFunc(violations, func(w check.Violation) bool { return v.String() == w.String() })
 	})
-	r.Violations, r.Unknown, r.Err = append(violations, r.Violations...), undecided, errors.Join(r.Err, err)
+	r.Violations = append(violations, r.Violations...)
+	r.Unknown = undecided
+	r.Err = errors.Join(r.Err, err)
 	return simulation{r, recorder}
 }
 

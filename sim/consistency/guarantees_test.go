@@ -14,27 +14,44 @@ import (
 
 // A read returns the last acknowledged write, or a concurrent one.
 func TestReadAfterWriteAtDefaultLevel(t *testing.T) {
-	guarantee{name: "read-after-write", requests: plainRequests, checker: checkReadAfterWrite,
-		mutants: []string{"quorum of one"}}.test(t)
+	guarantee{
+		name:     "read-after-write",
+		requests: plainRequests,
+		checker:  checkReadAfterWrite,
+		mutants:  []string{"quorum of one"},
+	}.test(t)
 }
 
 // At the monotonic level, each key is a linearizable register. porcupine identifies a write by its content, so one
 // that is retried with a higher timestamp must not take effect twice.
 func TestLinearizableAtMonotonicLevel(t *testing.T) {
-	guarantee{name: "linearizable", level: check.Monotonic, requests: plainRequests, checker: check.Linearizable,
-		mutants: []string{"monotonic: no write-back"}}.test(t)
+	guarantee{
+		name:     "linearizable",
+		level:    check.Monotonic,
+		requests: plainRequests,
+		checker:  check.Linearizable,
+		mutants:  []string{"monotonic: no write-back"},
+	}.test(t)
 }
 
 // A key that receives only conditional writes is a linearizable compare-and-swap register, even at the default level.
 func TestLinearizableConditionalWrites(t *testing.T) {
-	guarantee{name: "linearizable compare-and-swap", requests: conditionalRequests, checker: checkCompareAndSwap,
-		mutants: []string{"conditional: a quorum decides a fast proposal"}}.test(t)
+	guarantee{
+		name:     "linearizable compare-and-swap",
+		requests: conditionalRequests,
+		checker:  checkCompareAndSwap,
+		mutants:  []string{"conditional: a quorum decides a fast proposal"},
+	}.test(t)
 }
 
 // If the key also receives plain writes, that holds at the monotonic level.
 func TestLinearizableMixedWrites(t *testing.T) {
-	guarantee{name: "linearizable mixed writes", level: check.Monotonic,
-		requests: slices.Concat(plainRequests, conditionalRequests), checker: checkCompareAndSwap}.test(t)
+	guarantee{
+		name:     "linearizable mixed writes",
+		level:    check.Monotonic,
+		requests: slices.Concat(plainRequests, conditionalRequests),
+		checker:  checkCompareAndSwap,
+	}.test(t)
 }
 
 var (

@@ -226,8 +226,11 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
 	total := d.image.capacityBytes()
-	return block.DiskUsage{Total: total, Free: max(0, d.image.freeBytes()) / PageSize * PageSize,
-		ReadOnly: d.image.checkWritable()}, nil
+	return block.DiskUsage{
+		Total:    total,
+		Free:     max(0, d.image.freeBytes()) / PageSize * PageSize,
+		ReadOnly: d.image.checkWritable(),
+	}, nil
 }
 
 func (i *Image) checkWritable() error {

@@ -94,7 +94,10 @@ func NewImage() *Image {
 // are not copied.
 func (i *Image) CopyDurable() *Image {
 	c := NewImage()
-	c.Timing, c.Capacity, c.NoSync, c.changes = i.Timing, i.Capacity, i.NoSync, i.changes
+	c.Timing = i.Timing
+	c.Capacity = i.Capacity
+	c.NoSync = i.NoSync
+	c.changes = i.changes
 	i.files.Scan(func(f *dirEntry) bool {
 		if f.durable != nil {
 			n := *f.durable
@@ -110,7 +113,10 @@ func (i *Image) CopyDurable() *Image {
 // unchanged. The node that used the image must be dead.
 func (i *Image) Restore(from *Image) {
 	c := from.CopyDurable()
-	i.files, i.dirty, i.used, i.unerased = c.files, c.dirty, c.used, 0
+	i.files = c.files
+	i.dirty = c.dirty
+	i.used = c.used
+	i.unerased = 0
 	i.changes = max(i.changes, c.changes)
 }
 

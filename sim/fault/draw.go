@@ -85,7 +85,9 @@ func DrawPlan(r *rand.Rand, s Constraints, victims []string) []Event {
 // three in total, remain storage nodes. If victims can fail permanently, the remaining storage nodes include
 // more non-victims than there are victims.
 func (c Constraints) drawDrainableNodes(r *rand.Rand, victims []string) (names []string) {
-	steady, others, zones := 0, 0, map[string]bool{}
+	steady := 0
+	others := 0
+	zones := map[string]bool{}
 	for _, i := range r.Perm(len(c.Topology.Nodes)) {
 		n := c.Topology.Nodes[i]
 		victim := slices.Contains(victims, n.Name)

@@ -52,8 +52,12 @@ func TestDrawnWithinBounds(t *testing.T) {
 	seen, someDrained := map[Kind]int{}, false
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		s := Constraints{Topology: netsim.UniformTopology("some", 1+int(seed%3), 3, netsim.Path{}, netsim.Path{}),
-			Length: time.Minute, NoSync: seed%4 == 0, Permanent: seed%2 == 0}
+		s := Constraints{
+			Topology:  netsim.UniformTopology("some", 1+int(seed%3), 3, netsim.Path{}, netsim.Path{}),
+			Length:    time.Minute,
+			NoSync:    seed%4 == 0,
+			Permanent: seed%2 == 0,
+		}
 		s.Topology.Zones[len(s.Topology.Zones)-1].NAT = seed%5 == 0
 		victims := s.DrawVictims(r)
 		if want := 1; len(victims) != want && s.zoneOf(victims[0]) != s.zoneOf(victims[len(victims)-1]) {

@@ -14,8 +14,10 @@ import (
 )
 
 func TestFocusedPlanUsesOnlyItsKindsAndSparesNonVictims(t *testing.T) {
-	s := Constraints{Topology: netsim.UniformTopology("three", 3, 2, netsim.Path{}, netsim.Path{}),
-		Length: 10 * time.Second}
+	s := Constraints{
+		Topology: netsim.UniformTopology("three", 3, 2, netsim.Path{}, netsim.Path{}),
+		Length:   10 * time.Second,
+	}
 	aimed := 0
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))

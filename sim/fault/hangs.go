@@ -11,12 +11,21 @@ const (
 )
 
 var hangs = []KindInfo{
-	{Kind: HungDisk, Description: "all calls to a machine's disk block, and complete when the fault ends",
-		NeedsExtension: true},
-	{Kind: FrozenDisk, Description: "writes and removals on a machine's disk block, and complete when the fault ends",
-		NeedsExtension: true},
-	{Kind: HungStore, Description: "commits of the metadata store block, and complete when the fault ends",
-		NeedsExtension: true},
+	{
+		Kind:           HungDisk,
+		Description:    "all calls to a machine's disk block, and complete when the fault ends",
+		NeedsExtension: true,
+	},
+	{
+		Kind:           FrozenDisk,
+		Description:    "writes and removals on a machine's disk block, and complete when the fault ends",
+		NeedsExtension: true,
+	},
+	{
+		Kind:           HungStore,
+		Description:    "commits of the metadata store block, and complete when the fault ends",
+		NeedsExtension: true,
+	},
 }
 
 // Hangs returns the descriptions of all kinds of hang, in report order.

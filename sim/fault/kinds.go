@@ -80,62 +80,143 @@ type KindInfo struct {
 
 var kinds = []KindInfo{
 	{Kind: Crash, Description: "a machine loses power, and boots again when the fault ends", CutsPower: true},
-	{Kind: Kill, Description: "a node is killed with SIGKILL while its machine stays up, and restarts when the " +
-		"fault ends"},
+	{
+		Kind: Kill,
+		Description: "a node is killed with SIGKILL while its machine stays up, and restarts when the " +
+			"fault ends",
+	},
 	{Kind: Pause, Description: "a node is suspended as by SIGSTOP; its connections stay open"},
 	{Kind: ZoneLoss, Description: "all machines of a zone lose power", target: zone, CutsPower: true},
-	{Kind: Restarts, Description: "all nodes are restarted, one after another, in the {}th random order",
-		target: wholeCluster, amount: number, amountMax: 1 << 20},
+	{
+		Kind:        Restarts,
+		Description: "all nodes are restarted, one after another, in the {}th random order",
+		target:      wholeCluster,
+		amount:      number,
+		amountMax:   1 << 20,
+	},
 	{Kind: TornWrite, Description: "power cut in the middle of the machine's next write of a block", CutsPower: true},
-	{Kind: SyncFailure, Description: "the {}th upcoming block sync fails; the node restarts when the fault ends",
-		amount: number, amountMax: 4},
+	{
+		Kind:        SyncFailure,
+		Description: "the {}th upcoming block sync fails; the node restarts when the fault ends",
+		amount:      number,
+		amountMax:   4,
+	},
 	{Kind: StoreFailure, Description: "syncs of the metadata store fail, which stops the node until the fault ends"},
 
 	{Kind: Isolate, Description: "all packets to and from a machine are dropped"},
 	{Kind: Partition, Description: "a zone is partitioned from the others", target: zone},
 	{Kind: OneWay, Description: "packets from one zone to another are lost", target: zonePair},
-	{Kind: Flap, Description: "a zone is alternately partitioned and reconnected every {}", target: zone,
-		amount:    duration,
-		amountMax: 4e9},
-	{Kind: Latency, Description: "latency from one zone to another increases by {}", target: zonePair,
-		amount:    duration,
-		amountMax: 500e6},
-	{Kind: PacketLoss, Description: "{} in a million packets from one zone to another are lost", target: zonePair,
-		amount: number, amountMax: 50_000},
-	{Kind: NATTimeout, Description: "a zone's NAT forgets connections that are idle for {}", target: natZone,
-		amount: duration, amountMax: 3e9},
-	{Kind: Renumber, Description: "a zone's NAT gets a new public address, which breaks its connections",
-		target: natZone},
+	{
+		Kind:        Flap,
+		Description: "a zone is alternately partitioned and reconnected every {}",
+		target:      zone,
+		amount:      duration,
+		amountMax:   4e9,
+	},
+	{
+		Kind:        Latency,
+		Description: "latency from one zone to another increases by {}",
+		target:      zonePair,
+		amount:      duration,
+		amountMax:   500e6,
+	},
+	{
+		Kind:        PacketLoss,
+		Description: "{} in a million packets from one zone to another are lost",
+		target:      zonePair,
+		amount:      number,
+		amountMax:   50_000,
+	},
+	{
+		Kind:        NATTimeout,
+		Description: "a zone's NAT forgets connections that are idle for {}",
+		target:      natZone,
+		amount:      duration,
+		amountMax:   3e9,
+	},
+	{
+		Kind:        Renumber,
+		Description: "a zone's NAT gets a new public address, which breaks its connections",
+		target:      natZone,
+	},
 
-	{Kind: ClockSkew, Description: "a wall clock jumps by {}, and jumps back when the fault ends", amount: duration,
-		amountMax: 60e9},
-	{Kind: ClockJumps, Description: "a wall clock jumps every second, up to {} ahead or back", amount: duration,
-		amountMax: 60e9},
+	{
+		Kind:        ClockSkew,
+		Description: "a wall clock jumps by {}, and jumps back when the fault ends",
+		amount:      duration,
+		amountMax:   60e9,
+	},
+	{
+		Kind:        ClockJumps,
+		Description: "a wall clock jumps every second, up to {} ahead or back",
+		amount:      duration,
+		amountMax:   60e9,
+	},
 
 	{Kind: SlowDisk, Description: "a machine's disk is {} times slower", amount: number, amountMax: 100},
-	{Kind: DeadDisk, Description: "all I/O on a machine's disk fails; when the fault ends the disk recovers and " +
-		"the node restarts"},
-	{Kind: FullDisk, Description: "a machine's disk has only {} free pages of 4 KiB", amount: number,
-		amountMax: 64},
-	{Kind: BitRot, Description: "a bit flips in {} files of a machine's disk", amount: number, amountMax: 20,
-		Destructive: true},
-	{Kind: BadSector, Description: "{} files of a machine's disk cannot be read", amount: number, amountMax: 20,
-		Destructive: true},
-	{Kind: MisdirectedWrite, Description: "each of the next {} writes puts one page into the wrong file",
+	{
+		Kind: DeadDisk,
+		Description: "all I/O on a machine's disk fails; when the fault ends the disk recovers and " +
+			"the node restarts",
+	},
+	{
+		Kind:        FullDisk,
+		Description: "a machine's disk has only {} free pages of 4 KiB",
+		amount:      number,
+		amountMax:   64,
+	},
+	{
+		Kind:        BitRot,
+		Description: "a bit flips in {} files of a machine's disk",
+		amount:      number,
+		amountMax:   20,
+		Destructive: true,
+	},
+	{
+		Kind:        BadSector,
+		Description: "{} files of a machine's disk cannot be read",
+		amount:      number,
+		amountMax:   20,
+		Destructive: true,
+	},
+	{
+		Kind:        MisdirectedWrite,
+		Description: "each of the next {} writes puts one page into the wrong file",
 		amount:      number,
 		amountMax:   3,
-		Destructive: true},
+		Destructive: true,
+	},
 	{Kind: LostBlocks, Description: "a machine loses its blocks, and its node is restarted", Destructive: true},
-	{Kind: RowRot, Description: "a bit flips in {} rows of a machine's store; from the sixth row on, in the key",
-		amount: number, amountMax: ValueFlipsMax + 3, Destructive: true, NeedsExtension: true},
-	{Kind: LostStore, Description: "a machine loses its metadata and blocks, and rejoins when the fault ends; " +
-		"skipped while another machine is recovering a lost store", Destructive: true},
-	{Kind: Rollback, Description: "a machine is restored from an image taken when the fault began, once all " +
-		"peers have persisted a later state of it; postponed while another machine is recovering a lost store",
-		Destructive: true, CutsPower: true},
+	{
+		Kind:           RowRot,
+		Description:    "a bit flips in {} rows of a machine's store; from the sixth row on, in the key",
+		amount:         number,
+		amountMax:      ValueFlipsMax + 3,
+		Destructive:    true,
+		NeedsExtension: true,
+	},
+	{
+		Kind: LostStore,
+		Description: "a machine loses its metadata and blocks, and rejoins when the fault ends; " +
+			"skipped while another machine is recovering a lost store",
+		Destructive: true,
+	},
+	{
+		Kind: Rollback,
+		Description: "a machine is restored from an image taken when the fault began, once all " +
+			"peers have persisted a later state of it; postponed while another machine is recovering a lost store",
+		Destructive: true,
+		CutsPower:   true,
+	},
 
-	{Kind: LayoutChange, Description: "an operator stages a capacity of {} GiB for a node (0 drains it), and " +
-		"applies the staged layout when the fault ends", amount: number, amountMax: 4096, NeedsExtension: true},
+	{
+		Kind: LayoutChange,
+		Description: "an operator stages a capacity of {} GiB for a node (0 drains it), and " +
+			"applies the staged layout when the fault ends",
+		amount:         number,
+		amountMax:      4096,
+		NeedsExtension: true,
+	},
 }
 
 // Kinds returns the descriptions of all fault kinds, in report order.

@@ -10,10 +10,16 @@ const (
 )
 
 var sleeps = []KindInfo{
-	{Kind: Suspend, Description: "a machine is suspended to RAM, which stops its monotonic clock; the runtime " +
-		"restarts the node when the fault ends"},
-	{Kind: VMPause, Description: "a virtual machine is paused, which stops both of its clocks; its date is " +
-		"corrected five seconds after the fault ends"},
+	{
+		Kind: Suspend,
+		Description: "a machine is suspended to RAM, which stops its monotonic clock; the runtime " +
+			"restarts the node when the fault ends",
+	},
+	{
+		Kind: VMPause,
+		Description: "a virtual machine is paused, which stops both of its clocks; its date is " +
+			"corrected five seconds after the fault ends",
+	},
 }
 
 // Sleeps returns the descriptions of all kinds of sleep, in report order.

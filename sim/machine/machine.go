@@ -55,7 +55,9 @@ func (m *Machine) Boots() int { return m.boots }
 func (c *Cluster) Boot(h Host) {
 	m := h.machine()
 	m.boots++
-	m.poweredOff, m.restartPending, m.Disk.Interrupt = false, false, nil
+	m.poweredOff = false
+	m.restartPending = false
+	m.Disk.Interrupt = nil
 	m.Env = c.Sched.NewEnv(m.ID, m.Name)
 	m.SetWallOffset(m.wallOffset)
 	env := m.Env

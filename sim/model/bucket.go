@@ -63,7 +63,9 @@ func (x *execution) createBucket() *Response {
 		x.Versioning, x.ObjectLock.Enabled = Enabled, true
 	}
 	if x.r.Settings.Place {
-		x.Versioning, x.Place, x.Trash = Enabled, true, true
+		x.Versioning = Enabled
+		x.Place = true
+		x.Trash = true
 	}
 	return &Response{}
 }

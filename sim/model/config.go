@@ -136,9 +136,16 @@ func (e Entry) Denies() bool {
 
 // wholeSections has the requests that replace a whole section.
 var wholeSections = map[Kind]Section{
-	SetPublicAccessBlock: PublicBlock, PutPublicAccessBlock: PublicBlock, PutBucketTagging: BucketTags,
-	SetCORS: CORS, PutCORS: CORS, SetWebsite: Website, DisableWebsite: Website, PutWebsite: Website,
-	SetQuota: Quota, SetEncryption: Encryption,
+	SetPublicAccessBlock: PublicBlock,
+	PutPublicAccessBlock: PublicBlock,
+	PutBucketTagging:     BucketTags,
+	SetCORS:              CORS,
+	PutCORS:              CORS,
+	SetWebsite:           Website,
+	DisableWebsite:       Website,
+	PutWebsite:           Website,
+	SetQuota:             Quota,
+	SetEncryption:        Encryption,
 }
 
 // Adds returns the entries that a successful request adds.

@@ -49,9 +49,13 @@ func (r *Request) WriteEvent() string {
 // Events returns the events that a step of r owes, given the states before and after it. r is nil for the step of a
 // lifecycle rule. A null version that is replaced has no event of its own.
 func Events(r *Request, before, after Bucket) (all []Event) {
-	written, marker, deleted := "", EventExpiredMarker, EventExpired
+	written := ""
+	marker := EventExpiredMarker
+	deleted := EventExpired
 	if r != nil {
-		written, marker, deleted = r.WriteEvent(), EventMarker, EventDeleted
+		written = r.WriteEvent()
+		marker = EventMarker
+		deleted = EventDeleted
 	}
 
 	for _, v := range after.Versions {

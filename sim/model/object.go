@@ -96,8 +96,12 @@ func (x *execution) copyObject() *Response {
 		return x.readSource()
 	}
 	source := x.p.Read
-	code := x.write(Version{Content: source.Content, Tags: cmp.Or(x.r.Tags, source.Tags), Lock: x.r.Lock,
-		Created: x.env.Created})
+	code := x.write(Version{
+		Content: source.Content,
+		Tags:    cmp.Or(x.r.Tags, source.Tags),
+		Lock:    x.r.Lock,
+		Created: x.env.Created,
+	})
 	return writeResponse(x.p.Written, code)
 }
 
@@ -149,8 +153,13 @@ func (x *execution) writeMoveTarget() *Response {
 	if target.ETag != x.r.IfMatch && !equal {
 		return fail(PreconditionFailed)
 	}
-	x.p.Written = x.add(Version{Key: x.r.Key, Content: source.Content, Tags: source.Tags,
-		Lock: x.withDefaultRetention(Lock{}), Created: x.env.Created})
+	x.p.Written = x.add(Version{
+		Key:     x.r.Key,
+		Content: source.Content,
+		Tags:    source.Tags,
+		Lock:    x.withDefaultRetention(Lock{}),
+		Created: x.env.Created,
+	})
 	return nil
 }
 

@@ -92,8 +92,13 @@ func (x *execution) restoreFromTrash() *Response {
 		if _, missing := x.find(x.r.Key, ""); missing == "" && x.r.IfNoneMatch {
 			return fail(PreconditionFailed)
 		}
-		x.p.Written = x.add(Version{Key: x.r.Key, Content: x.p.Read.Content, Tags: x.p.Read.Tags,
-			Lock: x.withDefaultRetention(Lock{}), Created: x.env.Created})
+		x.p.Written = x.add(Version{
+			Key:     x.r.Key,
+			Content: x.p.Read.Content,
+			Tags:    x.p.Read.Tags,
+			Lock:    x.withDefaultRetention(Lock{}),
+			Created: x.env.Created,
+		})
 		return nil
 	}
 	x.dropMovedVersion()

@@ -33,8 +33,12 @@ func (n *Net) newConnPair(d *dialAttempt) *Conn {
 	n.conns++
 	make := func(t *Transport, peer rt.NodeID) *Conn {
 		return &Conn{
-			t: t, number: n.conns, peer: peer, class: d.target.Class,
-			reader: t.env.NewWaiter(), writer: t.env.NewWaiter(),
+			t:      t,
+			number: n.conns,
+			peer:   peer,
+			class:  d.target.Class,
+			reader: t.env.NewWaiter(),
+			writer: t.env.NewWaiter(),
 		}
 	}
 	a, b := make(d.t, d.peer.self), make(d.peer, d.key)

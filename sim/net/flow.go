@@ -106,8 +106,13 @@ func (f *flow) wakeThreshold() int64 { return (f.sendBufferSize() + 3) / 4 }
 // write passes a copy of p to the stream.
 func (f *flow) write(p []byte) {
 	f.net.recordEvent(Event{
-		Kind: Send, Conn: f.from.number, From: f.from.t.node, To: f.to.t.node,
-		Bytes: int64(len(p)), Digest: crc32.Checksum(p, castagnoli), Data: p,
+		Kind:   Send,
+		Conn:   f.from.number,
+		From:   f.from.t.node,
+		To:     f.to.t.node,
+		Bytes:  int64(len(p)),
+		Digest: crc32.Checksum(p, castagnoli),
+		Data:   p,
 	})
 	f.chunks = append(f.chunks, append([]byte(nil), p...))
 	f.written += int64(len(p))
@@ -161,7 +166,11 @@ func (f *flow) armTimer() {
 // queues the connection for Accept.
 func (f *flow) onArrival(total int64) {
 	f.net.recordEvent(Event{
-		Kind: Deliver, Conn: f.from.number, From: f.from.t.node, To: f.to.t.node, Bytes: total - f.delivered,
+		Kind:  Deliver,
+		Conn:  f.from.number,
+		From:  f.from.t.node,
+		To:    f.to.t.node,
+		Bytes: total - f.delivered,
 	})
 	f.delivered = total
 	if f.hidden && total >= f.prefix {

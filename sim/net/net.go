@@ -41,8 +41,13 @@ type Options struct {
 // (tcp_syn_retries). The linger time is a minute, and the backlog 1024.
 func DefaultOptions() Options {
 	return Options{
-		TCP: netsim.DefaultTCP(), SendBuffer: 4 << 20, TLSRounds: 1,
-		DialTimeout: time.Second, Tries: 7, Linger: time.Minute, Backlog: 1024,
+		TCP:         netsim.DefaultTCP(),
+		SendBuffer:  4 << 20,
+		TLSRounds:   1,
+		DialTimeout: time.Second,
+		Tries:       7,
+		Linger:      time.Minute,
+		Backlog:     1024,
 	}
 }
 
@@ -136,8 +141,14 @@ func New(s *sched.Sched, m *netsim.Model, o Options) (*Net, error) {
 		}
 	}
 	return &Net{
-		gateways: gateways, sched: s, model: m, opts: o, draw: s.Rand("net").Uint64,
-		hosts: map[string]string{}, addrs: map[string]string{}, names: map[string]uint64{},
+		gateways:   gateways,
+		sched:      s,
+		model:      m,
+		opts:       o,
+		draw:       s.Rand("net").Uint64,
+		hosts:      map[string]string{},
+		addrs:      map[string]string{},
+		names:      map[string]uint64{},
 		transports: map[string]*Transport{},
 	}, nil
 }

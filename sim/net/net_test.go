@@ -172,33 +172,79 @@ func TestPeerIdentityIsVerified(t *testing.T) {
 		at     time.Duration
 	}{
 		{name: "all well", change: func(*world, *rpc.Target) {}, want: nil, at: 200 * ms},
-		{name: "another peer", change: func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{1} },
-			want: rpc.ErrIdentity, at: 200 * ms},
-		{name: "no peer named", change: func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{} },
-			want: rpc.ErrIdentity, at: 200 * ms},
-		{name: "not admitted", change: func(w *world, _ *rpc.Target) {
-			w.nodes["b1"].Admit(func(rt.NodeID) bool { return false })
-		}, want: rpc.ErrIdentity, at: 200 * ms},
-		{name: "no peer admitted", change: func(w *world, _ *rpc.Target) {
-			w.nodes["b1"].Admit(nil)
-		}, want: rpc.ErrIdentity, at: 200 * ms},
-		{name: "a token", change: func(w *world, t *rpc.Target) {
-			t.As = &token
-			w.nodes["b1"].Admit(func(id rt.NodeID) bool { return id == NodeIDOf(token) })
-		}, want: nil, at: 200 * ms},
-		{name: "no such address", change: func(_ *world, t *rpc.Target) { t.Addr = "moon" },
-			want: rpc.ErrUnreachable, at: 0},
-		{name: "closed over there", change: func(w *world, _ *rpc.Target) {
-			w.nodes["b1"].Close()
-		}, want: rpc.ErrUnreachable, at: 100 * ms},
-		{name: "closed here", change: func(w *world, _ *rpc.Target) { w.nodes["a1"].Close() },
-			want: rpc.ErrClosed, at: 0},
-		{name: "cut", change: func(w *world, _ *rpc.Target) {
-			w.net.Model().Cut("a", "b")
-		}, want: rpc.ErrUnreachable, at: 127 * time.Second},
-		{name: "dead", change: func(w *world, _ *rpc.Target) {
-			w.nodes["b1"].env.Kill()
-		}, want: rpc.ErrUnreachable, at: 127 * time.Second},
+		{
+			name:   "another peer",
+			change: func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{1} },
+			want:   rpc.ErrIdentity,
+			at:     200 * ms,
+		},
+		{
+			name:   "no peer named",
+			change: func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{} },
+			want:   rpc.ErrIdentity,
+			at:     200 * ms,
+		},
+		{
+			name: "not admitted",
+			change: func(w *world, _ *rpc.Target) {
+				w.nodes["b1"].Admit(func(rt.NodeID) bool { return false })
+			},
+			want: rpc.ErrIdentity,
+			at:   200 * ms,
+		},
+		{
+			name: "no peer admitted",
+			change: func(w *world, _ *rpc.Target) {
+				w.nodes["b1"].Admit(nil)
+			},
+			want: rpc.ErrIdentity,
+			at:   200 * ms,
+		},
+		{
+			name: "a token",
+			change: func(w *world, t *rpc.Target) {
+				t.As = &token
+				w.nodes["b1"].Admit(func(id rt.NodeID) bool { return id == NodeIDOf(token) })
+			},
+			want: nil,
+			at:   200 * ms,
+		},
+		{
+			name:   "no such address",
+			change: func(_ *world, t *rpc.Target) { t.Addr = "moon" },
+			want:   rpc.ErrUnreachable,
+			at:     0,
+		},
+		{
+			name: "closed over there",
+			change: func(w *world, _ *rpc.Target) {
+				w.nodes["b1"].Close()
+			},
+			want: rpc.ErrUnreachable,
+			at:   100 * ms,
+		},
+		{
+			name:   "closed here",
+			change: func(w *world, _ *rpc.Target) { w.nodes["a1"].Close() },
+			want:   rpc.ErrClosed,
+			at:     0,
+		},
+		{
+			name: "cut",
+			change: func(w *world, _ *rpc.Target) {
+				w.net.Model().Cut("a", "b")
+			},
+			want: rpc.ErrUnreachable,
+			at:   127 * time.Second,
+		},
+		{
+			name: "dead",
+			change: func(w *world, _ *rpc.Target) {
+				w.nodes["b1"].env.Kill()
+			},
+			want: rpc.ErrUnreachable,
+			at:   127 * time.Second,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := flatWorld(t)

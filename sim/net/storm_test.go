@@ -95,7 +95,9 @@ func (st *storm) ask(n *node) {
 	for {
 		n.env.Sleep(n.env.Background(), time.Duration(r.IntN(3000))*ms)
 		target := st.target(names[r.IntN(len(names))])
-		size, seed, polite := r.IntN(300_000), r.Uint64(), r.IntN(2) == 0
+		size := r.IntN(300_000)
+		seed := r.Uint64()
+		polite := r.IntN(2) == 0
 		if r.IntN(5) == 0 {
 			size *= 8
 		}
@@ -193,7 +195,9 @@ func TestStreamIntegrityUnderFaults(t *testing.T) {
 
 // Equal seeds give equal runs.
 func TestSameSeedSameTrace(t *testing.T) {
-	first, second, other := runStorm(t, 5), runStorm(t, 5), runStorm(t, 6)
+	first := runStorm(t, 5)
+	second := runStorm(t, 5)
+	other := runStorm(t, 6)
 	if first.s.TraceHash() != second.s.TraceHash() || first.s.EventCount() != second.s.EventCount() {
 		t.Errorf("hash %x after %d events, then %x after %d",
 			first.s.TraceHash(), first.s.EventCount(), second.s.TraceHash(), second.s.EventCount())
@@ -216,7 +220,9 @@ func TestObserverDoesNotAffectRun(t *testing.T) {
 		w.s.Run(time.Minute)
 		return w.s.TraceHash()
 	}
-	kinds, sent, delivered := map[EventKind]int{}, int64(0), int64(0)
+	kinds := map[EventKind]int{}
+	sent := int64(0)
+	delivered := int64(0)
 	with := run(func(e Event) {
 		kinds[e.Kind]++
 		switch e.Kind {

@@ -100,9 +100,13 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case p.Down:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case r.URL.Path == "/.well-known/openid-configuration":
-		w.Write(encodeJSON(map[string]string{"issuer": p.Issuer, "authorization_endpoint": p.Issuer + "/authorize",
-			"token_endpoint": p.Issuer + "/token", "userinfo_endpoint": p.Issuer + "/userinfo",
-			"jwks_uri": p.Issuer + "/keys"}))
+		w.Write(encodeJSON(map[string]string{
+			"issuer":                 p.Issuer,
+			"authorization_endpoint": p.Issuer + "/authorize",
+			"token_endpoint":         p.Issuer + "/token",
+			"userinfo_endpoint":      p.Issuer + "/userinfo",
+			"jwks_uri":               p.Issuer + "/keys",
+		}))
 	case r.URL.Path == "/keys":
 		fmt.Fprint(w, p.JWKS())
 	case r.URL.Path == "/token":
@@ -128,6 +132,8 @@ func (p *Provider) redeemCode(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	g.redeemed = true
-	w.Write(encodeJSON(map[string]string{"access_token": form.Get("code"),
-		"id_token": p.Sign(map[string]any{"sub": g.claims["sub"], "aud": id, "nonce": g.request.Get("nonce")})}))
+	w.Write(encodeJSON(map[string]string{
+		"access_token": form.Get("code"),
+		"id_token":     p.Sign(map[string]any{"sub": g.claims["sub"], "aud": id, "nonce": g.request.Get("nonce")}),
+	}))
 }

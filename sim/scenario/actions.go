@@ -87,9 +87,20 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 		return func(ctx context.Context) { r.sendRequest(ctx, verb, node) }, nil
 	}
 
-	inject := map[string]func(context.Context, []*world.Machine){"restart": r.restart, "crash": r.crash,
-		"isolate": r.isolate, "stall": r.stall, "lag": r.lag, "wipe": r.wipe, "image": r.takeImages,
-		"restore": r.restore, "reload": r.reload, "drain": r.drain, "shrink": r.shrink, "grow": r.grow}[verb]
+	inject := map[string]func(context.Context, []*world.Machine){
+		"restart": r.restart,
+		"crash":   r.crash,
+		"isolate": r.isolate,
+		"stall":   r.stall,
+		"lag":     r.lag,
+		"wipe":    r.wipe,
+		"image":   r.takeImages,
+		"restore": r.restore,
+		"reload":  r.reload,
+		"drain":   r.drain,
+		"shrink":  r.shrink,
+		"grow":    r.grow,
+	}[verb]
 	switch {
 	case inject == nil:
 		return nil, fmt.Errorf("unknown action for the subject %s", r.Subject)

@@ -59,18 +59,41 @@ type client interface {
 }
 
 func (r *run) newClient(key identity.Key) client {
-	id, secret, link := auth.KeyID(key.ID), auth.Secret(key.Secret), wire.Link{Delay: time.Millisecond}
+	id := auth.KeyID(key.ID)
+	secret := auth.Secret(key.Secret)
+	link := wire.Link{Delay: time.Millisecond}
 	if r.Subject == Item {
 		c := &itemClient{run: r}
-		c.session = items.StartSession(items.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeK2V,
-			Nodes: len(r.w.Machines), Bucket: bucketName, Region: world.Region, Key: id, Secret: secret, Link: link,
-			History: &c.history}, otherKey+1+r.MoreKeys)
+		c.session = items.StartSession(items.Config{
+			Sched:   r.w.Sched,
+			Env:     r.w.Env,
+			Serve:   r.w.ServeK2V,
+			Nodes:   len(r.w.Machines),
+			Bucket:  bucketName,
+			Region:  world.Region,
+			Key:     id,
+			Secret:  secret,
+			Link:    link,
+			History: &c.history,
+		}, otherKey+1+r.MoreKeys)
 		return c
 	}
 
-	s3 := s3Client{run: r, config: workload.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeS3,
-		Nodes: len(r.w.Machines), Bucket: bucketName, Region: world.Region, Key: id, Secret: secret, Link: link,
-		History: &check.History{}}}
+	s3 := s3Client{
+		run: r,
+		config: workload.Config{
+			Sched:   r.w.Sched,
+			Env:     r.w.Env,
+			Serve:   r.w.ServeS3,
+			Nodes:   len(r.w.Machines),
+			Bucket:  bucketName,
+			Region:  world.Region,
+			Key:     id,
+			Secret:  secret,
+			Link:    link,
+			History: &check.History{},
+		},
+	}
 	if r.Monotonic {
 		s3.config.Level = check.Monotonic
 	}
@@ -102,8 +125,12 @@ type s3Client struct {
 // sendOp completes an operation and executes it.
 func (c *s3Client) sendOp(op workload.Op, key int) {
 	c.lastID++
-	op.ID, op.Client, op.Key = c.lastID, int(c.lastID), objectKey(key)
-	op.Size, op.Signed, op.Max = 16, "hash", 1000
+	op.ID = c.lastID
+	op.Client = int(c.lastID)
+	op.Key = objectKey(key)
+	op.Size = 16
+	op.Signed = "hash"
+	op.Max = 1000
 	c.execute(op)
 }
 
@@ -202,8 +229,13 @@ func (c *objectClient) checkDefiniteOutcomes() (all []check.Violation) {
 	}
 	for i, op := range c.history.Ops {
 		if op.Outcome == check.Unknown {
-			all = append(all, check.Violation{Kind: check.NeedlessUnknown, Key: op.Key, Op: i, By: -1,
-				Text: op.String()})
+			all = append(all, check.Violation{
+				Kind: check.NeedlessUnknown,
+				Key:  op.Key,
+				Op:   i,
+				By:   -1,
+				Text: op.String(),
+			})
 		}
 	}
 	return all

@@ -35,8 +35,11 @@ type conversionRun struct {
 func readNullVersionAfter(t *testing.T, seed uint64, mutant string, script func(*conversionRun)) (content string) {
 	t.Helper()
 	testtier.SkipSlow(t)
-	r := &conversionRun{run: &run{Setup: Setup{Replicas: 3, Subject: Object, State: Missing, Seed: seed},
-		events: check.EventLog{}, images: map[*world.Machine]machine.Backup{}}}
+	r := &conversionRun{run: &run{
+		Setup:  Setup{Replicas: 3, Subject: Object, State: Missing, Seed: seed},
+		events: check.EventLog{},
+		images: map[*world.Machine]machine.Backup{},
+	}}
 	options := r.worldOptions(Options{Mutants: []string{mutant}})
 	options.Intercept = r.observeCall
 	w, err := world.New(options)
@@ -165,8 +168,13 @@ func TestEnablingVersioningKeepsProposedObject(t *testing.T) {
 					r.play("lose 100% of requests of table.paxos c>ab")
 				}
 			}
-			resp, _, err := r.s3.Fetch(2, wire.Request{Method: http.MethodPut, Target: "/" + bucketName + "/k",
-				Header: http.Header{"If-None-Match": {"*"}}, Body: strings.NewReader("first"), Length: 5})
+			resp, _, err := r.s3.Fetch(2, wire.Request{
+				Method: http.MethodPut,
+				Target: "/" + bucketName + "/k",
+				Header: http.Header{"If-None-Match": {"*"}},
+				Body:   strings.NewReader("first"),
+				Length: 5,
+			})
 			if resp == nil || resp.Status != http.StatusServiceUnavailable {
 				t.Errorf("the conditional write: %+v, error %v", resp, err)
 			}

@@ -31,8 +31,11 @@ type script struct {
 func playScript(t *testing.T, mutants []string, steps func(script)) enumerate.Result {
 	t.Helper()
 	testtier.SkipSlow(t)
-	r := &run{Setup: Setup{Replicas: 3, Subject: Object, State: Live}, events: check.EventLog{},
-		images: map[*world.Machine]machine.Backup{}}
+	r := &run{
+		Setup:  Setup{Replicas: 3, Subject: Object, State: Live},
+		events: check.EventLog{},
+		images: map[*world.Machine]machine.Backup{},
+	}
 	r.Scenario.Steps = []enumerate.Step{{Action: "script"}}
 	w, err := world.New(r.worldOptions(Options{Mutants: mutants}))
 	if err != nil {

@@ -46,7 +46,8 @@ type target struct {
 // kinds of request take turns, so that a change of a bucket is interrupted as often as a PUT.
 func searchGenerated(replicas int) enumerate.Search {
 	kinds := drawTargets(replicas)
-	return enumerate.Search{Size: len(kinds) * len(generatedFaults) * casesPerFault,
+	return enumerate.Search{
+		Size: len(kinds) * len(generatedFaults) * casesPerFault,
 		Bounds: fmt.Sprintf("one of %d faults at each message of one of %d kinds of generated request",
 			len(generatedFaults), len(kinds)),
 		Case: func(number int, run enumerate.RunFunc) enumerate.Result {
@@ -54,7 +55,8 @@ func searchGenerated(replicas int) enumerate.Search {
 			s := Setup{Replicas: replicas, Subject: Model, State: Missing, Monotonic: r.IntN(3) == 0}
 			fault := generatedFaults[number/len(kinds)%len(generatedFaults)]
 			return s.interrupt(pick(r, kinds[number%len(kinds)]), fault, run)
-		}}
+		},
+	}
 }
 
 // drawTargets draws short lists of steps, and groups all of their steps by kind. The rarest kinds come first, because
@@ -78,8 +80,12 @@ func drawTargets(replicas int) (kinds [][]target) {
 
 // drawShortList returns the first three to eight steps of one lane, after the setup of its bucket.
 func drawShortList(r *rand.Rand, replicas int) (list []generator.Step) {
-	all := generator.Draw(r, generator.Options{Steps: 40, Span: time.Second, RoundTrip: 2 * linkDelay,
-		BlockSize: generatedBlockSize})
+	all := generator.Draw(r, generator.Options{
+		Steps:     40,
+		Span:      time.Second,
+		RoundTrip: 2 * linkDelay,
+		BlockSize: generatedBlockSize,
+	})
 	firstInLane := slices.IndexFunc(all, func(s generator.Step) bool { return s.Lane != generator.SetupLane })
 	sample, left := pick(r, all[firstInLane:]), 3+r.IntN(6)
 	for _, s := range all {
@@ -173,8 +179,13 @@ func (r *run) runModelPhases() error {
 		return fmt.Errorf("create an access key: %w", err)
 	}
 	// After a crash, a node's timestamps may run ahead by ten seconds.
-	r.history = &checker.History{Monotonic: r.Monotonic, Replicas: r.Replicas, Day: generatedDay.Duration(),
-		ClockError: 10 * time.Second, Destructive: true}
+	r.history = &checker.History{
+		Monotonic:   r.Monotonic,
+		Replicas:    r.Replicas,
+		Day:         generatedDay.Duration(),
+		ClockError:  10 * time.Second,
+		Destructive: true,
+	}
 	r.driver = driver.New(r.w.NewClients(), owner, r.history)
 
 	err = r.w.Do(phaseTimeout, func(ctx context.Context) error {

@@ -48,7 +48,10 @@ func runMovingCluster(t *testing.T, replicas int, configure func(*world.Options)
 	topology := netsim.UniformTopology("zones", 3, 2, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	o := world.DefaultOptions(1, topology)
 	o.Replicas, o.Gateways = replicas, []string{"a2", "b2", "c2", "c1", "b1"}[:6-replicas]
-	o.Partitions, o.BlockSize, o.PartSizeMin, o.PauseAntiEntropy = 16, tinyBlock, 1, true
+	o.Partitions = 16
+	o.BlockSize = tinyBlock
+	o.PartSizeMin = 1
+	o.PauseAntiEntropy = true
 	o.GC = table.GCForRequestMax(table.RequestMax)
 	o.Intercept = func(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
 		handle func(context.Context) error) error {

@@ -73,8 +73,12 @@ func (o Options) Run(s enumerate.Scenario) enumerate.Result {
 	if err != nil {
 		return enumerate.Result{Scenario: s, Err: fmt.Errorf("setup %q: %w", s.Setup, err)}
 	}
-	r := &run{Setup: setup, Result: enumerate.Result{Scenario: s}, events: check.EventLog{},
-		images: map[*world.Machine]machine.Backup{}}
+	r := &run{
+		Setup:  setup,
+		Result: enumerate.Result{Scenario: s},
+		events: check.EventLog{},
+		images: map[*world.Machine]machine.Backup{},
+	}
 	if r.Err = r.validateSteps(); r.Err != nil {
 		return r.Result
 	}

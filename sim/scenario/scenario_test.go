@@ -41,63 +41,119 @@ func TestPastDefects(t *testing.T) {
 		// oldCoordinators is set if the defect needs a write that only its coordinator stores, as up to version 0.4.
 		oldCoordinators bool
 	}{
-		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Resurrected,
+		{
+			mutant: "conditional: a new replica rules out a fast proposal",
+			want:   check.Resurrected,
 			scenario: "replicas=3 subject=object state=live; hold at request 1 of table.resolve_pending d>a; " +
 				"hold at request 1 of table.resolve_pending d>b; shrink c; wait 1s; crash c; release; wait 10s; " +
 				"remove a; wait purge; grow c; hold at request 1 of table.resolve_pending c>a; " +
-				"hold at request 1 of table.resolve_pending c>d; heal; wait 1s; create c"},
-		{mutant: "conditional: recovery waits for replacements", want: check.NotInSync,
-			scenario: "replicas=2" + missing + "create a; get c; wipe a at reply 1 of table.paxos a>b"},
-		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync, oldCoordinators: true,
-			scenario: "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b"},
-		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
-			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d"},
-		{mutant: "revert: a ballot needs votes", want: check.FailedAfterHealing,
-			scenario: "replicas=2" + missing + "create a; get c; restart a at reply 1 of table.paxos a>a"},
-		{mutant: "revert: a ballot has an event", want: check.Undelivered,
-			scenario: "replicas=3" + missing + "create a; get d; restart a at reply 1 of table.paxos a>a"},
-		{mutant: "revert: a ballot forgets the purge mark", want: check.ItemSuperseded,
+				"hold at request 1 of table.resolve_pending c>d; heal; wait 1s; create c",
+		},
+		{
+			mutant:   "conditional: recovery waits for replacements",
+			want:     check.NotInSync,
+			scenario: "replicas=2" + missing + "create a; get c; wipe a at reply 1 of table.paxos a>b",
+		},
+		{
+			mutant:          "conditional: a newer row blocks recovery",
+			want:            check.NotInSync,
+			oldCoordinators: true,
+			scenario:        "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b",
+		},
+		{
+			mutant:   "conditional: a newer row blocks recovery",
+			want:     check.NotInSync,
+			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d",
+		},
+		{
+			mutant:   "revert: a ballot needs votes",
+			want:     check.FailedAfterHealing,
+			scenario: "replicas=2" + missing + "create a; get c; restart a at reply 1 of table.paxos a>a",
+		},
+		{
+			mutant:   "revert: a ballot has an event",
+			want:     check.Undelivered,
+			scenario: "replicas=3" + missing + "create a; get d; restart a at reply 1 of table.paxos a>a",
+		},
+		{
+			mutant: "revert: a ballot forgets the purge mark",
+			want:   check.ItemSuperseded,
 			scenario: "replicas=2 subject=item state=purged; restore a; create b; " +
-				"restart b at reply 1 of table.paxos b>b"},
-		{mutant: "revert: a restored store keeps its acceptors", want: check.Resurrected,
+				"restart b at reply 1 of table.paxos b>b",
+		},
+		{
+			mutant: "revert: a restored store keeps its acceptors",
+			want:   check.Resurrected,
 			scenario: "replicas=3" + missing + "crash c; create a; image a at reply 2 of table.paxos a>a; " +
-				"heal; get b; remove b; wait purge; restore a; isolate a"},
-		{mutant: "conditional: a former replica keeps its proposals", want: check.Resurrected,
+				"heal; get b; remove b; wait purge; restore a; isolate a",
+		},
+		{
+			mutant: "conditional: a former replica keeps its proposals",
+			want:   check.Resurrected,
 			scenario: "replicas=3" + missing + "create b; drop at request 1 of table.paxos b>a; " +
 				"isolate c at reply 2 of table.paxos b>c; wait 1s; drain c; wait 150s; remove b; wait purge; " +
-				"grow c; restart c; heal; wait 30s"},
-		{mutant: "revert: an empty decision is indexed",
-			scenario: "replicas=3" + missing + "wipe a; drain b; create a"},
-		{mutant: "revert: a refusal hides an unknown outcome", want: check.ListMissing,
+				"grow c; restart c; heal; wait 30s",
+		},
+		{
+			mutant:   "revert: an empty decision is indexed",
+			scenario: "replicas=3" + missing + "wipe a; drain b; create a",
+		},
+		{
+			mutant: "revert: a refusal hides an unknown outcome",
+			want:   check.ListMissing,
 			scenario: "replicas=3 subject=locked state=expired; stall c; remove a; " +
-				"lag b at request 2 of table.paxos a>b"},
-		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
-			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
-		{mutant: "revert: a new replica repeats an old change", want: check.Diverged, oldCoordinators: true,
+				"lag b at request 2 of table.paxos a>b",
+		},
+		{
+			mutant:   "revert: a ballot repeats an old change",
+			want:     check.Diverged,
+			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b",
+		},
+		{
+			mutant:          "revert: a new replica repeats an old change",
+			want:            check.Diverged,
+			oldCoordinators: true,
 			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=43; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
 				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
 				"heal; clear; wait purge; lose 40% of requests of " +
 				"table.paxos,table.write,table.fetch,table.list,k2v. abc>abc per link and 39ms; grow b; " +
-				"load put,delete,get,inspect,follow,create,create,remove,delete over 52ms"},
-		{mutant: "revert: a late write repeats its change", want: check.Diverged,
+				"load put,delete,get,inspect,follow,create,create,remove,delete over 52ms",
+		},
+		{
+			mutant: "revert: a late write repeats its change",
+			want:   check.Diverged,
 			scenario: "replicas=3 subject=locked state=live more-keys=15 seed=30; " +
 				"delay 50% of requests of table.paxos,table.write,k2v. abcd>b by 2m0s; " +
-				"load put,create,remove,inspect,create,create,remove,put over 394ms"},
-		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
+				"load put,create,remove,inspect,create,create,remove,put over 394ms",
+		},
+		{
+			mutant: "conditional: a late decision is merged",
+			want:   check.Resurrected,
 			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
-				"remove b; wait purge"},
-		{mutant: "revert: an object row arrives alone", want: check.Stale, oldCoordinators: true,
+				"remove b; wait purge",
+		},
+		{
+			mutant:          "revert: an object row arrives alone",
+			want:            check.Stale,
+			oldCoordinators: true,
 			scenario: "replicas=2 subject=version state=purged more-keys=15 seed=347; wait 874ms; wait 1.252s; heal; " +
-				"isolate a; load create,remove,get,inspect,create,create,remove,put over 48ms; shrink a"},
-		{mutant: "revert: a former replica brings old rows", want: check.Resurrected,
+				"isolate a; load create,remove,get,inspect,create,create,remove,put over 48ms; shrink a",
+		},
+		{
+			mutant: "revert: a former replica brings old rows",
+			want:   check.Resurrected,
 			scenario: "replicas=3 subject=object state=live; lose 100% of messages of table.,cluster.gossip b>abcd; " +
 				"lose 100% of messages of table.,cluster.gossip abcd>b; drain b; wait 20s; remove a; wait purge; " +
 				"calm; lose 100% of messages of cluster.gossip b>abcd; " +
-				"lose 100% of messages of cluster.gossip abcd>b; wait 90s"},
-		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
+				"lose 100% of messages of cluster.gossip abcd>b; wait 90s",
+		},
+		{
+			mutant: "gc: a round passes a pending value",
+			want:   check.PollMissed,
 			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
-				"lose 100% of requests of table.paxos abc>abc; wait 40s"},
+				"lose 100% of requests of table.paxos abc>abc; wait 40s",
+		},
 	} {
 		mutants := sched.MutantsToTest(c.mutant)
 		if c.oldCoordinators && sched.MutantsBuilt {

@@ -66,20 +66,24 @@ func newNamedSearch(name string, replicas int, run enumerate.RunFunc) (enumerate
 	case LongOrders:
 		return searchOrders(replicas, 3), nil
 	case Random:
-		return enumerate.Search{Size: randomCases,
+		return enumerate.Search{
+			Size:   randomCases,
 			Bounds: "random plans of up to 3 requests and 4 faults, 2 of them at messages",
 			Case: func(number int, run enumerate.RunFunc) enumerate.Result {
 				return runRandomPlan(rand.New(rand.NewPCG(uint64(number), uint64(replicas))), replicas, run)
-			}}, nil
+			},
+		}, nil
 	case Generated:
 		return searchGenerated(replicas), nil
 	case Stress:
-		return enumerate.Search{Size: stressCases,
+		return enumerate.Search{
+			Size: stressCases,
 			Bounds: fmt.Sprintf("up to %d random races on each of up to %d keys, with noise and faults", noiseRounds,
 				stressKeys),
 			Case: func(number int, run enumerate.RunFunc) enumerate.Result {
 				return run(drawStressCase(uint64(number), replicas))
-			}}, nil
+			},
+		}, nil
 	}
 	return enumerate.Search{}, fmt.Errorf("unknown search %q: want %s, %s or %s", name,
 		strings.Join(DefaultSearches, ", "), LongOrders, Generated)
@@ -166,7 +170,9 @@ func (s Setup) rankCase(search string, c enumerate.Scenario) int {
 
 func searchMessages(name string, replicas int, run enumerate.RunFunc) enumerate.Search {
 	var byRank [4][]enumerate.Scenario
-	writes, messages, faultsMax := 0, 0, 0
+	writes := 0
+	messages := 0
+	faultsMax := 0
 	for _, subject := range subjects {
 		for _, state := range subject.states() {
 			s := Setup{Replicas: replicas, Subject: subject, State: state}
@@ -176,7 +182,9 @@ func searchMessages(name string, replicas int, run enumerate.RunFunc) enumerate.
 					rank := s.rankCase(name, c)
 					byRank[rank] = append(byRank[rank], c)
 				}
-				writes, messages, faultsMax = writes+1, messages+recorded.StepMessages, max(faultsMax, len(faults))
+				writes = writes + 1
+				messages = messages + recorded.StepMessages
+				faultsMax = max(faultsMax, len(faults))
 			}
 		}
 	}

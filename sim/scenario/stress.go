@@ -47,8 +47,13 @@ type stressPlan struct {
 
 func drawStressCase(number uint64, replicas int) enumerate.Scenario {
 	r := rand.New(rand.NewPCG(number, uint64(replicas)<<32))
-	s := Setup{Replicas: replicas, MoreKeys: stressKeys - 1, Seed: number + 1, Monotonic: r.IntN(3) == 0,
-		Subject: pick(r, append([]Subject{Object, Object, Object}, subjects...))}
+	s := Setup{
+		Replicas:  replicas,
+		MoreKeys:  stressKeys - 1,
+		Seed:      number + 1,
+		Monotonic: r.IntN(3) == 0,
+		Subject:   pick(r, append([]Subject{Object, Object, Object}, subjects...)),
+	}
 	s.State = pick(r, s.Subject.states())
 	if replicas == ReplicasMax {
 		s.MoreKeys /= 2 // or these cases would take most of the time
@@ -105,8 +110,14 @@ func (p *stressPlan) drawLoad(spanMin, spanMax time.Duration) load {
 // drawNoiseRounds adds loads that follow each other closely, each under other noise.
 func (p *stressPlan) drawNoiseRounds() {
 	if p.rand.IntN(2) == 0 { // replicas that have missed a write stay behind
-		p.add(noiseRule{loses: true, percent: 100, kind: "requests", methods: repairMethods, from: p.allNames(),
-			to: p.allNames()}.String())
+		p.add(noiseRule{
+			loses:   true,
+			percent: 100,
+			kind:    "requests",
+			methods: repairMethods,
+			from:    p.allNames(),
+			to:      p.allNames(),
+		}.String())
 	}
 	base := slices.Clone(p.actions)
 	for range noiseRounds {
@@ -126,10 +137,15 @@ func (p *stressPlan) drawNoiseRounds() {
 func (p *stressPlan) drawLateRequests() {
 	// The method k2v.write is exempt, because a copy that is this late counts as another write; see the known limits in
 	// core/store/k2v/DESIGN.md.
-	late := noiseRule{percent: pick(p.rand, []int{20, 50}), kind: "requests", delay: lateDelayMax,
+	late := noiseRule{
+		percent: pick(p.rand, []int{20, 50}),
+		kind:    "requests",
+		delay:   lateDelayMax,
 		methods: pick(p.rand, []string{paxosMethods, paxosMethods + ",table.write,k2v.merge",
 			"table.,k2v.merge,cluster.gossip"}),
-		from: p.allNames(), to: p.drawNodes(p.replicaNames(), 1+p.rand.IntN(2))}
+		from: p.allNames(),
+		to:   p.drawNodes(p.replicaNames(), 1+p.rand.IntN(2)),
+	}
 	l := p.drawLoad(200*time.Millisecond, time.Second)
 	p.add(late.String(), p.drawRequestNoise(false).String(), l.String())
 
@@ -246,9 +262,14 @@ func (p *stressPlan) drawFault() {
 // drawRequestNoise returns a rule that loses or delays some messages of requests, so that most quorums still form.
 func (p *stressPlan) drawRequestNoise(delays bool) noiseRule {
 	r := p.rand
-	n := noiseRule{percent: pick(r, []int{20, 30, 40}), kind: pick(r, []string{"requests", "replies", "messages"}),
+	n := noiseRule{
+		percent: pick(r, []int{20, 30, 40}),
+		kind:    pick(r, []string{"requests", "replies", "messages"}),
 		methods: pick(r, []string{paxosMethods, paxosMethods + "," + writeMethods, requestMethods}),
-		from:    p.allNames(), to: p.allNames(), loses: !delays}
+		from:    p.allNames(),
+		to:      p.allNames(),
+		loses:   !delays,
+	}
 	if n.kind == "messages" {
 		n.percent = n.percent * 2 / 3 // a call has two
 	}
@@ -275,7 +296,9 @@ func (p *stressPlan) drawNoise() noiseRule {
 		return n
 	}
 
-	n.percent, n.per, n.spell = pick(r, []int{50, 80, 100}), "", 0
+	n.percent = pick(r, []int{50, 80, 100})
+	n.per = ""
+	n.spell = 0
 	n.methods = pick(r, []string{writeMethods, repairMethods, "table.gc_,table.resolve_pending", "cluster.gossip",
 		"table.,k2v."})
 	switch {

@@ -152,8 +152,12 @@ func (r *run) checkReplicas() ([]check.Violation, error) {
 	all := check.ReplicasConverged(replicas)
 	for _, m := range r.w.Machines {
 		if n := m.FlaggedRows(); n > 0 {
-			all = append(all, check.Violation{Kind: check.StillFlagged, Op: -1, By: -1,
-				Text: fmt.Sprintf("%s has %d flagged rows", m.Name, n)})
+			all = append(all, check.Violation{
+				Kind: check.StillFlagged,
+				Op:   -1,
+				By:   -1,
+				Text: fmt.Sprintf("%s has %d flagged rows", m.Name, n),
+			})
 		}
 	}
 	return all, err

@@ -80,7 +80,9 @@ func (s *Sched) resumeTask(t *task) {
 		t.co.task = t
 	}
 	s.trace.addEvent(s, "run", uint64(s.now), t.id, t.env.index)
-	t.ready, t.running, t.steps = false, true, 0
+	t.ready = false
+	t.running = true
+	t.steps = 0
 	s.cur = t
 	t.co.next()
 	s.cur = nil

@@ -40,8 +40,15 @@ type Env struct {
 // appears in logs. Random streams are derived from the name and the incarnation number, so restarting a node
 // does not affect the random numbers of other nodes.
 func (s *Sched) NewEnv(id rt.NodeID, name string) *Env {
-	e := &Env{s: s, id: id, name: name, index: uint64(len(s.envs)), boot: s.now, incarnation: s.incarnations[name],
-		streams: map[string]*rand.Rand{}}
+	e := &Env{
+		s:           s,
+		id:          id,
+		name:        name,
+		index:       uint64(len(s.envs)),
+		boot:        s.now,
+		incarnation: s.incarnations[name],
+		streams:     map[string]*rand.Rand{},
+	}
 	if limit := s.opts.ClockStartMax; limit > 0 {
 		e.boot -= 1 +
 			time.Duration(s.deriveRand(fmt.Sprintf("clock/%s/%d", name, e.incarnation)).Int64N(int64(limit)))

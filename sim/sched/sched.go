@@ -90,9 +90,15 @@ func New(opts Options) *Sched {
 	if opts.Epoch.IsZero() {
 		opts.Epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
-	s := &Sched{opts: opts, mutants: opts.Mutants, incarnations: map[string]int{},
-		sometimes: map[string]int{}, sites: map[string]bool{}, limits: map[batchLimit]int{},
-		counters: map[string]float64{}}
+	s := &Sched{
+		opts:         opts,
+		mutants:      opts.Mutants,
+		incarnations: map[string]int{},
+		sometimes:    map[string]int{},
+		sites:        map[string]bool{},
+		limits:       map[batchLimit]int{},
+		counters:     map[string]float64{},
+	}
 	s.order = s.deriveRand("sched/order")
 	s.yields = s.deriveRand("sched/yield")
 	s.trace = traceHasher{window: opts.Window}
@@ -246,7 +252,9 @@ func (t *Timer) Reset(d time.Duration) {
 
 func (s *Sched) armTimer(t *Timer, d time.Duration) {
 	s.timerSeq++
-	t.s, t.at, t.seq = s, rt.AddDurations(s.now, max(d, 0)), s.timerSeq
+	t.s = s
+	t.at = rt.AddDurations(s.now, max(d, 0))
+	t.seq = s.timerSeq
 	s.timers.push(t)
 }
 

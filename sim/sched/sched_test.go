@@ -178,7 +178,9 @@ func TestKillRunsNothingElse(t *testing.T) {
 	defer s.Stop()
 	world := s.NewEnv(rt.NodeID{}, "world")
 	env := s.NewEnv(rt.NodeID{1}, "n")
-	leaked, deferred, swallowed := false, 0, false
+	leaked := false
+	deferred := 0
+	swallowed := false
 	remote := world.NewWaiter()
 	env.Go("zombie", func() {
 		defer func() { deferred++ }()
@@ -226,24 +228,39 @@ func TestRuntimeMisusePanics(t *testing.T) {
 		f    func(env *Env)
 		want string
 	}{
-		{name: "lock across a wait", f: func(env *Env) {
-			l := env.NewLock()
-			l.Lock()
-			env.Sleep(env.Background(), 1)
-		}, want: "waits while it holds a lock"},
-		{name: "lock twice", f: func(env *Env) {
-			l := env.NewLock()
-			l.Lock()
-			l.Lock()
-		}, want: "lock taken twice"},
-		{name: "never waits", f: func(env *Env) {
-			for {
-				env.Now()
-			}
-		}, want: "without waiting"},
+		{
+			name: "lock across a wait",
+			f: func(env *Env) {
+				l := env.NewLock()
+				l.Lock()
+				env.Sleep(env.Background(), 1)
+			},
+			want: "waits while it holds a lock",
+		},
+		{
+			name: "lock twice",
+			f: func(env *Env) {
+				l := env.NewLock()
+				l.Lock()
+				l.Lock()
+			},
+			want: "lock taken twice",
+		},
+		{
+			name: "never waits",
+			f: func(env *Env) {
+				for {
+					env.Now()
+				}
+			},
+			want: "without waiting",
+		},
 		{name: "always", f: func(env *Env) { env.Always(false, "water is dry") }, want: "water is dry"},
-		{name: "recovered panic",
-			f: func(e *Env) { _ = rt.Guard(e, "guarded", func() error { panic("boom") }) }, want: "boom"},
+		{
+			name: "recovered panic",
+			f:    func(e *Env) { _ = rt.Guard(e, "guarded", func() error { panic("boom") }) },
+			want: "boom",
+		},
 		{name: "panic", f: func(*Env) { panic("boom") }, want: "boom"},
 		{name: "stall", f: func(env *Env) { env.NewWaiter().Park(rt.Forever) }, want: "every task waits"},
 	}

@@ -88,7 +88,9 @@ func (w *waiter) wake(err error) {
 }
 
 func (w *waiter) linkToCtx(c *simCtx) {
-	w.ctx, w.prev, w.next = c, c.lastWaiter, nil
+	w.ctx = c
+	w.prev = c.lastWaiter
+	w.next = nil
 	if c.lastWaiter == nil {
 		c.firstWaiter = w
 	} else {
@@ -109,7 +111,9 @@ func (w *waiter) unlinkFromCtx() {
 	} else {
 		w.next.prev = w.prev
 	}
-	w.ctx, w.prev, w.next = nil, nil, nil
+	w.ctx = nil
+	w.prev = nil
+	w.next = nil
 }
 
 // locker is an rt.Locker that never has to block, because only one task runs at a time. It records its holder

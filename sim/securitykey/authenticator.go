@@ -39,9 +39,14 @@ type Authenticator struct {
 func New(p passkey.RelyingParty, userHandle, device string) *Authenticator {
 	seed := sha256.Sum256([]byte(device))
 	key := ed25519.NewKeyFromSeed(seed[:])
-	return &Authenticator{Party: p, UserHandle: []byte(userHandle), CredentialID: []byte("passkey of " + device),
-		Flags: UserPresent | UserVerified, Key: key,
-		PublicKey: map[int]any{1: 1, 3: -8, -1: 6, -2: key.Public()}} // RFC 9053, section 7.2
+	return &Authenticator{
+		Party:        p,
+		UserHandle:   []byte(userHandle),
+		CredentialID: []byte("passkey of " + device),
+		Flags:        UserPresent | UserVerified,
+		Key:          key,
+		PublicKey:    map[int]any{1: 1, 3: -8, -1: 6, -2: key.Public()}, // RFC 9053, section 7.2
+	}
 }
 
 // Register answers a challenge as navigator.credentials.create does, with self attestation.
@@ -50,15 +55,28 @@ func (a *Authenticator) Register(challenge []byte) passkey.Registration {
 	idLength := binary.BigEndian.AppendUint16(nil, uint16(len(a.CredentialID)))
 	data := slices.Concat(a.encodeHeader(hasCredential), aaguid[:], idLength, a.CredentialID, encodeCBOR(a.PublicKey))
 	client := a.encodeClientData("webauthn.create", challenge)
-	return passkey.Registration{Challenge: challenge, ClientData: client, AttestationObject: encodeCBOR(map[string]any{
-		"fmt": "packed", "authData": data, "attStmt": map[string]any{"alg": -8, "sig": a.signData(data, client)}})}
+	return passkey.Registration{
+		Challenge:  challenge,
+		ClientData: client,
+		AttestationObject: encodeCBOR(map[string]any{
+			"fmt":      "packed",
+			"authData": data,
+			"attStmt":  map[string]any{"alg": -8, "sig": a.signData(data, client)},
+		}),
+	}
 }
 
 // Assert answers a challenge as navigator.credentials.get does.
 func (a *Authenticator) Assert(challenge []byte) passkey.Assertion {
 	data, client := a.encodeHeader(0), a.encodeClientData("webauthn.get", challenge)
-	return passkey.Assertion{Challenge: challenge, CredentialID: a.CredentialID, UserHandle: a.UserHandle,
-		ClientData: client, AuthenticatorData: data, Signature: a.signData(data, client)}
+	return passkey.Assertion{
+		Challenge:         challenge,
+		CredentialID:      a.CredentialID,
+		UserHandle:        a.UserHandle,
+		ClientData:        client,
+		AuthenticatorData: data,
+		Signature:         a.signData(data, client),
+	}
 }
 
 // encodeHeader returns the start of the authenticator data, with a signature counter of zero.

@@ -26,7 +26,9 @@ type Client struct {
 // NewClient returns a client for the machine with the given index that signs its requests with key.
 func NewClient(w *world.World, machine int, key identity.Key) *Client {
 	return &Client{
-		world: w, machine: machine, s3: w.S3Client(key, requestTimeout),
+		world:   w,
+		machine: machine,
+		s3:      w.S3Client(key, requestTimeout),
 		content: w.Sched.Rand(fmt.Sprintf("stopwatch/%d", machine)),
 	}
 }

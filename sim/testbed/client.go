@@ -37,8 +37,13 @@ func (c *Cluster) send(op Op) check.Op {
 	if op.Kind == check.Put {
 		value = c.encodeValue(op.Value)
 	}
-	i := c.History.Begin(c.Sched.Now(), check.Op{Client: slices.Index(c.Machines, c.MachineNamed(op.Node)),
-		Node: op.Node, Kind: op.Kind, Key: op.Key, Value: op.Value})
+	i := c.History.Begin(c.Sched.Now(), check.Op{
+		Client: slices.Index(c.Machines, c.MachineNamed(op.Node)),
+		Node:   op.Node,
+		Kind:   op.Kind,
+		Key:    op.Key,
+		Value:  op.Value,
+	})
 	err := c.RunOn(op.Node, c.Timeout, func(ctx context.Context, s Store) (err error) {
 		switch op.Kind {
 		case check.Put:

@@ -112,9 +112,19 @@ type process struct {
 // Errors: netsim.ErrTopology, and the errors of open.
 func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 	s := cfg.Settings
-	o := machine.Options{Net: net.DefaultOptions(), Topology: topologyOrDefault(cfg.Topology), Disk: disk.SSDTiming(),
-		Sched: sched.Options{Seed: cfg.Seed, Shuffle: s.Shuffle, YieldPerMille: s.YieldPerMille, Buggify: s.Buggify,
-			ClockStartMax: s.ClockStartMax, Mutants: cfg.Mutants}}
+	o := machine.Options{
+		Net:      net.DefaultOptions(),
+		Topology: topologyOrDefault(cfg.Topology),
+		Disk:     disk.SSDTiming(),
+		Sched: sched.Options{
+			Seed:          cfg.Seed,
+			Shuffle:       s.Shuffle,
+			YieldPerMille: s.YieldPerMille,
+			Buggify:       s.Buggify,
+			ClockStartMax: s.ClockStartMax,
+			Mutants:       cfg.Mutants,
+		},
+	}
 	if cfg.Recorder != nil {
 		o.Sched.Log, o.Net.Observe = cfg.Recorder.Log, cfg.Recorder.Observe
 	}
@@ -122,8 +132,15 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Cluster: machines, Timeout: DefaultTimeout, commitLatency: s.CommitLatency, open: open,
-		intercept: cfg.intercept, routes: map[rt.NodeID]rpc.Route{}, running: map[string]process{}}
+	c := &Cluster{
+		Cluster:       machines,
+		Timeout:       DefaultTimeout,
+		commitLatency: s.CommitLatency,
+		open:          open,
+		intercept:     cfg.intercept,
+		routes:        map[rt.NodeID]rpc.Route{},
+		running:       map[string]process{},
+	}
 	for i, m := range c.Machines {
 		c.members, c.routes[m.ID] = append(c.members, m.ID), rpc.Route{Addr: o.Topology.Nodes[i].Addr()}
 		m.Process = machine.Process{
@@ -158,8 +175,16 @@ func (c *Cluster) startStore(m *machine.Machine, env *sched.Env) error {
 			return c.intercept(ctx, c.Machines[slices.Index(c.members, from)], m, method, handle)
 		}
 	}
-	n := &Node{Name: m.Name, Zone: m.Zone, Env: env, Endpoint: rpc.New(env, transport, cfg),
-		Members: slices.Clone(c.members), cluster: c, machine: m, tasks: rt.NewGroup(env, env.Background())}
+	n := &Node{
+		Name:     m.Name,
+		Zone:     m.Zone,
+		Env:      env,
+		Endpoint: rpc.New(env, transport, cfg),
+		Members:  slices.Clone(c.members),
+		cluster:  c,
+		machine:  m,
+		tasks:    rt.NewGroup(env, env.Background()),
+	}
 	n.Endpoint.SetHooks(rpc.Hooks{Route: route})
 	n.Rounds = quorum.New(env, n.tasks)
 	n.KV = memkv.Open(env, m.KV, memkv.Options{

@@ -36,9 +36,13 @@ func (c Campaign) DrawPlan(seed uint64) *Plan {
 	}
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	r := stream(1)
-	p.Settings = Settings{Shuffle: r.IntN(2) == 0, YieldPerMille: []int{0, 1, 20, 100}[r.IntN(4)],
-		Buggify: r.IntN(2) == 0, CommitLatency: time.Duration(r.IntN(6)) * time.Millisecond,
-		ClockStartMax: time.Duration(r.IntN(2)) * time.Hour}
+	p.Settings = Settings{
+		Shuffle:       r.IntN(2) == 0,
+		YieldPerMille: []int{0, 1, 20, 100}[r.IntN(4)],
+		Buggify:       r.IntN(2) == 0,
+		CommitLatency: time.Duration(r.IntN(6)) * time.Millisecond,
+		ClockStartMax: time.Duration(r.IntN(2)) * time.Hour,
+	}
 	if !c.NoFaults {
 		p.Faults = c.drawFaults(stream(2))
 	}
@@ -82,8 +86,12 @@ func (c Campaign) drawOps(r *rand.Rand, faults []fault.Event) []Op {
 	putPercent := cmp.Or(w.PutPercent, min([]int{2, 10, 40}[r.IntN(3)], 100-w.DeletePercent))
 	ops := make([]Op, w.Ops)
 	for i := range ops {
-		op := Op{At: time.Duration(r.Int64N(int64(w.Span))).Round(time.Millisecond),
-			Node: nodes[r.IntN(len(nodes))].Name, Kind: check.Get, Key: keyName(r.IntN(w.Keys))}
+		op := Op{
+			At:   time.Duration(r.Int64N(int64(w.Span))).Round(time.Millisecond),
+			Node: nodes[r.IntN(len(nodes))].Name,
+			Kind: check.Get,
+			Key:  keyName(r.IntN(w.Keys)),
+		}
 		switch n := r.IntN(100); {
 		case i < min(len(faults), w.Ops/2):
 			c.aimAtFault(r, &op, faults[i])

@@ -147,8 +147,11 @@ func (e Enumeration) EveryMessage(script string) (Summary, error) {
 // search runs scenarios until one fails, and minimizes that one.
 func (e Enumeration) search(title string, all []enumerate.Scenario) (Summary, error) {
 	requests, faults := strings.Join(e.Requests, ", "), cmp.Or(strings.Join(e.Faults, ", "), "none")
-	s := Summary{Scenarios: len(all), Bounds: fmt.Sprintf("%s\n  %d nodes, one key, %s; requests: %s; faults: %s",
-		title, len(e.Topology.Nodes), e.seedLine(), requests, faults)}
+	s := Summary{
+		Scenarios: len(all),
+		Bounds: fmt.Sprintf("%s\n  %d nodes, one key, %s; requests: %s; faults: %s",
+			title, len(e.Topology.Nodes), e.seedLine(), requests, faults),
+	}
 
 	runNumber := func(i uint64) enumerate.Result { return e.runForSearch(all[i]) }
 	for result := range explore.RunSeeds(explore.SeedRange(0, uint64(len(all))), 0, runNumber) {
@@ -167,8 +170,13 @@ func (e Enumeration) search(title string, all []enumerate.Scenario) (Summary, er
 // runForSearch implements enumerate.RunFunc.
 func (e Enumeration) runForSearch(s enumerate.Scenario) enumerate.Result {
 	r := e.run(s, nil)
-	return enumerate.Result{Scenario: s, Messages: r.messages, StepMessages: len(r.messages), Violations: r.Violations,
-		Err: r.Err}
+	return enumerate.Result{
+		Scenario:     s,
+		Messages:     r.messages,
+		StepMessages: len(r.messages),
+		Violations:   r.Violations,
+		Err:          r.Err,
+	}
 }
 
 // Replay runs the text of one scenario, such as that of a failure. The result is a pure function of the enumeration

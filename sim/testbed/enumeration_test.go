@@ -22,15 +22,21 @@ func TestScenarioSteps(t *testing.T) {
 		{name: "a crash lasts", steps: "crash a1; wait 5s; get a1; put b1", want: "failed v1"},
 		{name: "an isolation lasts", steps: "isolate a1; put b1; get a1", want: "v1 unknown"},
 		{name: "heal", steps: "crash a1; isolate b1; heal; wait 5s; put a1; get b1", want: "v1 v1"},
-		{name: "a restart keeps data", steps: "put a1; restart a1; restart b1; restart c1; wait 5s; get a1",
-			want: "v1 v1"},
+		{
+			name:  "a restart keeps data",
+			steps: "put a1; restart a1; restart b1; restart c1; wait 5s; get a1",
+			want:  "v1 v1",
+		},
 		{name: "a wipe loses data", steps: "put a1; wipe a1; wipe b1; wipe c1; wait 5s; get a1", want: "v1 absent"},
 		{name: "drop", steps: loseStores + "crash a1; get b1", want: "unknown absent"},
 		{name: "a blocked request overlaps the next", steps: holdStores + "isolate a1; get b1", want: "unknown absent"},
 		{name: "release", steps: holdStores + "release; wait 1s; crash a1; get b1", want: "v1 v1"},
 		{name: "a request at a message", steps: "put a1; get b1 at request 1 of abd.store a1>a1", want: "v1 absent"},
-		{name: "a crash at a message", steps: "put a1; get b1; crash a1 at request 1 of abd.store a1>a1",
-			want: "unknown absent"},
+		{
+			name:  "a crash at a message",
+			steps: "put a1; get b1; crash a1 at request 1 of abd.store a1>a1",
+			want:  "unknown absent",
+		},
 	} {
 		r := testbed.Enumeration{Open: abd.Open(true)}.Replay("seed 0; " + c.steps)
 		if r.Err != nil || r.Failed() != strings.Contains(c.steps, "wipe") {
@@ -56,8 +62,12 @@ func TestScenarioSteps(t *testing.T) {
 
 func TestEveryOrderFindsAFailureThatReplays(t *testing.T) {
 	// The write reaches all three replicas, but two that forget it are a majority.
-	e := testbed.Enumeration{Open: abd.Open(true), Seed: 3,
-		Requests: []string{"put a1"}, Faults: []string{"wipe", "drop"}}
+	e := testbed.Enumeration{
+		Open:     abd.Open(true),
+		Seed:     3,
+		Requests: []string{"put a1"},
+		Faults:   []string{"wipe", "drop"},
+	}
 	s, err := e.EveryOrder(1, 3)
 	if err != nil || s.Failure == nil || s.Scenarios != 1+3*2+6*3+6*4 || s.Runs >= s.Scenarios {
 		t.Fatal(s, err)
@@ -98,8 +108,11 @@ func TestScenarioRequiresRecovery(t *testing.T) {
 
 func TestInvalidEnumerationIsReported(t *testing.T) {
 	valid := testbed.Enumeration{Open: abd.Open(true)}
-	invalid := testbed.Enumeration{Requests: []string{"hold"}, Faults: []string{"smash", "crash", "crash a1"},
-		Warmup: -1}
+	invalid := testbed.Enumeration{
+		Requests: []string{"hold"},
+		Faults:   []string{"smash", "crash", "crash a1"},
+		Warmup:   -1,
+	}
 	undecided, flaky := valid, valid
 	undecided.Check = func(*check.History) ([]check.Violation, int, error) { return nil, 1, nil }
 	checks := 0

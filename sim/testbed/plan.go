@@ -144,6 +144,8 @@ func (p *Plan) validate(c *Cluster) error {
 
 func (p *Plan) clone() *Plan {
 	q := *p
-	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)
+	q.Faults = slices.Clone(p.Faults)
+	q.Ops = slices.Clone(p.Ops)
+	q.Late = slices.Clone(p.Late)
 	return &q
 }

@@ -57,16 +57,30 @@ func (c Campaign) run(p *Plan, recorder *explore.Recorder) *Result {
 	if r.Err = c.validate(); r.Err == nil {
 		r.Err = c.simulate(r, recorder)
 	}
-	r.report = explore.Report{Seed: p.Seed, Nodes: len(c.Topology.Nodes), Ops: len(r.History.Ops), Faults: p.Faults,
-		Start: r.report.Start, End: r.report.End, Err: r.Err, Violations: r.Violations, History: r.History}
+	r.report = explore.Report{
+		Seed:       p.Seed,
+		Nodes:      len(c.Topology.Nodes),
+		Ops:        len(r.History.Ops),
+		Faults:     p.Faults,
+		Start:      r.report.Start,
+		End:        r.report.End,
+		Err:        r.Err,
+		Violations: r.Violations,
+		History:    r.History,
+	}
 	return r
 }
 
 // simulate runs r.Plan and fills in r.
 func (c Campaign) simulate(r *Result, recorder *explore.Recorder) error {
 	p := r.Plan
-	cluster, err := NewCluster(Config{Seed: p.Seed, Topology: c.Topology, Settings: p.Settings, Mutants: c.Mutants,
-		Recorder: recorder}, c.Open)
+	cluster, err := NewCluster(Config{
+		Seed:     p.Seed,
+		Topology: c.Topology,
+		Settings: p.Settings,
+		Mutants:  c.Mutants,
+		Recorder: recorder,
+	}, c.Open)
 	if err != nil {
 		return err
 	}
@@ -84,7 +98,9 @@ func (c Campaign) simulate(r *Result, recorder *explore.Recorder) error {
 	healedAt, err := c.runPhases(cluster, p, faults)
 	r.report.End = cluster.Sched.Now()
 	*r.History = cluster.History
-	r.Faults, r.Sometimes, r.Hash = faults.Counts(), cluster.Sched.RareStateCounts(), cluster.Sched.TraceHash()
+	r.Faults = faults.Counts()
+	r.Sometimes = cluster.Sched.RareStateCounts()
+	r.Hash = cluster.Sched.TraceHash()
 	if err != nil {
 		return err
 	}

@@ -109,8 +109,12 @@ func (e Enumeration) simulate(s enumerate.Scenario, recorder *explore.Recorder, 
 		return fmt.Errorf(`the scenario begins with %q; want a line such as "seed 0"`, s.Setup)
 	}
 	run := &scenarioRun{}
-	run.Cluster, err = NewCluster(Config{Seed: seed, Topology: e.Topology, Recorder: recorder,
-		intercept: run.interceptCall}, e.Open)
+	run.Cluster, err = NewCluster(Config{
+		Seed:      seed,
+		Topology:  e.Topology,
+		Recorder:  recorder,
+		intercept: run.interceptCall,
+	}, e.Open)
 	if err != nil {
 		return err
 	}
@@ -127,7 +131,9 @@ func (e Enumeration) simulate(s enumerate.Scenario, recorder *explore.Recorder, 
 		run.sendFinalRequests()
 		return nil
 	})
-	*r.History, r.messages, r.end = run.History, run.player.Messages(), run.Sched.Now()
+	*r.History = run.History
+	r.messages = run.player.Messages()
+	r.end = run.Sched.Now()
 	if err != nil {
 		return err
 	}

@@ -160,8 +160,12 @@ func TestOnlyDestructiveFaultsLoseData(t *testing.T) {
 		{fault: "6s crash b1 for 1s"},
 		{fault: "6s lost-store b1 for 1s", lost: true},
 		{fault: "1s set-back b1 for 6s", lost: true},
-		{fault: "6s lost-store b1 for 1s", extension: &recorder{tolerates: true}, lost: true,
-			calls: "begin lost-store, end lost-store"},
+		{
+			fault:     "6s lost-store b1 for 1s",
+			extension: &recorder{tolerates: true},
+			lost:      true,
+			calls:     "begin lost-store, end lost-store",
+		},
 		{fault: "6s lost-store b1 for 1s", extension: &recorder{}, calls: "begin crash, begin crash"},
 		{fault: "6s row-rot b1 1 for 1s", extension: &recorder{}, calls: "begin row-rot, end row-rot"},
 	} {
@@ -207,8 +211,11 @@ func TestDiskFaultsReachTheStore(t *testing.T) {
 		{open: openFiles, fault: "sync-failure a1 1"},
 		{open: openFiles, fault: "dead-disk a1"},
 	} {
-		c := testbed.Campaign{Open: tc.open, Topology: oneNode,
-			Workload: testbed.Workload{Timeout: 200 * time.Millisecond}}
+		c := testbed.Campaign{
+			Open:     tc.open,
+			Topology: oneNode,
+			Workload: testbed.Workload{Timeout: 200 * time.Millisecond},
+		}
 		r := c.Run(mustParse(t, `settings {"commit":5000000}; fault 1s `+tc.fault+" for 5s; op 2s a1 put k v1; "+
 			"late 0s a1 put k v2"))
 		if r.Failed() || r.History.Ops[0].Outcome == check.OK {

@@ -278,9 +278,16 @@ func (e *exchange) newServerRequest(ctx context.Context) *http.Request {
 		rt.Break("wire: target %q: %v", e.req.Target, err)
 	}
 	r := &http.Request{
-		Method: e.req.Method, URL: u, RequestURI: e.req.Target, Host: e.req.Host,
-		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Header: e.req.Header.Clone(), RemoteAddr: "192.0.2.1:49152", Body: http.NoBody,
+		Method:     e.req.Method,
+		URL:        u,
+		RequestURI: e.req.Target,
+		Host:       e.req.Host,
+		Proto:      "HTTP/1.1",
+		ProtoMajor: 1,
+		ProtoMinor: 1,
+		Header:     e.req.Header.Clone(),
+		RemoteAddr: "192.0.2.1:49152",
+		Body:       http.NoBody,
 	}
 	e.body = &requestBody{x: e, remaining: 0, ended: true}
 	if e.req.Body != nil && e.req.Length != 0 {

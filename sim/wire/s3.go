@@ -43,8 +43,14 @@ func (c S3Client) Sign(req Request, payload string) (Request, error) {
 		req.Length = -1
 	}
 	path, query, _ := strings.Cut(req.Target, "?")
-	signable := &auth.Request{Method: req.Method, Path: path, Query: query, Host: req.Host, Header: req.Header,
-		ContentLength: req.Length}
+	signable := &auth.Request{
+		Method:        req.Method,
+		Path:          path,
+		Query:         query,
+		Host:          req.Host,
+		Header:        req.Header,
+		ContentLength: req.Length,
+	}
 	chunkSigner, err := c.Signer.Sign(signable, c.Client.Env.Wall(), payload)
 	if chunkSigner != nil {
 		req.Body = &chunkEncoder{src: req.Body, signer: chunkSigner, buf: make([]byte, chunkSize)}

@@ -57,8 +57,12 @@ type stream struct {
 
 func newStream(s *sched.Sched, from, to *sched.Env, l Link, rate int64) *stream {
 	return &stream{
-		s: s, delay: l.Delay, rate: rate, window: l.Window,
-		canRead: to.NewWaiter(), canWrite: from.NewWaiter(),
+		s:        s,
+		delay:    l.Delay,
+		rate:     rate,
+		window:   l.Window,
+		canRead:  to.NewWaiter(),
+		canWrite: from.NewWaiter(),
 	}
 }
 

@@ -45,8 +45,14 @@ func (w *world) must(f func()) {
 }
 
 func put(body string) Request {
-	return Request{Method: "PUT", Target: "/b/k", Host: "h", Header: http.Header{},
-		Body: strings.NewReader(body), Length: int64(len(body))}
+	return Request{
+		Method: "PUT",
+		Target: "/b/k",
+		Host:   "h",
+		Header: http.Header{},
+		Body:   strings.NewReader(body),
+		Length: int64(len(body)),
+	}
 }
 
 func get() Request {
@@ -96,35 +102,62 @@ func TestHandlerBugsPanic(t *testing.T) {
 		f    func(w *world, rw http.ResponseWriter, r *http.Request)
 		want string
 	}{
-		{name: "write after return", f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
-			w.server.Go("late", func() {
-				w.server.Sleep(rt.Forever, time.Second)
-				rw.Write([]byte("x"))
-			})
-		}, want: "after ServeHTTP had returned"},
-		{name: "header after return", f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
-			w.server.Go("late", func() { w.server.Sleep(rt.Forever, time.Second); rw.Header().Set("a", "b") })
-		}, want: "after ServeHTTP had returned"},
-		{name: "body after return", f: func(w *world, _ http.ResponseWriter, r *http.Request) {
-			w.server.Go("late", func() {
-				w.server.Sleep(rt.Forever, time.Second)
-				r.Body.Read(make([]byte, 1))
-			})
-		}, want: "after ServeHTTP had returned"},
-		{name: "two heads", f: func(_ *world, rw http.ResponseWriter, _ *http.Request) {
-			rw.WriteHeader(200)
-			rw.WriteHeader(500)
-		}, want: "second WriteHeader"},
-		{name: "bad status", f: func(_ *world, rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(7) },
-			want: "invalid status"},
-		{name: "bad length", f: func(_ *world, rw http.ResponseWriter, _ *http.Request) {
-			rw.Header().Set("Content-Length", "-1")
-			rw.WriteHeader(200)
-		}, want: "invalid Content-Length"},
-		{name: "two writers", f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
-			w.server.Go("other", func() { rw.Write(make([]byte, 1<<20)) })
-			rw.Write(make([]byte, 1<<20))
-		}, want: "two tasks"},
+		{
+			name: "write after return",
+			f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
+				w.server.Go("late", func() {
+					w.server.Sleep(rt.Forever, time.Second)
+					rw.Write([]byte("x"))
+				})
+			},
+			want: "after ServeHTTP had returned",
+		},
+		{
+			name: "header after return",
+			f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
+				w.server.Go("late", func() { w.server.Sleep(rt.Forever, time.Second); rw.Header().Set("a", "b") })
+			},
+			want: "after ServeHTTP had returned",
+		},
+		{
+			name: "body after return",
+			f: func(w *world, _ http.ResponseWriter, r *http.Request) {
+				w.server.Go("late", func() {
+					w.server.Sleep(rt.Forever, time.Second)
+					r.Body.Read(make([]byte, 1))
+				})
+			},
+			want: "after ServeHTTP had returned",
+		},
+		{
+			name: "two heads",
+			f: func(_ *world, rw http.ResponseWriter, _ *http.Request) {
+				rw.WriteHeader(200)
+				rw.WriteHeader(500)
+			},
+			want: "second WriteHeader",
+		},
+		{
+			name: "bad status",
+			f:    func(_ *world, rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(7) },
+			want: "invalid status",
+		},
+		{
+			name: "bad length",
+			f: func(_ *world, rw http.ResponseWriter, _ *http.Request) {
+				rw.Header().Set("Content-Length", "-1")
+				rw.WriteHeader(200)
+			},
+			want: "invalid Content-Length",
+		},
+		{
+			name: "two writers",
+			f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
+				w.server.Go("other", func() { rw.Write(make([]byte, 1<<20)) })
+				rw.Write(make([]byte, 1<<20))
+			},
+			want: "two tasks",
+		},
 		{name: "panic", f: func(*world, http.ResponseWriter, *http.Request) { panic("boom") }, want: "boom"},
 	}
 	for _, tt := range tests {

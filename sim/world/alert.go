@@ -12,8 +12,16 @@ import (
 // processInfoOf returns the function that describes the process of m to its admin API and its alerts.
 func (w *World) processInfoOf(m *Machine) func(context.Context) nodeinfo.Process {
 	return func(ctx context.Context) nodeinfo.Process {
-		info := nodeinfo.Process{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
-			S3Region: w.opts.Region, MetadataFsync: true, BlocksFsync: true, DiskFaults: w.LostDisks[m.Name]}
+		info := nodeinfo.Process{
+			Version:       "sim",
+			Name:          m.Name,
+			Uptime:        m.Env.Now(),
+			S3Listen:      m.Name,
+			S3Region:      w.opts.Region,
+			MetadataFsync: true,
+			BlocksFsync:   true,
+			DiskFaults:    w.LostDisks[m.Name],
+		}
 		if m.space != nil {
 			m.space.describe(ctx, &info)
 		}

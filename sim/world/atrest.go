@@ -137,8 +137,13 @@ func (w *World) checkReplicas(held []HeldVersion) ([]check.Violation, error) {
 	}
 	all := check.ReplicasConverged(snapshots)
 	if !w.LayoutSettled() {
-		return append(all, check.Violation{Kind: check.Incomplete, Op: -1, By: -1, Key: "layout",
-			Text: "some node is down or not in sync:" + w.DescribeMigration()}), nil
+		return append(all, check.Violation{
+			Kind: check.Incomplete,
+			Op:   -1,
+			By:   -1,
+			Key:  "layout",
+			Text: "some node is down or not in sync:" + w.DescribeMigration(),
+		}), nil
 	}
 
 	a := newReplicaAudit(w)

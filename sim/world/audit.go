@@ -28,14 +28,23 @@ type replicaAudit struct {
 
 func newReplicaAudit(w *World) *replicaAudit {
 	machines := slices.DeleteFunc(slices.Clone(w.Machines), func(m *Machine) bool { return m.destroyed })
-	return &replicaAudit{storageReader: newStorageReader(w.Env), machines: machines,
-		layout: machines[0].Node.Cluster().Layouts().Layout, checked: map[check.BlockRef]bool{}}
+	return &replicaAudit{
+		storageReader: newStorageReader(w.Env),
+		machines:      machines,
+		layout:        machines[0].Node.Cluster().Layouts().Layout,
+		checked:       map[check.BlockRef]bool{},
+	}
 }
 
 func (a *replicaAudit) report(kind check.ViolationKind, key model.Key, format string, args ...any) {
 	if len(a.violations) < violationsMax {
-		a.violations = append(a.violations, check.Violation{Kind: kind, Op: -1, By: -1, Key: string(key),
-			Text: fmt.Sprintf(format, args...)})
+		a.violations = append(a.violations, check.Violation{
+			Kind: kind,
+			Op:   -1,
+			By:   -1,
+			Key:  string(key),
+			Text: fmt.Sprintf(format, args...),
+		})
 	}
 }
 
@@ -102,8 +111,17 @@ type versionState struct {
 }
 
 func visibleState(v model.Version) versionState {
-	return versionState{ID: v.ID, VersionID: v.RowVersionID(), ETag: v.ETag.String(), Exists: v.Exists(), Size: v.Size,
-		Parts: v.Parts, Headers: v.Headers, Class: v.Class, Lock: v.Lock}
+	return versionState{
+		ID:        v.ID,
+		VersionID: v.RowVersionID(),
+		ETag:      v.ETag.String(),
+		Exists:    v.Exists(),
+		Size:      v.Size,
+		Parts:     v.Parts,
+		Headers:   v.Headers,
+		Class:     v.Class,
+		Lock:      v.Lock,
+	}
 }
 
 // checkParts checks the content of each part of the open uploads on a machine.
@@ -116,8 +134,13 @@ func (a *replicaAudit) checkParts(m *Machine) {
 		upload, found, _ := a.objects.Uploads.GetKV(store, at.PK, model.UploadSortKeyOfPart(at.Sort))
 		if found && upload.IsOpen() {
 			_, owner := model.ParsePartSortKey(at.Sort)
-			a.checkContent(m, at.PK, model.ObjectKeyOf(at.Sort), model.Version{ID: model.VersionID(owner),
-				State: model.StateComplete, Size: u.Part.Size, BlockSize: u.Part.BlockSize, ETag: u.Part.ETag})
+			a.checkContent(m, at.PK, model.ObjectKeyOf(at.Sort), model.Version{
+				ID:        model.VersionID(owner),
+				State:     model.StateComplete,
+				Size:      u.Part.Size,
+				BlockSize: u.Part.BlockSize,
+				ETag:      u.Part.ETag,
+			})
 		}
 		return true
 	})

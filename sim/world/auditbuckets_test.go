@@ -45,7 +45,9 @@ func TestAtRestComparesBucketRecords(t *testing.T) {
 		{"the consumers of its changes", func() { row.Replication.Value = &bucket.ReplicationTarget{} }},
 		{"its write lock", func() { register.Locked = true }},
 	} {
-		register, row, lock = registers["photos"], rows["photos"], storedWriteLock{}
+		register = registers["photos"]
+		row = rows["photos"]
+		lock = storedWriteLock{}
 		test.change()
 		if got := findContradiction(register, row, lock); got != test.want {
 			t.Errorf("the records disagree about %q, want %q", got, test.want)

@@ -40,8 +40,13 @@ type watchedBlock struct {
 
 // WatchBlocks starts a BlockWatcher. It must be called before the first block is written.
 func (w *World) WatchBlocks() *BlockWatcher {
-	w.watcher = &BlockWatcher{w: w, reader: local.NewRecordReader(), blocks: map[block.Hash]*watchedBlock{},
-		damaging: map[*Machine]int{}, scanDue: map[*Machine]bool{}}
+	w.watcher = &BlockWatcher{
+		w:        w,
+		reader:   local.NewRecordReader(),
+		blocks:   map[block.Hash]*watchedBlock{},
+		damaging: map[*Machine]int{},
+		scanDue:  map[*Machine]bool{},
+	}
 	return w.watcher
 }
 
@@ -50,8 +55,13 @@ func (b *BlockWatcher) track(h block.Hash) *watchedBlock {
 	if known := b.blocks[h]; known != nil {
 		return known
 	}
-	added := &watchedBlock{blockFiles: blockFiles{hash: h}, acknowledged: map[block.Owner]bool{},
-		coded: map[block.Owner]bool{}, deleted: map[block.Owner]bool{}, damaged: map[*Machine]bool{}}
+	added := &watchedBlock{
+		blockFiles:   blockFiles{hash: h},
+		acknowledged: map[block.Owner]bool{},
+		coded:        map[block.Owner]bool{},
+		deleted:      map[block.Owner]bool{},
+		damaged:      map[*Machine]bool{},
+	}
 	for _, m := range b.w.Machines {
 		added.damaged[m] = b.damaging[m] > 0
 	}
@@ -154,8 +164,14 @@ func (b *BlockWatcher) readState(h block.Hash, disksOf func(*Machine) []*disk.Im
 	for i, files := range watched.inspectFiles(b.w.Machines, disksOf) {
 		m := b.w.Machines[i]
 		records, err := b.reader.Read(m.KV.Reader(), h)
-		n := check.BlockOnNode{Node: m.Name, Referenced: len(records.Live) > 0, Recorded: records.Present,
-			Record: records.Holding, Files: files, Damaged: watched.damaged[m] || err != nil}
+		n := check.BlockOnNode{
+			Node:       m.Name,
+			Referenced: len(records.Live) > 0,
+			Recorded:   records.Present,
+			Record:     records.Holding,
+			Files:      files,
+			Damaged:    watched.damaged[m] || err != nil,
+		}
 		for _, ref := range records.Live {
 			n.Standard = n.Standard || !ref.Coded
 			watched.coded[ref.Owner] = watched.coded[ref.Owner] || ref.Coded

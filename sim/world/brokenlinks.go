@@ -22,7 +22,11 @@ import (
 // Among the nodes with a lease, exactly those that reach the most quorums must end up ready. Meanwhile, the nodes must
 // never all yield to each other. It runs the simulation.
 func (w *World) AwaitReadiness() error {
-	const step, waitMin, waitMax = 250 * time.Millisecond, 20 * time.Second, 2 * time.Minute
+	const (
+		step    = 250 * time.Millisecond
+		waitMin = 20 * time.Second
+		waitMax = 2 * time.Minute
+	)
 	start := w.Sched.Now()
 	lastReadyAt := start
 	for {

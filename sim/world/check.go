@@ -22,8 +22,13 @@ func (w *World) CheckIntegrity() (all []check.Violation, err error) {
 			return all, fmt.Errorf("check of %s: %w", m.Name, err)
 		}
 		for _, fault := range slices.Concat(report.Faults, report.DisposableFaults) {
-			all = append(all, check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "store of " + m.Name,
-				Text: fault})
+			all = append(all, check.Violation{
+				Kind: check.Inconsistent,
+				Op:   -1,
+				By:   -1,
+				Key:  "store of " + m.Name,
+				Text: fault,
+			})
 		}
 	}
 	return all, nil

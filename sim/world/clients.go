@@ -90,10 +90,17 @@ func (c *Clients) Send(m driver.Message) (driver.Reply, error) {
 	if !up {
 		return driver.Reply{}, driver.ErrNotSent
 	}
-	client := wire.S3Client{Host: "sim",
+	client := wire.S3Client{
+		Host:   "sim",
 		Client: wire.Client{Sched: c.w.Sched, Env: c.w.Env, Link: wire.Link{Delay: c.Delay, Silent: c.Silent}},
-		Signer: auth.Signer{Key: auth.KeyID(m.Key.ID), Secret: auth.Secret(m.Key.Secret), Region: Region,
-			Service: string(m.API), PathTwice: m.API == driver.K2V}}
+		Signer: auth.Signer{
+			Key:       auth.KeyID(m.Key.ID),
+			Secret:    auth.Secret(m.Key.Secret),
+			Region:    Region,
+			Service:   string(m.API),
+			PathTwice: m.API == driver.K2V,
+		},
+	}
 
 	req := wire.Request{Method: m.Method, Target: m.Target, Host: client.Host, Header: m.Header}
 	if n := len(m.Body); n > 0 {

@@ -155,7 +155,9 @@ func (l *operationLog) record(e audit.Entry) {
 // startAuditedWorld forms a cluster whose audit log goes to log. The caller must close it.
 func startAuditedWorld(t *testing.T, log *operationLog, nodes int) *world.World {
 	options := world.DefaultOptions(1, netsim.UniformTopology("audited", nodes, 1, netsim.Path{}, netsim.Path{}))
-	options.Replicas, options.Partitions, options.Audit = nodes, 4, log.record
+	options.Replicas = nodes
+	options.Partitions = 4
+	options.Audit = log.record
 	w, err := world.New(options)
 	if err == nil {
 		err = w.FormCluster()

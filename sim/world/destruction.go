@@ -148,8 +148,13 @@ func (d *DestructionWatcher) checkCopiesLeft(m *Machine, h block.Hash, v HeldVer
 		}
 	}
 	if copies < d.CopiesMin && !m.hasFile(h) && d.isActive() {
-		d.Violations = append(d.Violations, check.Violation{Kind: check.Destroyed, Op: -1, By: -1, Key: v.Key,
-			Text: fmt.Sprintf("at %v, %s removed block %v, which left %d copies", d.w.Sched.Now(), m.Name, h, copies)})
+		d.Violations = append(d.Violations, check.Violation{
+			Kind: check.Destroyed,
+			Op:   -1,
+			By:   -1,
+			Key:  v.Key,
+			Text: fmt.Sprintf("at %v, %s removed block %v, which left %d copies", d.w.Sched.Now(), m.Name, h, copies),
+		})
 	}
 }
 
@@ -159,8 +164,13 @@ func (d *DestructionWatcher) checkVersion(h HeldVersion, was storageState, cause
 	if missing == "" || was.findMissing(h) != "" || !d.isActive() {
 		return
 	}
-	d.Violations = append(d.Violations, check.Violation{Kind: check.Destroyed, Op: -1, By: -1, Key: h.Key,
-		Text: fmt.Sprintf("at %v, %s destroyed %v: no machine has %s", d.w.Sched.Now(), cause, h, missing)})
+	d.Violations = append(d.Violations, check.Violation{
+		Kind: check.Destroyed,
+		Op:   -1,
+		By:   -1,
+		Key:  h.Key,
+		Text: fmt.Sprintf("at %v, %s destroyed %v: no machine has %s", d.w.Sched.Now(), cause, h, missing),
+	})
 }
 
 func (d *DestructionWatcher) currentState() storageState {

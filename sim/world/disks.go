@@ -92,7 +92,10 @@ func (m *Machine) DisconnectLastDisk() {
 // startDiskProbe starts a task of the running node that takes the last disk offline when it is disconnected, and
 // reopens it when it returns, as the daemon does.
 func (m *Machine) startDiskProbe() {
-	env, disks, image, id := m.Env, m.diskArray, m.LastDisk(), m.diskID(len(m.extraDisks))
+	env := m.Env
+	disks := m.diskArray
+	image := m.LastDisk()
+	id := m.diskID(len(m.extraDisks))
 	env.Go("probe disk", func() {
 		for env.Sleep(env.Background(), diskProbeInterval) == nil {
 			if image.Dead {

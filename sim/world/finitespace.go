@@ -58,7 +58,9 @@ func (s *finiteSpace) limitDisks() {
 // attach adds the checks of free space to the configuration of a new incarnation.
 func (s *finiteSpace) attach(c *node.Config) {
 	s.store, s.blocks = &growingStore{Store: c.KV, afterUpdate: s.checkReserveLasts}, c.Disk
-	c.KV, c.CheckFreeSpace, c.CheckRepairSpace = s.store, s.checkFreeSpace, s.checkRepairSpace
+	c.KV = s.store
+	c.CheckFreeSpace = s.checkFreeSpace
+	c.CheckRepairSpace = s.checkRepairSpace
 	c.MeasureMetadataDisk = s.measureMetadataDisk
 }
 
@@ -175,7 +177,9 @@ func (m *Machine) MetadataDiskPercent() int {
 // AddDisk restarts a running machine with a further block disk of the given size in bytes.
 func (w *World) AddDisk(m *Machine, size int64) {
 	image := disk.NewImage()
-	image.Timing, image.NoSync, image.Capacity = w.opts.Disk, w.opts.NoSync, size
+	image.Timing = w.opts.Disk
+	image.NoSync = w.opts.NoSync
+	image.Capacity = size
 	m.extraDisks = append(m.extraDisks, image)
 	w.Restart(m, m.Env)
 }

@@ -33,8 +33,12 @@ type Faults struct {
 
 // InjectFaults schedules the events of a plan, relative to the current virtual time.
 func (w *World) InjectFaults(plan []fault.Event) *Faults {
-	f := &Faults{w: w, snapshots: map[fault.Event]metadataSnapshot{}, plan: plan,
-		vmPauses: map[fault.Event]*vmPause{}}
+	f := &Faults{
+		w:         w,
+		snapshots: map[fault.Event]metadataSnapshot{},
+		plan:      plan,
+		vmPauses:  map[fault.Event]*vmPause{},
+	}
 	f.Injector = fault.Start(w.Cluster, plan, f)
 	return f
 }
@@ -69,8 +73,11 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 		f.recordLostStore(m)
 	case fault.LayoutChange:
 		f.runOperatorCommand(e, "stage", func(ctx context.Context, c *membership.Cluster) error {
-			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
-				Capacity: uint64(e.Amount) << 30})
+			return c.StageRole(ctx, layout.Role{
+				Node:     m.ID,
+				Zone:     layout.ZoneName(m.Zone),
+				Capacity: uint64(e.Amount) << 30,
+			})
 		})
 	case fault.HungDisk, fault.FrozenDisk, fault.HungStore:
 		f.applyHangs(m)

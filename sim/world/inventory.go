@@ -41,11 +41,16 @@ func (w *World) Inventories() ([]check.NodeInventory, error) {
 
 func (m *Machine) takeInventory(n *node.Node) (check.NodeInventory, error) {
 	mine, err := n.Objects().Inventory()
-	h := check.NodeInventory{Node: m.Name, Needs: mine.Needs, Orphans: mine.Orphans, Refs: map[check.BlockRef]bool{},
+	h := check.NodeInventory{
+		Node:    m.Name,
+		Needs:   mine.Needs,
+		Orphans: mine.Orphans,
+		Refs:    map[check.BlockRef]bool{},
 		IsReplica: func(h block.Hash) bool {
 			v, err := n.Cluster().View(layout.PrefixOf(h[:]))
 			return err == nil && slices.Contains(v.Targets(), m.ID)
-		}}
+		},
+	}
 	if err == nil {
 		h.Miscounted, err = usageMismatches(n, mine)
 	}

@@ -72,8 +72,12 @@ func ThreeZoneOptions(seed uint64, roundTrip time.Duration) Options {
 func (w *World) MakeMailKey() (key identity.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			key, err = n.Identities().PutKey(ctx, identity.Key{ID: mail.AccessKeyID, Name: "of the world",
-				Secret: "secret of the mail key", CreateBuckets: true})
+			key, err = n.Identities().PutKey(ctx, identity.Key{
+				ID:            mail.AccessKeyID,
+				Name:          "of the world",
+				Secret:        "secret of the mail key",
+				CreateBuckets: true,
+			})
 			return err
 		})
 	})
@@ -83,11 +87,25 @@ func (w *World) MakeMailKey() (key identity.Key, err error) {
 // MailConfig returns the configuration of a mail server that runs in env and sends its requests to machine i.
 // If env is that machine's Env, the server is part of the node: it shares the node's clock and dies with it.
 func (w *World) MailConfig(env *sched.Env, i int, key identity.Key) mail.Config {
-	return mail.Config{Vault: FakeVault{},
-		K2V: k2v.Client{HTTP: directClient{env, i, w.ServeK2V}, Endpoint: "http://sim", Region: Region,
-			Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: env.Wall},
-		S3: s3client.Bucket{Env: env, HTTP: directClient{env, i, w.ServeS3}, Endpoint: "http://sim", Region: Region,
-			Key: string(key.ID), Secret: string(key.Secret)}}
+	return mail.Config{
+		Vault: FakeVault{},
+		K2V: k2v.Client{
+			HTTP:     directClient{env, i, w.ServeK2V},
+			Endpoint: "http://sim",
+			Region:   Region,
+			Key:      auth.KeyID(key.ID),
+			Secret:   auth.Secret(key.Secret),
+			Now:      env.Wall,
+		},
+		S3: s3client.Bucket{
+			Env:      env,
+			HTTP:     directClient{env, i, w.ServeS3},
+			Endpoint: "http://sim",
+			Region:   Region,
+			Key:      string(key.ID),
+			Secret:   string(key.Secret),
+		},
+	}
 }
 
 // StartMailServer creates a mail server and runs its background work until env dies.

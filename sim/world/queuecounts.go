@@ -18,8 +18,13 @@ func (w *World) checkQueueCounts() (all []check.Violation) {
 		}
 		compare := func(counted int64, prefix []byte) {
 			if stored := len(kv.Keys(m.KV.Reader(), prefix, kv.PrefixEnd(prefix))); int64(stored) != counted {
-				all = append(all, check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "store of " + m.Name,
-					Text: fmt.Sprintf("counts %d queue entries under %x, but has %d", counted, prefix, stored)})
+				all = append(all, check.Violation{
+					Kind: check.Inconsistent,
+					Op:   -1,
+					By:   -1,
+					Key:  "store of " + m.Name,
+					Text: fmt.Sprintf("counts %d queue entries under %x, but has %d", counted, prefix, stored),
+				})
 			}
 		}
 

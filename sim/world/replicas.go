@@ -92,8 +92,11 @@ func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
 		if !slices.Contains(v.Targets(), m.ID) {
 			return
 		}
-		r := check.ReplicaSnapshot{Partition: fmt.Sprintf("%04x to %04x", first, last), Node: m.Name,
-			Rows: map[string]uint64{}}
+		r := check.ReplicaSnapshot{
+			Partition: fmt.Sprintf("%04x to %04x", first, last),
+			Node:      m.Name,
+			Rows:      map[string]uint64{},
+		}
 		for prefix, ofPrefix := range rows { //det:ok prefixes have no key in common
 			if first <= prefix && prefix <= last {
 				maps.Copy(r.Rows, ofPrefix)

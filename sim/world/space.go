@@ -57,6 +57,11 @@ func (w *World) SendS3(i int, key identity.Key, req wire.Request) (status int, e
 
 // RandomUpload returns a PUT request whose content is incompressible and unique to the target.
 func RandomUpload(target string, size int64) wire.Request {
-	return wire.Request{Method: "PUT", Target: target, Length: size, Expect: true,
-		Body: io.LimitReader(rand.NewChaCha8(blake3.Sum256([]byte(target))), size)}
+	return wire.Request{
+		Method: "PUT",
+		Target: target,
+		Length: size,
+		Expect: true,
+		Body:   io.LimitReader(rand.NewChaCha8(blake3.Sum256([]byte(target))), size),
+	}
 }

@@ -51,8 +51,11 @@ type storageReader struct {
 }
 
 func newStorageReader(env rt.Env) *storageReader {
-	s := &storageReader{refs: local.NewRecordReader(), files: map[block.Hash]*blockFiles{},
-		partitionKeys: map[*byte][]byte{}}
+	s := &storageReader{
+		refs:          local.NewRecordReader(),
+		files:         map[block.Hash]*blockFiles{},
+		partitionKeys: map[*byte][]byte{},
+	}
 	s.buckets = bucket.RegisterTables(&s.registry)
 	s.objects = model.RegisterTables(&s.registry, s.buckets)
 	s.objects.SegmentBlocks = model.SegmentBlocksIn(env)

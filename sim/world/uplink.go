@@ -41,8 +41,13 @@ func (w *World) MeasureUplink(zone string, f func()) (UplinkUsage, error) {
 	after, _ := model.Traffic(zone)
 	slices.Sort(delays)
 	return UplinkUsage{
-		ZoneTraffic: netsim.ZoneTraffic{Sent: after.Sent - before.Sent, Received: after.Received - before.Received,
-			Dropped: after.Dropped - before.Dropped},
-		Elapsed: w.Sched.Now() - start, MedianDelay: delays[len(delays)/2], MaxDelay: delays[len(delays)-1],
+		ZoneTraffic: netsim.ZoneTraffic{
+			Sent:     after.Sent - before.Sent,
+			Received: after.Received - before.Received,
+			Dropped:  after.Dropped - before.Dropped,
+		},
+		Elapsed:     w.Sched.Now() - start,
+		MedianDelay: delays[len(delays)/2],
+		MaxDelay:    delays[len(delays)-1],
 	}, nil
 }

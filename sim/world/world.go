@@ -116,9 +116,14 @@ type Options struct {
 
 // DefaultOptions returns the options of a world with the topology's nodes, three replicas and fast disks.
 func DefaultOptions(seed uint64, t netsim.Topology) Options {
-	return Options{Sched: sched.Options{Seed: seed}, Net: net.DefaultOptions(), Topology: t, Replicas: 3,
+	return Options{
+		Sched:    sched.Options{Seed: seed},
+		Net:      net.DefaultOptions(),
+		Topology: t,
+		Replicas: 3,
 		Capacity: 1 << 40,
-		Disk:     disk.Timing{}}
+		Disk:     disk.Timing{},
+	}
 }
 
 // Machine is a simulated host that runs a granary node.
@@ -195,8 +200,13 @@ func New(o Options) (*World, error) {
 	if day := o.LifecycleDay.Duration(); day < time.Second || day%time.Second != 0 {
 		return nil, fmt.Errorf("LifecycleDay is %v, but must be a whole number of seconds, and at least one", day)
 	}
-	c, err := machine.NewCluster(machine.Options{Sched: o.Sched, Net: o.Net, Topology: o.Topology, Disk: o.Disk,
-		NoSync: o.NoSync})
+	c, err := machine.NewCluster(machine.Options{
+		Sched:    o.Sched,
+		Net:      o.Net,
+		Topology: o.Topology,
+		Disk:     o.Disk,
+		NoSync:   o.NoSync,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -319,24 +329,49 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 			return intercept(ctx, from, m, method, f)
 		}
 	}
-	config := node.Config{Env: env, Transport: transport, KV: store, Disk: d,
-		Spool: spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
-		LastKVProgress: func() time.Duration { return m.StoreProgressAt },
-		Identity:       m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.RecordLevel,
-		Name: m.Name, Region: w.opts.Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
-		Domains:      w.opts.Domains,
-		SigV2:        w.opts.SigV2,
-		Cores:        cmp.Or(w.opts.Sched.CPU.Cores, 4), // without a CPU model, hashing takes no time
-		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
-		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
-		Outbound: w.Outside.Client(env), KeepUnreferenced: func() bool { return m.RecoveryHold },
-		BlockSize: w.opts.BlockSize, PartSizeMin: w.opts.PartSizeMin,
-		CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
-		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF, Audit: w.opts.Audit,
-		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
+	config := node.Config{
+		Env:                env,
+		Transport:          transport,
+		KV:                 store,
+		Disk:               d,
+		Spool:              spool,
+		BucketsMax:         w.opts.BucketsMax,
+		IsCongested:        func() bool { return m.Congested },
+		LastKVProgress:     func() time.Duration { return m.StoreProgressAt },
+		Identity:           m.Identity,
+		Program:            m.Program,
+		Encrypted:          m.Encrypted,
+		RecordLevel:        m.RecordLevel,
+		Name:               m.Name,
+		Region:             w.opts.Region,
+		Compress:           w.opts.Compress,
+		RPC:                &cfg,
+		Scan:               w.opts.Scan,
+		Domains:            w.opts.Domains,
+		SigV2:              w.opts.SigV2,
+		Cores:              cmp.Or(w.opts.Sched.CPU.Cores, 4), // without a CPU model, hashing takes no time
+		LifecycleDay:       w.opts.LifecycleDay,
+		UploadLimit:        w.opts.UploadLimit,
+		DownloadLimit:      w.opts.DownloadLimit,
+		GC:                 w.opts.GC,
+		RemoveDelay:        min(10*time.Minute, w.opts.GC.Interval),
+		Outbound:           w.Outside.Client(env),
+		KeepUnreferenced:   func() bool { return m.RecoveryHold },
+		BlockSize:          w.opts.BlockSize,
+		PartSizeMin:        w.opts.PartSizeMin,
+		CodedSizeMin:       w.opts.CodedSizeMin,
+		TrimDelay:          w.opts.TrimDelay,
+		AlertSender:        alertSender{w, m},
+		ProcessInfo:        w.processInfoOf(m),
+		PasswordKDF:        FastKDF,
+		Audit:              w.opts.Audit,
+		SlowRequest:        w.opts.SlowRequest,
+		Instruments:        passiveInstruments{w.Sched},
 		RestartAfterPause:  func(resetsAt time.Time) { w.restartAfterPause(m, env, resetsAt) },
 		PauseLimitResetsAt: m.pauseLimitResetsAt,
-		OnRollback:         func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }}
+		OnRollback:         func(error) { w.Restart(m, env) },
+		Restart:            func() { w.Restart(m, env) },
+	}
 	if check := w.opts.CheckFreeSpace; check != nil {
 		config.CheckFreeSpace = func() error { return check(m) }
 	}

@@ -141,8 +141,12 @@ func putObjects(c *cluster.Cluster, folder string, count, keys int, size int64) 
 		conn := lights3.Conn{Cluster: c}
 		defer conn.Close()
 		for i := first; i < count && err == nil; i += writers {
-			_, err = conn.Send(lights3.Request{Method: "PUT", Path: fmt.Sprintf("/demo/%s/%07d", folder, i%keys),
-				Source: io.LimitReader(rand.Reader, size), SourceSize: size})
+			_, err = conn.Send(lights3.Request{
+				Method:     "PUT",
+				Path:       fmt.Sprintf("/demo/%s/%07d", folder, i%keys),
+				Source:     io.LimitReader(rand.Reader, size),
+				SourceSize: size,
+			})
 		}
 		return err
 	})
@@ -209,14 +213,20 @@ func (b *benchmark) measureSpeed(ctx context.Context) error {
 // measureChangedTag counts the requests to the cluster of a run before which one tag has changed.
 func (b *benchmark) measureChangedTag(ctx context.Context, source *cluster.Cluster, env, create []string) error {
 	const tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
-	err := send(source, lights3.Request{Method: "PUT", Path: "/demo/small/0000000", Query: "tagging=",
-		Body: []byte(tags)})
+	err := send(source, lights3.Request{
+		Method: "PUT",
+		Path:   "/demo/small/0000000",
+		Query:  "tagging=",
+		Body:   []byte(tags),
+	})
 	if err != nil {
 		return err
 	}
 	counter := &adminCounter{client: source.Nodes[0].AdminClient(time.Minute)}
-	proxy := httptest.NewServer(&httputil.ReverseProxy{Transport: counter,
-		Rewrite: func(r *httputil.ProxyRequest) { r.Out.RequestURI = "" }})
+	proxy := httptest.NewServer(&httputil.ReverseProxy{
+		Transport: counter,
+		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.RequestURI = "" },
+	})
 	defer proxy.Close()
 	s, err := measureCommand(ctx, env, b.granary, append(create, "--admin", proxy.URL)...)
 	if err != nil || !strings.Contains(s.output, `"changed": 1,`) {

@@ -143,7 +143,9 @@ func (s *accessSession) importBuckets(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+s.source.Nodes[0].S3, "--key", s.source.Key.ID,
 		"--apply-rules", "--json")
 	var stderr strings.Builder
-	cmd.Env, cmd.Stdin, cmd.Stderr = n.Env(), strings.NewReader(s.source.Key.Secret+"\n"), &stderr
+	cmd.Env = n.Env()
+	cmd.Stdin = strings.NewReader(s.source.Key.Secret + "\n")
+	cmd.Stderr = &stderr
 	out, exit := cmd.Output()
 	var receipts []struct {
 		Bucket      string

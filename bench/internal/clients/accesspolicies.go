@@ -139,7 +139,10 @@ const accessSecret = "the-secret-of-every-key"
 // writeRandomIdentities writes a file for "mc admin cluster iam import" with accessUsers users. It distributes
 // accessPolicies random policies over users, groups and service accounts, and returns the keys that they apply to.
 func writeRandomIdentities(r *rand.Rand, path string) (subjects []accessSubject, err error) {
-	users, groups, accounts, policies := jsonObject{}, jsonObject{}, jsonObject{}, jsonObject{}
+	users := jsonObject{}
+	groups := jsonObject{}
+	accounts := jsonObject{}
+	policies := jsonObject{}
 	userMappings, groupMappings := jsonObject{fullSubject.user: jsonObject{"policy": "readwrite"}}, jsonObject{}
 	enabled := jsonObject{"secretKey": accessSecret, "status": "enabled"}
 	users[fullSubject.user], users[emptySubject.user] = enabled, enabled

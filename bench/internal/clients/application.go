@@ -28,8 +28,10 @@ var applications = []application{
 	{s3Client: shellClient("duckdb", "duckdb", "a partitioned Parquet table")},
 	{s3Client: shellClient("litestream", "litestream", "an SQLite database, in two sessions")},
 	{s3Client: shellClient("pgbackrest", "pgbackrest", "a PostgreSQL cluster and its WAL"), needsTLS: true},
-	{s3Client: shellClient("git-annex", "git-annex", "annexed files, one of them in parts"),
-		serverEnv: []string{"GRANARY_S3_SIGNATURE_V2=all"}},
+	{
+		s3Client:  shellClient("git-annex", "git-annex", "annexed files, one of them in parts"),
+		serverEnv: []string{"GRANARY_S3_SIGNATURE_V2=all"},
+	},
 }
 
 // run starts a single node, and has the application store and restore its data in the bucket "demo".

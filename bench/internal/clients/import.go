@@ -110,7 +110,9 @@ func (s *importSession) runImport(ctx context.Context, omitted string, flags ...
 	cmd := exec.CommandContext(ctx, n.Binary(), append([]string{"import", "http://" + s.source.Nodes[0].S3, s.bucket,
 		"--key", s.source.Key.ID, "--json"}, flags...)...)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = n.Env(), strings.NewReader(s.source.Key.Secret+"\n"), &stderr
+	cmd.Env = n.Env()
+	cmd.Stdin = strings.NewReader(s.source.Key.Secret + "\n")
+	cmd.Stderr = &stderr
 	out, exit := cmd.Output()
 	var receipts []struct {
 		Different   int
@@ -287,8 +289,11 @@ func (s *importSession) checkNullVersions(ctx context.Context) error {
 // checkLocks imports a retention and a legal hold, and then an extension of the retention.
 func (s *importSession) checkLocks(ctx context.Context) error {
 	mode, until := minio.Compliance, time.Now().Add(time.Hour).Truncate(time.Second)
-	_, err := s.put(ctx, "locked", "1", minio.PutObjectOptions{Mode: mode, RetainUntilDate: until,
-		LegalHold: minio.LegalHoldEnabled})
+	_, err := s.put(ctx, "locked", "1", minio.PutObjectOptions{
+		Mode:            mode,
+		RetainUntilDate: until,
+		LegalHold:       minio.LegalHoldEnabled,
+	})
 	days, unit := uint(1), minio.Days
 	if err := errors.Join(err, s.putEach(ctx, "free"),
 		s.from.SetObjectLockConfig(ctx, s.bucket, &mode, &days, &unit)); err != nil {
@@ -296,8 +301,10 @@ func (s *importSession) checkLocks(ctx context.Context) error {
 	}
 	until = until.Add(time.Hour)
 	if err := errors.Join(s.runImport(ctx, ""), s.compareObjects(ctx, "locked", "free"),
-		s.from.PutObjectRetention(ctx, s.bucket, "locked", minio.PutObjectRetentionOptions{Mode: &mode,
-			RetainUntilDate: &until}), s.runImport(ctx, ""), s.compareObjects(ctx, "locked")); err != nil {
+		s.from.PutObjectRetention(ctx, s.bucket, "locked", minio.PutObjectRetentionOptions{
+			Mode:            &mode,
+			RetainUntilDate: &until,
+		}), s.runImport(ctx, ""), s.compareObjects(ctx, "locked")); err != nil {
 		return err
 	}
 	if _, got, _, _, err := s.to.GetObjectLockConfig(ctx, s.bucket); got == nil || *got != mode {

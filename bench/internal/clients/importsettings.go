@@ -18,8 +18,12 @@ func (s *importSession) checkSettings(ctx context.Context) error {
 	hasPolicy, hasCORS := s.peer != garagePeer.name, s.peer != minioPeer.name
 	pending := "lifecycle"
 	err := errors.Join(s.putEach(ctx, "k"), s.from.SetBucketLifecycle(ctx, s.bucket, &lifecycle.Configuration{
-		Rules: []lifecycle.Rule{{ID: "temporary", Status: "Enabled", RuleFilter: lifecycle.Filter{Prefix: "tmp/"},
-			Expiration: lifecycle.Expiration{Days: 30}}}}))
+		Rules: []lifecycle.Rule{{
+			ID:         "temporary",
+			Status:     "Enabled",
+			RuleFilter: lifecycle.Filter{Prefix: "tmp/"},
+			Expiration: lifecycle.Expiration{Days: 30},
+		}}}))
 	if hasPolicy {
 		pending += ",policy"
 		err = errors.Join(err, s.from.SetBucketPolicy(ctx, s.bucket, `{"Version":"2012-10-17","Statement":[{
@@ -27,7 +31,9 @@ func (s *importSession) checkSettings(ctx context.Context) error {
 	}
 	if hasCORS {
 		err = errors.Join(err, s.from.SetBucketCors(ctx, s.bucket, cors.NewConfig([]cors.Rule{{
-			AllowedOrigin: []string{"https://example.org"}, AllowedMethod: []string{"GET"}}})))
+			AllowedOrigin: []string{"https://example.org"},
+			AllowedMethod: []string{"GET"},
+		}})))
 	}
 	if err != nil {
 		return err

@@ -54,8 +54,10 @@ func (m *mailClient) run(ctx context.Context, s *testEnv) (cells []string, err e
 	if err := s.installClient(ctx, m.installTarget); err != nil {
 		return nil, err
 	}
-	oracle, err := dovecot.Start(ctx, dovecot.Options{Users: map[string]string{mailUser: mailPassword},
-		Settings: dovecotSettings + specialUseMailboxConfig()})
+	oracle, err := dovecot.Start(ctx, dovecot.Options{
+		Users:    map[string]string{mailUser: mailPassword},
+		Settings: dovecotSettings + specialUseMailboxConfig(),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -97,9 +99,13 @@ func specialUseMailboxConfig() string {
 func (m *mailClient) newSession(s *testEnv, server, imap, lmtp, cert string) (*clientSession, error) {
 	home := filepath.Join(s.runDir, m.name, server)
 	c := &s3Client{name: m.name + " at " + server, command: []string{"$SOURCE/mail/main.sh", m.name}}
-	return &clientSession{s3Client: c, testEnv: s, home: home, env: append(os.Environ(), "HOME="+home, "IMAP="+imap,
-		"LMTP="+lmtp, "ADDRESS="+mailUser, "PASSWORD="+mailPassword, "SSL_CERT_FILE="+cert, "TZ=UTC",
-		"COUNT="+strconv.Itoa(s.fileCount), "LC_ALL=C.UTF-8", "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir),
+	return &clientSession{
+		s3Client: c,
+		testEnv:  s,
+		home:     home,
+		env: append(os.Environ(), "HOME="+home, "IMAP="+imap,
+			"LMTP="+lmtp, "ADDRESS="+mailUser, "PASSWORD="+mailPassword, "SSL_CERT_FILE="+cert, "TZ=UTC",
+			"COUNT="+strconv.Itoa(s.fileCount), "LC_ALL=C.UTF-8", "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir),
 	}, os.MkdirAll(home, 0o700)
 }
 

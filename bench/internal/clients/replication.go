@@ -58,7 +58,9 @@ func (t *replicationTrial) run(ctx context.Context, s *testEnv) (cells []string,
 	}
 	buckets := "unversioned"
 	if err = r.runScenario(ctx); err == nil && t.locked {
-		r.name, r.locked, buckets = "locked", true, "unversioned; versioned with object lock"
+		r.name = "locked"
+		r.locked = true
+		buckets = "unversioned; versioned with object lock"
 		err = r.runScenario(ctx)
 	}
 	slices.Sort(r.reported)
@@ -120,8 +122,13 @@ var largeMetadata = minio.PutObjectOptions{UserMetadata: map[string]string{"Note
 
 func (r *replicatedBucket) writeObjects(ctx context.Context) error {
 	errs := []error{
-		r.put(ctx, "headers", "same", minio.PutObjectOptions{ContentType: "text/plain", CacheControl: "no-store",
-			ContentDisposition: "inline", ContentLanguage: "fr", UserMetadata: map[string]string{"Color": "red"}}),
+		r.put(ctx, "headers", "same", minio.PutObjectOptions{
+			ContentType:        "text/plain",
+			CacheControl:       "no-store",
+			ContentDisposition: "inline",
+			ContentLanguage:    "fr",
+			UserMetadata:       map[string]string{"Color": "red"},
+		}),
 		r.put(ctx, "tags", "same", minio.PutObjectOptions{UserTags: map[string]string{"state": "old"}}),
 		r.put(ctx, "parts", strings.Repeat("0123456789abcdef", 400_000), minio.PutObjectOptions{PartSize: 5 << 20}),
 		r.put(ctx, "metadata", "first", largeMetadata),

@@ -109,7 +109,10 @@ func (s *clientSession) runStep(ctx context.Context, step ...string) (string, er
 	line := s.expandPaths(slices.Concat(s.command, step))
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	var out, stderr bytes.Buffer
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = s.env, s.home, &out, &stderr
+	cmd.Env = s.env
+	cmd.Dir = s.home
+	cmd.Stdout = &out
+	cmd.Stderr = &stderr
 	began := time.Now()
 	err := cmd.Run()
 	fmt.Printf("     %5.1f s    %s %s\n", time.Since(began).Seconds(), s.name, step[0])

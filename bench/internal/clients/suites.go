@@ -47,18 +47,23 @@ func (es *externalSuite) run(ctx context.Context, s *testEnv) (cells []string, e
 	ctx, cancel := context.WithTimeout(ctx, suiteTimeout)
 	defer cancel()
 	folder := filepath.Join(s.runDir, es.name)
-	store, _, err := cluster.StartDev(ctx, cluster.Options{Binary: s.binary, Folder: folder,
+	store, _, err := cluster.StartDev(ctx, cluster.Options{
+		Binary: s.binary,
+		Folder: folder,
 		Env: []string{
 			"GRANARY_S3_SIGNATURE_V2=all", // some tests use Signature Version 2
 			"GRANARY_S3_REGION=us-east-1", // the suites were written for services that distinguish regions
-		}})
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	cmd := exec.CommandContext(ctx, filepath.Join(s.sourceDir, "suites/main.sh"), es.name, es.source)
 	var out bytes.Buffer
-	cmd.Env, cmd.Stdout, cmd.Stderr = s.clientEnv(store), &out, &out
+	cmd.Env = s.clientEnv(store)
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // kill the whole process group
 	exit := cmd.Run()

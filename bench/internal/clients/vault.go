@@ -86,8 +86,10 @@ func (s *clientSession) createLockedBucket(ctx context.Context, retains bool) (*
 
 // listVersions lists all object versions and delete markers in the locked bucket.
 func listVersions(ctx context.Context, c *minio.Core) (all []minio.ObjectInfo, err error) {
-	for o := range c.Client.ListObjects(ctx, lockedBucket, minio.ListObjectsOptions{Recursive: true,
-		WithVersions: true}) {
+	for o := range c.Client.ListObjects(ctx, lockedBucket, minio.ListObjectsOptions{
+		Recursive:    true,
+		WithVersions: true,
+	}) {
 		if o.Err != nil {
 			return nil, o.Err
 		}
@@ -114,8 +116,10 @@ func attackBucket(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (d
 		if o.IsDeleteMarker {
 			continue
 		}
-		err := c.RemoveObject(ctx, lockedBucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID,
-			GovernanceBypass: true})
+		err := c.RemoveObject(ctx, lockedBucket, o.Key, minio.RemoveObjectOptions{
+			VersionID:        o.VersionID,
+			GovernanceBypass: true,
+		})
 		if minio.ToErrorResponse(err).Code != minio.AccessDenied {
 			return 0, fmt.Errorf("deletion of version %s of %q: %w, want AccessDenied", o.VersionID, o.Key, err)
 		}
@@ -133,8 +137,11 @@ func attackBucket(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (d
 // its default retention, versioning or lifecycle rules.
 func checkSettingsProtected(ctx context.Context, c *minio.Core) error {
 	rules := lifecycle.NewConfiguration()
-	rules.Rules = []lifecycle.Rule{{ID: "all", Status: "Enabled",
-		NoncurrentVersionExpiration: lifecycle.NoncurrentVersionExpiration{NoncurrentDays: 1}}}
+	rules.Rules = []lifecycle.Rule{{
+		ID:                          "all",
+		Status:                      "Enabled",
+		NoncurrentVersionExpiration: lifecycle.NoncurrentVersionExpiration{NoncurrentDays: 1},
+	}}
 	for what, err := range map[string]error{
 		"the default retention": c.SetObjectLockConfig(ctx, lockedBucket, nil, nil, nil),
 		"the versioning":        c.SuspendVersioning(ctx, lockedBucket),

@@ -85,18 +85,37 @@ func (c *simCluster) startAdminAPIs(at nodeinfo.ConsoleOrigins) (api *admin.Hand
 		}
 		facts := func(ctx context.Context) nodeinfo.Process {
 			space := m.Node.Health().LocalSpace(ctx)
-			return nodeinfo.Process{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
-				MetadataFsync: true, BlocksFsync: true, DiskTotal: space.Capacity, DiskFree: space.Free}
+			return nodeinfo.Process{
+				Version:       "simulated",
+				Name:          m.Name,
+				Uptime:        m.Env.Now(),
+				S3Region:      world.Region,
+				MetadataFsync: true,
+				BlocksFsync:   true,
+				DiskTotal:     space.Capacity,
+				DiskFree:      space.Free,
+			}
 		}
 		c.runOnMachine(m, func(context.Context) {
 			recent := audit.NewRecentRequests(m.Env) // sample traffic that differs between the nodes
 			for range 10 * (i + 1) {
 				recent.Add(audit.Entry{API: "s3", Status: http.StatusOK, Sent: 500e3})
 			}
-			recent.Add(audit.Entry{API: "s3", From: "192.0.2.7:50312", Operation: "GetObject", Bucket: "photos",
-				Object: "001.jpg", Status: http.StatusForbidden, Error: "AccessDenied"})
-			api = m.Node.Admin(admin.Config{ProcessInfo: facts, Ready: m.Node.CheckServing, Console: at,
-				Recent: recent})
+			recent.Add(audit.Entry{
+				API:       "s3",
+				From:      "192.0.2.7:50312",
+				Operation: "GetObject",
+				Bucket:    "photos",
+				Object:    "001.jpg",
+				Status:    http.StatusForbidden,
+				Error:     "AccessDenied",
+			})
+			api = m.Node.Admin(admin.Config{
+				ProcessInfo: facts,
+				Ready:       m.Node.CheckServing,
+				Console:     at,
+				Recent:      recent,
+			})
 		})
 	}
 	return api

@@ -44,7 +44,9 @@ func formClusterWithCode(code string, perZone int, capacity uint64, zones ...str
 		}
 	}
 	o := world.DefaultOptions(1, t)
-	o.Capacity, o.Replicas, o.Code = capacity, min(3, len(zones)), code
+	o.Capacity = capacity
+	o.Replicas = min(3, len(zones))
+	o.Code = code
 	c := &simCluster{World: must(world.New(o))}
 	fatalOnError(c.FormCluster())
 

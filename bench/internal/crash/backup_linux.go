@@ -53,8 +53,13 @@ func CheckBackups(ctx context.Context, o Options) error {
 		return err
 	}
 	for i, fileSystem := range powerCutFileSystems {
-		b := &backupTest{Options: o, rand: rand.New(rand.NewPCG(o.Seed, uint64(i))), files: backupFiles{},
-			runs: map[int]backupFiles{}, duration: map[string]time.Duration{}}
+		b := &backupTest{
+			Options:  o,
+			rand:     rand.New(rand.NewPCG(o.Seed, uint64(i))),
+			files:    backupFiles{},
+			runs:     map[int]backupFiles{},
+			duration: map[string]time.Duration{},
+		}
 		b.Folder = filepath.Join(o.Folder, "backup-"+fileSystem)
 		if err := b.runRound(ctx, fileSystem, i); err != nil {
 			return fmt.Errorf("on %s: %w", fileSystem, err)
@@ -67,8 +72,11 @@ func CheckBackups(ctx context.Context, o Options) error {
 }
 
 func (b *backupTest) nodeOptions(folder string) cluster.Options {
-	return cluster.Options{Binary: b.Binary, Folder: filepath.Join(b.Folder, folder),
-		Env: []string{"GRANARY_PASSPHRASE=a passphrase for tests"}}
+	return cluster.Options{
+		Binary: b.Binary,
+		Folder: filepath.Join(b.Folder, folder),
+		Env:    []string{"GRANARY_PASSPHRASE=a passphrase for tests"},
+	}
 }
 
 // runRound injects the faults whose numbers belong to one file system.

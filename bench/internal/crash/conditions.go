@@ -124,8 +124,16 @@ func (c *conditionalWriteLoad) writeIf(ctx context.Context, node int, key, condi
 	} else {
 		options.SetMatchETag(condition)
 	}
-	i := c.recorder.BeginOp(check.Op{Client: node, Kind: check.Put, Key: key, Condition: condition, Size: value.Size,
-		Value: check.ValueID(value.ID), ETag: hex.EncodeToString(sum[:]), Note: "if " + condition})
+	i := c.recorder.BeginOp(check.Op{
+		Client:    node,
+		Kind:      check.Put,
+		Key:       key,
+		Condition: condition,
+		Size:      value.Size,
+		Value:     check.ValueID(value.ID),
+		ETag:      hex.EncodeToString(sum[:]),
+		Note:      "if " + condition,
+	})
 	_, err := c.load.clients[node].PutObject(ctx, conditionBucket, key, value.Reader(), value.Size, "", "", options)
 	refused := httpStatus(err) == http.StatusPreconditionFailed || minio.ToErrorResponse(err).Code == "NoSuchKey"
 	c.recorder.EndOp(i, classifyOutcome(err), func(op *check.Op) { op.ConditionFailed = refused })

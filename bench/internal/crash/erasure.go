@@ -80,8 +80,11 @@ func checkNoLostBlocks(ctx context.Context, c *cluster.Cluster) error {
 // CheckConversion converts a replicated bucket to the code 2+1 while clients use it. It then loses a zone for
 // good, replaces it, and verifies every object, finally with one of the two original nodes down.
 func CheckConversion(ctx context.Context, o Options) error {
-	options := cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "conversion"),
-		Env: []string{shortTrimDelay}}
+	options := cluster.Options{
+		Binary: o.Binary,
+		Folder: filepath.Join(o.Folder, "conversion"),
+		Env:    []string{shortTrimDelay},
+	}
 	c, l, err := o.startLoadedCluster(ctx, "conversion", options.Env...)
 	if err != nil {
 		return err

@@ -27,7 +27,9 @@ const (
 	// writesPerStep is the number of uploads and deletions in one step.
 	writesPerStep = 12
 	// Objects of these sizes in bytes are stored in the tree, in a value file and in a block.
-	treeObjectSize, valueObjectSize, blockObjectSize = 1400, 8000, 50_000
+	treeObjectSize  = 1400
+	valueObjectSize = 8000
+	blockObjectSize = 50_000
 	// stepTimeout is how long a step waits for the node, which need not answer while its drive fails.
 	stepTimeout = 15 * time.Second
 	// driveErrorsCount is a key of historyResult.Counts.

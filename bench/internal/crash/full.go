@@ -55,8 +55,11 @@ func CheckFullDisk(ctx context.Context, o Options) (err error) {
 			err = errors.Join(err, fmt.Errorf("umount %s: %w: %s", folder, e, out))
 		}
 	}()
-	c, _, err := cluster.StartDev(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
-		Env: []string{"GRANARY_DATA_RESERVE=" + diskReserve}})
+	c, _, err := cluster.StartDev(ctx, cluster.Options{
+		Binary: o.Binary,
+		Folder: folder,
+		Env:    []string{"GRANARY_DATA_RESERVE=" + diskReserve},
+	})
 	if err != nil {
 		return err
 	}

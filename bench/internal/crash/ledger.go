@@ -45,8 +45,11 @@ type opCounts struct{ ok, failed, unknown, puts, deletes, gets, lists int }
 
 func countOps(r *history.Recorder) opCounts {
 	h := r.Snapshot()
-	s := opCounts{ok: h.CountOutcome(check.OK), failed: h.CountOutcome(check.Failed),
-		unknown: h.CountOutcome(check.Unknown)}
+	s := opCounts{
+		ok:      h.CountOutcome(check.OK),
+		failed:  h.CountOutcome(check.Failed),
+		unknown: h.CountOutcome(check.Unknown),
+	}
 	for i := range h.Ops {
 		switch h.Ops[i].Kind {
 		case check.Put:

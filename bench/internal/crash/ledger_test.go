@@ -30,37 +30,57 @@ func TestRecorderDetectsViolations(t *testing.T) {
 		play func(l *history.Recorder) (since int64)
 		want string // empty: passes
 	}{
-		{name: "honest", play: func(l *history.Recorder) int64 {
-			v, since := recordWrite(l, "k"), l.NextEvent()
-			recordRead(l, "k", v)
-			return since
-		}, want: ""},
-		{name: "unknown outcomes may have happened or not", play: func(l *history.Recorder) int64 {
-			v := recordWrite(l, "k")
-			w := check.ValueID(l.NewContentID())
-			l.EndOp(l.BeginOp(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
-			since := l.NextEvent()
-			recordRead(l, "k", v)
-			recordRead(l, "k", w)
-			return since
-		}, want: ""},
-		{name: "lost", play: func(l *history.Recorder) int64 {
-			recordWrite(l, "k")
-			since := l.NextEvent()
-			recordRead(l, "k", 0)
-			return since
-		}, want: "lost"},
-		{name: "stale", play: func(l *history.Recorder) int64 {
-			v := recordWrite(l, "k")
-			w, since := recordWrite(l, "k"), l.NextEvent()
-			recordRead(l, "k", w)
-			recordRead(l, "k", v)
-			return since
-		}, want: "stale"},
-		{name: "never read again", play: func(l *history.Recorder) int64 {
-			recordRead(l, "k", recordWrite(l, "k"))
-			return l.NextEvent()
-		}, want: "unreadable"},
+		{
+			name: "honest",
+			play: func(l *history.Recorder) int64 {
+				v, since := recordWrite(l, "k"), l.NextEvent()
+				recordRead(l, "k", v)
+				return since
+			},
+			want: "",
+		},
+		{
+			name: "unknown outcomes may have happened or not",
+			play: func(l *history.Recorder) int64 {
+				v := recordWrite(l, "k")
+				w := check.ValueID(l.NewContentID())
+				l.EndOp(l.BeginOp(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
+				since := l.NextEvent()
+				recordRead(l, "k", v)
+				recordRead(l, "k", w)
+				return since
+			},
+			want: "",
+		},
+		{
+			name: "lost",
+			play: func(l *history.Recorder) int64 {
+				recordWrite(l, "k")
+				since := l.NextEvent()
+				recordRead(l, "k", 0)
+				return since
+			},
+			want: "lost",
+		},
+		{
+			name: "stale",
+			play: func(l *history.Recorder) int64 {
+				v := recordWrite(l, "k")
+				w, since := recordWrite(l, "k"), l.NextEvent()
+				recordRead(l, "k", w)
+				recordRead(l, "k", v)
+				return since
+			},
+			want: "stale",
+		},
+		{
+			name: "never read again",
+			play: func(l *history.Recorder) int64 {
+				recordRead(l, "k", recordWrite(l, "k"))
+				return l.NextEvent()
+			},
+			want: "unreadable",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := history.NewRecorder()

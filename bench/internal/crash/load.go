@@ -44,8 +44,13 @@ const loadBucket = "under-load"
 // NewLoad creates a bucket and the clients for a load. Each client pauses for pace between operations, to
 // leave CPU time for the servers.
 func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Duration) (*Load, error) {
-	l := &Load{cluster: c, recorder: history.NewRecorder(), seed: seed, pace: pace,
-		outages: outageLog{current: -1}}
+	l := &Load{
+		cluster:  c,
+		recorder: history.NewRecorder(),
+		seed:     seed,
+		pace:     pace,
+		outages:  outageLog{current: -1},
+	}
 	for i := range c.Nodes {
 		client, err := c.S3Client(i)
 		if err != nil {
@@ -59,8 +64,11 @@ func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Dur
 
 // startLoadedCluster starts three nodes in the named subdirectory and creates a Load for them.
 func (o Options) startLoadedCluster(ctx context.Context, name string, env ...string) (*cluster.Cluster, *Load, error) {
-	c, err := cluster.StartThreeNodes(ctx, cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, name),
-		Env: env})
+	c, err := cluster.StartThreeNodes(ctx, cluster.Options{
+		Binary: o.Binary,
+		Folder: filepath.Join(o.Folder, name),
+		Env:    env,
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -109,8 +109,11 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 		return fmt.Errorf("%w: network faults need root and /dev/net/tun: %w", errors.ErrUnsupported, err)
 	}
 	// Tombstones are collected during the run, so that conditional writes encounter purge marks.
-	nodes := cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "network"),
-		Env: []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m"}}
+	nodes := cluster.Options{
+		Binary: o.Binary,
+		Folder: filepath.Join(o.Folder, "network"),
+		Env:    []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m"},
+	}
 	topology := netsim.UniformTopology("crash", 3, 1, healthyPath, netsim.Path{})
 	wanCluster, err := cluster.StartOnWAN(ctx, nodes, o.Wan, topology)
 	if err != nil {

@@ -175,8 +175,11 @@ func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int
 }
 
 func (p *powerTest) startCluster(ctx context.Context, folder string) error {
-	opts := cluster.Options{Binary: p.Binary, Folder: folder,
-		Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=15s", testSwitches}}
+	opts := cluster.Options{
+		Binary: p.Binary,
+		Folder: folder,
+		Env:    []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=15s", testSwitches},
+	}
 	if p.noSync {
 		opts.Env = []string{"GRANARY_METADATA_FSYNC=false", "GRANARY_DATA_FSYNC=false"}
 	} else if p.movesPacks {

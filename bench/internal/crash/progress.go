@@ -19,8 +19,10 @@ type successTracker struct {
 
 func newSuccessTracker() *successTracker {
 	now := time.Now()
-	return &successTracker{last: map[bool]time.Time{true: now, false: now},
-		stall: map[bool]time.Duration{}}
+	return &successTracker{
+		last:  map[bool]time.Time{true: now, false: now},
+		stall: map[bool]time.Duration{},
+	}
 }
 
 // recordSuccess records a successful operation, and its duration.

@@ -133,8 +133,11 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 
 // randomKill chooses a random kill. A third use SIGKILL; the rest use a failpoint, some of them during startup.
 func (l *Load) randomKill(r *rand.Rand, points bool) KillPlan {
-	k := KillPlan{Node: r.IntN(3), DownFor: time.Duration(r.Int64N(int64(maxDowntime))),
-		UpFor: minUptime + time.Duration(r.Int64N(int64(maxUptime-minUptime)))}
+	k := KillPlan{
+		Node:    r.IntN(3),
+		DownFor: time.Duration(r.Int64N(int64(maxDowntime))),
+		UpFor:   minUptime + time.Duration(r.Int64N(int64(maxUptime-minUptime))),
+	}
 	switch p := r.IntN(6); {
 	case !points || p < 2:
 	case p < 5:

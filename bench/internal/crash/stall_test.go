@@ -12,8 +12,10 @@ func TestCheckStalls(t *testing.T) {
 		ok bool
 	}{
 		{faultLatency: faultLatency{"at the limit", true, 100, LatencySummary{P99: 300 * time.Millisecond}}, ok: true},
-		{faultLatency: faultLatency{"beyond the limit", true, 100, LatencySummary{P99: 301 * time.Millisecond}},
-			ok: false},
+		{
+			faultLatency: faultLatency{"beyond the limit", true, 100, LatencySummary{P99: 301 * time.Millisecond}},
+			ok:           false,
+		},
 		{faultLatency: faultLatency{"without a limit", false, 100, LatencySummary{P99: time.Second}}, ok: true},
 		{faultLatency: faultLatency{"not measured", true, 0, LatencySummary{}}, ok: false},
 	} {

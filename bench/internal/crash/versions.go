@@ -241,8 +241,13 @@ func listVersions(ctx context.Context, client *minio.Core, bucket string) (all [
 		if o.Err != nil {
 			return nil, o.Err
 		}
-		all = append(all, check.ListedVersion{Key: o.Key, Version: o.VersionID, Latest: o.IsLatest,
-			Marker: o.IsDeleteMarker, ETag: strings.Trim(o.ETag, `"`)})
+		all = append(all, check.ListedVersion{
+			Key:     o.Key,
+			Version: o.VersionID,
+			Latest:  o.IsLatest,
+			Marker:  o.IsDeleteMarker,
+			ETag:    strings.Trim(o.ETag, `"`),
+		})
 	}
 	return all, ctx.Err()
 }

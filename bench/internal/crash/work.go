@@ -53,9 +53,13 @@ func (w *worker) runRandomOp(ctx context.Context) {
 	case p < 50:
 		what, err = "DELETE", w.remove(ctx, node, key)
 	case p < 95:
-		what, writes, err = "GET", false, w.get(ctx, node, key)
+		what = "GET"
+		writes = false
+		err = w.get(ctx, node, key)
 	default:
-		what, writes, err = "listing", false, w.list(ctx, node)
+		what = "listing"
+		writes = false
+		err = w.list(ctx, node)
 	}
 	spared := w.outages.stayedUp(node, before)
 	switch {
@@ -111,9 +115,15 @@ func (w *worker) put(ctx context.Context, node int, key string, size int64) erro
 func (w *worker) putContent(ctx context.Context, node int, key string, c content.Content) error {
 	body := c.Bytes()
 	sum := md5.Sum(body)
-	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Put, Key: key,
-		Value: check.ValueID(c.ID), Size: c.Size, ETag: hex.EncodeToString(sum[:]),
-		Note: w.cluster.Nodes[node].Name})
+	i := w.recorder.BeginOp(check.Op{
+		Client: w.id,
+		Kind:   check.Put,
+		Key:    key,
+		Value:  check.ValueID(c.ID),
+		Size:   c.Size,
+		ETag:   hex.EncodeToString(sum[:]),
+		Note:   w.cluster.Nodes[node].Name,
+	})
 	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), c.Size, "", "", minio.PutObjectOptions{})
 	if err == nil && info.ETag != hex.EncodeToString(sum[:]) {
 		err = fmt.Errorf("PUT %s: ETag %q, want %x", key, info.ETag, sum)
@@ -144,25 +154,40 @@ func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 		parts = append(parts, minio.CompletePart{PartNumber: i + 1, ETag: p.ETag})
 	}
 	whole := md5.Sum(sums)
-	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
-		Size: c.Size,
-		ETag: hex.EncodeToString(whole[:]) + "-2", Note: "multipart, " + w.cluster.Nodes[node].Name})
+	i := w.recorder.BeginOp(check.Op{
+		Client: w.id,
+		Kind:   check.Put,
+		Key:    key,
+		Value:  check.ValueID(c.ID),
+		Size:   c.Size,
+		ETag:   hex.EncodeToString(whole[:]) + "-2",
+		Note:   "multipart, " + w.cluster.Nodes[node].Name,
+	})
 	_, err = client.CompleteMultipartUpload(ctx, loadBucket, key, id, parts, minio.PutObjectOptions{})
 	w.recorder.EndOp(i, classifyOutcome(err), nil)
 	return wrapError("complete an upload of", key, err)
 }
 
 func (w *worker) remove(ctx context.Context, node int, key string) error {
-	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Delete, Key: key,
-		Note: w.cluster.Nodes[node].Name})
+	i := w.recorder.BeginOp(check.Op{
+		Client: w.id,
+		Kind:   check.Delete,
+		Key:    key,
+		Note:   w.cluster.Nodes[node].Name,
+	})
 	err := w.clients[node].RemoveObject(ctx, loadBucket, key, minio.RemoveObjectOptions{})
 	w.recorder.EndOp(i, classifyOutcome(err), nil)
 	return wrapError("DELETE", key, err)
 }
 
 func (w *worker) get(ctx context.Context, node int, key string) error {
-	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
-		Note: w.cluster.Nodes[node].Name})
+	i := w.recorder.BeginOp(check.Op{
+		Client: w.id,
+		Kind:   check.Get,
+		Key:    key,
+		Size:   -1,
+		Note:   w.cluster.Nodes[node].Name,
+	})
 	body, info, _, err := w.clients[node].GetObject(ctx, loadBucket, key, minio.GetObjectOptions{})
 	if httpStatus(err) == http.StatusNotFound && minio.ToErrorResponse(err).Code == "NoSuchKey" {
 		w.recorder.EndOp(i, check.OK, func(op *check.Op) { op.Absent = true })
@@ -183,7 +208,9 @@ func (w *worker) get(ctx context.Context, node int, key string) error {
 		w.recorder.EndOp(i, check.Failed, nil)
 	default:
 		w.recorder.EndOp(i, check.OK, func(op *check.Op) {
-			op.Value, op.Size, op.ETag = check.ValueID(got.ID), info.Size, info.ETag
+			op.Value = check.ValueID(got.ID)
+			op.Size = info.Size
+			op.ETag = info.ETag
 		})
 	}
 	return wrapError("GET", key, err)
@@ -208,8 +235,11 @@ func (w *worker) list(ctx context.Context, node int) error {
 		}
 		p.Return, p.Truncated = w.recorder.NextEvent(), r.IsTruncated
 		for _, o := range r.Contents {
-			p.Entries = append(p.Entries, check.ListEntry{Key: o.Key, ETag: strings.Trim(o.ETag, `"`),
-				Size: o.Size})
+			p.Entries = append(p.Entries, check.ListEntry{
+				Key:  o.Key,
+				ETag: strings.Trim(o.ETag, `"`),
+				Size: o.Size,
+			})
 		}
 		for _, c := range r.CommonPrefixes {
 			p.Prefixes = append(p.Prefixes, c.Prefix)

@@ -141,7 +141,9 @@ func (t *trial) followAdvice(ctx context.Context) error {
 				if !slices.Contains(t.Remedies, a.code) {
 					t.Remedies = append(t.Remedies, a.code)
 				}
-				attempts[key], acted, t.recovered = append(earlier, time.Now()), true, false
+				attempts[key] = append(earlier, time.Now())
+				acted = true
+				t.recovered = false
 				return nil
 			}
 			return fault

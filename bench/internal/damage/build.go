@@ -28,8 +28,11 @@ const (
 // file of its directory, and its first group is kept.
 var constantEdits = []struct{ dir, pattern, value string }{
 	{dir: "core/store/block/local", pattern: `(\bscrubGrace += ).*`, value: "time.Second"},
-	{dir: "core/store/block/repair", pattern: `(\bresyncBackoff = ).*`,
-		value: "rt.Backoff{Min: time.Second, Max: 4 * time.Second}"},
+	{
+		dir:     "core/store/block/repair",
+		pattern: `(\bresyncBackoff = ).*`,
+		value:   "rt.Backoff{Min: time.Second, Max: 4 * time.Second}",
+	},
 	{dir: "core/store/object/reclaim", pattern: `(\bOrphanStartDelay += ).*`, value: "time.Second"},
 	{dir: "prod/internal/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
 	{dir: "prod/internal/diskfs", pattern: `(\breturn )d\.writesPacks\(\)`, value: "h[31]%2 == 0"},

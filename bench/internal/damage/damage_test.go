@@ -29,8 +29,10 @@ func TestTargetOf(t *testing.T) {
 		{path: "data/blocks", isDir: true, want: "disk/"},
 		{path: "disk2/blocks/0f", isDir: true, want: "disk/blocks/XX/"},
 		{path: "data/blocks/blocks/0f/" + strings.Repeat("0f", 32), want: "disk/blocks/XX/HASH"},
-		{path: "data/snapshots/2026-11-26T23-00-13.120Z.db-values/00000000000000a1",
-			want: "data/snapshots/TIME.db-values/ID"},
+		{
+			path: "data/snapshots/2026-11-26T23-00-13.120Z.db-values/00000000000000a1",
+			want: "data/snapshots/TIME.db-values/ID",
+		},
 		{path: "disk1/packs/0000000002-" + strings.Repeat("0f", 16) + ".pack", want: targetPack},
 		{path: "data/A-NEW-KIND", want: "data/A-NEW-KIND"},
 	} {

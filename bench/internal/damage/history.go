@@ -27,7 +27,11 @@ const (
 )
 
 // Object sizes that are stored in the metadata file, in a value file, and in a block.
-const tinySize, valueSize, blockSize = 100, 3 << 10, 33 << 10
+const (
+	tinySize  = 100
+	valueSize = 3 << 10
+	blockSize = 33 << 10
+)
 
 // objectName has the form BUCKET/KEY.
 type objectName string

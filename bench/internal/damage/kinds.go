@@ -68,8 +68,10 @@ const (
 )
 
 var damageKinds = []damageKind{
-	{name: damageMissing,
-		apply: func(v *victim) error { return errors.Join(v.detachMounts(), os.RemoveAll(v.path)) }},
+	{
+		name:  damageMissing,
+		apply: func(v *victim) error { return errors.Join(v.detachMounts(), os.RemoveAll(v.path)) },
+	},
 	{name: "empty", obstacle: needsContent, apply: makeEmpty},
 	{name: "truncated", obstacle: needsBytes, apply: truncate},
 	{name: "flipped-bit", obstacle: needsBytes, apply: flipBit},
@@ -99,8 +101,12 @@ var damageKinds = []damageKind{
 	{name: damageReadOnlyStale, lossless: true, obstacle: needsMountedIndex, apply: withStaleIndex(makeReadOnly)},
 	{name: "live-zeroed-header", live: true, obstacle: needsRecords, apply: changeMiddleRecord(zeroHeader)},
 	{name: "live-truncated", live: true, obstacle: needsRecords, apply: truncate},
-	{name: "live-missing", live: true, obstacle: needsPackOrIndex,
-		apply: func(v *victim) error { return os.RemoveAll(v.path) }},
+	{
+		name:     "live-missing",
+		live:     true,
+		obstacle: needsPackOrIndex,
+		apply:    func(v *victim) error { return os.RemoveAll(v.path) },
+	},
 }
 
 func findDamageKind(name string) damageKind {
@@ -112,8 +118,12 @@ func findDamageKind(name string) damageKind {
 func (k damageKind) chooseVictim(machine, older string, s settings, paths []string) (v *victim, obstacle string) {
 	obstacle = "the node has no such file"
 	for _, path := range paths {
-		v = &victim{path: filepath.Join(machine, path), older: filepath.Join(older, path),
-			mounts: mountPoints(machine, s), disks: blockDisks(machine, s)}
+		v = &victim{
+			path:   filepath.Join(machine, path),
+			older:  filepath.Join(older, path),
+			mounts: mountPoints(machine, s),
+			disks:  blockDisks(machine, s),
+		}
 		if len(v.disks) == 0 {
 			v.disks = []string{filepath.Join(machine, "data", "blocks")}
 		}

@@ -16,7 +16,9 @@ const (
 	elementSize     = 16
 	branchPage      = 1
 
-	digestPrefix, rowPrefix, objectTable = 0x7f, 0x80, 1
+	digestPrefix = 0x7f
+	rowPrefix    = 0x80
+	objectTable  = 1
 )
 
 // leafPage is a leaf of the tree of records. Its offsets are from the start of the file.

@@ -88,8 +88,11 @@ func newSite(j job, s settings, useConfigFile bool) (*site, error) {
 			env = append(env, st.storageEnv(m)...)
 		}
 		m.Node = cluster.Options{Binary: j.Binary, Folder: j.Root, Env: env}.PrepareNode(cluster.NodeSpec{
-			Name: machineName(i), Zone: fmt.Sprint("zone", i+1),
-			S3: fmt.Sprint("127.0.0.1:", 4000+i), Peers: fmt.Sprint("127.0.0.1:", 5000+i)})
+			Name:  machineName(i),
+			Zone:  fmt.Sprint("zone", i+1),
+			S3:    fmt.Sprint("127.0.0.1:", 4000+i),
+			Peers: fmt.Sprint("127.0.0.1:", 5000+i),
+		})
 		m.DataDir = dataDir
 		st.machines, st.Nodes = append(st.machines, m), append(st.Nodes, m.Node)
 	}
@@ -149,7 +152,9 @@ func (m *machine) readLog() string {
 
 // start starts a stopped node as an operator would, by default with "granary server".
 func (m *machine) start(args ...string) error {
-	m.exits, m.refusal, m.status = 0, "", nil
+	m.exits = 0
+	m.refusal = ""
+	m.status = nil
 	if len(args) == 0 {
 		args = []string{"server"}
 	}

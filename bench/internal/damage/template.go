@@ -33,8 +33,11 @@ const olderState = "older"
 
 func newTemplate(parent string, nodes int, s settings) template {
 	name := fmt.Sprintf("template-%d-%s-%s", nodes, s.value(dimEncryption), s.value(dimDisks))
-	return template{Dir: filepath.Join(parent, name), Nodes: nodes,
-		Settings: settings{dimEncryption: s[dimEncryption], dimDisks: s[dimDisks]}}
+	return template{
+		Dir:      filepath.Join(parent, name),
+		Nodes:    nodes,
+		Settings: settings{dimEncryption: s[dimEncryption], dimDisks: s[dimDisks]},
+	}
 }
 
 func (t template) machineDir(state string, index int) string {

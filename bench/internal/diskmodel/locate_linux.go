@@ -14,7 +14,11 @@ import (
 //
 // Source: FS_IOC_FIEMAP, in Linux's Documentation/filesystems/fiemap.rst.
 func LocateFile(path string, start, end int64) (ranges []Range, err error) {
-	const fiemap, flagUnknown, flagInline = 0xc020660b, 0x2, 0x200
+	const (
+		fiemap      = 0xc020660b
+		flagUnknown = 0x2
+		flagInline  = 0x200
+	)
 	for start < end {
 		var query struct {
 			start, length         int64
@@ -24,7 +28,9 @@ func LocateFile(path string, start, end int64) (ranges []Range, err error) {
 				flags, _, _, _                  uint32
 			}
 		}
-		query.start, query.length, query.capacity = start, end-start, uint32(len(query.extents))
+		query.start = start
+		query.length = end - start
+		query.capacity = uint32(len(query.extents))
 		if err := callIoctl(path, fiemap, unsafe.Pointer(&query)); err != nil {
 			return nil, fmt.Errorf("list the extents of %s: %w", path, err)
 		}
@@ -46,7 +52,12 @@ func LocateFile(path string, start, end int64) (ranges []Range, err error) {
 //
 // Source: ioctl_getfsmap(2).
 func (d *Disk) LocateFreeSpace() (ranges []Range, err error) {
-	const getfsmap, flagSpecialOwner, flagLast, ownerFree = 0xc0c0583b, 0x10, 0x20, 1
+	const (
+		getfsmap         = 0xc0c0583b
+		flagSpecialOwner = 0x10
+		flagLast         = 0x20
+		ownerFree        = 1
+	)
 	type record struct {
 		device, flags                            uint32
 		physical, owner, offset, length, _, _, _ uint64

@@ -15,7 +15,12 @@ import (
 )
 
 // Names of the files that Serve provides.
-const deviceName, countersName, delaysName, faultName = "disk", "counters", "delays", "fault"
+const (
+	deviceName   = "disk"
+	countersName = "counters"
+	delaysName   = "delays"
+	faultName    = "fault"
+)
 
 // Serve mounts a FUSE file system on dir, and returns when that is unmounted. Its file "disk" has the content of
 // image and the timing of the model, and "counters" has the Counters as JSON. All delays are multiplied by slowdown.
@@ -37,14 +42,20 @@ func Serve(image, dir string, slowdown int) error {
 	root := &fs.Inode{}
 	server, err := fs.Mount(dir, root, &fs.Options{
 		// Without asynchronous direct I/O, the loop device would send one request at a time.
-		MountOptions: fuse.MountOptions{DirectMountStrict: true, MaxWrite: 1 << 20, DisableXAttrs: true,
-			DisableSplice: true, ExtraCapabilities: fuse.CAP_ASYNC_DIO},
+		MountOptions: fuse.MountOptions{
+			DirectMountStrict: true,
+			MaxWrite:          1 << 20,
+			DisableXAttrs:     true,
+			DisableSplice:     true,
+			ExtraCapabilities: fuse.CAP_ASYNC_DIO,
+		},
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(deviceName, root.NewPersistentInode(ctx, device, fs.StableAttr{}), false)
 			root.AddChild(countersName, root.NewPersistentInode(ctx, &countersFile{of: device}, fs.StableAttr{}), false)
 			root.AddChild(delaysName, root.NewPersistentInode(ctx, &delaysFile{of: device}, fs.StableAttr{}), false)
 			root.AddChild(faultName, root.NewPersistentInode(ctx, &faultFile{of: device}, fs.StableAttr{}), false)
-		}})
+		},
+	})
 	if err != nil {
 		return err
 	}

@@ -77,8 +77,14 @@ func (s *Server) writeConfig(o Options, owner *user.User) error {
 		return err
 	}
 	port := func(address string) string { return address[strings.LastIndex(address, ":")+1:] }
-	values := map[string]string{"FOLDER": s.Folder, "USER": owner.Username, "GROUP": group.Name,
-		"IMAP": port(s.IMAP), "IMAPS": port(s.IMAPS), "LMTP": port(s.LMTP)}
+	values := map[string]string{
+		"FOLDER": s.Folder,
+		"USER":   owner.Username,
+		"GROUP":  group.Name,
+		"IMAP":   port(s.IMAP),
+		"IMAPS":  port(s.IMAPS),
+		"LMTP":   port(s.LMTP),
+	}
 	text := os.Expand(configTemplate, func(name string) string { return values[name] }) + o.Settings + "\n"
 	var users []byte
 	for address, password := range o.Users {

@@ -58,8 +58,14 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{IMAP: ports[0], IMAPS: ports[1], LMTP: ports[2], Folder: folder,
-		Cert: filepath.Join(folder, "cert.pem"), Key: filepath.Join(folder, "key.pem")}
+	s := &Server{
+		IMAP:   ports[0],
+		IMAPS:  ports[1],
+		LMTP:   ports[2],
+		Folder: folder,
+		Cert:   filepath.Join(folder, "cert.pem"),
+		Key:    filepath.Join(folder, "key.pem"),
+	}
 	if err := s.startMaster(ctx, o); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "dovecot.log")) // may not exist yet
 		return nil, errors.Join(fmt.Errorf("start of Dovecot: %w\n%s", err, log), s.Close())
@@ -76,7 +82,9 @@ func (s *Server) startMaster(ctx context.Context, o Options) error {
 		return err
 	}
 	s.master = exec.Command(Binary, "-F", "-c", filepath.Join(s.Folder, "dovecot.conf"))
-	s.master.Dir, s.master.Stderr, s.master.SysProcAttr = s.Folder, os.Stderr, cluster.DieWithParent()
+	s.master.Dir = s.Folder
+	s.master.Stderr = os.Stderr
+	s.master.SysProcAttr = cluster.DieWithParent()
 	s.master.Env = []string{"TZ=UTC"}
 	if os.Getuid() == 0 {
 		if s.master.SysProcAttr.Credential, err = chownDir(s.Folder, owner); err != nil {

@@ -150,8 +150,15 @@ func (c *mixedCluster) verifyCodedObjects(ctx context.Context) error {
 // appendToItem appends the name of each node to a K2V item. The write uses a causality token from another node.
 func (c *mixedCluster) appendToItem(ctx context.Context) error {
 	clientOf := func(n *cluster.Node) *k2v.Client {
-		return &k2v.Client{HTTP: http.DefaultClient, Endpoint: "http://" + n.K2V, Bucket: minioBucket, Now: time.Now,
-			Region: cluster.Region, Key: auth.KeyID(c.Key.ID), Secret: auth.Secret(c.Key.Secret)}
+		return &k2v.Client{
+			HTTP:     http.DefaultClient,
+			Endpoint: "http://" + n.K2V,
+			Bucket:   minioBucket,
+			Now:      time.Now,
+			Region:   cluster.Region,
+			Key:      auth.KeyID(c.Key.ID),
+			Secret:   auth.Secret(c.Key.Secret),
+		}
 	}
 	for i, writer := range c.Nodes {
 		reader := c.Nodes[(i+1)%len(c.Nodes)]

@@ -79,8 +79,16 @@ func checkInvalidRequests(ctx context.Context, s *testEnv, c *cluster.Cluster) {
 }
 
 func newVictimPut(c *cluster.Cluster) *rawRequest {
-	return &rawRequest{method: http.MethodPut, path: "/" + badBucket + "/" + victimKey, query: url.Values{},
-		header: map[string]string{}, body: "hello", at: time.Now(), key: c.Key, host: c.Nodes[0].S3}
+	return &rawRequest{
+		method: http.MethodPut,
+		path:   "/" + badBucket + "/" + victimKey,
+		query:  url.Values{},
+		header: map[string]string{},
+		body:   "hello",
+		at:     time.Now(),
+		key:    c.Key,
+		host:   c.Nodes[0].S3,
+	}
 }
 
 // makePresignedGet turns a request into a presigned GET.
@@ -90,90 +98,223 @@ func makePresignedGet(r *rawRequest, valid time.Duration) {
 }
 
 var invalidRequestCases = []invalidRequestCase{
-	{name: "wrong secret", beforeSign: func(r *rawRequest) { r.key.Secret += "x" }, wantCode: "SignatureDoesNotMatch",
-		wantStatus: 403},
-	{name: "changed signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403, afterSign: func(r *rawRequest) {
-		a := r.header["authorization"]
-		last := "0"
-		if strings.HasSuffix(a, "0") {
-			last = "1"
-		}
-		r.header["authorization"] = a[:len(a)-1] + last
-	}},
-	{name: "unknown key id", beforeSign: func(r *rawRequest) { r.key.ID = "GKnobody" }, wantCode: "InvalidAccessKeyId",
-		wantStatus: 403},
-	{name: "no signature", afterSign: func(r *rawRequest) { delete(r.header, "authorization") },
-		wantCode: "AccessDenied", wantStatus: 403},
-	{name: "malformed authorization", wantCode: "AuthorizationHeaderMalformed", wantStatus: 400,
-		afterSign: func(r *rawRequest) { r.header["authorization"] = "AWS4-HMAC-SHA256 Credential=x" }},
-	{name: "clock 20 minutes behind", wantCode: "RequestTimeTooSkewed", wantStatus: 403,
-		beforeSign: func(r *rawRequest) { r.at = r.at.Add(-20 * time.Minute) }},
-	{name: "clock 20 minutes ahead", wantCode: "RequestTimeTooSkewed", wantStatus: 403,
-		beforeSign: func(r *rawRequest) { r.at = r.at.Add(20 * time.Minute) }},
-	{name: "presigned URL that has expired", wantCode: "AccessDenied", wantStatus: 403,
+	{
+		name:       "wrong secret",
+		beforeSign: func(r *rawRequest) { r.key.Secret += "x" },
+		wantCode:   "SignatureDoesNotMatch",
+		wantStatus: 403,
+	},
+	{
+		name:       "changed signature",
+		wantCode:   "SignatureDoesNotMatch",
+		wantStatus: 403,
+		afterSign: func(r *rawRequest) {
+			a := r.header["authorization"]
+			last := "0"
+			if strings.HasSuffix(a, "0") {
+				last = "1"
+			}
+			r.header["authorization"] = a[:len(a)-1] + last
+		},
+	},
+	{
+		name:       "unknown key id",
+		beforeSign: func(r *rawRequest) { r.key.ID = "GKnobody" },
+		wantCode:   "InvalidAccessKeyId",
+		wantStatus: 403,
+	},
+	{
+		name:       "no signature",
+		afterSign:  func(r *rawRequest) { delete(r.header, "authorization") },
+		wantCode:   "AccessDenied",
+		wantStatus: 403,
+	},
+	{
+		name:       "malformed authorization",
+		wantCode:   "AuthorizationHeaderMalformed",
+		wantStatus: 400,
+		afterSign:  func(r *rawRequest) { r.header["authorization"] = "AWS4-HMAC-SHA256 Credential=x" },
+	},
+	{
+		name:       "clock 20 minutes behind",
+		wantCode:   "RequestTimeTooSkewed",
+		wantStatus: 403,
+		beforeSign: func(r *rawRequest) { r.at = r.at.Add(-20 * time.Minute) },
+	},
+	{
+		name:       "clock 20 minutes ahead",
+		wantCode:   "RequestTimeTooSkewed",
+		wantStatus: 403,
+		beforeSign: func(r *rawRequest) { r.at = r.at.Add(20 * time.Minute) },
+	},
+	{
+		name:       "presigned URL that has expired",
+		wantCode:   "AccessDenied",
+		wantStatus: 403,
 		beforeSign: func(r *rawRequest) {
 			r.at = r.at.Add(-2 * time.Minute)
 			makePresignedGet(r, time.Minute)
-		}},
-	{name: "presigned URL that was changed", wantCode: "SignatureDoesNotMatch", wantStatus: 403,
+		},
+	},
+	{
+		name:       "presigned URL that was changed",
+		wantCode:   "SignatureDoesNotMatch",
+		wantStatus: 403,
 		beforeSign: func(r *rawRequest) {
 			makePresignedGet(r, time.Minute)
 			r.query.Set("X-Amz-Expires", "600")
-		}},
-	{name: "body other than its hash", wantCode: "XAmzContentSHA256Mismatch", wantStatus: 400,
-		afterSign: func(r *rawRequest) { r.body = "jello" }},
-	{name: "wrong Content-MD5", wantCode: "BadDigest", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.header["content-md5"] = "1B2M2Y8AsgTpgAmY7PhCfg==" }},
-	{name: "malformed Content-MD5", wantCode: "InvalidDigest", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.header["content-md5"] = "nonsense" }},
-	{name: "wrong CRC32", wantCode: "BadDigest", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.header["x-amz-checksum-crc32"] = "AAAAAA==" }},
-	{name: "wrong chunk signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403,
+		},
+	},
+	{
+		name:       "body other than its hash",
+		wantCode:   "XAmzContentSHA256Mismatch",
+		wantStatus: 400,
+		afterSign:  func(r *rawRequest) { r.body = "jello" },
+	},
+	{
+		name:       "wrong Content-MD5",
+		wantCode:   "BadDigest",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.header["content-md5"] = "1B2M2Y8AsgTpgAmY7PhCfg==" },
+	},
+	{
+		name:       "malformed Content-MD5",
+		wantCode:   "InvalidDigest",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.header["content-md5"] = "nonsense" },
+	},
+	{
+		name:       "wrong CRC32",
+		wantCode:   "BadDigest",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.header["x-amz-checksum-crc32"] = "AAAAAA==" },
+	},
+	{
+		name:       "wrong chunk signature",
+		wantCode:   "SignatureDoesNotMatch",
+		wantStatus: 403,
 		beforeSign: func(r *rawRequest) {
 			r.payloadHash, r.header["x-amz-decoded-content-length"] = signedChunks, "5"
 			no := strings.Repeat("0", 64)
 			r.body = "5;chunk-signature=" + no + "\r\nhello\r\n0;chunk-signature=" + no + "\r\n\r\n"
-		}},
-	{name: "truncated body", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *rawRequest) {
-		r.payloadHash, r.length, r.closeEarly = unsignedPayload, 1000, true
-	}},
-	{name: "truncated chunks", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *rawRequest) {
-		r.payloadHash, r.header["x-amz-decoded-content-length"] = "STREAMING-UNSIGNED-PAYLOAD-TRAILER", "5"
-		r.body, r.length, r.closeEarly = "5\r\nhel", 100, true
-	}},
-	{name: "malformed XML", wantCode: "MalformedXML", wantStatus: 400, beforeSign: func(r *rawRequest) {
-		r.method, r.path, r.body = http.MethodPost, "/"+badBucket, "<Delete><Object>"
-		r.query.Set("delete", "")
-		r.header["content-md5"] = md5Base64(r.body)
-	}},
-	{name: "oversized metadata", wantCode: "MetadataTooLarge", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.header["x-amz-meta-long"] = strings.Repeat("m", 3000) }},
-	{name: "headers over the bound of S3", wantCode: "RequestHeaderSectionTooLarge", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.header["cookie"] = strings.Repeat("c", 34_000) }},
-	{name: "headers over the bound of the socket", wantStatus: 431,
-		beforeSign: func(r *rawRequest) { r.header["cookie"] = strings.Repeat("c", 200_000) }},
-	{name: "header that is not implemented", wantCode: "NotImplemented", wantStatus: 501,
-		beforeSign: func(r *rawRequest) { r.header["x-amz-server-side-encryption"] = "AES256" }},
-	{name: "sub-resource that is not implemented", wantCode: "NotImplemented", wantStatus: 501,
-		beforeSign: func(r *rawRequest) { r.query.Set("renameObject", "") }},
-	{name: "key of 1,025 bytes", wantCode: "KeyTooLongError", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.path = "/" + badBucket + "/" + strings.Repeat("k", 1025) }},
-	{name: "key of invalid UTF-8", wantCode: "InvalidURI", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { r.path += "%FF%FE" }},
-	{name: "part number 0", wantCode: "InvalidArgument", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { setPartNumber(r, "0") }},
-	{name: "part number 10,001", wantCode: "InvalidArgument", wantStatus: 400,
-		beforeSign: func(r *rawRequest) { setPartNumber(r, "10001") }},
-	{name: "unknown upload", wantCode: "NoSuchUpload", wantStatus: 404,
-		beforeSign: func(r *rawRequest) { setPartNumber(r, "1") }},
-	{name: "bucket that does not exist", wantCode: "NoSuchBucket", wantStatus: 404,
-		beforeSign: func(r *rawRequest) { r.path = "/no-such-bucket/key" }},
-	{name: "bucket name with capitals", wantCode: "InvalidBucketName", wantStatus: 400,
-		beforeSign: asCreateBucket("Capitals")},
-	{name: "bucket name of two letters", wantCode: "InvalidBucketName", wantStatus: 400,
-		beforeSign: asCreateBucket("ab")},
-	{name: "bucket name like an address", wantCode: "InvalidBucketName", wantStatus: 400,
-		beforeSign: asCreateBucket("192.168.0.1")},
+		},
+	},
+	{
+		name:       "truncated body",
+		wantCode:   "IncompleteBody",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) {
+			r.payloadHash = unsignedPayload
+			r.length = 1000
+			r.closeEarly = true
+		},
+	},
+	{
+		name:       "truncated chunks",
+		wantCode:   "IncompleteBody",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) {
+			r.payloadHash, r.header["x-amz-decoded-content-length"] = "STREAMING-UNSIGNED-PAYLOAD-TRAILER", "5"
+			r.body = "5\r\nhel"
+			r.length = 100
+			r.closeEarly = true
+		},
+	},
+	{
+		name:       "malformed XML",
+		wantCode:   "MalformedXML",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) {
+			r.method = http.MethodPost
+			r.path = "/" + badBucket
+			r.body = "<Delete><Object>"
+			r.query.Set("delete", "")
+			r.header["content-md5"] = md5Base64(r.body)
+		},
+	},
+	{
+		name:       "oversized metadata",
+		wantCode:   "MetadataTooLarge",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.header["x-amz-meta-long"] = strings.Repeat("m", 3000) },
+	},
+	{
+		name:       "headers over the bound of S3",
+		wantCode:   "RequestHeaderSectionTooLarge",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.header["cookie"] = strings.Repeat("c", 34_000) },
+	},
+	{
+		name:       "headers over the bound of the socket",
+		wantStatus: 431,
+		beforeSign: func(r *rawRequest) { r.header["cookie"] = strings.Repeat("c", 200_000) },
+	},
+	{
+		name:       "header that is not implemented",
+		wantCode:   "NotImplemented",
+		wantStatus: 501,
+		beforeSign: func(r *rawRequest) { r.header["x-amz-server-side-encryption"] = "AES256" },
+	},
+	{
+		name:       "sub-resource that is not implemented",
+		wantCode:   "NotImplemented",
+		wantStatus: 501,
+		beforeSign: func(r *rawRequest) { r.query.Set("renameObject", "") },
+	},
+	{
+		name:       "key of 1,025 bytes",
+		wantCode:   "KeyTooLongError",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.path = "/" + badBucket + "/" + strings.Repeat("k", 1025) },
+	},
+	{
+		name:       "key of invalid UTF-8",
+		wantCode:   "InvalidURI",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { r.path += "%FF%FE" },
+	},
+	{
+		name:       "part number 0",
+		wantCode:   "InvalidArgument",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { setPartNumber(r, "0") },
+	},
+	{
+		name:       "part number 10,001",
+		wantCode:   "InvalidArgument",
+		wantStatus: 400,
+		beforeSign: func(r *rawRequest) { setPartNumber(r, "10001") },
+	},
+	{
+		name:       "unknown upload",
+		wantCode:   "NoSuchUpload",
+		wantStatus: 404,
+		beforeSign: func(r *rawRequest) { setPartNumber(r, "1") },
+	},
+	{
+		name:       "bucket that does not exist",
+		wantCode:   "NoSuchBucket",
+		wantStatus: 404,
+		beforeSign: func(r *rawRequest) { r.path = "/no-such-bucket/key" },
+	},
+	{
+		name:       "bucket name with capitals",
+		wantCode:   "InvalidBucketName",
+		wantStatus: 400,
+		beforeSign: asCreateBucket("Capitals"),
+	},
+	{
+		name:       "bucket name of two letters",
+		wantCode:   "InvalidBucketName",
+		wantStatus: 400,
+		beforeSign: asCreateBucket("ab"),
+	},
+	{
+		name:       "bucket name like an address",
+		wantCode:   "InvalidBucketName",
+		wantStatus: 400,
+		beforeSign: asCreateBucket("192.168.0.1"),
+	},
 }
 
 func asCreateBucket(name string) func(*rawRequest) {

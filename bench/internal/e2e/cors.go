@@ -18,9 +18,14 @@ import (
 // checkCORS sets CORS rules and sends the requests that a browser would send for a page from another origin.
 func checkCORS(ctx context.Context, client *minio.Core) error {
 	const origin = "https://app.example"
-	rules := []cors.Rule{{ID: "app", AllowedOrigin: []string{"https://*.example"},
-		AllowedMethod: []string{"GET", "PUT"}, AllowedHeader: []string{"*"}, ExposeHeader: []string{"ETag"},
-		MaxAgeSeconds: 60}}
+	rules := []cors.Rule{{
+		ID:            "app",
+		AllowedOrigin: []string{"https://*.example"},
+		AllowedMethod: []string{"GET", "PUT"},
+		AllowedHeader: []string{"*"},
+		ExposeHeader:  []string{"ETag"},
+		MaxAgeSeconds: 60,
+	}}
 	if err := client.SetBucketCors(ctx, minioBucket, cors.NewConfig(rules)); err != nil {
 		return fmt.Errorf("set: %w", err)
 	}

@@ -19,8 +19,11 @@ func runErasureScenario(ctx context.Context, s *testEnv) {
 	var c *cluster.Cluster
 	var clients []*minio.Core
 	if !s.runStep("three nodes serve", func() (err error) {
-		c, err = cluster.StartThreeNodes(ctx, cluster.Options{Binary: s.binary,
-			Folder: filepath.Join(s.folder, "erasure"), Env: []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m"}})
+		c, err = cluster.StartThreeNodes(ctx, cluster.Options{
+			Binary: s.binary,
+			Folder: filepath.Join(s.folder, "erasure"),
+			Env:    []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m"},
+		})
 		return err
 	}) {
 		return

@@ -29,9 +29,11 @@ func runExpiryScenario(ctx context.Context, s *testEnv) {
 	var c *cluster.Cluster
 	var core *minio.Core
 	started := s.runStep("a --dev store starts with a short lifecycle day", func() (err error) {
-		c, _, err = cluster.StartDev(ctx, cluster.Options{Binary: s.binary,
+		c, _, err = cluster.StartDev(ctx, cluster.Options{
+			Binary: s.binary,
 			Folder: filepath.Join(s.folder, "expiry"),
-			Env:    []string{"GRANARY_DEV_LIFECYCLE_DAY=" + lifecycleDay.String()}})
+			Env:    []string{"GRANARY_DEV_LIFECYCLE_DAY=" + lifecycleDay.String()},
+		})
 		if err == nil {
 			core, err = c.S3Client(0)
 		}
@@ -70,12 +72,20 @@ func checkRetentionEnds(ctx context.Context, client *minio.Client) error {
 }
 
 func checkObjectExpires(ctx context.Context, client *minio.Client) error {
-	const bucket, expiring, kept = "expiring", "log/today", "photo"
+	const (
+		bucket   = "expiring"
+		expiring = "log/today"
+		kept     = "photo"
+	)
 	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
-	rule := lifecycle.Rule{ID: "logs", Status: "Enabled", RuleFilter: lifecycle.Filter{Prefix: "log/"},
-		Expiration: lifecycle.Expiration{Days: 1}}
+	rule := lifecycle.Rule{
+		ID:         "logs",
+		Status:     "Enabled",
+		RuleFilter: lifecycle.Filter{Prefix: "log/"},
+		Expiration: lifecycle.Expiration{Days: 1},
+	}
 	err := client.SetBucketLifecycle(ctx, bucket, &lifecycle.Configuration{Rules: []lifecycle.Rule{rule}})
 	if err != nil {
 		return err

@@ -159,7 +159,10 @@ func (m member) whileMounted(ctx context.Context, command, name string, f func()
 	defer cancel()
 	var log bytes.Buffer
 	cmd := exec.CommandContext(ctx, m.program, strings.Fields(command)[1:]...)
-	cmd.Env, cmd.Dir, cmd.Stderr, cmd.WaitDelay = m.env, m.folder, &log, time.Minute
+	cmd.Env = m.env
+	cmd.Dir = m.folder
+	cmd.Stderr = &log
+	cmd.WaitDelay = time.Minute
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // rclone unmounts before it exits
 	if err := cmd.Start(); err != nil {
 		return err

@@ -17,13 +17,20 @@ import (
 // runLimitScenario checks that a configured upload limit is enforced and reported.
 func runLimitScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Bandwidth limits")
-	const bucket, size, bytesPerSecond = "limited", 4 << 20, 2_000_000
+	const (
+		bucket         = "limited"
+		size           = 4 << 20
+		bytesPerSecond = 2_000_000
+	)
 	var c *cluster.Cluster
 	var client *minio.Core
 	started := s.runStep("three nodes start with an upload limit and a timetable for downloads", func() (err error) {
-		c, err = cluster.StartThreeNodes(ctx, cluster.Options{Binary: s.binary,
-			Folder: filepath.Join(s.folder, "limit"), Env: []string{"GRANARY_PEERS_UPLOAD_LIMIT=16Mbit/s",
-				"GRANARY_PEERS_DOWNLOAD_LIMIT=08:00,50Mbit/s 23:00,off"}})
+		c, err = cluster.StartThreeNodes(ctx, cluster.Options{
+			Binary: s.binary,
+			Folder: filepath.Join(s.folder, "limit"),
+			Env: []string{"GRANARY_PEERS_UPLOAD_LIMIT=16Mbit/s",
+				"GRANARY_PEERS_DOWNLOAD_LIMIT=08:00,50Mbit/s 23:00,off"},
+		})
 		if err == nil {
 			client, err = c.S3Client(0)
 		}

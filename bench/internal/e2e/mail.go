@@ -99,11 +99,16 @@ func (c *mailCluster) startNodes(ctx context.Context, binary string) error {
 	if err != nil {
 		return err
 	}
-	c.imap, c.lmtp, c.web = ports[:3], ports[3:6], ports[6:]
+	c.imap = ports[:3]
+	c.lmtp = ports[3:6]
+	c.web = ports[6:]
 	node := func(i int) cluster.Options {
-		return cluster.Options{Binary: binary, Folder: c.folder,
+		return cluster.Options{
+			Binary: binary,
+			Folder: c.folder,
 			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + c.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + c.lmtp[i],
-				"GRANARY_WEB_LISTEN=" + c.web[i], "GRANARY_MAIL_HOST=localhost"}}
+				"GRANARY_WEB_LISTEN=" + c.web[i], "GRANARY_MAIL_HOST=localhost"},
+		}
 	}
 	if c.Cluster, err = cluster.StartFirstNode(ctx, node(0), 3); err != nil {
 		return err

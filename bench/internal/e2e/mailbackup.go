@@ -93,7 +93,9 @@ func checkSnapshotHasCheckpoint(dir string) error {
 // runWithInput runs a program with one line of standard input, and returns its output.
 func runWithInput(ctx context.Context, program string, env []string, line string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env, cmd.Stdin, cmd.SysProcAttr = env, strings.NewReader(line+"\n"), cluster.DieWithParent()
+	cmd.Env = env
+	cmd.Stdin = strings.NewReader(line + "\n")
+	cmd.SysProcAttr = cluster.DieWithParent()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, out)

@@ -50,8 +50,12 @@ type ownMachine struct {
 func runOwnMailScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Mail on the user's own machine")
 	folder := filepath.Join(s.folder, "mailown")
-	m := &ownMachine{mailCluster: &mailCluster{folder: filepath.Join(folder, "nodes")}, binary: s.binary, home: folder,
-		secrets: map[string][]byte{}}
+	m := &ownMachine{
+		mailCluster: &mailCluster{folder: filepath.Join(folder, "nodes")},
+		binary:      s.binary,
+		home:        folder,
+		secrets:     map[string][]byte{},
+	}
 	_ = s.runStep("the user creates an account with only a bucket and its key", func() error {
 		return m.createAccount(ctx)
 	}) && s.runStep("the cluster receives mail for it, and the user reads and sends through mail serve", func() error {
@@ -90,8 +94,15 @@ func (m *ownMachine) createAccount(ctx context.Context) error {
 	}
 	m.env = []string{"HOME=" + m.home, "AWS_ENDPOINT_URL=http://" + n.S3, "K2V_ENDPOINT=http://" + n.K2V,
 		"AWS_ACCESS_KEY_ID=" + key.ID, "AWS_SECRET_ACCESS_KEY=" + key.Secret}
-	m.items = k2v.Client{HTTP: http.DefaultClient, Endpoint: "http://" + n.K2V, Bucket: ownBucket, Now: time.Now,
-		Region: cluster.Region, Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret)}
+	m.items = k2v.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: "http://" + n.K2V,
+		Bucket:   ownBucket,
+		Now:      time.Now,
+		Region:   cluster.Region,
+		Key:      auth.KeyID(key.ID),
+		Secret:   auth.Secret(key.Secret),
+	}
 	out, err := runWithInput(ctx, m.binary, m.env, m.newSecret("password"), "mail", "init", mailUser,
 		"--bucket", ownBucket)
 	if err != nil {
@@ -108,7 +119,11 @@ func (m *ownMachine) derivePrivateKeys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	const profileKind, saltField, passwordsField = 0x91, 5, 6
+	const (
+		profileKind    = 0x91
+		saltField      = 5
+		passwordsField = 6
+	)
 	_, payload, err := codec.Open(item.Values[0], profileKind)
 	var profile map[int]any
 	if err := errors.Join(err, codec.Unmarshal(payload, &profile)); err != nil {
@@ -142,7 +157,9 @@ func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	m.server.Env, m.server.Stderr, m.server.SysProcAttr = m.env, log, cluster.DieWithParent()
+	m.server.Env = m.env
+	m.server.Stderr = log
+	m.server.SysProcAttr = cluster.DieWithParent()
 	out, err := m.server.StdoutPipe()
 	if err := errors.Join(err, m.server.Start()); err != nil {
 		return err
@@ -166,7 +183,9 @@ func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
 }
 
 func (m *ownMachine) changePassword(ctx context.Context) error {
-	old, next, file := string(m.secrets["password"]), m.newSecret("new password"), filepath.Join(m.home, "password")
+	old := string(m.secrets["password"])
+	next := m.newSecret("new password")
+	file := filepath.Join(m.home, "password")
 	if err := os.WriteFile(file, []byte(next), 0o600); err != nil {
 		return err
 	}

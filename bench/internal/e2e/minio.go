@@ -116,8 +116,10 @@ func checkObjectFeatures(ctx context.Context, client *minio.Core) error {
 	c := content.Content{ID: 4, Size: 2<<20 + 100}
 	all := c.Bytes()
 	put, err := client.PutObject(ctx, minioBucket, "details", bytes.NewReader(all), c.Size, "", "",
-		minio.PutObjectOptions{ContentType: "text/x-details",
-			UserMetadata: map[string]string{"Colour": "blue"}})
+		minio.PutObjectOptions{
+			ContentType:  "text/x-details",
+			UserMetadata: map[string]string{"Colour": "blue"},
+		})
 	if err != nil {
 		return fmt.Errorf("PUT: %w", err)
 	}

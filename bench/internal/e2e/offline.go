@@ -18,13 +18,19 @@ import (
 // other until the remaining nodes are declared lost.
 func runOfflineScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Offline reads")
-	const allowed, other, key = "photos", "documents", "a"
+	const (
+		allowed = "photos"
+		other   = "documents"
+		key     = "a"
+	)
 	content := strings.Repeat("content ", 100_000)
 	var c *cluster.Cluster
 	var client *minio.Core
 	started := s.runStep("three nodes store two buckets, of which one allows offline reads", func() (err error) {
-		c, err = cluster.StartThreeNodes(ctx, cluster.Options{Binary: s.binary,
-			Folder: filepath.Join(s.folder, "offline")})
+		c, err = cluster.StartThreeNodes(ctx, cluster.Options{
+			Binary: s.binary,
+			Folder: filepath.Join(s.folder, "offline"),
+		})
 		if err == nil {
 			client, err = c.S3Client(0)
 		}

@@ -26,7 +26,9 @@ func runSecondLossScenario(ctx context.Context, s *testEnv) {
 	}
 	defer c.Close()
 
-	intact, failing, straggler := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	intact := c.Nodes[0]
+	failing := c.Nodes[1]
+	straggler := c.Nodes[2]
 	awaitRecovery := func() error {
 		if err := awaitStatusText(ctx, intact, "loss of: any zone"); err != nil {
 			return err

@@ -86,8 +86,14 @@ func versionArgs(program string) []string {
 }
 
 func newToolSession(s *testEnv, c *cluster.Cluster, program, path string) (*toolSession, error) {
-	w := &toolSession{endpoint: c.Nodes[0].S3, key: c.Key, store: c, bucket: program + "-bucket", program: path,
-		folder: filepath.Join(s.folder, program)}
+	w := &toolSession{
+		endpoint: c.Nodes[0].S3,
+		key:      c.Key,
+		store:    c,
+		bucket:   program + "-bucket",
+		program:  path,
+		folder:   filepath.Join(s.folder, program),
+	}
 	w.env = append(c.Nodes[0].Env(), "HOME="+w.folder, "LC_ALL=C.UTF-8",
 		"AWS_ENDPOINT_URL=http://"+w.endpoint, "AWS_EC2_METADATA_DISABLED=true",
 		"AWS_ACCESS_KEY_ID="+c.Key.ID, "AWS_SECRET_ACCESS_KEY="+c.Key.Secret,
@@ -131,7 +137,10 @@ func (s *toolSession) runTool(ctx context.Context, args ...string) (string, erro
 func (s *toolSession) runProgram(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	var out, stderr bytes.Buffer
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = s.env, s.folder, &out, &stderr
+	cmd.Env = s.env
+	cmd.Dir = s.folder
+	cmd.Stdout = &out
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err,
 			lastBytes(stderr.String()+out.String(), 2000))

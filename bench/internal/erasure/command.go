@@ -118,7 +118,9 @@ func formatResults(stores []*store) (table string, missed error) {
 			slices.Sort(values)
 			medians = append(medians, values[len(values)/2])
 		}
-		copies, coded, target := medians[0], medians[1], ""
+		copies := medians[0]
+		coded := medians[1]
+		target := ""
 		if q.target > 0 {
 			target = fmt.Sprint("≤ ", q.target)
 			if copies == 0 || coded/copies > q.target {

@@ -97,8 +97,12 @@ func (s *store) measureRequests(ctx context.Context, firstID uint64, count int,
 	}
 	disk, sent, err := s.readByteCounts(ctx)
 	n := float64(count)
-	return costs{cpuMillis: report.Millis(after.CPU-before.CPU) / n, millis: report.Millis(took) / n,
-		diskMiB: float64(disk-diskBefore) / (1 << 20) / n, trafficMiB: float64(sent-sentBefore) / (1 << 20) / n}, err
+	return costs{
+		cpuMillis:  report.Millis(after.CPU-before.CPU) / n,
+		millis:     report.Millis(took) / n,
+		diskMiB:    float64(disk-diskBefore) / (1 << 20) / n,
+		trafficMiB: float64(sent-sentBefore) / (1 << 20) / n,
+	}, err
 }
 
 // readByteCounts returns the space that the file system has allocated to the nodes' object data, and the bytes

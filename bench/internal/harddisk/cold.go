@@ -32,8 +32,13 @@ const (
 func (t *trial) mountStoreOfTinyObjects(ctx context.Context) error {
 	return t.mountFilledDisk(ctx, fmt.Sprint(t.objects), func(ctx context.Context) error {
 		t.Logf("filling a store with %d objects", t.objects)
-		_, err := t.runFlawlessLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: fillClients,
-			count: t.objects, duration: unlimited})
+		_, err := t.runFlawlessLoad(ctx, load{
+			method:   "PUT",
+			size:     tinyObjectBytes,
+			clients:  fillClients,
+			count:    t.objects,
+			duration: unlimited,
+		})
 		return errors.Join(err, t.cluster.Stop(ctx))
 	})
 }
@@ -51,8 +56,14 @@ func (t *trial) measureColdStore(ctx context.Context) error {
 
 	counted, countErr := t.disk.ReadCounters()
 	used, usageErr := t.cluster.Usage()
-	o, err := t.runLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: t.clients, first: t.objects,
-		count: unlimited, duration: t.coldTime})
+	o, err := t.runLoad(ctx, load{
+		method:   "PUT",
+		size:     tinyObjectBytes,
+		clients:  t.clients,
+		first:    t.objects,
+		count:    unlimited,
+		duration: t.coldTime,
+	})
 	if err := errors.Join(countErr, usageErr, err); err != nil {
 		return err
 	}

@@ -22,7 +22,9 @@ import (
 )
 
 const (
-	blocksPerPhoto, photoBytes, photoClients = 4, 4 * block.SizeMax, 4
+	blocksPerPhoto = 4
+	photoBytes     = 4 * block.SizeMax
+	photoClients   = 4
 	// readableFile is the file on a generated image that lists the keys of the photos with valid blocks.
 	readableFile = "readable.txt"
 	// jobTimeout limits the wait for a background job on a generated store.
@@ -261,7 +263,9 @@ func (t *trial) measureUncachedPuts(ctx context.Context, s generatedStore, l loa
 		return err
 	}
 	defer t.memory.keepCached(ctx, t.metadataPath())()
-	l.clients, l.count, l.duration = clients, unlimited, t.putTime
+	l.clients = clients
+	l.count = unlimited
+	l.duration = t.putTime
 	return t.recordDiskWork(perPut, func() (int, error) {
 		o, err := t.runLoad(ctx, l)
 		succeeded := t.recordRequests(o)

@@ -52,8 +52,14 @@ func (t *trial) measureOutgrownStore(ctx context.Context) (err error) {
 		return err
 	}
 
-	o, err := t.runLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: outgrownClients, first: t.objects,
-		count: unlimited, duration: t.coldTime})
+	o, err := t.runLoad(ctx, load{
+		method:   "PUT",
+		size:     tinyObjectBytes,
+		clients:  outgrownClients,
+		first:    t.objects,
+		count:    unlimited,
+		duration: t.coldTime,
+	})
 	if err != nil {
 		return err
 	}
@@ -63,8 +69,10 @@ func (t *trial) measureOutgrownStore(ctx context.Context) (err error) {
 	t.recordPuts(o)
 
 	// A store can absorb the first PUTs in its log and its memory, at a rate that it cannot sustain.
-	late := outcomes{elapsed: o.elapsed - t.coldTime/3,
-		list: slices.DeleteFunc(o.list, func(r outcome) bool { return r.ended < t.coldTime/3 })}
+	late := outcomes{
+		elapsed: o.elapsed - t.coldTime/3,
+		list:    slices.DeleteFunc(o.list, func(r outcome) bool { return r.ended < t.coldTime/3 }),
+	}
 	t.Record("PUTs a second after the first third of the time", late.successRate())
 	t.Record("peak anonymous memory, MB", float64(t.memory.peakAnonymous.Load())/1e6)
 	return nil
@@ -72,8 +80,14 @@ func (t *trial) measureOutgrownStore(ctx context.Context) (err error) {
 
 // measureGetsWithColdAndFullCache measures GETs with random keys twice: soon after the start, and in the steady state.
 func (t *trial) measureGetsWithColdAndFullCache(ctx context.Context) error {
-	gets := load{method: "GET", size: tinyObjectBytes, clients: outgrownClients, count: t.objects, shuffled: true,
-		duration: t.coldTime / 3}
+	gets := load{
+		method:   "GET",
+		size:     tinyObjectBytes,
+		clients:  outgrownClients,
+		count:    t.objects,
+		shuffled: true,
+		duration: t.coldTime / 3,
+	}
 	if _, err := t.runLoad(ctx, gets); err != nil {
 		return err
 	}

@@ -117,8 +117,14 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 	for _, s := range objectSizes {
 		count := unlimited
 		for _, method := range []string{"PUT", "GET"} {
-			o, err := t.runFlawlessLoad(ctx, load{method: method, size: s.size, clients: s.clients, count: count,
-				duration: t.phaseTime, shuffled: method == "GET"})
+			o, err := t.runFlawlessLoad(ctx, load{
+				method:   method,
+				size:     s.size,
+				clients:  s.clients,
+				count:    count,
+				duration: t.phaseTime,
+				shuffled: method == "GET",
+			})
 			if err != nil {
 				return err
 			}
@@ -140,8 +146,13 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 
 // measureCrashRecovery kills the node after a series of small writes, and measures its start.
 func (t *trial) measureCrashRecovery(ctx context.Context) error {
-	_, err := t.runFlawlessLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: t.clients, count: unlimited,
-		duration: t.phaseTime})
+	_, err := t.runFlawlessLoad(ctx, load{
+		method:   "PUT",
+		size:     tinyObjectBytes,
+		clients:  t.clients,
+		count:    unlimited,
+		duration: t.phaseTime,
+	})
 	if err != nil {
 		return err
 	}
@@ -200,7 +211,10 @@ func (t *trial) measureSlowReplica(ctx context.Context) error {
 // loadThreeNodes sends small PUTs to a new cluster that has two nodes in folder, and one in thirdFolder.
 func (t *trial) loadThreeNodes(ctx context.Context, folder, thirdFolder string) (o outcomes, err error) {
 	two, third := t.options, t.options
-	two.Folder, two.LogFolder, third.Folder, third.LogFolder = folder, folder, thirdFolder, folder
+	two.Folder = folder
+	two.LogFolder = folder
+	third.Folder = thirdFolder
+	third.LogFolder = folder
 	if t.cluster, err = cluster.StartFirstNode(ctx, two, 3); err != nil {
 		return o, err
 	}
@@ -215,7 +229,12 @@ func (t *trial) loadThreeNodes(ctx context.Context, folder, thirdFolder string) 
 			return o, err
 		}
 	}
-	o, err = t.runLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: t.clients, count: unlimited,
-		duration: t.phaseTime})
+	o, err = t.runLoad(ctx, load{
+		method:   "PUT",
+		size:     tinyObjectBytes,
+		clients:  t.clients,
+		count:    unlimited,
+		duration: t.phaseTime,
+	})
 	return o, errors.Join(err, t.killNodes())
 }

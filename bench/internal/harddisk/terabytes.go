@@ -174,9 +174,14 @@ func deleteObjects(c *lights3.Conn, keys *[]string) error {
 	body := []byte("<Delete><Object><Key>" + strings.Join(*keys, "</Key></Object><Object><Key>") +
 		"</Key></Object></Delete>")
 	sum := md5.Sum(body)
-	answer, err := c.Send(lights3.Request{Method: "POST", Path: bucketPath, Query: "delete=", Body: body,
+	answer, err := c.Send(lights3.Request{
+		Method:  "POST",
+		Path:    bucketPath,
+		Query:   "delete=",
+		Body:    body,
 		Timeout: startTimeout, // the node keeps clients waiting by sending whitespace
-		Header:  "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n"})
+		Header:  "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n",
+	})
 	if err != nil {
 		return err
 	}

@@ -46,8 +46,14 @@ const (
 // newObjects returns a load that writes objects which the trial has not used yet.
 func (t *trial) newObjects(count, size, clients int) load {
 	t.objectsUsed += count
-	return load{method: "PUT", size: size, clients: clients, first: t.objectsUsed - count, count: count,
-		duration: unlimited}
+	return load{
+		method:   "PUT",
+		size:     size,
+		clients:  clients,
+		first:    t.objectsUsed - count,
+		count:    count,
+		duration: unlimited,
+	}
 }
 
 // transferLargeObject writes or reads one large object as a stream, and returns the rate in MB/s.
@@ -245,7 +251,9 @@ func (t *trial) replaceHalf(ctx context.Context, loads []load) error {
 	deletedBlocks := 0
 	for _, l := range loads {
 		deletion := l
-		deletion.method, deletion.shuffled, deletion.sample = "DELETE", true, l.count/2
+		deletion.method = "DELETE"
+		deletion.shuffled = true
+		deletion.sample = l.count / 2
 		_, deleteErr := t.runFlawlessLoad(ctx, deletion)
 		_, putErr := t.runFlawlessLoad(ctx, t.newObjects(deletion.sample, l.size, l.clients))
 		if err := errors.Join(deleteErr, putErr); err != nil {

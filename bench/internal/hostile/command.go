@@ -83,8 +83,11 @@ func Main(ctx context.Context, h *harness.Harness) error {
 
 // clusterOptions returns the options for a cluster in the given subdirectory.
 func (b *benchmark) clusterOptions(folder string) cluster.Options {
-	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, folder),
-		Env: []string{fmt.Sprint("GOMEMLIMIT=", memoryMax*9/10)}}
+	o := cluster.Options{
+		Binary: b.binary,
+		Folder: filepath.Join(b.harness.Dir, folder),
+		Env:    []string{fmt.Sprint("GOMEMLIMIT=", memoryMax*9/10)},
+	}
 	if b.connections > 0 {
 		o.Env = append(o.Env, fmt.Sprint("GRANARY_S3_MAX_CONNECTIONS=", b.connections))
 	}

@@ -67,8 +67,13 @@ type hostileGroup struct {
 // their traffic.
 func startHostileGroup(ctx context.Context, from [4]byte, clients []*hostileClient) *hostileGroup {
 	ctx, stop := context.WithCancel(ctx)
-	c := &hostileGroup{from: from, clients: clients, body: content.Content{ID: 2, Size: 1 << 20}.Bytes(), stop: stop,
-		done: make(chan struct{})}
+	c := &hostileGroup{
+		from:    from,
+		clients: clients,
+		body:    content.Content{ID: 2, Size: 1 << 20}.Bytes(),
+		stop:    stop,
+		done:    make(chan struct{}),
+	}
 	go c.run(ctx)
 	return c
 }
@@ -129,7 +134,9 @@ func (c *hostileClient) connect(from [4]byte) {
 		syscall.Close(fd)
 		return
 	}
-	c.fd, c.sent, c.gotResponse = fd, 0, false
+	c.fd = fd
+	c.sent = 0
+	c.gotResponse = false
 }
 
 // serviceClient performs one round of non-blocking reads and writes for client i, and reports whether its

@@ -44,8 +44,11 @@ func SlowMain(ctx context.Context, h *harness.Harness) error {
 
 // measureWithSlowClients measures the fast clients on a new node, beside slow clients of one kind.
 func (b *benchmark) measureWithSlowClients(ctx context.Context, kind slow.TrafficPattern, rate int) (err error) {
-	c, _, err := cluster.StartDev(ctx, cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir,
-		string(kind))})
+	c, _, err := cluster.StartDev(ctx, cluster.Options{
+		Binary: b.binary,
+		Folder: filepath.Join(b.harness.Dir,
+			string(kind)),
+	})
 	if err != nil {
 		return err
 	}

@@ -45,8 +45,10 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	}
 	var stores [2]*store
 	for i, count := range []int{fewUsers, *users} {
-		c, startErr := cluster.StartThreeNodes(ctx, cluster.Options{Binary: binary,
-			Folder: filepath.Join(h.Dir, fmt.Sprint("cluster", i+1))})
+		c, startErr := cluster.StartThreeNodes(ctx, cluster.Options{
+			Binary: binary,
+			Folder: filepath.Join(h.Dir, fmt.Sprint("cluster", i+1)),
+		})
 		if startErr != nil {
 			return startErr
 		}

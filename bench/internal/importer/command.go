@@ -69,8 +69,11 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		return err
 	}
 	m.web = ports[0]
-	if m.destinationCluster, _, err = cluster.StartDev(ctx, cluster.Options{Binary: granary, Folder: h.Dir,
-		Env: []string{"GRANARY_WEB_LISTEN=" + m.web}}); err != nil {
+	if m.destinationCluster, _, err = cluster.StartDev(ctx, cluster.Options{
+		Binary: granary,
+		Folder: h.Dir,
+		Env:    []string{"GRANARY_WEB_LISTEN=" + m.web},
+	}); err != nil {
 		return err
 	}
 	defer m.destinationCluster.Close()
@@ -127,7 +130,9 @@ func (ir *importRun) importCommand(ctx context.Context, args ...string) *exec.Cm
 		cmd.Args = append(cmd.Args, "--garage-admin", ir.garage.Admin, "--garage-k2v", "http://"+ir.garage.Nodes[0].K2V)
 		cmd.Env = append(cmd.Env, "GARAGE_ADMIN_TOKEN="+ir.garage.Token)
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(ir.sourceCluster.Key.Secret+"\n"), os.Stdout, os.Stderr
+	cmd.Stdin = strings.NewReader(ir.sourceCluster.Key.Secret + "\n")
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd
 }
 

@@ -86,17 +86,26 @@ func (ir *importRun) fillGarage(ctx context.Context) error {
 	// Each item gets two concurrent values, and each partition key has several pages of them.
 	var writes []k2v.BatchWrite
 	for n := range 2 * itemCount {
-		writes = append(writes, k2v.BatchWrite{PK: fmt.Sprint("é box/", n/2%3), SK: fmt.Sprint("a +", n/2),
-			Value: fmt.Append(nil, n)})
+		writes = append(writes, k2v.BatchWrite{
+			PK:    fmt.Sprint("é box/", n/2%3),
+			SK:    fmt.Sprint("a +", n/2),
+			Value: fmt.Append(nil, n),
+		})
 	}
 	return ir.k2vClient(node).InsertBatch(ctx, writes)
 }
 
 // k2vClient returns a client for the items of localBucket in either store, with Garage's access key.
 func (ir *importRun) k2vClient(n *cluster.Node) *k2v.Client {
-	return &k2v.Client{HTTP: http.DefaultClient, Endpoint: "http://" + n.K2V, Bucket: localBucket,
-		Region: cluster.Region, Key: auth.KeyID(ir.garage.Key.ID), Secret: auth.Secret(ir.garage.Key.Secret),
-		Now: time.Now}
+	return &k2v.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: "http://" + n.K2V,
+		Bucket:   localBucket,
+		Region:   cluster.Region,
+		Key:      auth.KeyID(ir.garage.Key.ID),
+		Secret:   auth.Secret(ir.garage.Key.Secret),
+		Now:      time.Now,
+	}
 }
 
 // checkItems compares the exports of both stores, as soon as the destination's index lists its partition keys.

@@ -73,8 +73,11 @@ func (ir *importRun) createBucket(ctx context.Context) error {
 func (ir *importRun) putObject(ctx context.Context, c *minio.Core, i int) error {
 	key, v := ir.objectAt(i)
 	_, err := c.Client.PutObject(ctx, bucket, key, v.Reader(), v.Size, minio.PutObjectOptions{
-		ContentType: "text/x", UserMetadata: map[string]string{"Number": fmt.Sprint(i)}, PartSize: 5 << 20,
-		DisableContentSha256: true})
+		ContentType:          "text/x",
+		UserMetadata:         map[string]string{"Number": fmt.Sprint(i)},
+		PartSize:             5 << 20,
+		DisableContentSha256: true,
+	})
 	return err
 }
 

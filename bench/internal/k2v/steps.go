@@ -54,9 +54,12 @@ func (b *benchmark) measureOperation(what string, clients, maxOps int, op func(k
 	slices.Sort(took)
 	count, name := float64(len(took)), fmt.Sprintf("%s, %s, %d", b.name, what, clients)
 	report.Trial{Results: b.results, Scenario: name, System: report.Current}.RecordAll(report.Values{
-		operations: count, cpuPerOperation: report.Millis(after.CPU-before.CPU) / count,
-		operationRate: count / all.Seconds(),
-		p50:           report.Millis(took[len(took)/2]), p99: report.Millis(took[len(took)*99/100])})
+		operations:      count,
+		cpuPerOperation: report.Millis(after.CPU-before.CPU) / count,
+		operationRate:   count / all.Seconds(),
+		p50:             report.Millis(took[len(took)/2]),
+		p99:             report.Millis(took[len(took)*99/100]),
+	})
 	return nil
 }
 

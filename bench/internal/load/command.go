@@ -32,10 +32,24 @@ type config struct {
 }
 
 var (
-	fullConfig = config{duration: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 2000, batches: 1000,
-		idle: 30 * time.Second, settle: 500 * time.Millisecond}
-	quickConfig = config{duration: 400 * time.Millisecond, bigOps: 2, deletes: 30, listedKeys: 1100, batches: 10,
-		idle: 2 * time.Second, settle: 100 * time.Millisecond}
+	fullConfig = config{
+		duration:   5 * time.Second,
+		bigOps:     32,
+		deletes:    200,
+		listedKeys: 2000,
+		batches:    1000,
+		idle:       30 * time.Second,
+		settle:     500 * time.Millisecond,
+	}
+	quickConfig = config{
+		duration:   400 * time.Millisecond,
+		bigOps:     2,
+		deletes:    30,
+		listedKeys: 1100,
+		batches:    10,
+		idle:       2 * time.Second,
+		settle:     100 * time.Millisecond,
+	}
 )
 
 // benchmark holds the options and results of one run.
@@ -59,8 +73,14 @@ type benchmark struct {
 
 // Main runs the load subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	b := &benchmark{config: fullConfig, harness: h, concurrency: []int{1, 16}, system: report.Current,
-		results: &report.Results{}, binaries: cluster.SelectionFlags(h.Flags, report.AllSystems, nil).Binaries}
+	b := &benchmark{
+		config:      fullConfig,
+		harness:     h,
+		concurrency: []int{1, 16},
+		system:      report.Current,
+		results:     &report.Results{},
+		binaries:    cluster.SelectionFlags(h.Flags, report.AllSystems, nil).Binaries,
+	}
 	quick := h.Flags.Bool("quick", false, "measure for about a minute only, with rough results")
 	h.ResultsFlag()
 	h.Flags.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")

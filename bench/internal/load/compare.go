@@ -35,8 +35,11 @@ func (b *benchmark) compareSystems(ctx context.Context, others []report.System, 
 		}
 	}
 	for _, other := range others {
-		overview := report.Overview{Title: workloadTitle, Others: []report.System{other},
-			Columns: []string{cpuPerOperation, p50}}
+		overview := report.Overview{
+			Title:   workloadTitle,
+			Others:  []report.System{other},
+			Columns: []string{cpuPerOperation, p50},
+		}
 		switch other {
 		case report.Before:
 			overview.Columns = append(overview.Columns, trafficPerOperation)

@@ -21,8 +21,14 @@ const workloadTitle = "nodes, operation, size, clients"
 // cpuTargets holds the target CPU time per operation on three nodes, in ms: half of what the best comparable
 // store needs.
 var cpuTargets = map[string]float64{
-	"PUT, 4 KiB": 1.6, "GET, 4 KiB": 0.45, "LIST, 1,000 keys": 17.5, "DELETE, 4 KiB": 0.3,
-	"PUT, 1 MiB": 9.5, "GET, 1 MiB": 0.5, "PUT, 64 MiB": 410, "GET, 64 MiB": 52,
+	"PUT, 4 KiB":       1.6,
+	"GET, 4 KiB":       0.45,
+	"LIST, 1,000 keys": 17.5,
+	"DELETE, 4 KiB":    0.3,
+	"PUT, 1 MiB":       9.5,
+	"GET, 1 MiB":       0.5,
+	"PUT, 64 MiB":      410,
+	"GET, 64 MiB":      52,
 }
 
 // notef records a result that is not part of the workload table, such as a memory size or a startup time.
@@ -43,7 +49,9 @@ func formatPage(r *report.Results, concurrency []int) string {
 		"durable: synced before they are acknowledged. The target is half of what the best comparable store needs\n" +
 		"on three nodes. Objects are random bytes, except for any source code, which is cut from a tar archive of\n" +
 		"the Go distribution.\n\n" +
-		r.FormatOverview(report.Overview{Title: workloadTitle, Targets: targets,
+		r.FormatOverview(report.Overview{
+			Title:   workloadTitle,
+			Targets: targets,
 			Columns: []string{operations, cpuPerOperation, operationRate, dataRate, p50, p99, failures},
 			Formats: map[string]string{operationRate: "%.1f", dataRate: "%.1f", p50: "%.2f", p99: "%.2f"},
 		}) + r.FormatNotes("")

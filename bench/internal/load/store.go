@@ -294,9 +294,14 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	}
 
 	count := float64(len(all))
-	values := report.Values{operations: count, failures: float64(len(errs)), operationRate: count / elapsed.Seconds(),
+	values := report.Values{
+		operations:      count,
+		failures:        float64(len(errs)),
+		operationRate:   count / elapsed.Seconds(),
 		cpuPerOperation: report.Millis(after.CPU-before.CPU) / count,
-		p50:             report.Millis(all[len(all)/2]), p99: report.Millis(all[len(all)*99/100])}
+		p50:             report.Millis(all[len(all)/2]),
+		p99:             report.Millis(all[len(all)*99/100]),
+	}
 	if c.bytes > 0 {
 		values[dataRate] = values[operationRate] * float64(c.bytes) / 1e6
 	}

@@ -40,8 +40,11 @@ type mailServer interface {
 
 // startSetup starts the server for the named setup.
 func (c config) startSetup(ctx context.Context, setup string, d *dovecot.Server) (mailServer, error) {
-	o := cluster.Options{Binary: c.granary, Folder: filepath.Join(c.folder, setup),
-		Env: []string{"GRANARY_MAIL_TLS_CERT=" + d.Cert, "GRANARY_MAIL_TLS_KEY=" + d.Key}}
+	o := cluster.Options{
+		Binary: c.granary,
+		Folder: filepath.Join(c.folder, setup),
+		Env:    []string{"GRANARY_MAIL_TLS_CERT=" + d.Cert, "GRANARY_MAIL_TLS_KEY=" + d.Key},
+	}
 	g := &granaryServer{}
 	var err error
 	switch setup {

@@ -33,8 +33,11 @@ type clients struct {
 // withClients runs f as the first task of new clients, whose run starts now. Until it returns, a webhook at the given
 // URL records events in the log.
 func withClients(target *cluster.Cluster, log check.EventLog, f func(c driver.Cluster, webhookURL string)) {
-	c := &clients{nodes: target.Nodes, start: time.Now(),
-		transport: &http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true}}
+	c := &clients{
+		nodes:     target.Nodes,
+		start:     time.Now(),
+		transport: &http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true},
+	}
 	defer c.transport.CloseIdleConnections()
 	webhook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.turn.Lock()
@@ -129,10 +132,21 @@ func (c *clients) newRequest(ctx context.Context, m driver.Message) (*http.Reque
 		return req, nil
 	}
 
-	signer := auth.Signer{Key: auth.KeyID(m.Key.ID), Secret: auth.Secret(m.Key.Secret), Region: driver.Region,
-		Service: string(m.API), PathTwice: m.API == driver.K2V}
-	signable := &auth.Request{Method: m.Method, Path: req.URL.EscapedPath(), Query: req.URL.RawQuery, Host: host,
-		Header: req.Header, ContentLength: req.ContentLength}
+	signer := auth.Signer{
+		Key:       auth.KeyID(m.Key.ID),
+		Secret:    auth.Secret(m.Key.Secret),
+		Region:    driver.Region,
+		Service:   string(m.API),
+		PathTwice: m.API == driver.K2V,
+	}
+	signable := &auth.Request{
+		Method:        m.Method,
+		Path:          req.URL.EscapedPath(),
+		Query:         req.URL.RawQuery,
+		Host:          host,
+		Header:        req.Header,
+		ContentLength: req.ContentLength,
+	}
 	_, err = signer.Sign(signable, time.Now(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	return req, err
 }

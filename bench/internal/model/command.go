@@ -80,8 +80,13 @@ func startCluster(ctx context.Context, options cluster.Options, nodes int) (*clu
 	}
 	var specs []cluster.NodeSpec
 	for i := range nodes {
-		specs = append(specs, cluster.NodeSpec{Name: fmt.Sprint("node", i), Zone: fmt.Sprint("zone", i),
-			S3: ports[3*i], K2V: ports[3*i+1], Peers: ports[3*i+2]})
+		specs = append(specs, cluster.NodeSpec{
+			Name:  fmt.Sprint("node", i),
+			Zone:  fmt.Sprint("zone", i),
+			S3:    ports[3*i],
+			K2V:   ports[3*i+1],
+			Peers: ports[3*i+2],
+		})
 	}
 	return cluster.StartFromSpecs(ctx, options, specs)
 }
@@ -127,14 +132,25 @@ type roundResult struct {
 // runRound draws the steps of a round, runs them and checks their history. The rounds alternate between sequential
 // and concurrent steps, and between the consistency levels.
 func runRound(c *cluster.Cluster, seed, number uint64) roundResult {
-	options := generator.Options{Steps: roundSteps, Span: roundSpan, RoundTrip: 5 * time.Millisecond,
-		Sequential: number%2 == 0, Prefix: fmt.Sprintf("round%d-", number), BlockSize: smallBlockSize}
+	options := generator.Options{
+		Steps:      roundSteps,
+		Span:       roundSpan,
+		RoundTrip:  5 * time.Millisecond,
+		Sequential: number%2 == 0,
+		Prefix:     fmt.Sprintf("round%d-", number),
+		BlockSize:  smallBlockSize,
+	}
 	if number%5 == 0 {
 		options.BlockSize = block.SizeMax
 	}
 	steps := generator.Draw(rand.New(rand.NewPCG(seed, number)), options)
-	history := &checker.History{Monotonic: number%3 == 0, Replicas: 3, Day: 24 * time.Hour, ClockError: time.Second,
-		Events: check.EventLog{}}
+	history := &checker.History{
+		Monotonic:  number%3 == 0,
+		Replicas:   3,
+		Day:        24 * time.Hour,
+		ClockError: time.Second,
+		Events:     check.EventLog{},
+	}
 
 	var unanswered error
 	withClients(c, history.Events, func(clients driver.Cluster, webhookURL string) {
@@ -146,8 +162,14 @@ func runRound(c *cluster.Cluster, seed, number uint64) roundResult {
 	})
 	checked := checker.Check(history)
 
-	t := tally{rounds: 1, steps: len(steps), operations: len(history.Ops), searches: checked.Searches,
-		undecided: checked.Undecided, violations: len(checked.Violations)}
+	t := tally{
+		rounds:     1,
+		steps:      len(steps),
+		operations: len(history.Ops),
+		searches:   checked.Searches,
+		undecided:  checked.Undecided,
+		violations: len(checked.Violations),
+	}
 	for _, op := range history.Ops {
 		if op.Outcome != checker.Answered {
 			t.unanswered++

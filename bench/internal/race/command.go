@@ -39,8 +39,11 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.KeepOnFailure = true
 	// Every process, including the CLI, writes its reports to this path followed by its process id.
 	reports := filepath.Join(h.Dir, "race-report")
-	options := cluster.Options{Binary: binary, Folder: h.Dir,
-		Env: []string{"GORACE=atexit_sleep_ms=0 log_path=" + reports}}
+	options := cluster.Options{
+		Binary: binary,
+		Folder: h.Dir,
+		Env:    []string{"GORACE=atexit_sleep_ms=0 log_path=" + reports},
+	}
 	err := exerciseCluster(ctx, options, *duration)
 	if err = errors.Join(err, printRaceReports(reports)); err != nil {
 		return err
@@ -122,7 +125,9 @@ func createBuckets(ctx context.Context, c *cluster.Cluster, webhook string) erro
 // restartNodesUnderLoad kills one node and stops another one, restarts each, and starts background jobs. It lets the
 // load run for pause before each step.
 func restartNodesUnderLoad(ctx context.Context, c *cluster.Cluster, pause time.Duration) error {
-	first, stopped, killed := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	first := c.Nodes[0]
+	stopped := c.Nodes[1]
+	killed := c.Nodes[2]
 	restart := func(n *cluster.Node) error { _, err := n.Restart(ctx); return err }
 	command := func(args ...string) error { _, err := first.RunCommand(ctx, args...); return err }
 	steps := []func() error{

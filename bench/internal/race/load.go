@@ -66,9 +66,15 @@ func startLoad(ctx context.Context, c *cluster.Cluster) (*clientLoad, error) {
 			return nil, err
 		}
 		l.s3 = append(l.s3, s3)
-		l.k2v = append(l.k2v, client.Client{HTTP: http.DefaultClient, Endpoint: "http://" + n.K2V,
-			Bucket: plainBucket, Region: cluster.Region, Key: auth.KeyID(c.Key.ID),
-			Secret: auth.Secret(c.Key.Secret), Now: time.Now})
+		l.k2v = append(l.k2v, client.Client{
+			HTTP:     http.DefaultClient,
+			Endpoint: "http://" + n.K2V,
+			Bucket:   plainBucket,
+			Region:   cluster.Region,
+			Key:      auth.KeyID(c.Key.ID),
+			Secret:   auth.Secret(c.Key.Secret),
+			Now:      time.Now,
+		})
 	}
 	ctx, l.stop = context.WithCancel(ctx)
 	for range workers {
@@ -93,8 +99,12 @@ func (l *clientLoad) runOperation(ctx context.Context, index int) {
 		defer cancel()
 	}
 	node, began := rand.IntN(len(l.s3)), time.Now()
-	err := operations[index].run(ctx, requestTarget{s3: l.s3[node], k2v: &l.k2v[node],
-		bucket: buckets[rand.IntN(len(buckets))], key: fmt.Sprint("key", rand.IntN(keysPerBucket))})
+	err := operations[index].run(ctx, requestTarget{
+		s3:     l.s3[node],
+		k2v:    &l.k2v[node],
+		bucket: buckets[rand.IntN(len(buckets))],
+		key:    fmt.Sprint("key", rand.IntN(keysPerBucket)),
+	})
 	l.mu.Lock()
 	switch o := &l.outcomes[index]; {
 	case err == nil:

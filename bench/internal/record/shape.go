@@ -13,14 +13,23 @@ import (
 // omittedHeaders lists headers that are omitted because they follow from the body, the connection or the
 // signature.
 var omittedHeaders = map[string]bool{
-	"Accept": true, "Accept-Encoding": true, "Accept-Language": true, "Authorization": true,
-	"Connection": true, "Content-Length": true, "Date": true, "User-Agent": true, "X-Amz-Date": true,
+	"Accept":          true,
+	"Accept-Encoding": true,
+	"Accept-Language": true,
+	"Authorization":   true,
+	"Connection":      true,
+	"Content-Length":  true,
+	"Date":            true,
+	"User-Agent":      true,
+	"X-Amz-Date":      true,
 }
 
 // redactedHeaders lists headers whose values are redacted because they identify the machine or the call.
 var redactedHeaders = map[string]bool{
-	"Amz-Sdk-Invocation-Id": true, "X-Amz-Security-Token": true, "X-Amz-User-Agent": true,
-	"X-Amzn-Trace-Id": true,
+	"Amz-Sdk-Invocation-Id": true,
+	"X-Amz-Security-Token":  true,
+	"X-Amz-User-Agent":      true,
+	"X-Amzn-Trace-Id":       true,
 }
 
 // redactedParams matches the query parameters that identify the time, the access key or an upload.

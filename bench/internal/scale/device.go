@@ -72,7 +72,11 @@ func findDevice(dir string) (device, error) {
 
 // readCounters reads the device's counters. Source: Documentation/block/stat.rst in Linux.
 func (d device) readCounters() (deviceCounters, error) {
-	const sectorsWrittenField, flushesField, sectorBytes = 6, 15, 512
+	const (
+		sectorsWrittenField = 6
+		flushesField        = 15
+		sectorBytes         = 512
+	)
 	raw, err := os.ReadFile(d.statFile)
 	if err != nil {
 		return deviceCounters{}, err

@@ -193,7 +193,9 @@ func (t *trial) measureDeletion(ctx context.Context, fillBytes float64) (peakByt
 	if err := sampleSize(); err != nil {
 		return 0, err
 	}
-	fullBytes, limit, interval := size, t.limit, 250*time.Millisecond
+	fullBytes := size
+	limit := t.limit
+	interval := 250 * time.Millisecond
 	switch t.System {
 	case report.Current:
 		limit = 0

@@ -57,36 +57,52 @@ const withClientsText = " with the default speed limits, while one client per no
 // scenarios lists the scenarios in the order in which they start. Those that wait come first, so that the others
 // can run meanwhile. The ratios to an earlier build are meant for one that kept small contents in its B-tree.
 var scenarios = []scenario{{
-	Name: "idle", Systems: allSystems, Measure: (*trial).measureIdle, Flags: []string{"idle", "idle-after"},
+	Name:    "idle",
+	Systems: allSystems,
+	Measure: (*trial).measureIdle,
+	Flags:   []string{"idle", "idle-after"},
 	Description: "Three zones without clients. Syncs are flushes of the device, and traffic includes IP headers.\n" +
 		"Wake-ups are the voluntary context switches of all threads. The earlier build is version 0.3.0.",
 	Targets: []report.Target{report.AtMost(idleWakeUps, 0.4).Times(report.Before),
 		report.AtMost(idleCPU, 0.6).Times(report.Before),
 		report.AtMost(idleSyncs, 120), report.AtMost(idleTraffic, 75)},
 }, {
-	Name: "idle-upload", Systems: bothBuilds, Measure: (*trial).measureIdleAfterUpload,
-	Flags: []string{"idle", "idle-after"},
+	Name:    "idle-upload",
+	Systems: bothBuilds,
+	Measure: (*trial).measureIdleAfterUpload,
+	Flags:   []string{"idle", "idle-after"},
 	Description: "Three zones in the minutes after uploads of 1 MiB, while the parallel connections are still open.\n" +
 		"The earlier build is version 0.5.0.",
 	Targets: []report.Target{report.AtMost(idleTraffic, 0.8).Times(report.Before)},
 }, {
-	Name: "idle-one", Systems: allSystems, Measure: (*trial).measureIdleSingle, Flags: []string{"idle", "idle-after"},
+	Name:        "idle-one",
+	Systems:     allSystems,
+	Measure:     (*trial).measureIdleSingle,
+	Flags:       []string{"idle", "idle-after"},
 	Description: "A single node without clients. The earlier build is version 0.3.0.",
 	Targets: []report.Target{report.AtMost(idleWakeUps, 0.25).Times(report.Before),
 		report.AtMost(idleCPU, 0.45).Times(report.Before)},
 }, {
-	Name: "free", Systems: bothBuilds, Measure: (*trial).measureFreeing, Flags: blockJobFlags,
+	Name:    "free",
+	Systems: bothBuilds,
+	Measure: (*trial).measureFreeing,
+	Flags:   blockJobFlags,
 	Description: "Three zones free the space of deleted objects. Freeing takes the time to release their references\n" +
 		"plus the time to remove their blocks from all replicas, without the waiting period before each.",
 	Targets: []report.Target{report.AtLeast("freeing"+perSecond, 30).Times(report.Before)},
 }, {
-	Name: "free-put", Systems: currentOnly, Measure: (*trial).measureFreeing, Flags: blockJobFlags,
+	Name:        "free-put",
+	Systems:     currentOnly,
+	Measure:     (*trial).measureFreeing,
+	Flags:       blockJobFlags,
 	Description: "Freeing space" + withClientsText,
 	Targets: []report.Target{report.AtMost("release"+putSlowdown, 1.25),
 		report.AtMost("removal"+putSlowdown, 1.25)},
 }, {
-	Name: "small", Systems: allSystems, Measure: (*trial).measureSmall,
-	Flags: []string{"small", "steps", "clients", "limit", "fill-limit", "purge"},
+	Name:    "small",
+	Systems: allSystems,
+	Measure: (*trial).measureSmall,
+	Flags:   []string{"small", "steps", "clients", "limit", "fill-limit", "purge"},
 	Description: "One node stores objects of 16 KiB, without periodic snapshots. They are deleted in the order of\n" +
 		"their keys, by four clients in batches of 1,000. Other systems than the current build stop deleting at\n" +
 		"the time limit, and their costs are per deleted object. With `-purge`, the current build takes a\n" +
@@ -99,33 +115,53 @@ var scenarios = []scenario{{
 		report.AtMost(deletionGrowth, 1.1), report.AtMost(purgedShare, 0.1),
 		report.AtMost(failedPuts, 0), report.AtMost(failedBatches, 0), report.AtMost(objectsLeft, 0)},
 }, {
-	Name: "catch-up", Systems: bothBuilds, Measure: (*trial).measureCatchUp, Flags: blockJobFlags,
+	Name:        "catch-up",
+	Systems:     bothBuilds,
+	Measure:     (*trial).measureCatchUp,
+	Flags:       blockJobFlags,
 	Description: "One of three zones returns and fetches the objects that it missed, timed from its first block.",
 	Targets:     []report.Target{report.AtLeast("catch-up"+perSecond, 4).Times(report.Before)},
 }, {
-	Name: "catch-up-put", Systems: currentOnly, Measure: (*trial).measureCatchUp, Flags: blockJobFlags,
+	Name:        "catch-up-put",
+	Systems:     currentOnly,
+	Measure:     (*trial).measureCatchUp,
+	Flags:       blockJobFlags,
 	Description: "Catching up" + withClientsText,
 	Targets:     []report.Target{report.AtMost("catch-up"+putSlowdown, 1.25)},
 }, {
-	Name: "lifecycle", Systems: bothBuilds, Measure: (*trial).measureLifecycle, Flags: lifecycleFlags,
+	Name:        "lifecycle",
+	Systems:     bothBuilds,
+	Measure:     (*trial).measureLifecycle,
+	Flags:       lifecycleFlags,
 	Description: "A lifecycle rule expires noncurrent versions of 256 bytes in three zones. Each counts as an object.",
 	Targets:     []report.Target{report.AtLeast("expiry"+perSecond, 3).Times(report.Before)},
 }, {
-	Name: "lifecycle-put", Systems: currentOnly, Measure: (*trial).measureLifecycle, Flags: lifecycleFlags,
+	Name:        "lifecycle-put",
+	Systems:     currentOnly,
+	Measure:     (*trial).measureLifecycle,
+	Flags:       lifecycleFlags,
 	Description: "Lifecycle expiry" + withClientsText,
 	Targets:     []report.Target{report.AtMost("expiry"+putSlowdown, 1.25)},
 }, {
-	Name: "rebuild", Systems: bothBuilds, Measure: (*trial).measureRebuild, Flags: blockJobFlags,
+	Name:    "rebuild",
+	Systems: bothBuilds,
+	Measure: (*trial).measureRebuild,
+	Flags:   blockJobFlags,
 	Description: "One of three zones loses its block disk, and then everything but its node key. Each rebuild is\n" +
 		"timed from its first block.",
 }, {
-	Name: "reset", Systems: bothBuilds, Measure: (*trial).measureReset, Flags: []string{"reset"},
+	Name:    "reset",
+	Systems: bothBuilds,
+	Measure: (*trial).measureReset,
+	Flags:   []string{"reset"},
 	Description: "One of three zones, with objects of 2 MiB and a downlink of 20 Mbit/s, is reset and rejoins. One\n" +
 		"block on its disk is damaged. The speed limits are the defaults, and the earlier build is version 0.3.0.",
 	Targets: []report.Target{report.AtMost(resetTime, 0.1).Times(report.Before),
 		report.AtMost(resetTraffic, 0.01).Times(report.Before), report.AtLeast(resetFetched, 1)},
 }, {
-	Name: "millions", Systems: currentOnly, Measure: (*trial).measureMillions,
+	Name:        "millions",
+	Systems:     currentOnly,
+	Measure:     (*trial).measureMillions,
 	Flags:       []string{"millions", "steps", "clients"},
 	Description: "One node with default settings stores objects of 256 bytes, is killed, and then deletes them.",
 	Targets: []report.Target{report.AtMost(cpuGrowth, 1.5), report.AtMost(peakMemory, 256),

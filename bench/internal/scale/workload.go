@@ -100,8 +100,13 @@ func (c *connection) deleteBatch(ids []objectID) error {
 	}
 	c.content = append(b, "</Delete>"...)
 	sum := md5.Sum(c.content)
-	body, err := c.Send(lights3.Request{Method: "POST", Path: "/" + dataBucket, Query: "delete=", Body: c.content,
-		Header: "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n"})
+	body, err := c.Send(lights3.Request{
+		Method: "POST",
+		Path:   "/" + dataBucket,
+		Query:  "delete=",
+		Body:   c.content,
+		Header: "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n",
+	})
 	if _, failure, found := bytes.Cut(body, []byte("<Error>")); found {
 		return fmt.Errorf("DeleteObjects: %w: %.300s", lights3.ErrServer, failure)
 	}

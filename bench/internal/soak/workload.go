@@ -108,7 +108,9 @@ func (w *workload) run(ctx context.Context, pause time.Duration) error {
 		choices = append(choices, slices.Repeat([]operation{op}, op.weight)...)
 	}
 	for harness.Sleep(ctx, pause) == nil {
-		op, node, began := choices[rand.IntN(len(choices))], rand.IntN(len(w.s3)), time.Now()
+		op := choices[rand.IntN(len(choices))]
+		node := rand.IntN(len(w.s3))
+		began := time.Now()
 		if w.offline[node].Load() {
 			node = 0
 		}
@@ -219,9 +221,15 @@ func (w *workload) churnVersion(ctx context.Context, node int) error {
 }
 
 func (w *workload) churnItem(ctx context.Context, node int) error {
-	k2v := client.Client{HTTP: http.DefaultClient, Endpoint: "http://" + w.cluster.Nodes[node].K2V,
-		Bucket: plainBucket, Region: cluster.Region, Key: auth.KeyID(w.cluster.Key.ID),
-		Secret: auth.Secret(w.cluster.Key.Secret), Now: time.Now}
+	k2v := client.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: "http://" + w.cluster.Nodes[node].K2V,
+		Bucket:   plainBucket,
+		Region:   cluster.Region,
+		Key:      auth.KeyID(w.cluster.Key.ID),
+		Secret:   auth.Secret(w.cluster.Key.Secret),
+		Now:      time.Now,
+	}
 	key := w.newName()
 	token, err := k2v.Insert(ctx, "items", key, "", client.Value(key))
 	if err == nil {

@@ -125,7 +125,9 @@ func shareFolder(ctx context.Context, c *cluster.Cluster) (link peopleapi.ShareL
 		}
 	}
 	var in peopleapi.CreateShareLinkRequest
-	in.Bucket, in.Prefix, in.ValidSeconds = bucket, folder, 24*3600
+	in.Bucket = bucket
+	in.Prefix = folder
+	in.ValidSeconds = 24 * 3600
 	err = admin.CreateShareLink.Call(ctx, c.Nodes[0].AdminClient(time.Minute), in, &link)
 	return link, err
 }

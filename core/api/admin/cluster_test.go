@@ -52,7 +52,9 @@ func options(replicas int, nodes ...string) world.Options {
 		topology.Nodes = append(topology.Nodes, netsim.Node{Name: name, Zone: zone})
 	}
 	o := world.DefaultOptions(1, topology)
-	o.Replicas, o.Partitions, o.Capacity = replicas, 8, 99e9
+	o.Replicas = replicas
+	o.Partitions = 8
+	o.Capacity = 99e9
 	return o
 }
 
@@ -61,9 +63,23 @@ func twoNodes() world.Options { return options(2, "here@paris", "there@lyon") }
 // startNodes starts nodes that belong to no cluster. The named ones have encrypted disks.
 func startNodes(t testing.TB, o world.Options, encrypted ...string) *cluster {
 	t.Helper()
-	w := &cluster{t: t, tokens: map[string]string{}, process: nodeinfo.Process{Version: "v1", Name: "here",
-		Uptime: time.Hour, S3Listen: "127.0.0.1:3900", S3Region: world.Region, MetadataFsync: true, BlocksFsync: true,
-		DiskTotal: 100e9, DiskFree: 50e9, Zone: "paris", Capacity: 99e9}}
+	w := &cluster{
+		t:      t,
+		tokens: map[string]string{},
+		process: nodeinfo.Process{
+			Version:       "v1",
+			Name:          "here",
+			Uptime:        time.Hour,
+			S3Listen:      "127.0.0.1:3900",
+			S3Region:      world.Region,
+			MetadataFsync: true,
+			BlocksFsync:   true,
+			DiskTotal:     100e9,
+			DiskFree:      50e9,
+			Zone:          "paris",
+			Capacity:      99e9,
+		},
+	}
 	o.Sched.Log = func(l sched.LogLine) { fmt.Fprintln(&w.log, l) }
 	o.Intercept = func(ctx context.Context, _ rt.NodeID, _ *world.Machine, method string,
 		handle func(context.Context) error) error {

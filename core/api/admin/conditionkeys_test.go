@@ -56,8 +56,12 @@ func TestMisplacedConditionKeys(t *testing.T) {
 			_, err = identities.CreateIdentity(ctx, identity.Key{ID: "group/a", Policy: ofIdentity})
 		}
 		if err == nil {
-			_, err = identities.PutKey(ctx, identity.Key{ID: "GKB", Secret: aSecret, Parent: "user/anna",
-				Limit: ofIdentity})
+			_, err = identities.PutKey(ctx, identity.Key{
+				ID:     "GKB",
+				Secret: aSecret,
+				Parent: "user/anna",
+				Limit:  ofIdentity,
+			})
 		}
 		if err != nil {
 			t.Error(err)

@@ -20,8 +20,10 @@ func TestSimulationsAreBounded(t *testing.T) {
 			t.Errorf("a simulation whose request has ended: %s", rec.Body)
 		}
 	})
-	for path, body := range map[string]string{"simulate": `{"add":[` + strings.Repeat("{},", 1000) + `{}]}`,
-		"capacity-plan": `{"target_bytes":1,"new_nodes":{"a":1000,"b":1}}`} {
+	for path, body := range map[string]string{
+		"simulate":      `{"add":[` + strings.Repeat("{},", 1000) + `{}]}`,
+		"capacity-plan": `{"target_bytes":1,"new_nodes":{"a":1000,"b":1}}`,
+	} {
 		if _, text := w.do("POST", "/v1/layout/"+path, body, nil); !strings.Contains(text, "want at most 1000") {
 			t.Errorf("too many new nodes: %s", text)
 		}

@@ -34,7 +34,10 @@ func FuzzGuard(f *testing.F) {
 		}
 		w.t = t
 		r := httptest.NewRequest("GET", "/", nil)
-		r.Method, r.URL, r.RequestURI, r.Host = method, u, target, host
+		r.Method = method
+		r.URL = u
+		r.RequestURI = target
+		r.Host = host
 		if near {
 			r.RemoteAddr = "127.0.0.1:9"
 		}

@@ -40,7 +40,8 @@ func TestLostBlocks(t *testing.T) {
 
 	lost := map[string]repairapi.LostBlock{
 		a: {Block: a, Objects: []repairapi.LostObject{{Bucket: "photos", Key: "a.jpg"}}},
-		b: {Block: b, Objects: []repairapi.LostObject{{Bucket: "photos", Key: "b.jpg", Part: 3}}}}
+		b: {Block: b, Objects: []repairapi.LostObject{{Bucket: "photos", Key: "b.jpg", Part: 3}}},
+	}
 	expectList := func(query string, want ...repairapi.LostBlock) {
 		t.Helper()
 		var got repairapi.LostBlocks

@@ -23,8 +23,13 @@ func TestNotificationStatus(t *testing.T) {
 	w.must("PUT", "/v1/webhooks/x", `{"url":"https://x/"}`, &shared)
 	w.check(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		rule := func(prefix string) bucket.NotificationRule {
-			return bucket.NotificationRule{ID: prefix, Webhook: "x", ARN: bucket.Webhook{Name: "x"}.ARN(),
-				Events: bucket.DefaultEvents(), Prefix: prefix}
+			return bucket.NotificationRule{
+				ID:      prefix,
+				Webhook: "x",
+				ARN:     bucket.Webhook{Name: "x"}.ARN(),
+				Events:  bucket.DefaultEvents(),
+				Prefix:  prefix,
+			}
 		}
 		return s.SetNotificationRules(ctx, b, []bucket.NotificationRule{rule("b"), rule("c")})
 	}))

@@ -21,8 +21,13 @@ func TestOtherPagesCannotSignIn(t *testing.T) {
 		{name: "console at an address", host: "[2001:db8::1]:3903", origin: "http://[2001:db8::1]:3903"},
 		{name: "console on a VPN", host: "127.0.0.1:3903", origin: "http://attic.vpn"},
 		{name: "other site", host: "home.example", origin: "https://evil.example", site: "cross-site", refused: true},
-		{name: "website in a bucket", host: "home.example", origin: "https://blog.home.example", site: "same-site",
-			refused: true},
+		{
+			name:    "website in a bucket",
+			host:    "home.example",
+			origin:  "https://blog.home.example",
+			site:    "same-site",
+			refused: true,
+		},
 		// Browsers send Sec-Fetch-Site only to HTTPS and loopback URLs.
 		{name: "other site, plain HTTP", host: "attic.vpn", origin: "https://evil.example", refused: true},
 		{name: "form without a referrer", host: "attic.vpn", origin: "null", refused: true},

@@ -123,7 +123,9 @@ func TestSimulate(t *testing.T) {
 		`{"remove":["there"],"replicas":1}`:                                    {Usable: 99e9},
 		`{"add":[{"name":"idle","zone":"nice","capacity_bytes":99000000000}]}`: {Usable: 132e9, Moves: 4},
 		`{"add":[{"name":"new","zone":"nice","capacity_bytes":99000000000}],"min_zones":2,"partitions":16}`: {
-			Usable: 144e9, Moves: 10},
+			Usable: 144e9,
+			Moves:  10,
+		},
 	} {
 		var s layoutapi.LayoutSimulation
 		w.must("POST", "/v1/layout/simulate", body, &s)

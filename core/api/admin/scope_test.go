@@ -58,8 +58,16 @@ func TestScopes(t *testing.T) {
 // for changes, secrets and settings but still reports its state.
 func TestTokensWithoutQuorum(t *testing.T) {
 	w := newClusterOfThree(t).stopOthers()
-	for path, want := range map[string]int{"/metrics": 200, "/v1/status": 200, "/v1/keys/GKA/secret": 503,
-		"/v1/layout": 200, "/v1/jobs": 200, "/v1/buckets": 503, "/v1/share-limits": 503, "/v1/default-quota": 503} {
+	for path, want := range map[string]int{
+		"/metrics":            200,
+		"/v1/status":          200,
+		"/v1/keys/GKA/secret": 503,
+		"/v1/layout":          200,
+		"/v1/jobs":            200,
+		"/v1/buckets":         503,
+		"/v1/share-limits":    503,
+		"/v1/default-quota":   503,
+	} {
 		if got := w.ask("GET", path, w.tokens["admin"]).Code; got != want {
 			t.Errorf("GET %s: %d, want %d", path, got, want)
 		}

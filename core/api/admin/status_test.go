@@ -77,8 +77,12 @@ func TestAcceptLoss(t *testing.T) {
 func TestStopCheckSelectsNodes(t *testing.T) {
 	w := startNodes(t, options(3, "a@paris", "b@paris", "c@lyon")).form()
 	w.wait(time.Minute)
-	for query, want := range map[string]string{"": "[a] true", "?node=b": "[b] true", "?zone=Lyon": "[c] true",
-		"?zone=paris": "[a b] false"} {
+	for query, want := range map[string]string{
+		"":            "[a] true",
+		"?node=b":     "[b] true",
+		"?zone=Lyon":  "[c] true",
+		"?zone=paris": "[a b] false",
+	} {
 		var got statusapi.StopCheck
 		w.must("GET", "/v1/ok-to-stop"+query, "", &got)
 		if fmt.Sprint(slices.Sorted(slices.Values(got.Nodes)), got.OKToStop) != want {

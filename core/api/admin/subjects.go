@@ -39,49 +39,118 @@ type subjects struct {
 func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.Client) *subjects {
 	s := &subjects{}
 	s.access = &accessapi.Handler{
-		Env: n.Env, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo, Objects: n.Objects, S3: c.S3,
-		Audit: c.Audit, Console: c.Console, MailKey: n.MailKey, Auth: auth, Sessions: auth.Sessions,
+		Env:         n.Env,
+		Buckets:     n.Buckets,
+		Keys:        n.Keys,
+		ProcessInfo: c.ProcessInfo,
+		Objects:     n.Objects,
+		S3:          c.S3,
+		Audit:       c.Audit,
+		Console:     c.Console,
+		MailKey:     n.MailKey,
+		Auth:        auth,
+		Sessions:    auth.Sessions,
 	}
 
 	s.lock = &lockapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, ObjectLockDelay: c.ObjectLockDelay,
-		Sessions: auth.Sessions,
+		Env:             n.Env,
+		Cluster:         n.Cluster,
+		Buckets:         n.Buckets,
+		ObjectLockDelay: c.ObjectLockDelay,
+		Sessions:        auth.Sessions,
 	}
 
 	s.buckets = &bucketapi.Handler{
-		Env: n.Env, Buckets: n.Buckets, Keys: n.Keys, Usage: n.Usage, Previews: n.Previews, Lifecycle: n.Lifecycle,
-		CodeEnabled: n.CodeEnabled, Webhooks: n.Webhooks, Replicator: n.Replicator, Peers: peers, Access: s.access,
+		Env:         n.Env,
+		Buckets:     n.Buckets,
+		Keys:        n.Keys,
+		Usage:       n.Usage,
+		Previews:    n.Previews,
+		Lifecycle:   n.Lifecycle,
+		CodeEnabled: n.CodeEnabled,
+		Webhooks:    n.Webhooks,
+		Replicator:  n.Replicator,
+		Peers:       peers,
+		Access:      s.access,
 	}
 
 	s.layout = &layoutapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, ProcessInfo: c.ProcessInfo, Health: n.Health, Delays: s.lock,
+		Env:         n.Env,
+		Cluster:     n.Cluster,
+		ProcessInfo: c.ProcessInfo,
+		Health:      n.Health,
+		Delays:      s.lock,
 	}
 	s.status = &statusapi.Handler{
-		MailKey: n.MailKey,
-		Env:     n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
-		Ready: c.Ready, Blocks: n.Blocks, Tables: n.Tables, Usage: n.Usage, Webhooks: n.Webhooks,
-		Replicator: n.Replicator, Health: n.Health, Verifier: n.Verifier, Alerts: n.Alerts, Merger: n.Merger,
-		Pause: n.Pause, Backups: n.Backups, PolicyScan: n.PolicyScan, Losses: n.Losses,
-		GarbageBytes: n.GarbageBytes, Jobs: n.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
-		Passwords: n.Passwords,
+		MailKey:      n.MailKey,
+		Env:          n.Env,
+		Cluster:      n.Cluster,
+		Buckets:      n.Buckets,
+		Keys:         n.Keys,
+		ProcessInfo:  c.ProcessInfo,
+		Ready:        c.Ready,
+		Blocks:       n.Blocks,
+		Tables:       n.Tables,
+		Usage:        n.Usage,
+		Webhooks:     n.Webhooks,
+		Replicator:   n.Replicator,
+		Health:       n.Health,
+		Verifier:     n.Verifier,
+		Alerts:       n.Alerts,
+		Merger:       n.Merger,
+		Pause:        n.Pause,
+		Backups:      n.Backups,
+		PolicyScan:   n.PolicyScan,
+		Losses:       n.Losses,
+		GarbageBytes: n.GarbageBytes,
+		Jobs:         n.Jobs,
+		Console:      c.Console,
+		Delays:       s.lock,
+		BucketInfo:   s.buckets,
+		Passwords:    n.Passwords,
 	}
 
 	s.cluster = &clusterapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, ProcessInfo: c.ProcessInfo, Health: n.Health, Permits: n.Permits,
-		Merger: n.Merger, CheckPort: n.CheckPort, OnJoin: c.OnJoin, Delays: s.lock, Status: s.status,
-		Pause: n.Pause,
+		Env:         n.Env,
+		Cluster:     n.Cluster,
+		ProcessInfo: c.ProcessInfo,
+		Health:      n.Health,
+		Permits:     n.Permits,
+		Merger:      n.Merger,
+		CheckPort:   n.CheckPort,
+		OnJoin:      c.OnJoin,
+		Delays:      s.lock,
+		Status:      s.status,
+		Pause:       n.Pause,
 	}
 
 	s.people = &peopleapi.Handler{
-		Env: n.Env, Buckets: n.Buckets, Accounts: n.Keys, ProcessInfo: c.ProcessInfo, OIDC: n.OIDC, Usage: n.Usage,
-		Objects: n.Objects, Console: c.Console, AllowHTTPPasswords: c.AllowHTTPPasswords, Auth: auth,
-		Sessions: auth.Sessions, Limits: peopleapi.NewLimits(n.Env), Access: s.access,
+		Env:                n.Env,
+		Buckets:            n.Buckets,
+		Accounts:           n.Keys,
+		ProcessInfo:        c.ProcessInfo,
+		OIDC:               n.OIDC,
+		Usage:              n.Usage,
+		Objects:            n.Objects,
+		Console:            c.Console,
+		AllowHTTPPasswords: c.AllowHTTPPasswords,
+		Auth:               auth,
+		Sessions:           auth.Sessions,
+		Limits:             peopleapi.NewLimits(n.Env),
+		Access:             s.access,
 	}
 
 	s.trash = &trashapi.Handler{Env: n.Env, Buckets: n.Buckets, Objects: n.Objects, Auth: auth}
 	s.content = &contentapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Objects: n.Objects, Items: n.Items, Usage: n.Usage,
-		Peers: peers, Auth: auth, Audit: c.Audit,
+		Env:     n.Env,
+		Cluster: n.Cluster,
+		Buckets: n.Buckets,
+		Objects: n.Objects,
+		Items:   n.Items,
+		Usage:   n.Usage,
+		Peers:   peers,
+		Auth:    auth,
+		Audit:   c.Audit,
 	}
 
 	s.repair = &repairapi.Handler{
@@ -99,14 +168,31 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 	}
 
 	s.monitor = &monitorapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, Ready: c.Ready, Alerts: n.Alerts, Jobs: n.Jobs, Peers: peers,
-		Audit: c.Audit, Recent: c.Recent, Tracer: n.Tracer, Metrics: c.Metrics, OpenAPI: c.OpenAPI, Delays: s.lock,
-		Access: s.access,
+		Env:     n.Env,
+		Cluster: n.Cluster,
+		Ready:   c.Ready,
+		Alerts:  n.Alerts,
+		Jobs:    n.Jobs,
+		Peers:   peers,
+		Audit:   c.Audit,
+		Recent:  c.Recent,
+		Tracer:  n.Tracer,
+		Metrics: c.Metrics,
+		OpenAPI: c.OpenAPI,
+		Delays:  s.lock,
+		Access:  s.access,
 	}
 
 	s.backup = &backupapi.Handler{
-		Cluster: n.Cluster, Buckets: n.Buckets, Alerts: n.Alerts, Log: n.Backups, ProcessInfo: c.ProcessInfo,
-		ConfigFile: c.ConfigFile, Layouts: s.layout, Monitor: s.monitor, Env: n.Env,
+		Cluster:     n.Cluster,
+		Buckets:     n.Buckets,
+		Alerts:      n.Alerts,
+		Log:         n.Backups,
+		ProcessInfo: c.ProcessInfo,
+		ConfigFile:  c.ConfigFile,
+		Layouts:     s.layout,
+		Monitor:     s.monitor,
+		Env:         n.Env,
 	}
 	s.mail = &mailapi.Handler{ProcessInfo: c.ProcessInfo, Audit: c.Audit, Mail: c.Mail, Auth: auth}
 

@@ -71,8 +71,17 @@ func TestStatusWithUnreadableBucket(t *testing.T) {
 func TestUsageOf(t *testing.T) {
 	objects := object.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Metadata: 500}
 	got := bucketapi.UsageOf(quota.Usage{Usage: objects, Items: merkle.Usage{Count: 6, Bytes: 70, Metadata: 8000}})
-	if *got != (bucketapi.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Items: 6,
-		ItemBytes: 70, MetadataBytes: 8500, ChargedBytes: 8604}) {
+	if *got != (bucketapi.Usage{
+		Objects:       2,
+		Versions:      3,
+		Bytes:         30,
+		Uploads:       1,
+		UploadBytes:   4,
+		Items:         6,
+		ItemBytes:     70,
+		MetadataBytes: 8500,
+		ChargedBytes:  8604,
+	}) {
 		t.Errorf("%+v", got)
 	}
 }

@@ -66,7 +66,9 @@ func (r *RecentRequests) Add(e Entry) {
 	}
 	r.advanceWindow()
 	m := &r.minutes[minutesMax-1]
-	m.Requests, m.Received, m.Sent = m.Requests+1, m.Received+e.Received, m.Sent+e.Sent
+	m.Requests = m.Requests + 1
+	m.Received = m.Received + e.Received
+	m.Sent = m.Sent + e.Sent
 	if e.Status >= 500 {
 		m.Failed++
 	} else if denied {

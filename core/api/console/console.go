@@ -31,8 +31,12 @@ import (
 //go:embed static
 var static embed.FS
 
-var contentTypes = map[string]string{".html": "text/html", ".js": "text/javascript", ".css": "text/css",
-	".svg": "image/svg+xml"}
+var contentTypes = map[string]string{
+	".html": "text/html",
+	".js":   "text/javascript",
+	".css":  "text/css",
+	".svg":  "image/svg+xml",
+}
 
 type staticFile struct {
 	name    string
@@ -108,10 +112,13 @@ func NewHandler(s3 string, api http.Handler) http.Handler {
 // of the bucket's CORS rules. The endpoint still checks signatures and permissions.
 func AllowOrigin(origin string, s3 http.Handler) http.Handler {
 	alias := strings.Replace(origin, "//127.0.0.1:", "//localhost:", 1)
-	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},
+	rules := cors.Rules{{
+		Origins: []string{origin, alias},
+		Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},
 		Headers: []string{"content-type", "range", "x-amz-checksum-sha256", "x-amz-copy-source"},
 		Expose: []string{"etag", mtime.Header, "x-amz-storage-class", "x-amz-version-id",
-			"x-amz-website-redirect-location"}}}
+			"x-amz-website-redirect-location"},
+	}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if cors.HasOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
 			if r.Method == http.MethodOptions && rules.SetPreflightHeaders(w.Header(), r.Header) == nil {

@@ -46,16 +46,27 @@ func (r *request) readIndex() error {
 		return err
 	}
 
-	keys := k2v.KeyRange{Prefix: p.Get("prefix"), Start: p.Get("start"), End: p.Get("end"), Limit: limit,
-		Reverse: reverse}
+	keys := k2v.KeyRange{
+		Prefix:  p.Get("prefix"),
+		Start:   p.Get("start"),
+		End:     p.Get("end"),
+		Limit:   limit,
+		Reverse: reverse,
+	}
 	page, err := r.Items.ReadIndex(r.ctx, r.bucket.ID, keys)
 	if err != nil {
 		return err
 	}
 
-	out := indexResponse{Prefix: nilIfEmpty(keys.Prefix), Start: nilIfEmpty(keys.Start), End: nilIfEmpty(keys.End),
+	out := indexResponse{
+		Prefix:        nilIfEmpty(keys.Prefix),
+		Start:         nilIfEmpty(keys.Start),
+		End:           nilIfEmpty(keys.End),
 		Reverse:       reverse,
-		PartitionKeys: make([]indexEntry, len(page.Partitions)), More: page.More, NextStart: nilIfEmpty(page.Next)}
+		PartitionKeys: make([]indexEntry, len(page.Partitions)),
+		More:          page.More,
+		NextStart:     nilIfEmpty(page.Next),
+	}
 	if limit > 0 {
 		out.Limit = &limit
 	}
@@ -154,8 +165,12 @@ func derefString(s *string) string {
 // The store takes an empty string for an absent bound. In a request it is a bound below every key, so nothing
 // lies in a range whose upper bound is empty.
 func toKeyRange(prefix, start, end *string, reverse bool) (k2v.KeyRange, error) {
-	keys := k2v.KeyRange{Prefix: derefString(prefix), Start: derefString(start), End: derefString(end),
-		Reverse: reverse}
+	keys := k2v.KeyRange{
+		Prefix:  derefString(prefix),
+		Start:   derefString(start),
+		End:     derefString(end),
+		Reverse: reverse,
+	}
 	if err := keys.Validate(); err != nil {
 		return keys, err
 	}
@@ -172,8 +187,13 @@ func toKeyRange(prefix, start, end *string, reverse bool) (k2v.KeyRange, error) 
 
 // toStoreSearch validates a ReadBatch query and converts it to the store's type.
 func (q readBatchQuery) toStoreSearch() (search k2v.Search, err error) {
-	search = k2v.Search{PK: q.PartitionKey, Single: q.SingleItem, ConflictsOnly: q.ConflictsOnly,
-		Tombstones: q.Tombstones, Nearest: q.Nearest}
+	search = k2v.Search{
+		PK:            q.PartitionKey,
+		Single:        q.SingleItem,
+		ConflictsOnly: q.ConflictsOnly,
+		Tombstones:    q.Tombstones,
+		Nearest:       q.Nearest,
+	}
 	if err := k2v.CheckKey("partitionKey", search.PK); err != nil {
 		return search, badRequest("%v", err)
 	}
@@ -248,8 +268,13 @@ func (r *request) deleteBatch() error {
 	var list []deleteBatchQuery
 	var searches []k2v.Search
 	err := decodeJSONArray(r, "searches", func(d deleteBatchQuery) error {
-		s := readBatchQuery{PartitionKey: d.PartitionKey, Prefix: d.Prefix, Start: d.Start, End: d.End,
-			SingleItem: d.SingleItem}
+		s := readBatchQuery{
+			PartitionKey: d.PartitionKey,
+			Prefix:       d.Prefix,
+			Start:        d.Start,
+			End:          d.End,
+			SingleItem:   d.SingleItem,
+		}
 		q, err := s.toStoreSearch()
 		list, searches = append(list, d), append(searches, q)
 		return err

@@ -37,14 +37,25 @@ func TestCancelledRequestGets503(t *testing.T) {
 	defer cancel()
 	r := httptest.NewRequestWithContext(ctx, "PUT", "/b/pk?sort_key=a", strings.NewReader("v"))
 	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: SigningService, PathTwice: true}
-	if _, err := signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.Path, Query: r.URL.RawQuery,
-		Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, time.Unix(1e9, 0),
+	if _, err := signer.Sign(&auth.Request{
+		Method:        r.Method,
+		Path:          r.URL.Path,
+		Query:         r.URL.RawQuery,
+		Host:          r.Host,
+		Header:        r.Header,
+		ContentLength: r.ContentLength,
+	}, time.Unix(1e9, 0),
 		auth.PayloadHash(auth.Hashed, sha256.Sum256([]byte("v")))); err != nil {
 		t.Fatal(err)
 	}
 	w.env.Go("request", func() {
-		New(Config{Env: wallEnv{w.env}, Items: nothing{t}, Buckets: cutOffBuckets{nothing{t}, cancel},
-			Keys: nothing{t}, Region: "r"}).ServeHTTP(rec, r)
+		New(Config{
+			Env:     wallEnv{w.env},
+			Items:   nothing{t},
+			Buckets: cutOffBuckets{nothing{t}, cancel},
+			Keys:    nothing{t},
+			Region:  "r",
+		}).ServeHTTP(rec, r)
 	})
 	if err := w.s.Run(time.Minute); err != nil {
 		t.Fatal(err)

@@ -24,13 +24,29 @@ import (
 
 // statusByCode maps each K2V error code to its HTTP status.
 var statusByCode = map[string]int{
-	"AccessDenied": 403, "InvalidAccessKeyId": 403, "SignatureDoesNotMatch": 403, "RequestTimeTooSkewed": 403,
-	"PreconditionFailed": 412, "ConditionalRequestConflict": 409,
-	"InternalError": 500, "DataLost": 500, "InvalidBucketName": 400, "InvalidRequest": 400, "ItemFull": 409,
-	"MarkerExpired": 410, "QuotaExceeded": 403,
-	"MethodNotAllowed": 405, "NoSuchBucket": 404, "NoSuchKey": 404, "NotAcceptable": 406, "NotModified": 304,
-	"OutcomeUnknown": 503, "ServiceUnavailable": 503, "SlowDown": 503, "InsufficientStorage": 507,
-	"DiskReadError": 503,
+	"AccessDenied":               403,
+	"InvalidAccessKeyId":         403,
+	"SignatureDoesNotMatch":      403,
+	"RequestTimeTooSkewed":       403,
+	"PreconditionFailed":         412,
+	"ConditionalRequestConflict": 409,
+	"InternalError":              500,
+	"DataLost":                   500,
+	"InvalidBucketName":          400,
+	"InvalidRequest":             400,
+	"ItemFull":                   409,
+	"MarkerExpired":              410,
+	"QuotaExceeded":              403,
+	"MethodNotAllowed":           405,
+	"NoSuchBucket":               404,
+	"NoSuchKey":                  404,
+	"NotAcceptable":              406,
+	"NotModified":                304,
+	"OutcomeUnknown":             503,
+	"ServiceUnavailable":         503,
+	"SlowDown":                   503,
+	"InsufficientStorage":        507,
+	"DiskReadError":              503,
 }
 
 // errorKinds maps errors from lower layers to K2V error codes. The first match wins.
@@ -119,8 +135,11 @@ func toAPIError(err error, writes bool) *apiError {
 		}
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		f := &apiError{code: "ServiceUnavailable", message: "the request exceeded its deadline",
-			cause: err}
+		f := &apiError{
+			code:    "ServiceUnavailable",
+			message: "the request exceeded its deadline",
+			cause:   err,
+		}
 		if writes {
 			f.code, f.message = "OutcomeUnknown", f.message+unknownOutcomeSuffix
 		}
@@ -169,6 +188,10 @@ func (r *request) sendError(err error) error {
 	}
 
 	path, _ := intake.RawPathAndQuery(r.http)
-	return r.sendJSON(status, map[string]string{"code": f.code, "message": f.message, "region": r.Region,
-		"path": path})
+	return r.sendJSON(status, map[string]string{
+		"code":    f.code,
+		"message": f.message,
+		"region":  r.Region,
+		"path":    path,
+	})
 }

@@ -180,15 +180,28 @@ func (s *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	if err != nil || !strings.HasPrefix(path, "/") {
 		return nil
 	}
-	req := &http.Request{Method: method, URL: u, Host: "h", Header: http.Header{}, RequestURI: u.RequestURI(),
-		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
+	req := &http.Request{
+		Method:        method,
+		URL:           u,
+		Host:          "h",
+		Header:        http.Header{},
+		RequestURI:    u.RequestURI(),
+		ContentLength: int64(len(body)),
+		Body:          io.NopCloser(bytes.NewReader(body)),
+	}
 	if s.stream != nil {
 		req.Body = io.NopCloser(s.stream)
 	}
 	rawPath, rawQuery := intake.RawPathAndQuery(req)
 	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: SigningService, PathTwice: true}
-	_, err = signer.Sign(&auth.Request{Method: method, Path: rawPath, Query: rawQuery, Host: "h",
-		Header: req.Header, ContentLength: req.ContentLength}, time.Unix(1e9, 0),
+	_, err = signer.Sign(&auth.Request{
+		Method:        method,
+		Path:          rawPath,
+		Query:         rawQuery,
+		Host:          "h",
+		Header:        req.Header,
+		ContentLength: req.ContentLength,
+	}, time.Unix(1e9, 0),
 		auth.PayloadHash(auth.Hashed, sha256.Sum256(body)))
 	if err != nil {
 		return nil

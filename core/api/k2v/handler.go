@@ -130,13 +130,16 @@ func New(c Config) *Handler {
 	if c.Documents == nil {
 		c.Documents = intake.NewMemoryBudget(c.Env)
 	}
-	return &Handler{Config: c, verifier: auth.Verifier{
-		Region:    c.Region,
-		AnyRegion: c.AnyRegion,
-		Service:   SigningService,
-		PathTwice: true,
-		Lock:      c.Env.NewLock(),
-	}}
+	return &Handler{
+		Config: c,
+		verifier: auth.Verifier{
+			Region:    c.Region,
+			AnyRegion: c.AnyRegion,
+			Service:   SigningService,
+			PathTwice: true,
+			Lock:      c.Env.NewLock(),
+		},
+	}
 }
 
 // request holds the state of one K2V request while it is served. It is owned by the task that serves it.
@@ -215,8 +218,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // auditEntry returns the audit log entry for the request.
 func (r *request) auditEntry() audit.Entry {
-	e := audit.Entry{API: "k2v", From: r.http.RemoteAddr, Operation: r.opName(),
-		Bucket: r.bucketName, Object: r.pk, Status: r.status, Sent: int64(r.sent), RequestID: r.id}
+	e := audit.Entry{
+		API:       "k2v",
+		From:      r.http.RemoteAddr,
+		Operation: r.opName(),
+		Bucket:    r.bucketName,
+		Object:    r.pk,
+		Status:    r.status,
+		Sent:      int64(r.sent),
+		RequestID: r.id,
+	}
 	e.SetAccessKey(r.verified.Key, r.authRequest())
 	signer.Describe(&e, &r.signer)
 	if r.received != nil {
@@ -284,8 +295,13 @@ func (r *request) authenticateAndAuthorize() error {
 // checkPermission checks that a caller may read or write the bucket, as the operation requires.
 func (r *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error {
 	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
-	asked := policy.Request{Action: policy.K2VRead, Peer: from.Addr().Unmap().WithZone(""), TLS: r.http.TLS != nil,
-		Time: r.Env.Wall(), Header: r.http.Header}
+	asked := policy.Request{
+		Action: policy.K2VRead,
+		Peer:   from.Addr().Unmap().WithZone(""),
+		TLS:    r.http.TLS != nil,
+		Time:   r.Env.Wall(),
+		Header: r.http.Header,
+	}
 	if r.op.writes {
 		asked.Action = policy.K2VWrite
 	}
@@ -299,10 +315,14 @@ func (r *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error 
 func (r *request) run() error {
 	outer := r.ctx
 	defer func() { r.ctx = outer }()
-	return r.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: r.caller,
-		Bucket: r.bucket, Writes: r.op.writes, Abort: r.interrupter.AbortFunc(r.w, r.http, r.op.writes ||
+	return r.Buckets.RunRevocable(outer, bucket.RequestAuthorization{
+		Caller: r.caller,
+		Bucket: r.bucket,
+		Writes: r.op.writes,
+		Abort: r.interrupter.AbortFunc(r.w, r.http, r.op.writes ||
 			r.op.longPoll),
-		Allowed: func(who *identity.Caller, b *bucket.Bucket) bool { return r.checkPermission(who, b) == nil }},
+		Allowed: func(who *identity.Caller, b *bucket.Bucket) bool { return r.checkPermission(who, b) == nil },
+	},
 		func(ctx context.Context) error {
 			r.memory = r.Documents.NewResponseReservation(ctx)
 			defer r.memory.Release()
@@ -317,9 +337,15 @@ func (r *request) run() error {
 // authRequest returns the parts of the request that the signature covers.
 func (r *request) authRequest() auth.Request {
 	path, query := intake.RawPathAndQuery(r.http)
-	return auth.Request{Method: r.http.Method, Path: path, Query: query, Host: r.http.Host,
-		Header:        r.http.Header,
-		ContentLength: r.http.ContentLength, TransferEncoding: r.http.TransferEncoding}
+	return auth.Request{
+		Method:           r.http.Method,
+		Path:             path,
+		Query:            query,
+		Host:             r.http.Host,
+		Header:           r.http.Header,
+		ContentLength:    r.http.ContentLength,
+		TransferEncoding: r.http.TransferEncoding,
+	}
 }
 
 // itemKey returns the key of the item that the request addresses.

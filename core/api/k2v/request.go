@@ -33,15 +33,27 @@ type operation struct {
 var (
 	opReadItem   = &operation{name: "ReadItem", params: []string{"sort_key"}, run: (*request).readItem}
 	opPollItem   = &operation{name: "PollItem", longPoll: true, run: (*request).pollItem}
-	opInsertItem = &operation{name: "InsertItem", writes: true, params: []string{"sort_key"},
-		run: (*request).insertItem}
-	opDeleteItem = &operation{name: "DeleteItem", writes: true, params: []string{"sort_key"},
-		run: (*request).deleteItem}
+	opInsertItem = &operation{
+		name:   "InsertItem",
+		writes: true,
+		params: []string{"sort_key"},
+		run:    (*request).insertItem,
+	}
+	opDeleteItem = &operation{
+		name:   "DeleteItem",
+		writes: true,
+		params: []string{"sort_key"},
+		run:    (*request).deleteItem,
+	}
 	opReadIndex   = &operation{name: "ReadIndex", run: (*request).readIndex}
 	opInsertBatch = &operation{name: "InsertBatch", writes: true, run: (*request).insertBatch}
 	opReadBatch   = &operation{name: "ReadBatch", run: (*request).readBatch}
-	opDeleteBatch = &operation{name: "DeleteBatch", writes: true, params: []string{"delete"},
-		run: (*request).deleteBatch}
+	opDeleteBatch = &operation{
+		name:   "DeleteBatch",
+		writes: true,
+		params: []string{"delete"},
+		run:    (*request).deleteBatch,
+	}
 	opPollRange = &operation{name: "PollRange", longPoll: true, run: (*request).pollRange}
 	opPreflight = &operation{name: "Preflight", run: (*request).handlePreflight} // sent by browsers, unsigned
 )

@@ -68,8 +68,10 @@ func TestAnonymousCannotAdministerBucket(t *testing.T) {
 	w.must(200, ask{method: "GET", target: "/bucket/a", key: "-"})
 	w.must(204, ask{method: "DELETE", target: "/bucket/a", key: "-"})
 	for _, a := range []ask{
-		{method: "DELETE", target: "/bucket"}, {method: "PUT", target: "/bucket"}, {method: "GET",
-			target: "/"},
+		{method: "DELETE", target: "/bucket"}, {method: "PUT", target: "/bucket"}, {
+			method: "GET",
+			target: "/",
+		},
 		putRules(corsXML("*", "GET", "")),
 		{method: "POST", target: "/bucket?delete", body: "<Delete><Object><Key>b</Key></Object></Delete>"},
 	} {
@@ -137,16 +139,28 @@ func TestPolicyConditions(t *testing.T) {
 		ask       ask
 		status    int
 	}{
-		{condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask: ask{tamper: from("192.0.2.9:1234")},
-			status: 200},
-		{condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask: ask{tamper: from("[::ffff:192.0.2.9]:1234")},
-			status: 200},
-		{condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask: ask{tamper: from("198.51.100.9:1234")},
-			status: 403},
+		{
+			condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`,
+			ask:       ask{tamper: from("192.0.2.9:1234")},
+			status:    200,
+		},
+		{
+			condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`,
+			ask:       ask{tamper: from("[::ffff:192.0.2.9]:1234")},
+			status:    200,
+		},
+		{
+			condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`,
+			ask:       ask{tamper: from("198.51.100.9:1234")},
+			status:    403,
+		},
 		{condition: `"Bool":{"aws:SecureTransport":"true"}`, ask: ask{}, status: 403},
 		{condition: `"Bool":{"aws:SecureTransport":"false"}`, ask: ask{}, status: 200},
-		{condition: `"StringLike":{"aws:Referer":"https://shop.example/*"}`,
-			ask: ask{headers: []string{"Referer: https://shop.example/x"}}, status: 200},
+		{
+			condition: `"StringLike":{"aws:Referer":"https://shop.example/*"}`,
+			ask:       ask{headers: []string{"Referer: https://shop.example/x"}},
+			status:    200,
+		},
 		{condition: `"StringLike":{"aws:Referer":"https://shop.example/*"}`, ask: ask{}, status: 403},
 		{condition: `"StringEquals":{"s3:prefix":"a/"}`, ask: ask{target: "/bucket?prefix=a/"}, status: 200},
 		{condition: `"StringEquals":{"s3:prefix":"a/"}`, ask: ask{target: "/bucket?prefix=b/"}, status: 403},
@@ -205,25 +219,35 @@ func TestPublicAccessBlock(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
 	block := func(element string) ask {
-		return ask{method: "PUT", target: "/bucket?publicAccessBlock",
+		return ask{
+			method: "PUT",
+			target: "/bucket?publicAccessBlock",
 			body: "<PublicAccessBlockConfiguration><" + element + ">true</" + element +
-				"></PublicAccessBlockConfiguration>"}
+				"></PublicAccessBlockConfiguration>",
+		}
 	}
 	get := ask{method: "GET", target: "/bucket/a", key: "-"}
 	public := ask{method: "PUT", target: "/bucket?policy", body: `{"Statement":[` + everything + `]}`}
-	w.refused(404, "NoSuchPublicAccessBlockConfiguration", ask{method: "GET",
-		target: "/bucket?publicAccessBlock"})
+	w.refused(404, "NoSuchPublicAccessBlockConfiguration", ask{
+		method: "GET",
+		target: "/bucket?publicAccessBlock",
+	})
 	w.must(200, block("BlockPublicPolicy"))
 	w.refused(403, "AccessDenied", public)
 	w.must(200, block("BlockPublicAcls"))
-	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/b",
-		headers: []string{"X-Amz-Acl: public-read"}})
+	w.refused(403, "AccessDenied", ask{
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: []string{"X-Amz-Acl: public-read"},
+	})
 	w.must(204, public)
 	w.must(200, get)
 	w.must(200, block("RestrictPublicBuckets"))
 	w.refused(403, "AccessDenied", get)
-	if _, body := w.must(200, ask{method: "GET",
-		target: "/bucket?publicAccessBlock"}); !strings.Contains(body,
+	if _, body := w.must(200, ask{
+		method: "GET",
+		target: "/bucket?publicAccessBlock",
+	}); !strings.Contains(body,
 		"<BlockPublicPolicy>false</BlockPublicPolicy><RestrictPublicBuckets>true</RestrictPublicBuckets>") {
 		t.Error(body)
 	}
@@ -247,8 +271,11 @@ func TestACL(t *testing.T) {
 			t.Error(body)
 		}
 	}
-	w.refused(400, "AccessControlListNotSupported", ask{method: "PUT", target: "/bucket/b",
-		headers: []string{"X-Amz-Grant-Full-Control: id=GKGUEST"}})
+	w.refused(400, "AccessControlListNotSupported", ask{
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: []string{"X-Amz-Grant-Full-Control: id=GKGUEST"},
+	})
 	w.refused(404, "NoSuchKey", ask{method: "GET", target: "/bucket/absent?acl"})
 
 	w.setPolicy(allowed("Allow", "*", "s3:GetObject", "/*"))
@@ -271,6 +298,9 @@ func TestACL(t *testing.T) {
 		t.Errorf("bucket: %s\nobject: %s", list, object)
 	}
 	w.must(200, ask{method: "PUT", target: "/bucket/a?acl", body: object[strings.Index(object, "<Access"):]})
-	w.refused(400, "AccessControlListNotSupported", ask{method: "PUT", target: "/bucket?acl",
-		body: strings.Replace(list, "<Permission>WRITE<", "<Permission>WRITE_ACP<", 1)})
+	w.refused(400, "AccessControlListNotSupported", ask{
+		method: "PUT",
+		target: "/bucket?acl",
+		body:   strings.Replace(list, "<Permission>WRITE<", "<Permission>WRITE_ACP<", 1),
+	})
 }

@@ -14,9 +14,12 @@ import (
 // TestACLErrorTruncatesPermission checks that the error for an ACL grant echoes only the start of a long
 // permission.
 func TestACLErrorTruncatesPermission(t *testing.T) {
-	said := text(newWorld(t).do(ask{method: "PUT", target: "/bucket?acl",
+	said := text(newWorld(t).do(ask{
+		method: "PUT",
+		target: "/bucket?acl",
 		body: "<AccessControlPolicy><AccessControlList><Grant><Permission>" + strings.Repeat("x", 5000) +
-			"</Permission></Grant></AccessControlList></AccessControlPolicy>"}))
+			"</Permission></Grant></AccessControlList></AccessControlPolicy>",
+	}))
 	if errorCode(said) != "AccessControlListNotSupported" || len(said) > 1024 {
 		t.Errorf("%d bytes: %.200s", len(said), said)
 	}
@@ -121,10 +124,18 @@ func TestPublicReadAllowsOnlyReads(t *testing.T) {
 		w.refused(403, "AccessDenied", a)
 	}
 	w.grant(bucket.Grant{Write: true})
-	w.must(200, ask{method: "PUT", target: "/bucket/a", key: guestKey,
-		headers: []string{"X-Amz-Copy-Source: bucket/public"}})
-	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/a", key: guestKey,
-		headers: []string{"X-Amz-Copy-Source: bucket/private", publicRead}})
+	w.must(200, ask{
+		method:  "PUT",
+		target:  "/bucket/a",
+		key:     guestKey,
+		headers: []string{"X-Amz-Copy-Source: bucket/public"},
+	})
+	w.refused(403, "AccessDenied", ask{
+		method:  "PUT",
+		target:  "/bucket/a",
+		key:     guestKey,
+		headers: []string{"X-Amz-Copy-Source: bucket/private", publicRead},
+	})
 }
 
 // TestPublishingRequiresReadAccess checks that a key cannot gain access to an object by changing its ACL.
@@ -151,8 +162,12 @@ func TestPrivateObjectsLookMissing(t *testing.T) {
 		for _, query := range []string{"", "?versionId=null", "?versionId=unknown", "?partNumber=9"} {
 			var answers [2]string
 			for i, name := range []string{"private", "missing"} {
-				answers[i] = requestID.ReplaceAllString(w.refused(403, "AccessDenied", ask{method: "GET", key: key,
-					target: "/bucket/" + name + query, headers: []string{"If-None-Match: *"}}), "")
+				answers[i] = requestID.ReplaceAllString(w.refused(403, "AccessDenied", ask{
+					method:  "GET",
+					key:     key,
+					target:  "/bucket/" + name + query,
+					headers: []string{"If-None-Match: *"},
+				}), "")
 			}
 			if answers[0] != answers[1] {
 				t.Errorf("private: %s\nmissing: %s", answers[0], answers[1])
@@ -173,10 +188,17 @@ func TestObjectReplacedAfterACLCheck(t *testing.T) {
 func TestRevokeACLs(t *testing.T) {
 	for name, revoke := range map[string]ask{
 		"ownership": {method: "PUT", target: "/bucket?ownershipControls", body: ownershipXML("BucketOwnerEnforced")},
-		"block": {method: "PUT", target: "/bucket?publicAccessBlock", body: "<PublicAccessBlockConfiguration>" +
-			"<IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>"},
-		"policy": {method: "PUT", target: "/bucket?policy",
-			body: `{"Statement":[` + allowed("Deny", "*", "s3:GetObject", "/*") + `]}`},
+		"block": {
+			method: "PUT",
+			target: "/bucket?publicAccessBlock",
+			body: "<PublicAccessBlockConfiguration>" +
+				"<IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>",
+		},
+		"policy": {
+			method: "PUT",
+			target: "/bucket?policy",
+			body:   `{"Statement":[` + allowed("Deny", "*", "s3:GetObject", "/*") + `]}`,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newACLWorld(t)
@@ -217,9 +239,12 @@ func TestDisabledACLs(t *testing.T) {
 func TestPreventPublicACLs(t *testing.T) {
 	for name, prevent := range map[string]func(*world){
 		"block": func(w *world) {
-			w.must(200, ask{method: "PUT", target: "/bucket?publicAccessBlock",
+			w.must(200, ask{
+				method: "PUT",
+				target: "/bucket?publicAccessBlock",
 				body: "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls>" +
-					"</PublicAccessBlockConfiguration>"})
+					"</PublicAccessBlockConfiguration>",
+			})
 		},
 		"condition": func(w *world) {
 			w.setPolicy(`{"Effect":"Deny","Principal":"*","Action":"s3:Put*Acl","Resource":"*",` +
@@ -255,8 +280,11 @@ func TestBucketACL(t *testing.T) {
 	w.expectVisibility("/bucket", isPublic)
 	w.expectVisibility("/bucket?versions", isPublic)
 	w.expectVisibility("/bucket/private", isPrivate)
-	w.refused(400, "InvalidBucketAclWithObjectOwnership", ask{method: "PUT", target: "/bucket?ownershipControls",
-		body: ownershipXML("BucketOwnerEnforced")})
+	w.refused(400, "InvalidBucketAclWithObjectOwnership", ask{
+		method: "PUT",
+		target: "/bucket?ownershipControls",
+		body:   ownershipXML("BucketOwnerEnforced"),
+	})
 	w.refused(400, "AccessControlListNotSupported", putWith("/bucket?acl", "X-Amz-Acl: public-read-write"))
 	w.refused(400, "AccessControlListNotSupported", putWith("/bucket?acl", "X-Amz-Acl: authenticated-read"))
 	w.refused(400, "MissingSecurityHeader", putWith("/bucket?acl"))
@@ -280,8 +308,12 @@ func TestCreateBucketObeysIdentityPolicy(t *testing.T) {
 		"s3:PutBucketOwnershipControls":       putWith("/fresh", ownership),
 		"s3:PutBucketObjectLockConfiguration": locked,
 		"s3:PutBucketVersioning":              locked,
-		"s3:PutBucketTagging": {method: "PUT", target: "/fresh", body: "<CreateBucketConfiguration><Tags><Tag>" +
-			"<Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>"},
+		"s3:PutBucketTagging": {
+			method: "PUT",
+			target: "/fresh",
+			body: "<CreateBucketConfiguration><Tags><Tag>" +
+				"<Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>",
+		},
 	} {
 		w := newWorld(t)
 		w.updateKey(adminKey, func(k *identity.Key) {

@@ -14,8 +14,13 @@ import (
 func (w *world) presigned(method, path string, query url.Values, body string, headers ...string) ask {
 	w.t.Helper()
 	s := auth.Signer{Key: adminKey, Secret: "admin-secret", Region: region, Service: "s3"}
-	r := auth.Request{Method: method, Path: path, Host: "s3.example.org", Header: http.Header{},
-		Query: strings.ReplaceAll(query.Encode(), "+", "%20")}
+	r := auth.Request{
+		Method: method,
+		Path:   path,
+		Host:   "s3.example.org",
+		Header: http.Header{},
+		Query:  strings.ReplaceAll(query.Encode(), "+", "%20"),
+	}
 	signed, err := s.Presign(&r, w.env.wall, time.Hour)
 	if err != nil {
 		w.t.Fatal(err)
@@ -88,8 +93,12 @@ func TestHeadersInQueryOfRead(t *testing.T) {
 // Whitespace around a value does not hide it from the conditions of a policy.
 func TestPaddedValueMeetsPolicy(t *testing.T) {
 	w := newWorld(t)
-	w.must(204, ask{method: "PUT", target: "/bucket?policy", body: `{"Version":"2012-10-17","Statement":[` +
-		denyIf("s3:PutObject", `"StringEquals":{"s3:x-amz-storage-class":"GLACIER"}`) + `]}`})
+	w.must(204, ask{
+		method: "PUT",
+		target: "/bucket?policy",
+		body: `{"Version":"2012-10-17","Statement":[` +
+			denyIf("s3:PutObject", `"StringEquals":{"s3:x-amz-storage-class":"GLACIER"}`) + `]}`,
+	})
 	for value, status := range map[string]int{" GLACIER": 403, "GLACIER\t": 403, "GLACIER\u00a0": 400} {
 		w.must(status, w.presigned("PUT", "/bucket/k", url.Values{"x-amz-storage-class": {value}}, "x"))
 		resp := w.serve(w.form(formAsk{fields: []string{"key=up/a", "x-amz-storage-class=" + value}}))

@@ -80,8 +80,11 @@ func TestAllowanceAdmitsCopiesOfAllFiles(t *testing.T) {
 			c.setQuota(files + files/count + 500)
 
 			for i := range count {
-				c.expect(200, placeRequest{method: "PUT", target: fmt.Sprint("/family/new/", i),
-					header: []string{"X-Amz-Copy-Source", fmt.Sprint("/family/old/", i)}})
+				c.expect(200, placeRequest{
+					method: "PUT",
+					target: fmt.Sprint("/family/new/", i),
+					header: []string{"X-Amz-Copy-Source", fmt.Sprint("/family/old/", i)},
+				})
 				c.remove(fmt.Sprint("old/", i))
 			}
 			if now, trash := c.charges(); now < files || trash > files || trash < int64(count*size) {
@@ -91,8 +94,11 @@ func TestAllowanceAdmitsCopiesOfAllFiles(t *testing.T) {
 
 			for i := range count {
 				path := fmt.Sprint("/family/new/", i)
-				c.expect(200, placeRequest{method: "PUT", target: path,
-					header: []string{"X-Amz-Copy-Source", path, "X-Amz-Metadata-Directive", "REPLACE"}})
+				c.expect(200, placeRequest{
+					method: "PUT",
+					target: path,
+					header: []string{"X-Amz-Copy-Source", path, "X-Amz-Metadata-Directive", "REPLACE"},
+				})
 			}
 			for i := range count {
 				c.remove(fmt.Sprint("new/", i))
@@ -127,8 +133,11 @@ func TestTrashInFullPlace(t *testing.T) {
 		// The deletion of a missing key succeeds, and adds no marker.
 		versions := len(c.listVersions())
 		c.remove("missing")
-		result := c.expect(200, placeRequest{method: "POST", target: "/family?delete",
-			body: "<Delete><Object><Key>missing</Key></Object></Delete>"}).Body.String()
+		result := c.expect(200, placeRequest{
+			method: "POST",
+			target: "/family?delete",
+			body:   "<Delete><Object><Key>missing</Key></Object></Delete>",
+		}).Body.String()
 		if n := len(c.listVersions()); n != versions || !strings.Contains(result, "<Deleted>") {
 			t.Errorf("deleting a missing key added %d versions: %s", n-versions, result)
 		}

@@ -30,6 +30,10 @@ func TestListAnnotations(t *testing.T) {
 // A policy that was valid while no operation had the action stays valid, because a stored one would otherwise deny
 // everything.
 func TestEarlierPolicyWithAnnotationAction(t *testing.T) {
-	newWorld(t).must(204, ask{method: "PUT", target: "/bucket?policy", body: `{"Statement":{"Effect":"Deny",` +
-		`"Principal":"*","Action":["s3:ListBucket","s3:ListObjectAnnotations"],"Resource":"arn:aws:s3:::bucket"}}`})
+	newWorld(t).must(204, ask{
+		method: "PUT",
+		target: "/bucket?policy",
+		body: `{"Statement":{"Effect":"Deny",` +
+			`"Principal":"*","Action":["s3:ListBucket","s3:ListObjectAnnotations"],"Resource":"arn:aws:s3:::bucket"}}`,
+	})
 }

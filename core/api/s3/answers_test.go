@@ -92,8 +92,12 @@ func answersBuckets(s *transcript) {
 	s.comment("Buckets.")
 	s.ask(ask{method: "PUT", target: "/other"})
 	s.ask(ask{method: "PUT", target: "/other"})
-	s.ask(ask{method: "PUT", target: "/else", body: `<CreateBucketConfiguration xmlns="` + s3xml.Namespace +
-		`"><LocationConstraint>mars-1</LocationConstraint></CreateBucketConfiguration>`})
+	s.ask(ask{
+		method: "PUT",
+		target: "/else",
+		body: `<CreateBucketConfiguration xmlns="` + s3xml.Namespace +
+			`"><LocationConstraint>mars-1</LocationConstraint></CreateBucketConfiguration>`,
+	})
 	s.ask(ask{method: "GET", target: "/"})
 	s.ask(ask{method: "GET", target: "/?max-buckets=1&prefix=b&continuation-token=a"})
 	s.ask(ask{method: "HEAD", target: "/bucket"})
@@ -105,27 +109,44 @@ func answersBuckets(s *transcript) {
 func answersObjects(s *transcript) {
 	s.comment("Objects.")
 	s.ask(ask{method: "PUT", target: "/bucket/plain", body: "hello"})
-	s.ask(ask{method: "PUT", target: "/bucket/rich%20%26%20co", body: "hello", headers: []string{
-		"Content-Type: text/plain", "Cache-Control: max-age=3", "Content-Encoding: aws-chunked,gzip",
-		"Content-Disposition: attachment", "Content-Language: de", "Expires: Thu, 01 Jan 2032 00:00:00 GMT",
-		"X-Amz-Meta-Color: red", "X-Amz-Meta-Color: green", "X-Amz-Meta-A: b",
-		"X-Amz-Storage-Class: STANDARD",
-		"X-Amz-Acl: private", "X-Amz-Checksum-Crc32c: " + checksum(auth.CRC32C, "hello")}})
-	s.ask(ask{method: "HEAD", target: "/bucket/rich%20%26%20co",
-		headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
-	s.ask(ask{method: "GET",
-		target: "/bucket/rich%20%26%20co?response-content-type=a/b&response-expires=never"})
+	s.ask(ask{
+		method: "PUT",
+		target: "/bucket/rich%20%26%20co",
+		body:   "hello",
+		headers: []string{
+			"Content-Type: text/plain", "Cache-Control: max-age=3", "Content-Encoding: aws-chunked,gzip",
+			"Content-Disposition: attachment", "Content-Language: de", "Expires: Thu, 01 Jan 2032 00:00:00 GMT",
+			"X-Amz-Meta-Color: red", "X-Amz-Meta-Color: green", "X-Amz-Meta-A: b",
+			"X-Amz-Storage-Class: STANDARD",
+			"X-Amz-Acl: private", "X-Amz-Checksum-Crc32c: " + checksum(auth.CRC32C, "hello")},
+	})
+	s.ask(ask{
+		method:  "HEAD",
+		target:  "/bucket/rich%20%26%20co",
+		headers: []string{"X-Amz-Checksum-Mode: ENABLED"},
+	})
+	s.ask(ask{
+		method: "GET",
+		target: "/bucket/rich%20%26%20co?response-content-type=a/b&response-expires=never",
+	})
 	s.ask(ask{method: "DELETE", target: "/bucket/plain"})
 	s.ask(ask{method: "DELETE", target: "/bucket/plain"})
 	s.ask(ask{method: "GET", target: "/bucket/plain"})
 	s.ask(ask{method: "HEAD", target: "/bucket/plain"})
 	s.w.put("a", "1")
 	s.w.put("b<&>", "2")
-	s.ask(ask{method: "POST", target: "/bucket?delete", body: "<Delete><Object><Key>a</Key></Object>" +
-		"<Object><Key>b&lt;&amp;&gt;</Key></Object><Object><Key>" + strings.Repeat("k", 1025) +
-		"</Key></Object></Delete>"})
-	s.ask(ask{method: "POST", target: "/bucket?delete",
-		body: "<Delete><Quiet>true</Quiet><Object><Key>a</Key></Object></Delete>"})
+	s.ask(ask{
+		method: "POST",
+		target: "/bucket?delete",
+		body: "<Delete><Object><Key>a</Key></Object>" +
+			"<Object><Key>b&lt;&amp;&gt;</Key></Object><Object><Key>" + strings.Repeat("k", 1025) +
+			"</Key></Object></Delete>",
+	})
+	s.ask(ask{
+		method: "POST",
+		target: "/bucket?delete",
+		body:   "<Delete><Quiet>true</Quiet><Object><Key>a</Key></Object></Delete>",
+	})
 }
 
 func checksum(a auth.Algorithm, data string) string { return checksumOf(a, data).String() }
@@ -158,18 +179,27 @@ func answersLists(s *transcript) {
 	s.ask(ask{method: "GET", target: "/bucket?delimiter=/&max-keys=2&marker=dir/"})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&prefix=dir2/&encoding-type=url&fetch-owner=true"})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&max-keys=1&start-after=dir/1"})
-	s.ask(ask{method: "GET",
-		target: "/bucket?list-type=2&max-keys=1&continuation-token=AQFkaXIvMg&delimiter=%20"})
+	s.ask(ask{
+		method: "GET",
+		target: "/bucket?list-type=2&max-keys=1&continuation-token=AQFkaXIvMg&delimiter=%20",
+	})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&max-keys=0"})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&continuation-token=x"})
 }
 
 func answersCopies(s *transcript) {
 	s.comment("Copies.")
-	s.ask(ask{method: "PUT", target: "/bucket/copy",
-		headers: []string{"X-Amz-Copy-Source: /bucket/dir2%2F%C3%BC%20&"}})
-	s.ask(ask{method: "PUT", target: "/bucket/copy", headers: []string{"X-Amz-Copy-Source: bucket/copy",
-		"X-Amz-Metadata-Directive: REPLACE", "X-Amz-Meta-New: yes", "X-Amz-Checksum-Algorithm: SHA256"}})
+	s.ask(ask{
+		method:  "PUT",
+		target:  "/bucket/copy",
+		headers: []string{"X-Amz-Copy-Source: /bucket/dir2%2F%C3%BC%20&"},
+	})
+	s.ask(ask{
+		method: "PUT",
+		target: "/bucket/copy",
+		headers: []string{"X-Amz-Copy-Source: bucket/copy",
+			"X-Amz-Metadata-Directive: REPLACE", "X-Amz-Meta-New: yes", "X-Amz-Checksum-Algorithm: SHA256"},
+	})
 	s.ask(ask{method: "HEAD", target: "/bucket/copy", headers: []string{"X-Amz-Checksum-Mode: enabled"}})
 	s.ask(ask{method: "PUT", target: "/bucket/copy", headers: []string{"X-Amz-Copy-Source: bucket/copy"}})
 	s.ask(ask{method: "PUT", target: "/bucket/copy", headers: []string{"X-Amz-Copy-Source: bucket/absent"}})
@@ -185,9 +215,12 @@ func answersUploads(s *transcript) {
 	}
 	s.ask(ask{method: "PUT", target: u + "&partNumber=1", body: first, headers: sum(first)})
 	s.ask(ask{method: "PUT", target: u + "&partNumber=2", body: second, headers: sum(second)})
-	s.ask(ask{method: "PUT", target: u + "&partNumber=3",
+	s.ask(ask{
+		method: "PUT",
+		target: u + "&partNumber=3",
 		headers: []string{"X-Amz-Copy-Source: bucket/digits",
-			"X-Amz-Copy-Source-Range: bytes=2-5"}})
+			"X-Amz-Copy-Source-Range: bytes=2-5"},
+	})
 	s.ask(ask{method: "GET", target: u + "&max-parts=2"})
 	s.ask(ask{method: "GET", target: u + "&max-parts=2&part-number-marker=2"})
 	other := s.createUpload("/bucket/dir/x")
@@ -198,9 +231,13 @@ func answersUploads(s *transcript) {
 		return fmt.Sprintf(`<Part><PartNumber>%d</PartNumber><ETag>"%s"</ETag></Part>`, n, md5Of(data))
 	}
 	complete := func(parts string, headers ...string) {
-		s.ask(ask{method: "POST", target: u, headers: headers,
+		s.ask(ask{
+			method:  "POST",
+			target:  u,
+			headers: headers,
 			body: `<CompleteMultipartUpload xmlns="` + s3xml.Namespace +
-				`">` + parts + "</CompleteMultipartUpload>"})
+				`">` + parts + "</CompleteMultipartUpload>",
+		})
 	}
 	complete(part(1, first) + part(2, second) + part(3, "2345"))
 	complete(part(3, "2345") + part(1, first))
@@ -216,11 +253,15 @@ func answersUploads(s *transcript) {
 
 func answersCORS(s *transcript) {
 	s.comment("Pages of other origins.")
-	s.ask(ask{method: "PUT", target: "/bucket?cors", body: `<CORSConfiguration xmlns="` + s3xml.Namespace +
-		`">` + corsXML("https://*.example", "GET</AllowedMethod>\n<AllowedMethod>PUT", "<ID>1</ID>"+
-		"<AllowedHeader>*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>"+
-		"<MaxAgeSeconds>60</MaxAgeSeconds>") +
-		corsXML("*", "HEAD", "") + "</CORSConfiguration>"})
+	s.ask(ask{
+		method: "PUT",
+		target: "/bucket?cors",
+		body: `<CORSConfiguration xmlns="` + s3xml.Namespace +
+			`">` + corsXML("https://*.example", "GET</AllowedMethod>\n<AllowedMethod>PUT", "<ID>1</ID>"+
+			"<AllowedHeader>*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>"+
+			"<MaxAgeSeconds>60</MaxAgeSeconds>") +
+			corsXML("*", "HEAD", "") + "</CORSConfiguration>",
+	})
 	s.ask(ask{method: "GET", target: "/bucket?cors"})
 	page := preflight("/bucket/new?partNumber=1&uploadId=x")
 	page.headers[1] = "Access-Control-Request-Method: PUT"
@@ -231,8 +272,12 @@ func answersCORS(s *transcript) {
 	s.w.put("new", "1")
 	s.ask(ask{method: "GET", target: "/bucket/new", headers: []string{"Origin: https://a.example"}})
 	s.ask(ask{method: "HEAD", target: "/bucket/new", headers: []string{"Origin: https://b.example.org"}})
-	s.ask(ask{method: "HEAD", target: "/bucket/new", headers: []string{"Origin: https://a.example",
-		"Access-Control-Request-Method: PUT"}})
+	s.ask(ask{
+		method: "HEAD",
+		target: "/bucket/new",
+		headers: []string{"Origin: https://a.example",
+			"Access-Control-Request-Method: PUT"},
+	})
 	s.ask(ask{method: "GET", target: "/bucket/new"})
 	s.ask(ask{method: "GET", target: "/bucket/new", key: "-", headers: []string{"Origin: https://a.example"}})
 	s.ask(ask{method: "GET", target: "/bucket?analytics", headers: []string{"Origin: https://a.example"}})

@@ -90,8 +90,14 @@ func (w *world) sign(r *http.Request, a *ask) string {
 	}
 	s := auth.Signer{Key: auth.KeyID(a.key), Secret: auth.Secret(a.secret), Region: w.config.Region, Service: "s3"}
 	path, query, _ := strings.Cut(a.target, "?")
-	ar := &auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
-		ContentLength: r.ContentLength}
+	ar := &auth.Request{
+		Method:        r.Method,
+		Path:          path,
+		Query:         query,
+		Host:          r.Host,
+		Header:        r.Header,
+		ContentLength: r.ContentLength,
+	}
 	chunker, err := s.Sign(ar, w.env.wall, auth.PayloadHash(mode, sum))
 	if err != nil {
 		w.t.Fatal(err)

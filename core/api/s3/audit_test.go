@@ -22,8 +22,11 @@ func TestAuditRecordsAllObjects(t *testing.T) {
 	}
 	w.restart()
 	w.do(ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}})
-	w.do(ask{method: "POST", target: "/bucket?delete",
-		body: "<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>"})
+	w.do(ask{
+		method: "POST",
+		target: "/bucket?delete",
+		body:   "<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>",
+	})
 	form := w.form(formAsk{fields: []string{"key=up/a"}})
 	w.putKey(identity.Key{ID: adminKey, Secret: "another"})
 	w.serve(form)
@@ -51,8 +54,13 @@ func TestAuditRecordsChanges(t *testing.T) {
 	bypass := []string{"X-Amz-Bypass-Governance-Retention: true"}
 	document := `{"Statement":` + allowed("Allow", guestKey, "s3:GetObject", "/*") + `}`
 	w.do(ask{method: "DELETE", target: "/bucket/a?versionId=v1"})
-	w.do(ask{method: "POST", target: "/bucket?delete", headers: bypass, body: "<Delete><Object><Key>a</Key>" +
-		"<VersionId>v2</VersionId></Object><Object><Key>b</Key></Object></Delete>"})
+	w.do(ask{
+		method:  "POST",
+		target:  "/bucket?delete",
+		headers: bypass,
+		body: "<Delete><Object><Key>a</Key>" +
+			"<VersionId>v2</VersionId></Object><Object><Key>b</Key></Object></Delete>",
+	})
 	w.do(ask{method: "PUT", target: "/bucket?policy", body: document})
 	want := []string{`DeleteObject "v1" false `, `DeleteObjects "v2" true `, `DeleteObjects "" true `,
 		`DeleteObjects "" true `, `PutBucketPolicy "" false ` + document}

@@ -15,8 +15,11 @@ import (
 
 // targetOf returns the path and the sub-resource parameter of an operation.
 func targetOf(op *operation.Operation) string {
-	target := [...]string{operation.AtService: "/", operation.AtBucket: "/bucket",
-		operation.AtObject: "/bucket/key"}[op.Level]
+	target := [...]string{
+		operation.AtService: "/",
+		operation.AtBucket:  "/bucket",
+		operation.AtObject:  "/bucket/key",
+	}[op.Level]
 	if op.Param != "" {
 		target += "?" + op.Param
 	}

@@ -74,13 +74,20 @@ func completeUploadXML(parts string) string {
 }
 
 func preflight(target string) ask {
-	return ask{method: "OPTIONS", target: target, key: "-",
-		headers: []string{"Origin: https://a.example", "Access-Control-Request-Method: GET"}}
+	return ask{
+		method:  "OPTIONS",
+		target:  target,
+		key:     "-",
+		headers: []string{"Origin: https://a.example", "Access-Control-Request-Method: GET"},
+	}
 }
 
 func putRules(rules string) ask {
-	return ask{method: "PUT", target: "/bucket?cors",
-		body: "<CORSConfiguration>" + rules + "</CORSConfiguration>"}
+	return ask{
+		method: "PUT",
+		target: "/bucket?cors",
+		body:   "<CORSConfiguration>" + rules + "</CORSConfiguration>",
+	}
 }
 
 func corsXML(origin, method, more string) string {
@@ -116,12 +123,22 @@ func TestRequestTimeSkew(t *testing.T) {
 func TestErrorMapping(t *testing.T) {
 	unknown := &quorum.Error{Op: "write", Subject: "x", Need: 2, Of: 3, Got: 1, Unknown: true}
 	unsent := &quorum.Error{Op: "write", Subject: "x", Need: 2, Of: 3, Got: 1}
-	busy := &quorum.Error{Op: "write", Need: 2, Of: 3,
-		Causes: []quorum.ReplicaCause{{Node: "a", Err: rpc.ErrOverloaded}}}
+	busy := &quorum.Error{
+		Op:     "write",
+		Need:   2,
+		Of:     3,
+		Causes: []quorum.ReplicaCause{{Node: "a", Err: rpc.ErrOverloaded}},
+	}
 	full := func(n int) error { // of three replicas, one of which has stored it
 		other := []error{rpc.ErrUnsent, block.ErrDiskFull}[n-1]
-		return &quorum.Error{Op: "write", Need: 2, Of: 3, Got: 1, Unknown: true,
-			Causes: []quorum.ReplicaCause{{Node: "a", Err: block.ErrDiskFull}, {Node: "b", Err: other}}}
+		return &quorum.Error{
+			Op:      "write",
+			Need:    2,
+			Of:      3,
+			Got:     1,
+			Unknown: true,
+			Causes:  []quorum.ReplicaCause{{Node: "a", Err: block.ErrDiskFull}, {Node: "b", Err: other}},
+		}
 	}
 	tests := []struct {
 		err    error
@@ -164,8 +181,12 @@ func TestClosedBucket(t *testing.T) {
 
 	w.objects.fail = nil
 	deleteBucket := sync.OnceFunc(func() { w.withBucket(w.buckets.Delete) })
-	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/bucket/a", body: "x",
-		wire: late{strings.NewReader("x"), deleteBucket}})
+	w.refused(404, "NoSuchBucket", ask{
+		method: "PUT",
+		target: "/bucket/a",
+		body:   "x",
+		wire:   late{strings.NewReader("x"), deleteBucket},
+	})
 }
 
 // unconfirmedBuckets cannot reach a quorum to look up a bucket's name again.
@@ -204,31 +225,70 @@ func TestGrants(t *testing.T) {
 		{name: "head", ask: ask{method: "HEAD", target: "/bucket/a"}, read: 200, write: 403, own: 403},
 		{name: "put", ask: ask{method: "PUT", target: "/bucket/b"}, read: 403, write: 200, own: 403},
 		{name: "delete", ask: ask{method: "DELETE", target: "/bucket/b"}, read: 403, write: 204, own: 403},
-		{name: "delete many", ask: ask{method: "POST", target: "/bucket?delete",
-			body: "<Delete><Object><Key>b</Key></Object></Delete>"}, read: 403, write: 200, own: 403},
-		{name: "copy", ask: ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}},
-			read: 403, write: 403, own: 403},
+		{
+			name: "delete many",
+			ask: ask{
+				method: "POST",
+				target: "/bucket?delete",
+				body:   "<Delete><Object><Key>b</Key></Object></Delete>",
+			},
+			read:  403,
+			write: 200,
+			own:   403,
+		},
+		{
+			name:  "copy",
+			ask:   ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}},
+			read:  403,
+			write: 403,
+			own:   403,
+		},
 		{name: "create upload", ask: ask{method: "POST", target: "/bucket/a?uploads"}, read: 403, write: 200, own: 403},
-		{name: "part", ask: ask{method: "PUT", target: "/bucket/a" + u + "&partNumber=1"}, read: 403, write: 200,
-			own: 403},
+		{
+			name:  "part",
+			ask:   ask{method: "PUT", target: "/bucket/a" + u + "&partNumber=1"},
+			read:  403,
+			write: 200,
+			own:   403,
+		},
 		{name: "abort", ask: ask{method: "DELETE", target: "/bucket/a" + u}, read: 403, write: 204, own: 403},
 		{name: "delete bucket", ask: ask{method: "DELETE", target: "/bucket"}, read: 403, write: 403, own: 409},
 		{name: "get rules", ask: ask{method: "GET", target: "/bucket?cors"}, read: 403, write: 403, own: 404},
 		{name: "put rules", ask: putRules(corsXML("*", "GET", "")), read: 403, write: 403, own: 200},
 		{name: "get policy", ask: ask{method: "GET", target: "/bucket?policy"}, read: 403, write: 403, own: 404},
 		{name: "delete policy", ask: ask{method: "DELETE", target: "/bucket?policy"}, read: 403, write: 403, own: 204},
-		{name: "get block", ask: ask{method: "GET", target: "/bucket?publicAccessBlock"}, read: 403, write: 403,
-			own: 404},
+		{
+			name:  "get block",
+			ask:   ask{method: "GET", target: "/bucket?publicAccessBlock"},
+			read:  403,
+			write: 403,
+			own:   404,
+		},
 		{name: "get list", ask: ask{method: "GET", target: "/bucket?acl"}, read: 200, write: 200, own: 200},
 		{name: "get object's list", ask: ask{method: "GET", target: "/bucket/a?acl"}, read: 200, write: 200, own: 200},
-		{name: "put list", ask: ask{method: "PUT", target: "/bucket?acl&x-amz-acl=private"}, read: 403, write: 403,
-			own: 200},
-		{name: "put object's list", ask: ask{method: "PUT", target: "/bucket/a?acl&x-amz-acl=private"}, read: 403,
-			write: 200, own: 403},
+		{
+			name:  "put list",
+			ask:   ask{method: "PUT", target: "/bucket?acl&x-amz-acl=private"},
+			read:  403,
+			write: 403,
+			own:   200,
+		},
+		{
+			name:  "put object's list",
+			ask:   ask{method: "PUT", target: "/bucket/a?acl&x-amz-acl=private"},
+			read:  403,
+			write: 200,
+			own:   403,
+		},
 		{name: "delete rules", ask: ask{method: "DELETE", target: "/bucket?cors"}, read: 403, write: 403, own: 204},
 		{name: "get site", ask: ask{method: "GET", target: "/bucket?website"}, read: 403, write: 403, own: 404},
-		{name: "put site", ask: ask{method: "PUT", target: "/bucket?website", body: websiteXML}, read: 403,
-			write: 403, own: 200},
+		{
+			name:  "put site",
+			ask:   ask{method: "PUT", target: "/bucket?website", body: websiteXML},
+			read:  403,
+			write: 403,
+			own:   200,
+		},
 		{name: "delete site", ask: ask{method: "DELETE", target: "/bucket?website"}, read: 403, write: 403, own: 204},
 	}
 	worlds := &reusedWorld{setUp: func(w *world) {
@@ -238,9 +298,12 @@ func TestGrants(t *testing.T) {
 	defer worlds.discard()
 	for _, tt := range asks {
 		tt.ask.key = guestKey
-		for grant, want := range map[bucket.Grant]int{{Read: true}: tt.read, {Write: true}: tt.write,
+		for grant, want := range map[bucket.Grant]int{
+			{Read: true}:  tt.read,
+			{Write: true}: tt.write,
 			{Owner: true}: tt.own,
-			{}:            403} {
+			{}:            403,
+		} {
 			if (grant == bucket.Grant{}) && tt.ask.target == "/" {
 				want = 200
 			}
@@ -266,8 +329,11 @@ func TestStepOrder(t *testing.T) {
 		ask{method: "PUT", target: "/nowhere/a?x-amz-grant-all=x", key: "-"})
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/nowhere/a", key: "-"})
 	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/nowhere/a", key: guestKey})
-	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/a?partNumber=0&uploadId=x",
-		key: guestKey})
+	w.refused(403, "AccessDenied", ask{
+		method: "PUT",
+		target: "/bucket/a?partNumber=0&uploadId=x",
+		key:    guestKey,
+	})
 }
 
 // unknownElements returns n empty elements with different names.

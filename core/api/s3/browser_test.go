@@ -13,11 +13,23 @@ import (
 // sandbox policy. Passive types get none, because browsers do not display a sandboxed PDF.
 func TestActiveContentIsSandboxed(t *testing.T) {
 	for typ, active := range map[string]bool{
-		"text/html": true, "Text/HTML; charset=utf-8": true, "application/xhtml+xml": true,
-		"image/svg+xml": true, "text/xml": true, "image/png,text/html": true, "text/xsl": true,
-		"multipart/x-mixed-replace; boundary=a": true, "application/x-unknown": true, "*/*": true,
-		"text/plain; a=b, image/svg": true, "Text/Plain; charset=utf-8": false, "video/mp4": false,
-		"image/png": false, "application/pdf": false, "text/plain": false, "": false,
+		"text/html":                             true,
+		"Text/HTML; charset=utf-8":              true,
+		"application/xhtml+xml":                 true,
+		"image/svg+xml":                         true,
+		"text/xml":                              true,
+		"image/png,text/html":                   true,
+		"text/xsl":                              true,
+		"multipart/x-mixed-replace; boundary=a": true,
+		"application/x-unknown":                 true,
+		"*/*":                                   true,
+		"text/plain; a=b, image/svg":            true,
+		"Text/Plain; charset=utf-8":             false,
+		"video/mp4":                             false,
+		"image/png":                             false,
+		"application/pdf":                       false,
+		"text/plain":                            false,
+		"":                                      false,
 	} {
 		w := newWorld(t)
 		var headers []object.Header

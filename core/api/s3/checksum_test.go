@@ -26,15 +26,21 @@ func (w *world) upload(key string, sent auth.Algorithm, numbers []int, parts []s
 		w.must(200, part)
 		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", numbers[i], md5Of(data))
 	}
-	w.must(200, ask{method: "POST", target: upload,
-		body: "<CompleteMultipartUpload>" + list + "</CompleteMultipartUpload>"})
+	w.must(200, ask{
+		method: "POST",
+		target: upload,
+		body:   "<CompleteMultipartUpload>" + list + "</CompleteMultipartUpload>",
+	})
 }
 
 // whole checks that an object has a checksum of its whole content.
 func (w *world) whole(key, data string, a auth.Algorithm) {
 	w.t.Helper()
-	resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/" + key,
-		headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
+	resp, _ := w.must(200, ask{
+		method:  "HEAD",
+		target:  "/bucket/" + key,
+		headers: []string{"X-Amz-Checksum-Mode: ENABLED"},
+	})
 	sum, typ := resp.Header.Get(a.HeaderName()), resp.Header.Get("X-Amz-Checksum-Type")
 	if sum != checksum(a, data) || typ != request.FullObject {
 		w.t.Errorf("%s: %v %q of type %q", key, a, sum, typ)
@@ -50,8 +56,12 @@ func TestDefaultChecksum(t *testing.T) {
 		t.Errorf("a PUT answered %q", got)
 	}
 	w.whole("plain", "x", request.DefaultChecksum)
-	w.must(200, ask{method: "PUT", target: "/bucket/plain", body: "x",
-		headers: []string{"X-Amz-Checksum-Algorithm: SHA1"}})
+	w.must(200, ask{
+		method:  "PUT",
+		target:  "/bucket/plain",
+		body:    "x",
+		headers: []string{"X-Amz-Checksum-Algorithm: SHA1"},
+	})
 	w.whole("plain", "x", auth.SHA1)
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}
 	for _, sent := range []auth.Algorithm{auth.NoAlgorithm, auth.CRC32, auth.CRC64NVME, auth.SHA256} {
@@ -68,8 +78,11 @@ func TestCopiedChecksum(t *testing.T) {
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}
 	for a := range auth.Algorithms {
 		w.upload("parts", a, []int{1, 2}, parts, "X-Amz-Checksum-Algorithm: "+a.String())
-		_, body := w.must(200, ask{method: "PUT", target: "/bucket/copy",
-			headers: []string{"X-Amz-Copy-Source: bucket/parts"}})
+		_, body := w.must(200, ask{
+			method:  "PUT",
+			target:  "/bucket/copy",
+			headers: []string{"X-Amz-Copy-Source: bucket/parts"},
+		})
 		if want := checksum(a, parts[0]+parts[1]) + "<"; !strings.Contains(body, want) {
 			t.Errorf("%v: no %s in %s", a, want, body)
 		}
@@ -84,8 +97,11 @@ func TestPartIsReturnedWithItsChecksum(t *testing.T) {
 		parts := []string{strings.Repeat("a", 5<<20), "second"}
 		w.upload("big", auth.CRC32C, []int{1, 2}, parts, "X-Amz-Checksum-Algorithm: CRC32C",
 			"X-Amz-Checksum-Type: "+typ)
-		resp, _ := w.must(206, ask{method: "GET", target: "/bucket/big?partNumber=2",
-			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
+		resp, _ := w.must(206, ask{
+			method:  "GET",
+			target:  "/bucket/big?partNumber=2",
+			headers: []string{"X-Amz-Checksum-Mode: ENABLED"},
+		})
 		if got, want := resp.Header.Get(auth.CRC32C.HeaderName()), checksum(auth.CRC32C, parts[1]); got != want {
 			t.Errorf("%s: the checksum of part 2 is %q, want %q", typ, got, want)
 		}

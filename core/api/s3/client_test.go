@@ -69,8 +69,10 @@ func TestClientObjects(t *testing.T) {
 			for key, data := range map[string]string{"empty": "", "small ü&+": "hello", "big": big} {
 				_, err := c.PutObject(c.ctx, "bucket", key, strings.NewReader(data), int64(len(data)),
 					minio.PutObjectOptions{
-						PartSize: 5 << 20, ContentType: "text/plain",
-						UserMetadata: map[string]string{"Color": "red"}})
+						PartSize:     5 << 20,
+						ContentType:  "text/plain",
+						UserMetadata: map[string]string{"Color": "red"},
+					})
 				c.ok(err)
 				if got := c.read(key, minio.GetObjectOptions{}); got != data {
 					t.Errorf("%s: %d bytes came back, want %d", key, len(got), len(data))
@@ -126,9 +128,12 @@ func TestClientCopies(t *testing.T) {
 	_, err := c.PutObject(c.ctx, "bucket", "a b", strings.NewReader(big), int64(len(big)),
 		minio.PutObjectOptions{DisableMultipart: true})
 	c.ok(err)
-	_, err = c.CopyObject(c.ctx, minio.CopyDestOptions{Bucket: "bucket", Object: "copy",
+	_, err = c.CopyObject(c.ctx, minio.CopyDestOptions{
+		Bucket:          "bucket",
+		Object:          "copy",
 		ReplaceMetadata: true,
-		UserMetadata:    map[string]string{"New": "yes"}},
+		UserMetadata:    map[string]string{"New": "yes"},
+	},
 		minio.CopySrcOptions{Bucket: "bucket", Object: "a b"})
 	c.ok(err)
 	info, err := c.StatObject(c.ctx, "bucket", "copy", minio.StatObjectOptions{})
@@ -160,8 +165,11 @@ func TestClientLists(t *testing.T) {
 		}{{recursive: true, most: 0, want: 1500}, {recursive: true, most: 7, want: 1500}, {most: 2, want: 3}} {
 			n := 0
 			for o := range c.ListObjects(c.ctx, "bucket",
-				minio.ListObjectsOptions{Recursive: tt.recursive, MaxKeys: tt.most,
-					UseV1: v1}) {
+				minio.ListObjectsOptions{
+					Recursive: tt.recursive,
+					MaxKeys:   tt.most,
+					UseV1:     v1,
+				}) {
 				c.ok(o.Err)
 				n++
 			}

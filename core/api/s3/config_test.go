@@ -14,39 +14,69 @@ import (
 var configurations = []struct{ param, missing, document string }{
 	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration", document: wholeLifecycle},
 	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration", document: filteredLifecycle("")},
-	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration",
-		document: filteredLifecycle("<And><Prefix>a</Prefix></And>")},
-	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration",
+	{
+		param:    "lifecycle",
+		missing:  "NoSuchLifecycleConfiguration",
+		document: filteredLifecycle("<And><Prefix>a</Prefix></And>"),
+	},
+	{
+		param:   "lifecycle",
+		missing: "NoSuchLifecycleConfiguration",
 		document: filteredLifecycle("<And><Prefix></Prefix><Tag><Key>a</Key>" +
-			"<Value></Value></Tag><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></And>")},
-	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration", document: strings.Replace(filteredLifecycle(""),
-		"<Days>1</Days>", "<ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>", 1)},
-	{param: "cors", missing: "NoSuchCORSConfiguration",
+			"<Value></Value></Tag><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></And>"),
+	},
+	{
+		param:   "lifecycle",
+		missing: "NoSuchLifecycleConfiguration",
+		document: strings.Replace(filteredLifecycle(""),
+			"<Days>1</Days>", "<ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>", 1),
+	},
+	{
+		param:   "cors",
+		missing: "NoSuchCORSConfiguration",
 		document: "<CORSConfiguration><CORSRule><ID>a</ID><AllowedOrigin>*</AllowedOrigin>" +
 			"<AllowedMethod>PUT</AllowedMethod><AllowedMethod>GET</AllowedMethod>" +
-			"<AllowedHeader>x-AMZ-*</AllowedHeader><MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>"},
-	{param: "website", missing: "NoSuchWebsiteConfiguration",
+			"<AllowedHeader>x-AMZ-*</AllowedHeader><MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>",
+	},
+	{
+		param:   "website",
+		missing: "NoSuchWebsiteConfiguration",
 		document: "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix>" +
 			"</IndexDocument><ErrorDocument><Key>e</Key></ErrorDocument><RoutingRules><RoutingRule><Condition>" +
 			"<KeyPrefixEquals></KeyPrefixEquals></Condition><Redirect><HostName>h</HostName><ReplaceKeyPrefixWith>" +
-			"</ReplaceKeyPrefixWith></Redirect></RoutingRule></RoutingRules></WebsiteConfiguration>"},
-	{param: "tagging", missing: "NoSuchTagSet",
-		document: "<Tagging><TagSet><Tag><Key>a</Key><Value></Value></Tag></TagSet></Tagging>"},
-	{param: "ownershipControls", missing: "OwnershipControlsNotFoundError",
-		document: ownershipXML("BucketOwnerEnforced")},
+			"</ReplaceKeyPrefixWith></Redirect></RoutingRule></RoutingRules></WebsiteConfiguration>",
+	},
+	{
+		param:    "tagging",
+		missing:  "NoSuchTagSet",
+		document: "<Tagging><TagSet><Tag><Key>a</Key><Value></Value></Tag></TagSet></Tagging>",
+	},
+	{
+		param:    "ownershipControls",
+		missing:  "OwnershipControlsNotFoundError",
+		document: ownershipXML("BucketOwnerEnforced"),
+	},
 	{param: "ownershipControls", missing: "OwnershipControlsNotFoundError", document: ownershipXML("ObjectWriter")},
-	{param: "publicAccessBlock", missing: "NoSuchPublicAccessBlockConfiguration",
+	{
+		param:   "publicAccessBlock",
+		missing: "NoSuchPublicAccessBlockConfiguration",
 		document: "<PublicAccessBlockConfiguration>" +
 			"<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>false</IgnorePublicAcls>" +
 			"<BlockPublicPolicy>true</BlockPublicPolicy>" +
-			"<RestrictPublicBuckets>false</RestrictPublicBuckets></PublicAccessBlockConfiguration>"},
+			"<RestrictPublicBuckets>false</RestrictPublicBuckets></PublicAccessBlockConfiguration>",
+	},
 	{param: "versioning", document: "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"},
-	{param: "versioning",
+	{
+		param: "versioning",
 		document: "<VersioningConfiguration><Status>Suspended</Status><MfaDelete>Disabled</MfaDelete>" +
-			"</VersioningConfiguration>"},
-	{param: "object-lock", document: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
-		"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention>" +
-		"</Rule></ObjectLockConfiguration>"},
+			"</VersioningConfiguration>",
+	},
+	{
+		param: "object-lock",
+		document: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
+			"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention>" +
+			"</Rule></ObjectLockConfiguration>",
+	},
 	{param: "encryption", document: encryptionXML("<BucketKeyEnabled>true</BucketKeyEnabled>")},
 	{param: "encryption", document: encryptionXML("<BucketKeyEnabled>false</BucketKeyEnabled>" + blockedSSECXML)},
 }
@@ -122,18 +152,28 @@ func TestInvalidConfigurations(t *testing.T) {
 		{param: "lifecycle", code: "MalformedXML", document: filteredLifecycle("<Prefix>a</Prefix><Prefix></Prefix>")},
 		{param: "ownershipControls", code: "MalformedXML", document: ownershipXML("Somebody")},
 		{param: "ownershipControls", code: "MalformedXML", document: "<OwnershipControls/>"},
-		{param: "ownershipControls", code: "MalformedXML",
-			document: strings.Replace(ownershipXML("ObjectWriter"), "<Rule>", "<Rule/><Rule>", 1)},
+		{
+			param:    "ownershipControls",
+			code:     "MalformedXML",
+			document: strings.Replace(ownershipXML("ObjectWriter"), "<Rule>", "<Rule/><Rule>", 1),
+		},
 		{param: "encryption", code: "MalformedXML", document: "<ServerSideEncryptionConfiguration/>"},
 		{param: "encryption", code: "MalformedXML", document: encryptionXML("</Rule><Rule>")},
-		{param: "encryption", code: "InvalidArgument", document: strings.Replace(encryptionXML(""), "<SSEA",
-			"<KMSMasterKeyID>k"+"</KMSMasterKeyID><SSEA", 1)},
+		{
+			param: "encryption",
+			code:  "InvalidArgument",
+			document: strings.Replace(encryptionXML(""), "<SSEA",
+				"<KMSMasterKeyID>k"+"</KMSMasterKeyID><SSEA", 1),
+		},
 		{param: "versioning", code: "IllegalVersioningConfigurationException", document: "<VersioningConfiguration/>"},
 		{param: "cors", code: "MalformedXML", document: "<CORSConfiguration/>"},
 		{param: "website", code: "MalformedXML", document: site("<RoutingRules/>")},
-		{param: "website", code: "InvalidRequest",
+		{
+			param: "website",
+			code:  "InvalidRequest",
 			document: site("<RoutingRules><RoutingRule><Condition/><Redirect><HostName>h" +
-				"</HostName></Redirect></RoutingRule></RoutingRules>")},
+				"</HostName></Redirect></RoutingRule></RoutingRules>"),
+		},
 	} {
 		w.refused(400, c.code, ask{method: "PUT", target: "/bucket?" + c.param, body: c.document})
 	}
@@ -184,8 +224,11 @@ func TestBlockedSSEC(t *testing.T) {
 func TestCreateBucketWithTags(t *testing.T) {
 	const tag = "<Tag><Key>team</Key><Value>ops</Value></Tag>"
 	create := func(tags string) ask {
-		return ask{method: "PUT", target: "/tagged",
-			body: "<CreateBucketConfiguration><Tags>" + tags + "</Tags></CreateBucketConfiguration>"}
+		return ask{
+			method: "PUT",
+			target: "/tagged",
+			body:   "<CreateBucketConfiguration><Tags>" + tags + "</Tags></CreateBucketConfiguration>",
+		}
 	}
 	w := newWorld(t)
 	w.refused(400, "InvalidTag", create(tag+tag))
@@ -219,8 +262,11 @@ func FuzzSettingXML(f *testing.F) {
 // A client that signs for the region "auto" names it in its requests too.
 func TestBucketsInRegionAuto(t *testing.T) {
 	w := newWorld(t)
-	w.must(200, ask{method: "PUT", target: "/fresh",
-		body: "<CreateBucketConfiguration><LocationConstraint>auto</LocationConstraint></CreateBucketConfiguration>"})
+	w.must(200, ask{
+		method: "PUT",
+		target: "/fresh",
+		body:   "<CreateBucketConfiguration><LocationConstraint>auto</LocationConstraint></CreateBucketConfiguration>",
+	})
 	if _, body := w.must(200, ask{method: "GET", target: "/?bucket-region=auto"}); !strings.Contains(body, "fresh") {
 		t.Errorf("the listing lacks the bucket: %s", body)
 	}

@@ -16,8 +16,11 @@ func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 // requests release their memory.
 func TestDocumentMemory(t *testing.T) {
 	w := newWorld(t)
-	large := ask{method: "POST", target: "/bucket?delete",
-		body: "<Delete>" + strings.Repeat("<Object><Key>a</Key></Object>", 1000) + "</Delete>"}
+	large := ask{
+		method: "POST",
+		target: "/bucket?delete",
+		body:   "<Delete>" + strings.Repeat("<Object><Key>a</Key></Object>", 1000) + "</Delete>",
+	}
 	others := w.config.Documents.NewBodyReader(context.Background(), zeros{})
 	most, _ := io.Copy(io.Discard, others)
 	w.refused(503, "SlowDown", large)

@@ -15,7 +15,9 @@ func (r *drainRecorder) AllowSlowDrain() { r.allowed = true }
 func TestSlowDrainNeedsSignature(t *testing.T) {
 	w := newWorld(t)
 	for name, a := range map[string]ask{"signed": {}, "anonymous": {key: "-"}, "forged": {secret: "wrong"}} {
-		a.method, a.target, a.body = "PUT", "/missing/a", "x"
+		a.method = "PUT"
+		a.target = "/missing/a"
+		a.body = "x"
 		out := &drainRecorder{ResponseRecorder: httptest.NewRecorder()}
 		w.ServeHTTP(out, w.request(a))
 		if out.Code < 400 || out.allowed != (name == "signed") {

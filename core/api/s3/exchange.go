@@ -36,8 +36,17 @@ type exchange struct {
 // newExchange starts the timing and throttling of a request, and sets the headers that every response has.
 func (h *Handler) newExchange(out http.ResponseWriter, in *http.Request) *exchange {
 	c := &h.config
-	r := &request.Request{Env: c.Env, Domains: c.Domain, Documents: c.Documents, Context: limit.ContextForRequest(in),
-		ID: h.NewRequestID(), Start: c.Env.Now(), Timing: c.Tracer.StartRequest(), OpName: "Unknown", Hashes: h.hashes}
+	r := &request.Request{
+		Env:       c.Env,
+		Domains:   c.Domain,
+		Documents: c.Documents,
+		Context:   limit.ContextForRequest(in),
+		ID:        h.NewRequestID(),
+		Start:     c.Env.Now(),
+		Timing:    c.Tracer.StartRequest(),
+		OpName:    "Unknown",
+		Hashes:    h.hashes,
+	}
 	r.Context = timing.With(r.Context, r.Timing)
 	r.Path, r.Query = intake.RawPathAndQuery(in)
 

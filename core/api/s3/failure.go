@@ -104,8 +104,10 @@ func (exc *exchange) defaultDetails(f *s3err.Error) []s3err.Detail {
 	case f.Name == "MethodNotAllowed" && f.Cause != nil:
 		return []s3err.Detail{{Name: "Method", Value: exc.r.HTTP.Method}, {Name: "ResourceType", Value: "DeleteMarker"}}
 	case errors.Is(f.Cause, object.ErrBadVersion) && exc.r.Version != "":
-		return []s3err.Detail{{Name: "ArgumentName", Value: "versionId"}, {Name: "ArgumentValue",
-			Value: param("versionId")}}
+		return []s3err.Detail{{Name: "ArgumentName", Value: "versionId"}, {
+			Name:  "ArgumentValue",
+			Value: param("versionId"),
+		}}
 	case errors.Is(f.Cause, object.ErrPrecondition),
 		f.Name == "ConditionalRequestConflict" && exc.r.Condition.IsSet():
 		return []s3err.Detail{{Name: "Condition", Value: exc.failedConditionHeader()}}

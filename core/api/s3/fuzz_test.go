@@ -22,25 +22,55 @@ var smallDocuments = []struct {
 	status       int  // of the seed
 	read         bool // GET answers with a document that PUT takes
 }{
-	{target: "/bucket?acl", seed: "<AccessControlPolicy><AccessControlList><Grant><Grantee><ID>" + adminKey +
-		"</ID></Grantee><Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>",
-		status: 200, read: true},
-	{target: "/bucket/a?retention", seed: "<Retention><Mode>GOVERNANCE</Mode>" +
-		"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>", status: 200},
+	{
+		target: "/bucket?acl",
+		seed: "<AccessControlPolicy><AccessControlList><Grant><Grantee><ID>" + adminKey +
+			"</ID></Grantee><Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>",
+		status: 200,
+		read:   true,
+	},
+	{
+		target: "/bucket/a?retention",
+		seed: "<Retention><Mode>GOVERNANCE</Mode>" +
+			"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>",
+		status: 200,
+	},
 	{target: "/bucket/a?legal-hold", seed: "<LegalHold><Status>ON</Status></LegalHold>", status: 200},
-	{target: "/bucket?object-lock",
+	{
+		target: "/bucket?object-lock",
 		seed: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
 			"<DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule>" +
-			"</ObjectLockConfiguration>", status: 200, read: true},
-	{target: "/bucket?versioning", seed: "<VersioningConfiguration><Status>Enabled</Status>" +
-		"<MfaDelete>Disabled</MfaDelete></VersioningConfiguration>", status: 200, read: true},
-	{target: "/bucket?publicAccessBlock",
+			"</ObjectLockConfiguration>",
+		status: 200,
+		read:   true,
+	},
+	{
+		target: "/bucket?versioning",
+		seed: "<VersioningConfiguration><Status>Enabled</Status>" +
+			"<MfaDelete>Disabled</MfaDelete></VersioningConfiguration>",
+		status: 200,
+		read:   true,
+	},
+	{
+		target: "/bucket?publicAccessBlock",
 		seed: "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls>" +
-			"</PublicAccessBlockConfiguration>", status: 200, read: true},
-	{target: "/bucket?requestPayment", seed: `<RequestPaymentConfiguration xmlns="x"> <Payer>BucketOwner</Payer>` +
-		"<!-- c --></RequestPaymentConfiguration>", status: 200, read: true},
-	{target: "/other", seed: "<CreateBucketConfiguration><LocationConstraint>" + region + "</LocationConstraint>" +
-		"</CreateBucketConfiguration>", status: 200},
+			"</PublicAccessBlockConfiguration>",
+		status: 200,
+		read:   true,
+	},
+	{
+		target: "/bucket?requestPayment",
+		seed: `<RequestPaymentConfiguration xmlns="x"> <Payer>BucketOwner</Payer>` +
+			"<!-- c --></RequestPaymentConfiguration>",
+		status: 200,
+		read:   true,
+	},
+	{
+		target: "/other",
+		seed: "<CreateBucketConfiguration><LocationConstraint>" + region + "</LocationConstraint>" +
+			"</CreateBucketConfiguration>",
+		status: 200,
+	},
 }
 
 // FuzzDocuments: a refusal is short, and blames the client. A setting that is read and put again stays the
@@ -100,7 +130,9 @@ func FuzzRoute(f *testing.F) {
 	f.Fuzz(func(t *testing.T, method, target, host, header string) {
 		w.t = t
 		r := httptest.NewRequest("GET", "http://x/", nil)
-		r.Method, r.RequestURI, r.Host = method, target, host
+		r.Method = method
+		r.RequestURI = target
+		r.Host = host
 		r.Body = io.NopCloser(strings.NewReader(""))
 		if header != "" {
 			r.Header.Set(header, "1")
@@ -166,38 +198,98 @@ var publicSeeds = []struct {
 	method, target, headers, body string
 }{
 	{status: 206, method: "GET", target: "/bucket/a", headers: "Range: bytes=1-2"},
-	{status: 206, method: "GET", target: "/bucket/a?partNumber=1",
-		headers: "If-Modified-Since: Sun, 06 Nov 1994 08:49:37 GMT"},
-	{status: 304, method: "GET", target: "/bucket/a", headers: `If-None-Match: W/"x", ` + md5Of("hello") +
-		"\nIf-Match: *"},
-	{status: 200, method: "GET", target: "/bucket/a?attributes",
-		headers: "X-Amz-Object-Attributes: ETag,ObjectParts\nX-Amz-Max-Parts: 1"},
-	{status: 200, method: "GET", target: "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1",
-		headers: "Referer: https://a.example/"},
+	{
+		status:  206,
+		method:  "GET",
+		target:  "/bucket/a?partNumber=1",
+		headers: "If-Modified-Since: Sun, 06 Nov 1994 08:49:37 GMT",
+	},
+	{
+		status: 304,
+		method: "GET",
+		target: "/bucket/a",
+		headers: `If-None-Match: W/"x", ` + md5Of("hello") +
+			"\nIf-Match: *",
+	},
+	{
+		status:  200,
+		method:  "GET",
+		target:  "/bucket/a?attributes",
+		headers: "X-Amz-Object-Attributes: ETag,ObjectParts\nX-Amz-Max-Parts: 1",
+	},
+	{
+		status:  200,
+		method:  "GET",
+		target:  "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1",
+		headers: "Referer: https://a.example/",
+	},
 	{status: 200, method: "GET", target: "/bucket?versions&key-marker=a&encoding-type=url", headers: "User-Agent: a"},
 	{status: 200, method: "GET", target: "/bucket/a?uploadId=ID&part-number-marker=0&max-parts=1"},
-	{status: 200, method: "PUT", target: "/bucket/b",
-		headers: "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *", body: "hi"},
-	{status: 200, method: "PUT", target: "/bucket/b", headers: strings.Join(customer(ssecPrefix, strings.Repeat("k",
-		32)), "\n"), body: "hello"},
-	{status: 200, method: "PUT", target: "/bucket/b",
+	{
+		status:  200,
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *",
+		body:    "hi",
+	},
+	{
+		status: 200,
+		method: "PUT",
+		target: "/bucket/b",
+		headers: strings.Join(customer(ssecPrefix, strings.Repeat("k",
+			32)), "\n"),
+		body: "hello",
+	},
+	{
+		status: 200,
+		method: "PUT",
+		target: "/bucket/b",
 		headers: "X-Amz-Content-Sha256: STREAMING-UNSIGNED-PAYLOAD-TRAILER\n" +
 			"X-Amz-Decoded-Content-Length: 5\nX-Amz-Trailer: x-amz-checksum-crc32\n" +
 			"Content-Encoding: aws-chunked, gzip",
-		body: "5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
-	{status: 200, method: "PUT", target: "/bucket/b",
-		headers: "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD", body: "hello"},
-	{status: 403, method: "PUT", target: "/bucket/b", headers: ingest.HeaderLockMode + ": GOVERNANCE\n" +
-		ingest.HeaderLockUntil + ": 2100-01-01T00:00:00Z\n" + ingest.HeaderLegalHold + ": ON", body: "hello"},
-	{status: 200, method: "PUT", target: "/bucket/b",
-		headers: "X-Amz-Copy-Source: bucket/a\nX-Amz-Metadata-Directive: REPLACE\n" + "X-Amz-Copy-Source-If-Match: *"},
-	{status: 200, method: "PUT", target: "/bucket/a?uploadId=ID&partNumber=2",
-		headers: "X-Amz-Copy-Source: bucket/a\n" + "X-Amz-Copy-Source-Range: bytes=0-1"},
-	{status: 200, method: "POST", target: "/bucket/b?uploads",
-		headers: "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT"},
-	{status: 200, method: "POST", target: "/bucket/a?uploadId=ID", headers: "X-Amz-Mp-Object-Size: 5",
+		body: "5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n",
+	},
+	{
+		status:  200,
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD",
+		body:    "hello",
+	},
+	{
+		status: 403,
+		method: "PUT",
+		target: "/bucket/b",
+		headers: ingest.HeaderLockMode + ": GOVERNANCE\n" +
+			ingest.HeaderLockUntil + ": 2100-01-01T00:00:00Z\n" + ingest.HeaderLegalHold + ": ON",
+		body: "hello",
+	},
+	{
+		status:  200,
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: "X-Amz-Copy-Source: bucket/a\nX-Amz-Metadata-Directive: REPLACE\n" + "X-Amz-Copy-Source-If-Match: *",
+	},
+	{
+		status:  200,
+		method:  "PUT",
+		target:  "/bucket/a?uploadId=ID&partNumber=2",
+		headers: "X-Amz-Copy-Source: bucket/a\n" + "X-Amz-Copy-Source-Range: bytes=0-1",
+	},
+	{
+		status:  200,
+		method:  "POST",
+		target:  "/bucket/b?uploads",
+		headers: "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT",
+	},
+	{
+		status:  200,
+		method:  "POST",
+		target:  "/bucket/a?uploadId=ID",
+		headers: "X-Amz-Mp-Object-Size: 5",
 		body: "<CompleteMultipartUpload><Part>" + "<PartNumber>1</PartNumber><ETag>" + md5Of("hello") +
-			"</ETag></Part></CompleteMultipartUpload>"},
+			"</ETag></Part></CompleteMultipartUpload>",
+	},
 	{status: 204, method: "DELETE", target: "/bucket/a", headers: "If-Match: " + md5Of("hello")},
 }
 
@@ -219,9 +311,16 @@ func FuzzPublic(f *testing.F) {
 	f.Cleanup(worlds.discard)
 	send := func(t testing.TB, method, target, headers, body string) (resp *http.Response) {
 		worlds.serve(t, func(w *world) *http.Request {
-			r := w.request(ask{method: "GET", target: strings.Replace(target, "uploadId=ID", lastUpload, 1), key: "-",
-				body: body, headers: strings.Split(headers, "\n")})
-			r.Method, r.ContentLength, r.TLS = method, int64(len(body)), &tls.ConnectionState{}
+			r := w.request(ask{
+				method:  "GET",
+				target:  strings.Replace(target, "uploadId=ID", lastUpload, 1),
+				key:     "-",
+				body:    body,
+				headers: strings.Split(headers, "\n"),
+			})
+			r.Method = method
+			r.ContentLength = int64(len(body))
+			r.TLS = &tls.ConnectionState{}
 			return r
 		}, func(_ *world, got *http.Response) { resp = got })
 		return resp

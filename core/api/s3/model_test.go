@@ -122,8 +122,11 @@ func (o *modelOperation) request() ask {
 	if o.name == "CreateBucket" {
 		bucketName = "new"
 	}
-	a := ask{method: o.method, body: modelBodies[o.name],
-		target: strings.NewReplacer("{Bucket}", bucketName, "{Key+}", "key").Replace(o.uri)}
+	a := ask{
+		method: o.method,
+		body:   modelBodies[o.name],
+		target: strings.NewReplacer("{Bucket}", bucketName, "{Key+}", "key").Replace(o.uri),
+	}
 	for _, name := range o.requiredParams {
 		value := "1"
 		if name == "uploadId" {
@@ -166,8 +169,12 @@ func withHeader(a ask, name, value string) ask {
 // modelWorld has a bucket with object lock, the objects "key" and "source", and an upload of "key" with one part.
 var modelWorld = reusedWorld{setUp: func(w *world) {
 	w.must(200, ask{method: "PUT", target: "/bucket/key", body: modelContent})
-	w.must(200, ask{method: "PUT", target: "/bucket/source", body: "source",
-		headers: []string{"X-Amz-Storage-Class: GLACIER"}})
+	w.must(200, ask{
+		method:  "PUT",
+		target:  "/bucket/source",
+		body:    "source",
+		headers: []string{"X-Amz-Storage-Class: GLACIER"},
+	})
 	w.createUpload("key")
 	w.must(200, ask{method: "PUT", target: "/bucket/key?partNumber=1&" + lastUpload, body: modelContent})
 	w.enableObjectLock()
@@ -194,7 +201,9 @@ func outcomeOf(t *testing.T, build func(*world) *http.Request) (o outcome) {
 		before = w.stored()
 		return build(w)
 	}, func(w *world, resp *http.Response) {
-		o.status, o.header, o.body = resp.StatusCode, resp.Header, text(resp)
+		o.status = resp.StatusCode
+		o.header = resp.Header
+		o.body = text(resp)
 		if o.operation == "CreateMultipartUpload" && o.status == 200 { // only the object shows the upload's headers
 			target := "/bucket/key?uploadId=" + uploadElement.FindStringSubmatch(o.body)[1]
 			w.do(ask{method: "PUT", target: target + "&partNumber=1", body: modelContent})
@@ -390,8 +399,10 @@ func TestModelElements(t *testing.T) {
 // An event hold, or any other unknown kind of lock, is refused in every form in which a header can arrive. Other
 // unknown headers are accepted.
 func TestUnknownLocksAreRefused(t *testing.T) {
-	lock := url.Values{"x-amz-object-lock-mode": {"COMPLIANCE"},
-		"x-amz-object-lock-retain-until-date": {"2030-01-01T00:00:00Z"}}.Encode()
+	lock := url.Values{
+		"x-amz-object-lock-mode":              {"COMPLIANCE"},
+		"x-amz-object-lock-retain-until-date": {"2030-01-01T00:00:00Z"},
+	}.Encode()
 	for _, tt := range []struct {
 		name    string
 		refused bool
@@ -406,8 +417,12 @@ func TestUnknownLocksAreRefused(t *testing.T) {
 			return w.form(formAsk{fields: []string{"key=up/key", tt.name + "=ON"}})
 		}}
 		for _, a := range []ask{
-			{method: "PUT", target: "/bucket/key?" + lock, body: "new",
-				headers: []string{"Content-MD5: " + checksum(auth.MD5, "new")}},
+			{
+				method:  "PUT",
+				target:  "/bucket/key?" + lock,
+				body:    "new",
+				headers: []string{"Content-MD5: " + checksum(auth.MD5, "new")},
+			},
 			{method: "PUT", target: "/bucket/key?x-amz-copy-source=bucket%2Fsource&" + lock},
 			{method: "POST", target: "/bucket/key?uploads&" + lock},
 		} {

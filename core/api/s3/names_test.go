@@ -15,8 +15,10 @@ func TestControlCharacters(t *testing.T) {
 		w := newWorld(t)
 		w.put("a\x01%\x1f", "x")
 		w.put("b", "x")
-		for query, want := range map[string]string{"": "<Key>a&#x1;%&#x1f;</Key>",
-			"&encoding-type=url": "<Key>a%01%25%1F</Key>"} {
+		for query, want := range map[string]string{
+			"":                   "<Key>a&#x1;%&#x1f;</Key>",
+			"&encoding-type=url": "<Key>a%01%25%1F</Key>",
+		} {
 			for _, version := range []string{"1", "2"} {
 				target := "/bucket?list-type=2" + query
 				if version == "1" {
@@ -27,8 +29,11 @@ func TestControlCharacters(t *testing.T) {
 				}
 			}
 		}
-		w.must(200, ask{method: "POST", target: "/bucket?delete",
-			body: "<Delete><Object><Key>" + written + "</Key></Object></Delete>"})
+		w.must(200, ask{
+			method: "POST",
+			target: "/bucket?delete",
+			body:   "<Delete><Object><Key>" + written + "</Key></Object></Delete>",
+		})
 		if _, body := w.must(200, ask{method: "GET", target: "/bucket"}); strings.Count(body, "<Key>") != 1 {
 			t.Errorf("%q was not deleted: %s", written, body)
 		}
@@ -40,10 +45,16 @@ func TestCopySourcePlus(t *testing.T) {
 	w := newWorld(t)
 	w.must(200, ask{method: "PUT", target: "/bucket/a%20b", body: "space"})
 	w.must(200, ask{method: "PUT", target: "/bucket/a+b", body: "plus"})
-	for source, want := range map[string]string{"bucket/a+b": "space", "bucket%2Fa%20b": "space",
-		"/bucket/a%2Bb": "plus"} {
-		w.must(200, ask{method: "PUT", target: "/bucket/c",
-			headers: []string{"X-Amz-Copy-Source: " + source}})
+	for source, want := range map[string]string{
+		"bucket/a+b":     "space",
+		"bucket%2Fa%20b": "space",
+		"/bucket/a%2Bb":  "plus",
+	} {
+		w.must(200, ask{
+			method:  "PUT",
+			target:  "/bucket/c",
+			headers: []string{"X-Amz-Copy-Source: " + source},
+		})
 		if _, got := w.must(200, ask{method: "GET", target: "/bucket/c"}); got != want {
 			t.Errorf("%s copied %q, want %q", source, got, want)
 		}
@@ -80,8 +91,11 @@ func TestStorageClass(t *testing.T) {
 			t.Errorf("object %d is not listed as %s: %s", i+1, want, entry)
 		}
 	}
-	w.must(200, ask{method: "POST", target: "/bucket/u?uploads",
-		headers: []string{"X-Amz-Storage-Class: ONEZONE_IA"}})
+	w.must(200, ask{
+		method:  "POST",
+		target:  "/bucket/u?uploads",
+		headers: []string{"X-Amz-Storage-Class: ONEZONE_IA"},
+	})
 	if _, body := w.must(200, ask{method: "GET", target: "/bucket?uploads"}); !strings.Contains(body,
 		"<StorageClass>ONEZONE_IA<") {
 		t.Error(body)

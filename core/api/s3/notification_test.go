@@ -62,8 +62,11 @@ func TestNotificationConfiguration(t *testing.T) {
 		{rules: queueRule("hook", ""), status: 400, want: "<ArgumentName>Queue</ArgumentName><ArgumentValue>hook<"},
 		{rules: queueRule("arn:aws:sns:::hook", ""), status: 400, want: "could not be parsed"},
 		{rules: queueRule("arn:minio:sqs::a:hook", ""), status: 400, want: "could not be parsed"},
-		{rules: queueRule("arn:aws:sqs:::a", "") + queueRule("arn:aws:sqs:::b", ""), status: 400,
-			want: "<ArgumentName2>arn:aws:sqs:::b<"},
+		{
+			rules:  queueRule("arn:aws:sqs:::a", "") + queueRule("arn:aws:sqs:::b", ""),
+			status: 400,
+			want:   "<ArgumentName2>arn:aws:sqs:::b<",
+		},
 		{rules: queueRule(hookARN, keyFilter("infix", "a")), status: 400, want: "<ArgumentName>FilterRule.Name<"},
 		{rules: queueRule(hookARN, keyFilter("prefix", "a", "Prefix", "b")), status: 400, want: "more than one prefix"},
 		{rules: queueRule(hookARN, "<Event>s3:ObjectAccessed:*</Event>"), status: 400, want: "<ArgumentName>Event<"},
@@ -73,8 +76,11 @@ func TestNotificationConfiguration(t *testing.T) {
 		{rules: "<EventBridgeConfiguration/>", status: 501, want: "NotImplemented"},
 		{status: 200},
 	} {
-		put := ask{method: "PUT", target: "/bucket?notification",
-			body: "<NotificationConfiguration>" + c.rules + "</NotificationConfiguration>"}
+		put := ask{
+			method: "PUT",
+			target: "/bucket?notification",
+			body:   "<NotificationConfiguration>" + c.rules + "</NotificationConfiguration>",
+		}
 		resp := w.do(put)
 		if body := text(resp); resp.StatusCode != c.status || (c.status != 200 && !strings.Contains(body, c.want)) {
 			t.Errorf("%s: status %d, %s; want %d, %s", c.rules, resp.StatusCode, body, c.status, c.want)

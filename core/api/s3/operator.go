@@ -29,7 +29,10 @@ type OperatorHandler struct{ handler *Handler }
 // NewOperatorHandler returns an OperatorHandler. It accepts only path-style requests.
 func NewOperatorHandler(c Config) *OperatorHandler {
 	c.Buckets, c.Keys = operatorBuckets{c.Buckets}, operatorKeys{}
-	c.Domain, c.Offline, c.Rates, c.BucketsMax = nil, nil, nil, 0
+	c.Domain = nil
+	c.Offline = nil
+	c.Rates = nil
+	c.BucketsMax = 0
 	c.OnClientTime = nil // the handler signs with the node's own clock
 	return &OperatorHandler{New(c)}
 }
@@ -41,8 +44,14 @@ func (o *OperatorHandler) ServeOperator(w http.ResponseWriter, r *http.Request, 
 	path, query := intake.RawPathAndQuery(r)
 	s := auth.Signer{Key: auth.KeyID(as.ID), Secret: operatorSecret, Region: o.handler.config.Region, Service: "s3"}
 	payload := cmp.Or(r.Header.Get("X-Amz-Content-Sha256"), auth.PayloadHash(auth.Unsigned, [32]byte{}))
-	_, err := s.Sign(&auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
-		ContentLength: r.ContentLength}, o.handler.config.Env.Wall(), payload)
+	_, err := s.Sign(&auth.Request{
+		Method:        r.Method,
+		Path:          path,
+		Query:         query,
+		Host:          r.Host,
+		Header:        r.Header,
+		ContentLength: r.ContentLength,
+	}, o.handler.config.Env.Wall(), payload)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -75,8 +84,10 @@ func (operatorKeys) FindSigner(ctx context.Context, id identity.KeyID, _ string)
 	if as := operatorOf(ctx); id == "" || id != as.ID || as.Revoked() {
 		return identity.Signer{}, fmt.Errorf("access key %.40q: %w", id, identity.ErrNoSuchKey)
 	}
-	return identity.Signer{Key: identity.Key{ID: id, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
-		Secrets: []string{operatorSecret}}, nil
+	return identity.Signer{
+		Key:     identity.Key{ID: id, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
+		Secrets: []string{operatorSecret},
+	}, nil
 }
 
 // ResolveCaller returns the operator as a caller.
@@ -139,7 +150,9 @@ func (o operatorBuckets) createForStoredKey(ctx context.Context, name string,
 // RunRevocable cancels f if the operator's token is revoked, or a policy begins to deny the request.
 func (o operatorBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,
 	f func(context.Context) error) error {
-	as, who, allowed := operatorOf(ctx), u.Caller, u.Allowed
+	as := operatorOf(ctx)
+	who := u.Caller
+	allowed := u.Allowed
 	u.Caller = nil // it has no row to check
 	u.Allowed = func(_ *identity.Caller, b *bucket.Bucket) bool {
 		granted := withOperatorGrant(*b, as)

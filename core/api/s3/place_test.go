@@ -128,8 +128,12 @@ func (c *placeCluster) signIn(user identity.KeyID) (bearer string) {
 		if err != nil {
 			return err
 		}
-		s, err := m.Node.Identities().IssueSession(login.User, identity.Session{Use: identity.UseConsole,
-			Name: "console", Rule: login.Rule, Expires: c.Env.Wall().Add(time.Hour)})
+		s, err := m.Node.Identities().IssueSession(login.User, identity.Session{
+			Use:     identity.UseConsole,
+			Name:    "console",
+			Rule:    login.Rule,
+			Expires: c.Env.Wall().Add(time.Hour),
+		})
 		bearer = s.Token + "." + s.Secret
 		return err
 	})
@@ -145,8 +149,10 @@ func (c *placeCluster) serveAdmin(at int, bearer, method, path string, body any)
 	}
 	rec, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(text))
 	r.Header.Set("Authorization", "Bearer "+bearer)
-	config := admin.Config{ProcessInfo: func(context.Context) nodeinfo.Process { return nodeinfo.Process{} },
-		Audit: func(e audit.Entry) { c.audit = append(c.audit, e) }}
+	config := admin.Config{
+		ProcessInfo: func(context.Context) nodeinfo.Process { return nodeinfo.Process{} },
+		Audit:       func(e audit.Entry) { c.audit = append(c.audit, e) },
+	}
 	if c.runOn(at, func(ctx context.Context, m *simworld.Machine) error {
 		config.Ready = m.Node.Ready
 		if h := m.Node.Admin(config); bearer == byOperator {
@@ -178,15 +184,24 @@ type placeRequest struct {
 }
 
 func moveRequest(from, to string, header ...string) placeRequest {
-	return placeRequest{method: "PUT", target: to,
-		header: append(header, "X-Amz-Copy-Source", from, "X-Amz-Metadata-Directive", "MOVE")}
+	return placeRequest{
+		method: "PUT",
+		target: to,
+		header: append(header, "X-Amz-Copy-Source", from, "X-Amz-Metadata-Directive", "MOVE"),
+	}
 }
 
 // serveS3 signs a request and sends it to a node. The status is 0 if the node does not respond.
 func (c *placeCluster) serveS3(at int, s auth.Signer, presigned bool, q placeRequest) *httptest.ResponseRecorder {
 	u, _ := url.Parse(q.target)
-	signed := &auth.Request{Method: q.method, Path: u.EscapedPath(), Query: u.RawQuery, Host: "sim",
-		Header: http.Header{}, ContentLength: int64(len(q.body))}
+	signed := &auth.Request{
+		Method:        q.method,
+		Path:          u.EscapedPath(),
+		Query:         u.RawQuery,
+		Host:          "sim",
+		Header:        http.Header{},
+		ContentLength: int64(len(q.body)),
+	}
 	header := http.Header(signed.Header)
 	for pair := range slices.Chunk(q.header, 2) {
 		header.Set(pair[0], pair[1])
@@ -268,8 +283,10 @@ func (c *placeCluster) findLost(contents []string) []string {
 		if v.Marker {
 			continue
 		}
-		got := c.serveS3(0, c.key, false, placeRequest{method: "GET",
-			target: "/family/" + string(v.Key) + "?versionId=" + v.Version}).Body.Bytes()
+		got := c.serveS3(0, c.key, false, placeRequest{
+			method: "GET",
+			target: "/family/" + string(v.Key) + "?versionId=" + v.Version,
+		}).Body.Bytes()
 		lost = slices.DeleteFunc(lost, func(content string) bool { return bytes.Equal(got, []byte(content)) })
 	}
 	return lost

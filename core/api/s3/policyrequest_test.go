@@ -22,8 +22,12 @@ func (w *world) beginUpload(headers ...string) (part, complete ask) {
 	_, id, _ := strings.Cut(body, "<UploadId>")
 	id, _, _ = strings.Cut(id, "<")
 	return ask{method: "PUT", target: "/bucket/k?partNumber=1&uploadId=" + id, body: "x"},
-		ask{method: "POST", target: "/bucket/k?uploadId=" + id, body: "<CompleteMultipartUpload><Part>" +
-			"<PartNumber>1</PartNumber><ETag>" + md5Of("x") + "</ETag></Part></CompleteMultipartUpload>"}
+		ask{
+			method: "POST",
+			target: "/bucket/k?uploadId=" + id,
+			body: "<CompleteMultipartUpload><Part>" +
+				"<PartNumber>1</PartNumber><ETag>" + md5Of("x") + "</ETag></Part></CompleteMultipartUpload>",
+		}
 }
 
 // The parts and the completion of an upload are authorized with the headers that created it.
@@ -69,8 +73,11 @@ func TestPolicyEnforcesConditionalWrites(t *testing.T) {
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/a", body: "x"})
 	w.must(200, ask{method: "PUT", target: "/bucket/a", body: "x", headers: []string{"If-None-Match: *"}})
 	w.must(200, w.presigned("PUT", "/bucket/b", url.Values{"If-None-Match": {"*"}}, "x"))
-	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/c",
-		headers: []string{"X-Amz-Copy-Source: bucket/a"}})
+	w.refused(403, "AccessDenied", ask{
+		method:  "PUT",
+		target:  "/bucket/c",
+		headers: []string{"X-Amz-Copy-Source: bucket/a"},
+	})
 	part, complete := w.beginUpload()
 	w.must(200, part)
 	w.refused(403, "AccessDenied", complete)
@@ -93,13 +100,23 @@ func TestPolicyOnSignatureAndConnection(t *testing.T) {
 		allowed, denied ask
 	}{
 		{condition: `"StringNotEquals":{"s3:authType":"REST-HEADER"}`, allowed: get, denied: link},
-		{condition: `"NumericGreaterThan":{"s3:signatureAge":599000}`, allowed: w.presigned("GET", "/bucket/k", nil,
-			""), denied: link},
+		{
+			condition: `"NumericGreaterThan":{"s3:signatureAge":599000}`,
+			allowed: w.presigned("GET", "/bucket/k", nil,
+				""),
+			denied: link,
+		},
 		{condition: `"StringEquals":{"s3:x-amz-content-sha256":"UNSIGNED-PAYLOAD"}`, allowed: get, denied: link},
-		{condition: `"StringEquals":{"s3:signatureversion":"AWS4-HMAC-SHA256","s3:authType":"REST-HEADER"}`,
-			allowed: link, denied: get},
-		{condition: `"NumericLessThan":{"s3:TlsVersion":1.3}`, allowed: withTLS(tls.VersionTLS13),
-			denied: withTLS(tls.VersionTLS12)},
+		{
+			condition: `"StringEquals":{"s3:signatureversion":"AWS4-HMAC-SHA256","s3:authType":"REST-HEADER"}`,
+			allowed:   link,
+			denied:    get,
+		},
+		{
+			condition: `"NumericLessThan":{"s3:TlsVersion":1.3}`,
+			allowed:   withTLS(tls.VersionTLS13),
+			denied:    withTLS(tls.VersionTLS12),
+		},
 	} {
 		w.setPolicy(denyIf("s3:GetObject", tt.condition))
 		if a, d := w.do(tt.allowed).StatusCode, w.do(tt.denied).StatusCode; a != 200 || d != 403 {
@@ -111,14 +128,21 @@ func TestPolicyOnSignatureAndConnection(t *testing.T) {
 // The object lock keys refer to the lock in the body of a request, whatever its headers claim.
 func TestPolicyOnLockInBody(t *testing.T) {
 	retention := func(mode string) ask {
-		return ask{method: "PUT", target: "/bucket/k?retention",
+		return ask{
+			method:  "PUT",
+			target:  "/bucket/k?retention",
 			headers: []string{"X-Amz-Object-Lock-Mode: GOVERNANCE"},
 			body: "<Retention><Mode>" + mode + "</Mode>" +
-				"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>"}
+				"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>",
+		}
 	}
 	hold := func(status string) ask {
-		return ask{method: "PUT", target: "/bucket/k?legal-hold", headers: []string{"X-Amz-Object-Lock-Legal-Hold: ON"},
-			body: "<LegalHold><Status>" + status + "</Status></LegalHold>"}
+		return ask{
+			method:  "PUT",
+			target:  "/bucket/k?legal-hold",
+			headers: []string{"X-Amz-Object-Lock-Legal-Hold: ON"},
+			body:    "<LegalHold><Status>" + status + "</Status></LegalHold>",
+		}
 	}
 	for _, tt := range []struct {
 		condition string
@@ -127,10 +151,15 @@ func TestPolicyOnLockInBody(t *testing.T) {
 	}{
 		{condition: `"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, ask: retention("COMPLIANCE"), denied: true},
 		{condition: `"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, ask: retention("GOVERNANCE")},
-		{condition: `"DateGreaterThan":{"s3:object-lock-retain-until-date":"2029-01-01"}`,
-			ask: retention("GOVERNANCE"), denied: true},
-		{condition: `"DateGreaterThan":{"s3:object-lock-retain-until-date":"2031-01-01"}`,
-			ask: retention("GOVERNANCE")},
+		{
+			condition: `"DateGreaterThan":{"s3:object-lock-retain-until-date":"2029-01-01"}`,
+			ask:       retention("GOVERNANCE"),
+			denied:    true,
+		},
+		{
+			condition: `"DateGreaterThan":{"s3:object-lock-retain-until-date":"2031-01-01"}`,
+			ask:       retention("GOVERNANCE"),
+		},
 		{condition: `"StringNotEquals":{"s3:object-lock-legal-hold":"ON"}`, ask: hold("OFF"), denied: true},
 		{condition: `"StringEquals":{"s3:object-lock-legal-hold":"ON"}`, ask: hold("OFF")},
 	} {
@@ -146,6 +175,9 @@ func TestPolicyOnLockInBody(t *testing.T) {
 }
 
 func TestPolicyWithKeyOfAnotherActionIsRefused(t *testing.T) {
-	newWorld(t).refused(400, "MalformedPolicy", ask{method: "PUT", target: "/bucket?policy",
-		body: `{"Statement":` + denyIf("s3:GetObject", `"StringEquals":{"s3:RequestObjectTag/secret":"yes"}`) + `}`})
+	newWorld(t).refused(400, "MalformedPolicy", ask{
+		method: "PUT",
+		target: "/bucket?policy",
+		body:   `{"Statement":` + denyIf("s3:GetObject", `"StringEquals":{"s3:RequestObjectTag/secret":"yes"}`) + `}`,
+	})
 }

@@ -47,39 +47,77 @@ func TestWritesCheckQuotas(t *testing.T) {
 		do   func() *http.Request
 		want string // empty: it does not ask
 	}{
-		{what: "object", do: func() *http.Request {
-			return w.request(ask{method: "PUT", target: "/bucket/b", body: "hello"})
-		}, want: fmt.Sprintf("bucket/b 1 objects %d bytes", row+5)},
-		{what: "copy", do: func() *http.Request {
-			return w.request(ask{method: "PUT", target: "/bucket/c", headers: source})
-		}, want: fmt.Sprintf("bucket/c 1 objects %d bytes", row+5)},
-		{what: "part", do: func() *http.Request {
-			return w.request(ask{method: "PUT", target: up + "&partNumber=1", body: "hello"})
-		}, want: fmt.Sprintf("bucket/ 0 objects %d bytes", row+5)},
-		{what: "copied part", do: func() *http.Request {
-			return w.request(ask{method: "PUT", target: up + "&partNumber=2",
-				headers: append(source, "X-Amz-Copy-Source-Range: bytes=1-3")})
-		}, want: fmt.Sprintf("bucket/ 0 objects %d bytes", row+3)},
-		{what: "upload", do: func() *http.Request {
-			return w.request(ask{method: "POST", target: "/bucket/n?uploads"})
-		}, want: fmt.Sprintf("bucket/ 0 objects %d bytes", row)},
-		{what: "completion", do: func() *http.Request {
-			return w.request(ask{method: "POST", target: up, body: list})
-		}, want: "bucket/m 1 objects 0 bytes"},
-		{what: "form without a length", do: func() *http.Request {
-			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
-			r.ContentLength = -1
-			return r
-		}, want: fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
-		{what: "form with the greatest length", do: func() *http.Request {
-			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
-			r.ContentLength = 1<<63 - 1
-			return r
-		}, want: fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
+		{
+			what: "object",
+			do: func() *http.Request {
+				return w.request(ask{method: "PUT", target: "/bucket/b", body: "hello"})
+			},
+			want: fmt.Sprintf("bucket/b 1 objects %d bytes", row+5),
+		},
+		{
+			what: "copy",
+			do: func() *http.Request {
+				return w.request(ask{method: "PUT", target: "/bucket/c", headers: source})
+			},
+			want: fmt.Sprintf("bucket/c 1 objects %d bytes", row+5),
+		},
+		{
+			what: "part",
+			do: func() *http.Request {
+				return w.request(ask{method: "PUT", target: up + "&partNumber=1", body: "hello"})
+			},
+			want: fmt.Sprintf("bucket/ 0 objects %d bytes", row+5),
+		},
+		{
+			what: "copied part",
+			do: func() *http.Request {
+				return w.request(ask{
+					method:  "PUT",
+					target:  up + "&partNumber=2",
+					headers: append(source, "X-Amz-Copy-Source-Range: bytes=1-3"),
+				})
+			},
+			want: fmt.Sprintf("bucket/ 0 objects %d bytes", row+3),
+		},
+		{
+			what: "upload",
+			do: func() *http.Request {
+				return w.request(ask{method: "POST", target: "/bucket/n?uploads"})
+			},
+			want: fmt.Sprintf("bucket/ 0 objects %d bytes", row),
+		},
+		{
+			what: "completion",
+			do: func() *http.Request {
+				return w.request(ask{method: "POST", target: up, body: list})
+			},
+			want: "bucket/m 1 objects 0 bytes",
+		},
+		{
+			what: "form without a length",
+			do: func() *http.Request {
+				r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
+				r.ContentLength = -1
+				return r
+			},
+			want: fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3),
+		},
+		{
+			what: "form with the greatest length",
+			do: func() *http.Request {
+				r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
+				r.ContentLength = 1<<63 - 1
+				return r
+			},
+			want: fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3),
+		},
 		{what: "read", do: func() *http.Request { return w.request(ask{method: "GET", target: "/bucket/a"}) }},
-		{what: "deletion", do: func() *http.Request {
-			return w.request(ask{method: "DELETE", target: "/bucket/a"})
-		}},
+		{
+			what: "deletion",
+			do: func() *http.Request {
+				return w.request(ask{method: "DELETE", target: "/bucket/a"})
+			},
+		},
 	} {
 		q.refuse = &quota.ExceededError{Subject: "bucket bucket", Unit: "bytes", Quota: 1, Used: 2, Requested: 3}
 		for _, refused := range []bool{true, false} {

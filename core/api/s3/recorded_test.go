@@ -32,8 +32,11 @@ func TestDatesInConditions(t *testing.T) {
 		{header: "If-Unmodified-Since: yesterday", read: 200, copy: 400},
 	} {
 		read := w.do(ask{method: "GET", target: "/bucket/k", headers: []string{tt.header}})
-		copied := w.do(ask{method: "PUT", target: "/bucket/copy",
-			headers: []string{"X-Amz-Copy-Source: bucket/k", "X-Amz-Copy-Source-" + tt.header}})
+		copied := w.do(ask{
+			method:  "PUT",
+			target:  "/bucket/copy",
+			headers: []string{"X-Amz-Copy-Source: bucket/k", "X-Amz-Copy-Source-" + tt.header},
+		})
 		if read.StatusCode != tt.read || copied.StatusCode != tt.copy {
 			t.Errorf("%s: read %d and copy %d, want %d and %d", tt.header, read.StatusCode, copied.StatusCode, tt.read,
 				tt.copy)
@@ -64,8 +67,11 @@ func TestCopyDoesNotInheritRedirect(t *testing.T) {
 			t.Errorf("%+v: %v", tt, resp.Header)
 		}
 	}
-	w.refused(400, "InvalidRedirectLocation", ask{method: "PUT", target: "/bucket/copy",
-		headers: []string{"X-Amz-Copy-Source: bucket/k", request.HeaderRedirect + ": nowhere"}})
+	w.refused(400, "InvalidRedirectLocation", ask{
+		method:  "PUT",
+		target:  "/bucket/copy",
+		headers: []string{"X-Amz-Copy-Source: bucket/k", request.HeaderRedirect + ": nowhere"},
+	})
 }
 
 func TestAbortHeaders(t *testing.T) {
@@ -90,8 +96,11 @@ func TestChecksumOfRange(t *testing.T) {
 	w := newWorld(t)
 	w.must(200, ask{method: "PUT", target: "/bucket/k", body: "hello"})
 	for span, want := range map[string]string{"0-4": checksum(auth.CRC64NVME, "hello"), "0-3": ""} {
-		resp, _ := w.must(206, ask{method: "GET", target: "/bucket/k",
-			headers: []string{"Range: bytes=" + span, "X-Amz-Checksum-Mode: ENABLED"}})
+		resp, _ := w.must(206, ask{
+			method:  "GET",
+			target:  "/bucket/k",
+			headers: []string{"Range: bytes=" + span, "X-Amz-Checksum-Mode: ENABLED"},
+		})
 		if got := resp.Header.Get("X-Amz-Checksum-Crc64nvme"); got != want {
 			t.Errorf("bytes %s: checksum %q, want %q", span, got, want)
 		}
@@ -109,9 +118,12 @@ func TestChecksumTypeInListing(t *testing.T) {
 
 func TestFilenameInEveryFormField(t *testing.T) {
 	w := newWorld(t)
-	resp := w.serve(w.form(formAsk{file: "x", conditions: `,["eq","$x-amz-meta-name","a ü.txt"]`,
+	resp := w.serve(w.form(formAsk{
+		file:       "x",
+		conditions: `,["eq","$x-amz-meta-name","a ü.txt"]`,
 		fields: []string{"key=up/k", "x-amz-meta-name=${filename}",
-			"Content-Disposition=attachment; filename=${filename}"}}))
+			"Content-Disposition=attachment; filename=${filename}"},
+	}))
 	if resp.StatusCode != 204 {
 		t.Fatal(text(resp))
 	}

@@ -32,7 +32,9 @@ func TestBodies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			a.method, a.target, a.body = "PUT", "/bucket/a%2Fb//c", data
+			a.method = "PUT"
+			a.target = "/bucket/a%2Fb//c"
+			a.body = data
 			resp, _ := w.must(200, a)
 			if got := resp.Header.Get("Etag"); got != `"`+md5Of(data)+`"` {
 				t.Errorf("ETag %s", got)
@@ -91,8 +93,13 @@ func TestPresigned(t *testing.T) {
 	s := auth.Signer{Key: adminKey, Secret: "admin-secret", Region: region, Service: "s3"}
 	send := func(method, path, query, body string) *http.Response {
 		r := httptest.NewRequest(method, "http://s3.example.org/", strings.NewReader(body))
-		ar := &auth.Request{Method: method, Path: path, Query: query, Host: r.Host,
-			Header: map[string][]string{}}
+		ar := &auth.Request{
+			Method: method,
+			Path:   path,
+			Query:  query,
+			Host:   r.Host,
+			Header: map[string][]string{},
+		}
 		q, err := s.Presign(ar, w.env.wall, time.Hour)
 		if err != nil {
 			t.Fatal(err)
@@ -146,8 +153,12 @@ func TestPresignedV2(t *testing.T) {
 		{method: "PUT", target: path, body: "hello", status: 200},
 		{method: "GET", target: path, status: 200, want: "hello"},
 		{method: "GET", target: host, status: 200, want: "hello"},
-		{method: "GET", target: path + "?response-content-type=text%2Fplain&x-id=GetObject", status: 200,
-			want: "hello"},
+		{
+			method: "GET",
+			target: path + "?response-content-type=text%2Fplain&x-id=GetObject",
+			status: 200,
+			want:   "hello",
+		},
 		{method: "GET", target: path + "?max-parts=1", status: 403, want: "AccessDenied"},
 		{method: "GET", target: "http://s3.example.org/bucket?prefix=a", status: 403, want: "AccessDenied"},
 	} {
@@ -163,8 +174,13 @@ func TestPresignedV2(t *testing.T) {
 func TestPresignedURLCannotDisableReadThrough(t *testing.T) {
 	w := newWorld(t)
 	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
-		return w.buckets.SetImportSource(ctx, b, &bucket.ImportSource{Endpoint: "http://old.example.org", Bucket: "old",
-			Region: region, Key: "key", Secret: "secret"})
+		return w.buckets.SetImportSource(ctx, b, &bucket.ImportSource{
+			Endpoint: "http://old.example.org",
+			Bucket:   "old",
+			Region:   region,
+			Key:      "key",
+			Secret:   "secret",
+		})
 	})
 	a := ask{method: "PUT", target: "/bucket/a", headers: []string{"X-Granary-Read-Through: off"}}
 	if resp := w.do(a); resp.StatusCode != 200 {
@@ -180,8 +196,12 @@ func TestPresignedURLCannotDisableReadThrough(t *testing.T) {
 }
 
 func presign(t *testing.T, s auth.Signer, at time.Time) string {
-	q, err := s.Presign(&auth.Request{Method: "GET", Path: "/bucket/a", Host: "s3.example.org",
-		Header: map[string][]string{}}, at, time.Hour)
+	q, err := s.Presign(&auth.Request{
+		Method: "GET",
+		Path:   "/bucket/a",
+		Host:   "s3.example.org",
+		Header: map[string][]string{},
+	}, at, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,8 +259,13 @@ func TestClientGone(t *testing.T) {
 
 // TestGetOptions checks that the range to be read is passed to the store in advance.
 func TestGetOptions(t *testing.T) {
-	for value, want := range map[string]int64{"bytes=5-": 5, "bytes=-3": -3, "bytes=7-8": 7, "bytes=-0": 0,
-		"bytes=x": 0} {
+	for value, want := range map[string]int64{
+		"bytes=5-":  5,
+		"bytes=-3":  -3,
+		"bytes=7-8": 7,
+		"bytes=-0":  0,
+		"bytes=x":   0,
+	} {
 		w := newWorld(t)
 		w.put("a", "0123456789")
 		w.do(ask{method: "GET", target: "/bucket/a", headers: []string{"Range: " + value}})
@@ -262,8 +287,11 @@ func TestCopyConditions(t *testing.T) {
 		"X-Amz-Copy-Source-If-Modified-Since: " + epoch.Format(http.TimeFormat):                     412,
 		"X-Amz-Copy-Source-If-Unmodified-Since: " + epoch.Add(-2*time.Hour).Format(http.TimeFormat): 412,
 	} {
-		resp := w.do(ask{method: "PUT", target: "/bucket/dst",
-			headers: []string{"X-Amz-Copy-Source: bucket/src", header}})
+		resp := w.do(ask{
+			method:  "PUT",
+			target:  "/bucket/dst",
+			headers: []string{"X-Amz-Copy-Source: bucket/src", header},
+		})
 		if resp.StatusCode != want {
 			t.Errorf("%s: %d, want %d", header, resp.StatusCode, want)
 		}
@@ -293,8 +321,11 @@ func TestCopyUnreadable(t *testing.T) {
 	w.objects.failAll = true
 	copied := []string{"X-Amz-Copy-Source: bucket/src", "X-Amz-Checksum-Algorithm: SHA256"}
 	w.refused(503, "ServiceUnavailable", ask{method: "PUT", target: "/bucket/dst", headers: copied})
-	w.refused(503, "ServiceUnavailable", ask{method: "PUT", headers: copied[:1],
-		target: "/bucket/dst?partNumber=1&" + lastUpload})
+	w.refused(503, "ServiceUnavailable", ask{
+		method:  "PUT",
+		headers: copied[:1],
+		target:  "/bucket/dst?partNumber=1&" + lastUpload,
+	})
 }
 
 // TestCopyRange checks that the range of a part copy must lie within the source.
@@ -304,8 +335,12 @@ func TestCopyRange(t *testing.T) {
 	w.createUpload("dst")
 	target := "/bucket/dst?partNumber=1&" + lastUpload
 	copyRange := func(value string) ask {
-		return ask{method: "PUT", target: target, headers: []string{"X-Amz-Copy-Source: bucket/src",
-			"X-Amz-Copy-Source-Range: " + value}}
+		return ask{
+			method: "PUT",
+			target: target,
+			headers: []string{"X-Amz-Copy-Source: bucket/src",
+				"X-Amz-Copy-Source-Range: " + value},
+		}
 	}
 	_, body := w.must(200, copyRange("bytes=3-9"))
 	if !strings.Contains(body, md5Of("3456789")) {
@@ -321,10 +356,17 @@ func TestCopyRange(t *testing.T) {
 func TestIfRange(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "0123456789")
-	for value, want := range map[string]int{`"` + md5Of("0123456789") + `"`: 206, `"other"`: 200,
-		epoch.Format(http.TimeFormat): 206, epoch.Add(-time.Hour).Format(http.TimeFormat): 200} {
-		w.must(want, ask{method: "GET", target: "/bucket/a",
-			headers: []string{"Range: bytes=1-2", "If-Range: " + value}})
+	for value, want := range map[string]int{
+		`"` + md5Of("0123456789") + `"`:               206,
+		`"other"`:                                     200,
+		epoch.Format(http.TimeFormat):                 206,
+		epoch.Add(-time.Hour).Format(http.TimeFormat): 200,
+	} {
+		w.must(want, ask{
+			method:  "GET",
+			target:  "/bucket/a",
+			headers: []string{"Range: bytes=1-2", "If-Range: " + value},
+		})
 	}
 }
 
@@ -358,8 +400,12 @@ func sentAsIs(h http.Header, name string) bool { return h[name] != nil }
 func TestPartsWithoutChecksum(t *testing.T) {
 	w := newWorld(t)
 	for _, a := range []auth.Algorithm{auth.CRC32, auth.CRC32C, auth.CRC64NVME} {
-		_, created := w.must(200, ask{method: "POST", target: "/bucket/k?uploads", headers: []string{
-			"X-Amz-Checksum-Algorithm: " + a.String(), "X-Amz-Checksum-Type: FULL_OBJECT"}})
+		_, created := w.must(200, ask{
+			method: "POST",
+			target: "/bucket/k?uploads",
+			headers: []string{
+				"X-Amz-Checksum-Algorithm: " + a.String(), "X-Amz-Checksum-Type: FULL_OBJECT"},
+		})
 		target := "/bucket/k?uploadId=" + uploadElement.FindStringSubmatch(created)[1]
 		parts, whole := "", ""
 		for i, data := range []string{strings.Repeat("x", object.PartSizeMin), "the end"} {
@@ -372,8 +418,11 @@ func TestPartsWithoutChecksum(t *testing.T) {
 				"</ETag></Part>"
 			whole += data
 		}
-		_, body := w.must(200, ask{method: "POST", target: target,
-			body: "<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>"})
+		_, body := w.must(200, ask{
+			method: "POST",
+			target: target,
+			body:   "<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>",
+		})
 		if want := "<Checksum" + a.String() + ">" + checksum(a, whole); !strings.Contains(body, want) {
 			t.Errorf("no %s in %s", want, body)
 		}
@@ -384,14 +433,25 @@ func TestPartsWithoutChecksum(t *testing.T) {
 func TestEveryChecksum(t *testing.T) {
 	w := newWorld(t)
 	for a := range auth.Algorithms {
-		w.must(200, ask{method: "PUT", target: "/bucket/k", body: "x",
-			headers: []string{a.HeaderName() + ": " + checksum(a, "x")}})
-		resp, _ := w.must(200, ask{method: "GET", target: "/bucket/k",
-			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
+		w.must(200, ask{
+			method:  "PUT",
+			target:  "/bucket/k",
+			body:    "x",
+			headers: []string{a.HeaderName() + ": " + checksum(a, "x")},
+		})
+		resp, _ := w.must(200, ask{
+			method:  "GET",
+			target:  "/bucket/k",
+			headers: []string{"X-Amz-Checksum-Mode: ENABLED"},
+		})
 		if got := resp.Header.Get(a.HeaderName()); got != checksum(a, "x") {
 			t.Errorf("%v: %q came back", a, got)
 		}
-		w.refused(400, "BadDigest", ask{method: "PUT", target: "/bucket/k", body: "y",
-			headers: []string{a.HeaderName() + ": " + checksum(a, "x")}})
+		w.refused(400, "BadDigest", ask{
+			method:  "PUT",
+			target:  "/bucket/k",
+			body:    "y",
+			headers: []string{a.HeaderName() + ": " + checksum(a, "x")},
+		})
 	}
 }

@@ -23,14 +23,26 @@ func TestRequiredActions(t *testing.T) {
 	for _, c := range []struct{ request, headers, body, actions string }{
 		{request: "GET /", actions: "ListAllMyBuckets"},
 		{request: "PUT /new", headers: "X-Amz-Acl: private", actions: "CreateBucket"},
-		{request: "PUT /new", headers: "X-Amz-Object-Ownership: BucketOwnerEnforced",
-			actions: "CreateBucket PutBucketOwnershipControls"},
-		{request: "PUT /new", headers: "X-Amz-Object-Ownership: ObjectWriter|X-Amz-Acl: public-read",
-			actions: "CreateBucket PutBucketOwnershipControls PutBucketAcl"},
-		{request: "PUT /new", headers: "X-Amz-Bucket-Object-Lock-Enabled: true",
-			actions: "CreateBucket PutBucketObjectLockConfiguration PutBucketVersioning"},
-		{request: "PUT /new", body: "<CreateBucketConfiguration><Tags>" + tags + "</Tags></CreateBucketConfiguration>",
-			actions: "CreateBucket TagResource PutBucketTagging"}, // AWS does not require the last one
+		{
+			request: "PUT /new",
+			headers: "X-Amz-Object-Ownership: BucketOwnerEnforced",
+			actions: "CreateBucket PutBucketOwnershipControls",
+		},
+		{
+			request: "PUT /new",
+			headers: "X-Amz-Object-Ownership: ObjectWriter|X-Amz-Acl: public-read",
+			actions: "CreateBucket PutBucketOwnershipControls PutBucketAcl",
+		},
+		{
+			request: "PUT /new",
+			headers: "X-Amz-Bucket-Object-Lock-Enabled: true",
+			actions: "CreateBucket PutBucketObjectLockConfiguration PutBucketVersioning",
+		},
+		{
+			request: "PUT /new",
+			body:    "<CreateBucketConfiguration><Tags>" + tags + "</Tags></CreateBucketConfiguration>",
+			actions: "CreateBucket TagResource PutBucketTagging", // AWS does not require the last one
+		},
 		{request: "HEAD /bucket", actions: "ListBucket"},
 		{request: "GET /bucket?list-type=2", actions: "ListBucket"},
 		{request: "GET /bucket?versions", actions: "ListBucketVersions"},
@@ -41,19 +53,28 @@ func TestRequiredActions(t *testing.T) {
 		{request: "HEAD /bucket/k", actions: "GetObject"},
 		{request: "GET /bucket/k?versionId=null", actions: "GetObjectVersion"},
 		{request: "GET /bucket/k?attributes", headers: attributes, actions: "GetObject GetObjectAttributes"},
-		{request: "GET /bucket/k?attributes&versionId=null", headers: attributes,
-			actions: "GetObjectVersion GetObjectVersionAttributes"},
+		{
+			request: "GET /bucket/k?attributes&versionId=null",
+			headers: attributes,
+			actions: "GetObjectVersion GetObjectVersionAttributes",
+		},
 		{request: "GET /bucket/k?acl&versionId=null", actions: "GetObjectVersionAcl"},
 		{request: "GET /bucket/k?annotation", actions: "ListObjectAnnotations"},
 		{request: "GET /bucket/k?annotation&versionId=null", actions: "ListObjectVersionAnnotations"},
-		{request: "PUT /bucket/k?tagging", body: "<Tagging><TagSet>" + tags + "</TagSet></Tagging>",
-			actions: "PutObjectTagging"},
+		{
+			request: "PUT /bucket/k?tagging",
+			body:    "<Tagging><TagSet>" + tags + "</TagSet></Tagging>",
+			actions: "PutObjectTagging",
+		},
 		{request: "PUT /bucket/k", headers: "X-Amz-Acl: private", body: "x", actions: "PutObject"},
 		{request: "PUT /bucket/k", headers: "If-Match: " + md5Of("x"), body: "x", actions: "PutObject GetObject"},
 		{request: "PUT /bucket/k", headers: everyField, body: "x", actions: everyPut},
 		{request: "POST /bucket/k?uploads", headers: everyField, actions: everyPut},
-		{request: "PUT /bucket/c", headers: source + "|X-Amz-Tagging-Directive: REPLACE|" + everyField,
-			actions: "GetObject " + everyPut},
+		{
+			request: "PUT /bucket/c",
+			headers: source + "|X-Amz-Tagging-Directive: REPLACE|" + everyField,
+			actions: "GetObject " + everyPut,
+		},
 		{request: "PUT /bucket/c", headers: source + "?versionId=null", actions: "GetObjectVersion PutObject"},
 		{request: "DELETE /bucket/k", headers: "If-Match: " + md5Of("x"), actions: "DeleteObject GetObject"},
 		{request: "DELETE /bucket/k?versionId=null", actions: "DeleteObjectVersion"},
@@ -68,8 +89,12 @@ func TestRequiredActions(t *testing.T) {
 			})
 
 			method, target, _ := strings.Cut(c.request, " ")
-			return w.do(ask{method: method, target: target, body: c.body,
-				headers: strings.FieldsFunc(c.headers, func(r rune) bool { return r == '|' })}).StatusCode
+			return w.do(ask{
+				method:  method,
+				target:  target,
+				body:    c.body,
+				headers: strings.FieldsFunc(c.headers, func(r rune) bool { return r == '|' }),
+			}).StatusCode
 		}
 
 		actions := strings.Fields(c.actions)

@@ -29,8 +29,11 @@ func TestArchivedObjectsAreRestored(t *testing.T) {
 		}
 		for _, target := range []string{"/bucket", "/bucket?list-type=2", "/bucket?versions"} {
 			_, plain := w.must(200, ask{method: "GET", target: target})
-			_, asked := w.must(200, ask{method: "GET", target: target,
-				headers: []string{"X-Amz-Optional-Object-Attributes: RestoreStatus"}})
+			_, asked := w.must(200, ask{
+				method:  "GET",
+				target:  target,
+				headers: []string{"X-Amz-Optional-Object-Attributes: RestoreStatus"},
+			})
 			if strings.Contains(plain, element) || strings.Contains(asked, element) != archived {
 				t.Errorf("%s in %s:\n%s\n%s", target, class, plain, asked)
 			}
@@ -48,8 +51,11 @@ func TestBadRestoreRequests(t *testing.T) {
 		{key: "a", content: "<Tier>Fast</Tier>", code: "MalformedXML"},
 		{key: "a", content: "<Type>SELECT</Type>", code: "NotImplemented"},
 	} {
-		said := text(w.do(ask{method: "POST", target: "/bucket/" + c.key + "?restore",
-			body: "<RestoreRequest>" + c.content + "</RestoreRequest>"}))
+		said := text(w.do(ask{
+			method: "POST",
+			target: "/bucket/" + c.key + "?restore",
+			body:   "<RestoreRequest>" + c.content + "</RestoreRequest>",
+		}))
 		if errorCode(said) != c.code {
 			t.Errorf("%+v: %s", c, said)
 		}

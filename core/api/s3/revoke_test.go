@@ -91,8 +91,12 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 		"the key":   func(w *world) { w.deleteKey(adminKey) },
 	} {
 		w := newWorld(t)
-		resp = w.do(ask{method: "PUT", target: "/late", body: createXML,
-			wire: late{strings.NewReader(createXML), sync.OnceFunc(func() { revoke(w) })}})
+		resp = w.do(ask{
+			method: "PUT",
+			target: "/late",
+			body:   createXML,
+			wire:   late{strings.NewReader(createXML), sync.OnceFunc(func() { revoke(w) })},
+		})
 		if resp.StatusCode != http.StatusForbidden {
 			t.Errorf("without %s: status %d: %s", name, resp.StatusCode, text(resp))
 		}
@@ -111,8 +115,12 @@ func TestCopyKeepsItsTags(t *testing.T) {
 			`"Condition":{"StringEquals":{"s3:ExistingObjectTag/public":"`+value+`"}}}`)
 	}
 	allow("yes")
-	w.must(200, ask{method: "PUT", target: "/bucket/b", key: guestKey,
-		headers: []string{"X-Amz-Copy-Source: bucket/a"}})
+	w.must(200, ask{
+		method:  "PUT",
+		target:  "/bucket/b",
+		key:     guestKey,
+		headers: []string{"X-Amz-Copy-Source: bucket/a"},
+	})
 	for value, want := range map[string]bool{"yes": true, "no": false} {
 		allow(value)
 		if w.isLastRequestAllowed() != want {

@@ -162,8 +162,13 @@ func (r *replay) presign(a *ask) {
 	}
 	s := auth.Signer{Key: adminKey, Secret: "admin-secret", Region: region, Service: "s3"}
 	query = strings.TrimPrefix(signatureParams.ReplaceAllString(query, ""), "&")
-	query, err := s.Presign(&auth.Request{Method: a.method, Path: path, Query: query, Header: header,
-		Host: "s3.example.org"}, r.env.wall, time.Hour)
+	query, err := s.Presign(&auth.Request{
+		Method: a.method,
+		Path:   path,
+		Query:  query,
+		Header: header,
+		Host:   "s3.example.org",
+	}, r.env.wall, time.Hour)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -67,17 +67,30 @@ func TestKeepAlive(t *testing.T) {
 		want, code string
 	}{
 		{takes: afterTimeout, source: "here", status: 200, want: s3xml.Declaration + result},
-		{takes: afterTimeout, source: "missing", status: 404, want: s3xml.Declaration + "<Error>",
-			code: "NoSuchKey"},
+		{
+			takes:  afterTimeout,
+			source: "missing",
+			status: 404,
+			want:   s3xml.Declaration + "<Error>",
+			code:   "NoSuchKey",
+		},
 		{takes: 24 * time.Second, source: "here", status: 200, want: s3xml.Declaration + "  " + result},
-		{takes: 24 * time.Second, source: "missing", status: 200, want: s3xml.Declaration + "  <Error>",
-			code: "NoSuchKey"},
+		{
+			takes:  24 * time.Second,
+			source: "missing",
+			status: 200,
+			want:   s3xml.Declaration + "  <Error>",
+			code:   "NoSuchKey",
+		},
 	} {
 		w := newWorld(t)
 		w.put("here", "x")
 		w.objects.beforeCopy = func() { _ = w.env.Sleep(rt.Forever, c.takes) }
-		resp := w.do(ask{method: http.MethodPut, target: "/bucket/copy",
-			headers: []string{"X-Amz-Copy-Source: bucket/" + c.source}})
+		resp := w.do(ask{
+			method:  http.MethodPut,
+			target:  "/bucket/copy",
+			headers: []string{"X-Amz-Copy-Source: bucket/" + c.source},
+		})
 		got := text(resp)
 		if resp.StatusCode != c.status || !strings.HasPrefix(got, c.want) || errorCode(got) != c.code {
 			t.Errorf("a copy of %s that takes %v: %d %q, want %d %q %s", c.source, c.takes, resp.StatusCode, got,

@@ -67,32 +67,105 @@ func TestCustomerKeyRefused(t *testing.T) {
 		code    string
 		says    string
 	}{
-		{name: "no algorithm", ask: put, headers: good[1:], status: 400, code: "InvalidArgument",
-			says: "a valid encryption algorithm"},
-		{name: "other algorithm", ask: put, headers: append([]string{ssecPrefix + "algorithm: aws:kms"}, good[1:]...),
-			status: 400, code: "InvalidEncryptionAlgorithmError", says: "AES256"},
-		{name: "no key", ask: put, headers: []string{good[0], good[2]}, status: 400, code: "InvalidArgument",
-			says: "an appropriate secret key"},
-		{name: "no MD5", ask: put, headers: good[:2], status: 400, code: "InvalidArgument",
-			says: "the client calculated MD5"},
-		{name: "short key", ask: put, headers: customer(ssecPrefix, "short"), status: 400, code: "InvalidArgument",
-			says: "invalid for the"},
-		{name: "another MD5", ask: put, headers: append(good[:2:2], customer(ssecPrefix, bob)[2]), status: 400,
-			code: "InvalidArgument", says: "did not match"},
+		{
+			name:    "no algorithm",
+			ask:     put,
+			headers: good[1:],
+			status:  400,
+			code:    "InvalidArgument",
+			says:    "a valid encryption algorithm",
+		},
+		{
+			name:    "other algorithm",
+			ask:     put,
+			headers: append([]string{ssecPrefix + "algorithm: aws:kms"}, good[1:]...),
+			status:  400,
+			code:    "InvalidEncryptionAlgorithmError",
+			says:    "AES256",
+		},
+		{
+			name:    "no key",
+			ask:     put,
+			headers: []string{good[0], good[2]},
+			status:  400,
+			code:    "InvalidArgument",
+			says:    "an appropriate secret key",
+		},
+		{
+			name:    "no MD5",
+			ask:     put,
+			headers: good[:2],
+			status:  400,
+			code:    "InvalidArgument",
+			says:    "the client calculated MD5",
+		},
+		{
+			name:    "short key",
+			ask:     put,
+			headers: customer(ssecPrefix, "short"),
+			status:  400,
+			code:    "InvalidArgument",
+			says:    "invalid for the",
+		},
+		{
+			name:    "another MD5",
+			ask:     put,
+			headers: append(good[:2:2], customer(ssecPrefix, bob)[2]),
+			status:  400,
+			code:    "InvalidArgument",
+			says:    "did not match",
+		},
 		{name: "read without key", ask: get, status: 400, code: "InvalidRequest", says: "encrypted"},
-		{name: "read with another key", ask: get, headers: customer(ssecPrefix, bob), status: 403,
-			code: "AccessDenied", says: "used to encrypt the object"},
-		{name: "key for plain content", ask: ask{method: "GET", target: "/bucket/plain", tamper: byTLS},
-			headers: good, status: 400, code: "InvalidRequest", says: "not encrypted"},
+		{
+			name:    "read with another key",
+			ask:     get,
+			headers: customer(ssecPrefix, bob),
+			status:  403,
+			code:    "AccessDenied",
+			says:    "used to encrypt the object",
+		},
+		{
+			name:    "key for plain content",
+			ask:     ask{method: "GET", target: "/bucket/plain", tamper: byTLS},
+			headers: good,
+			status:  400,
+			code:    "InvalidRequest",
+			says:    "not encrypted",
+		},
 		{name: "part without key", ask: part, status: 400, code: "InvalidRequest", says: "encrypted"},
-		{name: "part with another key", ask: part, headers: customer(ssecPrefix, bob), status: 400,
-			code: "InvalidRequest", says: "used to create the upload"},
-		{name: "copy without key", ask: copied, headers: []string{"x-amz-copy-source: bucket/secret"}, status: 400,
-			code: "InvalidRequest", says: "encrypted"},
-		{name: "copy with another key", ask: copied, headers: append(customer(sourcePrefix, bob),
-			"x-amz-copy-source: bucket/secret"), status: 403, code: "AccessDenied", says: "used to encrypt the object"},
-		{name: "without TLS", ask: ask{method: "PUT", target: "/bucket/k", body: "x"}, headers: good, status: 400,
-			code: "InvalidRequest", says: "secure connection"},
+		{
+			name:    "part with another key",
+			ask:     part,
+			headers: customer(ssecPrefix, bob),
+			status:  400,
+			code:    "InvalidRequest",
+			says:    "used to create the upload",
+		},
+		{
+			name:    "copy without key",
+			ask:     copied,
+			headers: []string{"x-amz-copy-source: bucket/secret"},
+			status:  400,
+			code:    "InvalidRequest",
+			says:    "encrypted",
+		},
+		{
+			name: "copy with another key",
+			ask:  copied,
+			headers: append(customer(sourcePrefix, bob),
+				"x-amz-copy-source: bucket/secret"),
+			status: 403,
+			code:   "AccessDenied",
+			says:   "used to encrypt the object",
+		},
+		{
+			name:    "without TLS",
+			ask:     ask{method: "PUT", target: "/bucket/k", body: "x"},
+			headers: good,
+			status:  400,
+			code:    "InvalidRequest",
+			says:    "secure connection",
+		},
 	} {
 		x.ask.headers = x.headers
 		if text := w.refused(x.status, x.code, x.ask); !strings.Contains(text, x.says) {
@@ -113,16 +186,30 @@ func TestCustomerKey(t *testing.T) {
 	good := customer(ssecPrefix, alice)
 	data := "the content of a secret object"
 	sum := sha256Of(data)
-	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/k", body: data, tamper: local,
-		headers: append(good, "x-amz-checksum-sha256: "+sum)})
+	resp, _ := w.must(200, ask{
+		method:  "PUT",
+		target:  "/bucket/k",
+		body:    data,
+		tamper:  local,
+		headers: append(good, "x-amz-checksum-sha256: "+sum),
+	})
 	if etag := request.UnquoteETag(resp.Header.Get("Etag")); etag == md5Of(data) || len(etag) != 32 {
 		t.Errorf("ETag %s", etag)
 	}
-	w.refused(400, "BadDigest", ask{method: "PUT", target: "/bucket/k", body: "other", tamper: local,
-		headers: append(good, "x-amz-checksum-sha256: "+sum)})
+	w.refused(400, "BadDigest", ask{
+		method:  "PUT",
+		target:  "/bucket/k",
+		body:    "other",
+		tamper:  local,
+		headers: append(good, "x-amz-checksum-sha256: "+sum),
+	})
 	for _, method := range []string{"GET", "HEAD"} {
-		resp, _ := w.must(200, ask{method: method, target: "/bucket/k", tamper: local,
-			headers: append(good, "x-amz-checksum-mode: ENABLED")})
+		resp, _ := w.must(200, ask{
+			method:  method,
+			target:  "/bucket/k",
+			tamper:  local,
+			headers: append(good, "x-amz-checksum-mode: ENABLED"),
+		})
 		for name, want := range map[string]string{
 			request.ObjectSSECHeaders.Algorithm: "AES256",
 			request.ObjectSSECHeaders.KeyMD5:    good[2][len(ssecPrefix)+9:],
@@ -135,15 +222,24 @@ func TestCustomerKey(t *testing.T) {
 		}
 		w.must(206, ask{method: method, target: "/bucket/k?partNumber=1", tamper: local, headers: good})
 	}
-	if _, got := w.must(206, ask{method: "GET", target: "/bucket/k", tamper: local,
-		headers: append(good, "Range: bytes=4-10")}); got != data[4:11] {
+	if _, got := w.must(206, ask{
+		method:  "GET",
+		target:  "/bucket/k",
+		tamper:  local,
+		headers: append(good, "Range: bytes=4-10"),
+	}); got != data[4:11] {
 		t.Errorf("range is %q", got)
 	}
 	if resp := w.do(ask{method: "HEAD", target: "/bucket/k"}); resp.StatusCode != 400 {
 		t.Errorf("HEAD without key: %d", resp.StatusCode)
 	}
-	w.must(200, ask{method: "PUT", target: "/bucket/k", tamper: local, headers: append(
-		customer(sourcePrefix, alice), "x-amz-copy-source: bucket/k")}) // onto itself, decrypted
+	w.must(200, ask{
+		method: "PUT",
+		target: "/bucket/k",
+		tamper: local,
+		headers: append(
+			customer(sourcePrefix, alice), "x-amz-copy-source: bucket/k"),
+	}) // onto itself, decrypted
 	o := w.head("k")
 	if o.Encrypted || o.ETag != md5Of(data) || o.Checksums[0].Value != sum {
 		t.Errorf("the decrypted copy is %+v", o)
@@ -162,15 +258,29 @@ func TestCustomerKeyUpload(t *testing.T) {
 		headers []string
 		sum     bool
 	}{{name: "with key", headers: good, sum: true}, {name: "without"}} {
-		_, body := w.must(200, ask{method: "POST", target: "/bucket/k?uploads", tamper: local,
-			headers: append(good, "x-amz-checksum-algorithm: SHA256")})
+		_, body := w.must(200, ask{
+			method:  "POST",
+			target:  "/bucket/k?uploads",
+			tamper:  local,
+			headers: append(good, "x-amz-checksum-algorithm: SHA256"),
+		})
 		upload := "/bucket/k?uploadId=" + between(body, "<UploadId>", "</UploadId>")
-		resp, _ := w.must(200, ask{method: "PUT", target: upload + "&partNumber=1", body: "x", tamper: local,
-			headers: append(good, "x-amz-checksum-sha256: "+sha256Of("x"))})
+		resp, _ := w.must(200, ask{
+			method:  "PUT",
+			target:  upload + "&partNumber=1",
+			body:    "x",
+			tamper:  local,
+			headers: append(good, "x-amz-checksum-sha256: "+sha256Of("x")),
+		})
 		document := "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" +
 			request.UnquoteETag(resp.Header.Get("Etag")) + "</ETag></Part></CompleteMultipartUpload>"
-		_, body = w.must(200, ask{method: "POST", target: upload, body: document, headers: x.headers,
-			tamper: local})
+		_, body = w.must(200, ask{
+			method:  "POST",
+			target:  upload,
+			body:    document,
+			headers: x.headers,
+			tamper:  local,
+		})
 		if strings.Contains(body, "<ChecksumSHA256>") != x.sum {
 			t.Errorf("%s: %s", x.name, body)
 		}

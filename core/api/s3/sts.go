@@ -43,12 +43,21 @@ func (exc *exchange) serveSTS() error {
 		return err
 	}
 	describe := func() policy.Request {
-		return exc.r.DescribeForPolicy(policy.Request{Peer: request.ClientAddr(exc.r.HTTP), TLS: exc.r.HTTP.TLS != nil,
-			Time: exc.r.Env.Wall(), Header: exc.r.HTTP.Header})
+		return exc.r.DescribeForPolicy(policy.Request{
+			Peer:   request.ClientAddr(exc.r.HTTP),
+			TLS:    exc.r.HTTP.TLS != nil,
+			Time:   exc.r.Env.Wall(),
+			Header: exc.r.HTTP.Header,
+		})
 	}
 
-	result, err := exc.h.sts.Handle(exc.r.Context, &sts.Request{Request: exc.r.SignedParts(), Form: form, ID: exc.r.ID,
-		Admit: admit, Describe: describe})
+	result, err := exc.h.sts.Handle(exc.r.Context, &sts.Request{
+		Request:  exc.r.SignedParts(),
+		Form:     form,
+		ID:       exc.r.ID,
+		Admit:    admit,
+		Describe: describe,
+	})
 	exc.stsResponse = &result
 	if result.Action != "" {
 		exc.r.OpName = result.Action

@@ -22,22 +22,70 @@ func TestSTS(t *testing.T) {
 		status                                             int
 		code                                               string
 	}{
-		{name: "form", form: callerIdentityForm, key: guestKey, secret: "guest-secret", region: "eu-west-3",
-			status: 200},
+		{
+			name:   "form",
+			form:   callerIdentityForm,
+			key:    guestKey,
+			secret: "guest-secret",
+			region: "eu-west-3",
+			status: 200,
+		},
 		{name: "query and no region", query: callerIdentityForm, key: guestKey, secret: "guest-secret", status: 200},
-		{name: "wrong secret", form: callerIdentityForm, key: guestKey, secret: "other", region: region, status: 403,
-			code: "SignatureDoesNotMatch"},
-		{name: "changed form", form: callerIdentityForm, signedForm: "a=b", key: guestKey, secret: "guest-secret",
-			region: region, status: 403, code: "SignatureDoesNotMatch"},
-		{name: "unknown key", form: callerIdentityForm, key: "GKNOBODY", secret: "other", region: region, status: 403,
-			code: "InvalidClientTokenId"},
+		{
+			name:   "wrong secret",
+			form:   callerIdentityForm,
+			key:    guestKey,
+			secret: "other",
+			region: region,
+			status: 403,
+			code:   "SignatureDoesNotMatch",
+		},
+		{
+			name:       "changed form",
+			form:       callerIdentityForm,
+			signedForm: "a=b",
+			key:        guestKey,
+			secret:     "guest-secret",
+			region:     region,
+			status:     403,
+			code:       "SignatureDoesNotMatch",
+		},
+		{
+			name:   "unknown key",
+			form:   callerIdentityForm,
+			key:    "GKNOBODY",
+			secret: "other",
+			region: region,
+			status: 403,
+			code:   "InvalidClientTokenId",
+		},
 		{name: "unsigned", form: callerIdentityForm, region: region, status: 403, code: "MissingAuthenticationToken"},
-		{name: "other action", form: "Action=ListUsers", key: guestKey, secret: "guest-secret", region: region,
-			status: 400, code: "InvalidAction"},
-		{name: "repeated", query: "Action=x", form: callerIdentityForm, key: guestKey, secret: "guest-secret",
-			region: region, status: 400, code: "ValidationError"},
-		{name: "too large", form: strings.Repeat("a", sts.FormMax+1), region: region, status: 400,
-			code: "ValidationError"},
+		{
+			name:   "other action",
+			form:   "Action=ListUsers",
+			key:    guestKey,
+			secret: "guest-secret",
+			region: region,
+			status: 400,
+			code:   "InvalidAction",
+		},
+		{
+			name:   "repeated",
+			query:  "Action=x",
+			form:   callerIdentityForm,
+			key:    guestKey,
+			secret: "guest-secret",
+			region: region,
+			status: 400,
+			code:   "ValidationError",
+		},
+		{
+			name:   "too large",
+			form:   strings.Repeat("a", sts.FormMax+1),
+			region: region,
+			status: 400,
+			code:   "ValidationError",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)
@@ -61,9 +109,12 @@ func TestSTS(t *testing.T) {
 
 // TestS3Control checks that S3 Control requests get the error after which Terraform uses the S3 operations.
 func TestS3Control(t *testing.T) {
-	body := newWorld(t).refused(405, "MethodNotAllowed", ask{method: "GET", host: sts.AccountID + ".s3.example.org",
+	body := newWorld(t).refused(405, "MethodNotAllowed", ask{
+		method:  "GET",
+		host:    sts.AccountID + ".s3.example.org",
 		target:  "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket",
-		headers: []string{"X-Amz-Account-Id: " + sts.AccountID}})
+		headers: []string{"X-Amz-Account-Id: " + sts.AccountID},
+	})
 	if !strings.Contains(body, "<ErrorResponse ") {
 		t.Error(body)
 	}

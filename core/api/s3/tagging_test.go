@@ -83,12 +83,18 @@ func TestBadTags(t *testing.T) {
 	}
 	w := newWorld(t)
 	w.must(204, ask{method: "PUT", target: "/bucket?tagging", body: taggingXML(many(tagging.BucketMax)...)})
-	for code, body := range map[string]string{"BadRequest": taggingXML(many(tagging.BucketMax + 1)...),
-		"MalformedXML": "<Tagging></Tagging>", "InvalidTag": taggingXML("aws:a", "1")} {
+	for code, body := range map[string]string{
+		"BadRequest":   taggingXML(many(tagging.BucketMax + 1)...),
+		"MalformedXML": "<Tagging></Tagging>",
+		"InvalidTag":   taggingXML("aws:a", "1"),
+	} {
 		w.refused(400, code, ask{method: "PUT", target: "/bucket?tagging", body: body})
 	}
-	w.refused(400, "MalformedXML", ask{method: "PUT", target: "/bucket?tagging",
-		body: "<Tagging><TagSet><Tag><Key>a</Key></Tag></TagSet></Tagging>"})
+	w.refused(400, "MalformedXML", ask{
+		method: "PUT",
+		target: "/bucket?tagging",
+		body:   "<Tagging><TagSet><Tag><Key>a</Key></Tag></TagSet></Tagging>",
+	})
 }
 
 // tags returns the stored tags of an object.
@@ -112,14 +118,21 @@ func TestCopiedTags(t *testing.T) {
 		{headers: []string{"X-Amz-Metadata-Directive: REPLACE", "X-Amz-Meta-M: new"}, tags: "a=1", meta: "new"},
 		{headers: []string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2"}, tags: "b=2", meta: "old"},
 		{headers: []string{"X-Amz-Tagging-Directive: REPLACE"}, meta: "old"},
-		{headers: []string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2", "X-Amz-Meta-M: new",
-			"X-Amz-Metadata-Directive: REPLACE"}, tags: "b=2", meta: "new"},
+		{
+			headers: []string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2", "X-Amz-Meta-M: new",
+				"X-Amz-Metadata-Directive: REPLACE"},
+			tags: "b=2",
+			meta: "new",
+		},
 	} {
 		w := newWorld(t)
 		w.put("a", "x", object.Header{Name: object.HeaderTagging, Value: "a=1"},
 			object.Header{Name: "x-amz-meta-m", Value: "old"})
-		w.must(200, ask{method: "PUT", target: "/bucket/b",
-			headers: append([]string{"X-Amz-Copy-Source: bucket/a"}, tt.headers...)})
+		w.must(200, ask{
+			method:  "PUT",
+			target:  "/bucket/b",
+			headers: append([]string{"X-Amz-Copy-Source: bucket/a"}, tt.headers...),
+		})
 		headers := w.head("b").Headers
 		if got := w.tags("b"); got != tt.tags ||
 			!slices.Contains(headers, object.Header{Name: "x-amz-meta-m", Value: tt.meta}) {
@@ -128,10 +141,17 @@ func TestCopiedTags(t *testing.T) {
 	}
 	w := newWorld(t)
 	w.put("a", "x")
-	w.refused(400, "InvalidArgument", ask{method: "PUT", target: "/bucket/b",
-		headers: []string{"X-Amz-Copy-Source: bucket/a", "X-Amz-Tagging-Directive: MERGE"}})
-	w.must(200, ask{method: "PUT", target: "/bucket/a", headers: []string{"X-Amz-Copy-Source: bucket/a",
-		"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2"}})
+	w.refused(400, "InvalidArgument", ask{
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: []string{"X-Amz-Copy-Source: bucket/a", "X-Amz-Tagging-Directive: MERGE"},
+	})
+	w.must(200, ask{
+		method: "PUT",
+		target: "/bucket/a",
+		headers: []string{"X-Amz-Copy-Source: bucket/a",
+			"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2"},
+	})
 	if got := w.tags("a"); got != "b=2" {
 		t.Errorf("copied to itself: %q", got)
 	}
@@ -207,9 +227,13 @@ func TestTagsOfVersions(t *testing.T) {
 		`"Resource":"arn:aws:s3:::bucket/*"`
 	w.setPolicy(`{"Effect":"Allow",`+rule+`}`,
 		`{"Effect":"Deny",`+rule+`,"Condition":{"StringEquals":{"s3:ExistingObjectTag/keep":"yes"}}}`)
-	_, body := w.must(200, ask{method: "POST", target: "/bucket?delete", key: guestKey,
+	_, body := w.must(200, ask{
+		method: "POST",
+		target: "/bucket?delete",
+		key:    guestKey,
 		body: "<Delete><Object><Key>a</Key><VersionId>" + old + "</VersionId></Object>" +
-			"<Object><Key>a</Key><VersionId>" + older + "</VersionId></Object></Delete>"})
+			"<Object><Key>a</Key><VersionId>" + older + "</VersionId></Object></Delete>",
+	})
 	if n := strings.Count(body, "AccessDenied"); n != 1 {
 		t.Errorf("%d versions were refused, want 1: %s", n, body)
 	}

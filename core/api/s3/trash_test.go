@@ -102,8 +102,12 @@ func (c *placeCluster) formRequest(s auth.Signer, key string) placeRequest {
 	form.WriteField("key", key)
 	form.CreateFormFile("file", "empty")
 	form.Close()
-	return placeRequest{method: "POST", target: "/family", body: body.String(),
-		header: []string{"Content-Type", form.FormDataContentType()}}
+	return placeRequest{
+		method: "POST",
+		target: "/family",
+		body:   body.String(),
+		header: []string{"Content-Type", form.FormDataContentType()},
+	}
 }
 
 // attackers gives anna every permission that an operator can grant, and returns her credentials of each kind.
@@ -117,8 +121,11 @@ func (c *placeCluster) attackers() []auth.Signer {
 
 	signers := []auth.Signer{c.key, {}} // the second is anonymous
 	c.onNode(func(ctx context.Context, m *simworld.Machine) error {
-		ids, session := m.Node.Identities(), identity.Session{Use: identity.UseS3, Name: "attack",
-			Expires: c.Env.Wall().Add(time.Hour)}
+		ids, session := m.Node.Identities(), identity.Session{
+			Use:     identity.UseS3,
+			Name:    "attack",
+			Expires: c.Env.Wall().Add(time.Hour),
+		}
 		byKey, err := ids.CallerFor(ctx, identity.KeyID(c.key.Key), "")
 		if err != nil {
 			return err
@@ -136,8 +143,11 @@ func (c *placeCluster) attackers() []auth.Signer {
 		if err != nil {
 			return err
 		}
-		link, err := ids.PutKey(ctx, identity.Key{Parent: "user/anna", Expires: session.Expires,
-			Share: &identity.Share{Bucket: "family", Upload: true}})
+		link, err := ids.PutKey(ctx, identity.Key{
+			Parent:  "user/anna",
+			Expires: session.Expires,
+			Share:   &identity.Share{Bucket: "family", Upload: true},
+		})
 		if err != nil {
 			return err
 		}
@@ -177,8 +187,11 @@ func (c *placeCluster) attackPlace(withTrash bool) (lost []string) {
 	c.put("c", "moved out")
 	c.expect(200, moveRequest("/family/c", "/anna/c"))
 	c.put("d", "backdated")
-	c.expect(204, placeRequest{method: "DELETE", target: "/family/d",
-		header: []string{"X-Granary-Last-Modified", "Mon, 01 Jan 1990 00:00:00 GMT"}})
+	c.expect(204, placeRequest{
+		method: "DELETE",
+		target: "/family/d",
+		header: []string{"X-Granary-Last-Modified", "Mon, 01 Jan 1990 00:00:00 GMT"},
+	})
 
 	for i, s := range signers {
 		for _, v := range victims {
@@ -280,8 +293,10 @@ func (c *placeCluster) raceRenames() (lost []string) {
 			case n == 2:
 				c.serveS3(i, c.key, false, placeRequest{method: "DELETE", target: key()})
 			case n == 3 && len(trashed) > 0:
-				c.serveAdmin(i, c.session, "POST", myTrash+"/restore", trashapi.RestoreFilesRequest{Replace: true,
-					Files: []trashapi.FileVersion{trashed[random.IntN(len(trashed))].FileVersion}})
+				c.serveAdmin(i, c.session, "POST", myTrash+"/restore", trashapi.RestoreFilesRequest{
+					Replace: true,
+					Files:   []trashapi.FileVersion{trashed[random.IntN(len(trashed))].FileVersion},
+				})
 			case n%2 == 0:
 				c.serveS3(i, c.key, false, moveRequest(key(), key()))
 			default:
@@ -359,8 +374,12 @@ func TestEmptyTrash(t *testing.T) {
 		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/object-lock", `{"confirm":true}`, nil)
 		c.callAdmin(200, byOperator, "POST", "/v1/buckets/family/allow", `{"key":"user/anna","owner":true}`, nil)
 		c.sleep(10 * time.Second)
-		c.expect(200, placeRequest{method: "PUT", target: "/family/held", body: "<held>",
-			header: []string{"X-Amz-Object-Lock-Legal-Hold", "ON"}})
+		c.expect(200, placeRequest{
+			method: "PUT",
+			target: "/family/held",
+			body:   "<held>",
+			header: []string{"X-Amz-Object-Lock-Legal-Hold", "ON"},
+		})
 		c.remove("held")
 		for range 210 { // more than one page
 			c.put("many", "x")
@@ -391,7 +410,9 @@ func TestEmptyTrash(t *testing.T) {
 		for more := true; more; more = in.From != "" {
 			var page trashapi.EmptiedTrash
 			c.callAdmin(200, c.session, "POST", myTrash+"/empty", in, &page)
-			total.Files, total.Kept, in.From = total.Files+page.Files, total.Kept+page.Kept, page.Next
+			total.Files = total.Files + page.Files
+			total.Kept = total.Kept + page.Kept
+			in.From = page.Next
 		}
 		if n := len(c.listVersions()); total.Files != 210 || total.Kept != 1 || n != 5 {
 			t.Errorf("got %+v and %d remaining versions, want 210 deleted, 1 kept and 5", total, n)
@@ -454,9 +475,15 @@ func TestDeleteFileFromTrash(t *testing.T) {
 		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/policy", `{"policy":{"Statement":{"Effect":"Deny",`+
 			`"Principal":"*","Action":"s3:DeleteObjectVersion","Resource":"arn:aws:s3:::family/denied"}}}`, nil)
 		c.sleep(10 * time.Second)
-		held := c.expect(200, placeRequest{method: "PUT", target: "/family/held", body: "<held>",
-			header: []string{"X-Amz-Object-Lock-Legal-Hold", "ON"}}).Header().Get("X-Amz-Version-Id")
-		denied, deleted, restored := c.put("denied", "1"), c.put("deleted", "22"), c.put("restored", "333")
+		held := c.expect(200, placeRequest{
+			method: "PUT",
+			target: "/family/held",
+			body:   "<held>",
+			header: []string{"X-Amz-Object-Lock-Legal-Hold", "ON"},
+		}).Header().Get("X-Amz-Version-Id")
+		denied := c.put("denied", "1")
+		deleted := c.put("deleted", "22")
+		restored := c.put("restored", "333")
 		replaced := c.put("uploaded", "4444")
 		marker := c.remove("held")
 		for _, key := range []string{"denied", "deleted", "restored", "uploaded"} {
@@ -520,8 +547,12 @@ func TestRenameOfUnversionedFile(t *testing.T) {
 		c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 			b, err := m.Node.Buckets().ByName(ctx, "old")
 			if b.Trash = true; err == nil { // no new place is unversioned
-				_, err = m.Node.Objects().Copier().Move(ctx, &b, object.MoveRequest{FromBucket: &b, From: "a", To: "b",
-					Prepare: func(source object.Info) ([]object.Header, error) { return source.Headers, nil }})
+				_, err = m.Node.Objects().Copier().Move(ctx, &b, object.MoveRequest{
+					FromBucket: &b,
+					From:       "a",
+					To:         "b",
+					Prepare:    func(source object.Info) ([]object.Header, error) { return source.Headers, nil },
+				})
 			}
 			return err
 		})
@@ -537,8 +568,12 @@ func TestTrashObeysTagConditions(t *testing.T) {
 			`"Action":["s3:DeleteObjectVersion","s3:PutObject"],` +
 			`"Condition":{"StringEquals":{"s3:ExistingObjectTag/keep":"yes"}}}}`
 		putTagged := func(key string) {
-			c.expect(200, placeRequest{method: "PUT", target: "/family/" + key, body: "tagged",
-				header: []string{"X-Amz-Tagging", "keep=yes"}})
+			c.expect(200, placeRequest{
+				method: "PUT",
+				target: "/family/" + key,
+				body:   "tagged",
+				header: []string{"X-Amz-Tagging", "keep=yes"},
+			})
 		}
 		putTagged("a")
 		c.remove("a")

@@ -22,34 +22,57 @@ func TestVersions(t *testing.T) {
 	}
 	s.ask(ask{method: "GET", target: "/bucket?versions"})
 	s.ask(ask{method: "GET", target: "/bucket?versions&max-keys=1"})
-	s.ask(ask{method: "GET",
-		target: "/bucket?versions&max-keys=1&delimiter=/&key-marker=a&version-id-marker=null"})
+	s.ask(ask{
+		method: "GET",
+		target: "/bucket?versions&max-keys=1&delimiter=/&key-marker=a&version-id-marker=null",
+	})
 	s.ask(ask{method: "GET", target: "/bucket?versions&encoding-type=url&prefix=z&key-marker=dir/"})
 	s.ask(ask{method: "GET", target: "/bucket/a?versionId=null"})
 	s.ask(ask{method: "HEAD", target: "/bucket/a?versionId=null"})
 	s.ask(ask{method: "GET", target: "/bucket/a?versionId=" + absentVersion})
 	s.ask(ask{method: "GET", target: "/bucket/a?versionId=4711"})
-	s.ask(ask{method: "PUT", target: "/bucket/b",
-		headers: []string{"X-Amz-Copy-Source: bucket/a?versionId=null"}})
+	s.ask(ask{
+		method:  "PUT",
+		target:  "/bucket/b",
+		headers: []string{"X-Amz-Copy-Source: bucket/a?versionId=null"},
+	})
 	s.ask(ask{method: "DELETE", target: "/bucket/b?versionId=null"})
-	s.ask(ask{method: "POST", target: "/bucket?delete", body: "<Delete>" +
-		"<Object><Key>a</Key><VersionId>null</VersionId></Object>" +
-		"<Object><Key>dir/1</Key><VersionId>4711</VersionId></Object></Delete>"})
+	s.ask(ask{
+		method: "POST",
+		target: "/bucket?delete",
+		body: "<Delete>" +
+			"<Object><Key>a</Key><VersionId>null</VersionId></Object>" +
+			"<Object><Key>dir/1</Key><VersionId>4711</VersionId></Object></Delete>",
+	})
 	s.comment("Attributes.")
 	all := "X-Amz-Object-Attributes: ETag,Checksum,ObjectParts,StorageClass,ObjectSize"
-	s.ask(ask{method: "PUT", target: "/bucket/plain", body: "hello",
-		headers: []string{"X-Amz-Checksum-Crc32c: " + checksum(auth.CRC32C, "hello")}})
+	s.ask(ask{
+		method:  "PUT",
+		target:  "/bucket/plain",
+		body:    "hello",
+		headers: []string{"X-Amz-Checksum-Crc32c: " + checksum(auth.CRC32C, "hello")},
+	})
 	s.ask(ask{method: "GET", target: "/bucket/plain?attributes", headers: []string{all}})
-	s.ask(ask{method: "GET", target: "/bucket/plain?attributes&versionId=null",
-		headers: []string{"X-Amz-Object-Attributes: ObjectSize", "If-None-Match: *"}})
+	s.ask(ask{
+		method:  "GET",
+		target:  "/bucket/plain?attributes&versionId=null",
+		headers: []string{"X-Amz-Object-Attributes: ObjectSize", "If-None-Match: *"},
+	})
 	composite(s.w)
 	s.ask(ask{method: "GET", target: "/bucket/parts?attributes", headers: []string{all}})
-	s.ask(ask{method: "GET", target: "/bucket/parts?attributes", headers: []string{
-		"X-Amz-Object-Attributes: ObjectParts", "X-Amz-Max-Parts: 1", "X-Amz-Part-Number-Marker: 1"}})
+	s.ask(ask{
+		method: "GET",
+		target: "/bucket/parts?attributes",
+		headers: []string{
+			"X-Amz-Object-Attributes: ObjectParts", "X-Amz-Max-Parts: 1", "X-Amz-Part-Number-Marker: 1"},
+	})
 	s.comment("The checksum of a part.")
 	for _, n := range []int{2, 5} {
-		s.ask(ask{method: "HEAD", target: fmt.Sprintf("/bucket/parts?partNumber=%d", n),
-			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
+		s.ask(ask{
+			method:  "HEAD",
+			target:  fmt.Sprintf("/bucket/parts?partNumber=%d", n),
+			headers: []string{"X-Amz-Checksum-Mode: ENABLED"},
+		})
 	}
 	golden.Check(t, "testdata/versions.txt", s.String())
 }

@@ -21,21 +21,31 @@ func answersWebsite(s *transcript) {
 	s.ask(ask{method: "GET", target: "/bucket?website"})
 	s.ask(ask{method: "PUT", target: "/bucket?website", body: websiteXML})
 	s.ask(ask{method: "GET", target: "/bucket?website"})
-	s.ask(ask{method: "PUT", target: "/bucket?website", body: `<WebsiteConfiguration>` +
-		`<RedirectAllRequestsTo><HostName>example.org</HostName></RedirectAllRequestsTo>` +
-		`</WebsiteConfiguration>`})
+	s.ask(ask{
+		method: "PUT",
+		target: "/bucket?website",
+		body: `<WebsiteConfiguration>` +
+			`<RedirectAllRequestsTo><HostName>example.org</HostName></RedirectAllRequestsTo>` +
+			`</WebsiteConfiguration>`,
+	})
 	s.ask(ask{method: "GET", target: "/bucket?website"})
 	s.ask(ask{method: "DELETE", target: "/bucket?website"})
-	s.ask(ask{method: "PUT", target: "/bucket/moved",
-		headers: []string{"X-Amz-Website-Redirect-Location: /new"}})
+	s.ask(ask{
+		method:  "PUT",
+		target:  "/bucket/moved",
+		headers: []string{"X-Amz-Website-Redirect-Location: /new"},
+	})
 	s.ask(ask{method: "HEAD", target: "/bucket/moved"})
 }
 
 func TestBadWebsite(t *testing.T) {
 	w := newWorld(t)
 	put := func(inside string) ask {
-		return ask{method: "PUT", target: "/bucket?website",
-			body: "<WebsiteConfiguration>" + inside + "</WebsiteConfiguration>"}
+		return ask{
+			method: "PUT",
+			target: "/bucket?website",
+			body:   "<WebsiteConfiguration>" + inside + "</WebsiteConfiguration>",
+		}
 	}
 	const index = "<IndexDocument><Suffix>i</Suffix></IndexDocument>"
 	rule := func(inside string) ask {
@@ -50,14 +60,35 @@ func TestBadWebsite(t *testing.T) {
 	}{
 		{name: "nothing", status: 400, code: "InvalidArgument", ask: put("")},
 		{name: "cut off", status: 400, code: "MalformedXML", ask: put("<IndexDocument>")},
-		{name: "index with a slash", status: 400, code: "InvalidArgument",
-			ask: put("<IndexDocument><Suffix>a/b</Suffix></IndexDocument>")},
-		{name: "redirect without code", status: 400, code: "InvalidArgument",
-			ask: rule("<Redirect><HttpRedirectCode>soon</HttpRedirectCode></Redirect>")},
-		{name: "too large", status: 400, code: "MaxMessageLengthExceeded", ask: put(strings.Repeat(" ",
-			websiteBodyMax))},
-		{name: "location of another kind", status: 400, code: "InvalidRedirectLocation", ask: ask{method: "PUT",
-			target: "/bucket/a", headers: []string{"X-Amz-Website-Redirect-Location: new"}}},
+		{
+			name:   "index with a slash",
+			status: 400,
+			code:   "InvalidArgument",
+			ask:    put("<IndexDocument><Suffix>a/b</Suffix></IndexDocument>"),
+		},
+		{
+			name:   "redirect without code",
+			status: 400,
+			code:   "InvalidArgument",
+			ask:    rule("<Redirect><HttpRedirectCode>soon</HttpRedirectCode></Redirect>"),
+		},
+		{
+			name:   "too large",
+			status: 400,
+			code:   "MaxMessageLengthExceeded",
+			ask: put(strings.Repeat(" ",
+				websiteBodyMax)),
+		},
+		{
+			name:   "location of another kind",
+			status: 400,
+			code:   "InvalidRedirectLocation",
+			ask: ask{
+				method:  "PUT",
+				target:  "/bucket/a",
+				headers: []string{"X-Amz-Website-Redirect-Location: new"},
+			},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) { w.refused(tt.status, tt.code, tt.ask) })
 	}

@@ -92,10 +92,18 @@ func startWorld(t testing.TB) *world {
 
 	w.objects = &objectProbe{Objects: s3.AdaptObjectStore(w.host.Node.Objects())}
 	w.buckets = &bucketProbe{Store: w.host.Node.Buckets()}
-	w.config = s3.Config{Features: feature.All,
-		Env: w.env, Objects: w.objects, Buckets: w.buckets, Keys: w.host.Node.Identities(),
-		Region: region, SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"},
-		Documents: intake.NewMemoryBudget(w.env), Ready: func() error { return w.ready }}
+	w.config = s3.Config{
+		Features:  feature.All,
+		Env:       w.env,
+		Objects:   w.objects,
+		Buckets:   w.buckets,
+		Keys:      w.host.Node.Identities(),
+		Region:    region,
+		SigV2:     auth.SigV2Links,
+		Domain:    []string{"s3.example.org"},
+		Documents: intake.NewMemoryBudget(w.env),
+		Ready:     func() error { return w.ready },
+	}
 	w.restart()
 	return w
 }
@@ -113,7 +121,9 @@ func (r *reusedWorld) get(t testing.TB) *world {
 		r.w = startWorld(t)
 		r.setUp(r.w)
 	}
-	r.w.t, r.w.env.lines, r.w.objects.gets = t, nil, nil
+	r.w.t = t
+	r.w.env.lines = nil
+	r.w.objects.gets = nil
 	return r.w
 }
 
@@ -283,7 +293,9 @@ func (w *world) grant(to bucket.Grant) {
 	w.t.Helper()
 	w.run(func(ctx context.Context) error {
 		_, err := w.buckets.ChangeGrant(ctx, "bucket", guestKey, func(g *bucket.Grant) {
-			g.Read, g.Write, g.Owner = to.Read, to.Write, to.Owner
+			g.Read = to.Read
+			g.Write = to.Write
+			g.Owner = to.Owner
 		})
 		return err
 	})

@@ -38,8 +38,15 @@ func askZip(names ...string) ask {
 func newZipWorld(t *testing.T) *world {
 	w := newWorld(t)
 	w.grant(bucket.Grant{Read: true})
-	for key, data := range map[string]string{"d/": "", "d/a": "one", "d/b,\n%+": "two", "d/e/": "", "d/s/c": "three",
-		"d/s/z": "", "d2": "outside"} {
+	for key, data := range map[string]string{
+		"d/":       "",
+		"d/a":      "one",
+		"d/b,\n%+": "two",
+		"d/e/":     "",
+		"d/s/c":    "three",
+		"d/s/z":    "",
+		"d2":       "outside",
+	} {
 		w.put(key, data)
 	}
 	t.Cleanup(func() {

@@ -50,8 +50,12 @@ func newZipCluster(t *testing.T, count int, mutants ...string) *zipCluster {
 		if c.files[i] = bytes.Repeat([]byte{byte(i)}, 8<<10); i == 0 {
 			c.files[i] = make([]byte, 600<<10)
 		}
-		status, err := w.SendS3(0, c.owner, wire.Request{Method: "PUT", Target: fmt.Sprint("/photos/", i),
-			Length: int64(len(c.files[i])), Body: bytes.NewReader(c.files[i])})
+		status, err := w.SendS3(0, c.owner, wire.Request{
+			Method: "PUT",
+			Target: fmt.Sprint("/photos/", i),
+			Length: int64(len(c.files[i])),
+			Body:   bytes.NewReader(c.files[i]),
+		})
 		if err != nil || status != http.StatusOK {
 			t.Fatal(status, err)
 		}
@@ -98,8 +102,14 @@ func (c *zipCluster) startDownload(signer auth.Signer, stalled bool) *zipClient 
 		c.Env.Wall(), 2*time.Second)
 	c.must(err)
 	d := &zipClient{ResponseRecorder: httptest.NewRecorder(), env: m.Env, stalled: stalled}
-	h := s3.New(s3.Config{Env: m.Env, Objects: s3.AdaptObjectStore(m.Node.Objects()), Buckets: m.Node.Buckets(),
-		Keys: m.Node.Identities(), Region: simworld.Region, Rates: c.rates})
+	h := s3.New(s3.Config{
+		Env:     m.Env,
+		Objects: s3.AdaptObjectStore(m.Node.Objects()),
+		Buckets: m.Node.Buckets(),
+		Keys:    m.Node.Identities(),
+		Region:  simworld.Region,
+		Rates:   c.rates,
+	})
 	m.Env.Go("download", func() {
 		defer func() {
 			v := recover()
@@ -164,8 +174,11 @@ func TestZipIsRevoked(t *testing.T) {
 	const lifetime = 5 * time.Second
 	for _, cause := range []string{"link deleted", "link expired", "session expired"} {
 		t.Log(cause)
-		link := identity.Key{Parent: c.owner.ID, Expires: c.Env.Wall().Add(time.Hour),
-			Share: &identity.Share{Bucket: "photos"}}
+		link := identity.Key{
+			Parent:  c.owner.ID,
+			Expires: c.Env.Wall().Add(time.Hour),
+			Share:   &identity.Share{Bucket: "photos"},
+		}
 		var signer auth.Signer
 		c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) (err error) {
 			switch soon := c.Env.Wall().Add(lifetime); cause {

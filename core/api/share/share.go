@@ -148,7 +148,9 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		entry.Key, entry.Principal, entry.Verified = string(link.ID), string(link.Parent), true
+		entry.Key = string(link.ID)
+		entry.Principal = string(link.Parent)
+		entry.Verified = true
 		entry.Bucket = link.Share.Bucket
 		var in signingRequest
 		if err := json.NewDecoder(io.LimitReader(r.Body, bodyMax)).Decode(&in); err != nil {
@@ -168,7 +170,9 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 		if !ok {
 			e = &refusal{http.StatusServiceUnavailable, "ServiceUnavailable", "The server is busy. Try again later."}
 		}
-		out, entry.Status, entry.Error = e, e.status, e.code
+		out = e
+		entry.Status = e.status
+		entry.Error = e.code
 	}
 
 	if h.Audit != nil {

@@ -58,8 +58,14 @@ type signingResponse struct {
 // signRequest signs an S3 request to the given host with a link's secret.
 func (h *Handler) signRequest(link identity.Key, host string, in signingRequest) (out signingResponse, err error) {
 	s := link.Share
-	out = signingResponse{Bucket: s.Bucket, Prefix: s.Prefix, Upload: s.Upload, File: s.File, Expires: link.Expires,
-		FileBytesMax: cmp.Or(s.FileBytesMax, FileBytesMax)}
+	out = signingResponse{
+		Bucket:       s.Bucket,
+		Prefix:       s.Prefix,
+		Upload:       s.Upload,
+		File:         s.File,
+		Expires:      link.Expires,
+		FileBytesMax: cmp.Or(s.FileBytesMax, FileBytesMax),
+	}
 
 	signer := auth.Signer{Key: auth.KeyID(link.ID), Secret: auth.Secret(link.Secret), Region: h.Region, Service: "s3"}
 	r := auth.Request{Method: http.MethodGet, Host: host, Path: "/" + s.Bucket + "/"}
@@ -153,8 +159,10 @@ func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name, modif
 		conditions = append(conditions, []string{"starts-with", name, ""})
 	}
 
-	document, err := json.Marshal(map[string]any{"expiration": now.Add(signatureLifetime).Format(time.RFC3339),
-		"conditions": conditions})
+	document, err := json.Marshal(map[string]any{
+		"expiration": now.Add(signatureLifetime).Format(time.RFC3339),
+		"conditions": conditions,
+	})
 	for _, f := range signer.SignPolicy(base64.StdEncoding.EncodeToString(document), now) {
 		fields = append(fields, [2]string{f.Name, f.Value})
 	}

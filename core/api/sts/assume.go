@@ -154,7 +154,9 @@ func (c *call) issueCredentials(k identity.Key, rule identity.RuleID) (issuedCre
 
 // reportCredentials records a new session of k for the audit log, and returns its description for the client.
 func (c *call) reportCredentials(k identity.Key, name string, creds identity.Credentials) issuedCredentials {
-	c.response.Issued, c.response.Key, c.response.SessionName = creds.ID, k.ID, name
+	c.response.Issued = creds.ID
+	c.response.Key = k.ID
+	c.response.SessionName = name
 	principal := cmp.Or(k.Parent, k.ID)
 	return issuedCredentials{
 		Credentials:   credentials{string(creds.ID), creds.Secret, creds.Token, creds.Expires.Format(time.RFC3339)},
@@ -181,8 +183,12 @@ func (c *call) parseSession() (s identity.Session, err error) {
 		seconds, err = strconv.Atoi(c.params.Get("DurationSeconds"))
 	}
 
-	s = identity.Session{Use: identity.UseS3, Name: c.params.Get("RoleSessionName"), Policy: c.params.Get("Policy"),
-		Expires: c.Env.Wall().Add(time.Duration(seconds) * time.Second)}
+	s = identity.Session{
+		Use:     identity.UseS3,
+		Name:    c.params.Get("RoleSessionName"),
+		Policy:  c.params.Get("Policy"),
+		Expires: c.Env.Wall().Add(time.Duration(seconds) * time.Second),
+	}
 	switch {
 	case err != nil || seconds < durationMin || seconds > most:
 		return s, newError("ValidationError", "DurationSeconds must be between %d and %d.", durationMin, most)

@@ -51,8 +51,12 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 		XMLName xml.Name `xml:"AssumeRoleWithWebIdentityResult"`
 		issuedCredentials
 		SubjectFromWebIdentityToken, Provider, Audience string
-	}{issuedCredentials: issued, SubjectFromWebIdentityToken: c.response.Subject, Provider: p.Issuer,
-		Audience: p.Audience}, err
+	}{
+		issuedCredentials:           issued,
+		SubjectFromWebIdentityToken: c.response.Subject,
+		Provider:                    p.Issuer,
+		Audience:                    p.Audience,
+	}, err
 }
 
 // verifyWebIdentity returns the provider and the verified claims of the request's token. It fetches nothing for an

@@ -215,7 +215,9 @@ func (t *Tracer) readNode(ctx context.Context, r *nodeReader, f Filter) {
 		r.gap.Error, r.more = err.Error(), false
 		return
 	}
-	r.at, r.more, r.requests = resp.Next, resp.More, append(r.requests, list...)
+	r.at = resp.Next
+	r.more = resp.More
+	r.requests = append(r.requests, list...)
 	r.gap.Dropped, r.gap.Interrupted = r.gap.Dropped+resp.Dropped, r.gap.Interrupted || resp.Gap
 }
 

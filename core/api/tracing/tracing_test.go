@@ -26,18 +26,50 @@ func TestClassifySlow(t *testing.T) {
 		want  string
 	}{
 		{name: "fast", stats: timing.Stats{Total: s, Phases: phases{timing.Commit: s}, Stall: s}, bytes: 0},
-		{name: "many short waits", stats: timing.Stats{Total: 3 * s, Phases: phases{timing.Commit: s,
-			timing.Metadata: 2 * s}},
-			bytes: 0, want: "metadata"},
-		{name: "large and fast", stats: timing.Stats{Total: 60 * s, Phases: phases{timing.Blocks: 60 * s}},
-			bytes: 1 << 30},
-		{name: "large and slow", stats: timing.Stats{Total: 60 * s, Phases: phases{timing.Uplink: 60 * s}},
-			bytes: 8 << 20, want: "uplink"},
-		{name: "large with a stall", stats: timing.Stats{Total: 60 * s, Stall: 5 * s, StallPhase: timing.Blocks,
-			Phases: phases{timing.ClientBody: 55 * s, timing.Blocks: 5 * s}}, bytes: 1 << 30, want: "blocks"},
+		{
+			name: "many short waits",
+			stats: timing.Stats{
+				Total: 3 * s,
+				Phases: phases{
+					timing.Commit:   s,
+					timing.Metadata: 2 * s,
+				},
+			},
+			bytes: 0,
+			want:  "metadata",
+		},
+		{
+			name:  "large and fast",
+			stats: timing.Stats{Total: 60 * s, Phases: phases{timing.Blocks: 60 * s}},
+			bytes: 1 << 30,
+		},
+		{
+			name:  "large and slow",
+			stats: timing.Stats{Total: 60 * s, Phases: phases{timing.Uplink: 60 * s}},
+			bytes: 8 << 20,
+			want:  "uplink",
+		},
+		{
+			name: "large with a stall",
+			stats: timing.Stats{
+				Total:      60 * s,
+				Stall:      5 * s,
+				StallPhase: timing.Blocks,
+				Phases:     phases{timing.ClientBody: 55 * s, timing.Blocks: 5 * s},
+			},
+			bytes: 1 << 30,
+			want:  "blocks",
+		},
 		{name: "long poll", stats: timing.Stats{Total: 300 * s, Phases: phases{timing.Poll: 300 * s}}, bytes: 0},
-		{name: "long poll, read slowly", stats: timing.Stats{Total: 305 * s,
-			Phases: phases{timing.Poll: 300 * s, timing.ClientRead: 5 * s}}, bytes: 0, want: "client_read"},
+		{
+			name: "long poll, read slowly",
+			stats: timing.Stats{
+				Total:  305 * s,
+				Phases: phases{timing.Poll: 300 * s, timing.ClientRead: 5 * s},
+			},
+			bytes: 0,
+			want:  "client_read",
+		},
 	} {
 		got := ""
 		if cause, slow := classifySlow(&c.stats, c.bytes, 2*s); slow {
@@ -55,7 +87,8 @@ func TestClassifySlow(t *testing.T) {
 func TestFilter(t *testing.T) {
 	c := &completedRequest{
 		entry: audit.Entry{Bucket: "photos", Object: "2026/a", Key: "GKA", Operation: "PutObject", Status: 503},
-		stats: timing.Stats{Total: 10, Phases: phases{timing.Poll: 4}}}
+		stats: timing.Stats{Total: 10, Phases: phases{timing.Poll: 4}},
+	}
 	status := func(text string) (f Filter) {
 		var err error
 		if f.StatusMin, f.StatusMax, err = ParseStatus(text); err != nil {
@@ -64,8 +97,13 @@ func TestFilter(t *testing.T) {
 		return f
 	}
 	for want, filters := range map[bool][]Filter{
-		true: {{}, {Bucket: "photos", Prefix: []byte("2026/"), AccessKey: "GKA", Operation: "putobject",
-			DurationMin: 6}, status(""), status("503"), status("5xx"), status("errors")},
+		true: {{}, {
+			Bucket:      "photos",
+			Prefix:      []byte("2026/"),
+			AccessKey:   "GKA",
+			Operation:   "putobject",
+			DurationMin: 6,
+		}, status(""), status("503"), status("5xx"), status("errors")},
 		false: {{Bucket: "photo"}, {Prefix: []byte("a")}, {AccessKey: "GKB"}, {Operation: "GetObject"},
 			{DurationMin: 7}, status("500"), status("4xx")},
 	} {
@@ -134,8 +172,15 @@ func TestRecordingEndsWithoutAReader(t *testing.T) {
 
 func TestPageOfLongestRequestsFitsIntoAMessage(t *testing.T) {
 	long := strings.Repeat("<", 5000) // six bytes each in JSON
-	e := truncateEntry(&audit.Entry{Key: long, Operation: long, Bucket: long, Object: long, Source: long,
-		Version: long, Policy: long})
+	e := truncateEntry(&audit.Entry{
+		Key:       long,
+		Operation: long,
+		Bucket:    long,
+		Object:    long,
+		Source:    long,
+		Version:   long,
+		Policy:    long,
+	})
 	encoded, err := json.Marshal(TracedRequest{Entry: e})
 	if size := pageMax * (len(encoded) + 2000); err != nil || size > rpc.MessageMax {
 		t.Errorf("%d bytes, %v", size, err)

@@ -98,8 +98,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	key, err := url.PathUnescape(strings.TrimPrefix(r.URL.EscapedPath(), "/"))
 	if err != nil {
-		v.sendErrorPage(pageError{Status: http.StatusBadRequest, Code: "InvalidURI",
-			Message: "The URI could not be parsed."})
+		v.sendErrorPage(pageError{
+			Status:  http.StatusBadRequest,
+			Code:    "InvalidURI",
+			Message: "The URI could not be parsed.",
+		})
 		return
 	}
 	v.key = key
@@ -115,15 +118,21 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		v.callS3(w, v.newS3Request(http.MethodOptions, v.key, preflightHeaders...))
 	default:
 		w.Header()["Allow"] = []string{"GET, HEAD, OPTIONS"}
-		v.sendErrorPage(pageError{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
-			Message: "A website supports only GET and HEAD requests."})
+		v.sendErrorPage(pageError{
+			Status:  http.StatusMethodNotAllowed,
+			Code:    "MethodNotAllowed",
+			Message: "A website supports only GET and HEAD requests.",
+		})
 	}
 }
 
 // sendSlowDown responds to a request that the rate limiter has not admitted.
 func (p *pageRequest) sendSlowDown(err error) {
-	failure := pageError{Status: http.StatusServiceUnavailable, Code: "SlowDown",
-		Message: "Too many requests from your address."}
+	failure := pageError{
+		Status:  http.StatusServiceUnavailable,
+		Code:    "SlowDown",
+		Message: "Too many requests from your address.",
+	}
 	if exceeded, ok := errors.AsType[*limit.RateError](err); ok {
 		failure.RetryAfter = strconv.Itoa(exceeded.RetryAfter())
 	}
@@ -142,9 +151,15 @@ func (p *pageRequest) callS3(w http.ResponseWriter, r *http.Request) {
 // auditRequest writes an audit log entry for the request, unless the S3 endpoint has already written one.
 func (p *pageRequest) auditRequest() {
 	if !p.forwarded && p.h.Audit != nil {
-		p.h.Audit(audit.Entry{API: "web", From: p.http.RemoteAddr, Operation: p.http.Method,
-			Bucket: p.h.bucketNameForHost(p.http.Host), Object: p.key, Status: p.status,
-			Error: p.w.Header().Get("X-Amz-Error-Code")})
+		p.h.Audit(audit.Entry{
+			API:       "web",
+			From:      p.http.RemoteAddr,
+			Operation: p.http.Method,
+			Bucket:    p.h.bucketNameForHost(p.http.Host),
+			Object:    p.key,
+			Status:    p.status,
+			Error:     p.w.Header().Get("X-Amz-Error-Code"),
+		})
 	}
 }
 
@@ -202,13 +217,20 @@ func normalizeHost(host string) string {
 // which every response of a website needs. It returns the zero pageError on success.
 func (p *pageRequest) resolveWebsite() pageError {
 	if website.IsDomainValidationKey(p.key) { // check before redirect rules, which a certificate authority would follow
-		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
-			Message: "This path is reserved for certificate validation."}
+		return pageError{
+			Status:  http.StatusNotFound,
+			Code:    "NoSuchKey",
+			Message: "This path is reserved for certificate validation.",
+		}
 	}
 
 	if p.h.CheckRestored != nil && p.h.CheckRestored() != nil {
-		return pageError{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
-			Message: "The website is being restored from a backup: try again later.", RetryAfter: "60"}
+		return pageError{
+			Status:     http.StatusServiceUnavailable,
+			Code:       "ServiceUnavailable",
+			Message:    "The website is being restored from a backup: try again later.",
+			RetryAfter: "60",
+		}
 	}
 
 	name := p.h.bucketNameForHost(p.http.Host)
@@ -223,12 +245,20 @@ func (p *pageRequest) resolveWebsite() pageError {
 	b, err := p.h.findWebsiteBucket(ctx, p.http.Host, byName)
 	switch {
 	case errors.Is(err, ErrNoWebsite):
-		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",
-			Message: "No website is hosted under this name.", Bucket: name}
+		return pageError{
+			Status:  http.StatusNotFound,
+			Code:    "NoSuchBucket",
+			Message: "No website is hosted under this name.",
+			Bucket:  name,
+		}
 	case err != nil:
 		p.h.Env.Warn("website bucket lookup failed", "bucket", name, "err", err)
-		return pageError{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
-			Message: "The website is temporarily unavailable: try again.", RetryAfter: "2"}
+		return pageError{
+			Status:     http.StatusServiceUnavailable,
+			Code:       "ServiceUnavailable",
+			Message:    "The website is temporarily unavailable: try again.",
+			RetryAfter: "2",
+		}
 	}
 	p.bucket, p.site = b, b.Website
 	if p.http.Method != http.MethodOptions { // the S3 endpoint answers preflight requests

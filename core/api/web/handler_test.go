@@ -40,8 +40,11 @@ func (s *fakeStore) withOptions(table.ReadOptions) Objects { return s }
 func (s *fakeStore) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
 	switch name {
 	case "blog", "www.example.net":
-		return bucket.Bucket{Name: "blog", Website: s.site,
-			CORS: cors.Rules{{Origins: []string{"https://a.example"}, Methods: []string{"GET"}}}}, nil
+		return bucket.Bucket{
+			Name:    "blog",
+			Website: s.site,
+			CORS:    cors.Rules{{Origins: []string{"https://a.example"}, Methods: []string{"GET"}}},
+		}, nil
 	case "plain":
 		return bucket.Bucket{Name: "plain"}, nil
 	case "down":
@@ -114,15 +117,36 @@ func newFakeStore() *fakeStore {
 		return http.Header{"X-Amz-Website-Redirect-Location": {to}}
 	}
 	return &fakeStore{
-		site: &website.Config{Index: "index.html", Error: "oops.html", Rules: []website.Rule{
-			{Prefix: "old/", NewPrefix: new(string)},
-			{Prefix: "archive/", Error: 404, Target: website.RedirectTarget{Host: "archive.example"}, Status: 302},
-		}},
-		objects: map[string]string{"index.html": "home", "docs/index.html": "docs", "oops.html": "oops",
-			"a b+c.txt": "odd", "style.css": "css", "style.css.br": "BR", "style.css.gz": "GZ",
-			"photo.png": "png", "photo.png.gz": "?", "moved": "", "secret.txt": "s", "half.css.br": "?"},
-		headers: map[string]http.Header{"index.html": html, "style.css": {"Content-Type": {"text/css"},
-			"Cache-Control": {"max-age=9"}}, "moved": elsewhere("https://example.org/new")},
+		site: &website.Config{
+			Index: "index.html",
+			Error: "oops.html",
+			Rules: []website.Rule{
+				{Prefix: "old/", NewPrefix: new(string)},
+				{Prefix: "archive/", Error: 404, Target: website.RedirectTarget{Host: "archive.example"}, Status: 302},
+			},
+		},
+		objects: map[string]string{
+			"index.html":      "home",
+			"docs/index.html": "docs",
+			"oops.html":       "oops",
+			"a b+c.txt":       "odd",
+			"style.css":       "css",
+			"style.css.br":    "BR",
+			"style.css.gz":    "GZ",
+			"photo.png":       "png",
+			"photo.png.gz":    "?",
+			"moved":           "",
+			"secret.txt":      "s",
+			"half.css.br":     "?",
+		},
+		headers: map[string]http.Header{
+			"index.html": html,
+			"style.css": {
+				"Content-Type":  {"text/css"},
+				"Cache-Control": {"max-age=9"},
+			},
+			"moved": elsewhere("https://example.org/new"),
+		},
 		secret: map[string]bool{"secret.txt": true},
 	}
 }
@@ -136,8 +160,17 @@ func TestWebsites(t *testing.T) {
 		body   string
 		want   headers // "" for absent
 	}{
-		{ask: "GET blog.web.example/", status: 200, body: "home", want: headers{"Content-Type": "text/html",
-			"Cache-Control": "max-age=60", "Etag": `"index.html"`, "Vary": "Origin"}},
+		{
+			ask:    "GET blog.web.example/",
+			status: 200,
+			body:   "home",
+			want: headers{
+				"Content-Type":  "text/html",
+				"Cache-Control": "max-age=60",
+				"Etag":          `"index.html"`,
+				"Vary":          "Origin",
+			},
+		},
 		{ask: "GET BLOG.web.example:8080/index.html", status: 200, body: "home"},
 		{ask: "GET www.example.net/", status: 200, body: "home"},
 		{ask: "HEAD blog.web.example/", status: 200, want: headers{"Content-Type": "text/html"}},
@@ -150,44 +183,112 @@ func TestWebsites(t *testing.T) {
 		{ask: "GET blog.web.example/index.html", send: headers{"Range": "bytes=0-1"}, status: 206, body: "ho"},
 
 		{ask: "GET blog.web.example/old/docs/", status: 301, want: headers{"Location": "/docs/"}},
-		{ask: "GET blog.web.example/archive/1", status: 302,
-			want: headers{"Location": "http://archive.example/archive/1"}},
+		{
+			ask:    "GET blog.web.example/archive/1",
+			status: 302,
+			want:   headers{"Location": "http://archive.example/archive/1"},
+		},
 		{ask: "GET blog.web.example/moved", status: 301, want: headers{"Location": "https://example.org/new"}},
 
-		{ask: "GET blog.web.example/none", send: headers{"Range": "bytes=0-1"}, status: 404, body: "oops",
-			want: headers{"X-Amz-Error-Code": "NoSuchKey"}},
+		{
+			ask:    "GET blog.web.example/none",
+			send:   headers{"Range": "bytes=0-1"},
+			status: 404,
+			body:   "oops",
+			want:   headers{"X-Amz-Error-Code": "NoSuchKey"},
+		},
 		{ask: "HEAD blog.web.example/none", status: 404, want: headers{"X-Amz-Error-Code": "NoSuchKey"}},
-		{ask: "GET blog.web.example/secret.txt", status: 403, body: "oops",
-			want: headers{"X-Amz-Error-Code": "AccessDenied"}},
+		{
+			ask:    "GET blog.web.example/secret.txt",
+			status: 403,
+			body:   "oops",
+			want:   headers{"X-Amz-Error-Code": "AccessDenied"},
+		},
 		{ask: "GET plain.web.example/", status: 404, body: "Code: NoSuchBucket"},
-		{ask: "GET none.web.example/", status: 404, body: "Code: NoSuchBucket",
-			want: headers{"Content-Type": "text/html; charset=utf-8"}},
-		{ask: "GET down.web.example/", status: 503, body: "Code: ServiceUnavailable",
-			want: headers{"Retry-After": "2"}},
-		{ask: "POST blog.web.example/", status: 405, body: "Code: MethodNotAllowed",
-			want: headers{"Allow": "GET, HEAD, OPTIONS"}},
+		{
+			ask:    "GET none.web.example/",
+			status: 404,
+			body:   "Code: NoSuchBucket",
+			want:   headers{"Content-Type": "text/html; charset=utf-8"},
+		},
+		{
+			ask:    "GET down.web.example/",
+			status: 503,
+			body:   "Code: ServiceUnavailable",
+			want:   headers{"Retry-After": "2"},
+		},
+		{
+			ask:    "POST blog.web.example/",
+			status: 405,
+			body:   "Code: MethodNotAllowed",
+			want:   headers{"Allow": "GET, HEAD, OPTIONS"},
+		},
 
-		{ask: "GET blog.web.example/style.css", status: 200, body: "css",
-			want: headers{"Vary": "Origin, Accept-Encoding", "Content-Encoding": ""}},
-		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "gzip, deflate, br, zstd"},
-			status: 200, body: "BR", want: headers{"Vary": "Origin, Accept-Encoding", "Content-Encoding": "br",
-				"Content-Type": "text/css", "Cache-Control": "max-age=9", "Etag": `"style.css.br"`}},
-		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br;q=0, *;q=0.1"}, status: 200,
-			body: "GZ", want: headers{"Content-Encoding": "gzip"}},
-		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br;q=0.5, gzip;q=0.8"}, status: 200,
-			body: "GZ"},
+		{
+			ask:    "GET blog.web.example/style.css",
+			status: 200,
+			body:   "css",
+			want:   headers{"Vary": "Origin, Accept-Encoding", "Content-Encoding": ""},
+		},
+		{
+			ask:    "GET blog.web.example/style.css",
+			send:   headers{"Accept-Encoding": "gzip, deflate, br, zstd"},
+			status: 200,
+			body:   "BR",
+			want: headers{
+				"Vary":             "Origin, Accept-Encoding",
+				"Content-Encoding": "br",
+				"Content-Type":     "text/css",
+				"Cache-Control":    "max-age=9",
+				"Etag":             `"style.css.br"`,
+			},
+		},
+		{
+			ask:    "GET blog.web.example/style.css",
+			send:   headers{"Accept-Encoding": "br;q=0, *;q=0.1"},
+			status: 200,
+			body:   "GZ",
+			want:   headers{"Content-Encoding": "gzip"},
+		},
+		{
+			ask:    "GET blog.web.example/style.css",
+			send:   headers{"Accept-Encoding": "br;q=0.5, gzip;q=0.8"},
+			status: 200,
+			body:   "GZ",
+		},
 		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "identity"}, status: 200, body: "css"},
-		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br;Q=0.5, identity"}, status: 200,
-			body: "css"},
-		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br",
-			"Referer": "https://thief.example"}, status: 403, body: "oops"},
-		{ask: "GET blog.web.example/photo.png", send: headers{"Accept-Encoding": "gzip"}, status: 200, body: "png",
-			want: headers{"Vary": "Origin"}},
+		{
+			ask:    "GET blog.web.example/style.css",
+			send:   headers{"Accept-Encoding": "br;Q=0.5, identity"},
+			status: 200,
+			body:   "css",
+		},
+		{
+			ask: "GET blog.web.example/style.css",
+			send: headers{
+				"Accept-Encoding": "br",
+				"Referer":         "https://thief.example",
+			},
+			status: 403,
+			body:   "oops",
+		},
+		{
+			ask:    "GET blog.web.example/photo.png",
+			send:   headers{"Accept-Encoding": "gzip"},
+			status: 200,
+			body:   "png",
+			want:   headers{"Vary": "Origin"},
+		},
 		{ask: "GET blog.web.example/half.css", send: headers{"Accept-Encoding": "br"}, status: 404, body: "oops"},
 	}
 	s := newFakeStore()
-	h := New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s,
-		Domains: []string{"other.example", "web.example"}})
+	h := New(Config{
+		Env:     silentEnv{},
+		Buckets: s,
+		Objects: s.withOptions,
+		S3:      s,
+		Domains: []string{"other.example", "web.example"},
+	})
 	for _, c := range tests {
 		t.Run(c.ask, func(t *testing.T) {
 			method, rest, _ := strings.Cut(c.ask, " ")
@@ -240,9 +341,16 @@ func TestRatesAndAudit(t *testing.T) {
 	s, env := newFakeStore(), world.NewEnv(rt.NodeID{1}, "node")
 	s.rates = limit.NewClientRateLimiter(env, 1, 0)
 	var got []string
-	h := New(Config{Env: env, Buckets: s, Objects: s.withOptions, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
-		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
-	}})
+	h := New(Config{
+		Env:     env,
+		Buckets: s,
+		Objects: s.withOptions,
+		S3:      s,
+		Rates:   s.rates,
+		Audit: func(e audit.Entry) {
+			got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
+		},
+	})
 	visit := func(page string) {
 		env.Spawn("visit", func() {
 			r, w := httptest.NewRequestWithContext(env.Background(), "GET", "http://"+page, nil), httptest.NewRecorder()
@@ -289,7 +397,9 @@ func FuzzPage(f *testing.F) {
 			return
 		}
 		r := httptest.NewRequest("GET", "/", nil)
-		r.Host, r.URL, r.RequestURI = host, u, target
+		r.Host = host
+		r.URL = u
+		r.RequestURI = target
 		r.Header.Set(header, value)
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
@@ -302,8 +412,13 @@ func FuzzPage(f *testing.F) {
 }
 
 func TestParseAcceptEncoding(t *testing.T) {
-	for text, want := range map[string][]float64{"": {0, 0, 0}, "gzip": {0, 0, 1}, "*": {1, 1, 1},
-		"BR ; q=0.3, zstd;q=x": {0.3, 0, 0}, "gzip;q=0,*;q=0.5": {0.5, 0.5, 0}} {
+	for text, want := range map[string][]float64{
+		"":                     {0, 0, 0},
+		"gzip":                 {0, 0, 1},
+		"*":                    {1, 1, 1},
+		"BR ; q=0.3, zstd;q=x": {0.3, 0, 0},
+		"gzip;q=0,*;q=0.5":     {0.5, 0.5, 0},
+	} {
 		got := parseAcceptEncoding([]string{text})
 		if list := []float64{got["br"], got["zstd"], got["gzip"]}; !slices.Equal(list, want) {
 			t.Errorf("%q: %v, want %v", text, list, want)

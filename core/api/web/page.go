@@ -11,10 +11,28 @@ import (
 )
 
 // compressibleExtensions lists the file extensions for which precompressed variants are served.
-var compressibleExtensions = map[string]bool{".atom": true, ".css": true, ".csv": true, ".htm": true, ".html": true,
-	".ico": true, ".js": true, ".json": true, ".map": true, ".md": true, ".mjs": true, ".otf": true,
-	".rss": true, ".svg": true, ".ttf": true, ".txt": true, ".wasm": true, ".webmanifest": true,
-	".xhtml": true, ".xml": true}
+var compressibleExtensions = map[string]bool{
+	".atom":        true,
+	".css":         true,
+	".csv":         true,
+	".htm":         true,
+	".html":        true,
+	".ico":         true,
+	".js":          true,
+	".json":        true,
+	".map":         true,
+	".md":          true,
+	".mjs":         true,
+	".otf":         true,
+	".rss":         true,
+	".svg":         true,
+	".ttf":         true,
+	".txt":         true,
+	".wasm":        true,
+	".webmanifest": true,
+	".xhtml":       true,
+	".xml":         true,
+}
 
 // contentCodings lists the supported content codings, best compression first, with the key extension of each
 // variant.
@@ -29,8 +47,12 @@ func (p *pageRequest) serveObject(key string) pageError {
 	coding, vary := p.choosePrecompressedVariant(key)
 	if coding >= 0 {
 		if original := p.headObject(key, true); original.succeeded() && original.redirectLocation() == "" {
-			a := &responseInterceptor{pageRequest: p, vary: true, coding: contentCodings[coding].name,
-				original: original.header}
+			a := &responseInterceptor{
+				pageRequest: p,
+				vary:        true,
+				coding:      contentCodings[coding].name,
+				original:    original.header,
+			}
 			p.fetchObject(a, key+contentCodings[coding].extension)
 
 			// A failed condition or range is an answer about the variant. The original has other bytes and another

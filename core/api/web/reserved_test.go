@@ -26,12 +26,24 @@ func get(h *Handler, page string) *httptest.ResponseRecorder {
 // TestReservedHosts checks that no bucket is served under the operator's host names.
 func TestReservedHosts(t *testing.T) {
 	s := newFakeStore()
-	h := New(Config{Env: silentEnv{}, Buckets: squatter{s}, Objects: s.withOptions, S3: s,
+	h := New(Config{
+		Env:      silentEnv{},
+		Buckets:  squatter{s},
+		Objects:  s.withOptions,
+		S3:       s,
 		Domains:  []string{"example.org", "web.store.example"},
-		Reserved: []string{"Mail.example.org", "*.s3.example.org", "*.store.example"}})
-	for host, want := range map[string]int{"example.org": 404, "MAIL.example.org.:443": 404,
-		"photos.s3.example.org": 404, "photos.store.example": 404, "web.store.example": 404,
-		"blog.example.org": 200, "blog.web.store.example": 200, "mystore.example": 200} {
+		Reserved: []string{"Mail.example.org", "*.s3.example.org", "*.store.example"},
+	})
+	for host, want := range map[string]int{
+		"example.org":            404,
+		"MAIL.example.org.:443":  404,
+		"photos.s3.example.org":  404,
+		"photos.store.example":   404,
+		"web.store.example":      404,
+		"blog.example.org":       200,
+		"blog.web.store.example": 200,
+		"mystore.example":        200,
+	} {
 		if got := get(h, host+"/").Code; got != want {
 			t.Errorf("%s: %d, want %d", host, got, want)
 		}

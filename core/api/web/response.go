@@ -29,8 +29,14 @@ var (
 func (p *pageRequest) newS3Request(method, key string, headers ...string) *http.Request {
 	r := new(http.Request)
 	*r = *p.http
-	r.Method, r.Host, r.Body, r.ContentLength = method, "", http.NoBody, 0
-	r.TransferEncoding, r.Trailer, r.Form, r.PostForm = nil, nil, nil, nil
+	r.Method = method
+	r.Host = ""
+	r.Body = http.NoBody
+	r.ContentLength = 0
+	r.TransferEncoding = nil
+	r.Trailer = nil
+	r.Form = nil
+	r.PostForm = nil
 	r.RequestURI = "/" + p.bucket.Name + website.URLPath(key)
 	r.URL = &url.URL{Path: "/" + p.bucket.Name + "/" + key}
 	r.Header = http.Header{}
@@ -139,8 +145,13 @@ func (i *responseInterceptor) WriteHeader(status int) {
 		i.discard = true
 		i.sendRedirect(website.Redirect{Status: http.StatusMovedPermanently, Location: i.redirectLocation()})
 	case status >= 400:
-		i.failure = pageError{Status: status, Code: codeByStatus[status], Message: http.StatusText(status),
-			RetryAfter: h.Get("Retry-After"), Range: h.Get("Content-Range")}
+		i.failure = pageError{
+			Status:     status,
+			Code:       codeByStatus[status],
+			Message:    http.StatusText(status),
+			RetryAfter: h.Get("Retry-After"),
+			Range:      h.Get("Content-Range"),
+		}
 		if i.failure.dependsOnRepresentation() {
 			i.setVary()
 		}
@@ -195,9 +206,13 @@ func (i *responseInterceptor) setVary() {
 }
 
 // codeByStatus supplies the error code for responses without an error document, such as responses to HEAD.
-var codeByStatus = map[int]string{http.StatusForbidden: "AccessDenied", http.StatusNotFound: "NoSuchKey",
-	http.StatusPreconditionFailed: "PreconditionFailed", http.StatusServiceUnavailable: "ServiceUnavailable",
-	http.StatusRequestedRangeNotSatisfiable: "InvalidRange"}
+var codeByStatus = map[int]string{
+	http.StatusForbidden:                    "AccessDenied",
+	http.StatusNotFound:                     "NoSuchKey",
+	http.StatusPreconditionFailed:           "PreconditionFailed",
+	http.StatusServiceUnavailable:           "ServiceUnavailable",
+	http.StatusRequestedRangeNotSatisfiable: "InvalidRange",
+}
 
 // Write forwards object data to the visitor. It buffers the start of an error document instead, and discards
 // the body after a redirect.

@@ -19,8 +19,11 @@ func changing(b *testing.B, partitions int) document {
 	doc := document{ID: []byte("cluster"), Layouts: migration.Layouts{Stable: 1}}
 	for i := range 24 {
 		id := rt.NodeID{byte(i + 1)}
-		roles = append(roles, layout.Role{Node: id, Capacity: 1 << 40,
-			Zone: layout.ZoneName(fmt.Sprint("z", i%4))})
+		roles = append(roles, layout.Role{
+			Node:     id,
+			Capacity: 1 << 40,
+			Zone:     layout.ZoneName(fmt.Sprint("z", i%4)),
+		})
 		doc.Members = doc.Members.Join(memberDelta(id, 1, MemberInfo{Addr: "a", Name: fmt.Sprint("n", i)},
 			migration.NodeProgress{Generation: 1, Store: []byte("s"), Synced: 1}))
 	}

@@ -20,11 +20,15 @@ var ErrClocks = timekeeping.ErrClocks
 
 // newTimekeeper returns a Keeper that shares the lock of the document.
 func (c *Cluster) newTimekeeper() *timekeeping.Keeper {
-	return timekeeping.New(timekeeping.Config{Env: c.env, Clock: c.clock, Lock: c.lock,
+	return timekeeping.New(timekeeping.Config{
+		Env:      c.env,
+		Clock:    c.clock,
+		Lock:     c.lock,
 		Voters:   func() layout.QuorumSet { return c.doc.votersExcept(rt.NodeID{}) },
 		Sources:  func() []rt.NodeID { return c.doc.clockSources(c.env.Self()) },
 		IsMember: func(id rt.NodeID) bool { return c.doc.isMember(id) },
-		IsAlone:  func() bool { return c.doc.decidesDateAlone(c.env.Self()) }})
+		IsAlone:  func() bool { return c.doc.decidesDateAlone(c.env.Self()) },
+	})
 }
 
 // clockSources returns the nodes whose clocks a node takes over along with their data: the storage nodes of the
@@ -46,8 +50,12 @@ func (d document) clockSources(self rt.NodeID) []rt.NodeID {
 // onClockReading records the clock readings in a peer's gossip response and adjusts this node's clocks. rtt is the
 // round-trip time of the exchange.
 func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, rtt time.Duration) {
-	c.timekeeper.Record(peer, timekeeping.Reading{Wall: time.UnixMilli(resp.Wall).UTC(), Stamp: resp.Stamp,
-		Compliance: resp.Compliance, RoundTrip: rtt})
+	c.timekeeper.Record(peer, timekeeping.Reading{
+		Wall:       time.UnixMilli(resp.Wall).UTC(),
+		Stamp:      resp.Stamp,
+		Compliance: resp.Compliance,
+		RoundTrip:  rtt,
+	})
 	c.timekeeper.Adjust()
 	if resp.Accepted != 0 {
 		c.clock.ObservePeer(hlc.Dates{Accepted: resp.Accepted, Confirmed: resp.Confirmed})

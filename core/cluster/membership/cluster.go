@@ -147,15 +147,31 @@ type Cluster struct {
 //
 // Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldVersion.
 func Open(c Config) (*Cluster, error) {
-	cl := &Cluster{env: c.Env, store: c.Store, clock: c.Clock, group: c.Group, identity: c.Identity,
-		self: c.Self, storeID: c.StoreID, program: c.Program, checkGrowth: c.CheckDataFits,
-		versions: map[rt.NodeID]string{}, recordLevel: c.RecordLevel,
-		joinMu: rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
-		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),
-		lock: c.Env.NewLock(), tokens: map[rt.NodeID]issuedToken{}, routeOverrides: map[rt.NodeID]rpc.Route{},
-		stragglerSince: map[rt.NodeID]time.Duration{}, unreachableSince: map[rt.NodeID]time.Duration{},
-		disks:        map[rt.NodeID]DiskState{},
-		incarnations: newRollbackDetector(c)}
+	cl := &Cluster{
+		env:              c.Env,
+		store:            c.Store,
+		clock:            c.Clock,
+		group:            c.Group,
+		identity:         c.Identity,
+		self:             c.Self,
+		storeID:          c.StoreID,
+		program:          c.Program,
+		checkGrowth:      c.CheckDataFits,
+		versions:         map[rt.NodeID]string{},
+		recordLevel:      c.RecordLevel,
+		joinMu:           rt.NewMutex(c.Env),
+		applyMu:          rt.NewMutex(c.Env),
+		writeMu:          rt.NewMutex(c.Env),
+		broadcasts:       rt.NewSemaphore(c.Env, broadcastsMax),
+		gossipWaker:      c.Env.NewWaiter(),
+		lock:             c.Env.NewLock(),
+		tokens:           map[rt.NodeID]issuedToken{},
+		routeOverrides:   map[rt.NodeID]rpc.Route{},
+		stragglerSince:   map[rt.NodeID]time.Duration{},
+		unreachableSince: map[rt.NodeID]time.Duration{},
+		disks:            map[rt.NodeID]DiskState{},
+		incarnations:     newRollbackDetector(c),
+	}
 	cl.timekeeper = cl.newTimekeeper()
 
 	var guard migration.Guard
@@ -210,8 +226,14 @@ func (c *Cluster) rewriteStaleGuard(stored migration.Guard) error {
 
 // RPCHooks returns the routing, authorization, layout and feature level callbacks for the RPC endpoint.
 func (c *Cluster) RPCHooks() rpc.Hooks {
-	return rpc.Hooks{Route: c.routeTo, Permit: c.permitCall, Layout: c.LayoutNumber, OnLayout: c.onNewerLayout,
-		Level: func() uint16 { return uint16(c.FeatureLevel()) }, OnLevel: c.adoptPeerLevel}
+	return rpc.Hooks{
+		Route:    c.routeTo,
+		Permit:   c.permitCall,
+		Layout:   c.LayoutNumber,
+		OnLayout: c.onNewerLayout,
+		Level:    func() uint16 { return uint16(c.FeatureLevel()) },
+		OnLevel:  c.adoptPeerLevel,
+	}
 }
 
 // Start registers the cluster's RPC handlers and starts gossip. agree is used to decide new layout versions.

@@ -100,9 +100,13 @@ func (r removalRequest) hasValidProof() bool {
 // newRemovalRequest returns an unsigned request by one member to remove node, with the current time.
 func (c *Cluster) newRemovalRequest(by, node rt.NodeID) removalRequest {
 	doc := c.currentDocument()
-	return removalRequest{Node: node, By: by, At: hlc.At(c.clock.Corrected()),
+	return removalRequest{
+		Node: node,
+		By:   by,
+		At:   hlc.At(c.clock.Corrected()),
 		Stores: doc.Layout != nil && (doc.Layout.IsStorageNode(node) || (doc.Migrating() &&
-			doc.Before.IsStorageNode(node)))}
+			doc.Before.IsStorageNode(node))),
+	}
 }
 
 // signedRemovalRequest returns this node's signed request to remove node.

@@ -84,8 +84,13 @@ type DateStatus struct {
 
 func (c *Cluster) dateStatus() DateStatus {
 	dates, current := c.clock.Dates()
-	s := DateStatus{Shown: c.clock.Corrected(), Confirmed: dates.Confirmed.Time(), Leaped: c.clock.CheckLeap() != nil,
-		Accepted: dates.Accepted.Time(), StampLead: c.clock.Lead()}
+	s := DateStatus{
+		Shown:     c.clock.Corrected(),
+		Confirmed: dates.Confirmed.Time(),
+		Leaped:    c.clock.CheckLeap() != nil,
+		Accepted:  dates.Accepted.Time(),
+		StampLead: c.clock.Lead(),
+	}
 	c.lock.Lock()
 	compared := c.timekeeper.HasReadings() || c.doc.decidesDateAlone(c.env.Self())
 	c.lock.Unlock()

@@ -36,7 +36,10 @@ func (c *Cluster) AdoptLayouts(ctx context.Context, theirs migration.Layouts) er
 		if err := theirs.Validate(); err != nil {
 			return doc, err
 		}
-		return document{Layouts: migration.Layouts{Layout: theirs.Layout, Before: theirs.Before,
-			Past: doc.FilterPeerHistory(theirs)}}, nil
+		return document{Layouts: migration.Layouts{
+			Layout: theirs.Layout,
+			Before: theirs.Before,
+			Past:   doc.FilterPeerHistory(theirs),
+		}}, nil
 	})
 }

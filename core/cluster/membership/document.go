@@ -56,8 +56,11 @@ type memberEntry struct {
 
 // Join implements crdt.Lattice.
 func (m memberEntry) Join(o memberEntry) memberEntry {
-	return memberEntry{Info: m.Info.Join(o.Info), Removed: m.Removed || o.Removed,
-		Progress: m.Progress.Join(o.Progress)}
+	return memberEntry{
+		Info:     m.Info.Join(o.Info),
+		Removed:  m.Removed || o.Removed,
+		Progress: m.Progress.Join(o.Progress),
+	}
 }
 
 // memberMap holds an entry for every node that has ever belonged to the cluster.
@@ -83,8 +86,15 @@ type document struct {
 // Join implements crdt.Lattice. ID and Founder are set once, by the founder. Documents of different clusters
 // are never joined; if they were, the lower ID would win.
 func (d document) Join(o document) document {
-	j := document{ID: d.ID, Founder: d.Founder, Members: d.Members.Join(o.Members), Origin: d.Origin.Join(o.Origin),
-		Staged: d.Staged.Join(o.Staged), Layouts: d.Layouts.Join(o.Layouts), Level: max(d.Level, o.Level)}
+	j := document{
+		ID:      d.ID,
+		Founder: d.Founder,
+		Members: d.Members.Join(o.Members),
+		Origin:  d.Origin.Join(o.Origin),
+		Staged:  d.Staged.Join(o.Staged),
+		Layouts: d.Layouts.Join(o.Layouts),
+		Level:   max(d.Level, o.Level),
+	}
 	if len(d.ID) == 0 || (len(o.ID) > 0 && bytes.Compare(o.ID, d.ID) < 0) {
 		j.ID, j.Founder = o.ID, o.Founder
 	}

@@ -18,18 +18,28 @@ func someNode(i int) rt.NodeID { return rt.NodeID{byte(i)} }
 
 func drawProgress(t *rapid.T) migration.NodeProgress {
 	n := func(what string) uint64 { return uint64(rapid.IntRange(0, 2).Draw(t, what)) }
-	return migration.NodeProgress{Generation: n("generation"),
-		Store: rapid.SampledFrom([][]byte{nil, []byte("a"), []byte("b")}).Draw(t, "store"),
-		Since: n("since"), Synced: n("synced"), RegistersTransferred: n("transferred"),
-		ReadFenced: n("fenced"), LostUpTo: n("lost up to"), Lost: rapid.Bool().Draw(t, "lost")}
+	return migration.NodeProgress{
+		Generation:           n("generation"),
+		Store:                rapid.SampledFrom([][]byte{nil, []byte("a"), []byte("b")}).Draw(t, "store"),
+		Since:                n("since"),
+		Synced:               n("synced"),
+		RegistersTransferred: n("transferred"),
+		ReadFenced:           n("fenced"),
+		LostUpTo:             n("lost up to"),
+		Lost:                 rapid.Bool().Draw(t, "lost"),
+	}
 }
 
 func drawDocument(t *rapid.T) document {
 	var d document
 	if rapid.Bool().Draw(t, "founded") {
 		d.ID, d.Founder = []byte("0123456789abcdef"), someNode(1)
-		d.Origin = Origin{Run: "run", Finished: rapid.Bool().Draw(t, "finished"),
-			Incomplete: rapid.Bool().Draw(t, "incomplete"), Confirmed: rapid.Bool().Draw(t, "confirmed")}
+		d.Origin = Origin{
+			Run:        "run",
+			Finished:   rapid.Bool().Draw(t, "finished"),
+			Incomplete: rapid.Bool().Draw(t, "incomplete"),
+			Confirmed:  rapid.Bool().Draw(t, "confirmed"),
+		}
 	}
 	stamp := func() hlc.Stamp { return hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")) }
 	for range rapid.IntRange(0, 3).Draw(t, "members") {
@@ -92,8 +102,10 @@ func TestMemberValidate(t *testing.T) {
 		{m: MemberInfo{Addr: "a:1"}, want: nil},
 		{m: MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}, want: nil},
 		{m: MemberInfo{}, want: []string{"address \"\""}},
-		{m: MemberInfo{Addr: strings.Repeat("a", AddrMax+1), Name: strings.Repeat("b", NameMax+1)},
-			want: []string{"aaa", "bbb"}},
+		{
+			m:    MemberInfo{Addr: strings.Repeat("a", AddrMax+1), Name: strings.Repeat("b", NameMax+1)},
+			want: []string{"aaa", "bbb"},
+		},
 	}
 	for _, tt := range tests {
 		err := tt.m.Validate()

@@ -139,7 +139,9 @@ func TestReadsLeaveReplacedSoleStore(t *testing.T) {
 // other two must learn of it, although the new set is no longer readable.
 func TestRestoredNodeLearnsOfRetirement(t *testing.T) {
 	w, image := beginGrowing(t, "")
-	first, second, third := w.machines[0], w.machines[1], w.machines[2]
+	first := w.machines[0]
+	second := w.machines[1]
+	third := w.machines[2]
 	third.env.Kill()
 	for _, m := range w.machines[:2] {
 		w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 2) })
@@ -239,7 +241,9 @@ func beginDrainingOnlyNode(t *testing.T, role func(*machine) layout.Role) *testC
 func TestRetirementOutlivesRemovedNodes(t *testing.T) {
 	for _, isRemoved := range []bool{false, true} {
 		w := beginDrainingOnlyNode(t, (*machine).gateway)
-		leaving, successor, gateway := w.machines[0], w.machines[1], w.machines[2]
+		leaving := w.machines[0]
+		successor := w.machines[1]
+		gateway := w.machines[2]
 		gateway.env.Kill()
 		w.must(leaving, func(ctx context.Context, c *Cluster) error { return c.SetRegistersTransferred(ctx, 2) })
 		w.must(successor, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 2) })
@@ -287,7 +291,10 @@ func beginFencing(t *testing.T, mutant string, isReplaced bool) (w *testCluster,
 func TestReplacementFencesLast(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: a replacement fences first") {
 		w, image := beginFencing(t, mutant, true)
-		leaving, replaced, staying, added := w.machines[0], w.machines[1], w.machines[2], w.machines[3]
+		leaving := w.machines[0]
+		replaced := w.machines[1]
+		staying := w.machines[2]
+		added := w.machines[3]
 		added.env.Kill()
 		replaced.env.Kill()
 		replaced.image, replaced.store = image, []byte("another store")
@@ -364,7 +371,9 @@ func TestRejoinThroughIsolatedMember(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: an unconfirmed store counts as the first") {
 		w := newTestCluster(t, 48, 4, mutant)
 		w.form(3)
-		others, inviter, added := w.machines[:2], w.machines[2], w.machines[3]
+		others := w.machines[:2]
+		inviter := w.machines[2]
+		added := w.machines[3]
 		token := w.token(inviter)
 		inviter.env.Kill()
 		w.join(added, added.role())
@@ -399,7 +408,9 @@ func TestRejoinThroughIsolatedMember(t *testing.T) {
 // A member without a layout may have missed everything, so it admits no unknown node without the founder.
 func TestJoinBeforeFirstLayoutNeedsFounder(t *testing.T) {
 	w := newTestCluster(t, 48, 3)
-	founder, inviter, added := w.machines[0], w.machines[1], w.machines[2]
+	founder := w.machines[0]
+	inviter := w.machines[1]
+	added := w.machines[2]
 	w.found(3, 0)
 	w.join(inviter, inviter.role())
 	token := w.token(inviter)

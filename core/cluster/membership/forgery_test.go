@@ -193,8 +193,13 @@ func newLied(t *testing.T, seed uint64) *lied {
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	w.run(10 * time.Second)
 	doc, cache := w.machines[0].c.snapshot()
-	return &lied{testCluster: w, liar: w.machines[3], honest: w.machines[:3], layout: doc.Layout.Hash(),
-		size: len(cache.raw)}
+	return &lied{
+		testCluster: w,
+		liar:        w.machines[3],
+		honest:      w.machines[:3],
+		layout:      doc.Layout.Hash(),
+		size:        len(cache.raw),
+	}
 }
 
 func (l *lied) now() hlc.Stamp {
@@ -324,8 +329,13 @@ func TestLiesInAnswers(t *testing.T) {
 	for _, m := range w.honest {
 		f.each(t, reflect.TypeFor[gossipResponse](), func() []byte {
 			f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
-			raw, err := codec.Marshal(gossipResponse{Doc: m.c.cache.raw, Wall: w.now().Time().UnixMilli(),
-				Stamp: w.now(), LastHeard: w.liar.c.peerStoreRecordOf(m.env.Self()), Compliance: w.s.Now()})
+			raw, err := codec.Marshal(gossipResponse{
+				Doc:        m.c.cache.raw,
+				Wall:       w.now().Time().UnixMilli(),
+				Stamp:      w.now(),
+				LastHeard:  w.liar.c.peerStoreRecordOf(m.env.Self()),
+				Compliance: w.s.Now(),
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -451,7 +461,9 @@ func (tc *testCluster) send(liar, to *machine, doc document) {
 func TestStolenNodeAmongThree(t *testing.T) {
 	w := newTestCluster(t, 65, 3)
 	w.form(3)
-	a, b, thief := w.machines[0], w.machines[1], w.machines[2]
+	a := w.machines[0]
+	b := w.machines[1]
+	thief := w.machines[2]
 	for range 2 {
 		w.tell(thief, b, a)
 		w.tell(thief, b, a, b)
@@ -610,8 +622,10 @@ func TestLiesInSeveralFields(t *testing.T) {
 			}
 		},
 		"a removal with a long zone": func(d *document) {
-			d.Staged.Roles = d.Staged.Roles.JoinKey(w.liar.env.Self(), crdt.LWW[layout.StagedRole]{Stamp: w.now(),
-				Value: layout.StagedRole{Remove: true, Zone: layout.ZoneName(strings.Repeat("x", 100_000))}})
+			d.Staged.Roles = d.Staged.Roles.JoinKey(w.liar.env.Self(), crdt.LWW[layout.StagedRole]{
+				Stamp: w.now(),
+				Value: layout.StagedRole{Remove: true, Zone: layout.ZoneName(strings.Repeat("x", 100_000))},
+			})
 		},
 	} {
 		doc := w.liar.c.currentDocument()
@@ -626,7 +640,9 @@ func TestLiesInSeveralFields(t *testing.T) {
 // of the removal.
 func TestRestartAfterConsent(t *testing.T) {
 	w := newLied(t, 72)
-	asker, restarting, silent := w.honest[0], w.honest[1], w.honest[2]
+	asker := w.honest[0]
+	restarting := w.honest[1]
+	silent := w.honest[2]
 	if err := w.net.Model().Isolate(silent.name); err != nil {
 		t.Fatal(err)
 	}

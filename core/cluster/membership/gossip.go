@@ -91,8 +91,13 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 		}
 	}
 
-	resp := &gossipResponse{Wall: c.env.Wall().UnixMilli(), Stamp: c.clock.Reached(),
-		LastHeard: c.peerStoreRecordOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
+	resp := &gossipResponse{
+		Wall:       c.env.Wall().UnixMilli(),
+		Stamp:      c.clock.Reached(),
+		LastHeard:  c.peerStoreRecordOf(from),
+		Compliance: c.ComplianceTime(),
+		Version:    c.program.Version,
+	}
 	// While the record describes the same incarnation, only its Seq changes, which is no evidence against that
 	// incarnation. The record and its signatures would be most of the response.
 	if m := resp.LastHeard; m != nil && req.Checked != 0 && m.Nonce == req.Checked {

@@ -322,7 +322,9 @@ func TestMajorityMovesClocks(t *testing.T) {
 func TestNearest(t *testing.T) {
 	w := newTestCluster(t, 8, 4)
 	w.form(3)
-	first, second, third := w.machines[0], w.machines[1], w.machines[2]
+	first := w.machines[0]
+	second := w.machines[1]
+	third := w.machines[2]
 	role := third.role()
 	role.Node, role.Zone = simnet.NodeIDOf(third.id), first.role().Zone
 	w.must(second, func(ctx context.Context, c *Cluster) error {
@@ -369,8 +371,14 @@ func TestDamagedDocument(t *testing.T) {
 		}); uerr != nil {
 			return uerr
 		}
-		_, err = Open(Config{Env: m.env, Store: c.store, Clock: c.clock, Group: c.group, Identity: m.id,
-			Self: c.self})
+		_, err = Open(Config{
+			Env:      m.env,
+			Store:    c.store,
+			Clock:    c.clock,
+			Group:    c.group,
+			Identity: m.id,
+			Self:     c.self,
+		})
 		return nil
 	})
 	if err == nil || !strings.Contains(err.Error(), "cluster document") {

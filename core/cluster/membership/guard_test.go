@@ -41,8 +41,11 @@ func TestRestoredStoreIsGuarded(t *testing.T) {
 		}
 	}
 	w.boot(m)
-	if now, want := w.guardOf(m), (migration.Guard{Newest: 1, ReadFence: was.ReadFence,
-		Replacement: true}); now != want {
+	if now, want := w.guardOf(m), (migration.Guard{
+		Newest:      1,
+		ReadFence:   was.ReadFence,
+		Replacement: true,
+	}); now != want {
 		t.Errorf("guard %+v, want %+v", now, want)
 	}
 	m.env.Kill()

@@ -42,10 +42,17 @@ func newRollbackDetector(c Config) rollbackDetector {
 	if c.UncountedStore == nil {
 		c.UncountedStore = c.Store
 	}
-	return rollbackDetector{current: c.Incarnation, base: c.BaseSeq, uncounted: c.UncountedStore,
+	return rollbackDetector{
+		current:    c.Incarnation,
+		base:       c.BaseSeq,
+		uncounted:  c.UncountedStore,
 		onRollback: c.OnRollback,
-		compared:   map[rt.NodeID]bool{}, peers: map[rt.NodeID]peerStoreRecord{}, dirty: map[rt.NodeID]bool{},
-		checked: map[rt.NodeID]uint64{}, wake: c.Env.NewWaiter()}
+		compared:   map[rt.NodeID]bool{},
+		peers:      map[rt.NodeID]peerStoreRecord{},
+		dirty:      map[rt.NodeID]bool{},
+		checked:    map[rt.NodeID]uint64{},
+		wake:       c.Env.NewWaiter(),
+	}
 }
 
 // load reads the last-heard records and the store's unverified flag.

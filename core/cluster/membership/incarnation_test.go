@@ -104,7 +104,9 @@ func TestNoFalseRollback(t *testing.T) {
 		}
 	}
 	other := l.is()
-	other.Store, other.Boot, other.Seq = []byte("another"), 1, 0
+	other.Store = []byte("another")
+	other.Boot = 1
+	other.Seq = 0
 	if why := m.rollbackEvidence(other, 0); why != "" {
 		t.Errorf("another store: %s", why)
 	}

@@ -14,7 +14,10 @@ import (
 func TestRequestedTokensEndWithTheirRequester(t *testing.T) {
 	w := newTestCluster(t, 3, 6)
 	w.form(3)
-	issuer, thief, invited, intruder := w.machines[0], w.machines[3], w.machines[4], w.machines[5]
+	issuer := w.machines[0]
+	thief := w.machines[3]
+	invited := w.machines[4]
+	intruder := w.machines[5]
 	w.join(thief, thief.gateway())
 	var tokens []JoinToken
 	w.must(thief, func(ctx context.Context, c *Cluster) error {

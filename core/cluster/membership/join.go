@@ -293,8 +293,10 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 			return doc, refused
 		}
 		store := doc.progressWithStore(req.Node, req.Store)
-		return document{Members: memberDelta(req.Node, stamp, req.Member, store),
-			Staged: layout.StagedChanges{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
+		return document{
+			Members: memberDelta(req.Node, stamp, req.Member, store),
+			Staged:  layout.StagedChanges{}.WithRole(stamp, doc.roleOnJoin(req.Role)),
+		}, nil
 	})
 	if err != nil {
 		return nil, err
@@ -389,8 +391,13 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 		return fmt.Errorf("%w: the node at %s, which issued the token", ErrKeyInUse, t.Addr)
 	}
 	role.Node = self
-	req := &joinRequest{Node: self, Member: c.self, Role: role, Store: c.storeID,
-		Proof: c.signMessage(joinProofMessage(nodeIDFromSeed(t.Secret), self))}
+	req := &joinRequest{
+		Node:   self,
+		Member: c.self,
+		Role:   role,
+		Store:  c.storeID,
+		Proof:  c.signMessage(joinProofMessage(nodeIDFromSeed(t.Secret), self)),
+	}
 	resp, err := c.callJoin(ctx, t, req)
 	if errors.Is(err, rpc.ErrIdentity) {
 		return fmt.Errorf("the token was used, has expired or belongs to another cluster (join through %s: %w)",

@@ -107,8 +107,12 @@ func TestRefusedTokens(t *testing.T) {
 	wrongNode.Node = simnet.NodeIDOf(w.machines[3].id)
 	wrongSecret.Secret = make([]byte, ed25519.SeedSize)
 	third := w.machines[2]
-	for name, token := range map[string]JoinToken{"used": used, "expired": expired, "wrong node": wrongNode,
-		"wrong secret": wrongSecret} {
+	for name, token := range map[string]JoinToken{
+		"used":         used,
+		"expired":      expired,
+		"wrong node":   wrongNode,
+		"wrong secret": wrongSecret,
+	} {
 		err := w.on(third, joinWith(token, third))
 		if !errors.Is(err, rpc.ErrIdentity) || !strings.Contains(err.Error(), "the token was used") {
 			t.Errorf("%s: %v", name, err)
@@ -190,8 +194,10 @@ func TestJoinRequestSizeLimit(t *testing.T) {
 	}
 	m.c.self = MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
 	join := func(ctx context.Context, c *Cluster) error {
-		return c.JoinWith(ctx, token, layout.Role{Zone: layout.ZoneName(name),
-			Tags: slices.Repeat([]string{name}, layout.TagsMax)})
+		return c.JoinWith(ctx, token, layout.Role{
+			Zone: layout.ZoneName(name),
+			Tags: slices.Repeat([]string{name}, layout.TagsMax),
+		})
 	}
 	m.c.storeID = make([]byte, storeIDMax+1)
 	if err := w.on(m, join); !errors.Is(err, ErrBadMember) {
@@ -441,8 +447,12 @@ func (tc *testCluster) checkNoReturn(id rt.NodeID, gone *machine) {
 	seed := ed25519.NewKeyFromSeed(gone.id.Seed[:])
 	role := gone.role()
 	role.Node = id
-	req := &joinRequest{Node: id, Member: MemberInfo{Addr: "x"}, Role: role,
-		Proof: ed25519.Sign(seed, joinProofMessage(key, id))}
+	req := &joinRequest{
+		Node:   id,
+		Member: MemberInfo{Addr: "x"},
+		Role:   role,
+		Proof:  ed25519.Sign(seed, joinProofMessage(key, id)),
+	}
 	err := tc.on(tc.machines[0], func(ctx context.Context, c *Cluster) error {
 		_,
 			err := c.handleJoin(ctx, key, req)

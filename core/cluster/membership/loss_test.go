@@ -59,7 +59,9 @@ func TestGossipSkipsLostNodes(t *testing.T) {
 // only replica of those partitions until the next layout.
 func TestStandInIsNotRemoved(t *testing.T) {
 	w := beginDrainingOnlyNode(t, (*machine).role)
-	drained, lost, survivor := w.machines[0], w.machines[1], w.machines[2]
+	drained := w.machines[0]
+	lost := w.machines[1]
+	survivor := w.machines[2]
 	lost.env.Kill()
 	w.run(time.Minute)
 	w.stay = false
@@ -115,7 +117,9 @@ func TestHolderOfLastFragmentsIsNotRemoved(t *testing.T) {
 	for data, want := range map[int]error{0: nil, 2: ErrHasData} {
 		w := newTestCluster(t, 1, 5)
 		w.form(3)
-		staying, drained, successors := w.machines[0], w.machines[1:3], w.machines[3:]
+		staying := w.machines[0]
+		drained := w.machines[1:3]
+		successors := w.machines[3:]
 		hasMigrated := func() bool { return !staying.c.Layouts().Migrating() }
 		w.applyParams(3, data)
 		w.within(time.Minute, func() bool { return w.agree(3) })
@@ -150,7 +154,9 @@ func TestHolderOfLastFragmentsIsNotRemoved(t *testing.T) {
 func TestLostNodeGainsNoPartitions(t *testing.T) {
 	w := newTestCluster(t, 1, 5)
 	w.form(3)
-	first, lost, stolen := w.machines[0], w.machines[3], w.machines[4]
+	first := w.machines[0]
+	lost := w.machines[3]
+	stolen := w.machines[4]
 	w.join(lost, lost.role())
 	w.join(stolen, stolen.role())
 	w.applyParams(3, 0)

@@ -41,9 +41,14 @@ func (c *Cluster) bootstrap(ctx context.Context, params layout.Params, role layo
 		if err := role.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
-		return document{ID: c.env.Secret(16), Founder: self, Level: c.program.Level, Origin: origin,
+		return document{
+			ID:      c.env.Secret(16),
+			Founder: self,
+			Level:   c.program.Level,
+			Origin:  origin,
 			Members: memberDelta(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
-			Staged:  layout.StagedChanges{}.WithParams(stamp, params).WithRole(stamp, role)}, nil
+			Staged:  layout.StagedChanges{}.WithParams(stamp, params).WithRole(stamp, role),
+		}, nil
 	})
 }
 

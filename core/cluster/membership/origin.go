@@ -37,8 +37,13 @@ type Origin struct {
 
 // Join implements crdt.Lattice. Run and Clusters are set once, by the founder.
 func (o Origin) Join(p Origin) Origin {
-	return Origin{Run: max(o.Run, p.Run), Clusters: max(o.Clusters, p.Clusters), Finished: o.Finished || p.Finished,
-		Incomplete: o.Incomplete || p.Incomplete, Confirmed: o.Confirmed || p.Confirmed}
+	return Origin{
+		Run:        max(o.Run, p.Run),
+		Clusters:   max(o.Clusters, p.Clusters),
+		Finished:   o.Finished || p.Finished,
+		Incomplete: o.Incomplete || p.Incomplete,
+		Confirmed:  o.Confirmed || p.Confirmed,
+	}
 }
 
 // IsRestoring reports whether the cluster must still refuse clients.

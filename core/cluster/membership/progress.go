@@ -132,7 +132,9 @@ func (d document) withoutUnsignedFences(theirs document) document {
 		}
 		signed := theirs.progressOf(id)
 		if signed.Proof != nil && signed.Generation == p.Generation && bytes.Equal(signed.Store, p.Store) {
-			p.ReadFenced, p.ReadFencing, p.RegistersTransferred = 0, migration.StepsDone{}, 0
+			p.ReadFenced = 0
+			p.ReadFencing = migration.StepsDone{}
+			p.RegistersTransferred = 0
 		}
 		return m, true
 	})

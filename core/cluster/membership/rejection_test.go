@@ -37,8 +37,15 @@ func TestDocumentWithUnknownField(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = Open(Config{Env: m.env, Store: c.store, Clock: c.clock, Group: c.group, Identity: m.id,
-			Self: c.self, Program: c.program})
+		_, err = Open(Config{
+			Env:      m.env,
+			Store:    c.store,
+			Clock:    c.clock,
+			Group:    c.group,
+			Identity: m.id,
+			Self:     c.self,
+			Program:  c.program,
+		})
 		if !errors.Is(err, want) {
 			t.Errorf("start: %v, want %v", err, want)
 		}

@@ -187,7 +187,9 @@ func TestInterruptedReversedJoin(t *testing.T) {
 func TestReversedJoinWithoutQuorum(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("membership: a reversed join assumes no earlier store") {
 		w := newInvitingCluster(t, mutant)
-		others, inviter, added := w.machines[:2], w.machines[2], w.machines[3]
+		others := w.machines[:2]
+		inviter := w.machines[2]
+		added := w.machines[3]
 		inviter.env.Kill()
 		w.join(added, added.role())
 		w.run(10 * time.Second)
@@ -221,7 +223,10 @@ func TestConnectToNewMember(t *testing.T) {
 	w.restartAtLevel(Level5)
 	w.form(3)
 	w.restartAtLevel(LevelMax)
-	founder, absent, added, stranger := w.machines[0], w.machines[2], w.machines[3], w.machines[4]
+	founder := w.machines[0]
+	absent := w.machines[2]
+	added := w.machines[3]
+	stranger := w.machines[4]
 	w.expectError(ErrUpgradeUnfinished, founder, func(ctx context.Context, c *Cluster) error {
 		_, err := c.NewJoinTokenAt(ctx, added.ep.Addr())
 		return err

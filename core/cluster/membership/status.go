@@ -155,16 +155,26 @@ type NodeStatus struct {
 // Status returns a snapshot of the cluster from this node's point of view.
 func (c *Cluster) Status() Status {
 	doc, cache := c.snapshot()
-	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.NotReadyReason(),
-		ClockOffset: c.ClockOffset(), Date: c.dateStatus(), Removed: doc.isRemoved(c.env.Self())}
+	s := Status{
+		ID:          doc.ID,
+		Founder:     doc.Founder,
+		Layout:      doc.Layout,
+		Missing:     c.NotReadyReason(),
+		ClockOffset: c.ClockOffset(),
+		Date:        c.dateStatus(),
+		Removed:     doc.isRemoved(c.env.Self()),
+	}
 	s.GossipError = c.rejectedDocumentError()
-	s.Level, s.Growth, s.Uplink = doc.Level, doc.growthStatus(), c.endpoint.Uplink()
+	s.Level = doc.Level
+	s.Growth = doc.growthStatus()
+	s.Uplink = c.endpoint.Uplink()
 	if doc.Migrating() {
 		s.Before = doc.Before
 	}
 
-	s.Change, s.Copies, s.Undecided = cache.Progress(c.isReachable), cache.ReplicaHistogram(c.isReachable),
-		c.describeMissingVoters(cache)
+	s.Change = cache.Progress(c.isReachable)
+	s.Copies = cache.ReplicaHistogram(c.isReachable)
+	s.Undecided = c.describeMissingVoters(cache)
 	s.Deadlocked = cache.HasDeadlock()
 	s.Needs = cache.QuorumRequirements(c.isReachable,
 		func(id rt.NodeID) bool { return c.DiskStateOf(id).AcceptsWrites() })
@@ -185,18 +195,30 @@ func (c *Cluster) Status() Status {
 
 	unconfirmed := c.pendingWitnesses()
 	for id, m := range doc.Members.All() {
-		n := NodeStatus{ID: id, Member: m.Info.Value, Removed: m.Removed, Zone: cache.zones[id],
-			Capacity:   capacity[id],
-			Partitions: held[id], Lost: doc.progressOf(id).Lost, Since: m.Progress.Since,
+		n := NodeStatus{
+			ID:                   id,
+			Member:               m.Info.Value,
+			Removed:              m.Removed,
+			Zone:                 cache.zones[id],
+			Capacity:             capacity[id],
+			Partitions:           held[id],
+			Lost:                 doc.progressOf(id).Lost,
+			Since:                m.Progress.Since,
 			Synced:               m.Progress.Synced,
-			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
-		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.DiskStateOf(id), c.bootCount(id)
+			RegistersTransferred: m.Progress.RegistersTransferred,
+			ReadFenced:           m.Progress.ReadFenced,
+		}
+		n.Connected = c.isReachable(id)
+		n.Disks = c.DiskStateOf(id)
+		n.Starts = c.bootCount(id)
 		n.ConnectionError = c.endpoint.ConnectionError(id)
 		n.KeyShared = c.IsKeyShared(id)
 		n.Path, _ = c.endpoint.PathTo(id)
 		n.NoOpenPort = n.Path.Kind == rpc.Reversed
 		estimate := c.endpoint.Estimate(id)
-		n.RTT, n.Bandwidth, n.Link = estimate.RTT.Mean, uint64(estimate.SaturatedRate), c.endpoint.Link(id)
+		n.RTT = estimate.RTT.Mean
+		n.Bandwidth = uint64(estimate.SaturatedRate)
+		n.Link = c.endpoint.Link(id)
 		n.Program, n.Unconfirmed = c.buildInfoOf(id), slices.Contains(unconfirmed, id)
 		s.Nodes = append(s.Nodes, n)
 	}

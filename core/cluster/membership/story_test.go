@@ -47,7 +47,9 @@ func (s *story) execute(words []string) string {
 		s.within(time.Minute, s.settled)
 		return ""
 	}
-	m, what, args := s.machine(words[0]), words[1], words[2:]
+	m := s.machine(words[0])
+	what := words[1]
+	args := words[2:]
 	switch what {
 	case "join":
 		other := s.machine(args[0])

@@ -19,7 +19,9 @@ const (
 // watchStragglers records when each straggler, a node that has not finished copying its data for a migration,
 // became unreachable or ran out of room for rows, and when waiting for stragglers began to block reads.
 func (c *Cluster) watchStragglers(cache *derivedState) {
-	now, stalled, blocked := c.env.Now(), []rt.NodeID(nil), false
+	now := c.env.Now()
+	stalled := []rt.NodeID(nil)
+	blocked := false
 	if cache.Migrating() {
 		stragglers := cache.UnsyncedNodes()
 		blocked = len(stragglers) > 0 && cache.ReadsBlocked(c.isReachable)

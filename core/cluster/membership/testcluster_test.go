@@ -104,16 +104,30 @@ func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCl
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &testCluster{t: t, decided: map[string][]byte{}, rolledBack: func(error) {},
-		s: sched.New(sched.Options{Seed: seed, Shuffle: seed%2 == 1,
-			YieldPerMille: int(seed%3) * 50, ClockStartMax: time.Hour, Mutants: mutants})}
+	w := &testCluster{
+		t:          t,
+		decided:    map[string][]byte{},
+		rolledBack: func(error) {},
+		s: sched.New(sched.Options{
+			Seed:          seed,
+			Shuffle:       seed%2 == 1,
+			YieldPerMille: int(seed%3) * 50,
+			ClockStartMax: time.Hour,
+			Mutants:       mutants,
+		}),
+	}
 	t.Cleanup(w.s.Stop)
 	if w.net, err = simnet.New(w.s, model, simnet.DefaultOptions()); err != nil {
 		t.Fatal(err)
 	}
 	for i, node := range topology.Nodes {
-		m := &machine{name: node.Name, zone: node.Zone, image: memkv.NewDiskImage(), label: "host-" + node.Name,
-			store: []byte("store of " + node.Name)}
+		m := &machine{
+			name:  node.Name,
+			zone:  node.Zone,
+			image: memkv.NewDiskImage(),
+			label: "host-" + node.Name,
+			store: []byte("store of " + node.Name),
+		}
 		m.id.Seed[0] = byte(i + 1)
 		w.machines = append(w.machines, m)
 		w.boot(m)
@@ -133,12 +147,18 @@ func (tc *testCluster) boot(m *machine) {
 		clock := hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
 		store := memkv.Open(env, m.image,
 			memkv.Options{Latency: func(int, int64) time.Duration { return tc.commit }})
-		c, err := Open(Config{Env: env, Store: store, Clock: clock,
-			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
+		c, err := Open(Config{
+			Env:         env,
+			Store:       store,
+			Clock:       clock,
+			Group:       rt.NewGroup(env, env.Background()),
+			Identity:    m.id,
+			StoreID:     m.store,
 			Program:     BuildInfo{Level: tc.level},
 			Self:        MemberInfo{Addr: tr.Addr(), Name: m.label},
 			Incarnation: func() StoreIncarnation { return StoreIncarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
-			OnRollback:  func(why error) { tc.rolledBack(why) }})
+			OnRollback:  func(why error) { tc.rolledBack(why) },
+		})
 		if err != nil {
 			tc.s.Fail(err)
 			return

@@ -42,8 +42,10 @@ func TestTokenGolden(t *testing.T) {
 
 func TestTokenRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		want := JoinToken{Addr: rapid.StringN(1, 60, AddrMax).Draw(t, "addr"),
-			Secret: rapid.SliceOfN(rapid.Byte(), ed25519.SeedSize, ed25519.SeedSize).Draw(t, "secret")}
+		want := JoinToken{
+			Addr:   rapid.StringN(1, 60, AddrMax).Draw(t, "addr"),
+			Secret: rapid.SliceOfN(rapid.Byte(), ed25519.SeedSize, ed25519.SeedSize).Draw(t, "secret"),
+		}
 		want.Node[rapid.IntRange(0, 31).Draw(t, "at")] = 1
 		got, err := ParseToken(want.String())
 		if err != nil {
@@ -63,7 +65,10 @@ func TestBadTokens(t *testing.T) {
 		}
 		return tokenPrefix + base64.RawURLEncoding.EncodeToString(raw)
 	}
-	short, nowhere, nobody, far := aToken(), aToken(), aToken(), aToken()
+	short := aToken()
+	nowhere := aToken()
+	nobody := aToken()
+	far := aToken()
 	short.Secret = short.Secret[1:]
 	nowhere.Addr = ""
 	nobody.Node = rt.NodeID{}

@@ -41,6 +41,15 @@ func (s *RoutingState) HasDeadlock() bool {
 // members, whether they are in sync or not. An image of a former replica may hold rows that no current replica has.
 func (w PendingWork) MergeTarget(self rt.NodeID, members []rt.NodeID) SyncTarget {
 	// No member has read-fenced the newest version, so none rejects a request that names it.
-	return SyncTarget{self: self, Merges: true, Set: layout.QuorumSet{Version: w.Newest, Nodes: members,
-		Read: len(members), Write: len(members), Emergency: true}}
+	return SyncTarget{
+		self:   self,
+		Merges: true,
+		Set: layout.QuorumSet{
+			Version:   w.Newest,
+			Nodes:     members,
+			Read:      len(members),
+			Write:     len(members),
+			Emergency: true,
+		},
+	}
 }

@@ -25,7 +25,10 @@ func (s *RoutingState) emergencySetIfNeeded(set layout.QuorumSet, step int) layo
 		}
 		set.Nodes, set.StandIns = s.standInsFor(set.Version), true
 	}
-	set.Emergency, set.Zones, set.Read, set.Write = true, nil, len(set.Nodes), len(set.Nodes)
+	set.Emergency = true
+	set.Zones = nil
+	set.Read = len(set.Nodes)
+	set.Write = len(set.Nodes)
 	return set
 }
 

@@ -87,9 +87,17 @@ func historyDelta(stamp hlc.Stamp, v, prev *layout.Version) History {
 	if prev != nil {
 		had = prev.Roles
 	}
-	return History{}.JoinKey(crdt.UintKey(v.Number), crdt.LWW[HistoryEntry]{Stamp: stamp, Value: HistoryEntry{
-		Hash: v.Hash(), Parent: v.Parent, Params: v.Params, Changes: layout.DiffRoles(had, v.Roles),
-		Usable: v.UsableCapacity(), Moves: v.CountMovesFrom(prev)}})
+	return History{}.JoinKey(crdt.UintKey(v.Number), crdt.LWW[HistoryEntry]{
+		Stamp: stamp,
+		Value: HistoryEntry{
+			Hash:    v.Hash(),
+			Parent:  v.Parent,
+			Params:  v.Params,
+			Changes: layout.DiffRoles(had, v.Roles),
+			Usable:  v.UsableCapacity(),
+			Moves:   v.CountMovesFrom(prev),
+		},
+	})
 }
 
 // RolesAt returns the roles and parameters of a version in the history, by undoing the changes of each version
@@ -165,8 +173,15 @@ func (l Layouts) History() []PastVersion {
 	var list []PastVersion
 	for number, made := range l.Past.All() {
 		v := made.Value
-		list = append(list, PastVersion{Number: uint64(number), Hash: v.Hash, Made: made.Stamp,
-			Params: v.Params, Changes: v.Changes, Usable: v.Usable, Moves: v.Moves})
+		list = append(list, PastVersion{
+			Number:  uint64(number),
+			Hash:    v.Hash,
+			Made:    made.Stamp,
+			Params:  v.Params,
+			Changes: v.Changes,
+			Usable:  v.Usable,
+			Moves:   v.Moves,
+		})
 	}
 	return list
 }

@@ -24,8 +24,12 @@ type Layouts struct {
 // Join implements crdt.Lattice. The layout with the higher number wins, together with its predecessor. Two
 // different layouts never share a number, because each version is chosen by consensus.
 func (l Layouts) Join(o Layouts) Layouts {
-	j := Layouts{Layout: l.Layout, Before: l.Before, Stable: max(l.Stable, o.Stable),
-		Past: joinHistory(l.Past, o.Past)}
+	j := Layouts{
+		Layout: l.Layout,
+		Before: l.Before,
+		Stable: max(l.Stable, o.Stable),
+		Past:   joinHistory(l.Past, o.Past),
+	}
 	if o.NewerThan(l) {
 		j.Layout, j.Before = o.Layout, o.Before
 	}

@@ -46,8 +46,10 @@ func drawLayouts(t *rapid.T) (l Layouts) {
 	l.Stable = uint64(rapid.IntRange(0, 2).Draw(t, "stable"))
 	first := rapid.IntRange(1, 50).Draw(t, "oldest")
 	for n := range rapid.IntRange(0, PastMax).Draw(t, "past") {
-		made := crdt.LWW[HistoryEntry]{Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
-			Value: HistoryEntry{Moves: rapid.IntRange(0, 2).Draw(t, "moves")}}
+		made := crdt.LWW[HistoryEntry]{
+			Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
+			Value: HistoryEntry{Moves: rapid.IntRange(0, 2).Draw(t, "moves")},
+		}
 		l.Past = l.Past.JoinKey(crdt.UintKey(first+n), made)
 	}
 	return l

@@ -53,8 +53,14 @@ func (m migrationModel) routing(s modelState) *RoutingState {
 	layouts := Layouts{Layout: m.after, Before: m.before, Stable: s.stable}
 	return NewRoutingState(layouts, func(id rt.NodeID) NodeProgress {
 		n := s.nodes[id[0]]
-		return NodeProgress{Generation: n.generation, Since: n.since, Synced: n.synced,
-			RegistersTransferred: n.transferred, ReadFenced: n.fenced, Lost: n.lost}
+		return NodeProgress{
+			Generation:           n.generation,
+			Since:                n.since,
+			Synced:               n.synced,
+			RegistersTransferred: n.transferred,
+			ReadFenced:           n.fenced,
+			Lost:                 n.lost,
+		}
 	}, nil)
 }
 
@@ -114,7 +120,11 @@ func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 		}
 
 		if s.lostStores < m.lostStoresMax {
-			lost := with(func(n *modelNode) { n.generation, n.since, n.synced = 2, 0, 0 })
+			lost := with(func(n *modelNode) {
+				n.generation = 2
+				n.since = 0
+				n.synced = 0
+			})
 			lost.lostStores++
 			faults = append(faults, lost)
 			if s.lostStores == 0 { // doing so for every loss takes twice as long
@@ -203,8 +213,11 @@ func TestEveryMigrationEnds(t *testing.T) {
 			if change[0].last >= 3 {
 				testtier.SkipSlow(t)
 			}
-			m := migrationModel{before: change[0].assign(t, nil), nodes: max(change[0].last, change[1].last) + 1,
-				lostStoresMax: testtier.Repetitions(2, 3)}
+			m := migrationModel{
+				before:        change[0].assign(t, nil),
+				nodes:         max(change[0].last, change[1].last) + 1,
+				lostStoresMax: testtier.Repetitions(2, 3),
+			}
 			m.after = change[1].assign(t, m.before)
 			tolerated := max(1, min(m.before.QuorumSet(0).Write, m.after.QuorumSet(0).Write)-1)
 			for _, s := range m.finalStates(t) {
@@ -284,7 +297,9 @@ func TestReadFenceProvesTransfer(t *testing.T) {
 func TestReplacementDoesNotWaitForDeadSource(t *testing.T) {
 	m := migrationModel{before: modelLayout{0, 2, 3}.assign(t, nil)}
 	m.after = modelLayout{1, 3, 3}.assign(t, m.before)
-	self, dead, steps := modelNodeID(1), modelNodeID(0), StepsDone{2, layout.GlobalStep}
+	self := modelNodeID(1)
+	dead := modelNodeID(0)
+	steps := StepsDone{2, layout.GlobalStep}
 	r := NewRoutingState(Layouts{Layout: m.after, Before: m.before, Stable: 1}, func(id rt.NodeID) NodeProgress {
 		switch id {
 		case self:

@@ -73,7 +73,9 @@ func (p NodeProgress) Join(o NodeProgress) NodeProgress {
 	case order == 0:
 		if cmp.Or(cmp.Compare(p.Synced, o.Synced), cmp.Compare(p.Since, o.Since),
 			p.SyncedSteps.compare(o.SyncedSteps)) < 0 {
-			j.Synced, j.Since, j.SyncedSteps = o.Synced, o.Since, o.SyncedSteps
+			j.Synced = o.Synced
+			j.Since = o.Since
+			j.SyncedSteps = o.SyncedSteps
 		}
 		if o.ReadFencing.compare(p.ReadFencing) > 0 {
 			j.ReadFencing = o.ReadFencing
@@ -142,6 +144,11 @@ func (p NodeProgress) WithStore(id []byte) NodeProgress {
 	if p.Generation > 0 && bytes.Equal(p.Store, id) {
 		return NodeProgress{}
 	}
-	return NodeProgress{Generation: p.Generation + 1, Store: id, RegistersTransferred: p.RegistersTransferred,
-		ReadFenced: p.ReadFenced, ReadFencing: p.ReadFencing}
+	return NodeProgress{
+		Generation:           p.Generation + 1,
+		Store:                id,
+		RegistersTransferred: p.RegistersTransferred,
+		ReadFenced:           p.ReadFenced,
+		ReadFencing:          p.ReadFencing,
+	}
 }

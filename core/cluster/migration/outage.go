@@ -47,16 +47,22 @@ func (s *RoutingState) QuorumRequirements(reachable, hasSpace func(rt.NodeID) bo
 // requirementsOf returns the quorums of a view. needsSpace is true if writes to it require free space.
 func requirementsOf(v View, nodes map[rt.NodeID]*nodeAvailability, needsSpace bool) (n outage.PartitionQuorums) {
 	read := v.ReadSet()
-	n.Read = outage.QuorumRequirement{Set: read.ForReads(), Eligible: func(id rt.NodeID) bool {
-		node := nodes[id]
-		return node.reachable && (read.Emergency || node.holdsData(read.Version, v.Step))
-	}}
-	for i, set := range v.Live {
-		n.Write = append(n.Write, outage.QuorumRequirement{Set: set, Eligible: func(id rt.NodeID) bool {
+	n.Read = outage.QuorumRequirement{
+		Set: read.ForReads(),
+		Eligible: func(id rt.NodeID) bool {
 			node := nodes[id]
-			stores := node.reachable && (node.hasSpace || !needsSpace)
-			return stores && (i != v.Read || set.Emergency || node.holdsData(set.Version, v.Step))
-		}})
+			return node.reachable && (read.Emergency || node.holdsData(read.Version, v.Step))
+		},
+	}
+	for i, set := range v.Live {
+		n.Write = append(n.Write, outage.QuorumRequirement{
+			Set: set,
+			Eligible: func(id rt.NodeID) bool {
+				node := nodes[id]
+				stores := node.reachable && (node.hasSpace || !needsSpace)
+				return stores && (i != v.Read || set.Emergency || node.holdsData(set.Version, v.Step))
+			},
+		})
 	}
 	return n
 }

@@ -42,8 +42,14 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte, isAway func(r
 		return p, false
 	}
 	guard, progress := s.Guard(self, store), s.Node(self)
-	p = PendingWork{Newest: s.NewestNumber(), Synced: guard.Synced, Lost: guard.Replacement,
-		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep, FencedStep: guard.ReadFenceStep}
+	p = PendingWork{
+		Newest:     s.NewestNumber(),
+		Synced:     guard.Synced,
+		Lost:       guard.Replacement,
+		Replaced:   guard.Replacement || progress.Generation > 1,
+		Step:       guard.SyncedStep,
+		FencedStep: guard.ReadFenceStep,
+	}
 	p.Generation = max(progress.Generation, progress.WithStore(store).Generation)
 	if !p.Lost { // otherwise the document may still list the lost store, whose bound does not cover its own writes
 		p.LostUpTo = progress.LostUpTo

@@ -169,7 +169,9 @@ func (s *RoutingState) Guard(self rt.NodeID, store []byte) Guard {
 		g.ReadFence = max(g.ReadFence, s.Before.Number)
 	}
 	if bytes.Equal(progress.Store, store) {
-		g.Since, g.Synced, g.SyncedStep = progress.Since, progress.Synced, progress.SyncedSteps.Step
+		g.Since = progress.Since
+		g.Synced = progress.Synced
+		g.SyncedStep = progress.SyncedSteps.Step
 	}
 	if s.Migrating() && enforced.ReadFencing.Version == g.Newest {
 		g.ReadFenceStep = enforced.ReadFencing.Step

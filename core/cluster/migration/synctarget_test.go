@@ -17,8 +17,11 @@ func TestSyncTargetOfReplacementStore(t *testing.T) {
 		var roles []layout.Role
 		for z, n := range zones {
 			for range n {
-				roles = append(roles, layout.Role{Node: rt.NodeID{byte(len(roles))}, Capacity: 1,
-					Zone: layout.ZoneName(rune('a' + z))})
+				roles = append(roles, layout.Role{
+					Node:     rt.NodeID{byte(len(roles))},
+					Capacity: 1,
+					Zone:     layout.ZoneName(rune('a' + z)),
+				})
 			}
 		}
 		set := layout.Voters(1, roles)
@@ -69,34 +72,98 @@ func TestSyncTargetOfMember(t *testing.T) {
 		read    int
 		need    int // of others, in any order; -1: no share
 	}{
-		{name: "in sync with the set that is read", pending: PendingWork{Version: 2, Synced: 1}, self: 1,
-			read: 0, need: 1},
+		{
+			name:    "in sync with the set that is read",
+			pending: PendingWork{Version: 2, Synced: 1},
+			self:    1,
+			read:    0,
+			need:    1,
+		},
 		{name: "not in sync with it", pending: PendingWork{Version: 2}, self: 1, read: 0, need: 2},
-		{name: "new, and the set that is read is the old one", pending: PendingWork{Version: 2}, self: 3,
-			read: 0, need: 2},
+		{
+			name:    "new, and the set that is read is the old one",
+			pending: PendingWork{Version: 2},
+			self:    3,
+			read:    0,
+			need:    2,
+		},
 		{name: "new, and the new set is readable", pending: PendingWork{Version: 2}, self: 3, read: 1, need: 1},
-		{name: "lost, and the new set is readable",
-			pending: PendingWork{Version: 2, Lost: true, Replaced: true}, self: 3, read: 1, need: 2},
-		{name: "lost once, and in sync with the set before", pending: PendingWork{Version: 2, Synced: 1,
-			Replaced: true}, self: 1, read: 0, need: 1},
-		{name: "lost once, and the new set is readable",
-			pending: PendingWork{Version: 2, Synced: 1, Replaced: true}, self: 3, read: 1, need: 2},
-		{name: "behind in the set that is read", pending: PendingWork{Version: 1, Newest: 2}, self: 1, read: 0,
-			need: 1},
-		{name: "behind in a set that is read no more", pending: PendingWork{Version: 1, Newest: 2}, self: 1,
-			read: 1, need: 1},
-		{name: "behind in a set that is read no more, not in the new one",
-			pending: PendingWork{Version: 1, Newest: 2}, self: 0, read: 1, need: 2},
-		{name: "behind, and in the new set alone", pending: PendingWork{Version: 1, Newest: 2}, self: 3,
-			read: 0, need: -1},
+		{
+			name:    "lost, and the new set is readable",
+			pending: PendingWork{Version: 2, Lost: true, Replaced: true},
+			self:    3,
+			read:    1,
+			need:    2,
+		},
+		{
+			name: "lost once, and in sync with the set before",
+			pending: PendingWork{
+				Version:  2,
+				Synced:   1,
+				Replaced: true,
+			},
+			self: 1,
+			read: 0,
+			need: 1,
+		},
+		{
+			name:    "lost once, and the new set is readable",
+			pending: PendingWork{Version: 2, Synced: 1, Replaced: true},
+			self:    3,
+			read:    1,
+			need:    2,
+		},
+		{
+			name:    "behind in the set that is read",
+			pending: PendingWork{Version: 1, Newest: 2},
+			self:    1,
+			read:    0,
+			need:    1,
+		},
+		{
+			name:    "behind in a set that is read no more",
+			pending: PendingWork{Version: 1, Newest: 2},
+			self:    1,
+			read:    1,
+			need:    1,
+		},
+		{
+			name:    "behind in a set that is read no more, not in the new one",
+			pending: PendingWork{Version: 1, Newest: 2},
+			self:    0,
+			read:    1,
+			need:    2,
+		},
+		{
+			name:    "behind, and in the new set alone",
+			pending: PendingWork{Version: 1, Newest: 2},
+			self:    3,
+			read:    0,
+			need:    -1,
+		},
 		{name: "not in the new set", pending: PendingWork{Version: 2, Synced: 1}, self: 0, read: 0, need: -1},
 		{name: "has it already", pending: PendingWork{Version: 2, Newest: 2, Step: 3}, self: 3, read: 1, need: 0},
-		{name: "has what comes before it", pending: PendingWork{Version: 2, Newest: 2, Step: 2}, self: 3,
-			read: 1, need: 1},
-		{name: "has a part of another change", pending: PendingWork{Version: 3, Newest: 3, Step: 3}, self: 3,
-			read: 1, need: -1},
-		{name: "has it for the new set, and is behind", pending: PendingWork{Version: 1, Newest: 2, Step: 3},
-			self: 1, read: 0, need: 1},
+		{
+			name:    "has what comes before it",
+			pending: PendingWork{Version: 2, Newest: 2, Step: 2},
+			self:    3,
+			read:    1,
+			need:    1,
+		},
+		{
+			name:    "has a part of another change",
+			pending: PendingWork{Version: 3, Newest: 3, Step: 3},
+			self:    3,
+			read:    1,
+			need:    -1,
+		},
+		{
+			name:    "has it for the new set, and is behind",
+			pending: PendingWork{Version: 1, Newest: 2, Step: 3},
+			self:    1,
+			read:    0,
+			need:    1,
+		},
 	} {
 		view := View{Layout: 2, Live: []layout.QuorumSet{before, newest}, Read: c.read, Step: 3}
 		share, ok := c.pending.SyncTargetFor(ids[c.self], view)

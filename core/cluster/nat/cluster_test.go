@@ -122,10 +122,14 @@ func (h *host) boot() {
 		h.nat = New(Config{Env: h.env, Transport: h.direct, Members: h, Group: group})
 		h.nat.Admit(func(id rt.NodeID) bool { return h.nat.isMember(id) || slices.Contains(h.guests, id) })
 		h.endpoint = rpc.New(h.env, h.nat, cfg)
-		h.endpoint.SetHooks(rpc.Hooks{OnCallback: h.nat.OnCallback, Route: func(id rt.NodeID) (rpc.Route, bool) {
-			addr, ok := h.MemberAddr(id)
-			return rpc.Route{Addr: addr}, ok
-		}, Zone: func(id rt.NodeID) string { return h.c.hostOf(id).zone }})
+		h.endpoint.SetHooks(rpc.Hooks{
+			OnCallback: h.nat.OnCallback,
+			Route: func(id rt.NodeID) (rpc.Route, bool) {
+				addr, ok := h.MemberAddr(id)
+				return rpc.Route{Addr: addr}, ok
+			},
+			Zone: func(id rt.NodeID) string { return h.c.hostOf(id).zone },
+		})
 		rpc.HandleBody(h.endpoint, methodEcho,
 			func(_ context.Context, from rt.NodeID, _ *struct{}, body io.Reader) (*rt.NodeID, rpc.Body, error) {
 				data, err := io.ReadAll(body)

@@ -69,7 +69,9 @@ type dialResult struct {
 
 // run returns when an attempt has succeeded, all have failed, or the context is done.
 func (r *dialRace) run() {
-	t, peer, began := r.t, r.to.Peer, r.t.env.Now()
+	t := r.t
+	peer := r.to.Peer
+	began := r.t.env.Now()
 	r.startAttempt(true, t.Transport.Dial)
 	for !t.hasIndirectPath(peer) {
 		if r.wait(pollInterval) {

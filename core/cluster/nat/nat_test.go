@@ -14,7 +14,10 @@ import (
 func TestEveryPairUsesItsBestPath(t *testing.T) {
 	for seed := range uint64(3) {
 		c := newCluster(t, seed, "onn", 2)
-		open, b1, b2, c1 := c.hosts[0], c.hosts[2], c.hosts[3], c.hosts[4]
+		open := c.hosts[0]
+		b1 := c.hosts[2]
+		b2 := c.hosts[3]
+		c1 := c.hosts[4]
 		b1.wantPath(open, "direct")
 		open.wantPath(b1, "reversed")
 		b1.wantPath(b2, "direct") // behind the same NAT
@@ -124,7 +127,9 @@ func TestLosingARelayCostsAReconnect(t *testing.T) {
 
 func TestPathsImproveWhenAPortOpens(t *testing.T) {
 	c := newCluster(t, 1, "ono", 1)
-	relay, closed, late := c.hosts[0], c.hosts[1], c.hosts[2]
+	relay := c.hosts[0]
+	closed := c.hosts[1]
+	late := c.hosts[2]
 	addr := late.addr
 	late.crash()
 	late.addr = "nowhere:1"
@@ -216,56 +221,74 @@ var attacks = []struct {
 	mutant string
 	run    func(relay, a, b *host) (succeeded bool)
 }{
-	{mutant: "nat: a join token may open tunnels", run: func(relay, a, b *host) (ok bool) {
-		relay.remove(a)
-		relay.guests = append(relay.guests, a.id)
-		a.do(func(ctx context.Context) {
-			ok = isServed(a.direct.DialOver(a.openTunnel(ctx, relay, header{op: opForward, node: b.id}),
-				rpc.Target{Peer: b.id}))
-		})
-		return ok
-	}},
-	{mutant: "nat: the target need not be a member", run: func(relay, a, b *host) (ok bool) {
-		// The relay still has a connection to b, as it does to notify a removed member.
-		relay.strangers = append(relay.strangers, b.id)
-		a.do(func(ctx context.Context) {
-			r, err := methodCanRelay.Call(ctx, a.endpoint, relay.id, &canRelayRequest{Target: b.id})
-			ok = err != nil || r.Yes
-		})
-		return ok
-	}},
-	{mutant: "nat: the relay's admission is trusted", run: func(relay, a, b *host) (ok bool) {
-		b.remove(a)
-		b.guests = append(b.guests, a.id)
-		a.do(func(ctx context.Context) {
-			ok = isServed(a.direct.DialOver(a.openTunnel(ctx, relay, header{op: opForward, node: b.id}),
-				rpc.Target{Peer: b.id}))
-		})
-		return ok
-	}},
-	{mutant: "nat: a relay may pose as the caller", run: func(relay, a, b *host) (ok bool) {
-		relay.do(func(ctx context.Context) {
-			tun, err := relay.nat.requestTunnel(ctx, b.id)
-			relay.c.must(err)
-			relay.c.must(tun.sendHeader(header{op: opRelayed, node: a.id}))
-			ok = isServed(relay.direct.DialOver(tun, rpc.Target{Peer: b.id}))
-		})
-		return ok
-	}},
-	{mutant: "nat: streams outlive a removal", run: func(relay, a, b *host) bool {
-		relay.remove(a) // b has not heard of it
-		relay.c.run(time.Second)
-		return a.pathTo(b) != "none" || b.pathTo(a) != "none"
-	}},
-	{mutant: "nat: streams are not bounded", run: func(relay, a, b *host) bool {
-		a.do(func(ctx context.Context) {
-			for range 2 * pairStreamsMax {
-				a.openTunnel(ctx, relay, header{op: opForward, node: b.id})
-			}
-		})
-		relay.c.run(50 * time.Millisecond)
-		return relay.forwarded(a) > pairStreamsMax
-	}},
+	{
+		mutant: "nat: a join token may open tunnels",
+		run: func(relay, a, b *host) (ok bool) {
+			relay.remove(a)
+			relay.guests = append(relay.guests, a.id)
+			a.do(func(ctx context.Context) {
+				ok = isServed(a.direct.DialOver(a.openTunnel(ctx, relay, header{op: opForward, node: b.id}),
+					rpc.Target{Peer: b.id}))
+			})
+			return ok
+		},
+	},
+	{
+		mutant: "nat: the target need not be a member",
+		run: func(relay, a, b *host) (ok bool) {
+			// The relay still has a connection to b, as it does to notify a removed member.
+			relay.strangers = append(relay.strangers, b.id)
+			a.do(func(ctx context.Context) {
+				r, err := methodCanRelay.Call(ctx, a.endpoint, relay.id, &canRelayRequest{Target: b.id})
+				ok = err != nil || r.Yes
+			})
+			return ok
+		},
+	},
+	{
+		mutant: "nat: the relay's admission is trusted",
+		run: func(relay, a, b *host) (ok bool) {
+			b.remove(a)
+			b.guests = append(b.guests, a.id)
+			a.do(func(ctx context.Context) {
+				ok = isServed(a.direct.DialOver(a.openTunnel(ctx, relay, header{op: opForward, node: b.id}),
+					rpc.Target{Peer: b.id}))
+			})
+			return ok
+		},
+	},
+	{
+		mutant: "nat: a relay may pose as the caller",
+		run: func(relay, a, b *host) (ok bool) {
+			relay.do(func(ctx context.Context) {
+				tun, err := relay.nat.requestTunnel(ctx, b.id)
+				relay.c.must(err)
+				relay.c.must(tun.sendHeader(header{op: opRelayed, node: a.id}))
+				ok = isServed(relay.direct.DialOver(tun, rpc.Target{Peer: b.id}))
+			})
+			return ok
+		},
+	},
+	{
+		mutant: "nat: streams outlive a removal",
+		run: func(relay, a, b *host) bool {
+			relay.remove(a) // b has not heard of it
+			relay.c.run(time.Second)
+			return a.pathTo(b) != "none" || b.pathTo(a) != "none"
+		},
+	},
+	{
+		mutant: "nat: streams are not bounded",
+		run: func(relay, a, b *host) bool {
+			a.do(func(ctx context.Context) {
+				for range 2 * pairStreamsMax {
+					a.openTunnel(ctx, relay, header{op: opForward, node: b.id})
+				}
+			})
+			relay.c.run(50 * time.Millisecond)
+			return relay.forwarded(a) > pairStreamsMax
+		},
+	},
 }
 
 func TestAttacksFail(t *testing.T) {

@@ -63,8 +63,15 @@ type peerState struct {
 
 // New returns a Transport that wraps c.Transport.
 func New(c Config) *Transport {
-	t := &Transport{Transport: c.Transport, env: c.Env, members: c.Members, group: c.Group,
-		sweeper: c.Env.NewWaiter(), lock: c.Env.NewLock(), peers: map[rt.NodeID]*peerState{}}
+	t := &Transport{
+		Transport: c.Transport,
+		env:       c.Env,
+		members:   c.Members,
+		group:     c.Group,
+		sweeper:   c.Env.NewWaiter(),
+		lock:      c.Env.NewLock(),
+		peers:     map[rt.NodeID]*peerState{},
+	}
 	c.Members.OnChange(t.closeTunnelsOfRemoved)
 	return t
 }

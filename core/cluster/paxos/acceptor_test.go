@@ -16,7 +16,9 @@ import (
 // ballots must always be the highest that it was entitled to take (invariant 1).
 func TestBallotsNeverDecrease(t *testing.T) {
 	c := newTestCluster(t, 0)
-	r, random, plan := c.homes[0].registers, c.s.Rand("test"), c.view.Plan()
+	r := c.homes[0].registers
+	random := c.s.Rand("test")
+	plan := c.view.Plan()
 	c.do(c.homes[0], func(ctx context.Context) {
 		var promised, accepted uint64
 		for i := range uint64(300) {

@@ -80,9 +80,19 @@ type Registers struct {
 
 // New returns a node's Registers and installs the acceptor's RPC handlers on the endpoint.
 func New(c Config) *Registers {
-	r := &Registers{env: c.Env, store: c.Store, clock: c.Clock, stamp: c.Stamp, topology: c.Topology,
-		quorum: c.Quorum, endpoint: c.Endpoint, onAccept: func(string) {}, isUrgent: c.IsUrgent, isLayout: c.IsLayout,
-		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay)}
+	r := &Registers{
+		env:           c.Env,
+		store:         c.Store,
+		clock:         c.Clock,
+		stamp:         c.Stamp,
+		topology:      c.Topology,
+		quorum:        c.Quorum,
+		endpoint:      c.Endpoint,
+		onAccept:      func(string) {},
+		isUrgent:      c.IsUrgent,
+		isLayout:      c.IsLayout,
+		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
+	}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
 	rpc.Handle(c.Endpoint, methodAccept, r.handleAccept)
 	rpc.Handle(c.Endpoint, methodListStates, r.handleListAcceptorStates)

@@ -62,9 +62,17 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &testCluster{t: t, model: model, addrs: map[rt.NodeID]string{},
-		s: sched.New(sched.Options{Seed: seed,
-			Shuffle: seed%2 == 1, YieldPerMille: int(seed % 30), Mutants: mutants})}
+	c := &testCluster{
+		t:     t,
+		model: model,
+		addrs: map[rt.NodeID]string{},
+		s: sched.New(sched.Options{
+			Seed:          seed,
+			Shuffle:       seed%2 == 1,
+			YieldPerMille: int(seed % 30),
+			Mutants:       mutants,
+		}),
+	}
 	t.Cleanup(c.s.Stop)
 	if c.network, err = simnet.New(c.s, model, simnet.DefaultOptions()); err != nil {
 		t.Fatal(err)
@@ -100,9 +108,15 @@ func (c *testCluster) boot(h *testNode) {
 		ep := rpc.New(h.env, tr, cfg)
 		ep.SetHooks(rpc.Hooks{Route: c.route})
 		group := rt.NewGroup(h.env, h.env.Background())
-		h.registers = New(Config{Env: h.env, Store: store, Clock: clock, Topology: c,
-			Stamp:  func(_ string, value []byte) hlc.Stamp { return stampIn(value) },
-			Quorum: quorum.New(h.env, group), Endpoint: ep})
+		h.registers = New(Config{
+			Env:      h.env,
+			Store:    store,
+			Clock:    clock,
+			Topology: c,
+			Stamp:    func(_ string, value []byte) hlc.Stamp { return stampIn(value) },
+			Quorum:   quorum.New(h.env, group),
+			Endpoint: ep,
+		})
 		ep.Start()
 	})
 }
@@ -158,8 +172,13 @@ func (c *testCluster) read(h *testNode, number int) {
 		return
 	}
 	value, _, _ := strings.Cut(string(got), "<")
-	c.history = append(c.history, porcupine.Operation{ClientId: number, Call: call, Return: int64(c.s.Now()),
-		Input: step{}, Output: step{from: value}})
+	c.history = append(c.history, porcupine.Operation{
+		ClientId: number,
+		Call:     call,
+		Return:   int64(c.s.Now()),
+		Input:    step{},
+		Output:   step{from: value},
+	})
 }
 
 // model is a register of strings that swaps. A swap whose outcome is unknown may replace anything.

@@ -39,8 +39,13 @@ func TestRetriedChange(t *testing.T) {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
 				base := newTestCluster(t, 4, mutant)
-				c := &retryCluster{testCluster: base, a: base.homes[0], b: base.homes[1], c: base.homes[2],
-					proposer: base.homes[3]}
+				c := &retryCluster{
+					testCluster: base,
+					a:           base.homes[0],
+					b:           base.homes[1],
+					c:           base.homes[2],
+					proposer:    base.homes[3],
+				}
 				c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{c.voters(1, c.a, c.b, c.c)}}
 				if tc.initial != "" {
 					_, err := c.decide(c.proposer, tc.initial)

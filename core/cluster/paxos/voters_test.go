@@ -78,8 +78,10 @@ func TestTransfer(t *testing.T) {
 func TestUnverifiedVoterTransfersNothing(t *testing.T) {
 	for isUnverified, want := range map[bool]error{false: nil, true: migration.ErrSyncing} {
 		c := newTestCluster(t, 5)
-		c.view = migration.View{Layout: 2,
-			Live: []layout.QuorumSet{c.voters(1, c.homes[:3]...), c.voters(2, c.homes[3:]...)}}
+		c.view = migration.View{
+			Layout: 2,
+			Live:   []layout.QuorumSet{c.voters(1, c.homes[:3]...), c.voters(2, c.homes[3:]...)},
+		}
 		h := c.homes[0]
 		c.guard(h, migration.Guard{Newest: 2, Since: 1, Synced: 1, Unverified: isUnverified})
 		c.do(h, func(ctx context.Context) {
@@ -164,7 +166,9 @@ func TestBallotOutlastsItsVoters(t *testing.T) {
 func TestLostVoter(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("register: a lost store votes") {
 		c := newTestCluster(t, 6, mutant)
-		a, b, late := c.homes[0], c.homes[1], c.homes[2]
+		a := c.homes[0]
+		b := c.homes[1]
+		late := c.homes[2]
 		c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{c.voters(1, a, b, late)}}
 		late.env.Kill()
 		if got, err := c.decide(a, "first"); got != "first" || err != nil {

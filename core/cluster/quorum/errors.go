@@ -42,7 +42,9 @@ type Error struct {
 
 // SetCounts sets Need, Got, Of and Zones for a write quorum of set, given the nodes that have answered.
 func (e *Error) SetCounts(set layout.QuorumSet, answered func(rt.NodeID) bool) {
-	e.Need, e.Of, e.Zones = set.Write, len(set.Nodes), set.ZonesBelowQuorum(answered)
+	e.Need = set.Write
+	e.Of = len(set.Nodes)
+	e.Zones = set.ZonesBelowQuorum(answered)
 	e.Got = layout.CountNodes(set.Nodes, answered)
 	if set.Zones != nil {
 		e.Of, e.Got = len(set.Zones), len(set.Zones)-len(e.Zones)

@@ -32,8 +32,10 @@ func ExampleTally() {
 
 // While the replicas {A, B, C} become {A, D, E}, a write needs a quorum in both sets.
 func ExampleTally_layoutChange() {
-	view := migration.View{Layout: 2,
-		Live: []layout.QuorumSet{replicaSet(1, "A", "B", "C"), replicaSet(2, "A", "D", "E")}}
+	view := migration.View{
+		Layout: 2,
+		Live:   []layout.QuorumSet{replicaSet(1, "A", "B", "C"), replicaSet(2, "A", "D", "E")},
+	}
 	tally := quorum.NewTally(view, true)
 	for _, name := range []string{"A", "B", "E"} {
 		tally.Add(layout.NodeIDFromName(name), quorum.WriteAnswer{Vote: quorum.Newest})

@@ -62,8 +62,11 @@ func TestOutageMatchesTallies(t *testing.T) {
 			p.Lost = rapid.IntRange(0, 9).Draw(t, "marked lost") == 0
 			progress[node(i)], down[node(i)] = p, rapid.IntRange(0, 3).Draw(t, "down") == 0
 		}
-		layouts := migration.Layouts{Layout: after, Before: before,
-			Stable: rapid.Uint64Range(1, 2).Draw(t, "stable")}
+		layouts := migration.Layouts{
+			Layout: after,
+			Before: before,
+			Stable: rapid.Uint64Range(1, 2).Draw(t, "stable"),
+		}
 		progressOf := func(id rt.NodeID) migration.NodeProgress { return progress[id] }
 		s := migration.NewRoutingState(layouts, progressOf, nil)
 		up := func(id rt.NodeID) bool { return !down[id] }

@@ -102,9 +102,14 @@ type roundState struct {
 // the request's context.
 func StartRound[R any](e *RoundRunner, nodes []rt.NodeID, first int, timeout time.Duration,
 	call func(context.Context, rt.NodeID) (R, error)) *Round[R] {
-	r := &Round[R]{engine: e, call: call, nodes: nodes, timeout: timeout,
+	r := &Round[R]{
+		engine:  e,
+		call:    call,
+		nodes:   nodes,
+		timeout: timeout,
 		replies: rt.NewQueue[Reply[R]](e.env, max(len(nodes), 1)),
-		state:   &roundState{lock: e.env.NewLock()}}
+		state:   &roundState{lock: e.env.NewLock()},
+	}
 	r.ctx, r.cancel = e.env.WithCancel(e.env.Background())
 	if first <= 0 {
 		first = len(nodes)
@@ -146,7 +151,9 @@ func (r *Round[R]) finishCall() {
 	s := r.state
 	s.lock.Lock()
 	s.running--
-	last, detached, bytes := s.running == 0, s.detached, s.bytes
+	last := s.running == 0
+	detached := s.detached
+	bytes := s.bytes
 	s.lock.Unlock()
 	if detached {
 		r.engine.releaseBackground(1, bytes)

@@ -197,7 +197,9 @@ func TestDetachWithinLimits(t *testing.T) {
 func TestDrain(t *testing.T) {
 	for seed := range uint64(24) {
 		inSim(t, seed, func(env *sched.Env, e *RoundRunner) {
-			made, taken, drained := 0, 0, 0
+			made := 0
+			taken := 0
+			drained := 0
 			r := StartRound(e, three, 0, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
 				wait := time.Duration(int(id[0])*int(seed%4)) * time.Millisecond
 				if err := env.Sleep(ctx, wait); err != nil && id != node(2) {
@@ -271,10 +273,22 @@ func TestWaitIsChargedToTheReplicaThatCausedIt(t *testing.T) {
 		want       rt.NodeID
 		wantWaited time.Duration
 	}{
-		{name: "quorum", first: 3, hedge: 0, delays: map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 500},
-			want: node(2), wantWaited: 500},
-		{name: "hedge", first: 2, hedge: 100 * time.Millisecond,
-			delays: map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 20}, want: node(1), wantWaited: 101},
+		{
+			name:       "quorum",
+			first:      3,
+			hedge:      0,
+			delays:     map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 500},
+			want:       node(2),
+			wantWaited: 500,
+		},
+		{
+			name:       "hedge",
+			first:      2,
+			hedge:      100 * time.Millisecond,
+			delays:     map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 20},
+			want:       node(1),
+			wantWaited: 101,
+		},
 	} {
 		inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
 			record := timing.Start(env)

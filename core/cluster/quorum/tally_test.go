@@ -161,7 +161,10 @@ func TestTallyMatchesReference(t *testing.T) {
 
 // checkReport compares what a tally reports besides its verdict with the answers that it was given.
 func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID]WriteAnswer) {
-	head, got, fails, certain := hlc.Stamp(0), 0, 0, true
+	head := hlc.Stamp(0)
+	got := 0
+	fails := 0
+	certain := true
 	for _, a := range so {
 		head = max(head, a.Head)
 		if a.Vote >= Stored {
@@ -308,8 +311,11 @@ func TestAcknowledgedWritesAreVisible(t *testing.T) {
 }
 
 func TestErrorText(t *testing.T) {
-	view := migration.View{Live: []layout.QuorumSet{{Nodes: []rt.NodeID{node(0), node(1), node(2)}, Write: 2,
-		Read: 2}}}
+	view := migration.View{Live: []layout.QuorumSet{{
+		Nodes: []rt.NodeID{node(0), node(1), node(2)},
+		Write: 2,
+		Read:  2,
+	}}}
 	cause := errors.New("down")
 	tests := []struct {
 		name    string
@@ -317,22 +323,35 @@ func TestErrorText(t *testing.T) {
 		want    string
 		unknown bool
 	}{
-		{name: "nobody answers", want: `write object "k": 2 of 3 replicas needed, 0 answered (node 0: no answer; ` +
-			`node 1: no answer; node 2: no answer); the write may have happened, or may still happen`, unknown: true},
-		{name: "nothing was sent", answers: []WriteAnswer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
-			{Vote: Refused, Err: cause}},
+		{
+			name: "nobody answers",
+			want: `write object "k": 2 of 3 replicas needed, 0 answered (node 0: no answer; ` +
+				`node 1: no answer; node 2: no answer); the write may have happened, or may still happen`,
+			unknown: true,
+		},
+		{
+			name: "nothing was sent",
+			answers: []WriteAnswer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
+				{Vote: Refused, Err: cause}},
 			want: `write object "k": 2 of 3 replicas needed, 0 answered ` +
-				`(node 0: down; node 1: down; node 2: down)`},
-		{name: "one stored it",
+				`(node 0: down; node 1: down; node 2: down)`,
+		},
+		{
+			name:    "one stored it",
 			answers: []WriteAnswer{{Vote: Newest}, {Vote: Failed, Err: cause}, {Vote: Refused, Err: cause}},
 			want: `write object "k": 2 of 3 replicas needed, 1 answered (node 1: down; node 2: down);` +
-				` the write may have happened, or may still happen`, unknown: true},
-		{name: "none can tell", answers: []WriteAnswer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
+				` the write may have happened, or may still happen`,
+			unknown: true,
+		},
+		{
+			name:    "none can tell",
+			answers: []WriteAnswer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
 			want: `write object "k": 2 of 3 replicas needed, 0 answered (` +
 				`node 0: stored it, but cannot tell whether it is the newest; ` +
 				`node 1: stored it, but cannot tell whether it is the newest; ` +
 				`node 2: stored it, but has a newer one); the write may have happened, or may still happen`,
-			unknown: true},
+			unknown: true,
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

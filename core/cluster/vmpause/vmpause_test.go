@@ -23,11 +23,16 @@ func (n *testNode) Wall() time.Time    { return n.date }
 
 func (n *testNode) start(limitResetsAt time.Time) {
 	n.clock = time.Second
-	n.Detector = New(Config{Env: n, Run: uint64(1 + n.restarts), Describe: rt.NodeID.Short,
-		LimitResetsAt: limitResetsAt, Restart: func(next time.Time) {
+	n.Detector = New(Config{
+		Env:           n,
+		Run:           uint64(1 + n.restarts),
+		Describe:      rt.NodeID.Short,
+		LimitResetsAt: limitResetsAt,
+		Restart: func(next time.Time) {
 			n.restarts++
 			n.start(next)
-		}})
+		},
+	})
 }
 
 func (n *testNode) ping(peer *testNode) { peer.RecordPing(n.Self(), n.Run(), n.clock) }

@@ -17,8 +17,11 @@ func BenchmarkSurvey(b *testing.B) {
 	} {
 		var roles []layout.Role
 		for i := range size.nodes {
-			roles = append(roles, layout.Role{Node: rt.NodeID{byte(i >> 8), byte(i), 1},
-				Zone: layout.ZoneName(fmt.Sprint("z", i%10)), Capacity: 1 << 40})
+			roles = append(roles, layout.Role{
+				Node:     rt.NodeID{byte(i >> 8), byte(i), 1},
+				Zone:     layout.ZoneName(fmt.Sprint("z", i%10)),
+				Capacity: 1 << 40,
+			})
 		}
 		v, err := layout.Assign(roles, layout.Params{Replicas: 3, Partitions: size.partitions}, nil)
 		if err != nil {

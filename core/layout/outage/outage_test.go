@@ -15,8 +15,11 @@ func version(t *testing.T, replicas int, zones ...string) *layout.Version {
 	t.Helper()
 	var roles []layout.Role
 	for i, zone := range zones {
-		roles = append(roles, layout.Role{Node: rt.NodeID{byte(i + 1)}, Zone: layout.ZoneName(zone),
-			Capacity: 1 << 30})
+		roles = append(roles, layout.Role{
+			Node:     rt.NodeID{byte(i + 1)},
+			Zone:     layout.ZoneName(zone),
+			Capacity: 1 << 30,
+		})
 	}
 	v, err := layout.Assign(roles, layout.Params{Replicas: replicas, Partitions: 16}, nil)
 	if err != nil {
@@ -134,20 +137,41 @@ func TestText(t *testing.T) {
 		want     string
 	}{
 		{replicas: 3, zones: []string{"paris", "lyon", "lille"}, want: "any zone"},
-		{replicas: 3, zones: []string{"paris", "paris", "lyon"},
-			want: "any node; without zone paris, everything stops"},
-		{replicas: 3, zones: []string{"paris", "paris", "paris"},
-			want: "any node; without zone paris, everything stops"},
-		{replicas: 2, zones: []string{"paris", "lyon"},
-			want: "nothing; without node n2 or n1, writes and changes of buckets and keys stop"},
+		{
+			replicas: 3,
+			zones:    []string{"paris", "paris", "lyon"},
+			want:     "any node; without zone paris, everything stops",
+		},
+		{
+			replicas: 3,
+			zones:    []string{"paris", "paris", "paris"},
+			want:     "any node; without zone paris, everything stops",
+		},
+		{
+			replicas: 2,
+			zones:    []string{"paris", "lyon"},
+			want:     "nothing; without node n2 or n1, writes and changes of buckets and keys stop",
+		},
 		{replicas: 1, zones: []string{"paris"}, want: "nothing; without node n1, everything stops"},
-		{replicas: 3, zones: []string{"paris", "lyon", "lille"}, down: []byte{2},
-			want: "nothing; without node n3 or n1, everything stops"},
-		{replicas: 3, zones: []string{"paris", "lyon", "lille"}, down: []byte{2, 3},
-			want: "nothing; stopped now: everything"},
-		{replicas: 3, zones: []string{"a", "a", "b", "b", "c", "c"}, down: []byte{1},
+		{
+			replicas: 3,
+			zones:    []string{"paris", "lyon", "lille"},
+			down:     []byte{2},
+			want:     "nothing; without node n3 or n1, everything stops",
+		},
+		{
+			replicas: 3,
+			zones:    []string{"paris", "lyon", "lille"},
+			down:     []byte{2, 3},
+			want:     "nothing; stopped now: everything",
+		},
+		{
+			replicas: 3,
+			zones:    []string{"a", "a", "b", "b", "c", "c"},
+			down:     []byte{1},
 			want: "nothing; without node n3, n4, n5 or n6, some reads, some writes and changes of buckets and " +
-				"keys stop"},
+				"keys stop",
+		},
 	} {
 		v := version(t, tt.replicas, tt.zones...)
 		s := of(v, func(id rt.NodeID) bool { return !slices.Contains(tt.down, id[0]) }).FaultTolerance()

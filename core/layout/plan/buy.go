@@ -85,8 +85,12 @@ func CheapestExpansion(in ExpansionRequest) (*ExpansionPlan, error) {
 		return nil, err
 	}
 
-	order := &ExpansionPlan{Target: in.Target, Before: optimalUsable(in.Roles, in.Params), Items: []NodeExpansion{},
-		Roles: s.ExpansionRequest.Roles}
+	order := &ExpansionPlan{
+		Target: in.Target,
+		Before: optimalUsable(in.Roles, in.Params),
+		Items:  []NodeExpansion{},
+		Roles:  s.ExpansionRequest.Roles,
+	}
 	order.Usable = order.Before
 	if order.Before >= in.Target {
 		return order, nil

@@ -36,17 +36,36 @@ func TestBuyReferenceCluster(t *testing.T) {
 	}{
 		{name: "enough", in: ExpansionRequest{Target: 14 * terabyte, Prices: alike}, cost: 0, want: ""},
 		{name: "20 TB", in: ExpansionRequest{Target: 20 * terabyte, Prices: alike}, cost: 5, want: "celeri 5 TB"},
-		{name: "25 TB", in: ExpansionRequest{Target: 25 * terabyte, Prices: alike}, cost: 15,
-			want: "io 5 TB, celeri 10 TB"},
-		{name: "30 TB", in: ExpansionRequest{Target: 30 * terabyte, Prices: alike}, cost: 25,
-			want: "io 10 TB, celeri 15.2 TB"},
+		{
+			name: "25 TB",
+			in:   ExpansionRequest{Target: 25 * terabyte, Prices: alike},
+			cost: 15,
+			want: "io 5 TB, celeri 10 TB",
+		},
+		{
+			name: "30 TB",
+			in:   ExpansionRequest{Target: 30 * terabyte, Prices: alike},
+			cost: 25,
+			want: "io 10 TB, celeri 15.2 TB",
+		},
 		{name: "price", in: ExpansionRequest{Target: 20 * terabyte, Prices: dear}, cost: 50, want: "celeri 5 TB"},
-		{name: "small nodes", in: ExpansionRequest{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte},
-			cost: 5, want: "celeri 1.95 TB, concombre 1.95 TB, courgette 1.09 TB"},
-		{name: "new zone", in: ExpansionRequest{Params: three, Target: 20 * terabyte,
-			NewNodes: map[layout.ZoneName]int{"pluto": 1},
-			Prices:   map[layout.ZoneName]float64{"pluto": 1, "neptune": 3}}, cost: 5,
-			want: "new node 1 in pluto 5 TB"},
+		{
+			name: "small nodes",
+			in:   ExpansionRequest{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte},
+			cost: 5,
+			want: "celeri 1.95 TB, concombre 1.95 TB, courgette 1.09 TB",
+		},
+		{
+			name: "new zone",
+			in: ExpansionRequest{
+				Params:   three,
+				Target:   20 * terabyte,
+				NewNodes: map[layout.ZoneName]int{"pluto": 1},
+				Prices:   map[layout.ZoneName]float64{"pluto": 1, "neptune": 3},
+			},
+			cost: 5,
+			want: "new node 1 in pluto 5 TB",
+		},
 	}
 	for _, tt := range tests {
 		tt.in.Roles, tt.in.Names = talk(), names()
@@ -70,10 +89,14 @@ func TestBuyReferenceCluster(t *testing.T) {
 func TestBuyNewNode(t *testing.T) {
 	giant := uint64(100 * terabyte)
 	in := ExpansionRequest{
-		Roles:  []layout.Role{role(1, "a", 5*terabyte), role(2, "a", giant), role(3, "a", giant)},
-		Params: layout.DefaultParams(), Target: 50 * terabyte, Names: names(), Unit: terabyte,
-		Prices:  map[layout.ZoneName]float64{"a": 2},
-		NodeMax: map[rt.NodeID]uint64{node(1): 10 * terabyte}, NewNodes: map[layout.ZoneName]int{"a": 2},
+		Roles:    []layout.Role{role(1, "a", 5*terabyte), role(2, "a", giant), role(3, "a", giant)},
+		Params:   layout.DefaultParams(),
+		Target:   50 * terabyte,
+		Names:    names(),
+		Unit:     terabyte,
+		Prices:   map[layout.ZoneName]float64{"a": 2},
+		NodeMax:  map[rt.NodeID]uint64{node(1): 10 * terabyte},
+		NewNodes: map[layout.ZoneName]int{"a": 2},
 	}
 	o, err := CheapestExpansion(in)
 	if err != nil {
@@ -93,27 +116,65 @@ func TestBuyRefuses(t *testing.T) {
 		want error
 		text string
 	}{
-		{name: "only one zone sells", in: ExpansionRequest{Params: p, Target: 25 * terabyte, Prices: neptune},
-			want: ErrUnreachable, text: "give prices for more zones"},
-		{name: "nodes are small", in: ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune,
-			NodeMax:    map[rt.NodeID]uint64{node(5): 6 * terabyte},
-			AnyNodeMax: 5 * terabyte}, want: ErrUnreachable, text: "larger or additional nodes"},
-		{name: "nothing is sold", in: ExpansionRequest{Params: p, Target: 20 * terabyte}, want: ErrUnreachable,
-			text: "20 TB usable"},
+		{
+			name: "only one zone sells",
+			in:   ExpansionRequest{Params: p, Target: 25 * terabyte, Prices: neptune},
+			want: ErrUnreachable,
+			text: "give prices for more zones",
+		},
+		{
+			name: "nodes are small",
+			in: ExpansionRequest{
+				Params:     p,
+				Target:     20 * terabyte,
+				Prices:     neptune,
+				NodeMax:    map[rt.NodeID]uint64{node(5): 6 * terabyte},
+				AnyNodeMax: 5 * terabyte,
+			},
+			want: ErrUnreachable,
+			text: "larger or additional nodes",
+		},
+		{
+			name: "nothing is sold",
+			in:   ExpansionRequest{Params: p, Target: 20 * terabyte},
+			want: ErrUnreachable,
+			text: "20 TB usable",
+		},
 		{name: "no target", in: ExpansionRequest{Params: p, Prices: neptune}, want: nil, text: "target of 0 bytes"},
-		{name: "no price",
+		{
+			name: "no price",
 			in:   ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"neptune": -1}},
-			want: nil, text: "price -1 in neptune"},
-		{name: "a price beyond digits", in: ExpansionRequest{Params: p, Target: 1,
-			Prices: map[layout.ZoneName]float64{"neptune": 1e308}}, want: nil, text: "price 1e+308 in neptune: want"},
-		{name: "a unit too large",
-			in: ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63}, want: nil,
-			text: "unit of 9223372036854775808 bytes"},
-		{name: "no such zone",
+			want: nil,
+			text: "price -1 in neptune",
+		},
+		{
+			name: "a price beyond digits",
+			in: ExpansionRequest{
+				Params: p,
+				Target: 1,
+				Prices: map[layout.ZoneName]float64{"neptune": 1e308},
+			},
+			want: nil,
+			text: "price 1e+308 in neptune: want",
+		},
+		{
+			name: "a unit too large",
+			in:   ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63},
+			want: nil,
+			text: "unit of 9223372036854775808 bytes",
+		},
+		{
+			name: "no such zone",
 			in:   ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"pluto": 1}},
-			want: nil, text: "price in pluto: the zone has no nodes"},
-		{name: "parameters", in: ExpansionRequest{Target: 1, Prices: neptune}, want: layout.ErrParams,
-			text: "replicas 0"},
+			want: nil,
+			text: "price in pluto: the zone has no nodes",
+		},
+		{
+			name: "parameters",
+			in:   ExpansionRequest{Target: 1, Prices: neptune},
+			want: layout.ErrParams,
+			text: "replicas 0",
+		},
 	}
 	many := ExpansionRequest{Params: p, Target: terabyte, Prices: map[layout.ZoneName]float64{}}
 	for i := range 60 {

@@ -50,7 +50,10 @@ func (rb *reportBuilder) fillCodes() {
 	zones, planned := rb.zonesByUplink(), rb.in.Params
 	option := func(data, replicas int) layout.Params {
 		p := planned
-		p.Data, p.Replicas, p.MinZones, p.MinRegions = data, replicas, 0, min(p.MinRegions, replicas)
+		p.Data = data
+		p.Replicas = replicas
+		p.MinZones = 0
+		p.MinRegions = min(p.MinRegions, replicas)
 		return p
 	}
 
@@ -78,8 +81,13 @@ func (rb *reportBuilder) fillCodes() {
 			p, perZone = planned, maxReplicasPerZone(rb.Next)
 		}
 		data, standard := max(1, p.Data), optimalUsable(rb.in.Roles, p)
-		o := CodeOption{Code: cmp.Or(p.CodeName(), layout.NoCode), Standard: standard, Chosen: i == chosen,
-			Usable: layout.SaturatingMul(standard, uint64(data)), Spare: p.Replicas - data - perZone}
+		o := CodeOption{
+			Code:     cmp.Or(p.CodeName(), layout.NoCode),
+			Standard: standard,
+			Chosen:   i == chosen,
+			Usable:   layout.SaturatingMul(standard, uint64(data)),
+			Spare:    p.Replicas - data - perZone,
+		}
 		o.estimateRebuild(zones, data, len(zones) >= p.Replicas)
 		rb.Codes = append(rb.Codes, o)
 	}
@@ -152,15 +160,21 @@ func CheckDurability(p layout.Params, perZone int) []Notice {
 	case !p.HasCode() || perZone < p.Parity():
 		return nil
 	case perZone == p.Parity():
-		return []Notice{{Code: NoSpareFragment, Confirm: true,
+		return []Notice{{
+			Code:    NoSpareFragment,
+			Confirm: true,
 			Text: fmt.Sprintf("with the code %s, after the loss of a zone, one more fault loses erasure-coded data: "+
 				"it is about as durable as two copies", p.CodeName()),
-			Remedy: "use it for data that also exists elsewhere, or choose a code such as 2+2 in four zones"}}
+			Remedy: "use it for data that also exists elsewhere, or choose a code such as 2+2 in four zones",
+		}}
 	}
-	return []Notice{{Code: ZoneLossDestroysData, Confirm: true,
+	return []Notice{{
+		Code:    ZoneLossDestroysData,
+		Confirm: true,
 		Text: fmt.Sprintf("a zone may hold %d fragments of a block, but the code %s tolerates the loss of only %d: "+
 			"losing that zone destroys erasure-coded data", perZone, p.CodeName(), p.Parity()),
-		Remedy: fmt.Sprintf("spread each partition over %d zones", p.Replicas)}}
+		Remedy: fmt.Sprintf("spread each partition over %d zones", p.Replicas),
+	}}
 }
 
 // warnAboutCode adds the warnings about the planned erasure code. A risk that the live layout has with the same
@@ -236,7 +250,10 @@ func (w *textWriter) writeCodes(r *Report) {
 	w.writeLine("")
 	rows := []string{"code\tusable\tafter a zone is lost\trebuild of a full node\t"}
 	for _, o := range r.Codes {
-		name, spare, rebuild, chosen := o.Code, fmt.Sprintf("%d to spare", o.Spare), formatBytes(o.RebuildBytes), ""
+		name := o.Code
+		spare := fmt.Sprintf("%d to spare", o.Spare)
+		rebuild := formatBytes(o.RebuildBytes)
+		chosen := ""
 		if o.Code == layout.NoCode {
 			name = "3 copies"
 		}

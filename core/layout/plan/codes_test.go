@@ -37,8 +37,11 @@ func TestListedCodes(t *testing.T) {
 
 // TestRebuildWaitsForSlowestNeededZone checks that a fast zone cannot send the fragments of a slow one.
 func TestRebuildWaitsForSlowestNeededZone(t *testing.T) {
-	r := make1(t, ReportInput{Roles: equal(3, terabyte), Params: layout.DefaultParams(),
-		ZoneBandwidth: map[layout.ZoneName]uint64{"za": 9e6, "zb": 9e6, "zc": 1e6}})
+	r := make1(t, ReportInput{
+		Roles:         equal(3, terabyte),
+		Params:        layout.DefaultParams(),
+		ZoneBandwidth: map[layout.ZoneName]uint64{"za": 9e6, "zb": 9e6, "zc": 1e6},
+	})
 	copies, coded := *r.Codes[0].RebuildSeconds, *r.Codes[1].RebuildSeconds
 	if math.Abs(copies-2e5) > 1 || math.Abs(coded-2e6) > 1 {
 		t.Errorf("rebuild in %g s from copies and %g s from fragments, want 2e5 and 2e6", copies, coded)
@@ -72,28 +75,96 @@ func TestCodeWarnings(t *testing.T) {
 		stored, speed  uint64
 		want           string // ! marks a warning that needs confirmation
 	}{
-		{name: "new code", from: "none", to: "2+1", before: three, after: three, stored: 0, speed: 0,
-			want: "no_spare_fragment!"},
+		{
+			name:   "new code",
+			from:   "none",
+			to:     "2+1",
+			before: three,
+			after:  three,
+			stored: 0,
+			speed:  0,
+			want:   "no_spare_fragment!",
+		},
 		{name: "accepted before", from: "2+1", to: "2+1", before: three, after: four, stored: 0, speed: 0, want: ""},
 		{name: "fragment to spare", from: "2+1", to: "2+2", before: three, after: four, stored: 0, speed: 0, want: ""},
-		{name: "two fragments in a zone", from: "2+1", to: "2+1", before: three, after: twoZones, stored: 0,
-			speed: 0, want: "fault_tolerance_reduced! zone_loss_destroys_data!"},
-		{name: "slow uplinks", from: "2+1", to: "2+1", before: three, after: three, stored: 0,
-			speed: 2_500_000, want: "slow_rebuild"},
-		{name: "fast uplinks", from: "2+1", to: "2+1", before: three, after: three, stored: 0,
-			speed: 12_500_000, want: ""},
-		{name: "bound by a small zone", from: "2+2", to: "2+2", before: append(three[:3:3], role(9, "zd", terabyte)),
-			after: append(three[:3:3], role(9, "zd", terabyte)), stored: 0, speed: 0, want: "below_three_copies"},
-		{name: "removed", from: "2+1", to: "none", before: three, after: three, stored: 3 * terabyte, speed: 0,
-			want: "fragments_expand"},
-		{name: "removed without room", from: "2+1", to: "none", before: three, after: three,
-			stored: 5 * terabyte, speed: 0, want: "no_space_for_copies!"},
-		{name: "other k without room", from: "2+1", to: "3+1", before: three, after: four,
-			stored: 5 * terabyte, speed: 0, want: "no_space_for_copies! no_spare_fragment!"},
+		{
+			name:   "two fragments in a zone",
+			from:   "2+1",
+			to:     "2+1",
+			before: three,
+			after:  twoZones,
+			stored: 0,
+			speed:  0,
+			want:   "fault_tolerance_reduced! zone_loss_destroys_data!",
+		},
+		{
+			name:   "slow uplinks",
+			from:   "2+1",
+			to:     "2+1",
+			before: three,
+			after:  three,
+			stored: 0,
+			speed:  2_500_000,
+			want:   "slow_rebuild",
+		},
+		{
+			name:   "fast uplinks",
+			from:   "2+1",
+			to:     "2+1",
+			before: three,
+			after:  three,
+			stored: 0,
+			speed:  12_500_000,
+			want:   "",
+		},
+		{
+			name:   "bound by a small zone",
+			from:   "2+2",
+			to:     "2+2",
+			before: append(three[:3:3], role(9, "zd", terabyte)),
+			after:  append(three[:3:3], role(9, "zd", terabyte)),
+			stored: 0,
+			speed:  0,
+			want:   "below_three_copies",
+		},
+		{
+			name:   "removed",
+			from:   "2+1",
+			to:     "none",
+			before: three,
+			after:  three,
+			stored: 3 * terabyte,
+			speed:  0,
+			want:   "fragments_expand",
+		},
+		{
+			name:   "removed without room",
+			from:   "2+1",
+			to:     "none",
+			before: three,
+			after:  three,
+			stored: 5 * terabyte,
+			speed:  0,
+			want:   "no_space_for_copies!",
+		},
+		{
+			name:   "other k without room",
+			from:   "2+1",
+			to:     "3+1",
+			before: three,
+			after:  four,
+			stored: 5 * terabyte,
+			speed:  0,
+			want:   "no_space_for_copies! no_spare_fragment!",
+		},
 	}
 	for _, tt := range tests {
-		in := ReportInput{Roles: tt.after, Params: withCode(t, tt.to), AnyBandwidth: tt.speed,
-			PartitionBytes: slices.Repeat([]uint64{tt.stored / 256}, 256)}
+		in := ReportInput{
+			Roles:          tt.after,
+			Params:         withCode(t, tt.to),
+			AnyBandwidth:   tt.speed,
+			PartitionBytes: slices.Repeat([]uint64{tt.stored / 256}, 256),
+		}
 		var err error
 		if in.Previous, err = layout.Assign(tt.before, withCode(t, tt.from), nil); err != nil {
 			t.Fatal(err)
@@ -111,9 +182,13 @@ func TestMigrationOfFragments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in := ReportInput{Previous: prev, Roles: append(before[:2:2], role(9, "zc", terabyte)), Params: prev.Params,
+	in := ReportInput{
+		Previous:       prev,
+		Roles:          append(before[:2:2], role(9, "zc", terabyte)),
+		Params:         prev.Params,
 		PartitionBytes: slices.Repeat([]uint64{1e9}, 256),
-		Bandwidth:      map[rt.NodeID]uint64{node(1): 1e6, node(2): 8e6, node(3): 4e6, node(9): 1e9}}
+		Bandwidth:      map[rt.NodeID]uint64{node(1): 1e6, node(2): 8e6, node(3): 4e6, node(9): 1e9},
+	}
 	if got := *make1(t, in).Migration.Seconds; math.Abs(got-64_000) > 1 {
 		t.Errorf("%g s from the former holder, want 64000", got)
 	}

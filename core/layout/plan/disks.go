@@ -16,10 +16,13 @@ func (in *ReportInput) CheckCapacities(roles []layout.Role) (warnings []Notice) 
 			before, _ = in.Previous.Role(r.Node)
 		}
 		if disks := in.DiskBytes[r.Node]; disks > 0 && r.Capacity > max(before.Capacity, disks+disks/4) {
-			warnings = append(warnings, Notice{Code: CapacityAboveDisks, Confirm: true,
+			warnings = append(warnings, Notice{
+				Code:    CapacityAboveDisks,
+				Confirm: true,
 				Text: fmt.Sprintf("the capacity of %s is %s, but its disks hold only %s, so it will be full long "+
 					"before it reaches its capacity", in.nodeName(r.Node), formatBytes(r.Capacity), formatBytes(disks)),
-				Remedy: "check the unit, and that all of its disks are mounted and listed in data.disks"})
+				Remedy: "check the unit, and that all of its disks are mounted and listed in data.disks",
+			})
 		}
 	}
 	return warnings

@@ -32,9 +32,11 @@ type sharingStats struct {
 
 func newSharingStats(v *layout.Version) *sharingStats {
 	s := &sharingStats{
-		Version: v, partitionsOf: make([][]layout.Partition, len(v.Roles)),
-		distinct: minZones(v.Roles, v.Params) == v.Params.Replicas,
-		shared:   make([]int, len(v.Roles)), sends: make([]int, len(v.Roles)),
+		Version:      v,
+		partitionsOf: make([][]layout.Partition, len(v.Roles)),
+		distinct:     minZones(v.Roles, v.Params) == v.Params.Replicas,
+		shared:       make([]int, len(v.Roles)),
+		sends:        make([]int, len(v.Roles)),
 	}
 	for p := range layout.Partition(v.Params.Partitions) {
 		for _, n := range v.ReplicaIndices(p) {

@@ -19,7 +19,9 @@ func TestDispersion(t *testing.T) {
 		}
 		d := MeasureDispersion(v)
 		loads := v.PartitionCounts()
-		most, worst, sum := 0, 0.0, 0
+		most := 0
+		worst := 0.0
+		sum := 0
 		for a := range v.Roles {
 			for b := range v.Roles {
 				shared := 0

@@ -32,7 +32,9 @@ func (b *explanationBuilder) addWhatIf(w *WhatIf) {
 // Explain describes in prose the layout's usable capacity, its limiting factor and the changes that would
 // increase it. For a refused layout it returns the reasons.
 func (r *Report) Explain() string {
-	s, u, l := r.Settings, r.Usable, r.Limit
+	s := r.Settings
+	u := r.Usable
+	l := r.Limit
 	var t explanationBuilder
 	if len(r.Refusals) > 0 {
 		for _, n := range r.Refusals {

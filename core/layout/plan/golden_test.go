@@ -35,7 +35,10 @@ func TestText(t *testing.T) {
 	brief := "== first\n" + r.BriefText()
 	for _, e := range events() {
 		in := ReportInput{
-			Previous: r.Next, Roles: e.roles, Params: layout.DefaultParams(), Names: names(),
+			Previous:     r.Next,
+			Roles:        e.roles,
+			Params:       layout.DefaultParams(),
+			Names:        names(),
 			AnyBandwidth: 100_000_000,
 		}
 		changed := make1(t, in)
@@ -44,7 +47,10 @@ func TestText(t *testing.T) {
 	}
 	golden.Check(t, "testdata/brief.txt", brief)
 	order, err := CheapestExpansion(ExpansionRequest{
-		Roles: talk(), Params: layout.DefaultParams(), Names: names(), Target: 25 * terabyte,
+		Roles:  talk(),
+		Params: layout.DefaultParams(),
+		Names:  names(),
+		Target: 25 * terabyte,
 		Prices: map[layout.ZoneName]float64{"atuin": 1, "jupiter": 1, "neptune": 1.5},
 	})
 	if err != nil {

@@ -18,8 +18,11 @@ func TestInterrupt(t *testing.T) {
 	in := ReportInput{Params: layout.Params{Replicas: 3, Partitions: 64}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i)
-		in.Roles = append(in.Roles, layout.Role{Node: layout.NodeIDFromName(name), Zone: layout.NormalizeZoneName(name),
-			Capacity: 1e12})
+		in.Roles = append(in.Roles, layout.Role{
+			Node:     layout.NodeIDFromName(name),
+			Zone:     layout.NormalizeZoneName(name),
+			Capacity: 1e12,
+		})
 	}
 	polls := 0
 	in.Interrupt = func() error { polls++; return nil }

@@ -27,8 +27,12 @@ func (rb *reportBuilder) fillCapacityLimit() {
 			}
 		}
 	}
-	rb.Limit = CapacityLimit{Level: level.Name, Spread: level.Spread, Full: sortedKeys(full),
-		Limiting: sortedKeys(limiting)}
+	rb.Limit = CapacityLimit{
+		Level:    level.Name,
+		Spread:   level.Spread,
+		Full:     sortedKeys(full),
+		Limiting: sortedKeys(limiting),
+	}
 	rb.Limit.Text = rb.limitText()
 }
 
@@ -149,7 +153,9 @@ func (rb *reportBuilder) addSpreadVariants() {
 	}
 	for n := s.MinRegions - 1; n >= 1; n-- {
 		try(plural(n, "region"), func(w *WhatIf, p *layout.Params) {
-			w.MinRegions, p.MinRegions, p.MinZones = n, n, s.MinZones
+			w.MinRegions = n
+			p.MinRegions = n
+			p.MinZones = s.MinZones
 		})
 	}
 }

@@ -92,9 +92,14 @@ func sortedRoles(roles []layout.Role) []layout.Role {
 // newReport returns an empty report for version 1, with empty slices instead of nil ones.
 func newReport() *Report {
 	return &Report{
-		Refusals: []Notice{}, Warnings: []Notice{}, Number: 1,
-		Limit: CapacityLimit{Full: []string{}, Limiting: []string{}}, WhatIf: []WhatIf{},
-		Frontier: []ToleranceTradeoff{}, Losses: []CapacityAfterLoss{}, Codes: []CodeOption{},
+		Refusals: []Notice{},
+		Warnings: []Notice{},
+		Number:   1,
+		Limit:    CapacityLimit{Full: []string{}, Limiting: []string{}},
+		WhatIf:   []WhatIf{},
+		Frontier: []ToleranceTradeoff{},
+		Losses:   []CapacityAfterLoss{},
+		Codes:    []CodeOption{},
 	}
 }
 
@@ -102,9 +107,13 @@ func newReport() *Report {
 func (rb *reportBuilder) fillSettings() {
 	p := rb.in.Params
 	rb.Settings = Settings{
-		Replicas: p.Replicas, MinZones: minZones(rb.in.Roles, p), MinRegions: max(1, p.MinRegions),
-		Partitions: p.Partitions, PartitionsAdvised: advisedPartitions(rb.in.Roles), Tolerance: p.Tolerance,
-		Code: p.CodeName(),
+		Replicas:          p.Replicas,
+		MinZones:          minZones(rb.in.Roles, p),
+		MinRegions:        max(1, p.MinRegions),
+		Partitions:        p.Partitions,
+		PartitionsAdvised: advisedPartitions(rb.in.Roles),
+		Tolerance:         p.Tolerance,
+		Code:              p.CodeName(),
 	}
 	if prev := rb.in.Previous; prev != nil {
 		rb.Settings.MinZonesBefore = minZones(prev.Roles, prev.Params)

@@ -51,7 +51,9 @@ func (rb *reportBuilder) fillMigrationDuration() {
 	}
 	t.assignGreedily(rb.moves)
 	t.optimizeSources()
-	rb.Migration.Seconds, rb.Migration.Method, rb.Migration.Bottleneck = &t.seconds, t.method, t.bottleneck
+	rb.Migration.Seconds = &t.seconds
+	rb.Migration.Method = t.method
+	rb.Migration.Bottleneck = t.bottleneck
 }
 
 // buildTraffic returns the migration's network model, or nil if the bandwidth of a node involved is unknown.
@@ -69,7 +71,9 @@ func (rb *reportBuilder) buildTraffic() *trafficModel {
 			t.zoneOut, t.zoneIn = append(t.zoneOut, limit), append(t.zoneIn, limit)
 		}
 		l := networkLink{name: rb.in.nodeName(c.id), speed: float64(rb.in.bandwidthOf(c.id))}
-		t.out, t.in, t.zoneOf = append(t.out, l), append(t.in, l), append(t.zoneOf, z)
+		t.out = append(t.out, l)
+		t.in = append(t.in, l)
+		t.zoneOf = append(t.zoneOf, z)
 	}
 
 	known := map[string]int{} // index into t.groups, by zone and sources

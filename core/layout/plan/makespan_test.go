@@ -19,15 +19,21 @@ func TestMakespan(t *testing.T) {
 		tr := &trafficModel{}
 		for range members {
 			l := networkLink{name: "node", speed: float64(rapid.IntRange(1, 5).Draw(t, "speed"))}
-			tr.out, tr.in, tr.zoneOf = append(tr.out, l), append(tr.in, l), append(tr.zoneOf, 0)
+			tr.out = append(tr.out, l)
+			tr.in = append(tr.in, l)
+			tr.zoneOf = append(tr.zoneOf, 0)
 		}
 		tr.zoneOut, tr.zoneIn = make([]networkLink, 1), make([]networkLink, 1)
 		var moves []replicaCopy
 		for range rapid.IntRange(1, 12).Draw(t, "moves") {
 			to := rapid.IntRange(0, members-1).Draw(t, "to")
 			others := rapid.IntRange(0, members-1).Filter(func(n int) bool { return n != to })
-			mv := replicaCopy{to: to, needed: 1, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
-				sources: rapid.SliceOfNDistinct(others, 1, 3, rapid.ID).Draw(t, "sources")}
+			mv := replicaCopy{
+				to:      to,
+				needed:  1,
+				bytes:   rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
+				sources: rapid.SliceOfNDistinct(others, 1, 3, rapid.ID).Draw(t, "sources"),
+			}
 			moves = append(moves, mv)
 			tr.groups = append(tr.groups, moveGroup{sources: mv.sources, needed: 1, bytes: float64(mv.bytes)})
 			tr.in[to].load += float64(mv.bytes)
@@ -95,17 +101,35 @@ func TestMigrationTime(t *testing.T) {
 		seconds float64 // 0: unknown, or not looked at
 		slowest string
 	}{
-		{name: "given", in: ReportInput{Previous: first, Roles: pluto, AnyBandwidth: 100_000_000},
-			method: byProgram, seconds: 99_075, slowest: "persil"},
-		{name: "measured", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: measured},
-			method: byProgram, seconds: 99_075, slowest: "persil"},
-		{name: "a slow zone", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
-			method: byProgram, seconds: 198_150, slowest: "zone pluto"},
+		{
+			name:    "given",
+			in:      ReportInput{Previous: first, Roles: pluto, AnyBandwidth: 100_000_000},
+			method:  byProgram,
+			seconds: 99_075,
+			slowest: "persil",
+		},
+		{
+			name:    "measured",
+			in:      ReportInput{Previous: first, Roles: pluto, Bandwidth: measured},
+			method:  byProgram,
+			seconds: 99_075,
+			slowest: "persil",
+		},
+		{
+			name:    "a slow zone",
+			in:      ReportInput{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
+			method:  byProgram,
+			seconds: 198_150,
+			slowest: "zone pluto",
+		},
 		{name: "some unknown", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: allButOne}, seconds: 0},
 		{name: "nothing moves", in: ReportInput{Previous: first, Roles: talk(), AnyBandwidth: 1}, seconds: 0},
-		{name: "too many sorts of moves",
-			in:     ReportInput{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
-			method: byGreedy, seconds: 0},
+		{
+			name:    "too many sorts of moves",
+			in:      ReportInput{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
+			method:  byGreedy,
+			seconds: 0,
+		},
 	}
 	for _, tt := range tests {
 		if tt.in.Names = names(); tt.in.Params.Replicas == 0 {

@@ -118,7 +118,9 @@ func TestMovesAreMinimal(t *testing.T) {
 		p := layout.Params{Replicas: 3, MinZones: 2 + seed%2, Partitions: 2}
 		switch { // the method takes eight times as long for twice as many
 		case seed == cases-1:
-			p.MinZones, p.Partitions, largest = 3, testtier.Repetitions(16, 32), 1
+			p.MinZones = 3
+			p.Partitions = testtier.Repetitions(16, 32)
+			largest = 1
 		case seed%50 == 49:
 			p.MinZones, p.Partitions = 3, 8
 		case seed%10 == 9:

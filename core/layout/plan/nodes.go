@@ -194,11 +194,20 @@ func (rb *reportBuilder) utilization(partitions int, capacity uint64) float64 {
 func (rb *reportBuilder) describeNode(c *nodeChange) NodeSummary {
 	r := c.effectiveRole()
 	n := NodeSummary{
-		ID: c.id.String(), Name: rb.in.nodeName(c.id), Zone: string(r.Zone), Capacity: c.newRole.Capacity,
-		CapacityBefore: c.oldRole.Capacity, Before: c.oldLoad, After: c.newLoad, Gained: c.newLoad - c.kept,
-		Lost:   c.oldLoad - c.kept,
-		Stored: c.bytesBefore, StoredAfter: c.bytesAfter, Added: rb.in.Previous != nil && c.oldRole.Node.IsZero(),
-		Removed: c.newRole.Node.IsZero(), Down: rb.in.isDown(c.id),
+		ID:             c.id.String(),
+		Name:           rb.in.nodeName(c.id),
+		Zone:           string(r.Zone),
+		Capacity:       c.newRole.Capacity,
+		CapacityBefore: c.oldRole.Capacity,
+		Before:         c.oldLoad,
+		After:          c.newLoad,
+		Gained:         c.newLoad - c.kept,
+		Lost:           c.oldLoad - c.kept,
+		Stored:         c.bytesBefore,
+		StoredAfter:    c.bytesAfter,
+		Added:          rb.in.Previous != nil && c.oldRole.Node.IsZero(),
+		Removed:        c.newRole.Node.IsZero(),
+		Down:           rb.in.isDown(c.id),
 	}
 	if rb.Next == nil || !c.newRole.IsStorageNode() {
 		return n

@@ -44,7 +44,8 @@ func genCluster() *rapid.Generator[cluster] {
 		}
 		n := rapid.IntRange(1, 5).Draw(t, "replicas")
 		c.params = layout.Params{
-			Replicas: n, MinZones: rapid.IntRange(0, n).Draw(t, "minZones"),
+			Replicas:   n,
+			MinZones:   rapid.IntRange(0, n).Draw(t, "minZones"),
 			Partitions: 1 << rapid.IntRange(0, 8).Draw(t, "partitions"),
 			MinRegions: rapid.IntRange(0, min(n, 3)).Draw(t, "minRegions"),
 		}
@@ -202,8 +203,11 @@ func TestReportDetectsWrongBound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &reportBuilder{Report: newReport(), in: ReportInput{Roles: talk(), Params: layout.DefaultParams()},
-		bound: bound}
+	m := &reportBuilder{
+		Report: newReport(),
+		in:     ReportInput{Roles: talk(), Params: layout.DefaultParams()},
+		bound:  bound,
+	}
 	if m.fillOptimum(); codes(m.Warnings) != string(BoundMismatch) {
 		t.Errorf("a wrong bound passes: %+v", m.LP)
 	}

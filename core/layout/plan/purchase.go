@@ -165,8 +165,14 @@ func (s *expansionSolver) fillExpansionPlan(o *ExpansionPlan, sold []float64) {
 			continue
 		}
 		cost := float64(added[i]) / bytesPerTerabyte * s.Prices[r.Zone]
-		item := NodeExpansion{Node: s.nodeName(i), Zone: string(r.Zone), New: s.isNew[i], CapacityBefore: r.Capacity,
-			Added: added[i], Cost: cost}
+		item := NodeExpansion{
+			Node:           s.nodeName(i),
+			Zone:           string(r.Zone),
+			New:            s.isNew[i],
+			CapacityBefore: r.Capacity,
+			Added:          added[i],
+			Cost:           cost,
+		}
 		o.Added += item.Added
 		o.Cost += item.Cost
 		o.Items = append(o.Items, item)

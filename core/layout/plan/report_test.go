@@ -127,8 +127,11 @@ func checkWhatIf(t *rapid.T, in ReportInput, r *Report, w WhatIf) {
 // TestReportRebalance checks that a version supplied in ReportInput.Next is described unchanged.
 func TestReportRebalance(t *testing.T) {
 	first := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams()}).Next
-	grown := make1(t, ReportInput{Previous: first, Roles: append(talk(), role(8, "atuin", 20*terabyte)),
-		Params: layout.DefaultParams()}).Next
+	grown := make1(t, ReportInput{
+		Previous: first,
+		Roles:    append(talk(), role(8, "atuin", 20*terabyte)),
+		Params:   layout.DefaultParams(),
+	}).Next
 	next, err := layout.Rebalance(grown, 20)
 	if err != nil {
 		t.Fatal(err)

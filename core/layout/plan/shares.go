@@ -58,7 +58,9 @@ func (l *failureLevel) stopRepeats(held, rate []float64, replicas int) {
 // stepToNextLimit returns how far the filling can advance, up to 1, before another domain holds all data or
 // the level's repeats are used up.
 func (l *failureLevel) stepToNextLimit(held, rate []float64, replicas int) float64 {
-	domains, step, repeatRate := l.sumByDomain(held), 1.0, 0.0
+	domains := l.sumByDomain(held)
+	step := 1.0
+	repeatRate := 0.0
 	for d, growth := range l.sumByDomain(rate) {
 		if domains[d] >= 1-fillTolerance {
 			repeatRate += growth

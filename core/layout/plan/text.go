@@ -127,7 +127,9 @@ func (w *textWriter) writeBriefSummary(r *Report) {
 
 // writeSummary writes the cluster-wide figures.
 func (w *textWriter) writeSummary(r *Report) {
-	s, u, g := r.Settings, r.Usable, r.Migration
+	s := r.Settings
+	u := r.Usable
+	g := r.Migration
 	regions := ""
 	if s.MinRegions > 1 {
 		regions = fmt.Sprintf(" of %d regions", s.MinRegions)

@@ -32,8 +32,13 @@ func (rb *reportBuilder) fillToleranceTradeoffs() {
 		if rb.in.checkInterrupt() != nil {
 			return
 		}
-		f := ToleranceTradeoff{Tolerance: tolerance, Replicas: rb.Migration.Replicas, Bytes: rb.Migration.Bytes,
-			Usable: rb.Usable.After, Chosen: true}
+		f := ToleranceTradeoff{
+			Tolerance: tolerance,
+			Replicas:  rb.Migration.Replicas,
+			Bytes:     rb.Migration.Bytes,
+			Usable:    rb.Usable.After,
+			Chosen:    true,
+		}
 		if tolerance != chosen {
 			f = evaluateTolerance(rb.in, tolerance)
 		}

@@ -28,7 +28,9 @@ func (rb *reportBuilder) requireConfirmation(code NoticeCode, remedy, format str
 
 // refusalsFor converts an error from layout.Assign into refusal notices.
 func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
-	storing, zones, regions := 0, map[string]bool{}, map[string]bool{}
+	storing := 0
+	zones := map[string]bool{}
+	regions := map[string]bool{}
 	for _, r := range roles {
 		if r.IsStorageNode() {
 			storing++
@@ -207,10 +209,12 @@ func (rb *reportBuilder) warnFreeSpace() {
 		getsFuller := c.bytesAfter > c.bytesBefore || c.newRole.Capacity < c.oldRole.Capacity
 		switch {
 		case c.bytesAfter-tolerated > c.newRole.Capacity && getsFuller:
-			rb.Refusals = append(rb.Refusals, Notice{Code: InsufficientSpace,
+			rb.Refusals = append(rb.Refusals, Notice{
+				Code:   InsufficientSpace,
 				Remedy: "add capacity, or delete data first",
 				Text: fmt.Sprintf("%s would hold %s at current partition sizes, %s more than its %s", name,
-					formatBytes(c.bytesAfter), formatBytes(c.bytesAfter-c.newRole.Capacity), capacity)})
+					formatBytes(c.bytesAfter), formatBytes(c.bytesAfter-c.newRole.Capacity), capacity),
+			})
 		case c.bytesIncoming > 0 && c.bytesBefore+c.bytesIncoming > c.newRole.Capacity:
 			rb.requireConfirmation(LowMigrationSpace, "let the node drop partitions before it receives new ones",
 				"%s holds %s and receives %s, together %s more than its %s", name, formatBytes(c.bytesBefore),

@@ -45,45 +45,127 @@ func TestWarnings(t *testing.T) {
 		{name: "plain", in: ReportInput{Roles: three, Params: p}},
 		{name: "unchanged", first: three, in: ReportInput{Roles: three, Params: p}},
 		{name: "grows", first: three, in: ReportInput{Roles: with(three, fourth), Params: p}},
-		{name: "falls", first: three, in: ReportInput{Roles: sized(0, 9*terabyte), Params: p},
-			codes: "usable_capacity_reduced!", text: "falls from 10 TB to 9 TB"},
-		{name: "zone goes", first: with(three, role(9, "za", 10*terabyte)), in: ReportInput{Roles: with(three[:2],
-			role(9, "za", 10*terabyte)), Params: p}, codes: "fault_tolerance_reduced!",
-			text: "loss of any node; without zone za, everything stops. Now it survives the loss of any zone"},
-		{name: "fewer replicas", first: three, in: ReportInput{Roles: three, Params: two},
-			codes: "fault_tolerance_reduced! replicas_reduced!", text: "2 replicas instead of 3"},
-		{name: "idle node", first: three,
+		{
+			name:  "falls",
+			first: three,
+			in:    ReportInput{Roles: sized(0, 9*terabyte), Params: p},
+			codes: "usable_capacity_reduced!",
+			text:  "falls from 10 TB to 9 TB",
+		},
+		{
+			name:  "zone goes",
+			first: with(three, role(9, "za", 10*terabyte)),
+			in: ReportInput{
+				Roles: with(three[:2],
+					role(9, "za", 10*terabyte)),
+				Params: p,
+			},
+			codes: "fault_tolerance_reduced!",
+			text:  "loss of any node; without zone za, everything stops. Now it survives the loss of any zone",
+		},
+		{
+			name:  "fewer replicas",
+			first: three,
+			in:    ReportInput{Roles: three, Params: two},
+			codes: "fault_tolerance_reduced! replicas_reduced!",
+			text:  "2 replicas instead of 3",
+		},
+		{
+			name:  "idle node",
+			first: three,
 			in:    ReportInput{Roles: with(sized(2, 5*terabyte), role(9, "za", terabyte)), Params: p},
-			codes: "usable_capacity_reduced! idle_node!", text: "adds 1 TB to za but gets no partition"},
-		{name: "idle capacity", first: three, in: ReportInput{Roles: sized(1, 11*terabyte), Params: p},
-			codes: "idle_capacity", text: "grows by 1 TB, but usable capacity does not increase"},
-		{name: "above disks", first: three, in: ReportInput{Roles: with(three, fourth), Params: p,
-			DiskBytes: map[rt.NodeID]uint64{node(9): 7 * terabyte}}, codes: "capacity_above_disks!",
-			text: "is 10 TB, but its disks hold only 7 TB"},
-		{name: "above disks in a first layout", in: ReportInput{Roles: three, Params: p,
-			DiskBytes: map[rt.NodeID]uint64{node(1): terabyte}}, codes: "capacity_above_disks!"},
-		{name: "slightly above disks, or accepted before", first: three,
-			in: ReportInput{Roles: with(three, fourth), Params: p,
-				DiskBytes: map[rt.NodeID]uint64{node(1): terabyte, node(9): 9 * terabyte}}},
-		{name: "below size", first: three, in: ReportInput{Roles: with(three, role(9, "za", 1000)), Params: p},
-			codes: "idle_node! too_small", text: "smaller than one partition of 39.1 GB"},
-		{name: "few partitions", in: ReportInput{Roles: three, Params: layout.Params{Replicas: 3, Partitions: 2}},
-			codes: ""}, // nothing is lost with equal nodes
-		{name: "lost to rounding", in: ReportInput{Roles: randomCluster(20, 5),
-			Params: layout.Params{Replicas: 3, Partitions: 64}}, codes: "few_partitions",
-			text: "64 partitions lose 4.87 % to rounding; with 256, 60.2 TB would be usable"},
-		{name: "no room", first: three,
+			codes: "usable_capacity_reduced! idle_node!",
+			text:  "adds 1 TB to za but gets no partition",
+		},
+		{
+			name:  "idle capacity",
+			first: three,
+			in:    ReportInput{Roles: sized(1, 11*terabyte), Params: p},
+			codes: "idle_capacity",
+			text:  "grows by 1 TB, but usable capacity does not increase",
+		},
+		{
+			name:  "above disks",
+			first: three,
+			in: ReportInput{
+				Roles:     with(three, fourth),
+				Params:    p,
+				DiskBytes: map[rt.NodeID]uint64{node(9): 7 * terabyte},
+			},
+			codes: "capacity_above_disks!",
+			text:  "is 10 TB, but its disks hold only 7 TB",
+		},
+		{
+			name: "above disks in a first layout",
+			in: ReportInput{
+				Roles:     three,
+				Params:    p,
+				DiskBytes: map[rt.NodeID]uint64{node(1): terabyte},
+			},
+			codes: "capacity_above_disks!",
+		},
+		{
+			name:  "slightly above disks, or accepted before",
+			first: three,
+			in: ReportInput{
+				Roles:     with(three, fourth),
+				Params:    p,
+				DiskBytes: map[rt.NodeID]uint64{node(1): terabyte, node(9): 9 * terabyte},
+			},
+		},
+		{
+			name:  "below size",
+			first: three,
+			in:    ReportInput{Roles: with(three, role(9, "za", 1000)), Params: p},
+			codes: "idle_node! too_small",
+			text:  "smaller than one partition of 39.1 GB",
+		},
+		{
+			name:  "few partitions",
+			in:    ReportInput{Roles: three, Params: layout.Params{Replicas: 3, Partitions: 2}},
+			codes: "", // nothing is lost with equal nodes
+		},
+		{
+			name: "lost to rounding",
+			in: ReportInput{
+				Roles:  randomCluster(20, 5),
+				Params: layout.Params{Replicas: 3, Partitions: 64},
+			},
+			codes: "few_partitions",
+			text:  "64 partitions lose 4.87 % to rounding; with 256, 60.2 TB would be usable",
+		},
+		{
+			name:  "no room",
+			first: three,
 			in:    ReportInput{Roles: sized(0, terabyte/2), Params: p, PartitionBytes: bytes},
 			codes: "usable_capacity_reduced!",
-			text:  "would hold 1 TB at current partition sizes, 500 GB more than its 500 GB"},
-		{name: "uneven", first: three, in: ReportInput{Roles: three, Params: p, PartitionBytes: uneven},
-			codes: "uneven_partitions", text: "the largest partition holds 19.5 GB, the mean is 3.97 GB"},
-		{name: "down gains", first: three,
+			text:  "would hold 1 TB at current partition sizes, 500 GB more than its 500 GB",
+		},
+		{
+			name:  "uneven",
+			first: three,
+			in:    ReportInput{Roles: three, Params: p, PartitionBytes: uneven},
+			codes: "uneven_partitions",
+			text:  "the largest partition holds 19.5 GB, the mean is 3.97 GB",
+		},
+		{
+			name:  "down gains",
+			first: three,
 			in:    ReportInput{Roles: with(three, fourth), Params: p, Down: []rt.NodeID{node(9)}},
-			codes: "target_offline!", text: "assigned to nodes that are down: "},
-		{name: "no source", first: three, in: ReportInput{Roles: with(three, fourth), Params: p,
-			Down: []rt.NodeID{node(1), node(2), node(3)}}, codes: "sources_offline!",
-			text: "192 replicas cannot be copied"},
+			codes: "target_offline!",
+			text:  "assigned to nodes that are down: ",
+		},
+		{
+			name:  "no source",
+			first: three,
+			in: ReportInput{
+				Roles:  with(three, fourth),
+				Params: p,
+				Down:   []rt.NodeID{node(1), node(2), node(3)},
+			},
+			codes: "sources_offline!",
+			text:  "192 replicas cannot be copied",
+		},
 	}
 	for _, tt := range tests {
 		if tt.first != nil {
@@ -104,8 +186,12 @@ func TestWarnings(t *testing.T) {
 // TestHeadline checks that the report begins with the failures that the layout survives and the nodes that
 // must return first.
 func TestHeadline(t *testing.T) {
-	in := ReportInput{Roles: equal(3, terabyte), Params: layout.DefaultParams(), Names: map[rt.NodeID]string{
-		node(2): "beta"}}
+	in := ReportInput{
+		Roles:  equal(3, terabyte),
+		Params: layout.DefaultParams(),
+		Names: map[rt.NodeID]string{
+			node(2): "beta"},
+	}
 	for _, tt := range []struct {
 		down []rt.NodeID
 		want string
@@ -174,20 +260,45 @@ func TestRefusals(t *testing.T) {
 		code string
 		text string
 	}{
-		{name: "no nodes", in: ReportInput{Params: p}, code: "too_few_nodes",
-			text: "0 storage nodes, 3 needed for 3 replicas"},
-		{name: "gateways", in: ReportInput{Roles: append(equal(2, 1), role(3, "c", 0)), Params: p},
-			code: "too_few_nodes", text: "2 storage nodes"},
-		{name: "zones", in: ReportInput{Roles: twoZones, Params: zones}, code: "too_few_zones",
-			text: "in 2 zones (a and b), 3 needed"},
-		{name: "regions",
-			in: ReportInput{Roles: []layout.Role{role(1, "eu/a", 1), role(2, "eu/b", 1), role(3, "eu/c", 1)},
-				Params: layout.Params{Replicas: 3, Partitions: 1, MinRegions: 2}}, code: "too_few_regions",
-			text: "in 1 region (eu), 2 needed"},
-		{name: "tiny", in: ReportInput{Roles: equal(3, 100), Params: p}, code: "too_little_capacity",
-			text: "one byte in 3 zones"},
-		{name: "parameters", in: ReportInput{Roles: equal(3, 100), Params: bad},
-			code: "invalid_parameter invalid_parameter", text: "partitions 100: want a power of two"},
+		{
+			name: "no nodes",
+			in:   ReportInput{Params: p},
+			code: "too_few_nodes",
+			text: "0 storage nodes, 3 needed for 3 replicas",
+		},
+		{
+			name: "gateways",
+			in:   ReportInput{Roles: append(equal(2, 1), role(3, "c", 0)), Params: p},
+			code: "too_few_nodes",
+			text: "2 storage nodes",
+		},
+		{
+			name: "zones",
+			in:   ReportInput{Roles: twoZones, Params: zones},
+			code: "too_few_zones",
+			text: "in 2 zones (a and b), 3 needed",
+		},
+		{
+			name: "regions",
+			in: ReportInput{
+				Roles:  []layout.Role{role(1, "eu/a", 1), role(2, "eu/b", 1), role(3, "eu/c", 1)},
+				Params: layout.Params{Replicas: 3, Partitions: 1, MinRegions: 2},
+			},
+			code: "too_few_regions",
+			text: "in 1 region (eu), 2 needed",
+		},
+		{
+			name: "tiny",
+			in:   ReportInput{Roles: equal(3, 100), Params: p},
+			code: "too_little_capacity",
+			text: "one byte in 3 zones",
+		},
+		{
+			name: "parameters",
+			in:   ReportInput{Roles: equal(3, 100), Params: bad},
+			code: "invalid_parameter invalid_parameter",
+			text: "partitions 100: want a power of two",
+		},
 	}
 	for _, tt := range tests {
 		r := make1(t, tt.in)

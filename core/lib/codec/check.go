@@ -54,7 +54,9 @@ func (c *shapeChecker) checkItem(s *shape, at, depth int) int {
 	}
 
 	first := c.data[at]
-	major, arg, size := first>>5, uint64(first&31), 1
+	major := first >> 5
+	arg := uint64(first & 31)
+	size := 1
 
 	// A null or a value with its own decoder may have a major type that the shape does not list.
 	if s.majors&(1<<major) == 0 {

@@ -47,8 +47,22 @@ func TestStrictDecoding(t *testing.T) {
 		value            m
 		strict, envelope error
 	}{
-		{name: "known", value: m{1: "a", 3: 2, 4: []byte{1}, 5: []byte{1, 2}, 6: []int{1, 1 << 30}, 7: [][]int{{-1, 2}},
-			8: m{8: nil, 9: nil}, 9: known, 10: known, 30: m{2: known}, "text": true}},
+		{
+			name: "known",
+			value: m{
+				1:      "a",
+				3:      2,
+				4:      []byte{1},
+				5:      []byte{1, 2},
+				6:      []int{1, 1 << 30},
+				7:      [][]int{{-1, 2}},
+				8:      m{8: nil, 9: nil},
+				9:      known,
+				10:     known,
+				30:     m{2: known},
+				"text": true,
+			},
+		},
 		{name: "unused key", value: unknown, strict: ErrUnsupported},
 		{name: "high key", value: m{300: m{1: []any{"x", nil}}}, strict: ErrUnsupported},
 		{name: "negative key", value: m{-2: "a"}, strict: ErrUnsupported},

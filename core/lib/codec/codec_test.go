@@ -39,18 +39,25 @@ type row struct {
 func fullRow() row {
 	seven := uint64(7)
 	return row{
-		ID: [4]byte{0xde, 0xad, 0xbe, 0xef}, Stamp: 1 << 40, Key: "photos/été.jpg",
-		Data: []byte{0, 255, 0xc3}, Delta: -5, Gone: true,
-		Subs: []inner{{Name: "a", Tags: map[string]uint64{"zz": 1, "b": 2, "aa": 3}}, {Name: "b"}},
-		Opt:  &seven, Words: []string{"x", ""},
+		ID:    [4]byte{0xde, 0xad, 0xbe, 0xef},
+		Stamp: 1 << 40,
+		Key:   "photos/été.jpg",
+		Data:  []byte{0, 255, 0xc3},
+		Delta: -5,
+		Gone:  true,
+		Subs:  []inner{{Name: "a", Tags: map[string]uint64{"zz": 1, "b": 2, "aa": 3}}, {Name: "b"}},
+		Opt:   &seven,
+		Words: []string{"x", ""},
 	}
 }
 
 func genRow() *rapid.Generator[row] {
 	return rapid.Custom(func(t *rapid.T) row {
 		r := row{
-			Stamp: rapid.Uint64().Draw(t, "stamp"), Key: rapid.String().Draw(t, "key"),
-			Delta: rapid.Int64().Draw(t, "delta"), Gone: rapid.Bool().Draw(t, "gone"),
+			Stamp: rapid.Uint64().Draw(t, "stamp"),
+			Key:   rapid.String().Draw(t, "key"),
+			Delta: rapid.Int64().Draw(t, "delta"),
+			Gone:  rapid.Bool().Draw(t, "gone"),
 		}
 		copy(r.ID[:], rapid.SliceOfN(rapid.Byte(), 4, 4).Draw(t, "id"))
 		if b := rapid.SliceOf(rapid.Byte()).Draw(t, "data"); len(b) > 0 {

@@ -111,8 +111,10 @@ func FuzzReadable(f *testing.F) {
 
 // looseOptions accept any output of an encoder, without the limits.
 var looseOptions = cbor.DecOptions{
-	IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden, MaxNestedLevels: 1000,
-	UTF8: cbor.UTF8DecodeInvalid,
+	IndefLength:     cbor.IndefLengthForbidden,
+	TagsMd:          cbor.TagsForbidden,
+	MaxNestedLevels: 1000,
+	UTF8:            cbor.UTF8DecodeInvalid,
 }
 
 func isTextError(err error) bool {

@@ -61,8 +61,12 @@ func TestOpenRejectsInvalidInput(t *testing.T) {
 	}{
 		{name: "newer", data: resum(newer), want: ErrVersion, text: "test row: unknown version: stored as version 9"},
 		{name: "version zero", data: resum(zero), want: ErrVersion, text: "version 0"},
-		{name: "other kind", data: mustSeal(t, kindOther, 1, fullRow()), want: ErrKind,
-			text: "stored as other test row"},
+		{
+			name: "other kind",
+			data: mustSeal(t, kindOther, 1, fullRow()),
+			want: ErrKind,
+			text: "stored as other test row",
+		},
 		{name: "other payload", data: noRow, want: ErrMalformed, text: "test row"},
 		{name: "oversize", data: make([]byte, SizeMax+1), want: ErrLimit, text: "at most"},
 	}

@@ -116,7 +116,10 @@ func (set shapeSet) build(t reflect.Type) *shape {
 			s.nullable = true
 		}
 	case kind == reflect.Map:
-		s.majors, s.nullable, s.key, s.elem = 1<<majorMap, true, set.build(t.Key()), set.build(t.Elem())
+		s.majors = 1 << majorMap
+		s.nullable = true
+		s.key = set.build(t.Key())
+		s.elem = set.build(t.Elem())
 	case kind == reflect.Struct:
 		s.majors, s.named = 1<<majorMap, map[string]*shape{}
 		if f, ok := t.FieldByName("_"); ok && len(f.Index) == 1 && strings.Contains(f.Tag.Get("cbor"), ",toarray") {

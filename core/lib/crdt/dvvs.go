@@ -252,7 +252,9 @@ func joinEntries(a, b DVVSEntry) DVVSEntry {
 		default:
 			v := x[0]
 			v.Retried = v.Retried || y[0].Retried
-			e.Values, x, y = append(e.Values, v), x[1:], y[1:]
+			e.Values = append(e.Values, v)
+			x = x[1:]
+			y = y[1:]
 		}
 	}
 	return e

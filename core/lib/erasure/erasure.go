@@ -112,8 +112,13 @@ func Peek(stored []byte) (f Fragment, ok bool) {
 		return f, false
 	}
 	t := stored[end:]
-	return Fragment{Size: int(binary.BigEndian.Uint32(t)), Data: int(t[4]), Position: int(t[5]),
-		Checksum: binary.BigEndian.Uint64(t[headerLen:]), Payload: stored[:end:end]}, true
+	return Fragment{
+		Size:     int(binary.BigEndian.Uint32(t)),
+		Data:     int(t[4]),
+		Position: int(t[5]),
+		Checksum: binary.BigEndian.Uint64(t[headerLen:]),
+		Payload:  stored[:end:end],
+	}, true
 }
 
 // Parse verifies the trailer and the checksum of a stored fragment of the named block.
@@ -138,7 +143,9 @@ func Decode(mem []byte, fragments []Fragment) ([]byte, error) {
 	if len(fragments) == 0 || len(fragments) != fragments[0].Data {
 		return nil, fmt.Errorf("%w: %d fragments do not match their code", ErrInvalid, len(fragments))
 	}
-	k, size, payload := len(fragments), fragments[0].Size, len(fragments[0].Payload)
+	k := len(fragments)
+	size := fragments[0].Size
+	payload := len(fragments[0].Payload)
 	shards, n := make([][]byte, 2*k), k
 	for _, f := range fragments {
 		if f.Data != k || f.Size != size || shards[f.Position] != nil {

@@ -73,8 +73,13 @@ type Clock struct {
 // new node.
 func New(env rt.Env, stored Stamp, persist PersistCeilingFunc) *Clock {
 	return &Clock{
-		env: env, persist: persist, persistMu: rt.NewMutex(env),
-		lock: env.NewLock(), last: stored, ceiling: stored, polled: stored,
+		env:       env,
+		persist:   persist,
+		persistMu: rt.NewMutex(env),
+		lock:      env.NewLock(),
+		last:      stored,
+		ceiling:   stored,
+		polled:    stored,
 	}
 }
 
@@ -180,7 +185,9 @@ func (c *Clock) raiseCeiling(ctx context.Context, next, required Stamp) error {
 func (c *Clock) Merge(s Stamp) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.last, c.reached, c.majority = max(c.last, s), max(c.reached, s), max(c.majority, s)
+	c.last = max(c.last, s)
+	c.reached = max(c.reached, s)
+	c.majority = max(c.majority, s)
 }
 
 // MergeBounded merges the timestamp of a message, but ignores it if it exceeds MergeLimit. A single member

@@ -38,8 +38,12 @@ type Registry struct {
 
 // NewRegistry returns an empty registry.
 func NewRegistry(env rt.Env) *Registry {
-	return &Registry{env: env, lock: env.NewLock(), lastPasses: map[string]int64{},
-		countdownEnds: map[string]time.Duration{}}
+	return &Registry{
+		env:           env,
+		lock:          env.NewLock(),
+		lastPasses:    map[string]int64{},
+		countdownEnds: map[string]time.Duration{},
+	}
 }
 
 // NewJob registers a job with its default speed limit. Its name must be unique in the registry. The spec of a node's
@@ -162,7 +166,10 @@ func (j *Job) resumePassLocked(done, total int64) {
 	if j.total > 0 {
 		j.passes++
 	}
-	j.done, j.total, j.bytes, j.passStart = done, max(done, total), 0, j.env.Now()
+	j.done = done
+	j.total = max(done, total)
+	j.bytes = 0
+	j.passStart = j.env.Now()
 	j.doneEarlier, j.passEnd = done, j.passStart
 	j.firstWork, j.lastWork = workSample{}, workSample{}
 	if j.paused != nil {
@@ -320,8 +327,17 @@ func (j *Job) WaitWhilePaused(ctx context.Context) error {
 func (j *Job) State() State {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	s := State{Name: j.spec.Name, Unit: j.spec.Unit, Passes: j.passes, Done: j.done, Total: j.total,
-		Error: j.lastError, Bytes: j.bytes, Speed: j.bytesPerSecond, Paused: j.paused != nil}
+	s := State{
+		Name:   j.spec.Name,
+		Unit:   j.spec.Unit,
+		Passes: j.passes,
+		Done:   j.done,
+		Total:  j.total,
+		Error:  j.lastError,
+		Bytes:  j.bytes,
+		Speed:  j.bytesPerSecond,
+		Paused: j.paused != nil,
+	}
 	now := j.env.Now()
 	switch {
 	case j.isPassComplete():

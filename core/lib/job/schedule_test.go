@@ -65,7 +65,11 @@ func TestCountdownCountsRunningTime(t *testing.T) {
 		jobs = restartRegistry(t, env, jobs, 30*time.Minute)
 
 		for name, want := range map[string]string{
-			"5": "0s true", "15": "5m0s true", "20": "0s false", "256": "4h6m0s true", "257": "0s false",
+			"5":   "0s true",
+			"15":  "5m0s true",
+			"20":  "0s false",
+			"256": "4h6m0s true",
+			"257": "0s false",
 		} {
 			if got := fmt.Sprint(jobs.ReadCountdown(name)); got != want {
 				t.Errorf("countdown of %s minutes: %s, want %s", name, got, want)

@@ -29,8 +29,12 @@ func inSim(t *testing.T, f func(ctx context.Context, env *sched.Env)) {
 
 func TestRequestContext(t *testing.T) {
 	for remote, want := range map[string]string{
-		"192.0.2.1:80": "192.0.2.1/32", "[::ffff:192.0.2.1]:80": "192.0.2.1/32",
-		"[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64", "": "", "@": "",
+		"192.0.2.1:80":           "192.0.2.1/32",
+		"[::ffff:192.0.2.1]:80":  "192.0.2.1/32",
+		"[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64",
+		"[fe80::1%eth0]:80":      "fe80::/64",
+		"":                       "",
+		"@":                      "",
 	} {
 		if got := ClientFrom(ContextForRequest(&http.Request{RemoteAddr: remote})).Address; got != want {
 			t.Errorf("%q is %q, want %q", remote, got, want)
@@ -109,7 +113,9 @@ func TestClientsGetEqualShares(t *testing.T) {
 // does not have to wait.
 func TestReserveGoesToNewClients(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s, g, greedy := NewSemaphore(env, 8).WithReserve(2), rt.NewGroup(env, ctx), Client{Address: "a"}
+		s := NewSemaphore(env, 8).WithReserve(2)
+		g := rt.NewGroup(env, ctx)
+		greedy := Client{Address: "a"}
 		for range 20 {
 			g.Go("greedy", func(ctx context.Context) error { return s.Acquire(ctx, greedy) })
 		}
@@ -129,7 +135,11 @@ func TestReserveGoesToNewClients(t *testing.T) {
 
 func TestLimiter(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		const rate, every, burst = 100, 10 * time.Millisecond, 50 * time.Millisecond
+		const (
+			rate  = 100
+			every = 10 * time.Millisecond
+			burst = 50 * time.Millisecond
+		)
 		l, rng := NewLimiter(env, rate, burst), env.Rand("test")
 		tokens, last := burst, env.Now()
 		for i := range 2 * sweepThresholdMin {
@@ -168,7 +178,9 @@ func TestRequestsAreDelayed(t *testing.T) {
 		{name: "half of the queue", rate: 200, addresses: 1, sent: 2000, allowed: 1000 + delayedRequestsMax/2},
 	} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
-			r, began, allowed := NewClientRateLimiter(env, tt.rate, 0), env.Now(), 0
+			r := NewClientRateLimiter(env, tt.rate, 0)
+			began := env.Now()
+			allowed := 0
 			g := rt.NewGroup(env, ctx)
 			for i := range tt.sent {
 				g.Go("request", func(ctx context.Context) error {

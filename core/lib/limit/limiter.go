@@ -26,8 +26,14 @@ const sweepThresholdMin = 1024
 // NewLimiter returns a limiter that allows rate units per second for each name, with bursts of up to burst's
 // worth of units.
 func NewLimiter(env rt.Env, rate int64, burst time.Duration) *Limiter {
-	return &Limiter{env: env, lock: env.NewLock(), rate: rate, burst: burst, fullAt: map[string]time.Duration{},
-		sweepThreshold: sweepThresholdMin}
+	return &Limiter{
+		env:            env,
+		lock:           env.NewLock(),
+		rate:           rate,
+		burst:          burst,
+		fullAt:         map[string]time.Duration{},
+		sweepThreshold: sweepThresholdMin,
+	}
 }
 
 // Reserve takes n units, at most a few million, and returns how long the caller must wait before using them.

@@ -98,7 +98,10 @@ func (s *saturationSampler) addBacklog(now time.Duration, check int, sent int64)
 	case s.streak >= 2:
 		s.rate = averageRate(s.rate, bytesPerSecond(sent-s.sent, now-s.at))
 	}
-	s.check, s.at, s.sent, s.streak = check, now, sent, s.streak+1
+	s.check = check
+	s.at = now
+	s.sent = sent
+	s.streak = s.streak + 1
 }
 
 func bytesPerSecond(bytes int64, elapsed time.Duration) int64 {

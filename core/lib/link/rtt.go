@@ -27,7 +27,9 @@ func (r *RTT) addSample(sample time.Duration) {
 		return
 	}
 	if r.samples == rttWindow {
-		r.Least, r.windowMin, r.samples = r.windowMin, sample, 0
+		r.Least = r.windowMin
+		r.windowMin = sample
+		r.samples = 0
 	}
 	r.windowMin = min(r.windowMin, sample)
 	r.Least = min(r.Least, sample)

@@ -91,16 +91,26 @@ func TestVerifyAcceptsOnlyCurrentTokensOfTheProviderForTheAudience(t *testing.T)
 			{name: "early", token: f.sign("nbf", now+70), want: ErrInvalidToken},
 			{name: "start is not a number", token: f.sign("nbf", "soon"), want: ErrInvalidToken},
 			{name: "too large", token: f.sign("pad", strings.Repeat("a", TokenMax)), want: ErrInvalidToken},
-			{name: "changed payload",
+			{
+				name:  "changed payload",
 				token: parts[0] + "." + strings.Split(f.sign("sub", "other"), ".")[1] + "." + parts[2],
-				want:  ErrInvalidToken},
+				want:  ErrInvalidToken,
+			},
 			{name: "algorithm none", token: "eyJhbGciOiJub25lIn0." + parts[1] + ".", want: ErrInvalidToken},
-			{name: "HS256",
+			{
+				name: "HS256",
 				token: resign(t, valid, jose.SigningKey{Algorithm: jose.HS256, Key: []byte(f.provider.JWKS())},
-					&jose.SignerOptions{}), want: ErrInvalidToken},
-			{name: "key in the header", token: resign(t, valid, jose.SigningKey{Algorithm: jose.EdDSA,
-				Key: ed25519.NewKeyFromSeed(make([]byte, 32))}, &jose.SignerOptions{EmbedJWK: true}),
-				want: ErrInvalidToken},
+					&jose.SignerOptions{}),
+				want: ErrInvalidToken,
+			},
+			{
+				name: "key in the header",
+				token: resign(t, valid, jose.SigningKey{
+					Algorithm: jose.EdDSA,
+					Key:       ed25519.NewKeyFromSeed(make([]byte, 32)),
+				}, &jose.SignerOptions{EmbedJWK: true}),
+				want: ErrInvalidToken,
+			},
 		} {
 			for _, p := range []Provider{{issuer, ""}, {issuer, f.provider.JWKS()}} {
 				if err := f.verify(p, c.token); !errors.Is(err, c.want) {
@@ -149,13 +159,21 @@ func TestKeyCache(t *testing.T) {
 			{name: "unknown key after a minute", wait: refetchDelay, generation: 1, requests: 2, want: nil},
 			{name: "withdrawn key", wait: 0, generation: 0, requests: 0, want: ErrInvalidToken},
 			{name: "refresh after an hour", wait: cacheLifetime, generation: 1, requests: 2, want: nil},
-			{name: "stale keys during an outage", wait: 23 * time.Hour, generation: 1, down: true, requests: 1,
-				want: nil},
+			{
+				name:       "stale keys during an outage",
+				wait:       23 * time.Hour,
+				generation: 1,
+				down:       true,
+				requests:   1,
+				want:       nil,
+			},
 			{name: "outage of a day", wait: time.Hour, generation: 1, down: true, requests: 1, want: ErrProvider},
 			{name: "recovery", wait: retryDelay, generation: 1, requests: 2, want: nil},
 		} {
 			f.env.Sleep(f.env.Background(), step.wait)
-			f.provider.KeyGeneration, f.provider.Down, f.provider.Requests = step.generation, step.down, 0
+			f.provider.KeyGeneration = step.generation
+			f.provider.Down = step.down
+			f.provider.Requests = 0
 			err := f.verify(Provider{Issuer: issuer}, f.sign("sub", "job"))
 			if !errors.Is(err, step.want) || f.provider.Requests != step.requests {
 				t.Errorf("%s: %v after %d requests, want %v after %d", step.name, err, f.provider.Requests, step.want,
@@ -187,8 +205,11 @@ func TestUnusableDiscovery(t *testing.T) {
 
 // The console sends the browser to the authorization endpoint, so it must be a web address with TLS.
 func TestSignInChecksTheAuthorizationEndpoint(t *testing.T) {
-	for endpoint, want := range map[string]error{"https://id.example/auth": nil,
-		"http://id.example/auth": ErrProvider, "ftp://localhost/auth": ErrProvider} {
+	for endpoint, want := range map[string]error{
+		"https://id.example/auth": nil,
+		"http://id.example/auth":  ErrProvider,
+		"ftp://localhost/auth":    ErrProvider,
+	} {
 		run(t, func(f *fixture) {
 			f.servers["id.example"] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Write([]byte(`{"issuer":"` + issuer + `","authorization_endpoint":"` + endpoint +
@@ -205,9 +226,15 @@ func TestSignInChecksTheAuthorizationEndpoint(t *testing.T) {
 
 func TestSignInIsBoundToItsVerifier(t *testing.T) {
 	run(t, func(f *fixture) {
-		ctx, mine, other := f.env.Background(), strings.Repeat("a", 43), strings.Repeat("b", 43)
-		app := Application{Provider: Provider{Issuer: issuer}, ClientID: "console", ClientSecret: "secret",
-			RedirectURL: "https://console.example/"}
+		ctx := f.env.Background()
+		mine := strings.Repeat("a", 43)
+		other := strings.Repeat("b", 43)
+		app := Application{
+			Provider:     Provider{Issuer: issuer},
+			ClientID:     "console",
+			ClientSecret: "secret",
+			RedirectURL:  "https://console.example/",
+		}
 		anna := map[string]any{"sub": "1", "preferred_username": "anna", "iss": "https://other.example"}
 		target, _, err := f.client.StartSignIn(ctx, app, mine)
 		if err != nil {

@@ -72,10 +72,16 @@ func (c *Client) StartSignIn(ctx context.Context, app Application, verifier stri
 		separator = "&"
 	}
 
-	return m.Authorization + separator + url.Values{"response_type": {"code"}, "client_id": {app.ClientID},
-		"redirect_uri": {app.RedirectURL}, "scope": {strings.Join(append([]string{"openid"}, scopes...), " ")},
-		"state": {state}, "nonce": {hashVerifier(labelNonce, verifier)},
-		"code_challenge": {hashVerifier("", verifier)}, "code_challenge_method": {"S256"}}.Encode(), state, nil
+	return m.Authorization + separator + url.Values{
+		"response_type":         {"code"},
+		"client_id":             {app.ClientID},
+		"redirect_uri":          {app.RedirectURL},
+		"scope":                 {strings.Join(append([]string{"openid"}, scopes...), " ")},
+		"state":                 {state},
+		"nonce":                 {hashVerifier(labelNonce, verifier)},
+		"code_challenge":        {hashVerifier("", verifier)},
+		"code_challenge_method": {"S256"},
+	}.Encode(), state, nil
 }
 
 // FinishSignIn redeems an authorization code, and returns the claims of the verified ID token. It adds those
@@ -126,8 +132,12 @@ func (c *Client) FinishSignIn(ctx context.Context, app Application, code, verifi
 // redeemCode exchanges an authorization code for tokens, and authenticates by client_secret_basic.
 func (c *Client) redeemCode(ctx context.Context, endpoint string, app Application, code, verifier string) (
 	idToken, accessToken string, err error) {
-	form := url.Values{"grant_type": {"authorization_code"}, "code": {code}, "code_verifier": {verifier},
-		"redirect_uri": {app.RedirectURL}}
+	form := url.Values{
+		"grant_type":    {"authorization_code"},
+		"code":          {code},
+		"code_verifier": {verifier},
+		"redirect_uri":  {app.RedirectURL},
+	}
 	authorization := "Basic " + base64.StdEncoding.EncodeToString(
 		[]byte(url.QueryEscape(app.ClientID)+":"+url.QueryEscape(app.ClientSecret)))
 	if app.ClientSecret == "" { // a public client

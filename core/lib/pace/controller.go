@@ -108,9 +108,14 @@ func (c *Controller) Resume(now time.Duration) {
 	}
 	if c.engaged && now-c.updatedAt > contestedTime {
 		c.steady, c.share = c.capacity*9/10, 0
-		c.rate, c.trialEnd, c.drainEnd, c.contestedFor = c.steady, min(c.trialEnd, c.updatedAt), now, 0
+		c.rate = c.steady
+		c.trialEnd = min(c.trialEnd, c.updatedAt)
+		c.drainEnd = now
+		c.contestedFor = 0
 	}
-	c.updatedAt, c.queuedFor, c.emptyFor = now, 0, 0
+	c.updatedAt = now
+	c.queuedFor = 0
+	c.emptyFor = 0
 	c.flat, c.saturated = plateau{since: now}, plateau{since: now}
 }
 
@@ -154,7 +159,10 @@ func (c *Controller) detectQueue(s Sample, elapsed time.Duration) {
 		return
 	}
 	c.engaged, c.capacity = true, max(s.Delivered, 2*rateMin)
-	c.rate, c.steady, c.smoothed, c.capacityAtQueue = c.capacity, c.capacity, c.capacity, c.capacity
+	c.rate = c.capacity
+	c.steady = c.capacity
+	c.smoothed = c.capacity
+	c.capacityAtQueue = c.capacity
 	c.confirmedAt, c.drainEnd = s.Now, s.Now
 }
 
@@ -198,7 +206,9 @@ func (c *Controller) target(s Sample) time.Duration {
 // percent adds 10 ms of delay per second on any link, so relative changes need no tuning to the link's speed.
 func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	if c.rate == 0 { // a trial has ended
-		c.steady, c.share, c.verified = max(c.smoothed, rateMin), c.smoothed*8/10, true
+		c.steady = max(c.smoothed, rateMin)
+		c.share = c.smoothed * 8 / 10
+		c.verified = true
 	}
 	target := c.target(s)
 	c.trackCapacity(s, target, elapsed)
@@ -235,7 +245,9 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	switch {
 	case c.contestedFor >= contestedTime && (s.Foreground || !c.verified) &&
 		(c.trialEnd == 0 || s.Now > c.trialEnd+trialInterval):
-		c.rate, c.trialEnd, c.contestedFor = 0, s.Now+trialTime, 0
+		c.rate = 0
+		c.trialEnd = s.Now + trialTime
+		c.contestedFor = 0
 	case s.Now < c.drainEnd:
 		c.rate = max(c.rate/4, rateMin)
 	case s.Now > c.drainEnd+drainInterval && s.Delay < 2*target:

@@ -17,8 +17,11 @@ func feedRandomSamples(seed uint64, delayMax time.Duration) (lowest int64) {
 	c.Resume(0)
 	for now := time.Duration(0); now < 5*time.Minute; {
 		s := pace.Sample{
-			Delay: time.Duration(r.Int64N(int64(delayMax))) >> r.IntN(8), RTT: time.Duration(r.IntN(300)) * ms,
-			Delivered: r.Int64N(1 << (rateBits - r.IntN(4))), Foreground: r.IntN(2) == 0, Limited: r.IntN(2) == 0,
+			Delay:      time.Duration(r.Int64N(int64(delayMax))) >> r.IntN(8),
+			RTT:        time.Duration(r.IntN(300)) * ms,
+			Delivered:  r.Int64N(1 << (rateBits - r.IntN(4))),
+			Foreground: r.IntN(2) == 0,
+			Limited:    r.IntN(2) == 0,
 			Backlogged: r.IntN(2) == 0,
 		}
 		for range r.IntN(200) {

@@ -21,7 +21,9 @@ type MinFilter struct {
 func (f *MinFilter) Add(now, delay time.Duration) time.Duration {
 	switch {
 	case f.windowEnd == 0:
-		f.current, f.previous, f.windowEnd = delay, delay, now+baseWindow
+		f.current = delay
+		f.previous = delay
+		f.windowEnd = now + baseWindow
 	case now >= f.windowEnd:
 		f.previous = f.current
 		f.current = delay

@@ -93,8 +93,10 @@ func (p RelyingParty) VerifyRegistration(r Registration) (Credential, error) {
 
 	var algorithms []protocol.CredentialParameter
 	for _, id := range Algorithms() {
-		algorithms = append(algorithms, protocol.CredentialParameter{Type: protocol.PublicKeyCredentialType,
-			Algorithm: webauthncose.COSEAlgorithmIdentifier(id)})
+		algorithms = append(algorithms, protocol.CredentialParameter{
+			Type:      protocol.PublicKeyCredentialType,
+			Algorithm: webauthncose.COSEAlgorithmIdentifier(id),
+		})
 	}
 	if _, err := data.Verify(base64.RawURLEncoding.EncodeToString(r.Challenge), p.ID, []string{p.Origin}, nil, nil,
 		protocol.TopOriginExplicitVerificationMode, allowCrossOrigin, requireVerification, requirePresence, nil,

@@ -107,7 +107,9 @@ func FuzzAssertion(f *testing.F) {
 	f.Add(signed.ClientData, signed.AuthenticatorData, signed.Signature)
 	f.Fuzz(func(t *testing.T, client, data, signature []byte) {
 		a := signed
-		a.ClientData, a.AuthenticatorData, a.Signature = client, data, signature
+		a.ClientData = client
+		a.AuthenticatorData = data
+		a.Signature = signature
 		if err := party.VerifyAssertion(credential, a); (err == nil) != reflect.DeepEqual(a, signed) {
 			t.Errorf("%+v: %v", a, err)
 		}

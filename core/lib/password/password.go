@@ -84,9 +84,15 @@ type Hasher struct {
 
 // NewHasher returns a Hasher that computes Argon2id with kdf.
 func NewHasher(env rt.Env, kdf KDF) *Hasher {
-	return &Hasher{env: env, kdf: kdf, attempts: newAttemptLimiter(env), running: limit.NewSemaphore(env, runningMax),
-		knownQueue: limit.NewSemaphore(env, queueMax), strangerQueue: limit.NewSemaphore(env, queueMax),
-		failures: &failureCounter{env: env, lock: env.NewLock()}}
+	return &Hasher{
+		env:           env,
+		kdf:           kdf,
+		attempts:      newAttemptLimiter(env),
+		running:       limit.NewSemaphore(env, runningMax),
+		knownQueue:    limit.NewSemaphore(env, queueMax),
+		strangerQueue: limit.NewSemaphore(env, queueMax),
+		failures:      &failureCounter{env: env, lock: env.NewLock()},
+	}
 }
 
 // Hash hashes a new password with a random salt. The caller must have authenticated the client.

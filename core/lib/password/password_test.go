@@ -29,7 +29,9 @@ type fixture struct {
 func withFixture(t *testing.T, test func(*fixture)) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
-	env, f, done := s.NewEnv(rt.NodeID{1}, "node"), &fixture{}, false
+	env := s.NewEnv(rt.NodeID{1}, "node")
+	f := &fixture{}
+	done := false
 	f.Hasher = NewHasher(env, func(password, salt []byte, _, memory uint32, _ uint8, _ uint32) []byte {
 		if memory != memoryKiB {
 			t.Errorf("a hash uses %d KiB", memory)
@@ -106,14 +108,23 @@ func TestGuessesAreLimited(t *testing.T) {
 		guess func(f *fixture, n string) error
 	}{
 		{name: "one address", want: 10, guess: func(f *fixture, n string) error { return f.try("a", "anna", n, "") }},
-		{name: "one /48", want: 10,
-			guess: func(f *fixture, n string) error { return f.try("2001:db8:1:"+n+"::/64", "anna", n, "") }},
+		{
+			name:  "one /48",
+			want:  10,
+			guess: func(f *fixture, n string) error { return f.try("2001:db8:1:"+n+"::/64", "anna", n, "") },
+		},
 		{name: "many accounts", want: 30, guess: func(f *fixture, n string) error { return f.try("a", n, n, "") }},
 		{name: "many addresses", want: 60, guess: func(f *fixture, n string) error { return f.try(n, "anna", n, "") }},
-		{name: "forged devices", want: 10,
-			guess: func(f *fixture, n string) error { return f.try("a", "anna", n, signDevice("", n)) }},
-		{name: "stolen device", want: 10,
-			guess: func(f *fixture, n string) error { return f.try(n, "anna", n, signDevice(f.hash, "x")) }},
+		{
+			name:  "forged devices",
+			want:  10,
+			guess: func(f *fixture, n string) error { return f.try("a", "anna", n, signDevice("", n)) },
+		},
+		{
+			name:  "stolen device",
+			want:  10,
+			guess: func(f *fixture, n string) error { return f.try(n, "anna", n, signDevice(f.hash, "x")) },
+		},
 	} {
 		withFixture(t, func(f *fixture) {
 			f.try("home", "anna", rightPassword, "")

@@ -78,8 +78,11 @@ func (c *conn) roundTrip(ctx context.Context, out outgoingCall) (st *stream, kin
 }
 
 func (c *conn) newStream() *stream {
-	return &stream{c: c, credit: sendCredit{available: int64(c.peerHello.window)},
-		recv: newRecvCredit(c.ep.cfg.windowFor(c.class))}
+	return &stream{
+		c:      c,
+		credit: sendCredit{available: int64(c.peerHello.window)},
+		recv:   newRecvCredit(c.ep.cfg.windowFor(c.class)),
+	}
 }
 
 // streamMax is the highest stream number. A connection that reaches it is replaced.
@@ -175,8 +178,10 @@ func (c *conn) cancelCall(st *stream) (kind error) {
 			c.dropQueuedFrames(st)
 		}
 	} else if c.closeErr == nil && st.recvErr == nil && !st.ended {
-		err = c.enqueueControlFrame(wireError{code: codeCanceled,
-			text: "cancelled by the caller"}.encodeResetFrame(st.id))
+		err = c.enqueueControlFrame(wireError{
+			code: codeCanceled,
+			text: "cancelled by the caller",
+		}.encodeResetFrame(st.id))
 	}
 
 	if c.closeErr == nil {

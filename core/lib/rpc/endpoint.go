@@ -44,9 +44,15 @@ func New(env rt.Env, tr Transport, cfg Config) *Endpoint {
 		rt.Break("%v", err)
 	}
 	ep := &Endpoint{
-		env: env, self: tr.Self(), tr: tr, cfg: cfg, handlers: map[string]*handler{},
-		lock: env.NewLock(), peers: map[rt.NodeID]*peer{},
-		bufs: bufferPool{env.NewPool()}, uplink: newUplink(env),
+		env:      env,
+		self:     tr.Self(),
+		tr:       tr,
+		cfg:      cfg,
+		handlers: map[string]*handler{},
+		lock:     env.NewLock(),
+		peers:    map[rt.NodeID]*peer{},
+		bufs:     bufferPool{env.NewPool()},
+		uplink:   newUplink(env),
 	}
 	ep.ctx, ep.cancel = env.WithCancel(env.Background())
 	ep.group = rt.NewGroup(env, ep.ctx)

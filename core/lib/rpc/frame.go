@@ -76,7 +76,9 @@ var errFrame = errors.New("malformed frame")
 func (h frameHeader) encodeInto(b []byte) {
 	_ = b[headerSize-1]
 	b[0], b[1] = byte(h.kind), h.flags
-	b[2], b[3], b[4] = byte(h.length>>16), byte(h.length>>8), byte(h.length)
+	b[2] = byte(h.length >> 16)
+	b[3] = byte(h.length >> 8)
+	b[4] = byte(h.length)
 	binary.BigEndian.PutUint32(b[5:], h.stream)
 }
 
@@ -189,8 +191,11 @@ func (e envelope) append(b []byte) []byte {
 }
 
 func parseEnvelope(b []byte) envelope {
-	return envelope{stamp: hlc.Stamp(binary.BigEndian.Uint64(b)), level: binary.BigEndian.Uint16(b[8:]),
-		layout: binary.BigEndian.Uint64(b[8:]) & layoutMask}
+	return envelope{
+		stamp:  hlc.Stamp(binary.BigEndian.Uint64(b)),
+		level:  binary.BigEndian.Uint16(b[8:]),
+		layout: binary.BigEndian.Uint64(b[8:]) & layoutMask,
+	}
 }
 
 // newFrame returns a buffer with a blank header and capacity for size bytes of payload.

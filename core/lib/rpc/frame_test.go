@@ -17,8 +17,15 @@ func samples() (names []string, frames [][]byte) {
 		names, frames = append(names, name), append(frames, frame)
 	}
 	now := envelope{stamp: 0x0102030405060708, level: 2, layout: 9}
-	add("hello-with-attachment", helloPayload{lowest: 1, highest: 3, feature: 7, window: 1 << 20, envelope: now,
-		parallel: true, attachment: "news"}.encodeFrame())
+	add("hello-with-attachment", helloPayload{
+		lowest:     1,
+		highest:    3,
+		feature:    7,
+		window:     1 << 20,
+		envelope:   now,
+		parallel:   true,
+		attachment: "news",
+	}.encodeFrame())
 	add("hello", helloPayload{lowest: 1, highest: 3, feature: 7, window: 1 << 20, envelope: now}.encodeFrame())
 	r := requestHead{method: []byte("table.read"), timeout: 1500 * time.Microsecond, envelope: now}
 	f, _ := encodeRequestFrame(5, flagEnd, r, []byte("question"))

@@ -63,7 +63,9 @@ func (c *conn) resetSilenceIfIdle() {
 // connection that has reached its idle timeout.
 func (c *conn) checkIdleLiveness(now time.Duration) error {
 	c.lock.Lock()
-	unanswered, pinged, used := c.pingToken != 0, now-c.pingAt, now-c.usedAt
+	unanswered := c.pingToken != 0
+	pinged := now - c.pingAt
+	used := now - c.usedAt
 	c.lock.Unlock()
 	silent := now - time.Duration(c.lastRead.Load())
 	switch {

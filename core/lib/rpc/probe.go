@@ -117,7 +117,9 @@ func (c *conn) onProbe(b []byte) error {
 	if err != nil {
 		return err
 	}
-	sentAt, now, traffic := words[0], c.env.Now(), &c.peer.traffic
+	sentAt := words[0]
+	now := c.env.Now()
+	traffic := &c.peer.traffic
 	c.peer.estimator.RecordPeerLimit(now, words[1])
 	traffic.probedAt.Store(int64(now))
 	c.lock.Lock()
@@ -135,7 +137,10 @@ func (c *conn) onReport(b []byte) error {
 	}
 
 	now := c.env.Now()
-	rtt, peerTime, delay, received := now-time.Duration(words[0]), words[1], time.Duration(words[2]), words[3]
+	rtt := now - time.Duration(words[0])
+	peerTime := words[1]
+	delay := time.Duration(words[2])
+	received := words[3]
 	if rtt < 0 {
 		return fmt.Errorf("%w: report of a probe that was never sent", errFrame)
 	}
@@ -212,7 +217,9 @@ func (p *prober) interval() time.Duration {
 // probeOnce passes the latest reports to the controller and sends a round of probes. It returns false if no
 // data is being sent.
 func (p *prober) probeOnce() bool {
-	ep, u, now := p.ep, p.ep.uplink, p.ep.env.Now()
+	ep := p.ep
+	u := p.ep.uplink
+	now := p.ep.env.Now()
 	p.external.Add(now, u.external.Load())
 	if u.foreground.Swap(false) {
 		p.foregroundAt = now

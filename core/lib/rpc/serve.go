@@ -37,8 +37,11 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 	}
 
 	st := &stream{
-		c: c, id: h.stream, server: true,
-		credit: sendCredit{available: int64(c.peerHello.window)}, recv: newRecvCredit(c.ep.cfg.windowFor(c.class)),
+		c:      c,
+		id:     h.stream,
+		server: true,
+		credit: sendCredit{available: int64(c.peerHello.window)},
+		recv:   newRecvCredit(c.ep.cfg.windowFor(c.class)),
 	}
 	complete, err := st.receiveHead(m.size, m.part, h.flags)
 	if err != nil {

@@ -43,8 +43,13 @@ type uplink struct {
 }
 
 func newUplink(env rt.Env) *uplink {
-	return &uplink{paced: pace.NewGate(env), upload: pace.NewGate(env), download: pace.NewGate(env),
-		wake: env.NewWaiter(), lock: env.NewLock()}
+	return &uplink{
+		paced:    pace.NewGate(env),
+		upload:   pace.NewGate(env),
+		download: pace.NewGate(env),
+		wake:     env.NewWaiter(),
+		lock:     env.NewLock(),
+	}
 }
 
 // sendLimit returns the lower of the uplink's capacity and the upload limit, or 0 if neither is known.

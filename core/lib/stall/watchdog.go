@@ -64,8 +64,13 @@ func NewWatchdog(env rt.Env, onChange func()) *Watchdog {
 	if onChange == nil {
 		onChange = func() {}
 	}
-	return &Watchdog{env: env, tasks: rt.NewGroup(env, env.Background()), onChange: onChange,
-		drained: env.NewWaiter(), lock: env.NewLock()}
+	return &Watchdog{
+		env:      env,
+		tasks:    rt.NewGroup(env, env.Background()),
+		onChange: onChange,
+		drained:  env.NewWaiter(),
+		lock:     env.NewLock(),
+	}
 }
 
 // Err returns ErrHung while the disk is hung, and otherwise nil.

@@ -203,7 +203,9 @@ func (r *Record) Finish() Stats {
 		var most time.Duration
 		for _, w := range r.replicas {
 			if w.total > most {
-				most, r.stats.Replica, r.stats.ReplicaWait = w.total, w.node, w.longest
+				most = w.total
+				r.stats.Replica = w.node
+				r.stats.ReplicaWait = w.longest
 			}
 		}
 	}

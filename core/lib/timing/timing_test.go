@@ -34,8 +34,12 @@ func TestOverlappingWaitsAreChargedOnce(t *testing.T) {
 	poll.End()
 	r.Begin(Commit) // still in progress at the end
 	c.now += 3
-	want := Stats{Total: 98, Stall: 16, StallPhase: Blocks,
-		Phases: [NumPhases]time.Duration{Other: 1, Blocks: 18, ClientBody: 12, Poll: 64, Commit: 3}}
+	want := Stats{
+		Total:      98,
+		Stall:      16,
+		StallPhase: Blocks,
+		Phases:     [NumPhases]time.Duration{Other: 1, Blocks: 18, ClientBody: 12, Poll: 64, Commit: 3},
+	}
 	if got := r.Finish(); got != want || got.LongestPhase() != Poll {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}

@@ -196,7 +196,9 @@ func (e Entry) directoryRecord(offset int64, checksum uint32) record {
 // appendSharedFields appends the fields that the local header and the central directory have in common. It also
 // returns the extra fields, which follow the name. zip64 is the ZIP64 extra field, or nil.
 func (e Entry) appendSharedFields(r record, checksum uint32, zip64 record) (_, extra record) {
-	version, size, flags := versionPlain, e.Size, flagUTF8
+	version := versionPlain
+	size := e.Size
+	flags := flagUTF8
 	if zip64 != nil {
 		version, size = versionZip64, overflow32
 	}
@@ -205,7 +207,11 @@ func (e Entry) appendSharedFields(r record, checksum uint32, zip64 record) (_, e
 	}
 
 	// The MS-DOS time has no zone and starts in 1980. Most readers prefer the Unix time in the extra field.
-	const year1980, hasModificationTime, methodStore = 315532800, "\x01", 0
+	const (
+		year1980            = 315532800
+		hasModificationTime = "\x01"
+		methodStore         = 0
+	)
 	seconds := min(max(e.Modified, 0), math.MaxUint32)
 	extra = zip64.u16(tagTimestamp).u16(5).text(hasModificationTime).u32(seconds)
 	t := time.Unix(max(seconds, year1980), 0).UTC()
@@ -223,7 +229,9 @@ func endRecords(count int, offset, length int64) (r record) {
 		r = r.text("PK\x06\x06").u64(restOfRecord).u16(madeByUnix).u16(versionZip64).u32(0).u32(0)
 		r = r.u64(int64(count)).u64(int64(count)).u64(length).u64(offset)
 		r = r.text("PK\x06\x07").u32(0).u64(offset + length).u32(disks)
-		count, offset, length = overflow16, overflow32, overflow32
+		count = overflow16
+		offset = overflow32
+		length = overflow32
 	}
 	return r.text("PK\x05\x06").u16(0).u16(0).u16(count).u16(count).u32(length).u32(offset).u16(0)
 }

@@ -79,8 +79,13 @@ type client struct {
 
 // connect returns a client of the server in a zone, which has its greeting.
 func (c *cluster) connect(ctx context.Context, zone int, secure bool) *client {
-	cl := &client{env: c.Env, readable: c.Env.NewWaiter(), settled: c.Env.NewWaiter(), secure: secure,
-		canTLS: !secure}
+	cl := &client{
+		env:      c.Env,
+		readable: c.Env.NewWaiter(),
+		settled:  c.Env.NewWaiter(),
+		secure:   secure,
+		canTLS:   !secure,
+	}
 	ctx, cl.stop = c.Env.WithCancel(ctx)
 	c.clients = append(c.clients, cl)
 	c.Env.Go("session", func() {
@@ -164,7 +169,9 @@ func (c *client) StartTLS(context.Context) error {
 	if !c.canTLS {
 		return errors.New("no certificate")
 	}
-	c.secure, c.canTLS, c.out = true, false, append(c.out, "(TLS begins)\r\n"...)
+	c.secure = true
+	c.canTLS = false
+	c.out = append(c.out, "(TLS begins)\r\n"...)
 	return nil
 }
 

@@ -29,7 +29,9 @@ func literal(text string) string { return fmt.Sprintf("{%d+}\r\n%s", len(text), 
 func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
-		a, messages, fetches := c.login(ctx, 0), "", ""
+		a := c.login(ctx, 0)
+		messages := ""
+		fetches := ""
 		for i := range 64 {
 			messages += " " + literal(fmt.Sprintf("Subject: s%d\r\n\r\nbody %d.\r\n", i+1, i+1))
 			fetches += fmt.Sprintf("UID FETCH %d BODY.PEEK[TEXT]\r\nt ", i+1)
@@ -51,8 +53,11 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 			{command: "SEARCH RETURN (COUNT) SUBJECT s64", want: "COUNT 16", most: 0},
 			{command: "FETCH 1:64 BODY.PEEK[]", want: "body 64.", most: 2},
 			{command: fetches + "CAPABILITY", want: "(UID 64 BODY[TEXT] {10}\r\nbody 64.", most: 2},
-			{command: `SEARCH 1:64 BODY "body 64."`, want: "SEARCH 64\r\n",
-				most: 7}, // builds the index, with a first key
+			{
+				command: `SEARCH 1:64 BODY "body 64."`,
+				want:    "SEARCH 64\r\n",
+				most:    7, // builds the index, with a first key
+			},
 			{command: `SEARCH 1:64 BODY "body 64."`, want: "SEARCH 64\r\n", most: 3},                 // uses it
 			{command: `STORE 1:* +FLAGS \Flagged`, want: `* 1024 FETCH (FLAGS (\Flagged))`, most: 2}, // and a first key
 			{command: "NOOP", want: "", most: 1},

@@ -26,8 +26,12 @@ type listCommand struct {
 func parseList(p *parser) commandFunc {
 	l := &listCommand{extended: p.hasPrefix(" (")}
 	p.readOptionsIfAny(func(name string) bool {
-		option := map[string]*bool{"SUBSCRIBED": &l.onlySubscribed, "SPECIAL-USE": &l.onlySpecial,
-			"RECURSIVEMATCH": &l.recursive, "REMOTE": new(bool)}[name]
+		option := map[string]*bool{
+			"SUBSCRIBED":     &l.onlySubscribed,
+			"SPECIAL-USE":    &l.onlySpecial,
+			"RECURSIVEMATCH": &l.recursive,
+			"REMOTE":         new(bool),
+		}[name]
 		return enableOption(option)
 	})
 
@@ -42,8 +46,11 @@ func parseList(p *parser) commandFunc {
 				l.status = p.expectSpace().readStatusItems()
 				return true
 			}
-			return enableOption(map[string]*bool{"SUBSCRIBED": &l.subscribed, "CHILDREN": &l.children,
-				"SPECIAL-USE": &l.special}[name])
+			return enableOption(map[string]*bool{
+				"SUBSCRIBED":  &l.subscribed,
+				"CHILDREN":    &l.children,
+				"SPECIAL-USE": &l.special,
+			}[name])
 		})
 	}
 

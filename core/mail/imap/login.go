@@ -112,7 +112,9 @@ func (s *session) logIn(address, password string) error {
 		account.Close()
 		return statusBye("LIMIT", "Too many connections for this user. Close one and try again.")
 	}
-	s.account, s.user, s.password = account, account.Address(), password
+	s.account = account
+	s.user = account.Address()
+	s.password = password
 	s.command.code = "CAPABILITY " + s.capabilityList()
 	return nil
 }

@@ -131,7 +131,9 @@ func (f *fetchCommand) loadWithReadAhead(s *session, index int) ([]messageConten
 		s.prefetched = list[:f.prefetchContent(s, list)]
 	}
 	c := s.prefetched[0]
-	c.index, s.prefetched[0], s.prefetched = index, messageContent{}, s.prefetched[1:]
+	c.index = index
+	s.prefetched[0] = messageContent{}
+	s.prefetched = s.prefetched[1:]
 	return []messageContent{c}, nil
 }
 

@@ -39,8 +39,13 @@ func parseSearch(p *parser) commandFunc {
 				c.partial = p.expectSpace().readPartialRange()
 				return true
 			}
-			return enableOption(map[string]*bool{"MIN": &c.min, "MAX": &c.max, "ALL": &c.all, "COUNT": &c.count,
-				"SAVE": &c.save}[name])
+			return enableOption(map[string]*bool{
+				"MIN":   &c.min,
+				"MAX":   &c.max,
+				"ALL":   &c.all,
+				"COUNT": &c.count,
+				"SAVE":  &c.save,
+			}[name])
 		})
 	}
 
@@ -304,8 +309,14 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 	case index != nil:
 		index.Add(s.box.messages.At(m.index), m.summary, text)
 	}
-	return c.key(&searchCandidate{box: s.box, index: m.index, hasHeader: true, header: text,
-		text: text, root: m.summary.Root}), nil
+	return c.key(&searchCandidate{
+		box:       s.box,
+		index:     m.index,
+		hasHeader: true,
+		header:    text,
+		text:      text,
+		root:      m.summary.Root,
+	}), nil
 }
 
 // messageNumber returns the UID of message i for a UID command, and its sequence number otherwise.
@@ -330,7 +341,9 @@ func sendMessageNumbers(s *session, name string, found []int, modSeq uint64) {
 }
 
 func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
-	out, uid, nonEmpty := &s.out, s.command.uid, len(found) > 0
+	out := &s.out
+	uid := s.command.uid
+	nonEmpty := len(found) > 0
 	out.writeText("* ESEARCH (TAG ", formatString(s.command.tag, false), ")")
 	if uid {
 		out.writeText(" UID")

@@ -67,8 +67,15 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 	}
 
 	v := box.View()
-	s.box = &selectedMailbox{Mailbox: box, id: info.ID, readOnly: readOnly,
-		view: v, messages: v.Messages, uidNext: v.UIDNext, modSeq: v.HighestModSeq}
+	s.box = &selectedMailbox{
+		Mailbox:  box,
+		id:       info.ID,
+		readOnly: readOnly,
+		view:     v,
+		messages: v.Messages,
+		uidNext:  v.UIDNext,
+		modSeq:   v.HighestModSeq,
+	}
 
 	s.sendMailboxFlags(v.Messages)
 	s.out.writeLine("* %d EXISTS", v.Messages.Len())
@@ -148,7 +155,9 @@ const (
 // parseUIDBatches parses the UIDBATCHES command, which divides the mailbox into UID ranges, starting from the
 // newest message.
 func parseUIDBatches(p *parser) commandFunc {
-	size, first, last := int64(p.expectSpace().readNonZero()), int64(1), int64(math.MaxUint32)
+	size := int64(p.expectSpace().readNonZero())
+	first := int64(1)
+	last := int64(math.MaxUint32)
 	if p.accept(" ") {
 		first = int64(p.readNonZero())
 		p.expect(":")

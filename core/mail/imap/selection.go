@@ -176,7 +176,10 @@ func (s *session) advanceView(v *mail.View, freezeSeqNums bool, handled func(fla
 	d := b.diffView(v, freezeSeqNums)
 	s.sendExpunges(d.expunged)
 	known, oldKeywords := b.messages, b.view.Keywords
-	b.view, b.messages, b.withheld, b.uidNext = v, d.messages, d.withheld, max(b.uidNext, v.UIDNext)
+	b.view = v
+	b.messages = d.messages
+	b.withheld = d.withheld
+	b.uidNext = max(b.uidNext, v.UIDNext)
 	if !b.withheld {
 		b.modSeq = v.HighestModSeq
 	}

@@ -79,9 +79,14 @@ func New(env rt.Env, store *mail.Store, o Options) *Server {
 	}
 	memory := max(memoryMin, 4*store.MessageMax())
 	return &Server{
-		env: env, options: o, messageMax: store.MessageMax(),
-		transferMemory: limit.NewSemaphore(env, memory), searchMemory: rt.NewSemaphore(env, memory),
-		buffers: env.NewPool(), lock: env.NewLock(), users: map[string]*userState{},
+		env:            env,
+		options:        o,
+		messageMax:     store.MessageMax(),
+		transferMemory: limit.NewSemaphore(env, memory),
+		searchMemory:   rt.NewSemaphore(env, memory),
+		buffers:        env.NewPool(),
+		lock:           env.NewLock(),
+		users:          map[string]*userState{},
 	}
 }
 

@@ -44,7 +44,9 @@ type session struct {
 func newSession(ctx context.Context, server *Server, conn Conn) *session {
 	env := server.env
 	s := &session{
-		Server: server, ctx: ctx, conn: conn,
+		Server: server,
+		ctx:    ctx,
+		conn:   conn,
 		reader: deadlineReader{env: env, conn: conn, ctx: ctx, deadline: env.Now() + loginTimeout},
 		out:    responseWriter{env: env, conn: conn, ctx: ctx, pool: server.buffers},
 	}

@@ -118,7 +118,9 @@ func (p *parser) readPartialRange() (g partialRange) {
 		p.expect("-")
 	}
 	b := int64(p.readNonZero())
-	g.first, g.last, g.text = min(a, b), max(a, b), string(start[:len(start)-len(p.rest)])
+	g.first = min(a, b)
+	g.last = max(a, b)
+	g.text = string(start[:len(start)-len(p.rest)])
 	return g
 }
 

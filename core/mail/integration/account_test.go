@@ -40,8 +40,12 @@ func TestUserAndAliasLifecycle(t *testing.T) {
 		_, err = there.AddUser(s.ctx, "alice", "x", 0)
 		s.refused("no domain", err, mail.ErrInvalid)
 		check(here.AddAlias(s.ctx, world.MailAddress, "al@example.org"))
-		for address, want := range map[string]int{"Al@example.org": 250, "al+shop@example.org": 250,
-			"bob@example.org": 550, "": 550} {
+		for address, want := range map[string]int{
+			"Al@example.org":      250,
+			"al+shop@example.org": 250,
+			"bob@example.org":     550,
+			"":                    550,
+		} {
 			_, err := there.Recipient(s.ctx, address)
 			code, _ := mail.SMTPReply(err)
 			s.want(address, code, want)
@@ -99,8 +103,10 @@ func TestPasswordChangesAndRekey(t *testing.T) {
 func TestMissingDirectoryDefersDelivery(t *testing.T) {
 	play(t, func(s *scene) {
 		store := s.faulty(0, func(*http.Request) *http.Response {
-			return &http.Response{StatusCode: 404,
-				Body: io.NopCloser(strings.NewReader(`{"code":"NoSuchBucket"}`))}
+			return &http.Response{
+				StatusCode: 404,
+				Body:       io.NopCloser(strings.NewReader(`{"code":"NoSuchBucket"}`)),
+			}
 		})
 		code, _ := mail.SMTPReply(s.deliver(store, "x"))
 		s.want("the reply", code, 451)
@@ -232,7 +238,9 @@ func TestLimits(t *testing.T) {
 // that garbage collection then deletes its blobs and no others.
 func TestRestoreAndGarbageCollection(t *testing.T) {
 	play(t, func(s *scene) {
-		a, raw, began := s.login(0), s.bucket(), s.Env.Wall()
+		a := s.login(0)
+		raw := s.bucket()
+		began := s.Env.Wall()
 		s.add(a, mail.Inbox, "stays", "moves", "returns")
 		s.add(a, "Junk", "spam")
 		inbox := s.open(a, mail.Inbox)

@@ -136,7 +136,11 @@ func (s *scene) interruptible(step func()) *mail.Store {
 }
 
 // Steps of a backup: the first that concerns the mailboxes, and the last of the first two rounds.
-const firstMailboxStep, firstRoundEnd, secondRoundEnd = 5, 12, 20
+const (
+	firstMailboxStep = 5
+	firstRoundEnd    = 12
+	secondRoundEnd   = 20
+)
 
 // checkBackupAtEveryStep takes one backup for each step up to last, and calls disturb at that step. Every backup
 // must finish (liveness). After the loss of the account, every snapshot must restore the mail as it was before or
@@ -223,7 +227,9 @@ func TestBackupDuringCheckpoints(t *testing.T) {
 // TestBackupDuringPurge deletes and purges a mailbox that the backup has read, and that an earlier purge has marked.
 func TestBackupDuringPurge(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		archive, a, c := memoryArchive{}, s.login(0), s.MailConfig(s.Env, 0, s.Key)
+		archive := memoryArchive{}
+		a := s.login(0)
+		c := s.MailConfig(s.Env, 0, s.Key)
 		must(a.CreateMailbox(s.ctx, "Old", ""))
 		s.add(a, mail.Inbox, "kept")
 		s.add(a, "Old", "one")
@@ -326,7 +332,9 @@ func TestFailedBackupPrunesNothing(t *testing.T) {
 // every copy that it has of them.
 func TestBackupNamesDamagedMessages(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		archive, a, c := memoryArchive{}, s.login(0), s.MailConfig(s.Env, 0, s.Key)
+		archive := memoryArchive{}
+		a := s.login(0)
+		c := s.MailConfig(s.Env, 0, s.Key)
 		s.add(a, mail.Inbox, "archived")
 		bucket := onlyResult(s.newServer().BackUp(s.ctx, archive, 1)).Bucket
 		for _, text := range []string{"no object", "no summary", "lost block", "whole"} {
@@ -339,8 +347,11 @@ func TestBackupNamesDamagedMessages(t *testing.T) {
 		objects, items := c.S3, c.K2V
 		objects.Name, items.Bucket = bucket, bucket
 		deleteSummary := func(i int) {
-			must(items.DeleteBatch(s.ctx, []client.DeleteRange{{PK: "summary/" + blob(i)[30:], Start: blob(i),
-				SingleItem: true}}))
+			must(items.DeleteBatch(s.ctx, []client.DeleteRange{{
+				PK:         "summary/" + blob(i)[30:],
+				Start:      blob(i),
+				SingleItem: true,
+			}}))
 		}
 		check(errors.Join(objects.Delete(s.ctx, "raw/"+blob(0), ""), objects.Delete(s.ctx, "raw/"+blob(1), "")))
 		deleteSummary(2)
@@ -352,8 +363,10 @@ func TestBackupNamesDamagedMessages(t *testing.T) {
 		c.ConfirmedDate = func() time.Time { return s.Env.Wall().Add(2 * time.Hour) }
 		c.S3.HTTP = doer(func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, blob(3)) {
-				return &http.Response{StatusCode: 500,
-					Body: io.NopCloser(strings.NewReader("<Error><Code>BlockLost</Code></Error>"))}, nil
+				return &http.Response{
+					StatusCode: 500,
+					Body:       io.NopCloser(strings.NewReader("<Error><Code>BlockLost</Code></Error>")),
+				}, nil
 			}
 			return objects.HTTP.Do(r)
 		})
@@ -401,7 +414,9 @@ func TestBackupNamesDamagedMessages(t *testing.T) {
 // again to a sender who has had the reply.
 func TestRestoreKeepsRulesAndVacation(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		archive, a, away := memoryArchive{}, s.login(0), mail.Vacation{Subject: "Away", Text: "Back soon"}
+		archive := memoryArchive{}
+		a := s.login(0)
+		away := mail.Vacation{Subject: "Away", Text: "Back soon"}
 		rule := mail.Rule{Field: "List-Id", Mailbox: must(a.CreateMailbox(s.ctx, "Lists", "")).ID}
 		check(errors.Join(a.AddRule(s.ctx, rule), a.SetVacation(s.ctx, away)))
 		replies := func(sender string) bool {
@@ -440,8 +455,11 @@ func TestOwnBucket(t *testing.T) {
 					}
 				}
 				a, err := inner.DoRaw(s.ctx, r.Method, r.URL.RequestURI(), h, must(io.ReadAll(r.Body)))
-				return &http.Response{StatusCode: a.Status, Header: a.Header,
-					Body: io.NopCloser(bytes.NewReader(a.Body))}, err
+				return &http.Response{
+					StatusCode: a.Status,
+					Header:     a.Header,
+					Body:       io.NopCloser(bytes.NewReader(a.Body)),
+				}, err
 			})
 			s.refused(ignored, mail.New(s.Env, lax).CheckConditionalWrites(s.ctx), mail.ErrNoConditionalWrites)
 		}

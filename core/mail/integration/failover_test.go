@@ -42,10 +42,16 @@ func forwardTo(to client.HTTPDoer, refuse func(*http.Request) bool) http.Handler
 func TestReplicationAndPromotion(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		c, a := s.MailConfig(s.Env, 1, s.Key), s.login(0)
-		source, replica, objects := c.K2V, c.K2V, c.S3
-		source.Bucket, replica.Bucket, objects.Name = must(s.Stores[0].Users(s.ctx))[0].Bucket, "replica", "replica"
+		source := c.K2V
+		replica := c.K2V
+		objects := c.S3
+		source.Bucket = must(s.Stores[0].Users(s.ctx))[0].Bucket
+		replica.Bucket = "replica"
+		objects.Name = "replica"
 		check(objects.CreateBucket(s.ctx))
-		down, stored, ahead := false, 0, false
+		down := false
+		stored := 0
+		ahead := false
 		s.Outside["s3.example.org"] = forwardTo(c.S3.HTTP, func(r *http.Request) bool {
 			if r.Method == "PUT" && strings.Contains(r.URL.Path, "/raw/") {
 				_ = s.Env.Sleep(r.Context(), 8*time.Second)
@@ -63,8 +69,13 @@ func TestReplicationAndPromotion(t *testing.T) {
 			b, err := m.Node.Buckets().ByName(m.Env.Background(), source.Bucket)
 			if err == nil {
 				err = m.Node.Replicator().SetDestination(m.Env.Background(), b, &bucket.ReplicationTarget{
-					Endpoint: "http://s3.example.org", K2VEndpoint: "http://k2v.example.org", Bucket: "replica",
-					Region: world.Region, Key: string(s.Key.ID), Secret: s.Key.Secret})
+					Endpoint:    "http://s3.example.org",
+					K2VEndpoint: "http://k2v.example.org",
+					Bucket:      "replica",
+					Region:      world.Region,
+					Key:         string(s.Key.ID),
+					Secret:      s.Key.Secret,
+				})
 			}
 			configured.Set(struct{}{}, err)
 		})

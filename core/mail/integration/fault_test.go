@@ -74,7 +74,9 @@ func TestLateMessageGetsNewUID(t *testing.T) {
 				}
 				resume()
 				delivered()
-				a, b, shown := s.login(0), s.login(2), ""
+				a := s.login(0)
+				b := s.login(2)
+				shown := ""
 				other := s.beside(0, func() error { shown = s.show(b, mail.Inbox); return nil })
 				s.want("after", strings.Count(s.show(a, mail.Inbox), "slow"), 1)
 				other()
@@ -259,8 +261,10 @@ func TestListingFallback(t *testing.T) {
 			if !r.URL.Query().Has("poll_range") {
 				return nil
 			}
-			return &http.Response{StatusCode: 400,
-				Body: io.NopCloser(bytes.NewBufferString(`{"code":"InvalidRequest"}`))}
+			return &http.Response{
+				StatusCode: 400,
+				Body:       io.NopCloser(bytes.NewBufferString(`{"code":"InvalidRequest"}`)),
+			}
 		})
 		a, b := must(store.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
 		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)

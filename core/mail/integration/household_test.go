@@ -71,7 +71,11 @@ func TestFiledMailCountsTowardsQuota(t *testing.T) {
 // retry for another user, and that neither kind of alias is a login name.
 func TestSharedAliasAndCatchAll(t *testing.T) {
 	play(t, func(s *scene) {
-		const alice, bob, family = world.MailAddress, "bob@example.org", "family@example.org"
+		const (
+			alice  = world.MailAddress
+			bob    = "bob@example.org"
+			family = "family@example.org"
+		)
 		here := s.Stores[0]
 		must(here.AddUser(s.ctx, bob, "bob's", 1))
 		check(errors.Join(here.AddAlias(s.ctx, alice, family), here.AddAlias(s.ctx, bob, family),
@@ -169,7 +173,11 @@ func TestUsersManagePasswords(t *testing.T) {
 // first, also if that fills the quota, and if the sender must retry an alias for another user.
 func TestOneCopyPerUser(t *testing.T) {
 	play(t, func(s *scene) {
-		const alice, bob, family = world.MailAddress, "bob@example.org", "family@example.org"
+		const (
+			alice  = world.MailAddress
+			bob    = "bob@example.org"
+			family = "family@example.org"
+		)
 		here := s.Stores[0]
 		must(here.AddUser(s.ctx, bob, "bob's", 20))
 		check(errors.Join(here.AddAlias(s.ctx, alice, family), here.AddAlias(s.ctx, bob, family)))

@@ -63,7 +63,9 @@ func (s *scene) loseNth(raw mail.Config, n int) string {
 func TestNoLossSpreads(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		for n := 0; ; n++ {
-			archive, running, raw := memoryArchive{}, s.loginAtNewServer(), s.bucket()
+			archive := memoryArchive{}
+			running := s.loginAtNewServer()
+			raw := s.bucket()
 			must(running.CreateMailbox(s.ctx, "Work", ""))
 			s.addAndCheckpoint(running, "Work", "one", "two")
 			s.sleep(3 * time.Second) // for the index
@@ -129,7 +131,9 @@ func TestRecoveryFromLostLog(t *testing.T) {
 // that a restore leaves no checkpoint behind that would look as if its pointer were lost.
 func TestDeliberateRemovalIsNoLoss(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		archive, a, raw := memoryArchive{}, s.loginAtNewServer(), s.bucket()
+		archive := memoryArchive{}
+		a := s.loginAtNewServer()
+		raw := s.bucket()
 		onlyResult(s.newServer().BackUp(s.ctx, archive, 1))
 		empty := maps.Clone(archive)
 		s.addAndCheckpoint(a, "Sent", "one")

@@ -67,7 +67,9 @@ func (s *scene) deleteInFullStore(padding []int64) {
 // expunges it before its own mailbox is scanned.
 func TestPurgeKeepsMessageThatChangesMailbox(t *testing.T) {
 	play(t, func(s *scene) {
-		a, visits, previous := s.login(1), 0, ""
+		a := s.login(1)
+		visits := 0
+		previous := ""
 		s.add(a, "Trash", "wanted")
 		trash, info, err := a.OpenMailbox(s.ctx, "Trash")
 		check(err)

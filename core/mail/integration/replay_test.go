@@ -228,8 +228,10 @@ func TestListingOvertakenByCheckpoints(t *testing.T) {
 		var beforePointerRead func()
 		store := s.faulty(0, func(r *http.Request) *http.Response {
 			if r.URL.Query().Has("poll_range") {
-				return &http.Response{StatusCode: 400,
-					Body: io.NopCloser(strings.NewReader(`{"code":"InvalidRequest"}`))}
+				return &http.Response{
+					StatusCode: 400,
+					Body:       io.NopCloser(strings.NewReader(`{"code":"InvalidRequest"}`)),
+				}
 			}
 			if f := beforePointerRead; f != nil && r.URL.Query().Has("search") {
 				body := must(io.ReadAll(r.Body))

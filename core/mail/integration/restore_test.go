@@ -33,7 +33,9 @@ func TestRestoreRightAfterRemoval(t *testing.T) {
 // TestRestoreOverObjectsWithoutSummaries restores into a bucket that has lost its K2V items, but not its objects.
 func TestRestoreOverObjectsWithoutSummaries(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		archive, a, raw := memoryArchive{}, s.loginAtNewServer(), s.bucket()
+		archive := memoryArchive{}
+		a := s.loginAtNewServer()
+		raw := s.bucket()
 		s.add(a, mail.Inbox, "saved")
 		inbox := s.open(a, mail.Inbox)
 		inbox.Close()

@@ -54,8 +54,11 @@ func TestRestoreAliases(t *testing.T) {
 			s.want("problems", r.Problems, []string{
 				"the alias given@x.org was not restored: it now belongs to other users",
 				"the alias user@x.org was not restored: it is now the address of a user"})
-			s.want("aliases", s.aliasesByUser(), map[string]string{"user@x.org": "",
-				alice: "*@x.org family@x.org given@x.org", bob: "*@x.org family@x.org left@x.org"})
+			s.want("aliases", s.aliasesByUser(), map[string]string{
+				"user@x.org": "",
+				alice:        "*@x.org family@x.org given@x.org",
+				bob:          "*@x.org family@x.org left@x.org",
+			})
 			if o.Address == "" {
 				s.want("notes", results[0].Notes,
 					[]string{"the alias left@x.org was not restored, because the account exists"})
@@ -74,7 +77,9 @@ func TestRestoreAttachedUser(t *testing.T) {
 		c.Bucket, c.S3.Name = "bobs", "bobs"
 		check(c.S3.CreateBucket(s.ctx))
 		must(mail.New(s.Env, c).InitAccount(s.ctx, bob, "secret"))
-		archive, store, o := memoryArchive{}, s.newServer(), mail.RestoreOptions{Address: bob}
+		archive := memoryArchive{}
+		store := s.newServer()
+		o := mail.RestoreOptions{Address: bob}
 		check(errors.Join(store.AttachUser(s.ctx, bob, "bobs"), store.AddAlias(s.ctx, bob, "b@x.org")))
 		must(store.BackUp(s.ctx, archive, 0))
 		check(must(store.Recipient(s.ctx, bob)).Deliver(s.ctx, []byte("later")))

@@ -17,8 +17,15 @@ import (
 // charsetAliases maps charset names that mailers use, and that the registries lack, to known names. Text that
 // claims to be ASCII often is not.
 var charsetAliases = map[string]string{
-	"cp874": "windows-874", "cp932": "shift_jis", "cp936": "gbk", "cp949": "euc-kr", "cp950": "big5",
-	"latin-1": "latin1", "unicode-1-1-utf-7": "utf-7", "us-ascii": "utf-8", "ascii": "utf-8",
+	"cp874":             "windows-874",
+	"cp932":             "shift_jis",
+	"cp936":             "gbk",
+	"cp949":             "euc-kr",
+	"cp950":             "big5",
+	"latin-1":           "latin1",
+	"unicode-1-1-utf-7": "utf-7",
+	"us-ascii":          "utf-8",
+	"ascii":             "utf-8",
 }
 
 // DecodeCharset converts text from the named charset to UTF-8. It reports false if the charset is unknown.

@@ -121,7 +121,9 @@ func decodeEncodedWords(value []byte) string {
 			pending = nil
 		}
 		i += w.size
-		pending, charset, plain = append(pending, w.text...), w.charset, i
+		pending = append(pending, w.text...)
+		charset = w.charset
+		plain = i
 	}
 }
 

@@ -117,17 +117,33 @@ func TestLimits(t *testing.T) {
 		parts   int
 		last    string // type
 	}{
-		"many parts": {message: mixed + strings.Repeat("--b\n\nx\n", 3000), parts: partsMax,
-			last: `"text" "plain"`},
-		"many messages": {message: mixed + strings.Repeat("--b\nContent-Type:message/rfc822\n\n\nx\n", 3000),
-			parts: partsMax, last: "octet"},
-		"deep messages": {message: strings.Repeat("Content-Type: message/rfc822\n\n", 100),
-			parts: depthMax + 1, last: "octet"},
+		"many parts": {
+			message: mixed + strings.Repeat("--b\n\nx\n", 3000),
+			parts:   partsMax,
+			last:    `"text" "plain"`,
+		},
+		"many messages": {
+			message: mixed + strings.Repeat("--b\nContent-Type:message/rfc822\n\n\nx\n", 3000),
+			parts:   partsMax,
+			last:    "octet",
+		},
+		"deep messages": {
+			message: strings.Repeat("Content-Type: message/rfc822\n\n", 100),
+			parts:   depthMax + 1,
+			last:    "octet",
+		},
 		"deep parts": {message: deep, parts: depthMax + 1, last: "octet"},
-		"long types": {message: mixed + strings.Repeat("--b\nContent-Type: a/b; c="+long[:100]+"\n\n"+long+"\n",
-			3000), parts: partsMax, last: "octet"},
-		"long fields": {message: mixed + strings.Repeat("--b\nContent-ID: "+long+"\nContent-Type: a/b\n\nx\n", 500),
-			parts: 501, last: `"a" "b"`},
+		"long types": {
+			message: mixed + strings.Repeat("--b\nContent-Type: a/b; c="+long[:100]+"\n\n"+long+"\n",
+				3000),
+			parts: partsMax,
+			last:  "octet",
+		},
+		"long fields": {
+			message: mixed + strings.Repeat("--b\nContent-ID: "+long+"\nContent-Type: a/b\n\nx\n", 500),
+			parts:   501,
+			last:    `"a" "b"`,
+		},
 		"many addresses": {message: "To: g:" + strings.Repeat("a,", 2*addressesMax), parts: 1, last: `"text" "plain"`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -173,7 +189,8 @@ func TestEnvelopeOfHugeHeader(t *testing.T) {
 func TestAppendFields(t *testing.T) {
 	const header = "To: a,\r\n b\r\nno colon\r\nTop: c\r\nto : d\r\n\r\nTo: body\r\n"
 	for not, want := range map[bool]string{
-		false: "To: a,\r\n b\r\nto : d\r\n\r\n", true: "no colon\r\nTop: c\r\n\r\n",
+		false: "To: a,\r\n b\r\nto : d\r\n\r\n",
+		true:  "no colon\r\nTop: c\r\n\r\n",
 	} {
 		if got := AppendMatchingFields(nil, []byte(header), []string{"TO", ""}, not); string(got) != want {
 			t.Errorf("not=%v: %q", not, got)
@@ -201,8 +218,13 @@ func TestFieldText(t *testing.T) {
 func TestSearch(t *testing.T) {
 	message := read(t, "testdata/nested.eml")
 	for needle, want := range map[string][2]bool{ // in BODY, in TEXT
-		"SCHÖNE": {true, true}, "scho\u0308ne": {true, true}, "привет": {true, true},
-		"subject: grüße €": {false, true}, "forwarded": {false, true}, "%PDF": {}, "preamble": {},
+		"SCHÖNE":           {true, true},
+		"scho\u0308ne":     {true, true},
+		"привет":           {true, true},
+		"subject: grüße €": {false, true},
+		"forwarded":        {false, true},
+		"%PDF":             {},
+		"preamble":         {},
 	} {
 		for i, headers := range []bool{false, true} {
 			found := false

@@ -69,8 +69,11 @@ func (p *parser) parsePart(start int, parent partContext) (*Part, delimiter) {
 		part.kind = kindOpaque
 	}
 	var next delimiter
-	inner := partContext{depth: parent.depth + 1, enclosed: part.kind == kindMessage,
-		digest: media.matchesType("multipart", "digest")}
+	inner := partContext{
+		depth:    parent.depth + 1,
+		enclosed: part.kind == kindMessage,
+		digest:   media.matchesType("multipart", "digest"),
+	}
 	if boundary, ok := media.params.get("boundary"); ok && part.kind == kindMultipart {
 		next = p.parseMultipart(part, boundary, inner)
 	} else if part.kind == kindMessage {

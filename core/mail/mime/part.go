@@ -65,8 +65,14 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 	parts := make([]Part, len(list))
 	var path []*Part // the previous part and its ancestors, root first
 	for i, s := range list {
-		parts[i] = Part{Header: s.Header, Body: s.Body, End: s.End,
-			kind: s.Kind, lines: s.Lines, fields: s.Fields}
+		parts[i] = Part{
+			Header: s.Header,
+			Body:   s.Body,
+			End:    s.End,
+			kind:   s.Kind,
+			lines:  s.Lines,
+			fields: s.Fields,
+		}
 		if s.Depth < min(i, 1) || s.Depth > min(len(path), depthMax) {
 			return fmt.Errorf("%w: MIME part %d has depth %d", codec.ErrMalformed, i, s.Depth)
 		}

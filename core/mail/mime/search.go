@@ -100,7 +100,9 @@ func SentDate(header []byte) (time.Time, bool) {
 		s.accept(',')
 	}
 
-	day, name, year := s.readNumber(), s.readWord(atomSpecials), s.readNumber()
+	day := s.readNumber()
+	name := s.readWord(atomSpecials)
+	year := s.readNumber()
 	month, err := time.Parse("Jan", name[:min(len(name), 3)])
 	var clock [3]int
 	for i, more := 0, true; more && i < len(clock); i, more = i+1, s.accept(':') || s.accept('.') {
@@ -134,7 +136,14 @@ func (s *scanner) readNumber() int {
 
 // zoneHours maps the time zone abbreviations of RFC 5322 to their UTC offsets in hours.
 var zoneHours = map[string]int{
-	"EDT": -4, "EST": -5, "CDT": -5, "CST": -6, "MDT": -6, "MST": -7, "PDT": -7, "PST": -8,
+	"EDT": -4,
+	"EST": -5,
+	"CDT": -5,
+	"CST": -6,
+	"MDT": -6,
+	"MST": -7,
+	"PDT": -7,
+	"PST": -8,
 }
 
 // zoneOffset returns the offset of a numeric or named time zone, in seconds east of UTC.

@@ -10,9 +10,11 @@ import (
 // benchRequest is a PUT as SDKs send it.
 func benchRequest(b *testing.B) *Request {
 	r := &Request{
-		Method: "PUT", Path: "/bucket/folder/some%20object-0123456789.bin",
-		Query: "partNumber=7&uploadId=abcdef012345",
-		Host:  "localhost:3900", ContentLength: 4096,
+		Method:        "PUT",
+		Path:          "/bucket/folder/some%20object-0123456789.bin",
+		Query:         "partNumber=7&uploadId=abcdef012345",
+		Host:          "localhost:3900",
+		ContentLength: 4096,
 		Header: map[string][]string{
 			"User-Agent":                   {"aws-sdk-go-v2/1.30.0 os/linux lang/go md/GOOS#linux"},
 			"Accept-Encoding":              {"identity"},

@@ -130,7 +130,9 @@ type BodyVerifier struct {
 func NewBodyVerifier(src io.Reader, p Payload, s BodySpec) *BodyVerifier {
 	b := &BodyVerifier{src: src, payload: p, spec: s}
 	b.hasher = NewHasher(HasherOptions{
-		SkipMD5: s.SkipMD5 && !s.HasMD5, SHA256: p.Mode == Hashed, Algorithm: s.Checksum.Algorithm,
+		SkipMD5:   s.SkipMD5 && !s.HasMD5,
+		SHA256:    p.Mode == Hashed,
+		Algorithm: s.Checksum.Algorithm,
 	})
 	if p.Mode.Chunked() {
 		var declared []string

@@ -28,7 +28,9 @@ func (c *signingKeyCache) get(id KeyID, secret Secret, day string) (signingKey, 
 // put caches a signing key. It copies the strings that alias the request's memory.
 func (c *signingKeyCache) put(id KeyID, secret Secret, day string, key signingKey) {
 	s := &c.slots[cacheSlot(id)]
-	s.id, s.secret, s.key = KeyID(strings.Clone(string(id))), secret, key
+	s.id = KeyID(strings.Clone(string(id)))
+	s.secret = secret
+	s.key = key
 	s.day = strings.Clone(day)
 }
 

@@ -125,8 +125,10 @@ func TestFoldedValues(t *testing.T) {
 
 func TestHeadersRemovedByServersAreSigned(t *testing.T) {
 	r := &Request{
-		Host: "h", ContentLength: 7, TransferEncoding: []string{"chunked"},
-		Header: map[string][]string{"X-Amz-Meta-A": {"1", " 2 "}, "Host": {"forged"}},
+		Host:             "h",
+		ContentLength:    7,
+		TransferEncoding: []string{"chunked"},
+		Header:           map[string][]string{"X-Amz-Meta-A": {"1", " 2 "}, "Host": {"forged"}},
 	}
 	got, err := appendCanonicalHeaders(nil, r, []string{"content-length", "expect", "host", "transfer-encoding",
 		"x-amz-meta-a"})

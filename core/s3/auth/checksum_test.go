@@ -54,7 +54,9 @@ func TestKnownChecksums(t *testing.T) {
 	}
 	// What boto3 1.45.5 sends for "x".
 	for a, want := range map[Algorithm]string{
-		MD5: "ndTkYSaMgDT1yFZOFVxnpg==", XXHash64: "XIDAloMEESM=", XXHash3: "6vBsZICyzRE=",
+		MD5:       "ndTkYSaMgDT1yFZOFVxnpg==",
+		XXHash64:  "XIDAloMEESM=",
+		XXHash3:   "6vBsZICyzRE=",
 		XXHash128: "XHQBwOwi7u7q8GxkgLLNEQ==",
 	} {
 		if got := sumOf(a, []byte("x")); got.String() != want {
@@ -196,7 +198,9 @@ func TestCombineLongRuns(t *testing.T) {
 func TestCombineRejectsInvalidInput(t *testing.T) {
 	crc, sha := sumOf(CRC32, nil), sumOf(SHA256, nil)
 	for name, pair := range map[string][2]Checksum{
-		"two kinds": {crc, sumOf(CRC32C, nil)}, "hashes": {sha, sha}, "nothing": {},
+		"two kinds": {crc, sumOf(CRC32C, nil)},
+		"hashes":    {sha, sha},
+		"nothing":   {},
 	} {
 		if _, err := CombineCRCs(pair[0], pair[1], 1); !errors.Is(err, ErrUnknownAlgorithm) {
 			t.Errorf("%s: %v", name, err)

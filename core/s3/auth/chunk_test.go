@@ -168,75 +168,184 @@ func TestBadChunks(t *testing.T) {
 	}{
 		{name: "data changed", mode: SignedChunks, spoil: replace("hello", "hallo"), kind: ErrChunkSignature},
 		{name: "chunks swapped", mode: SignedChunks, spoil: func(c *chunked) { swap(c) }, kind: ErrChunkSignature},
-		{name: "last chunk's signature", mode: SignedChunks, spoil: func(c *chunked) {
-			i := bytes.LastIndex(c.wire, []byte("chunk-signature="))
-			copy(c.wire[i+16:], "00000000")
-		}, kind: ErrChunkSignature},
-		{name: "signature missing", mode: SignedChunks,
-			spoil: func(c *chunked) { replace(";"+signature(c), "")(c) }, kind: ErrMalformedChunk},
-		{name: "signature short", mode: SignedChunks,
-			spoil: func(c *chunked) { s := signature(c); replace(s, s[:70])(c) }, kind: ErrMalformedChunk},
-		{name: "other extension", mode: SignedChunks, spoil: replace(";chunk-signature=", ";chunk-checksum=x"),
-			kind: ErrMalformedChunk},
-		{name: "signature not asked for", mode: UnsignedTrailer, spoil: replace("7\r\n",
-			"7;chunk-signature="+emptySHA256+"\r\n"),
-			kind: ErrMalformedChunk},
+		{
+			name: "last chunk's signature",
+			mode: SignedChunks,
+			spoil: func(c *chunked) {
+				i := bytes.LastIndex(c.wire, []byte("chunk-signature="))
+				copy(c.wire[i+16:], "00000000")
+			},
+			kind: ErrChunkSignature,
+		},
+		{
+			name:  "signature missing",
+			mode:  SignedChunks,
+			spoil: func(c *chunked) { replace(";"+signature(c), "")(c) },
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "signature short",
+			mode:  SignedChunks,
+			spoil: func(c *chunked) { s := signature(c); replace(s, s[:70])(c) },
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "other extension",
+			mode:  SignedChunks,
+			spoil: replace(";chunk-signature=", ";chunk-checksum=x"),
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name: "signature not asked for",
+			mode: UnsignedTrailer,
+			spoil: replace("7\r\n",
+				"7;chunk-signature="+emptySHA256+"\r\n"),
+			kind: ErrMalformedChunk,
+		},
 		{name: "extension", mode: UnsignedTrailer, spoil: replace("7\r\n", "7;a=b\r\n"), kind: ErrMalformedChunk},
 		{name: "no digits", mode: UnsignedTrailer, spoil: replace("7\r\n", "\r\n"), kind: ErrMalformedChunk},
 		{name: "bad digit", mode: UnsignedTrailer, spoil: replace("7\r\n", "g\r\n"), kind: ErrMalformedChunk},
 		{name: "sign", mode: UnsignedTrailer, spoil: replace("7\r\n", "-7\r\n"), kind: ErrMalformedChunk},
 		{name: "blank", mode: UnsignedTrailer, spoil: replace("7\r\n", " 7\r\n"), kind: ErrMalformedChunk},
-		{name: "size overflow", mode: UnsignedTrailer, spoil: replace("7\r\n", "ffffffffffffffff\r\n"),
-			kind: ErrMalformedChunk},
-		{name: "many digits", mode: UnsignedTrailer, spoil: replace("7\r\n", "00000000000000007\r\n"),
-			kind: ErrMalformedChunk},
-		{name: "long line", mode: UnsignedTrailer, spoil: replace("7\r\n", strings.Repeat("0", 200)+"\r\n"),
-			kind: ErrMalformedChunk},
+		{
+			name:  "size overflow",
+			mode:  UnsignedTrailer,
+			spoil: replace("7\r\n", "ffffffffffffffff\r\n"),
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "many digits",
+			mode:  UnsignedTrailer,
+			spoil: replace("7\r\n", "00000000000000007\r\n"),
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "long line",
+			mode:  UnsignedTrailer,
+			spoil: replace("7\r\n", strings.Repeat("0", 200)+"\r\n"),
+			kind:  ErrMalformedChunk,
+		},
 		{name: "LF alone", mode: UnsignedTrailer, spoil: replace("7\r\n", "7\n"), kind: ErrMalformedChunk},
 		{name: "larger than announced", mode: UnsignedTrailer, spoil: replace("7\r\n", "d\r\n"), kind: ErrBodyTooLong},
-		{name: "huge chunk", mode: UnsignedTrailer, spoil: replace("7\r\n", "7fffffffffffffff\r\n"),
-			kind: ErrBodyTooLong},
-		{name: "data longer than the size", mode: UnsignedTrailer, spoil: replace("hello", "hellooo"),
-			kind: ErrMalformedChunk},
-		{name: "data shorter than the size", mode: UnsignedTrailer, spoil: replace("hello", "hel"),
-			kind: ErrMalformedChunk},
-		{name: "shorter than announced", mode: UnsignedTrailer, spoil: func(c *chunked) { c.decoded++ },
-			kind: ErrIncompleteBody},
-		{name: "shorter than announced, signed", mode: SignedChunks, spoil: func(c *chunked) { c.decoded++ },
-			kind: ErrIncompleteBody},
-		{name: "bytes behind", mode: SignedChunks, spoil: func(c *chunked) { c.wire = append(c.wire, 'x') },
-			kind: ErrMalformedChunk},
-		{name: "an empty line behind", mode: SignedChunks,
-			spoil: func(c *chunked) { c.wire = append(c.wire, "\r\n"...) }, kind: ErrMalformedChunk},
-		{name: "a line behind", mode: UnsignedTrailer,
-			spoil: func(c *chunked) { c.wire = append(c.wire, "abc"...) }, kind: ErrMalformedChunk},
-		{name: "trailer where none is", mode: SignedChunks, spoil: func(c *chunked) {
-			c.wire = append(c.wire[:len(c.wire)-2], "x-amz-checksum-crc32:AAAAAA==\r\n\r\n"...)
-		}, kind: ErrMalformedChunk},
-		{name: "trailer signature", mode: SignedChunksTrailer,
-			spoil: replace("x-amz-checksum-crc32:", "x-amz-checksum-crc32:A"), kind: ErrTrailerSignature},
-		{name: "trailer unsigned", mode: SignedChunksTrailer, spoil: func(c *chunked) {
-			i := bytes.Index(c.wire, []byte("x-amz-trailer-signature"))
-			c.wire = append(c.wire[:i], "\r\n\r\n"...)
-		}, kind: ErrTrailerSignature},
-		{name: "trailer signature malformed", mode: SignedChunksTrailer,
-			spoil: replace("trailer-signature:", "trailer-signature:x"), kind: ErrMalformedTrailer},
-		{name: "field behind the signature", mode: SignedChunksTrailer, spoil: func(c *chunked) {
-			c.wire = append(c.wire[:len(c.wire)-2], "a:b\r\n\r\n"...)
-		}, kind: ErrMalformedTrailer},
-		{name: "trailer without colon", mode: UnsignedTrailer, spoil: replace("crc32:", "crc32="),
-			kind: ErrMalformedTrailer},
+		{
+			name:  "huge chunk",
+			mode:  UnsignedTrailer,
+			spoil: replace("7\r\n", "7fffffffffffffff\r\n"),
+			kind:  ErrBodyTooLong,
+		},
+		{
+			name:  "data longer than the size",
+			mode:  UnsignedTrailer,
+			spoil: replace("hello", "hellooo"),
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "data shorter than the size",
+			mode:  UnsignedTrailer,
+			spoil: replace("hello", "hel"),
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "shorter than announced",
+			mode:  UnsignedTrailer,
+			spoil: func(c *chunked) { c.decoded++ },
+			kind:  ErrIncompleteBody,
+		},
+		{
+			name:  "shorter than announced, signed",
+			mode:  SignedChunks,
+			spoil: func(c *chunked) { c.decoded++ },
+			kind:  ErrIncompleteBody,
+		},
+		{
+			name:  "bytes behind",
+			mode:  SignedChunks,
+			spoil: func(c *chunked) { c.wire = append(c.wire, 'x') },
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "an empty line behind",
+			mode:  SignedChunks,
+			spoil: func(c *chunked) { c.wire = append(c.wire, "\r\n"...) },
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name:  "a line behind",
+			mode:  UnsignedTrailer,
+			spoil: func(c *chunked) { c.wire = append(c.wire, "abc"...) },
+			kind:  ErrMalformedChunk,
+		},
+		{
+			name: "trailer where none is",
+			mode: SignedChunks,
+			spoil: func(c *chunked) {
+				c.wire = append(c.wire[:len(c.wire)-2], "x-amz-checksum-crc32:AAAAAA==\r\n\r\n"...)
+			},
+			kind: ErrMalformedChunk,
+		},
+		{
+			name:  "trailer signature",
+			mode:  SignedChunksTrailer,
+			spoil: replace("x-amz-checksum-crc32:", "x-amz-checksum-crc32:A"),
+			kind:  ErrTrailerSignature,
+		},
+		{
+			name: "trailer unsigned",
+			mode: SignedChunksTrailer,
+			spoil: func(c *chunked) {
+				i := bytes.Index(c.wire, []byte("x-amz-trailer-signature"))
+				c.wire = append(c.wire[:i], "\r\n\r\n"...)
+			},
+			kind: ErrTrailerSignature,
+		},
+		{
+			name:  "trailer signature malformed",
+			mode:  SignedChunksTrailer,
+			spoil: replace("trailer-signature:", "trailer-signature:x"),
+			kind:  ErrMalformedTrailer,
+		},
+		{
+			name: "field behind the signature",
+			mode: SignedChunksTrailer,
+			spoil: func(c *chunked) {
+				c.wire = append(c.wire[:len(c.wire)-2], "a:b\r\n\r\n"...)
+			},
+			kind: ErrMalformedTrailer,
+		},
+		{
+			name:  "trailer without colon",
+			mode:  UnsignedTrailer,
+			spoil: replace("crc32:", "crc32="),
+			kind:  ErrMalformedTrailer,
+		},
 		{name: "other trailer", mode: UnsignedTrailer, spoil: replace("crc32:", "crc32c:"), kind: ErrMalformedTrailer},
-		{name: "trailer missing", mode: UnsignedTrailer, spoil: func(c *chunked) {
-			i := bytes.Index(c.wire, []byte("x-amz-checksum"))
-			c.wire = append(c.wire[:i], "\r\n"...)
-		}, kind: ErrMalformedTrailer},
-		{name: "trailer field too many", mode: UnsignedTrailer,
-			spoil: replace("x-amz-checksum", "a:b\r\nx-amz-checksum"), kind: ErrMalformedTrailer},
-		{name: "many fields", mode: UnsignedTrailer,
-			spoil: replace("x-amz-checksum", strings.Repeat("a:b\r\n", 9)+"x-amz-checksum"), kind: ErrMalformedTrailer},
-		{name: "long field", mode: UnsignedTrailer, spoil: replace("x-amz-checksum", strings.Repeat("a", 600)),
-			kind: ErrMalformedTrailer},
+		{
+			name: "trailer missing",
+			mode: UnsignedTrailer,
+			spoil: func(c *chunked) {
+				i := bytes.Index(c.wire, []byte("x-amz-checksum"))
+				c.wire = append(c.wire[:i], "\r\n"...)
+			},
+			kind: ErrMalformedTrailer,
+		},
+		{
+			name:  "trailer field too many",
+			mode:  UnsignedTrailer,
+			spoil: replace("x-amz-checksum", "a:b\r\nx-amz-checksum"),
+			kind:  ErrMalformedTrailer,
+		},
+		{
+			name:  "many fields",
+			mode:  UnsignedTrailer,
+			spoil: replace("x-amz-checksum", strings.Repeat("a:b\r\n", 9)+"x-amz-checksum"),
+			kind:  ErrMalformedTrailer,
+		},
+		{
+			name:  "long field",
+			mode:  UnsignedTrailer,
+			spoil: replace("x-amz-checksum", strings.Repeat("a", 600)),
+			kind:  ErrMalformedTrailer,
+		},
 		{name: "trailer value", mode: UnsignedTrailer, spoil: replace("==\r\n", "=\r\n"), kind: ErrMalformedChecksum},
 		{name: "trailer mismatch", mode: UnsignedTrailer, spoil: replace("hello", "hallo"), kind: ErrChecksumMismatch},
 	}

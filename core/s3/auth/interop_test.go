@@ -21,7 +21,11 @@ import (
 // fromHTTP is what the API layer does with a request: the path as it goes over the wire.
 func fromHTTP(r *http.Request) *Request {
 	return &Request{
-		Method: r.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery, Host: r.Host, Header: r.Header,
+		Method:        r.Method,
+		Path:          r.URL.EscapedPath(),
+		Query:         r.URL.RawQuery,
+		Host:          r.Host,
+		Header:        r.Header,
 		ContentLength: r.ContentLength,
 	}
 }
@@ -95,7 +99,10 @@ func TestMinioAcceptsOurSignature(t *testing.T) {
 	theirs := signer.SignV4(*req, string(docKey), string(docSecret), "", "us-east-1")
 	at, _ := parseAmzDate(theirs.Header.Get("X-Amz-Date"))
 	ours := &Request{
-		Method: "GET", Path: "/b/a%20b", Query: "prefix=x", Host: "localhost:3900",
+		Method: "GET",
+		Path:   "/b/a%20b",
+		Query:  "prefix=x",
+		Host:   "localhost:3900",
 		Header: map[string][]string{},
 	}
 	c := docSigner().newClaim(at, modeNames[Unsigned])
@@ -160,7 +167,11 @@ func TestServerSideRequest(t *testing.T) {
 	// What net/http parses from the wire verifies: Host, Content-Length and Expect are taken out of the
 	// header there.
 	r := &Request{
-		Method: "PUT", Path: "/b/k%2Bx", Host: "localhost", ContentLength: 2, Header: map[string][]string{},
+		Method:        "PUT",
+		Path:          "/b/k%2Bx",
+		Host:          "localhost",
+		ContentLength: 2,
+		Header:        map[string][]string{},
 	}
 	c := docSigner().newClaim(docTime, emptySHA256)
 	r.Header["X-Amz-Date"] = []string{c.amzDate}

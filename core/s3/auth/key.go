@@ -73,8 +73,11 @@ type signatureChain struct {
 // newSignatureChain returns a chain seeded with the request's signature.
 func newSignatureChain(k *signingKey, amzDate string, s credentialScope, seed [32]byte) *signatureChain {
 	return &signatureChain{
-		h: hmac.New(sha256.New, k[:]), amzDate: amzDate, scope: string(s.append(nil)), prev: seed,
-		buf: make([]byte, 0, 320),
+		h:       hmac.New(sha256.New, k[:]),
+		amzDate: amzDate,
+		scope:   string(s.append(nil)),
+		prev:    seed,
+		buf:     make([]byte, 0, 320),
 	}
 }
 

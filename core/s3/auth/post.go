@@ -106,8 +106,13 @@ func (v *Verifier) verifyForm(f Form, lookup SecretLookup) (Verified, string, er
 		e.Mechanism, e.StringToSign = ByForm, document
 		return Verified{}, "", e
 	}
-	return Verified{Mechanism: ByForm, Key: c.key, Secret: secret, At: c.signedAt,
-			PresignedSignature: string(c.signature[:])},
+	return Verified{
+			Mechanism:          ByForm,
+			Key:                c.key,
+			Secret:             secret,
+			At:                 c.signedAt,
+			PresignedSignature: string(c.signature[:]),
+		},
 		document, nil
 }
 

@@ -121,8 +121,11 @@ func (s *Signer) SignPolicy(document string, now time.Time) Form {
 func (s *Signer) newClaim(now time.Time, payload string) authClaim {
 	stamp := now.UTC().Format(amzLayout)
 	return authClaim{
-		mechanism: ByHeader, key: s.Key, amzDate: stamp, payloadHash: payload,
-		scope: credentialScope{stamp[:len(dayLayout)], s.Region, s.Service},
+		mechanism:   ByHeader,
+		key:         s.Key,
+		amzDate:     stamp,
+		payloadHash: payload,
+		scope:       credentialScope{stamp[:len(dayLayout)], s.Region, s.Service},
 	}
 }
 

@@ -115,7 +115,10 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 		return Verified{}, err
 	}
 
-	verified.Mechanism, verified.Key, verified.At, verified.V2 = c.mechanism, c.key, c.signedAt, true
+	verified.Mechanism = c.mechanism
+	verified.Key = c.key
+	verified.At = c.signedAt
+	verified.V2 = true
 	if c.mechanism == ByQuery {
 		verified.PresignedSignature = string(c.signature[:])
 	}
@@ -377,7 +380,12 @@ func (v *Verifier) verifyFormV2(f Form, lookup SecretLookup) (Verified, string, 
 	}
 
 	secret, err := c.findSigningSecret([]byte(document), lookup)
-	form := Verified{Mechanism: ByForm, V2: true, Key: c.key, Secret: secret,
-		PresignedSignature: string(c.signature[:])}
+	form := Verified{
+		Mechanism:          ByForm,
+		V2:                 true,
+		Key:                c.key,
+		Secret:             secret,
+		PresignedSignature: string(c.signature[:]),
+	}
 	return form, document, err
 }

@@ -35,9 +35,13 @@ func signV2(text string) string {
 // linkV2 is the URL that signs a text for an hour.
 func linkV2(method, path, query, rest string) *Request {
 	end := strconv.FormatInt(v2Time.Add(time.Hour).Unix(), 10)
-	return &Request{Method: method, Path: path, Header: map[string][]string{},
+	return &Request{
+		Method: method,
+		Path:   path,
+		Header: map[string][]string{},
 		Query: query + "&AWSAccessKeyId=" + string(docKey) + "&Expires=" + end + "&Signature=" +
-			EscapeQuery(signV2(method+"\n\n\n"+end+"\n"+rest))}
+			EscapeQuery(signV2(method+"\n\n\n"+end+"\n"+rest)),
+	}
 }
 
 func TestDocumentedV2Examples(t *testing.T) {
@@ -47,23 +51,59 @@ func TestDocumentedV2Examples(t *testing.T) {
 		date string
 		sum  string
 	}{
-		{name: "get", r: Request{Method: "GET", HostBucket: "johnsmith", Path: "/photos/puppy.jpg"},
-			date: "Tue, 27 Mar 2007 19:36:42 +0000", sum: "bWq2s1WEIj+Ydj0vQ697zp+IXMU="},
-		{name: "put", r: Request{Method: "PUT", HostBucket: "johnsmith", Path: "/photos/puppy.jpg",
-			Header: map[string][]string{"Content-Type": {"image/jpeg"}}},
-			date: "Tue, 27 Mar 2007 21:15:45 +0000", sum: "MyyxeRY7whkBe+bq8fHCL/2kKUg="},
-		{name: "list", r: Request{Method: "GET", HostBucket: "johnsmith", Path: "/",
-			Query: "prefix=photos&max-keys=50&marker=puppy"},
-			date: "Tue, 27 Mar 2007 19:42:41 +0000", sum: "htDYFYduRNen8P9ZfE/s9SuKy0U="},
-		{name: "sub-resource", r: Request{Method: "GET", Path: "/johnsmith/", Query: "acl"},
-			date: "Tue, 27 Mar 2007 19:44:46 +0000", sum: "c2WLPFtWHVgbEmeEG93a4cG37dM="},
-		{name: "upload", r: Request{Method: "PUT", HostBucket: "static.johnsmith.net", Path: "/db-backup.dat.gz",
-			Header: map[string][]string{"X-Amz-Acl": {"public-read"},
-				"Content-Type": {"application/x-download"},
-				"Content-Md5":  {"4gJE4saaMU4BqNR0kLY+lw=="}, "X-Amz-Meta-Checksumalgorithm": {"crc32"},
-				"X-Amz-Meta-Reviewedby":   {"joe@johnsmith.net", "jane@johnsmith.net"},
-				"X-Amz-Meta-Filechecksum": {"0x02661779"}, "Content-Encoding": {"gzip"}}},
-			date: "Tue, 27 Mar 2007 21:06:08 +0000", sum: "ilyl83RwaSoYIEdixDQcA4OnAnc="},
+		{
+			name: "get",
+			r:    Request{Method: "GET", HostBucket: "johnsmith", Path: "/photos/puppy.jpg"},
+			date: "Tue, 27 Mar 2007 19:36:42 +0000",
+			sum:  "bWq2s1WEIj+Ydj0vQ697zp+IXMU=",
+		},
+		{
+			name: "put",
+			r: Request{
+				Method:     "PUT",
+				HostBucket: "johnsmith",
+				Path:       "/photos/puppy.jpg",
+				Header:     map[string][]string{"Content-Type": {"image/jpeg"}},
+			},
+			date: "Tue, 27 Mar 2007 21:15:45 +0000",
+			sum:  "MyyxeRY7whkBe+bq8fHCL/2kKUg=",
+		},
+		{
+			name: "list",
+			r: Request{
+				Method:     "GET",
+				HostBucket: "johnsmith",
+				Path:       "/",
+				Query:      "prefix=photos&max-keys=50&marker=puppy",
+			},
+			date: "Tue, 27 Mar 2007 19:42:41 +0000",
+			sum:  "htDYFYduRNen8P9ZfE/s9SuKy0U=",
+		},
+		{
+			name: "sub-resource",
+			r:    Request{Method: "GET", Path: "/johnsmith/", Query: "acl"},
+			date: "Tue, 27 Mar 2007 19:44:46 +0000",
+			sum:  "c2WLPFtWHVgbEmeEG93a4cG37dM=",
+		},
+		{
+			name: "upload",
+			r: Request{
+				Method:     "PUT",
+				HostBucket: "static.johnsmith.net",
+				Path:       "/db-backup.dat.gz",
+				Header: map[string][]string{
+					"X-Amz-Acl":                    {"public-read"},
+					"Content-Type":                 {"application/x-download"},
+					"Content-Md5":                  {"4gJE4saaMU4BqNR0kLY+lw=="},
+					"X-Amz-Meta-Checksumalgorithm": {"crc32"},
+					"X-Amz-Meta-Reviewedby":        {"joe@johnsmith.net", "jane@johnsmith.net"},
+					"X-Amz-Meta-Filechecksum":      {"0x02661779"},
+					"Content-Encoding":             {"gzip"},
+				},
+			},
+			date: "Tue, 27 Mar 2007 21:06:08 +0000",
+			sum:  "ilyl83RwaSoYIEdixDQcA4OnAnc=",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.r.Header == nil {
@@ -82,9 +122,13 @@ func TestDocumentedV2Examples(t *testing.T) {
 			}
 		})
 	}
-	link := &Request{Method: "GET", HostBucket: "johnsmith", Path: "/photos/puppy.jpg",
+	link := &Request{
+		Method:     "GET",
+		HostBucket: "johnsmith",
+		Path:       "/photos/puppy.jpg",
 		Query: "AWSAccessKeyId=" + string(docKey) +
-			"&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D&Expires=1175139620"}
+			"&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D&Expires=1175139620",
+	}
 	v, err := v2Verifier(SigV2Links).Verify(link, v2Time, docLookup)
 	if err != nil || v.Mechanism != ByQuery {
 		t.Errorf("%+v, %v", v, err)
@@ -125,51 +169,135 @@ func TestInvalidPresignedURLsV2(t *testing.T) {
 			"x-amz-meta-a:1\nx-amz-meta-b:2\n/b/k?versionId=1")
 	}
 	for _, c := range []badCase{
-		{name: "method", spoil: func(r *Request) { r.Method = "DELETE" }, kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
+		{
+			name:  "method",
+			spoil: func(r *Request) { r.Method = "DELETE" },
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 		{name: "key", spoil: func(r *Request) { r.Path = "/b/k2" }, kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "bucket", spoil: func(r *Request) { r.HostBucket = "c" }, kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "version", spoil: query("versionId=1", "versionId=2"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
+		{
+			name:  "bucket",
+			spoil: func(r *Request) { r.HostBucket = "c" },
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "version",
+			spoil: query("versionId=1", "versionId=2"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 		{name: "version dropped", spoil: query("versionId=1&", ""), kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "sub-resource", spoil: query("versionId", "acl&versionId"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "override", spoil: query("versionId", "response-content-type=text/html&versionId"),
-			kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "header", spoil: head("X-Amz-Copy-Source", "/b/other"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "header among the parameters", spoil: query("versionId", "x-amz-copy-source=%2Fb%2Fother&versionId"),
-			kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "content type", spoil: head("Content-Type", "text/html"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "digest", spoil: head("Content-Md5", "1B2M2Y8AsgTpgAmY7PhCfg=="), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "header that differs from its parameter", spoil: head("X-Amz-Meta-A", "2"),
-			kind: ErrMalformedURI, code: "InvalidURI"},
-		{name: "two headers in one value", spoil: query("-a=1&x-amz-meta-b=2", "-a=1%0Ax-amz-meta-b:2"),
-			kind: ErrMalformedURI, code: "InvalidURI"},
-		{name: "value in the name", spoil: query("x-amz-meta-a=1", "x-amz-meta-a:1="), kind: ErrMalformedURI,
-			code: "InvalidURI"},
-		{name: "unsigned operation", spoil: query("versionId", "attributes&versionId"),
-			kind: ErrUnsignedParameter, code: "AccessDenied"},
-		{name: "unsigned parameter", spoil: query("versionId", "max-parts=1&versionId"),
-			kind: ErrUnsignedParameter, code: "AccessDenied"},
-		{name: "later end", spoil: query("Expires=11750", "Expires=11751"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "no end", spoil: query("Expires=", "Y="), kind: ErrMalformedAuthorization,
-			code: "AuthorizationQueryParametersError"},
-		{name: "end twice", spoil: query("Expires=", "Expires=9999999999&Expires="),
-			kind: ErrMalformedAuthorization, code: "AuthorizationQueryParametersError"},
-		{name: "signature", spoil: query("Signature=", "Signature=x"), kind: ErrMalformedAuthorization,
-			code: "AuthorizationQueryParametersError"},
+		{
+			name:  "sub-resource",
+			spoil: query("versionId", "acl&versionId"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "override",
+			spoil: query("versionId", "response-content-type=text/html&versionId"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "header",
+			spoil: head("X-Amz-Copy-Source", "/b/other"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "header among the parameters",
+			spoil: query("versionId", "x-amz-copy-source=%2Fb%2Fother&versionId"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "content type",
+			spoil: head("Content-Type", "text/html"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "digest",
+			spoil: head("Content-Md5", "1B2M2Y8AsgTpgAmY7PhCfg=="),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "header that differs from its parameter",
+			spoil: head("X-Amz-Meta-A", "2"),
+			kind:  ErrMalformedURI,
+			code:  "InvalidURI",
+		},
+		{
+			name:  "two headers in one value",
+			spoil: query("-a=1&x-amz-meta-b=2", "-a=1%0Ax-amz-meta-b:2"),
+			kind:  ErrMalformedURI,
+			code:  "InvalidURI",
+		},
+		{
+			name:  "value in the name",
+			spoil: query("x-amz-meta-a=1", "x-amz-meta-a:1="),
+			kind:  ErrMalformedURI,
+			code:  "InvalidURI",
+		},
+		{
+			name:  "unsigned operation",
+			spoil: query("versionId", "attributes&versionId"),
+			kind:  ErrUnsignedParameter,
+			code:  "AccessDenied",
+		},
+		{
+			name:  "unsigned parameter",
+			spoil: query("versionId", "max-parts=1&versionId"),
+			kind:  ErrUnsignedParameter,
+			code:  "AccessDenied",
+		},
+		{
+			name:  "later end",
+			spoil: query("Expires=11750", "Expires=11751"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "no end",
+			spoil: query("Expires=", "Y="),
+			kind:  ErrMalformedAuthorization,
+			code:  "AuthorizationQueryParametersError",
+		},
+		{
+			name:  "end twice",
+			spoil: query("Expires=", "Expires=9999999999&Expires="),
+			kind:  ErrMalformedAuthorization,
+			code:  "AuthorizationQueryParametersError",
+		},
+		{
+			name:  "signature",
+			spoil: query("Signature=", "Signature=x"),
+			kind:  ErrMalformedAuthorization,
+			code:  "AuthorizationQueryParametersError",
+		},
 		{name: "unknown key", spoil: query("AKIA", "AKIB"), kind: ErrUnknownKey, code: "InvalidAccessKeyId"},
-		{name: "token", spoil: query("versionId", "x-amz-security-token=t&versionId"), kind: ErrSessionToken,
-			code: "InvalidToken"},
-		{name: "header as well", spoil: head("Authorization", "AWS "+string(docKey)+":x"),
-			kind: ErrTwoMechanisms, code: "InvalidArgument"},
-		{name: "signed chunks", spoil: head("X-Amz-Content-Sha256", modeNames[SignedChunks]),
-			kind: ErrMalformedContentSHA256, code: "InvalidArgument"},
+		{
+			name:  "token",
+			spoil: query("versionId", "x-amz-security-token=t&versionId"),
+			kind:  ErrSessionToken,
+			code:  "InvalidToken",
+		},
+		{
+			name:  "header as well",
+			spoil: head("Authorization", "AWS "+string(docKey)+":x"),
+			kind:  ErrTwoMechanisms,
+			code:  "InvalidArgument",
+		},
+		{
+			name:  "signed chunks",
+			spoil: head("X-Amz-Content-Sha256", modeNames[SignedChunks]),
+			kind:  ErrMalformedContentSHA256,
+			code:  "InvalidArgument",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := good()
@@ -202,8 +330,10 @@ func TestInvalidPresignedURLsV2(t *testing.T) {
 // TestPresignedURLLifetimeV2 checks that, as with Version 4, a presigned URL is valid for at most seven days.
 func TestPresignedURLLifetimeV2(t *testing.T) {
 	end := v2Time.Add(time.Hour) // of linkV2
-	for ahead, want := range map[time.Duration]error{ExpiresMax: nil,
-		ExpiresMax + time.Second: ErrMalformedAuthorization} {
+	for ahead, want := range map[time.Duration]error{
+		ExpiresMax:               nil,
+		ExpiresMax + time.Second: ErrMalformedAuthorization,
+	} {
 		_, err := v2Verifier(SigV2Links).Verify(linkV2("GET", "/b/k", "", "/b/k"), end.Add(-ahead), docLookup)
 		if !errors.Is(err, want) {
 			t.Errorf("%v before its end: %v, want %v", ahead, err, want)
@@ -227,8 +357,14 @@ func TestDatesV2(t *testing.T) {
 		if c.header == "X-Amz-Date" {
 			text = "GET\n\n\n\nx-amz-date:" + c.date + "\n/b/k"
 		}
-		r := &Request{Method: "GET", Path: "/b/k", Header: map[string][]string{c.header: {c.date},
-			"Authorization": {"AWS " + string(docKey) + ":" + signV2(text)}}}
+		r := &Request{
+			Method: "GET",
+			Path:   "/b/k",
+			Header: map[string][]string{
+				c.header:        {c.date},
+				"Authorization": {"AWS " + string(docKey) + ":" + signV2(text)},
+			},
+		}
 		if _, err := v2Verifier(SigV2All).Verify(r, v2Time, docLookup); !errors.Is(err, c.kind) {
 			t.Errorf("%s %q: %v", c.header, c.date, err)
 		}

@@ -49,35 +49,54 @@ func TestDocumentedHeaderExamples(t *testing.T) {
 		extra                                              map[string]string
 	}{
 		{
-			name: "GET object", method: "GET", path: "/test.txt", hash: empty,
+			name:      "GET object",
+			method:    "GET",
+			path:      "/test.txt",
+			hash:      empty,
 			signed:    "host;range;x-amz-content-sha256;x-amz-date",
 			signature: "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
 			extra:     map[string]string{"Range": "bytes=0-9"},
 		},
 		{
-			name: "PUT object", method: "PUT", path: "/test%24file.text",
+			name:      "PUT object",
+			method:    "PUT",
+			path:      "/test%24file.text",
 			hash:      "44ce7dd67c959e0d3524ffac1771dfbba87d2b6b4b4e99e42034a8b803f8b072",
 			signed:    "date;host;x-amz-content-sha256;x-amz-date;x-amz-storage-class",
 			signature: "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd",
 			extra: map[string]string{
-				"Date": "Fri, 24 May 2013 00:00:00 GMT", "X-Amz-Storage-Class": "REDUCED_REDUNDANCY",
+				"Date":                "Fri, 24 May 2013 00:00:00 GMT",
+				"X-Amz-Storage-Class": "REDUCED_REDUNDANCY",
 			},
 		},
 		{
-			name: "GET bucket lifecycle", method: "GET", path: "/", query: "lifecycle", hash: empty,
+			name:      "GET bucket lifecycle",
+			method:    "GET",
+			path:      "/",
+			query:     "lifecycle",
+			hash:      empty,
 			signed:    "host;x-amz-content-sha256;x-amz-date",
 			signature: "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543",
 		},
 		{
-			name: "list objects", method: "GET", path: "/", query: "max-keys=2&prefix=J", hash: empty,
+			name:      "list objects",
+			method:    "GET",
+			path:      "/",
+			query:     "max-keys=2&prefix=J",
+			hash:      empty,
 			signed:    "host;x-amz-content-sha256;x-amz-date",
 			signature: "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7",
 		},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			r := &Request{Method: c.method, Path: c.path, Query: c.query, Host: docHost,
-				Header: map[string][]string{}}
+			r := &Request{
+				Method: c.method,
+				Path:   c.path,
+				Query:  c.query,
+				Host:   docHost,
+				Header: map[string][]string{},
+			}
 			for name, value := range c.extra {
 				r.Header[name] = []string{value}
 			}
@@ -124,7 +143,10 @@ func TestDocumentedPresignedExample(t *testing.T) {
 // chunkedExample returns the request and the body of the chunked examples: 66560 letters in chunks of 64 KiB.
 func chunkedExample(mode PayloadMode, signed, seed string, chunks [3]string, tail string) (*Request, string) {
 	r := &Request{
-		Method: "PUT", Path: "/examplebucket/chunkObject.txt", Host: "s3.amazonaws.com", ContentLength: 66824,
+		Method:        "PUT",
+		Path:          "/examplebucket/chunkObject.txt",
+		Host:          "s3.amazonaws.com",
+		ContentLength: 66824,
 		Header: map[string][]string{
 			"X-Amz-Date":                   {docStamp},
 			"X-Amz-Storage-Class":          {"REDUCED_REDUNDANCY"},

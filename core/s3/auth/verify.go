@@ -98,7 +98,9 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 	}
 	if secret == "" {
 		e := verifyError(ErrSignature, "", explainMismatch(r, c.signedHeaders))
-		e.Mechanism, e.CanonicalRequest, e.StringToSign = c.mechanism, string(canonical), string(toSign)
+		e.Mechanism = c.mechanism
+		e.CanonicalRequest = string(canonical)
+		e.StringToSign = string(toSign)
 		return Verified{}, e
 	}
 
@@ -108,7 +110,11 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 	}
 
 	verified := Verified{
-		Mechanism: c.mechanism, Key: c.key, Secret: secret, Payload: payload, At: c.signedAt,
+		Mechanism: c.mechanism,
+		Key:       c.key,
+		Secret:    secret,
+		Payload:   payload,
+		At:        c.signedAt,
 	}
 	if c.mechanism == ByQuery {
 		verified.PresignedSignature = string(c.signature[:])

@@ -17,8 +17,12 @@ import (
 // signed returns a correctly signed request, which a bad-input case then changes.
 func signed(t testing.TB) *Request {
 	r := &Request{
-		Method: "PUT", Path: "/b/k", Query: "x=1", Host: docHost, ContentLength: 5,
-		Header: map[string][]string{"X-Amz-Meta-A": {"one"}, "Content-Type": {"text/plain"}},
+		Method:        "PUT",
+		Path:          "/b/k",
+		Query:         "x=1",
+		Host:          docHost,
+		ContentLength: 5,
+		Header:        map[string][]string{"X-Amz-Meta-A": {"one"}, "Content-Type": {"text/plain"}},
 	}
 	if _, err := docSigner().Sign(r, docTime, modeNames[Unsigned]); err != nil {
 		t.Fatal(err)
@@ -28,8 +32,13 @@ func signed(t testing.TB) *Request {
 
 // presigned is signed for the query form.
 func presigned(t testing.TB) *Request {
-	r := &Request{Method: "GET", Path: "/b/k", Query: "versionId=1", Host: docHost,
-		Header: map[string][]string{}}
+	r := &Request{
+		Method: "GET",
+		Path:   "/b/k",
+		Query:  "versionId=1",
+		Host:   docHost,
+		Header: map[string][]string{},
+	}
 	query, err := docSigner().Presign(r, docTime, time.Hour)
 	if err != nil {
 		t.Fatal(err)
@@ -75,84 +84,196 @@ type badCase struct {
 func TestBadHeaderForm(t *testing.T) {
 	const malformed = "AuthorizationHeaderMalformed"
 	testBad(t, signed, []badCase{
-		{name: "signature", spoil: edit("Signature=", "Signature=00"), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "signature digits", spoil: edit("Signature=", "Signature=zz"), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "no signature", spoil: edit(", Signature=", ", Signatur="), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "two credentials", spoil: edit("SignedHeaders",
-			"Credential=a/20130524/us-east-1/s3/aws4_request, SignedHeaders"),
-			kind: ErrMalformedAuthorization, code: malformed},
+		{
+			name:  "signature",
+			spoil: edit("Signature=", "Signature=00"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "signature digits",
+			spoil: edit("Signature=", "Signature=zz"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "no signature",
+			spoil: edit(", Signature=", ", Signatur="),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name: "two credentials",
+			spoil: edit("SignedHeaders",
+				"Credential=a/20130524/us-east-1/s3/aws4_request, SignedHeaders"),
+			kind: ErrMalformedAuthorization,
+			code: malformed,
+		},
 		{name: "no key", spoil: edit("AKIAIOSFODNN7EXAMPLE", ""), kind: ErrMalformedAuthorization, code: malformed},
-		{name: "short credential", spoil: edit("/s3/aws4_request", "/aws4_request"),
-			kind: ErrMalformedAuthorization, code: malformed},
-		{name: "no terminator", spoil: edit("aws4_request", "aws5_request"), kind: ErrMalformedAuthorization,
-			code: malformed},
+		{
+			name:  "short credential",
+			spoil: edit("/s3/aws4_request", "/aws4_request"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "no terminator",
+			spoil: edit("aws4_request", "aws5_request"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
 		{name: "region", spoil: edit("us-east-1", "eu-west-1"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "service", spoil: edit("/s3/", "/k2v/"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "scope day", spoil: edit("20130524", "20130525"), kind: ErrMalformedAuthorization, code: malformed},
-		{name: "scope day format", spoil: edit("20130524", "2013-524"), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "only scheme", spoil: head("Authorization", "AWS4-HMAC-SHA256"),
-			kind: ErrMalformedAuthorization, code: malformed},
+		{
+			name:  "scope day format",
+			spoil: edit("20130524", "2013-524"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "only scheme",
+			spoil: head("Authorization", "AWS4-HMAC-SHA256"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
 		{name: "upper case name", spoil: edit("host;", "Host;"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "name twice", spoil: edit("host;", "host;host;"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "empty name", spoil: edit("host;", "host;;"), kind: ErrMalformedAuthorization, code: malformed},
-		{name: "date twice", spoil: head("X-Amz-Date", docStamp, docStamp), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "huge header", spoil: edit("SignedHeaders=", "SignedHeaders="+strings.Repeat("a", 9000)),
-			kind: ErrTooLarge, code: "RequestHeaderSectionTooLarge"},
-		{name: "many names", spoil: edit("SignedHeaders=", "SignedHeaders="+strings.Repeat("a;", 300)),
-			kind: ErrTooLarge, code: "RequestHeaderSectionTooLarge"},
-		{name: "SigV2", spoil: head("Authorization", "AWS AKIA:frJIUN8DYpKDtOLCwo//yllqDzg="),
-			kind: ErrUnsupportedMechanism, code: "InvalidRequest"},
-		{name: "SigV4A", spoil: edit("AWS4-HMAC-SHA256", "AWS4-ECDSA-P256-SHA256"),
-			kind: ErrUnsupportedMechanism, code: "InvalidRequest"},
-		{name: "Bearer", spoil: head("Authorization", "Bearer x"), kind: ErrUnsupportedMechanism,
-			code: "InvalidRequest"},
+		{
+			name:  "date twice",
+			spoil: head("X-Amz-Date", docStamp, docStamp),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "huge header",
+			spoil: edit("SignedHeaders=", "SignedHeaders="+strings.Repeat("a", 9000)),
+			kind:  ErrTooLarge,
+			code:  "RequestHeaderSectionTooLarge",
+		},
+		{
+			name:  "many names",
+			spoil: edit("SignedHeaders=", "SignedHeaders="+strings.Repeat("a;", 300)),
+			kind:  ErrTooLarge,
+			code:  "RequestHeaderSectionTooLarge",
+		},
+		{
+			name:  "SigV2",
+			spoil: head("Authorization", "AWS AKIA:frJIUN8DYpKDtOLCwo//yllqDzg="),
+			kind:  ErrUnsupportedMechanism,
+			code:  "InvalidRequest",
+		},
+		{
+			name:  "SigV4A",
+			spoil: edit("AWS4-HMAC-SHA256", "AWS4-ECDSA-P256-SHA256"),
+			kind:  ErrUnsupportedMechanism,
+			code:  "InvalidRequest",
+		},
+		{
+			name:  "Bearer",
+			spoil: head("Authorization", "Bearer x"),
+			kind:  ErrUnsupportedMechanism,
+			code:  "InvalidRequest",
+		},
 		{name: "empty", spoil: head("Authorization", ""), kind: ErrUnsupportedMechanism, code: "InvalidRequest"},
 		{name: "two headers", spoil: head("Authorization", "a", "b"), kind: ErrTwoMechanisms, code: "InvalidArgument"},
-		{name: "query as well", spoil: query("x=1", "X-Amz-Signature=1"), kind: ErrTwoMechanisms,
-			code: "InvalidArgument"},
+		{
+			name:  "query as well",
+			spoil: query("x=1", "X-Amz-Signature=1"),
+			kind:  ErrTwoMechanisms,
+			code:  "InvalidArgument",
+		},
 		{name: "token", spoil: head("X-Amz-Security-Token", "t"), kind: ErrUnsignedHeader, code: "AccessDenied"},
 		{name: "unknown key", spoil: edit("AKIA", "AKIB"), kind: ErrUnknownKey, code: "InvalidAccessKeyId"},
-		{name: "no date", spoil: func(r *Request) { delete(r.Header, "X-Amz-Date") }, kind: ErrMissingDate,
-			code: "AccessDenied"},
+		{
+			name:  "no date",
+			spoil: func(r *Request) { delete(r.Header, "X-Amz-Date") },
+			kind:  ErrMissingDate,
+			code:  "AccessDenied",
+		},
 		{name: "bad date", spoil: head("X-Amz-Date", "20130524T000000"), kind: ErrMalformedDate, code: "AccessDenied"},
-		{name: "no such date", spoil: head("X-Amz-Date", "20130524T250000Z"), kind: ErrMalformedDate,
-			code: "AccessDenied"},
+		{
+			name:  "no such date",
+			spoil: head("X-Amz-Date", "20130524T250000Z"),
+			kind:  ErrMalformedDate,
+			code:  "AccessDenied",
+		},
 		{name: "skew", spoil: head("X-Amz-Date", "20130524T001501Z"), kind: ErrSkew, code: "RequestTimeTooSkewed"},
 		{name: "host not signed", spoil: edit("host;", ""), kind: ErrUnsignedHeader, code: "AccessDenied"},
-		{name: "header not signed", spoil: head("X-Amz-Acl", "public-read"), kind: ErrUnsignedHeader,
-			code: "AccessDenied"},
-		{name: "no hash", spoil: func(r *Request) { delete(r.Header, "X-Amz-Content-Sha256") },
-			kind: ErrMissingContentSHA256, code: "MissingSecurityHeader"},
-		{name: "bad hash", spoil: head("X-Amz-Content-Sha256", "abc"), kind: ErrMalformedContentSHA256,
-			code: "InvalidArgument"},
-		{name: "SigV4A chunks", spoil: head("X-Amz-Content-Sha256", "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD"),
-			kind: ErrUnsupportedMechanism, code: "InvalidRequest"},
-		{name: "other hash", spoil: head("X-Amz-Content-Sha256", emptySHA256), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
+		{
+			name:  "header not signed",
+			spoil: head("X-Amz-Acl", "public-read"),
+			kind:  ErrUnsignedHeader,
+			code:  "AccessDenied",
+		},
+		{
+			name:  "no hash",
+			spoil: func(r *Request) { delete(r.Header, "X-Amz-Content-Sha256") },
+			kind:  ErrMissingContentSHA256,
+			code:  "MissingSecurityHeader",
+		},
+		{
+			name:  "bad hash",
+			spoil: head("X-Amz-Content-Sha256", "abc"),
+			kind:  ErrMalformedContentSHA256,
+			code:  "InvalidArgument",
+		},
+		{
+			name:  "SigV4A chunks",
+			spoil: head("X-Amz-Content-Sha256", "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD"),
+			kind:  ErrUnsupportedMechanism,
+			code:  "InvalidRequest",
+		},
+		{
+			name:  "other hash",
+			spoil: head("X-Amz-Content-Sha256", emptySHA256),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 		{name: "path escape", spoil: func(r *Request) { r.Path = "/b/%zz" }, kind: ErrMalformedURI, code: "InvalidURI"},
-		{name: "path escape cut", spoil: func(r *Request) { r.Path = "/b/%4" }, kind: ErrMalformedURI,
-			code: "InvalidURI"},
+		{
+			name:  "path escape cut",
+			spoil: func(r *Request) { r.Path = "/b/%4" },
+			kind:  ErrMalformedURI,
+			code:  "InvalidURI",
+		},
 		{name: "query escape", spoil: query("x=1", "x=%4"), kind: ErrMalformedURI, code: "InvalidURI"},
-		{name: "many parameters", spoil: query("x=1", strings.Repeat("a&", 2000)), kind: ErrTooLarge,
-			code: "RequestHeaderSectionTooLarge"},
-		{name: "method", spoil: func(r *Request) { r.Method = "GET" }, kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
+		{
+			name:  "many parameters",
+			spoil: query("x=1", strings.Repeat("a&", 2000)),
+			kind:  ErrTooLarge,
+			code:  "RequestHeaderSectionTooLarge",
+		},
+		{
+			name:  "method",
+			spoil: func(r *Request) { r.Method = "GET" },
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 		{name: "path", spoil: func(r *Request) { r.Path = "/b/k2" }, kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "dots resolved", spoil: func(r *Request) { r.Path = "/b/./k" }, kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
+		{
+			name:  "dots resolved",
+			spoil: func(r *Request) { r.Path = "/b/./k" },
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 		{name: "query", spoil: query("x=1", "x=2"), kind: ErrSignature, code: "SignatureDoesNotMatch"},
 		{name: "query added", spoil: query("x=1", "x=1&acl"), kind: ErrSignature, code: "SignatureDoesNotMatch"},
 		{name: "host", spoil: func(r *Request) { r.Host = "other" }, kind: ErrSignature, code: "SignatureDoesNotMatch"},
 		{name: "header", spoil: head("X-Amz-Meta-A", "two"), kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "header added to", spoil: head("X-Amz-Meta-A", "one", "two"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "signed header gone", spoil: func(r *Request) { delete(r.Header, "Content-Type") },
-			kind: ErrSignature, code: "SignatureDoesNotMatch"},
+		{
+			name:  "header added to",
+			spoil: head("X-Amz-Meta-A", "one", "two"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "signed header gone",
+			spoil: func(r *Request) { delete(r.Header, "Content-Type") },
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 	})
 }
 
@@ -165,42 +286,102 @@ func TestBadQueryForm(t *testing.T) {
 		{name: "no date", spoil: drop("X-Amz-Date"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "no expires", spoil: drop("X-Amz-Expires"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "no signature", spoil: drop("X-Amz-Signature"), kind: ErrMalformedAuthorization, code: malformed},
-		{name: "no signed headers", spoil: drop("X-Amz-SignedHeaders"), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "twice", spoil: query("X-Amz-Date=", "X-Amz-Date=1&X-Amz-Date="),
-			kind: ErrMalformedAuthorization, code: malformed},
-		{name: "zero life", spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=0"),
-			kind: ErrMalformedAuthorization, code: malformed},
-		{name: "long life", spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=604801"),
-			kind: ErrMalformedAuthorization, code: malformed},
-		{name: "negative life", spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=-1"),
-			kind: ErrMalformedAuthorization, code: malformed},
+		{
+			name:  "no signed headers",
+			spoil: drop("X-Amz-SignedHeaders"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "twice",
+			spoil: query("X-Amz-Date=", "X-Amz-Date=1&X-Amz-Date="),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "zero life",
+			spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=0"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "long life",
+			spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=604801"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "negative life",
+			spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=-1"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
 		{name: "region", spoil: query("us-east-1", "us-east-2"), kind: ErrMalformedAuthorization, code: malformed},
 		{name: "date", spoil: query("X-Amz-Date=2013", "X-Amz-Date=x013"), kind: ErrMalformedDate, code: malformed},
-		{name: "scope day", spoil: query("%2F20130524%2F", "%2F20130523%2F"), kind: ErrMalformedAuthorization,
-			code: malformed},
-		{name: "SigV4A", spoil: query("AWS4-HMAC-SHA256", "AWS4-ECDSA-P256-SHA256"),
-			kind: ErrUnsupportedMechanism, code: "InvalidRequest"},
-		{name: "SigV2", spoil: func(r *Request) { r.Query = "AWSAccessKeyId=a&Expires=1&Signature=b" },
-			kind: ErrUnsupportedMechanism, code: "InvalidRequest"},
-		{name: "token", spoil: query("versionId", "X-Amz-Security-Token=t&versionId"), kind: ErrSessionToken,
-			code: "InvalidToken"},
-		{name: "future", spoil: query("X-Amz-Date=20130524T000000", "X-Amz-Date=20130524T001501"),
-			kind: ErrNotYetValid, code: "AccessDenied"},
-		{name: "longer life", spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=3601"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
-		{name: "other version", spoil: query("versionId=1", "versionId=2"), kind: ErrSignature,
-			code: "SignatureDoesNotMatch"},
+		{
+			name:  "scope day",
+			spoil: query("%2F20130524%2F", "%2F20130523%2F"),
+			kind:  ErrMalformedAuthorization,
+			code:  malformed,
+		},
+		{
+			name:  "SigV4A",
+			spoil: query("AWS4-HMAC-SHA256", "AWS4-ECDSA-P256-SHA256"),
+			kind:  ErrUnsupportedMechanism,
+			code:  "InvalidRequest",
+		},
+		{
+			name:  "SigV2",
+			spoil: func(r *Request) { r.Query = "AWSAccessKeyId=a&Expires=1&Signature=b" },
+			kind:  ErrUnsupportedMechanism,
+			code:  "InvalidRequest",
+		},
+		{
+			name:  "token",
+			spoil: query("versionId", "X-Amz-Security-Token=t&versionId"),
+			kind:  ErrSessionToken,
+			code:  "InvalidToken",
+		},
+		{
+			name:  "future",
+			spoil: query("X-Amz-Date=20130524T000000", "X-Amz-Date=20130524T001501"),
+			kind:  ErrNotYetValid,
+			code:  "AccessDenied",
+		},
+		{
+			name:  "longer life",
+			spoil: query("X-Amz-Expires=3600", "X-Amz-Expires=3601"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name:  "other version",
+			spoil: query("versionId=1", "versionId=2"),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
 		{name: "unsigned header", spoil: head("X-Amz-Meta-A", "x"), kind: ErrUnsignedHeader, code: "AccessDenied"},
-		{name: "hash that was not signed", spoil: head("X-Amz-Content-Sha256", emptySHA256),
-			kind: ErrSignature, code: "SignatureDoesNotMatch"},
-		{name: "hash against the parameter", spoil: func(r *Request) {
-			query("versionId", "X-Amz-Content-Sha256=UNSIGNED-PAYLOAD&versionId")(r)
-			head("X-Amz-Content-Sha256", emptySHA256)(r)
-		}, kind: ErrUnsignedHeader, code: "AccessDenied"},
-		{name: "signed chunks",
+		{
+			name:  "hash that was not signed",
+			spoil: head("X-Amz-Content-Sha256", emptySHA256),
+			kind:  ErrSignature,
+			code:  "SignatureDoesNotMatch",
+		},
+		{
+			name: "hash against the parameter",
+			spoil: func(r *Request) {
+				query("versionId", "X-Amz-Content-Sha256=UNSIGNED-PAYLOAD&versionId")(r)
+				head("X-Amz-Content-Sha256", emptySHA256)(r)
+			},
+			kind: ErrUnsignedHeader,
+			code: "AccessDenied",
+		},
+		{
+			name:  "signed chunks",
 			spoil: query("versionId", "X-Amz-Content-Sha256="+modeNames[SignedChunks]+"&versionId"),
-			kind:  ErrMalformedContentSHA256, code: "InvalidArgument"},
+			kind:  ErrMalformedContentSHA256,
+			code:  "InvalidArgument",
+		},
 	})
 }
 
@@ -309,8 +490,13 @@ func TestAnonymous(t *testing.T) {
 		{hash: modeNames[UnsignedTrailer], mode: UnsignedTrailer, kind: 0},
 		{hash: modeNames[SignedChunks], mode: 0, kind: ErrMalformedContentSHA256},
 	} {
-		r := &Request{Method: "GET", Path: "/b/k", Query: "Signature=1", Host: docHost,
-			Header: map[string][]string{}}
+		r := &Request{
+			Method: "GET",
+			Path:   "/b/k",
+			Query:  "Signature=1",
+			Host:   docHost,
+			Header: map[string][]string{},
+		}
 		if c.hash != "" {
 			r.Header["X-Amz-Content-Sha256"] = []string{c.hash}
 		}
@@ -346,9 +532,15 @@ func TestLookupFailureIsNotClientError(t *testing.T) {
 
 func TestDateHeaderAlone(t *testing.T) {
 	c := docSigner().newClaim(docTime, modeNames[Unsigned])
-	r := &Request{Method: "GET", Path: "/", Host: docHost, Header: map[string][]string{
-		"Date": {"Fri, 24 May 2013 00:00:00 GMT"}, "X-Amz-Content-Sha256": {c.payloadHash},
-	}}
+	r := &Request{
+		Method: "GET",
+		Path:   "/",
+		Host:   docHost,
+		Header: map[string][]string{
+			"Date":                 {"Fri, 24 May 2013 00:00:00 GMT"},
+			"X-Amz-Content-Sha256": {c.payloadHash},
+		},
+	}
 	c.signedHeaders = []string{"date", "host", "x-amz-content-sha256"}
 	if _, err := docSigner().computeSignature(r, &c); err != nil {
 		t.Fatal(err)
@@ -513,8 +705,11 @@ func TestBothSecretsValidDuringRotation(t *testing.T) {
 		"query":  func(l SecretLookup) (Verified, error) { return docVerifier().Verify(presigned(t), docTime, l) },
 		"v2":     func(l SecretLookup) (Verified, error) { return v2Verifier(SigV2Links).Verify(link, v2Time, l) },
 	} {
-		for secrets, want := range map[[2]Secret]Secret{{"new", docSecret}: docSecret,
-			{docSecret, "old"}: docSecret, {"new", "newer"}: ""} {
+		for secrets, want := range map[[2]Secret]Secret{
+			{"new", docSecret}: docSecret,
+			{docSecret, "old"}: docSecret,
+			{"new", "newer"}:   "",
+		} {
 			v, err := verify(func(KeyID, string) ([]Secret, error) { return secrets[:], nil })
 			if v.Secret != want || (want == "" && !errors.Is(err, ErrSignature)) || (want != "" && err != nil) {
 				t.Errorf("%s: signed by %q, %v", name, string(v.Secret), err)

@@ -203,10 +203,20 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 	}
 
 	region := cmp.Or(b.Region, "us-east-1")
-	signer := auth.Signer{Key: auth.KeyID(b.Key), Secret: auth.Secret(b.Secret), Region: region,
-		Service: "s3"}
-	_, err = signer.Sign(&auth.Request{Method: q.method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
-		Host: r.URL.Host, Header: r.Header, ContentLength: q.size}, b.Env.Wall(),
+	signer := auth.Signer{
+		Key:     auth.KeyID(b.Key),
+		Secret:  auth.Secret(b.Secret),
+		Region:  region,
+		Service: "s3",
+	}
+	_, err = signer.Sign(&auth.Request{
+		Method:        q.method,
+		Path:          r.URL.EscapedPath(),
+		Query:         r.URL.RawQuery,
+		Host:          r.URL.Host,
+		Header:        r.Header,
+		ContentLength: q.size,
+	}, b.Env.Wall(),
 		auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	return r, body.closed, err
 }

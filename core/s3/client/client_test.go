@@ -22,8 +22,14 @@ func against(t *testing.T, h http.HandlerFunc, f func(ctx context.Context, b *Bu
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "a")
 	env.Go("test", func() {
-		f(env.Background(), &Bucket{Env: env, HTTP: outside.Servers{"other:1": h}.Client(env),
-			Endpoint: "http://other:1", Name: "b", Key: "GK", Secret: "secret"})
+		f(env.Background(), &Bucket{
+			Env:      env,
+			HTTP:     outside.Servers{"other:1": h}.Client(env),
+			Endpoint: "http://other:1",
+			Name:     "b",
+			Key:      "GK",
+			Secret:   "secret",
+		})
 	})
 	if err := s.Run(time.Hour); err != nil {
 		t.Fatal(err)
@@ -65,15 +71,25 @@ func TestErrorResponses(t *testing.T) {
 		do     func(context.Context, *Bucket) error
 		want   string
 	}{
-		{status: 503, body: doc, do: func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
-			want: `DELETE "k": status 503: Busy: later`},
-		{status: 200, body: doc,
-			do:   func(ctx context.Context, b *Bucket) error { return b.CompleteUpload(ctx, "k", "u", nil, nil) },
-			want: `POST "k": status 200: Busy: later`},
+		{
+			status: 503,
+			body:   doc,
+			do:     func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
+			want:   `DELETE "k": status 503: Busy: later`,
+		},
+		{
+			status: 200,
+			body:   doc,
+			do:     func(ctx context.Context, b *Bucket) error { return b.CompleteUpload(ctx, "k", "u", nil, nil) },
+			want:   `POST "k": status 200: Busy: later`,
+		},
 		{status: 404, do: head, want: `HEAD "k": status 404`},
-		{status: 503, body: "<Error><Op>x</Op><Status>404</Status></Error>",
-			do:   func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
-			want: `DELETE "k": status 503`},
+		{
+			status: 503,
+			body:   "<Error><Op>x</Op><Status>404</Status></Error>",
+			do:     func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
+			want:   `DELETE "k": status 503`,
+		},
 		{status: 301, do: head, want: `HEAD "k": status 301: http://elsewhere/`},
 	} {
 		against(t, func(w http.ResponseWriter, r *http.Request) {

@@ -34,8 +34,10 @@ func TestOnlyTheRequestedDocumentIsAccepted(t *testing.T) {
 		{root: "ListPartsResult", call: func() error { return errorOf(b.ListParts(ctx, "k", "u", 0)) }},
 		{root: "InitiateMultipartUploadResult", call: func() error { return errorOf(b.CreateUpload(ctx, "k", nil)) }},
 		{root: "InitiateMultipartUpload", call: func() error { return errorOf(b.CreateUpload(ctx, "k", nil)) }},
-		{root: "CompleteMultipartUploadResult",
-			call: func() error { return b.CompleteUpload(ctx, "k", "u", nil, nil) }},
+		{
+			root: "CompleteMultipartUploadResult",
+			call: func() error { return b.CompleteUpload(ctx, "k", "u", nil, nil) },
+		},
 		{root: "CopyObjectResult", call: func() error { return b.CopyVersion(ctx, "k", "k", "v", nil) }},
 		{root: "VersioningConfiguration", call: func() error { return errorOf(b.VersioningStatus(ctx)) }},
 		{root: "ObjectLockConfiguration", call: func() error { return errorOf(b.ObjectLockEnabled(ctx)) }},
@@ -89,22 +91,39 @@ func TestSubresourceIsReadBeforeItIsWritten(t *testing.T) {
 		root, absentCode string
 		call             func(context.Context, *Bucket) error
 	}{
-		{root: "Tagging", absentCode: "NoSuchTagSet", call: func(ctx context.Context, b *Bucket) error {
-			return b.SetTags(ctx, "k", "v", tagging.Set{{Key: "a"}})
-		}},
-		{root: "Tagging", absentCode: "NoSuchTagSet", call: func(ctx context.Context, b *Bucket) error {
-			return b.SetTags(ctx, "k", "v", nil)
-		}},
-		{root: "Retention", absentCode: "NoSuchObjectLockConfiguration",
+		{
+			root:       "Tagging",
+			absentCode: "NoSuchTagSet",
+			call: func(ctx context.Context, b *Bucket) error {
+				return b.SetTags(ctx, "k", "v", tagging.Set{{Key: "a"}})
+			},
+		},
+		{
+			root:       "Tagging",
+			absentCode: "NoSuchTagSet",
+			call: func(ctx context.Context, b *Bucket) error {
+				return b.SetTags(ctx, "k", "v", nil)
+			},
+		},
+		{
+			root:       "Retention",
+			absentCode: "NoSuchObjectLockConfiguration",
 			call: func(ctx context.Context, b *Bucket) error {
 				return b.SetRetention(ctx, "k", "v", "GOVERNANCE", until)
-			}},
-		{root: "Retention", absentCode: "ObjectLockConfigurationNotFoundError",
+			},
+		},
+		{
+			root:       "Retention",
+			absentCode: "ObjectLockConfigurationNotFoundError",
 			call: func(ctx context.Context, b *Bucket) error {
 				return b.OverrideRetention(ctx, "k", "v", "COMPLIANCE", until)
-			}},
-		{root: "LegalHold", absentCode: "NoSuchObjectLegalHold",
-			call: func(ctx context.Context, b *Bucket) error { return b.SetLegalHold(ctx, "k", "v", true) }},
+			},
+		},
+		{
+			root:       "LegalHold",
+			absentCode: "NoSuchObjectLegalHold",
+			call:       func(ctx context.Context, b *Bucket) error { return b.SetLegalHold(ctx, "k", "v", true) },
+		},
 	} {
 		document, absent := "<"+write.root+"/>", "<Error><Code>"+write.absentCode+"</Code></Error>"
 		for _, tt := range []struct {

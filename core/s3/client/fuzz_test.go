@@ -19,8 +19,12 @@ type canned struct {
 func (c canned) Do(r *http.Request) (*http.Response, error) {
 	_, err := io.Copy(io.Discard, r.Body)
 	h := http.Header{"Etag": {c.header}, "Location": {c.header}}
-	return &http.Response{StatusCode: c.status, Header: h, ContentLength: int64(len(c.body)),
-		Body: io.NopCloser(strings.NewReader(c.body))}, errors.Join(err, r.Body.Close())
+	return &http.Response{
+		StatusCode:    c.status,
+		Header:        h,
+		ContentLength: int64(len(c.body)),
+		Body:          io.NopCloser(strings.NewReader(c.body)),
+	}, errors.Join(err, r.Body.Close())
 }
 
 // FuzzAnswers: no answer panics. Any status but 2xx is a short Error with that status. A listing has only

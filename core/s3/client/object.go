@@ -31,8 +31,11 @@ type PutResult struct {
 }
 
 func parsePutResult(h http.Header) PutResult {
-	return PutResult{ETag: strings.Trim(h.Get("Etag"), `"`), Version: h.Get("X-Amz-Version-Id"),
-		OpaqueETag: HasOpaqueETag(h)}
+	return PutResult{
+		ETag:       strings.Trim(h.Get("Etag"), `"`),
+		Version:    h.Get("X-Amz-Version-Id"),
+		OpaqueETag: HasOpaqueETag(h),
+	}
 }
 
 // versionQuery returns a query with the versionId parameter, unless id is empty, and the named sub-resources.
@@ -111,8 +114,11 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 	return b.doRequest(ctx, q, func(answer *http.Response) error {
 		// SeaweedFS would evaluate If-Match against the current version, and not against the requested one.
 		if v.VersionId == "null" && v.ETag != "" && parsePutResult(answer.Header).ETag != v.ETag {
-			return &Error{Op: fmt.Sprintf("GET %q", v.Key), Status: http.StatusPreconditionFailed,
-				Message: "the null version was overwritten"}
+			return &Error{
+				Op:      fmt.Sprintf("GET %q", v.Key),
+				Status:  http.StatusPreconditionFailed,
+				Message: "the null version was overwritten",
+			}
 		}
 		if answer.ContentLength != n {
 			return fmt.Errorf("%w: %d bytes, not %d", ErrLength, answer.ContentLength, n)
@@ -148,7 +154,10 @@ func asDocumentPut(q request, doc []byte) request {
 	sum := md5.Sum(doc)
 	h := http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
 	maps.Copy(h, q.header)
-	q.method, q.header, q.body, q.size = http.MethodPut, h, bytes.NewReader(doc), int64(len(doc))
+	q.method = http.MethodPut
+	q.header = h
+	q.body = bytes.NewReader(doc)
+	q.size = int64(len(doc))
 	return q
 }
 
@@ -174,8 +183,13 @@ func (b *Bucket) CreateUpload(ctx context.Context, key string, h http.Header) (u
 // PutPart uploads part n of a multipart upload.
 func (b *Bucket) PutPart(ctx context.Context, key, upload string, n int, h http.Header, body io.Reader,
 	size int64) (Part, error) {
-	stored, err := b.putVerified(ctx, request{key: key, header: h, body: body, size: size,
-		query: url.Values{"uploadId": {upload}, "partNumber": {strconv.Itoa(n)}}})
+	stored, err := b.putVerified(ctx, request{
+		key:    key,
+		header: h,
+		body:   body,
+		size:   size,
+		query:  url.Values{"uploadId": {upload}, "partNumber": {strconv.Itoa(n)}},
+	})
 	return Part{PartNumber: n, ETag: stored.ETag, Size: size}, err
 }
 
@@ -247,13 +261,22 @@ func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, h http.
 		return err
 	}
 
-	q := request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}}, header: h,
-		body: bytes.NewReader(raw), size: int64(len(raw))}
+	q := request{
+		method: http.MethodPost,
+		key:    key,
+		query:  url.Values{"uploadId": {upload}},
+		header: h,
+		body:   bytes.NewReader(raw),
+		size:   int64(len(raw)),
+	}
 	return b.requestDocument(ctx, q, &struct{}{}, "CompleteMultipartUploadResult")
 }
 
 // AbortUpload aborts a multipart upload and frees its parts.
 func (b *Bucket) AbortUpload(ctx context.Context, key, upload string) error {
-	return b.doRequest(ctx, request{method: http.MethodDelete, key: key,
-		query: url.Values{"uploadId": {upload}}}, nil)
+	return b.doRequest(ctx, request{
+		method: http.MethodDelete,
+		key:    key,
+		query:  url.Values{"uploadId": {upload}},
+	}, nil)
 }

@@ -46,7 +46,11 @@ type clientFunc func(*http.Request) (*http.Response, error)
 func (f clientFunc) Do(r *http.Request) (*http.Response, error) { return f(r) }
 
 func TestStallTimeout(t *testing.T) {
-	const pieces, short, long = 8, outbound.StallTimeout - time.Second, 5 * time.Minute
+	const (
+		pieces = 8
+		short  = outbound.StallTimeout - time.Second
+		long   = 5 * time.Minute
+	)
 	for name, c := range map[string]struct {
 		produce, receive, respond, send, consume time.Duration // the pauses in each phase
 		want                                     error

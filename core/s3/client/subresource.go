@@ -114,8 +114,12 @@ func (b *Bucket) ReadLock(ctx context.Context, key, id string) (VersionLock, err
 	if err == nil {
 		err = b.readSubresource(ctx, objectLegalHold, key, id, &hold)
 	}
-	return VersionLock{Mode: retention.Mode, RetainUntilDate: retention.RetainUntilDate,
-		LegalHold: hold.Status == "ON", EventHold: retention.EventHold == "ON"}, err
+	return VersionLock{
+		Mode:            retention.Mode,
+		RetainUntilDate: retention.RetainUntilDate,
+		LegalHold:       hold.Status == "ON",
+		EventHold:       retention.EventHold == "ON",
+	}, err
 }
 
 type retentionDocument struct {

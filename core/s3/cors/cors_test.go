@@ -14,9 +14,14 @@ import (
 func seconds(n int32) *int32 { return &n }
 
 var shop = Rules{
-	{ID: "shop", Origins: []string{"https://shop.example", "https://*.shop.example"},
-		Methods: []string{"GET", "PUT"}, Headers: []string{"X-Amz-*", "Authorization", "content-type"},
-		Expose: []string{"ETag", "X-Garage-Causality-Token"}, MaxAge: seconds(600)},
+	{
+		ID:      "shop",
+		Origins: []string{"https://shop.example", "https://*.shop.example"},
+		Methods: []string{"GET", "PUT"},
+		Headers: []string{"X-Amz-*", "Authorization", "content-type"},
+		Expose:  []string{"ETag", "X-Garage-Causality-Token"},
+		MaxAge:  seconds(600),
+	},
 	{Origins: []string{"http://localhost:3000", "*"}, Methods: []string{"GET", "HEAD"}, MaxAge: seconds(0)},
 	{Origins: []string{"*"}, Methods: []string{"POST"}, Headers: []string{"*"}},
 }
@@ -43,37 +48,68 @@ func TestPreflight(t *testing.T) {
 		out  []string
 		err  error
 	}{
-		{name: "a named origin", in: []string{origin("https://shop.example"), method("PUT")},
+		{
+			name: "a named origin",
+			in:   []string{origin("https://shop.example"), method("PUT")},
 			out: []string{vary, "Access-Control-Allow-Origin: https://shop.example",
 				"Access-Control-Allow-Credentials: true", "Access-Control-Allow-Methods: GET, PUT",
-				"Access-Control-Max-Age: 600", expose}},
-		{name: "an origin of a pattern, with headers in any case",
+				"Access-Control-Max-Age: 600", expose},
+		},
+		{
+			name: "an origin of a pattern, with headers in any case",
 			in: []string{origin("https://a.shop.example"), method("PUT"),
 				headers("x-amz-date, AUTHORIZATION"), headers("Content-Type,")},
 			out: []string{vary, "Access-Control-Allow-Origin: https://a.shop.example",
 				"Access-Control-Allow-Credentials: true", "Access-Control-Allow-Methods: GET, PUT",
 				"Access-Control-Allow-Headers: x-amz-date, authorization, content-type",
-				"Access-Control-Max-Age: 600", expose}},
-		{name: "the first rule that fits", in: []string{origin("https://shop.example"), method("HEAD")},
+				"Access-Control-Max-Age: 600", expose},
+		},
+		{
+			name: "the first rule that fits",
+			in:   []string{origin("https://shop.example"), method("HEAD")},
 			out: []string{vary, "Access-Control-Allow-Origin: *", "Access-Control-Allow-Methods: GET, HEAD",
-				"Access-Control-Max-Age: 0"}},
-		{name: "the first origin that fits", in: []string{origin("http://localhost:3000"), method("GET")},
+				"Access-Control-Max-Age: 0"},
+		},
+		{
+			name: "the first origin that fits",
+			in:   []string{origin("http://localhost:3000"), method("GET")},
 			out: []string{vary, "Access-Control-Allow-Origin: http://localhost:3000",
 				"Access-Control-Allow-Credentials: true", "Access-Control-Allow-Methods: GET, HEAD",
-				"Access-Control-Max-Age: 0"}},
-		{name: "any header", in: []string{origin("null"), method("POST"), headers("x-new")},
+				"Access-Control-Max-Age: 0"},
+		},
+		{
+			name: "any header",
+			in:   []string{origin("null"), method("POST"), headers("x-new")},
 			out: []string{vary, "Access-Control-Allow-Origin: *", "Access-Control-Allow-Methods: POST",
-				"Access-Control-Allow-Headers: x-new"}},
-		{name: "a header that no rule has", in: []string{origin("https://shop.example"), method("PUT"),
-			headers("x-new")}, err: ErrRefused},
-		{name: "a method that no rule has", in: []string{origin("https://shop.example"), method("DELETE")},
-			err: ErrRefused},
-		{name: "an origin of another scheme", in: []string{origin("http://shop.example"), method("PUT")},
-			err: ErrRefused},
-		{name: "an origin that goes on", in: []string{origin("https://shop.example.evil"), method("PUT")},
-			err: ErrRefused},
-		{name: "more headers than anybody sends", in: []string{origin("null"), method("POST"),
-			headers(strings.Repeat("x,", 101))}, err: ErrRefused},
+				"Access-Control-Allow-Headers: x-new"},
+		},
+		{
+			name: "a header that no rule has",
+			in: []string{origin("https://shop.example"), method("PUT"),
+				headers("x-new")},
+			err: ErrRefused,
+		},
+		{
+			name: "a method that no rule has",
+			in:   []string{origin("https://shop.example"), method("DELETE")},
+			err:  ErrRefused,
+		},
+		{
+			name: "an origin of another scheme",
+			in:   []string{origin("http://shop.example"), method("PUT")},
+			err:  ErrRefused,
+		},
+		{
+			name: "an origin that goes on",
+			in:   []string{origin("https://shop.example.evil"), method("PUT")},
+			err:  ErrRefused,
+		},
+		{
+			name: "more headers than anybody sends",
+			in: []string{origin("null"), method("POST"),
+				headers(strings.Repeat("x,", 101))},
+			err: ErrRefused,
+		},
 		{name: "no origin", in: []string{method("PUT")}, err: ErrNotPreflight},
 		{name: "no method", in: []string{origin("https://shop.example")}, err: ErrNotPreflight},
 	}
@@ -100,21 +136,42 @@ func TestSetResponseHeaders(t *testing.T) {
 	}{
 		{name: "no rules", origin: "https://shop.example", method: "GET"},
 		{name: "no page", method: "GET", rules: shop, out: []string{"Vary: Origin"}},
-		{name: "a named origin", origin: "https://shop.example", method: "PUT", rules: shop,
+		{
+			name:   "a named origin",
+			origin: "https://shop.example",
+			method: "PUT",
+			rules:  shop,
 			out: []string{"Vary: Origin",
 				"Access-Control-Allow-Origin: https://shop.example", "Access-Control-Allow-Credentials: true",
 				"Access-Control-Allow-Methods: GET, PUT", "Access-Control-Max-Age: 600",
-				"Access-Control-Expose-Headers: ETag, X-Garage-Causality-Token"}},
-		{name: "any origin", origin: "https://else.example", method: "GET", rules: shop, out: []string{
-			"Vary: Origin",
-			"Access-Control-Allow-Origin: *",
-			"Access-Control-Allow-Methods: GET, HEAD",
-			"Access-Control-Max-Age: 0",
-		}},
-		{name: "another origin", origin: "https://else.example", method: "PUT", rules: shop,
-			out: []string{"Vary: Origin"}},
-		{name: "another method", origin: "https://shop.example", method: "SEARCH", rules: shop,
-			out: []string{"Vary: Origin"}},
+				"Access-Control-Expose-Headers: ETag, X-Garage-Causality-Token"},
+		},
+		{
+			name:   "any origin",
+			origin: "https://else.example",
+			method: "GET",
+			rules:  shop,
+			out: []string{
+				"Vary: Origin",
+				"Access-Control-Allow-Origin: *",
+				"Access-Control-Allow-Methods: GET, HEAD",
+				"Access-Control-Max-Age: 0",
+			},
+		},
+		{
+			name:   "another origin",
+			origin: "https://else.example",
+			method: "PUT",
+			rules:  shop,
+			out:    []string{"Vary: Origin"},
+		},
+		{
+			name:   "another method",
+			origin: "https://shop.example",
+			method: "SEARCH",
+			rules:  shop,
+			out:    []string{"Vary: Origin"},
+		},
 	}
 	for _, tt := range tests {
 		in, out := http.Header{}, http.Header{}
@@ -151,40 +208,79 @@ func TestCheck(t *testing.T) {
 		{name: "101 rules", fault: "101 rules; want 1 to 100", rules: many(101)},
 		{name: "none", fault: "0 rules; want 1 to 100", rules: nil},
 		{name: "an ID of 255 bytes", fault: "", rules: with(func(r *Rule) { r.ID = strings.Repeat("x ü.", 51) })},
-		{name: "an ID of 256 bytes", fault: "ID of 256 bytes",
-			rules: with(func(r *Rule) { r.ID = strings.Repeat("x", 256) })},
+		{
+			name:  "an ID of 256 bytes",
+			fault: "ID of 256 bytes",
+			rules: with(func(r *Rule) { r.ID = strings.Repeat("x", 256) }),
+		},
 		{name: "an ID with a line break", fault: "visible", rules: with(func(r *Rule) { r.ID = "a\nb" })},
 		{name: "no origin", fault: "rule 1: no AllowedOrigin", rules: with(func(r *Rule) { r.Origins = nil })},
 		{name: "an empty origin", fault: `AllowedOrigin ""`, rules: with(func(r *Rule) { r.Origins = []string{""} })},
-		{name: "an origin with a space", fault: "AllowedOrigin",
-			rules: with(func(r *Rule) { r.Origins = []string{"a b"} })},
-		{name: "an origin of two wildcards", fault: `AllowedOrigin "http://*.*": 2 wildcards`,
-			rules: with(func(r *Rule) { r.Origins = []string{"http://*.*"} })},
+		{
+			name:  "an origin with a space",
+			fault: "AllowedOrigin",
+			rules: with(func(r *Rule) { r.Origins = []string{"a b"} }),
+		},
+		{
+			name:  "an origin of two wildcards",
+			fault: `AllowedOrigin "http://*.*": 2 wildcards`,
+			rules: with(func(r *Rule) { r.Origins = []string{"http://*.*"} }),
+		},
 		{name: "no method", fault: "no AllowedMethod", rules: with(func(r *Rule) { r.Methods = nil })},
-		{name: "a method beyond S3's", fault: `AllowedMethod "PATCH"`,
-			rules: with(func(r *Rule) { r.Methods = []string{"PATCH"} })},
-		{name: "a method in lower case", fault: `AllowedMethod "get"`,
-			rules: with(func(r *Rule) { r.Methods = []string{"get"} })},
+		{
+			name:  "a method beyond S3's",
+			fault: `AllowedMethod "PATCH"`,
+			rules: with(func(r *Rule) { r.Methods = []string{"PATCH"} }),
+		},
+		{
+			name:  "a method in lower case",
+			fault: `AllowedMethod "get"`,
+			rules: with(func(r *Rule) { r.Methods = []string{"get"} }),
+		},
 		{name: "any header", fault: "", rules: with(func(r *Rule) { r.Headers = []string{"*", "x-amz-*"} })},
-		{name: "a header of two wildcards", fault: "2 wildcards",
-			rules: with(func(r *Rule) { r.Headers = []string{"x-*-*"} })},
-		{name: "a header with a colon", fault: `AllowedHeader "a:b"`,
-			rules: with(func(r *Rule) { r.Headers = []string{"a:b"} })},
-		{name: "a wildcard for reading", fault: "without wildcard",
-			rules: with(func(r *Rule) { r.Expose = []string{"x-*"} })},
+		{
+			name:  "a header of two wildcards",
+			fault: "2 wildcards",
+			rules: with(func(r *Rule) { r.Headers = []string{"x-*-*"} }),
+		},
+		{
+			name:  "a header with a colon",
+			fault: `AllowedHeader "a:b"`,
+			rules: with(func(r *Rule) { r.Headers = []string{"a:b"} }),
+		},
+		{
+			name:  "a wildcard for reading",
+			fault: "without wildcard",
+			rules: with(func(r *Rule) { r.Expose = []string{"x-*"} }),
+		},
 		{name: "no time", fault: "", rules: with(func(r *Rule) { r.MaxAge = seconds(0) })},
 		{name: "less than no time", fault: "MaxAgeSeconds -1", rules: with(func(r *Rule) { r.MaxAge = seconds(-1) })},
-		{name: "64 KiB", fault: "", rules: with(func(r *Rule) {
-			r.Origins = []string{strings.Repeat("x", 64<<10-3)}
-		})},
-		{name: "a byte more", fault: "65537 bytes; at most 65536", rules: with(func(r *Rule) {
-			r.Origins = []string{strings.Repeat("x", 64<<10-2)}
-		})},
-		{name: "all at once", fault: "no AllowedOrigin; rule 1: AllowedMethod", rules: with(func(r *Rule) {
-			r.Origins, r.Methods = nil, []string{"PATCH"}
-		})},
-		{name: "too many to tell", fault: "and 2 more problems",
-			rules: with(func(r *Rule) { r.Methods = make([]string, 12) })},
+		{
+			name:  "64 KiB",
+			fault: "",
+			rules: with(func(r *Rule) {
+				r.Origins = []string{strings.Repeat("x", 64<<10-3)}
+			}),
+		},
+		{
+			name:  "a byte more",
+			fault: "65537 bytes; at most 65536",
+			rules: with(func(r *Rule) {
+				r.Origins = []string{strings.Repeat("x", 64<<10-2)}
+			}),
+		},
+		{
+			name:  "all at once",
+			fault: "no AllowedOrigin; rule 1: AllowedMethod",
+			rules: with(func(r *Rule) {
+				r.Origins, r.Methods = nil, []string{"PATCH"}
+			}),
+		},
+		{
+			name:  "too many to tell",
+			fault: "and 2 more problems",
+			rules: with(func(r *Rule) { r.Methods = make([]string, 12) }),
+		},
 	}
 	for _, tt := range tests {
 		err := tt.rules.Check()
@@ -204,13 +300,19 @@ func FuzzPreflight(f *testing.F) {
 	f.Add("*", "*", "null", "PUT", "")
 	f.Add("https://*", "authorization", "https://", "POST", ", authorization")
 	f.Fuzz(func(t *testing.T, pattern, header, origin, method, asked string) {
-		rules := Rules{{Origins: []string{pattern}, Methods: []string{"GET", "PUT"},
-			Headers: []string{header}}}
+		rules := Rules{{
+			Origins: []string{pattern},
+			Methods: []string{"GET", "PUT"},
+			Headers: []string{header},
+		}}
 		if rules.Check() != nil {
 			return
 		}
-		in := http.Header{"Origin": {origin}, "Access-Control-Request-Method": {method},
-			"Access-Control-Request-Headers": {asked}}
+		in := http.Header{
+			"Origin":                         {origin},
+			"Access-Control-Request-Method":  {method},
+			"Access-Control-Request-Headers": {asked},
+		}
 		like := func(pattern, s string) bool {
 			parts := strings.Split(pattern, "*")
 			for i, p := range parts {

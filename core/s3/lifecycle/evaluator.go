@@ -44,7 +44,9 @@ func (r Rules) ExpirationTime(day DayLength, key string, v Version) (at time.Tim
 			when = day.deadlineAfter(v.Modified, candidate.Days)
 		}
 		if !ok || when.Before(at) {
-			at, rule, ok = when, candidate.ID, true
+			at = when
+			rule = candidate.ID
+			ok = true
 		}
 	}
 	return at, rule, ok
@@ -155,7 +157,9 @@ func (r Rules) AbortTime(day DayLength, key string, initiated time.Time) (at tim
 			continue
 		}
 		if when := day.deadlineAfter(initiated, candidate.UploadDays); !ok || when.Before(at) {
-			at, rule, ok = when, candidate.ID, true
+			at = when
+			rule = candidate.ID
+			ok = true
 		}
 	}
 	return at, rule, ok

@@ -28,33 +28,92 @@ func TestExpires(t *testing.T) {
 		{rules: Rules{{ID: "r", Days: 3}}, key: "k", v: Version{Modified: at(15, 10)}, want: at(19, 0), rule: "r"},
 		{rules: Rules{{ID: "r", Days: 3}}, key: "k", v: Version{Modified: at(15, 0)}, want: at(19, 0), rule: "r"},
 		{rules: Rules{{ID: "r", Days: 3}}, key: "k", v: Version{Modified: at(15, 23)}, want: at(19, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Days: 3}}, key: "k",
-			v: Version{Modified: at(15, 1).In(time.FixedZone("", 2*60*60))}, want: at(19, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Days: daysMax}}, key: "k", v: Version{Modified: at(15, 10)},
-			want: at(16+daysMax, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Date: at(9, 0).Unix()}}, key: "k", v: Version{Modified: at(15, 10)},
-			want: at(9, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Days: 3, Disabled: true}}, key: "k", v: Version{Modified: at(15, 10)},
-			want: time.Time{}},
+		{
+			rules: Rules{{ID: "r", Days: 3}},
+			key:   "k",
+			v:     Version{Modified: at(15, 1).In(time.FixedZone("", 2*60*60))},
+			want:  at(19, 0),
+			rule:  "r",
+		},
+		{
+			rules: Rules{{ID: "r", Days: daysMax}},
+			key:   "k",
+			v:     Version{Modified: at(15, 10)},
+			want:  at(16+daysMax, 0),
+			rule:  "r",
+		},
+		{
+			rules: Rules{{ID: "r", Date: at(9, 0).Unix()}},
+			key:   "k",
+			v:     Version{Modified: at(15, 10)},
+			want:  at(9, 0),
+			rule:  "r",
+		},
+		{
+			rules: Rules{{ID: "r", Days: 3, Disabled: true}},
+			key:   "k",
+			v:     Version{Modified: at(15, 10)},
+			want:  time.Time{},
+		},
 		{rules: Rules{{ID: "r", UploadDays: 3}}, key: "k", v: Version{Modified: at(15, 10)}, want: time.Time{}},
-		{rules: Rules{{ID: "late", Days: 9}, {ID: "first", Days: 1}, {ID: "second", Days: 1}}, key: "k",
-			v: Version{Modified: at(15, 10)}, want: at(17, 0), rule: "first"},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{Prefix: "log/"}}}, key: "log/a",
-			v: Version{Modified: at(1, 0)}, want: at(3, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{Prefix: "log/"}}}, key: "log",
-			v: Version{Modified: at(1, 0)}, want: time.Time{}},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{Tags: tags[1:]}}}, key: "k",
-			v: Version{Modified: at(1, 0), Tags: tags}, want: at(3, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{Tags: tags}}}, key: "k",
-			v: Version{Modified: at(1, 0), Tags: tags[1:]}, want: time.Time{}},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{Tags: tags[:1]}}}, key: "k",
-			v: Version{Modified: at(1, 0), Tags: tagging.Set{{Key: "a", Value: "2"}}}, want: time.Time{}},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{SizeMin: 5, SizeMax: 7}}}, key: "k",
-			v: Version{Modified: at(1, 0), Size: 7}, want: at(3, 0), rule: "r"},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{SizeMin: 5}}}, key: "k",
-			v: Version{Modified: at(1, 0), Size: 4}, want: time.Time{}},
-		{rules: Rules{{ID: "r", Days: 1, Filter: Filter{SizeMax: 5}}}, key: "k",
-			v: Version{Modified: at(1, 0), Size: 6}, want: time.Time{}},
+		{
+			rules: Rules{{ID: "late", Days: 9}, {ID: "first", Days: 1}, {ID: "second", Days: 1}},
+			key:   "k",
+			v:     Version{Modified: at(15, 10)},
+			want:  at(17, 0),
+			rule:  "first",
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{Prefix: "log/"}}},
+			key:   "log/a",
+			v:     Version{Modified: at(1, 0)},
+			want:  at(3, 0),
+			rule:  "r",
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{Prefix: "log/"}}},
+			key:   "log",
+			v:     Version{Modified: at(1, 0)},
+			want:  time.Time{},
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{Tags: tags[1:]}}},
+			key:   "k",
+			v:     Version{Modified: at(1, 0), Tags: tags},
+			want:  at(3, 0),
+			rule:  "r",
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{Tags: tags}}},
+			key:   "k",
+			v:     Version{Modified: at(1, 0), Tags: tags[1:]},
+			want:  time.Time{},
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{Tags: tags[:1]}}},
+			key:   "k",
+			v:     Version{Modified: at(1, 0), Tags: tagging.Set{{Key: "a", Value: "2"}}},
+			want:  time.Time{},
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{SizeMin: 5, SizeMax: 7}}},
+			key:   "k",
+			v:     Version{Modified: at(1, 0), Size: 7},
+			want:  at(3, 0),
+			rule:  "r",
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{SizeMin: 5}}},
+			key:   "k",
+			v:     Version{Modified: at(1, 0), Size: 4},
+			want:  time.Time{},
+		},
+		{
+			rules: Rules{{ID: "r", Days: 1, Filter: Filter{SizeMax: 5}}},
+			key:   "k",
+			v:     Version{Modified: at(1, 0), Size: 6},
+			want:  time.Time{},
+		},
 	} {
 		when, rule, ok := tt.rules.ExpirationTime(CalendarDay, tt.key, tt.v)
 		if !when.Equal(tt.want) || rule != tt.rule || ok != !tt.want.IsZero() {
@@ -162,8 +221,10 @@ func TestCheck(t *testing.T) {
 		{fault: "one of Days, Date", rules: Rules{{Days: 1, Date: at(1, 0).Unix()}}},
 		{fault: "one of Days, Date", rules: Rules{{Days: 1, Markers: true}}},
 		{fault: "ExpiredObjectDeleteMarker cannot", rules: Rules{{Markers: true, Filter: Filter{SizeMin: 1}}}},
-		{fault: "AbortIncompleteMultipartUpload cannot",
-			rules: Rules{{UploadDays: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}}}}}},
+		{
+			fault: "AbortIncompleteMultipartUpload cannot",
+			rules: Rules{{UploadDays: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}}}}},
+		},
 		{fault: "want 1 to 100", rules: Rules{{NoncurrentKept: 1, Days: 1}}},
 		{fault: "want 1 to 100", rules: Rules{{NoncurrentKept: 101, NoncurrentDays: 1}}},
 		{fault: "the size range", rules: Rules{{Days: 1, Filter: Filter{SizeMin: 2, SizeMax: 1}}}},
@@ -182,8 +243,13 @@ func TestCheck(t *testing.T) {
 }
 
 func TestString(t *testing.T) {
-	r := Rule{Days: 1, NoncurrentDays: 30, NoncurrentKept: 3, UploadDays: 2,
-		Filter: Filter{Prefix: "log/", Tags: tagging.Set{{Key: "a", Value: "b"}}, SizeMin: 5}}
+	r := Rule{
+		Days:           1,
+		NoncurrentDays: 30,
+		NoncurrentKept: 3,
+		UploadDays:     2,
+		Filter:         Filter{Prefix: "log/", Tags: tagging.Set{{Key: "a", Value: "b"}}, SizeMin: 5},
+	}
 	const does = "objects expire after 1 day; noncurrent versions expire after 30 days, except the newest 3; " +
 		"uploads are aborted after 2 days"
 	if r.String() != does || r.Filter.String() != "log/*, a=b, at least 5 bytes" {

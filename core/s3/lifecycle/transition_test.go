@@ -8,7 +8,12 @@ import (
 // TestTargetClass checks which transitions are due on January 20 for versions that were written on January 19, 10
 // and 1.
 func TestTargetClass(t *testing.T) {
-	const ia, glacier, large, small = "STANDARD_IA", "GLACIER", 128 << 10, 128<<10 - 1
+	const (
+		ia      = "STANDARD_IA"
+		glacier = "GLACIER"
+		large   = 128 << 10
+		small   = 128<<10 - 1
+	)
 	type all = []Transition
 	for _, tt := range []struct {
 		name string
@@ -17,26 +22,66 @@ func TestTargetClass(t *testing.T) {
 		want [3]string
 	}{
 		{name: "day 0", rule: Rule{Transitions: all{{Class: ia}}}, size: large, want: [3]string{ia}},
-		{name: "day 1 is rounded up", rule: Rule{Transitions: all{{Class: ia, Days: 1}}}, size: large,
-			want: [3]string{}},
-		{name: "the coldest wins", rule: Rule{Transitions: all{{Class: glacier}, {Class: ia}}}, size: large,
-			want: [3]string{glacier}},
-		{name: "a future date", rule: Rule{Transitions: all{{Class: ia, Date: at(21, 0).Unix()}}}, size: large,
-			want: [3]string{}},
-		{name: "a past date", rule: Rule{Transitions: all{{Class: ia, Date: at(20, 0).Unix()}}}, size: large,
-			want: [3]string{ia}},
+		{
+			name: "day 1 is rounded up",
+			rule: Rule{Transitions: all{{Class: ia, Days: 1}}},
+			size: large,
+			want: [3]string{},
+		},
+		{
+			name: "the coldest wins",
+			rule: Rule{Transitions: all{{Class: glacier}, {Class: ia}}},
+			size: large,
+			want: [3]string{glacier},
+		},
+		{
+			name: "a future date",
+			rule: Rule{Transitions: all{{Class: ia, Date: at(21, 0).Unix()}}},
+			size: large,
+			want: [3]string{},
+		},
+		{
+			name: "a past date",
+			rule: Rule{Transitions: all{{Class: ia, Date: at(20, 0).Unix()}}},
+			size: large,
+			want: [3]string{ia},
+		},
 		{name: "disabled", rule: Rule{Disabled: true, Transitions: all{{Class: ia}}}, size: large, want: [3]string{}},
 		{name: "too small", rule: Rule{Transitions: all{{Class: glacier}}}, size: small, want: [3]string{}},
-		{name: "a size filter", rule: Rule{Filter: Filter{SizeMin: 1}, Transitions: all{{Class: ia}}},
-			size: small, want: [3]string{ia}},
-		{name: "small archives", rule: Rule{MinimumVariesByClass: true, Transitions: all{{Class: glacier}},
-			NoncurrentTransitions: all{{Class: ia}}}, size: small, want: [3]string{glacier}},
-		{name: "days since it was replaced", rule: Rule{NoncurrentTransitions: all{{Class: ia, Days: 5}}},
-			size: large, want: [3]string{2: ia}},
-		{name: "all old versions", rule: Rule{NoncurrentTransitions: all{{Class: ia}}}, size: large,
-			want: [3]string{"", ia, ia}},
-		{name: "except the newest", rule: Rule{NoncurrentTransitions: all{{Class: ia, Kept: 1}}}, size: large,
-			want: [3]string{2: ia}},
+		{
+			name: "a size filter",
+			rule: Rule{Filter: Filter{SizeMin: 1}, Transitions: all{{Class: ia}}},
+			size: small,
+			want: [3]string{ia},
+		},
+		{
+			name: "small archives",
+			rule: Rule{
+				MinimumVariesByClass:  true,
+				Transitions:           all{{Class: glacier}},
+				NoncurrentTransitions: all{{Class: ia}},
+			},
+			size: small,
+			want: [3]string{glacier},
+		},
+		{
+			name: "days since it was replaced",
+			rule: Rule{NoncurrentTransitions: all{{Class: ia, Days: 5}}},
+			size: large,
+			want: [3]string{2: ia},
+		},
+		{
+			name: "all old versions",
+			rule: Rule{NoncurrentTransitions: all{{Class: ia}}},
+			size: large,
+			want: [3]string{"", ia, ia},
+		},
+		{
+			name: "except the newest",
+			rule: Rule{NoncurrentTransitions: all{{Class: ia, Kept: 1}}},
+			size: large,
+			want: [3]string{2: ia},
+		},
 	} {
 		rules := Rules{tt.rule}
 		if err := rules.CheckAndAssignIDs(); err != nil {

@@ -75,8 +75,12 @@ func (ps *parser) checkDenyHasResources(s *statement) {
 	hasResource := func(a *actionInfo) bool { return slices.ContainsFunc(s.resources.patterns, a.acceptsResource) }
 	for _, pattern := range s.actions.patterns {
 		if actions := ps.matchingActions(pattern); len(actions) > 0 && !slices.ContainsFunc(actions, hasResource) {
-			example := [...]string{onService: "*", onBucket: arnPrefix + "BUCKET", onObject: arnPrefix + "BUCKET/*",
-				onIdentity: "*"}[actions[0].kind]
+			example := [...]string{
+				onService:  "*",
+				onBucket:   arnPrefix + "BUCKET",
+				onObject:   arnPrefix + "BUCKET/*",
+				onIdentity: "*",
+			}[actions[0].kind]
 			ps.addProblem("the Deny of %s would have no effect on any Resource: add one such as %s", actions[0].name,
 				example)
 		}

@@ -97,8 +97,13 @@ const (
 )
 
 // typeNames holds the descriptions of the value types for error messages.
-var typeNames = [...]string{stringType: "a string", numberType: "a number", boolType: "a Boolean",
-	addressType: "an address", dateType: "a time"}
+var typeNames = [...]string{
+	stringType:  "a string",
+	numberType:  "a number",
+	boolType:    "a Boolean",
+	addressType: "an address",
+	dateType:    "a time",
+}
 
 // conditionKey is a condition key: a property of a request that conditions can test.
 type conditionKey struct {
@@ -161,45 +166,86 @@ func findConditionKey(name string) *conditionKey {
 //
 // Source: "Actions, resources, and condition keys for Amazon S3" in the AWS service authorization reference.
 var conditionKeys = []conditionKey{
-	{name: "aws:SourceIp", typ: addressType, actions: allActions, value: func(r *Request) (string, bool) {
-		return r.Peer.String(), r.Peer.IsValid()
-	}},
-	{name: "aws:SecureTransport", typ: boolType, actions: allActions, value: func(r *Request) (string, bool) {
-		return strconv.FormatBool(r.TLS), true
-	}},
-	{name: "s3:TlsVersion", typ: numberType, actions: s3Actions, value: func(r *Request) (string, bool) {
-		return r.TLSVersion, r.TLSVersion != ""
-	}},
+	{
+		name:    "aws:SourceIp",
+		typ:     addressType,
+		actions: allActions,
+		value: func(r *Request) (string, bool) {
+			return r.Peer.String(), r.Peer.IsValid()
+		},
+	},
+	{
+		name:    "aws:SecureTransport",
+		typ:     boolType,
+		actions: allActions,
+		value: func(r *Request) (string, bool) {
+			return strconv.FormatBool(r.TLS), true
+		},
+	},
+	{
+		name:    "s3:TlsVersion",
+		typ:     numberType,
+		actions: s3Actions,
+		value: func(r *Request) (string, bool) {
+			return r.TLSVersion, r.TLSVersion != ""
+		},
+	},
 	{name: "aws:CurrentTime", typ: dateType, actions: allActions, value: currentTime},
 	{name: epochTimeKey, typ: dateType, actions: allActions, value: currentTime},
 	{name: "aws:Referer", actions: allActions, value: headerGetter("Referer")},
 	{name: "aws:UserAgent", actions: allActions, value: headerGetter("User-Agent")},
 	{name: "aws:userid", actions: allActions, value: principalID},
 	{name: "aws:username", actions: allActions, value: userName},
-	{name: "aws:PrincipalIsAWSService", typ: boolType, actions: allActions, value: func(r *Request) (string, bool) {
-		return "false", r.Key != ""
-	}},
-	{name: "s3:authType", actions: s3Actions, value: func(r *Request) (string, bool) {
-		return r.Signature.AuthType, r.Signature.AuthType != ""
-	}},
-	{name: "s3:signatureversion", actions: s3Actions, value: func(r *Request) (string, bool) {
-		return r.Signature.Version, r.Signature.Version != ""
-	}},
-	{name: "s3:signatureAge", typ: numberType, actions: s3Actions, value: func(r *Request) (string, bool) {
-		return strconv.FormatInt(r.Signature.Age.Milliseconds(), 10), r.Signature.HasAge
-	}},
-	{name: "s3:x-amz-content-sha256", actions: s3Actions, value: func(r *Request) (string, bool) {
-		return r.Signature.Payload, r.Signature.Payload != ""
-	}},
+	{
+		name:    "aws:PrincipalIsAWSService",
+		typ:     boolType,
+		actions: allActions,
+		value: func(r *Request) (string, bool) {
+			return "false", r.Key != ""
+		},
+	},
+	{
+		name:    "s3:authType",
+		actions: s3Actions,
+		value: func(r *Request) (string, bool) {
+			return r.Signature.AuthType, r.Signature.AuthType != ""
+		},
+	},
+	{
+		name:    "s3:signatureversion",
+		actions: s3Actions,
+		value: func(r *Request) (string, bool) {
+			return r.Signature.Version, r.Signature.Version != ""
+		},
+	},
+	{
+		name:    "s3:signatureAge",
+		typ:     numberType,
+		actions: s3Actions,
+		value: func(r *Request) (string, bool) {
+			return strconv.FormatInt(r.Signature.Age.Milliseconds(), 10), r.Signature.HasAge
+		},
+	},
+	{
+		name:    "s3:x-amz-content-sha256",
+		actions: s3Actions,
+		value: func(r *Request) (string, bool) {
+			return r.Signature.Payload, r.Signature.Payload != ""
+		},
+	},
 	listingKey("s3:prefix", stringType, "prefix"),
 	listingKey("s3:delimiter", stringType, "delimiter"),
 	listingKey("s3:max-keys", numberType, "max-keys"),
 	{name: "s3:if-match", actions: ifMatchActions, value: etagGetter("If-Match")},
 	{name: "s3:if-none-match", actions: ifNoneMatchActions, value: etagGetter("If-None-Match")},
-	{name: "s3:ObjectCreationOperation", typ: boolType, actions: []Action{"s3:PutObject"},
+	{
+		name:    "s3:ObjectCreationOperation",
+		typ:     boolType,
+		actions: []Action{"s3:PutObject"},
 		value: func(r *Request) (string, bool) {
 			return strconv.FormatBool(!r.PreparesUpload), r.Action == "s3:PutObject" || r.PreparesUpload
-		}},
+		},
+	},
 	{name: "s3:x-amz-copy-source", actions: uploadActions, value: copySource},
 	{name: "s3:x-amz-metadata-directive", actions: uploadActions, value: headerGetter("X-Amz-Metadata-Directive")},
 	objectHeaderKey("s3:x-amz-acl", aclActions, "X-Amz-Acl"),
@@ -210,10 +256,20 @@ var conditionKeys = []conditionKey{
 	objectHeaderKey("s3:x-amz-website-redirect-location", uploadActions, "X-Amz-Website-Redirect-Location"),
 	objectHeaderKey("s3:object-lock-mode", uploadActions, "X-Amz-Object-Lock-Mode"),
 	objectHeaderKey("s3:object-lock-legal-hold", uploadActions, "X-Amz-Object-Lock-Legal-Hold"),
-	{name: "s3:object-lock-retain-until-date", typ: dateType, actions: uploadActions, ofUpload: true,
-		value: retainUntilDate},
-	{name: "s3:object-lock-remaining-retention-days", typ: numberType, actions: uploadActions, ofUpload: true,
-		value: remainingRetentionDays},
+	{
+		name:     "s3:object-lock-retain-until-date",
+		typ:      dateType,
+		actions:  uploadActions,
+		ofUpload: true,
+		value:    retainUntilDate,
+	},
+	{
+		name:     "s3:object-lock-remaining-retention-days",
+		typ:      numberType,
+		actions:  uploadActions,
+		ofUpload: true,
+		value:    remainingRetentionDays,
+	},
 	{name: "s3:RequestObjectTagKeys", actions: requestTagActions, ofUpload: true, values: requestTagKeys},
 }
 
@@ -245,9 +301,14 @@ func etagGetter(name string) func(*Request) (string, bool) {
 
 // objectHeaderKey returns the condition key for one of UploadHeaderNames.
 func objectHeaderKey(name string, actions []Action, header string) conditionKey {
-	return conditionKey{name: name, actions: actions, ofUpload: true, value: func(r *Request) (string, bool) {
-		return firstValue(r.objectHeaders(), header)
-	}}
+	return conditionKey{
+		name:     name,
+		actions:  actions,
+		ofUpload: true,
+		value: func(r *Request) (string, bool) {
+			return firstValue(r.objectHeaders(), header)
+		},
+	}
 }
 
 // copySource returns the source of a copy request as BUCKET/KEY, independent of the client's escaping.

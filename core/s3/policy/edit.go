@@ -42,8 +42,13 @@ var accessActions = map[Access][]Action{
 // FolderStatement returns a statement that grants access to the objects under a key prefix, or to the whole
 // bucket if prefix is empty. The principal is the given access key, or everyone if key is empty.
 func FolderStatement(bucket, prefix, key string, access Access) Statement {
-	s := Statement{Sid: FolderSid(prefix, key, access), Effect: "Allow", Principal: "*",
-		Action: slices.Clone(accessActions[access]), Resource: []string{arnPrefix + bucket + "/" + prefix + "*"}}
+	s := Statement{
+		Sid:       FolderSid(prefix, key, access),
+		Effect:    "Allow",
+		Principal: "*",
+		Action:    slices.Clone(accessActions[access]),
+		Resource:  []string{arnPrefix + bucket + "/" + prefix + "*"},
+	}
 	if key != "" {
 		s.Principal = map[string][]string{"AWS": {key}}
 	}
@@ -63,8 +68,13 @@ func FolderStatement(bucket, prefix, key string, access Access) Statement {
 // DenyVersionDeletion returns a statement that keeps an access key from deleting versions permanently. The key can
 // still add delete markers.
 func DenyVersionDeletion(bucket, key string) Statement {
-	return Statement{Sid: key + " keeps versions", Effect: "Deny", Principal: map[string][]string{"AWS": {key}},
-		Action: []Action{"s3:DeleteObjectVersion"}, Resource: []string{arnPrefix + bucket + "/*"}}
+	return Statement{
+		Sid:       key + " keeps versions",
+		Effect:    "Deny",
+		Principal: map[string][]string{"AWS": {key}},
+		Action:    []Action{"s3:DeleteObjectVersion"},
+		Resource:  []string{arnPrefix + bucket + "/*"},
+	}
 }
 
 // FolderSid returns the Sid of the statement that FolderStatement generates.

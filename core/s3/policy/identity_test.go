@@ -71,8 +71,11 @@ func TestOnlyEnforcedRestrictionsAreAccepted(t *testing.T) {
 		{action: "s3:GetObject", resource: "arn:aws:S3:::b/*", allow: true, allowEveryOther: true},
 		{action: "s3:*", resource: "arn:aws:s3:::b", allow: true, deny: true, allowEveryOther: true},
 	} {
-		for form, want := range map[string]bool{`"Allow","Action"`: c.allow, `"Deny","Action"`: c.deny,
-			`"Allow","NotAction"`: c.allowEveryOther} {
+		for form, want := range map[string]bool{
+			`"Allow","Action"`:    c.allow,
+			`"Deny","Action"`:     c.deny,
+			`"Allow","NotAction"`: c.allowEveryOther,
+		} {
 			document := `{"Statement":{"Effect":` + form + `:"` + c.action + `","Resource":"` + c.resource + `"}}`
 			if _, err := ParseIdentity(document); (err == nil) != want {
 				t.Errorf("%s: %v", document, err)

@@ -24,8 +24,11 @@ func TestPublicNetworks(t *testing.T) {
 		{name: "around a private range", statements: [][]string{{"11.0.0.0/8", "192.168.0.0/13"}}, public: true},
 		{name: "one of each family", statements: [][]string{{"11.0.0.0/8", "2001:db8::/32"}}, public: false},
 		{name: "overlapping", statements: [][]string{{"11.1.0.0/16", "11.2.3.4/8"}, {"11.0.0.0/8"}}, public: false},
-		{name: "private ranges",
-			statements: [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}}, public: false},
+		{
+			name:       "private ranges",
+			statements: [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}},
+			public:     false,
+		},
 		{name: "offices", statements: [][]string{{"192.0.2.0/24", "198.51.100.7", "2001:db8::1"}}, public: false},
 	} {
 		var statements []string

@@ -77,9 +77,12 @@ func TestEvaluateMatchesReference(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := Request{Key: rapid.SampledFrom([]string{"", "GK1", "GK3"}).Draw(t, "key"), Bucket: "bucket",
+		r := Request{
+			Key:    rapid.SampledFrom([]string{"", "GK1", "GK3"}).Draw(t, "key"),
+			Bucket: "bucket",
 			Action: rapid.SampledFrom([]Action{"s3:ListBucket", "s3:GetObject"}).Draw(t, "action"),
-			Param:  params()}
+			Param:  params(),
+		}
 		if r.Action.IsObjectAction() {
 			r.Object = rapid.StringMatching(`[ab/]{1,5}`).Draw(t, "object")
 		}

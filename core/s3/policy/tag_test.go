@@ -15,12 +15,24 @@ func TestTagConditions(t *testing.T) {
 		condition, existing, sent string
 		want, reads               bool
 	}{
-		{condition: `"StringEquals":{"s3:ExistingObjectTag/Public":"yes"}`, existing: "Public=yes&a=b",
-			want: true, reads: true},
-		{condition: `"StringEquals":{"s3:existingobjecttag/Public":"yes"}`, existing: "Public=no", want: false,
-			reads: true},
-		{condition: `"StringEquals":{"s3:ExistingObjectTag/public":"yes"}`, existing: "Public=yes",
-			want: false, reads: true},
+		{
+			condition: `"StringEquals":{"s3:ExistingObjectTag/Public":"yes"}`,
+			existing:  "Public=yes&a=b",
+			want:      true,
+			reads:     true,
+		},
+		{
+			condition: `"StringEquals":{"s3:existingobjecttag/Public":"yes"}`,
+			existing:  "Public=no",
+			want:      false,
+			reads:     true,
+		},
+		{
+			condition: `"StringEquals":{"s3:ExistingObjectTag/public":"yes"}`,
+			existing:  "Public=yes",
+			want:      false,
+			reads:     true,
+		},
 		{condition: `"StringNotEquals":{"s3:ExistingObjectTag/a":"b"}`, want: true, reads: true},
 		{condition: `"StringEquals":{"s3:RequestObjectTag/a":["b","c"]}`, sent: "d=&a=c", want: true},
 		{condition: `"StringEquals":{"s3:RequestObjectTag/a":["b","c"]}`, existing: "a=c", want: false},
@@ -34,8 +46,11 @@ func TestTagConditions(t *testing.T) {
 		{condition: `"ForAnyValue:StringEqualsIfExists":{"s3:RequestObjectTagKeys":"a"}`, sent: "b=", want: false},
 		{condition: `"Null":{"s3:RequestObjectTagKeys":true}`, sent: "a=", want: false},
 		{condition: `"Null":{"s3:RequestObjectTagKeys":true}`, want: true},
-		{condition: `"StringEquals":{"s3:RequestObjectTag/a":"b"}`, sent: "c= a=b",
-			want: true}, // the header comes twice
+		{
+			condition: `"StringEquals":{"s3:RequestObjectTag/a":"b"}`,
+			sent:      "c= a=b",
+			want:      true, // the header comes twice
+		},
 	} {
 		p, err := Parse("b", with(`"Action":"s3:GetObject","Condition":{`+tt.condition+`}`))
 		if err != nil {
@@ -43,12 +58,17 @@ func TestTagConditions(t *testing.T) {
 			continue
 		}
 		reads := false
-		r := Request{Bucket: "b", Object: "a", Action: "s3:GetObject", Header: http.Header{},
+		r := Request{
+			Bucket: "b",
+			Object: "a",
+			Action: "s3:GetObject",
+			Header: http.Header{},
 			Tags: func() tagging.Set {
 				reads = true
 				set, _ := tagging.Parse(tt.existing)
 				return set
-			}}
+			},
+		}
 		if tt.sent != "" {
 			r.Header["X-Amz-Tagging"] = strings.Fields(tt.sent)
 		}

@@ -28,8 +28,12 @@ func TestVariables(t *testing.T) {
 		{key: "*", folder: "home/bob/", own: false},
 	} {
 		read, _ := p.Evaluate(&Request{Key: tt.key, Bucket: "b", Action: "s3:GetObject", Object: tt.folder + "x"})
-		list, _ := p.Evaluate(&Request{Key: tt.key, Bucket: "b", Action: "s3:ListBucket",
-			Param: func(string) (string, bool) { return tt.folder, true }})
+		list, _ := p.Evaluate(&Request{
+			Key:    tt.key,
+			Bucket: "b",
+			Action: "s3:ListBucket",
+			Param:  func(string) (string, bool) { return tt.folder, true },
+		})
 		if (read == Allow) != tt.own || (list == Allow) != tt.own {
 			t.Errorf("%+v: effects %d and %d", tt, read, list)
 		}

@@ -98,8 +98,10 @@ func TestDerivedSalts(t *testing.T) {
 	}
 	first := salt(testKey, "ab", "c")
 	for what, other := range map[string]string{
-		"nothing": salt(testKey, "ab", "c"), "the key": salt(NewKey([KeySize]byte{}), "ab", "c"),
-		"the context": salt(testKey, "aB", "c"), "the message": salt(testKey, "ab", "C"),
+		"nothing":      salt(testKey, "ab", "c"),
+		"the key":      salt(NewKey([KeySize]byte{}), "ab", "c"),
+		"the context":  salt(testKey, "aB", "c"),
+		"the message":  salt(testKey, "ab", "C"),
 		"the boundary": salt(testKey, "a", "bc"),
 	} {
 		if same := other == first; same != (what == "nothing") {

@@ -19,10 +19,18 @@ func TestUploadReusesStoredParts(t *testing.T) {
 	}{
 		{name: "new upload", wantSent: []int{1, 2}, wantErr: nil},
 		{name: "first part stored", stored: map[int]client.Part{1: source[0]}, wantSent: []int{2}, wantErr: nil},
-		{name: "different size", stored: map[int]client.Part{1: {PartNumber: 1, ETag: "ff", Size: 4}},
-			wantSent: []int{1, 2}, wantErr: nil},
-		{name: "different content", stored: map[int]client.Part{1: {PartNumber: 1, ETag: "ff", Size: 5}},
-			wantSent: []int{2}, wantErr: transfer.ErrStaleParts},
+		{
+			name:     "different size",
+			stored:   map[int]client.Part{1: {PartNumber: 1, ETag: "ff", Size: 4}},
+			wantSent: []int{1, 2},
+			wantErr:  nil,
+		},
+		{
+			name:     "different content",
+			stored:   map[int]client.Part{1: {PartNumber: 1, ETag: "ff", Size: 5}},
+			wantSent: []int{2},
+			wantErr:  transfer.ErrStaleParts,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			up := transfer.Upload{Stored: c.stored}

@@ -9,13 +9,17 @@ import (
 
 func text(s string) *string { return &s }
 
-var docs = Config{Index: "index.html", Error: "error.html", Rules: []Rule{
-	{Prefix: "old/", NewPrefix: text("new/")},
-	{Prefix: "gone/", Error: 404, Target: RedirectTarget{Host: "archive.example"}, Status: 302},
-	{Prefix: "secret/", Target: RedirectTarget{Protocol: "https"}, Key: text("")},
-	{Error: 404, Key: text("found?.html")},
-	{Error: 503, Target: RedirectTarget{Host: "status.example:8443", Protocol: "https"}, Status: 307},
-}}
+var docs = Config{
+	Index: "index.html",
+	Error: "error.html",
+	Rules: []Rule{
+		{Prefix: "old/", NewPrefix: text("new/")},
+		{Prefix: "gone/", Error: 404, Target: RedirectTarget{Host: "archive.example"}, Status: 302},
+		{Prefix: "secret/", Target: RedirectTarget{Protocol: "https"}, Key: text("")},
+		{Error: 404, Key: text("found?.html")},
+		{Error: 503, Target: RedirectTarget{Host: "status.example:8443", Protocol: "https"}, Status: 307},
+	},
+}
 
 func TestRedirect(t *testing.T) {
 	all := Config{All: &RedirectTarget{Host: "example.org"}}
@@ -37,12 +41,24 @@ func TestRedirect(t *testing.T) {
 		{site: docs, key: "b", status: 503, want: "307 https://status.example:8443/b"},
 		{site: all, status: 0, want: "301 http://example.org/"},
 		{site: all, key: "a/", tls: true, status: 0, want: "301 https://example.org/a/"},
-		{site: Config{Rules: []Rule{{Prefix: "x", NewPrefix: text("")}}}, key: "x/evil.example/", status: 0,
-			want: "301 /%2Fevil.example/"},
-		{site: Config{Rules: []Rule{{Prefix: "app/", NewPrefix: text("#!/app/")}}}, key: "app/a#b", status: 0,
-			want: "301 /#!/app/a%23b"},
-		{site: Config{Rules: []Rule{{NewPrefix: text("resize?key=")}}}, key: "a&b=c+d?", status: 0,
-			want: "301 /resize?key=a%26b=c%2Bd%3F"},
+		{
+			site:   Config{Rules: []Rule{{Prefix: "x", NewPrefix: text("")}}},
+			key:    "x/evil.example/",
+			status: 0,
+			want:   "301 /%2Fevil.example/",
+		},
+		{
+			site:   Config{Rules: []Rule{{Prefix: "app/", NewPrefix: text("#!/app/")}}},
+			key:    "app/a#b",
+			status: 0,
+			want:   "301 /#!/app/a%23b",
+		},
+		{
+			site:   Config{Rules: []Rule{{NewPrefix: text("resize?key=")}}},
+			key:    "a&b=c+d?",
+			status: 0,
+			want:   "301 /resize?key=a%26b=c%2Bd%3F",
+		},
 		{site: Config{Rules: []Rule{{Key: text(`\a b%20é`)}}}, key: "x", status: 0, want: "301 /%5Ca%20b%20%C3%A9"},
 	}
 	for _, c := range tests {
@@ -55,8 +71,12 @@ func TestRedirect(t *testing.T) {
 }
 
 func TestObjectKey(t *testing.T) {
-	for key, want := range map[string]string{"": "index.html", "docs/": "docs/index.html", "docs": "docs",
-		"a.html": "a.html"} {
+	for key, want := range map[string]string{
+		"":       "index.html",
+		"docs/":  "docs/index.html",
+		"docs":   "docs",
+		"a.html": "a.html",
+	} {
 		if got := docs.ObjectKey(key); got != want {
 			t.Errorf("%q: %q, want %q", key, got, want)
 		}
@@ -98,9 +118,17 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%+v: %v; want %q", c.site, err, c.want)
 		}
 	}
-	for location, ok := range map[string]bool{"/a": true, "http://a/b": true, "https://a": true, "a": false,
-		"": false, "//a": true, "ftp://a": false, "/a\nb": false,
-		"/" + strings.Repeat("a", locationMax): false} {
+	for location, ok := range map[string]bool{
+		"/a":                                   true,
+		"http://a/b":                           true,
+		"https://a":                            true,
+		"a":                                    false,
+		"":                                     false,
+		"//a":                                  true,
+		"ftp://a":                              false,
+		"/a\nb":                                false,
+		"/" + strings.Repeat("a", locationMax): false,
+	} {
 		if err := CheckRedirectLocation(location); (err == nil) != ok {
 			t.Errorf("location %.20q: %v", location, err)
 		}

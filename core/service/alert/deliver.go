@@ -114,7 +114,9 @@ func (w *Worker) finishDelivery(d recipient, box *outbox, batch ledger, err erro
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	if err != nil {
-		box.sending, box.lastErr, box.backoff = false, err, retryBackoff.Next(box.backoff)
+		box.sending = false
+		box.lastErr = err
+		box.backoff = retryBackoff.Next(box.backoff)
 		box.retryAt = w.Env.Now() + box.backoff
 		return
 	}

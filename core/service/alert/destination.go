@@ -150,8 +150,11 @@ func (w *Worker) SendTest(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = w.send(ctx, recipient{Destination: d}, Message{Title: "granary: test", Alerts: []Alert{},
-		Text: fmt.Sprintf("This is a test of the alert destination %s, sent by node %s.", name, w.NodeName)})
+	err = w.send(ctx, recipient{Destination: d}, Message{
+		Title:  "granary: test",
+		Alerts: []Alert{},
+		Text:   fmt.Sprintf("This is a test of the alert destination %s, sent by node %s.", name, w.NodeName),
+	})
 	if err != nil {
 		return fmt.Errorf("%w to %s: %w", ErrNotDelivered, name, err)
 	}

@@ -71,7 +71,11 @@ func newMessage(batch ledger) Message {
 // shortened first. The remedy loses only whole sentences or alternatives, so that no command is cut off or parted from
 // its caveat.
 func shortenText(w health.Warning) string {
-	const causeMin, ellipsis, more = 150, "...", " For more, run `granary status`."
+	const (
+		causeMin = 150
+		ellipsis = "..."
+		more     = " For more, run `granary status`."
+	)
 	excess := len(w.JoinFields()) - textMax
 	if excess <= 0 {
 		return w.JoinFields()

@@ -11,8 +11,11 @@ import (
 func TestShortenedTextKeepsCommandsWithCaveats(t *testing.T) {
 	const advice = "Run `granary node accept-loss a --yes`, but recent writes may be undone."
 	for size := range textMax {
-		w := health.Warning{Title: "node a is offline", Cause: strings.Repeat("e", 2*textMax),
-			Remedy: strings.Repeat("r", size) + ". " + advice}
+		w := health.Warning{
+			Title:  "node a is offline",
+			Cause:  strings.Repeat("e", 2*textMax),
+			Remedy: strings.Repeat("r", size) + ". " + advice,
+		}
 		text := shortenText(w)
 		if len(text) > textMax || strings.Contains(text, "accept") != strings.Contains(text, advice) {
 			t.Fatalf("got %d bytes: %s", len(text), text)

@@ -167,8 +167,12 @@ func (o *observer) recordChange(key crdt.StringKey, last crdt.LWW[change], w hea
 		o.Env.Info("a warning has cleared", "kind", w.Kind, "text", w.Text)
 	} else {
 		// The ledger has only the fields that all versions store and exchange.
-		w = health.Warning{Kind: w.Kind, Node: w.Node, Subject: strings.ToValidUTF8(w.Subject, "?"),
-			Text: strings.ToValidUTF8(shortenText(w), "?")}
+		w = health.Warning{
+			Kind:    w.Kind,
+			Node:    w.Node,
+			Subject: strings.ToValidUTF8(w.Subject, "?"),
+			Text:    strings.ToValidUTF8(shortenText(w), "?"),
+		}
 		next.Value = change{Warning: w, Active: true, Observer: o.NodeName, Raised: next.Stamp}
 		if last.Stamp != 0 && next.Stamp.Sub(last.Stamp) < flapWindow {
 			next.Value.Flaps = min(last.Value.Flaps, flapsMax-1) + 1

@@ -109,7 +109,9 @@ func (w *Worker) run(ctx context.Context, destinations []Destination, wake rt.Wa
 
 	// Nobody keeps the records current from now on, so a later destination must not receive them.
 	w.lock.Lock()
-	w.ledger, w.unsaved, w.outboxes = ledger{}, true, map[outboxKey]*outbox{}
+	w.ledger = ledger{}
+	w.unsaved = true
+	w.outboxes = map[outboxKey]*outbox{}
 	w.lock.Unlock()
 
 	w.saveLedger(ctx)

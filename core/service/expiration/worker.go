@@ -120,8 +120,12 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.NewJob(jobSpec), done: map[bucket.BucketID]bool{},
-		lock: c.Env.NewLock()}
+	w := &Worker{
+		Config: c,
+		job:    c.Jobs.NewJob(jobSpec),
+		done:   map[bucket.BucketID]bool{},
+		lock:   c.Env.NewLock(),
+	}
 	if w.CheckResumed == nil {
 		w.CheckResumed = func() error { return nil }
 	}
@@ -184,7 +188,9 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	}
 
 	if b.ID != w.cursor.Bucket {
-		w.cursor.Bucket, w.cursor.Next, w.bucketFailed = b.ID, nil, false
+		w.cursor.Bucket = b.ID
+		w.cursor.Next = nil
+		w.bucketFailed = false
 	}
 
 	w.bucketName = b.Name

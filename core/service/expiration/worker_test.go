@@ -84,8 +84,14 @@ func (tw *town) start(id rt.NodeID, image *memkv.DiskImage) (*sched.Env, *job.Re
 	env := tw.s.NewEnv(id, fmt.Sprint("node", id[0]))
 	jobs := job.NewRegistry(env)
 	env.Go("start", func() {
-		New(Config{Env: env, KV: memkv.Open(env, image, memkv.Options{}), Objects: node{tw, env}, Buckets: tw,
-			Topology: tw, Jobs: jobs}).Start(rt.NewGroup(env, env.Background()))
+		New(Config{
+			Env:      env,
+			KV:       memkv.Open(env, image, memkv.Options{}),
+			Objects:  node{tw, env},
+			Buckets:  tw,
+			Topology: tw,
+			Jobs:     jobs,
+		}).Start(rt.NewGroup(env, env.Background()))
 	})
 	return env, jobs
 }
@@ -105,8 +111,12 @@ func (tw *town) expect(hour int, want string) {
 // TestWorker: one node scans each bucket once a day, and another takes over when it is down. A failed page is
 // retried and does not block other pages.
 func TestWorker(t *testing.T) {
-	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{},
-		fails: map[string]error{}}
+	w := &town{
+		t:     t,
+		s:     sched.New(sched.Options{Seed: 1}),
+		down:  map[rt.NodeID]bool{},
+		fails: map[string]error{},
+	}
 	t.Cleanup(w.s.Stop)
 	images := []*memkv.DiskImage{memkv.NewDiskImage(), memkv.NewDiskImage()}
 	first, _ := w.start(nodes[0], images[0])

@@ -20,8 +20,10 @@ func TestGrowth(t *testing.T) {
 		"shrinking":          {samples: []usageSample{{0, 50, 1}, {day, 0, 1}}, want: -50},
 		"only the last week": {samples: []usageSample{{0, 0, 1}, {day, 9000, 1}, {8 * day, 9070, 1}}, want: 10},
 		"another layout":     {samples: []usageSample{{0, 0, 1}, {day, 9000, 2}, {2 * day, 9010, 2}}, want: 10},
-		"a clock is set back": {samples: []usageSample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}},
-			want: 20},
+		"a clock is set back": {
+			samples: []usageSample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}},
+			want:    20,
+		},
 	} {
 		var h usageHistory
 		for _, s := range c.samples {
@@ -40,23 +42,45 @@ func TestSmallDisk(t *testing.T) {
 		want                      SpaceUsage
 	}{
 		"a small disk": {used: 90, diskFree: 10, diskTotal: 100, want: SpaceUsage{Free: 10, Percent: 90}},
-		"others fill the disk": {used: 1, diskFree: 100, diskTotal: 1000,
-			want: SpaceUsage{Free: 100, Other: 899, Percent: 90}},
+		"others fill the disk": {
+			used:      1,
+			diskFree:  100,
+			diskTotal: 1000,
+			want:      SpaceUsage{Free: 100, Other: 899, Percent: 90},
+		},
 		"others leave nothing": {used: 0, diskFree: 0, diskTotal: 1000, want: SpaceUsage{Other: 1000, Percent: 100}},
-		"others fill a big disk": {used: 0, diskFree: 250, diskTotal: 9000,
-			want: SpaceUsage{Free: 250, Other: 750, Percent: 75}},
-		"others leave enough": {used: 100, diskFree: 2000, diskTotal: 9000,
-			want: SpaceUsage{Free: 900, Percent: 10}},
+		"others fill a big disk": {
+			used:      0,
+			diskFree:  250,
+			diskTotal: 9000,
+			want:      SpaceUsage{Free: 250, Other: 750, Percent: 75},
+		},
+		"others leave enough": {
+			used:      100,
+			diskFree:  2000,
+			diskTotal: 9000,
+			want:      SpaceUsage{Free: 900, Percent: 10},
+		},
 	} {
-		c.want.Capacity, c.want.Used, c.want.DiskFree = 1000, c.used, c.diskFree
+		c.want.Capacity = 1000
+		c.want.Used = c.used
+		c.want.DiskFree = c.diskFree
 		r := nodeReport{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
 		if got := r.spaceUsage(1000); got != c.want || got.plus(got).Percent != got.Percent {
 			t.Errorf("%s: %+v, want %+v; a zone of two: %+v", name, got, c.want, got.plus(got))
 		}
 	}
 	got := nodeReport{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.spaceUsage(1000)
-	want := SpaceUsage{Capacity: 1000, Used: 90, Free: 10, Percent: 90, DaysLeft: 3, Metadata: 10, DiskFree: 10,
-		growth: 4}
+	want := SpaceUsage{
+		Capacity: 1000,
+		Used:     90,
+		Free:     10,
+		Percent:  90,
+		DaysLeft: 3,
+		Metadata: 10,
+		DiskFree: 10,
+		growth:   4,
+	}
 	if got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
@@ -67,8 +91,10 @@ func TestLastCopy(t *testing.T) {
 	ids, first := []rt.NodeID{{1}, {2}, {3}}, []layout.Prefix{0}
 	lacks, lost := nodeReport{Missing: first, Recoverable: first}, nodeReport{Missing: first}
 	silent, waits := nodeReport{failed: true}, nodeReport{InTransit: first}
-	needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{Set: layout.QuorumSet{Nodes: ids, Write: 2},
-		Eligible: func(rt.NodeID) bool { return true }}}
+	needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{
+		Set:      layout.QuorumSet{Nodes: ids, Write: 2},
+		Eligible: func(rt.NodeID) bool { return true },
+	}}
 	for name, c := range map[string]struct {
 		own, second, third nodeReport
 		may                bool
@@ -104,8 +130,10 @@ func TestLastCopyOnUnreachableNode(t *testing.T) {
 		"enough fragments":      {coded: true, may: true},
 		"a fragment is missing": {third: lacks, coded: true},
 	} {
-		needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{Set: layout.QuorumSet{Nodes: ids, Write: 2},
-			Eligible: func(id rt.NodeID) bool { return id != ids[0] }}}
+		needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{
+			Set:      layout.QuorumSet{Nodes: ids, Write: 2},
+			Eligible: func(id rt.NodeID) bool { return id != ids[0] },
+		}}
 		if c.coded {
 			needs.Read.Set.Code = layout.ErasureCode{Data: 2}
 		}

@@ -16,7 +16,11 @@ import (
 // An estimate tells buckets of large objects from those of small ones, even if one folder has all the small objects,
 // and reads only a fraction of their rows.
 func TestRowEstimate(t *testing.T) {
-	const objects, small, large = 10_000, 20_000, 4 << 20
+	const (
+		objects = 10_000
+		small   = 20_000
+		large   = 4 << 20
+	)
 	rowsRead := 0
 	hash := func(key, stored []byte) merkle.Digest {
 		rowsRead++

@@ -171,8 +171,14 @@ func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 }
 
 func (u SpaceUsage) plus(o SpaceUsage) SpaceUsage {
-	return SpaceUsage{Capacity: u.Capacity + o.Capacity, Used: u.Used + o.Used, Free: u.Free + o.Free,
-		Other: u.Other + o.Other, growth: u.growth + o.growth, Unknown: u.Unknown || o.Unknown}.withPercentAndForecast()
+	return SpaceUsage{
+		Capacity: u.Capacity + o.Capacity,
+		Used:     u.Used + o.Used,
+		Free:     u.Free + o.Free,
+		Other:    u.Other + o.Other,
+		growth:   u.growth + o.growth,
+		Unknown:  u.Unknown || o.Unknown,
+	}.withPercentAndForecast()
 }
 
 // withPercentAndForecast returns u with Percent and DaysLeft computed from the other fields.

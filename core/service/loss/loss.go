@@ -187,7 +187,10 @@ func (inv *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, e
 	id, name, _ := s.Describe()
 	if id == replica.K2VItem {
 		key, err := inv.Items.KeyOfRow(at)
-		e.Kind, e.Bucket, e.PartitionKey, e.Key = KindItem, inv.nameOf(key.Bucket), key.PK, key.SK
+		e.Kind = KindItem
+		e.Bucket = inv.nameOf(key.Bucket)
+		e.PartitionKey = key.PK
+		e.Key = key.SK
 		return e, true, err
 	}
 
@@ -196,14 +199,18 @@ func (inv *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, e
 	case err != nil, !ok && s.Derived():
 		return e, false, err
 	case !ok:
-		e.Kind, e.Key, e.Detail = KindRecord, printableKey(at.Sort), name
+		e.Kind = KindRecord
+		e.Key = printableKey(at.Sort)
+		e.Detail = name
 		return e, true, nil
 	case subject.Upload:
 		e.Kind = KindUpload
 	default:
 		e.Kind = KindObject
 	}
-	e.Bucket, e.Key, e.Version = inv.nameOf(subject.Bucket), string(subject.Key), subject.Version
+	e.Bucket = inv.nameOf(subject.Bucket)
+	e.Key = string(subject.Key)
+	e.Version = subject.Version
 	return e, true, nil
 }
 
@@ -271,8 +278,12 @@ func (inv *Inventory) listObjects(ctx context.Context, from verify.ScanPosition)
 		}
 	}
 	for _, b := range found.Unlisted {
-		page.Entries = append(page.Entries, Entry{Kind: KindBucket, State: Unavailable, Bucket: b.Name,
-			Detail: fmt.Sprintf("%.500v", b.Cause)})
+		page.Entries = append(page.Entries, Entry{
+			Kind:   KindBucket,
+			State:  Unavailable,
+			Bucket: b.Name,
+			Detail: fmt.Sprintf("%.500v", b.Cause),
+		})
 	}
 	return page, err
 }

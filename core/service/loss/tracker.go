@@ -243,7 +243,9 @@ func (t *Tracker) confirmSuspects(ctx context.Context) error {
 func (t *Tracker) reviewOverflow() error {
 	t.updateEvidence(func(e *evidence) {
 		if (t.dropped || e.NeedsVerification) && len(e.Objects) > 0 {
-			e.Overflowed, e.OverflowedAt, e.NeedsVerification = true, t.Env.Wall().UnixMilli(), false
+			e.Overflowed = true
+			e.OverflowedAt = t.Env.Wall().UnixMilli()
+			e.NeedsVerification = false
 		}
 		t.dropped = t.dropped && len(e.Objects) == 0 && len(e.Suspects) > 0
 	})

@@ -110,7 +110,10 @@ func (p *poll) deliverBacklog(ctx context.Context) (err error) {
 	p.backlog, err = p.Changes.ChangeBacklog(ctx, p.hook.id, p.hook.feed)
 	p.drained = err == nil && p.backlog == 0
 	if p.drained {
-		p.first, p.retry, p.findLate, p.recent = feedScan{cursor: p.first.cursor}, feedScan{}, false, nil
+		p.first = feedScan{cursor: p.first.cursor}
+		p.retry = feedScan{}
+		p.findLate = false
+		p.recent = nil
 	}
 	if err != nil || p.drained {
 		return err
@@ -142,7 +145,9 @@ func (p *poll) retryChanges(ctx context.Context) error {
 		return err
 	}
 	backoff := p.retry.backoff
-	p.first.heldKeys, p.retry, p.findLate = p.retry.heldKeys, feedScan{}, false
+	p.first.heldKeys = p.retry.heldKeys
+	p.retry = feedScan{}
+	p.findLate = false
 	if p.first.err != nil {
 		p.retry.backoff = backoff
 		p.retry.backOff(p.Env)

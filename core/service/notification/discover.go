@@ -72,8 +72,14 @@ func (w *Worker) updateWebhooks(buckets []*bucket.Bucket) {
 			}
 			h := former[feedKey{b.ID, feed, to}]
 			if h == nil {
-				h = &webhookState{id: b.ID, name: b.Name, feed: feed, label: "a private webhook", destination: to,
-					slots: slots[to]}
+				h = &webhookState{
+					id:          b.ID,
+					name:        b.Name,
+					feed:        feed,
+					label:       "a private webhook",
+					destination: to,
+					slots:       slots[to],
+				}
 				if rule.Webhook != "" {
 					h.label = "webhook " + rule.Webhook
 				}

@@ -95,13 +95,22 @@ func eventName(c *changefeed.Change) string {
 }
 
 // eventNames maps the kinds of changes without a cause to their S3 event types.
-var eventNames = map[model.ChangeKind]string{model.Created: bucket.EventPut,
-	model.CreatedMultipart: bucket.EventCompleted, model.Deleted: bucket.EventDeleted,
-	model.MarkerCreated: bucket.EventMarker, model.VersionDeleted: bucket.EventDeleted}
+var eventNames = map[model.ChangeKind]string{
+	model.Created:          bucket.EventPut,
+	model.CreatedMultipart: bucket.EventCompleted,
+	model.Deleted:          bucket.EventDeleted,
+	model.MarkerCreated:    bucket.EventMarker,
+	model.VersionDeleted:   bucket.EventDeleted,
+}
 
 func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r eventRecord) {
-	r = eventRecord{Version: "2.1", Source: "aws:s3", Region: region, Name: eventName(c),
-		Time: c.At.UTC().Format("2006-01-02T15:04:05.000Z")}
+	r = eventRecord{
+		Version: "2.1",
+		Source:  "aws:s3",
+		Region:  region,
+		Name:    eventName(c),
+		Time:    c.At.UTC().Format("2006-01-02T15:04:05.000Z"),
+	}
 	if c.Kind == model.MetadataChanged || c.Cause == model.CauseExpiration {
 		r.Version = "2.3" // as in S3
 	}
@@ -114,7 +123,9 @@ func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r 
 	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
 	o := &r.S3.Object
 	o.Key = strings.ReplaceAll(url.QueryEscape(string(c.Key)), "%2F", "/")
-	o.Version, o.ETag, o.Sequencer = c.Version, c.ETag, fmt.Sprintf("%X", c.Sequence)
+	o.Version = c.Version
+	o.ETag = c.ETag
+	o.Sequencer = fmt.Sprintf("%X", c.Sequence)
 	if c.ETag != "" {
 		o.Size = &c.Size
 	}

@@ -17,10 +17,21 @@ func TestMessage(t *testing.T) {
 	at := time.Date(2026, 3, 4, 5, 6, 7, 890e6, time.UTC)
 	var text bytes.Buffer
 	for _, c := range []changefeed.Change{
-		{Key: "a b/ü", Kind: model.Created, Version: "v1", ETag: "0123", At: at,
-			Sequence: bytes.Repeat([]byte{10}, 32)},
-		{Key: "a b/ü", Kind: model.MarkerCreated, Version: "v2", At: at,
-			Sequence: bytes.Repeat([]byte{11}, 32)},
+		{
+			Key:      "a b/ü",
+			Kind:     model.Created,
+			Version:  "v1",
+			ETag:     "0123",
+			At:       at,
+			Sequence: bytes.Repeat([]byte{10}, 32),
+		},
+		{
+			Key:      "a b/ü",
+			Kind:     model.MarkerCreated,
+			Version:  "v2",
+			At:       at,
+			Sequence: bytes.Repeat([]byte{11}, 32),
+		},
 	} {
 		body, err := buildMessage("north", "photos", "", &c)
 		if err != nil || json.Indent(&text, append(body, '\n'), "", "  ") != nil {

@@ -248,7 +248,9 @@ func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
 	}
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	h.busy, h.err, h.deliveryProgress = false, err, p.deliveryProgress
+	h.busy = false
+	h.err = err
+	h.deliveryProgress = p.deliveryProgress
 	if err == nil {
 		h.backoff, h.pollAt = 0, 0
 		return

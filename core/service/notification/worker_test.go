@@ -60,10 +60,15 @@ type receiver struct {
 var photos, docs = bucket.BucketID{1}, bucket.BucketID{2}
 
 func newTestCluster(t *testing.T, mutants ...string) *testCluster {
-	w := &testCluster{t: t, s: sched.New(sched.Options{Seed: 1, Mutants: mutants}),
-		addrs: map[rt.NodeID]string{}, pageMax: 3,
-		feed: map[bucket.BucketID][]changefeed.Change{}, down: make([]bool, 2),
-		hooks: map[string]*receiver{"photos": {}, "docs": {}}}
+	w := &testCluster{
+		t:       t,
+		s:       sched.New(sched.Options{Seed: 1, Mutants: mutants}),
+		addrs:   map[rt.NodeID]string{},
+		pageMax: 3,
+		feed:    map[bucket.BucketID][]changefeed.Change{},
+		down:    make([]bool, 2),
+		hooks:   map[string]*receiver{"photos": {}, "docs": {}},
+	}
 	t.Cleanup(w.s.Stop)
 	topology := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
@@ -99,8 +104,17 @@ func (tc *testCluster) start(i int, name string, id rpc.Identity) {
 			return rpc.Route{Addr: tc.addrs[p]}, true
 		}})
 		servers := outside.Servers{"photos": tc.hooks["photos"], "docs": tc.hooks["docs"]}
-		tc.workers[i] = New(Config{Env: env, Changes: tc, Buckets: tc, Topology: tc, Watcher: tc, Endpoint: ep,
-			Outbound: servers.Client(env), Jobs: job.NewRegistry(env), Region: "north"})
+		tc.workers[i] = New(Config{
+			Env:      env,
+			Changes:  tc,
+			Buckets:  tc,
+			Topology: tc,
+			Watcher:  tc,
+			Endpoint: ep,
+			Outbound: servers.Client(env),
+			Jobs:     job.NewRegistry(env),
+			Region:   "north",
+		})
 		ep.Start()
 		tc.workers[i].Start(rt.NewGroup(env, env.Background()))
 	})
@@ -125,8 +139,13 @@ func (tc *testCluster) ByName(_ context.Context, name string) (bucket.Bucket, er
 
 func (tc *testCluster) BucketsWithFeeds() ([]bucket.Bucket, error) {
 	hook := func(name string) []bucket.NotificationRule {
-		return []bucket.NotificationRule{{Feed: bucket.Notifier, URL: "http://" + name + "/hook", Secret: "secret",
-			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}}
+		return []bucket.NotificationRule{{
+			Feed:   bucket.Notifier,
+			URL:    "http://" + name + "/hook",
+			Secret: "secret",
+			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"},
+			Suffix: ".jpg",
+		}}
 	}
 	return []bucket.Bucket{{ID: docs, Name: "docs", PrivateWebhooks: hook("docs")}, {Name: "empty"},
 		{ID: photos, Name: "photos", PrivateWebhooks: hook("photos")}}, nil
@@ -146,8 +165,13 @@ func (tc *testCluster) SyncNotificationFeeds(context.Context, bucket.Bucket) err
 func (tc *testCluster) change(b bucket.BucketID, kind model.ChangeKind, key string) {
 	n := len(tc.feed[b]) + 1
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
-	tc.feed[b] = append(tc.feed[b], changefeed.Change{Key: object.Key(key), Kind: kind, At: tc.nodes[1].Wall(),
-		Position: append(order, make([]byte, 16)...), Sequence: order})
+	tc.feed[b] = append(tc.feed[b], changefeed.Change{
+		Key:      object.Key(key),
+		Kind:     kind,
+		At:       tc.nodes[1].Wall(),
+		Position: append(order, make([]byte, 16)...),
+		Sequence: order,
+	})
 	tc.signal(b)
 }
 
@@ -377,8 +401,11 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 	w.change(docs, model.Created, "c.jpg")
 	w.run(2 * pollInterval)
 	w.expect("docs", "c.jpg Created:Put")
-	want := DeliveryStatus{Backlog: 2, Oldest: began,
-		Error: `webhook returned status 301 Moved Permanently (key "a.jpg")`}
+	want := DeliveryStatus{
+		Backlog: 2,
+		Oldest:  began,
+		Error:   `webhook returned status 301 Moved Permanently (key "a.jpg")`,
+	}
 	if got := state(); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}

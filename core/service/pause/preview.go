@@ -123,7 +123,9 @@ func (g *Gate) addReplication(ctx context.Context, b bucket.Bucket, e *Effect) e
 func (g *Gate) addExpiry(ctx context.Context, b bucket.Bucket, e *Effect) error {
 	for from := []byte(nil); ; {
 		due, err := g.config.Lifecycle.PreviewExpiration(ctx, &b, g.config.Env.Wall(), from)
-		e.Objects, e.Versions, e.Uploads = e.Objects+due.Objects, e.Versions+due.Versions, e.Uploads+due.Uploads
+		e.Objects = e.Objects + due.Objects
+		e.Versions = e.Versions + due.Versions
+		e.Uploads = e.Uploads + due.Uploads
 		if err != nil || due.Next == nil {
 			return err
 		}

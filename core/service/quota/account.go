@@ -133,7 +133,9 @@ func (e *Enforcer) awaitUsage(ctx context.Context, a *cachedUsage, arrivedAt, ma
 	defer e.lock.Unlock()
 	switch {
 	case err == nil:
-		a.usageSnapshot, a.fetched, a.completed = snapshot, true, a.completed.minus(ended)
+		a.usageSnapshot = snapshot
+		a.fetched = true
+		a.completed = a.completed.minus(ended)
 		a.fetchedAt, a.fetchDuration = began, e.Env.Now()-began
 		return usageFresh, nil
 	case ctx.Err() == nil: // a cancellation concerns only this request, so it is not shared

@@ -257,7 +257,9 @@ func (u *cachedUsage) checkWrite(q bucket.Quota, subject string, w *WriteRequest
 // Enforcer.lock.
 func (u *cachedUsage) checkWriteWithAllowance(w *WriteRequest, growth Size) error {
 	b := w.Bucket
-	limit, subject, charges := b.Quota.Bytes, "bucket "+b.Name, u.usage.ChargesOf(b)
+	limit := b.Quota.Bytes
+	subject := "bucket " + b.Name
+	charges := u.usage.ChargesOf(b)
 	addsBytes := limit > 0 && w.Size.Bytes > 0 // the completion of an upload adds none
 	trashFull := &TrashFullError{Place: b.Name, Allowance: limit, Used: charges.Trash}
 	if addsBytes && charges.Trash >= limit && !w.Move {

@@ -88,8 +88,11 @@ func runWithClients(t *testing.T, f func(env *sched.Env, w *fakeStore, a, b clie
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv([32]byte{1}, "a")
-	w := &fakeStore{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {},
-		owned: []bucket.BucketID{{1}, {2}}}
+	w := &fakeStore{
+		objects: map[bucket.BucketID]map[object.Key]int64{},
+		lag:     func() {},
+		owned:   []bucket.BucketID{{1}, {2}},
+	}
 	node := func() client {
 		group := rt.NewGroup(env, context.Background())
 		return client{New(Config{Env: env, Objects: w, Items: noItems{}, Buckets: w, Group: group}), w}
@@ -113,8 +116,11 @@ func advanceTime(env *sched.Env, d time.Duration) { _ = env.Sleep(context.Backgr
 
 func TestBucketQuota(t *testing.T) {
 	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
-		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos",
-			Quota: bucket.Quota{Bytes: 100, Objects: 3}}
+		b := &bucket.Bucket{
+			ID:    bucket.BucketID{1},
+			Name:  "photos",
+			Quota: bucket.Quota{Bytes: 100, Objects: 3},
+		}
 		expectRefusal(t, "first", a.put(b, "a", 60), "")
 		expectRefusal(t, "too much", a.put(b, "b", 41),
 			"the quota of bucket photos is 100 bytes: 60 are in use, and this would add 41")

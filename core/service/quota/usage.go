@@ -40,8 +40,11 @@ func (u Usage) ChargesOf(b *bucket.Bucket) Charges {
 	if !b.Trash || !u.Trash.Known {
 		return Charges{Quota: u.ChargedBytes()}
 	}
-	return Charges{HasAllowance: true, Quota: u.ChargedBytes() - u.Trash.Bytes - u.Trash.MarkerCopies,
-		Trash: u.Trash.Bytes}
+	return Charges{
+		HasAllowance: true,
+		Quota:        u.ChargedBytes() - u.Trash.Bytes - u.Trash.MarkerCopies,
+		Trash:        u.Trash.Bytes,
+	}
 }
 
 // FetchUsage fetches a bucket's object usage and K2V usage from their replicas in parallel. Unlike Usage, it bypasses

@@ -34,8 +34,12 @@ type blockCounter func(first, last layout.Prefix) (int64, error)
 // reviewBlocks reviews this node's blocks for the newest layout, as a pass of the job.
 func (m *Migrator) reviewBlocks(ctx context.Context) error {
 	live := m.Cluster.Layouts()
-	review := local.Review{Layout: m.pending.Newest, Generation: m.pending.Generation, Throttle: m.job.Rest,
-		ReducesReplicas: live.Migrating() && live.Layout.Params.Replicas < live.Before.Params.Replicas}
+	review := local.Review{
+		Layout:          m.pending.Newest,
+		Generation:      m.pending.Generation,
+		Throttle:        m.job.Rest,
+		ReducesReplicas: live.Migrating() && live.Layout.Params.Replicas < live.Before.Params.Replicas,
+	}
 	if review.ReducesReplicas {
 		m.Env.Info("verifying this node's blocks before the number of replicas is reduced")
 	}

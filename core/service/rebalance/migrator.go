@@ -90,9 +90,13 @@ type Migrator struct {
 
 // New returns a node's Migrator and registers its job and RPC handler.
 func New(c Config) *Migrator {
-	m := &Migrator{Config: c, lock: c.Env.NewLock(), copied: map[partitionSource]bool{},
-		slots: newTransferSlots(layout.TransfersPerNode),
-		job:   c.Jobs.NewJob(jobSpec)}
+	m := &Migrator{
+		Config: c,
+		lock:   c.Env.NewLock(),
+		copied: map[partitionSource]bool{},
+		slots:  newTransferSlots(layout.TransfersPerNode),
+		job:    c.Jobs.NewJob(jobSpec),
+	}
 	rpc.Handle(c.Endpoint, methodSlot, m.handleSlot)
 	c.Cluster.OnChange(m.job.Wake)
 	return m

@@ -89,9 +89,15 @@ const failureBackoff = 30 * time.Second
 // nodes that can supply them, nearest first.
 func newTransferQueue(self rt.NodeID, assignments []partitionToCopy, sources []rt.NodeID,
 	copied map[partitionSource]bool) *transferQueue {
-	q := &transferQueue{self: self, sources: sources, copied: copied, inFlight: map[partition]bool{},
-		busy:   map[rt.NodeID]bool{},
-		failed: map[rt.NodeID]sourceFailure{}, batchMax: transferPartitionsMax}
+	q := &transferQueue{
+		self:     self,
+		sources:  sources,
+		copied:   copied,
+		inFlight: map[partition]bool{},
+		busy:     map[rt.NodeID]bool{},
+		failed:   map[rt.NodeID]sourceFailure{},
+		batchMax: transferPartitionsMax,
+	}
 	q.done = func(s partitionToCopy) bool {
 		return s.HasEnoughSources(func(peer rt.NodeID) bool { return copied[s.sourceKey(peer)] })
 	}

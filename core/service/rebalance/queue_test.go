@@ -48,8 +48,11 @@ func change(t *testing.T, r *rand.Rand) (before, newest *layout.Version) {
 	t.Helper()
 	var roles []layout.Role
 	for i := range 8 + r.IntN(12) {
-		roles = append(roles, layout.Role{Node: rt.NodeID{byte(i + 1)}, Capacity: 1 << 40,
-			Zone: layout.ZoneName(fmt.Sprint("z", i%4))})
+		roles = append(roles, layout.Role{
+			Node:     rt.NodeID{byte(i + 1)},
+			Capacity: 1 << 40,
+			Zone:     layout.ZoneName(fmt.Sprint("z", i%4)),
+		})
 	}
 	params := layout.DefaultParams()
 	params.Partitions = 256
@@ -67,8 +70,12 @@ func change(t *testing.T, r *rand.Rand) (before, newest *layout.Version) {
 
 func newFleet(t *testing.T, seed uint64) *fleet {
 	t.Helper()
-	f := &fleet{t: t, r: rand.New(rand.NewPCG(seed, 1)), slots: map[rt.NodeID]transferSlots{},
-		sending: map[rt.NodeID]int{}}
+	f := &fleet{
+		t:       t,
+		r:       rand.New(rand.NewPCG(seed, 1)),
+		slots:   map[rt.NodeID]transferSlots{},
+		sending: map[rt.NodeID]int{},
+	}
 	before, newest := change(t, f.r)
 	for _, id := range newest.StorageNodes() {
 		m := &mover{id: id, near: before.StorageNodes(), taken: map[partitionSource]bool{}}
@@ -80,8 +87,11 @@ func newFleet(t *testing.T, seed uint64) *fleet {
 		transfers, steps := layout.IncomingTransfers(before, newest, id), layout.MigrationSteps(before, newest)
 		for p := range layout.Partition(newest.Params.Partitions) {
 			first, last := p.Range(newest.Params.Partitions)
-			view := migration.View{Layout: 2, Live: []layout.QuorumSet{before.QuorumSet(first),
-				newest.QuorumSet(first)}}
+			view := migration.View{
+				Layout: 2,
+				Live: []layout.QuorumSet{before.QuorumSet(first),
+					newest.QuorumSet(first)},
+			}
 			if s, ok := pending.SyncTargetFor(id, view); ok {
 				transfer, moves := transfers[p]
 				if !moves {
@@ -208,7 +218,9 @@ func TestTransferOrder(t *testing.T) {
 // A node has copied the last replica of a set while that replica was itself still copying from the stand-ins. When the
 // replica is in sync and the set consists of it alone, that early copy must not count.
 func TestCopyOfUnsyncedSurvivorIsRepeated(t *testing.T) {
-	self, survivor, former := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
+	self := rt.NodeID{1}
+	survivor := rt.NodeID{2}
+	former := rt.NodeID{3}
 	copied := map[partitionSource]bool{}
 	queueFor := func(old layout.QuorumSet) *transferQueue {
 		view := migration.View{Layout: 3, Live: []layout.QuorumSet{old, layout.MajorityQuorumSet(3, []rt.NodeID{self})}}
@@ -220,8 +232,14 @@ func TestCopyOfUnsyncedSurvivorIsRepeated(t *testing.T) {
 		q.endTransfer(0, peer, batch, nil)
 	}
 
-	copyOnce(queueFor(layout.QuorumSet{Version: 2, Nodes: []rt.NodeID{self, survivor, former}, Read: 3, Write: 3,
-		Emergency: true, StandIns: true}))
+	copyOnce(queueFor(layout.QuorumSet{
+		Version:   2,
+		Nodes:     []rt.NodeID{self, survivor, former},
+		Read:      3,
+		Write:     3,
+		Emergency: true,
+		StandIns:  true,
+	}))
 	q := queueFor(layout.MajorityQuorumSet(2, []rt.NodeID{survivor}))
 	if len(q.remaining) == 0 {
 		t.Fatal("the partition counts as copied without the rows of the former replica")

@@ -196,7 +196,10 @@ func (br *bucketReplicator) resumeOverwrites(acked []changefeed.Change) {
 // update reads the feed from the cursor to its end, or until the index is full. The caller must hold the guard.
 func (x *copyIndex) update(now time.Duration, list func(from []byte) ([]changefeed.Change, []byte, error)) error {
 	if x.cursor == nil || now-x.builtAt > copyIndexAgeMax {
-		x.builtAt, x.cursor, x.bySize, x.count = now, nil, map[int64]map[string]pendingCopy{}, 0
+		x.builtAt = now
+		x.cursor = nil
+		x.bySize = map[int64]map[string]pendingCopy{}
+		x.count = 0
 	}
 
 	for x.count < indexedCopiesMax {

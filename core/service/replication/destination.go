@@ -92,12 +92,26 @@ const (
 // explicit dates.
 func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.ReplicationTarget,
 	source sourceFeatures) (*destination, error) {
-	dest := &destination{target: to, source: source, probedAt: w.Env.Now(),
-		Bucket: s3client.Bucket{Env: w.Env, HTTP: client, Endpoint: to.Endpoint, Name: to.Bucket,
-			Region: to.Region,
-			Key:    to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments},
-		observations: &observations{lock: w.Env.NewLock(), keyProbes: rt.NewSemaphore(w.Env, 1),
-			literal: map[string]bool{}}}
+	dest := &destination{
+		target:   to,
+		source:   source,
+		probedAt: w.Env.Now(),
+		Bucket: s3client.Bucket{
+			Env:               w.Env,
+			HTTP:              client,
+			Endpoint:          to.Endpoint,
+			Name:              to.Bucket,
+			Region:            to.Region,
+			Key:               to.Key,
+			Secret:            to.Secret,
+			RefuseDotSegments: !to.AllowDotSegments,
+		},
+		observations: &observations{
+			lock:      w.Env.NewLock(),
+			keyProbes: rt.NewSemaphore(w.Env, 1),
+			literal:   map[string]bool{},
+		},
+	}
 	server, err := dest.Probe(ctx, to.Prefix)
 	dest.plain = strings.Contains(strings.ToLower(server), "minio")
 	if err == nil && source.versions {

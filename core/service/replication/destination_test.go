@@ -36,8 +36,11 @@ func (d *lockedDestination) Do(r *http.Request) (*http.Response, error) {
 	case "object-lock=":
 		body = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
 	}
-	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Server": {"granary"}},
-		Body: io.NopCloser(strings.NewReader(body))}, nil
+	return &http.Response{
+		StatusCode: http.StatusOK,
+		Header:     http.Header{"Server": {"granary"}},
+		Body:       io.NopCloser(strings.NewReader(body)),
+	}, nil
 }
 
 // The result of a probe is used for an hour, so a proxy's 404 must not pass for a feature that the destination lacks.
@@ -104,8 +107,11 @@ func TestStatusReportsTooManyFailedKeys(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "a")
-	br := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
-		failed: map[object.Key]*keyFailure{}}
+	br := &bucketReplicator{
+		w:      &Worker{Config: Config{Env: env}},
+		lock:   env.NewLock(),
+		failed: map[object.Key]*keyFailure{},
+	}
 	for i := range failedKeysMax {
 		if br.mustKeyWait("plain") || br.localStatus().Error != "" {
 			t.Fatalf("replication has stopped after %d failed keys", i)

@@ -87,7 +87,9 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 		// The progress describes one destination. It is also discarded regularly, which forces a full
 		// comparison.
 		if *to != target || br.w.Env.Now() > compareAt {
-			target, progress, compareAt = *to, map[string]*partitionProgress{}, br.w.Env.Now()+itemCompareInterval
+			target = *to
+			progress = map[string]*partitionProgress{}
+			compareAt = br.w.Env.Now() + itemCompareInterval
 		}
 
 		br.w.markActive(br)
@@ -100,7 +102,9 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 
 		br.lock.Lock()
 		if err == nil {
-			br.items, br.itemsSince, failures = ItemStatus{SyncedAt: began.UnixMilli()}, began, 0
+			br.items = ItemStatus{SyncedAt: began.UnixMilli()}
+			br.itemsSince = began
+			failures = 0
 		} else {
 			br.items.Error, pause = err.Error(), min(retryBackoff.Delay(failures), rescanInterval)
 			failures++

@@ -53,8 +53,11 @@ func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinati
 	info := o.Info()
 	record, up, err := br.resumeUpload(ctx, dest, &info)
 	if err == nil && up == nil {
-		record = &uploadRecord{Version: info.Version, To: dest.target.String(),
-			WithMD5: dest.requiresMD5 || dest.opaqueETags.Load()}
+		record = &uploadRecord{
+			Version: info.Version,
+			To:      dest.target.String(),
+			WithMD5: dest.requiresMD5 || dest.opaqueETags.Load(),
+		}
 		if record.ID, err = dest.CreateUpload(ctx, dest.target.Prefix+string(info.Key), h); err == nil {
 			up, err = &transfer.Upload{ID: record.ID}, br.saveUploadRecord(ctx, info.Key, record)
 		}

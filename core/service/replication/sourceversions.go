@@ -51,8 +51,15 @@ func (l *sourceVersionList) readPage(ctx context.Context) error {
 		return err
 	}
 	for _, v := range page.Versions {
-		l.versions = append(l.versions, sourceVersion{Version: v.Version, ID: v.ID, Size: v.Size, Marker: v.Marker,
-			Date: v.Modified.Unix(), Dated: !v.Modified.Equal(v.Written), RestoredFrom: formerVersionID(v)})
+		l.versions = append(l.versions, sourceVersion{
+			Version:      v.Version,
+			ID:           v.ID,
+			Size:         v.Size,
+			Marker:       v.Marker,
+			Date:         v.Modified.Unix(),
+			Dated:        !v.Modified.Equal(v.Written),
+			RestoredFrom: formerVersionID(v),
+		})
 		l.reached = cmp.Or(object.VersionRank(v.Version), l.reached)
 		l.oldestWrite = v.Written.Unix()
 	}

@@ -79,10 +79,17 @@ type versionReconciler struct {
 // syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
 // changes to the versions that the destination already has.
 func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it *keyChanges) error {
-	s := &versionReconciler{c: br, dest: dest, key: dest.target.Prefix + string(it.key),
-		source: br.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At,
-		history: br.newSourceVersionList(it.key), resumed: slices.ContainsFunc(it.changes, br.wasPostponed),
-		created: map[string]bool{}}
+	s := &versionReconciler{
+		c:       br,
+		dest:    dest,
+		key:     dest.target.Prefix + string(it.key),
+		source:  br.newSourceVersionList(it.key),
+		changed: map[string]bool{},
+		since:   it.changes[0].At,
+		history: br.newSourceVersionList(it.key),
+		resumed: slices.ContainsFunc(it.changes, br.wasPostponed),
+		created: map[string]bool{},
+	}
 	for _, change := range it.changes {
 		if change.Kind == model.BackfillKey {
 			s.fullScan = true
@@ -255,7 +262,9 @@ func (r *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.V
 			return nil, err
 		case exists:
 			r.source.advancePast(sourceID)
-			lo, r.rank, r.anonymous = at+1, rank, nil
+			lo = at + 1
+			r.rank = rank
+			r.anonymous = nil
 		default:
 			hi = at
 		}

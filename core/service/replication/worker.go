@@ -100,10 +100,15 @@ type Worker struct {
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.NewJob(jobSpec), nodeSlots: rt.NewSemaphore(c.Env,
-		keysPerNodeMax),
-		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{},
-		active: map[bucket.BucketID]*bucketReplicator{}}
+	w := &Worker{
+		Config: c,
+		job:    c.Jobs.NewJob(jobSpec),
+		nodeSlots: rt.NewSemaphore(c.Env,
+			keysPerNodeMax),
+		lock:        c.Env.NewLock(),
+		replicators: map[bucket.BucketID]*bucketReplicator{},
+		active:      map[bucket.BucketID]*bucketReplicator{},
+	}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
 	c.Watcher.OnSignal(func(b bucket.BucketID) {
@@ -252,11 +257,22 @@ func (w *Worker) replicatorFor(b bucket.BucketID) *bucketReplicator {
 
 func (w *Worker) startReplicator(b bucket.Bucket) {
 	slots := rt.NewSemaphore(w.Env, int64(w.Env.BatchLimit("replication: keys per bucket", keysPerBucketMax)))
-	c := &bucketReplicator{w: w, id: b.ID, name: b.Name, slots: slots, awaitedCopies: map[object.Key]object.Key{},
+	c := &bucketReplicator{
+		w:                   w,
+		id:                  b.ID,
+		name:                b.Name,
+		slots:               slots,
+		awaitedCopies:       map[object.Key]object.Key{},
 		overwriteCountdowns: map[object.Key]string{},
-		lock:                w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{},
-		postponed: map[string]*keyFailure{}, skipped: map[skippedVersion]bool{}, copies: newCopyIndex(w.Env),
-		wakeObjects: w.Env.NewWaiter(), wakeItems: w.Env.NewWaiter()}
+		lock:                w.Env.NewLock(),
+		busy:                map[object.Key]bool{},
+		failed:              map[object.Key]*keyFailure{},
+		postponed:           map[string]*keyFailure{},
+		skipped:             map[skippedVersion]bool{},
+		copies:              newCopyIndex(w.Env),
+		wakeObjects:         w.Env.NewWaiter(),
+		wakeItems:           w.Env.NewWaiter(),
+	}
 	w.lock.Lock()
 	w.replicators[b.ID] = c
 	w.lock.Unlock()

@@ -19,16 +19,30 @@ import (
 // TestMatchesSource: a destination object matches if its content and metadata equal the source's; other
 // headers are ignored.
 func TestMatchesSource(t *testing.T) {
-	info := object.Info{Size: 3, ETag: "00", Headers: []object.Header{
-		{Name: "Content-Type", Value: "text/plain"}, {Name: object.HeaderClass, Value: "GLACIER"},
-		{Name: object.HeaderTagging, Value: "a=b"}, {Name: "x-amz-meta-color", Value: "red"}}}
-	there := http.Header{"Etag": {`"00"`}, "Content-Type": {"text/plain"}, "X-Amz-Meta-Color": {"red"},
-		s3client.HeaderSourceVersion: {"v1"}, "Server": {"other"}}
+	info := object.Info{
+		Size: 3,
+		ETag: "00",
+		Headers: []object.Header{
+			{Name: "Content-Type", Value: "text/plain"}, {Name: object.HeaderClass, Value: "GLACIER"},
+			{Name: object.HeaderTagging, Value: "a=b"}, {Name: "x-amz-meta-color", Value: "red"}},
+	}
+	there := http.Header{
+		"Etag":                       {`"00"`},
+		"Content-Type":               {"text/plain"},
+		"X-Amz-Meta-Color":           {"red"},
+		s3client.HeaderSourceVersion: {"v1"},
+		"Server":                     {"other"},
+	}
 	if !matchesSource(&info, there, 3) {
 		t.Error("an equal object counts as another one")
 	}
-	for name, value := range map[string]string{"Etag": "01", "Content-Type": "text/html",
-		"X-Amz-Meta-Color": "blue", "X-Amz-Meta-Size": "1", "Cache-Control": "no-store"} {
+	for name, value := range map[string]string{
+		"Etag":             "01",
+		"Content-Type":     "text/html",
+		"X-Amz-Meta-Color": "blue",
+		"X-Amz-Meta-Size":  "1",
+		"Cache-Control":    "no-store",
+	} {
 		h := there.Clone()
 		if h.Set(name, value); matchesSource(&info, h, 3) {
 			t.Errorf("%s %s makes no difference", name, value)
@@ -45,8 +59,12 @@ func TestKeySchedulingAndBackoff(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "a")
-	c := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
-		busy: map[object.Key]bool{"b": true}, failed: map[object.Key]*keyFailure{}}
+	c := &bucketReplicator{
+		w:      &Worker{Config: Config{Env: env}},
+		lock:   env.NewLock(),
+		busy:   map[object.Key]bool{"b": true},
+		failed: map[object.Key]*keyFailure{},
+	}
 	page := []changefeed.Change{{Key: "a"}, {Key: "b"}, {Key: "c"}, {Key: "a"},
 		{Kind: model.BackfillCursor, Key: "a", Size: 7}}
 	turns := func() string {
@@ -94,8 +112,11 @@ func TestFailedKeysAreBounded(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "a")
-	c := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
-		failed: map[object.Key]*keyFailure{}}
+	c := &bucketReplicator{
+		w:      &Worker{Config: Config{Env: env}},
+		lock:   env.NewLock(),
+		failed: map[object.Key]*keyFailure{},
+	}
 	page := []changefeed.Change{{Key: "new"}, {Key: "1"}}
 	env.Go("test", func() {
 		for i := range failedKeysMax {

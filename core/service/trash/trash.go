@@ -81,8 +81,12 @@ func (t Trash) scanPage(ctx context.Context, prefix, from string, size int) (all
 	if from != "" && (err != nil || json.Unmarshal(raw, &c) != nil) {
 		return nil, "", ErrBadCursor
 	}
-	page, err := t.Objects.Lister().ListVersions(ctx, t.Bucket.ID, object.VersionsQuery{Prefix: prefix, Max: size,
-		KeyMarker: string(c.KeyMarker), VersionMarker: string(c.VersionMarker)})
+	page, err := t.Objects.Lister().ListVersions(ctx, t.Bucket.ID, object.VersionsQuery{
+		Prefix:        prefix,
+		Max:           size,
+		KeyMarker:     string(c.KeyMarker),
+		VersionMarker: string(c.VersionMarker),
+	})
 	if errors.Is(err, object.ErrBadVersion) {
 		return nil, "", ErrBadCursor
 	} else if err != nil {

@@ -176,8 +176,11 @@ func (r inspectedRange) commonSortKeys() (sorts []string, rest string, more bool
 
 // collectItem returns the replicas' copies of the item with the given sort key.
 func (r inspectedRange) collectItem(sk string) *inspectedItem {
-	item := &inspectedItem{itemMarker: itemMarker{r.PK, sk}, replicas: r.view.Targets(),
-		copies: map[rt.NodeID]k2v.ItemCopy{}}
+	item := &inspectedItem{
+		itemMarker: itemMarker{r.PK, sk},
+		replicas:   r.view.Targets(),
+		copies:     map[rt.NodeID]k2v.ItemCopy{},
+	}
 	var all []k2v.ItemCopy
 	for _, node := range item.replicas {
 		page, ok := r.pages[node]
@@ -276,8 +279,12 @@ func (vf *verification) tallyItem(item *inspectedItem) {
 
 	tally := &pendingObject{redundancy: Redundancy{Copies: vf.Report.Replicas, Zones: vf.Report.Replicas}}
 	vf.tallyCopies(tally, worst)
-	vf.Report.addObject(ObjectRedundancy{Bucket: vf.At.Name, PartitionKey: item.PK, Key: item.SK,
-		Redundancy: tally.redundancy})
+	vf.Report.addObject(ObjectRedundancy{
+		Bucket:       vf.At.Name,
+		PartitionKey: item.PK,
+		Key:          item.SK,
+		Redundancy:   tally.redundancy,
+	})
 }
 
 // inspectItemRanges has the replicas of each range read it, with one concurrent request per node.

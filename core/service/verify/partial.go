@@ -36,7 +36,10 @@ func (vf *verification) resumePartialObject(o *pendingObject) {
 	if p == nil || p.ID != o.ID {
 		return
 	}
-	o.From, o.blocks, o.bytes, o.redundancy = p.Verified, p.Blocks, p.Bytes, p.Redundancy
+	o.From = p.Verified
+	o.blocks = p.Blocks
+	o.bytes = p.Bytes
+	o.redundancy = p.Redundancy
 	vf.noteLoss(o, p.LostBlock, nil)
 	vf.Report.Bytes += p.Bytes
 	vf.resumedBytes += p.Bytes

@@ -110,8 +110,13 @@ func (v *Verifier) ScanUnreadable(ctx context.Context, from ScanPosition) (*Unre
 func (vf *verification) scanPosition() *ScanPosition {
 	switch {
 	case len(vf.page) > 0:
-		return &ScanPosition{Bucket: vf.At.Name, Key: vf.After.Key, Version: vf.After.Version, Blocks: vf.page[0].From,
-			ID: vf.page[0].ID}
+		return &ScanPosition{
+			Bucket:  vf.At.Name,
+			Key:     vf.After.Key,
+			Version: vf.After.Version,
+			Blocks:  vf.page[0].From,
+			ID:      vf.page[0].ID,
+		}
 	case vf.next != nil:
 		return &ScanPosition{Bucket: vf.At.Name, Key: vf.next.Key, Version: vf.next.Version}
 	}

@@ -107,8 +107,13 @@ func (v *Verifier) BeginVerification(ctx context.Context, name string, full bool
 	}
 
 	w := &verification{Verifier: v, spot: !full, deadline: v.Env.Now() + spotCheckTime}
-	w.Report = &Report{Cluster: hex.EncodeToString(c.ID), Node: v.Cluster.Describe(v.Env.Self()),
-		Bucket: name, Started: v.Env.Wall().UTC(), Replicas: c.Layout.Params.Replicas}
+	w.Report = &Report{
+		Cluster:  hex.EncodeToString(c.ID),
+		Node:     v.Cluster.Describe(v.Env.Self()),
+		Bucket:   name,
+		Started:  v.Env.Wall().UTC(),
+		Replicas: c.Layout.Params.Replicas,
+	}
 	if err := w.collectRemainingBuckets(); err != nil {
 		return nil, err
 	}

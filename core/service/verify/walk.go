@@ -115,8 +115,14 @@ func (vf *verification) hasPendingObjects() bool { return len(vf.page) > 0 || vf
 
 // startNextBucket moves on to the next bucket. A spot check gives it an equal share of the remaining time.
 func (vf *verification) startNextBucket(ctx context.Context) {
-	vf.At, vf.After, vf.start, vf.wrapped, vf.tries = vf.remaining[0], listMarker{}, "", false, 0
-	vf.NextItem, vf.items, vf.unlisted = itemMarker{}, itemScan{pending: true}, false
+	vf.At = vf.remaining[0]
+	vf.After = listMarker{}
+	vf.start = ""
+	vf.wrapped = false
+	vf.tries = 0
+	vf.NextItem = itemMarker{}
+	vf.items = itemScan{pending: true}
+	vf.unlisted = false
 	if vf.spot {
 		vf.start = vf.randomKey(ctx)
 		vf.bucketDeadline = vf.Env.Now() + (vf.deadline-vf.Env.Now())/time.Duration(len(vf.remaining))
@@ -154,13 +160,19 @@ func (vf *verification) stopBucketAfterDeadline(deadline time.Duration) {
 			vf.addObjectToReport(o)
 		}
 	}
-	vf.Report.Sample, vf.page, vf.next, vf.items.pending = true, nil, nil, false
+	vf.Report.Sample = true
+	vf.page = nil
+	vf.next = nil
+	vf.items.pending = false
 }
 
 // listNextPage lists the next page of the current bucket's versions, and waits until they are settleTime old.
 func (vf *verification) listNextPage(ctx context.Context) error {
-	page, err := vf.Objects.Lister().ListVersions(ctx, vf.At.ID, object.VersionsQuery{KeyMarker: vf.next.Key,
-		VersionMarker: vf.next.Version, Max: vf.Env.BatchLimit("verify: objects per batch", roundObjectsMax)})
+	page, err := vf.Objects.Lister().ListVersions(ctx, vf.At.ID, object.VersionsQuery{
+		KeyMarker:     vf.next.Key,
+		VersionMarker: vf.next.Version,
+		Max:           vf.Env.BatchLimit("verify: objects per batch", roundObjectsMax),
+	})
 	if err != nil {
 		return vf.handleListError(ctx, err)
 	}
@@ -175,9 +187,16 @@ func (vf *verification) listNextPage(ctx context.Context) error {
 		if v.Marker {
 			continue
 		}
-		o := &pendingObject{redundancy: Redundancy{Copies: vf.Report.Replicas, Zones: vf.Report.Replicas},
+		o := &pendingObject{
+			redundancy: Redundancy{Copies: vf.Report.Replicas, Zones: vf.Report.Replicas},
 			Request: inspect.Request{
-				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Written.UnixMilli(), Latest: v.Latest}}
+				Key:      v.Key,
+				Version:  v.Version,
+				ID:       v.ID,
+				Modified: v.Written.UnixMilli(),
+				Latest:   v.Latest,
+			},
+		}
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)
 		}

@@ -142,17 +142,37 @@ func (tn *testNode) compose() {
 				return errors.New("injected commit failure")
 			}
 			return nil
-		}})
+		},
+	})
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: tn.Host}, tn}
 	refs := local.RegisterTables(reg)
-	tn.rows = table.New(table.Config{Env: tn.Env, Store: tn.local, Clock: tn.Clock, Topology: topology,
-		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Registry: reg, Group: tn.Group, Jobs: tn.Jobs, GC: tn.c.gc})
+	tn.rows = table.New(table.Config{
+		Env:      tn.Env,
+		Store:    tn.local,
+		Clock:    tn.Clock,
+		Topology: topology,
+		Quorum:   tn.Quorum,
+		Endpoint: tn.Endpoint,
+		Registry: reg,
+		Group:    tn.Group,
+		Jobs:     tn.Jobs,
+		GC:       tn.c.gc,
+	})
 	features := feature.Select(func(f feature.Feature) bool {
 		return tn.c.pastInitialLevel && f != feature.FullNodes && f != feature.ReadErrors
 	})
-	files := local.New(local.Config{Env: tn.Env, KV: tn.local, Clock: tn.Clock, Disk: d, Tables: tn.rows.Store,
-		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(tn.Jobs),
-		Compress: tn.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
+	files := local.New(local.Config{
+		Env:              tn.Env,
+		KV:               tn.local,
+		Clock:            tn.Clock,
+		Disk:             d,
+		Tables:           tn.rows.Store,
+		Rows:             refs,
+		Layout:           topology,
+		Jobs:             repair.RegisterJobs(tn.Jobs),
+		Compress:         tn.c.compress,
+		CodedSizeMin:     codedSizeMin,
+		TrimDelay:        trimDelay,
 		Features:         features,
 		KeepUnreferenced: func() bool { return tn.keepUnreferenced },
 		CheckSpace: func() error {
@@ -160,13 +180,30 @@ func (tn *testNode) compose() {
 				return block.ErrDiskFull
 			}
 			return nil
-		}})
-	blocks := block.New(block.Config{Env: tn.Env, Local: files, Clock: tn.Clock, Tables: tn.rows, Topology: topology,
-		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool,
-		Features: feature.Select(func(feature.Feature) bool { return !tn.c.hasOldNodes })})
-	repairs := repair.New(repair.Config{Env: tn.Env, Blocks: blocks, KV: tn.local, Topology: topology,
-		Endpoint: tn.Endpoint, Group: tn.Group, CheckOwners: tn.c.checkOwners,
-		Features: features})
+		},
+	})
+	blocks := block.New(block.Config{
+		Env:      tn.Env,
+		Local:    files,
+		Clock:    tn.Clock,
+		Tables:   tn.rows,
+		Topology: topology,
+		Quorum:   tn.Quorum,
+		Endpoint: tn.Endpoint,
+		Group:    tn.Group,
+		Spool:    tn.disk.Spool,
+		Features: feature.Select(func(feature.Feature) bool { return !tn.c.hasOldNodes }),
+	})
+	repairs := repair.New(repair.Config{
+		Env:         tn.Env,
+		Blocks:      blocks,
+		KV:          tn.local,
+		Topology:    topology,
+		Endpoint:    tn.Endpoint,
+		Group:       tn.Group,
+		CheckOwners: tn.c.checkOwners,
+		Features:    features,
+	})
 	tn.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: tn.local, tables: tn.rows}
 	if err := tn.store.LoadJobState(); err != nil {
 		panic(err)
@@ -353,8 +390,12 @@ func some(n, size int) (blocks [][]byte) {
 // reference was deleted in the meantime.
 func TestResyncAfterAbsence(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("block: reference does not fetch its block") {
-		c := newTestCluster(t, 3, sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 30,
-			Mutants: []string{mutant}})
+		c := newTestCluster(t, 3, sched.Options{
+			Seed:          1,
+			Shuffle:       true,
+			YieldPerMille: 30,
+			Mutants:       []string{mutant},
+		})
 		a, late := c.nodes[0], c.nodes[2]
 		blocks, gone := some(20, 5000), some(3, 777)
 		late.crash()
@@ -395,7 +436,9 @@ func TestResyncAfterAbsence(t *testing.T) {
 // Resync retries a block that no replica holds until one does, and the job reports why it is stalled.
 func TestResyncWaitsForACopy(t *testing.T) {
 	c := newTestCluster(t, 3, sched.Options{Seed: 2})
-	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	late := c.nodes[2]
 	data := some(1, 3000)[0]
 	late.crash()
 	if err := a.put(data, 1); err != nil {

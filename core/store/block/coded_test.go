@@ -455,8 +455,12 @@ func TestFragmentConfirmsNoSpeculativeCommit(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
 		c.mustWrite(codedRef(1))
 		err := c.nodes[1].do(func(ctx context.Context, s *testStore) error {
-			return block.AwaitPendingForTest(ctx, s.Store, block.PendingBlock{Hash: c.hash, Owner: block.Owner{1},
-				Holders: []rt.NodeID{c.nodes[1].ID}, Plan: c.View.Plan()})
+			return block.AwaitPendingForTest(ctx, s.Store, block.PendingBlock{
+				Hash:    c.hash,
+				Owner:   block.Owner{1},
+				Holders: []rt.NodeID{c.nodes[1].ID},
+				Plan:    c.View.Plan(),
+			})
 
 		})
 		c.check(errors.Is(err, table.ErrPrecondition), "waiting for a copy: %v", err)

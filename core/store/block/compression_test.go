@@ -37,7 +37,9 @@ func (tn *testNode) wantTotals(when string, used, saved int) {
 func TestCompressionSaving(t *testing.T) {
 	const size = 20_000
 	c, blocks := newMixedCluster(t), some(2, size)
-	early, late, replica := block.HashOf(blocks[0]), block.HashOf(blocks[1]), c.nodes[1]
+	early := block.HashOf(blocks[0])
+	late := block.HashOf(blocks[1])
+	replica := c.nodes[1]
 	put := func(data []byte) (stored, saved int) {
 		c.nodes[0].must(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, 1) })
 		c.Run(time.Second)

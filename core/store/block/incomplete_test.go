@@ -26,7 +26,9 @@ func (d incompleteDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]b
 func TestScrubKeepsLastIncompleteFile(t *testing.T) {
 	c := newTestCluster(t, 1, sched.Options{Seed: 1})
 	a, blocks := c.nodes[0], some(3, 5000)
-	last, spare, unreferenced := block.HashOf(blocks[0]), block.HashOf(blocks[1]), block.HashOf(blocks[2])
+	last := block.HashOf(blocks[0])
+	spare := block.HashOf(blocks[1])
+	unreferenced := block.HashOf(blocks[2])
 	a.crash()
 	a.more, a.drain = []*disk.Image{disk.NewImage()}, true
 	a.wrapMember = func(d block.Disk) block.Disk { return incompleteDisk{d} }

@@ -166,7 +166,11 @@ func TestOverdueScrub(t *testing.T) {
 
 // A drain ignores the default speed limit while there are no clients, but never one that the operator has set.
 func TestDrainSpeed(t *testing.T) {
-	const count, size, defaultSpeed = 64, 64 << 10, 16 << 20
+	const (
+		count        = 64
+		size         = 64 << 10
+		defaultSpeed = 16 << 20
+	)
 	blocks := some(count, size)
 	for _, tc := range []struct {
 		hasClients, isFast bool

@@ -91,7 +91,9 @@ func (tn *testNode) read(hash block.Hash) error {
 // the block everywhere.
 func TestMarkLost(t *testing.T) {
 	c, data := clusterWithLostBlock(t, sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 30})
-	h, a, late := block.HashOf(data), c.nodes[0], c.nodes[3]
+	h := block.HashOf(data)
+	a := c.nodes[0]
+	late := c.nodes[3]
 	if err := a.read(h); err == nil || errors.Is(err, block.ErrLost) {
 		t.Errorf("before it was marked lost: %v", err)
 	}
@@ -129,7 +131,9 @@ func TestMarkLost(t *testing.T) {
 // MarkLost fails if a member does not respond or a disk is offline, since either may hold the block.
 func TestMarkLostNeedsEveryAnswer(t *testing.T) {
 	c, data := clusterWithLostBlock(t, sched.Options{Seed: 2})
-	h, a, other := block.HashOf(data), c.nodes[0], c.nodes[4]
+	h := block.HashOf(data)
+	a := c.nodes[0]
+	other := c.nodes[4]
 	other.crash()
 	if err := a.markLost(h); err == nil || errors.Is(err, block.ErrLost) {
 		t.Errorf("with a member down: %v", err)
@@ -156,7 +160,9 @@ func TestMarkLostNeedsEveryAnswer(t *testing.T) {
 func TestStoryFormerOwnerHasTheBlock(t *testing.T) {
 	caught(t, "block: marked lost without asking all", func(t *testing.T, o sched.Options) (bad int) {
 		c, data := clusterWithLostBlock(t, o)
-		h, a, former := block.HashOf(data), c.nodes[0], c.nodes[4]
+		h := block.HashOf(data)
+		a := c.nodes[0]
+		former := c.nodes[4]
 		former.must(func(ctx context.Context, s *testStore) error {
 			return s.disk.Write(ctx, h, append(append([]byte(nil), data...), 0))
 		})
@@ -173,7 +179,10 @@ func TestStoryMarkedLostAndFound(t *testing.T) {
 	const mutant = "block: a lost mark stays"
 	caught(t, mutant, func(t *testing.T, o sched.Options) (bad int) {
 		c, data := clusterWithLostBlock(t, o)
-		h, a, b, late := block.HashOf(data), c.nodes[0], c.nodes[1], c.nodes[3]
+		h := block.HashOf(data)
+		a := c.nodes[0]
+		b := c.nodes[1]
+		late := c.nodes[3]
 		if err := a.markLost(h); err != nil {
 			t.Fatal(err)
 		}

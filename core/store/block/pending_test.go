@@ -23,8 +23,12 @@ func (tn *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration,
 		start := tn.Env.Now()
 		var pending []block.PendingBlock
 		for _, b := range blocks {
-			pending = append(pending, block.PendingBlock{Hash: block.HashOf(b), Owner: block.Owner{1},
-				Holders: []rt.NodeID{tn.ID}, Plan: p})
+			pending = append(pending, block.PendingBlock{
+				Hash:    block.HashOf(b),
+				Owner:   block.Owner{1},
+				Holders: []rt.NodeID{tn.ID},
+				Plan:    p,
+			})
 		}
 		err := block.AwaitPendingForTest(ctx, s.Store, pending...)
 		took = tn.Env.Now() - start
@@ -74,7 +78,9 @@ func TestAwaitPendingFails(t *testing.T) {
 		},
 	} {
 		c := newTestCluster(t, 3, sched.Options{Seed: 1})
-		a, b, blocks := c.nodes[0], c.nodes[1], some(2, 4000)
+		a := c.nodes[0]
+		b := c.nodes[1]
+		blocks := some(2, 4000)
 		c.Sched.After(time.Second, func() {
 			b.Env.Go("spoil", func() {
 				if err := spoil(b); err != nil {

@@ -46,8 +46,12 @@ type writePlan struct {
 // It is a pure function of its arguments, and does not modify them.
 func planWrite(view migration.View, links writeLinks) writePlan {
 	all := len(links.replicas)
-	plan := writePlan{Route: transfer.Route{Targets: links.replicas, Direct: all, Forwarder: transfer.NoForwarder,
-		Urgent: all}}
+	plan := writePlan{Route: transfer.Route{
+		Targets:   links.replicas,
+		Direct:    all,
+		Forwarder: transfer.NoForwarder,
+		Urgent:    all,
+	}}
 
 	// Each replica gets a different fragment, so none can be forwarded, and the quorum may need all of them.
 	if links.acceptsFragments != nil {
@@ -76,7 +80,9 @@ func planWrite(view migration.View, links writeLinks) writePlan {
 	ordered := slices.Concat(near, []rt.NodeID{links.preferred}, others, links.inClass(transfer.Offline))
 	for direct := len(near) + 1; direct < connected; direct++ {
 		if set.HasWriteQuorum(func(id rt.NodeID) bool { return slices.Contains(ordered[:direct], id) }) {
-			plan.Targets, plan.Direct, plan.Forwarder = ordered, direct, len(near)
+			plan.Targets = ordered
+			plan.Direct = direct
+			plan.Forwarder = len(near)
 			break
 		}
 	}

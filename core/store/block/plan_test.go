@@ -49,7 +49,9 @@ func describePlan(p transfer.Route, k, n int) string {
 
 func TestPlanWrite(t *testing.T) {
 	type sets = []layout.QuorumSet
-	three, five, coded := sets{replicaSet("abc", 0)}, sets{replicaSet("abcde", 0)}, sets{replicaSet("abc", 2)}
+	three := sets{replicaSet("abc", 0)}
+	five := sets{replicaSet("abcde", 0)}
+	coded := sets{replicaSet("abc", 2)}
 	classOf := map[rune]transfer.LinkClass{'n': transfer.Near, 'r': transfer.Remote, 'o': transfer.Offline}
 
 	for _, c := range []struct {
@@ -61,40 +63,112 @@ func TestPlanWrite(t *testing.T) {
 		want      string
 	}{
 		{name: "fast uplink", live: three, preferred: 0, want: "copies to abc, 2 urgent"},
-		{name: "slow uplink", live: three, classes: "nrr", preferred: 'b',
-			want: "copies to ab, b forwards to c, 2 urgent"},
-		{name: "the farther zone is preferred", live: three, classes: "nrr", preferred: 'c',
-			want: "copies to ac, c forwards to b, 2 urgent"},
-		{name: "no nearby replica", live: three, classes: "rrr", preferred: 'c',
-			want: "copies to ca, c forwards to b, 2 urgent"},
+		{
+			name:      "slow uplink",
+			live:      three,
+			classes:   "nrr",
+			preferred: 'b',
+			want:      "copies to ab, b forwards to c, 2 urgent",
+		},
+		{
+			name:      "the farther zone is preferred",
+			live:      three,
+			classes:   "nrr",
+			preferred: 'c',
+			want:      "copies to ac, c forwards to b, 2 urgent",
+		},
+		{
+			name:      "no nearby replica",
+			live:      three,
+			classes:   "rrr",
+			preferred: 'c',
+			want:      "copies to ca, c forwards to b, 2 urgent",
+		},
 		{name: "one remote replica", live: three, classes: "nro", preferred: 'b', want: "copies to abc, 2 urgent"},
 		{name: "a nearby quorum", live: five, classes: "nnnrr", preferred: 'd', want: "copies to abcde, 3 urgent"},
-		{name: "offline replicas come last", live: five, classes: "norrr", preferred: 'd',
-			want: "copies to adc, d forwards to eb, 3 urgent"},
-		{name: "the quorum needs all connected replicas", live: five, classes: "nrroo", preferred: 'c',
-			want: "copies to abcde, 3 urgent"},
-		{name: "an offline replica never forwards", live: five, classes: "norrr", preferred: 'b',
-			want: "copies to abcde, 3 urgent"},
-		{name: "migration", live: sets{three[0], replicaSet("abd", 0)}, classes: "nrrr", preferred: 'b',
-			want: "copies to abcd, 4 urgent"},
+		{
+			name:      "offline replicas come last",
+			live:      five,
+			classes:   "norrr",
+			preferred: 'd',
+			want:      "copies to adc, d forwards to eb, 3 urgent",
+		},
+		{
+			name:      "the quorum needs all connected replicas",
+			live:      five,
+			classes:   "nrroo",
+			preferred: 'c',
+			want:      "copies to abcde, 3 urgent",
+		},
+		{
+			name:      "an offline replica never forwards",
+			live:      five,
+			classes:   "norrr",
+			preferred: 'b',
+			want:      "copies to abcde, 3 urgent",
+		},
+		{
+			name:      "migration",
+			live:      sets{three[0], replicaSet("abd", 0)},
+			classes:   "nrrr",
+			preferred: 'b',
+			want:      "copies to abcd, 4 urgent",
+		},
 
 		{name: "fragments", live: coded, preferred: 0, accepting: "abc", want: "2 of 3 fragments to abc, 3 urgent"},
-		{name: "fragments are not forwarded", live: coded, classes: "nrr", preferred: 'b', accepting: "abc",
-			want: "2 of 3 fragments to abc, 3 urgent"},
+		{
+			name:      "fragments are not forwarded",
+			live:      coded,
+			classes:   "nrr",
+			preferred: 'b',
+			accepting: "abc",
+			want:      "2 of 3 fragments to abc, 3 urgent",
+		},
 		{name: "a standard block under a code", live: coded, preferred: 0, want: "copies to abc, 2 urgent"},
 		{name: "no code", live: three, preferred: 0, accepting: "abc", want: "copies to abc, 2 urgent"},
-		{name: "k fragments survive no failure", live: coded, classes: "nrr", preferred: 'b', accepting: "ab",
-			want: "copies to ab, b forwards to c, 2 urgent"},
-		{name: "a wide code spares a replica", live: sets{replicaSet("abcde", 3)}, preferred: 0,
-			accepting: "abcd", want: "3 of 5 fragments to abcde, 5 urgent"},
-		{name: "a migration keeps the positions", live: sets{coded[0], replicaSet("abd", 2)}, preferred: 0,
-			accepting: "abcd", want: "2 of 3 fragments to abcd, 4 urgent"},
-		{name: "a migration swaps positions", live: sets{coded[0], replicaSet("bad", 2)}, preferred: 0,
-			accepting: "abcd", want: "copies to abcd, 4 urgent"},
-		{name: "the new set has no fragment quorum", live: sets{coded[0], replicaSet("abd", 2)}, preferred: 0,
-			accepting: "abc", want: "copies to abcd, 4 urgent"},
-		{name: "a migration changes k", live: sets{coded[0], replicaSet("defg", 3)}, preferred: 0,
-			accepting: "abcdefg", want: "copies to abcdefg, 7 urgent"},
+		{
+			name:      "k fragments survive no failure",
+			live:      coded,
+			classes:   "nrr",
+			preferred: 'b',
+			accepting: "ab",
+			want:      "copies to ab, b forwards to c, 2 urgent",
+		},
+		{
+			name:      "a wide code spares a replica",
+			live:      sets{replicaSet("abcde", 3)},
+			preferred: 0,
+			accepting: "abcd",
+			want:      "3 of 5 fragments to abcde, 5 urgent",
+		},
+		{
+			name:      "a migration keeps the positions",
+			live:      sets{coded[0], replicaSet("abd", 2)},
+			preferred: 0,
+			accepting: "abcd",
+			want:      "2 of 3 fragments to abcd, 4 urgent",
+		},
+		{
+			name:      "a migration swaps positions",
+			live:      sets{coded[0], replicaSet("bad", 2)},
+			preferred: 0,
+			accepting: "abcd",
+			want:      "copies to abcd, 4 urgent",
+		},
+		{
+			name:      "the new set has no fragment quorum",
+			live:      sets{coded[0], replicaSet("abd", 2)},
+			preferred: 0,
+			accepting: "abc",
+			want:      "copies to abcd, 4 urgent",
+		},
+		{
+			name:      "a migration changes k",
+			live:      sets{coded[0], replicaSet("defg", 3)},
+			preferred: 0,
+			accepting: "abcdefg",
+			want:      "copies to abcdefg, 7 urgent",
+		},
 	} {
 		view := migration.View{Live: c.live}
 		replicas := slices.SortedFunc(slices.Values(view.Targets()), rt.NodeID.Compare)

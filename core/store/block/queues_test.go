@@ -89,7 +89,9 @@ func TestFreedSpaceEndsBackoffOfResync(t *testing.T) {
 func TestProbeReachesEveryStalledBlock(t *testing.T) {
 	const pages = 3
 	c := newTestCluster(t, 2, sched.Options{Seed: 1})
-	n, peer, blocks := c.nodes[0], c.nodes[1], sortByHash(some(pages*500, 30))
+	n := c.nodes[0]
+	peer := c.nodes[1]
+	blocks := sortByHash(some(pages*500, 30))
 	n.storeLocally(blocks, false, sameRef)
 	c.Run(2 * resyncBackoffMax)
 

@@ -228,7 +228,9 @@ func TestScrubQueuesUnreferencedBlocks(t *testing.T) {
 // Neither released blocks nor unknown files are removed while a node keeps unreferenced blocks.
 func TestKeepUnreferenced(t *testing.T) {
 	c := newTestCluster(t, 1, sched.Options{Seed: 4})
-	a, data, unknown := c.nodes[0], some(1, 4000)[0], block.Hash{1, 2, 3}
+	a := c.nodes[0]
+	data := some(1, 4000)[0]
+	unknown := block.Hash{1, 2, 3}
 	a.keepUnreferenced = true
 	a.must(func(ctx context.Context, s *testStore) error { return s.disk.Write(ctx, unknown, []byte("junk")) })
 	if err := errors.Join(a.put(data, 1), a.release(1, block.HashOf(data))); err != nil {
@@ -356,7 +358,9 @@ func TestDiskAddDrainAndFailure(t *testing.T) {
 	for _, d := range a.awaitNamesOnlyScrub().Disks {
 		moved += d.Moved
 	}
-	first, second, third := len(a.disk.Files()), len(a.more[0].Files()), len(a.more[1].Files())
+	first := len(a.disk.Files())
+	second := len(a.more[0].Files())
+	third := len(a.more[1].Files())
 	if first+second+third != 120 || min(first, second, third) < 25 || moved != int64(second+third) {
 		t.Errorf("%d, %d and %d files, %d moved", first, second, third, moved)
 	}

@@ -57,12 +57,27 @@ const cuttingMax = 16
 
 // New returns a node's block store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
-	s := &Store{Local: c.Local, env: c.Env, clock: c.Clock, topology: c.Topology, quorum: c.Quorum,
-		endpoint: c.Endpoint, cutting: c.Local.Memory.NewFragmentPool("cutting", cuttingMax),
-		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax)}
-	s.Transport = transfer.New(transfer.Config{Env: c.Env, Local: c.Local, Topology: c.Topology, Quorum: c.Quorum,
-		Endpoint: c.Endpoint, Group: c.Group, Spool: c.Spool, SpoolCipher: c.SpoolCipher,
-		Features: c.Features})
+	s := &Store{
+		Local:     c.Local,
+		env:       c.Env,
+		clock:     c.Clock,
+		topology:  c.Topology,
+		quorum:    c.Quorum,
+		endpoint:  c.Endpoint,
+		cutting:   c.Local.Memory.NewFragmentPool("cutting", cuttingMax),
+		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax),
+	}
+	s.Transport = transfer.New(transfer.Config{
+		Env:         c.Env,
+		Local:       c.Local,
+		Topology:    c.Topology,
+		Quorum:      c.Quorum,
+		Endpoint:    c.Endpoint,
+		Group:       c.Group,
+		Spool:       c.Spool,
+		SpoolCipher: c.SpoolCipher,
+		Features:    c.Features,
+	})
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)
@@ -93,8 +108,11 @@ func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref, pending func(
 	if err != nil {
 		return err
 	}
-	err = s.writeToReplicas(ctx, &replicatedWrite{Payload: transfer.Payload{Hash: h, Ref: row, Coded: ref.Coded},
-		owner: ref.Owner, pending: pending})
+	err = s.writeToReplicas(ctx, &replicatedWrite{
+		Payload: transfer.Payload{Hash: h, Ref: row, Coded: ref.Coded},
+		owner:   ref.Owner,
+		pending: pending,
+	})
 	if !errors.Is(err, ErrNeedBody) {
 		return err
 	}

@@ -20,7 +20,11 @@ func AwaitPendingForTest(ctx context.Context, s *Store, pending ...PendingBlock)
 // PlanWriteForTest calls planWrite with the fields of writeLinks, and returns those of writePlan.
 func PlanWriteForTest(view migration.View, replicas []rt.NodeID, acceptsFragments func(rt.NodeID) bool,
 	classes []transfer.LinkClass, preferred rt.NodeID) (route transfer.Route, k, n int) {
-	plan := planWrite(view, writeLinks{replicas: replicas, acceptsFragments: acceptsFragments, classes: classes,
-		preferred: preferred})
+	plan := planWrite(view, writeLinks{
+		replicas:         replicas,
+		acceptsFragments: acceptsFragments,
+		classes:          classes,
+		preferred:        preferred,
+	})
 	return plan.Route, plan.k, plan.n
 }

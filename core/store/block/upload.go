@@ -87,8 +87,11 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 		return err
 	}
 
-	c := replicatedWrite{Payload: transfer.Payload{Hash: b.hash, Ref: row, Coded: b.ref.Coded, Cork: b.cork},
-		owner: b.ref.Owner, pending: pending}
+	c := replicatedWrite{
+		Payload: transfer.Payload{Hash: b.hash, Ref: row, Coded: b.ref.Coded, Cork: b.cork},
+		owner:   b.ref.Owner,
+		pending: pending,
+	}
 
 	// Try the cheapest form first: a bare reference, then fragments, then copies. All attempts carry the same
 	// reference, so whatever a failed one leaves behind is released with the owner.

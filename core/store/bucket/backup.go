@@ -251,10 +251,21 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 	if err != nil {
 		return err
 	}
-	row := bucketRow{Incarnation: saved.Incarnation, Versioning: saved.Versioning, Trash: saved.Trash, Tags: saved.Tags,
-		CORS: saved.CORS, Consistency: saved.Consistency, StorageClass: saved.StorageClass,
-		PublicAccessBlock: saved.PublicAccessBlock, Encryption: saved.Encryption, Quota: saved.Quota,
-		MFADeleteDisabled: saved.MFADeleteDisabled, MaxRetention: saved.MaxRetention, ObjectLock: saved.ObjectLock}
+	row := bucketRow{
+		Incarnation:       saved.Incarnation,
+		Versioning:        saved.Versioning,
+		Trash:             saved.Trash,
+		Tags:              saved.Tags,
+		CORS:              saved.CORS,
+		Consistency:       saved.Consistency,
+		StorageClass:      saved.StorageClass,
+		PublicAccessBlock: saved.PublicAccessBlock,
+		Encryption:        saved.Encryption,
+		Quota:             saved.Quota,
+		MFADeleteDisabled: saved.MFADeleteDisabled,
+		MaxRetention:      saved.MaxRetention,
+		ObjectLock:        saved.ObjectLock,
+	}
 	record := nameRecord{Incarnation: saved.Incarnation.Value, ObjectLock: saved.ObjectLock.Value != nil}
 	record.Incarnation.Created = 0
 	record.Incarnation.NoOwnerGrant = !slices.ContainsFunc(s.reservations, func(r Reservation) bool {

@@ -36,7 +36,9 @@ var errLockHeld = errors.New("the lock is held by another node")
 // protect data. The timeout does not depend on synchronized clocks. release must be called at most once, and
 // may be called after ctx has ended.
 func (s *ClusterStore) AcquireLock(ctx context.Context, name string) (release func(), err error) {
-	id, last, since := s.env.Secret(16), []byte(nil), s.env.Now()
+	id := s.env.Secret(16)
+	last := []byte(nil)
+	since := s.env.Now()
 	for {
 		var seen []byte
 		stale := last != nil && s.env.Now()-since >= lockTimeout

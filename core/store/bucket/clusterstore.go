@@ -31,7 +31,16 @@ type ClusterStore struct {
 func newClusterStore(c Config, client *global.Client) *ClusterStore {
 	global.RegisterFetch(client, c.Rows.webhooks, "webhook")
 	global.RegisterFetch(client, c.Rows.files, "file")
-	return &ClusterStore{env: c.Env, global: client, tables: c.Tables, files: c.Rows.files, webhooks: c.Rows.webhooks,
-		registers: c.Registers, clock: c.Clock, group: c.Group, features: c.Features,
-		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}}}
+	return &ClusterStore{
+		env:        c.Env,
+		global:     client,
+		tables:     c.Tables,
+		files:      c.Rows.files,
+		webhooks:   c.Rows.webhooks,
+		registers:  c.Registers,
+		clock:      c.Clock,
+		group:      c.Group,
+		features:   c.Features,
+		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}},
+	}
 }

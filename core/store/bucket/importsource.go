@@ -30,8 +30,13 @@ func (s ImportSource) GoString() string { return s.String() }
 // Cost and errors are the same as for SetReplication.
 func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSource) error {
 	if from != nil {
-		other := ReplicationTarget{Endpoint: from.Endpoint, Bucket: from.Bucket, Region: from.Region, Key: from.Key,
-			Secret: from.Secret}
+		other := ReplicationTarget{
+			Endpoint: from.Endpoint,
+			Bucket:   from.Bucket,
+			Region:   from.Region,
+			Key:      from.Key,
+			Secret:   from.Secret,
+		}
 		if err := other.Validate(b.Name); err != nil {
 			return err
 		}

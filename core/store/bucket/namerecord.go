@@ -102,7 +102,9 @@ func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
 		lock = lock.Join(writeLockRow{Count: firstWriteLock, Versioning: Versioned})
 	}
 	n.WriteLock, n.Locked = lock.Count, lock.State != writesOpen
-	n.Versioning, n.Consumers, n.ObjectLock = lock.Versioning, lock.Consumers, b.ObjectLock != nil
+	n.Versioning = lock.Versioning
+	n.Consumers = lock.Consumers
+	n.ObjectLock = b.ObjectLock != nil
 	return n, err
 }
 

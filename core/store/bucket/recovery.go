@@ -76,7 +76,10 @@ func (s *Store) recoverBucket(ctx context.Context, name string, change unfinishe
 		case reported != now.Versioning:
 			notice.Outcome = VersioningCompleted
 		}
-		notice.Bucket, notice.Versioning, notice.id, notice.count = name, now.Versioning, change.id, count+1
+		notice.Bucket = name
+		notice.Versioning = now.Versioning
+		notice.id = change.id
+		notice.count = count + 1
 		return nil
 	})
 

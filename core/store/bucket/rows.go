@@ -174,14 +174,28 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		return Bucket{}, false
 	}
 
-	out := Bucket{ID: BucketID(incarnation.ID), Name: name, Owner: incarnation.Owner,
-		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
-		Consistency: b.Consistency.Value, Policy: cache.Load(name, b.Policy.Value),
-		PublicAccessBlock: b.PublicAccessBlock.Value, OfflineReads: b.OfflineReads.Value,
-		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.versioning(), Tags: b.Tags.Value,
-		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
-		PrivateWebhooks: b.PrivateWebhooks.Value.Rules, NotificationRules: b.NotificationRules.Value.Rules,
-		Replication: b.Replication.Value, Source: b.Source.Value}
+	out := Bucket{
+		ID:                BucketID(incarnation.ID),
+		Name:              name,
+		Owner:             incarnation.Owner,
+		Created:           time.UnixMilli(incarnation.Created).UTC(),
+		CORS:              b.CORS.Value,
+		Consistency:       b.Consistency.Value,
+		Policy:            cache.Load(name, b.Policy.Value),
+		PublicAccessBlock: b.PublicAccessBlock.Value,
+		OfflineReads:      b.OfflineReads.Value,
+		Website:           b.Website.Value,
+		Quota:             b.Quota.Value,
+		Versioning:        b.versioning(),
+		Tags:              b.Tags.Value,
+		Lifecycle:         b.Lifecycle.Value,
+		ObjectLock:        b.ObjectLock.Value,
+		MaxRetentionDays:  b.MaxRetention.Value,
+		PrivateWebhooks:   b.PrivateWebhooks.Value.Rules,
+		NotificationRules: b.NotificationRules.Value.Rules,
+		Replication:       b.Replication.Value,
+		Source:            b.Source.Value,
+	}
 	out.Place = incarnation.PlaceBytes > 0
 	if b.Quota.Stamp == 0 { // a later grant can reach this node before the row that the creation has published
 		out.Quota.Bytes = incarnation.PlaceBytes
@@ -198,9 +212,14 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		if g.Value == 0 {
 			continue
 		}
-		out.Grants = append(out.Grants, Grant{Key: key, Read: g.Value&grantRead != 0,
-			Write: g.Value&grantWrite != 0,
-			Owner: g.Value&grantOwner != 0, EmptyTrash: g.Value&grantEmptyTrash != 0, keyEnd: g.KeyEnd})
+		out.Grants = append(out.Grants, Grant{
+			Key:        key,
+			Read:       g.Value&grantRead != 0,
+			Write:      g.Value&grantWrite != 0,
+			Owner:      g.Value&grantOwner != 0,
+			EmptyTrash: g.Value&grantEmptyTrash != 0,
+			keyEnd:     g.KeyEnd,
+		})
 	}
 	return out, true
 }
@@ -249,17 +268,48 @@ func RegisterTables(r *replica.Registry) *Tables {
 	t := &Tables{}
 	*t = Tables{
 		Identities: identity.RegisterTables(r),
-		buckets: replica.Register(r, replica.TableDef[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
+		buckets: replica.Register(r, replica.TableDef[bucketRow]{
+			ID:         replica.Bucket,
+			Name:       "bucket",
+			Kind:       kindBucket,
+			Version:    1,
+			PKLen:      1,
+			Global:     true,
+			Join:       bucketRow.Join,
+			Stamp:      bucketRow.MaxStamp,
+			TxHooks:    indexHooks(),
+			BirthHooks: grantBirthHooks(),
+		}),
+		writeLocks: replica.Register(r, replica.TableDef[writeLockRow]{
+			ID:      replica.WriteLock,
+			Name:    "write lock",
+			Kind:    kindWriteLock,
 			Version: 1,
-			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp, TxHooks: indexHooks(),
-			BirthHooks: grantBirthHooks()}),
-		writeLocks: replica.Register(r, replica.TableDef[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
-			Kind: kindWriteLock, Version: 1,
-			PKLen: 1, Global: true, Join: writeLockRow.Join, TxHooks: t.writeLockHooks()}),
-		files: replica.Register(r, replica.TableDef[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
-			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.MaxStamp}),
-		webhooks: replica.Register(r, replica.TableDef[webhookRow]{ID: replica.Webhook, Name: "webhook",
-			Kind: kindWebhook, Version: 1, PKLen: 1, Global: true, Join: webhookRow.Join, Stamp: webhookRow.MaxStamp}),
+			PKLen:   1,
+			Global:  true,
+			Join:    writeLockRow.Join,
+			TxHooks: t.writeLockHooks(),
+		}),
+		files: replica.Register(r, replica.TableDef[fileRow]{
+			ID:      replica.File,
+			Name:    "file",
+			Kind:    kindFile,
+			Version: 1,
+			PKLen:   1,
+			Global:  true,
+			Join:    fileRow.Join,
+			Stamp:   fileRow.MaxStamp,
+		}),
+		webhooks: replica.Register(r, replica.TableDef[webhookRow]{
+			ID:      replica.Webhook,
+			Name:    "webhook",
+			Kind:    kindWebhook,
+			Version: 1,
+			PKLen:   1,
+			Global:  true,
+			Join:    webhookRow.Join,
+			Stamp:   webhookRow.MaxStamp,
+		}),
 	}
 	return t
 }

@@ -32,15 +32,22 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 		row.Incarnation = crdt.LWW[bucketIncarnation]{Stamp: drawStamp(t)}
 		if rapid.Bool().Draw(t, "live") {
 			id := BucketID{1, 2, 3}
-			row.Incarnation.Value = bucketIncarnation{Live: true, ID: id[:],
-				Owner: identity.KeyID(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "owner"))}
+			row.Incarnation.Value = bucketIncarnation{
+				Live:  true,
+				ID:    id[:],
+				Owner: identity.KeyID(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "owner")),
+			}
 			row.Incarnation.Value.PlaceBytes = rapid.Int64Range(0, 1).Draw(t, "place")
 		}
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "grants") {
 		key := identity.KeyID(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key"))
-		row.Grants = row.Grants.JoinKey(key, grantEntry{Stamp: drawStamp(t), KeyBorn: drawStamp(t),
-			Value: uint8(rapid.IntRange(0, 7).Draw(t, "bits")), KeyEnd: uint64(drawStamp(t))})
+		row.Grants = row.Grants.JoinKey(key, grantEntry{
+			Stamp:   drawStamp(t),
+			KeyBorn: drawStamp(t),
+			Value:   uint8(rapid.IntRange(0, 7).Draw(t, "bits")),
+			KeyEnd:  uint64(drawStamp(t)),
+		})
 	}
 	if rapid.Bool().Draw(t, "rules") {
 		row.CORS = crdt.LWW[cors.Rules]{Stamp: drawStamp(t)}
@@ -83,8 +90,10 @@ func TestBucketRowLaws(t *testing.T) { crdttest.CheckLaws(t, rapid.Custom(drawBu
 
 func TestWriteLockRowLaws(t *testing.T) {
 	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) writeLockRow {
-		return writeLockRow{Count: uint64(rapid.IntRange(0, 3).Draw(t, "count")),
-			State: writeLockState(rapid.IntRange(0, 2).Draw(t, "state"))}
+		return writeLockRow{
+			Count: uint64(rapid.IntRange(0, 3).Draw(t, "count")),
+			State: writeLockState(rapid.IntRange(0, 2).Draw(t, "state")),
+		}
 	}))
 }
 

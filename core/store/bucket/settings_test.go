@@ -13,8 +13,10 @@ import (
 func TestEverySettingIsDeclared(t *testing.T) {
 	const stamp = hlc.Stamp(7)
 	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Trash": true, "PolicyBindings": true}
-	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: 1,
-		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))}}}
+	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{
+		Stamp: 1,
+		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))},
+	}}
 	defaults, _ := empty.toBucket("name", nil)
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[bucketRow]()) {
 		if field.Name == "Incarnation" || field.Name == "Grants" {

@@ -69,15 +69,26 @@ type Store struct {
 
 // New returns the node's bucket store.
 func New(c Config) *Store {
-	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, registers: c.Registers, clock: c.Clock, group: c.Group,
-		identities: c.Identities, features: c.Features, reservations: c.Reservations,
-		deletion: c.DeletionSteps, finishWrites: c.FinishConditionalWrites,
-		global:  global.NewClient(c.Env, c.Tables, c.Clock),
-		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
-		running:    runningRequests{lock: c.Env.NewLock()},
-		accepted:   acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
-		sweep:      sweepState{unfinished: map[string]unfinishedChange{}},
-		recoveries: recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}}}
+	s := &Store{
+		env:          c.Env,
+		tables:       c.Tables,
+		rows:         c.Rows,
+		registers:    c.Registers,
+		clock:        c.Clock,
+		group:        c.Group,
+		identities:   c.Identities,
+		features:     c.Features,
+		reservations: c.Reservations,
+		deletion:     c.DeletionSteps,
+		finishWrites: c.FinishConditionalWrites,
+		global:       global.NewClient(c.Env, c.Tables, c.Clock),
+		buckets:      global.NewRowCache[bucketRow](c.Env),
+		policies:     global.NewPolicyCache(c.Env),
+		running:      runningRequests{lock: c.Env.NewLock()},
+		accepted:     acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
+		sweep:        sweepState{unfinished: map[string]unfinishedChange{}},
+		recoveries:   recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}},
+	}
 	s.cluster = newClusterStore(c, s.global)
 
 	c.Registers.OnAccept(s.accepted.addRegister)

@@ -56,8 +56,10 @@ func (r writeLockRow) Join(o writeLockRow) writeLockRow {
 // unlocked.
 var ErrWriteLocked = rpc.RegisterError("bucket.write_locked", errWriteLocked)
 
-var errWriteLocked = &replica.Refusal{Code: "bucket-write-locked",
-	Msg: "the bucket is being deleted and does not accept writes"}
+var errWriteLocked = &replica.Refusal{
+	Code: "bucket-write-locked",
+	Msg:  "the bucket is being deleted and does not accept writes",
+}
 
 // CheckWritable refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
 // transaction of the write.
@@ -91,8 +93,10 @@ func (t *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) 
 // VersioningRefusal returns the error with which a replica asks for a write to be repeated under the versioning state
 // now.
 func VersioningRefusal(now Versioning) error {
-	return &replica.Refusal{Code: refusedVersioning + now.String(),
-		Msg: "the bucket's versioning state has just changed: retry the request"}
+	return &replica.Refusal{
+		Code: refusedVersioning + now.String(),
+		Msg:  "the bucket's versioning state has just changed: retry the request",
+	}
 }
 
 // refusedVersioning is the prefix of the refusal code for a write that assumed the wrong versioning state.
@@ -104,8 +108,13 @@ const refusedVersioning = "bucket-versioning-"
 //
 // Errors: *quorum.Error. Cost: one round trip.
 func (t *Tables) ReadVersioning(ctx context.Context, tables *table.Tables, b BucketID) (Versioning, error) {
-	result, err := table.ReadRange(ctx, tables, t.writeLocks, table.RangeRequest{Subject: "versioning state",
-		PK: replica.GlobalPK(), Start: b[:], End: append(b[:], 0), Max: 1})
+	result, err := table.ReadRange(ctx, tables, t.writeLocks, table.RangeRequest{
+		Subject: "versioning state",
+		PK:      replica.GlobalPK(),
+		Start:   b[:],
+		End:     append(b[:], 0),
+		Max:     1,
+	})
 	if err != nil {
 		return Unversioned, err
 	}
@@ -255,8 +264,12 @@ func (n *nameRecord) unlock() { n.Locked, n.Deletion = false, deletionProgress{}
 // toWriteLockRow returns the row through which replicas learn the bucket's lock state, versioning state and
 // change consumers.
 func (n nameRecord) toWriteLockRow(name string) writeLockRow {
-	row := writeLockRow{Count: n.WriteLock, Name: name, Versioning: n.Versioning,
-		Consumers: n.Consumers}
+	row := writeLockRow{
+		Count:      n.WriteLock,
+		Name:       name,
+		Versioning: n.Versioning,
+		Consumers:  n.Consumers,
+	}
 	if n.Locked {
 		row.State = writesLocked
 	}

@@ -8,7 +8,10 @@ import (
 
 // Identify fills in the sender and the bucket of a request.
 func (c *Caller) Identify(bucket string, r *policy.Request) {
-	r.Bucket, r.Key, r.Aliases, r.PossibleGroups = bucket, string(c.ID()), nil, nil
+	r.Bucket = bucket
+	r.Key = string(c.ID())
+	r.Aliases = nil
+	r.PossibleGroups = nil
 	if c != nil {
 		r.Aliases, r.PossibleGroups = c.aliases, c.possibleGroups
 	}

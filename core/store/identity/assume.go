@@ -76,8 +76,13 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 		return Credentials{}, err
 	}
 	rule, _ := row.Trust.Get(session.Rule)
-	session.source = &sessionSource{Key: c.Key.ID, Reference: c.rows[0].reference(), RuleAdded: rule.Stamp,
-		Fingerprint: fingerprintSecret(role.Secret, c.secret), SignedOut: c.Principal.SignedOut}
+	session.source = &sessionSource{
+		Key:         c.Key.ID,
+		Reference:   c.rows[0].reference(),
+		RuleAdded:   rule.Stamp,
+		Fingerprint: fingerprintSecret(role.Secret, c.secret),
+		SignedOut:   c.Principal.SignedOut,
+	}
 	return s.IssueSession(role, session)
 }
 

@@ -268,8 +268,11 @@ func (r *resolver) addGroups(c *Caller, principal keyRow) error {
 		}
 		c.possibleGroups = append(c.possibleGroups, string(row.id))
 		if group.Policy != "" {
-			c.policies = append(c.policies, namedPolicy{Policy: r.s.policies.LoadIdentity(group.Policy), denyOnly: true,
-				name: "the policy of " + string(row.id) + " (the last sign-in lacked the claims to rule it out)"})
+			c.policies = append(c.policies, namedPolicy{
+				Policy:   r.s.policies.LoadIdentity(group.Policy),
+				denyOnly: true,
+				name:     "the policy of " + string(row.id) + " (the last sign-in lacked the claims to rule it out)",
+			})
 		}
 	}
 	return nil

@@ -98,8 +98,12 @@ func (cs *ConsoleSessions) Open(login Login, name string) (Credentials, error) {
 	if err != nil {
 		return Credentials{}, err
 	}
-	session.signIn = &sessionSignIn{ID: row.Sessions.newID(now, cs.env.Secret(4)), At: now.Unix(),
-		SecretStamp: row.State.Stamp, Passkey: login.passkey}
+	session.signIn = &sessionSignIn{
+		ID:          row.Sessions.newID(now, cs.env.Secret(4)),
+		At:          now.Unix(),
+		SecretStamp: row.State.Stamp,
+		Passkey:     login.passkey,
+	}
 	if login.Rule.isPasswordRule() {
 		session.Expires = now.Add(SessionAgeMax)
 	}

@@ -121,8 +121,12 @@ func (p *Passwords) SignIn(ctx context.Context, name, secret, device string) (Lo
 	if err != nil {
 		return Login{}, err
 	}
-	attempt := password.Attempt{Subject: string(id), Hash: row.Credential.Password.Value, Password: secret,
-		Device: device}
+	attempt := password.Attempt{
+		Subject:  string(id),
+		Hash:     row.Credential.Password.Value,
+		Password: secret,
+		Device:   device,
+	}
 	if err := p.hasher.Verify(ctx, attempt); err != nil {
 		return Login{}, err
 	}
@@ -175,8 +179,11 @@ func (p *Passwords) Confirm(ctx context.Context, c *Caller, secret string) error
 		return refusal("%s has signed in through an OpenID provider", c.ID())
 	}
 	// The subject differs from that of sign-ins, so that only the holder of a session can exhaust its limit.
-	return p.hasher.Verify(ctx, password.Attempt{Subject: "session of " + string(c.ID()),
-		Hash: c.rows[0].Credential.Password.Value, Password: secret})
+	return p.hasher.Verify(ctx, password.Attempt{
+		Subject:  "session of " + string(c.ID()),
+		Hash:     c.rows[0].Credential.Password.Value,
+		Password: secret,
+	})
 }
 
 // Change replaces the password of a person who has passed Confirm. That ends all their built-in sessions, so it

@@ -202,9 +202,17 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	}
 
 	k := old
-	k.Policy, k.Groups, k.Trust, k.Scope, k.Disabled = want.Policy, want.Groups, want.Trust, want.Scope, want.Disabled
-	k.CreateBuckets, k.EnableObjectLock, k.SetDates = want.CreateBuckets, want.EnableObjectLock, want.SetDates
-	k.Name, k.Expires, k.QuotaBytes = want.Name, want.Expires, want.QuotaBytes
+	k.Policy = want.Policy
+	k.Groups = want.Groups
+	k.Trust = want.Trust
+	k.Scope = want.Scope
+	k.Disabled = want.Disabled
+	k.CreateBuckets = want.CreateBuckets
+	k.EnableObjectLock = want.EnableObjectLock
+	k.SetDates = want.SetDates
+	k.Name = want.Name
+	k.Expires = want.Expires
+	k.QuotaBytes = want.QuotaBytes
 	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}

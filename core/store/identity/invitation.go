@@ -110,8 +110,10 @@ func (inv *Invitations) Create(ctx context.Context, id KeyID, o InviteOptions) (
 	// Messengers cut off punctuation at the end of a link, and the newline makes the token end in a letter.
 	token = base64.RawURLEncoding.EncodeToString(append(inv.env.Secret(invitationSecretBytes), id.Name()+"\n"...))
 	previous := row
-	row.Credential = credential{Generation: credentialGeneration{stamp, hashSecret(token)},
-		Invitation: crdt.LWW[invitation]{Stamp: stamp, Value: invitation{o.Expires.UnixMilli(), o.ByAdmin}}}
+	row.Credential = credential{
+		Generation: credentialGeneration{stamp, hashSecret(token)},
+		Invitation: crdt.LWW[invitation]{Stamp: stamp, Value: invitation{o.Expires.UnixMilli(), o.ByAdmin}},
+	}
 	inv.keys.endSessionsIn(&k, &row, stamp)
 	if _, err := inv.keys.writeKey(ctx, k, row, stamp); err != nil {
 		return "", err

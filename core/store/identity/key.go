@@ -167,13 +167,25 @@ func (k keyRow) Join(o keyRow) keyRow {
 	case k.Generation < o.Generation:
 		return o
 	}
-	return keyRow{State: k.State.Join(o.State), Generation: k.Generation, Policy: k.Policy.Join(o.Policy),
-		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
-		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
-		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
-		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential),
-		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch), Sessions: k.Sessions.Join(o.Sessions),
-		Reserved: max(k.Reserved, o.Reserved), NamesakeGeneration: max(k.NamesakeGeneration, o.NamesakeGeneration)}
+	return keyRow{
+		State:              k.State.Join(o.State),
+		Generation:         k.Generation,
+		Policy:             k.Policy.Join(o.Policy),
+		Groups:             k.Groups.Join(o.Groups),
+		Trust:              k.Trust.Join(o.Trust),
+		Claimed:            k.Claimed.Join(o.Claimed),
+		Scope:              k.Scope.Join(o.Scope),
+		Disabled:           k.Disabled.Join(o.Disabled),
+		SignedOut:          max(k.SignedOut, o.SignedOut),
+		Settings:           k.Settings.Join(o.Settings),
+		SecretRevoked:      max(k.SecretRevoked, o.SecretRevoked),
+		Born:               max(k.Born, o.Born),
+		Credential:         k.Credential.Join(o.Credential),
+		TokenEpoch:         max(k.TokenEpoch, o.TokenEpoch),
+		Sessions:           k.Sessions.Join(o.Sessions),
+		Reserved:           max(k.Reserved, o.Reserved),
+		NamesakeGeneration: max(k.NamesakeGeneration, o.NamesakeGeneration),
+	}
 }
 
 // MaxStamp implements global.TimestampedRow.
@@ -206,14 +218,29 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 		s.PreviousSecret, s.PreviousSecretUntil = "", 0
 	}
 
-	out := Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
-		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
-		PreviousSecret: s.PreviousSecret, PreviousSecretUntil: fromMillis(s.PreviousSecretUntil),
-		QuotaBytes:       s.QuotaBytes,
-		EnableObjectLock: s.ObjectLock, SetDates: s.SetDates, Parent: s.Parent, Limit: s.Limit, Share: s.Share,
-		Policy: k.Policy.Value, SignedIn: fromMillis(k.Claimed.Value.At), Scope: k.Scope.Value,
-		Disabled: k.Disabled.Value, SignedOut: k.SignedOut,
-		HasPassword: k.Credential.hasPassword(), InvitedUntil: k.Credential.invitedUntil()}
+	out := Key{
+		ID:                  id,
+		Secret:              s.Secret,
+		Name:                s.Name,
+		CreateBuckets:       s.CreateBuckets,
+		Created:             time.UnixMilli(s.Created).UTC(),
+		Expires:             fromMillis(s.Expires),
+		PreviousSecret:      s.PreviousSecret,
+		PreviousSecretUntil: fromMillis(s.PreviousSecretUntil),
+		QuotaBytes:          s.QuotaBytes,
+		EnableObjectLock:    s.ObjectLock,
+		SetDates:            s.SetDates,
+		Parent:              s.Parent,
+		Limit:               s.Limit,
+		Share:               s.Share,
+		Policy:              k.Policy.Value,
+		SignedIn:            fromMillis(k.Claimed.Value.At),
+		Scope:               k.Scope.Value,
+		Disabled:            k.Disabled.Value,
+		SignedOut:           k.SignedOut,
+		HasPassword:         k.Credential.hasPassword(),
+		InvitedUntil:        k.Credential.invitedUntil(),
+	}
 	for group, m := range k.Groups.All() {
 		if m.Value != nil {
 			out.Groups = append(out.Groups, group)
@@ -395,7 +422,9 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 		return Key{}, err
 	}
 
-	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, NewSecret(s.env)
+	k.PreviousSecret = ""
+	k.PreviousSecretUntil = time.Time{}
+	k.Secret = NewSecret(s.env)
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
 	} else {
@@ -429,7 +458,9 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 
 	found, previous := row.State.Value.Live, row
 	if !found && id.Kind() == KindAccessKey && row.Reserved != 0 { // a failed import may still arrive
-		found, row.Generation, row.Born = true, max(row.Generation, generationImported), 0
+		found = true
+		row.Generation = max(row.Generation, generationImported)
+		row.Born = 0
 	}
 	var errClaim error // must not keep a repeated deletion from writing its tombstone
 	if !found {

@@ -184,10 +184,20 @@ func (t *keyTable) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.St
 	if old, exists := row.toKey(k.ID); exists {
 		row.Settings.recordChanges(old, k, stamp)
 	} else {
-		state = keyState{Live: true, Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
-			Expires: toMillis(k.Expires), QuotaBytes: k.QuotaBytes, ObjectLock: k.EnableObjectLock,
-			SetDates: k.SetDates, Parent: k.Parent, ParentReference: state.ParentReference, Limit: k.Limit,
-			Share: k.Share}
+		state = keyState{
+			Live:            true,
+			Name:            k.Name,
+			CreateBuckets:   k.CreateBuckets,
+			Created:         k.Created.UnixMilli(),
+			Expires:         toMillis(k.Expires),
+			QuotaBytes:      k.QuotaBytes,
+			ObjectLock:      k.EnableObjectLock,
+			SetDates:        k.SetDates,
+			Parent:          k.Parent,
+			ParentReference: state.ParentReference,
+			Limit:           k.Limit,
+			Share:           k.Share,
+		}
 	}
 
 	if k.Secret != state.Secret {
@@ -207,6 +217,8 @@ func (t *keyTable) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.St
 
 // endSessionsIn makes a write of k and row end the user's sessions, as EndSessions does.
 func (t *keyTable) endSessionsIn(k *Key, row *keyRow, stamp hlc.Stamp) {
-	k.Secret, k.PreviousSecret, k.PreviousSecretUntil = NewSecret(t.env), "", time.Time{}
+	k.Secret = NewSecret(t.env)
+	k.PreviousSecret = ""
+	k.PreviousSecretUntil = time.Time{}
 	k.SignedOut, row.SecretRevoked = max(stamp.Time().UnixMilli(), k.SignedOut+1), row.State.Stamp
 }

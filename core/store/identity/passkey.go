@@ -63,8 +63,13 @@ type Passkey struct {
 
 func describePasskey(id crdt.StringKey, e passkeyEntry) Passkey {
 	p := e.Value.Value
-	return Passkey{ID: string(id), Name: p.Name, Host: p.Credential.Host, CredentialID: p.Credential.ID,
-		Created: e.Value.Stamp.Time()}
+	return Passkey{
+		ID:           string(id),
+		Name:         p.Name,
+		Host:         p.Credential.Host,
+		CredentialID: p.Credential.ID,
+		Created:      e.Value.Stamp.Time(),
+	}
 }
 
 func (c credential) listPasskeys() (all []Passkey) {

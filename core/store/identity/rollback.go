@@ -75,7 +75,10 @@ func (s *Store) signOutLocally(ctx context.Context, users []namedRow) error {
 // signedOut returns the row of a user as EndSessions would leave it, and with an open invitation expired.
 func (k keyRow) signedOut(stamp hlc.Stamp, secret string) keyRow {
 	state := k.State.Value
-	state.Secret, state.PreviousSecret, state.PreviousSecretUntil, state.PreviousStamp = secret, "", 0, 0
+	state.Secret = secret
+	state.PreviousSecret = ""
+	state.PreviousSecretUntil = 0
+	state.PreviousStamp = 0
 	k.SecretRevoked, k.State = k.State.Stamp, k.State.Set(stamp, state)
 	k.SignedOut = max(stamp.Time().UnixMilli(), k.SignedOut+1)
 

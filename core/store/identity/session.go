@@ -156,9 +156,19 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 		return Credentials{}, fmt.Errorf("%w: %s cannot have such a session", ErrInvalidSession, k.Describe())
 	}
 
-	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
-		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,
-		Nonce: s.env.Secret(8), SignedOut: k.SignedOut, Source: session.source, SignIn: session.signIn})
+	encoded, err := codec.Marshal(sessionToken{
+		Version:   sessionVersion,
+		Key:       k.ID,
+		Use:       session.Use,
+		Expires:   session.Expires.Unix(),
+		Name:      session.Name,
+		Rule:      session.Rule,
+		Policy:    session.Policy,
+		Nonce:     s.env.Secret(8),
+		SignedOut: k.SignedOut,
+		Source:    session.source,
+		SignIn:    session.signIn,
+	})
 	if err != nil {
 		return Credentials{}, fmt.Errorf("%w: %w", ErrInvalidSession, err)
 	}
@@ -167,8 +177,12 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 	if len(token) > SessionTokenMax {
 		return Credentials{}, ErrSessionPolicyTooLarge
 	}
-	return Credentials{ID: sessionID(token), Secret: sessionSecret(k.Secret, token), Token: token,
-		Expires: time.Unix(session.Expires.Unix(), 0).UTC()}, nil
+	return Credentials{
+		ID:      sessionID(token),
+		Secret:  sessionSecret(k.Secret, token),
+		Token:   token,
+		Expires: time.Unix(session.Expires.Unix(), 0).UTC(),
+	}, nil
 }
 
 // compactSessionPolicy validates a session policy, and removes its white space.
@@ -207,8 +221,18 @@ func parseSession(token string) (*Session, error) {
 	if t.Version != sessionVersion || t.Key == "" || len(t.Key) > KeyIDMax {
 		return nil, ErrInvalidSession
 	}
-	return &Session{Key: t.Key, Use: t.Use, Expires: time.Unix(t.Expires, 0).UTC(), Name: t.Name, Rule: t.Rule,
-		Policy: t.Policy, id: sessionID(token), signedOut: t.SignedOut, source: t.Source, signIn: t.SignIn}, nil
+	return &Session{
+		Key:       t.Key,
+		Use:       t.Use,
+		Expires:   time.Unix(t.Expires, 0).UTC(),
+		Name:      t.Name,
+		Rule:      t.Rule,
+		Policy:    t.Policy,
+		id:        sessionID(token),
+		signedOut: t.SignedOut,
+		source:    t.Source,
+		signIn:    t.SignIn,
+	}, nil
 }
 
 // Signer is the row that a request names as its signer, before the signature is verified.

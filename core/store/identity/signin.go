@@ -173,8 +173,12 @@ func (sso *SingleSignOn) newUserRow(ctx context.Context, id KeyID, row keyRow, r
 	// The lowest timestamp loses against every later change, should this write be delayed while another sign-in
 	// of the same person creates the user.
 	const first hlc.Stamp = 1
-	row.State = row.State.Set(first, keyState{Live: true, Secret: NewSecret(sso.env), Created: stamp.Time().UnixMilli(),
-		QuotaBytes: quota})
+	row.State = row.State.Set(first, keyState{
+		Live:       true,
+		Secret:     NewSecret(sso.env),
+		Created:    stamp.Time().UnixMilli(),
+		QuotaBytes: quota,
+	})
 	row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: first, Value: &rule})
 	return row, nil
 }

@@ -40,16 +40,38 @@ type Tables struct {
 func RegisterTables(r *replica.Registry) *Tables {
 	replica.RegisterRangeTombstones(r)
 	return &Tables{
-		keys: replica.Register(r, replica.TableDef[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
-			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.MaxStamp,
-			BirthHooks: replica.BirthHooks[keyRow]{Births: keyRow.births}}),
-		tokens: replica.Register(r, replica.TableDef[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
-			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
+		keys: replica.Register(r, replica.TableDef[keyRow]{
+			ID:         replica.Key,
+			Name:       "key",
+			Kind:       kindKey,
+			Version:    1,
+			PKLen:      1,
+			Global:     true,
+			Join:       keyRow.Join,
+			Stamp:      keyRow.MaxStamp,
+			BirthHooks: replica.BirthHooks[keyRow]{Births: keyRow.births},
+		}),
+		tokens: replica.Register(r, replica.TableDef[tokenRow]{
+			ID:         replica.Token,
+			Name:       "token",
+			Kind:       kindToken,
+			Version:    1,
+			PKLen:      1,
+			Global:     true,
+			Join:       tokenRow.Join,
 			Stamp:      func(t tokenRow) hlc.Stamp { return t.State.Stamp },
-			BirthHooks: replica.BirthHooks[tokenRow]{Births: tokenRow.births}}),
-		providers: replica.Register(r, replica.TableDef[providerRow]{ID: replica.Provider, Name: "provider",
-			Kind: kindProvider, Version: 1, PKLen: 1, Global: true, Join: providerRow.Join,
-			Stamp: providerRow.MaxStamp}),
+			BirthHooks: replica.BirthHooks[tokenRow]{Births: tokenRow.births},
+		}),
+		providers: replica.Register(r, replica.TableDef[providerRow]{
+			ID:      replica.Provider,
+			Name:    "provider",
+			Kind:    kindProvider,
+			Version: 1,
+			PKLen:   1,
+			Global:  true,
+			Join:    providerRow.Join,
+			Stamp:   providerRow.MaxStamp,
+		}),
 	}
 }
 

@@ -90,8 +90,13 @@ func (t tokenRow) Join(o tokenRow) tokenRow {
 
 func (t tokenRow) toToken() AdminToken {
 	s := t.State.Value
-	return AdminToken{Name: s.Name, Scope: s.Scope, Created: fromMillis(s.Created), Expires: fromMillis(s.Expires),
-		Owner: s.Owner}
+	return AdminToken{
+		Name:    s.Name,
+		Scope:   s.Scope,
+		Created: fromMillis(s.Created),
+		Expires: fromMillis(s.Expires),
+		Owner:   s.Owner,
+	}
 }
 
 // hashSecret returns the SHA-256 of a token secret in hexadecimal. The secret has 256 random bits, so an
@@ -144,8 +149,17 @@ func (ts *AdminTokens) Create(ctx context.Context, t AdminToken) (created AdminT
 		return t, "", err
 	}
 
-	row := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
-		Scope: t.Scope, Created: stamp.Time().UnixMilli(), Expires: toMillis(t.Expires), Owner: t.Owner}}}
+	row := tokenRow{State: crdt.LWW[tokenState]{
+		Stamp: stamp,
+		Value: tokenState{
+			Live:    true,
+			Name:    t.Name,
+			Scope:   t.Scope,
+			Created: stamp.Time().UnixMilli(),
+			Expires: toMillis(t.Expires),
+			Owner:   t.Owner,
+		},
+	}}
 	return row.toToken(), secret, ts.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
 		row.Born = born
 		return global.Write(ctx, ts.global, ts.table, hashSecret(secret), row)

@@ -76,15 +76,25 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	t := &conditionalWrite{Store: s, Write: w, Condition: c}
-	row := replica.RowQuery{Table: replica.K2VItem, PK: itemPK(w.Bucket, w.PK), Sort: []byte(w.SK),
-		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}
+	row := replica.RowQuery{
+		Table: replica.K2VItem,
+		PK:    itemPK(w.Bucket, w.PK),
+		Sort:  []byte(w.SK),
+		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)},
+	}
 	probe, err := s.rows.items.EncodeRow(row.Sort, itemRow{})
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: w.Key.String(), Row: row, ID: c.Request,
-		Check: t.checkCondition, Build: t.buildRows, Probe: []replica.Row{probe},
-		UseReserve: w.UseReserve && s.features.Has(featureUseReserve)})
+	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{
+		Subject:    w.Key.String(),
+		Row:        row,
+		ID:         c.Request,
+		Check:      t.checkCondition,
+		Build:      t.buildRows,
+		Probe:      []replica.Row{probe},
+		UseReserve: w.UseReserve && s.features.Has(featureUseReserve),
+	})
 	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err
 	}

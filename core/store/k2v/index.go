@@ -34,7 +34,9 @@ func statsOfItem(d crdt.DVVS) (c PartitionStats) {
 	values := d.DistinctValues()
 	for _, v := range values {
 		if !v.Deleted {
-			c.Entries, c.Values, c.Bytes = 1, c.Values+1, c.Bytes+int64(len(v.Bytes))
+			c.Entries = 1
+			c.Values = c.Values + 1
+			c.Bytes = c.Bytes + int64(len(v.Bytes))
 		}
 	}
 	if len(values) > 1 {
@@ -420,7 +422,9 @@ func (f *indexFlusher) flush(ctx context.Context) (failed error) {
 		f.next, limit = page.next, firstPageSize
 		if err != nil {
 			// The index of a bucket is one partition, so its other pages would fail too.
-			failed, failures, f.next = cmp.Or(failed, err), failures+1, kv.PrefixEnd(page.bucketPrefix)
+			failed = cmp.Or(failed, err)
+			failures = failures + 1
+			f.next = kv.PrefixEnd(page.bucketPrefix)
 		} else if bytes.HasPrefix(page.next, page.bucketPrefix) {
 			limit = pageSize
 		}
@@ -507,8 +511,11 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		return rows, nil
 	}
 
-	_, err := s.tables.WriteOne(ctx, table.Write{Subject: "k2v index of bucket " + b.String(), PK: b[:],
-		Items: []table.WriteItem{{Voted: stamped, Unvoted: true}}})
+	_, err := s.tables.WriteOne(ctx, table.Write{
+		Subject: "k2v index of bucket " + b.String(),
+		PK:      b[:],
+		Items:   []table.WriteItem{{Voted: stamped, Unvoted: true}},
+	})
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,9 @@ func TestIndexOfFormerReplicas(t *testing.T) {
 	saw := func(low uint64, entries int64) replicaCount {
 		return replicaCount{At: 1, Progress: writeProgress{Low: low}, Counts: PartitionStats{Entries: entries}}
 	}
-	behind, present, former := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
+	behind := rt.NodeID{1}
+	present := rt.NodeID{2}
+	former := rt.NodeID{3}
 	row := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.JoinKey(behind, saw(5, 1)).JoinKey(present, saw(6, 2)).
 		JoinKey(former, saw(7, 3))}
 	for _, c := range []struct {

@@ -79,7 +79,9 @@ func HashPrefixOf(b bucket.BucketID, pk string) layout.Prefix { return layout.Pr
 func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage, error) {
 	pages := make([]InspectPage, len(ranges))
 	itemsMax := s.env.BatchLimit("verify: items per response", inspectItemsMax)
-	items, dots, bytes := 0, 0, int64(0)
+	items := 0
+	dots := 0
+	bytes := int64(0)
 	for i, q := range ranges {
 		pk, sorts := itemPK(b, q.PK), []string{q.Start}
 		if !q.Single {

@@ -50,8 +50,12 @@ type journalCursor struct {
 const cursorsMax = 8
 
 func newChangeJournal(env rt.Env) *changeJournal {
-	return &changeJournal{lock: env.NewLock(), epoch: env.Rand("k2v journal").Uint64(),
-		new: map[journalKey]journalEntry{}, sizeMax: env.BatchLimit("k2v: journal bytes", journalMax)}
+	return &changeJournal{
+		lock:    env.NewLock(),
+		epoch:   env.Rand("k2v journal").Uint64(),
+		new:     map[journalKey]journalEntry{},
+		sizeMax: env.BatchLimit("k2v: journal bytes", journalMax),
+	}
 }
 
 // recordChange adds a journal entry from within the change's transaction. If the transaction fails, no stored
@@ -73,7 +77,9 @@ func (j *changeJournal) reset() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	j.resets.Add(1)
-	j.new, j.old, j.size = map[journalKey]journalEntry{}, nil, 0
+	j.new = map[journalKey]journalEntry{}
+	j.old = nil
+	j.size = 0
 }
 
 // changedKeys returns the sorted keys of the items that changed between two versions of a partition key. ok

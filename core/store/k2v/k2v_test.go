@@ -22,8 +22,10 @@ import (
 
 func drawContext(t *rapid.T, name string) (c crdt.Context) {
 	for range rapid.IntRange(0, 4).Draw(t, name) {
-		c = c.With(crdt.Dot{Node: rapid.Uint64Max(5).Draw(t, "node"),
-			Time: rapid.Uint64Max(9).Draw(t, "time")})
+		c = c.With(crdt.Dot{
+			Node: rapid.Uint64Max(5).Draw(t, "node"),
+			Time: rapid.Uint64Max(9).Draw(t, "time"),
+		})
 	}
 	return c
 }
@@ -190,8 +192,12 @@ func TestRangeBounds(t *testing.T) {
 	keys := []string{"a", "ab", "abc", "b", "b0", "c"}
 	rapid.Check(t, func(t *rapid.T) {
 		some := func(name string) string { return rapid.SampledFrom(append(keys, "")).Draw(t, name) }
-		r := KeyRange{Prefix: some("prefix"), Start: some("start"), End: some("end"),
-			Reverse: rapid.Bool().Draw(t, "reverse")}
+		r := KeyRange{
+			Prefix:  some("prefix"),
+			Start:   some("start"),
+			End:     some("end"),
+			Reverse: rapid.Bool().Draw(t, "reverse"),
+		}
 		if r.Start != "" && !strings.HasPrefix(r.Start, r.Prefix) {
 			if r.Validate() == nil {
 				t.Fatalf("%+v passes", r)
@@ -217,9 +223,11 @@ func TestIndexLaws(t *testing.T) {
 		var r indexRow
 		for n := range 3 {
 			if rapid.Bool().Draw(t, "there") {
-				c := replicaCount{At: rapid.Uint64Max(2).Draw(t, "at"),
+				c := replicaCount{
+					At:       rapid.Uint64Max(2).Draw(t, "at"),
 					Progress: writeProgress{Low: rapid.Uint64Max(2).Draw(t, "known")},
-					Counts:   PartitionStats{Entries: int64(rapid.IntRange(0, 2).Draw(t, "entries"))}}
+					Counts:   PartitionStats{Entries: int64(rapid.IntRange(0, 2).Draw(t, "entries"))},
+				}
 				r.Replicas = r.Replicas.JoinKey(rt.NodeID{byte(n)}, c)
 			}
 		}
@@ -283,8 +291,12 @@ func FuzzToken(f *testing.F) {
 //
 //fuzz:others
 func FuzzMarker(f *testing.F) {
-	seed, _ := codec.Marshal(pollMarker{Clock: crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 1}}, Floor: 1,
-		Items: []seenItem{{"a", crdt.Context{{Node: 2, Time: 1}}}, {"b", nil}}, Cursors: []journalCursor{{}}})
+	seed, _ := codec.Marshal(pollMarker{
+		Clock:   crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 1}},
+		Floor:   1,
+		Items:   []seenItem{{"a", crdt.Context{{Node: 2, Time: 1}}}, {"b", nil}},
+		Cursors: []journalCursor{{}},
+	})
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		var m pollMarker
@@ -316,9 +328,15 @@ func TestJournal(t *testing.T) {
 	add(other, "other", 2, 4)
 	add(pk, "x", 2, 4)
 	add(pk, "y", 4, 5)
-	for versions, want := range map[[2]uint64]string{{1, 5}: "[x y] true", {4, 5}: "[y] true",
+	for versions, want := range map[[2]uint64]string{
+		{1, 5}: "[x y] true",
+		{4, 5}: "[y] true",
 		{9, 9}: "[] true",
-		{0, 5}: "[] false", {3, 5}: "[] false", {5, 6}: "[] false", {5, 4}: "[] false"} {
+		{0, 5}: "[] false",
+		{3, 5}: "[] false",
+		{5, 6}: "[] false",
+		{5, 4}: "[] false",
+	} {
 		if got := fmt.Sprint(j.changedKeys(pk, versions[0], versions[1])); got != want {
 			t.Errorf("versions %v: %s, want %s", versions, got, want)
 		}

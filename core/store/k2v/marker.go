@@ -81,7 +81,9 @@ func (m pollMarker) join(o pollMarker) pollMarker {
 		case len(a) == 0 || b[0].SK < a[0].SK:
 			t, b = b[0], b[1:]
 		default:
-			t, a, b = seenItem{a[0].SK, a[0].Seen.Join(b[0].Seen)}, a[1:], b[1:]
+			t = seenItem{a[0].SK, a[0].Seen.Join(b[0].Seen)}
+			a = a[1:]
+			b = b[1:]
 		}
 		if beyond := t.withoutCoveredWrites(out.Clock); len(beyond.Seen) > 0 {
 			out.Items = append(out.Items, beyond)

@@ -88,7 +88,9 @@ func splitIntoMessages(partitions []partitionRows, sizeMax int) (chunks []mergeR
 		for _, row := range p.Rows {
 			n := len(row.Value) + len(row.Sort) + len(p.PK)
 			if size+n > sizeMax {
-				chunks, size, open = append(chunks, mergeRequest{}), 0, false
+				chunks = append(chunks, mergeRequest{})
+				size = 0
+				open = false
 			}
 			c := &chunks[len(chunks)-1]
 			if !open {

@@ -35,8 +35,13 @@ type pageRow struct {
 }
 
 func newChangesPage(actor uint64, m pollMarker, max int) *changesPage {
-	return &changesPage{actor: actor, seen: m.Clock.TimeOf(actor), max: max, upto: math.MaxUint64,
-		omitFrom: math.MaxUint64}
+	return &changesPage{
+		actor:    actor,
+		seen:     m.Clock.TimeOf(actor),
+		max:      max,
+		upto:     math.MaxUint64,
+		omitFrom: math.MaxUint64,
+	}
 }
 
 // addRow considers a row that is new to the marker for inclusion in the page. It copies the row if it keeps

@@ -107,8 +107,13 @@ func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, sk
 	if err := r.Validate(); err != nil {
 		return "", err
 	}
-	q := table.RangeRequest{Subject: "k2v index of bucket " + b.String(), PK: b[:], Reverse: r.Reverse,
-		Max: r.readLimit(), SkipDead: skipEmpty}
+	q := table.RangeRequest{
+		Subject:  "k2v index of bucket " + b.String(),
+		PK:       b[:],
+		Reverse:  r.Reverse,
+		Max:      r.readLimit(),
+		SkipDead: skipEmpty,
+	}
 	q.Start, q.End = r.keyBounds()
 	if q.End != nil && string(q.Start) >= string(q.End) {
 		return "", nil

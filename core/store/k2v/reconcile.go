@@ -29,7 +29,9 @@ func (s *Store) joinCopy(item *polledItem, value itemRow) (changed bool, err err
 	if err != nil || bytes.Equal(row.Value, item.row.Value) {
 		return false, err
 	}
-	item.value, item.row, item.holders = joined, row, nil
+	item.value = joined
+	item.row = row
+	item.holders = nil
 	return true, nil
 }
 
@@ -139,8 +141,12 @@ func (s *Store) rereadItems(ctx context.Context, pk []byte, items []*polledItem)
 	for size := 0; len(items) > 0 && size < sizeMax; {
 		ranges := make([]table.RangeRequest, len(items))
 		for i, item := range items {
-			ranges[i] = table.RangeRequest{Subject: polledItemsSubject, PK: pk, Start: item.row.Sort,
-				End: append(slices.Clone(item.row.Sort), 0)}
+			ranges[i] = table.RangeRequest{
+				Subject: polledItemsSubject,
+				PK:      pk,
+				Start:   item.row.Sort,
+				End:     append(slices.Clone(item.row.Sort), 0),
+			}
 		}
 		results, err := table.ReadRanges(ctx, s.tables, s.rows.items, ranges)
 		if err != nil {

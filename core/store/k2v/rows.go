@@ -40,8 +40,12 @@ func (r itemRow) Join(o itemRow) itemRow {
 	if r.Last.Compare(o.Last) < 0 {
 		r.Last = o.Last
 	}
-	return itemRow{PK: max(r.PK, o.PK), State: r.State.Join(o.State), Last: r.Last,
-		Decided: r.Decided.Max(o.Decided)}
+	return itemRow{
+		PK:      max(r.PK, o.PK),
+		State:   r.State.Join(o.State),
+		Last:    r.Last,
+		Decided: r.Decided.Max(o.Decided),
+	}
 }
 
 // withDecided returns the row with its highest resolved Paxos ballot set to b.
@@ -104,8 +108,13 @@ type Tables struct {
 // RegisterTables adds this package's tables to a node's registry.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	rows := &Tables{writeLocks: writeLocks}
-	rows.items = replica.Register(r, replica.TableDef[itemRow]{ID: replica.K2VItem, Name: "k2v item",
-		Kind: kindItem, Version: 1, PKLen: itemPKLen, Join: itemRow.Join,
+	rows.items = replica.Register(r, replica.TableDef[itemRow]{
+		ID:      replica.K2VItem,
+		Name:    "k2v item",
+		Kind:    kindItem,
+		Version: 1,
+		PKLen:   itemPKLen,
+		Join:    itemRow.Join,
 		VoteHooks: replica.VoteHooks[itemRow]{
 			Last:    func(r itemRow) replica.Head { return r.Last },
 			Decided: func(r itemRow) replica.Ballot { return r.Decided },
@@ -113,9 +122,11 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		},
 		ListHooks: replica.ListHooks[itemRow]{Live: itemRow.isLive},
 		GCHooks: replica.GCHooks[itemRow]{
-			Newest: itemRow.newestStamp, Oldest: itemRow.oldestStamp,
+			Newest:    itemRow.newestStamp,
+			Oldest:    itemRow.oldestStamp,
 			Tombstone: func(r itemRow) bool { return !r.isLive() },
-			Above:     itemRow.aboveWatermark, OnCollect: rows.onItemCollect,
+			Above:     itemRow.aboveWatermark,
+			OnCollect: rows.onItemCollect,
 		},
 		TxHooks: replica.TxHooks[itemRow]{
 			Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
@@ -132,16 +143,24 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			},
 			OnLoss:      func(tx *replica.Tx, at replica.Address) error { return rows.store.onItemLoss(tx, at) },
 			Replaceable: func(*replica.Reader, replica.Address) bool { return true },
-			OnMove:      rows.onItemMove, Verify: verifyItem,
+			OnMove:      rows.onItemMove,
+			Verify:      verifyItem,
 		},
 		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive, Growth: growthOfItem},
 	})
 
-	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
-		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
+	rows.index = replica.Register(r, replica.TableDef[indexRow]{
+		ID:        replica.K2VIndex,
+		Name:      "k2v index",
+		Kind:      kindIndex,
+		Version:   1,
+		PKLen:     len(bucket.BucketID{}),
+		Join:      indexRow.Join,
 		ListHooks: replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},
 		GCHooks: replica.GCHooks[indexRow]{
-			Newest: indexRow.newestStamp, Oldest: indexRow.oldestStamp, Tombstone: indexRow.isEmpty,
+			Newest:    indexRow.newestStamp,
+			Oldest:    indexRow.oldestStamp,
+			Tombstone: indexRow.isEmpty,
 		},
 		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},
 		TxHooks:    replica.TxHooks[indexRow]{OnMerge: rows.onIndexMerged},

@@ -48,10 +48,18 @@ func (s Search) validate() error {
 
 // rangeRequest returns the table range to read for a search. ok is false if the range is empty.
 func (s Search) rangeRequest(b bucket.BucketID) (r table.RangeRequest, ok bool) {
-	r = table.RangeRequest{Subject: fmt.Sprintf("items of partition %.80q", s.PK), PK: itemPK(b, s.PK),
-		Reverse: s.Reverse, Max: s.readLimit(), Nearest: s.Nearest}
+	r = table.RangeRequest{
+		Subject: fmt.Sprintf("items of partition %.80q", s.PK),
+		PK:      itemPK(b, s.PK),
+		Reverse: s.Reverse,
+		Max:     s.readLimit(),
+		Nearest: s.Nearest,
+	}
 	if s.Single {
-		r.Start, r.End, r.Max, r.Reverse = []byte(s.Start), append([]byte(s.Start), 0), 1, false
+		r.Start = []byte(s.Start)
+		r.End = append([]byte(s.Start), 0)
+		r.Max = 1
+		r.Reverse = false
 		return r, true
 	}
 	r.SkipDead = !s.Tombstones
@@ -107,7 +115,9 @@ func (s *searchState) truncate() bool {
 // searches can be truncated. rounds is the number of earlier rounds.
 func (s *Store) readSearchRound(ctx context.Context, open []*searchState, budget *table.ScanBudget, rounds int) (
 	pages []table.RangeResult[itemRow], err error) {
-	asks, optional, exhausted := make([]table.RangeRequest, len(open)), true, budget.Exhausted()
+	asks := make([]table.RangeRequest, len(open))
+	optional := true
+	exhausted := budget.Exhausted()
 	for i, q := range open {
 		asks[i], optional = q.rest, optional && q.hasAdvanced()
 		if !q.Single {
@@ -157,8 +167,11 @@ func (s *Store) runSearches(ctx context.Context, b bucket.BucketID, searches []S
 	var open []*searchState
 	for i, q := range searches {
 		if rows, ok := q.rangeRequest(b); ok {
-			open = append(open, &searchState{Search: q, rangeScan: rangeScan{rest: rows, start: q.Start},
-				out: &found[i]})
+			open = append(open, &searchState{
+				Search:    q,
+				rangeScan: rangeScan{rest: rows, start: q.Start},
+				out:       &found[i],
+			})
 		}
 	}
 
@@ -217,8 +230,11 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		var writes []Write
 		for i, f := range found {
 			for _, item := range f.Items {
-				writes = append(writes, Write{Key: Key{b, open[i].PK, item.SortKey}, Seen: item.Context,
-					Value: Value{Deleted: true}})
+				writes = append(writes, Write{
+					Key:   Key{b, open[i].PK, item.SortKey},
+					Seen:  item.Context,
+					Value: Value{Deleted: true},
+				})
 			}
 		}
 

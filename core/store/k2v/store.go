@@ -66,12 +66,26 @@ type Store struct {
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
-	s := &Store{env: c.Env, store: c.KV, tables: c.Tables, rows: c.Rows, clock: c.Clock, topology: c.Topology,
-		quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, valueMax: c.ValueMax,
-		actor: actorOf(c.Env.Self(), c.StoreID), throttleScrub: c.ThrottleScrub, features: c.Features,
-		checkContentFits: c.CheckContentFits}
+	s := &Store{
+		env:              c.Env,
+		store:            c.KV,
+		tables:           c.Tables,
+		rows:             c.Rows,
+		clock:            c.Clock,
+		topology:         c.Topology,
+		quorum:           c.Quorum,
+		endpoint:         c.Endpoint,
+		group:            c.Group,
+		valueMax:         c.ValueMax,
+		actor:            actorOf(c.Env.Self(), c.StoreID),
+		throttleScrub:    c.ThrottleScrub,
+		features:         c.Features,
+		checkContentFits: c.CheckContentFits,
+	}
 	s.valueMax = cmp.Or(s.valueMax, ValueMax)
-	s.watchers, s.subscriptions, s.journal = newPollRegistry(c.Env), newSubscriptions(c.Env), newChangeJournal(c.Env)
+	s.watchers = newPollRegistry(c.Env)
+	s.subscriptions = newSubscriptions(c.Env)
+	s.journal = newChangeJournal(c.Env)
 	s.rows.store = s
 	s.registerFetch()
 	rpc.Handle(c.Endpoint, methodWriteItems, s.handleWriteItems)

@@ -35,8 +35,11 @@ func usageOfIndex(pk, row []byte) merkle.Usage {
 		return merkle.Usage{}
 	}
 	keys := c.Counts.Entries*int64(len(pk)) + c.SortKeyBytes
-	return merkle.Usage{Count: c.Counts.Entries, Bytes: c.Counts.Bytes,
-		Metadata: replica.RowCharge(len(pk), len(row)) + keys + c.Counts.Values*valueCharge}
+	return merkle.Usage{
+		Count:    c.Counts.Entries,
+		Bytes:    c.Counts.Bytes,
+		Metadata: replica.RowCharge(len(pk), len(row)) + keys + c.Counts.Values*valueCharge,
+	}
 }
 
 // Usage returns the number of live items in a bucket, the total size of their values, and the metadata bytes

@@ -81,8 +81,13 @@ type notificationOutbox struct {
 }
 
 func newSubscriptions(env rt.Env) *subscriptions {
-	return &subscriptions{env: env, lock: env.NewLock(), limit: watchesMax, pks: map[string][]subscriptionLease{},
-		out: map[rt.NodeID]*notificationOutbox{}}
+	return &subscriptions{
+		env:   env,
+		lock:  env.NewLock(),
+		limit: watchesMax,
+		pks:   map[string][]subscriptionLease{},
+		out:   map[rt.NodeID]*notificationOutbox{},
+	}
 }
 
 func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest) (*watchResponse, error) {
@@ -158,7 +163,9 @@ func (s *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle 
 	switch {
 	case n.All || box.seen[pk][sort]:
 	case len(n.Sorts) == s.env.BatchLimit("k2v: keys per notification", notifyMax):
-		n.All, n.Sorts, box.seen[pk] = true, nil, nil
+		n.All = true
+		n.Sorts = nil
+		box.seen[pk] = nil
 	default:
 		n.Sorts, box.seen[pk][sort] = append(n.Sorts, []byte(sort)), true
 	}
@@ -217,8 +224,12 @@ type waitingPoll struct {
 }
 
 func newPollRegistry(env rt.Env) *pollRegistry {
-	return &pollRegistry{env: env, slots: limit.NewSemaphore(env, PollsMax), lock: env.NewLock(),
-		pks: map[string]*partitionPolls{}}
+	return &pollRegistry{
+		env:   env,
+		slots: limit.NewSemaphore(env, PollsMax),
+		lock:  env.NewLock(),
+		pks:   map[string]*partitionPolls{},
+	}
 }
 
 func (r *pollRegistry) waitingCount() int { return int(r.slots.UnitsInUse()) }

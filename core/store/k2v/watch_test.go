@@ -118,8 +118,11 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	env.Go("ask", func() {
-		store := &Store{env: env, topology: fakeTopology{},
-			quorum: quorum.New(env, rt.NewGroup(env, env.Background()))}
+		store := &Store{
+			env:      env,
+			topology: fakeTopology{},
+			quorum:   quorum.New(env, rt.NewGroup(env, env.Background())),
+		}
 		view := migration.View{Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, []rt.NodeID{{1}, {2}, {3}})}}
 		no := errors.New("no")
 		err := callReadQuorum(env.Background(), store, view, nil, "a test",

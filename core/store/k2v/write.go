@@ -129,10 +129,17 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 
 	b := &writeBatch{writes: make([]wireWrite, len(writes)), results: make([]writeResult, len(writes))}
 	for i, w := range writes {
-		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,
-			ID: crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))), Deleted: w.Value.Deleted,
-			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.features.Has(featureUseReserve),
-			FromBackup: w.FromBackup && s.features.Has(featureFromBackup)}
+		b.writes[i] = wireWrite{
+			Bucket:     w.Bucket,
+			PK:         w.PK,
+			SK:         w.SK,
+			Seen:       w.Seen,
+			ID:         crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))),
+			Deleted:    w.Value.Deleted,
+			Bytes:      w.Value.Bytes,
+			UseReserve: w.UseReserve && s.features.Has(featureUseReserve),
+			FromBackup: w.FromBackup && s.features.Has(featureFromBackup),
+		}
 	}
 
 	written := 0
@@ -161,10 +168,14 @@ func (s *Store) selectNeededWrites(ctx context.Context, writes []Write) (needed 
 	for _, w := range writes {
 		if w.Value.Deleted {
 			// A token may cover a value that the client has read from the only replica that has it.
-			deletions = append(deletions, table.Deletion{AllReplicas: len(w.Seen) > 0,
-				Bytes: int64(valueCharge + len(w.PK) + len(w.SK) + 16*len(w.Seen)),
-				Row: replica.RowQuery{PK: itemPK(w.Bucket, w.PK),
-					Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}})
+			deletions = append(deletions, table.Deletion{
+				AllReplicas: len(w.Seen) > 0,
+				Bytes:       int64(valueCharge + len(w.PK) + len(w.SK) + 16*len(w.Seen)),
+				Row: replica.RowQuery{
+					PK:    itemPK(w.Bucket, w.PK),
+					Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)},
+				},
+			})
 		}
 	}
 

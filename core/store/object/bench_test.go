@@ -15,7 +15,9 @@ func BenchmarkPut(b *testing.B) {
 			c := newTestCluster(b, 2, 0)
 			data := content(1, size)
 			loop(b, c.nodes[0], size, func(ctx context.Context, s *Store, i int) error {
-				data[0], data[1], data[2] = byte(i), byte(i>>8), byte(i>>16)
+				data[0] = byte(i)
+				data[1] = byte(i >> 8)
+				data[2] = byte(i >> 16)
 				_, err := s.Put(ctx, plainBucket, Key(fmt.Sprint("object", i%1000)), nil, int64(size),
 					newBody(data), WriteOptions{})
 				return err

@@ -60,8 +60,12 @@ func (s *Store) confirmBlockLists(ctx context.Context, b bucket.BucketID, k Key,
 
 	// This write has no rows of its own. It succeeds once each replica of a write quorum has all of the
 	// lists.
-	_, err := s.writeOne(ctx, table.Write{Subject: "block list of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Items: []table.WriteItem{{}}, Dependents: dependents})
+	_, err := s.writeOne(ctx, table.Write{
+		Subject:    "block list of " + model.QuoteKey(k),
+		PK:         model.PartitionKeyOf(b),
+		Items:      []table.WriteItem{{}},
+		Dependents: dependents,
+	})
 	return err
 }
 

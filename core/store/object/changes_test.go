@@ -24,9 +24,14 @@ import (
 // changes returns what a consumer has not taken, in words, and takes it.
 func (n *testNode) changes(c bucket.ChangeConsumers) (text string) {
 	n.c.T.Helper()
-	names := map[model.ChangeKind]string{model.Created: "put", model.CreatedMultipart: "parts",
-		model.Deleted:       "deleted",
-		model.MarkerCreated: "marker", model.VersionDeleted: "gone", model.MetadataChanged: "amended"}
+	names := map[model.ChangeKind]string{
+		model.Created:          "put",
+		model.CreatedMultipart: "parts",
+		model.Deleted:          "deleted",
+		model.MarkerCreated:    "marker",
+		model.VersionDeleted:   "gone",
+		model.MetadataChanged:  "amended",
+	}
 	n.must(func(ctx context.Context, s *Store) error {
 		page, next, err := nodeOf(s).changeFeed.ListChanges(ctx, testBucket, c, nil)
 		if err != nil || next != nil {
@@ -206,7 +211,9 @@ func TestChangeFeedNamesVersions(t *testing.T) {
 func TestChangeFeedAfterReplicaOutage(t *testing.T) {
 	c := reclaimCluster(t, 5)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
-	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	away := c.nodes[2]
 	c.isolate(away)
 	a.writes("a", "1")
 	c.heal()
@@ -268,8 +275,13 @@ func TestLastChangeMatchesCurrentState(t *testing.T) {
 	c := newTestCluster(t, 7, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
 	first := model.Version{ID: VersionID{1}, Stamp: 10, State: model.StateComplete}
-	second := model.Version{ID: VersionID{2}, Stamp: 30, State: model.StateComplete, Chain: replica.Chain{
-		Root: replica.Ballot{Stamp: first.Stamp, ID: first.ID}}}
+	second := model.Version{
+		ID:    VersionID{2},
+		Stamp: 30,
+		State: model.StateComplete,
+		Chain: replica.Chain{
+			Root: replica.Ballot{Stamp: first.Stamp, ID: first.ID}},
+	}
 	third := model.Version{ID: VersionID{3}, Stamp: 20, State: model.StateComplete, Multipart: true}
 	for _, n := range c.nodes[:2] {
 		for _, v := range []model.Version{first, second, third} {
@@ -330,13 +342,20 @@ func TestRetractedVersion(t *testing.T) {
 		attempt := func() (name string) {
 			a.must(func(ctx context.Context, s *Store) error {
 				_, err := s.tables.WriteOne(ctx,
-					table.Write{PK: model.PartitionKeyOf(testBucket), Items: []table.WriteItem{{
-						Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-							v := model.Version{ID: VersionID{1}, Stamp: stamp, State: model.StateMarker,
-								Versioning: bucket.Versioned}
-							name = v.S3VersionID()
-							return tried.BuildAttemptRows(s.rows, "a", v)
-						}}}})
+					table.Write{
+						PK: model.PartitionKeyOf(testBucket),
+						Items: []table.WriteItem{{
+							Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+								v := model.Version{
+									ID:         VersionID{1},
+									Stamp:      stamp,
+									State:      model.StateMarker,
+									Versioning: bucket.Versioned,
+								}
+								name = v.S3VersionID()
+								return tried.BuildAttemptRows(s.rows, "a", v)
+							}}},
+					})
 				return err
 			})
 			return name

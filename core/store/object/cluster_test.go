@@ -100,8 +100,12 @@ func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topolo
 		"TestMultipart", "TestConditions", "TestRetention")
 	o := simnet.DefaultOptions()
 	o.TCP.InitialWindow, o.TCP.KeepWindow = 1<<16, true
-	c := &testCluster{blockSize: blockSize, gc: gc, level: membership.LevelMax,
-		Cluster: testcluster.New(t, topo, roundTrip, testcluster.SchedOptions(seed, mutants...), o)}
+	c := &testCluster{
+		blockSize: blockSize,
+		gc:        gc,
+		level:     membership.LevelMax,
+		Cluster:   testcluster.New(t, topo, roundTrip, testcluster.SchedOptions(seed, mutants...), o),
+	}
 	for _, h := range c.Hosts {
 		n := &testNode{Host: h, c: c, kv: memkv.NewDiskImage(), disk: disk.NewImage()}
 		c.nodes, h.Intercept = append(c.nodes, n), n.intercept
@@ -123,31 +127,97 @@ func (n *testNode) compose() {
 	n.local = meteredStore{memkv.Open(n.Env, n.kv, memkv.Options{Latency: latency}), &n.c.cost}
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
 	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
-	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,
+	n.tables = table.New(table.Config{
+		Env:      n.Env,
+		Store:    n.local,
+		Clock:    n.Clock,
+		Topology: topology,
 		Features: feature.Select(func(f feature.Feature) bool {
 			return f >= membership.FeatureUsageBreakdown && membership.FeatureLevel(f) <= n.c.level
 		}),
-		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc,
-		IsCongested: func() bool { return n.c.seekTime > 0 }})
-	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,
-		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(job.NewRegistry(n.Env)), Compress: n.c.compress})
-	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,
-		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool,
-		Features: feature.All})
-	n.reclaimer = reclaim.New(reclaim.Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
-		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, Group: n.Group, PageRefs: n.c.orphanPageRefs})
-	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
-		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize,
+		Quorum:      n.Quorum,
+		Endpoint:    n.Endpoint,
+		Registry:    reg,
+		Group:       n.Group,
+		Jobs:        n.Jobs,
+		GC:          n.c.gc,
+		IsCongested: func() bool { return n.c.seekTime > 0 },
+	})
+	files := local.New(local.Config{
+		Env:      n.Env,
+		KV:       n.local,
+		Clock:    n.Clock,
+		Disk:     d,
+		Tables:   n.tables.Store,
+		Rows:     refs,
+		Layout:   topology,
+		Jobs:     repair.RegisterJobs(job.NewRegistry(n.Env)),
+		Compress: n.c.compress,
+	})
+	n.blocks = block.New(block.Config{
+		Env:      n.Env,
+		Local:    files,
+		Clock:    n.Clock,
+		Tables:   n.tables,
+		Topology: topology,
+		Quorum:   n.Quorum,
+		Endpoint: n.Endpoint,
+		Group:    n.Group,
+		Spool:    n.disk.Spool,
+		Features: feature.All,
+	})
+	n.reclaimer = reclaim.New(reclaim.Config{
+		Env:      n.Env,
+		Tables:   n.tables,
+		Rows:     rows,
+		Blocks:   n.blocks,
+		Clock:    n.Clock,
+		Topology: topology,
+		Endpoint: n.Endpoint,
+		Jobs:     n.Jobs,
+		Group:    n.Group,
+		PageRefs: n.c.orphanPageRefs,
+	})
+	n.store = New(Config{
+		Env:          n.Env,
+		Tables:       n.tables,
+		Rows:         rows,
+		Blocks:       n.blocks,
+		Clock:        n.Clock,
+		Topology:     topology,
+		Group:        n.Group,
+		Jobs:         n.Jobs,
+		BlockSize:    n.c.blockSize,
 		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil },
-		Features:     feature.Select(func(f feature.Feature) bool { return membership.FeatureLevel(f) <= n.c.level })})
-	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
-		ListKeys: n.store.Lister().ListVersionedKeys})
-	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store.Lifecycle(),
-		Uploads: n.store.Uploads(), Topology: topology, Endpoint: n.Endpoint,
-		CheckRules: func(context.Context, *bucket.Bucket) error { return nil }})
+		Features:     feature.Select(func(f feature.Feature) bool { return membership.FeatureLevel(f) <= n.c.level }),
+	})
+	n.changeFeed = changefeed.New(changefeed.Config{
+		Env:      n.Env,
+		Tables:   n.tables,
+		Rows:     rows,
+		Clock:    n.Clock,
+		ListKeys: n.store.Lister().ListVersionedKeys,
+	})
+	n.expirer = expiry.New(expiry.Config{
+		Env:        n.Env,
+		Store:      n.tables.Store,
+		Rows:       rows,
+		Objects:    n.store.Lifecycle(),
+		Uploads:    n.store.Uploads(),
+		Topology:   topology,
+		Endpoint:   n.Endpoint,
+		CheckRules: func(context.Context, *bucket.Bucket) error { return nil },
+	})
 	n.deleter = BucketDeleter{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock}
-	n.repair = repair.New(repair.Config{Env: n.Env, Blocks: n.blocks, KV: n.local, Topology: topology,
-		Endpoint: n.Endpoint, Group: n.Group, CheckOwners: n.reclaimer.FindUnusedOwners})
+	n.repair = repair.New(repair.Config{
+		Env:         n.Env,
+		Blocks:      n.blocks,
+		KV:          n.local,
+		Topology:    topology,
+		Endpoint:    n.Endpoint,
+		Group:       n.Group,
+		CheckOwners: n.reclaimer.FindUnusedOwners,
+	})
 	n.Endpoint.Start()
 }
 

@@ -199,9 +199,15 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 		return v, err
 	}
 
-	v.Headers, c.w.Modified, c.w.Cause = up.Headers, up.Modified, v.Cause
-	v.ID, v.ETag, v.Checksums = c.versionID, model.NewETag(sums.ETag), sums.Checksums
-	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
+	v.Headers = up.Headers
+	c.w.Modified = up.Modified
+	c.w.Cause = v.Cause
+	v.ID = c.versionID
+	v.ETag = model.NewETag(sums.ETag)
+	v.Checksums = sums.Checksums
+	v.Upload = id[:]
+	v.EncryptedSums = up.EncryptedSums
+	v.Lock = up.Lock
 	if err := v.StorePartSums(infos); err != nil {
 		return v, err
 	}
@@ -263,7 +269,10 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 // repeatCompletion handles a retried CompleteUpload. It ensures that the original completion's rows are
 // stored at a write quorum with their original timestamp.
 func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (Info, error) {
-	s, b, k, id := c.s, c.w.bucket, c.w.key, c.id
+	s := c.s
+	b := c.w.bucket
+	k := c.w.key
+	id := c.id
 	if up.Completion == nil || up.Completion.ID != c.versionID {
 		return Info{}, uploadConflictError(k, id)
 	}
@@ -277,9 +286,14 @@ func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (
 		return Info{}, err
 	}
 
-	_, err = s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Began: c.w.uploadRead, Dependents: s.requireBlockLists(b, k, *up.Completion, commitContent{}),
-		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
+	_, err = s.writeOne(ctx, table.Write{
+		Subject:    "object " + model.QuoteKey(k),
+		PK:         model.PartitionKeyOf(b),
+		Began:      c.w.uploadRead,
+		Dependents: s.requireBlockLists(b, k, *up.Completion, commitContent{}),
+		Origin:     replica.WriteBack,
+		Items:      []table.WriteItem{{With: append(rows, state...)}},
+	})
 	var r *replica.Refusal
 	isOverwritten := errors.As(err, &r) && r.Code == model.RefusedOverwritten
 	if isOverwritten || errors.Is(err, quorum.ErrTooOld) {
@@ -291,7 +305,10 @@ func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (
 // resolveCompletionRace rereads the upload after CompleteUpload lost to a concurrent completion. It succeeds
 // if the winner listed the same parts.
 func (c *completion) resolveCompletionRace(ctx context.Context) (Info, error) {
-	s, b, k, id := c.s, c.w.bucket, c.w.key, c.id
+	s := c.s
+	b := c.w.bucket
+	k := c.w.key
+	id := c.id
 	up, f, err := s.Uploads().readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
 		return Info{}, err

@@ -117,8 +117,13 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	// several times, if other writes compete for the row.
 	v.RequestID = c.RequestID
 	var batch []replica.Row
-	write := table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: v.ID, Began: v.Began,
-		Dependents: lists, Probe: []replica.Row{probe},
+	write := table.ConditionalWrite{
+		Subject:    "object " + model.QuoteKey(k),
+		Row:        row,
+		ID:         v.ID,
+		Began:      v.Began,
+		Dependents: lists,
+		Probe:      []replica.Row{probe},
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, s.rows.Objects, row.Sort)
 			if err != nil {
@@ -139,7 +144,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		Build: func(h replica.Head) (_ []replica.Row, err error) {
 			batch, err = rows(v.WithHead(h))
 			return batch, err
-		}}
+		},
+	}
 
 	// Without versioning, a write that is replaced at once need not leave a trace. A version, however, must
 	// remain in its key's history, so we need to know whether a write quorum has stored its rows. markLasting
@@ -215,8 +221,12 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 	s = s.atLevel(table.ReadAfterWrite)
 
 	// The version row comes first, so that any later search for the key's newest version finds it.
-	_, err := s.writeOne(ctx, table.Write{Subject: "version of object " + model.QuoteKey(k),
-		PK: model.PartitionKeyOf(b), Items: []table.WriteItem{{With: rows}}, Dependents: lists})
+	_, err := s.writeOne(ctx, table.Write{
+		Subject:    "version of object " + model.QuoteKey(k),
+		PK:         model.PartitionKeyOf(b),
+		Items:      []table.WriteItem{{With: rows}},
+		Dependents: lists,
+	})
 	if err != nil {
 		return err
 	}

@@ -107,8 +107,11 @@ func TestCopyOfConditional(t *testing.T) {
 		})
 		b.must(func(ctx context.Context, s *Store) error { return write(ctx, s, to, content(3, 10), Condition{}) })
 		b.must(func(ctx context.Context, s *Store) error {
-			_, err := s.Copier().Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
-				Check: func(Info) error { return nil }}, nil, WriteOptions{})
+			_, err := s.Copier().Copy(ctx, plainBucket, to, CopySource{
+				Bucket: testBucket,
+				Key:    from,
+				Check:  func(Info) error { return nil },
+			}, nil, WriteOptions{})
 			return err
 		})
 		a.expectContent(to, data)

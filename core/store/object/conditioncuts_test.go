@@ -24,8 +24,11 @@ func TestAcknowledgedWriteSurvivesEveryCut(t *testing.T) {
 		mutants []string
 		play    func(*versionCluster) error
 	}{
-		{name: "version during enabling", play: playVersionDuringEnabling,
-			mutants: []string{"conditional: a write is acknowledged before it is stored"}},
+		{
+			name:    "version during enabling",
+			play:    playVersionDuringEnabling,
+			mutants: []string{"conditional: a write is acknowledged before it is stored"},
+		},
 		{name: "version after enabling", play: playVersionAfterEnabling},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
@@ -158,8 +161,13 @@ func TestFoundWriteSurvivesEnabling(t *testing.T) {
 	}{
 		{name: "read of proposals", mutant: proposed, unaware: "ab", unread: "c"},
 		{name: "retry on proposals", mutant: proposed, unaware: "b", unread: "c", repeats: true},
-		{name: "retry on one row", mutant: "conditional: a retry finds a single copy", unaware: "b", unread: "b",
-			repeats: true},
+		{
+			name:    "retry on one row",
+			mutant:  "conditional: a retry finds a single copy",
+			unaware: "b",
+			unread:  "b",
+			repeats: true,
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {

@@ -29,18 +29,33 @@ func TestConditionalRecovery(t *testing.T) {
 	}{
 		{name: "payload", mutant: "conditional: a read recovers a row without its content", play: playRecoveryByHead},
 		{name: "block lists", mutant: dropsContent, play: playRecoveryWithoutBlockLists},
-		{name: "repeated completion", mutant: "conditional: an ID identifies its proposal",
-			play: playOvertakenCompletion},
-		{name: "refused versioning state", mutant: "conditional: a coordinator recovers its refused proposal",
-			play: playRefusedVersioningState},
-		{name: "deleted bucket", mutant: "conditional: a refused proposal is acknowledged",
-			play: playRecoveryInLockedBucket},
+		{
+			name:   "repeated completion",
+			mutant: "conditional: an ID identifies its proposal",
+			play:   playOvertakenCompletion,
+		},
+		{
+			name:   "refused versioning state",
+			mutant: "conditional: a coordinator recovers its refused proposal",
+			play:   playRefusedVersioningState,
+		},
+		{
+			name:   "deleted bucket",
+			mutant: "conditional: a refused proposal is acknowledged",
+			play:   playRecoveryInLockedBucket,
+		},
 		{name: "write after enabling", mutant: unvalidated, play: playWriteAfterEnabling},
 		{name: "write after deletion", mutant: unvalidated, play: playWriteAfterDeletion},
-		{name: "promise before deletion", mutant: "conditional: a barrier ignores promises",
-			play: playPromiseBeforeDeletion},
-		{name: "closing message is lost", mutant: "conditional: a barrier leaves its ballot open",
-			play: playPromiseBeforeDeletion},
+		{
+			name:   "promise before deletion",
+			mutant: "conditional: a barrier ignores promises",
+			play:   playPromiseBeforeDeletion,
+		},
+		{
+			name:   "closing message is lost",
+			mutant: "conditional: a barrier leaves its ballot open",
+			play:   playPromiseBeforeDeletion,
+		},
 		{name: "recovery during listing", mutant: "conditional: a barrier lists once", play: playRecoveryDuringListing},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
@@ -111,7 +126,9 @@ func playRecoveryByHead(c *versionCluster) error {
 // A read beyond the end of an object needs no block list, but must not write the row back without one.
 func TestWriteBackOfUnsatisfiableRangeHasContent(t *testing.T) {
 	c := newTestCluster(t, 67, 0)
-	a, b, data := c.nodes[0], c.nodes[1], content(1, InlineMax+1)
+	a := c.nodes[0]
+	b := c.nodes[1]
+	data := content(1, InlineMax+1)
 	c.inject(requestFault{from: a, to: "b", method: writeMethod})
 	a.writes("k", string(data))
 	c.Run(time.Minute)
@@ -166,10 +183,14 @@ func playOvertakenCompletion(c *versionCluster) error {
 	u := c.upload("k")
 	parts := u.parts([]byte("first"))
 	complete := func(ctx context.Context, s *Store, pause time.Duration) error {
-		_, err := s.Uploads().CompleteUpload(ctx, versionedBucket, "k", u.id, CompleteOptions{Parts: parts, Size: -1,
-			Condition: Condition{Absent: true}, Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
+		_, err := s.Uploads().CompleteUpload(ctx, versionedBucket, "k", u.id, CompleteOptions{
+			Parts:     parts,
+			Size:      -1,
+			Condition: Condition{Absent: true},
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				return BodyDigests{ETag: "whole"}, s.env.Sleep(ctx, pause)
-			}})
+			},
+		})
 		return err
 	}
 	c.c.Env.Go("complete", func() { _ = complete(c.c.Env.Background(), c.c.store, 5*time.Second) })

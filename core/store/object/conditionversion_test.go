@@ -115,16 +115,25 @@ func TestConditionalVersions(t *testing.T) {
 		{name: "coordinator fails after the response", mutant: acknowledged, play: playFailureAfterResponse},
 		{name: "decision reaches a replacement", mutant: acknowledged, play: playLearnAtReplacement},
 		{name: "version is replaced", mutant: "versions: a decided version is not stored", play: playReplacedVersion},
-		{name: "replacement is deleted", mutant: "conditional: a replaced version stays hidden",
-			play: playDeletedReplacement},
-		{name: "repair is interrupted", mutant: "conditional: a late version is not flagged",
-			play: playInterruptedRepair},
+		{
+			name:   "replacement is deleted",
+			mutant: "conditional: a replaced version stays hidden",
+			play:   playDeletedReplacement,
+		},
+		{
+			name:   "repair is interrupted",
+			mutant: "conditional: a late version is not flagged",
+			play:   playInterruptedRepair,
+		},
 		{name: "read of proposals", mutant: proposed, play: playSeenVersion("abc", revealByRead)},
 		{name: "read of a row and a proposal", mutant: proposed, play: playSeenVersion("ac", revealByRead)},
 		{name: "refused condition", mutant: proposed, play: playSeenVersion("abc", revealByRefusal)},
 		{name: "listing", play: playSeenVersion("abc", revealByListing)},
-		{name: "monotonic read of one row", mutant: "conditional: a monotonic read leaves a version on one replica",
-			play: playMonotonicReadOfOneRow},
+		{
+			name:   "monotonic read of one row",
+			mutant: "conditional: a monotonic read leaves a version on one replica",
+			play:   playMonotonicReadOfOneRow,
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {

@@ -33,9 +33,15 @@ func (c *testCluster) newKeyHistory() keyHistory {
 
 	// The version stays above a watermark that a test sets right away.
 	version := object
-	version.ID, version.Stamp, version.Versioning = VersionID{3}, a.now().Add(30*time.Second), bucket.Versioned
-	return keyHistory{object: a.batch("k", object, []byte("old")), tombstone: a.batch("k", tombstone, nil),
-		version: a.batch("k", version, []byte("new")), written: object}
+	version.ID = VersionID{3}
+	version.Stamp = a.now().Add(30 * time.Second)
+	version.Versioning = bucket.Versioned
+	return keyHistory{
+		object:    a.batch("k", object, []byte("old")),
+		tombstone: a.batch("k", tombstone, nil),
+		version:   a.batch("k", version, []byte("new")),
+		written:   object,
+	}
 }
 
 // receive merges batches of rows as if they came from the source of a copy.
@@ -142,36 +148,56 @@ type copyRace struct {
 }
 
 var copyRaces = []copyRace{
-	{name: "the source converts the object", wantObject: true,
-		setup: func(source, _ *testNode, h keyHistory) { source.receive(h.object) },
-		event: func(source, _ *testNode, h keyHistory) { source.receive(h.version) }},
-	{name: "the copier converts the object first", wantObject: true,
-		setup: func(source, _ *testNode, h keyHistory) { source.receive(h.object); source.purgeAlone() },
-		event: func(_, copier *testNode, h keyHistory) { copier.receive(h.version) }},
-	{name: "the source converts the object later", wantObject: true, emergency: true,
+	{
+		name:       "the source converts the object",
+		wantObject: true,
+		setup:      func(source, _ *testNode, h keyHistory) { source.receive(h.object) },
+		event:      func(source, _ *testNode, h keyHistory) { source.receive(h.version) },
+	},
+	{
+		name:       "the copier converts the object first",
+		wantObject: true,
+		setup:      func(source, _ *testNode, h keyHistory) { source.receive(h.object); source.purgeAlone() },
+		event:      func(_, copier *testNode, h keyHistory) { copier.receive(h.version) },
+	},
+	{
+		name:       "the source converts the object later",
+		wantObject: true,
+		emergency:  true,
 		setup: func(source, copier *testNode, h keyHistory) {
 			source.receive(h.object)
 			source.purgeAlone()
 			copier.receive(h.object, h.version)
 		},
-		event: func(source, _ *testNode, h keyHistory) { source.receive(h.version) }},
-	{name: "the copier converts a purged object",
+		event: func(source, _ *testNode, h keyHistory) { source.receive(h.version) },
+	},
+	{
+		name:  "the copier converts a purged object",
 		setup: func(source, copier *testNode, h keyHistory) { copier.receive(h.object); source.purgeAlone() },
-		event: func(_, copier *testNode, h keyHistory) { copier.receive(h.version) }},
-	{name: "the copier converts a deletion that no other replica ever had", wantObject: true,
+		event: func(_, copier *testNode, h keyHistory) { copier.receive(h.version) },
+	},
+	{
+		name:       "the copier converts a deletion that no other replica ever had",
+		wantObject: true,
 		setup: func(source, copier *testNode, h keyHistory) {
 			source.receive(h.object)
 			source.purgeAlone()
 			copier.receive(h.tombstone)
 		},
-		event: func(_, copier *testNode, h keyHistory) { copier.receive(h.version) }},
-	{name: "a restored store offers a purged object",
+		event: func(_, copier *testNode, h keyHistory) { copier.receive(h.version) },
+	},
+	{
+		name:  "a restored store offers a purged object",
 		setup: func(source, copier *testNode, h keyHistory) { copier.receive(h.version); source.purgeAlone() },
-		event: func(_, copier *testNode, h keyHistory) { copier.deliverRows(replica.Unsynced, h.object) }},
-	{name: "the source purges the tombstone",
+		event: func(_, copier *testNode, h keyHistory) { copier.deliverRows(replica.Unsynced, h.object) },
+	},
+	{
+		name:  "the source purges the tombstone",
 		setup: func(source, copier *testNode, h keyHistory) { copier.receive(h.object); source.receive(h.tombstone) },
-		event: func(source, _ *testNode, _ keyHistory) { source.purgeAlone() }},
-	{name: "only the copier has the deletion of the null version",
+		event: func(source, _ *testNode, _ keyHistory) { source.purgeAlone() },
+	},
+	{
+		name:  "only the copier has the deletion of the null version",
 		setup: func(source, _ *testNode, h keyHistory) { source.receive(h.object, h.version); source.purgeAlone() },
 		event: func(_, copier *testNode, h keyHistory) {
 			removed := h.written.AsNullVersion()
@@ -180,7 +206,8 @@ var copyRaces = []copyRace{
 				return copier.store.rows.Versions.Merge(open(model.PartitionKeyOf(testBucket)), model.NullSortKey("k"),
 					model.ObjectRow{Winner: removed})
 			})
-		}},
+		},
+	},
 }
 
 // A copy ends with a live object and without a deleted one, at whichever of its messages the object moves to the row of
@@ -193,7 +220,9 @@ func TestConversionDuringCopy(t *testing.T) {
 		for _, race := range copyRaces {
 			for roundTrips, happened := 1, true; happened; roundTrips++ {
 				c := newClusterOf(t, 81, 0, flat(), quick(), mutant)
-				source, copier, h := c.nodes[0], c.nodes[1], c.newKeyHistory()
+				source := c.nodes[0]
+				copier := c.nodes[1]
+				h := c.newKeyHistory()
 				source.receive(source.batch("other", h.written, []byte("any"))) // so that the copy has a row to pull
 				race.setup(source, copier, h)
 				copier.becomeReplacement()
@@ -220,7 +249,10 @@ func TestReplicaInSyncKeepsTombstoneDuringCopy(t *testing.T) {
 		var problems []string
 		for roundTrips, happened := 1, true; happened; roundTrips++ {
 			c := newClusterOf(t, 84, 0, flat(), quick(), mutant)
-			source, copier, stale, h := c.nodes[0], c.nodes[1], c.nodes[2], c.newKeyHistory()
+			source := c.nodes[0]
+			copier := c.nodes[1]
+			stale := c.nodes[2]
+			h := c.newKeyHistory()
 			source.purgeAlone()
 			copier.receive(h.tombstone)
 			stale.receive(h.object)
@@ -245,7 +277,9 @@ func TestConversionDuringRound(t *testing.T) {
 		var problems []string
 		for delay := time.Duration(0); delay < 16*roundTrip; delay += roundTrip {
 			c := newClusterOf(t, 82, 0, flat(), quick(), mutant)
-			coordinator, lagging, h := c.nodes[0], c.nodes[2], c.newKeyHistory()
+			coordinator := c.nodes[0]
+			lagging := c.nodes[2]
+			h := c.newKeyHistory()
 			coordinator.receive(h.tombstone)
 			c.nodes[1].receive(h.tombstone)
 			lagging.receive(h.object)

@@ -87,7 +87,10 @@ func (c Copier) copyByReference(ctx context.Context, w objectWrite, o *Object, v
 	if v.EncryptedSums != nil {
 		return Info{}, fmt.Errorf("copy of %s by reference: %w", model.QuoteKey(o.key), ErrEncrypted)
 	}
-	v.ID, v.Upload, v.Began, v.RequestID = model.NewID(c.s.env), nil, 0, nil
+	v.ID = model.NewID(c.s.env)
+	v.Upload = nil
+	v.Began = 0
+	v.RequestID = nil
 	v.Lock = LockState{}
 	if v.Inline {
 		payload, err := c.s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(w.key), block.Owner(v.ID), 0),
@@ -118,7 +121,9 @@ func (c Copier) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 	defer g.cancelUnlessCommitted()
 
 	g.slots, o.nearestLists = rt.NewSemaphore(c.s.env, int64(c.s.copyWindow())), true
-	v.Parts, v.Began, v.StampHistory = nil, g.began, &model.AttemptStamps{}
+	v.Parts = nil
+	v.Began = g.began
+	v.StampHistory = &model.AttemptStamps{}
 	v.Coded = c.s.shouldCode(v.Headers)
 	for i, p := range o.version.PartList() {
 		owner := block.Owner(v.ID)
@@ -168,8 +173,12 @@ func (u Uploads) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 	}
 	defer u.s.copies.Release(limit.ClientFrom(ctx), 1)
 
-	o, err := u.s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
-		Version: src.Version, Ranged: src.End > 0})
+	o, err := u.s.Get(ctx, src.Bucket, src.Key, GetOptions{
+		Offset:  src.Start,
+		SSEC:    src.SSEC,
+		Version: src.Version,
+		Ranged:  src.End > 0,
+	})
 	if err != nil {
 		return PartInfo{}, err
 	}

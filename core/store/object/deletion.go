@@ -47,8 +47,13 @@ func (d BucketDeleter) CheckNoVersions(ctx context.Context, b bucket.BucketID, l
 
 func (d BucketDeleter) checkNoLiveRows(ctx context.Context, of replica.Table[model.ObjectRow], b bucket.BucketID,
 	lock *table.Barrier, from []byte) (next []byte, err error) {
-	q := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Max: 1, Budget: d.Tables.NewScanBudget(),
-		After: lock}
+	q := table.ListRequest{
+		Subject: "objects",
+		PK:      model.PartitionKeyOf(b),
+		Max:     1,
+		Budget:  d.Tables.NewScanBudget(),
+		After:   lock,
+	}
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}
@@ -69,8 +74,13 @@ const abortBatchMax = 100
 // Cost: 2 round trips, or 1 if there are no uploads.
 func (d BucketDeleter) AbortUploads(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
 	from []byte) (next []byte, err error) {
-	q := table.ListRequest{Subject: "uploads", PK: model.PartitionKeyOf(b), Budget: d.Tables.NewScanBudget(),
-		After: lock, Max: d.Env.BatchLimit("bucket deletion: uploads per step", abortBatchMax)}
+	q := table.ListRequest{
+		Subject: "uploads",
+		PK:      model.PartitionKeyOf(b),
+		Budget:  d.Tables.NewScanBudget(),
+		After:   lock,
+		Max:     d.Env.BatchLimit("bucket deletion: uploads per step", abortBatchMax),
+	}
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}
@@ -102,7 +112,11 @@ func (d BucketDeleter) saveAbortedUploads(ctx context.Context, b bucket.BucketID
 	if len(rows) == 0 {
 		return nil
 	}
-	_, err := d.Tables.WriteOne(ctx, table.Write{Subject: "end of uploads", PK: model.PartitionKeyOf(b),
-		Origin: replica.ReadRepair, Items: []table.WriteItem{{With: rows}}})
+	_, err := d.Tables.WriteOne(ctx, table.Write{
+		Subject: "end of uploads",
+		PK:      model.PartitionKeyOf(b),
+		Origin:  replica.ReadRepair,
+		Items:   []table.WriteItem{{With: rows}},
+	})
 	return err
 }

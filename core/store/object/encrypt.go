@@ -56,8 +56,10 @@ func decryptPartSums(b bucket.BucketID, k Key, id UploadID, up model.UploadRow, 
 
 	for i := range attempts {
 		a := &attempts[i]
-		scope := model.CipherScope{Size: a.Size,
-			Ref: block.Ref{Owner: a.owner, Bucket: b, Key: string(k), Upload: id, Part: a.Number}}
+		scope := model.CipherScope{
+			Size: a.Size,
+			Ref:  block.Ref{Owner: a.owner, Bucket: b, Key: string(k), Upload: id, Part: a.Number},
+		}
 		sums, err := model.DecryptChecksumList(key, scope, a.encryptedSums, nil)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", a.Number, err)

@@ -104,7 +104,9 @@ func TestEncryptedParts(t *testing.T) {
 				return fmt.Errorf("part with another key: %v", err)
 			}
 			var sums int
-			info, err := s.Uploads().CompleteUpload(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
+			info, err := s.Uploads().CompleteUpload(ctx, plainBucket, name, id, CompleteOptions{
+				Size:  -1,
+				SSEC:  key,
 				Parts: []PartRef{{Number: 1, ETag: tagOf(one)}, {Number: 2, ETag: tagOf(two)}},
 				Combine: func(up UploadInfo, parts []PartInfo) (BodyDigests, error) {
 					for _, p := range parts {
@@ -114,7 +116,8 @@ func TestEncryptedParts(t *testing.T) {
 						return BodyDigests{ETag: "whole-2"}, nil
 					}
 					return BodyDigests{ETag: "whole-2", Checksums: parts[0].Checksums}, nil
-				}})
+				},
+			})
 			if err == nil && (!info.Encrypted || (key != nil) != (sums == 2)) {
 				err = fmt.Errorf("complete with key %v: %d checksums, %+v", key != nil, sums, info)
 			}
@@ -174,9 +177,13 @@ func TestEncryptedKeys(t *testing.T) {
 				return err
 			},
 			"copy": func(ctx context.Context, s *Store) error {
-				_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: x.k,
-					SSEC: x.key, Check: func(Info) error { return nil },
-					Body: func(r io.Reader) Body { return secretBody{etagBody{r, "copy"}, bobKey} }},
+				_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
+					Bucket: testBucket,
+					Key:    x.k,
+					SSEC:   x.key,
+					Check:  func(Info) error { return nil },
+					Body:   func(r io.Reader) Body { return secretBody{etagBody{r, "copy"}, bobKey} },
+				},
 					nil, WriteOptions{})
 				if err != nil {
 					return err
@@ -220,11 +227,14 @@ func TestEncryptedAtRest(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{
+			Size:  -1,
+			SSEC:  key,
 			Parts: []PartRef{{Number: 1, ETag: tagOf(text)}},
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				return BodyDigests{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: legibleSum("all")}}}, nil
-			}})
+			},
+		})
 		return err
 	})
 	c.Run(time.Minute)

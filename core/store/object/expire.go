@@ -46,8 +46,13 @@ func (l Lifecycle) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, 
 
 	removals := make([]RemoveRequest, len(versions))
 	for i, v := range versions {
-		removals[i] = RemoveRequest{Key: k, Version: v.Name, cause: model.CauseExpiration, expectedHead: v.Head,
-			onlyNoncurrent: !loneMarker}
+		removals[i] = RemoveRequest{
+			Key:            k,
+			Version:        v.Name,
+			cause:          model.CauseExpiration,
+			expectedHead:   v.Head,
+			onlyNoncurrent: !loneMarker,
+		}
 	}
 	for _, result := range l.s.Remove(ctx, b, removals) {
 		errs = append(errs, result.Err)
@@ -63,8 +68,12 @@ func (l Lifecycle) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, 
 // Cost: 1 round trip for every 1,000 versions, and one more unless newest is zero.
 func (l Lifecycle) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
 	newest, oldest model.VersionOrder) (all []model.Version, err error) {
-	q := table.ListRequest{Subject: "versions of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Prefix: model.EscapeKey(k), End: append(oldest.SortKey(k), 0)}
+	q := table.ListRequest{
+		Subject: "versions of " + model.QuoteKey(k),
+		PK:      model.PartitionKeyOf(b),
+		Prefix:  model.EscapeKey(k),
+		End:     append(oldest.SortKey(k), 0),
+	}
 	if newest != (model.VersionOrder{}) { // the listing then begins after the row of the null version
 		null, f, err := l.s.readRowState(ctx, b, k, NullVersion, model.FetchObjectArgs{})
 		if err != nil {

@@ -100,7 +100,9 @@ func TestExpire(t *testing.T) {
 func TestExpireReplaced(t *testing.T) {
 	for seed := range uint64(8) {
 		c := newTestCluster(t, 32+seed, 0)
-		a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]
+		a := c.nodes[0]
+		b := c.nodes[1]
+		last := c.nodes[2]
 		e := expires(lifecycle.Rule{Days: 1, Filter: lifecycle.Filter{SizeMax: 3}})
 		now := a.Env.Wall().Add(48 * time.Hour)
 		all := []func(context.Context, *Store) error{func(ctx context.Context, s *Store) error {

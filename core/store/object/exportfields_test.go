@@ -10,11 +10,20 @@ import (
 
 // notExported gives the reason why a backup can do without a field of a stored version.
 var notExported = map[string]string{
-	"EncryptedSums": "SSE-C objects are left out",
-	"Inline":        "storage", "BlockSize": "storage", "Coded": "storage", "Upload": "storage", "Began": "storage",
-	"RequestID": "describes a request", "Cause": "describes a request", "Bypass": "describes a request",
-	"SourceAmended": "protocol state", "SourceHasBallot": "protocol state", "Pending": "protocol state",
-	"LockChanged": "protocol state", "StampHistory": "not stored",
+	"EncryptedSums":   "SSE-C objects are left out",
+	"Inline":          "storage",
+	"BlockSize":       "storage",
+	"Coded":           "storage",
+	"Upload":          "storage",
+	"Began":           "storage",
+	"RequestID":       "describes a request",
+	"Cause":           "describes a request",
+	"Bypass":          "describes a request",
+	"SourceAmended":   "protocol state",
+	"SourceHasBallot": "protocol state",
+	"Pending":         "protocol state",
+	"LockChanged":     "protocol state",
+	"StampHistory":    "not stored",
 }
 
 // setNonzero changes all parts of a value that is zero.

@@ -93,8 +93,11 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 	}
 
 	v, f, err := s.readExistingVersion(ctx, b, k, opts.Version,
-		model.FetchObjectArgs{WithContent: true, Offset: opts.Offset,
-			Part: opts.Part})
+		model.FetchObjectArgs{
+			WithContent: true,
+			Offset:      opts.Offset,
+			Part:        opts.Part,
+		})
 	if err != nil {
 		o.Close()
 		return nil, err
@@ -178,8 +181,13 @@ func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Ke
 func notFoundError(v model.Version, k Key, name string) error {
 	switch {
 	case v.IsListable():
-		return &DeleteMarkerError{Key: k, Version: v.S3VersionID(), Stamp: v.Stamp, Requested: name != "",
-			ExplicitDate: v.Modified}
+		return &DeleteMarkerError{
+			Key:          k,
+			Version:      v.S3VersionID(),
+			Stamp:        v.Stamp,
+			Requested:    name != "",
+			ExplicitDate: v.Modified,
+		}
 	case name != "":
 		return fmt.Errorf("version %.80q of object %s: %w", name, model.QuoteKey(k), ErrNoSuchVersion)
 	}
@@ -288,9 +296,14 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 			if f.AllReplied() && o.isWinnerOf(f) {
 				return fmt.Errorf("content of object %s: %w", model.QuoteKey(o.key), replica.ErrLost)
 			}
-			return &quorum.Error{Op: "read", Subject: "content of object " + model.QuoteKey(o.key), Need: 1, Got: 0,
-				Of:     f.ReplicaCount(),
-				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}
+			return &quorum.Error{
+				Op:      "read",
+				Subject: "content of object " + model.QuoteKey(o.key),
+				Need:    1,
+				Got:     0,
+				Of:      f.ReplicaCount(),
+				Causes:  []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}},
+			}
 		}
 		o.s.env.Sometimes("winner's content came from a later reply", true)
 	}

@@ -26,8 +26,12 @@ import (
 func TestRandomHistories(t *testing.T) {
 	for seed := range uint64(testtier.Repetitions(50, 1500)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := &history{c: newClusterOf(t, seed, 0, flat(), quick()), rand: rand.New(rand.NewPCG(seed, 0)),
-				bucket: bucket.Bucket{ID: testBucket}, versions: map[Key][]expectedVersion{}}
+			h := &history{
+				c:        newClusterOf(t, seed, 0, flat(), quick()),
+				rand:     rand.New(rand.NewPCG(seed, 0)),
+				bucket:   bucket.Bucket{ID: testBucket},
+				versions: map[Key][]expectedVersion{},
+			}
 
 			// A conditional write that starts from an outdated replica may not learn its outcome.
 			if err := h.run(seed%30 == 0); err != nil && !errors.Is(err, table.ErrOverwritten) {
@@ -206,9 +210,12 @@ func (h *history) upload(k Key) error {
 
 	complete := func(ctx context.Context, s *Store) (Info, error) {
 		return s.Uploads().CompleteUpload(ctx, &h.bucket, k, u.id,
-			CompleteOptions{Size: -1, Condition: options.Condition,
-				Parts:   []PartRef{{Number: 1, ETag: tagOf([]byte(v.data))}},
-				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: v.data}, nil }})
+			CompleteOptions{
+				Size:      -1,
+				Condition: options.Condition,
+				Parts:     []PartRef{{Number: 1, ETag: tagOf([]byte(v.data))}},
+				Combine:   func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: v.data}, nil },
+			})
 	}
 	err = h.sendTwice(fmt.Sprint("complete ", options.Condition.IsSet()), func(ctx context.Context, s *Store) error {
 		info, err := complete(ctx, s)
@@ -328,7 +335,9 @@ func (h *history) restore(k Key) error {
 // expire applies lifecycle rules to a key at one replica. That may overlook versions that are due, so the history reads
 // which of these have expired. Any other deletion fails a later check.
 func (h *history) expire(k Key) error {
-	b, kept, before := h.bucket, h.rand.IntN(3), slices.Clone(h.versions[k])
+	b := h.bucket
+	kept := h.rand.IntN(3)
+	before := slices.Clone(h.versions[k])
 	all := lifecycle.Filter{Prefix: string(k)}
 	tagged := lifecycle.Filter{Prefix: string(k), Tags: tagging.Set{{Key: "expire", Value: "yes"}}}
 	b.Lifecycle = lifecycle.Rules{{Filter: all, NoncurrentDays: 30, NoncurrentKept: kept, Markers: true},
@@ -355,7 +364,9 @@ func (h *history) expire(k Key) error {
 
 // syncRow copies the object row of a key or one of its version rows, with its content, from one replica to another.
 func (h *history) syncRow(k Key) error {
-	from, to, v := h.randomNode(), h.randomNode(), h.randomVersion(k)
+	from := h.randomNode()
+	to := h.randomNode()
+	v := h.randomVersion(k)
 	of, sort := from.store.rows.Objects, []byte(k)
 	if v != nil && h.rand.IntN(2) == 0 {
 		of = from.store.rows.Versions

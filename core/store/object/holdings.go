@@ -66,8 +66,15 @@ type InventoryObject struct {
 // Errors: any error from the metadata store.
 // Cost: reads all object rows and holds the result in memory.
 func (s *Store) Inventory() (Inventory, error) {
-	h := &inventoryBuilder{s: s, Inventory: Inventory{Needs: map[block.Owner][]block.Hash{},
-		usage: map[bucket.BucketID]Usage{}, trash: map[bucket.BucketID]trashRecount{}}, lists: map[string][]byte{}}
+	h := &inventoryBuilder{
+		s: s,
+		Inventory: Inventory{
+			Needs: map[block.Owner][]block.Hash{},
+			usage: map[bucket.BucketID]Usage{},
+			trash: map[bucket.BucketID]trashRecount{},
+		},
+		lists: map[string][]byte{},
+	}
 	err := model.ForEachRow(s.tables.Store, s.rows.Contents, func(at replica.Address, c model.ContentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})

@@ -55,7 +55,12 @@ func (s *Store) resolvePendingWrites(ctx context.Context, b bucket.BucketID, k K
 	if options.Consistency == table.ReadAfterWrite {
 		options.Consistency = table.Monotonic
 	}
-	_, err := table.ListRows(ctx, s.tables, s.rows.Objects, table.ListRequest{Subject: "object " + model.QuoteKey(k),
-		PK: model.PartitionKeyOf(b), Prefix: []byte(k), End: append([]byte(k), 0), Max: 1}, options)
+	_, err := table.ListRows(ctx, s.tables, s.rows.Objects, table.ListRequest{
+		Subject: "object " + model.QuoteKey(k),
+		PK:      model.PartitionKeyOf(b),
+		Prefix:  []byte(k),
+		End:     append([]byte(k), 0),
+		Max:     1,
+	}, options)
 	return err
 }

@@ -29,32 +29,51 @@ func TestLastingProposalKeepsItsVersion(t *testing.T) {
 		check        func(b *testNode, version string) error
 	}{
 		{name: "read", mutant: "conditional: a read by ID ignores lasting proposals", check: (*testNode).checkVersion},
-		{name: "list", mutant: unmarked, check: func(b *testNode, _ string) error {
-			return expect(b.versions(listing), "k:6* k:5")
-		}},
-		{name: "list version rows", mutant: "conditional: listings ignore additional rows",
+		{
+			name:   "list",
+			mutant: unmarked,
+			check: func(b *testNode, _ string) error {
+				return expect(b.versions(listing), "k:6* k:5")
+			},
+		},
+		{
+			name:   "list version rows",
+			mutant: "conditional: listings ignore additional rows",
 			check: func(b *testNode, _ string) error {
 				return b.do(func(ctx context.Context, s *Store) error {
 					all := table.ListRequest{PK: model.PartitionKeyOf(testBucket)}
 					page, err := s.Lister().listVersionRows(ctx, testBucket, all)
 					return expect(fmt.Sprint(len(page.Items), err), "2 <nil>")
 				})
-			}},
-		{name: "tag", mutant: unmarked, check: func(b *testNode, version string) error {
-			return b.do(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "k", version, "a=b") })
-		}},
-		{name: "restore", mutant: unmarked, check: func(b *testNode, _ string) error {
-			b.removes("k", b.head("").VersionName)
-			return b.checkVersion("")
-		}},
-		{name: "replace", mutant: unmarked, check: func(b *testNode, version string) error {
-			b.must(func(ctx context.Context, s *Store) error {
-				exists := WriteOptions{Condition: Condition{ETag: "*"}}
-				_, err := putWith(ctx, s, versionedBucket, "k", []byte("third"), exists)
-				return err
-			})
-			return b.checkVersion(version)
-		}},
+			},
+		},
+		{
+			name:   "tag",
+			mutant: unmarked,
+			check: func(b *testNode, version string) error {
+				return b.do(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "k", version, "a=b") })
+			},
+		},
+		{
+			name:   "restore",
+			mutant: unmarked,
+			check: func(b *testNode, _ string) error {
+				b.removes("k", b.head("").VersionName)
+				return b.checkVersion("")
+			},
+		},
+		{
+			name:   "replace",
+			mutant: unmarked,
+			check: func(b *testNode, version string) error {
+				b.must(func(ctx context.Context, s *Store) error {
+					exists := WriteOptions{Condition: Condition{ETag: "*"}}
+					_, err := putWith(ctx, s, versionedBucket, "k", []byte("third"), exists)
+					return err
+				})
+				return b.checkVersion(version)
+			},
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {

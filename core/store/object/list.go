@@ -38,9 +38,15 @@ func (l Lister) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	}
 
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
-	res, err := listObjects(ctx, l, encoded, table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b),
-		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max,
-		Budget: l.s.tables.NewScanBudget()})
+	res, err := listObjects(ctx, l, encoded, table.ListRequest{
+		Subject:   "objects",
+		PK:        model.PartitionKeyOf(b),
+		Prefix:    []byte(q.Prefix),
+		Delimiter: []byte(q.Delimiter),
+		From:      from,
+		Max:       q.Max,
+		Budget:    l.s.tables.NewScanBudget(),
+	})
 	if err != nil {
 		return ListPage{}, err
 	}
@@ -202,9 +208,15 @@ func (u Uploads) ListUploads(ctx context.Context, b bucket.BucketID, prefix, del
 		return UploadsPage{}, err
 	}
 
-	res, err := table.ListRows(ctx, u.s.tables, u.s.rows.Uploads, table.ListRequest{Subject: "uploads",
-		PK: model.PartitionKeyOf(b), Budget: u.s.tables.NewScanBudget(),
-		Prefix: model.EscapePrefix(prefix), Delimiter: model.EscapePrefix(delimiter), From: from, Max: max},
+	res, err := table.ListRows(ctx, u.s.tables, u.s.rows.Uploads, table.ListRequest{
+		Subject:   "uploads",
+		PK:        model.PartitionKeyOf(b),
+		Budget:    u.s.tables.NewScanBudget(),
+		Prefix:    model.EscapePrefix(prefix),
+		Delimiter: model.EscapePrefix(delimiter),
+		From:      from,
+		Max:       max,
+	},
 		u.s.options)
 	if err != nil {
 		return UploadsPage{}, err

@@ -48,10 +48,19 @@ func versionEntryOf(k Key, v model.Version) VersionEntry {
 	if v.Original != nil && v.Modified == v.FirstWritten().Unix() {
 		e.Modified = v.FirstWritten() // the restored date lacks the milliseconds
 	}
-	return VersionEntry{ListEntry: e, ID: v.ID, Renamed: v.Renamed, Former: v.Former,
-		Version: v.RowVersionID(), Marker: v.State == model.StateMarker, Written: v.Stamp.Time(),
-		FirstWritten: v.FirstWritten(), Order: v.OrderKey(), Original: v.Original,
-		Amendment: replica.Ballot{Stamp: v.Amended.Stamp, ID: v.Amended.ID}}
+	return VersionEntry{
+		ListEntry:    e,
+		ID:           v.ID,
+		Renamed:      v.Renamed,
+		Former:       v.Former,
+		Version:      v.RowVersionID(),
+		Marker:       v.State == model.StateMarker,
+		Written:      v.Stamp.Time(),
+		FirstWritten: v.FirstWritten(),
+		Order:        v.OrderKey(),
+		Original:     v.Original,
+		Amendment:    replica.Ballot{Stamp: v.Amended.Stamp, ID: v.Amended.ID},
+	}
 }
 
 // VersionsQuery requests one page of a bucket's versions. The markers come from the previous page and are
@@ -199,10 +208,16 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	req := table.ListRequest{Subject: "versions", PK: model.PartitionKeyOf(b), Prefix: model.EscapePrefix(q.Prefix),
-		Delimiter: model.EscapePrefix(q.Delimiter), From: start.from, Budget: budget,
+	req := table.ListRequest{
+		Subject:   "versions",
+		PK:        model.PartitionKeyOf(b),
+		Prefix:    model.EscapePrefix(q.Prefix),
+		Delimiter: model.EscapePrefix(q.Delimiter),
+		From:      start.from,
+		Budget:    budget,
 		// One extra, since a null version is stored first but may belong on another page.
-		Max: q.Max + 1}
+		Max: q.Max + 1,
+	}
 	if q.ExactKey {
 		req.Prefix = model.EscapeKey(Key(q.Prefix))
 	}
@@ -428,8 +443,16 @@ func (l Lister) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 		return nil, nil, err
 	}
 
-	req := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Prefix: []byte(q.Prefix),
-		Delimiter: []byte(q.Delimiter), From: from, Max: q.Max, Budget: budget, RoundsMax: rounds}
+	req := table.ListRequest{
+		Subject:   "objects",
+		PK:        model.PartitionKeyOf(b),
+		Prefix:    []byte(q.Prefix),
+		Delimiter: []byte(q.Delimiter),
+		From:      from,
+		Max:       q.Max,
+		Budget:    budget,
+		RoundsMax: rounds,
+	}
 	if q.ExactKey {
 		req.End = append([]byte(q.Prefix), 0)
 	}

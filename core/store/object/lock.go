@@ -20,8 +20,11 @@ type retentionClock struct {
 }
 
 func (c retentionClock) readClocks() model.ClockReading {
-	return model.ClockReading{Wall: c.clock.Confirmed(), Compliance: c.topology.RetentionTime(),
-		Unconfirmed: c.clock.Corrected()}
+	return model.ClockReading{
+		Wall:        c.clock.Confirmed(),
+		Compliance:  c.topology.RetentionTime(),
+		Unconfirmed: c.clock.Corrected(),
+	}
 }
 
 // applyDefaultRetention returns the lock that a write requests. If that has no retention, the bucket's default

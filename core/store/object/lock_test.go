@@ -184,8 +184,10 @@ func TestLockOfUploads(t *testing.T) {
 		var v string
 		b.must(func(ctx context.Context, s *Store) error {
 			i, err := s.Uploads().CompleteUpload(ctx, plainBucket, "up", up, CompleteOptions{
-				Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
-				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
+				Parts:   []PartRef{{Number: 1, ETag: "etag"}},
+				Size:    -1,
+				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil },
+			})
 			v = i.VersionName
 			return err
 		})
@@ -282,10 +284,19 @@ func TestDeletionRefusedByOneReplicaHasUnknownOutcome(t *testing.T) {
 func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
 	registry := &replica.Registry{}
 	rows := model.RegisterTables(registry, bucket.RegisterTables(registry))
-	held := model.Version{ID: VersionID{1}, Stamp: 10, State: model.StateComplete, Versioning: bucket.Suspended,
+	held := model.Version{
+		ID:          VersionID{1},
+		Stamp:       10,
+		State:       model.StateComplete,
+		Versioning:  bucket.Suspended,
 		LockChanged: true,
-		Lock:        LockState{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
-			Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}}}
+		Lock:        LockState{LegalHold: true},
+		Amended: replica.Head{
+			Stamp: 20,
+			ID:    VersionID{9},
+			Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}},
+		},
+	}
 	for _, late := range []model.Version{
 		{ID: VersionID{2}, Stamp: 15, State: model.StateComplete, Versioning: bucket.Suspended},
 		{ID: VersionID{1}, Stamp: 10, State: model.StateMoved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},

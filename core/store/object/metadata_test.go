@@ -52,8 +52,11 @@ func TestSetTagsPreservesContent(t *testing.T) {
 			if _, err := put(ctx, s, "copy", content(4, 10)); err != nil {
 				return err
 			}
-			_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: k,
-				Check: func(Info) error { return nil }}, nil, WriteOptions{})
+			_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
+				Bucket: testBucket,
+				Key:    k,
+				Check:  func(Info) error { return nil },
+			}, nil, WriteOptions{})
 			return err
 		})
 		a.expectContent("copy", data)

@@ -27,10 +27,15 @@ func TestMoveMultipartObject(t *testing.T) {
 			return err
 		}
 		b := &bucket.Bucket{ID: testBucket}
-		move := MoveRequest{FromBucket: b, From: o.k, To: "moved", Prepare: func(Info) ([]Header, error) {
-			_, err := s.SetTags(ctx, b, o.k, "", "k=v")
-			return nil, err
-		}}
+		move := MoveRequest{
+			FromBucket: b,
+			From:       o.k,
+			To:         "moved",
+			Prepare: func(Info) ([]Header, error) {
+				_, err := s.SetTags(ctx, b, o.k, "", "k=v")
+				return nil, err
+			},
+		}
 		if _, err := s.Copier().Move(ctx, b, move); !errors.Is(err, ErrSourceChanged) {
 			return fmt.Errorf("move of a source that changes: %v", err)
 		}

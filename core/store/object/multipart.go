@@ -59,8 +59,14 @@ func (u Uploads) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, hea
 		return id, err
 	}
 
-	up := model.UploadRow{Created: stamp, Headers: headers, EncryptedSums: sums, Lock: lock, Modified: opts.Modified,
-		Request: opts.Request}
+	up := model.UploadRow{
+		Created:       stamp,
+		Headers:       headers,
+		EncryptedSums: sums,
+		Lock:          lock,
+		Modified:      opts.Modified,
+		Request:       opts.Request,
+	}
 	if up.Algo, up.Type, err = model.ParseChecksumNames(algo, typ); err != nil {
 		return id, err
 	}
@@ -112,8 +118,17 @@ func checkUploadIsOpen(k Key, id UploadID, row model.UploadRow) error {
 }
 
 func uploadInfoOf(id UploadID, k Key, row model.UploadRow) UploadInfo {
-	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo.String(), Type: row.Type.String(),
-		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock, Request: row.Request}
+	return UploadInfo{
+		Key:       k,
+		ID:        id,
+		Initiated: row.Created.Time(),
+		Algo:      row.Algo.String(),
+		Type:      row.Type.String(),
+		Class:     StorageClassOf(row.Headers),
+		Encrypted: row.EncryptedSums != nil,
+		Lock:      row.Lock,
+		Request:   row.Request,
+	}
 }
 
 // HeadUpload returns the parameters with which an upload was created. They never change, so it prefers the
@@ -204,8 +219,13 @@ func (u Uploads) commitPart(ctx context.Context, w *uploadWriter, size int64, su
 	var lists commitContent
 	err = w.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
 		lists = with
-		p = model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag), Copied: opts.copied,
-			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
+		p = model.PartRow{
+			Size:      w.size,
+			ETag:      model.NewETag(sums.ETag),
+			Copied:    opts.copied,
+			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()),
+			BlockSize: w.blockCapacity,
+		}
 		if p.EncryptedSums, err = model.EncryptChecksums(w.key, model.CipherScope{Ref: w.ref, Size: size},
 			p.Checksums); err != nil {
 			return err
@@ -257,7 +277,9 @@ func (u Uploads) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Futur
 // readPartTarget reads the upload that a part belongs to and the part's other attempts at a quorum. It checks that the
 // upload is in progress, and that key is its SSE-C key.
 func (u Uploads) readPartTarget(ctx context.Context, ref block.Ref, key *ssec.Key) (target partTarget, err error) {
-	b, k, id := bucket.BucketID(ref.Bucket), Key(ref.Key), UploadID(ref.Upload)
+	b := bucket.BucketID(ref.Bucket)
+	k := Key(ref.Key)
+	id := UploadID(ref.Upload)
 	args, err := codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: ref.Part, Last: ref.Part})
 	if err != nil {
 		return target, err
@@ -319,7 +341,9 @@ func (d BodyDigests) PartChecksums(algo, typ string) []Checksum {
 // savePart commits a part attempt.
 func (u Uploads) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with commitContent,
 	w table.Write) error {
-	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
+	k := Key(ref.Key)
+	id := UploadID(ref.Upload)
+	n := ref.Part
 
 	// A new upload's row accompanies the part, for replicas that have missed its creation. An older one must be left to
 	// repair. A replica without it cannot tell it from the row of a collected upload, and would refuse the whole batch.
@@ -393,13 +417,19 @@ func (u Uploads) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id U
 		return err
 	}
 
-	up.State, up.Size, up.PartsCharge = model.UploadAborted, parts[0].Bytes, parts[0].Metadata
+	up.State = model.UploadAborted
+	up.Size = parts[0].Bytes
+	up.PartsCharge = parts[0].Metadata
 	row, err := u.s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return err
 	}
-	_, err = u.s.writeOne(ctx, table.Write{Subject: "upload of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Began: read, Items: []table.WriteItem{{With: []replica.Row{row}}}})
+	_, err = u.s.writeOne(ctx, table.Write{
+		Subject: "upload of " + model.QuoteKey(k),
+		PK:      model.PartitionKeyOf(b),
+		Began:   read,
+		Items:   []table.WriteItem{{With: []replica.Row{row}}},
+	})
 	return mapUploadRefusal(err)
 }
 

@@ -52,11 +52,17 @@ func (u *uploadTest) complete(ctx context.Context, s *Store, parts ...PartRef) (
 
 func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, parts ...PartRef) (Info, error) {
 	return s.Uploads().CompleteUpload(ctx, plainBucket, u.k, u.id,
-		CompleteOptions{Parts: parts, Size: -1, Condition: cond,
+		CompleteOptions{
+			Parts:     parts,
+			Size:      -1,
+			Condition: cond,
 			Combine: func(_ UploadInfo, parts []PartInfo) (BodyDigests, error) {
-				return BodyDigests{ETag: fmt.Sprintf("whole-%d", len(parts)),
-					Checksums: []Checksum{{Algo: "CRC32", Value: "AAAAAA==-2", Type: "COMPOSITE"}}}, nil
-			}})
+				return BodyDigests{
+					ETag:      fmt.Sprintf("whole-%d", len(parts)),
+					Checksums: []Checksum{{Algo: "CRC32", Value: "AAAAAA==-2", Type: "COMPOSITE"}},
+				}, nil
+			},
+		})
 }
 
 // parts uploads contents as parts 1, 3, 5, … from different nodes.
@@ -77,7 +83,9 @@ func (u *uploadTest) parts(contents ...[]byte) (refs []PartRef) {
 func TestMultipart(t *testing.T) {
 	c := newTestCluster(t, 21, 256*kib)
 	u := c.upload("multi")
-	one, two, three := content(1, PartSizeMin+77), content(2, PartSizeMin), content(3, 999)
+	one := content(1, PartSizeMin+77)
+	two := content(2, PartSizeMin)
+	three := content(3, 999)
 	refs := u.parts(one, two, three)
 	u.c.nodes[1].must(func(ctx context.Context, s *Store) error {
 		info, err := u.complete(ctx, s, refs...)
@@ -97,8 +105,11 @@ func TestMultipart(t *testing.T) {
 		}
 		defer o.Close()
 		for i, data := range [][]byte{one, two, three} {
-			want := PartInfo{Number: 2*i + 1, Size: int64(len(data)),
-				Checksums: []Checksum{{Algo: "CRC32", Value: tagOf(data), Type: "COMPOSITE"}}}
+			want := PartInfo{
+				Number:    2*i + 1,
+				Size:      int64(len(data)),
+				Checksums: []Checksum{{Algo: "CRC32", Value: tagOf(data), Type: "COMPOSITE"}},
+			}
 			if got := o.Parts()[i]; !reflect.DeepEqual(got, want) {
 				return fmt.Errorf("part of %s: %+v, want %+v", k, got, want)
 			}
@@ -123,8 +134,11 @@ func TestMultipart(t *testing.T) {
 		return err
 	})
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "multi",
-			Check: func(Info) error { return nil }}, nil, WriteOptions{})
+		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
+			Bucket: testBucket,
+			Key:    "multi",
+			Check:  func(Info) error { return nil },
+		}, nil, WriteOptions{})
 		if err == nil {
 			err = knows(ctx, s, "copy")
 		}
@@ -176,7 +190,9 @@ func TestCompletionOfUnacknowledgedPart(t *testing.T) {
 			if mutant != "" {
 				c.level = membership.Level3 // from level 4, the commit also supplies missing block lists
 			}
-			u, a, options := c.upload("k"), c.nodes[0], table.ReadOptions{Consistency: level}
+			u := c.upload("k")
+			a := c.nodes[0]
+			options := table.ReadOptions{Consistency: level}
 			c.Run(time.Second)
 			reconnect := c.inject(requestFault{from: c.nodes[1], to: "bc", method: writeMethod})
 			err := c.nodes[1].do(func(ctx context.Context, s *Store) error {
@@ -276,12 +292,15 @@ func TestSlowComplete(t *testing.T) {
 	slow.Env.Go("slow complete", func() {
 		ctx := slow.Env.Background()
 		s := slow.store.atLevel(table.Monotonic) // a speculative completion would be stopped before the replicas vote
-		_, slowErr = s.Uploads().CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		_, slowErr = s.Uploads().CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{
+			Parts: refs,
+			Size:  -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				entered.Set(struct{}{}, nil)
 				_, err := resume.Get(ctx)
 				return BodyDigests{ETag: "whole-1"}, err
-			}})
+			},
+		})
 		ended = true
 	})
 	if err := c.Sched.RunUntil(time.Minute, entered.Done); err != nil {
@@ -412,9 +431,14 @@ func TestCopyPart(t *testing.T) {
 			end = int64(len(data))
 		}
 		err := n.do(func(ctx context.Context, s *Store) error {
-			info, err := s.Uploads().CopyPart(ctx, testBucket, u.k, u.id, 1, CopySource{Bucket: testBucket, Key: "src",
-				Start: r.start, End: r.end, Check: func(Info) error { return nil },
-				Body: func(src io.Reader) Body { return &hashingBody{Reader: src} }}, PartOptions{})
+			info, err := s.Uploads().CopyPart(ctx, testBucket, u.k, u.id, 1, CopySource{
+				Bucket: testBucket,
+				Key:    "src",
+				Start:  r.start,
+				End:    r.end,
+				Check:  func(Info) error { return nil },
+				Body:   func(src io.Reader) Body { return &hashingBody{Reader: src} },
+			}, PartOptions{})
 			if err == nil && (info.Size != end-r.start || info.ETag != tagOf(data[r.start:end])) {
 				err = fmt.Errorf("%+v", info)
 			}

@@ -185,8 +185,12 @@ func TestProposalOnNewerNullVersion(t *testing.T) {
 				return err
 			}
 
-			request := &replica.PaxosRequest{Phase: replica.Accept, Row: row, Ballot: replica.Ballot{Stamp: 40},
-				Proposal: proposal}
+			request := &replica.PaxosRequest{
+				Phase:    replica.Accept,
+				Row:      row,
+				Ballot:   replica.Ballot{Stamp: 40},
+				Proposal: proposal,
+			}
 			readNothing := func(*replica.Reader) error { return nil }
 			reply, err := s.tables.Store.HandlePaxosRequest(ctx, request, 50, readNothing)
 			if reply.OK && reply.Accepted == nil {
@@ -263,7 +267,10 @@ func TestUpgradeRepairsNullVersions(t *testing.T) {
 // storeNullRowOnly stores a null version of "k" on all replicas, without its object row.
 func (c *testCluster) storeNullRowOnly(v model.Version, data string) {
 	c.T.Helper()
-	v.State, v.Versioning, v.Inline, v.Size = model.StateComplete, bucket.Suspended, true, int64(len(data))
+	v.State = model.StateComplete
+	v.Versioning = bucket.Suspended
+	v.Inline = true
+	v.Size = int64(len(data))
 	rows := c.nodes[0].store.rows
 	version, err1 := rows.Versions.EncodeRow(model.NullSortKey("k"), model.ObjectRow{Winner: v})
 	payload, err2 := rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),

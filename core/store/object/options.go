@@ -90,6 +90,12 @@ type objectWrite struct {
 
 // newObjectWrite combines a request's options with the bucket's settings.
 func newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
-	return objectWrite{WriteOptions: o, bucket: b.ID, bucketName: b.Name, objectLock: b.ObjectLock, key: k,
-		versioning: b.Versioning}
+	return objectWrite{
+		WriteOptions: o,
+		bucket:       b.ID,
+		bucketName:   b.Name,
+		objectLock:   b.ObjectLock,
+		key:          k,
+		versioning:   b.Versioning,
+	}
 }

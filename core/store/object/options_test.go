@@ -23,8 +23,11 @@ func TestEveryWriteKeepsItsLevel(t *testing.T) {
 		c.isolate(c.nodes[2])
 
 		for _, k := range []Key{"inline", "blocks", "copy", "multipart", "deletion"} {
-			c.nodes[1].merge(k, model.Version{ID: VersionID{9}, Stamp: a.now().Add(5 * time.Second),
-				State: model.StateMarker}, nil)
+			c.nodes[1].merge(k, model.Version{
+				ID:    VersionID{9},
+				Stamp: a.now().Add(5 * time.Second),
+				State: model.StateMarker,
+			}, nil)
 			err := a.do(func(ctx context.Context, s *Store) (err error) {
 				switch s = s.atLevel(level); k {
 				case "inline":

@@ -30,8 +30,14 @@ type partAttempt struct {
 
 func newPartAttempt(sort []byte, row model.PartRow) partAttempt {
 	n, owner := model.ParsePartSortKey(sort)
-	return partAttempt{PartInfo: row.PartInfo(n), owner: owner, stamp: row.Stamp, blockSize: row.BlockSize,
-		encryptedSums: row.EncryptedSums, copied: row.Copied}
+	return partAttempt{
+		PartInfo:      row.PartInfo(n),
+		owner:         owner,
+		stamp:         row.Stamp,
+		blockSize:     row.BlockSize,
+		encryptedSums: row.EncryptedSums,
+		copied:        row.Copied,
+	}
 }
 
 // partsPerFetch returns the number of part numbers that one fetch covers.
@@ -41,8 +47,11 @@ func (u Uploads) partsPerFetch() int {
 
 // fetchPartsArgsFrom encodes the arguments that fetch partsPerFetch part numbers, starting at first.
 func (u Uploads) fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
-	return codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: first,
-		Last: min(first+u.partsPerFetch()-1, PartMax)})
+	return codec.Marshal(model.FetchPartsArgs{
+		Sort:  model.UploadSortKey(k, id),
+		First: first,
+		Last:  min(first+u.partsPerFetch()-1, PartMax),
+	})
 }
 
 // readListedParts reads an upload's row and the attempts for the parts in refs, ordered by part number.
@@ -195,9 +204,13 @@ func (u Uploads) LastPartTime(ctx context.Context, b bucket.BucketID, k Key, id 
 func (u Uploads) scanParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
 	max int) (parts []PartInfo, truncated bool, err error) {
 	start, end := model.PartsRange(k, id, min(after, PartMax), PartMax)
-	q := table.ListRequest{Subject: "parts of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Prefix: model.UploadPrefix(k, id),
-		From:   table.AfterPrefix(start), End: end}
+	q := table.ListRequest{
+		Subject: "parts of " + model.QuoteKey(k),
+		PK:      model.PartitionKeyOf(b),
+		Prefix:  model.UploadPrefix(k, id),
+		From:    table.AfterPrefix(start),
+		End:     end,
+	}
 	var newest hlc.Stamp // timestamp of the last element of parts
 	for more := true; more; {
 		page, err := table.ScanRows(ctx, u.s.tables, u.s.rows.Uploads, q, u.s.options)

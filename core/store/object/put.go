@@ -109,7 +109,10 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, d
 		return Info{}, err
 	}
 
-	v.ETag, v.Checksums, v.Size, v.Inline = model.NewETag(sums.ETag), sums.Checksums, int64(len(data)), true
+	v.ETag = model.NewETag(sums.ETag)
+	v.Checksums = sums.Checksums
+	v.Size = int64(len(data))
+	v.Inline = true
 	key := body.SSEC()
 	if v.EncryptedSums, err = model.EncryptChecksums(key, v.ObjectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
@@ -158,8 +161,12 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v model.Version, f
 	if err != nil {
 		return Info{}, err
 	}
-	v.ETag, v.Checksums, v.Size = model.NewETag(sums.ETag), sums.Checksums, g.size
-	v.BlockSize, v.Began, v.StampHistory = g.blockCapacity, g.began, &model.AttemptStamps{}
+	v.ETag = model.NewETag(sums.ETag)
+	v.Checksums = sums.Checksums
+	v.Size = g.size
+	v.BlockSize = g.blockCapacity
+	v.Began = g.began
+	v.StampHistory = &model.AttemptStamps{}
 	if v.EncryptedSums, err = model.EncryptChecksums(key, v.ObjectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}

@@ -104,8 +104,13 @@ func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, so
 			if f.AllReplied() {
 				cause = errContentNowhere
 			}
-			return row, &quorum.Error{Op: "read", Subject: subject, Need: 1, Of: f.ReplicaCount(),
-				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: cause}}}
+			return row, &quorum.Error{
+				Op:      "read",
+				Subject: subject,
+				Need:    1,
+				Of:      f.ReplicaCount(),
+				Causes:  []quorum.ReplicaCause{{Node: "every replica that responded", Err: cause}},
+			}
 		}
 	}
 }

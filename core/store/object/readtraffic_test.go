@@ -53,8 +53,13 @@ func (c *trafficTest) head(ctx context.Context, s *Store) error {
 // overwriteAt stores a newer object on some replicas only.
 func (c *trafficTest) overwriteAt(nodes ...*testNode) model.Version {
 	c.data = content(2, len(c.data)+1)
-	v := model.Version{ID: VersionID{9}, Stamp: c.a.now(), State: model.StateComplete, Size: int64(len(c.data)),
-		Inline: true}
+	v := model.Version{
+		ID:     VersionID{9},
+		Stamp:  c.a.now(),
+		State:  model.StateComplete,
+		Size:   int64(len(c.data)),
+		Inline: true,
+	}
 	for _, n := range nodes {
 		n.merge("k", v, c.data)
 	}
@@ -96,46 +101,96 @@ func TestReadTraffic(t *testing.T) {
 	}{
 		{name: "current", mutant: "table: confirmed rows count as missing", roundTrips: 1},
 		{name: "current, monotonic", monotonic: true, roundTrips: 1},
-		{name: "current, by version ID", roundTrips: 1, prepare: func(c *trafficTest) {
-			c.setVersioning(bucket.Versioned)
-			c.version = c.b.writes("k", string(c.data))
-		}},
+		{
+			name:       "current, by version ID",
+			roundTrips: 1,
+			prepare: func(c *trafficTest) {
+				c.setVersioning(bucket.Versioned)
+				c.version = c.b.writes("k", string(c.data))
+			},
+		},
 		{name: "current, a peer is down", roundTrips: 1, prepare: func(c *trafficTest) { c.c.crash() }},
-		{name: "stale", mutant: "table: any digest matches", copies: 2, roundTrips: 1,
-			prepare: func(c *trafficTest) { c.overwriteAt(c.b, c.c) }},
-		{name: "content is missing", copies: 2, roundTrips: 1, prepare: func(c *trafficTest) {
-			c.a.merge("k", c.overwriteAt(c.b, c.c), nil)
-		}},
+		{
+			name:       "stale",
+			mutant:     "table: any digest matches",
+			copies:     2,
+			roundTrips: 1,
+			prepare:    func(c *trafficTest) { c.overwriteAt(c.b, c.c) },
+		},
+		{
+			name:       "content is missing",
+			copies:     2,
+			roundTrips: 1,
+			prepare: func(c *trafficTest) {
+				c.a.merge("k", c.overwriteAt(c.b, c.c), nil)
+			},
+		},
 		// The damaged replica also fetches the content from both others, to repair it.
-		{name: "content is damaged", copies: 4, roundTrips: 1, prepare: func(c *trafficTest) {
-			v := c.overwriteAt(c.nodes...)
-			c.a.corruptRow(replica.Content, model.ContentSortKey([]byte("k"), block.Owner(v.ID), 0))
-		}},
-		{name: "row is damaged", copies: 2, roundTrips: 1,
-			prepare: func(c *trafficTest) { c.a.corruptRow(replica.Object, []byte("k")) }},
-		{name: "disk stalls", mutant: "table: a read waits for its own replica", copies: 2, roundTrips: 1,
+		{
+			name:       "content is damaged",
+			copies:     4,
+			roundTrips: 1,
+			prepare: func(c *trafficTest) {
+				v := c.overwriteAt(c.nodes...)
+				c.a.corruptRow(replica.Content, model.ContentSortKey([]byte("k"), block.Owner(v.ID), 0))
+			},
+		},
+		{
+			name:       "row is damaged",
+			copies:     2,
+			roundTrips: 1,
+			prepare:    func(c *trafficTest) { c.a.corruptRow(replica.Object, []byte("k")) },
+		},
+		{
+			name:       "disk stalls",
+			mutant:     "table: a read waits for its own replica",
+			copies:     2,
+			roundTrips: 1,
 			prepare: func(c *trafficTest) {
 				c.inject(requestFault{from: c.a, to: "a", method: fetchMethod, holds: true})
-			}},
+			},
+		},
 		{name: "gateway", copies: 2, roundTrips: 1, prepare: (*trafficTest).makeGateway},
-		{name: "before the upgrade", copies: 2, roundTrips: 1,
-			prepare: func(c *trafficTest) { c.testCluster.level = membership.Level5 }},
+		{
+			name:       "before the upgrade",
+			copies:     2,
+			roundTrips: 1,
+			prepare:    func(c *trafficTest) { c.testCluster.level = membership.Level5 },
+		},
 
 		{name: "HEAD, monotonic", isHead: true, monotonic: true, roundTrips: 1},
-		{name: "HEAD, monotonic, gateway", isHead: true, monotonic: true, roundTrips: 1,
-			prepare: (*trafficTest).makeGateway},
-		{name: "HEAD, monotonic, stale", isHead: true, monotonic: true, roundTrips: 1,
-			prepare: func(c *trafficTest) { c.overwriteAt(c.b, c.c) }},
+		{
+			name:       "HEAD, monotonic, gateway",
+			isHead:     true,
+			monotonic:  true,
+			roundTrips: 1,
+			prepare:    (*trafficTest).makeGateway,
+		},
+		{
+			name:       "HEAD, monotonic, stale",
+			isHead:     true,
+			monotonic:  true,
+			roundTrips: 1,
+			prepare:    func(c *trafficTest) { c.overwriteAt(c.b, c.c) },
+		},
 		// Both peers send their older content, and receive the newer one in the write-back and in a read repair.
-		{name: "HEAD, monotonic, write-back", mutant: "monotonic: a row is written back without its content",
-			isHead: true, monotonic: true, copies: 6, roundTrips: 3,
-			prepare: func(c *trafficTest) { c.overwriteAt(c.a) }},
+		{
+			name:       "HEAD, monotonic, write-back",
+			mutant:     "monotonic: a row is written back without its content",
+			isHead:     true,
+			monotonic:  true,
+			copies:     6,
+			roundTrips: 3,
+			prepare:    func(c *trafficTest) { c.overwriteAt(c.a) },
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
 				cluster := newClusterOf(t, 6, 0, flat(), table.GCConfig{}, mutant)
 				c := &trafficTest{testCluster: cluster, data: content(1, size)}
-				c.a, c.b, c.c = c.nodes[0], c.nodes[1], c.nodes[2]
+				c.a = c.nodes[0]
+				c.b = c.nodes[1]
+				c.c = c.nodes[2]
 				c.a.writes("k", string(c.data))
 				c.Run(time.Second)
 				if tc.prepare != nil {

@@ -53,8 +53,11 @@ func (c *testCluster) leaks() []check.Violation {
 	c.T.Helper()
 	var all []check.NodeInventory
 	for _, n := range c.nodes {
-		h := check.NodeInventory{Node: n.Name, Refs: map[check.BlockRef]bool{},
-			IsReplica: func(block.Hash) bool { return true }}
+		h := check.NodeInventory{
+			Node:      n.Name,
+			Refs:      map[check.BlockRef]bool{},
+			IsReplica: func(block.Hash) bool { return true },
+		}
 		n.must(func(ctx context.Context, s *Store) error {
 			mine, err := s.Inventory()
 			h.Needs, h.Orphans = mine.Needs, mine.Orphans
@@ -162,8 +165,14 @@ func TestReclaim(t *testing.T) {
 				return err
 			}
 		}
-		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
-			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "multi", id, CompleteOptions{
+			Parts: []PartRef{{
+				Number: 1,
+				ETag:   "etag",
+			}, {Number: 2, ETag: "etag"}},
+			Size:    -1,
+			Combine: combineNothing,
+		})
 		if err != nil {
 			return err
 		}

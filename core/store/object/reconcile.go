@@ -133,8 +133,11 @@ func (s *Store) reconcileChangesForRead(ctx context.Context, b bucket.BucketID, 
 		return nil
 	}
 	if err := s.reconcileObjectRow(ctx, b, k, guess, changed...); err != nil {
-		return &quorum.Error{Op: "read", Subject: "version of object " + model.QuoteKey(k),
-			Causes: []quorum.ReplicaCause{{Node: "finishing a pending version change", Err: err}}}
+		return &quorum.Error{
+			Op:      "read",
+			Subject: "version of object " + model.QuoteKey(k),
+			Causes:  []quorum.ReplicaCause{{Node: "finishing a pending version change", Err: err}},
+		}
 	}
 	return nil
 }
@@ -218,7 +221,10 @@ func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, 
 	// The change of the version has taken effect, and readers of the key depend on this write.
 	ctx = table.WithoutThrottle(ctx)
 	id := model.NewID(s.env)
-	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: id,
+	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{
+		Subject: "object " + model.QuoteKey(k),
+		Row:     row,
+		ID:      id,
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, s.rows.Objects, row.Sort)
 			if err == nil && now.Winner.Head() != expected.Head() {
@@ -231,10 +237,13 @@ func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, 
 			if v.State == 0 {
 				v = model.Version{ID: id, Stamp: h.Stamp, State: model.StateMarker}
 			}
-			v.SourceAmended, v.Amended, v.Pending = next.Amended.Stamp, h, false
+			v.SourceAmended = next.Amended.Stamp
+			v.Amended = h
+			v.Pending = false
 			row, err := s.rows.Objects.EncodeRow([]byte(k), model.ObjectRow{Winner: v})
 			return append(slices.Clone(next.content), row), err
-		}})
+		},
+	})
 	// it does not matter whether the copy took effect before it was overwritten
 	if errors.Is(err, table.ErrOverwritten) {
 		return model.ErrStateChanged
@@ -278,9 +287,13 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 			return s.atLevel(level).findNextVersion(ctx, b, k, after)
 		}
 		page, err := table.ListRows(ctx, s.tables, s.rows.Versions,
-			table.ListRequest{Subject: "versions of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-				Prefix: model.EscapeKey(k),
-				From:   table.AfterKey(after), Max: 1}, s.atLevel(level).options)
+			table.ListRequest{
+				Subject: "versions of " + model.QuoteKey(k),
+				PK:      model.PartitionKeyOf(b),
+				Prefix:  model.EscapeKey(k),
+				From:    table.AfterKey(after),
+				Max:     1,
+			}, s.atLevel(level).options)
 		if len(page.Items) > 0 {
 			first = page.Items[0].Value.Winner
 		}

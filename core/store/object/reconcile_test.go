@@ -26,18 +26,25 @@ type currentChange struct {
 }
 
 var currentChanges = []currentChange{
-	{name: "deletion", apply: func(ctx context.Context, s *Store, v string) error { return removing("k", v)(ctx, s) },
-		visible: func(i Info) bool { return i.Size != int64(len("new")) }},
-	{name: "legal hold",
+	{
+		name:    "deletion",
+		apply:   func(ctx context.Context, s *Store, v string) error { return removing("k", v)(ctx, s) },
+		visible: func(i Info) bool { return i.Size != int64(len("new")) },
+	},
+	{
+		name: "legal hold",
 		apply: func(ctx context.Context, s *Store, v string) error {
 			return s.SetLegalHold(ctx, testBucket, "k", v, true)
 		},
-		visible: func(i Info) bool { return i.Lock.LegalHold }},
-	{name: "tags",
+		visible: func(i Info) bool { return i.Lock.LegalHold },
+	},
+	{
+		name: "tags",
 		apply: func(ctx context.Context, s *Store, _ string) error {
 			return setTags(ctx, s, "k", "", "a=b")
 		},
-		visible: func(i Info) bool { return TaggingOf(i.Headers) != "" }},
+		visible: func(i Info) bool { return TaggingOf(i.Headers) != "" },
+	},
 }
 
 // head describes the key "k" or one of its versions. It returns the zero Info if there is none.
@@ -140,9 +147,14 @@ func TestJobFinishesChange(t *testing.T) {
 // storeUnacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
 func (n *testNode) storeUnacknowledged(data string) (v model.Version) {
 	n.c.T.Helper()
-	v = model.Version{ID: VersionID{9}, Stamp: n.now(), State: model.StateComplete, Size: int64(len(data)),
+	v = model.Version{
+		ID:         VersionID{9},
+		Stamp:      n.now(),
+		State:      model.StateComplete,
+		Size:       int64(len(data)),
 		Inline:     true,
-		Versioning: bucket.Versioned}
+		Versioning: bucket.Versioned,
+	}
 	n.must(func(ctx context.Context, s *Store) error {
 		rows, err := s.rows.BuildRows("k", v)
 		payload, _ := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),
@@ -368,8 +380,11 @@ func TestCopyNamesItsVersion(t *testing.T) {
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
 		absent := WriteOptions{Condition: Condition{Absent: true}}
 		if _, err = putWith(ctx, s, plainBucket, "source", []byte("x"), absent); err == nil {
-			copied, err = s.Copier().Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "source",
-				Check: func(Info) error { return nil }}, nil, WriteOptions{})
+			copied, err = s.Copier().Copy(ctx, plainBucket, "k", CopySource{
+				Bucket: testBucket,
+				Key:    "source",
+				Check:  func(Info) error { return nil },
+			}, nil, WriteOptions{})
 		}
 		return err
 	})
@@ -406,8 +421,15 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 			a.writes("k", before)
 		}
 		c.Run(time.Second)
-		v := model.Version{ID: VersionID{9}, Stamp: a.now(), State: model.StateComplete, Size: 2, Inline: true,
-			ETag: model.NewETag("etag"), Versioning: bucket.Versioned}
+		v := model.Version{
+			ID:         VersionID{9},
+			Stamp:      a.now(),
+			State:      model.StateComplete,
+			Size:       2,
+			Inline:     true,
+			ETag:       model.NewETag("etag"),
+			Versioning: bucket.Versioned,
+		}
 		a.must(func(ctx context.Context, s *Store) error {
 			rows, err := s.rows.BuildRows("k", v)
 			payload, _ := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),
@@ -449,8 +471,15 @@ func TestObjectRowWithoutVersion(t *testing.T) {
 			a.writes("k", "1")
 			c.Run(time.Second)
 
-			v := model.Version{ID: VersionID{9}, Stamp: a.now(), State: model.StateComplete, Size: 2, Inline: true,
-				ETag: model.NewETag("etag"), Versioning: test.versioning}
+			v := model.Version{
+				ID:         VersionID{9},
+				Stamp:      a.now(),
+				State:      model.StateComplete,
+				Size:       2,
+				Inline:     true,
+				ETag:       model.NewETag("etag"),
+				Versioning: test.versioning,
+			}
 			if test.restored {
 				v.Amended = replica.Head{Stamp: v.Stamp + 1, ID: VersionID{10}}
 			}

@@ -27,8 +27,11 @@ func (c *testCluster) plantOwners(count, buckets int, garbage bool) {
 	var rows []replica.Row
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
 		for i := range count {
-			ref := block.Ref{Owner: model.NewID(s.env), Bucket: bucket.BucketID{testBucket[0], byte(i % buckets)},
-				Key: "k"}
+			ref := block.Ref{
+				Owner:  model.NewID(s.env),
+				Bucket: bucket.BucketID{testBucket[0], byte(i % buckets)},
+				Key:    "k",
+			}
 			row, err := s.blocks.Local.Index.NewRefRow(ctx, ref)
 			if refs, rows = append(refs, ref), append(rows, row); err != nil {
 				return err
@@ -158,7 +161,11 @@ func orphanScanWithoutReplica(c *testCluster) error {
 // The orphan scan asks about many buckets at once, without writing at their replicas. Its schedule and its position
 // survive restarts.
 func TestOrphanScanResumes(t *testing.T) {
-	const owners, buckets, page = 600, 40, 200
+	const (
+		owners  = 600
+		buckets = 40
+		page    = 200
+	)
 	gc := quick()
 	gc.ReadMax = 3 * time.Minute // a pass is due after three to nine minutes
 	c := newClusterOf(t, 1, 0, flat(), gc)

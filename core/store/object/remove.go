@@ -167,8 +167,13 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		if currentReads[r.Key] == nil {
 			currentReads[r.Key] = s.editor().startCurrentRead(ctx, b, r.Key)
 		}
-		return &versionEdit{bucket: b, key: r.Key, name: r.Version, onlyNoncurrent: r.onlyNoncurrent,
-			currentRead: currentReads[r.Key]}
+		return &versionEdit{
+			bucket:         b,
+			key:            r.Key,
+			name:           r.Version,
+			onlyNoncurrent: r.onlyNoncurrent,
+			currentRead:    currentReads[r.Key],
+		}
 	}
 
 	// All deletions are decided before any object row changes. A refusal, for example because of a lock, then
@@ -229,8 +234,14 @@ func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest)
 	var v model.Version
 	r.Err = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, true, func(versioning bucket.Versioning) (err error) {
 		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
-			model.Version{ID: model.NewID(s.env), State: model.StateMarker, Versioning: versioning, Cause: q.cause,
-				Modified: s.chooseExplicitDate(q.Modified), Renamed: q.renamed},
+			model.Version{
+				ID:         model.NewID(s.env),
+				State:      model.StateMarker,
+				Versioning: versioning,
+				Cause:      q.cause,
+				Modified:   s.chooseExplicitDate(q.Modified),
+				Renamed:    q.renamed,
+			},
 			nil, func(v model.Version) ([]replica.Row, error) { return s.rows.BuildRows(q.Key, v) })
 		return err
 	})
@@ -259,9 +270,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		if k := removals[i].Key; markers[k].StampHistory == nil {
 			first[k] = i
 			keys = append(keys, k)
-			markers[k] = model.Version{ID: model.NewID(s.env), State: model.StateMarker,
+			markers[k] = model.Version{
+				ID:           model.NewID(s.env),
+				State:        model.StateMarker,
 				Modified:     s.chooseExplicitDate(removals[i].Modified),
-				StampHistory: &model.AttemptStamps{}}
+				StampHistory: &model.AttemptStamps{},
+			}
 		}
 	}
 
@@ -269,9 +283,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 	// function runs again with the state that a quorum has. Its error only asks for that retry, since each
 	// key has its own result.
 	_ = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
-		w := table.Write{PK: model.PartitionKeyOf(b.ID),
+		w := table.Write{
+			PK:          model.PartitionKeyOf(b.ID),
 			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
-			Consistency: s.options.Consistency, Replaceable: versioning == bucket.Unversioned}
+			Consistency: s.options.Consistency,
+			Replaceable: versioning == bucket.Unversioned,
+		}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}
@@ -333,7 +350,11 @@ func (s *Store) removeVersion(ctx context.Context, e *versionEdit, r RemoveReque
 			return model.ErrStateChanged
 		}
 		isMarker = v.State == model.StateMarker
-		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = model.StateRemoved, nil, nil, LockState{}, r.Bypass
+		v.State = model.StateRemoved
+		v.Headers = nil
+		v.Checksums = nil
+		v.Lock = LockState{}
+		v.Bypass = r.Bypass
 		v.Cause, v.Former = r.cause, nil
 		return nil
 	})

@@ -89,8 +89,10 @@ func (p *RestorePlan) requireState(current model.Version) {
 // Cost: 1 or 2 round trips. Except in RestoreExact, it reads all of a current object that has the ETag of v.
 func (r Restorer) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedVersion, mode RestoreMode) (
 	p *RestorePlan, err error) {
-	p = &RestorePlan{version: v,
-		write: newObjectWrite(b, v.Key, WriteOptions{Lock: v.Lock, Modified: v.Modified.Unix()})}
+	p = &RestorePlan{
+		version: v,
+		write:   newObjectWrite(b, v.Key, WriteOptions{Lock: v.Lock, Modified: v.Modified.Unix()}),
+	}
 	p.write.restoreMode = mode
 	if mode == RestoreExact {
 		p.Outcome, err = r.planHistoryEntry(ctx, b, p)

@@ -109,7 +109,11 @@ func TestSlowClients(t *testing.T) {
 // TestSlowClientCannotMonopolizeMemory: on a full disk, slow downloads from one address hold all buffers.
 // Other clients obtain buffers within seconds, because one slow download yields for each waiter.
 func TestSlowClientCannotMonopolizeMemory(t *testing.T) {
-	const size, slow, quick = 100 * kib, 100, 5
+	const (
+		size  = 100 * kib
+		slow  = 100
+		quick = 5
+	)
 	data := content(3, size)
 	c := newTestCluster(t, 5, 0)
 	n, ended := c.nodes[0], 0

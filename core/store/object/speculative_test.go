@@ -140,8 +140,11 @@ func TestNoSpeculativeCommitAfterBlockFailure(t *testing.T) {
 		c.Sched.After(80*time.Millisecond, func() { full(false) })
 		a := c.nodes[0]
 		err := a.do(func(ctx context.Context, s *Store) error {
-			body := &timedBody{n: a, parts: [][]byte{content(7, 1<<20), content(8, 1<<20)},
-				at: []time.Duration{0, 90 * time.Millisecond, 250 * time.Millisecond}}
+			body := &timedBody{
+				n:     a,
+				parts: [][]byte{content(7, 1<<20), content(8, 1<<20)},
+				at:    []time.Duration{0, 90 * time.Millisecond, 250 * time.Millisecond},
+			}
 			_, err := s.Put(ctx, plainBucket, "k", nil, 2<<20, body, WriteOptions{})
 			return err
 		})

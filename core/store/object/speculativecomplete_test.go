@@ -172,8 +172,11 @@ func TestCompletionWithLostConfirmation(t *testing.T) {
 	c.Sched.After(2100*time.Millisecond, c.Model.ClearFaults)
 	var info Info
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		info, err = s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
-			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
+		info, err = s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{
+			Parts:   refs,
+			Size:    -1,
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil },
+		})
 		return err
 	})
 	if c.Sched.RareStateCounts()["a speculative completion had an unknown outcome"] == 0 {
@@ -199,8 +202,11 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 		c.setVersioning(bucket.Versioned)
 		c.Run(time.Second)
 		complete := func(ctx context.Context, s *Store) (Info, error) {
-			return s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
-				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
+			return s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{
+				Parts:   refs,
+				Size:    -1,
+				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil },
+			})
 		}
 
 		if err := errors.Join(c.Model.CutOneWay("b", "a"), c.Model.CutOneWay("c", "a")); err != nil {
@@ -273,8 +279,11 @@ func TestCopyTakesTwoRoundTrips(t *testing.T) {
 	n := c.nodes[0]
 	n.must(func(ctx context.Context, s *Store) error {
 		start := n.Env.Now()
-		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "source",
-			Check: func(Info) error { return nil }}, nil, WriteOptions{})
+		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
+			Bucket: testBucket,
+			Key:    "source",
+			Check:  func(Info) error { return nil },
+		}, nil, WriteOptions{})
 		if took := n.Env.Now() - start; took > roundTrip*5/2 {
 			t.Errorf("the copy took %v", took)
 		}
@@ -293,12 +302,15 @@ func (c *testCluster) deleteOneOfTwoCompletions(removed int) (kept string) {
 	var names [2]string
 	n.must(func(ctx context.Context, s *Store) error {
 		s = s.atLevel(table.Monotonic) // reads at a quorum before it writes
-		slow, err := s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		slow, err := s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{
+			Parts: refs,
+			Size:  -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				fast, err := u.complete(ctx, s, refs...)
 				names[0] = fast.VersionName
 				return BodyDigests{ETag: fast.ETag}, err
-			}})
+			},
+		})
 		names[1] = slow.VersionName
 		return err
 	})

@@ -121,16 +121,29 @@ const copiesMax = 8
 
 // New returns a node's object store and registers its fetch handlers.
 func New(c Config) *Store {
-	s := &Store{sharedState: &sharedState{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock,
-		group: c.Group, topology: c.Topology, lookUpBucket: c.LookUpBucket, features: c.Features,
-		copies:    limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
-		retention: retentionClock{clock: c.Clock, topology: c.Topology},
-		fetcher:   &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
-		failedUploads: &failedUploadReleaser{env: c.Env, group: c.Group, blocks: c.Blocks,
-			slots: rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("object: failed uploads", failedUploadsMax)))},
+	s := &Store{sharedState: &sharedState{
+		env:          c.Env,
+		tables:       c.Tables,
+		rows:         c.Rows,
+		blocks:       c.Blocks,
+		clock:        c.Clock,
+		group:        c.Group,
+		topology:     c.Topology,
+		lookUpBucket: c.LookUpBucket,
+		features:     c.Features,
+		copies:       limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
+		retention:    retentionClock{clock: c.Clock, topology: c.Topology},
+		fetcher:      &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
+		failedUploads: &failedUploadReleaser{
+			env:    c.Env,
+			group:  c.Group,
+			blocks: c.Blocks,
+			slots:  rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("object: failed uploads", failedUploadsMax))),
+		},
 		blockSize:   cmp.Or(c.BlockSize, block.SizeMax),
 		partSizeMin: cmp.Or(c.PartSizeMin, PartSizeMin),
-		readMax:     cmp.Or(c.Tables.GC().ReadMax, table.RequestMax)}}
+		readMax:     cmp.Or(c.Tables.GC().ReadMax, table.RequestMax),
+	}}
 	s.versions = newVersionRepairJob(s, c.Jobs)
 	s.checkUploadFits = c.CheckUploadFits
 	if s.checkUploadFits == nil {
@@ -277,15 +290,23 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 	//
 	// Began lets replicas refuse a request that has taken so long that garbage collection may have freed its
 	// content.
-	stamp, err := s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Began: cmp.Or(v.Began, w.uploadRead), Speculative: speculative, Dependents: lists,
+	stamp, err := s.writeOne(ctx, table.Write{
+		Subject:     "object " + model.QuoteKey(k),
+		PK:          model.PartitionKeyOf(b),
+		Began:       cmp.Or(v.Began, w.uploadRead),
+		Speculative: speculative,
+		Dependents:  lists,
 		Replaceable: v.Versioning == bucket.Unversioned,
-		Items: []table.WriteItem{{With: with.rows, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-			stamped := v.WithHead(replica.Head{Stamp: stamp})
-			return rows(stamped, func(k Key, v model.Version) ([]replica.Row, error) {
-				return v.StampHistory.BuildAttemptRows(s.rows, k, v)
-			})
-		}}}})
+		Items: []table.WriteItem{{
+			With: with.rows,
+			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+				stamped := v.WithHead(replica.Head{Stamp: stamp})
+				return rows(stamped, func(k Key, v model.Version) ([]replica.Row, error) {
+					return v.StampHistory.BuildAttemptRows(s.rows, k, v)
+				})
+			},
+		}},
+	})
 	return v.WithHead(replica.Head{Stamp: stamp}).ObjectInfo(k), err
 }
 
@@ -294,16 +315,23 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 func asUnknownOutcome(subject string, err error) error {
 	var r *replica.Refusal
 	if errors.As(err, &r) && (r.Code == replica.RefusedLate || bucket.IsVersioningRefusal(err)) {
-		return &quorum.Error{Op: "write", Subject: subject, Unknown: true,
-			Causes: []quorum.ReplicaCause{{Node: "a replica", Err: r}}}
+		return &quorum.Error{
+			Op:      "write",
+			Subject: subject,
+			Unknown: true,
+			Causes:  []quorum.ReplicaCause{{Node: "a replica", Err: r}},
+		}
 	}
 	return err
 }
 
 // saveRows writes rows of a bucket to a write quorum in one batch, without a vote on their timestamp.
 func (s *Store) saveRows(ctx context.Context, b bucket.BucketID, subject string, rows ...replica.Row) error {
-	_, err := s.writeOne(ctx, table.Write{Subject: subject, PK: model.PartitionKeyOf(b),
-		Items: []table.WriteItem{{With: rows}}})
+	_, err := s.writeOne(ctx, table.Write{
+		Subject: subject,
+		PK:      model.PartitionKeyOf(b),
+		Items:   []table.WriteItem{{With: rows}},
+	})
 	return err
 }
 

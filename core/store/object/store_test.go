@@ -88,8 +88,11 @@ func TestSegments(t *testing.T) {
 		return nil
 	})
 	c.nodes[1].must(func(ctx context.Context, s *Store) error {
-		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "big",
-			Check: func(Info) error { return nil }}, nil, WriteOptions{})
+		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
+			Bucket: testBucket,
+			Key:    "big",
+			Check:  func(Info) error { return nil },
+		}, nil, WriteOptions{})
 		return err
 	})
 	c.nodes[2].expectContent("copy", data)

@@ -58,34 +58,64 @@ type story struct {
 var stories = []story{
 	{name: "replaced at one replica", mutant: "reclaim: content goes when it is replaced", tell: replacedAtOne},
 	{name: "commit that one replica missed", mutant: "reclaim: what one replica lacks is gone", tell: commitMissed},
-	{name: "abort at two, completion at one", mutant: "reclaim: an aborted upload takes its parts along",
-		tell: abortAgainstCompletion},
-	{name: "completed, then replaced", mutant: "reclaim: parts of a replaced object go with its upload",
-		tell: replacedAfterItsUpload},
-	{name: "repaired, then replaced", mutant: "reclaim: content that was looked for goes with its key",
-		tell: replacedAfterRepair},
-	{name: "client that left during the commit", mutant: "space: a failed speculative commit is released",
-		tell: leftDuringCommit},
+	{
+		name:   "abort at two, completion at one",
+		mutant: "reclaim: an aborted upload takes its parts along",
+		tell:   abortAgainstCompletion,
+	},
+	{
+		name:   "completed, then replaced",
+		mutant: "reclaim: parts of a replaced object go with its upload",
+		tell:   replacedAfterItsUpload,
+	},
+	{
+		name:   "repaired, then replaced",
+		mutant: "reclaim: content that was looked for goes with its key",
+		tell:   replacedAfterRepair,
+	},
+	{
+		name:   "client that left during the commit",
+		mutant: "space: a failed speculative commit is released",
+		tell:   leftDuringCommit,
+	},
 	{name: "part uploaded twice", mutant: "reclaim: references keyed by upload", tell: partTwice},
 	{name: "coordinator that slept", mutant: "gc: a request that began too early is committed", tell: sleeper},
 	{name: "completion that slept", mutant: "gc: a forgotten upload goes on", tell: lateCompletion},
 	{name: "upload of a lost store", mutant: "gc: only the newest stamp of a row counts", tell: lostUpload},
 	{name: "replaced version", mutant: "versions: what only a version names is garbage", tell: versionReplaced},
-	{name: "version replaced before it was learned", tell: versionOverwritten,
-		mutant: "conditional: a version is acknowledged before it is stored"},
-	{name: "two deletions of versions", mutant: "versions: a change ignores the current version",
-		tell: versionsDeleted},
+	{
+		name:   "version replaced before it was learned",
+		tell:   versionOverwritten,
+		mutant: "conditional: a version is acknowledged before it is stored",
+	},
+	{
+		name:   "two deletions of versions",
+		mutant: "versions: a change ignores the current version",
+		tell:   versionsDeleted,
+	},
 	{name: "release without a quorum", mutant: "reclaim: a failed release is forgotten", tell: releaseInterrupted},
-	{name: "orphan scan without a replica", mutant: "reclaim: an offline replica has no say",
-		tell: orphanScanWithoutReplica},
-	{name: "expiry of a restored version", mutant: "lifecycle: a version that is current again expires",
-		tell: expiryAfterDeletion},
-	{name: "expiry during an undelete", mutant: "lifecycle: an outdated object row is believed",
-		tell: expiryDuringUndelete},
+	{
+		name:   "orphan scan without a replica",
+		mutant: "reclaim: an offline replica has no say",
+		tell:   orphanScanWithoutReplica,
+	},
+	{
+		name:   "expiry of a restored version",
+		mutant: "lifecycle: a version that is current again expires",
+		tell:   expiryAfterDeletion,
+	},
+	{
+		name:   "expiry during an undelete",
+		mutant: "lifecycle: an outdated object row is believed",
+		tell:   expiryDuringUndelete,
+	},
 	{name: "expiry of a tagged version", mutant: "lifecycle: a changed version expires", tell: expiryMissedTags},
 	{name: "expiry of a marker", mutant: "lifecycle: a marker is taken to be alone", tell: expiryMissedVersion},
-	{name: "successor at a stale replica", mutant: "versions: one replica names the successor",
-		tell: successorAtStaleReplica},
+	{
+		name:   "successor at a stale replica",
+		mutant: "versions: one replica names the successor",
+		tell:   successorAtStaleReplica,
+	},
 }
 
 // TestStories runs every story against both the correct code and its mutants.
@@ -123,8 +153,13 @@ func replacedAtOne(c *testCluster) error {
 	c.Run(time.Second)
 	newer := hlc.At(a.Env.Wall()).Add(time.Hour)
 	last.deliverRows(replica.AntiEntropy, last.batch("k",
-		model.Version{ID: VersionID{9}, Stamp: newer, State: model.StateComplete,
-			Size: 1, Inline: true}, []byte("y")))
+		model.Version{
+			ID:     VersionID{9},
+			Stamp:  newer,
+			State:  model.StateComplete,
+			Size:   1,
+			Inline: true,
+		}, []byte("y")))
 	c.Run(30 * time.Minute)
 	last.crash()
 	return a.reads("k", data)
@@ -165,8 +200,10 @@ func (n *testNode) complete1(k Key, id UploadID) {
 		if err != nil {
 			return err
 		}
-		v.ID, v.ETag, v.Upload, up.CompletionNonce = model.CompletedVersionID(id, refs), model.NewETag("whole"), id[:],
-			1
+		v.ID = model.CompletedVersionID(id, refs)
+		v.ETag = model.NewETag("whole")
+		v.Upload = id[:]
+		up.CompletionNonce = 1
 		if v.Stamp, err = s.clock.Now(ctx); err != nil {
 			return err
 		}
@@ -295,8 +332,14 @@ func partTwice(c *testCluster) error {
 
 // completeOne completes an upload of one part.
 func completeOne(ctx context.Context, s *Store, id UploadID) error {
-	_, err := s.Uploads().CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
-		ETag: "etag"}}, Size: -1, Combine: combineNothing})
+	_, err := s.Uploads().CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{
+		Parts: []PartRef{{
+			Number: 1,
+			ETag:   "etag",
+		}},
+		Size:    -1,
+		Combine: combineNothing,
+	})
 	return err
 }
 
@@ -345,7 +388,8 @@ func sleepInCompletion(c *testCluster, speculative bool) error {
 	skipAttempt := !speculative
 	a.Env.Go("slow completion", func() {
 		_, late = a.store.Uploads().CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
-			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
+			Parts: []PartRef{{Number: 1, ETag: "etag"}},
+			Size:  -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				if skipAttempt { // an error ends the speculative attempt
 					skipAttempt = false
@@ -353,7 +397,8 @@ func sleepInCompletion(c *testCluster, speculative bool) error {
 				}
 				_, err := goOn.Get(rt.Forever)
 				return BodyDigests{ETag: "whole"}, err
-			}})
+			},
+		})
 		done = true
 	})
 	c.Run(time.Second)
@@ -394,8 +439,14 @@ func lostUpload(c *testCluster) error {
 		committed = a.now()
 		c.Run(10 * time.Second)
 	}
-	b.deliverRows(replica.Unsynced, b.batch("k", model.Version{ID: VersionID{7}, Began: began, Stamp: committed,
-		State: model.StateComplete, Size: 5, BlockSize: 5}, nil))
+	b.deliverRows(replica.Unsynced, b.batch("k", model.Version{
+		ID:        VersionID{7},
+		Began:     began,
+		Stamp:     committed,
+		State:     model.StateComplete,
+		Size:      5,
+		BlockSize: 5,
+	}, nil))
 	return b.reads("k", []byte("old"))
 }
 
@@ -571,8 +622,14 @@ func TestOrphans(t *testing.T) {
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}
-		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
-			ETag: "etag"}}, Size: -1, Combine: combineNothing})
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "open", open, CompleteOptions{
+			Parts: []PartRef{{
+				Number: 1,
+				ETag:   "etag",
+			}},
+			Size:    -1,
+			Combine: combineNothing,
+		})
 		return err
 	})
 	a.expectContent("open", data)
@@ -650,7 +707,9 @@ func versionsDeleted(c *testCluster) error {
 // coordinator has their replies. The upload has failed, yet its object is visible and needs its blocks.
 func leftDuringCommit(c *testCluster) error {
 	c.open()
-	a, data, before := c.nodes[0], content(1, 50*kib), c.nodes[1].references()
+	a := c.nodes[0]
+	data := content(1, 50*kib)
+	before := c.nodes[1].references()
 	err := a.do(func(ctx context.Context, s *Store) error {
 		request, cancel := a.Env.WithCancel(ctx)
 		a.Env.Go("disconnect", func() { a.Env.Sleep(ctx, roundTrip*8/10); cancel() })

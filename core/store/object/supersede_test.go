@@ -61,29 +61,49 @@ func TestOverwriteRecordsGarbage(t *testing.T) {
 		{name: "inline by inline", versions: []model.Version{small(1, 1), small(2, 2)}, payloads: []byte{2}},
 		{name: "inline by a lower stamp", versions: []model.Version{small(1, 2), small(2, 1)}, payloads: []byte{1}},
 		{name: "inline by blocks", versions: []model.Version{small(1, 1), large(2, 2)}},
-		{name: "blocks by inline", versions: []model.Version{large(1, 1), small(2, 2)}, payloads: []byte{2},
-			garbage: []byte{1}},
+		{
+			name:     "blocks by inline",
+			versions: []model.Version{large(1, 1), small(2, 2)},
+			payloads: []byte{2},
+			garbage:  []byte{1},
+		},
 		{name: "blocks by blocks", versions: []model.Version{large(1, 1), large(2, 2)}, garbage: []byte{1}},
 		{name: "blocks by a lower stamp", versions: []model.Version{large(1, 2), large(2, 1)}, garbage: []byte{2}},
-		{name: "inline deleted",
+		{
+			name:     "inline deleted",
 			versions: []model.Version{small(1, 1), {ID: VersionID{2}, Stamp: 2, State: model.StateMarker}},
-			garbage:  nil},
-		{name: "blocks deleted",
+			garbage:  nil,
+		},
+		{
+			name:     "blocks deleted",
 			versions: []model.Version{large(1, 1), {ID: VersionID{2}, Stamp: 2, State: model.StateMarker}},
-			garbage:  []byte{1}},
-		{name: "inline under a marker",
+			garbage:  []byte{1},
+		},
+		{
+			name:     "inline under a marker",
 			versions: []model.Version{{ID: VersionID{2}, Stamp: 2, State: model.StateMarker}, small(1, 1)},
-			payloads: nil, garbage: nil},
+			payloads: nil,
+			garbage:  nil,
+		},
 		{name: "stamped again", versions: []model.Version{large(1, 1), large(1, 2)}},
 		{name: "inline stamped again", versions: []model.Version{small(1, 1), small(1, 2)}, payloads: []byte{1}},
-		{name: "lost, then stamped again", versions: []model.Version{large(1, 1), large(2, 2), large(1, 3)},
-			garbage: []byte{1, 2}},
-		{name: "inline lost, then stamped again",
-			versions: []model.Version{small(1, 1), small(2, 2), small(1, 3)}, payloads: []byte{1}},
+		{
+			name:     "lost, then stamped again",
+			versions: []model.Version{large(1, 1), large(2, 2), large(1, 3)},
+			garbage:  []byte{1, 2},
+		},
+		{
+			name:     "inline lost, then stamped again",
+			versions: []model.Version{small(1, 1), small(2, 2), small(1, 3)},
+			payloads: []byte{1},
+		},
 		{name: "the same again", versions: []model.Version{large(1, 1), large(2, 2), large(1, 1)}, garbage: []byte{1}},
-		{name: "empty blocks",
+		{
+			name: "empty blocks",
 			versions: []model.Version{{ID: VersionID{1}, Stamp: 1, State: model.StateComplete, Multipart: true},
-				small(2, 2)}, payloads: []byte{2}},
+				small(2, 2)},
+			payloads: []byte{2},
+		},
 	} {
 		k, tag := Key(test.name), byte(i+1)
 		for _, v := range test.versions {
@@ -112,7 +132,9 @@ func TestOverwriteRecordsGarbage(t *testing.T) {
 // payload of a losing version is never sent.
 func TestReadRepair(t *testing.T) {
 	c := newTestCluster(t, 12, 0)
-	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	late := c.nodes[2]
 	both := func(data []byte) {
 		a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 		c.Run(time.Second)
@@ -214,8 +236,11 @@ func TestListedClass(t *testing.T) {
 		_, err := s.Put(ctx, plainBucket, "a", glacier, 1, newBody([]byte("x")), WriteOptions{})
 		for to, headers := range map[Key]*[]Header{"b": nil, "c": {}} {
 			if err == nil {
-				_, err = s.Copier().Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: "a",
-					Check: func(Info) error { return nil }}, headers, WriteOptions{})
+				_, err = s.Copier().Copy(ctx, plainBucket, to, CopySource{
+					Bucket: testBucket,
+					Key:    "a",
+					Check:  func(Info) error { return nil },
+				}, headers, WriteOptions{})
 			}
 		}
 		if err != nil {
@@ -249,8 +274,11 @@ func TestCopies(t *testing.T) {
 	})
 	copyTo := func(from, to Key, headers *[]Header) error {
 		return n.do(func(ctx context.Context, s *Store) error {
-			info, err := s.Copier().Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
-				Check: func(Info) error { return nil }}, headers, WriteOptions{})
+			info, err := s.Copier().Copy(ctx, plainBucket, to, CopySource{
+				Bucket: testBucket,
+				Key:    from,
+				Check:  func(Info) error { return nil },
+			}, headers, WriteOptions{})
 			if err == nil && headers != nil && fmt.Sprint(info.Headers) != fmt.Sprint(*headers) {
 				err = fmt.Errorf("headers %v", info.Headers)
 			}
@@ -272,8 +300,11 @@ func TestCopies(t *testing.T) {
 	c.nodes[2].expectContent("copy of large", large)
 	refused := errors.New("refused")
 	err := n.do(func(ctx context.Context, s *Store) error {
-		_, err := s.Copier().Copy(ctx, plainBucket, "no", CopySource{Bucket: testBucket, Key: "large",
-			Check: func(Info) error { return refused }}, nil, WriteOptions{})
+		_, err := s.Copier().Copy(ctx, plainBucket, "no", CopySource{
+			Bucket: testBucket,
+			Key:    "large",
+			Check:  func(Info) error { return refused },
+		}, nil, WriteOptions{})
 		return err
 	})
 	if err != refused {

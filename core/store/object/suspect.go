@@ -54,8 +54,13 @@ func (o *Object) reportIfLost(err error) {
 		return
 	}
 	if lost, isBlock := errors.AsType[lostBlockError](err); isBlock || isContentRowLost(err) {
-		o.s.onSuspectedLoss(SuspectedLoss{Bucket: o.bucket, Key: o.key, ID: o.version.ID, Block: lost.hash,
-			Version: cmp.Or(o.version.S3VersionID(), NullVersion)})
+		o.s.onSuspectedLoss(SuspectedLoss{
+			Bucket:  o.bucket,
+			Key:     o.key,
+			ID:      o.version.ID,
+			Block:   lost.hash,
+			Version: cmp.Or(o.version.S3VersionID(), NullVersion),
+		})
 	}
 }
 

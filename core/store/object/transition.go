@@ -60,7 +60,9 @@ func (l Lifecycle) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Ke
 	edit.onlyID = v.ID
 	change := func(v *model.Version) {
 		v.Class = lifecycle.ColderClass(StorageClassOf(v.Headers), class)
-		v.Headers, v.Coded, v.Cause = WithStorageClass(v.Headers, v.Class), v.Coded || coded, model.CauseTransition
+		v.Headers = WithStorageClass(v.Headers, v.Class)
+		v.Coded = v.Coded || coded
+		v.Cause = model.CauseTransition
 	}
 	if name == "" {
 		return l.s.editor().amendUnversioned(ctx, edit, change)

@@ -16,8 +16,13 @@ import (
 func overwritesThatWereTransitioned(t *testing.T, mutants ...string) (wrong int) {
 	c := newClusterOf(t, 1, 16*kib, flat(), table.GCConfig{}, mutants...)
 	a, other := c.nodes[0], c.nodes[1]
-	b := &bucket.Bucket{ID: testBucket, Lifecycle: lifecycle.Rules{{Filter: lifecycle.Filter{SizeMin: 1, SizeMax: 3},
-		Transitions: []lifecycle.Transition{{Class: "GLACIER"}}}}}
+	b := &bucket.Bucket{
+		ID: testBucket,
+		Lifecycle: lifecycle.Rules{{
+			Filter:      lifecycle.Filter{SizeMin: 1, SizeMax: 3},
+			Transitions: []lifecycle.Transition{{Class: "GLACIER"}},
+		}},
+	}
 	var transitions int64
 	for delay := time.Duration(0); delay < 5*roundTrip; delay += roundTrip / 4 {
 		a.writes("k", "old")

@@ -51,8 +51,14 @@ func (n *testNode) object(k Key, part []byte) (id UploadID) {
 				return err
 			}
 		}
-		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
-			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, k, id, CompleteOptions{
+			Parts: []PartRef{{
+				Number: 1,
+				ETag:   "etag",
+			}, {Number: 2, ETag: "etag"}},
+			Size:    -1,
+			Combine: combineNothing,
+		})
 		return err
 	})
 	return id
@@ -194,7 +200,9 @@ func TestStoryCorruptUnacknowledgedVersion(t *testing.T) {
 // Only one replica has a part attempt, and its block list becomes corrupt. The attempt must not stay without it.
 func TestStoryCorruptUnacknowledgedPart(t *testing.T) {
 	c := reclaimCluster(t, 53)
-	u, lonely, owner := c.upload("k"), c.nodes[2], block.Owner{9}
+	u := c.upload("k")
+	lonely := c.nodes[2]
+	owner := block.Owner{9}
 	c.Run(time.Second)
 	c.isolate(lonely)
 	attempt, list := model.PartSortKey("k", u.id, 1, owner), model.ContentSortKey([]byte("k"), owner, 0)
@@ -278,8 +286,14 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	}
 	c.settle()
 	a.must(func(ctx context.Context, s *Store) error {
-		_, err := s.Uploads().CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
-			ETag: "slow"}}, Size: -1, Combine: combineNothing})
+		_, err := s.Uploads().CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{
+			Parts: []PartRef{{
+				Number: 1,
+				ETag:   "slow",
+			}},
+			Size:    -1,
+			Combine: combineNothing,
+		})
 		return err
 	})
 	c.settle()

@@ -16,7 +16,9 @@ import (
 func TestUnsyncedReplicaCausesNoNullVersion(t *testing.T) {
 	c := newTestCluster(t, 71, 0)
 	all := c.nodes
-	a, away, empty := all[0], all[1], all[2]
+	a := all[0]
+	away := all[1]
+	empty := all[2]
 	c.nodes = all[:2]
 	c.setVersioning(bucket.Versioned)
 	c.nodes = all

@@ -44,8 +44,11 @@ type boundedTasks struct {
 }
 
 func (s *Store) newBoundedTasks(ctx context.Context, limit int64) boundedTasks {
-	return boundedTasks{group: rt.NewGroup(s.env, ctx), slots: rt.NewSemaphore(s.env, limit),
-		failed: rt.NewFuture[struct{}](s.env)}
+	return boundedTasks{
+		group:  rt.NewGroup(s.env, ctx),
+		slots:  rt.NewSemaphore(s.env, limit),
+		failed: rt.NewFuture[struct{}](s.env),
+	}
 }
 
 // spawn runs f as a task of the group.
@@ -210,8 +213,10 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	}
 	ref.Bucket = b
 	// SSE-C encrypts with a random salt, so such blocks are never duplicates.
-	upload := s.blocks.NewUpload(block.UploadOptions{SingleBlock: size >= 0 && size <= s.blockCapacity(key),
-		Deduplicate: key == nil && deduplicate})
+	upload := s.blocks.NewUpload(block.UploadOptions{
+		SingleBlock: size >= 0 && size <= s.blockCapacity(key),
+		Deduplicate: key == nil && deduplicate,
+	})
 
 	window := int64(inFlightMax)
 	if s.blocks.Links.HasSingleReplica() {
@@ -220,9 +225,18 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 
 	// After a speculative commit the transfers outlive the request, so they inherit only its timing record.
 	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)), window)
-	return &uploadWriter{boundedTasks: tasks, s: s, upload: upload, ref: ref, key: key,
+	return &uploadWriter{
+		boundedTasks:  tasks,
+		s:             s,
+		upload:        upload,
+		ref:           ref,
+		key:           key,
 		cork:          newUploadCork(ctx, s.env, size, s.blockCapacity(key)),
-		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
+		blockCapacity: s.blockCapacity(key),
+		began:         began,
+		lock:          s.env.NewLock(),
+		writes:        map[int]*pendingWrite{},
+	}, nil
 }
 
 // storeBody reads body and starts a write for each block, returning once the last write has started. first,

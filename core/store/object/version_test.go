@@ -251,7 +251,9 @@ func TestListedVersions(t *testing.T) {
 	}
 	first := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, 16))
 	for _, q := range []VersionsQuery{{Prefix: "e"}, {Delimiter: "/"}} {
-		q.KeyMarker, q.VersionMarker, q.Max = "d/plain", first, PageMax
+		q.KeyMarker = "d/plain"
+		q.VersionMarker = first
+		q.Max = PageMax
 		if got := a.versions(q); strings.Contains(got, "plain") {
 			t.Errorf("a marker outside of %+v is listed: %s", q, got)
 		}
@@ -339,8 +341,12 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	for _, size := range []int{10, 50 * kib} {
 		k := Key(fmt.Sprint(size))
 		data := string(content(1, size))
-		ahead := model.Version{ID: VersionID{1}, Stamp: a.now().Add(time.Second), State: model.StateMarker,
-			Versioning: bucket.Versioned}
+		ahead := model.Version{
+			ID:         VersionID{1},
+			Stamp:      a.now().Add(time.Second),
+			State:      model.StateMarker,
+			Versioning: bucket.Versioned,
+		}
 		for _, n := range c.nodes {
 			n.merge(k, ahead, nil)
 		}
@@ -424,8 +430,12 @@ func TestDeletedVersionFreesSpace(t *testing.T) {
 		return err
 	})
 	a.must(func(ctx context.Context, s *Store) error {
-		i, err := s.Copier().Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "k", Version: "null",
-			Check: func(Info) error { return nil }}, nil, WriteOptions{})
+		i, err := s.Copier().Copy(ctx, plainBucket, "k", CopySource{
+			Bucket:  testBucket,
+			Key:     "k",
+			Version: "null",
+			Check:   func(Info) error { return nil },
+		}, nil, WriteOptions{})
 		names = append(names, i.VersionName)
 		return err
 	})

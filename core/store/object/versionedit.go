@@ -206,9 +206,12 @@ func (ed versionEditor) prepareObjectRowForEdit(ctx context.Context, e *versionE
 		return err
 	}
 
-	_, err = ed.s.tables.WriteOne(ctx, table.Write{Subject: "object " + model.QuoteKey(e.key),
-		PK:     model.PartitionKeyOf(e.bucket),
-		Origin: replica.WriteBack, Items: []table.WriteItem{{With: slices.Concat(found.content, rows)}}})
+	_, err = ed.s.tables.WriteOne(ctx, table.Write{
+		Subject: "object " + model.QuoteKey(e.key),
+		PK:      model.PartitionKeyOf(e.bucket),
+		Origin:  replica.WriteBack,
+		Items:   []table.WriteItem{{With: slices.Concat(found.content, rows)}},
+	})
 
 	// An old null version never gets its missing object row (see CanRestoreObjectRow), but must remain deletable.
 	if replica.IsTooOld(err) && now.State == 0 && found.Versioning != bucket.Versioned {
@@ -288,11 +291,14 @@ func (ed versionEditor) clearPending(ctx context.Context, b bucket.BucketID, edi
 	for _, e := range edits {
 		v := e.result.Version
 		v.Pending = false
-		w.Items = append(w.Items, table.WriteItem{With: e.result.content, Unvoted: true,
+		w.Items = append(w.Items, table.WriteItem{
+			With:    e.result.content,
+			Unvoted: true,
 			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 				row, err := ed.s.rows.Versions.EncodeRow(v.SortKey(e.key), model.ObjectRow{Winner: v, Applied: stamp})
 				return []replica.Row{row}, err
-			}})
+			},
+		})
 	}
 	for _, result := range ed.s.tables.Write(ctx, w) {
 		if result.Err != nil {
@@ -359,8 +365,10 @@ func (ed versionEditor) updateRowConditionally(ctx context.Context, b bucket.Buc
 
 	var found, next, proposed versionWithContent
 	var changeErr error
-	stored, err = ed.s.tables.DecideIf(ctx, table.ConditionalWrite{Subject: subject, Row: row,
-		ID: model.NewID(ed.s.env),
+	stored, err = ed.s.tables.DecideIf(ctx, table.ConditionalWrite{
+		Subject: subject,
+		Row:     row,
+		ID:      model.NewID(ed.s.env),
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
 			found = (versionWithContent{Version: now.Winner})
@@ -386,7 +394,8 @@ func (ed versionEditor) updateRowConditionally(ctx context.Context, b bucket.Buc
 			proposed.Amended = h
 			row, err := rowTable.EncodeRow(row.Sort, model.ObjectRow{Winner: proposed.Version})
 			return append(slices.Clone(proposed.content), row), err
-		}})
+		},
+	})
 	switch {
 	case err == nil:
 		return proposed, stored, nil

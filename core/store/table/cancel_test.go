@@ -62,7 +62,10 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		request, cancel := n.Env.WithCancel(ctx)
 		c.Sched.After(roundTrip/2, cancel)
-		_, err := n.tables.WriteIf(request, ConditionalWrite{Subject: "lock", Row: lockRow, ID: [16]byte{9},
+		_, err := n.tables.WriteIf(request, ConditionalWrite{
+			Subject: "lock",
+			Row:     lockRow,
+			ID:      [16]byte{9},
 			Check: func(*FetchResult) error {
 				if returned {
 					t.Error("Judge ran after WriteIf had returned")
@@ -72,7 +75,8 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 			Build: func(h replica.Head) ([]replica.Row, error) {
 				row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: h, Holder: 2})
 				return []replica.Row{row}, err
-			}})
+			},
+		})
 		if returned = true; !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v, want an unknown outcome", err)
 		}

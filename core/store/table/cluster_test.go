@@ -95,10 +95,13 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		n.image = memkv.NewDiskImage()
 		n.store = memkv.Open(n.Env, n.image, memkv.Options{
 			Latency: func(int, int64) time.Duration { return n.commit }})
-		n.Endpoint.SetHooks(rpc.Hooks{Route: n.Route, Piggyback: func(bool) []byte { return n.tables.Heartbeat() },
+		n.Endpoint.SetHooks(rpc.Hooks{
+			Route:     n.Route,
+			Piggyback: func(bool) []byte { return n.tables.Heartbeat() },
 			OnPiggyback: func(from rt.NodeID, news []byte, asked time.Duration) {
 				n.tables.OnHeartbeat(from, news, asked)
-			}})
+			},
+		})
 		reg := &replica.Registry{}
 		def := markDef()
 		def.Global = full
@@ -127,12 +130,21 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		if full { // it runs its jobs
 			collect = GCConfig{}
 		}
-		n.tables = New(Config{Env: n.Env, Store: n.store, Clock: n.Clock,
-			Topology: topologyOf{testcluster.Topology{Host: h}, c},
-			Quorum:   n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group,
-			Jobs: n.Jobs, CheckSpace: func() error { return n.full },
-			GC: collect, Features: feature.Select(func(feature.Feature) bool { return c.upgraded }),
-			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited }})
+		n.tables = New(Config{
+			Env:             n.Env,
+			Store:           n.store,
+			Clock:           n.Clock,
+			Topology:        topologyOf{testcluster.Topology{Host: h}, c},
+			Quorum:          n.Quorum,
+			Endpoint:        n.Endpoint,
+			Registry:        reg,
+			Group:           n.Group,
+			Jobs:            n.Jobs,
+			CheckSpace:      func() error { return n.full },
+			GC:              collect,
+			Features:        feature.Select(func(feature.Feature) bool { return c.upgraded }),
+			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited },
+		})
 		n.tables.RegisterFetch("row", fetchOneRow(n.marks))
 		n.tables.RegisterFetch("cell", fetchOneRow(n.cells))
 		n.tables.RegisterFetch("lock", fetchOneRow(n.locks))

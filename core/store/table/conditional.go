@@ -120,9 +120,17 @@ func runConditional[R any](ctx context.Context, t *Tables, c ConditionalWrite,
 	defer release()
 	c, revoke := c.withRevocableCallbacks(t.env)
 	defer revoke()
-	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Build: c.Build,
-		Check: func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
-		Probe: c.Probe, Lasting: c.Lasting, UseReserve: c.UseReserve}
+	write := conditional.Write{
+		Subject:    c.Subject,
+		Row:        c.Row,
+		ID:         c.ID,
+		Began:      c.Began,
+		Build:      c.Build,
+		Check:      func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
+		Probe:      c.Probe,
+		Lasting:    c.Lasting,
+		UseReserve: c.UseReserve,
+	}
 
 	type result struct {
 		value R
@@ -215,8 +223,16 @@ func (t *Tables) HasPendingWrite(id replica.TableID, prefix []byte) (found bool,
 
 // newCoordinator returns a coordinator of conditional writes that reaches the replicas through r.
 func (t *Tables) newCoordinator(r conditional.Replicas) *conditional.Coordinator {
-	return conditional.New(conditional.Config{Env: t.env, Clock: t.clock, Registry: t.Store.Registry(), Replicas: r,
-		Topology: t.topology, Quorum: t.quorum, ExpectedDelay: t.expectedDelay, Features: t.features})
+	return conditional.New(conditional.Config{
+		Env:           t.env,
+		Clock:         t.clock,
+		Registry:      t.Store.Registry(),
+		Replicas:      r,
+		Topology:      t.topology,
+		Quorum:        t.quorum,
+		ExpectedDelay: t.expectedDelay,
+		Features:      t.features,
+	})
 }
 
 // rowReplicas implements conditional.Replicas.

@@ -46,7 +46,13 @@ func (l lock) newest() hlc.Stamp { return max(l.Head.Stamp, l.Decided.Stamp) }
 var kindLock = codec.Register(0xf8, 1, "lock")
 
 func lockDef() replica.TableDef[lock] {
-	return replica.TableDef[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
+	return replica.TableDef[lock]{
+		ID:      204,
+		Name:    "lock",
+		Kind:    kindLock,
+		Version: 1,
+		PKLen:   1,
+		Join:    lock.Join,
 		VoteHooks: replica.VoteHooks[lock]{
 			Head:    func(l lock) replica.Head { return l.Head },
 			Decided: func(l lock) replica.Ballot { return l.Decided },
@@ -58,8 +64,15 @@ func lockDef() replica.TableDef[lock] {
 	}
 }
 
-var lockRow = replica.RowQuery{Table: 204, PK: markPK, Sort: []byte("k"), Query: replica.Query{Name: "lock",
-	Args: []byte("k")}}
+var lockRow = replica.RowQuery{
+	Table: 204,
+	PK:    markPK,
+	Sort:  []byte("k"),
+	Query: replica.Query{
+		Name: "lock",
+		Args: []byte("k"),
+	},
+}
 
 var errHeld = errors.New("the condition is false")
 
@@ -69,8 +82,10 @@ func (n *testNode) takeLock(ctx context.Context, holder, expect byte, id uint16)
 }
 
 func (n *testNode) lockWrite(holder, expect byte, id uint16) ConditionalWrite {
-	return ConditionalWrite{Subject: "lock", Row: lockRow,
-		ID: [16]byte{byte(id >> 8), byte(id)},
+	return ConditionalWrite{
+		Subject: "lock",
+		Row:     lockRow,
+		ID:      [16]byte{byte(id >> 8), byte(id)},
 		Check: func(f *FetchResult) error {
 			if l, _, err := DecodeRow(f, n.locks, lockRow.Sort); err != nil || l.Holder != expect {
 				return errors.Join(errHeld, err)
@@ -80,18 +95,28 @@ func (n *testNode) lockWrite(holder, expect byte, id uint16) ConditionalWrite {
 		Build: func(h replica.Head) ([]replica.Row, error) {
 			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: h, Holder: holder})
 			return []replica.Row{row}, err
-		}}
+		},
+	}
 }
 
 // forceLock gives the lock to a holder by a plain write.
 func (n *testNode) forceLock(ctx context.Context, level Consistency, holder byte, id uint16) error {
-	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK, Consistency: level,
+	_, err := n.tables.WriteOne(ctx, Write{
+		Subject:     "lock",
+		PK:          markPK,
+		Consistency: level,
 		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: replica.Head{Stamp: s, ID: [16]byte{byte(id >> 8),
-				byte(id)}},
-				Holder: holder})
+			row, err := n.locks.EncodeRow(lockRow.Sort, lock{
+				Head: replica.Head{
+					Stamp: s,
+					ID: [16]byte{byte(id >> 8),
+						byte(id)},
+				},
+				Holder: holder,
+			})
 			return []replica.Row{row}, err
-		}}}})
+		}}},
+	})
 	return err
 }
 
@@ -120,7 +145,9 @@ type lockOutput struct {
 var lockModel = porcupine.Model{
 	Init: func() any { return byte(0) },
 	Step: func(state, input, output any) (bool, any) {
-		now, in, out := state.(byte), input.(lockInput), output.(lockOutput)
+		now := state.(byte)
+		in := input.(lockInput)
+		out := output.(lockOutput)
 		switch in.kind {
 		case "get":
 			return out.holder == now, now
@@ -208,7 +235,10 @@ func (c *testCluster) injectNetworkFaults(random func(int) int) {
 	}
 	millis := func(n int) time.Duration { return time.Duration(random(n)) * time.Millisecond }
 	for range 12 {
-		from, to, at, lasts := c.nodes[random(3)].Name, c.nodes[random(3)].Name, millis(10_000), millis(3000)
+		from := c.nodes[random(3)].Name
+		to := c.nodes[random(3)].Name
+		at := millis(10_000)
+		lasts := millis(3000)
 		if random(3) == 0 {
 			c.Sched.After(at, func() { fail(c.Model.Isolate(from)) })
 			c.Sched.After(at+lasts, func() { fail(c.Model.EndIsolation(from)) })
@@ -379,8 +409,13 @@ func (c *testCluster) acceptRow(phase replica.Phase, q replica.RowQuery, holder 
 			if err != nil {
 				c.T.Error(err)
 			}
-			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: phase, Row: q,
-				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.View.Plan()})
+			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{
+				Phase:    phase,
+				Row:      q,
+				Ballot:   b,
+				Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}},
+				Plan:     c.View.Plan(),
+			})
 			if err != nil || !resp.OK {
 				c.T.Errorf("not accepted: %+v, %v", resp, err)
 			}
@@ -405,8 +440,12 @@ func (c *testCluster) promise(n *testNode) {
 	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp().Add(time.Second)}
 	c.do(n, func(ctx context.Context) {
-		resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Prepare,
-			Row: lockRow, Ballot: b, Plan: c.View.Plan()})
+		resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{
+			Phase:  replica.Prepare,
+			Row:    lockRow,
+			Ballot: b,
+			Plan:   c.View.Plan(),
+		})
 		if err != nil || !resp.OK {
 			c.T.Errorf("not promised: %+v, %v", resp, err)
 		}

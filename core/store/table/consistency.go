@@ -141,9 +141,13 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 
 	t.env.Sometimes("monotonic read wrote back", true)
 	t.env.Count("table_writebacks_total", 1)
-	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{repairable.buildRepairBatch(repairable.sortedRows())},
+	req := &writeRequest{
+		PK:         f.pk,
+		Items:      [][]replica.Row{repairable.buildRepairBatch(repairable.sortedRows())},
 		StampFloor: newest,
-		WriteBack:  true, Plan: f.view.Plan()}
+		WriteBack:  true,
+		Plan:       f.view.Plan(),
+	}
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(rest), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
@@ -214,7 +218,9 @@ func (f *FetchResult) propagateDecidedRow() error {
 // below its closed timestamp from a reader. The replica may be this node, so the call runs in a separate task
 // and does not wait for the commit after ctx ends.
 func (f *FetchResult) requestPull(ctx context.Context, to rt.NodeID) error {
-	t, pk, replies := f.tables, f.pk, f.replies
+	t := f.tables
+	pk := f.pk
+	replies := f.replies
 	_, err := rt.Await(ctx, t.group, "offer rows", func() (struct{}, error) {
 		return struct{}{}, t.offerRepliedRows(ctx, pk, replies, to)
 	})

@@ -33,7 +33,13 @@ func (c cell) Join(o cell) cell {
 var kindCell = codec.Register(0xf7, 1, "cell")
 
 func cellDef() replica.TableDef[cell] {
-	return replica.TableDef[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
+	return replica.TableDef[cell]{
+		ID:        203,
+		Name:      "cell",
+		Kind:      kindCell,
+		Version:   1,
+		PKLen:     1,
+		Join:      cell.Join,
 		VoteHooks: replica.VoteHooks[cell]{Head: cell.head},
 		GCHooks: replica.GCHooks[cell]{
 			Newest:    cell.stamp,
@@ -46,11 +52,15 @@ func cellDef() replica.TableDef[cell] {
 const wiped = 200
 
 func (n *testNode) set(ctx context.Context, level Consistency, id byte) (hlc.Stamp, error) {
-	return n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Consistency: level,
+	return n.tables.WriteOne(ctx, Write{
+		Subject:     "cell",
+		PK:          markPK,
+		Consistency: level,
 		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.cells.EncodeRow([]byte("k"), cell{s, id})
 			return []replica.Row{row}, err
-		}}}})
+		}}},
+	})
 }
 
 func (n *testNode) get(ctx context.Context, level Consistency) (byte, error) {

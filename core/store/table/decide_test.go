@@ -14,8 +14,13 @@ func TestLearnOfMissingRow(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
-		req := &replica.PaxosRequest{Phase: replica.Learn, Row: lockRow, Ballot: replica.Ballot{Stamp: 1},
-			Proposal: &replica.Proposal{Rows: []replica.Row{}}, Plan: migration.Plan{Newest: 1, Anchor: 1}}
+		req := &replica.PaxosRequest{
+			Phase:    replica.Learn,
+			Row:      lockRow,
+			Ballot:   replica.Ballot{Stamp: 1},
+			Proposal: &replica.Proposal{Rows: []replica.Row{}},
+			Plan:     migration.Plan{Newest: 1, Anchor: 1},
+		}
 		reply, err := n.tables.Store.HandlePaxosRequest(ctx, req, n.tables.clock.Horizon(),
 			func(*replica.Reader) error { return nil })
 		if err != nil || !reply.OK {

@@ -299,8 +299,14 @@ func (t *Tables) checkReplyStamps(resp *replica.FetchResponse, err error) (*repl
 }
 
 func (t *Tables) newFetched(view migration.View, pk []byte, query, subject string) *FetchResult {
-	return &FetchResult{tables: t, view: view, pk: pk, subject: subject, prune: t.pruners[query],
-		rows: map[rowKey]replica.Row{}}
+	return &FetchResult{
+		tables:  t,
+		view:    view,
+		pk:      pk,
+		subject: subject,
+		prune:   t.pruners[query],
+		rows:    map[rowKey]replica.Row{},
+	}
 }
 
 // gatherReplies joins replies until the tally reaches a verdict, and reports whether the quorum was reached.
@@ -609,8 +615,12 @@ func (f *FetchResult) readRepair(ctx context.Context) {
 
 		t.env.Sometimes("read repair", true)
 		t.env.Count("table_read_repairs_total", 1)
-		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.buildRepairBatch(rows)}, ReadRepair: true,
-			Plan: f.view.Plan()}
+		req := &writeRequest{
+			PK:         f.pk,
+			Items:      [][]replica.Row{f.buildRepairBatch(rows)},
+			ReadRepair: true,
+			Plan:       f.view.Plan(),
+		}
 		resp, err := methodWrite.Call(ctx, t.endpoint, reply.Node, req)
 		switch {
 		case err != nil:

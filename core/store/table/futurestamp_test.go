@@ -21,45 +21,81 @@ var ways = []struct {
 	name string
 	send func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error
 }{
-	{name: "write", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, StampFloor: at})
-	}},
-	{name: "write of two items",
+	{
+		name: "write",
+		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+			return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, StampFloor: at})
+		},
+	},
+	{
+		name: "write of two items",
 		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
 			return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies[:1], lies[1:]}, StampFloor: at})
-		}},
-	{name: "read repair", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, _ hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, ReadRepair: true})
-	}},
-	{name: "write-back", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, WriteBack: true, StampFloor: at})
-	}},
-	{name: "anti-entropy", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
-		return to.sync(ctx, liar)
-	}},
-	{name: "offer", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
-		return liar.sync(ctx, to)
-	}},
-	{name: "copy", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
-		_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
-			migration.SourceRequirement{}, func(context.Context, int) error { return nil })
-		return err
-	}},
-	{name: "prepare", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
-		return liar.sendPaxosRequest(ctx, to,
-			replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
-	}},
-	{name: "accept", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.sendPaxosRequest(ctx, to,
-			replica.PaxosRequest{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1},
-				Recovery:   true,
-				StampFloor: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
-	}},
-	{name: "learn", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.sendPaxosRequest(ctx, to,
-			replica.PaxosRequest{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
-				Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]}})
-	}},
+		},
+	},
+	{
+		name: "read repair",
+		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, _ hlc.Stamp) error {
+			return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, ReadRepair: true})
+		},
+	},
+	{
+		name: "write-back",
+		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+			return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, WriteBack: true, StampFloor: at})
+		},
+	},
+	{
+		name: "anti-entropy",
+		send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
+			return to.sync(ctx, liar)
+		},
+	},
+	{
+		name: "offer",
+		send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
+			return liar.sync(ctx, to)
+		},
+	},
+	{
+		name: "copy",
+		send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
+			_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+				migration.SourceRequirement{}, func(context.Context, int) error { return nil })
+			return err
+		},
+	},
+	{
+		name: "prepare",
+		send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
+			return liar.sendPaxosRequest(ctx, to,
+				replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
+		},
+	},
+	{
+		name: "accept",
+		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+			return liar.sendPaxosRequest(ctx, to,
+				replica.PaxosRequest{
+					Phase:      replica.Accept,
+					Ballot:     replica.Ballot{Stamp: 1},
+					Recovery:   true,
+					StampFloor: at,
+					Proposal:   &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]},
+				})
+		},
+	},
+	{
+		name: "learn",
+		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+			return liar.sendPaxosRequest(ctx, to,
+				replica.PaxosRequest{
+					Phase:    replica.Learn,
+					Ballot:   replica.Ballot{Stamp: at},
+					Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]},
+				})
+		},
+	},
 }
 
 func (n *testNode) writesTo(ctx context.Context, to *testNode, req writeRequest) error {
@@ -94,7 +130,9 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	stamp func(*hlc.Clock) hlc.Stamp) {
 	c := newTestCluster(t, 0, false)
 	c.openConnections()
-	a, b, liar := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	liar := c.nodes[2]
 	at := stamp(a.tables.clock)
 	taken := at <= a.tables.clock.Horizon()
 	lie, lock := cell{at, 66}, lock{Head: replica.Head{Stamp: at}, Holder: 66, Decided: replica.Ballot{Stamp: at}}
@@ -234,7 +272,9 @@ func TestFutureGCMarksAreRejected(t *testing.T) {
 func TestRowFromTheFutureHoldsUpItsGCRound(t *testing.T) {
 	for _, lead := range []time.Duration{-time.Hour, time.Hour} {
 		c := newGCCluster(t)
-		ahead, deleted, stale := c.nodes[0], c.nodes[1], c.nodes[2]
+		ahead := c.nodes[0]
+		deleted := c.nodes[1]
+		stale := c.nodes[2]
 		at := c.stamp()
 		c.put(stale, cell{at - 2, 1})
 		c.put(deleted, cell{at - 1, wiped})

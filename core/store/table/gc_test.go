@@ -219,7 +219,9 @@ func TestInterruptedGCRoundIsRepeated(t *testing.T) {
 // endsLater reports whether a round that missed one replica at its end is made again.
 func endsLater(t *testing.T, mutant string) bool {
 	c := newGCCluster(t, mutant)
-	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	away := c.nodes[2]
 	c.write(a, wiped)
 	c.Run(3 * testKeep)
 	at := c.stamp().Add(-testKeep)
@@ -471,7 +473,9 @@ func TestDropOfMovedRows(t *testing.T) {
 // Copying the global tables copies no objects, so the node must not treat missing objects as deleted.
 func TestGlobalCopyAdoptsNoGCState(t *testing.T) {
 	c := newTestCluster(t, 2, true)
-	a, b, p := c.nodes[0], c.nodes[1], layout.PrefixOf(replica.GlobalPK())
+	a := c.nodes[0]
+	b := c.nodes[1]
+	p := layout.PrefixOf(replica.GlobalPK())
 	c.do(a, func(ctx context.Context) {
 		err := a.tables.Store.AdoptGCStates(ctx, []replica.GCState{{Prefix: p, Closed: 9, Watermark: 9}}, true)
 		if err != nil {
@@ -503,14 +507,22 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 	looks := func(v cell, origin replica.Origin) int {
 		counted := &gcCountingStore{Store: n.store}
 		c.do(n, func(ctx context.Context) {
-			rows := replica.NewStore(replica.StoreConfig{Env: n.Env, KV: counted, Clock: n.tables.clock,
-				Registry: n.tables.Store.Registry()})
+			rows := replica.NewStore(replica.StoreConfig{
+				Env:      n.Env,
+				KV:       counted,
+				Clock:    n.tables.clock,
+				Registry: n.tables.Store.Registry(),
+			})
 			row, err := n.cells.EncodeRow([]byte("k"), v)
 			if err = errors.Join(err, n.tables.Store.Prepare(ctx), rows.Prepare(ctx)); err != nil {
 				t.Error(err)
 			}
-			_, err = rows.Merge(ctx, replica.Batch{PK: markPK, Items: [][]replica.Row{{row}}, Origin: origin,
-				StampMax: hlc.StampMax})
+			_, err = rows.Merge(ctx, replica.Batch{
+				PK:       markPK,
+				Items:    [][]replica.Row{{row}},
+				Origin:   origin,
+				StampMax: hlc.StampMax,
+			})
 			if err != nil && !errors.Is(err, errUndo) {
 				t.Error(err)
 			}

@@ -195,8 +195,11 @@ func (f *gcFaultRun) step() {
 // Under arbitrary replica faults and garbage collection, a cell keeps its last acknowledged value.
 func TestCollectionUnderFaults(t *testing.T) {
 	for seed := range uint64(12) {
-		f := &gcFaultRun{testCluster: newGCCluster(t), r: rand.New(rand.NewPCG(seed, 0)),
-			images: map[*testNode]map[string][]byte{}}
+		f := &gcFaultRun{
+			testCluster: newGCCluster(t),
+			r:           rand.New(rand.NewPCG(seed, 0)),
+			images:      map[*testNode]map[string][]byte{},
+		}
 		for _, n := range f.nodes {
 			f.setGuard(n, inSync)
 		}

@@ -228,8 +228,13 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 		rows[fmt.Sprintf("%06d", i)] = mark{Stamp: 1}
 	}
 	c.mergeRows(n, n.lists, markPK, rows)
-	req := &pageRequest{Table: 200, PK: markPK, All: true, Plan: c.before.Plan(),
-		Queries: []pageQuery{{LiveLimit: pageRowsPerTx + 1, DeadLimit: 1}}}
+	req := &pageRequest{
+		Table:   200,
+		PK:      markPK,
+		All:     true,
+		Plan:    c.before.Plan(),
+		Queries: []pageQuery{{LiveLimit: pageRowsPerTx + 1, DeadLimit: 1}},
+	}
 	for _, tt := range []struct {
 		then migration.Guard
 		want error

@@ -59,8 +59,15 @@ type globalLease struct {
 }
 
 func newGlobalLease(t *Tables) *globalLease {
-	l := &globalLease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
-		syncedAt: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}, syncRequested: map[rt.NodeID]bool{}}
+	l := &globalLease{
+		t:             t,
+		started:       t.env.Now(),
+		wake:          t.env.NewWaiter(),
+		lock:          t.env.NewLock(),
+		syncedAt:      map[rt.NodeID]time.Duration{},
+		differs:       map[rt.NodeID]bool{},
+		syncRequested: map[rt.NodeID]bool{},
+	}
 	l.loadAge()
 	return l
 }
@@ -375,8 +382,12 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 	}
 
 	start, set := l.t.env.Now(), view.ReadSet()
-	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step,
-		Emergency: set.Emergency}
+	source := migration.SourceRequirement{
+		Fenced:    view.Layout,
+		Synced:    set.Version,
+		Step:      view.Step,
+		Emergency: set.Emergency,
+	}
 	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.Store.GlobalRanges(), source,
 		func(context.Context, int) error { return nil })
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -29,8 +29,12 @@ func (c *testCluster) revoke(n *testNode, sort string) {
 	c.do(n, func(ctx context.Context) {
 		row, err := n.lists.EncodeRow([]byte(sort), mark{Stamp: 2, Dead: true})
 		if err == nil {
-			_, err = n.tables.WriteOne(ctx, Write{Subject: "row", PK: replica.GlobalPK(), Global: true,
-				Items: []WriteItem{{With: []replica.Row{row}}}})
+			_, err = n.tables.WriteOne(ctx, Write{
+				Subject: "row",
+				PK:      replica.GlobalPK(),
+				Global:  true,
+				Items:   []WriteItem{{With: []replica.Row{row}}},
+			})
 		}
 		if err != nil {
 			c.T.Error(err)

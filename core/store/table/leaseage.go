@@ -58,7 +58,10 @@ func (a *leaseAge) advance(now time.Duration, wall time.Time, until time.Duratio
 	if until != a.until {
 		a.age = a.now - (until - LeaseDuration) // negative if the lease began after the previous update
 	}
-	a.age, a.now, a.wall, a.until = rt.AddDurations(a.age, elapsed), now, wall, until
+	a.age = rt.AddDurations(a.age, elapsed)
+	a.now = now
+	a.wall = wall
+	a.until = until
 }
 
 func (a *leaseAge) encode() []byte {

@@ -91,7 +91,9 @@ func (r *ListResult[T]) TruncateAtDiverged() bool {
 	if n == 0 {
 		return false
 	}
-	r.Items, r.More, r.Diverged = r.Items[:n], true, nil
+	r.Items = r.Items[:n]
+	r.More = true
+	r.Diverged = nil
 	if last := r.Items[n-1]; last.Prefix {
 		r.Next = AfterPrefix(last.Sort)
 	} else {
@@ -178,9 +180,19 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 }
 
 func newListMerger(s replica.ListSchema, q ListRequest, all bool, runRows int) *listMerger {
-	l := &listMerger{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), prefixLen: len(q.Prefix),
-		delim: q.Delimiter, all: all, max: q.Max, runRows: runRows, deadLimit: pageRunsInitial * runRows,
-		queriesMax: pageQueriesMax, divergedMax: divergedRowsMax}
+	l := &listMerger{
+		schema:      s,
+		lo:          q.Prefix,
+		hi:          kv.PrefixEnd(q.Prefix),
+		prefixLen:   len(q.Prefix),
+		delim:       q.Delimiter,
+		all:         all,
+		max:         q.Max,
+		runRows:     runRows,
+		deadLimit:   pageRunsInitial * runRows,
+		queriesMax:  pageQueriesMax,
+		divergedMax: divergedRowsMax,
+	}
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
 	}
@@ -268,7 +280,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	after *Barrier, opts ReadOptions) (answers [][]replicaPage, open map[string]replica.RowQuery,
 	fails []quorum.ReplicaFailure, err error) {
 	open = map[string]replica.RowQuery{}
-	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
+	set := view.ReadSet()
+	first := 0
+	hedgeDelay := time.Duration(0)
 	if opts.Offline {
 		set = t.onlySelf(set)
 	}
@@ -281,7 +295,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		set.Write = max(set.Read, set.Write)
 	case Eventual:
 		if !set.Emergency {
-			set.Write, first, hedgeDelay = 1, 1, t.topology.HedgeDelay(nodes)
+			set.Write = 1
+			first = 1
+			hedgeDelay = t.topology.HedgeDelay(nodes)
 		}
 	default:
 		set.Write = set.Read

@@ -41,7 +41,13 @@ type storedRow struct {
 var markPK = []byte("p")
 
 func markDef() replica.TableDef[mark] {
-	return replica.TableDef[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join,
+	return replica.TableDef[mark]{
+		ID:      200,
+		Name:    "mark",
+		Kind:    kindMark,
+		Version: 1,
+		PKLen:   1,
+		Join:    mark.Join,
 		ListHooks: replica.ListHooks[mark]{
 			Live:    func(m mark) bool { return !m.Dead },
 			Project: func(m mark) mark { m.Pad = nil; return m },
@@ -240,9 +246,12 @@ func randomWorld(r *rand.Rand, replicas int) *listingCase {
 	}
 	w := &listingCase{def: def, tab: replica.Register(&replica.Registry{}, def), dead: choose(r, 1, 2, 3, 5, 1000)}
 	w.max = pageLimits{bytes: choose(r, 1, 30, 100, 1<<20), rowsPerTx: choose(r, 1, 2, 5, 1000)}
-	w.q = ListRequest{PK: markPK, Max: choose(r, 1, 2, 3, 5, 1000),
+	w.q = ListRequest{
+		PK:        markPK,
+		Max:       choose(r, 1, 2, 3, 5, 1000),
 		Prefix:    []byte(choose(r, "", "", "a", "a/", "/", "b\xff")),
-		Delimiter: []byte(choose(r, "", "/", "/", "/", "b", "//", "a/"))}
+		Delimiter: []byte(choose(r, "", "/", "/", "/", "b", "//", "a/")),
+	}
 	if r.IntN(4) == 0 {
 		w.q.End = []byte(randomKey(r))
 	}
@@ -405,7 +414,9 @@ func TestConvergedReplicasListInOneRound(t *testing.T) {
 	for seed := range uint64(5_000) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		w := randomWorld(r, 2)
-		w.dead, w.max.bytes, w.hasty = 1000, 1<<20, nil
+		w.dead = 1000
+		w.max.bytes = 1 << 20
+		w.hasty = nil
 		for range r.IntN(40) {
 			w.replicas[0][randomKey(r)] = mark{Stamp: 1, Dead: r.IntN(2) == 0}
 		}
@@ -418,9 +429,13 @@ func TestConvergedReplicasListInOneRound(t *testing.T) {
 
 // Each replica has a live row in a/ that is deleted at the other. One more round resolves the group.
 func TestGroupWithConflictingLiveRows(t *testing.T) {
-	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
-		max: pageLimits{1 << 20, 1000},
-		q:   ListRequest{Delimiter: []byte("/"), Max: 10}}
+	w := &listingCase{
+		def:  markDef(),
+		tab:  replica.Register(&replica.Registry{}, markDef()),
+		dead: 100,
+		max:  pageLimits{1 << 20, 1000},
+		q:    ListRequest{Delimiter: []byte("/"), Max: 10},
+	}
 	w.replicas = []marks{
 		{"a/1": {Stamp: 1}, "a/2": {Stamp: 5, Dead: true}, "b/1": {Stamp: 1}, "c": {Stamp: 1}},
 		{"a/1": {Stamp: 3, Dead: true}, "a/2": {Stamp: 2}, "b/1": {Stamp: 1}, "c": {Stamp: 1}},
@@ -443,9 +458,14 @@ func TestGroupWithConflictingLiveRows(t *testing.T) {
 // A page has more unresolved groups than fit into one request.
 func TestManyUnresolvedGroups(t *testing.T) {
 	const groups = 2*pageQueriesMax + 50
-	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
-		max: pageLimits{1 << 20, 1000},
-		q:   ListRequest{Delimiter: []byte("/"), Max: 1000}, replicas: []marks{{}, {}}}
+	w := &listingCase{
+		def:      markDef(),
+		tab:      replica.Register(&replica.Registry{}, markDef()),
+		dead:     runRowsDefault,
+		max:      pageLimits{1 << 20, 1000},
+		q:        ListRequest{Delimiter: []byte("/"), Max: 1000},
+		replicas: []marks{{}, {}},
+	}
 	for i := range groups {
 		g := fmt.Sprintf("%04d/", i)
 		w.replicas[0][g+"1"], w.replicas[1][g+"1"] = mark{Stamp: 1}, mark{Stamp: 2, Dead: true}
@@ -462,9 +482,14 @@ func TestManyUnresolvedGroups(t *testing.T) {
 
 // Thousands of dead rows are covered in rounds of increasing size, and the page still has an item.
 func TestListingPastManyTombstones(t *testing.T) {
-	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
-		max: pageLimits{pageBytesMax, pageRowsPerTx},
-		q:   ListRequest{Max: 10}, replicas: []marks{{}, {}}}
+	w := &listingCase{
+		def:      markDef(),
+		tab:      replica.Register(&replica.Registry{}, markDef()),
+		dead:     runRowsDefault,
+		max:      pageLimits{pageBytesMax, pageRowsPerTx},
+		q:        ListRequest{Max: 10},
+		replicas: []marks{{}, {}},
+	}
 	for i := range 25_000 {
 		w.replicas[0][fmt.Sprintf("%05d", i)] = mark{Stamp: 1, Dead: true}
 	}
@@ -478,8 +503,13 @@ func TestListingPastManyTombstones(t *testing.T) {
 
 // A replica that missed thousands of deletions costs rounds in proportion to their bytes, however small the page.
 func TestListingPastMissedDeletions(t *testing.T) {
-	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
-		max: pageLimits{pageBytesMax, pageRowsPerTx}, replicas: []marks{{"x": {Stamp: 7}}, {}}}
+	w := &listingCase{
+		def:      markDef(),
+		tab:      replica.Register(&replica.Registry{}, markDef()),
+		dead:     runRowsDefault,
+		max:      pageLimits{pageBytesMax, pageRowsPerTx},
+		replicas: []marks{{"x": {Stamp: 7}}, {}},
+	}
 	for i := range 4000 {
 		k := fmt.Sprintf("a/%04d", i)
 		w.replicas[0][k], w.replicas[1][k] = mark{Stamp: 2, Dead: true}, mark{Stamp: 1}

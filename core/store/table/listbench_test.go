@@ -28,13 +28,21 @@ type winner struct {
 }
 
 // listedFields are those that a listing shows.
-var listedFields = []replica.FieldSelector{{Key: 1, In: []replica.FieldSelector{{Key: 1}, {Key: 2}, {Key: 3},
-	{Key: 4}, {Key: 5}}}}
+var listedFields = []replica.FieldSelector{{
+	Key: 1,
+	In: []replica.FieldSelector{{Key: 1}, {Key: 2}, {Key: 3},
+		{Key: 4}, {Key: 5}},
+}}
 
 var kindTestObject = codec.Register(0xf2, 1, "test object")
 
 func objectDef() replica.TableDef[object] {
-	return replica.TableDef[object]{ID: 201, Name: "test object", Kind: kindTestObject, Version: 1, PKLen: 1,
+	return replica.TableDef[object]{
+		ID:      201,
+		Name:    "test object",
+		Kind:    kindTestObject,
+		Version: 1,
+		PKLen:   1,
 		Join: func(a, b object) object {
 			if a.Winner.Stamp < b.Winner.Stamp {
 				return b
@@ -44,7 +52,9 @@ func objectDef() replica.TableDef[object] {
 		ListHooks: replica.ListHooks[object]{
 			Live: func(o object) bool { return o.Winner.State == 1 },
 			Project: func(o object) object {
-				o.Winner.Headers, o.Winner.Blocks, o.Marks = nil, nil, nil
+				o.Winner.Headers = nil
+				o.Winner.Blocks = nil
+				o.Marks = nil
 				return o
 			},
 		},
@@ -60,10 +70,14 @@ func objectStore(b testing.TB, n int) *fixedStore {
 	h := &fixedStore{}
 	prefix := layout.PrefixOf(markPK)
 	for i := range n {
-		o := object{Winner: winner{Stamp: uint64(i) << 30, State: 1, Size: 12345678,
+		o := object{Winner: winner{
+			Stamp:   uint64(i) << 30,
+			State:   1,
+			Size:    12345678,
 			ETag:    fmt.Sprintf("%032x", i),
 			Headers: [][2]string{{"Content-Type", "image/jpeg"}, {"x-amz-meta-origin", "camera 7"}},
-			Blocks:  make([]byte, 12*32)}}
+			Blocks:  make([]byte, 12*32),
+		}}
 		row, err := codec.Marshal(o)
 		if err != nil {
 			b.Fatal(err)

@@ -101,16 +101,28 @@ func (l *listMerger) nextQueries() []pageQuery {
 	if len(l.queried) == 0 {
 		// A replica that missed deletions spends its limit on rows that turn out to be dead.
 		live := l.max + 1 - len(l.items) + groupLiveGrowth*l.stale
-		return []pageQuery{{Start: l.lo, End: l.hi, PrefixLen: l.prefixLen, Delimiter: l.delim,
-			LiveLimit: live, DeadLimit: l.deadLimit, Runs: newRunPolicy(l.runRows, l.rangeDisputed)}}
+		return []pageQuery{{
+			Start:     l.lo,
+			End:       l.hi,
+			PrefixLen: l.prefixLen,
+			Delimiter: l.delim,
+			LiveLimit: live,
+			DeadLimit: l.deadLimit,
+			Runs:      newRunPolicy(l.runRows, l.rangeDisputed),
+		}}
 	}
 
 	asks := make([]pageQuery, len(l.queried))
 	for n, i := range l.queried {
 		it := &l.items[i]
 		start, _ := AfterKey(it.deadUpTo).startKey()
-		asks[n] = pageQuery{Start: start, End: l.groupEnd(it.sort), LiveLimit: it.liveLimit, DeadLimit: l.deadLimit,
-			Runs: newRunPolicy(l.runRows, l.disputed)}
+		asks[n] = pageQuery{
+			Start:     start,
+			End:       l.groupEnd(it.sort),
+			LiveLimit: it.liveLimit,
+			DeadLimit: l.deadLimit,
+			Runs:      newRunPolicy(l.runRows, l.disputed),
+		}
 	}
 	return asks
 }
@@ -239,8 +251,14 @@ func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error)
 		heads[i].at = max(heads[i].at, heads[i].stop)
 	}
 	open, absent := !live && !m.none, !live && m.none
-	return listEntry{sort: g, group: true, unresolved: open, deadUpTo: m.key, liveLimit: groupLiveInitial,
-		absent: absent}, err
+	return listEntry{
+		sort:       g,
+		group:      true,
+		unresolved: open,
+		deadUpTo:   m.key,
+		liveLimit:  groupLiveInitial,
+		absent:     absent,
+	}, err
 }
 
 // resolveGroup uses the answers to a follow-up query to decide whether a common prefix contains a live row,
@@ -279,7 +297,10 @@ func (l *listMerger) groupHasLiveRow(heads []pageCursor, m keyBound) (live bool,
 
 // joinRowsAt joins the replicas' rows at sort key k and advances the cursors past k.
 func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live bool, err error) {
-	have, differ, anyLive, purged := 0, false, false, hlc.Stamp(0)
+	have := 0
+	differ := false
+	anyLive := false
+	purged := hlc.Stamp(0)
 	for i := range heads {
 		h := &heads[i]
 		purged = max(purged, h.purged)
@@ -340,7 +361,9 @@ func (l *listMerger) finishRound() {
 	resolved := l.countResolved()
 	switch {
 	case resolved >= l.max && len(l.items) > l.max:
-		l.items, l.more, l.done = l.items[:l.max], true, true
+		l.items = l.items[:l.max]
+		l.more = true
+		l.done = true
 		l.next = l.items[l.max-1].resumeAfter()
 	case resolved < len(l.items): // the next round queries the unresolved groups
 	case l.more:

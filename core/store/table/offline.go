@@ -69,6 +69,8 @@ func (t *Tables) admitRead(r kv.Reader, plan migration.Plan, offline bool) error
 // not a replica.
 func (t *Tables) onlySelf(set layout.QuorumSet) layout.QuorumSet {
 	set.Nodes = slices.DeleteFunc(slices.Clone(set.Nodes), func(id rt.NodeID) bool { return id != t.env.Self() })
-	set.Read, set.Write, set.Zones = 1, 1, nil
+	set.Read = 1
+	set.Write = 1
+	set.Zones = nil
 	return set
 }

@@ -55,8 +55,13 @@ func (t *Tables) newAdmissionGate(a *writeAttempt, replicas []rt.NodeID) *admiss
 	if !isNewWrite || !slices.ContainsFunc(replicas, isSelf) || !slices.ContainsFunc(a.view.Live, needsPeer) {
 		return nil
 	}
-	g := &admissionGate{t: t, replies: rt.NewQueue[quorum.Reply[*writeResponse]](t.env, len(replicas)),
-		pending: slices.DeleteFunc(slices.Clone(replicas), isSelf), votesEarly: a.Replaceable, stamp: a.stamp}
+	g := &admissionGate{
+		t:          t,
+		replies:    rt.NewQueue[quorum.Reply[*writeResponse]](t.env, len(replicas)),
+		pending:    slices.DeleteFunc(slices.Clone(replicas), isSelf),
+		votesEarly: a.Replaceable,
+		stamp:      a.stamp,
+	}
 	g.unanswered.Store(int32(len(g.pending)))
 	return g
 }

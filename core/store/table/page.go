@@ -126,8 +126,10 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 	}
 
 	bytesMax := t.env.BatchLimit("listing: bytes per response", pageBytesMax)
-	limits := pageLimits{bytes: clampLimit(cmp.Or(req.Bytes, bytesMax), bytesMax),
-		rowsPerTx: t.env.BatchLimit("listing: rows per transaction", pageRowsPerTx)}
+	limits := pageLimits{
+		bytes:     clampLimit(cmp.Or(req.Bytes, bytesMax), bytesMax),
+		rowsPerTx: t.env.BatchLimit("listing: rows per transaction", pageRowsPerTx),
+	}
 	resp, err := scanLocalPage(ctx, view, s, req, limits)
 	if err != nil {
 		return nil, err

@@ -55,8 +55,11 @@ func (c *paxosCluster) performs(n *testNode, req replica.PaxosRequest) (ok bool)
 // A replica learns of a decision whose rows it has never seen.
 func playLearnWithoutRows(c *paxosCluster) error {
 	stamp := c.stamp()
-	c.performs(c.c, replica.PaxosRequest{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: stamp},
-		Proposal: &replica.Proposal{Head: replica.Head{Stamp: stamp}}})
+	c.performs(c.c, replica.PaxosRequest{
+		Phase:    replica.Learn,
+		Ballot:   replica.Ballot{Stamp: stamp},
+		Proposal: &replica.Proposal{Head: replica.Head{Stamp: stamp}},
+	})
 	return brokenIf(c.read(c.c, Eventual).Decided.Stamp != 0, "a row without the decision has its ballot")
 }
 

@@ -47,7 +47,10 @@ var allPhases = []replica.Phase{replica.Prepare, replica.Accept, replica.FastAcc
 func newPaxosCluster(t *testing.T, mutant string) *paxosCluster {
 	testtier.SkipSlow(t)
 	c := &paxosCluster{testCluster: newTestCluster(t, 0, false, mutant), faults: map[paxosLink]messageFate{}}
-	c.a, c.b, c.c, c.upgraded = c.nodes[0], c.nodes[1], c.nodes[2], true
+	c.a = c.nodes[0]
+	c.b = c.nodes[1]
+	c.c = c.nodes[2]
+	c.upgraded = true
 	c.openConnections()
 	for _, n := range c.nodes {
 		n.tables.coordinator = n.tables.newCoordinator(faultyReplicas{rowReplicas{n.tables}, c, n})

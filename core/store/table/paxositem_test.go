@@ -22,8 +22,12 @@ func (i item) Join(o item) item {
 	if i.Last.Compare(o.Last) < 0 {
 		i.Last = o.Last
 	}
-	return item{Written: max(i.Written, o.Written), Floor: max(i.Floor, o.Floor), Last: i.Last,
-		Decided: i.Decided.Max(o.Decided)}
+	return item{
+		Written: max(i.Written, o.Written),
+		Floor:   max(i.Floor, o.Floor),
+		Last:    i.Last,
+		Decided: i.Decided.Max(o.Decided),
+	}
 }
 
 func (i item) isDeleted() bool   { return i.Written <= i.Floor }
@@ -32,22 +36,36 @@ func (i item) newest() hlc.Stamp { return max(i.Written, i.Decided.Stamp) }
 var kindItem = codec.Register(0xf6, 1, "item")
 
 func itemDef() replica.TableDef[item] {
-	return replica.TableDef[item]{ID: 205, Name: "item", Kind: kindItem, Version: 1, PKLen: 1, Join: item.Join,
+	return replica.TableDef[item]{
+		ID:      205,
+		Name:    "item",
+		Kind:    kindItem,
+		Version: 1,
+		PKLen:   1,
+		Join:    item.Join,
 		VoteHooks: replica.VoteHooks[item]{
 			Last:    func(i item) replica.Head { return i.Last },
 			Decided: func(i item) replica.Ballot { return i.Decided },
 			Decide:  func(i item, b replica.Ballot) item { i.Decided = b; return i },
 		},
-		GCHooks: replica.GCHooks[item]{Newest: item.newest, Oldest: item.newest, Tombstone: item.isDeleted,
+		GCHooks: replica.GCHooks[item]{
+			Newest:    item.newest,
+			Oldest:    item.newest,
+			Tombstone: item.isDeleted,
 			Above: func(i item, mark hlc.Stamp) (item, bool) {
 				i.Floor = max(i.Floor, mark)
 				return i, i.newest() > mark
-			}},
+			},
+		},
 	}
 }
 
-var itemRow = replica.RowQuery{Table: 205, PK: markPK, Sort: []byte("k"),
-	Query: replica.Query{Name: "item", Args: []byte("k")}}
+var itemRow = replica.RowQuery{
+	Table: 205,
+	PK:    markPK,
+	Sort:  []byte("k"),
+	Query: replica.Query{Name: "item", Args: []byte("k")},
+}
 
 // The coordinator of an item's creation has missed an acknowledged plain write of that item.
 func playItemWithMissedValue(c *paxosCluster) error {
@@ -56,7 +74,10 @@ func playItemWithMissedValue(c *paxosCluster) error {
 		c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.items, "k", value) })
 	}
 
-	write := c.start(c.b, ConditionalWrite{Subject: "item", Row: itemRow, ID: [16]byte{1},
+	write := c.start(c.b, ConditionalWrite{
+		Subject: "item",
+		Row:     itemRow,
+		ID:      [16]byte{1},
 		Check: func(f *FetchResult) error {
 			now, _, err := DecodeRow(f, c.b.items, itemRow.Sort)
 			if !now.isDeleted() {
@@ -67,7 +88,8 @@ func playItemWithMissedValue(c *paxosCluster) error {
 		Build: func(h replica.Head) ([]replica.Row, error) {
 			row, err := c.b.items.EncodeRow(itemRow.Sort, item{Written: h.Stamp, Last: h})
 			return []replica.Row{row}, err
-		}})
+		},
+	})
 	return brokenIf(!errors.Is(write.err, errHeld), "the creation of an existing item returned %v", write.err)
 }
 

@@ -88,8 +88,11 @@ func playOldBallotAtReplacement(c *paxosCluster) error {
 	c.raisePurgeMark(ballot.Stamp.Add(time.Second), c.a, c.b)
 
 	c.replaceStore(c.c)
-	c.performs(c.c, replica.PaxosRequest{Phase: replica.Accept, Ballot: ballot,
-		Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}})
+	c.performs(c.c, replica.PaxosRequest{
+		Phase:    replica.Accept,
+		Ballot:   ballot,
+		Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}},
+	})
 	c.resync(c.c)
 
 	c.require(errors.Join(err, c.resolve(c.c)))

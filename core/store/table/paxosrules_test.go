@@ -26,19 +26,28 @@ func TestConditionalRules(t *testing.T) {
 	}{
 		{play: playStaleCoordinator, mutants: []string{"conditional: the nearest replica refuses"}},
 		{play: playRefusalOnOneCopy, mutants: []string{"conditional: the state stays on one replica"}},
-		{play: playOvertakenWrite, mutants: []string{"conditional: a state forgets its ancestors",
-			"conditional: its own proposal is forgotten"}},
+		{
+			play: playOvertakenWrite,
+			mutants: []string{"conditional: a state forgets its ancestors",
+				"conditional: its own proposal is forgotten"},
+		},
 		{play: playOverwrittenFastProposal, mutants: []string{"conditional: silence counts as a rejection"}},
 		{play: playRecoveryAfterPrepare, mutants: []string{"conditional: a rejected fast proposal is never recovered"}},
 		{play: playWriteAroundDeletion, mutants: []string{"conditional: a rejected fast proposal is never recovered"}},
-		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one",
-			"revert: a purge mark hides the outcome"}},
+		{
+			play: playNewChain,
+			mutants: []string{"conditional: a new chain forgets the old one",
+				"revert: a purge mark hides the outcome"},
+		},
 		{play: playCreationFromBeforeDeletion, mutants: []string{"conditional: a new chain follows any deletion"}},
 		{play: playCreationOnBallot, mutants: []string{"conditional: a ballot hides the purge mark"}},
 		{play: playListingOfOtherReplicas, mutants: []string{"conditional: a repeated listing forgets the first"}},
 		{play: playSilentReplica, mutants: []string{"conditional: a rejected ballot waits for all"}},
-		{play: playRecoveryDuringWithdrawal, mutants: []string{"conditional: a refusal precedes the withdrawal",
-			"conditional: a withdrawal ignores higher promises"}},
+		{
+			play: playRecoveryDuringWithdrawal,
+			mutants: []string{"conditional: a refusal precedes the withdrawal",
+				"conditional: a withdrawal ignores higher promises"},
+		},
 		{play: playRecoveryAfterWithdrawal, mutants: []string{"conditional: a closed ballot is recovered"}},
 		{play: playDecisionBelowClosedStamp, mutants: []string{"conditional: a refused decision counts as stored"}},
 		{play: playReadOfOneLearner, mutants: []string{"conditional: reads ignore open proposals"}},
@@ -51,8 +60,11 @@ func TestConditionalRules(t *testing.T) {
 		{play: playPurgedValueMeetsBallot, mutants: []string{"revert: a ballot forgets the purge mark"}},
 		{play: playBallotBeforeUpgrade, mutants: []string{"conditional: a ballot has a purge mark before the upgrade"}},
 		{play: playItemWithMissedValue, mutants: []string{"conditional: fast proposals of unvoted rows"}},
-		{play: playWriteDuringMigration, mutants: []string{"conditional: one layout decides",
-			"conditional: fast proposals during a migration"}},
+		{
+			play: playWriteDuringMigration,
+			mutants: []string{"conditional: one layout decides",
+				"conditional: fast proposals during a migration"},
+		},
 		{play: playReadDuringMigration, mutants: []string{"conditional: one layout proves a decision"}},
 		{play: playReadOfOvertakenLasting, mutants: []string{"conditional: a read leaves a lasting proposal pending"}},
 		{play: playRepairBeforeRecovery, mutants: []string{"table: a row repair ignores pending writes"}},
@@ -65,8 +77,10 @@ func TestConditionalRules(t *testing.T) {
 		{play: playFastProposalOnStaleState, mutants: []string{"conditional: a fast proposal follows any state"}},
 		{play: playTwoFastProposals, mutants: []string{"conditional: a fast proposal replaces a pending one"}},
 		{play: playAbandonedFastProposal, mutants: []string{"conditional: a fast proposal is never ruled out"}},
-		{play: playPrepareOnFormerReplica,
-			mutants: []string{"conditional: a former replica rules out a fast proposal"}},
+		{
+			play:    playPrepareOnFormerReplica,
+			mutants: []string{"conditional: a former replica rules out a fast proposal"},
+		},
 		{play: playReadWithOldLayout, mutants: []string{"conditional: an outdated layout proves a decision"}},
 		{play: playMonotonicReadWithOldLayout, mutants: []string{"monotonic: an outdated layout needs no write-back"}},
 		{play: playOldBallotAtReplacement, mutants: []string{"conditional: a replacement accepts an old ballot"}},
@@ -81,8 +95,10 @@ func TestConditionalRules(t *testing.T) {
 		{play: playMergeAfterPromise, mutants: []string{"blind 3: a merge drops a promise without a proposal"}},
 		{play: playBallotFromBeforePurge, mutants: []string{"blind 3: a purged row accepts old ballots"}},
 		{play: playProposalOfTwoKinds, mutants: []string{"blind 3: a read adds up acceptances of different ballots"}},
-		{play: playMonotonicReadDuringMigration,
-			mutants: []string{"blind 3: the read set alone makes a read monotonic"}},
+		{
+			play:    playMonotonicReadDuringMigration,
+			mutants: []string{"blind 3: the read set alone makes a read monotonic"},
+		},
 		{play: playPromiseOfLostStore, mutants: []string{"blind 4: a copy ignores a promise without a proposal"}},
 		{play: playAcceptWithoutPrepare, mutants: []string{"blind 4: an accept makes no promise"}},
 		{play: playFastProposalAfterCopy, mutants: []string{"blind 4: only prepare checks the write fence"}},
@@ -125,8 +141,13 @@ func TestPromiseFromTheFutureIsRefused(t *testing.T) {
 	})
 
 	for _, phase := range allPhases {
-		req := &replica.PaxosRequest{Phase: phase, Row: lockRow, Ballot: replica.Ballot{Stamp: 1},
-			Proposal: &replica.Proposal{}, Plan: c.View.Plan()}
+		req := &replica.PaxosRequest{
+			Phase:    phase,
+			Row:      lockRow,
+			Ballot:   replica.Ballot{Stamp: 1},
+			Proposal: &replica.Proposal{},
+			Plan:     c.View.Plan(),
+		}
 		c.do(c.a, func(ctx context.Context) {
 			if _, err := (rowReplicas{c.a.tables}).Call(ctx, c.c.ID, req); !errors.Is(err, hlc.ErrAhead) {
 				t.Errorf("phase %d: got %v, want %v", phase, err, hlc.ErrAhead)
@@ -574,7 +595,9 @@ func playReadDuringMigration(c *paxosCluster) error {
 func TestFullReplicasStoreAcceptedProposal(t *testing.T) {
 	c := newPaxosCluster(t, "")
 	c.accept(1, c.a, c.b, c.c)
-	c.a.full, c.b.full, c.c.full = replica.ErrFull, replica.ErrFull, replica.ErrFull
+	c.a.full = replica.ErrFull
+	c.b.full = replica.ErrFull
+	c.c.full = replica.ErrFull
 	if err := c.resolve(c.a); err != nil {
 		t.Fatalf("the recovery failed: %v", err)
 	}
@@ -592,8 +615,13 @@ func TestAcceptorAssertsSingleProposal(t *testing.T) {
 			head := replica.PaxosState{Absent: true}.NextHead(0, b.Stamp, [16]byte{id})
 			rows, err := c.a.lockWrite(1, 0, 1).Build(head)
 			c.require(err)
-			_, _ = c.a.tables.handlePaxos(c.a.Env.Background(), c.a.ID, &replica.PaxosRequest{Phase: replica.Accept,
-				Row: lockRow, Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: rows}, Plan: c.View.Plan()})
+			_, _ = c.a.tables.handlePaxos(c.a.Env.Background(), c.a.ID, &replica.PaxosRequest{
+				Phase:    replica.Accept,
+				Row:      lockRow,
+				Ballot:   b,
+				Proposal: &replica.Proposal{Head: head, Rows: rows},
+				Plan:     c.View.Plan(),
+			})
 		}
 	})
 	if err := c.Sched.Run(c.Sched.Now() + time.Second); !strings.Contains(fmt.Sprint(err), "a single proposal") {

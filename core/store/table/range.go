@@ -164,7 +164,9 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 	lo, hi := replica.NewReader(nil, req.PK).KeyBounds(id, req.Start, req.End)
 	runs := runBuilder{policy: req.Runs}
 	var last []byte
-	full, counted, skipped := false, 0, 0
+	full := false
+	counted := 0
+	skipped := 0
 
 	visit := func(k, stored []byte) bool {
 		var row []byte
@@ -310,8 +312,14 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 			set = append(set, n[:]...)
 		}
 
-		req := rangeRequest{Table: id, PK: q.PK, Start: q.Start, End: q.End, Reverse: q.Reverse,
-			Max: RangeMax}
+		req := rangeRequest{
+			Table:   id,
+			PK:      q.PK,
+			Start:   q.Start,
+			End:     q.End,
+			Reverse: q.Reverse,
+			Max:     RangeMax,
+		}
 		if q.Max > 0 {
 			req.Max = min(q.Max, RangeMax)
 		}
@@ -360,8 +368,10 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 			page := reply.Value.Pages[n]
 			cut.lowerToPageEnd(page)
 			runs[i] = page.Runs
-			pages = append(pages, quorum.Reply[*replica.FetchResponse]{Node: reply.Node,
-				Value: &replica.FetchResponse{Rows: page.Rows, Purged: page.Purged}})
+			pages = append(pages, quorum.Reply[*replica.FetchResponse]{
+				Node:  reply.Node,
+				Value: &replica.FetchResponse{Rows: page.Rows, Purged: page.Purged},
+			})
 		}
 
 		rest := out[at].Rest
@@ -372,8 +382,16 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 		})
 
 		t.env.Sometimes("a range read skipped dead rows by digest", !rest.disputed && len(runs[0]) > 0)
-		f := &FetchResult{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
-			rows: map[rowKey]replica.Row{}, replies: pages, round: emptyRound(t), stampsChecked: true}
+		f := &FetchResult{
+			tables:        t,
+			view:          a.view,
+			pk:            a.req.Ranges[n].PK,
+			subject:       a.subject,
+			rows:          map[rowKey]replica.Row{},
+			replies:       pages,
+			round:         emptyRound(t),
+			stampsChecked: true,
+		}
 		if out[at], err = joinRange(f, tab, cut, rest); err != nil {
 			return nil, err
 		}
@@ -386,9 +404,13 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	[]quorum.ReplicaFailure, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	set, first, hedgeDelay := a.view.ReadSet().ForReads(), 0, time.Duration(0)
+	set := a.view.ReadSet().ForReads()
+	first := 0
+	hedgeDelay := time.Duration(0)
 	if a.nearest && !set.Emergency {
-		set, first, hedgeDelay = layout.QuorumSet{Nodes: set.Nodes, Write: 1}, 1, nearestHedgeDelay
+		set = layout.QuorumSet{Nodes: set.Nodes, Write: 1}
+		first = 1
+		hedgeDelay = nearestHedgeDelay
 	}
 
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,

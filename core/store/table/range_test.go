@@ -109,8 +109,13 @@ func TestRanges(t *testing.T) {
 			}
 			for range 3 {
 				from, to := fmt.Sprintf("%04d", r.IntN(400)), fmt.Sprintf("%04d", r.IntN(400))
-				q := RangeRequest{PK: pk, Start: []byte(min(from, to)), End: []byte(max(from, to)),
-					Reverse: r.IntN(2) == 0, Max: choose(r, 0, 1000)}
+				q := RangeRequest{
+					PK:      pk,
+					Start:   []byte(min(from, to)),
+					End:     []byte(max(from, to)),
+					Reverse: r.IntN(2) == 0,
+					Max:     choose(r, 0, 1000),
+				}
 				keys := slices.DeleteFunc(all.keys(),
 					func(k string) bool { return k < string(q.Start) || k >= string(q.End) })
 				if q.Reverse {

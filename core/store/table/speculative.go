@@ -103,9 +103,13 @@ type speculativeAttempt struct {
 
 // startSpeculation starts a speculative write attempt that targets the given number of replicas.
 func (t *Tables) startSpeculation(a *SpeculativeCommit, replicas int) *speculativeAttempt {
-	s := &speculativeAttempt{SpeculativeCommit: a, t: t, committable: rt.NewFuture[struct{}](t.env),
-		lock:    t.env.NewLock(),
-		waiting: replicas}
+	s := &speculativeAttempt{
+		SpeculativeCommit: a,
+		t:                 t,
+		committable:       rt.NewFuture[struct{}](t.env),
+		lock:              t.env.NewLock(),
+		waiting:           replicas,
+	}
 	t.group.Go("write ahead", func(ctx context.Context) error {
 		ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
@@ -158,8 +162,10 @@ func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, 
 	if s.read != nil {
 		return s.sendForConfirmation(ctx, to, req)
 	}
-	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{Write: *req,
-		Preconditions: s.Preconditions})
+	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{
+		Write:         *req,
+		Preconditions: s.Preconditions,
+	})
 
 	// After an unknown outcome the replica may still merge the write, so it does not count as having given
 	// up.

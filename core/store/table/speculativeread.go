@@ -65,9 +65,15 @@ func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args [
 		f.Close()
 		return nil, nil, false
 	}
-	return f, &SpeculativeCommit{Ready: rt.NewFuture[struct{}](t.env), read: &readCheck{
-		Query: replica.Query{Name: name, Args: args}, Digest: digest, Plan: f.view.Plan(),
-		confirmers: confirmersOf(f.view.ReadSet().ForReads(), first.Node)}}, true
+	return f, &SpeculativeCommit{
+		Ready: rt.NewFuture[struct{}](t.env),
+		read: &readCheck{
+			Query:      replica.Query{Name: name, Args: args},
+			Digest:     digest,
+			Plan:       f.view.Plan(),
+			confirmers: confirmersOf(f.view.ReadSet().ForReads(), first.Node),
+		},
+	}, true
 }
 
 // confirmersOf returns the other replicas of a read set that form a quorum together with first.

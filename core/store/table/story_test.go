@@ -80,75 +80,108 @@ var commands = []struct {
 }{
 	// Clients. A wrong clock is corrected before a write is sent again.
 	{form: "_ writes _", run: func(s *story, a []string) { s.write(s.node(a[0]), a[1]) }},
-	{form: "_ writes _ in the background", run: func(s *story, a []string) {
-		n := s.node(a[0])
-		n.Env.Go("writer", func() { s.say("%s: %s", a[1], s.send(n, a[1])) })
-	}},
+	{
+		form: "_ writes _ in the background",
+		run: func(s *story, a []string) {
+			n := s.node(a[0])
+			n.Env.Go("writer", func() { s.say("%s: %s", a[1], s.send(n, a[1])) })
+		},
+	},
 	{form: "_ deletes", run: func(s *story, a []string) { s.write(s.node(a[0]), tombstone) }},
-	{form: "the clock of the next writer is wrong by _",
-		run: func(s *story, a []string) { s.ahead = s.duration(a[0]) }},
+	{
+		form: "the clock of the next writer is wrong by _",
+		run:  func(s *story, a []string) { s.ahead = s.duration(a[0]) },
+	},
 	{form: "_ reads", run: func(s *story, a []string) { s.read(s.node(a[0])) }},
 	{form: "from now on reads and writes are monotonic", run: func(s *story, _ []string) { s.level = Monotonic }},
 
 	// Copies of a write that were long on their way.
 	{form: "_ pauses before it sends _", run: func(s *story, a []string) { s.cell(a[1], s.stamp()) }},
 	{form: "late _ reaches _", run: func(s *story, a []string) { s.late(a, writeRequest{}) }},
-	{form: "late _ reaches _ by read repair",
-		run: func(s *story, a []string) { s.late(a, writeRequest{ReadRepair: true}) }},
-	{form: "late _ reaches _ by write-back",
-		run: func(s *story, a []string) { s.late(a, writeRequest{WriteBack: true}) }},
+	{
+		form: "late _ reaches _ by read repair",
+		run:  func(s *story, a []string) { s.late(a, writeRequest{ReadRepair: true}) },
+	},
+	{
+		form: "late _ reaches _ by write-back",
+		run:  func(s *story, a []string) { s.late(a, writeRequest{WriteBack: true}) },
+	},
 
 	// Replicas and their stores.
-	{form: "rows", run: func(s *story, _ []string) {
-		all := s.storedWrites()
-		s.say("a: %s, b: %s, c: %s", valueOf(all[0]), valueOf(all[1]), valueOf(all[2]))
-	}},
+	{
+		form: "rows",
+		run: func(s *story, _ []string) {
+			all := s.storedWrites()
+			s.say("a: %s, b: %s, c: %s", valueOf(all[0]), valueOf(all[1]), valueOf(all[2]))
+		},
+	},
 	{form: "only _ has _", run: func(s *story, a []string) { s.put(s.node(a[0]), s.cell(a[1], s.stamp())) }},
 	{form: "_ syncs with _", run: func(s *story, a []string) { s.syncPair(s.node(a[0]), s.node(a[1])) }},
-	{form: "_ syncs with _ in the background", run: func(s *story, a []string) {
-		from, with := s.node(a[0]), s.node(a[1])
-		from.Env.Go("sync", func() { s.failed(from.sync(from.Env.Background(), with)) })
-	}},
+	{
+		form: "_ syncs with _ in the background",
+		run: func(s *story, a []string) {
+			from, with := s.node(a[0]), s.node(a[1])
+			from.Env.Go("sync", func() { s.failed(from.sync(from.Env.Background(), with)) })
+		},
+	},
 	{form: "_ loses its store", run: func(s *story, a []string) { s.replaceStore(s.node(a[0])) }},
-	{form: "_ is rolled back to _", run: func(s *story, a []string) {
-		s.replaceStore(s.node(a[0]))
-		s.put(s.node(a[0]), s.sent[a[1]])
-	}},
+	{
+		form: "_ is rolled back to _",
+		run: func(s *story, a []string) {
+			s.replaceStore(s.node(a[0]))
+			s.put(s.node(a[0]), s.sent[a[1]])
+		},
+	},
 	{form: "_ recovers", run: func(s *story, a []string) { s.resync(s.node(a[0])) }},
-	{form: "_ begins to copy from _", run: func(s *story, a []string) {
-		s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)})
-	}},
-	{form: "_ copies from _ in the background", run: func(s *story, a []string) {
-		n, from := s.node(a[0]), s.node(a[1])
-		n.Env.Go("copy", func() {
-			_, err := n.tables.TakeOver(n.Env.Background(), from.Env.Self(),
-				[]rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
-				migration.SourceRequirement{Fenced: 1, Synced: 1},
-				func(context.Context, int) error { return nil })
-			s.failed(err)
-		})
-	}},
-	{form: "the row of _ is corrupted", run: func(s *story, a []string) {
-		s.repairRows()
-		s.node(a[0]).corruptRow(s.T, keyOf(s.nodes[0].cells, "k"))
-	}},
-	{form: "_ drops its row", run: func(s *story, a []string) {
-		cells := s.nodes[0].cells
-		key := keyOf(cells, "k")
-		s.transact(s.node(a[0]), func(tx *replica.Tx) error {
-			return cells.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
-		})
-	}},
+	{
+		form: "_ begins to copy from _",
+		run: func(s *story, a []string) {
+			s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)})
+		},
+	},
+	{
+		form: "_ copies from _ in the background",
+		run: func(s *story, a []string) {
+			n, from := s.node(a[0]), s.node(a[1])
+			n.Env.Go("copy", func() {
+				_, err := n.tables.TakeOver(n.Env.Background(), from.Env.Self(),
+					[]rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+					migration.SourceRequirement{Fenced: 1, Synced: 1},
+					func(context.Context, int) error { return nil })
+				s.failed(err)
+			})
+		},
+	},
+	{
+		form: "the row of _ is corrupted",
+		run: func(s *story, a []string) {
+			s.repairRows()
+			s.node(a[0]).corruptRow(s.T, keyOf(s.nodes[0].cells, "k"))
+		},
+	},
+	{
+		form: "_ drops its row",
+		run: func(s *story, a []string) {
+			cells := s.nodes[0].cells
+			key := keyOf(cells, "k")
+			s.transact(s.node(a[0]), func(tx *replica.Tx) error {
+				return cells.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
+			})
+		},
+	},
 
 	// A layout change: a alone has a replica at first, and other nodes have them later.
 	{form: "the layout changes from a to _", run: func(s *story, a []string) { s.changeLayout(a[0]) }},
-	{form: "_ reads with the old layout", run: func(s *story, a []string) {
-		s.setGuard(s.nodes[0], inSync) // a replica that knew the new layout would tell the reader
-		view := s.View
-		s.View = migration.View{Layout: 1, Live: view.Live[:1]}
-		s.read(s.node(a[0]))
-		s.View = view
-	}},
+	{
+		form: "_ reads with the old layout",
+		run: func(s *story, a []string) {
+			s.setGuard(s.nodes[0], inSync) // a replica that knew the new layout would tell the reader
+			view := s.View
+			s.View = migration.View{Layout: 1, Live: view.Live[:1]}
+			s.read(s.node(a[0]))
+			s.View = view
+		},
+	},
 	{form: "the old layout is retired", run: func(s *story, _ []string) { s.retireLayout() }},
 
 	// Garbage collection of all that is older. A round begins with a closed timestamp, and repairs until all
@@ -164,9 +197,12 @@ var commands = []struct {
 	{form: "_ pass", run: func(s *story, a []string) { s.Run(s.duration(a[0])) }},
 	{form: "_ is cut off", run: func(s *story, a []string) { s.failed(s.Model.Isolate(a[0])) }},
 	{form: "_ cannot send to _", run: func(s *story, a []string) { s.failed(s.Model.CutOneWay(a[0], a[1])) }},
-	{form: "_ needs _ to reach _", run: func(s *story, a []string) {
-		s.failed(s.Model.Degrade(a[0], a[2], netsim.Degradation{Delay: s.duration(a[1])}))
-	}},
+	{
+		form: "_ needs _ to reach _",
+		run: func(s *story, a []string) {
+			s.failed(s.Model.Degrade(a[0], a[2], netsim.Degradation{Delay: s.duration(a[1])}))
+		},
+	},
 	{form: "the network heals", run: func(s *story, _ []string) { s.Model.ClearFaults() }},
 }
 

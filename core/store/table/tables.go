@@ -133,20 +133,50 @@ func (g GCConfig) purgeDelay() time.Duration { return max(g.ReadMax, 2*replica.R
 func New(c Config) *Tables {
 	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
 	throttle := newThrottle(c)
-	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
-		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
-		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace,
-		Features:       c.Features,
-		IsAnyCongested: throttle.isAnyCongested})
-	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
-		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
+	rows := replica.NewStore(replica.StoreConfig{
+		Env:              c.Env,
+		KV:               c.Store,
+		Clock:            c.Clock,
+		Registry:         c.Registry,
+		CheckSpace:       c.CheckSpace,
+		MinAge:           c.GC.WriteMax,
+		PurgeDelay:       c.GC.purgeDelay(),
+		ComplianceClock:  c.ComplianceClock,
+		OnUnreadable:     unreadable.Add,
+		CheckRepairSpace: c.CheckRepairSpace,
+		Features:         c.Features,
+		IsAnyCongested:   throttle.isAnyCongested,
+	})
+	repairer := repair.New(repair.Config{
+		Env:           c.Env,
+		Rows:          rows,
+		Unreadable:    unreadable,
+		Topology:      c.Topology,
+		Quorum:        c.Quorum,
+		Endpoint:      c.Endpoint,
+		Jobs:          c.Jobs,
+		Group:         c.Group,
 		IsConfirmedBy: c.IsConfirmedBy,
-		Features:      c.Features})
-	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
-		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, jobs: c.Jobs,
-		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
-		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
-		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
+		Features:      c.Features,
+	})
+	t := &Tables{
+		Store:           rows,
+		Repairer:        repairer,
+		env:             c.Env,
+		store:           rows.KV(),
+		clock:           c.Clock,
+		topology:        c.Topology,
+		quorum:          c.Quorum,
+		endpoint:        c.Endpoint,
+		group:           c.Group,
+		jobs:            c.Jobs,
+		expectedDelay:   quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
+		fetchers:        map[string]Fetcher{},
+		pruners:         map[string]func(*FetchResult){},
+		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax),
+		gc:              c.GC,
+		scan:            c.Scan.withDefaults(),
+	}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.throttle = throttle
 	t.putClocks, t.features = c.PutClocks, c.Features
@@ -165,8 +195,17 @@ func New(c Config) *Tables {
 	rpc.Handle(c.Endpoint, methodUsage, t.handleUsage)
 	t.lease, t.coordinator = newGlobalLease(t), t.newCoordinator(rowReplicas{t})
 	t.recovery = conditional.NewRecoveryJob(t.coordinator, t.store, c.Jobs)
-	t.collector = gc.New(gc.Config{Env: c.Env, Clock: c.Clock, Rows: rows, Repair: repairer,
-		Topology: c.Topology, Endpoint: c.Endpoint, Jobs: c.Jobs, MinAge: c.GC.WriteMax, Interval: c.GC.Interval})
+	t.collector = gc.New(gc.Config{
+		Env:      c.Env,
+		Clock:    c.Clock,
+		Rows:     rows,
+		Repair:   repairer,
+		Topology: c.Topology,
+		Endpoint: c.Endpoint,
+		Jobs:     c.Jobs,
+		MinAge:   c.GC.WriteMax,
+		Interval: c.GC.Interval,
+	})
 	return t
 }
 

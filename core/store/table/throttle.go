@@ -50,8 +50,13 @@ type Throttle struct {
 
 func newThrottle(c Config) *Throttle {
 	viewOf := func(pk []byte) (migration.View, error) { return c.Topology.View(layout.PrefixOf(pk)) }
-	t := &Throttle{env: c.Env, viewOf: viewOf, isConnected: c.Endpoint.Connected, isSelfCongested: c.IsCongested,
-		window: newItemWindow(c.Env)}
+	t := &Throttle{
+		env:             c.Env,
+		viewOf:          viewOf,
+		isConnected:     c.Endpoint.Connected,
+		isSelfCongested: c.IsCongested,
+		window:          newItemWindow(c.Env),
+	}
 	t.congestedPeers.Store(new([]rt.NodeID))
 	if t.isSelfCongested == nil {
 		t.isSelfCongested = func() bool { return false }
@@ -211,8 +216,13 @@ type itemWindow struct {
 }
 
 func newItemWindow(env rt.Env) *itemWindow {
-	w := &itemWindow{env: env, turn: rt.NewSemaphore(env, 1), slots: rt.NewSemaphore(env, throttledItemsMax),
-		lock: env.NewLock(), size: throttledItemsMin}
+	w := &itemWindow{
+		env:   env,
+		turn:  rt.NewSemaphore(env, 1),
+		slots: rt.NewSemaphore(env, throttledItemsMax),
+		lock:  env.NewLock(),
+		size:  throttledItemsMin,
+	}
 	w.slots.Overdraw(throttledItemsMax - w.size)
 	return w
 }

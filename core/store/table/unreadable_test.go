@@ -53,7 +53,9 @@ func TestStoryUnreadableRow(t *testing.T) {
 			c := newTestCluster(t, seed, false, r)
 			c.openConnections()
 			c.repairRows()
-			a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
+			a := c.nodes[0]
+			b := c.nodes[1]
+			late := c.nodes[2]
 			for _, n := range []*testNode{a, b} {
 				c.mergeRows(n, n.marks, markPK, marks{"k": {Stamp: 5}})
 			}

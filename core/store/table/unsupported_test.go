@@ -26,10 +26,17 @@ type newerCell struct {
 // the record is unchanged.
 func (c *testCluster) putNewer(n *testNode, v cell) (unchanged func() bool) {
 	registry := &replica.Registry{}
-	cells := replica.Register(registry, replica.TableDef[newerCell]{ID: n.cells.ID(), Kind: kindCell, Version: 1,
-		PKLen: 1, Join: func(_, b newerCell) newerCell { return b },
-		GCHooks: replica.GCHooks[newerCell]{Newest: newerCell.stamp,
-			Tombstone: func(c newerCell) bool { return c.Write >= wiped }}})
+	cells := replica.Register(registry, replica.TableDef[newerCell]{
+		ID:      n.cells.ID(),
+		Kind:    kindCell,
+		Version: 1,
+		PKLen:   1,
+		Join:    func(_, b newerCell) newerCell { return b },
+		GCHooks: replica.GCHooks[newerCell]{
+			Newest:    newerCell.stamp,
+			Tombstone: func(c newerCell) bool { return c.Write >= wiped },
+		},
+	})
 	c.do(n, func(ctx context.Context) {
 		store := replica.NewStore(replica.StoreConfig{Env: n.Env, KV: n.store, Clock: n.Clock, Registry: registry})
 		err := store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
@@ -111,7 +118,10 @@ func TestUnsupportedRowHoldsUpOnlyItsPrefix(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("gc: skipped rows count as synced") {
 		for coordinator := range 2 {
 			c, otherPK := newGCCluster(t, mutant), []byte("q")
-			a, b, n, at := c.nodes[0], c.nodes[1], c.nodes[coordinator], c.stamp()
+			a := c.nodes[0]
+			b := c.nodes[1]
+			n := c.nodes[coordinator]
+			at := c.stamp()
 			unchanged := c.putNewer(a, cell{at - 1, 1})
 			c.put(b, cell{at, wiped})
 			c.putCellAt(a, markPK, "l", cell{at, 1})

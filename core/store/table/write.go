@@ -156,9 +156,17 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 
 	// The fence and the closed timestamp are checked in the transaction of the merge. If they were checked here, a
 	// migration or a GC round could raise them and copy this replica's rows before the write is stored.
-	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
-		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor), Dependents: req.Dependents,
-		WasNewest: req.WasNewest}
+	b := replica.Batch{
+		PK:         req.PK,
+		Items:      req.Items,
+		Origin:     req.origin(),
+		Began:      req.Began,
+		Plan:       req.Plan,
+		VoteAgain:  req.VoteAgain,
+		StampMax:   t.maxAcceptableStamp(req.StampFloor),
+		Dependents: req.Dependents,
+		WasNewest:  req.WasNewest,
+	}
 	answers, err := t.mergeDespiteLoss(ctx, b)
 	if missing, ok := errors.AsType[*replica.MissingDependentsError](err); ok {
 		return &writeResponse{MissingDependents: missing.Dependents}, nil
@@ -307,8 +315,13 @@ func (t *Tables) writeWithRetries(ctx context.Context, w Write) []WriteResult {
 			return results
 		}
 
-		pending, floor = t.runWriteAttempt(ctx, writeAttempt{Write: w, view: view, req: req, stamp: stamp,
-			isRetry: earlier}, pending, results)
+		pending, floor = t.runWriteAttempt(ctx, writeAttempt{
+			Write:   w,
+			view:    view,
+			req:     req,
+			stamp:   stamp,
+			isRetry: earlier,
+		}, pending, results)
 	}
 	return results
 }
@@ -324,7 +337,9 @@ func (t *Tables) prepareWriteAttempt(ctx context.Context, w Write, pending []int
 		return view, 0, nil, err
 	}
 	if req, err = w.buildRequest(pending, stamp); err == nil {
-		req.StampFloor, req.Plan, req.Dependents = floor, view.Plan(), t.requirementOf(w.Dependents)
+		req.StampFloor = floor
+		req.Plan = view.Plan()
+		req.Dependents = t.requirementOf(w.Dependents)
 	}
 	return view, stamp, req, err
 }
@@ -332,9 +347,13 @@ func (t *Tables) prepareWriteAttempt(ctx context.Context, w Write, pending []int
 // buildRequest builds the request for the pending items with the given timestamp. Each item's voted row comes
 // last, so that its hooks can see the item's other rows.
 func (w Write) buildRequest(pending []int, stamp hlc.Stamp) (*writeRequest, error) {
-	req := &writeRequest{PK: w.PK, Items: make([][]replica.Row, len(pending)),
+	req := &writeRequest{
+		PK:         w.PK,
+		Items:      make([][]replica.Row, len(pending)),
 		ReadRepair: w.Origin == replica.ReadRepair,
-		WriteBack:  w.Origin == replica.WriteBack, Began: w.Began}
+		WriteBack:  w.Origin == replica.WriteBack,
+		Began:      w.Began,
+	}
 	for n, i := range pending {
 		item := w.Items[i]
 		rows := append(make([]replica.Row, 0, 1+len(item.With)), item.With...)
@@ -456,7 +475,9 @@ func (t *Tables) replanAttempt(ctx context.Context, a *writeAttempt, fails []quo
 		again.VoteAgain = true
 		a.stampFixed = a.Consistency == Monotonic
 	}
-	a.view, a.req, a.isRetry = view, &again, true
+	a.view = view
+	a.req = &again
+	a.isRetry = true
 	t.env.Sometimes("write planned again with a newer layout", true)
 	return true
 }
@@ -466,8 +487,10 @@ func (t *Tables) tallyReply(reply quorum.Reply[*writeResponse], tallies []*quoru
 	for n, tally := range tallies {
 		answer := writeVoteOf(reply, n)
 		if answer.Head > t.clock.Horizon() { // a retry above this timestamp would be rejected
-			answer = quorum.WriteAnswer{Vote: quorum.Failed,
-				Err: t.Repairer.ReportFutureStamp(reply.Node, hlc.ErrAhead)}
+			answer = quorum.WriteAnswer{
+				Vote: quorum.Failed,
+				Err:  t.Repairer.ReportFutureStamp(reply.Node, hlc.ErrAhead),
+			}
 		}
 		t.env.Sometimes("a replica answered too old", answer.Vote == quorum.TooOld)
 		t.env.Sometimes("a replica answered superseded", answer.Vote == quorum.Superseded)
@@ -489,8 +512,11 @@ func writeVoteOf(reply quorum.Reply[*writeResponse], n int) quorum.WriteAnswer {
 		return quorum.WriteAnswer{Vote: quorum.Failed, Err: reply.Err}
 	}
 	if n >= len(reply.Value.Answers) {
-		return quorum.WriteAnswer{Vote: quorum.Failed, Err: fmt.Errorf("response has no answer for item %d: %w", n,
-			replica.ErrMalformedRow)}
+		return quorum.WriteAnswer{
+			Vote: quorum.Failed,
+			Err: fmt.Errorf("response has no answer for item %d: %w", n,
+				replica.ErrMalformedRow),
+		}
 	}
 	a := reply.Value.Answers[n]
 	answer := quorum.WriteAnswer{Vote: a.Vote.toVote(), Head: a.Head}

@@ -19,10 +19,13 @@ func TestRefusedItems(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return WriteItem{With: []replica.Row{with}, Voted: func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.marks.EncodeRow([]byte(sort), mark{Stamp: uint64(s)})
-			return []replica.Row{row}, err
-		}}
+		return WriteItem{
+			With: []replica.Row{with},
+			Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+				row, err := n.marks.EncodeRow([]byte(sort), mark{Stamp: uint64(s)})
+				return []replica.Row{row}, err
+			},
+		}
 	}
 	// The refused row comes after one that was stored already.
 	late := item("x")

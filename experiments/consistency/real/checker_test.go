@@ -45,7 +45,9 @@ func checkSequence(t *testing.T, budget int, ops []check.Op) result {
 }
 
 func TestEveryColumnCountsItsFinding(t *testing.T) {
-	first, second, abandoned := putOp(1, "", check.OK), putOp(2, "", check.OK), putOp(2, "", check.Unknown)
+	first := putOp(1, "", check.OK)
+	second := putOp(2, "", check.OK)
+	abandoned := putOp(2, "", check.Unknown)
 	create, deletion := putOp(1, check.WasAbsent, check.OK), check.Op{Kind: check.Delete, Outcome: check.OK}
 	corrupt := getOp(1)
 	corrupt.Mismatch = "wrong bytes"
@@ -65,17 +67,32 @@ func TestEveryColumnCountsItsFinding(t *testing.T) {
 		{name: "deletion that may have failed", ops: []check.Op{first, {Kind: check.Delete}, getOp(0), getOp(0)}},
 		{name: "old value", ops: []check.Op{first, second, getOp(1), getOp(1)}, want: counts{stale: 2, nonlinear: 1}},
 		{name: "read goes back", ops: []check.Op{first, abandoned, getOp(2), getOp(1)}, want: counts{nonlinear: 1}},
-		{name: "two creations", ops: []check.Op{create, putOp(2, check.WasAbsent, check.OK), getOp(2), getOp(2)},
-			want: counts{twoWinners: 1, nonlinearCAS: 1}},
-		{name: "refusal without a reason", ops: []check.Op{create, refused, getOp(1), getOp(1)},
-			want: counts{nonlinearCAS: 1}},
-		{name: "missing everywhere", ops: []check.Op{first, abandoned, getOp(0), getOp(0)},
-			want: counts{lost: 1, stale: 2, nonlinear: 1}},
-		{name: "missing for a while", ops: []check.Op{first, getOp(0), getOp(0), getOp(1)},
-			want: counts{stale: 2, nonlinear: 1}},
+		{
+			name: "two creations",
+			ops:  []check.Op{create, putOp(2, check.WasAbsent, check.OK), getOp(2), getOp(2)},
+			want: counts{twoWinners: 1, nonlinearCAS: 1},
+		},
+		{
+			name: "refusal without a reason",
+			ops:  []check.Op{create, refused, getOp(1), getOp(1)},
+			want: counts{nonlinearCAS: 1},
+		},
+		{
+			name: "missing everywhere",
+			ops:  []check.Op{first, abandoned, getOp(0), getOp(0)},
+			want: counts{lost: 1, stale: 2, nonlinear: 1},
+		},
+		{
+			name: "missing for a while",
+			ops:  []check.Op{first, getOp(0), getOp(0), getOp(1)},
+			want: counts{stale: 2, nonlinear: 1},
+		},
 		{name: "wrong bytes", ops: []check.Op{first, getOp(1), corrupt}, want: counts{invalid: 1}},
-		{name: "final read fails", ops: []check.Op{first, getOp(1), getOp(1), {Kind: check.Get}},
-			want: counts{unreadable: 1}},
+		{
+			name: "final read fails",
+			ops:  []check.Op{first, getOp(1), getOp(1), {Kind: check.Get}},
+			want: counts{unreadable: 1},
+		},
 		{name: "small budget", ops: []check.Op{first, getOp(1), getOp(1)}, budget: 1, want: counts{undecided: 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

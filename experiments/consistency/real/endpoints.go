@@ -21,8 +21,12 @@ import (
 
 // checkEndpoints runs the scenarios under a new prefix of the user's bucket, and then deletes their objects.
 func (o *options) checkEndpoints(ctx context.Context) (results []result, description string, err error) {
-	t := target{store: store{system: "S3"}, bucket: o.bucket, written: new(sync.Map),
-		prefix: "consistency-" + strings.ToLower(rand.Text()) + "/"}
+	t := target{
+		store:   store{system: "S3"},
+		bucket:  o.bucket,
+		written: new(sync.Map),
+		prefix:  "consistency-" + strings.ToLower(rand.Text()) + "/",
+	}
 	description = fmt.Sprintf("bucket %s, prefix %s", t.bucket, t.prefix)
 	for i, address := range strings.Split(o.endpoints, ",") {
 		client, err := newClient(address)
@@ -76,9 +80,12 @@ func newClient(address string) (*minio.Core, error) {
 	if id == "" || secret == "" {
 		return nil, errors.New("there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
-	return minio.NewCore(u.Host, &minio.Options{Secure: u.Scheme == "https", MaxRetries: 1,
-		Creds:  credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")),
-		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), cluster.Region)})
+	return minio.NewCore(u.Host, &minio.Options{
+		Secure:     u.Scheme == "https",
+		MaxRetries: 1,
+		Creds:      credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")),
+		Region:     cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), cluster.Region),
+	})
 }
 
 // ensureBucket creates the bucket if it is missing. It finds that out with a listing, so that nothing is written with

@@ -92,8 +92,10 @@ func TestAnyFailedWriteMayHaveTakenEffect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := workload{target: target{nodes: []endpoint{{Core: client}}, bucket: "bucket", written: new(sync.Map)},
-			recorder: history.NewRecorder()}
+		w := workload{
+			target:   target{nodes: []endpoint{{Core: client}}, bucket: "bucket", written: new(sync.Map)},
+			recorder: history.NewRecorder(),
+		}
 		w.put(t.Context(), 0, "k", smallSize, &version{})
 		if op := w.recorder.Snapshot().Ops[0]; op.Outcome != check.Unknown {
 			t.Errorf("status %d: recorded %v", status, op)

@@ -38,7 +38,9 @@ func formatTable(results []result) string {
 		var reads, keys, conditions int
 		for _, r := range runs {
 			for _, key := range r.keys {
-				reads, keys, conditions = reads+key.reads, keys+1, conditions+key.conditions
+				reads = reads + key.reads
+				keys = keys + 1
+				conditions = conditions + key.conditions
 			}
 		}
 		fmt.Fprintf(table, "\n%s\t%s\t%d\t%d\t%d", runs[0].store, runs[0].scenario, reads, keys, conditions)

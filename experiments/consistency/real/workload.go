@@ -120,7 +120,9 @@ func (w *workload) get(ctx context.Context, node int, key string) (found version
 			return err
 		}
 		found = version{value: check.ValueID(got.ID), etag: info.ETag}
-		op.Value, op.ETag, op.Size = found.value, found.value.String(), got.Size
+		op.Value = found.value
+		op.ETag = found.value.String()
+		op.Size = got.Size
 		return nil
 	})
 	return found, ok
@@ -141,7 +143,9 @@ func (w *workload) recordRequest(ctx context.Context, node int, op check.Op,
 	case err == nil:
 		outcome = check.OK
 	case response.StatusCode == http.StatusPreconditionFailed && w.store.hasDefiniteRefusals():
-		outcome, op.ConditionFailed, op.Note = check.Failed, true, response.Code
+		outcome = check.Failed
+		op.ConditionFailed = true
+		op.Note = response.Code
 	case ctx.Err() != nil:
 		op.Note = "the client gave up"
 	default:
@@ -164,7 +168,9 @@ func (w *workload) runContendingClients(ctx context.Context) error {
 	)
 	var pending sync.WaitGroup
 	for round := 0; time.Duration(round)*meanInterval < w.duration && ctx.Err() == nil; round++ {
-		generation, choice, firstNode := round/roundsPerKey, rand.N(10), rand.N(len(w.nodes))
+		generation := round / roundsPerKey
+		choice := rand.N(10)
+		firstNode := rand.N(len(w.nodes))
 		for client := range clients {
 			node := (firstNode + client) % len(w.nodes)
 			pending.Go(func() {

@@ -33,7 +33,9 @@ func campaignFor(open testbed.OpenFunc) testbed.Campaign {
 func TestLinearizable(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, s := range stores {
-		c, answered, all := campaignFor(s.open), 0, 0
+		c := campaignFor(s.open)
+		answered := 0
+		all := 0
 		results := slices.Collect(c.Results(1, 8))
 		c.Workload.ValueSize = 40 << 10
 		for _, r := range append(results, c.Run(c.DrawPlan(11))) {

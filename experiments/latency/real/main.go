@@ -114,8 +114,11 @@ func (e *experiment) compareBuilds(ctx context.Context, rounds int) error {
 			}
 		}
 	}
-	fmt.Print("\n", results.FormatOverview(report.Overview{Title: scenarioTitle, Columns: []string{median},
-		Others: results.ListOthers()}))
+	fmt.Print("\n", results.FormatOverview(report.Overview{
+		Title:   scenarioTitle,
+		Columns: []string{median},
+		Others:  results.ListOthers(),
+	}))
 	return e.checkDiscarded()
 }
 

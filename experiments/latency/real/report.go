@@ -86,9 +86,16 @@ func readSimulatedThroughput(name string) ([]s3lat.Row, error) {
 		if err != nil || rate <= 0 {
 			return nil, fmt.Errorf("%s: mean rate %q: %w", name, l[4], err)
 		}
-		rows = append(rows, s3lat.Row{Mean: time.Duration(largeSize * 8 / rate * float64(time.Microsecond)),
-			RowKey: s3lat.RowKey{Source: s3lat.Simulated, System: "granary", Topology: "200mbit", Size: largeSize,
-				Operation: operations[l[1]]}})
+		rows = append(rows, s3lat.Row{
+			Mean: time.Duration(largeSize * 8 / rate * float64(time.Microsecond)),
+			RowKey: s3lat.RowKey{
+				Source:    s3lat.Simulated,
+				System:    "granary",
+				Topology:  "200mbit",
+				Size:      largeSize,
+				Operation: operations[l[1]],
+			},
+		})
 	}
 	if len(rows) != len(operations) {
 		return nil, fmt.Errorf("%s: %w", name, errors.New("want a GET and a PUT at 100 ms"))
@@ -98,8 +105,14 @@ func readSimulatedThroughput(name string) ([]s3lat.Row, error) {
 
 // The measurements, in milliseconds unless they are counts or ratios.
 const (
-	count, mean, median, least, most = "count", "mean ms", "median", "least", "greatest"
-	overBound, simulated, difference = "over its bound", "simulated mean", "difference"
+	count      = "count"
+	mean       = "mean ms"
+	median     = "median"
+	least      = "least"
+	most       = "greatest"
+	overBound  = "over its bound"
+	simulated  = "simulated mean"
+	difference = "difference"
 )
 
 // targetFor returns the latency target of a measurement, if it has one.
@@ -174,8 +187,18 @@ func formatVersion(rows []s3lat.Row, version string) string {
 			targets[t.Scenario] = target
 		}
 	}
-	return results.FormatOverview(report.Overview{Title: scenarioTitle, Targets: targets,
+	return results.FormatOverview(report.Overview{
+		Title:   scenarioTitle,
+		Targets: targets,
 		Columns: []string{count, mean, median, least, most, overBound, simulated, difference},
-		Formats: map[string]string{mean: "%.1f", median: "%.1f", least: "%.1f", most: "%.1f",
-			overBound: "%.2f", simulated: "%.1f", difference: "%+.1f"}})
+		Formats: map[string]string{
+			mean:       "%.1f",
+			median:     "%.1f",
+			least:      "%.1f",
+			most:       "%.1f",
+			overBound:  "%.2f",
+			simulated:  "%.1f",
+			difference: "%+.1f",
+		},
+	})
 }

@@ -31,8 +31,13 @@ func TestPublish(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	bar := s3lat.RowKey{Source: s3lat.Real, System: "granary", Topology: "200mbit", Operation: s3lat.PutObject,
-		Size: largeSize}
+	bar := s3lat.RowKey{
+		Source:    s3lat.Real,
+		System:    "granary",
+		Topology:  "200mbit",
+		Operation: s3lat.PutObject,
+		Size:      largeSize,
+	}
 	row := s3lat.Summarize(bar, []time.Duration{4321 * time.Millisecond}, 0, time.Second)
 	row.Version = "9.8.7"
 	r := &experiment{rows: []s3lat.Row{row}}

@@ -86,7 +86,9 @@ func allScenarios(r *experiment) []scenario {
 		return s3lat.Plan{Count: count, WarmUp: warm, Size: size, Idle: idle, Operations: ops}
 	}
 	all, moving := s3lat.BaseOperations, []s3lat.Operation{s3lat.PutObject, s3lat.GetObject}
-	system, near, long := report.Current, reno, hostDefault
+	system := report.Current
+	near := reno
+	long := hostDefault
 	if r.congestion != "" {
 		near, long = r.congestion, r.congestion
 	}
@@ -94,13 +96,20 @@ func allScenarios(r *experiment) []scenario {
 	var talk []scenario
 	for _, s := range []report.System{report.Current, report.Garage, report.MinIO} {
 		if _, ok := r.programs[s]; ok {
-			talk = append(talk, scenario{name: talkScenario + ": " + string(s), topology: "3dc-100ms", system: s,
+			talk = append(talk, scenario{
+				name:         talkScenario + ": " + string(s),
+				topology:     "3dc-100ms",
+				system:       s,
 				sysctl:       hostSysctls(near),
-				measurements: []measurement{{node: "a1", plan: plan(smallSize, r.count, 10, 0, all...)}}})
+				measurements: []measurement{{node: "a1", plan: plan(smallSize, r.count, 10, 0, all...)}},
+			})
 		}
 	}
 	return slices.Concat(talk, []scenario{{
-		name: "three zones", topology: "3dc-100ms", system: system, sysctl: hostSysctls(near),
+		name:     "three zones",
+		topology: "3dc-100ms",
+		system:   system,
+		sysctl:   hostSysctls(near),
 		measurements: []measurement{
 			{node: "a1", plan: plan(smallSize, r.count, 10, 0, s3lat.ReplaceObject)},
 			{node: "a1", plan: plan(mediumSize, r.count, 20, 0, all...)},
@@ -108,20 +117,38 @@ func allScenarios(r *experiment) []scenario {
 			{node: "a1", plan: plan(mediumSize, r.idleCount, 0, r.idle, moving...)},
 		},
 	}, {
-		name: "long links", topology: "experiments/latency/200mbit.toml", gateway: "d1", system: system,
-		sysctl: hostSysctls(long),
+		name:     "long links",
+		topology: "experiments/latency/200mbit.toml",
+		gateway:  "d1",
+		system:   system,
+		sysctl:   hostSysctls(long),
 		measurements: []measurement{
 			{node: "a1", rate: linkRate, plan: plan(largeSize, r.bigCount, 1, 0, s3lat.PutObject)},
 			{node: "d1", rate: linkRate, plan: plan(largeSize, r.bigCount, 1, 0, s3lat.GetObject)},
 		},
 	}, {
-		name: "stress: loss", stress: "1 % loss", topology: "experiments/latency/lossy.toml", system: system,
-		sysctl: hostSysctls(near), measurements: slices.Clone(stressed),
+		name:         "stress: loss",
+		stress:       "1 % loss",
+		topology:     "experiments/latency/lossy.toml",
+		system:       system,
+		sysctl:       hostSysctls(near),
+		measurements: slices.Clone(stressed),
 	}, {
-		name: "stress: resync", stress: "resync", topology: "3dc-100ms", system: system, resync: true,
-		sysctl: hostSysctls(near), measurements: slices.Clone(stressed),
+		name:         "stress: resync",
+		stress:       "resync",
+		topology:     "3dc-100ms",
+		system:       system,
+		resync:       true,
+		sysctl:       hostSysctls(near),
+		measurements: slices.Clone(stressed),
 	}, {
-		name: "stress: long links, resync", stress: "resync on long links", gateway: "d1", resync: true,
-		topology: "experiments/latency/200mbit.toml", system: system, sysctl: hostSysctls(long), measurements: stressed,
+		name:         "stress: long links, resync",
+		stress:       "resync on long links",
+		gateway:      "d1",
+		resync:       true,
+		topology:     "experiments/latency/200mbit.toml",
+		system:       system,
+		sysctl:       hostSysctls(long),
+		measurements: stressed,
 	}})
 }

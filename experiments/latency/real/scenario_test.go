@@ -17,8 +17,13 @@ import (
 
 // Every scenario names an existing topology, uses only nodes of that topology, and has valid plans.
 func TestScenariosAreValid(t *testing.T) {
-	r := &experiment{count: 1, idleCount: 1, bigCount: 1, idle: time.Second,
-		programs: map[report.System]cluster.Program{report.Current: {}, report.Garage: {}, report.MinIO: {}}}
+	r := &experiment{
+		count:     1,
+		idleCount: 1,
+		bigCount:  1,
+		idle:      time.Second,
+		programs:  map[report.System]cluster.Program{report.Current: {}, report.Garage: {}, report.MinIO: {}},
+	}
 	names := map[string]bool{}
 	for _, s := range allScenarios(r) {
 		if names[s.name] {

@@ -68,8 +68,12 @@ func (t *testbed) close() error {
 
 // newS3Client returns an S3 client that connects from inside the node's network namespace.
 func (t *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
-	return s3lat.NewS3Store(s3lat.Endpoint{URL: "http://" + t.cluster.Nodes[0].S3, Region: cluster.Region,
-		Key: t.cluster.Key.ID, Secret: t.cluster.Key.Secret, Bucket: bucket,
+	return s3lat.NewS3Store(s3lat.Endpoint{
+		URL:    "http://" + t.cluster.Nodes[0].S3,
+		Region: cluster.Region,
+		Key:    t.cluster.Key.ID,
+		Secret: t.cluster.Key.Secret,
+		Bucket: bucket,
 		Dial: func(ctx context.Context, network, addr string) (c net.Conn, err error) {
 			err = t.network.RunInNamespace(node, func() (err error) {
 				var d net.Dialer
@@ -77,7 +81,8 @@ func (t *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
 				return err
 			})
 			return c, err
-		}})
+		},
+	})
 }
 
 // measureWithRetries runs one measurement, and repeats it if the network emulation was inaccurate during the

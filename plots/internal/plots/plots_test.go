@@ -154,22 +154,40 @@ func TestBadData(t *testing.T) {
 	}{
 		{name: "not a number", data: swap("7.5", "fast"), want: []string{"data.csv:3:", `"mean" is "fast"`}},
 		{name: "not finite", data: swap("7.5", "NaN"), want: []string{"data.csv:3:", "finite"}},
-		{name: "out of order", data: swap("7.5,5,12", "7.5,8,12"),
-			want: []string{"data.csv:3:", "least, mean, most are 8, 7.5, 12"}},
-		{name: "too few fields", data: swap("read,100,hdd,7.5,5,12", "read,100"),
-			want: []string{"data.csv:3:", "2 fields"}},
+		{
+			name: "out of order",
+			data: swap("7.5,5,12", "7.5,8,12"),
+			want: []string{"data.csv:3:", "least, mean, most are 8, 7.5, 12"},
+		},
+		{
+			name: "too few fields",
+			data: swap("read,100,hdd,7.5,5,12", "read,100"),
+			want: []string{"data.csv:3:", "2 fields"},
+		},
 		{name: "open quote", data: swap("read,400", `"read,400`), want: []string{"data.csv:", "quote"}},
-		{name: "twice", data: swap("write,400,", "write,0,"),
-			want: []string{"data.csv:6:", "same x as line 5", "write <fsync>"}},
-		{name: "no such row", data: func(s string) string { return strings.ReplaceAll(s, "write,", "wrote,") },
-			want: []string{"data.csv", "no line with", "operation:write"}},
-		{name: "no such column", data: swap("least", "lowest"),
-			want: []string{"data.csv", `no column "least"`, "lowest"}},
+		{
+			name: "twice",
+			data: swap("write,400,", "write,0,"),
+			want: []string{"data.csv:6:", "same x as line 5", "write <fsync>"},
+		},
+		{
+			name: "no such row",
+			data: func(s string) string { return strings.ReplaceAll(s, "write,", "wrote,") },
+			want: []string{"data.csv", "no line with", "operation:write"},
+		},
+		{
+			name: "no such column",
+			data: swap("least", "lowest"),
+			want: []string{"data.csv", `no column "least"`, "lowest"},
+		},
 		{name: "unnamed column", data: swap("least", ""), want: []string{"data.csv:1:", "column 5"}},
 		{name: "column twice", data: swap("least", "mean"), want: []string{"data.csv:1:", "column 5"}},
 		{name: "empty", data: func(string) string { return "" }, want: []string{"data.csv", "column names"}},
-		{name: "only names", data: func(s string) string { return s[:strings.Index(s, "\n")+1] },
-			want: []string{"data.csv", "at least one more"}},
+		{
+			name: "only names",
+			data: func(s string) string { return s[:strings.Index(s, "\n")+1] },
+			want: []string{"data.csv", "at least one more"},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := plots.DrawAll(folder(t, nil, c.data))
@@ -189,20 +207,34 @@ func TestBadSpec(t *testing.T) {
 		{name: "syntax", spec: swap(`file = "lines.svg"`, `file = lines.svg`), want: []string{"figures.toml:2:"}},
 		{name: "unknown", spec: swap(`title =`, `titel =`), want: []string{"figures.toml:5:", "titel"}},
 		{name: "type", spec: swap(`km = "0"`, `km = 0`), want: []string{"figures.toml:39:", "integer"}},
-		{name: "several", spec: func(s string) string {
-			edits := strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`, "420", "42")
-			return edits.Replace(s)
-		}, want: []string{"figures.toml", `kind is "pie"`, `spread "cloud"`, "side of 42 points", `"bars.svg"`}},
+		{
+			name: "several",
+			spec: func(s string) string {
+				edits := strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`, "420", "42")
+				return edits.Replace(s)
+			},
+			want: []string{"figures.toml", `kind is "pie"`, `spread "cloud"`, "side of 42 points", `"bars.svg"`},
+		},
 		{name: "folders", spec: swap("lines.svg", "../lines.svg"), want: []string{"want NAME.svg"}},
 		{name: "same file", spec: swap("bars.svg", "lines.svg"), want: []string{"two figures"}},
 		{name: "half a spread", spec: swap("low = \"least\"\n", ""), want: []string{"one of low and high"}},
-		{name: "x of bars", spec: swap(`category = "{disk}, {operation}"`, `column = "km"`),
-			want: []string{"bars want x.category"}},
-		{name: "same color", spec: swap(`label = "read"`, "label = \"read\"\ncolor = 2"),
-			want: []string{`"read" and "write <fsync>" both have color 2`}},
-		{name: "more bars than colors", spec: func(s string) string {
-			return s + strings.Repeat("[[figure.series]]\ny = \"mean\"\n", 7)
-		}, want: []string{"both have color 1"}},
+		{
+			name: "x of bars",
+			spec: swap(`category = "{disk}, {operation}"`, `column = "km"`),
+			want: []string{"bars want x.category"},
+		},
+		{
+			name: "same color",
+			spec: swap(`label = "read"`, "label = \"read\"\ncolor = 2"),
+			want: []string{`"read" and "write <fsync>" both have color 2`},
+		},
+		{
+			name: "more bars than colors",
+			spec: func(s string) string {
+				return s + strings.Repeat("[[figure.series]]\ny = \"mean\"\n", 7)
+			},
+			want: []string{"both have color 1"},
+		},
 		{name: "no figure", spec: func(string) string { return "" }, want: []string{"no [[figure]]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -254,11 +286,19 @@ func TestOmittedSeriesAndCategories(t *testing.T) {
 	series := func(label, colour string) plots.Series {
 		return plots.Series{Label: label, Where: map[string]string{"colour": colour}, Y: "mass"}
 	}
-	f := plots.Figure{File: "f.svg", Data: "data.csv", Kind: plots.Bars, Title: "mass",
-		X: plots.XAxis{Axis: plots.Axis{Label: "fruit"}, Category: "{fruit}",
-			Only: []string{"plum", "pear"}},
+	f := plots.Figure{
+		File:  "f.svg",
+		Data:  "data.csv",
+		Kind:  plots.Bars,
+		Title: "mass",
+		X: plots.XAxis{
+			Axis:     plots.Axis{Label: "fruit"},
+			Category: "{fruit}",
+			Only:     []string{"plum", "pear"},
+		},
 		Y:      plots.Axis{Label: "mass"},
-		Series: []plots.Series{series("{colour}ish", "green"), series("none", "grey")}}
+		Series: []plots.Series{series("{colour}ish", "green"), series("none", "grey")},
+	}
 	if _, err := f.Render(folder); !errors.Is(err, plots.ErrData) {
 		t.Errorf("a series without data: %v, want ErrData", err)
 	}
@@ -267,8 +307,13 @@ func TestOmittedSeriesAndCategories(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]bool{"plum": true, "pear": true, "fig": false, "greenish": true,
-		"none": false} {
+	for text, want := range map[string]bool{
+		"plum":     true,
+		"pear":     true,
+		"fig":      false,
+		"greenish": true,
+		"none":     false,
+	} {
 		if got := bytes.Contains(svg, []byte(">"+text+"<")); got != want {
 			t.Errorf("the figure has %q: %t, want %t", text, got, want)
 		}

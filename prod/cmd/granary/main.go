@@ -16,6 +16,13 @@ import (
 var tuning datadir.Tuning
 
 func main() {
-	os.Exit(cli.Main(context.Background(), cli.Invocation{Args: os.Args[1:], Program: os.Args[0],
-		Env: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Tuning: tuning}))
+	os.Exit(cli.Main(context.Background(), cli.Invocation{
+		Args:    os.Args[1:],
+		Program: os.Args[0],
+		Env:     os.Environ(),
+		In:      os.Stdin,
+		Out:     os.Stdout,
+		Err:     os.Stderr,
+		Tuning:  tuning,
+	}))
 }

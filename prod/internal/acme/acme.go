@@ -113,25 +113,44 @@ func New(o Options) (*CertManager, error) {
 		return nil, err
 	}
 
-	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
-		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
-	c := &CertManager{waiting: limit.NewSemaphore(o.Env, waitingMax),
-		orders: limit.NewLimiter(o.Env, 1, orderBurst*orderInterval), tenants: newTenantOrderLimiter(o)}
+	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{
+		MessageKey: "message",
+		NameKey:    "of",
+	}), zapcore.AddSync(o.Log), zap.WarnLevel))
+	c := &CertManager{
+		waiting: limit.NewSemaphore(o.Env, waitingMax),
+		orders:  limit.NewLimiter(o.Env, 1, orderBurst*orderInterval),
+		tenants: newTenantOrderLimiter(o),
+	}
 	decide := func(ctx context.Context, name string) error {
 		_, err := o.Allow(ctx, name)
 		return err
 	}
 
-	c.cache = certmagic.NewCache(certmagic.CacheOptions{Logger: log,
-		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil }})
-	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &clusterStorage{files: o.Files},
+	c.cache = certmagic.NewCache(certmagic.CacheOptions{
+		Logger:           log,
+		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil },
+	})
+	c.config = certmagic.New(c.cache, certmagic.Config{
+		Logger:              log,
+		Storage:             &clusterStorage{files: o.Files},
 		DisableStorageCheck: true, // each check would leave behind a file with a new name
 		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: decide},
-		ShouldEmitFunc:      func(event string) bool { return event == eventObtaining }, OnEvent: c.limitOrders})
-	c.issuer = certmagic.NewACMEIssuer(c.config, certmagic.ACMEIssuer{CA: o.Directory, Email: o.Email,
-		Agreed: true, TrustedRoots: roots, Logger: log, ListenHost: o.Host,
-		AltTLSALPNPort: o.TLSPort, DisableTLSALPNChallenge: o.TLSPort == 0,
-		AltHTTPPort: o.HTTPPort, DisableHTTPChallenge: o.HTTPPort == 0})
+		ShouldEmitFunc:      func(event string) bool { return event == eventObtaining },
+		OnEvent:             c.limitOrders,
+	})
+	c.issuer = certmagic.NewACMEIssuer(c.config, certmagic.ACMEIssuer{
+		CA:                      o.Directory,
+		Email:                   o.Email,
+		Agreed:                  true,
+		TrustedRoots:            roots,
+		Logger:                  log,
+		ListenHost:              o.Host,
+		AltTLSALPNPort:          o.TLSPort,
+		DisableTLSALPNChallenge: o.TLSPort == 0,
+		AltHTTPPort:             o.HTTPPort,
+		DisableHTTPChallenge:    o.HTTPPort == 0,
+	})
 	c.config.Issuers = []certmagic.Issuer{c.issuer}
 	return c, nil
 }

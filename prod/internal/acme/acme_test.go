@@ -29,8 +29,12 @@ func (c remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192
 
 func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *CertManager {
 	t.Helper()
-	c, err := New(Options{Env: sched.New(rt.NodeID{}, sched.Options{}), Allow: allow, Log: io.Discard,
-		MaxTenantNames: 4})
+	c, err := New(Options{
+		Env:            sched.New(rt.NodeID{}, sched.Options{}),
+		Allow:          allow,
+		Log:            io.Discard,
+		MaxTenantNames: 4,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +45,9 @@ func newCertificates(t *testing.T, allow func(context.Context, string) (string, 
 // TestHandshakesAreBounded checks that an invalid host name is rejected immediately, that one address can use
 // only half of the waiting handshakes, and that a handshake that needs no order is always served.
 func TestHandshakesAreBounded(t *testing.T) {
-	errUnknown, entered, leave := errors.New("no such site"), make(chan bool), make(chan bool)
+	errUnknown := errors.New("no such site")
+	entered := make(chan bool)
+	leave := make(chan bool)
 	c := newCertificates(t, func(_ context.Context, name string) (string, error) {
 		if strings.HasSuffix(name, ".slow") {
 			entered <- true

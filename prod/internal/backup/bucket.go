@@ -73,8 +73,12 @@ type keyState struct {
 
 // saveBucket saves the bucket with the given ID. If that is empty, it only reports what has gone with the bucket.
 func (c *creation) saveBucket(ctx context.Context, name, id string) (err error) {
-	b := &bucketBackup{creation: c, name: name, bases: c.findBases(name),
-		counts: &BucketReport{Name: name, Mail: c.mailBuckets[name]}}
+	b := &bucketBackup{
+		creation: c,
+		name:     name,
+		bases:    c.findBases(name),
+		counts:   &BucketReport{Name: name, Mail: c.mailBuckets[name]},
+	}
 	c.report.Buckets = append(c.report.Buckets, b.counts)
 	if id != "" {
 		b.source = c.cluster.OpenBucket(name, id)

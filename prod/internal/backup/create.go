@@ -95,11 +95,24 @@ type earlierRun struct {
 func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
 	*Report, error) {
 	o.Started = sync.OnceFunc(o.Started)
-	moved, reread, verified := &moveSources{}, &hashSet{}, &repository.Verification{}
+	moved := &moveSources{}
+	reread := &hashSet{}
+	verified := &repository.Verification{}
 	for attempt := 1; ; attempt++ {
-		c := &creation{CreateOptions: o, cluster: cluster, repo: repo, attempt: attempt, moved: moved, reread: reread,
-			mailBuckets: map[string]bool{}, keep: map[repository.RunID]bool{}, unreadMail: unreadMail{},
-			verified: verified, rules: map[string]lifecycle.Rules{}, backupKeys: map[Selector]bool{}}
+		c := &creation{
+			CreateOptions: o,
+			cluster:       cluster,
+			repo:          repo,
+			attempt:       attempt,
+			moved:         moved,
+			reread:        reread,
+			mailBuckets:   map[string]bool{},
+			keep:          map[repository.RunID]bool{},
+			unreadMail:    unreadMail{},
+			verified:      verified,
+			rules:         map[string]lifecycle.Rules{},
+			backupKeys:    map[Selector]bool{},
+		}
 		if run, report, err := c.attemptRun(ctx); !errors.Is(err, errMissedMove) {
 			return run, report, err
 		}
@@ -119,8 +132,12 @@ func (c *creation) attemptRun(ctx context.Context) (repository.Run, *Report, err
 	if err != nil {
 		return repository.Run{}, nil, err
 	}
-	run, err := c.writer.Commit(ctx, repository.Outcome{End: c.Now(), Summary: summary,
-		Complete: c.report.Unsaved.Count+c.report.Losses.Count == 0, Keep: slices.Sorted(maps.Keys(c.keep))})
+	run, err := c.writer.Commit(ctx, repository.Outcome{
+		End:      c.Now(),
+		Summary:  summary,
+		Complete: c.report.Unsaved.Count+c.report.Losses.Count == 0,
+		Keep:     slices.Sorted(maps.Keys(c.keep)),
+	})
 	return run, c.report, err
 }
 

@@ -80,8 +80,14 @@ func (r *Restore) RestoreToDirectory(ctx context.Context, dir string, o Director
 	}
 	defer top.Close()
 
-	d := &directory{Restore: r, DirectoryOptions: o, root: root, top: top, names: probeTarget(root),
-		syncedAt: time.Now()}
+	d := &directory{
+		Restore:          r,
+		DirectoryOptions: o,
+		root:             root,
+		top:              top,
+		names:            probeTarget(root),
+		syncedAt:         time.Now(),
+	}
 	return errors.Join(d.writeSelection(ctx), d.installPending(ctx), durable.SyncFileSystem(top))
 }
 

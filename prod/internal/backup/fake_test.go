@@ -62,8 +62,15 @@ func (c *fakeCluster) put(key, text string) *fakeVersion {
 	c.writes++
 	write := fmt.Sprintf("%s%06d", c.config.Cluster, c.writes)
 	v := &fakeVersion{text: text}
-	v.Entry = contents.Entry{Key: key, ID: "v" + write, Write: write, State: "0", Marker: text == "-",
-		Size: int64(len(text)), Modified: testTime}
+	v.Entry = contents.Entry{
+		Key:      key,
+		ID:       "v" + write,
+		Write:    write,
+		State:    "0",
+		Marker:   text == "-",
+		Size:     int64(len(text)),
+		Modified: testTime,
+	}
 	c.keys[key] = slices.Insert(c.keys[key], 0, v)
 	return v
 }
@@ -217,12 +224,15 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{fakeCluster: newFakeCluster("A"), t: t,
+	f := &fixture{
+		fakeCluster: newFakeCluster("A"),
+		t:           t,
 		options: CreateOptions{
 			Now:      func() time.Time { return testTime },
 			Progress: new(Progress),
 			Started:  func() {},
-		}}
+		},
+	}
 	f.destination.Location, f.destination.Passphrase = t.TempDir(), "correct horse battery"
 	f.options.AllowShrink = []string{"b"} // most tests have so few objects that any deletion would keep a run
 	var err error

@@ -132,7 +132,9 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 		b.reread.addHash(hashValues(b.name, s.listed.Key, s.listed.Write))
 	}
 	if isGone(err) {
-		s.saved, s.known, err = nil, nil, nil
+		s.saved = nil
+		s.known = nil
+		err = nil
 		if s.isFirst && !s.isMail {
 			err = b.readReplacement(ctx, s)
 		}
@@ -157,7 +159,9 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 
 	switch {
 	case s.known != nil:
-		s.saved.Content, s.saved.Suspect, s.rereadErr = s.known.Content, s.known.Suspect || b.isLoss(s, err), err
+		s.saved.Content = s.known.Content
+		s.saved.Suspect = s.known.Suspect || b.isLoss(s, err)
+		s.rereadErr = err
 	case s.isMail:
 		s.rereadErr = err
 	default:

@@ -64,8 +64,14 @@ func (r *Restore) restoreHistory(ctx context.Context, target Bucket, bucket stri
 			// The previous version had been replaced, and clients must not be served it as the current one. A
 			// delete marker takes the place of the unavailable version, under its identity, so that a repeated
 			// restore recognizes it.
-			v = &record{Version: contents.Version{Entry: contents.Entry{Key: v.Key, ID: v.ID, Write: v.Write,
-				Marker: true, Modified: v.Modified, Written: v.Written}}}
+			v = &record{Version: contents.Version{Entry: contents.Entry{
+				Key:      v.Key,
+				ID:       v.ID,
+				Write:    v.Write,
+				Marker:   true,
+				Modified: v.Modified,
+				Written:  v.Written,
+			}}}
 			_, err = r.restoreVersion(ctx, target, v, contents.Exact)
 		}
 		if err != nil {

@@ -134,7 +134,9 @@ func TestShrinkingBucketKeepsEarlierRun(t *testing.T) {
 		"expired":        {expireAfter(1), false},
 		"not yet due":    {expireAfter(7), true},
 	} {
-		f.fakeCluster, f.options, f.destination.Location = newFakeCluster("A"), options, t.TempDir()
+		f.fakeCluster = newFakeCluster("A")
+		f.options = options
+		f.destination.Location = t.TempDir()
 		f.must(os.CopyFS(f.destination.Location, empty))
 		f.options.AllowShrink, f.items = nil, []contents.Item{newItem("a", "1")}
 		for _, key := range []string{"b", "c", "d", "large"} {
@@ -159,8 +161,11 @@ func TestShrinkingMailOfOneUser(t *testing.T) {
 	files := []*mailRecord{{Name: "anna/messages/1"}, {Name: "anna/messages/2"}, {Name: "ben/messages/1"}}
 	previous := map[string]bool{files[0].Name: true, files[1].Name: true, files[2].Name: true}
 	for want, remaining := range map[string][]*mailRecord{"[]": files[1:], "[{mail [1]}]": files[:2]} {
-		c := &creation{report: &Report{}, keep: map[repository.RunID]bool{},
-			earlier: []earlierRun{{Run: repository.Run{ID: "first", Number: 1}}}}
+		c := &creation{
+			report:  &Report{},
+			keep:    map[repository.RunID]bool{},
+			earlier: []earlierRun{{Run: repository.Run{ID: "first", Number: 1}}},
+		}
 		c.checkMailShrinkage(remaining, previous)
 		if got := fmt.Sprint(c.report.Shrunk); got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -17,8 +17,14 @@ import (
 func OpenUnfinishedRun(ctx context.Context, repo *repository.Repository, checkpoints []repository.Run) (*Restore,
 	error) {
 	newest := checkpoints[0]
-	r := &Restore{Run: newest, Config: &backupapi.Backup{}, Report: &Report{}, repo: repo,
-		Result: RestoreResult{Run: newest.Number}, checkpoints: map[string][]repository.Run{}}
+	r := &Restore{
+		Run:         newest,
+		Config:      &backupapi.Backup{},
+		Report:      &Report{},
+		repo:        repo,
+		Result:      RestoreResult{Run: newest.Number},
+		checkpoints: map[string][]repository.Run{},
+	}
 	r.Result.Notes.Addf("run %d is unfinished: only the objects that it has saved so far are restored, without mail "+
 		"or K2V items", newest.Number)
 

@@ -7,7 +7,9 @@ import (
 
 // TestRescueFromUnfinishedRun has a second attempt that has not got as far as the first.
 func TestRescueFromUnfinishedRun(t *testing.T) {
-	f, ctx, dir := newFixture(t), t.Context(), t.TempDir()
+	f := newFixture(t)
+	ctx := t.Context()
+	dir := t.TempDir()
 	for _, attempt := range [][]string{{"a1", "b1", "c1", "d1"}, {"b2"}} {
 		f.reopen()
 		w, err := f.repo.Begin(ctx, "A", testTime)

@@ -63,11 +63,16 @@ func TestConformance(t *testing.T) {
 	testtier.SkipSlow(t)
 	busy := fast()
 	busy.CheckpointBytes = 1 // a checkpoint for every commit
-	busy.FirstRowKey, busy.LargeValueBytes, busy.SlowDisk = nil, 2, true
+	busy.FirstRowKey = nil
+	busy.LargeValueBytes = 2
+	busy.SlowDisk = true
 	encrypted := fast()
 	encrypted.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
-	for name, opts := range map[string]Options{"default": fast(), "checkpoints": busy,
-		"encrypted": encrypted} {
+	for name, opts := range map[string]Options{
+		"default":     fast(),
+		"checkpoints": busy,
+		"encrypted":   encrypted,
+	} {
 		t.Run(name, func(t *testing.T) {
 			dir, n := t.TempDir(), 0
 			kvtest.Run(t, func(kvtest.T) kvtest.Harness {

@@ -190,7 +190,9 @@ func (c compaction) compactValues() error {
 			if live >= mergeBytes || size >= 16*mergeBytes {
 				break
 			}
-			sources, live, size = append(sources, f.id), live+f.live, size+f.size
+			sources = append(sources, f.id)
+			live = live + f.live
+			size = size + f.size
 		}
 
 		err := c.mergeValueFiles(sources)

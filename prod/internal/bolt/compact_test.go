@@ -50,7 +50,9 @@ func (m *model) expectCompaction(when string, want bool, wantErr error) {
 }
 
 func TestValueCompactionPolicy(t *testing.T) {
-	spare, borrowable, opts := int64(1<<30), int64(0), separating()
+	spare := int64(1 << 30)
+	borrowable := int64(0)
+	opts := separating()
 	opts.FreeSpace = func() (int64, int64) { return spare, borrowable }
 	m := newModel(t, 1, opts)
 	m.setRange(0, 100, 1000)
@@ -81,7 +83,11 @@ func TestValueCompactionPolicy(t *testing.T) {
 
 // A disk that has room for the live data of only one value file is compacted file by file.
 func TestCompactionWithLittleRoom(t *testing.T) {
-	const files, values, size = 4, 20, 1000
+	const (
+		files  = 4
+		values = 20
+		size   = 1000
+	)
 	spare, opts := int64(1<<30), separating()
 	opts.FreeSpace = func() (int64, int64) { return spare, 0 }
 	m := newModel(t, 1, opts)

@@ -217,9 +217,16 @@ func TestUncommittedWritesAreInvisible(t *testing.T) {
 // compactionPoints lists the failpoints of a checkpoint followed by both compactions, and whether an error there
 // fails the store.
 var compactionPoints = map[string]bool{
-	"bolt/values-written": false, "bolt/values-synced": false, "bolt/merge-copied": false,
-	"bolt/values-remove": false, "bolt/tree-copied": false, "bolt/tree-synced": false,
-	"bolt/commit-before": true, "bolt/commit-after": true, "bolt/merge-committed": true, "bolt/tree-renamed": true,
+	"bolt/values-written":  false,
+	"bolt/values-synced":   false,
+	"bolt/merge-copied":    false,
+	"bolt/values-remove":   false,
+	"bolt/tree-copied":     false,
+	"bolt/tree-synced":     false,
+	"bolt/commit-before":   true,
+	"bolt/commit-after":    true,
+	"bolt/merge-committed": true,
+	"bolt/tree-renamed":    true,
 }
 
 // A crash at any step of a checkpoint or compaction, including between their transactions, loses nothing.

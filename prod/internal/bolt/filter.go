@@ -65,8 +65,10 @@ type keyFilters struct {
 
 // begin returns an empty filter that receives the keys of all later calls of addWrites. It must be followed by end.
 func (fs *keyFilters) begin(fileBytes int64) *keyFilter {
-	f := &keyFilter{seed: maphash.MakeSeed(),
-		words: make([]atomic.Uint64, max(fileBytes/fileBytesPerFilterWord, filterWordsMin))}
+	f := &keyFilter{
+		seed:  maphash.MakeSeed(),
+		words: make([]atomic.Uint64, max(fileBytes/fileBytesPerFilterWord, filterWordsMin)),
+	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.building = append(fs.building, f)

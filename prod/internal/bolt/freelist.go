@@ -52,13 +52,23 @@ func (s *Store) writeFreelist() error {
 
 const (
 	// Offsets in the header of a page, which starts with the page's number.
-	pageFlagsAt, pageCountAt, pageOverflowAt, pageHeaderSize = 8, 10, 12, 16
+	pageFlagsAt    = 8
+	pageCountAt    = 10
+	pageOverflowAt = 12
+	pageHeaderSize = 16
 	// Offsets in a meta page.
-	metaRootAt, metaFreelistAt, metaPagesAt, metaTxAt, metaChecksumAt = 32, 48, 56, 64, 72
+	metaRootAt     = 32
+	metaFreelistAt = 48
+	metaPagesAt    = 56
+	metaTxAt       = 64
+	metaChecksumAt = 72
 
-	branchPage, leafPage, freelistPage = 0x01, 0x02, 0x10
-	branchElementSize, branchChildAt   = 16, 8
-	noFreelist                         = math.MaxUint64
+	branchPage        = 0x01
+	leafPage          = 0x02
+	freelistPage      = 0x10
+	branchElementSize = 16
+	branchChildAt     = 8
+	noFreelist        = math.MaxUint64
 )
 
 var native = binary.NativeEndian

@@ -100,7 +100,9 @@ func TestCheckpointWritesInOrder(t *testing.T) {
 	before := listUsedPages(t, s)
 	runCheckpointOf(t, s, randomWrites(0, 30, size))
 	after := listUsedPages(t, s)
-	taken, skipped, free := 0, 0, 0
+	taken := 0
+	skipped := 0
+	free := 0
 	for id, used := range before {
 		if !used && after[id] {
 			taken, skipped = taken+1, free

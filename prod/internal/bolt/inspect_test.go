@@ -47,7 +47,11 @@ func TestViewFileNoticesLostLog(t *testing.T) {
 		t.Errorf("LogAdvanced was called %d times, want once for each segment", announced)
 	}
 
-	const tree, unusedLog, log = 0, 1, 2
+	const (
+		tree      = 0
+		unusedLog = 1
+		log       = 2
+	)
 	for _, tt := range []struct {
 		name    string
 		file    int

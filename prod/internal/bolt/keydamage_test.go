@@ -167,8 +167,11 @@ func TestOpenRefusesDamagedFile(t *testing.T) {
 	twoBits, branch := createNamedKeys(t), createNamedKeys(t)
 	corruptKey(t, twoBits, namedKey(250), 7, 0x03, false)
 	corruptKey(t, branch, []byte("name-01"), 5, 0x01, true)
-	for name, path := range map[string]string{"two bits of a key": twoBits, "a key of a branch page": branch,
-		"zeroed pages": damage(t, damages["zeros"])} {
+	for name, path := range map[string]string{
+		"two bits of a key":      twoBits,
+		"a key of a branch page": branch,
+		"zeroed pages":           damage(t, damages["zeros"]),
+	} {
 		s, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, fast())
 		if err == nil {
 			s.Close()

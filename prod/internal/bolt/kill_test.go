@@ -114,13 +114,17 @@ func (s *slots) compare(r kv.Reader, from, to int) error {
 // randomOptions returns options for the store at path, whose name selects encryption.
 func randomOptions(path string) Options {
 	o := DefaultOptions()
-	o.FirstRowKey, o.LargeValueBytes, o.CheckpointBytes = []byte("r"), 100, 16000<<rand.IntN(5)
+	o.FirstRowKey = []byte("r")
+	o.LargeValueBytes = 100
+	o.CheckpointBytes = 16000 << rand.IntN(5)
 	o.SlowDisk, o.VerifyBytes = rand.IntN(2) == 0, rand.Int64N(2)<<30
 	if rand.IntN(2) == 0 {
 		o.FreeSpace = func() (int64, int64) { return []int64{0, 1 << 20, 1 << 40}[rand.IntN(3)], 1 << 30 }
 	}
 	if rand.IntN(2) == 0 {
-		o.SlowDisk, o.SpareMemory, o.CloseTimeout = true, noSpareMemory, rand.N(time.Millisecond)
+		o.SlowDisk = true
+		o.SpareMemory = noSpareMemory
+		o.CloseTimeout = rand.N(time.Millisecond)
 	}
 	if filepath.Base(path) == "encrypted" {
 		o.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))

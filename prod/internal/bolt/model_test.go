@@ -26,12 +26,17 @@ func separating() Options {
 
 // compactAll rewrites all files of a store. It calls afterStep, unless it is nil, between the steps.
 func compactAll(s *Store, afterStep func()) error {
-	return compaction{Store: s, ctx: context.Background(), forced: true, pace: func(context.Context, int64) error {
-		if afterStep != nil {
-			afterStep()
-		}
-		return nil
-	}}.run()
+	return compaction{
+		Store:  s,
+		ctx:    context.Background(),
+		forced: true,
+		pace: func(context.Context, int64) error {
+			if afterStep != nil {
+				afterStep()
+			}
+			return nil
+		},
+	}.run()
 }
 
 // copyStore copies the files of a store, as a crash of the process would leave them. No file may be changing.

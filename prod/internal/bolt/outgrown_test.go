@@ -171,10 +171,13 @@ func TestBackgroundReadersStopForLateCommit(t *testing.T) {
 		var isReading atomic.Bool
 		isReading.Store(true)
 		now := tt.age
-		d := diskShare{now: func() time.Duration { return now }, sleep: func(step time.Duration) {
-			now += step
-			isReading.Store(now < tt.commitEnds)
-		}}
+		d := diskShare{
+			now: func() time.Duration { return now },
+			sleep: func(step time.Duration) {
+				now += step
+				isReading.Store(now < tt.commitEnds)
+			},
+		}
 		d.awaitLateCommit(&isReading)
 		if now != tt.want {
 			t.Errorf("from %v of a commit of %v: waited until %v, want %v", tt.age, tt.commitEnds, now, tt.want)

@@ -31,8 +31,12 @@ type recordedStore struct {
 // newRecordedStore starts a recording of the directory of path, where a closed store may already exist.
 func newRecordedStore(t *testing.T, path string, content map[string]string) *recordedStore {
 	testtier.SkipSlow(t)
-	s := &recordedStore{model: model{t: t, opts: separating(), want: map[string]string{}}, path: path,
-		env: sched.New(rt.NodeID{1}, sched.Options{}), Recording: powercut.Record(t, filepath.Dir(path))}
+	s := &recordedStore{
+		model:     model{t: t, opts: separating(), want: map[string]string{}},
+		path:      path,
+		env:       sched.New(rt.NodeID{1}, sched.Options{}),
+		Recording: powercut.Record(t, filepath.Dir(path)),
+	}
 	t.Cleanup(func() { s.env.Stop(time.Minute) })
 	s.opts.Fsync = true
 	maps.Copy(s.want, content)

@@ -143,18 +143,49 @@ func TestSalvageReader(t *testing.T) {
 	}{
 		{name: "first meta page", file: "db", damage: zero(0), lostMax: 0, uncertainMin: all, uncertainMax: all},
 		{name: "both meta pages", file: "db", damage: zero(0, 1), lostMax: 0, uncertainMin: all, uncertainMax: all},
-		{name: "root", file: "db", damage: zero(root), lostMax: 0, uncertainMin: all - 20,
-			uncertainMax: all - 1}, // the log remains certain
-		{name: "branch", file: "db", damage: zero(tree.readNode(root).children[1]), lostMax: 0,
-			uncertainMin: perLeaf, uncertainMax: all / 2},
+		{
+			name:         "root",
+			file:         "db",
+			damage:       zero(root),
+			lostMax:      0,
+			uncertainMin: all - 20,
+			uncertainMax: all - 1, // the log remains certain
+		},
+		{
+			name:         "branch",
+			file:         "db",
+			damage:       zero(tree.readNode(root).children[1]),
+			lostMax:      0,
+			uncertainMin: perLeaf,
+			uncertainMax: all / 2,
+		},
 		{name: "leaf", file: "db", damage: zero(leaf), lostMax: perLeaf, uncertainMin: 1, uncertainMax: 2 * perLeaf},
-		{name: "cycle", file: "db", damage: func(b []byte) {
-			native.PutUint64(b[root*size+pageHeaderSize+branchChildAt:], root)
-		}, lostMax: 0, uncertainMin: perLeaf, uncertainMax: all / 2},
-		{name: "element count", file: "db", damage: func(b []byte) { b[leaf*size+pageCountAt]-- }, lostMax: 2,
-			uncertainMin: 1, uncertainMax: 2 * perLeaf},
-		{name: "start of the log", file: "db-log1", damage: func(b []byte) { clear(b[:100]) }, lostMax: 0,
-			uncertainMin: all, uncertainMax: all},
+		{
+			name: "cycle",
+			file: "db",
+			damage: func(b []byte) {
+				native.PutUint64(b[root*size+pageHeaderSize+branchChildAt:], root)
+			},
+			lostMax:      0,
+			uncertainMin: perLeaf,
+			uncertainMax: all / 2,
+		},
+		{
+			name:         "element count",
+			file:         "db",
+			damage:       func(b []byte) { b[leaf*size+pageCountAt]-- },
+			lostMax:      2,
+			uncertainMin: 1,
+			uncertainMax: 2 * perLeaf,
+		},
+		{
+			name:         "start of the log",
+			file:         "db-log1",
+			damage:       func(b []byte) { clear(b[:100]) },
+			lostMax:      0,
+			uncertainMin: all,
+			uncertainMax: all,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			lost, uncertain := c.compare(t, c.openDamaged(t, test.file, test.damage))

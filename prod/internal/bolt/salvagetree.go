@@ -171,9 +171,13 @@ func parseNode(page []byte) (n treeNode) {
 	n.records, n.intact = make([]overlay.Write, 0, count), count > 0 || len(page) == pageHeaderSize
 	for at := pageHeaderSize; at < end; at += branchElementSize {
 		field := func(i int) int { return int(native.Uint32(page[at+4*i:])) }
-		start, keyLen, valueLen := at+field(1), field(2), field(3)
+		start := at + field(1)
+		keyLen := field(2)
+		valueLen := field(3)
 		if flags == branchPage {
-			start, keyLen, valueLen = at+field(0), field(1), 0
+			start = at + field(0)
+			keyLen = field(1)
+			valueLen = 0
 		}
 
 		// The first key follows the last element, which confirms the count. If it does not, the element itself may
@@ -185,8 +189,10 @@ func parseNode(page []byte) (n treeNode) {
 			n.intact = false
 			continue
 		}
-		n.records = append(n.records, overlay.Write{Key: slices.Clip(page[start:][:keyLen]),
-			Value: page[start+keyLen:][:valueLen]})
+		n.records = append(n.records, overlay.Write{
+			Key:   slices.Clip(page[start:][:keyLen]),
+			Value: page[start+keyLen:][:valueLen],
+		})
 		if flags == branchPage {
 			n.children = append(n.children, native.Uint64(page[at+branchChildAt:]))
 		}
@@ -226,7 +232,9 @@ func (t *salvageTree) readNode(id uint64) treeNode {
 // buildIndex walks the tree to find its intact leaves and the gaps between them. The keys in branch pages have no
 // checksums, so they only confirm the links, and neither direct a search nor delimit a gap.
 func (t *salvageTree) buildIndex() {
-	t.leaves, t.gaps, t.orphans = nil, nil, nil
+	t.leaves = nil
+	t.gaps = nil
+	t.orphans = nil
 	inTree := make([]bool, t.size/t.pageSize+1)
 	var after []byte // the lowest key after the last intact leaf
 	inGap := t.root == nil

@@ -91,8 +91,11 @@ func newCheckReader(t treeFile, pending pendingWrites, files *valueFileCache, op
 
 	// Some checks skip through the whole store with short scans, which profit from readahead like one long scan.
 	tree := &verifyingReader{bucket: t.tx.Bucket(bucketName), readahead: r.readahead, seekWeight: sampleRecords / 4}
-	r.decodingReader = decodingReader{base: pending.overlayOn(interruptibleReader{tree, t.interrupt}),
-		key: opts.valueKey(), files: files}
+	r.decodingReader = decodingReader{
+		base:  pending.overlayOn(interruptibleReader{tree, t.interrupt}),
+		key:   opts.valueKey(),
+		files: files,
+	}
 	r.onError = func(err error) {
 		// A check of the value files has no verdict without them, and must not declare an intact snapshot damaged.
 		if durable.IsReadError(err) && !r.skipReferences {

@@ -150,10 +150,13 @@ func TestVerifySeesPendingWrites(t *testing.T) {
 	for range 5 {
 		m.write(50)
 		got, visits := map[string]string{}, 0
-		m.must(m.store.Verify(t.Context(), VerifyOptions{FollowReferences: true, CheckRecords: func(r kv.Reader) error {
-			kv.ScanUnordered(r, func(k, v []byte) { got[string(k)], visits = string(v), visits+1 })
-			return nil
-		}}))
+		m.must(m.store.Verify(t.Context(), VerifyOptions{
+			FollowReferences: true,
+			CheckRecords: func(r kv.Reader) error {
+				kv.ScanUnordered(r, func(k, v []byte) { got[string(k)], visits = string(v), visits+1 })
+				return nil
+			},
+		}))
 		if !maps.Equal(got, m.want) || visits != len(m.want) {
 			t.Fatalf("%d visits of %d records, which differ from the %d expected", visits, len(got), len(m.want))
 		}

@@ -45,7 +45,9 @@ func readUsageTable(tx *bbolt.Tx) usageTable {
 	if bucket == nil {
 		return nil
 	}
-	table, c, be := usageTable{}, bucket.Cursor(), binary.BigEndian
+	table := usageTable{}
+	c := bucket.Cursor()
+	be := binary.BigEndian
 	for k, v := c.First(); k != nil; k, v = c.Next() {
 		if len(k) != 8 || len(v) != 12 || !hasValidChecksum(slices.Concat(k, v)) {
 			return nil

@@ -134,8 +134,12 @@ func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 		return err
 	}
 	defer s.dir.Remove(fresh) // a no-op after the rename
-	db, err := bbolt.Open(fresh, 0o600, &bbolt.Options{OpenFile: s.dir.OpenFile, NoSync: true,
-		FreelistType: bbolt.FreelistMapType, PageSize: treePageSize})
+	db, err := bbolt.Open(fresh, 0o600, &bbolt.Options{
+		OpenFile:     s.dir.OpenFile,
+		NoSync:       true,
+		FreelistType: bbolt.FreelistMapType,
+		PageSize:     treePageSize,
+	})
 	if err != nil {
 		return err
 	}
@@ -165,7 +169,9 @@ func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
 				return err
 			}
 		}
-		keys, values, size = keys[:0], values[:0], 0
+		keys = keys[:0]
+		values = values[:0]
+		size = 0
 		return at.put(tx)
 	}
 

@@ -388,8 +388,11 @@ func (w *treeWalk) addChildren(branch rawNode, assigned keyRange, level *treeLev
 		if !followsSelected { // otherwise the end of the previous child is the start of this one
 			packed = appendBound(packed, r.start)
 		}
-		level.nodes = append(level.nodes, pendingNode{id: branch.child(i), parent: uint32(len(level.bounds)),
-			offset: uint32(len(packed) - 2 - len(r.start))})
+		level.nodes = append(level.nodes, pendingNode{
+			id:     branch.child(i),
+			parent: uint32(len(level.bounds)),
+			offset: uint32(len(packed) - 2 - len(r.start)),
+		})
 		level.size += pendingNodeSize
 		packed, followsSelected = appendBound(packed, r.end), true
 	}

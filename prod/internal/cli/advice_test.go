@@ -30,7 +30,9 @@ var commandTree = sync.OnceValue(func() *kong.Node {
 // command that lacks an argument takes the next word of the sentence, and then fails.
 func suggestedCommands(text string) (commands []string) {
 	for _, rest := range strings.Split(text, "granary ")[1:] {
-		words, node, n := strings.Fields(rest[:strings.IndexAny(rest+",", ",;:)`")]), commandTree(), 0
+		words := strings.Fields(rest[:strings.IndexAny(rest+",", ",;:)`")])
+		node := commandTree()
+		n := 0
 		for ; n < len(words); n++ {
 			i := slices.IndexFunc(node.Children, func(c *kong.Node) bool { return c.Name == words[n] })
 			if i < 0 {

@@ -23,8 +23,12 @@ import (
 )
 
 // wholeBackup lists what granary backup create and granary init --from do not reproduce.
-var wholeBackup = copyingFeature{name: "backup", guide: "backup.md", listStart: "A run leaves out",
-	leftOut: []omission{{term: fieldID}, {term: fieldToken}, noUploads, noEncrypted}}
+var wholeBackup = copyingFeature{
+	name:      "backup",
+	guide:     "backup.md",
+	listStart: "A run leaves out",
+	leftOut:   []omission{{term: fieldID}, {term: fieldToken}, noUploads, noEncrypted},
+}
 
 const backupMailUser = "anna@example.org"
 
@@ -42,8 +46,15 @@ func startBackupCluster(t *testing.T, nodes int, command string) backupCluster {
 	for _, name := range []string{"GRANARY_BACKUP_KEY", "GRANARY_BACKUP_SECRET"} {
 		s.env = append(s.env, name+"="+os.Getenv(name))
 	}
-	c := backupCluster{s: s, imap: freePort(t), modelNode: &modelNode{start: time.Now().Truncate(time.Second),
-		testStore: &testStore{t: t, dir: s.dir, env: s.env, in: s.secret + "\n"}, partitionKeys: map[string]bool{}}}
+	c := backupCluster{
+		s:    s,
+		imap: freePort(t),
+		modelNode: &modelNode{
+			start:         time.Now().Truncate(time.Second),
+			testStore:     &testStore{t: t, dir: s.dir, env: s.env, in: s.secret + "\n"},
+			partitionKeys: map[string]bool{},
+		},
+	}
 	s.startNode(s.at, fmt.Sprintf("%s --replicas %d --zone z0 --set mail.imap_listen=%s", command, nodes, c.imap))
 	for i := 1; i < nodes; i++ {
 		s.startNode(fmt.Sprint("node", i), fmt.Sprint("granary join TOKEN --zone z", i))
@@ -72,7 +83,9 @@ func (c backupCluster) openInbox() *imapclient.Client {
 
 // underLoad calls f while objects, items and mail are written. The key "hot" of the bucket "busy" always exists.
 func (c backupCluster) underLoad(f func()) {
-	ctx, inbox, busy := c.t.Context(), c.openInbox(), c.s3Client("busy")
+	ctx := c.t.Context()
+	inbox := c.openInbox()
+	busy := c.s3Client("busy")
 	defer inbox.Close()
 	write := func(i int) error {
 		text := fmt.Sprintf("Subject: %d\r\n\r\nHello.\r\n", i)
@@ -81,8 +94,12 @@ func (c backupCluster) underLoad(f func()) {
 		if err = cmp.Or(hotErr, err, busy.Delete(ctx, fmt.Sprint((i+3)%7), "")); err != nil || i%16 > 0 {
 			return err
 		}
-		if Main(ctx, Invocation{Args: []string{"k2v", "insert", "busy", "load", fmt.Sprint(i), "x"}, Env: c.keyEnv(),
-			Out: io.Discard, Err: c.t.Output()}) != 0 {
+		if Main(ctx, Invocation{
+			Args: []string{"k2v", "insert", "busy", "load", fmt.Sprint(i), "x"},
+			Env:  c.keyEnv(),
+			Out:  io.Discard,
+			Err:  c.t.Output(),
+		}) != 0 {
 			return fmt.Errorf("item %d was not written", i)
 		}
 		message := inbox.Append("INBOX", int64(len(text)), &imap.AppendOptions{Flags: []imap.Flag{imap.FlagFlagged}})
@@ -123,8 +140,12 @@ func (c backupCluster) describeRest() (text string) {
 
 	inbox, whole := c.openInbox(), &imap.FetchItemBodySection{Peek: true}
 	defer inbox.Close()
-	messages, err := inbox.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{UID: true, Flags: true, InternalDate: true,
-		BodySection: []*imap.FetchItemBodySection{whole}}).Collect()
+	messages, err := inbox.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{
+		UID:          true,
+		Flags:        true,
+		InternalDate: true,
+		BodySection:  []*imap.FetchItemBodySection{whole},
+	}).Collect()
 	c.must(err)
 	for _, m := range messages {
 		text += fmt.Sprintf("%v %v %v %q\n", m.UID, m.Flags, m.InternalDate, m.FindBodySection(whole))

@@ -99,8 +99,10 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 	c.run(0, "", "bucket create photos --owner main")
 	c.run(ExitFailed, "(?s)created anew.*gives access to main.*lacks.*Deny statements", restore)
 
-	check, err := repository.Open(t.Context(), repository.Options{Passphrase: c.s.secret,
-		Destination: repository.Destination{Location: filepath.Join(c.dir, "older")}})
+	check, err := repository.Open(t.Context(), repository.Options{
+		Passphrase:  c.s.secret,
+		Destination: repository.Destination{Location: filepath.Join(c.dir, "older")},
+	})
 	c.must(err)
 	defer check.Close()
 	c.run(ExitFailed, "", "backup create DIR/older")
@@ -114,7 +116,9 @@ func TestUnfinishedRestoreRefusesChanges(t *testing.T) {
 	s.startNode(s.at, "granary server")
 	s.awaitStatus(func(statusapi.Status) bool { return true })
 	in := clusterapi.InitRequest{From: &clusterapi.BackupOrigin{Run: "1"}}
-	in.Params.Replicas, in.Zone, in.Capacity = 1, "z", 1<<30
+	in.Params.Replicas = 1
+	in.Zone = "z"
+	in.Capacity = 1 << 30
 	c := &testStore{t: t, dir: s.dir, env: s.env}
 	server := app.NewSocketClient(filepath.Join(s.dir, s.at))
 	if err := admin.InitCluster.Call(t.Context(), server, in, nil); err != nil {

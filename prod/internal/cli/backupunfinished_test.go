@@ -20,8 +20,10 @@ func TestCommandsDuringFirstRun(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	repo, err := repository.Create(ctx, repository.Options{Passphrase: "a-long-passphrase",
-		Destination: repository.Destination{Location: filepath.Join(s.dir, "backup")}})
+	repo, err := repository.Create(ctx, repository.Options{
+		Passphrase:  "a-long-passphrase",
+		Destination: repository.Destination{Location: filepath.Join(s.dir, "backup")},
+	})
 	must(err)
 	defer repo.Close()
 	w, err := repo.Begin(ctx, "cluster", time.Now())

@@ -57,24 +57,52 @@ type copyingFeature struct {
 // copyingFeatures is in an order in which each finds the buckets in their original state. Mail backups are missing,
 // because they copy mailboxes and not buckets; package mail tests them. TestBackupOfWholeCluster covers backups.
 var copyingFeatures = []copyingFeature{
-	{name: "import", run: copyByImport, guide: "import.md", listStart: "Never imported",
+	{
+		name:      "import",
+		run:       copyByImport,
+		guide:     "import.md",
+		listStart: "Never imported",
 		leftOut: []omission{{term: fieldID}, {term: fieldACL}, {term: fieldChecksums}, {term: fieldRename},
 			{term: "irregular parts", fields: []string{fieldParts, fieldETag}, appliesTo: hasUnevenParts},
-			noUploads, noItems, noEncrypted}},
-	{name: "replication", run: copyByReplication, guide: "replication.md", listStart: "What is not replicated",
+			noUploads, noItems, noEncrypted},
+	},
+	{
+		name:      "replication",
+		run:       copyByReplication,
+		guide:     "replication.md",
+		listStart: "What is not replicated",
 		leftOut: []omission{{term: fieldID}, {term: fieldACL}, {term: fieldClass}, {term: fieldChecksums},
-			{term: fieldRename}, {term: fieldToken}, noUploads, noEncrypted}},
-	{name: "k2v export", run: copyByK2VExport, guide: "../reference/k2v.md", listStart: "An export leaves out",
-		leftOut: []omission{{term: fieldToken}, noObjects}},
+			{term: fieldRename}, {term: fieldToken}, noUploads, noEncrypted},
+	},
+	{
+		name:      "k2v export",
+		run:       copyByK2VExport,
+		guide:     "../reference/k2v.md",
+		listStart: "An export leaves out",
+		leftOut:   []omission{{term: fieldToken}, noObjects},
+	},
 	{name: "undelete", run: copyByUndelete},
 	{name: "snapshot", run: copyBySnapshot},
-	{name: "salvage", run: copyBySalvage, guide: "salvage.md", listStart: "K2V items are only counted",
+	{
+		name:      "salvage",
+		run:       copyBySalvage,
+		guide:     "salvage.md",
+		listStart: "K2V items are only counted",
 		leftOut: []omission{{term: fieldLock}, {term: fieldChecksums}, {term: fieldParts}, {term: fieldRename},
-			{term: fieldMarker, whole: true}, noUploads, noItems}},
-	{name: "restore", run: copyByRestore, guide: "versioning.md", listStart: "Left out:",
+			{term: fieldMarker, whole: true}, noUploads, noItems},
+	},
+	{
+		name:      "restore",
+		run:       copyByRestore,
+		guide:     "versioning.md",
+		listStart: "Left out:",
 		leftOut: []omission{{term: fieldDate}, {term: fieldID}, {term: fieldACL}, {term: fieldLock}, noEncrypted,
-			{term: "composite checksums", fields: []string{fieldChecksums, fieldParts, fieldETag},
-				appliesTo: func(r record) bool { return strings.Contains(r[fieldChecksums], "COMPOSITE") }}}},
+			{
+				term:      "composite checksums",
+				fields:    []string{fieldChecksums, fieldParts, fieldETag},
+				appliesTo: func(r record) bool { return strings.Contains(r[fieldChecksums], "COMPOSITE") },
+			}},
+	},
 }
 
 func hasUnevenParts(r record) bool {
@@ -334,8 +362,12 @@ func copyBySalvage(n *modelNode, originals map[string]bucketState, compare func(
 		if !strings.HasSuffix(e.Key, "/") { // an empty object with such a key becomes a directory
 			n.must(err)
 		}
-		r := record{fieldContent: contentHash(content), fieldETag: e.ETag, fieldID: cmp.Or(e.VersionID, model.Null),
-			fieldDate: e.Modified.UTC().Format(time.RFC3339)}
+		r := record{
+			fieldContent: contentHash(content),
+			fieldETag:    e.ETag,
+			fieldID:      cmp.Or(e.VersionID, model.Null),
+			fieldDate:    e.Modified.UTC().Format(time.RFC3339),
+		}
 		for name, value := range e.Headers {
 			r.addHeader(name, value)
 		}

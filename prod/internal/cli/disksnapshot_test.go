@@ -58,7 +58,9 @@ func TestRebuildLostDataDirectory(t *testing.T) {
 	s.awaitSettled()
 	vars := s.clientSettings("reader")
 	client, err := minio.New(strings.TrimPrefix(vars["AWS_ENDPOINT_URL"], "http://"), &minio.Options{
-		Region: "us-east-1", Creds: credentials.NewStaticV4(vars["AWS_ACCESS_KEY_ID"], secret, "")})
+		Region: "us-east-1",
+		Creds:  credentials.NewStaticV4(vars["AWS_ACCESS_KEY_ID"], secret, ""),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,10 +43,14 @@ func (c garageCase) expectImport(code int, args string, patterns ...string) {
 		args = c.garage.url + " --garage-k2v " + c.garage.url + " " + args
 	}
 	var out strings.Builder
-	got := Main(c.t.Context(), Invocation{Out: &out, Err: &out, In: strings.NewReader(""),
+	got := Main(c.t.Context(), Invocation{
+		Out:  &out,
+		Err:  &out,
+		In:   strings.NewReader(""),
 		Args: strings.Fields("import --garage-admin " + c.garage.url + " " + args),
 		Env: append(slices.Clip(c.env), "GRANARY_DATA_DIR="+filepath.Join(c.dir, c.at), "GARAGE_ADMIN_TOKEN=token",
-			"AWS_ENDPOINT_URL="+c.garage.url, "AWS_ACCESS_KEY_ID="+garageKeyID(garageApp), "AWS_SECRET_ACCESS_KEY=s")})
+			"AWS_ENDPOINT_URL="+c.garage.url, "AWS_ACCESS_KEY_ID="+garageKeyID(garageApp), "AWS_SECRET_ACCESS_KEY=s"),
+	})
 
 	text := out.String()
 	missing := slices.DeleteFunc(patterns, func(p string) bool { return regexp.MustCompile(p).MatchString(text) })
@@ -80,16 +84,29 @@ func (c garageCase) expectBuckets(want ...string) {
 // expectOrigin checks, with a key's secret from Garage, that a bucket has only the object of the given original.
 func (c garageCase) expectOrigin(key int, name string, original *fakeGarageBucket) {
 	c.t.Helper()
-	b := s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: http.DefaultClient, Name: name,
-		Endpoint: c.status.S3.Endpoint, Key: garageKeyID(key), Secret: fmt.Sprintf("%064d", key)}
+	b := s3client.Bucket{
+		Env:      sched.New(rt.NodeID{}, sched.Options{}),
+		HTTP:     http.DefaultClient,
+		Name:     name,
+		Endpoint: c.status.S3.Endpoint,
+		Key:      garageKeyID(key),
+		Secret:   fmt.Sprintf("%064d", key),
+	}
 	if content, err := b.Get(c.t.Context(), "id", 100); string(content) != original.ID || err != nil {
 		c.t.Errorf("%s has the object of %s, %v; want that of %s", name, content, err, original.ID)
 	}
 }
 
 func (c garageCase) k2vClient(key int, bucket string) *k2v.Client {
-	return &k2v.Client{HTTP: http.DefaultClient, Endpoint: c.status.K2V, Bucket: bucket, Region: c.status.S3.Region,
-		Key: auth.KeyID(garageKeyID(key)), Secret: auth.Secret(fmt.Sprintf("%064d", key)), Now: time.Now}
+	return &k2v.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: c.status.K2V,
+		Bucket:   bucket,
+		Region:   c.status.S3.Region,
+		Key:      auth.KeyID(garageKeyID(key)),
+		Secret:   auth.Secret(fmt.Sprintf("%064d", key)),
+		Now:      time.Now,
+	}
 }
 
 // expectItem checks the concurrent values of an item.
@@ -121,9 +138,12 @@ func (c garageCase) expectWebsite(path string, status int) string {
 func TestImportFromGarage(t *testing.T) {
 	c := startGarageCase(t)
 	g := c.garage
-	photos, notes, blog := g.bucket(garageApp, "photos"), g.bucket(garageApp, "notes"), g.bucket(garageApp, "blog")
-	cloudData, wikiData, wikiPhotos := g.bucket(garageCloud, "data"), g.bucket(garageWiki, "data"),
-		g.bucket(garageWiki, "photos")
+	photos := g.bucket(garageApp, "photos")
+	notes := g.bucket(garageApp, "notes")
+	blog := g.bucket(garageApp, "blog")
+	cloudData := g.bucket(garageCloud, "data")
+	wikiData := g.bucket(garageWiki, "data")
+	wikiPhotos := g.bucket(garageWiki, "photos")
 	blog.objects.versions = append(blog.objects.versions,
 		fakeVersion{key: "index.html", content: "hello", day: 1, latest: true},
 		fakeVersion{key: "404.html", content: "sorry", day: 1, latest: true})
@@ -217,7 +237,9 @@ func TestImportFromGarageNeverGuessesBucket(t *testing.T) {
 // TestImportGarageItems checks that K2V items are copied or named, and that later runs keep the writes of clients.
 func TestImportGarageItems(t *testing.T) {
 	c := startGarageCase(t)
-	g, files, here := c.garage, c.garage.bucket(garageCloud, "files"), c.k2vClient(garageCloud, "files")
+	g := c.garage
+	files := c.garage.bucket(garageCloud, "files")
+	here := c.k2vClient(garageCloud, "files")
 	write := func(sk string, v k2v.Value) {
 		t.Helper()
 		old, _ := here.Read(t.Context(), "p", sk)

@@ -122,8 +122,10 @@ var guides = map[string]guide{
 	"access-control": {
 		setup: withBuckets("photos media") + withObjects + "granary key create ben; cp files/cat.jpg .",
 		files: map[string]string{"access.toml": "[keys.anna]"},
-		before: hooks{"aws s3api": useOwnKey,
-			"granary apply": func(s *sandbox) { s.run("granary key delete anna") }}, // the file is an alternative
+		before: hooks{
+			"aws s3api":     useOwnKey,
+			"granary apply": func(s *sandbox) { s.run("granary key delete anna") }, // the file is an alternative
+		},
 	},
 	"alerts": {before: hooks{"alert add": func(s *sandbox) {
 		s.define("ntfy.example.org/my-secret-topic", startReceiver(s)+"/topic?scheme=http")
@@ -143,44 +145,52 @@ var guides = map[string]guide{
 		s.expectAccess("denied", "user/ben s3:GetObject anna/a")
 		s.expectAccess("denied", "user/anna s3:DeleteObjectVersion family/a")
 	}}},
-	"backup-bucket": {before: hooks{
-		"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal
-		"key create replica": func(s *sandbox) {
-			checkBackupKey(s, "backup")
-			s.run("mkdir -p files/documents; echo x > files/documents/a; granary import files vault --skip dates")
-			s.startSingleNode("remote")
+	"backup-bucket": {
+		before: hooks{
+			"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal
+			"key create replica": func(s *sandbox) {
+				checkBackupKey(s, "backup")
+				s.run("mkdir -p files/documents; echo x > files/documents/a; granary import files vault --skip dates")
+				s.startSingleNode("remote")
+			},
+			"bucket replicate": func(s *sandbox) {
+				checkBackupKey(s, "replica")
+				defineRemoteStore(s, "replica")
+				s.at = "oak"
+			},
 		},
-		"bucket replicate": func(s *sandbox) {
-			checkBackupKey(s, "replica")
-			defineRemoteStore(s, "replica")
-			s.at = "oak"
+		check: func(s *sandbox) {
+			s.run("granary bucket allow vault --key backup --delete-versions")
+			s.expectAccess("allowed", "backup s3:DeleteObjectVersion vault/a")
+			s.at = "remote"
+			s.awaitStatus(func(status statusapi.Status) bool { return status.Stored.Versions > 0 })
 		},
-	}, check: func(s *sandbox) {
-		s.run("granary bucket allow vault --key backup --delete-versions")
-		s.expectAccess("allowed", "backup s3:DeleteObjectVersion vault/a")
-		s.at = "remote"
-		s.awaitStatus(func(status statusapi.Status) bool { return status.Stored.Versions > 0 })
-	}},
+	},
 	"backup-security": {skip: map[string]string{"rescued-backup": "make check-package runs it"}},
-	"change-layout": {start: (*sandbox).startCluster, before: hooks{
-		"--replace lille": func(s *sandbox) {
-			loseNode(s, "gamma")
-			defines("--replace lille", "--replace gamma --yes", "remove lyon", "remove beta")(s)
+	"change-layout": {
+		start: (*sandbox).startCluster,
+		before: hooks{
+			"--replace lille": func(s *sandbox) {
+				loseNode(s, "gamma")
+				defines("--replace lille", "--replace gamma --yes", "remove lyon", "remove beta")(s)
+			},
+			"join TOKEN": func(s *sandbox) {
+				s.define("join TOKEN", "join "+s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes"))
+			},
+			"join TOKEN --zone lyon": func(s *sandbox) {
+				s.nodes["node3"].awaitOutput("This node has replaced gamma")
+				s.find(`node3 +lille`, "granary node list")
+				s.define("join TOKEN", "join TOKEN")
+			},
+			"layout remove lyon": (*sandbox).awaitSettled,
+			"node remove lyon":   (*sandbox).awaitSettled,
 		},
-		"join TOKEN": func(s *sandbox) {
-			s.define("join TOKEN", "join "+s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes"))
-		},
-		"join TOKEN --zone lyon": func(s *sandbox) {
-			s.nodes["node3"].awaitOutput("This node has replaced gamma")
-			s.find(`node3 +lille`, "granary node list")
-			s.define("join TOKEN", "join TOKEN")
-		},
-		"layout remove lyon": (*sandbox).awaitSettled,
-		"node remove lyon":   (*sandbox).awaitSettled,
-	}},
+	},
 	"replace-open-node": replaceOpenNodeGuide,
-	"disk-space": {setup: withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",
-		before: hooks{"layout assign": defines("2T", "3G")}},
+	"disk-space": {
+		setup:  withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",
+		before: hooks{"layout assign": defines("2T", "3G")},
+	},
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
 	"disk-errors":    {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
 	"disks": {
@@ -195,10 +205,13 @@ var guides = map[string]guide{
 			"systemctl start": func(s *sandbox) { s.startNode("oak", "granary server"); s.awaitSettled() },
 		},
 	},
-	"event-notifications": {setup: withBuckets("photos"), before: hooks{"bucket notify": func(s *sandbox) {
-		s.define("https://example.org", "http://"+startReceiver(s))
-		useOwnKey(s)
-	}}},
+	"event-notifications": {
+		setup: withBuckets("photos"),
+		before: hooks{"bucket notify": func(s *sandbox) {
+			s.define("https://example.org", "http://"+startReceiver(s))
+			useOwnKey(s)
+		}},
+	},
 	"expand-single-node": {before: hooks{
 		"granary init": func(s *sandbox) {
 			s.startNode("node1", "granary server --dev")
@@ -216,13 +229,18 @@ var guides = map[string]guide{
 	"import": {
 		start: withRemoteStore(withBuckets("photos music") + withObjects),
 		setup: "granary key create me; mkdir -p drive/cat.jpg pictures; touch drive/cat.jpg/xl.meta pictures/a",
-		before: hooks{"granary import": defines("/mnt/drive1/photos", "drive", "/srv/", "./"),
-			"GARAGE_ADMIN_TOKEN": startGuideGarage},
+		before: hooks{
+			"granary import":     defines("/mnt/drive1/photos", "drive", "/srv/", "./"),
+			"GARAGE_ADMIN_TOKEN": startGuideGarage,
+		},
 		skip: map[string]string{"user import": "it needs MinIO"},
 	},
 	"replace-minio": {skip: map[string]string{"rm old-iam": "make check-containers runs it"}},
-	"containers": {skip: map[string]string{"cd prod": "make check-containers runs it",
-		"curl": "make check-containers runs it", "COMPOSE_FILE": "make check-containers runs it"}},
+	"containers": {skip: map[string]string{
+		"cd prod":      "make check-containers runs it",
+		"curl":         "make check-containers runs it",
+		"COMPOSE_FILE": "make check-containers runs it",
+	}},
 	"install":      {start: noNodes, omit: []string{"Move a node into the service"}},
 	"last-resorts": lastResortsGuide,
 	"lifecycle":    {setup: withBuckets("photos logs")},
@@ -251,8 +269,11 @@ var guides = map[string]guide{
 			"key create alice": func(s *sandbox) { s.at = "oak" },
 			"mail init":        func(s *sandbox) { s.useKey("alice") },
 		},
-		skip: map[string]string{"mbsync -c": "it needs mbsync", "mail import": "it needs another IMAP server",
-			"mail serve": "it needs a relay and fixed ports"},
+		skip: map[string]string{
+			"mbsync -c":   "it needs mbsync",
+			"mail import": "it needs another IMAP server",
+			"mail serve":  "it needs a relay and fixed ports",
+		},
 	},
 	"monitoring": {
 		before: hooks{"curl": func(s *sandbox) { s.define("http://127.0.0.1:3903", adminURL(s)) }},
@@ -290,24 +311,31 @@ var guides = map[string]guide{
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},
 	"run-at-home":   {start: noNodes},
-	"salvage": {start: withReplica(startOak), before: hooks{"granary salvage": func(s *sandbox) {
-		s.run("granary bucket create archive --owner me; granary import files archive")
-		s.run("granary backup save-settings granary.backup")
-		s.nodes["oak"].signal(syscall.SIGKILL)
-		s.nodes["oak"].awaitExit()
-		defines("/mnt/old", "oak", "/mnt/new/", "")(s)
-	}}, check: func(s *sandbox) {
-		s.run("diff -r files rescued/objects/archive")
-		s.find("may be missing", "rm oak/metadata.db-log0; ! granary salvage oak --to again")
-		loadSalvagedFiles(s)
-	}},
+	"salvage": {
+		start: withReplica(startOak),
+		before: hooks{"granary salvage": func(s *sandbox) {
+			s.run("granary bucket create archive --owner me; granary import files archive")
+			s.run("granary backup save-settings granary.backup")
+			s.nodes["oak"].signal(syscall.SIGKILL)
+			s.nodes["oak"].awaitExit()
+			defines("/mnt/old", "oak", "/mnt/new/", "")(s)
+		}},
+		check: func(s *sandbox) {
+			s.run("diff -r files rescued/objects/archive")
+			s.find("may be missing", "rm oak/metadata.db-log0; ! granary salvage oak --to again")
+			loadSalvagedFiles(s)
+		},
+	},
 	"security-incidents": {
 		start:  (*sandbox).startCluster,
 		setup:  "granary key create me; granary token create old --scope read",
 		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "NAME", "old")},
 	},
-	"roles": {setup: withBuckets("photos"), files: map[string]string{"assume.json": "sts:AssumeRole"},
-		check: checkRoles},
+	"roles": {
+		setup: withBuckets("photos"),
+		files: map[string]string{"assume.json": "sts:AssumeRole"},
+		check: checkRoles,
+	},
 	"share-links": {
 		files: map[string]string{"no-publishing.json": "granary:CreateShareLink"},
 		setup: withBuckets("photos") + "mv files/documents files/2026/wedding; echo 'open sesame' > password.txt\n" +
@@ -346,9 +374,12 @@ var guides = map[string]guide{
 		}},
 		check: func(s *sandbox) { checkHomeFolder(s, "anna") },
 	},
-	"verify": {setup: withBuckets("photos") + withObjects, before: hooks{
-		"granary check": func(s *sandbox) { s.stopNode("oak") },
-	}},
+	"verify": {
+		setup: withBuckets("photos") + withObjects,
+		before: hooks{
+			"granary check": func(s *sandbox) { s.stopNode("oak") },
+		},
+	},
 	"versioning": {setup: withBuckets("photos") + withObjects, before: hooks{"--at": defines("90m", "0s")}},
 	"website":    {setup: "granary key create me; mkdir public; echo x > public/index.html"},
 }

@@ -26,8 +26,11 @@ func TestIdentities(t *testing.T) {
 		{args: "role list", want: "ci ", fails: false},
 		{args: "user create anna", want: "user/anna: already exists", fails: true},
 		{args: explain, want: "allowed by statement 1 of the policy of group/family", fails: false},
-		{args: explain + " --session-policy put.json", want: "denied: the session policy does not allow it",
-			fails: false},
+		{
+			args:  explain + " --session-policy put.json",
+			want:  "denied: the session policy does not allow it",
+			fails: false,
+		},
 		{args: "key create laptop --user anna --limit put.json", want: "secret", fails: false},
 		{args: "key info user/anna --show-secret", want: "not an access key", fails: true},
 		{args: "group info family", want: "user/anna", fails: false},

@@ -24,8 +24,10 @@ func startDevStore(t *testing.T, dir, bucket string) (*s3client.Bucket, *minio.C
 	t.Helper()
 	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").awaitOutput(`eval "\$\(granary env\)"`)
 	b := devStoreClient(t, dir, bucket)
-	c, err := minio.New(strings.TrimPrefix(b.Endpoint, "http://"), &minio.Options{Region: "us-east-1",
-		Creds: credentials.NewStaticV4(b.Key, b.Secret, "")})
+	c, err := minio.New(strings.TrimPrefix(b.Endpoint, "http://"), &minio.Options{
+		Region: "us-east-1",
+		Creds:  credentials.NewStaticV4(b.Key, b.Secret, ""),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,8 +77,11 @@ func TestImport(t *testing.T) {
 	put := func(c *minio.Client, key, text string) {
 		t.Helper()
 		if _, err := c.PutObject(ctx, "photos", key, strings.NewReader(text), int64(len(text)),
-			minio.PutObjectOptions{ContentType: "text/x", UserMetadata: map[string]string{"Color": "red"},
-				UserTags: map[string]string{"a b": "c+d"}}); err != nil {
+			minio.PutObjectOptions{
+				ContentType:  "text/x",
+				UserMetadata: map[string]string{"Color": "red"},
+				UserTags:     map[string]string{"a b": "c+d"},
+			}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -162,8 +167,12 @@ func TestImportRestartsChangedObject(t *testing.T) {
 		t.Helper()
 		content := make([]byte, 5<<20+1)
 		if _, err := source.PutObject(ctx, "photos", "big", bytes.NewReader(content), int64(len(content)),
-			minio.PutObjectOptions{PartSize: 5 << 20, ContentType: "text/" + label,
-				UserMetadata: map[string]string{"V": label}, UserTags: map[string]string{"v": label}}); err != nil {
+			minio.PutObjectOptions{
+				PartSize:     5 << 20,
+				ContentType:  "text/" + label,
+				UserMetadata: map[string]string{"V": label},
+				UserTags:     map[string]string{"v": label},
+			}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -209,8 +218,11 @@ func TestImportPrefix(t *testing.T) {
 		size int64
 	}{{"a:b/", 0}, {"a:b/x", 1}, {"a:b/x", 2}, {"a:b/big", 5<<20 + 1}, {"x", 3}, {"other/y", 4}} {
 		if _, err := source.PutObject(ctx, "shared", object.key, bytes.NewReader(make([]byte, object.size)),
-			object.size, minio.PutObjectOptions{PartSize: 5 << 20, SendContentMd5: true,
-				UserTags: map[string]string{"key": object.key}}); err != nil {
+			object.size, minio.PutObjectOptions{
+				PartSize:       5 << 20,
+				SendContentMd5: true,
+				UserTags:       map[string]string{"key": object.key},
+			}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -60,7 +60,9 @@ func loseShortestBlock(t *testing.T, dir string, kept []pack.Location) {
 // TestImportUnreadableVersions checks that a lost copy is copied again although its ETag is equal, and that an old
 // version which the source cannot read is named, and neither holds back nor repeats the newer ones.
 func TestImportUnreadableVersions(t *testing.T) {
-	here, there, ctx := t.TempDir(), t.TempDir(), t.Context()
+	here := t.TempDir()
+	there := t.TempDir()
+	ctx := t.Context()
 	from, _ := startDevStore(t, there, "old")
 	to, _ := startDevStore(t, here, "old")
 	if err := errors.Join(from.CreateBucket(ctx), from.EnableVersioning(ctx)); err != nil {
@@ -124,9 +126,11 @@ func TestImportUnreadableVersions(t *testing.T) {
 
 	// The SSE-C version has the size of its neighbors, so that it must be compared with their copies.
 	oldest := put("b", 10, nil)
-	put("b", 10, http.Header{"X-Amz-Server-Side-Encryption-Customer-Algorithm": {"AES256"},
-		"X-Amz-Server-Side-Encryption-Customer-Key":     {"a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s="},
-		"X-Amz-Server-Side-Encryption-Customer-Key-Md5": {"mT2HRsMGJ5IX5C+0rreZ8Q=="}})
+	put("b", 10, http.Header{
+		"X-Amz-Server-Side-Encryption-Customer-Algorithm": {"AES256"},
+		"X-Amz-Server-Side-Encryption-Customer-Key":       {"a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s="},
+		"X-Amz-Server-Side-Encryption-Customer-Key-Md5":   {"mT2HRsMGJ5IX5C+0rreZ8Q=="},
+	})
 	kept := listBlocks(t, there)
 	put("b", large, nil)
 	loseShortestBlock(t, there, kept)

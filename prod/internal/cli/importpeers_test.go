@@ -174,12 +174,18 @@ func TestImportFromOtherStores(t *testing.T) {
 	dir := t.TempDir()
 	to, _ := startDevStore(t, dir, "")
 	for name, test := range map[string]func(importCase, *fakeSource){
-		"seaweedfs": testImportDisorder, "minio": testImportUnlisted,
-		"ignored-grant": testImportIgnoredGrant, "served": testImportServedUnlisted,
-		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
-		"lost": testImportLostProperties, "older": testImportOlderSource, "unversioned": testImportKeepsVersioningOff,
-		"deleted": testImportKeepsDeletions,
-		"omitted": testImportOmittedVersions,
+		"seaweedfs":     testImportDisorder,
+		"minio":         testImportUnlisted,
+		"ignored-grant": testImportIgnoredGrant,
+		"served":        testImportServedUnlisted,
+		"overwritten":   testImportOverwritten,
+		"settings":      testImportSettings,
+		"locks":         testImportLocks,
+		"lost":          testImportLostProperties,
+		"older":         testImportOlderSource,
+		"unversioned":   testImportKeepsVersioningOff,
+		"deleted":       testImportKeepsDeletions,
+		"omitted":       testImportOmittedVersions,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeSource{}
@@ -270,7 +276,9 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 }
 
 func testImportServedUnlisted(c importCase, f *fakeSource) {
-	f.server, f.versions, f.counted = "MinIO", hiddenObjects, 2
+	f.server = "MinIO"
+	f.versions = hiddenObjects
+	f.counted = 2
 	c.expectImport(1, "read-through remains enabled", "--read-through")
 	if _, _, err := c.to.Head(c.Context(), "docs/a", ""); err != nil {
 		c.Fatal(err)
@@ -301,13 +309,16 @@ func testImportSettings(c importCase, f *fakeSource) {
 	const rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>tmp/</Prefix></Filter>" +
 		"<Expiration><Days>%d</Days></Expiration></Rule></LifecycleConfiguration>"
 	f.versions = []fakeVersion{{key: "k", content: "1", day: 1, latest: true}}
-	f.settings = map[string]string{"lifecycle": fmt.Sprintf(rules, 30), "website": "denied",
+	f.settings = map[string]string{
+		"lifecycle": fmt.Sprintf(rules, 30),
+		"website":   "denied",
 		"notification": "<NotificationConfiguration><QueueConfiguration><Queue>q</Queue></QueueConfiguration>" +
 			"</NotificationConfiguration>",
 		"cors": "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>" +
 			"<MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>",
 		"policy": `{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",
-			"Resource":"arn:aws:s3:::old/*"}]}`}
+			"Resource":"arn:aws:s3:::old/*"}]}`,
+	}
 	c.expectImport(1, "imported settings: cors\n.*--skip notification,website\n.*--apply-rules.*lifecycle, policy")
 	put := func(text string) {
 		if _, err := c.to.Put(c.Context(), "k", nil, strings.NewReader(text), int64(len(text))); err != nil {
@@ -339,10 +350,12 @@ func testImportLocks(c importCase, f *fakeSource) {
 			c.Errorf("%s: %+v, %v; want %+v", key, got, err, want)
 		}
 	}
-	f.settings = map[string]string{"versioning": versioningEnabled,
+	f.settings = map[string]string{
+		"versioning": versioningEnabled,
 		"object-lock": "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
 			"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>" +
-			"</ObjectLockConfiguration>"}
+			"</ObjectLockConfiguration>",
+	}
 	f.versions = []fakeVersion{{key: "a", id: "1", day: 1, latest: true, retention: retention("GOVERNANCE", until)},
 		{key: "expired", id: "1", day: 1, latest: true, retention: retention("COMPLIANCE", time.Unix(1, 0).UTC())}}
 	c.expectImport(0, "imported settings: versioning, default-retention")
@@ -390,9 +403,11 @@ func testImportOlderSource(c importCase, f *fakeSource) {
 }
 
 func testImportKeepsVersioningOff(c importCase, f *fakeSource) {
-	f.settings = map[string]string{"versioning": versioningEnabled,
+	f.settings = map[string]string{
+		"versioning": versioningEnabled,
 		"object-lock": "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>" +
-			"</ObjectLockConfiguration>"}
+			"</ObjectLockConfiguration>",
+	}
 	f.versions = []fakeVersion{{key: "k", id: "2", content: "22", day: 2, latest: true},
 		{key: "k", id: "1", content: "1", day: 1}}
 	if err := c.to.CreateBucket(c.Context()); err != nil {

@@ -111,8 +111,12 @@ func TestMail(t *testing.T) {
 	check(sender.SendMail(alice, []string{"demo@localhost"}, strings.NewReader("From: "+alice+"\r\n\r\nhi\r\n")))
 	check(sender.Quit())
 	want(0, "", "mail check demo@localhost", "Checked 2 messages")
-	page, err := http.PostForm(local[3], url.Values{"address": {alice}, "password": {"second"},
-		"action": {"AddDevice"}, "device": {"laptop"}})
+	page, err := http.PostForm(local[3], url.Values{
+		"address":  {alice},
+		"password": {"second"},
+		"action":   {"AddDevice"},
+		"device":   {"laptop"},
+	})
 	check(err)
 	check(page.Body.Close())
 	want(0, "", "mail user list", "laptop,main,recovery")
@@ -126,9 +130,15 @@ func TestMail(t *testing.T) {
 	}
 
 	// The store loses the log of the INBOX.
-	items := k2v.Client{HTTP: http.DefaultClient, Endpoint: at[2], Region: config.Default().S3.RegionName(),
-		Bucket: bucket,
-		Key:    auth.KeyID(key[1]), Secret: auth.Secret(key[2]), Now: time.Now}
+	items := k2v.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: at[2],
+		Region:   config.Default().S3.RegionName(),
+		Bucket:   bucket,
+		Key:      auth.KeyID(key[1]),
+		Secret:   auth.Secret(key[2]),
+		Now:      time.Now,
+	}
 	_, err = items.DeleteBatch(t.Context(), []k2v.DeleteRange{{PK: "box/1"}})
 	check(err)
 	want(0, "second", "mail check "+alice, "Checked 0 messages.*Found 1 unreferenced message.*STORED")

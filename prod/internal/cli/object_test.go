@@ -58,8 +58,11 @@ func TestRestoreFollowsRenames(t *testing.T) {
 	s.run(0, "", "place create group/family")
 	s.run(0, "", "bucket allow family --key anna --read --write")
 	member, ctx := s.client("family"), t.Context()
-	operator, err := (&app.App{Ctx: ctx, Invocation: app.Invocation{Env: []string{
-		"GRANARY_DATA_DIR=" + s.dir + "/granary-data"}}}).NewS3Client("family", "")
+	operator, err := (&app.App{
+		Ctx: ctx,
+		Invocation: app.Invocation{Env: []string{
+			"GRANARY_DATA_DIR=" + s.dir + "/granary-data"}},
+	}).NewS3Client("family", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,8 +113,13 @@ func TestRestoreFollowsRenames(t *testing.T) {
 		"object undelete family docs/ --prefix")
 	s.run(0, `3 restored, 2 deleted, 0 unchanged\nkept: "docs/d"`,
 		"object restore family docs/ --prefix --at 2021-01-01 --delete-newer")
-	expectFiles(map[string]string{"docs/a +%": "final docs/a +%", "docs/b": "final docs/b", "docs/c": "final docs/c",
-		"docs/d": "final d", "8": "final docs/b"})
+	expectFiles(map[string]string{
+		"docs/a +%": "final docs/a +%",
+		"docs/b":    "final docs/b",
+		"docs/c":    "final docs/c",
+		"docs/d":    "final d",
+		"8":         "final docs/b",
+	})
 
 	// A repetition needs no further quota, but equal content does not hide a change of the headers or the tags.
 	const again = "object restore family docs/ --prefix --at 2021-01-01"
@@ -159,8 +167,11 @@ func TestRestoreFailures(t *testing.T) {
 		further    int32
 	}{
 		{flag: "--prefix=false", want: `\n0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, further: 0},
-		{flag: "--prefix", want: `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.*\n.* 2 objects not restored`,
-			further: 1},
+		{
+			flag:    "--prefix",
+			want:    `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.*\n.* 2 objects not restored`,
+			further: 1,
+		},
 	} {
 		code, text := startGranary(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
 			c.flag).awaitExit()

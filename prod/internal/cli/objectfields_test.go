@@ -103,8 +103,15 @@ func (n *modelNode) s3Client(bucket string) *s3client.Bucket {
 }
 
 func (n *modelNode) k2vClient(bucket string) *k2v.Client {
-	return &k2v.Client{HTTP: http.DefaultClient, Endpoint: n.endpoints[driver.K2V], Bucket: bucket, Now: time.Now,
-		Region: driver.Region, Key: auth.KeyID(n.key.ID), Secret: auth.Secret(n.key.Secret)}
+	return &k2v.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: n.endpoints[driver.K2V],
+		Bucket:   bucket,
+		Now:      time.Now,
+		Region:   driver.Region,
+		Key:      auth.KeyID(n.key.ID),
+		Secret:   auth.Secret(n.key.Secret),
+	}
 }
 
 // keyEnv returns the variables that make commands use the node's endpoints with the test's access key.
@@ -140,8 +147,10 @@ func (n *modelNode) readState(bucket string) bucketState {
 		for _, item := range items {
 			values := item.LiveValues()
 			slices.SortFunc(values, func(a, b k2v.Value) int { return bytes.Compare(a, b) })
-			state["item "+pk+" "+item.SortKey] = []record{{fieldItem: fmt.Sprintf("%q", values),
-				fieldToken: string(item.Token)}}
+			state["item "+pk+" "+item.SortKey] = []record{{
+				fieldItem:  fmt.Sprintf("%q", values),
+				fieldToken: string(item.Token),
+			}}
 		}
 	}
 	return state
@@ -194,22 +203,64 @@ const internalField = "internal"
 
 // fieldsOfTypes states, for each field of the types that describe an object, the field of a record that shows it.
 var fieldsOfTypes = map[reflect.Type]map[string]string{
-	reflect.TypeFor[model.Version](): {"Key": fieldContent, "ID": fieldID, "Marker": fieldMarker,
-		"Content": fieldContent, "Tags": fieldTags, "Lock": fieldLock, "Created": fieldDate},
-	reflect.TypeFor[objectmodel.Version](): {"ID": fieldID, "Stamp": fieldDate, "State": fieldMarker,
-		"Size": fieldContent, "ETag": fieldETag, "Headers": fieldMetadata, "Checksums": fieldChecksums,
-		"Parts": fieldParts, "Multipart": fieldParts, "EncryptedSums": fieldSSEC, "Class": fieldClass,
-		"Versioning": fieldID, "Lock": fieldLock, "Modified": fieldDate, "Renamed": fieldRename, "Former": fieldRename,
+	reflect.TypeFor[model.Version](): {
+		"Key":     fieldContent,
+		"ID":      fieldID,
+		"Marker":  fieldMarker,
+		"Content": fieldContent,
+		"Tags":    fieldTags,
+		"Lock":    fieldLock,
+		"Created": fieldDate,
+	},
+	reflect.TypeFor[objectmodel.Version](): {
+		"ID":            fieldID,
+		"Stamp":         fieldDate,
+		"State":         fieldMarker,
+		"Size":          fieldContent,
+		"ETag":          fieldETag,
+		"Headers":       fieldMetadata,
+		"Checksums":     fieldChecksums,
+		"Parts":         fieldParts,
+		"Multipart":     fieldParts,
+		"EncryptedSums": fieldSSEC,
+		"Class":         fieldClass,
+		"Versioning":    fieldID,
+		"Lock":          fieldLock,
+		"Modified":      fieldDate,
+		"Renamed":       fieldRename,
+		"Former":        fieldRename,
 
-		"Inline": internalField, "BlockSize": internalField, "Upload": internalField, "Chain": internalField,
-		"RequestID": internalField, "Began": internalField, "Amended": internalField, "SourceAmended": internalField,
-		"SourceHasBallot": internalField, "Original": internalField,
-		"LockChanged": internalField, "Bypass": internalField, "Pending": internalField, "Coded": internalField,
-		"Cause": internalField, "StampHistory": internalField},
-	reflect.TypeFor[objectmodel.LockState](): {"Mode": fieldLock, "Until": fieldLock, "LegalHold": fieldLock,
-		"HoldReleased": internalField, "ComplianceEnd": internalField},
-	reflect.TypeFor[objectmodel.Part](): {"Number": fieldParts, "Size": fieldParts, "Sum": fieldChecksums,
-		"Owner": internalField, "BlockSize": internalField},
+		"Inline":          internalField,
+		"BlockSize":       internalField,
+		"Upload":          internalField,
+		"Chain":           internalField,
+		"RequestID":       internalField,
+		"Began":           internalField,
+		"Amended":         internalField,
+		"SourceAmended":   internalField,
+		"SourceHasBallot": internalField,
+		"Original":        internalField,
+		"LockChanged":     internalField,
+		"Bypass":          internalField,
+		"Pending":         internalField,
+		"Coded":           internalField,
+		"Cause":           internalField,
+		"StampHistory":    internalField,
+	},
+	reflect.TypeFor[objectmodel.LockState](): {
+		"Mode":          fieldLock,
+		"Until":         fieldLock,
+		"LegalHold":     fieldLock,
+		"HoldReleased":  internalField,
+		"ComplianceEnd": internalField,
+	},
+	reflect.TypeFor[objectmodel.Part](): {
+		"Number":    fieldParts,
+		"Size":      fieldParts,
+		"Sum":       fieldChecksums,
+		"Owner":     internalField,
+		"BlockSize": internalField,
+	},
 }
 
 // checkAllFieldsOccur checks that each field which an object can have is set in some record, and that the states have

@@ -50,8 +50,11 @@ type modelNode struct {
 var modelNodeFlags = []string{"--set", "s3.region=" + driver.Region}
 
 func startModelNode(t *testing.T) *modelNode {
-	n := &modelNode{testStore: startTestStore(t, modelNodeFlags...), start: time.Now().Truncate(time.Second),
-		partitionKeys: map[string]bool{}}
+	n := &modelNode{
+		testStore:     startTestStore(t, modelNodeFlags...),
+		start:         time.Now().Truncate(time.Second),
+		partitionKeys: map[string]bool{},
+	}
 	n.run(0, "", "key create main --create-buckets --enable-object-lock --set-dates")
 	n.connect()
 	return n
@@ -93,10 +96,21 @@ func (n *modelNode) Send(m driver.Message) (driver.Reply, error) {
 	r.Header.Set("Accept-Encoding", "identity") // or the client would decode objects that have a Content-Encoding
 	maps.Copy(r.Header, m.Header)
 	if m.Key.ID != "" {
-		signer := auth.Signer{Key: auth.KeyID(m.Key.ID), Secret: auth.Secret(m.Key.Secret), Region: driver.Region,
-			Service: string(m.API), PathTwice: m.API == driver.K2V}
-		_, err = signer.Sign(&auth.Request{Method: m.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
-			Host: r.URL.Host, Header: r.Header, ContentLength: r.ContentLength}, time.Now(),
+		signer := auth.Signer{
+			Key:       auth.KeyID(m.Key.ID),
+			Secret:    auth.Secret(m.Key.Secret),
+			Region:    driver.Region,
+			Service:   string(m.API),
+			PathTwice: m.API == driver.K2V,
+		}
+		_, err = signer.Sign(&auth.Request{
+			Method:        m.Method,
+			Path:          r.URL.EscapedPath(),
+			Query:         r.URL.RawQuery,
+			Host:          r.URL.Host,
+			Header:        r.Header,
+			ContentLength: r.ContentLength,
+		}, time.Now(),
 			auth.PayloadHash(auth.Unsigned, [32]byte{}))
 		n.must(err)
 	}
@@ -115,8 +129,14 @@ func (n *modelNode) Send(m driver.Message) (driver.Reply, error) {
 
 // trySend sends an S3 request. Each header has the form "Name: value".
 func (n *modelNode) trySend(method, target, body string, headers ...string) driver.Reply {
-	m := driver.Message{API: driver.S3, Key: n.key, Method: method, Target: target, Header: http.Header{},
-		Body: []byte(body)}
+	m := driver.Message{
+		API:    driver.S3,
+		Key:    n.key,
+		Method: method,
+		Target: target,
+		Header: http.Header{},
+		Body:   []byte(body),
+	}
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")
 		m.Header.Set(name, value)
@@ -247,7 +267,11 @@ func (w *stateWriter) replay(bucket string, history []generator.Step) (succeeded
 	}
 	for _, s := range history {
 		w.lastID++
-		s.ID, s.Lane, s.Stall, s.Bucket, s.Key = w.lastID, 0, 0, bucket, folder+"/"+path.Base(s.Key)
+		s.ID = w.lastID
+		s.Lane = 0
+		s.Stall = 0
+		s.Bucket = bucket
+		s.Key = folder + "/" + path.Base(s.Key)
 		if s.Source != "" {
 			s.Source = folder + "/" + path.Base(s.Source)
 		}

@@ -26,9 +26,13 @@ type simulationJSON struct {
 func simulateJSON(t *testing.T, args string) (simulationJSON, string) {
 	t.Helper()
 	var out, errOut bytes.Buffer
-	code := Main(context.Background(), Invocation{Args: strings.Fields("layout simulate --json " + args),
-		In: strings.NewReader(""), Out: &out, Err: &errOut,
-		Env: []string{"GRANARY_DATA_DIR=no-such-folder"}})
+	code := Main(context.Background(), Invocation{
+		Args: strings.Fields("layout simulate --json " + args),
+		In:   strings.NewReader(""),
+		Out:  &out,
+		Err:  &errOut,
+		Env:  []string{"GRANARY_DATA_DIR=no-such-folder"},
+	})
 	if code != 0 {
 		t.Fatalf("%s: exit %d: %s", args, code, &errOut)
 	}

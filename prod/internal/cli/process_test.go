@@ -40,9 +40,13 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	imitateSuspensionOnSignal()
-	os.Exit(Main(context.Background(), Invocation{Args: os.Args[1:], Env: os.Environ(), In: os.Stdin,
-		Out: os.Stdout,
-		Err: os.Stderr}))
+	os.Exit(Main(context.Background(), Invocation{
+		Args: os.Args[1:],
+		Env:  os.Environ(),
+		In:   os.Stdin,
+		Out:  os.Stdout,
+		Err:  os.Stderr,
+	}))
 }
 
 // testTimeout limits every wait in these tests. A passing run never reaches it.
@@ -99,7 +103,9 @@ func startGranaryWithInput(t *testing.T, dir, in string, args ...string) *proces
 func startProcess(t *testing.T, cmd *exec.Cmd) *process {
 	t.Helper()
 	p := &process{t: t, cmd: cmd, more: make(chan struct{}), done: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = p, p, testTimeout // a shell's children may keep the output open
+	cmd.Stdout = p
+	cmd.Stderr = p
+	cmd.WaitDelay = testTimeout // a shell's children may keep the output open
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -314,8 +320,10 @@ func putAndGet(t *testing.T, url, id, secret, bucket string) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	c, err := minio.New(strings.TrimPrefix(url, "http://"),
-		&minio.Options{Creds: credentials.NewStaticV4(id, secret, ""),
-			Region: "us-east-1"})
+		&minio.Options{
+			Creds:  credentials.NewStaticV4(id, secret, ""),
+			Region: "us-east-1",
+		})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,8 +385,12 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		code        int
 		want        string
 	}{
-		{token: tokens[0], zone: "lyon", code: ExitFailed,
-			want: "(?s)the token was used.*a join token is valid for one use.*is this machine"},
+		{
+			token: tokens[0],
+			zone:  "lyon",
+			code:  ExitFailed,
+			want:  "(?s)the token was used.*a join token is valid for one use.*is this machine",
+		},
 		{token: far.String(), zone: "lyon", code: ExitFailed, want: "other nodes cannot reach this node"},
 		{token: tokens[1], zone: "ZONE", code: ExitUsage, want: "replace ZONE"},
 	} {
@@ -472,8 +484,11 @@ func TestEvictStolenNode(t *testing.T) {
 		t.Fatalf("bucket create: exit %d: %s", code, text)
 	}
 	putAndGet(t, url, key[1], key[2], "photos")
-	c, err := minio.New(strings.TrimPrefix(stolen, "http://"), &minio.Options{Region: "us-east-1",
-		Creds: credentials.NewStaticV4(key[1], key[2], ""), MaxRetries: 1})
+	c, err := minio.New(strings.TrimPrefix(stolen, "http://"), &minio.Options{
+		Region:     "us-east-1",
+		Creds:      credentials.NewStaticV4(key[1], key[2], ""),
+		MaxRetries: 1,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -528,8 +543,10 @@ func TestSecondSignalForcesExit(t *testing.T) {
 	key := server.awaitOutput(`key id +(\S+)`)[1]
 	_, text := startGranary(t, dir, "env").awaitExit()
 	secret := regexp.MustCompile(`SECRET_ACCESS_KEY='(.*)'`).FindStringSubmatch(text)[1]
-	c, err := minio.New(url, &minio.Options{Creds: credentials.NewStaticV4(key, secret, ""),
-		Region: "us-east-1"})
+	c, err := minio.New(url, &minio.Options{
+		Creds:  credentials.NewStaticV4(key, secret, ""),
+		Region: "us-east-1",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -67,10 +67,19 @@ func (s *simCluster) put(key identity.Key, path string, size int) {
 		data = fmt.Appendf(data, "%s %999d", path, i)
 	}
 	r, rec := httptest.NewRequest("PUT", path, bytes.NewReader(data[:size])), httptest.NewRecorder()
-	signer := auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Region: world.Region,
-		Service: "s3"}
-	_, err := signer.Sign(&auth.Request{Method: "PUT", Path: path, Host: r.Host, Header: r.Header,
-		ContentLength: r.ContentLength}, s.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	signer := auth.Signer{
+		Key:     auth.KeyID(key.ID),
+		Secret:  auth.Secret(key.Secret),
+		Region:  world.Region,
+		Service: "s3",
+	}
+	_, err := signer.Sign(&auth.Request{
+		Method:        "PUT",
+		Path:          path,
+		Host:          r.Host,
+		Header:        r.Header,
+		ContentLength: r.ContentLength,
+	}, s.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	env, s3, _ := s.ServeS3(0)
 	env.Go("put", func() { s3.ServeHTTP(rec, r.WithContext(env.Background())) })
 	if s.must(errors.Join(err, s.Sched.Run(10*time.Second))); rec.Header().Get("ETag") == "" {
@@ -99,8 +108,11 @@ var columnPadding = regexp.MustCompile(`(\S)  +`)
 func (s *simCluster) runStep(words []string) string {
 	if words[0] == "granary" {
 		var out bytes.Buffer
-		code := Main(context.Background(), Invocation{Args: append(words[1:], "--admin", s.url),
-			Out: &out, Err: &out})
+		code := Main(context.Background(), Invocation{
+			Args: append(words[1:], "--admin", s.url),
+			Out:  &out,
+			Err:  &out,
+		})
 		if code != 0 {
 			fmt.Fprintf(&out, "-- exit %d\n", code)
 		}

@@ -76,9 +76,15 @@ func runK2V(s *sandbox, node string, args ...string) string {
 // clientOn returns a client with the key "me" for a bucket of a node.
 func clientOn(s *sandbox, node, bucket string) *s3client.Bucket {
 	vars := keyOn(s, node)
-	return &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: http.DefaultClient, Name: bucket,
-		Endpoint: vars["AWS_ENDPOINT_URL"], Region: "us-east-1", Key: vars["AWS_ACCESS_KEY_ID"],
-		Secret: vars["AWS_SECRET_ACCESS_KEY"]}
+	return &s3client.Bucket{
+		Env:      sched.New(rt.NodeID{}, sched.Options{}),
+		HTTP:     http.DefaultClient,
+		Name:     bucket,
+		Endpoint: vars["AWS_ENDPOINT_URL"],
+		Region:   "us-east-1",
+		Key:      vars["AWS_ACCESS_KEY_ID"],
+		Secret:   vars["AWS_SECRET_ACCESS_KEY"],
+	}
 }
 
 func putText(s *sandbox, b *s3client.Bucket, key, text string, h http.Header) {

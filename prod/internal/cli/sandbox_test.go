@@ -75,9 +75,13 @@ func (s *sandbox) run(command string) string {
 	var text string
 	if simpleCommand.MatchString(command) {
 		var out strings.Builder
-		code = Main(s.t.Context(), Invocation{Args: strings.Fields(command)[1:], Out: &out, Err: &out,
-			In:  strings.NewReader(s.secret + "\n"),
-			Env: append(slices.Clip(s.env), "GRANARY_DATA_DIR="+filepath.Join(s.dir, s.at))})
+		code = Main(s.t.Context(), Invocation{
+			Args: strings.Fields(command)[1:],
+			Out:  &out,
+			Err:  &out,
+			In:   strings.NewReader(s.secret + "\n"),
+			Env:  append(slices.Clip(s.env), "GRANARY_DATA_DIR="+filepath.Join(s.dir, s.at)),
+		})
 		text = out.String()
 	} else {
 		code, text = s.start(command).awaitExit()

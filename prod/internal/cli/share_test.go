@@ -25,8 +25,12 @@ func TestShareCreateAtOldNode(t *testing.T) {
 	defer server.Close()
 
 	var output strings.Builder
-	code := Main(t.Context(), Invocation{Args: strings.Fields("share create b/f --expires 1d --admin " + server.URL),
-		Out: &output, Err: &output, Env: []string{"GRANARY_ADMIN_TOKEN=token"}})
+	code := Main(t.Context(), Invocation{
+		Args: strings.Fields("share create b/f --expires 1d --admin " + server.URL),
+		Out:  &output,
+		Err:  &output,
+		Env:  []string{"GRANARY_ADMIN_TOKEN=token"},
+	})
 	if code != 0 || !slices.Equal(checks, []bool{true, false}) {
 		t.Errorf("exit status %d after requests with the checks %v: %s", code, checks, &output)
 	}

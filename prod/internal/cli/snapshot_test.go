@@ -40,8 +40,10 @@ func TestSnapshotOfDeletedObjects(t *testing.T) {
 		must(err)
 		var key daemon.DevCredentials
 		must(json.Unmarshal(raw, &key))
-		client, err := minio.New(address, &minio.Options{Region: "us-east-1",
-			Creds: credentials.NewStaticV4(key.KeyID, key.Secret, "")})
+		client, err := minio.New(address, &minio.Options{
+			Region: "us-east-1",
+			Creds:  credentials.NewStaticV4(key.KeyID, key.Secret, ""),
+		})
 		must(err)
 		return server, client
 	}

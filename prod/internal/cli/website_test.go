@@ -40,9 +40,14 @@ func TestWebsitePublish(t *testing.T) {
 			t.Fatalf("publish %q: exit %d: %s; want %s", args, code, text, want)
 		}
 	}
-	writeFiles(t, dir, map[string]string{"pages/index.html": "<h1>home", "pages/a b/index.html": "<h1>a b",
-		"pages/app.js": "js", "pages/app.js.gz": "gz", "pages/.git/config": "secret",
-		"pages/404.html": "none"})
+	writeFiles(t, dir, map[string]string{
+		"pages/index.html":     "<h1>home",
+		"pages/a b/index.html": "<h1>a b",
+		"pages/app.js":         "js",
+		"pages/app.js.gz":      "gz",
+		"pages/.git/config":    "secret",
+		"pages/404.html":       "none",
+	})
 	publish("5 uploaded, 0 unchanged, 0 deleted")
 	for _, c := range []struct {
 		path, accept string

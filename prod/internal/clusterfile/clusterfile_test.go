@@ -40,8 +40,10 @@ func TestParse(t *testing.T) {
 node = [{name = "a", zone = "x", capacity = 5}, {name = "b", zone = "y", capacity = "1Ki"},
 	{name = "c", zone = "y", capacity = 20e12}]`
 	f, err := Parse("-", []byte(small))
-	want := &ClusterDescription{Params: layout.Params{Replicas: 3, Partitions: 256, Tolerance: 100},
-		Nodes: []Node{{"a", "x", 5}, {"b", "y", 1024}, {"c", "y", 20e12}}}
+	want := &ClusterDescription{
+		Params: layout.Params{Replicas: 3, Partitions: 256, Tolerance: 100},
+		Nodes:  []Node{{"a", "x", 5}, {"b", "y", 1024}, {"c", "y", 20e12}},
+	}
 	if d := cmp.Diff(want, f); d != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
@@ -113,8 +115,16 @@ func TestParseErrorsAreBounded(t *testing.T) {
 }
 
 func TestTolerance(t *testing.T) {
-	for text, want := range map[string]Tolerance{"0": 0, "1%": 100, "0.01": 100, " 0.25 % ": 25, "50%": 5000,
-		"0.0001": 1, "2.50%": 250, "0.5000": 5000} {
+	for text, want := range map[string]Tolerance{
+		"0":        0,
+		"1%":       100,
+		"0.01":     100,
+		" 0.25 % ": 25,
+		"50%":      5000,
+		"0.0001":   1,
+		"2.50%":    250,
+		"0.5000":   5000,
+	} {
 		got, err := ParseTolerance(text)
 		if got != want || err != nil {
 			t.Errorf("ParseTolerance(%q) = %d, %v, want %d", text, got, err, want)
@@ -182,8 +192,12 @@ func TestPreviousDoubled(t *testing.T) {
 	simulate := func(partitions int, prev *layout.Version) *plan.Report {
 		t.Helper()
 		f.Params.Partitions = partitions
-		r, err := plan.BuildReport(plan.ReportInput{Roles: f.Roles(), Params: f.Params, Names: f.NodeNames(),
-			Previous: prev})
+		r, err := plan.BuildReport(plan.ReportInput{
+			Roles:    f.Roles(),
+			Params:   f.Params,
+			Names:    f.NodeNames(),
+			Previous: prev,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -278,8 +292,10 @@ func FuzzParse(f *testing.F) {
 //fuzz:others
 func FuzzPrevious(f *testing.F) {
 	f.Add([]byte(`{"table":[["a","b"],["b","c"]],"nodes":[{"name":"a","zone":"x","capacity":5}]}`))
-	file := &ClusterDescription{Params: layout.Params{Replicas: 2, Partitions: 4},
-		Nodes: []Node{{"a", "x", 10}, {"b", "y", 10}}}
+	file := &ClusterDescription{
+		Params: layout.Params{Replicas: 2, Partitions: 4},
+		Nodes:  []Node{{"a", "x", 10}, {"b", "y", 10}},
+	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		v, _, err := ParsePreviousLayout("p", raw, file)
 		if err != nil || v.Params.Partitions > 64 {

@@ -42,8 +42,11 @@ type Node struct {
 func (d *ClusterDescription) Roles() []layout.Role {
 	list := make([]layout.Role, len(d.Nodes))
 	for i, n := range d.Nodes {
-		list[i] = layout.Role{Node: layout.NodeIDFromName(n.Name), Zone: layout.NormalizeZoneName(n.Zone),
-			Capacity: n.Capacity}
+		list[i] = layout.Role{
+			Node:     layout.NodeIDFromName(n.Name),
+			Zone:     layout.NormalizeZoneName(n.Zone),
+			Capacity: n.Capacity,
+		}
 	}
 	return list
 }

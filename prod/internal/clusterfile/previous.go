@@ -80,8 +80,12 @@ func (l *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 
 	v := &layout.Version{Number: max(l.Version, 1), Algorithm: layout.Algorithm, Split: l.Split}
 	v.Params = layout.Params{
-		Replicas: len(l.Table[0]), MinZones: l.MinZones, MinRegions: l.MinRegions, Partitions: len(l.Table),
-		Tolerance: l.Tolerance}
+		Replicas:   len(l.Table[0]),
+		MinZones:   l.MinZones,
+		MinRegions: l.MinRegions,
+		Partitions: len(l.Table),
+		Tolerance:  l.Tolerance,
+	}
 	coded, err := v.Params.WithCode(l.Code)
 	if err != nil {
 		return nil, err

@@ -34,22 +34,31 @@ func TestValidationErrors(t *testing.T) {
 		want       []string // FILE stands for the path
 	}{
 		{name: "syntax", file: "[s3]\nlisten = \n", want: []string{"FILE:2: "}},
-		{name: "unknown keys", file: "[s3]\nlisten = \"127.0.0.1:1\"\nregoin = \"x\"\n\n[lgo]\nlevel = " +
-			"\"info\"\n",
+		{
+			name: "unknown keys",
+			file: "[s3]\nlisten = \"127.0.0.1:1\"\nregoin = \"x\"\n\n[lgo]\nlevel = " +
+				"\"info\"\n",
 			want: []string{
 				"FILE:3: unknown key \"s3.regoin\", did you mean s3.region?",
 				"FILE:5: unknown key \"lgo\", did you mean log?",
 				"FILE:6: unknown key \"lgo.level\", did you mean log.level?",
-			}},
-		{name: "inline and dotted", file: "s3 = { lisen = \"x\" }\nlog.levle = \"info\"\nnothinglikeit = " +
-			"1\n", want: []string{
-			"FILE:1: unknown key \"s3.lisen\", did you mean s3.listen?",
-			"FILE:2: unknown key \"log.levle\", did you mean log.level?",
-			"FILE:3: unknown key \"nothinglikeit\"",
-		}},
-		{name: "types", file: "[s3]\nlisten = 3900\ndomains = \"a\"\nmax_connections = " +
-			"\"many\"\nidle_timeout = \"soon\"\n" +
-			"[metadata]\nfsync = \"yes\"\n[node]\ncapacity = \"1X\"\n",
+			},
+		},
+		{
+			name: "inline and dotted",
+			file: "s3 = { lisen = \"x\" }\nlog.levle = \"info\"\nnothinglikeit = " +
+				"1\n",
+			want: []string{
+				"FILE:1: unknown key \"s3.lisen\", did you mean s3.listen?",
+				"FILE:2: unknown key \"log.levle\", did you mean log.level?",
+				"FILE:3: unknown key \"nothinglikeit\"",
+			},
+		},
+		{
+			name: "types",
+			file: "[s3]\nlisten = 3900\ndomains = \"a\"\nmax_connections = " +
+				"\"many\"\nidle_timeout = \"soon\"\n" +
+				"[metadata]\nfsync = \"yes\"\n[node]\ncapacity = \"1X\"\n",
 			want: []string{
 				"FILE:2: s3.listen: 3900: expected a quoted string",
 				"FILE:3: s3.domains: \"a\": expected a list of strings",
@@ -58,11 +67,14 @@ func TestValidationErrors(t *testing.T) {
 				"FILE:7: metadata.fsync: \"yes\": expected true or false",
 				"FILE:9: node.capacity: size \"1X\": not a number; expected a number of bytes or a size such as " +
 					"500G, 1.5T, 64Mi",
-			}},
-		{name: "bounds", file: "[s3]\nmax_header_size = 1\nregion = \"EU\"\nstall_timeout = " +
-			"\"1ns\"\nmax_connections = 1\n" +
-			"listen = \"here\"\ndomains = [\"a:1\"]\ntls_cert = \"x\"\n[log]\nlevel = \"loud\"\nformat = " +
-			"\"xml\"\n",
+			},
+		},
+		{
+			name: "bounds",
+			file: "[s3]\nmax_header_size = 1\nregion = \"EU\"\nstall_timeout = " +
+				"\"1ns\"\nmax_connections = 1\n" +
+				"listen = \"here\"\ndomains = [\"a:1\"]\ntls_cert = \"x\"\n[log]\nlevel = \"loud\"\nformat = " +
+				"\"xml\"\n",
 			want: []string{
 				"FILE:6: s3.listen: \"here\": expected host:port",
 				"FILE:3: s3.region: \"EU\": must contain only lowercase letters, digits and hyphens",
@@ -73,63 +85,105 @@ func TestValidationErrors(t *testing.T) {
 				"FILE:5: s3.max_connections: 1: must be between 16 and 1048576",
 				"FILE:10: log.level: \"loud\": must be one of debug, info, warn, error",
 				"FILE:11: log.format: \"xml\": must be one of text, json",
-			}},
-		{name: "object lock delay", file: "[admin]\nobject_lock_delay = \"0s\"\n", want: []string{
-			"FILE:2: admin.object_lock_delay: 0s: must be between 1s and 8760h0m0s",
-		}},
-		{name: "jobs", file: "[jobs]\nspeed_limits = ['alarm=1M','scrub=50','trim','gc=1M','gc=2M']\n", want: []string{
-			`FILE:2: jobs.speed_limits: "alarm=1M": expected NAME=RATE for one of the jobs ` +
-				`gc, replication, resync, scrub, trim`,
-			`FILE:2: jobs.speed_limits: "scrub=50": expected a rate of at least 1K, ` +
-				`such as 50M or 20Mbit/s, or unlimited`,
-			`FILE:2: jobs.speed_limits: "trim": expected a rate of at least 1K, ` +
-				`such as 50M or 20Mbit/s, or unlimited`,
-			`FILE:2: jobs.speed_limits: "gc=2M": the job is listed twice`,
-		}},
-		{name: "gc", file: "[gc]\nmax_request_duration = \"1s\"\n", want: []string{
-			"FILE:2: gc.max_request_duration: 1s: must be between 1m0s and 720h0m0s",
-		}},
-		{name: "lifecycle day", file: "[dev]\nlifecycle_day = \"1500ms\"\n", want: []string{
-			"FILE:2: dev.lifecycle_day: 1.5s: must be whole seconds between 1s and 24h",
-		}},
-		{name: "console beside objects", env: []string{"GRANARY_ADMIN_CONSOLE_URL=https://a.example",
-			"GRANARY_ADMIN_S3_URL=https://a.example:443"}, want: []string{
-			"GRANARY_ADMIN_CONSOLE_URL: admin.console_url: https://a.example is also admin.s3_url; the console " +
-				"needs its own host name or port, at which no objects are served",
-		}},
-		{name: "admin beyond loopback", env: []string{"GRANARY_ADMIN_LISTEN=0.0.0.0:3902"}, want: []string{
-			"GRANARY_ADMIN_LISTEN: admin.listen: 0.0.0.0:3902 is not a loopback address and requires " +
-				"admin.tls_cert and admin.tls_key, your reverse proxy in s3.trusted_proxies, " +
-				"or admin.allow_http = true",
-		}},
-		{name: "plain HTTP beyond loopback", env: []string{"GRANARY_S3_LISTEN=0.0.0.0:3900",
-			"GRANARY_K2V_LISTEN=127.0.0.1:3904", "GRANARY_WEB_LISTEN=:80"}, want: []string{
-			"GRANARY_S3_LISTEN: s3.listen: 0.0.0.0:3900 is not a loopback address, and plain HTTP can be read " +
-				"by anyone on the network path: set s3.tls_cert, list your reverse proxy in " +
-				"s3.trusted_proxies, or set s3.allow_http = true (--allow-http)",
-			"GRANARY_WEB_LISTEN: web.listen: :80 is not a loopback address, and plain HTTP can be read by " +
-				"anyone on the network path: set web.tls_cert, list your reverse proxy in " +
-				"s3.trusted_proxies, or set s3.allow_http = true (--allow-http)",
-		}},
-		{name: "proxies", env: []string{"GRANARY_S3_TRUSTED_PROXIES=10.0.0.1,nginx,0.0.0.0/0"},
+			},
+		},
+		{
+			name: "object lock delay",
+			file: "[admin]\nobject_lock_delay = \"0s\"\n",
+			want: []string{
+				"FILE:2: admin.object_lock_delay: 0s: must be between 1s and 8760h0m0s",
+			},
+		},
+		{
+			name: "jobs",
+			file: "[jobs]\nspeed_limits = ['alarm=1M','scrub=50','trim','gc=1M','gc=2M']\n",
+			want: []string{
+				`FILE:2: jobs.speed_limits: "alarm=1M": expected NAME=RATE for one of the jobs ` +
+					`gc, replication, resync, scrub, trim`,
+				`FILE:2: jobs.speed_limits: "scrub=50": expected a rate of at least 1K, ` +
+					`such as 50M or 20Mbit/s, or unlimited`,
+				`FILE:2: jobs.speed_limits: "trim": expected a rate of at least 1K, ` +
+					`such as 50M or 20Mbit/s, or unlimited`,
+				`FILE:2: jobs.speed_limits: "gc=2M": the job is listed twice`,
+			},
+		},
+		{
+			name: "gc",
+			file: "[gc]\nmax_request_duration = \"1s\"\n",
+			want: []string{
+				"FILE:2: gc.max_request_duration: 1s: must be between 1m0s and 720h0m0s",
+			},
+		},
+		{
+			name: "lifecycle day",
+			file: "[dev]\nlifecycle_day = \"1500ms\"\n",
+			want: []string{
+				"FILE:2: dev.lifecycle_day: 1.5s: must be whole seconds between 1s and 24h",
+			},
+		},
+		{
+			name: "console beside objects",
+			env: []string{"GRANARY_ADMIN_CONSOLE_URL=https://a.example",
+				"GRANARY_ADMIN_S3_URL=https://a.example:443"},
+			want: []string{
+				"GRANARY_ADMIN_CONSOLE_URL: admin.console_url: https://a.example is also admin.s3_url; the console " +
+					"needs its own host name or port, at which no objects are served",
+			},
+		},
+		{
+			name: "admin beyond loopback",
+			env:  []string{"GRANARY_ADMIN_LISTEN=0.0.0.0:3902"},
+			want: []string{
+				"GRANARY_ADMIN_LISTEN: admin.listen: 0.0.0.0:3902 is not a loopback address and requires " +
+					"admin.tls_cert and admin.tls_key, your reverse proxy in s3.trusted_proxies, " +
+					"or admin.allow_http = true",
+			},
+		},
+		{
+			name: "plain HTTP beyond loopback",
+			env: []string{"GRANARY_S3_LISTEN=0.0.0.0:3900",
+				"GRANARY_K2V_LISTEN=127.0.0.1:3904", "GRANARY_WEB_LISTEN=:80"},
+			want: []string{
+				"GRANARY_S3_LISTEN: s3.listen: 0.0.0.0:3900 is not a loopback address, and plain HTTP can be read " +
+					"by anyone on the network path: set s3.tls_cert, list your reverse proxy in " +
+					"s3.trusted_proxies, or set s3.allow_http = true (--allow-http)",
+				"GRANARY_WEB_LISTEN: web.listen: :80 is not a loopback address, and plain HTTP can be read by " +
+					"anyone on the network path: set web.tls_cert, list your reverse proxy in " +
+					"s3.trusted_proxies, or set s3.allow_http = true (--allow-http)",
+			},
+		},
+		{
+			name: "proxies",
+			env:  []string{"GRANARY_S3_TRUSTED_PROXIES=10.0.0.1,nginx,0.0.0.0/0"},
 			want: []string{
 				"GRANARY_S3_TRUSTED_PROXIES: s3.trusted_proxies: \"nginx\": expected an IP address or network " +
 					"of proxies, such as 10.0.0.0/24",
 				"\"0.0.0.0/0\": expected an IP address or network of proxies, such as 10.0.0.0/24",
-			}},
-		{name: "environment", env: []string{"GRANARY_METADATA_FSYNC=maybe"}, want: []string{
-			"GRANARY_METADATA_FSYNC: metadata.fsync: \"maybe\": expected true or false",
-		}},
-		{name: "flags", flags: []FlagSetting{{"s3.lissen", "x", ""}, {"node.capacity", "-1", "--capacity"}},
+			},
+		},
+		{
+			name: "environment",
+			env:  []string{"GRANARY_METADATA_FSYNC=maybe"},
+			want: []string{
+				"GRANARY_METADATA_FSYNC: metadata.fsync: \"maybe\": expected true or false",
+			},
+		},
+		{
+			name:  "flags",
+			flags: []FlagSetting{{"s3.lissen", "x", ""}, {"node.capacity", "-1", "--capacity"}},
 			want: []string{
 				"--set s3.lissen: unknown key \"s3.lissen\", did you mean s3.listen?",
 				"--capacity: node.capacity: size \"-1\": not a number; expected a number of bytes or a size " +
 					"such as 500G, 1.5T, 64Mi",
-			}},
-		{name: "advertise", flags: []FlagSetting{{"peers.advertise", "0.0.0.0:3901", "--advertise"}},
+			},
+		},
+		{
+			name:  "advertise",
+			flags: []FlagSetting{{"peers.advertise", "0.0.0.0:3901", "--advertise"}},
 			want: []string{
 				"--advertise: peers.advertise: \"0.0.0.0:3901\": must be an address that other nodes can connect to",
-			}},
+			},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			src := Sources{Env: c.env, Flags: c.flags}
@@ -173,14 +227,18 @@ func TestPlainHTTP(t *testing.T) {
 func TestSourcePrecedence(t *testing.T) {
 	file := write(t, "[s3]\nlisten = \"127.0.0.1:1\"\nregion = \"a\"\nidle_timeout = "+
 		"\"5m\"\n[data]\ndir = \"here\"\n")
-	got, err := Load(Sources{File: file,
+	got, err := Load(Sources{
+		File:  file,
 		Env:   []string{"GRANARY_S3_REGION=b", "GRANARY_S3_LISTEN=127.0.0.1:2", "HOME=/"},
-		Flags: []FlagSetting{{"s3.listen", "127.0.0.1:3", "--s3-listen"}}})
+		Flags: []FlagSetting{{"s3.listen", "127.0.0.1:3", "--s3-listen"}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := Default()
-	want.S3.Listen, want.S3.Region, want.S3.IdleTimeout = "127.0.0.1:3", "b", 5*time.Minute
+	want.S3.Listen = "127.0.0.1:3"
+	want.S3.Region = "b"
+	want.S3.IdleTimeout = 5 * time.Minute
 	want.Data.Dir = filepath.Join(filepath.Dir(file), "here")
 	if d := cmp.Diff(want, got.Config); d != "" {
 		t.Errorf("Load (-want +got):\n%s", d)
@@ -268,9 +326,19 @@ func TestPeerListen(t *testing.T) {
 }
 
 func TestSize(t *testing.T) {
-	for text, want := range map[string]Size{"0": 0, "17": 17, "1K": 1000, "1Ki": 1024, "500G": 5e11,
-		"1.5T": 15e11,
-		"2TiB": 2 << 40, "1 T": 1e12, "0.5Mi": 1 << 19, "1t": 1e12, "7B": 7} {
+	for text, want := range map[string]Size{
+		"0":     0,
+		"17":    17,
+		"1K":    1000,
+		"1Ki":   1024,
+		"500G":  5e11,
+		"1.5T":  15e11,
+		"2TiB":  2 << 40,
+		"1 T":   1e12,
+		"0.5Mi": 1 << 19,
+		"1t":    1e12,
+		"7B":    7,
+	} {
 		if got, err := ParseSize(text); got != want || err != nil {
 			t.Errorf("ParseSize(%q) = %d, %v, want %d", text, got, err, want)
 		}

@@ -28,8 +28,10 @@ func TestInitVariables(t *testing.T) {
 		{env: []string{"GRANARY_INIT=", text}, want: ""},
 		{env: []string{"GRANARY_INIT=true"}, wantErr: "must be single-node"},
 		{env: []string{on, "GRANARY_INIT_ENABLE_OBJECT_LOCK=maybe"}, wantErr: "must be true or false"},
-		{env: []string{on, text, "GRANARY_INIT_ENABLE_OBJECT_LOCK=true", "GRANARY_INIT_APPLY_FILE=/missing"},
-			want: "from a variable"},
+		{
+			env:  []string{on, text, "GRANARY_INIT_ENABLE_OBJECT_LOCK=true", "GRANARY_INIT_APPLY_FILE=/missing"},
+			want: "from a variable",
+		},
 		{env: []string{on, text, file + dir + "/secret"}, wantErr: "choose one"},
 		{env: []string{on, file + dir + "/empty"}, wantErr: "is empty"},
 		{env: []string{on, file + dir + "/missing"}, wantErr: "GRANARY_INIT_SECRET_FILE: open"},

@@ -137,11 +137,20 @@ func dropMalformedLines(raw []byte) (kept []byte) {
 
 // pathKeys maps each key whose value is a path to the keyword that it accepts instead of a path, if any.
 var pathKeys = map[string]string{
-	"data.dir": "", "data.block_dir": "", "encryption.key_file": "", "acme.ca_file": "", "audit.file": Syslog,
-	"s3.tls_cert": ACME, "s3.tls_key": "",
-	"web.tls_cert": ACME, "web.tls_key": "",
-	"admin.tls_cert": ACME, "admin.tls_key": "",
-	"mail.tls_cert": ACME, "mail.tls_key": "", "mail.relay_password_file": "",
+	"data.dir":                 "",
+	"data.block_dir":           "",
+	"encryption.key_file":      "",
+	"acme.ca_file":             "",
+	"audit.file":               Syslog,
+	"s3.tls_cert":              ACME,
+	"s3.tls_key":               "",
+	"web.tls_cert":             ACME,
+	"web.tls_key":              "",
+	"admin.tls_cert":           ACME,
+	"admin.tls_key":            "",
+	"mail.tls_cert":            ACME,
+	"mail.tls_key":             "",
+	"mail.relay_password_file": "",
 }
 
 // resolvePaths makes paths absolute, because init and join may save them to a file elsewhere, and a node records those

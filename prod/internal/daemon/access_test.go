@@ -49,8 +49,11 @@ func TestTokensEndWithTheirPerson(t *testing.T) {
 	expect(401)
 
 	callExpecting(t, 200, h.operator, admin.DeleteIdentity.For("user/anna"), nil)
-	callExpecting(t, 200, h.operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "user/anna",
-		ReuseName: true, IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"staff"}}})
+	callExpecting(t, 200, h.operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
+		ID:             "user/anna",
+		ReuseName:      true,
+		IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"staff"}},
+	})
 	expect(401)
 	if left := callExpecting(t, 200, independent, admin.ListTokens, nil); len(left) != 1 {
 		t.Errorf("tokens after the deletion of their owner: %+v", left)
@@ -123,12 +126,21 @@ func TestMetricsNameBucketsOnlyWithToken(t *testing.T) {
 func TestUnverifiedAddressNamesNoUser(t *testing.T) {
 	h := startHousehold(t)
 	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"),
-		peopleapi.SetProviderRequest{ClientSecret: "secret",
-			ProviderSettings: peopleapi.ProviderSettings{Issuer: h.provider.Issuer, ClientID: "console",
-				UsernameClaim: "email"}})
+		peopleapi.SetProviderRequest{
+			ClientSecret: "secret",
+			ProviderSettings: peopleapi.ProviderSettings{
+				Issuer:        h.provider.Issuer,
+				ClientID:      "console",
+				UsernameClaim: "email",
+			},
+		})
 	for _, status := range []int{403, 200} {
-		h.signInWithClaims(t, status, map[string]any{"sub": "1", "groups": "family", "email": "anna@example.org",
-			"email_verified": status == 200})
+		h.signInWithClaims(t, status, map[string]any{
+			"sub":            "1",
+			"groups":         "family",
+			"email":          "anna@example.org",
+			"email_verified": status == 200,
+		})
 	}
 }
 
@@ -136,16 +148,25 @@ func TestDenyStopsNewCredentials(t *testing.T) {
 	h := startHousehold(t)
 	anna := h.signIn(t, 200, "1", "anna", "family")
 	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "laptop"})
-	if _, err := h.node.Identities().CreateIdentity(t.Context(), identity.Key{ID: "role/ci",
+	if _, err := h.node.Identities().CreateIdentity(t.Context(), identity.Key{
+		ID:     "role/ci",
 		Groups: []identity.KeyID{"group/family"},
-		Trust: []identity.TrustRule{{Issuer: h.provider.Issuer,
-			Claims: map[string]string{"sub": "job"}}}}); err != nil {
+		Trust: []identity.TrustRule{{
+			Issuer: h.provider.Issuer,
+			Claims: map[string]string{"sub": "job"},
+		}},
+	}); err != nil {
 		t.Fatal(err)
 	}
-	assumeRole := credentials.STSAssumeRole{STSEndpoint: h.S3URL(),
-		Options: credentials.STSAssumeRoleOptions{AccessKey: key.ID, SecretKey: key.Secret}}
-	form := url.Values{"Action": {"AssumeRoleWithWebIdentity"}, "RoleArn": {"arn:aws:iam::1:role/ci"},
-		"WebIdentityToken": {h.provider.Sign(map[string]any{"sub": "job", "aud": "granary"})}}
+	assumeRole := credentials.STSAssumeRole{
+		STSEndpoint: h.S3URL(),
+		Options:     credentials.STSAssumeRoleOptions{AccessKey: key.ID, SecretKey: key.Secret},
+	}
+	form := url.Values{
+		"Action":           {"AssumeRoleWithWebIdentity"},
+		"RoleArn":          {"arn:aws:iam::1:role/ci"},
+		"WebIdentityToken": {h.provider.Sign(map[string]any{"sub": "job", "aud": "granary"})},
+	}
 
 	const ifLocal = `"Resource":"*","Condition":{"IpAddress":{"aws:SourceIp":"127.0.0.1"}}`
 	for _, c := range []struct {
@@ -155,11 +176,19 @@ func TestDenyStopsNewCredentials(t *testing.T) {
 		{deny: `"Action":"s3:*","Resource":"*"`, assumeRole: 200, webIdentity: 200, createKey: 200},
 		{deny: `"Action":"sts:AssumeRole","Resource":"*"`, assumeRole: 403, webIdentity: 200, createKey: 200},
 		{deny: `"Action":"sts:*"`, assumeRole: 403, webIdentity: 403, createKey: 200},
-		{deny: `"Action":"sts:*","Resource":"arn:aws:iam::123456789012:role/ci"`, assumeRole: 200,
-			webIdentity: 403, createKey: 200},
+		{
+			deny:        `"Action":"sts:*","Resource":"arn:aws:iam::123456789012:role/ci"`,
+			assumeRole:  200,
+			webIdentity: 403,
+			createKey:   200,
+		},
 		{deny: `"Action":["sts:*","iam:*"],` + ifLocal, assumeRole: 403, webIdentity: 403, createKey: 403},
-		{deny: `"Action":["sts:*","iam:*"],` + strings.Replace(ifLocal, "Ip", "NotIp", 1), assumeRole: 200,
-			webIdentity: 200, createKey: 200},
+		{
+			deny:        `"Action":["sts:*","iam:*"],` + strings.Replace(ifLocal, "Ip", "NotIp", 1),
+			assumeRole:  200,
+			webIdentity: 200,
+			createKey:   200,
+		},
 		{deny: `"NotAction":"s3:GetObject","Resource":"*"`, assumeRole: 403, webIdentity: 200, createKey: 200},
 		{deny: `"Action":"admin:CreateServiceAccount"`, assumeRole: 200, webIdentity: 200, createKey: 403},
 	} {

@@ -56,14 +56,23 @@ func (a *acmeServer) check(t *testing.T, port80, port443 net.Listener) *x509.Cer
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := &dns.Server{Listener: l, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
-		m := new(dns.Msg).SetReply(q)
-		if q.Question[0].Qtype == dns.TypeA {
-			m.Answer = []dns.RR{&dns.A{A: net.IPv4(127, 0, 0, 1), Hdr: dns.RR_Header{Name: q.Question[0].Name,
-				Rrtype: dns.TypeA, Class: dns.ClassINET}}}
-		}
-		w.WriteMsg(m)
-	})}
+	names := &dns.Server{
+		Listener: l,
+		Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
+			m := new(dns.Msg).SetReply(q)
+			if q.Question[0].Qtype == dns.TypeA {
+				m.Answer = []dns.RR{&dns.A{
+					A: net.IPv4(127, 0, 0, 1),
+					Hdr: dns.RR_Header{
+						Name:   q.Question[0].Name,
+						Rrtype: dns.TypeA,
+						Class:  dns.ClassINET,
+					},
+				}}
+			}
+			w.WriteMsg(m)
+		}),
+	}
 	go names.ActivateAndServe()
 	t.Cleanup(func() { l.Close() })
 	port := func(l net.Listener) int { return l.Addr().(*net.TCPAddr).Port }
@@ -83,12 +92,22 @@ func (a *acmeServer) check(t *testing.T, port80, port443 net.Listener) *x509.Cer
 func TestACME(t *testing.T) {
 	a := newACMEServer(t)
 	ds := startThreeDaemons(t, func(_ int, c *config.Config) {
-		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
-			TLSCert: config.ACME}
-		c.ACME = config.CertAuthority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, CAFile: a.root,
-			MaxTenantNames: 6}
+		c.Web = config.Web{
+			Listen:     "127.0.0.1:0",
+			HTTPListen: "127.0.0.1:0",
+			Domains:    []string{"web.example"},
+			TLSCert:    config.ACME,
+		}
+		c.ACME = config.CertAuthority{
+			Email:          "me@web.example",
+			Directory:      a.URL + wfe.DirectoryPath,
+			CAFile:         a.root,
+			MaxTenantNames: 6,
+		}
 		c.S3.Domains = []string{"s3.example"}
-		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
+		c.Mail.Host = "mail.example"
+		c.Mail.IMAPSListen = "127.0.0.1:0"
+		c.Mail.TLSCert = config.ACME
 	})
 	trust := a.check(t, ds[2].listeners.http, ds[2].listeners.web)
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
@@ -113,8 +132,11 @@ func TestACME(t *testing.T) {
 		}
 	}
 	visit := func(d *Daemon, host string) (serial string, err error) {
-		dialer := tls.Dialer{Config: &tls.Config{ServerName: host, RootCAs: trust,
-			NextProtos: []string{"h2"}}}
+		dialer := tls.Dialer{Config: &tls.Config{
+			ServerName: host,
+			RootCAs:    trust,
+			NextProtos: []string{"h2"},
+		}}
 		c, err := dialer.DialContext(ctx, "tcp", d.listeners.web.Addr().String())
 		if err != nil {
 			return "", err

@@ -35,7 +35,9 @@ func TestAudit(t *testing.T) {
 		t.Fatal(err)
 	}
 	thief, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(id, "guessed", ""), Region: "us-east-1"})
+		Creds:  credentials.NewStaticV4(id, "guessed", ""),
+		Region: "us-east-1",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,16 +69,39 @@ func TestAudit(t *testing.T) {
 		if e.API == "s3" && len(e.RequestID) != 16 {
 			t.Errorf("request ID %q", e.RequestID)
 		}
-		e.From, e.Sent, e.RequestID, e.DurationMillis = "", 0, "", 0
+		e.From = ""
+		e.Sent = 0
+		e.RequestID = ""
+		e.DurationMillis = 0
 		got = append(got, e)
 	}
 	want := []audit.Entry{
-		{API: "s3", Key: id, Verified: true, Operation: "PutObject", Bucket: DevBucket, Object: "a b",
-			Status: 200, Received: 5},
-		{API: "s3", Key: id, Operation: "PutObject", Bucket: DevBucket, Object: "a b", Status: 403,
-			Error: "SignatureDoesNotMatch"},
-		{API: "admin", Verified: true, Operation: "POST /v1/nodes", Status: resp.StatusCode,
-			Error: "dev_store"},
+		{
+			API:       "s3",
+			Key:       id,
+			Verified:  true,
+			Operation: "PutObject",
+			Bucket:    DevBucket,
+			Object:    "a b",
+			Status:    200,
+			Received:  5,
+		},
+		{
+			API:       "s3",
+			Key:       id,
+			Operation: "PutObject",
+			Bucket:    DevBucket,
+			Object:    "a b",
+			Status:    403,
+			Error:     "SignatureDoesNotMatch",
+		},
+		{
+			API:       "admin",
+			Verified:  true,
+			Operation: "POST /v1/nodes",
+			Status:    resp.StatusCode,
+			Error:     "dev_store",
+		},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
@@ -96,7 +121,9 @@ func TestFail2banFilter(t *testing.T) {
 	}
 	for _, secret := range []string{d.DevCredentials().Secret, "guessed"} {
 		c, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{
-			Creds: credentials.NewStaticV4(d.DevCredentials().KeyID, secret, ""), Region: "us-east-1"})
+			Creds:  credentials.NewStaticV4(d.DevCredentials().KeyID, secret, ""),
+			Region: "us-east-1",
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,8 +47,10 @@ func adminAddresses(c config.Config) []string {
 // there is no TCP admin listener.
 func (d *Daemon) consoleURLs() nodeinfo.ConsoleOrigins {
 	c := d.opts.Config.Admin
-	at := nodeinfo.ConsoleOrigins{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL())),
-		Members: normalizeOrigin(c.MembersURL)}
+	at := nodeinfo.ConsoleOrigins{
+		S3:      normalizeOrigin(cmp.Or(c.S3URL, d.S3URL())),
+		Members: normalizeOrigin(c.MembersURL),
+	}
 	if d.listeners.admin != nil {
 		scheme := "http://"
 		if c.TLS() {

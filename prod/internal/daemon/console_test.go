@@ -113,8 +113,13 @@ func TestBucketSearch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for query, want := range map[string]string{"": "25 b00 b25", "cursor=b25": "3 b25 ", "text=6": "3 b06 ",
-		"key=" + d.DevCredentials().KeyID: "1 demo ", "cursor=b02&key=" + string(key.ID): "25 b02 "} {
+	for query, want := range map[string]string{
+		"":                                 "25 b00 b25",
+		"cursor=b25":                       "3 b25 ",
+		"text=6":                           "3 b06 ",
+		"key=" + d.DevCredentials().KeyID:  "1 demo ",
+		"cursor=b02&key=" + string(key.ID): "25 b02 ",
+	} {
 		var p bucketapi.BucketPage
 		get("bucket-search?"+query, &p)
 		if got := fmt.Sprint(len(p.Buckets), " ", p.Buckets[0].Name, " ", p.Next); got != want {
@@ -251,8 +256,10 @@ func TestConsoleVersions(t *testing.T) {
 	send(200, "op=restore&object=page&storage_class=GLACIER&redirect=/a%2Bb%20c&version="+
 		header.Get("X-Amz-Version-Id"), "")
 	header, _ = send(200, "op=head&object=page", "")
-	for name, want := range map[string]string{"x-amz-storage-class": "GLACIER",
-		"x-amz-website-redirect-location": "/a+b c"} {
+	for name, want := range map[string]string{
+		"x-amz-storage-class":             "GLACIER",
+		"x-amz-website-redirect-location": "/a+b c",
+	} {
 		if header.Get(name) != want || !strings.Contains(header.Get("Access-Control-Expose-Headers"), name) {
 			t.Errorf("the console cannot read %s: %s in %v", name, want, header)
 		}

@@ -55,8 +55,13 @@ func options(folder string) Options {
 	c := config.Default()
 	c.Data.Dir, c.S3.Listen = folder, "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
-	return Options{Config: c, Dev: true, Version: "test", Log: &logBuffer{},
-		Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }}
+	return Options{
+		Config:  c,
+		Dev:     true,
+		Version: "test",
+		Log:     &logBuffer{},
+		Exit:    func(code int) { panic(fmt.Sprint("exit ", code)) },
+	}
 }
 
 // start starts a daemon that the end of the test stops.
@@ -80,7 +85,9 @@ func start(t testing.TB, opts Options) *Daemon {
 func s3Client(t testing.TB, d *Daemon) *minio.Client {
 	t.Helper()
 	c, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(d.DevCredentials().KeyID, d.DevCredentials().Secret, ""), Region: "us-east-1"})
+		Creds:  credentials.NewStaticV4(d.DevCredentials().KeyID, d.DevCredentials().Secret, ""),
+		Region: "us-east-1",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,10 +96,15 @@ func s3Client(t testing.TB, d *Daemon) *minio.Client {
 
 // overSocket returns an HTTP client of the admin socket.
 func overSocket(d *Daemon) *http.Client {
-	return &http.Client{Timeout: waitMax, Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return DialAdmin(ctx, d.DataDir())
-		}}}
+	return &http.Client{
+		Timeout: waitMax,
+		Transport: &http.Transport{
+			DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return DialAdmin(ctx, d.DataDir())
+			},
+		},
+	}
 }
 
 func get(t *testing.T, c *http.Client, url string) (int, string) {
@@ -171,8 +183,15 @@ func TestDataDirIsPrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := start(t, options(folder))
-	for name, want := range map[string]os.FileMode{".": 0o700, adminsock.Name: 0o600, "node.key": 0o600,
-		"dev.json": 0o600, "LOCK": 0o600, "FORMAT": 0o600, "metadata.db": 0o600} {
+	for name, want := range map[string]os.FileMode{
+		".":            0o700,
+		adminsock.Name: 0o600,
+		"node.key":     0o600,
+		"dev.json":     0o600,
+		"LOCK":         0o600,
+		"FORMAT":       0o600,
+		"metadata.db":  0o600,
+	} {
 		info, err := os.Stat(filepath.Join(d.DataDir(), name))
 		if err != nil {
 			t.Fatal(err)
@@ -283,8 +302,13 @@ func TestExpectContinue(t *testing.T) {
 		{name: "empty body", bucket: DevBucket, size: 0, sent: 0, want: []int{100, 200}},
 		{name: "missing bucket", bucket: "no-such-bucket", size: 1000, sent: 0, want: []int{404}},
 		{name: "missing bucket, large body", bucket: "no-such-bucket", size: 1 << 30, sent: 0, want: []int{404}},
-		{name: "missing bucket, impatient client", bucket: "no-such-bucket", size: 16 << 20, sent: 16 << 20,
-			want: []int{404}},
+		{
+			name:   "missing bucket, impatient client",
+			bucket: "no-such-bucket",
+			size:   16 << 20,
+			sent:   16 << 20,
+			want:   []int{404},
+		},
 	} {
 		u, err := s3Client(t, d).PresignedPutObject(t.Context(), c.bucket, "key", time.Hour)
 		if err != nil {
@@ -408,8 +432,11 @@ func TestFatalErrorsEndProcess(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Exit = func(code int) { codes <- code }
 	d := start(t, opts)
-	h := &edge.Handler{Env: d.env, StallTimeout: time.Second,
-		Next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { rt.Break("numbers: %d", 42) })}
+	h := &edge.Handler{
+		Env:          d.env,
+		StallTimeout: time.Second,
+		Next:         http.HandlerFunc(func(http.ResponseWriter, *http.Request) { rt.Break("numbers: %d", 42) }),
+	}
 	func() {
 		defer func() { recover() }()
 		h.ServeHTTP(discardWriter{}, &http.Request{Body: http.NoBody})

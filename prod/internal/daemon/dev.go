@@ -69,8 +69,10 @@ func (d *Daemon) loadOrCreateDevCredentials() (DevCredentials, error) {
 	}
 	var raw [42]byte
 	rand.Read(raw[:])
-	c = DevCredentials{KeyID: "GK" + hex.EncodeToString(raw[:12]),
-		Secret: base64.RawURLEncoding.EncodeToString(raw[12:])}
+	c = DevCredentials{
+		KeyID:  "GK" + hex.EncodeToString(raw[:12]),
+		Secret: base64.RawURLEncoding.EncodeToString(raw[12:]),
+	}
 	text, err := json.Marshal(c)
 	if err != nil {
 		return c, err
@@ -92,8 +94,14 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 	have, err := n.Identities().Key(ctx, id)
 	hasOtherSecret := err == nil && have.Secret != c.Secret
 	if errors.Is(err, identity.ErrNoSuchKey) || hasOtherSecret {
-		_, err = n.Identities().PutKey(ctx, identity.Key{ID: id, Secret: c.Secret, Name: "dev",
-			CreateBuckets: true, EnableObjectLock: true, SetDates: true})
+		_, err = n.Identities().PutKey(ctx, identity.Key{
+			ID:               id,
+			Secret:           c.Secret,
+			Name:             "dev",
+			CreateBuckets:    true,
+			EnableObjectLock: true,
+			SetDates:         true,
+		})
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)
 		}
@@ -101,7 +109,11 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 			var b bucket.Bucket
 			if b, err = n.Buckets().ByName(ctx, DevBucket); err == nil {
 				_, err = n.Buckets().ChangeGrant(ctx, b.Name, id,
-					func(g *bucket.Grant) { g.Read, g.Write, g.Owner = true, true, true })
+					func(g *bucket.Grant) {
+						g.Read = true
+						g.Write = true
+						g.Owner = true
+					})
 			}
 		}
 		if errors.Is(err, bucket.ErrBucketOwned) {

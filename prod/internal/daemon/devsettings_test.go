@@ -8,7 +8,9 @@ import (
 
 func TestShortLifecycleDayRequiresDev(t *testing.T) {
 	opts := options(t.TempDir())
-	opts.Dev, opts.Config.Peers.Listen, opts.Config.Dev.LifecycleDay = false, "127.0.0.1:0", time.Second
+	opts.Dev = false
+	opts.Config.Peers.Listen = "127.0.0.1:0"
+	opts.Config.Dev.LifecycleDay = time.Second
 	_, err := Start(t.Context(), opts)
 	if err == nil || !strings.Contains(err.Error(), "dev.lifecycle_day") {
 		t.Errorf("a cluster node with a day of one second: %v", err)

@@ -73,8 +73,11 @@ func (d *Daemon) lastBackupTime() (ended float64) {
 var verifyColumns = []telemetry.GaugeColumn{
 	{Name: "verify_ended_timestamp_seconds", Help: "Unix time at which the verification ended."},
 	{Name: "verify_degraded_objects", Help: "Number of objects that the verification found with too few replicas."},
-	{Name: "verify_unreadable_objects", Help: "Number of objects that the verification found without an intact " +
-		"replica."},
+	{
+		Name: "verify_unreadable_objects",
+		Help: "Number of objects that the verification found without an intact " +
+			"replica.",
+	},
 }
 
 // yieldVerificationMetrics yields the results of the latest verification and of the latest complete verification.

@@ -29,7 +29,9 @@ func startThreeDaemonsWith(t *testing.T, params layout.Params, changes ...func(i
 	defer cancel()
 	for i := range ds {
 		opts := options(t.TempDir())
-		opts.Dev, opts.Config.Peers.Listen, opts.Config.K2V.Listen = false, "127.0.0.1:0", "127.0.0.1:0"
+		opts.Dev = false
+		opts.Config.Peers.Listen = "127.0.0.1:0"
+		opts.Config.K2V.Listen = "127.0.0.1:0"
 		opts.Config.S3.StallTimeout = 500 * time.Millisecond
 		for _, change := range changes {
 			change(i, &opts.Config)
@@ -79,11 +81,21 @@ func TestK2VStory(t *testing.T) {
 		t.Fatal(err)
 	}
 	as := func(k identity.Key) *client.Client {
-		return &client.Client{HTTP: &http.Client{Timeout: 2 * waitMax}, Endpoint: d.K2VURL(),
-			Bucket: "bucket", Region: "us-east-1", Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret),
-			Now: time.Now}
+		return &client.Client{
+			HTTP:     &http.Client{Timeout: 2 * waitMax},
+			Endpoint: d.K2VURL(),
+			Bucket:   "bucket",
+			Region:   "us-east-1",
+			Key:      auth.KeyID(k.ID),
+			Secret:   auth.Secret(k.Secret),
+			Now:      time.Now,
+		}
 	}
-	k2vtest.Run(t, k2vtest.Fixture{Ctx: ctx, Client: as(owner), Reader: as(reader), Writer: as(writer),
+	k2vtest.Run(t, k2vtest.Fixture{
+		Ctx:    ctx,
+		Client: as(owner),
+		Reader: as(reader),
+		Writer: as(writer),
 		Go: func(f func()) func() {
 			var wg sync.WaitGroup
 			wg.Go(f)

@@ -287,8 +287,12 @@ func (l *listeners) describeCertificates() (list []nodeinfo.Certificate) {
 	}
 	if manager := l.acmeManager.Load(); manager != nil {
 		for name, c := range manager.PendingRenewals() {
-			list = append(list, nodeinfo.Certificate{Name: name, ACME: true, NotBefore: c.NotBefore,
-				NotAfter: c.NotAfter})
+			list = append(list, nodeinfo.Certificate{
+				Name:      name,
+				ACME:      true,
+				NotBefore: c.NotBefore,
+				NotAfter:  c.NotAfter,
+			})
 		}
 	}
 	slices.SortFunc(list, func(a, b nodeinfo.Certificate) int { return cmp.Compare(a.Name, b.Name) })

@@ -27,7 +27,9 @@ func TestReplicatedBlockIsNotMarkedLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, err := minio.New(strings.TrimPrefix(ds[0].S3URL(), "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(string(owner.ID), string(owner.Secret), ""), Region: "us-east-1"})
+		Creds:  credentials.NewStaticV4(string(owner.ID), string(owner.Secret), ""),
+		Region: "us-east-1",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,8 +37,10 @@ func (l *listeners) listenMail(c config.Config) (err error) {
 		if err != nil {
 			return err
 		}
-		l.mail[setting.Protocol] = &inbound.Listener{Listener: raw,
-			Limiter: l.newConnLimiter(setting.Protocol, c.S3.MaxConnections)}
+		l.mail[setting.Protocol] = &inbound.Listener{
+			Listener: raw,
+			Limiter:  l.newConnLimiter(setting.Protocol, c.S3.MaxConnections),
+		}
 	}
 	return nil
 }
@@ -83,11 +85,24 @@ type mailService struct {
 // openMail configures the mail service without sending any request.
 func (d *Daemon) openMail() (err error) {
 	c, env := d.opts.Config.Mail, d.node.Env()
-	g := &mail.Gateway{Env: env, Keys: d.node.Identities(), Locks: d.node.Buckets().Cluster(), Ready: d.node.Ready,
-		Region: d.opts.Config.S3.RegionName()}
+	g := &mail.Gateway{
+		Env:    env,
+		Keys:   d.node.Identities(),
+		Locks:  d.node.Buckets().Cluster(),
+		Ready:  d.node.Ready,
+		Region: d.opts.Config.S3.RegionName(),
+	}
 	g.S3, g.K2V = d.node.InternalEndpoints()
-	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
-		Host: d.mailHost(), Version: d.opts.Version, Audit: d.recordAudit}}
+	m := &mailService{
+		Gateway:  g,
+		demoLock: rt.NewMutex(env),
+		config: mail.Config{
+			Env:     env,
+			Host:    d.mailHost(),
+			Version: d.opts.Version,
+			Audit:   d.recordAudit,
+		},
+	}
 	m.isRestoring = func() bool { return d.node.Cluster().Origin().IsRestoring() }
 	d.mail = m
 	if d.opts.Dev {
@@ -205,8 +220,12 @@ func (m *mailService) stop(ctx context.Context) error {
 // MailSettings returns the addresses and settings of the mail server.
 func (d *Daemon) MailSettings() nodeinfo.MailConfig {
 	c := d.opts.Config.Mail
-	m := nodeinfo.MailConfig{Host: d.mailHost(), Listen: map[string]string{},
-		MessageMax: int64(c.MaxMessageSize), KeepDeletedSeconds: int64(c.KeepDeleted.Seconds())}
+	m := nodeinfo.MailConfig{
+		Host:               d.mailHost(),
+		Listen:             map[string]string{},
+		MessageMax:         int64(c.MaxMessageSize),
+		KeepDeletedSeconds: int64(c.KeepDeleted.Seconds()),
+	}
 	for protocol, l := range d.listeners.mail {
 		m.Listen[protocol] = l.Addr().String()
 	}

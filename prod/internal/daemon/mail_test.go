@@ -56,7 +56,9 @@ func logIn(t *testing.T, addr, user, password string) (*imapclient.Client, error
 func TestDevMail(t *testing.T) {
 	opts := options(t.TempDir())
 	c, socket := &opts.Config, filepath.Join(t.TempDir(), "lmtp")
-	c.S3.RequestRate, c.S3.ByteRate, c.S3.MaxBuckets = 1, 1<<10, 1
+	c.S3.RequestRate = 1
+	c.S3.ByteRate = 1 << 10
+	c.S3.MaxBuckets = 1
 	c.Audit.File = filepath.Join(t.TempDir(), "audit")
 	c.Mail.IMAPSListen, c.Mail.LMTPListen = "127.0.0.1:0", socket
 	cert, key, trust := selfSigned(t)

@@ -144,8 +144,10 @@ func useMail(t *testing.T, store *coremail.Store, lmtp, imapAddr string) map[str
 	check(c.Create(s["mailbox"], nil).Wait())
 	_, err = c.Select("INBOX", nil).Wait()
 	check(err)
-	check(c.Store(imap.SeqSetNum(1), &imap.StoreFlags{Op: imap.StoreFlagsAdd,
-		Flags: []imap.Flag{imap.Flag(s["keyword"])}}, nil).Close())
+	check(c.Store(imap.SeqSetNum(1), &imap.StoreFlags{
+		Op:    imap.StoreFlagsAdd,
+		Flags: []imap.Flag{imap.Flag(s["keyword"])},
+	}, nil).Close())
 	_, err = c.Move(imap.SeqSetNum(2), s["mailbox"]).Wait()
 	check(err)
 	got, err := c.Fetch(imap.SeqSetNum(1),

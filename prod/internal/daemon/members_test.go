@@ -63,17 +63,23 @@ func optionsFromGuide(t *testing.T, text string) Options {
 	}
 	opts := options(t.TempDir())
 	c := &opts.Config
-	c.S3, c.Admin, c.ACME = loaded.S3, loaded.Admin, loaded.ACME
-	c.S3.Listen, c.Admin.Listen, c.Admin.MembersListen = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	c.S3 = loaded.S3
+	c.Admin = loaded.Admin
+	c.ACME = loaded.ACME
+	c.S3.Listen = "127.0.0.1:0"
+	c.Admin.Listen = "127.0.0.1:0"
+	c.Admin.MembersListen = "127.0.0.1:0"
 	return opts
 }
 
 // clientWithHosts returns a client that connects to the given addresses instead of resolving host names.
 func clientWithHosts(t *testing.T, conf *tls.Config, addresses map[string]string) *http.Client {
-	transport := &http.Transport{TLSClientConfig: conf,
+	transport := &http.Transport{
+		TLSClientConfig: conf,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, addresses[addr])
-		}}
+		},
+	}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
@@ -86,10 +92,14 @@ func followMember(t *testing.T, d *Daemon, phone *http.Client) bearerClient {
 	t.Helper()
 	const origin, password = "https://files.example.org", memberPassword
 	operator, visitor := bearerClient{overSocket(d), "http://admin", ""}, bearerClient{phone, origin, ""}
-	callExpecting(t, 200, operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "group/admins",
-		IdentityChange: peopleapi.IdentityChange{Scope: new("admin")}})
-	callExpecting(t, 200, operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "user/anna",
-		IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"admins"}}})
+	callExpecting(t, 200, operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
+		ID:             "group/admins",
+		IdentityChange: peopleapi.IdentityChange{Scope: new("admin")},
+	})
+	callExpecting(t, 200, operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
+		ID:             "user/anna",
+		IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"admins"}},
+	})
 	callExpecting(t, 200, operator, admin.CreatePlace, peopleapi.Place{Owner: "user/anna", Bucket: "anna"})
 	link := callExpecting(t, 200, operator, admin.InviteUser.For("user/anna"), peopleapi.InviteUserRequest{}).URL
 
@@ -139,8 +149,11 @@ func TestHostNameToMember(t *testing.T) {
 	// As in the guide, nothing serves HTTP, and the authority reaches only the listener for members.
 	members := d.listeners.members
 	client := clientWithHosts(t, &tls.Config{RootCAs: authority.check(t, members, members)}, map[string]string{
-		"files.example.org:443": members.Addr().String(), "other.example.org:443": members.Addr().String(),
-		"s3.example.org:3900": d.listeners.s3.Addr().String(), "ops.example.org:3903": d.AdminAddr()})
+		"files.example.org:443": members.Addr().String(),
+		"other.example.org:443": members.Addr().String(),
+		"s3.example.org:3900":   d.listeners.s3.Addr().String(),
+		"ops.example.org:3903":  d.AdminAddr(),
+	})
 	anna := followMember(t, d, client)
 
 	// Only a sign-in at the private listener grants an operator's rights, and only there.
@@ -178,13 +191,18 @@ const (
 )
 
 var proxyRecipes = []proxyRecipe{
-	{program: "caddy", args: "run --adapter caddyfile --config FILE",
+	{
+		program: "caddy",
+		args:    "run --adapter caddyfile --config FILE",
 		configure: func(t *testing.T, host, port string) string {
 			return fmt.Sprintf("{\nadmin off\nlocal_certs\nskip_install_trust\nauto_https disable_redirects\n"+
 				"default_bind %s\nhttps_port %s\nservers {\nprotocols h1 h2\n}\n}\n%s", host, port,
 				guideBlock(t, "reverse_proxy"))
-		}},
-	{program: "nginx", args: nginxArgs,
+		},
+	},
+	{
+		program: "nginx",
+		args:    nginxArgs,
 		configure: func(t *testing.T, host, port string) string {
 			cert, key, _ := selfSigned(t)
 			text := nginxPreamble + fmt.Sprintf("ssl_certificate %s; ssl_certificate_key %s;", cert, key)
@@ -193,8 +211,11 @@ var proxyRecipes = []proxyRecipe{
 			return text + fmt.Sprintf(server, host, port, "default", "") +
 				fmt.Sprintf(server, host, port, "s3", recipe) +
 				fmt.Sprintf(server, host, port, "files", strings.ReplaceAll(recipe, ":3900", ":3905")) + "}"
-		}},
-	{program: "traefik", args: "--configFile FILE",
+		},
+	},
+	{
+		program: "traefik",
+		args:    "--configFile FILE",
 		configure: func(t *testing.T, host, port string) string {
 			// The file is both the static and the dynamic configuration.
 			text := "global.checkNewVersion = false\nproviders.file.filename = '" + proxyConfigName + "'\n" +
@@ -202,7 +223,8 @@ var proxyRecipes = []proxyRecipe{
 			route := "[http.routers.%s]\nrule = 'Host(`%[1]s.example.org`)'\nservice = '%[1]s'\ntls = {}\n" +
 				"[[http.services.%[1]s.loadBalancer.servers]]\nurl = 'http://127.0.0.1:%d'\n"
 			return text + fmt.Sprintf(route, "s3", 3900) + fmt.Sprintf(route, "files", 3905)
-		}},
+		},
+	},
 }
 
 // proxyAddress returns a free address for a proxy in front of a node.
@@ -228,7 +250,9 @@ func runProxy(t *testing.T, d *Daemon, program, args, configuration string, dial
 	}
 	fields[slices.Index(fields, "FILE")] = file
 	cmd, log := exec.Command(program, fields...), &logBuffer{}
-	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(file), log, log
+	cmd.Dir = filepath.Dir(file)
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.Env = []string{"HOME=" + cmd.Dir}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -287,8 +311,12 @@ func TestProxyRecipes(t *testing.T) {
 			client := p.start(t, d)
 			key := callExpecting(t, 200, followMember(t, d, client), admin.CreateMyKey,
 				peopleapi.CreateMyKeyRequest{Name: "laptop"})
-			s3, err := minio.New("s3.example.org", &minio.Options{Secure: true, Transport: client.Transport,
-				Region: "us-east-1", Creds: credentials.NewStaticV4(key.ID, key.Secret, "")})
+			s3, err := minio.New("s3.example.org", &minio.Options{
+				Secure:    true,
+				Transport: client.Transport,
+				Region:    "us-east-1",
+				Creds:     credentials.NewStaticV4(key.ID, key.Secret, ""),
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -346,7 +374,9 @@ func TestPlainHTTPFromOtherMachines(t *testing.T) {
 func TestIPv6URLs(t *testing.T) {
 	const origin, s3Host = "http://[2001:db8::1]:3903", "[2001:db8::1]:3900"
 	opts := options(t.TempDir())
-	opts.Config.Admin.Listen, opts.Config.Admin.URL, opts.Config.Admin.S3URL = "127.0.0.1:0", origin, "http://"+s3Host
+	opts.Config.Admin.Listen = "127.0.0.1:0"
+	opts.Config.Admin.URL = origin
+	opts.Config.Admin.S3URL = "http://" + s3Host
 	d := start(t, opts)
 	client := clientWithHosts(t, nil,
 		map[string]string{"[2001:db8::1]:3903": d.AdminAddr(), s3Host: d.listeners.s3.Addr().String()})
@@ -372,14 +402,17 @@ func TestProviderReturnsToSameListener(t *testing.T) {
 	server.Start()
 	t.Cleanup(server.Close)
 	added := callExpecting(t, 200, bearerClient{overSocket(d), "http://admin", ""}, admin.SetProvider.For("home"),
-		peopleapi.SetProviderRequest{ProviderSettings: peopleapi.ProviderSettings{Issuer: p.Issuer,
-			ClientID: p.ClientID}})
+		peopleapi.SetProviderRequest{ProviderSettings: peopleapi.ProviderSettings{
+			Issuer:   p.Issuer,
+			ClientID: p.ClientID,
+		}})
 
 	if added.MembersRedirectURL != "https://files.example.org/" {
 		t.Errorf("the redirect URI for members is %q", added.MembersRedirectURL)
 	}
 	for listener, want := range map[net.Listener]string{
-		d.listeners.admin: added.RedirectURL, d.listeners.members: added.MembersRedirectURL,
+		d.listeners.admin:   added.RedirectURL,
+		d.listeners.members: added.MembersRedirectURL,
 	} {
 		got := callExpecting(t, 200, bearerClient{http.DefaultClient, "http://" + listener.Addr().String(), ""},
 			admin.StartLogin, peopleapi.StartLoginRequest{Verifier: strings.Repeat("v", 43)})

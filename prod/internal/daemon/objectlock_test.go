@@ -48,7 +48,9 @@ func TestObjectLockDelaysTokens(t *testing.T) {
 	expect(network, "POST", "/v1/nodes", "granary-join-")
 
 	s3, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(key.KeyID, key.Secret, ""), Region: "us-east-1"})
+		Creds:  credentials.NewStaticV4(key.KeyID, key.Secret, ""),
+		Region: "us-east-1",
+	})
 	if err == nil {
 		err = s3.MakeBucket(t.Context(), "vault", minio.MakeBucketOptions{ObjectLocking: true})
 	}

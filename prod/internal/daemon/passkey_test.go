@@ -32,12 +32,18 @@ func TestPasskeySignIn(t *testing.T) {
 		peopleapi.AcceptInvitationRequest{Token: token, Password: password}).Secret
 
 	callExpecting(t, 403, anna, admin.StartMyPasskey, peopleapi.StartPasskeyRequest{Name: "phone", Password: "a guess"})
-	o := callExpecting(t, 200, anna, admin.StartMyPasskey, peopleapi.StartPasskeyRequest{Name: "phone",
-		Password: password})
+	o := callExpecting(t, 200, anna, admin.StartMyPasskey, peopleapi.StartPasskeyRequest{
+		Name:     "phone",
+		Password: password,
+	})
 	phone := securitykey.New(passkey.RelyingParty{ID: o.Host, Origin: origin}, string(o.UserHandle), "phone")
 	r := phone.Register(o.Challenge)
-	added := callExpecting(t, 200, anna, admin.AddMyPasskey, peopleapi.AddPasskeyRequest{Name: "phone",
-		Challenge: r.Challenge, ClientData: r.ClientData, AttestationObject: r.AttestationObject})
+	added := callExpecting(t, 200, anna, admin.AddMyPasskey, peopleapi.AddPasskeyRequest{
+		Name:              "phone",
+		Challenge:         r.Challenge,
+		ClientData:        r.ClientData,
+		AttestationObject: r.AttestationObject,
+	})
 
 	newAssertion := func() peopleapi.PasskeyLoginRequest {
 		challenge := callExpecting(t, 200, guest, admin.StartPasskeyLogin, nil).Challenge

@@ -19,7 +19,9 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 	opts, dir := options(t.TempDir()), t.TempDir()
 	first := start(t, opts)
 	mustSucceed(t, putContent(t, first, "large", make([]byte, 1<<20)), first.StopWithShortTimeout())
-	missing, junk, key := filepath.Join(dir, "missing", "file"), filepath.Join(dir, "junk"), filepath.Join(dir, "key")
+	missing := filepath.Join(dir, "missing", "file")
+	junk := filepath.Join(dir, "junk")
+	key := filepath.Join(dir, "key")
 	for path, text := range map[string]string{junk: "junk", key: strings.Repeat("ab", 32) + "\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -47,15 +49,22 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		{want: "audit.file", change: func(c *config.Config) { c.Audit.File = missing }},
 		{want: "encryption.key_file", change: func(c *config.Config) { c.Encryption.KeyFile = missing }},
 		{want: "is not encrypted", change: func(c *config.Config) { c.Encryption.KeyFile = key }},
-		{want: "mail.relay_password_file", change: func(c *config.Config) {
-			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
-		}},
-		{want: "cannot write to /proc",
-			change: func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
+		{
+			want: "mail.relay_password_file",
+			change: func(c *config.Config) {
+				c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
+			},
+		},
+		{
+			want:   "cannot write to /proc",
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} },
+		},
 		{want: "unrelated files", change: func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
 		{want: "", change: func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
-		{want: "",
-			change: func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} }},
+		{
+			want:   "",
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} },
+		},
 		{want: "data.disks is empty", change: func(*config.Config) {}},
 	} {
 		next := opts

@@ -21,7 +21,9 @@ func TestWhoMayPublish(t *testing.T) {
 	shareForDays := func(who bearerClient, days int64, wantStatus int) {
 		t.Helper()
 		callExpecting(t, wantStatus, who, admin.CreateMyShareLink, peopleapi.CreateMyShareLinkRequest{
-			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket}, ValidSeconds: days * 86400})
+			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket},
+			ValidSeconds:  days * 86400,
+		})
 	}
 	callExpecting(t, 200, h.operator, admin.SetShareLimits, peopleapi.ShareLimits{MaxLifetimeSeconds: 365 * 86400})
 	shareForDays(anna, 365, http.StatusOK)
@@ -29,8 +31,10 @@ func TestWhoMayPublish(t *testing.T) {
 
 	// Temporary credentials have the form of a console session, but are not accepted as one.
 	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "laptop"})
-	sts := credentials.STSAssumeRole{STSEndpoint: h.S3URL(),
-		Options: credentials.STSAssumeRoleOptions{AccessKey: key.ID, SecretKey: key.Secret}}
+	sts := credentials.STSAssumeRole{
+		STSEndpoint: h.S3URL(),
+		Options:     credentials.STSAssumeRoleOptions{AccessKey: key.ID, SecretKey: key.Secret},
+	}
 	c, err := sts.RetrieveWithCredContext(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +73,9 @@ func TestPeopleSeeLinksToTheirFolders(t *testing.T) {
 	h.changeIdentity(t, "user/ben", peopleapi.IdentityChange{Policy: new(fmt.Sprintf(allow, "trip/"))})
 	for _, prefix := range []string{"diary/", "trip/"} {
 		callExpecting(t, 200, anna, admin.CreateMyShareLink, peopleapi.CreateMyShareLinkRequest{
-			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket, Prefix: prefix}, ValidSeconds: 3600})
+			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket, Prefix: prefix},
+			ValidSeconds:  3600,
+		})
 	}
 
 	if links := callExpecting(t, 200, anna, admin.ListMyBucketLinks.For(DevBucket), nil); len(links) != 2 {

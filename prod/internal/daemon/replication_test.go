@@ -25,8 +25,13 @@ func TestReplicationToAnotherStore(t *testing.T) {
 	for i, size := range []uint64{0, 5 << 20} {
 		key := fmt.Sprintf("a b/%d+ü", i)
 		info, err := from.PutObject(ctx, DevBucket, key, bytes.NewReader(content), int64(len(content)),
-			minio.PutObjectOptions{PartSize: size, DisableMultipart: size == 0, ContentType: "text/plain",
-				UserMetadata: map[string]string{"Color": "red"}, UserTags: map[string]string{"a": "b"}})
+			minio.PutObjectOptions{
+				PartSize:         size,
+				DisableMultipart: size == 0,
+				ContentType:      "text/plain",
+				UserMetadata:     map[string]string{"Color": "red"},
+				UserTags:         map[string]string{"a": "b"},
+			})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,7 +18,9 @@ import (
 // would bounce the mail of a user who has not been restored yet.
 func TestMailDuringRestore(t *testing.T) {
 	opts := options(t.TempDir())
-	opts.Dev, opts.Config.Peers.Listen, opts.ConfigText = false, "127.0.0.1:0", "# for review"
+	opts.Dev = false
+	opts.Config.Peers.Listen = "127.0.0.1:0"
+	opts.ConfigText = "# for review"
 	withMail(0, &opts.Config)
 	d, params := start(t, opts), layout.DefaultParams()
 	ctx, cancel := context.WithTimeout(t.Context(), waitMax)

@@ -40,9 +40,15 @@ func TestRevocationEndsTransfers(t *testing.T) {
 	if err != nil || download.StatusCode != 200 {
 		t.Fatal(download, err)
 	}
-	items := client.Client{HTTP: &http.Client{Timeout: waitMax}, Endpoint: d.K2VURL(), Bucket: DevBucket,
-		Region: "us-east-1", Key: auth.KeyID(d.DevCredentials().KeyID), Secret: auth.Secret(d.DevCredentials().Secret),
-		Now: time.Now}
+	items := client.Client{
+		HTTP:     &http.Client{Timeout: waitMax},
+		Endpoint: d.K2VURL(),
+		Bucket:   DevBucket,
+		Region:   "us-east-1",
+		Key:      auth.KeyID(d.DevCredentials().KeyID),
+		Secret:   auth.Secret(d.DevCredentials().Secret),
+		Now:      time.Now,
+	}
 	token, err := items.Insert(t.Context(), "p", "s", "", client.Value("v"))
 	if err != nil {
 		t.Fatal(err)

@@ -93,8 +93,10 @@ func startHousehold(t *testing.T) signInFixture {
 	t.Cleanup(server.Close)
 	h := signInFixture{d, p, bearerClient{overSocket(d), "http://admin", ""}}
 	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"),
-		peopleapi.SetProviderRequest{ClientSecret: "secret",
-			ProviderSettings: peopleapi.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"}})
+		peopleapi.SetProviderRequest{
+			ClientSecret:     "secret",
+			ProviderSettings: peopleapi.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"},
+		})
 	for _, g := range []identity.Key{{ID: "group/family", Policy: homePolicy}, {ID: "group/staff", Scope: "read"}} {
 		g.Trust = []identity.TrustRule{{Issuer: p.Issuer, Claims: map[string]string{"groups": g.ID.Name()}}}
 		if _, err := d.node.Identities().CreateIdentity(t.Context(), g); err != nil {
@@ -115,8 +117,10 @@ func (f signInFixture) signInWithClaims(t *testing.T, status int, claims map[str
 	c, verifier := bearerClient{http.DefaultClient, f.consoleURLs().URL, ""}, strings.Repeat("v", 43)
 	start := callExpecting(t, 200, c, admin.StartLogin, peopleapi.StartLoginRequest{Verifier: verifier})
 	code := f.provider.Authorize(start.URL, claims)
-	c.bearer = callExpecting(t, status, c, admin.FinishLogin, peopleapi.FinishLoginRequest{Code: code,
-		Verifier: verifier}).Secret
+	c.bearer = callExpecting(t, status, c, admin.FinishLogin, peopleapi.FinishLoginRequest{
+		Code:     code,
+		Verifier: verifier,
+	}).Secret
 	return c
 }
 
@@ -136,8 +140,11 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 	useFile(t, 200, anna, "put", "anna/a")
 	useFile(t, 403, ben, "get", "anna/a")
 	useFile(t, 403, ben, "list", "anna/")
-	callExpecting(t, 400, ben, admin.PresignMyURL.For("demo"), accessapi.PresignQuery{Op: "get", Object: "anna/a",
-		Key: h.DevCredentials().KeyID})
+	callExpecting(t, 400, ben, admin.PresignMyURL.For("demo"), accessapi.PresignQuery{
+		Op:     "get",
+		Object: "anna/a",
+		Key:    h.DevCredentials().KeyID,
+	})
 
 	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "phone"})
 	if own := callExpecting(t, 200, anna, admin.ListMyKeys, nil); len(own) != 1 || own[0].Secret != "" {
@@ -289,8 +296,11 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 func TestAssumeRoleWithWebIdentity(t *testing.T) {
 	h := startHousehold(t)
 	if _, err := h.node.Identities().CreateIdentity(t.Context(),
-		identity.Key{ID: "role/deploy", Trust: []identity.TrustRule{
-			{Issuer: h.provider.Issuer, Claims: map[string]string{"sub": "repo:acme/site:*"}}}}); err != nil {
+		identity.Key{
+			ID: "role/deploy",
+			Trust: []identity.TrustRule{
+				{Issuer: h.provider.Issuer, Claims: map[string]string{"sub": "repo:acme/site:*"}}},
+		}); err != nil {
 		t.Fatal(err)
 	}
 	stranger := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -306,16 +316,25 @@ func TestAssumeRoleWithWebIdentity(t *testing.T) {
 		{role: "deploy", claim: "aud", value: "granary", status: 200, want: "assumed-role/deploy/job</Arn>"},
 		{role: "deploy", claim: "sub", value: "repo:acme/other:main", status: 403, want: "repo:acme/other:main"},
 		{role: "missing", claim: "aud", value: "granary", status: 403, want: "repo:acme/site:main"},
-		{role: "deploy", claim: "aud", value: "console", status: 400,
-			want: "InvalidIdentityToken"}, // an ID token of a sign-in
+		{
+			role:   "deploy",
+			claim:  "aud",
+			value:  "console",
+			status: 400,
+			want:   "InvalidIdentityToken", // an ID token of a sign-in
+		},
 		{role: "deploy", claim: "iss", value: stranger.URL, status: 400, want: "InvalidIdentityToken"},
 		{role: "deploy", claim: "exp", value: 1, status: 400, want: "ExpiredTokenException"},
 		{role: "../group/family", claim: "aud", value: "granary", status: 400, want: "ValidationError"},
 	} {
 		claims := map[string]any{"sub": "repo:acme/site:main", "aud": "granary"}
 		claims[c.claim] = c.value
-		form := url.Values{"Action": {"AssumeRoleWithWebIdentity"}, "RoleArn": {"arn:aws:iam::1:role/" + c.role},
-			"RoleSessionName": {"job"}, "WebIdentityToken": {h.provider.Sign(claims) + "\n"}}
+		form := url.Values{
+			"Action":           {"AssumeRoleWithWebIdentity"},
+			"RoleArn":          {"arn:aws:iam::1:role/" + c.role},
+			"RoleSessionName":  {"job"},
+			"WebIdentityToken": {h.provider.Sign(claims) + "\n"},
+		}
 		if got := sendExpecting(t, c.status, "POST", h.S3URL(), "", form.Encode()); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s", c, got)
 		}

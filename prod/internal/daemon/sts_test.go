@@ -92,9 +92,15 @@ func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	assume := func(c credentials.Value, role string) (credentials.Value, error) {
-		sts := credentials.STSAssumeRole{STSEndpoint: d.S3URL(), Options: credentials.STSAssumeRoleOptions{
-			AccessKey: c.AccessKeyID, SecretKey: c.SecretAccessKey, SessionToken: c.SessionToken,
-			RoleARN: "arn:aws:iam::000000000000:" + role}}
+		sts := credentials.STSAssumeRole{
+			STSEndpoint: d.S3URL(),
+			Options: credentials.STSAssumeRoleOptions{
+				AccessKey:    c.AccessKeyID,
+				SecretKey:    c.SecretAccessKey,
+				SessionToken: c.SessionToken,
+				RoleARN:      "arn:aws:iam::000000000000:" + role,
+			},
+		}
 		return sts.RetrieveWithCredContext(nil)
 	}
 	permanent := credentials.Value{AccessKeyID: string(key.ID), SecretAccessKey: key.Secret}
@@ -124,8 +130,13 @@ func BenchmarkIdentity(b *testing.B) {
 	var cases []benchCase
 	add := func(name string, d *Daemon, c identity.Credentials) {
 		r := httptest.NewRequest("GET", "/"+DevBucket+"/u0/a", nil)
-		signer := auth.Signer{Key: auth.KeyID(c.ID), Secret: auth.Secret(c.Secret), Token: c.Token,
-			Region: "us-east-1", Service: "s3"}
+		signer := auth.Signer{
+			Key:     auth.KeyID(c.ID),
+			Secret:  auth.Secret(c.Secret),
+			Token:   c.Token,
+			Region:  "us-east-1",
+			Service: "s3",
+		}
 		if _, err := signer.Sign(&auth.Request{Method: "GET", Path: r.URL.Path, Host: r.Host, Header: r.Header},
 			time.Now(), "UNSIGNED-PAYLOAD"); err != nil {
 			b.Fatal(err)

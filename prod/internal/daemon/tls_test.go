@@ -41,9 +41,13 @@ func selfSignedWithAge(t *testing.T, age time.Duration) (cert, key string, trust
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test"},
-		NotBefore: time.Now().Add(-age), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1),
+		Subject:      pkix.Name{CommonName: "test"},
+		NotBefore:    time.Now().Add(-age),
+		NotAfter:     time.Now().Add(time.Hour),
+		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
 		t.Fatal(err)
@@ -88,8 +92,12 @@ func TestTLS(t *testing.T) {
 	}
 	trusting := transport(&tls.Config{RootCAs: trust})
 
-	c, err := minio.New(s3Addr, &minio.Options{Secure: true, Transport: trusting, Region: "us-east-1",
-		Creds: credentials.NewStaticV4(d.DevCredentials().KeyID, d.DevCredentials().Secret, "")})
+	c, err := minio.New(s3Addr, &minio.Options{
+		Secure:    true,
+		Transport: trusting,
+		Region:    "us-east-1",
+		Creds:     credentials.NewStaticV4(d.DevCredentials().KeyID, d.DevCredentials().Secret, ""),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,8 +151,11 @@ func refusesOthers(t *testing.T, addr string, transport func(*tls.Config) *http.
 	if _, err := client.Get("https://" + addr + "/livez"); err == nil {
 		t.Errorf("a client that does not trust the certificate was served at %s", addr)
 	}
-	client.Transport = transport(&tls.Config{RootCAs: trust, MaxVersion: tls.VersionTLS11,
-		MinVersion: tls.VersionTLS10})
+	client.Transport = transport(&tls.Config{
+		RootCAs:    trust,
+		MaxVersion: tls.VersionTLS11,
+		MinVersion: tls.VersionTLS10,
+	})
 	if _, err := client.Get("https://" + addr + "/livez"); err == nil {
 		t.Errorf("TLS 1.1 was accepted at %s", addr)
 	}

@@ -61,8 +61,12 @@ func (d *Daemon) serveWeb() {
 	s.Protocols.SetHTTP2(true)
 
 	// Go's defaults let each connection buffer 2 MiB, but website requests have no body.
-	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10,
-		MaxReceiveBufferPerConnection: 64 << 10, WriteByteTimeout: d.opts.Config.S3.StallTimeout}
+	s.HTTP2 = &http.HTTP2Config{
+		MaxConcurrentStreams:          100,
+		MaxReadFrameSize:              16 << 10,
+		MaxReceiveBufferPerConnection: 64 << 10,
+		WriteByteTimeout:              d.opts.Config.S3.StallTimeout,
+	}
 	d.startHTTPServer(d.listeners.web, s)
 	if d.listeners.http != nil {
 		var h http.Handler = http.HandlerFunc(d.redirectToHTTPS)
@@ -129,10 +133,17 @@ func (d *Daemon) openACME() (err error) {
 	}
 
 	addr := tlsListener.Addr().(*net.TCPAddr)
-	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.CAFile,
-		Files: d.node.Buckets().Cluster(), Allow: d.findHostOwner, Log: d.log.LineWriter("certificates"),
+	o := acme.Options{
+		Env:            d.env,
+		Directory:      c.ACME.Directory,
+		Email:          c.ACME.Email,
+		Root:           c.ACME.CAFile,
+		Files:          d.node.Buckets().Cluster(),
+		Allow:          d.findHostOwner,
+		Log:            d.log.LineWriter("certificates"),
 		TLSPort:        addr.Port,
-		MaxTenantNames: c.ACME.MaxTenantNames}
+		MaxTenantNames: c.ACME.MaxTenantNames,
+	}
 	if !addr.IP.IsUnspecified() {
 		o.Host = addr.IP.String()
 	}

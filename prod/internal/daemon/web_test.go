@@ -29,8 +29,12 @@ func TestRedirectToHTTPS(t *testing.T) {
 	defer l.Close()
 	d := &Daemon{listeners: &listeners{web: l}}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
-	for host, want := range map[string]string{"blog.example": "blog.example",
-		"blog.example:80": "blog.example", "[::1]": "[::1]", "[::1]:8080": "[::1]"} {
+	for host, want := range map[string]string{
+		"blog.example":    "blog.example",
+		"blog.example:80": "blog.example",
+		"[::1]":           "[::1]",
+		"[::1]:8080":      "[::1]",
+	} {
 		r, w := httptest.NewRequest("GET", "/a%20b?x=1", nil), httptest.NewRecorder()
 		r.Host = host
 		d.redirectToHTTPS(w, r)
@@ -130,7 +134,9 @@ func TestStreamsAreBounded(t *testing.T) {
 func TestOperatorHostsAreReserved(t *testing.T) {
 	opts := options(t.TempDir())
 	c := &opts.Config
-	c.S3.Domains, c.Mail.Host, c.Admin.URL = []string{"s3.example"}, "mx.example", "https://ops.example:3903"
+	c.S3.Domains = []string{"s3.example"}
+	c.Mail.Host = "mx.example"
+	c.Admin.URL = "https://ops.example:3903"
 	c.Web.ReservedHosts = []string{"*.corp.example"}
 	c.Admin.Listen = "127.0.0.1:0" // admin.url would select the default port, which another store may be using
 	d := start(t, opts)

@@ -52,8 +52,15 @@ var webPages = []webPage{
 
 // publishWebPages creates a website with an error document, and one with the default error pages.
 func publishWebPages(t *testing.T, d *Daemon) {
-	objects := map[string]string{"error.html": "the error document", "moved.js": "", "moved-both.js": "",
-		"moved-both.js.gz": "?", "private.js": "secret", "private.js.gz": "secret", "missing.js.gz": "?"}
+	objects := map[string]string{
+		"error.html":       "the error document",
+		"moved.js":         "",
+		"moved-both.js":    "",
+		"moved-both.js.gz": "?",
+		"private.js":       "secret",
+		"private.js.gz":    "secret",
+		"missing.js.gz":    "?",
+	}
 	redirects := map[string]string{"moved.js": "/plain.js", "moved-both.js": "/both.js"}
 	for _, p := range webPages[:3] {
 		key := strings.Replace(p.path[1:], "/", "/index.html", 1)
@@ -67,8 +74,11 @@ func publishWebPages(t *testing.T, d *Daemon) {
 	for site, errorDocument := range map[string]string{"custom": "error.html", "default": ""} {
 		err := client.MakeBucket(t.Context(), site, minio.MakeBucketOptions{})
 		for key, content := range objects {
-			o := minio.PutObjectOptions{ContentType: "text/javascript", CacheControl: pageCacheControl,
-				WebsiteRedirectLocation: redirects[key]}
+			o := minio.PutObjectOptions{
+				ContentType:             "text/javascript",
+				CacheControl:            pageCacheControl,
+				WebsiteRedirectLocation: redirects[key],
+			}
 			if strings.HasSuffix(key, ".gz") {
 				o.ContentType, o.CacheControl = "application/gzip", "no-store"
 			}
@@ -81,10 +91,15 @@ func publishWebPages(t *testing.T, d *Daemon) {
 			{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"*"},
 			{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"*/private.js"}]}`)
 		err = cmp.Or(err, findErr, buckets.SetPolicy(t.Context(), b, public),
-			buckets.SetCORS(t.Context(), b, cors.Rules{{Origins: []string{allowedOrigin},
-				Methods: []string{"GET", "HEAD", "POST"}}}),
-			buckets.SetWebsite(t.Context(), b, &website.Config{Index: "index.html", Error: errorDocument,
-				Rules: []website.Rule{{Prefix: "old/", NewPrefix: new(string)}}}))
+			buckets.SetCORS(t.Context(), b, cors.Rules{{
+				Origins: []string{allowedOrigin},
+				Methods: []string{"GET", "HEAD", "POST"},
+			}}),
+			buckets.SetWebsite(t.Context(), b, &website.Config{
+				Index: "index.html",
+				Error: errorDocument,
+				Rules: []website.Rule{{Prefix: "old/", NewPrefix: new(string)}},
+			}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,8 +189,14 @@ func (v webVisit) expectedStatus() int {
 // expectedHeaders returns the headers that the response must have, with "" for those that it must not have.
 func (v webVisit) expectedHeaders(status int, modified string) map[string]string {
 	selected, _ := v.representations()
-	want := map[string]string{"Access-Control-Allow-Origin": "", "Content-Encoding": "", "Content-Range": "",
-		"Etag": "", "Last-Modified": "", "Vary": "Origin"}
+	want := map[string]string{
+		"Access-Control-Allow-Origin": "",
+		"Content-Encoding":            "",
+		"Content-Range":               "",
+		"Etag":                        "",
+		"Last-Modified":               "",
+		"Vary":                        "Origin",
+	}
 	if v.origin == allowedOrigin { // Fetch standard, "CORS check"
 		want["Access-Control-Allow-Origin"] = allowedOrigin
 	}
@@ -185,7 +206,9 @@ func (v webVisit) expectedHeaders(status int, modified string) map[string]string
 
 	// A 206 or a 304 repeats the validators and the freshness of the 200 (RFC 9110, sections 15.3.7 and 15.4.5).
 	if status == 200 || status == 206 || status == 304 {
-		want["Etag"], want["Last-Modified"], want["Cache-Control"] = etagOf(selected), modified, pageCacheControl
+		want["Etag"] = etagOf(selected)
+		want["Last-Modified"] = modified
+		want["Cache-Control"] = pageCacheControl
 	}
 	if status == 200 || status == 206 {
 		want["Content-Type"], want["Content-Length"] = "text/javascript", fmt.Sprint(len(selected))
@@ -216,8 +239,11 @@ func (v webVisit) send(t *testing.T, transport *http.Transport, addr, modified s
 	r.Host = v.site
 	selected, other := v.representations()
 	condition := strings.NewReplacer("ETAG", etagOf(selected), "OTHER", etagOf(other), "DATE", modified)
-	for name, value := range map[string]string{"Accept-Encoding": v.encoding, "Origin": v.origin,
-		v.condition.header: condition.Replace(v.condition.value)} {
+	for name, value := range map[string]string{
+		"Accept-Encoding":  v.encoding,
+		"Origin":           v.origin,
+		v.condition.header: condition.Replace(v.condition.value),
+	} {
 		if value != "" {
 			r.Header.Set(name, value)
 		}

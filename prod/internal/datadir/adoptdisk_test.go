@@ -23,7 +23,10 @@ import (
 func TestAdoptDisk(t *testing.T) {
 	testtier.SkipSlow(t)
 	base := t.TempDir()
-	data, a, b, key := filepath.Join(base, "data"), filepath.Join(base, "a"), filepath.Join(base, "b"), base+"/key"
+	data := filepath.Join(base, "data")
+	a := filepath.Join(base, "a")
+	b := filepath.Join(base, "b")
+	key := base + "/key"
 	mustSucceed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)+"\n"), 0o600))
 	s := &multiDiskStore{t: t, opts: options(data), data: make([]byte, 100_000)}
 	rand.Read(s.data)

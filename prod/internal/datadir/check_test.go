@@ -80,18 +80,30 @@ func TestCheck(t *testing.T) {
 		file, want string
 		spoil      func(raw []byte) []byte // nil result: no file
 	}{
-		{file: blocks[0].Path, want: "block corrupt",
-			spoil: func(raw []byte) []byte { raw[blocks[0].Offset+blocks[0].Size/2] ^= 1; return raw }},
+		{
+			file:  blocks[0].Path,
+			want:  "block corrupt",
+			spoil: func(raw []byte) []byte { raw[blocks[0].Offset+blocks[0].Size/2] ^= 1; return raw },
+		},
 		{file: blocks[0].Path, want: "without a file", spoil: func([]byte) []byte { return nil }},
 		{file: filepath.Join(folder, keyName), want: "no such file", spoil: func([]byte) []byte { return nil }},
 		{file: filepath.Join(folder, keyName), want: "not a PEM", spoil: func([]byte) []byte { return []byte("x") }},
-		{file: filepath.Join(folder, diskName), want: "not the expected disk",
-			spoil: func([]byte) []byte { return []byte(strings.Repeat("ab", 16) + "\n") }},
-		{file: filepath.Join(folder, "blocks", "DISK"), want: "not the expected disk",
-			spoil: func([]byte) []byte { return nil }},
+		{
+			file:  filepath.Join(folder, diskName),
+			want:  "not the expected disk",
+			spoil: func([]byte) []byte { return []byte(strings.Repeat("ab", 16) + "\n") },
+		},
+		{
+			file:  filepath.Join(folder, "blocks", "DISK"),
+			want:  "not the expected disk",
+			spoil: func([]byte) []byte { return nil },
+		},
 		{file: filepath.Join(folder, metadataName), want: "is missing", spoil: func([]byte) []byte { return nil }},
-		{file: filepath.Join(folder, metadataName), want: "damaged",
-			spoil: func(raw []byte) []byte { clear(raw[2*4096 : len(raw)/2]); return raw }},
+		{
+			file:  filepath.Join(folder, metadataName),
+			want:  "damaged",
+			spoil: func(raw []byte) []byte { clear(raw[2*4096 : len(raw)/2]); return raw },
+		},
 	} {
 		raw, err := os.ReadFile(tt.file)
 		if err != nil {

@@ -30,17 +30,29 @@ func TestDiskPlan(t *testing.T) {
 		"absent and missing":   {recorded: disks{"/x/": 1}, listed: "x", want: []byte{1}},
 		"absent and left out":  {recorded: disks{"/a": 1}, listed: "b", want: []byte{0}},
 		"moved for a new one":  {recorded: disks{"/a": 1}, mounted: disks{"c": 1}, listed: "a c", want: []byte{0, 1}},
-		"swapped": {recorded: disks{"/a": 1, "/b": 2}, mounted: disks{"a": 2, "b": 1}, listed: "a b",
-			want: []byte{2, 1}},
-		"swapped, and one is absent": {recorded: disks{"/a": 1, "/b": 2}, mounted: disks{"a": 2}, listed: "a b",
-			refusal: "unknown where it belongs"},
+		"swapped": {
+			recorded: disks{"/a": 1, "/b": 2},
+			mounted:  disks{"a": 2, "b": 1},
+			listed:   "a b",
+			want:     []byte{2, 1},
+		},
+		"swapped, and one is absent": {
+			recorded: disks{"/a": 1, "/b": 2},
+			mounted:  disks{"a": 2},
+			listed:   "a b",
+			refusal:  "unknown where it belongs",
+		},
 		"no path, and present":  {recorded: disks{"": 1}, mounted: disks{"a": 1}, listed: "a b", want: []byte{1, 0}},
 		"no path, and absent":   {recorded: disks{"": 1}, listed: "a b", refusal: "unknown where it belongs"},
 		"no path, and left out": {recorded: disks{"": 1}, mounted: disks{"a": 1}, listed: "b", refusal: "unknown"},
 		"relative, and absent":  {recorded: disks{"a": 1}, listed: "a", refusal: "unknown where it belongs"},
 		"new, and twice":        {listed: "a link", refusal: "twice"},
-		"with its copy": {recorded: disks{"/a": 1}, mounted: disks{"a": 1, "b": 1}, listed: "a b",
-			refusal: "twice"},
+		"with its copy": {
+			recorded: disks{"/a": 1},
+			mounted:  disks{"a": 1, "b": 1},
+			listed:   "a b",
+			refusal:  "twice",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			base := t.TempDir()
@@ -86,7 +98,9 @@ func TestDiskPlan(t *testing.T) {
 
 // Adopting a new disk at the former path of another one keeps the record of that one.
 func TestAdoptAtPathOfMovedDisk(t *testing.T) {
-	opts, a, c := options(t.TempDir()), filepath.Join(t.TempDir(), "a"), filepath.Join(t.TempDir(), "c")
+	opts := options(t.TempDir())
+	a := filepath.Join(t.TempDir(), "a")
+	c := filepath.Join(t.TempDir(), "c")
 	opts.Config.Data.Disks = []string{a}
 	s := storeOneBlock(t, opts)
 	s.opts.Config.Data.Disks = []string{a, c}

@@ -179,7 +179,9 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 	if in.disks.err != nil {
 		return nil, in.disks.err
 	}
-	c, slots, known := in.opts.Config.Data, in.newDiskSlots(), in.disks.known
+	c := in.opts.Config.Data
+	slots := in.newDiskSlots()
+	known := in.disks.known
 	place := diskSnapshot(slots[0].opts.Root)
 	if len(c.Disks) == 0 && len(known) == 0 && !readOnly && place.exists() && !place.wasWrittenBy(env.Self()) {
 		// This node references none of the disk's blocks, so its scrub would delete them.
@@ -239,8 +241,14 @@ func (in *Inspection) newDiskSlots() (slots []*diskSlot) {
 
 func (in *Inspection) diskOptions(disk knownDisk) diskfs.Options {
 	c := in.opts.Config.Data
-	return diskfs.Options{Root: disk.path, ID: disk.id, Reserve: int64(c.Reserve), NoSync: !c.Fsync,
-		Encryption: in.key, WrappedKey: in.wrappedKey}
+	return diskfs.Options{
+		Root:       disk.path,
+		ID:         disk.id,
+		Reserve:    int64(c.Reserve),
+		NoSync:     !c.Fsync,
+		Encryption: in.key,
+		WrappedKey: in.wrappedKey,
+	}
 }
 
 // checkAnyDiskUsable returns an error if all disks have failed. If mayBeLate is set, it accepts that all are merely

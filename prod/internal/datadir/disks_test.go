@@ -104,7 +104,9 @@ func countFiles(t *testing.T, disk string) int {
 func TestSeveralDisks(t *testing.T) {
 	testtier.SkipSlow(t)
 	base := t.TempDir()
-	a, b, c := filepath.Join(base, "data", "blocks"), filepath.Join(base, "b"), filepath.Join(base, "c")
+	a := filepath.Join(base, "data", "blocks")
+	b := filepath.Join(base, "b")
+	c := filepath.Join(base, "c")
 	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}
 	for i := range s.data {
 		s.data[i] = byte(i ^ i>>8 ^ i>>16 ^ i>>24)

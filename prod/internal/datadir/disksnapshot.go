@@ -54,8 +54,12 @@ type diskSnapshotter struct {
 
 // startDiskSnapshots starts to maintain the disk snapshot, and deletes it from disks that should not have it.
 func (st *Storage) startDiskSnapshots() {
-	s := &diskSnapshotter{Storage: st, job: st.node.Jobs().NewJob(diskSnapshotSpec),
-		due: map[diskSnapshot]time.Duration{}, watchdogs: map[diskSnapshot]*stall.Watchdog{}}
+	s := &diskSnapshotter{
+		Storage:   st,
+		job:       st.node.Jobs().NewJob(diskSnapshotSpec),
+		due:       map[diskSnapshot]time.Duration{},
+		watchdogs: map[diskSnapshot]*stall.Watchdog{},
+	}
 	for _, slot := range st.disk.slots {
 		s.watchdogs[diskSnapshot(slot.opts.Root)] = slot.watchdog
 	}

@@ -69,8 +69,11 @@ func TestDiskSnapshotContent(t *testing.T) {
 		}
 		putInline(t, d, "a")
 		update()
-		if found := findPlaintextSecrets(t, mount, map[string][]byte{"object": []byte(inlineContent),
-			"access key": []byte(d.Secret), "node key": []byte("BEGIN PRIVATE KEY")}); len(found) > 0 {
+		if found := findPlaintextSecrets(t, mount, map[string][]byte{
+			"object":     []byte(inlineContent),
+			"access key": []byte(d.Secret),
+			"node key":   []byte("BEGIN PRIVATE KEY"),
+		}); len(found) > 0 {
 			t.Errorf("the disk shows %v", found)
 		}
 		copies, _ := listDirPaths(place.valueDir())
@@ -127,8 +130,13 @@ func TestDiskSnapshotKeepsBetterValueFile(t *testing.T) {
 
 		flipped := slices.Clone(intact)
 		flipped[len(flipped)/2] ^= 1
-		contents := map[string][]byte{"intact": intact, "flipped": flipped, "zeroed": make([]byte, len(intact)),
-			"truncated": intact[:len(intact)/2], "overwritten": make([]byte, 2*len(intact))}
+		contents := map[string][]byte{
+			"intact":      intact,
+			"flipped":     flipped,
+			"zeroed":      make([]byte, len(intact)),
+			"truncated":   intact[:len(intact)/2],
+			"overwritten": make([]byte, 2*len(intact)),
+		}
 		countLost := func() int64 {
 			report, err := bolt.CheckFile(place.storePath(), bolt.Options{}, nil)
 			mustSucceed(t, err)
@@ -457,7 +465,9 @@ func TestDiskSnapshotVerifiesCopy(t *testing.T) {
 		opts, place := diskSnapshotOptions(t, mount)
 		d := start(t, opts)
 		mustSucceed(t, updateDiskSnapshot(t, d, true))
-		s, path, content := d.disk.snapshotter.Load(), place.tempPath(), make([]byte, 2<<20)
+		s := d.disk.snapshotter.Load()
+		path := place.tempPath()
+		content := make([]byte, 2<<20)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		w := diskSnapshotWriter{diskSnapshotter: s, ctx: t.Context(), target: place}

@@ -112,8 +112,15 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 		return nil, err
 	}
 	needed = map[string]bool{}
-	paced := &pacedSnapshotWriter{env: w.env, job: w.job, pause: snapshotPause, ctx: w.ctx, file: f,
-		watchdog: w.watchdog(), evicts: w.kv.ExceedsMemory()}
+	paced := &pacedSnapshotWriter{
+		env:      w.env,
+		job:      w.job,
+		pause:    snapshotPause,
+		ctx:      w.ctx,
+		file:     f,
+		watchdog: w.watchdog(),
+		evicts:   w.kv.ExceedsMemory(),
+	}
 	out := io.MultiWriter(paced, &w.written)
 	err = w.kv.WriteCheckedSnapshot(w.ctx, out, func(treeBytes int64, files []string) error {
 		for _, file := range files {

@@ -39,8 +39,14 @@ func keyFile(t testing.TB, keys ...string) string {
 
 // secrets are bytes that a node stores, by what they are. None can be compressed.
 func secrets() map[string][]byte {
-	all := map[string][]byte{"small object": nil, "large object": make([]byte, 3<<20), "k2v value": nil,
-		"header": nil, "file": nil, "secret of an access key": nil}
+	all := map[string][]byte{
+		"small object":            nil,
+		"large object":            make([]byte, 3<<20),
+		"k2v value":               nil,
+		"header":                  nil,
+		"file":                    nil,
+		"secret of an access key": nil,
+	}
 	for name, data := range all {
 		if data == nil {
 			data = make([]byte, 500)
@@ -75,7 +81,9 @@ func storeSecrets(t *testing.T, d *testNode, all map[string][]byte) {
 	}
 	if err == nil {
 		_, err = d.node.K2VStore().Insert(ctx, k2v.Write{
-			Key: k2v.Key{Bucket: b.ID, PK: "p", SK: "s"}, Value: k2v.Value{Bytes: all["k2v value"]}})
+			Key:   k2v.Key{Bucket: b.ID, PK: "p", SK: "s"},
+			Value: k2v.Value{Bytes: all["k2v value"]},
+		})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -183,8 +191,12 @@ func TestEncryptionKeys(t *testing.T) {
 		{name: "the old key alone", opts: &opts, keys: []string{old}, want: "encrypted with a key that is not in"},
 		{name: "the new key alone", opts: &opts, keys: []string{next}, want: ""},
 		{name: "a folder without encryption", opts: &plain, want: ""},
-		{name: "a key for a folder with data", opts: &plain, keys: []string{old},
-			want: "has data but no ENCRYPTION file"},
+		{
+			name: "a key for a folder with data",
+			opts: &plain,
+			keys: []string{old},
+			want: "has data but no ENCRYPTION file",
+		},
 		{name: "still without", opts: &plain, want: ""},
 	} {
 		step.opts.Config.Encryption.KeyFile = ""
@@ -269,7 +281,9 @@ func TestLostDataKeyFileWithoutMasterKey(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Data.BlockDir, opts.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.GenerateMasterKey())
 	mustSucceed(t, start(t, opts).StopWithShortTimeout())
-	dir, disk, withoutKey := opts.Config.Data.Dir, opts.Config.Data.BlockDir, opts.Config
+	dir := opts.Config.Data.Dir
+	disk := opts.Config.Data.BlockDir
+	withoutKey := opts.Config
 	withoutKey.Encryption.KeyFile = ""
 
 	mustSucceed(t, os.Remove(filepath.Join(dir, dataKeyName)))
@@ -311,7 +325,9 @@ func TestEncryptionOfCluster(t *testing.T) {
 	}
 	put := func(d *testNode, key string) error {
 		c, err := minio.New(strings.TrimPrefix(d.S3URL, "http://"), &minio.Options{
-			Creds: credentials.NewStaticV4(string(owner.ID), owner.Secret, ""), Region: "us-east-1"})
+			Creds:  credentials.NewStaticV4(string(owner.ID), owner.Secret, ""),
+			Region: "us-east-1",
+		})
 		if err == nil {
 			_, err = c.PutObject(ctx, "bucket", key, strings.NewReader(key), int64(len(key)),
 				minio.PutObjectOptions{ServerSideEncryption: encrypt.NewSSE()})

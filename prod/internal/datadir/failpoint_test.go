@@ -46,8 +46,12 @@ func TestInterruptedRestore(t *testing.T) {
 	}
 	d.StopWithShortTimeout()
 	name := listSnapshotNames(t, data)[0]
-	points := map[string]string{"restore-ready": "b", "restore-kept": "b", "restore-values": "b",
-		"restore-renamed": ""}
+	points := map[string]string{
+		"restore-ready":   "b",
+		"restore-kept":    "b",
+		"restore-values":  "b",
+		"restore-renamed": "",
+	}
 	for point, want := range points {
 		off := enable(t, point)
 		if _, err := runRestore(ctx, opts.Config, name); err == nil || !strings.Contains(err.Error(), "here") {
@@ -178,8 +182,12 @@ func TestNoCommandWritesBeforeInspection(t *testing.T) {
 	opts := options(data)
 	opts.Config.Data.BlockDir, opts.Config.Encryption.KeyFile = disk, keyFile(t, encryption.GenerateMasterKey())
 	d := start(t, opts)
-	w := diskSnapshotWriter{diskSnapshotter: d.disk.snapshotter.Load(), ctx: t.Context(), sizes: map[string]int64{},
-		target: diskSnapshot(disk)}
+	w := diskSnapshotWriter{
+		diskSnapshotter: d.disk.snapshotter.Load(),
+		ctx:             t.Context(),
+		sizes:           map[string]int64{},
+		target:          diskSnapshot(disk),
+	}
 	mustSucceed(t, w.writeSnapshot(), d.StopWithShortTimeout(), d.hold.begin(nil, true))
 
 	env := []string{"GRANARY_DATA_DIR=" + data, "GRANARY_DATA_BLOCK_DIR=" + disk, "GRANARY_S3_LISTEN=127.0.0.1:0",

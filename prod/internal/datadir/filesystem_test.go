@@ -38,9 +38,17 @@ func TestUnwritableDataDirIsRefused(t *testing.T) {
 // Removing the snapshot on a block disk deletes all of its files, and no others.
 func TestDiskSnapshotRemovalSparesForeignFiles(t *testing.T) {
 	place := diskSnapshot(t.TempDir())
-	kept := map[string]bool{"OWNER": false, "metadata.db": false, "metadata.db.tmp": false, "node/node.key": false,
-		"metadata.db-values/00000000000000a1": false, "metadata.db-values/00000000000000a2.tmp": false,
-		"metadata.db.bak": true, "node/.DS_Store": true, "metadata.db-values/@eaDir/index": true}
+	kept := map[string]bool{
+		"OWNER":                               false,
+		"metadata.db":                         false,
+		"metadata.db.tmp":                     false,
+		"node/node.key":                       false,
+		"metadata.db-values/00000000000000a1": false,
+		"metadata.db-values/00000000000000a2.tmp": false,
+		"metadata.db.bak":                         true,
+		"node/.DS_Store":                          true,
+		"metadata.db-values/@eaDir/index":         true,
+	}
 	for name := range kept {
 		path := filepath.Join(place.dir(), name)
 		mustSucceed(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600))

@@ -146,7 +146,9 @@ func (h *recoveryHold) release() error {
 	if err := os.RemoveAll(h.path()); err != nil {
 		return err
 	}
-	h.active, h.unsaved, h.snapshots = false, false, nil
+	h.active = false
+	h.unsaved = false
+	h.snapshots = nil
 	return nil // not synced, since a hold that returns after a power failure does no harm
 }
 

@@ -137,8 +137,13 @@ func TestDamagedStoreDisplacesNoSnapshot(t *testing.T) {
 
 	s, total := newTestSnapshotter(d), snapshotBytes(d.dir.path)*3/2
 	s.prefix, s.failure = upgradePrefix, &lastError{}
-	s.space = &snapshotSpace{env: d.env, dataDir: d.dir.path, hold: d.hold, removedValueFiles: d.kv.RemovedValueFiles,
-		free: func() (int64, error) { return total - snapshotBytes(d.dir.path), nil }}
+	s.space = &snapshotSpace{
+		env:               d.env,
+		dataDir:           d.dir.path,
+		hold:              d.hold,
+		removedValueFiles: d.kv.RemovedValueFiles,
+		free:              func() (int64, error) { return total - snapshotBytes(d.dir.path), nil },
+	}
 	err = s.takeSnapshot(t.Context())
 	if names := listSnapshotNames(t, d.dir.path); !errors.Is(err, ErrSnapshotDamaged) || !slices.Contains(names, good) {
 		t.Errorf("snapshots %v, %v", names, err)
@@ -150,8 +155,13 @@ func TestSnapshotsElsewhereAreNotEvicted(t *testing.T) {
 	onSmallDisk(t, func(mount string) {
 		d := start(t, options(t.TempDir()))
 		mustSucceed(t, os.Symlink(mount, d.dir.filePath(snapshotsName)))
-		s := &snapshotSpace{env: d.env, dataDir: d.dir.path, hold: d.hold, removedValueFiles: d.kv.RemovedValueFiles,
-			free: func() (int64, error) { return 0, nil }}
+		s := &snapshotSpace{
+			env:               d.env,
+			dataDir:           d.dir.path,
+			hold:              d.hold,
+			removedValueFiles: d.kv.RemovedValueFiles,
+			free:              func() (int64, error) { return 0, nil },
+		}
 		mustSucceed(t, os.WriteFile(snapshotPath(d.dir.path, "2020-01-01T00-00-00.000Z"), []byte("content"), 0o600))
 		if s.makeRoom(1) || s.expendableBytes() > 0 || len(listSnapshotNames(t, d.dir.path)) != 1 {
 			t.Error("the snapshot counts as free space, or was deleted")

@@ -258,8 +258,12 @@ func (in *Inspection) inspectFormat() error {
 	if isMissing {
 		err = fs.ErrNotExist
 	}
-	in.repairs = append(in.repairs, fileRepair{name: formatName, source: "the metadata store", cause: err,
-		content: formatfile.File{StoreFormat: node.InitialFormat(), Kind: in.kind}.Encode})
+	in.repairs = append(in.repairs, fileRepair{
+		name:    formatName,
+		source:  "the metadata store",
+		cause:   err,
+		content: formatfile.File{StoreFormat: node.InitialFormat(), Kind: in.kind}.Encode,
+	})
 	return nil
 }
 
@@ -511,6 +515,10 @@ func (in *Inspection) listRepairs() []fileRepair {
 		return in.repairs
 	}
 	key := in.nodeKeys[0]
-	return append(slices.Clip(in.repairs), fileRepair{name: keyName, source: key.path,
-		cause: cmp.Or(in.keyErr, errAnotherNode), content: func() string { return key.text }})
+	return append(slices.Clip(in.repairs), fileRepair{
+		name:    keyName,
+		source:  key.path,
+		cause:   cmp.Or(in.keyErr, errAnotherNode),
+		content: func() string { return key.text },
+	})
 }

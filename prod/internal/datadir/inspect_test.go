@@ -197,31 +197,80 @@ func TestDamagedDataDir(t *testing.T) {
 		{name: "flipped data key", damage: []damage{flip(dataKeyName, 40)}, served: all},
 		{name: "flipped LASTRUN", damage: []damage{flip(lastRunName, 40)}, served: all},
 		{name: "cut DISK", damage: []damage{truncate(diskName, 9)}, code: codeDiskUnrecognized, served: all},
-		{name: "changed key check", damage: []damage{edit(filepath.Join(blocksName, diskName), func(b []byte) []byte {
-			return regexp.MustCompile(`key-check \w{8}`).ReplaceAll(b, []byte("key-check 00000000"))
-		}), func(t *testing.T, dir string) { // without a block, the disk would count as absent
-			block := filepath.Join(dir, blocksName, blocksName, "00", strings.Repeat("0", 64))
-			mustSucceed(t, os.WriteFile(block, []byte{0}, 0o600))
-		}}, code: codeDiskUnrecognized, served: all},
-		{name: "no copy of the node key", damage: []damage{remove(keyName, spareKeyName)},
-			code: codeNodeKeyLost, salvaged: all},
-		{name: "only another node's key", damage: []damage{remove(spareKeyName),
-			copyFrom(other.Config.Data.Dir, keyName)}, code: codeAnotherNode, salvaged: all},
-		{name: "no store", damage: []damage{remove(metadataName)}, code: codeMetadataLost,
-			salvaged: "ac-last", served: "a"},
-		{name: "empty store", damage: []damage{truncate(metadataName, 0)}, code: codeMetadataLost,
-			salvaged: "ac-last", served: "a"},
-		{name: "truncated store", damage: []damage{truncate(metadataName, 5000)}, code: codeMetadataDamaged,
-			salvaged: "ac-last", served: "a"},
-		{name: "no store and a damaged snapshot", damage: []damage{remove(metadataName),
-			truncate(filepath.Join(snapshotsName, snapshot+snapshotSuffix), 0)}, code: codeMetadataLost},
-		{name: "store from the previous run", damage: []damage{copyFrom(afterSnapshot, metadataName)},
-			code: codeMetadataOutdated, salvaged: all, served: "ab"},
-		{name: "store from before the snapshot", damage: []damage{copyFrom(beforeSnapshot, metadataName),
-			remove(lastRunName)}, code: codeMetadataOutdated, salvaged: "ac-last", served: "a"},
+		{
+			name: "changed key check",
+			damage: []damage{edit(filepath.Join(blocksName, diskName), func(b []byte) []byte {
+				return regexp.MustCompile(`key-check \w{8}`).ReplaceAll(b, []byte("key-check 00000000"))
+			}), func(t *testing.T, dir string) { // without a block, the disk would count as absent
+				block := filepath.Join(dir, blocksName, blocksName, "00", strings.Repeat("0", 64))
+				mustSucceed(t, os.WriteFile(block, []byte{0}, 0o600))
+			}},
+			code:   codeDiskUnrecognized,
+			served: all,
+		},
+		{
+			name:     "no copy of the node key",
+			damage:   []damage{remove(keyName, spareKeyName)},
+			code:     codeNodeKeyLost,
+			salvaged: all,
+		},
+		{
+			name: "only another node's key",
+			damage: []damage{remove(spareKeyName),
+				copyFrom(other.Config.Data.Dir, keyName)},
+			code:     codeAnotherNode,
+			salvaged: all,
+		},
+		{
+			name:     "no store",
+			damage:   []damage{remove(metadataName)},
+			code:     codeMetadataLost,
+			salvaged: "ac-last",
+			served:   "a",
+		},
+		{
+			name:     "empty store",
+			damage:   []damage{truncate(metadataName, 0)},
+			code:     codeMetadataLost,
+			salvaged: "ac-last",
+			served:   "a",
+		},
+		{
+			name:     "truncated store",
+			damage:   []damage{truncate(metadataName, 5000)},
+			code:     codeMetadataDamaged,
+			salvaged: "ac-last",
+			served:   "a",
+		},
+		{
+			name: "no store and a damaged snapshot",
+			damage: []damage{remove(metadataName),
+				truncate(filepath.Join(snapshotsName, snapshot+snapshotSuffix), 0)},
+			code: codeMetadataLost,
+		},
+		{
+			name:     "store from the previous run",
+			damage:   []damage{copyFrom(afterSnapshot, metadataName)},
+			code:     codeMetadataOutdated,
+			salvaged: all,
+			served:   "ab",
+		},
+		{
+			name: "store from before the snapshot",
+			damage: []damage{copyFrom(beforeSnapshot, metadataName),
+				remove(lastRunName)},
+			code:     codeMetadataOutdated,
+			salvaged: "ac-last",
+			served:   "a",
+		},
 		{name: "no log", damage: []damage{remove(log)}, code: codeMetadataOutdated, salvaged: "ab", served: "ab"},
-		{name: "cut log", damage: []damage{truncate(log, 512)}, code: codeMetadataOutdated,
-			salvaged: "ab", served: "ab"},
+		{
+			name:     "cut log",
+			damage:   []damage{truncate(log, 512)},
+			code:     codeMetadataOutdated,
+			salvaged: "ab",
+			served:   "ab",
+		},
 		{name: "flipped log", damage: []damage{flip(log, 40)}, code: codeMetadataOutdated, salvaged: all, served: "ab"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

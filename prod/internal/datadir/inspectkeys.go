@@ -132,8 +132,12 @@ func (in *Inspection) inspectDataKey() error {
 		key, _, unwrapErr := encryption.UnwrapDataKey(masters, wrapped)
 		if unwrapErr == nil && in.isOwnDataKey(key) {
 			in.key, in.wrappedKey = key, wrapped
-			in.repairs = append(in.repairs, fileRepair{name: dataKeyName, source: root,
-				cause: cmp.Or(err, fs.ErrNotExist), content: func() string { return encodeDataKey(wrapped) }})
+			in.repairs = append(in.repairs, fileRepair{
+				name:    dataKeyName,
+				source:  root,
+				cause:   cmp.Or(err, fs.ErrNotExist),
+				content: func() string { return encodeDataKey(wrapped) },
+			})
 			return nil
 		}
 	}

@@ -38,7 +38,9 @@ func opensDisk(t *testing.T, master, root string) bool {
 // A rotation is reported as finished only once the new master key opens every disk (invariant 8).
 func TestKeyRotationWaitsForEveryDisk(t *testing.T) {
 	onSmallDisk(t, func(mount string) {
-		opts, a, b := options(t.TempDir()), t.TempDir(), filepath.Join(mount, "b")
+		opts := options(t.TempDir())
+		a := t.TempDir()
+		b := filepath.Join(mount, "b")
 		opts.Config.Data.Disks = []string{a, b}
 		type outcome int
 		const (

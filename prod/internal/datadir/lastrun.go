@@ -147,8 +147,12 @@ func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err e
 	now.log, now.blockDir = r.store.LogState(), r.blockDir
 	summary, err = r.readSummary()
 	if len(summary.Cluster) > 0 {
-		now.cluster, now.store, now.boot = summary.Cluster, summary.Store, summary.Boot
-		now.hasPeers, now.hasReplicas, now.isOnlySource = summary.HasPeers, summary.HasReplicas, summary.IsOnlySource
+		now.cluster = summary.Cluster
+		now.store = summary.Store
+		now.boot = summary.Boot
+		now.hasPeers = summary.HasPeers
+		now.hasReplicas = summary.HasReplicas
+		now.isOnlySource = summary.IsOnlySource
 	}
 	return now, summary, err
 }

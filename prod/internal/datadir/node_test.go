@@ -92,7 +92,9 @@ func start(t testing.TB, opts NodeOptions) *testNode {
 // startUnjoined starts a node that belongs to no cluster, and takes snapshots only on request.
 func startUnjoined(t *testing.T) *testNode {
 	opts := options(t.TempDir())
-	opts.Dev, opts.Config.Peers.Listen, opts.Config.Metadata.SnapshotEvery = false, "127.0.0.1:0", 0
+	opts.Dev = false
+	opts.Config.Peers.Listen = "127.0.0.1:0"
+	opts.Config.Metadata.SnapshotEvery = 0
 	return start(t, opts)
 }
 
@@ -231,7 +233,9 @@ func (l *logBuffer) String() string {
 func s3Client(t testing.TB, d *testNode) *minio.Client {
 	t.Helper()
 	c, err := minio.New(strings.TrimPrefix(d.S3URL, "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(d.KeyID, d.Secret, ""), Region: "us-east-1"})
+		Creds:  credentials.NewStaticV4(d.KeyID, d.Secret, ""),
+		Region: "us-east-1",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,10 +244,15 @@ func s3Client(t testing.TB, d *testNode) *minio.Client {
 
 // overSocket returns an HTTP client of the admin socket.
 func overSocket(d *testNode) *http.Client {
-	return &http.Client{Timeout: waitMax, Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return d.DialAdmin(ctx)
-		}}}
+	return &http.Client{
+		Timeout: waitMax,
+		Transport: &http.Transport{
+			DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return d.DialAdmin(ctx)
+			},
+		},
+	}
 }
 
 func get(t *testing.T, c *http.Client, url string) (int, string) {

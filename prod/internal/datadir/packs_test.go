@@ -29,7 +29,9 @@ func TestPacksInRunningNode(t *testing.T) {
 	}
 	d := start(t, options(filepath.Join(base, "data")))
 	defer d.StopWithShortTimeout()
-	ctx, h, content := t.Context(), block.Hash{1}, []byte("to be deleted")
+	ctx := t.Context()
+	h := block.Hash{1}
+	content := []byte("to be deleted")
 	disk := fileDisk(d.disk.MemberDisks()[0])
 	mustSucceed(t, disk.Write(ctx, h, content))
 	blocks, err := diskfs.LocateBlocks(d.dir.filePath(blocksName))

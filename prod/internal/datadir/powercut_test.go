@@ -35,7 +35,9 @@ func uninterestingFiles(data string) []string {
 
 // checkAfterStart starts a node on what a power cut has left, and calls check.
 func checkAfterStart(t *testing.T, opts NodeOptions, check func(*testNode) error) error {
-	opts.Config.Data.Fsync, opts.Config.Metadata.Fsync, opts.Log = false, false, &logBuffer{}
+	opts.Config.Data.Fsync = false
+	opts.Config.Metadata.Fsync = false
+	opts.Log = &logBuffer{}
 	if _, err := formatfile.Read(opts.Config.Data.Dir); err == nil { // a sparse ballast saves allocating one
 		path := filepath.Join(opts.Config.Data.Dir, freespace.BallastName)
 		mustSucceed(t, os.WriteFile(path, nil, 0o600), os.Truncate(path, freespace.BallastMax))
@@ -237,8 +239,12 @@ func TestPowerCutsInRebuild(t *testing.T) {
 	opts.Config.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())
 	d := start(t, opts)
 	putInline(t, d, "a")
-	w := diskSnapshotWriter{diskSnapshotter: d.disk.snapshotter.Load(), ctx: t.Context(), sizes: map[string]int64{},
-		target: diskSnapshot(opts.Config.Data.BlockDir)}
+	w := diskSnapshotWriter{
+		diskSnapshotter: d.disk.snapshotter.Load(),
+		ctx:             t.Context(),
+		sizes:           map[string]int64{},
+		target:          diskSnapshot(opts.Config.Data.BlockDir),
+	}
 	mustSucceed(t, w.writeSnapshot(), d.StopWithShortTimeout(), os.RemoveAll(d.dir.path))
 
 	restore := func() error { // the name includes a modification time, which the model does not keep

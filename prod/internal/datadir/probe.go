@@ -101,10 +101,15 @@ type statusSamplers struct {
 
 func (st *Storage) newStatusSamplers() statusSamplers {
 	w := stall.NewWatchdog(st.env, nil)
-	return statusSamplers{dataDirWatchdog: w, dataDir: stall.NewSampler(w, st.probeDataDir),
-		metadataFull: newSampler(st.env, st.space.Check), snapshotBytes: newSampler(st.env, st.snapshots.totalBytes),
-		fileSystems:  newSampler(st.env, st.measureFileSystems),
-		holdWarnings: newSampler(st.env, st.holdWarnings), packWarnings: newSampler(st.env, st.packWarnings)}
+	return statusSamplers{
+		dataDirWatchdog: w,
+		dataDir:         stall.NewSampler(w, st.probeDataDir),
+		metadataFull:    newSampler(st.env, st.space.Check),
+		snapshotBytes:   newSampler(st.env, st.snapshots.totalBytes),
+		fileSystems:     newSampler(st.env, st.measureFileSystems),
+		holdWarnings:    newSampler(st.env, st.holdWarnings),
+		packWarnings:    newSampler(st.env, st.packWarnings),
+	}
 }
 
 // sampleOf returns the result of a sampler, or the zero value if there is none yet.

@@ -175,8 +175,12 @@ func TestDataDirLeavesItsPath(t *testing.T) {
 		}
 
 		_, snapshotErr := d.takeSnapshot(t.Context())
-		for name, err := range map[string]error{"snapshot": snapshotErr, "watcher": d.watchStore(),
-			"level": d.dir.raiseLevel(1), "block": d.disk.Write(t.Context(), [32]byte{1}, []byte("content"))} {
+		for name, err := range map[string]error{
+			"snapshot": snapshotErr,
+			"watcher":  d.watchStore(),
+			"level":    d.dir.raiseLevel(1),
+			"block":    d.disk.Write(t.Context(), [32]byte{1}, []byte("content")),
+		} {
 			if err == nil {
 				t.Errorf("the %s was written", name)
 			}

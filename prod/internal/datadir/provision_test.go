@@ -26,10 +26,15 @@ const firstSecret, otherSecret = "the-first-secret-key", "another-secret-key"
 // initOptions are those of a node that is asked to create a store with the key "app" and the bucket "files".
 func initOptions(data string) NodeOptions {
 	opts := options(data)
-	opts.Dev, opts.Config.Peers.Listen, opts.Config.Node.Capacity = false, "127.0.0.1:0", 100<<20
-	opts.Init = config.Init{Requested: true, KeyID: config.InitValue{Variable: "ID", Text: "app"},
-		Secret: config.InitValue{Variable: "SECRET", Text: firstSecret},
-		Bucket: config.InitValue{Variable: "BUCKET", Text: "files"}}
+	opts.Dev = false
+	opts.Config.Peers.Listen = "127.0.0.1:0"
+	opts.Config.Node.Capacity = 100 << 20
+	opts.Init = config.Init{
+		Requested: true,
+		KeyID:     config.InitValue{Variable: "ID", Text: "app"},
+		Secret:    config.InitValue{Variable: "SECRET", Text: firstSecret},
+		Bucket:    config.InitValue{Variable: "BUCKET", Text: "files"},
+	}
 	return opts
 }
 
@@ -165,25 +170,39 @@ func TestUnattendedCreationDoesNotBegin(t *testing.T) {
 		prepare func(t *testing.T, root string, opts *NodeOptions)
 		want    string
 	}{
-		"a node key was copied back": {want: "data/node.key may be left",
-			prepare: func(t *testing.T, root string, _ *NodeOptions) { copyFromOld(t, keyName, root+"/data") }},
-		"a data directory is mounted one level too high": {want: "FORMAT may be left",
-			prepare: func(t *testing.T, root string, _ *NodeOptions) { copyFromOld(t, formatName, root) }},
-		"a used disk has no blocks": {want: "disk/DISK may be left",
+		"a node key was copied back": {
+			want:    "data/node.key may be left",
+			prepare: func(t *testing.T, root string, _ *NodeOptions) { copyFromOld(t, keyName, root+"/data") },
+		},
+		"a data directory is mounted one level too high": {
+			want:    "FORMAT may be left",
+			prepare: func(t *testing.T, root string, _ *NodeOptions) { copyFromOld(t, formatName, root) },
+		},
+		"a used disk has no blocks": {
+			want: "disk/DISK may be left",
 			prepare: func(t *testing.T, root string, opts *NodeOptions) {
 				copyFromOld(t, "blocks/DISK", root+"/disk")
 				opts.Config.Data.BlockDir = root + "/disk"
-			}},
-		"other nodes are expected": {want: "only for a single node",
+			},
+		},
+		"other nodes are expected": {
+			want: "only for a single node",
 			prepare: func(_ *testing.T, _ string, opts *NodeOptions) {
 				opts.Config.Peers = config.Peers{Advertise: "paris.example.org:3901"}
-			}},
-		"no secret": {want: "neither SECRET nor SECRET_FILE is set",
-			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Secret.Text = "" }},
-		"a short secret": {want: "invalid secret",
-			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Secret.Text = "SECRET" }},
-		"an invalid bucket": {want: "My_Files",
-			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Bucket.Text = "files,My_Files" }},
+			},
+		},
+		"no secret": {
+			want:    "neither SECRET nor SECRET_FILE is set",
+			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Secret.Text = "" },
+		},
+		"a short secret": {
+			want:    "invalid secret",
+			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Secret.Text = "SECRET" },
+		},
+		"an invalid bucket": {
+			want:    "My_Files",
+			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Bucket.Text = "files,My_Files" },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()

@@ -286,7 +286,9 @@ func newAdvisor(ctx context.Context, opts Options) *advisor {
 		path := s.path(in.path)
 		summary := in.peekAtStore(path)
 		if in.isOwnStore(summary) && !in.isOfFormerCluster(summary) && in.isRestorable(ctx, path) {
-			a.snapshot, a.snapshotPath, a.snapshotSummary = s.Name, path, summary
+			a.snapshot = s.Name
+			a.snapshotPath = path
+			a.snapshotSummary = summary
 			break
 		}
 	}

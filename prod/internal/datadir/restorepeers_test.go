@@ -44,7 +44,10 @@ func TestRestoreOfSnapshotWithoutPeers(t *testing.T) {
 // A reset would discard the rows that have not reached the new replica yet.
 func TestAdviceDuringGrowthFromOneReplica(t *testing.T) {
 	pair := startNodePair(t, 1)
-	ctx, first, second, cluster := pair.ctx, pair.a, pair.b, pair.a.node.Cluster()
+	ctx := pair.ctx
+	first := pair.a
+	second := pair.b
+	cluster := pair.a.node.Cluster()
 	name, err := first.takeSnapshot(ctx)
 	mustSucceed(t, err, second.StopWithShortTimeout(),
 		cluster.StageParams(ctx, func(p *layout.Params) { p.Replicas = 2 }))

@@ -185,7 +185,9 @@ func (f *sourceFinder) searchDir(dir string, depth int) (found bool) {
 		f.disks = append(f.disks, dir)
 		return true
 	case looksLikeDataDir(dir):
-		f.dataDirs, found, depth = append(f.dataDirs, dir), true, 1
+		f.dataDirs = append(f.dataDirs, dir)
+		found = true
+		depth = 1
 	case depth == 0:
 		return false
 	}

@@ -261,7 +261,9 @@ func testSalvageCrashedNode(t *testing.T, blockDevice string) {
 
 func TestSalvageRefusals(t *testing.T) {
 	d, other := start(t, options(t.TempDir())), start(t, options(t.TempDir()))
-	f, dir, to := newSalvageFixture(t, d), d.dir.path, filepath.Join(t.TempDir(), "new")
+	f := newSalvageFixture(t, d)
+	dir := d.dir.path
+	to := filepath.Join(t.TempDir(), "new")
 	expect := func(want, to string, paths ...string) {
 		t.Helper()
 		if _, err := f.run(to, paths...); err == nil || !strings.Contains(err.Error(), want) {

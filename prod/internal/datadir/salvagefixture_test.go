@@ -43,8 +43,10 @@ func newSalvageFixture(t *testing.T, d *testNode) *salvageFixture {
 	f.must(err)
 	_, err = d.node.Buckets().Create(t.Context(), salvageBucket, key.ID)
 	f.must(err)
-	f.client, err = minio.New(strings.TrimPrefix(d.S3URL, "http://"), &minio.Options{Region: "us-east-1",
-		Creds: credentials.NewStaticV4(string(key.ID), string(key.Secret), "")})
+	f.client, err = minio.New(strings.TrimPrefix(d.S3URL, "http://"), &minio.Options{
+		Region: "us-east-1",
+		Creds:  credentials.NewStaticV4(string(key.ID), string(key.Secret), ""),
+	})
 	f.must(err)
 	return f
 }
@@ -60,7 +62,9 @@ func (f *salvageFixture) must(err error) {
 func (f *salvageFixture) put(key string, size int, opts minio.PutObjectOptions) {
 	content := make([]byte, size)
 	f.random.Read(content[:min(size, 2<<20)])
-	opts.DisableContentSha256, opts.PartSize, opts.ContentType = true, 5<<20, "test/random"
+	opts.DisableContentSha256 = true
+	opts.PartSize = 5 << 20
+	opts.ContentType = "test/random"
 	_, err := f.client.PutObject(f.Context(), salvageBucket, key, bytes.NewReader(content), int64(size), opts)
 	f.must(err)
 	f.history[key] = slices.Insert(f.history[key], 0, content)

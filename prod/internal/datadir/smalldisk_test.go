@@ -150,7 +150,9 @@ func TestSnapshotsYieldToCompaction(t *testing.T) {
 			for range 2 {
 				mustSucceed(t, d.compactMetadata(t.Context(), func(context.Context, int64) error { return nil }))
 			}
-			isFull, kept, warnings := d.snapshots.lacks(1), listSnapshotNames(t, d.dir.path), d.compactionWarnings()
+			isFull := d.snapshots.lacks(1)
+			kept := listSnapshotNames(t, d.dir.path)
+			warnings := d.compactionWarnings()
 			if isFull != want || len(kept) > 0 != want || len(warnings) > 0 != want {
 				t.Errorf("%s: full: %v, snapshots: %v, warnings: %v", when, isFull, kept, warnings)
 			}

@@ -159,12 +159,23 @@ const (
 // newSnapshotter returns a snapshotter with the configured interval and retention.
 func (st *Storage) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := st.opts.Config
-	return &snapshotter{env: st.env, job: jobs.NewJob(snapshotSpec), kv: st.kv,
-		dataDir: st.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
-		pause: snapshotPause, space: st.snapshots, noSync: !c.Metadata.Fsync, tuning: st.dir.tuning,
-		canLink: canLinkSnapshots(st.dir.path), failure: &st.snapshotFailure,
-		verify: st.checkSnapshotQuickly, checkPresence: st.dir.checkPresence,
-		isInCluster: func() bool { return st.node.Cluster().IsInCluster() }}
+	return &snapshotter{
+		env:           st.env,
+		job:           jobs.NewJob(snapshotSpec),
+		kv:            st.kv,
+		dataDir:       st.dir.path,
+		interval:      c.Metadata.SnapshotEvery,
+		keep:          c.Metadata.Snapshots,
+		pause:         snapshotPause,
+		space:         st.snapshots,
+		noSync:        !c.Metadata.Fsync,
+		tuning:        st.dir.tuning,
+		canLink:       canLinkSnapshots(st.dir.path),
+		failure:       &st.snapshotFailure,
+		verify:        st.checkSnapshotQuickly,
+		checkPresence: st.dir.checkPresence,
+		isInCluster:   func() bool { return st.node.Cluster().IsInCluster() },
+	}
 }
 
 // copiedValueBytes returns the size of the value files that a snapshot would have to copy.
@@ -234,7 +245,9 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	// verified first.
 	if tree, _ := s.kv.FileBytes(); s.space.wouldDisplaceNewest(tree+s.copiedValueBytes(), s.prefix == upgradePrefix) {
 		err := s.kv.Verify(ctx, bolt.VerifyOptions{
-			CheckRecords: func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) }, FollowReferences: true})
+			CheckRecords:     func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) },
+			FollowReferences: true,
+		})
 		if errors.Is(err, bolt.ErrRecordsLost) {
 			err = fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
 		}
@@ -295,8 +308,15 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		return err
 	}
 
-	w := &pacedSnapshotWriter{env: s.env, job: s.job, pause: s.pause, noSync: s.noSync, ctx: ctx, file: f,
-		evicts: s.kv.ExceedsMemory()}
+	w := &pacedSnapshotWriter{
+		env:    s.env,
+		job:    s.job,
+		pause:  s.pause,
+		noSync: s.noSync,
+		ctx:    ctx,
+		file:   f,
+		evicts: s.kv.ExceedsMemory(),
+	}
 	defer s.job.EndPass()
 	err = s.kv.WriteSnapshot(w, func(treeBytes int64, valueFiles []string) error {
 		bytes := treeBytes + s.copiedValueBytes()

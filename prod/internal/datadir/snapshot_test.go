@@ -25,7 +25,10 @@ import (
 // newTestSnapshotter returns the snapshots of a daemon, with a job of their own.
 func newTestSnapshotter(d *testNode) *snapshotter {
 	s := d.newSnapshotter(job.NewRegistry(d.env))
-	s.interval, s.keep, s.pause, s.noSync = time.Hour, 3, 0, true
+	s.interval = time.Hour
+	s.keep = 3
+	s.pause = 0
+	s.noSync = true
 	return s
 }
 
@@ -147,8 +150,13 @@ func TestSnapshots(t *testing.T) {
 	if f := d.describe(ctx); f.SnapshotBytes < 3*4096 {
 		t.Errorf("status counts %d bytes", f.SnapshotBytes)
 	}
-	s.space = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) { return 0, nil },
-		hold: d.hold, removedValueFiles: d.kv.RemovedValueFiles}
+	s.space = &snapshotSpace{
+		env:               d.env,
+		dataDir:           d.dir.path,
+		free:              func() (int64, error) { return 0, nil },
+		hold:              d.hold,
+		removedValueFiles: d.kv.RemovedValueFiles,
+	}
 	if err := s.takeSnapshot(ctx); !errors.Is(err, block.ErrDiskFull) {
 		t.Errorf("without room: %v", err)
 	}

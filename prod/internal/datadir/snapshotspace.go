@@ -100,7 +100,9 @@ func (s *snapshotSpace) measureSnapshots() (total, spareBytes, newestBytes int64
 	s.sizesMu.Lock()
 	defer s.sizesMu.Unlock()
 	spare, newest, protected := s.classifySnapshots(s.listing.listFiles(s.dataDir))
-	list, removed, began := slices.Concat(spare, newest, protected), s.removedValueFiles(), time.Now()
+	list := slices.Concat(spare, newest, protected)
+	removed := s.removedValueFiles()
+	began := time.Now()
 	if !slices.Equal(list, s.sizes.listed) || (removed != s.sizes.removed && began.After(s.sizes.notBefore)) {
 		measured := slices.Clone(list)
 		addValueBytes(s.dataDir, measured)

@@ -34,9 +34,13 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 		create(prefix + time.Date(2020, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(snapshotTimeFormat) + ".db").Close()
 	}
 	total := int64(5 * size)
-	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
+	s := &snapshotSpace{
+		env:               sched.New(rt.NodeID{1}, sched.Options{}),
+		dataDir:           data,
+		hold:              &recoveryHold{},
 		removedValueFiles: func() uint64 { return 0 },
-		free:              func() (int64, error) { return total - snapshotBytes(data), nil }}
+		free:              func() (int64, error) { return total - snapshotBytes(data), nil },
+	}
 	expect := func(step string, ok bool, days string, starved bool) {
 		t.Helper()
 		var left strings.Builder
@@ -89,8 +93,12 @@ func TestSnapshotEvictionWithConcurrentWrite(t *testing.T) {
 		newest := listSnapshotNames(t, data)[count-1]
 
 		measurements := 0
-		s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
-			removedValueFiles: func() uint64 { return 0 }}
+		s := &snapshotSpace{
+			env:               sched.New(rt.NodeID{1}, sched.Options{}),
+			dataDir:           data,
+			hold:              &recoveryHold{},
+			removedValueFiles: func() uint64 { return 0 },
+		}
 		s.free = func() (int64, error) {
 			free := count*size - snapshotBytes(data)
 			if measurements++; measurements > writeAfter {
@@ -116,9 +124,14 @@ func TestSnapshotEvictionAtQuota(t *testing.T) {
 		mustSucceed(t, os.WriteFile(path, nil, 0o600), os.Truncate(path, size))
 	}
 	all, quota := listSnapshotNames(t, data), &diskfs.Quota{Dir: data}
-	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
-		quota: quota, removedValueFiles: func() uint64 { return 0 },
-		free: func() (int64, error) { return measureSpareSpace(quota, data, 0) }}
+	s := &snapshotSpace{
+		env:               sched.New(rt.NodeID{1}, sched.Options{}),
+		dataDir:           data,
+		hold:              &recoveryHold{},
+		quota:             quota,
+		removedValueFiles: func() uint64 { return 0 },
+		free:              func() (int64, error) { return measureSpareSpace(quota, data, 0) },
+	}
 	quota.NoteError(syscall.EDQUOT)
 	if s.makeRoom(1) || s.admitSnapshot(nil, 1, false) == nil {
 		t.Error("found room at the quota")

@@ -73,8 +73,16 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 			"cause", r.cause)
 	}
 
-	st := &Storage{opts: in.opts, start: opts, log: opts.Log, dir: in, hold: loadHold(in.opts.Config.Data),
-		ballast: ballast, nodeFiles: map[string]string{}, storeChanged: make(chan struct{}, 1)}
+	st := &Storage{
+		opts:         in.opts,
+		start:        opts,
+		log:          opts.Log,
+		dir:          in,
+		hold:         loadHold(in.opts.Config.Data),
+		ballast:      ballast,
+		nodeFiles:    map[string]string{},
+		storeChanged: make(chan struct{}, 1),
+	}
 	st.isCacheInDoubt.Store(in.mustEvictCache())
 	st.holdIfStoreWasSwapped()
 	if err := st.loadKeys(); err != nil {

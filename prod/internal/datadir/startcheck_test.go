@@ -130,7 +130,11 @@ func TestEmptiedLeafInLargeFile(t *testing.T) {
 	mustSucceed(t, d.StopWithShortTimeout())
 
 	// A page starts with its number, followed by its type and the number of its elements.
-	const typeAt, countAt, leaf = 8, 10, 2
+	const (
+		typeAt  = 8
+		countAt = 10
+		leaf    = 2
+	)
 	path := filepath.Join(opts.Config.Data.Dir, metadataName)
 	raw, err := os.ReadFile(path)
 	for page := range slices.Chunk(raw, 4096) {

@@ -106,8 +106,12 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	st.env = env
 	st.snapshots = st.dir.newSnapshotSpace(st.hold)
 	st.snapshots.env, st.snapshots.quota = env, st.ballast.Quota
-	st.space = freespace.MetadataChecker{Path: st.dir.path, Reserve: int64(c.Data.Reserve),
-		Quota: st.ballast.Quota, MakeRoom: st.snapshots.makeRoom}
+	st.space = freespace.MetadataChecker{
+		Path:     st.dir.path,
+		Reserve:  int64(c.Data.Reserve),
+		Quota:    st.ballast.Quota,
+		MakeRoom: st.snapshots.makeRoom,
+	}
 	if err := errors.Join(removeSnapshotLeftovers(st.dir.path, st.hold), st.detachReplacedStores()); err != nil {
 		st.log.Warn("cannot remove the remains of an interrupted snapshot or restore", "err", err)
 	}
@@ -161,7 +165,9 @@ func (st *Storage) openMetadataStore() error {
 	if err != nil {
 		return err
 	}
-	st.kv, st.space.FreePageBytes, st.snapshots.removedValueFiles = store, store.FreePageBytes, store.RemovedValueFiles
+	st.kv = store
+	st.space.FreePageBytes = store.FreePageBytes
+	st.snapshots.removedValueFiles = store.RemovedValueFiles
 	st.recorder = &runRecorder{path: st.dir.filePath(lastRunName), store: store}
 	if len(st.opts.Config.Data.Disks) == 0 {
 		st.recorder.blockDir = st.dir.lastRun.blockDir
@@ -172,7 +178,9 @@ func (st *Storage) openMetadataStore() error {
 // FillNodeConfig sets the fields of a node's configuration that concern its storage.
 func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.Identity, c.Encrypted = st.identity, st.IsEncrypted()
-	c.KV, c.IsCongested, c.LastKVProgress = st.kv, st.kv.IsCongested, st.kv.LastProgress
+	c.KV = st.kv
+	c.IsCongested = st.kv.IsCongested
+	c.LastKVProgress = st.kv.LastProgress
 	c.Disk, c.Spool = st.disk, st.disk.Spool
 	c.SpoolCipher = encryption.FastestCipher() // no other process reads a spool file, so it needs no feature level
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair

@@ -112,7 +112,9 @@ func (in *Inspection) checkSingleDiskIsConfigured() error {
 			"disks: list them in data.disks, using PATH=0 to drain a disk (see %s)", n, in.filePath(disksName)))
 	}
 
-	id, configured, last := in.recorded.single, singleDiskPath(in.opts.Config.Data), in.lastSingleDiskPath()
+	id := in.recorded.single
+	configured := singleDiskPath(in.opts.Config.Data)
+	last := in.lastSingleDiskPath()
 	found := findDiskID(configured)
 	if id == (diskfs.ID{}) || found == id || last == "" || isSamePath(last, configured) {
 		return nil

@@ -64,7 +64,9 @@ func TestUnlistedDiskWithBlocks(t *testing.T) {
 
 // Without evidence of blocks on it, an unlisted disk prevents no start. The node names it if blocks are missing.
 func TestUnlistedDiskIsAbsent(t *testing.T) {
-	opts, old, next := options(t.TempDir()), filepath.Join(t.TempDir(), "old"), t.TempDir()
+	opts := options(t.TempDir())
+	old := filepath.Join(t.TempDir(), "old")
+	next := t.TempDir()
 	opts.Config.Data.BlockDir = old
 	s := storeOneBlock(t, opts)
 	s.opts.Config.Data.BlockDir, s.opts.Config.Data.Disks = "", []string{next}

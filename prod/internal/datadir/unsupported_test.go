@@ -59,7 +59,10 @@ func TestUnsupportedRowIsReported(t *testing.T) {
 	d := start(t, opts)
 	ctx := t.Context()
 	s3, err := minio.New(strings.TrimPrefix(d.S3URL, "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(d.KeyID, d.Secret, ""), Region: "us-east-1", MaxRetries: 1})
+		Creds:      credentials.NewStaticV4(d.KeyID, d.Secret, ""),
+		Region:     "us-east-1",
+		MaxRetries: 1,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

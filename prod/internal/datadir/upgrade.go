@@ -64,7 +64,9 @@ func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 // use the space of the ballast, and the free space is measured by probing.
 func (st *Storage) takeUpgradeSnapshot(ctx context.Context) error {
 	s, quota := st.newSnapshotter(job.NewRegistry(st.env)), st.ballast.Quota
-	s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
+	s.prefix = upgradePrefix
+	s.keep = upgradesKept
+	s.pause = 0
 	isAtQuota := s.space.isAtQuota()
 	s.space = st.dir.newUpgradeSpace(st.hold)
 	s.space.env = st.env

@@ -65,11 +65,21 @@ func TestUpgradeSnapshotAtQuota(t *testing.T) {
 		// The jobs of the running node must not see this ballast and its quota.
 		path := filepath.Join(t.TempDir(), freespace.BallastName)
 		mustSucceed(t, os.WriteFile(path, []byte{0}, 0o600))
-		st := &Storage{opts: d.dir.opts, log: d.Storage.log, dir: d.dir, env: d.env, kv: d.kv, hold: d.hold,
-			recorder: &runRecorder{store: d.kv}, snapshots: d.dir.newSnapshotSpace(d.hold),
-			ballast: freespace.NewBallast(filepath.Dir(path), d.Storage.log)}
+		st := &Storage{
+			opts:      d.dir.opts,
+			log:       d.Storage.log,
+			dir:       d.dir,
+			env:       d.env,
+			kv:        d.kv,
+			hold:      d.hold,
+			recorder:  &runRecorder{store: d.kv},
+			snapshots: d.dir.newSnapshotSpace(d.hold),
+			ballast:   freespace.NewBallast(filepath.Dir(path), d.Storage.log),
+		}
 		quota := st.ballast.Quota
-		st.opts.Version, st.snapshots.env, st.snapshots.quota = "new", d.env, quota
+		st.opts.Version = "new"
+		st.snapshots.env = d.env
+		st.snapshots.quota = quota
 		quota.ProbeSpace = func(_ string, limit int64) (int64, error) {
 			if sumFileSizes(path) > 0 {
 				return 0, nil
@@ -106,7 +116,9 @@ func TestRestartCheckKnowsUpgradeSnapshot(t *testing.T) {
 	} {
 		d := start(t, options(t.TempDir()))
 		next := d.opts
-		next.Version, next.Config.Data.Reserve, next.Config.Metadata.Snapshots = tt.version, tt.reserve, tt.snapshots
+		next.Version = tt.version
+		next.Config.Data.Reserve = tt.reserve
+		next.Config.Metadata.Snapshots = tt.snapshots
 		checked := runConfigCheck(t.Context(), next)
 		mustSucceed(t, d.StopWithShortTimeout())
 		d, err := tryStart(t.Context(), next)

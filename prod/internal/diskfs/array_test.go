@@ -34,8 +34,12 @@ func TestArrayConformance(t *testing.T) {
 					}
 					defer d.Close()
 					m.opts.ID = d.ID()
-					parts = append(parts, local.MemberDisk{ID: fmt.Sprint(i), Name: m.opts.Root, Disk: d,
-						Weight: int64(i + 1)})
+					parts = append(parts, local.MemberDisk{
+						ID:     fmt.Sprint(i),
+						Name:   m.opts.Root,
+						Disk:   d,
+						Weight: int64(i + 1),
+					})
 				}
 				a, err := array.New(env, parts)
 				if err != nil {

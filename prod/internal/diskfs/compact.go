@@ -95,7 +95,9 @@ type compactionBudget struct {
 func (b *compactionBudget) spend(now time.Duration, space Space, written, size int64) bool {
 	level := space.Free + written
 	if level >= b.peak || now >= b.periodEnd {
-		b.peak, b.moved, b.periodEnd = level, 0, now+compactionPeriod
+		b.peak = level
+		b.moved = 0
+		b.periodEnd = now + compactionPeriod
 	}
 	if lost := min(b.moved, b.peak-level); lost >= min(max(space.Spare()/8, compactionLossMin), compactionLossMax) {
 		return false

@@ -23,14 +23,18 @@ func TestCompactionBorrowsFromReserve(t *testing.T) {
 		m.opts.NoSync = true
 		on := m.usePacks(true)
 		_, d, stop := m.open()
-		ctx, kept, removed := t.Context(), block.Hash{1}, block.Hash{2}
+		ctx := t.Context()
+		kept := block.Hash{1}
+		removed := block.Hash{2}
 		mustSucceed(t, d.Write(ctx, kept, []byte("kept")), d.Write(ctx, removed, make([]byte, 9000)),
 			d.Remove(ctx, removed))
 		before, err := LocateBlocks(m.opts.Root)
 		mustSucceed(t, err)
 
 		// Unlike the file system's free space, that of a quota does not depend on other programs.
-		*on, d.quota.isReached, d.quota.granted = false, true, QuotaReserve/8*c.freeEighths
+		*on = false
+		d.quota.isReached = true
+		d.quota.granted = QuotaReserve / 8 * c.freeEighths
 		d.opts.Reserve = QuotaReserve
 		if c.hasMetadata {
 			d.opts.MetadataQuota = d.quota

@@ -16,8 +16,13 @@ func TestLackOfDescriptors(t *testing.T) {
 	var limit syscall.Rlimit
 	limitErr := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
 	for _, usePacks := range []bool{false, true} {
-		d, err := Open(sched.New(rt.NodeID{}, sched.Options{}), Options{Root: t.TempDir(), Reserve: -1, NoSync: true,
-			packSizeMax: 1 << 20, UsePacks: func() bool { return usePacks }})
+		d, err := Open(sched.New(rt.NodeID{}, sched.Options{}), Options{
+			Root:        t.TempDir(),
+			Reserve:     -1,
+			NoSync:      true,
+			packSizeMax: 1 << 20,
+			UsePacks:    func() bool { return usePacks },
+		})
 		if err != nil || limitErr != nil {
 			t.Fatal(err, limitErr)
 		}

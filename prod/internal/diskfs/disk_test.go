@@ -70,8 +70,12 @@ func TestMain(m *testing.M) {
 func TestConformance(t *testing.T) {
 	testtier.SkipSlow(t)
 	key := encryption.NewKey(make([]byte, encryption.SecretSize))
-	for name, key := range map[string]*encryption.Key{"plain": nil, "encrypted": key, "packs": nil,
-		"encrypted packs": key} {
+	for name, key := range map[string]*encryption.Key{
+		"plain":           nil,
+		"encrypted":       key,
+		"packs":           nil,
+		"encrypted packs": key,
+	} {
 		t.Run(name, func(t *testing.T) {
 			disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 				m := newMachine(t)
@@ -199,8 +203,14 @@ func TestOpenRemovesTemporaryFiles(t *testing.T) {
 	m := newMachine(t)
 	m.run(func(context.Context, rt.Env, block.Disk) {})
 	temp := block.Hash{1}.String() + ".7"
-	removed := map[string]bool{temp: true, "spool.8": true, "DISK": true,
-		temp + ".bak": false, ".DS_Store": false, "@eaDir/x": false}
+	removed := map[string]bool{
+		temp:          true,
+		"spool.8":     true,
+		"DISK":        true,
+		temp + ".bak": false,
+		".DS_Store":   false,
+		"@eaDir/x":    false,
+	}
 	for name := range removed {
 		path := filepath.Join(m.opts.Root, "tmp", name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
@@ -237,18 +247,39 @@ func TestWrongDirectoriesAreRejected(t *testing.T) {
 		want error
 		hint string
 	}{
-		{name: "empty mount point", make: func(string) error { return nil }, id: one, want: ErrWrongDisk,
-			hint: "mounted"},
+		{
+			name: "empty mount point",
+			make: func(string) error { return nil },
+			id:   one,
+			want: ErrWrongDisk,
+			hint: "mounted",
+		},
 		{name: "absent folder", make: os.Remove, id: one, want: ErrWrongDisk, hint: "mounted"},
 		{name: "another disk", make: marker(ID{15: 2}.String()), id: one, want: ErrWrongDisk, hint: "were swapped"},
 		{name: "damaged marker", make: marker("xyz"), id: ID{}, want: ErrWrongDisk, hint: "damaged"},
-		{name: "two IDs", make: marker(one.String() + "\nid " + one.String()), id: one, want: ErrWrongDisk,
-			hint: "damaged"},
-		{name: "damaged key check", make: marker(one.String() + "\nkey-chuck 0a\ndata-key 0b"), id: one,
-			want: ErrWrongDisk, hint: "damaged"},
-		{name: "unreleased format", make: func(root string) error {
-			return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 1\n"+one.String()+"\n"), 0o600)
-		}, id: ID{}, want: ErrWrongDisk, hint: "the version of granary that wrote it"},
+		{
+			name: "two IDs",
+			make: marker(one.String() + "\nid " + one.String()),
+			id:   one,
+			want: ErrWrongDisk,
+			hint: "damaged",
+		},
+		{
+			name: "damaged key check",
+			make: marker(one.String() + "\nkey-chuck 0a\ndata-key 0b"),
+			id:   one,
+			want: ErrWrongDisk,
+			hint: "damaged",
+		},
+		{
+			name: "unreleased format",
+			make: func(root string) error {
+				return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 1\n"+one.String()+"\n"), 0o600)
+			},
+			id:   ID{},
+			want: ErrWrongDisk,
+			hint: "the version of granary that wrote it",
+		},
 		{name: "zero marker", make: marker(ID{}.String()), id: ID{}, want: ErrWrongDisk, hint: "damaged"},
 		{name: "somebody's files", make: file("letters/one.txt"), id: ID{}, want: ErrNotEmpty, hint: "empty directory"},
 		{name: "blocks without marker", make: file("blocks/ab/some"), id: ID{}, want: ErrNotEmpty, hint: "restore"},
@@ -360,7 +391,9 @@ func TestDiskReplacedByCopy(t *testing.T) {
 	_, d, stop := m.open()
 	defer stop()
 	ctx, root := t.Context(), m.opts.Root
-	old, inProgress, late := block.Hash{1}, block.Hash{2}, block.Hash{3}
+	old := block.Hash{1}
+	inProgress := block.Hash{2}
+	late := block.Hash{3}
 	if err := errors.Join(d.Write(ctx, old, nil), os.CopyFS(root+".copy", os.DirFS(root))); err != nil {
 		t.Fatal(err)
 	}
@@ -378,8 +411,14 @@ func TestDiskReplacedByCopy(t *testing.T) {
 	_, listErr := d.List(ctx, inProgress[0])
 	_, usageErr := d.Usage(ctx)
 	_, spoolErr := d.Spool()
-	for name, err := range map[string]error{"read": readErr, "list": listErr, "usage": usageErr, "spool": spoolErr,
-		"write": d.Write(ctx, late, nil), "remove": d.Remove(ctx, old)} {
+	for name, err := range map[string]error{
+		"read":   readErr,
+		"list":   listErr,
+		"usage":  usageErr,
+		"spool":  spoolErr,
+		"write":  d.Write(ctx, late, nil),
+		"remove": d.Remove(ctx, old),
+	} {
 		if !errors.Is(err, block.ErrDisk) || errors.Is(err, block.ErrNotFound) {
 			t.Errorf("%s: %v, want ErrDisk", name, err)
 		}

@@ -57,10 +57,20 @@ func (d *Disk) openPacks(dir durable.Dir) (err error) {
 		d.reads = make(chan struct{}, 4*ReadsMax)
 	}
 	d.packs, err = pack.Open(dir, pack.Options{
-		Dir: packDir(d.opts.Root), NoSync: d.opts.NoSync, ReadOnly: d.opts.ReadOnly, HardDisk: isHardDisk,
-		SizeMax: d.opts.packSizeMax, IsHeld: d.opts.IsHeld, RunSync: d.runSync, Warn: d.env.Warn,
-		HasRoom: func(size int64) bool { return d.checkFreeSpace(size) == nil }, HolesKeepSpace: !d.suitsPacks,
-		OnDamage: d.opts.OnDamage, OnProgress: d.opts.OnProgress, Cache: &d.cache, Always: d.env.Always,
+		Dir:            packDir(d.opts.Root),
+		NoSync:         d.opts.NoSync,
+		ReadOnly:       d.opts.ReadOnly,
+		HardDisk:       isHardDisk,
+		SizeMax:        d.opts.packSizeMax,
+		IsHeld:         d.opts.IsHeld,
+		RunSync:        d.runSync,
+		Warn:           d.env.Warn,
+		HasRoom:        func(size int64) bool { return d.checkFreeSpace(size) == nil },
+		HolesKeepSpace: !d.suitsPacks,
+		OnDamage:       d.opts.OnDamage,
+		OnProgress:     d.opts.OnProgress,
+		Cache:          &d.cache,
+		Always:         d.env.Always,
 	})
 	if err != nil {
 		return wrapDiskError(err)

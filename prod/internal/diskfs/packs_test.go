@@ -48,8 +48,12 @@ func TestFilesAndRecords(t *testing.T) {
 	on := m.usePacks(false)
 	_, d, stop := m.open()
 	defer stop()
-	ctx, probe, root := t.Context(), d.Probe(), m.opts.Root
-	read, unread, kept := block.Hash{1}, block.Hash{2}, block.Hash{3}
+	ctx := t.Context()
+	probe := d.Probe()
+	root := m.opts.Root
+	read := block.Hash{1}
+	unread := block.Hash{2}
+	kept := block.Hash{3}
 	expect := func(h block.Hash, want string, places int) {
 		t.Helper()
 		got, _ := d.Read(ctx, h, nil)
@@ -88,7 +92,9 @@ func TestPacksWithoutOtherFiles(t *testing.T) {
 	m := newMachine(t)
 	m.opts.NoSync, m.opts.Encryption = true, encryption.NewKey(make([]byte, encryption.SecretSize))
 	m.usePacks(true)
-	h, data, root := block.Hash{1}, bytes.Repeat([]byte("secret text"), pieceSize/4), m.opts.Root
+	h := block.Hash{1}
+	data := bytes.Repeat([]byte("secret text"), pieceSize/4)
+	root := m.opts.Root
 	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, data)) })
 	mustSucceed(t, os.Remove(filepath.Join(root, markerName)), os.Remove(filepath.Join(packDir(root), "INDEX")))
 
@@ -192,7 +198,9 @@ func TestHeldRecordsSpareReserve(t *testing.T) {
 func TestRewritesTakeNoSpace(t *testing.T) {
 	for _, key := range []*encryption.Key{nil, encryption.NewKey(make([]byte, encryption.SecretSize))} {
 		m := newMachine(t)
-		m.opts.NoSync, m.opts.Encryption, m.opts.IsHeld = true, key, func() bool { return true }
+		m.opts.NoSync = true
+		m.opts.Encryption = key
+		m.opts.IsHeld = func() bool { return true }
 		m.usePacks(true)
 		_, d, stop := m.open()
 		h, data := block.Hash{1}, make([]byte, pieceSize+100)
@@ -348,7 +356,9 @@ func TestSearchReadsDirectoryOnlyIfPacksLackBlock(t *testing.T) {
 	m.usePacks(true)
 	_, d, stop := m.open()
 	defer stop()
-	ctx, stored, missing := t.Context(), block.Hash{1, 1}, block.Hash{1, 2}
+	ctx := t.Context()
+	stored := block.Hash{1, 1}
+	missing := block.Hash{1, 2}
 	mustSucceed(t, d.Write(ctx, stored, []byte("record")))
 
 	// A link to itself makes every read of the directory fail.

@@ -72,7 +72,9 @@ func (q *Quota) NoteError(err error) bool {
 		return false
 	}
 	q.mu.Lock()
-	q.isReached, q.wasReached, q.granted = true, true, 0
+	q.isReached = true
+	q.wasReached = true
+	q.granted = 0
 	q.mu.Unlock()
 	if q.ReleaseSpace != nil {
 		q.ReleaseSpace()

@@ -18,7 +18,9 @@ import (
 func TestLinksToFilesAreNotFollowed(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, usePacks := range []bool{false, true} {
-		m, h, outside := newMachine(t), block.Hash{1}, t.TempDir()
+		m := newMachine(t)
+		h := block.Hash{1}
+		outside := t.TempDir()
 		m.opts.NoSync = true
 		m.usePacks(usePacks)
 		m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, []byte("block"))) })

@@ -16,7 +16,9 @@ func TestDirOutlivesItsPath(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	path, moved, outside := filepath.Join(t.TempDir(), "dir"), filepath.Join(t.TempDir(), "moved"), t.TempDir()
+	path := filepath.Join(t.TempDir(), "dir")
+	moved := filepath.Join(t.TempDir(), "moved")
+	outside := t.TempDir()
 	in := func(name string) string { return filepath.Join(path, name) }
 	must(os.Mkdir(path, 0o700), os.WriteFile(filepath.Join(outside, "file"), []byte("content"), 0o600))
 	d, err := OpenDir(path)

@@ -17,7 +17,9 @@ const sealedHeader = "granary sealed 1\n"
 const (
 	passSaltSize = 16
 	// Argon2id cost parameters. Source: RFC 9106, section 4, the second recommended option.
-	passTime, passMemory, passThreads = 3, 64 << 10, 4
+	passTime    = 3
+	passMemory  = 64 << 10
+	passThreads = 4
 )
 
 // PassphraseMin is the minimum length of a passphrase, in bytes.

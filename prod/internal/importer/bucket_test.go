@@ -21,8 +21,14 @@ func TestEnablingOfVersioningIsRepeated(t *testing.T) {
 		}))
 		defer server.Close()
 
-		task := BucketTask{To: &Bucket{Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}),
-			HTTP: server.Client(), Endpoint: server.URL, Name: "b", Key: "key", Secret: "secret"}}}
+		task := BucketTask{To: &Bucket{Bucket: s3client.Bucket{
+			Env:      sched.New(rt.NodeID{}, sched.Options{}),
+			HTTP:     server.Client(),
+			Endpoint: server.URL,
+			Name:     "b",
+			Key:      "key",
+			Secret:   "secret",
+		}}}
 		for range 2 {
 			err := task.setVersioning(t.Context(), s3client.VersioningEnabled, s3client.VersioningEnabled)
 			if err != nil {

@@ -87,9 +87,17 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 	if err := m.restoreOriginalDates(ctx, p); err != nil {
 		return plan, err
 	}
-	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{}, lost: map[int]bool{},
-		sums: map[*s3client.Version]string{}, headers: map[*s3client.Version]map[string]string{},
-		sourceTwins: countTwins(p.from), destinationTwins: countTwins(p.to)}
+	k := keyMatcher{
+		keyVersions:      p,
+		m:                m,
+		replace:          replace,
+		imported:         map[int]bool{},
+		lost:             map[int]bool{},
+		sums:             map[*s3client.Version]string{},
+		headers:          map[*s3client.Version]map[string]string{},
+		sourceTwins:      countTwins(p.from),
+		destinationTwins: countTwins(p.to),
+	}
 
 	// Match greedily and in order. The destination's versions cannot be reordered, so a copy counts only if
 	// it follows the previous one.

@@ -24,10 +24,17 @@ func parseHistory(words string) (all []s3client.Version) {
 	for word := range strings.FieldsSeq(words) {
 		var date int64
 		fmt.Sscan(strings.TrimRight(word[1:], "+*"), &date)
-		v := s3client.Version{Key: "k", VersionId: word, ETag: word[:1], Size: int64(word[0]),
-			LastModified: time.Unix(date, 0)}
+		v := s3client.Version{
+			Key:          "k",
+			VersionId:    word,
+			ETag:         word[:1],
+			Size:         int64(word[0]),
+			LastModified: time.Unix(date, 0),
+		}
 		if word[0] == '-' {
-			v.XMLName.Local, v.ETag, v.Size = "DeleteMarker", "", 0
+			v.XMLName.Local = "DeleteMarker"
+			v.ETag = ""
+			v.Size = 0
 		}
 		all = append(all, v)
 	}
@@ -89,8 +96,14 @@ func TestPlanKey(t *testing.T) {
 		{name: "current deleted", from: "a1 b2", to: "a1 b2 c3", sharedSince: 0, want: "import", replace: "b2"},
 		{name: "marker deleted", from: "a1", to: "a1 -2", sharedSince: 0, want: "import", replace: "a1"},
 		{name: "newer import from elsewhere", from: "a1", to: "x2", want: "import", replace: "a1"},
-		{name: "newer import during read-through", from: "a1", to: "x60", sharedSince: 50, want: "import",
-			replace: "a1"},
+		{
+			name:        "newer import during read-through",
+			from:        "a1",
+			to:          "x60",
+			sharedSince: 50,
+			want:        "import",
+			replace:     "a1",
+		},
 		{name: "client write in the same second", from: "b5", to: "a5*", want: "tie", replace: "b5"},
 		{name: "restored earlier", from: "a1 b2", to: "a1 b2 c3 b2", sharedSince: 0, want: ""},
 		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
@@ -103,19 +116,37 @@ func TestPlanKey(t *testing.T) {
 		{name: "equal client write before the next version", from: "a1 b9", to: "a5*", want: "b9", replace: "b9"},
 		{name: "client deletion", from: "a1", to: "a1 -9*", sharedSince: 0, want: "newer", replace: "a1"},
 		{name: "older client write", from: "a5", to: "x1*", sharedSince: 0, want: "a5", replace: "a5"},
-		{name: "client write during read-through", from: "a90", to: "x50*", sharedSince: 50, want: "newer",
-			replace: "newer"},
+		{
+			name:        "client write during read-through",
+			from:        "a90",
+			to:          "x50*",
+			sharedSince: 50,
+			want:        "newer",
+			replace:     "newer",
+		},
 		{name: "copied without dates", from: "a1 b2", to: "a8* b9*", sharedSince: 0, want: ""},
 		{name: "client's write rewritten with new metadata", from: "a5+", to: "a1*", want: "a5+", replace: "a5+"},
 		{name: "new metadata from a client", from: "a1", to: "a5+*", want: "newer", replace: "a1"},
 		{name: "twins", from: "a1 a1+", to: "a1 a1+", sharedSince: 0, want: ""},
 		{name: "current twin deleted", from: "a1", to: "a1 a1+", sharedSince: 0, want: "a1", replace: "a1"},
-		{name: "current twin with metadata remains", from: "a1+", to: "a1+ a1", sharedSince: 0, want: "a1+",
-			replace: "a1+"},
+		{
+			name:        "current twin with metadata remains",
+			from:        "a1+",
+			to:          "a1+ a1",
+			sharedSince: 0,
+			want:        "a1+",
+			replace:     "a1+",
+		},
 		{name: "twin restored earlier", from: "a1", to: "a1 a1+ a1", sharedSince: 0, want: ""},
 		{name: "older twin deleted", from: "a1+", to: "a1 a1+", sharedSince: 0, want: ""},
-		{name: "latest twin imported earlier", from: "a1 a1+", to: "a1+", sharedSince: 0, want: "gaps",
-			replace: "a1 a1+"},
+		{
+			name:        "latest twin imported earlier",
+			from:        "a1 a1+",
+			to:          "a1+",
+			sharedSince: 0,
+			want:        "gaps",
+			replace:     "a1 a1+",
+		},
 		{name: "twin without dates deleted", from: "a1", to: "a8* a9+*", sharedSince: 0, want: "newer", replace: "a1"},
 		{name: "current version lost", from: "a1 b2", to: "a1 b2", lost: "b2", want: "b2", replace: "b2"},
 		{name: "old version lost", from: "a1 b2 c3", to: "a1 b2 c3", lost: "b2", want: "b2 c3", replace: "b2 c3"},
@@ -154,10 +185,17 @@ func TestPlanWithoutTwins(t *testing.T) {
 
 // TestNormalizeHeaders checks that what a store adds to a copy, or encodes differently, is no difference.
 func TestNormalizeHeaders(t *testing.T) {
-	a := normalizeHeaders(http.Header{"Content-Encoding": {"aws-chunked,gzip"}, "X-Amz-Meta-M": {"é"},
-		headerClass: {"COLD"}, "X-Amz-Meta-Granary-Version": {"1"}})
-	b := normalizeHeaders(http.Header{"Content-Encoding": {"gzip"}, "X-Amz-Meta-M": {"=?UTF-8?B?w6k=?="},
-		"Content-Type": {"binary/octet-stream"}})
+	a := normalizeHeaders(http.Header{
+		"Content-Encoding":           {"aws-chunked,gzip"},
+		"X-Amz-Meta-M":               {"é"},
+		headerClass:                  {"COLD"},
+		"X-Amz-Meta-Granary-Version": {"1"},
+	})
+	b := normalizeHeaders(http.Header{
+		"Content-Encoding": {"gzip"},
+		"X-Amz-Meta-M":     {"=?UTF-8?B?w6k=?="},
+		"Content-Type":     {"binary/octet-stream"},
+	})
 	if len(a) != 2 || !maps.Equal(a, b) {
 		t.Errorf("%q and %q", a, b)
 	}
@@ -253,8 +291,13 @@ func TestSortListing(t *testing.T) {
 	for size := range 40 {
 		var all, got []s3client.Version
 		for n := range size {
-			all = append(all, s3client.Version{XMLName: xml.Name{Local: "Version"}, Size: int64(n), IsLatest: n%2 == 0,
-				Key: fmt.Sprint(random.IntN(12)), LastModified: time.Unix(int64(n), 5).UTC()})
+			all = append(all, s3client.Version{
+				XMLName:      xml.Name{Local: "Version"},
+				Size:         int64(n),
+				IsLatest:     n%2 == 0,
+				Key:          fmt.Sprint(random.IntN(12)),
+				LastModified: time.Unix(int64(n), 5).UTC(),
+			})
 		}
 		for v, err := range sortListing(func(yield func(s3client.Version, error) bool) {
 			for _, v := range all {
@@ -297,10 +340,17 @@ func TestParseSetting(t *testing.T) {
 		{subresource: "ownershipControls", a: "<O><Rule><ObjectOwnership></ObjectOwnership></Rule></O>", equal: true},
 		{subresource: "object-lock", a: "<O><ObjectLockEnabled>Enabled</ObjectLockEnabled></O>", equal: true},
 		{subresource: "acl", a: "<P><AccessControlList>" + grant + "</AccessControlList></P>", equal: true},
-		{subresource: "acl", a: "<P><AccessControlList>" + grant + "<Grant><Grantee><URI>all</URI></Grantee></Grant>" +
-			"</AccessControlList></P>"},
-		{subresource: "lifecycle", a: "<L><Rule><ID>x</ID><Filter><Prefix/></Filter><Days>1</Days></Rule></L>",
-			b: "<L xmlns='n'> <Rule><Days>1</Days><Filter/></Rule></L>", equal: true},
+		{
+			subresource: "acl",
+			a: "<P><AccessControlList>" + grant + "<Grant><Grantee><URI>all</URI></Grantee></Grant>" +
+				"</AccessControlList></P>",
+		},
+		{
+			subresource: "lifecycle",
+			a:           "<L><Rule><ID>x</ID><Filter><Prefix/></Filter><Days>1</Days></Rule></L>",
+			b:           "<L xmlns='n'> <Rule><Days>1</Days><Filter/></Rule></L>",
+			equal:       true,
+		},
 		{subresource: "lifecycle", a: "<L><Rule><Days>1</Days></Rule></L>", b: "<L><Rule><Days>10</Days></Rule></L>"},
 		{subresource: "lifecycle", a: "<L><Prefix>false</Prefix><Days>1</Days></L>", b: "<L><Days>1</Days></L>"},
 	} {

@@ -184,8 +184,14 @@ func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
 	if err := admin.GetKey.For(k.ID).Call(ctx, g.Cluster, nil, &here); err != nil && !IsPermanentError(err) {
 		return err
 	}
-	in := accessapi.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name,
-		CreateBuckets: k.Permissions.CreateBucket, EnableObjectLock: here.EnableObjectLock, SetDates: here.SetDates}
+	in := accessapi.CreateKeyRequest{
+		ID:               k.ID,
+		Secret:           k.Secret,
+		Name:             k.Name,
+		CreateBuckets:    k.Permissions.CreateBucket,
+		EnableObjectLock: here.EnableObjectLock,
+		SetDates:         here.SetDates,
+	}
 	if !k.Expiration.IsZero() {
 		in.ValidSeconds = max(int64(time.Until(k.Expiration).Seconds()), 1)
 	}
@@ -221,7 +227,9 @@ func (g *GarageMove) chooseKey(b *garageBucket, eligible func(garageGrant) bool)
 // openSource returns a client that reads a bucket with a key of Garage.
 func (g *GarageMove) openSource(b *garageBucket, k *garageKey) *Bucket {
 	from := g.From
-	from.Name, from.Key, from.Secret = b.nameForKey(g.buckets, k.ID), k.ID, k.Secret
+	from.Name = b.nameForKey(g.buckets, k.ID)
+	from.Key = k.ID
+	from.Secret = k.Secret
 	from.HTTP = serverCheck{from.HTTP, false}
 	return &Bucket{Bucket: from}
 }

@@ -135,7 +135,10 @@ func New(env rt.Env, rate int64) *Importer {
 func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error) {
 	for n := range tasks {
 		m := &tasks[n]
-		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
+		m.job = i.job
+		m.compared = map[string]bool{}
+		m.tally = tally{}
+		m.report = Report{Bucket: m.To.Name}
 		m.unreadable, m.versioningSent = new(sync.Map), false
 		m.copyAbsent = i.CopyAbsent || i.Replace
 		if m.garage != nil {

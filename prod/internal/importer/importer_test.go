@@ -96,8 +96,14 @@ func TestUploadOfClient(t *testing.T) {
 	defer s.Close()
 	i := New(sched.New(rt.NodeID{}, sched.Options{}), 0)
 	i.Shared = true
-	b := &Bucket{Bucket: s3client.Bucket{Env: i.env, HTTP: s.Client(), Endpoint: s.URL, Name: "b", Key: "k",
-		Secret: "s"}}
+	b := &Bucket{Bucket: s3client.Bucket{
+		Env:      i.env,
+		HTTP:     s.Client(),
+		Endpoint: s.URL,
+		Name:     "b",
+		Key:      "k",
+		Secret:   "s",
+	}}
 	up, err := i.findResumableUpload(t.Context(), &BucketTask{From: b, To: b, job: i.job}, "k", nil)
 	if up != nil || err != nil {
 		t.Errorf("upload %+v, %v", up, err)
@@ -108,8 +114,14 @@ func TestUploadOfClient(t *testing.T) {
 func newTestBucket(t *testing.T, handler http.HandlerFunc) *Bucket {
 	s := httptest.NewServer(handler)
 	t.Cleanup(s.Close)
-	return &Bucket{Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: s.Client(),
-		Endpoint: s.URL, Name: "b", Key: "k", Secret: "s"}}
+	return &Bucket{Bucket: s3client.Bucket{
+		Env:      sched.New(rt.NodeID{}, sched.Options{}),
+		HTTP:     s.Client(),
+		Endpoint: s.URL,
+		Name:     "b",
+		Key:      "k",
+		Secret:   "s",
+	}}
 }
 
 // TestCopyParamsWithoutFirstPart checks that a multipart object with no part 1 gets the default part size.

@@ -42,9 +42,15 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 	g := t.move
 	s := &itemStores{shared: here.ReadThrough != nil, hadItems: t.hadItems}
 	client := outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout)
-	s.from = &k2v.Client{HTTP: serverCheck{client, false}, Endpoint: g.FromK2V, Bucket: from.Name,
-		Region: cmp.Or(from.Region, "us-east-1"), Key: auth.KeyID(from.Key), Secret: auth.Secret(from.Secret),
-		Now: time.Now}
+	s.from = &k2v.Client{
+		HTTP:     serverCheck{client, false},
+		Endpoint: g.FromK2V,
+		Bucket:   from.Name,
+		Region:   cmp.Or(from.Region, "us-east-1"),
+		Key:      auth.KeyID(from.Key),
+		Secret:   auth.Secret(from.Secret),
+		Now:      time.Now,
+	}
 
 	endpoint := cmp.Or(g.ToK2V, g.status.K2V)
 	if endpoint == "" {
@@ -61,8 +67,15 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 			return nil, err
 		}
 		if err == nil && !k.Disabled && (k.Expires.IsZero() || k.Expires.After(time.Now())) {
-			s.to = &k2v.Client{HTTP: serverCheck{client, true}, Endpoint: endpoint, Bucket: t.name,
-				Region: g.status.S3.Region, Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret), Now: time.Now}
+			s.to = &k2v.Client{
+				HTTP:     serverCheck{client, true},
+				Endpoint: endpoint,
+				Bucket:   t.name,
+				Region:   g.status.S3.Region,
+				Key:      auth.KeyID(k.ID),
+				Secret:   auth.Secret(k.Secret),
+				Now:      time.Now,
+			}
 			return s, nil
 		}
 	}
@@ -258,8 +271,11 @@ func readItems(ctx context.Context, c *k2v.Client, pk string, items []k2v.Item) 
 	searches := make([]k2v.Search, len(items))
 	for n, item := range items {
 		if pk == "" || item.SortKey == "" {
-			return nil, &k2v.Error{Status: http.StatusBadRequest, Code: "InvalidRequest",
-				Message: "granary does not support empty partition keys and sort keys"}
+			return nil, &k2v.Error{
+				Status:  http.StatusBadRequest,
+				Code:    "InvalidRequest",
+				Message: "granary does not support empty partition keys and sort keys",
+			}
 		}
 		searches[n] = k2v.Search{PK: pk, Start: item.SortKey, SingleItem: true, Tombstones: true}
 	}

@@ -104,7 +104,9 @@ func (s *spillFile) writeRun(run listing) (err error) {
 	}
 
 	w := bufio.NewWriter(s.file)
-	encoder, count, start := gob.NewEncoder(w), 0, s.size
+	encoder := gob.NewEncoder(w)
+	count := 0
+	start := s.size
 	for v := range run {
 		if err := encoder.Encode(v); err != nil {
 			return err

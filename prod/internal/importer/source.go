@@ -109,8 +109,15 @@ func (b *Bucket) Current(ctx context.Context, key string) (*s3client.Version, er
 	if err != nil || size < 0 {
 		return nil, permanentError{fmt.Errorf("HEAD %q: the response lacks a valid date or length", key)}
 	}
-	return &s3client.Version{Key: key, VersionId: h.Get("X-Amz-Version-Id"), IsLatest: true, LastModified: modified,
-		ETag: strings.Trim(h.Get("Etag"), `"`), Size: size, StorageClass: h.Get(headerClass)}, nil
+	return &s3client.Version{
+		Key:          key,
+		VersionId:    h.Get("X-Amz-Version-Id"),
+		IsLatest:     true,
+		LastModified: modified,
+		ETag:         strings.Trim(h.Get("Etag"), `"`),
+		Size:         size,
+		StorageClass: h.Get(headerClass),
+	}, nil
 }
 
 // copiedHeaders lists the headers that are copied in addition to user metadata.

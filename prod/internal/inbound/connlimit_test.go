@@ -119,8 +119,11 @@ func TestActiveConnectionsAreNotEvicted(t *testing.T) {
 }
 
 func TestNetwork(t *testing.T) {
-	for addr, want := range map[string]string{"192.0.2.1": "192.0.2.1/32", "::ffff:192.0.2.1": "192.0.2.1/32",
-		"2001:db8:1:2:3:4:5:6": "2001:db8:1:2::/64"} {
+	for addr, want := range map[string]string{
+		"192.0.2.1":            "192.0.2.1/32",
+		"::ffff:192.0.2.1":     "192.0.2.1/32",
+		"2001:db8:1:2:3:4:5:6": "2001:db8:1:2::/64",
+	} {
 		if got := ClientNetwork(&connFrom(addr).from); got != netip.MustParsePrefix(want) {
 			t.Errorf("Network(%s) = %v, want %s", addr, got, want)
 		}
@@ -170,7 +173,9 @@ func TestLimiterMatchesModel(t *testing.T) {
 				continue
 			}
 			addr := fmt.Sprint("192.0.2.", rapid.IntRange(1, 4).Draw(t, "address"))
-			c, mine, free := connFrom(addr), count(addr), p.opts.Max-len(all)
+			c := connFrom(addr)
+			mine := count(addr)
+			free := p.opts.Max - len(all)
 			place := p.Acquire(c)
 			var lost *open
 			all = slices.DeleteFunc(all, func(o *open) bool {

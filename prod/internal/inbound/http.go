@@ -33,8 +33,12 @@ func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 		}
 	}
 	s.ConnContext = withInput
-	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan acceptResult),
-		env: env}
+	h := &httpListener{
+		Listener: l,
+		timeout:  s.ReadHeaderTimeout,
+		ready:    make(chan acceptResult),
+		env:      env,
+	}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	go h.run()
 	return s.Serve(h)

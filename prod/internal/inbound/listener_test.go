@@ -32,17 +32,20 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 			idle <- c
 		}
 	}
-	s := &http.Server{ConnState: hook, Handler: http.HandlerFunc(
-		func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/wait" {
-				w.WriteHeader(http.StatusOK)
-				http.NewResponseController(w).Flush()
-				<-wait
-			}
-			l.Proxies.ApplyForwardedHeaders(r)
-			host, _, _ := net.SplitHostPort(r.RemoteAddr)
-			io.WriteString(w, host)
-		})}
+	s := &http.Server{
+		ConnState: hook,
+		Handler: http.HandlerFunc(
+			func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/wait" {
+					w.WriteHeader(http.StatusOK)
+					http.NewResponseController(w).Flush()
+					<-wait
+				}
+				l.Proxies.ApplyForwardedHeaders(r)
+				host, _, _ := net.SplitHostPort(r.RemoteAddr)
+				io.WriteString(w, host)
+			}),
+	}
 	go RunHTTPServer(sched.New(rt.NodeID{}, sched.Options{}), s, l)
 	t.Cleanup(func() { s.Close() })
 	return l, wait, idle

@@ -57,7 +57,9 @@ func (p TrustedProxies) forwardedClient(hops string) (client netip.Addr) {
 	for more := true; more; {
 		var last string
 		at := strings.LastIndexByte(hops, ',')
-		last, hops, more = hops[at+1:], hops[:max(at, 0)], at >= 0
+		last = hops[at+1:]
+		hops = hops[:max(at, 0)]
+		more = at >= 0
 		hop, err := parseHop(strings.TrimSpace(last))
 		if err != nil {
 			return client

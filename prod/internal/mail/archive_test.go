@@ -23,8 +23,14 @@ func TestS3ArchiveNeedsProofOfAbsence(t *testing.T) {
 			fmt.Fprint(w, body)
 		}))
 		t.Cleanup(server.Close)
-		archive := &S3Archive{Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}),
-			HTTP: server.Client(), Endpoint: server.URL, Name: "backup", Key: "GK", Secret: "secret"}}
+		archive := &S3Archive{Bucket: s3client.Bucket{
+			Env:      sched.New(rt.NodeID{}, sched.Options{}),
+			HTTP:     server.Client(),
+			Endpoint: server.URL,
+			Name:     "backup",
+			Key:      "GK",
+			Secret:   "secret",
+		}}
 
 		if content, err := archive.Get(t.Context(), "file"); content != nil || (err == nil) != isAbsent {
 			t.Errorf("Get after %q: %q, %v", body, content, err)

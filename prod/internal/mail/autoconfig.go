@@ -150,7 +150,9 @@ var configDocuments = template.Must(template.New("").Parse(`
 
 // serveAutoconfig answers a request for a configuration document, and reports whether it was one.
 func (h *webHandler) serveAutoconfig(w http.ResponseWriter, r *http.Request) bool {
-	name, kind, address := "", "application/xml", r.URL.Query().Get("emailaddress")
+	name := ""
+	kind := "application/xml"
+	address := r.URL.Query().Get("emailaddress")
 	switch strings.ToLower(r.URL.Path) { // Outlook varies the case
 	case "/mail/config-v1.1.xml", "/.well-known/autoconfig/mail/config-v1.1.xml":
 		name = "mozilla"

@@ -36,9 +36,11 @@ type Gateway struct {
 // be a Gateway or forward to one.
 func NewStoreConfig(env rt.Env, gateway outbound.Client) mail.Config {
 	// The clients have no credentials, because the Gateway signs the requests.
-	return mail.Config{Vault: NewVault(env),
-		K2V: client.Client{HTTP: gateway, Endpoint: "http://" + k2v.SigningService, Now: env.Wall},
-		S3:  s3client.Bucket{Env: env, HTTP: gateway, Endpoint: "http://s3"}}
+	return mail.Config{
+		Vault: NewVault(env),
+		K2V:   client.Client{HTTP: gateway, Endpoint: "http://" + k2v.SigningService, Now: env.Wall},
+		S3:    s3client.Bucket{Env: env, HTTP: gateway, Endpoint: "http://s3"},
+	}
 }
 
 // EnsureAccessKey creates the mail server's access key if it does not exist. A cluster-wide lock serializes
@@ -53,8 +55,12 @@ func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
 	}
 	defer release()
 	if _, err = g.accessKey(ctx); errors.Is(err, identity.ErrNoSuchKey) {
-		_, err = g.Keys.PutKey(ctx, identity.Key{ID: mail.AccessKeyID, Secret: rand.Text() + rand.Text(),
-			Name: "mail server", CreateBuckets: true})
+		_, err = g.Keys.PutKey(ctx, identity.Key{
+			ID:            mail.AccessKeyID,
+			Secret:        rand.Text() + rand.Text(),
+			Name:          "mail server",
+			CreateBuckets: true,
+		})
 	}
 	return err
 }
@@ -96,10 +102,21 @@ func (g *Gateway) signRequest(r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	signer := auth.Signer{Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret), Region: g.Region,
-		Service: r.Host, PathTwice: r.Host == k2v.SigningService}
-	_, err = signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
-		Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, g.Env.Wall(),
+	signer := auth.Signer{
+		Key:       auth.KeyID(k.ID),
+		Secret:    auth.Secret(k.Secret),
+		Region:    g.Region,
+		Service:   r.Host,
+		PathTwice: r.Host == k2v.SigningService,
+	}
+	_, err = signer.Sign(&auth.Request{
+		Method:        r.Method,
+		Path:          r.URL.EscapedPath(),
+		Query:         r.URL.RawQuery,
+		Host:          r.Host,
+		Header:        r.Header,
+		ContentLength: r.ContentLength,
+	}, g.Env.Wall(),
 		r.Header.Get("X-Amz-Content-Sha256"))
 	return err
 }

@@ -17,7 +17,10 @@ var droppedFields = []string{"Bcc", "Resent-Bcc", "Authentication-Results", "Ret
 // missing (RFC 6409 §8.2, §8.3). It does so with a relay too, since not every relay does. It overwrites
 // message.
 func (s *Server) completeHeader(message []byte) []byte {
-	kept, read, hasDate, hasID := 0, 0, false, false
+	kept := 0
+	read := 0
+	hasDate := false
+	hasID := false
 	for f := range coremime.Fields(message) {
 		hasDate, hasID = hasDate || f.HasName("Date"), hasID || f.HasName("Message-ID")
 		if !slices.ContainsFunc(droppedFields, f.HasName) {

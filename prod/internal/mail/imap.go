@@ -117,7 +117,9 @@ func (c *imapConn) CanStartTLS() bool { return c.tls != nil }
 // StartTLS implements imap.Conn.
 func (c *imapConn) StartTLS(ctx context.Context) error {
 	conn := tls.Server(c.conn, c.tls)
-	c.conn, c.in, c.tls = conn, conn, nil
+	c.conn = conn
+	c.in = conn
+	c.tls = nil
 	conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	defer conn.SetDeadline(time.Time{})
 	return conn.HandshakeContext(ctx)

@@ -119,8 +119,12 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 
 	// Messages are grouped by date and size, so that only those with a possible match need to be read and
 	// hashed.
-	existing := existingMessages{account: im.To, unhashed: map[dateAndSize][]mail.BlobID{},
-		sums: map[messageFingerprint]int{}, keywords: views[0].Keywords}
+	existing := existingMessages{
+		account:  im.To,
+		unhashed: map[dateAndSize][]mail.BlobID{},
+		sums:     map[messageFingerprint]int{},
+		keywords: views[0].Keywords,
+	}
 	for _, m := range views[0].Messages.All() {
 		o := dateAndSize{m.Date().Unix(), int64(m.Size)}
 		existing.unhashed[o] = append(existing.unhashed[o], m.Blob)

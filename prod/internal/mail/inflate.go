@@ -152,7 +152,9 @@ func (i *inflater) readExtraBits(symbol, group int) int {
 
 // readDynamicHuffmanCodes reads a block's dynamic Huffman codes (RFC 1951 §3.2.7).
 func (i *inflater) readDynamicHuffmanCodes() {
-	literals, distances, given := 257+i.readBits(5), 1+i.readBits(5), 4+i.readBits(4)
+	literals := 257 + i.readBits(5)
+	distances := 1 + i.readBits(5)
+	given := 4 + i.readBits(4)
 	order := []int{16, 17, 18, 0, 8, 7, 9, 6, 10, 5, 11, 4, 12, 3, 13, 2, 14, 1, 15}
 	first := make([]int, len(order))
 	for _, symbol := range order[:given] {
@@ -210,7 +212,9 @@ func (i *inflater) readSymbol(c *huffmanCode) int {
 	rank := 0 // rank of the bits read so far among the code words of that length
 	for _, symbols := range c[1:] {
 		if i.numBits > 0 { // inlined fast path of readBits(1)
-			rank, i.bits, i.numBits = rank<<1|int(i.bits&1), i.bits>>1, i.numBits-1
+			rank = rank<<1 | int(i.bits&1)
+			i.bits = i.bits >> 1
+			i.numBits = i.numBits - 1
 		} else {
 			rank = rank<<1 | i.readBits(1)
 		}

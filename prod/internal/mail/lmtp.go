@@ -19,8 +19,10 @@ import (
 func (s *Server) newLMTP() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
 		via := "from " + addressLiteral(remoteIP(c.Conn())) + " by " + s.Host + " with LMTP"
-		return &lmtpSession{localTransaction: localTransaction{server: s, via: via},
-			conn: c.Conn().(*lmtpConn)}, nil
+		return &lmtpSession{
+			localTransaction: localTransaction{server: s, via: via},
+			conn:             c.Conn().(*lmtpConn),
+		}, nil
 	})
 	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
 	return server

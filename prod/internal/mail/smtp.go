@@ -97,8 +97,11 @@ func (c *interruptibleSMTPConn) NetConn() net.Conn { return c.Conn }
 // smtpError returns an SMTP error reply. subject and detail are the last two components of its enhanced
 // status code (RFC 3463).
 func smtpError(code, subject, detail int, format string, args ...any) *smtp.SMTPError {
-	return &smtp.SMTPError{Code: code, EnhancedCode: smtp.EnhancedCode{code / 100, subject, detail},
-		Message: fmt.Sprintf(format, args...)}
+	return &smtp.SMTPError{
+		Code:         code,
+		EnhancedCode: smtp.EnhancedCode{code / 100, subject, detail},
+		Message:      fmt.Sprintf(format, args...),
+	}
 }
 
 // toSMTPError converts a command's error to an SMTP reply. Every error must pass through it, because go-smtp

@@ -106,16 +106,21 @@ func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 	}
 
 	extended := caps.Has(imap.CapListExtended)
-	all, err := s.client.List("", "*", &imap.ListOptions{ReturnSubscribed: extended,
-		ReturnSpecialUse: extended && caps.Has(imap.CapSpecialUse)}).Collect()
+	all, err := s.client.List("", "*", &imap.ListOptions{
+		ReturnSubscribed: extended,
+		ReturnSpecialUse: extended && caps.Has(imap.CapSpecialUse),
+	}).Collect()
 	for _, l := range all {
 		has := func(a imap.MailboxAttr) bool { return slices.Contains(l.Attrs, a) }
 		if has(imap.MailboxAttrNoSelect) || has(imap.MailboxAttrNonExistent) {
 			continue
 		}
-		m := sourceMailbox{sourceName: l.Mailbox, localName: localMailboxName(strings.TrimPrefix(l.Mailbox, prefix),
-			l.Delim),
-			subscribed: !extended || has(imap.MailboxAttrSubscribed)}
+		m := sourceMailbox{
+			sourceName: l.Mailbox,
+			localName: localMailboxName(strings.TrimPrefix(l.Mailbox, prefix),
+				l.Delim),
+			subscribed: !extended || has(imap.MailboxAttrSubscribed),
+		}
 		if i := slices.IndexFunc(specialUses, has); i >= 0 {
 			m.specialUse = string(specialUses[i])
 		}
@@ -166,9 +171,17 @@ func (s *ImportSource) listMessages(name string) (list []sourceMessage, count in
 		return nil, 0, err
 	}
 
-	fetch := s.client.Fetch(imap.UIDSet{{Start: 1}}, &imap.FetchOptions{UID: true, Flags: true,
-		InternalDate: true, RFC822Size: true, BodySection: []*imap.FetchItemBodySection{{Peek: true,
-			Specifier: imap.PartSpecifierHeader, HeaderFields: []string{"Message-ID"}}}})
+	fetch := s.client.Fetch(imap.UIDSet{{Start: 1}}, &imap.FetchOptions{
+		UID:          true,
+		Flags:        true,
+		InternalDate: true,
+		RFC822Size:   true,
+		BodySection: []*imap.FetchItemBodySection{{
+			Peek:         true,
+			Specifier:    imap.PartSpecifierHeader,
+			HeaderFields: []string{"Message-ID"},
+		}},
+	})
 	for next := fetch.Next(); next != nil; next = fetch.Next() {
 		m, err := next.Collect()
 		if err != nil {
@@ -203,8 +216,10 @@ func (s *ImportSource) fetchMessages(list []sourceMessage, maxSize int64) (map[i
 	for _, m := range list {
 		uids.AddNum(m.uid)
 	}
-	fetch := s.client.Fetch(uids, &imap.FetchOptions{UID: true,
-		BodySection: []*imap.FetchItemBodySection{{Peek: true}}})
+	fetch := s.client.Fetch(uids, &imap.FetchOptions{
+		UID:         true,
+		BodySection: []*imap.FetchItemBodySection{{Peek: true}},
+	})
 	found := map[imap.UID][]byte{}
 	for m := fetch.Next(); m != nil; m = fetch.Next() {
 		uid, body, err := readFetchResponse(m, maxSize)

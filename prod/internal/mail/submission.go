@@ -32,8 +32,12 @@ const headerMax = 256 << 10
 func (s *Server) newSubmission() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
 		via := "by " + s.Host + " with ESMTPA" // omit the user's IP address for privacy
-		return &submissionSession{server: s, conn: c.Conn(), local: localTransaction{server: s, via: via},
-			relay: relayTransaction{Relay: s.Relay, host: s.Host, slots: s.relaySlots}}, nil
+		return &submissionSession{
+			server: s,
+			conn:   c.Conn(),
+			local:  localTransaction{server: s, via: via},
+			relay:  relayTransaction{Relay: s.Relay, host: s.Host, slots: s.relaySlots},
+		}, nil
 	})
 	server.TLSConfig, server.MaxLineLength = s.TLS, lineMax
 	server.AllowInsecureAuth = true // the session enforces TLS itself, exempting local clients

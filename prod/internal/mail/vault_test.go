@@ -24,7 +24,9 @@ import (
 // root keys and passwords never change, because stored mail depends on them.
 func TestVault(t *testing.T) {
 	v := NewVault(sched.New(rt.NodeID{}, sched.Options{}))
-	root, key, info := bytes.Repeat([]byte{1}, keySize), bytes.Repeat([]byte{2}, keySize), []byte("info")
+	root := bytes.Repeat([]byte{1}, keySize)
+	key := bytes.Repeat([]byte{2}, keySize)
+	info := []byte("info")
 	public, err := v.PublicKey(root)
 	if sum := sha256.Sum256(public); err != nil || hex.EncodeToString(sum[:8]) != "dfa7cb7ba2b93e5c" {
 		t.Errorf("the public key has the hash %x: %v", sum[:8], err)
@@ -36,8 +38,11 @@ func TestVault(t *testing.T) {
 	if got, err := v.Unwrap(root, info, wrapped); err != nil || !bytes.Equal(got, key) {
 		t.Errorf("unwrapped %x: %v", got, err)
 	}
-	for name, bad := range map[string][3][]byte{"another root": {key, info, wrapped},
-		"another info": {root, nil, wrapped}, "cut": {root, info, wrapped[:100]}} {
+	for name, bad := range map[string][3][]byte{
+		"another root": {key, info, wrapped},
+		"another info": {root, nil, wrapped},
+		"cut":          {root, info, wrapped[:100]},
+	} {
 		if _, err := v.Unwrap(bad[0], bad[1], bad[2]); err == nil {
 			t.Errorf("%s: unwrapped", name)
 		}
@@ -61,8 +66,10 @@ func TestPasswordHashingIsBounded(t *testing.T) {
 	cancel()
 	greedy := limit.Client{Address: "greedy"}
 	v.admitted.TryAcquireShare(greedy, (hashConcurrency+hashQueueMax)/2)
-	for client, want := range map[limit.Client]error{greedy: errLoginQueueFull,
-		{Address: "other"}: context.Canceled} {
+	for client, want := range map[limit.Client]error{
+		greedy:             errLoginQueueFull,
+		{Address: "other"}: context.Canceled,
+	} {
 		if _, err := v.DeriveKey(limit.WithClient(ended, client), "password", nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", client.Address, err, want)
 		}

@@ -123,7 +123,9 @@ func (h *webHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // an unknown address counts as remote
-	client, page, status := webClient{net.TCPAddrFromAddrPort(from)}, accountPage{WebConfig: h.WebConfig}, http.StatusOK
+	client := webClient{net.TCPAddrFromAddrPort(from)}
+	page := accountPage{WebConfig: h.WebConfig}
+	status := http.StatusOK
 	switch {
 	case r.URL.Path != "/":
 		http.NotFound(w, r)
@@ -209,8 +211,14 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 		err = applyAction(ctx, account, &session, form, page)
 	}
 	if action != "" && err == nil {
-		h.Audit(audit.Entry{API: webProtocol, From: client.addr.String(), Key: account.Address(), Verified: true,
-			Operation: action, Status: http.StatusOK})
+		h.Audit(audit.Entry{
+			API:       webProtocol,
+			From:      client.addr.String(),
+			Key:       account.Address(),
+			Verified:  true,
+			Operation: action,
+			Status:    http.StatusOK,
+		})
 	}
 
 	// The page shows the settings even after a failed action.
@@ -227,8 +235,12 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 // applyAction makes the change that a form requests.
 func applyAction(ctx context.Context, a *mail.Account, s *webSession, form url.Values, page *accountPage) (err error) {
 	box, _ := strconv.ParseUint(form.Get("mailbox"), 10, 64) // no mailbox has the ID 0
-	rule := mail.Rule{Field: strings.TrimSpace(form.Get("field")), Contains: strings.TrimSpace(form.Get("contains")),
-		Mailbox: mail.MailboxID(box), IncludeSpam: form.Get("spam") == "true"}
+	rule := mail.Rule{
+		Field:       strings.TrimSpace(form.Get("field")),
+		Contains:    strings.TrimSpace(form.Get("contains")),
+		Mailbox:     mail.MailboxID(box),
+		IncludeSpam: form.Get("spam") == "true",
+	}
 	device, notice := form.Get("device"), "Saved."
 	switch next := form.Get("new"); form.Get("action") {
 	case "ChangePassword":

@@ -42,9 +42,17 @@ func startDev(b *testing.B) *devStore {
 		}
 	})
 	key := d.DevCredentials()
-	return &devStore{d: d, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
-		base: d.S3URL(), signer: auth.Signer{Key: auth.KeyID(key.KeyID), Secret: auth.Secret(key.Secret),
-			Region: c.S3.RegionName(), Service: "s3"}}
+	return &devStore{
+		d:      d,
+		client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
+		base:   d.S3URL(),
+		signer: auth.Signer{
+			Key:     auth.KeyID(key.KeyID),
+			Secret:  auth.Secret(key.Secret),
+			Region:  c.S3.RegionName(),
+			Service: "s3",
+		},
+	}
 }
 
 func (s *devStore) do(b *testing.B, method, path string, body []byte) {
@@ -53,8 +61,14 @@ func (s *devStore) do(b *testing.B, method, path string, body []byte) {
 		b.Error(err)
 		return
 	}
-	_, err = s.signer.Sign(&auth.Request{Method: method, Path: req.URL.EscapedPath(), Query: req.URL.RawQuery,
-		Host: req.URL.Host, Header: req.Header, ContentLength: req.ContentLength}, time.Now(),
+	_, err = s.signer.Sign(&auth.Request{
+		Method:        method,
+		Path:          req.URL.EscapedPath(),
+		Query:         req.URL.RawQuery,
+		Host:          req.URL.Host,
+		Header:        req.Header,
+		ContentLength: req.ContentLength,
+	}, time.Now(),
 		auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	if err != nil {
 		b.Error(err)

@@ -144,7 +144,9 @@ func TestMailIsSentToEachRecipient(t *testing.T) {
 	received := make(chan []byte, 3)
 	go serveSMTP(l, received)
 
-	s, addresses, lastID := NewSender(), []string{"first@b.test", "gone@b.test", "third@b.test"}, ""
+	s := NewSender()
+	addresses := []string{"first@b.test", "gone@b.test", "third@b.test"}
+	lastID := ""
 	urls := s.SplitRecipients("smtp://" + l.Addr().String() + "/?from=me@a.test&to=" + strings.Join(addresses, ","))
 	for i, address := range addresses {
 		if err := s.Send(t.Context(), urls[i], message); (err != nil) != (address == "gone@b.test") {

@@ -66,8 +66,11 @@ func newValidator(t *testing.T) *validator {
 			}
 		}
 	}
-	root := jsonschema.Schema{Defs: document.Components.Schemas, Properties: map[string]*jsonschema.Schema{},
-		AdditionalProperties: nothing()}
+	root := jsonschema.Schema{
+		Defs:                 document.Components.Schemas,
+		Properties:           map[string]*jsonschema.Schema{},
+		AdditionalProperties: nothing(),
+	}
 	for name, raw := range schemas {
 		root.Properties[name] = &jsonschema.Schema{}
 		if err := json.Unmarshal(raw, root.Properties[name]); err != nil {
@@ -174,10 +177,19 @@ type checkedNode struct {
 
 func startCheckedNode(t *testing.T) *checkedNode {
 	c := config.Default()
-	c.Data.Dir, c.Data.Fsync, c.Metadata.Fsync = t.TempDir(), false, false
-	c.Node.Name, c.S3.Listen, c.Peers.Listen, c.Admin.Listen = "alpha", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	d, err := daemon.Start(context.Background(), daemon.Options{Config: c, Version: "test",
-		Log: paniclog.NewWriter(t.Error), Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }})
+	c.Data.Dir = t.TempDir()
+	c.Data.Fsync = false
+	c.Metadata.Fsync = false
+	c.Node.Name = "alpha"
+	c.S3.Listen = "127.0.0.1:0"
+	c.Peers.Listen = "127.0.0.1:0"
+	c.Admin.Listen = "127.0.0.1:0"
+	d, err := daemon.Start(context.Background(), daemon.Options{
+		Config:  c,
+		Version: "test",
+		Log:     paniclog.NewWriter(t.Error),
+		Exit:    func(code int) { panic(fmt.Sprint("exit ", code)) },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +301,9 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/buckets {"name":"photos"}
 		POST /v1/keys {"name":"guest","valid_seconds":60}`)
 	s3, err := minio.New(strings.TrimPrefix(n.daemon.S3URL(), "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4("GKTEST", "the-secret-of-GKTEST", ""), Region: "us-east-1"})
+		Creds:  credentials.NewStaticV4("GKTEST", "the-secret-of-GKTEST", ""),
+		Region: "us-east-1",
+	})
 	if err == nil {
 		_, err = s3.PutObject(t.Context(), "photos", "a", strings.NewReader(strings.Repeat("a", 1e5)), 1e5,
 			minio.PutObjectOptions{})

@@ -83,8 +83,10 @@ func generate(t *testing.T) (document, tables string) {
 	for pattern := range pending {
 		t.Errorf("%s is not declared in operations.go", pattern)
 	}
-	failure := object{"description": "The request failed. After outcome_unknown or timeout, it may have taken effect.",
-		"content": content(route.MediaJSON, set.schemaOf(reflect.TypeFor[route.Error](), response))}
+	failure := object{
+		"description": "The request failed. After outcome_unknown or timeout, it may have taken effect.",
+		"content":     content(route.MediaJSON, set.schemaOf(reflect.TypeFor[route.Error](), response)),
+	}
 	token := object{"type": "http", "scheme": "bearer", "description": "A token from granary token create."}
 	raw, err := json.MarshalIndent(struct {
 		OpenAPI    string            `json:"openapi"`
@@ -95,8 +97,11 @@ func generate(t *testing.T) (document, tables string) {
 		Components object            `json:"components"`
 	}{"3.1.0", object{"title": "granary admin API", "version": "1", "description": overview},
 		[]object{{"url": "http://127.0.0.1:3903", "description": "The address in admin.listen."}}, tags, paths,
-		object{"schemas": set.components, "responses": object{"Failure": failure},
-			"securitySchemes": object{"token": token}}}, "", "  ")
+		object{
+			"schemas":         set.components,
+			"responses":       object{"Failure": failure},
+			"securitySchemes": object{"token": token},
+		}}, "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,8 +125,12 @@ func content(mediaType string, s *jsonschema.Schema) object {
 
 // describeOperation returns the OpenAPI Operation Object.
 func (set *schemaSet) describeOperation(d *route.Description, op operationComment, tag string) object {
-	out := object{"operationId": op.name, "summary": op.summary, "tags": []string{tag},
-		"responses": set.describeResponses(d)}
+	out := object{
+		"operationId": op.name,
+		"summary":     op.summary,
+		"tags":        []string{tag},
+		"responses":   set.describeResponses(d),
+	}
 	details := op.details
 	switch {
 	case op.name == "SignIn":
@@ -141,23 +150,34 @@ func (set *schemaSet) describeOperation(d *route.Description, op operationCommen
 		if pathParams[m[0]] == "" {
 			set.t.Errorf("describe %s in pathParams", m[0])
 		}
-		params = append(params, object{"name": m[1], "in": "path", "required": true, "description": pathParams[m[0]],
-			"schema": &jsonschema.Schema{Type: "string", MinLength: new(1)}})
+		params = append(params, object{
+			"name":        m[1],
+			"in":          "path",
+			"required":    true,
+			"description": pathParams[m[0]],
+			"schema":      &jsonschema.Schema{Type: "string", MinLength: new(1)},
+		})
 	}
 	for _, p := range d.Query {
 		description := set.comments.ofField(p.Owner, p.Field.Name)
 		if description == "" {
 			set.t.Errorf("query parameter %s.%s needs a comment", p.Owner, p.Field.Name)
 		}
-		params = append(params, object{"name": p.Name, "in": "query", "description": description,
-			"schema": set.schemaOf(p.Field.Type, request)})
+		params = append(params, object{
+			"name":        p.Name,
+			"in":          "query",
+			"description": description,
+			"schema":      set.schemaOf(p.Field.Type, request),
+		})
 	}
 	if params != nil {
 		out["parameters"] = params
 	}
 	if d.Body != nil {
-		out["requestBody"] = object{"required": !d.BodyOptional,
-			"content": content(route.MediaJSON, set.schemaOf(d.Body, request))}
+		out["requestBody"] = object{
+			"required": !d.BodyOptional,
+			"content":  content(route.MediaJSON, set.schemaOf(d.Body, request)),
+		}
 	}
 	return out
 }
@@ -178,8 +198,10 @@ func (set *schemaSet) describeResponses(d *route.Description) object {
 	}
 	responses := object{"200": success, "default": object{"$ref": "#/components/responses/Failure"}}
 	if d.Path == "/readyz" {
-		responses["503"] = object{"description": "The reason why the node is not ready.",
-			"content": content(route.MediaText, text)}
+		responses["503"] = object{
+			"description": "The reason why the node is not ready.",
+			"content":     content(route.MediaText, text),
+		}
 	}
 	return responses
 }

@@ -121,7 +121,9 @@ func (set *schemaSet) addComponent(t reflect.Type, s *jsonschema.Schema, d direc
 		s.AdditionalProperties = nil
 	}
 	s.Description = set.comments.ofType(t)
-	s.Properties, s.PropertyOrder, s.Required = map[string]*jsonschema.Schema{}, nil, nil
+	s.Properties = map[string]*jsonschema.Schema{}
+	s.PropertyOrder = nil
+	s.Required = nil
 	set.addProperties(s, t, d, true)
 	return name
 }

@@ -23,11 +23,17 @@ const (
 func NewHTTPClient() *http.Client {
 	return &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment,
-			DialContext:         connect,
-			TLSHandshakeTimeout: connectTimeout, ForceAttemptHTTP2: true, IdleConnTimeout: idleTimeout,
-			MaxConnsPerHost: connsMax, MaxIdleConnsPerHost: connsMax, MaxResponseHeaderBytes: headerBytesMax,
-			DisableCompression: true},
+		Transport: &http.Transport{
+			Proxy:                  http.ProxyFromEnvironment,
+			DialContext:            connect,
+			TLSHandshakeTimeout:    connectTimeout,
+			ForceAttemptHTTP2:      true,
+			IdleConnTimeout:        idleTimeout,
+			MaxConnsPerHost:        connsMax,
+			MaxIdleConnsPerHost:    connsMax,
+			MaxResponseHeaderBytes: headerBytesMax,
+			DisableCompression:     true,
+		},
 	}
 }
 

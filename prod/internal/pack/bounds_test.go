@@ -12,8 +12,12 @@ func TestSyncsPerCallAreBounded(t *testing.T) {
 	const packs, unsyncedMax = 20, 3
 	for _, isDeferred := range []bool{false, true} {
 		syncs := 0
-		f := newFixture(t, Options{SizeMax: 6 * PageSize, unsyncedPacksMax: unsyncedMax, phaseTimeMax: -1,
-			RunSync: func(func() error) error { syncs++; return nil }})
+		f := newFixture(t, Options{
+			SizeMax:          6 * PageSize,
+			unsyncedPacksMax: unsyncedMax,
+			phaseTimeMax:     -1,
+			RunSync:          func(func() error) error { syncs++; return nil },
+		})
 		blocks := f.fill(2 * packs)
 		expectSyncs := func(limit int, call func() error) {
 			t.Helper()
@@ -64,8 +68,12 @@ func TestErasurePassesLinkedPacks(t *testing.T) {
 // The index stays exact if blocks change between the steps of its rewrite, and if the store is closed after any step.
 func TestIndexRewriteInSteps(t *testing.T) {
 	for steps, isDone := 1, false; !isDone; steps++ {
-		f := newFixture(t, Options{NoSync: true, SizeMax: 30 * PageSize, rewriteStepSize: 4 * entrySize,
-			rewriteAtCloseMax: 8 * entrySize})
+		f := newFixture(t, Options{
+			NoSync:            true,
+			SizeMax:           30 * PageSize,
+			rewriteStepSize:   4 * entrySize,
+			rewriteAtCloseMax: 8 * entrySize,
+		})
 		blocks := f.fill(20)
 		f.maintain()
 		f.indexIsStale = true

@@ -103,6 +103,8 @@ func (e *elevator) admitNextLocked() {
 	if t.from < e.from-nearPages || !t.extendsRun(e.to) {
 		e.run = 0
 	}
-	e.from, e.to, e.run = t.from, t.to, e.run+t.to-t.from
+	e.from = t.from
+	e.to = t.to
+	e.run = e.run + t.to - t.from
 	t.admitted <- isSequential
 }

@@ -433,7 +433,9 @@ func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more boo
 		// Without a stamp, the next Open scans whatever remains.
 		s.mu.Lock()
 		s.indexIsStale = s.indexIsStale || (hasData && p.stamp != 0)
-		p.isSettled, p.isSuspect, p.stamp = true, true, 0
+		p.isSettled = true
+		p.isSuspect = true
+		p.stamp = 0
 		s.mu.Unlock()
 		return true
 	})

@@ -14,7 +14,9 @@ import (
 func TestDamagedAndForgedHeaders(t *testing.T) {
 	f := newFixture(t, Options{})
 	blocks := f.fill(2)
-	victim, carrier, name := testHash(0), testHash(2), filepath.Base(f.packPaths()[0])
+	victim := testHash(0)
+	carrier := testHash(2)
+	name := filepath.Base(f.packPaths()[0])
 	forged := header{hash: victim, durable: 100}
 	content := make([]byte, 4*PageSize) // begins in page 6
 	copy(content[PageSize-HeaderSize:], forged.encode(formatName(1, make([]byte, secretSize)), 7))
@@ -71,7 +73,9 @@ func TestDeferredErasure(t *testing.T) {
 	for _, isLinked := range []bool{false, true} {
 		f := newFixture(t, Options{})
 		blocks := f.fill(3)
-		path, link, before := f.packPaths()[0], f.opts.Dir+".link", f.rawBytes()
+		path := f.packPaths()[0]
+		link := f.opts.Dir + ".link"
+		before := f.rawBytes()
 		f.isHeld = !isLinked
 		if isLinked {
 			f.must(os.Link(path, link))

@@ -78,8 +78,12 @@ func decodeHeader(raw []byte) (h header, ok bool) {
 	if len(raw) < HeaderSize || !bytes.HasPrefix(raw, []byte(recordMagic)) {
 		return header{}, false
 	}
-	h = header{hash: block.Hash(raw[4:36]), size: binary.BigEndian.Uint32(raw[36:]),
-		checksum: binary.BigEndian.Uint32(raw[40:]), durable: binary.BigEndian.Uint32(raw[44:])}
+	h = header{
+		hash:     block.Hash(raw[4:36]),
+		size:     binary.BigEndian.Uint32(raw[36:]),
+		checksum: binary.BigEndian.Uint32(raw[40:]),
+		durable:  binary.BigEndian.Uint32(raw[44:]),
+	}
 	return h, h.size <= ContentMax
 }
 

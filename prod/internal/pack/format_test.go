@@ -47,8 +47,13 @@ func TestTableIsCompact(t *testing.T) {
 	const count = 1 << 12 // the share of one shard in a million
 	tab := &table{seed: maphash.MakeSeed(), keyMask: 1<<keyRandomBits - 1}
 	for n := range uint32(count) {
-		r := record{key: tab.keyOf(block.Hash{255, byte(n), byte(n >> 8)}), slot: 1<<24 - 1 - n, page: pagesMax - 1 - n,
-			pages: header{size: ContentMax}.pages(), state: state(n % 4)}
+		r := record{
+			key:   tab.keyOf(block.Hash{255, byte(n), byte(n >> 8)}),
+			slot:  1<<24 - 1 - n,
+			page:  pagesMax - 1 - n,
+			pages: header{size: ContentMax}.pages(),
+			state: state(n % 4),
+		}
 		tab.insert(r)
 		if got, _ := tab.get(r); got != r {
 			t.Fatalf("stored %+v, got %+v", r, got)

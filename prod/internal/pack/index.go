@@ -212,7 +212,9 @@ func (s *Store) saveIndex(dir durable.Dir) {
 		s.stampPack(dir, p)
 	}
 	s.mu.Lock()
-	needed, isStale, isSaved := int64(s.table.len+len(s.packs))*entrySize, s.indexIsStale, len(s.unsaved) == 0
+	needed := int64(s.table.len+len(s.packs)) * entrySize
+	isStale := s.indexIsStale
+	isSaved := len(s.unsaved) == 0
 	s.mu.Unlock()
 	if isSaved && !isStale && s.rewrite == nil {
 		return
@@ -252,7 +254,10 @@ func (s *Store) saveIndex(dir durable.Dir) {
 // stampPack logs a stamp, provided that the file's size and time go with the records in the table.
 func (s *Store) stampPack(dir durable.Dir, p *pack) {
 	s.mu.Lock()
-	digest, next, isIdle, hasGarbage := p.digest, p.next, p.appends == 0, p.garbage > 0
+	digest := p.digest
+	next := p.next
+	isIdle := p.appends == 0
+	hasGarbage := p.garbage > 0
 	s.mu.Unlock()
 
 	// A deferred removal leaves no trace in the pack, so an index from before it would stay valid beside this one.

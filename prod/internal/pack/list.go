@@ -85,7 +85,9 @@ func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) (re
 func (s *Store) isWithinFile(dir durable.Dir, r record) bool {
 	s.mu.Lock()
 	p := s.packs[r.slot]
-	search, expected, isScanned := s.search, p.size, p.scanErr == nil || p.unread != nil
+	search := s.search
+	expected := p.size
+	isScanned := p.scanErr == nil || p.unread != nil
 	isComplete := p.lacking == 0 && p.completeIn == search
 	s.mu.Unlock()
 	if !isScanned || isComplete {

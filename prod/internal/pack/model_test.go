@@ -26,10 +26,16 @@ func TestAgainstMap(t *testing.T) {
 	for seed := range uint64(testtier.Repetitions(2, 300)) {
 		opts := Options{SizeMax: 5 * PageSize, keyMask: 3, walkPageMax: 3, HardDisk: seed%2 == 0}
 		if seed%2 == 1 { // other operations then come between the steps of the maintenance
-			opts.phaseTimeMax, opts.unsyncedPacksMax, opts.rewriteStepSize = -1, 1, 16*entrySize
+			opts.phaseTimeMax = -1
+			opts.unsyncedPacksMax = 1
+			opts.rewriteStepSize = 16 * entrySize
 		}
-		m := &modelTest{fixture: newFixture(t, opts), random: rand.New(rand.NewPCG(seed, 0)),
-			blocks: map[block.Hash][]byte{}, removed: map[block.Hash][]byte{}}
+		m := &modelTest{
+			fixture: newFixture(t, opts),
+			random:  rand.New(rand.NewPCG(seed, 0)),
+			blocks:  map[block.Hash][]byte{},
+			removed: map[block.Hash][]byte{},
+		}
 		m.links = m.opts.Dir + ".links"
 		for version := range 250 {
 			m.runStep(version)

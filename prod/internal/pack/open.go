@@ -35,8 +35,12 @@ import (
 //
 // Cost: reading the index, of 56 to 112 bytes per record, and a stat of each pack. Without an index, a seek per record.
 func Open(dir durable.Dir, opts Options) (*Store, error) {
-	s := &Store{opts: opts.withDefaults(), byID: map[uint64]*pack{}, appendTurn: make(chan struct{}, 1),
-		batchTurn: make(chan struct{}, 1)}
+	s := &Store{
+		opts:       opts.withDefaults(),
+		byID:       map[uint64]*pack{},
+		appendTurn: make(chan struct{}, 1),
+		batchTurn:  make(chan struct{}, 1),
+	}
 	s.quarantined = map[block.Hash][]record{}
 	s.damaged = map[record]bool{}
 	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
@@ -63,7 +67,9 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 		if err == nil {
 			s.opts.OnProgress()
 		}
-		p.inode, p.size, p.isChanged = uint64(stat.Ino), stat.Size, false
+		p.inode = uint64(stat.Ino)
+		p.size = stat.Size
+		p.isChanged = false
 		matchesIndex := err == nil && p.stamp == computeStamp(stat, p.digest)
 		mustRevealRemoved := opts.IncludeRemoved && p.garbage > 0
 		if !matchesIndex || mustRevealRemoved {

@@ -43,8 +43,13 @@ func (s *Store) tempIndexPath() string { return s.indexPath() + ".tmp" }
 func (s *Store) beginRewrite(fileSize int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rewrite = &indexRewrite{to: fileSize - fileSize%entrySize, unsaved: s.unsaved, laterFrom: len(s.unsaved),
-		wasStale: s.indexIsStale, ranges: map[*pack]*pack{}}
+	s.rewrite = &indexRewrite{
+		to:        fileSize - fileSize%entrySize,
+		unsaved:   s.unsaved,
+		laterFrom: len(s.unsaved),
+		wasStale:  s.indexIsStale,
+		ranges:    map[*pack]*pack{},
+	}
 	s.indexIsStale = false
 }
 

@@ -56,8 +56,13 @@ func (r record) compress() packedRecord {
 func (p packedRecord) position() int64 { return int64(p.high)<<12 | int64(p.low>>20) }
 
 func (p packedRecord) expand(bucket int) record {
-	return record{key: key(bucket)<<32 | key(p.tag), slot: p.high >> 8, page: uint32(p.position() % pagesMax),
-		pages: p.low >> 2 & (1<<18 - 1), state: state(p.low & 3)}
+	return record{
+		key:   key(bucket)<<32 | key(p.tag),
+		slot:  p.high >> 8,
+		page:  uint32(p.position() % pagesMax),
+		pages: p.low >> 2 & (1<<18 - 1),
+		state: state(p.low & 3),
+	}
 }
 
 func comparePacked(a, b packedRecord) int {

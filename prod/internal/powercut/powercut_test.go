@@ -102,26 +102,45 @@ func TestStatesAfterCut(t *testing.T) {
 		run  func(*Recording) error
 		want []string
 	}{
-		{name: "unsynced write", run: func(*Recording) error { return write("a", "nn") },
-			want: []string{"a=nn", "a=no", "a=on", "a=oo"}},
-		{name: "synced write", run: func(*Recording) error { return errors.Join(write("a", "nn"), syncFile("a")) },
-			want: []string{"a=nn"}},
-		{name: "synced file, unsynced entry",
+		{
+			name: "unsynced write",
+			run:  func(*Recording) error { return write("a", "nn") },
+			want: []string{"a=nn", "a=no", "a=on", "a=oo"},
+		},
+		{
+			name: "synced write",
+			run:  func(*Recording) error { return errors.Join(write("a", "nn"), syncFile("a")) },
+			want: []string{"a=nn"},
+		},
+		{
+			name: "synced file, unsynced entry",
 			run:  func(*Recording) error { return errors.Join(write("b", "n"), syncFile("b")) },
-			want: []string{"a=oo", "a=oo b=n"}},
-		{name: "synced entry, unsynced file",
+			want: []string{"a=oo", "a=oo b=n"},
+		},
+		{
+			name: "synced entry, unsynced file",
 			run:  func(*Recording) error { return errors.Join(write("b", "nn"), durable.SyncDir(".")) },
-			want: []string{"a=oo b=", "a=oo b=\x00n", "a=oo b=n", "a=oo b=n\x00", "a=oo b=nn"}},
-		{name: "unordered entries",
+			want: []string{"a=oo b=", "a=oo b=\x00n", "a=oo b=n", "a=oo b=n\x00", "a=oo b=nn"},
+		},
+		{
+			name: "unordered entries",
 			run:  func(*Recording) error { return errors.Join(write("b", ""), os.Remove("a")) },
-			want: []string{"", "a=oo", "a=oo b=", "b="}},
+			want: []string{"", "a=oo", "a=oo b=", "b="},
+		},
 		{name: "synced commit", run: func(*Recording) error { return commit(true) }, want: []string{"a=nn"}},
-		{name: "unsynced commit", run: func(*Recording) error { return commit(false) },
-			want: []string{"a=nn", "a=no", "a=on", "a=oo"}},
-		{name: "killed commit", run: func(r *Recording) error {
-			r.Kill("a", func() { commit(true) })
-			return nil
-		}, want: []string{"a=nn", "a=oo"}},
+		{
+			name: "unsynced commit",
+			run:  func(*Recording) error { return commit(false) },
+			want: []string{"a=nn", "a=no", "a=on", "a=oo"},
+		},
+		{
+			name: "killed commit",
+			run: func(r *Recording) error {
+				r.Kill("a", func() { commit(true) })
+				return nil
+			},
+			want: []string{"a=nn", "a=oo"},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			root := t.TempDir()

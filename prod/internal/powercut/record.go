@@ -152,7 +152,9 @@ func (r *Recording) intercept(op durable.Op, perform func() error) error {
 	if info, err := os.Stat(op.Path); err == nil {
 		s.target = r.nodes[inodeOf(info)]
 	}
-	s.changes, s.promise, r.changes = r.changes, r.promise, nil
+	s.changes = r.changes
+	s.promise = r.promise
+	r.changes = nil
 
 	var err error
 	if op.Kind == durable.AtomicCommit {
@@ -199,7 +201,9 @@ func callers() (stack []runtime.Frame) {
 
 func (r *Recording) addStep(s step) {
 	r.observeTree()
-	s.changes, s.promise, r.changes = r.changes, r.promise, nil
+	s.changes = r.changes
+	s.promise = r.promise
+	r.changes = nil
 	r.steps = append(r.steps, s)
 }
 

@@ -135,8 +135,11 @@ func (f *siteFinder) addIfSite(scope string, call *ast.CallExpr) bool {
 		return false
 	}
 	at := f.files.Position(call.Lparen)
-	s := site{name: fmt.Sprintf("%s %s(%s)", scope, callee, types.ExprString(call.Args[0])), file: at.Filename,
-		line: at.Line}
+	s := site{
+		name: fmt.Sprintf("%s %s(%s)", scope, callee, types.ExprString(call.Args[0])),
+		file: at.Filename,
+		line: at.Line,
+	}
 	f.counts[s.name]++
 	if f.counts[s.name] > 1 {
 		s.name += fmt.Sprint(" ", f.counts[s.name])

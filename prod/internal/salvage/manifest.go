@@ -52,7 +52,10 @@ func newEntry(bucket string, v model.SalvagedVersion) Entry {
 	if v.Err != nil {
 		return e
 	}
-	e.VersionID, e.Size, e.Modified, e.ETag = v.VersionName, &v.Size, v.Modified(), v.ETag
+	e.VersionID = v.VersionName
+	e.Size = &v.Size
+	e.Modified = v.Modified()
+	e.ETag = v.ETag
 	e.Headers = map[string]string{}
 	for _, h := range v.Headers {
 		e.Headers[h.Name] = h.Value

@@ -209,8 +209,14 @@ func recordGaps(out *destination, name string, objects *model.Salvager, rows *me
 		for _, g := range gaps {
 			// A gap starts at the successor of an intact key, which is easier to read.
 			from := objects.ObjectKeyAt(table, bytes.TrimSuffix(g.Lo, []byte{0}))
-			err := out.record(Entry{Result: Gap, Bucket: name, Noncurrent: table == replica.Version, Reason: reason,
-				From: string(from), To: string(objects.ObjectKeyAt(table, g.Hi))})
+			err := out.record(Entry{
+				Result:     Gap,
+				Bucket:     name,
+				Noncurrent: table == replica.Version,
+				Reason:     reason,
+				From:       string(from),
+				To:         string(objects.ObjectKeyAt(table, g.Hi)),
+			})
 			if err != nil {
 				return err
 			}

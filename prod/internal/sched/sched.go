@@ -50,8 +50,14 @@ var _ rt.Env = (*Env)(nil)
 
 // New returns the runtime of a node.
 func New(self rt.NodeID, opts Options) *Env {
-	e := &Env{Logger: opts.Logger, Meter: opts.Meter, self: self, start: time.Now(), fatal: opts.Fatal,
-		streams: map[string]*rand.Rand{}}
+	e := &Env{
+		Logger:  opts.Logger,
+		Meter:   opts.Meter,
+		self:    self,
+		start:   time.Now(),
+		fatal:   opts.Fatal,
+		streams: map[string]*rand.Rand{},
+	}
 	if e.Logger == nil {
 		e.Logger = nopTelemetry{}
 	}

@@ -85,6 +85,11 @@ func (c *rawSyscallConn) opError(op string, pollErr error, errno syscall.Errno) 
 	if pollErr != nil || errno == 0 {
 		return pollErr
 	}
-	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(),
-		Err: os.NewSyscallError(op, errno)}
+	return &net.OpError{
+		Op:     op,
+		Net:    "tcp",
+		Source: c.LocalAddr(),
+		Addr:   c.RemoteAddr(),
+		Err:    os.NewSyscallError(op, errno),
+	}
 }

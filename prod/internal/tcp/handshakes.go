@@ -23,11 +23,18 @@ type handshakeLimiter struct {
 
 func newHandshakeLimiter(cfg Config) *handshakeLimiter {
 	newLimiter := func(name string) *inbound.ConnLimiter {
-		return inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: cfg.HandshakesMax, Log: cfg.Log,
-			Meter: cfg.Meter})
+		return inbound.NewConnLimiter(inbound.LimiterOptions{
+			Listener: name,
+			Max:      cfg.HandshakesMax,
+			Log:      cfg.Log,
+			Meter:    cfg.Meter,
+		})
 	}
-	return &handshakeLimiter{members: newLimiter("peers"), others: newLimiter("unknown_peers"),
-		known: map[netip.Prefix]struct{}{}}
+	return &handshakeLimiter{
+		members: newLimiter("peers"),
+		others:  newLimiter("unknown_peers"),
+		known:   map[netip.Prefix]struct{}{},
+	}
 }
 
 // acquireSlot returns a handshake slot for an incoming connection, or nil if none is available.

@@ -62,9 +62,14 @@ func TestInvalidClientsAreDisconnected(t *testing.T) {
 	bare := baseTLSConfig(cert, any)
 	bare.Certificates, bare.NextProtos = nil, protocols[:]
 	old := baseTLSConfig(cert, any)
-	old.MinVersion, old.MaxVersion, old.NextProtos = tls.VersionTLS12, tls.VersionTLS12, protocols[:]
+	old.MinVersion = tls.VersionTLS12
+	old.MaxVersion = tls.VersionTLS12
+	old.NextProtos = protocols[:]
 	for name, cfg := range map[string]*tls.Config{
-		"h2": http, "no ALPN": silent, "no certificate": bare, "TLS 1.2": old,
+		"h2":             http,
+		"no ALPN":        silent,
+		"no certificate": bare,
+		"TLS 1.2":        old,
 	} {
 		c, err := tls.Dial("tcp", far.Addr(), cfg)
 		if err == nil {

@@ -53,9 +53,12 @@ func Listen(cfg Config) (*Transport, error) {
 	}
 
 	t := &Transport{
-		cfg: cfg, self: NodeIDOf(cfg.Identity), cert: cert,
-		handshakes: newHandshakeLimiter(cfg), accepted: make(chan *peerConn, acceptQueueLen),
-		conns: map[*peerConn]struct{}{},
+		cfg:        cfg,
+		self:       NodeIDOf(cfg.Identity),
+		cert:       cert,
+		handshakes: newHandshakeLimiter(cfg),
+		accepted:   make(chan *peerConn, acceptQueueLen),
+		conns:      map[*peerConn]struct{}{},
 	}
 
 	t.ctx, t.cancel = context.WithCancel(context.Background())

@@ -154,12 +154,15 @@ func truncateValues(kv []any) []any {
 
 // formatLine returns a line as it would be written, so that the budgets count its exact size.
 func (l *Log) formatLine(level slog.Level, msg string, kv ...any) []byte {
-	opts := &slog.HandlerOptions{Level: l.level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if redactedKeys[strings.ToLower(a.Key)] {
-			a.Value = slog.StringValue("(hidden)")
-		}
-		return a
-	}}
+	opts := &slog.HandlerOptions{
+		Level: l.level,
+		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if redactedKeys[strings.ToLower(a.Key)] {
+				a.Value = slog.StringValue("(hidden)")
+			}
+			return a
+		},
+	}
 
 	var line bytes.Buffer
 	var h slog.Handler = slog.NewTextHandler(&line, opts)

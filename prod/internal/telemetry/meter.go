@@ -63,8 +63,12 @@ type metricFamily struct {
 
 // NewMeter returns a Meter that includes the process and Go runtime metrics. Misuse is reported to log.
 func NewMeter(log rt.Logger) *Meter {
-	m := &Meter{registry: prometheus.NewRegistry(), log: log, metrics: map[string]*metricFamily{},
-		reported: map[string]bool{}}
+	m := &Meter{
+		registry: prometheus.NewRegistry(),
+		log:      log,
+		metrics:  map[string]*metricFamily{},
+		reported: map[string]bool{},
+	}
 	m.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	options := promhttp.HandlerOpts{MaxRequestsInFlight: 4}
@@ -285,8 +289,11 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 	case gauge:
 		x.vec = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: full, Help: help}, x.labels)
 	case histogram:
-		x.vec = prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: full, Help: help,
-			Buckets: histogramBuckets(name)},
+		x.vec = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    full,
+			Help:    help,
+			Buckets: histogramBuckets(name),
+		},
 			x.labels)
 	}
 

@@ -31,9 +31,14 @@ func TestLogLines(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &line); err != nil {
 		t.Fatalf("%v in %s", err, out)
 	}
-	for name, want := range map[string]string{"level": "WARN", "msg": "request failed", "request": "0A",
-		"status": "503",
-		"secret": "(hidden)", "Authorization": "(hidden)"} {
+	for name, want := range map[string]string{
+		"level":         "WARN",
+		"msg":           "request failed",
+		"request":       "0A",
+		"status":        "503",
+		"secret":        "(hidden)",
+		"Authorization": "(hidden)",
+	} {
 		if got := fmt.Sprint(line[name]); got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}

@@ -20,8 +20,13 @@ type cgroupFiles struct {
 
 var cgroupVersions = []cgroupFiles{
 	{mountPoint: "sys/fs/cgroup", limits: []string{"memory.max", "memory.high"}, usage: "memory.current"},
-	{controller: "memory", mountPoint: "sys/fs/cgroup/memory", limits: []string{"memory.limit_in_bytes"},
-		usage: "memory.usage_in_bytes", statPrefix: "total_"},
+	{
+		controller: "memory",
+		mountPoint: "sys/fs/cgroup/memory",
+		limits:     []string{"memory.limit_in_bytes"},
+		usage:      "memory.usage_in_bytes",
+		statPrefix: "total_",
+	},
 }
 
 // SpareMemory returns how many bytes the page cache of this process can have, or 0 if that is unknown.

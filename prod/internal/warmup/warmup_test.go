@@ -49,10 +49,21 @@ func TestOnlySlowFilesThatFitAreRead(t *testing.T) {
 		wantTooLarge bool
 	}{
 		{name: "cold hard disk", file: fakeFile{seek: seek}, memory: 1e9, wantCached: size, wantWindow: windowBytesMin},
-		{name: "many other readers", file: fakeFile{seek: seek, queue: 64 * seek}, memory: 1e9, wantCached: size,
-			wantWindow: windowBytesMax},
-		{name: "stopped", file: fakeFile{seek: seek}, memory: 1e9, stop: true, wantCached: windowBytesMin,
-			wantWindow: windowBytesMin},
+		{
+			name:       "many other readers",
+			file:       fakeFile{seek: seek, queue: 64 * seek},
+			memory:     1e9,
+			wantCached: size,
+			wantWindow: windowBytesMax,
+		},
+		{
+			name:       "stopped",
+			file:       fakeFile{seek: seek},
+			memory:     1e9,
+			stop:       true,
+			wantCached: windowBytesMin,
+			wantWindow: windowBytesMin,
+		},
 		{name: "too little memory", file: fakeFile{seek: seek}, memory: size, wantTooLarge: true},
 		{name: "warm hard disk", file: fakeFile{seek: seek, cached: size}, memory: 1e9, wantCached: size},
 		{name: "cold SSD", file: fakeFile{seek: 200 * time.Microsecond}, memory: 1e9},
@@ -100,7 +111,11 @@ func TestSmallColdFractionIsNoticed(t *testing.T) {
 }
 
 func TestPassIsRepeatedOnceReadersHaveWaitedAsLong(t *testing.T) {
-	const size, seek, pass = 300e6, 10 * time.Millisecond, 2 * time.Second
+	const (
+		size = 300e6
+		seek = 10 * time.Millisecond
+		pass = 2 * time.Second
+	)
 	w := Warmer{wake: make(chan struct{}, 1)}
 	f := &fakeFile{t: t, seek: seek, onLoad: func() { w.ObserveRead(seek) }}
 	w.warmIfCold(t.Context(), f, size, func() int64 { return 1e9 })
@@ -123,17 +138,38 @@ func TestSpareMemory(t *testing.T) {
 		want  int64
 	}{
 		{name: "not Linux"},
-		{name: "no limit", want: 4000 << 10, files: map[string]string{"proc/meminfo": meminfo,
-			"proc/self/cgroup": "0::/a\n", "sys/fs/cgroup/a/memory.max": "max\n"}},
-		{name: "limit of a parent", want: 700, files: map[string]string{"proc/meminfo": meminfo,
-			"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/b/memory.max": "5000\n",
-			"sys/fs/cgroup/a/memory.high": "1000\n", "sys/fs/cgroup/a/memory.current": "900\n",
-			"sys/fs/cgroup/a/memory.stat": "anon 300\ninactive_file 200\nactive_file 400\n"}},
-		{name: "container with version 1", want: 800, files: map[string]string{"proc/meminfo": meminfo,
-			"proc/self/cgroup":                           "5:cpu:/x\n4:memory:/docker/id\n0::/\n",
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": "1000\n",
-			"sys/fs/cgroup/memory/memory.usage_in_bytes": "500\n",
-			"sys/fs/cgroup/memory/memory.stat":           "active_file 1\ntotal_active_file 300\n"}},
+		{
+			name: "no limit",
+			want: 4000 << 10,
+			files: map[string]string{
+				"proc/meminfo":               meminfo,
+				"proc/self/cgroup":           "0::/a\n",
+				"sys/fs/cgroup/a/memory.max": "max\n",
+			},
+		},
+		{
+			name: "limit of a parent",
+			want: 700,
+			files: map[string]string{
+				"proc/meminfo":                   meminfo,
+				"proc/self/cgroup":               "0::/a/b\n",
+				"sys/fs/cgroup/a/b/memory.max":   "5000\n",
+				"sys/fs/cgroup/a/memory.high":    "1000\n",
+				"sys/fs/cgroup/a/memory.current": "900\n",
+				"sys/fs/cgroup/a/memory.stat":    "anon 300\ninactive_file 200\nactive_file 400\n",
+			},
+		},
+		{
+			name: "container with version 1",
+			want: 800,
+			files: map[string]string{
+				"proc/meminfo":     meminfo,
+				"proc/self/cgroup": "5:cpu:/x\n4:memory:/docker/id\n0::/\n",
+				"sys/fs/cgroup/memory/memory.limit_in_bytes": "1000\n",
+				"sys/fs/cgroup/memory/memory.usage_in_bytes": "500\n",
+				"sys/fs/cgroup/memory/memory.stat":           "active_file 1\ntotal_active_file 300\n",
+			},
+		},
 	} {
 		root := fstest.MapFS{}
 		for name, text := range tt.files {

@@ -44,8 +44,13 @@ func (p *Picture) Render(caption string) []byte {
 		if len(ops) > captionOps {
 			end = ops[captionOps].Call
 		}
-		info.AddAnnotations([]porcupine.Annotation{{Tag: "violation", Start: ops[0].Call, End: end,
-			Description: caption, BackgroundColor: "#fbd5da"}})
+		info.AddAnnotations([]porcupine.Annotation{{
+			Tag:             "violation",
+			Start:           ops[0].Call,
+			End:             end,
+			Description:     caption,
+			BackgroundColor: "#fbd5da",
+		}})
 	}
 
 	steps = math.MaxInt // Visualize replays the legal orders, which must not run out of steps

@@ -73,7 +73,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 
 	program := exec.Command(flags.Arg(0), flags.Args()[1:]...)
-	program.Stdin, program.Stdout, program.Stderr = os.Stdin, stdout, stderr
+	program.Stdin = os.Stdin
+	program.Stdout = stdout
+	program.Stderr = stderr
 	code, err := runWithCluster(program, options, *historyPath)
 	if err != nil {
 		fmt.Fprintln(stderr, err)

@@ -112,10 +112,25 @@ func parseFlags() (f flags) {
 }
 
 func (f *flags) campaignOptions() campaign.Options {
-	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
-		Clocks: f.clocks, Replicas: f.replicas, TinyLimits: f.tinyLimits,
-		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
-		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster, SmallDisks: f.smallDisks}
+	o := campaign.Options{
+		NoFaults:         f.calm,
+		Items:            f.items,
+		PauseAntiEntropy: f.resting,
+		FastGC:           f.collect,
+		Clocks:           f.clocks,
+		Replicas:         f.replicas,
+		TinyLimits:       f.tinyLimits,
+		Versions:         f.versions,
+		Locks:            f.locks,
+		Mail:             f.mail,
+		Background:       f.background,
+		Replication:      f.replication,
+		Homes:            f.homes,
+		Swarm:            f.swarm,
+		Focus:            f.focus,
+		Disaster:         f.disaster,
+		SmallDisks:       f.smallDisks,
+	}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}

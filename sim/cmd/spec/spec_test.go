@@ -178,8 +178,11 @@ func TestParseReport(t *testing.T) {
 		states                 int
 	}{
 		{report: clean, states: 120_000_000},
-		{report: "pan:1: assertion violated (x<2) (at depth 14)\n" + failed, states: 18,
-			violation: "assertion violated (x<2)"},
+		{
+			report:    "pan:1: assertion violated (x<2) (at depth 14)\n" + failed,
+			states:    18,
+			violation: "assertion violated (x<2)",
+		},
 		{report: "pan:1: block in d_step seq (at depth 14)\n" + failed, states: 18, err: "error in the model"},
 		{report: "error: max search depth too small\n" + clean, states: 120_000_000, err: "deeper"},
 		{report: "pan: reached -DMEMLIM bound\n" + stopped + clean, states: 120_000_000, err: "out of memory"},

@@ -69,8 +69,10 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 		{line: "0s pause a1 for 5s", during: func(w *world.World) bool { return w.Machines[0].Env.Paused() }},
 		{line: "0s zone-loss b for 5s", during: down("b1")},
 		{line: "0s restarts * 7 for 9s", during: func(w *world.World) bool { return !down()(w) }},
-		{line: "0s torn-write a1 for 5s",
-			during: func(w *world.World) bool { return w.Machines[0].Disk.Interrupt != nil }},
+		{
+			line:   "0s torn-write a1 for 5s",
+			during: func(w *world.World) bool { return w.Machines[0].Disk.Interrupt != nil },
+		},
 		{line: "0s sync-failure a1 1 for 5s", during: nil},
 		{line: "0s store-failure a1 for 5s", during: nil},
 		{line: "0s isolate a1 for 5s", during: reaches("a1", "b1", false)},
@@ -83,14 +85,20 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 		{line: "0s clock-jumps a1 30s for 5s", during: func(w *world.World) bool { return skew(w) != 0 }},
 		{line: "0s slow-disk a1 9 for 5s", during: func(w *world.World) bool { return w.Machines[0].Disk.Slow == 9 }},
 		{line: "0s dead-disk a1 for 5s", during: func(w *world.World) bool { return w.Machines[0].Disk.Dead }},
-		{line: "0s full-disk a1 2 for 5s", during: func(w *world.World) bool {
-			return w.Machines[0].Disk.Capacity == 8192
-		}},
+		{
+			line: "0s full-disk a1 2 for 5s",
+			during: func(w *world.World) bool {
+				return w.Machines[0].Disk.Capacity == 8192
+			},
+		},
 		{line: "0s rot a1 3 for 5s", during: nil},
 		{line: "0s bad-sector a1 3 for 5s", during: nil},
-		{line: "0s misdirected-write a1 2 for 5s", during: func(w *world.World) bool {
-			return w.Machines[0].Disk.MisdirectNext == 2
-		}},
+		{
+			line: "0s misdirected-write a1 2 for 5s",
+			during: func(w *world.World) bool {
+				return w.Machines[0].Disk.MisdirectNext == 2
+			},
+		},
 		{line: "0s lost-blocks a1 for 5s", during: nil},
 		{line: "0s lost-store a1 for 5s", during: down("a1")},
 		{line: "0s layout-change a1 3 for 5s", during: nil},
@@ -147,7 +155,9 @@ func TestNATFaultsResetConnections(t *testing.T) {
 				t.Fatal(err)
 			}
 			run(t, w, time.Minute)
-			e.On, e.For, resets = "c", 5*time.Second, 0
+			e.On = "c"
+			e.For = 5 * time.Second
+			resets = 0
 			w.InjectFaults([]fault.Event{e})
 			run(t, w, 3*time.Minute) // an idle connection learns of the loss only when it next sends
 			during := resets
@@ -163,8 +173,12 @@ func TestNATFaultsResetConnections(t *testing.T) {
 func TestFaultsOverlap(t *testing.T) {
 	w := formed(t)
 	in := w.InjectFaults([]fault.Event{
-		{At: 0, Kind: fault.Crash, On: "a1", For: 10 * time.Second}, {At: time.Second, Kind: fault.ZoneLoss, On: "a",
-			For: 2 * time.Second},
+		{At: 0, Kind: fault.Crash, On: "a1", For: 10 * time.Second}, {
+			At:   time.Second,
+			Kind: fault.ZoneLoss,
+			On:   "a",
+			For:  2 * time.Second,
+		},
 		{At: 0, Kind: fault.Isolate, On: "b1", For: 10 * time.Second},
 		{At: time.Second, Kind: fault.Partition, On: "b", For: 2 * time.Second},
 		{At: 0, Kind: fault.Kill, On: "c1"},
@@ -197,12 +211,24 @@ func TestRollbackOnlyWhenDetectable(t *testing.T) {
 	}{
 		{name: "nothing is missing", at: time.Minute},
 		{name: "started since", with: []string{"1s kill a1 for 1s"}, at: 2 * time.Second, happens: true},
-		{name: "one hears late", with: []string{"1s kill a1 for 1s", "500ms isolate b1 for 20s"},
-			at: 20 * time.Second, happens: true},
-		{name: "one is down", with: []string{"1s kill a1 for 1s", "500ms crash b1 for 20s"},
-			at: 20 * time.Second, happens: true},
-		{name: "another is lost", with: []string{"4s kill a1 for 1s", "0s lost-store b1 for 10s"},
-			at: 12 * time.Second, happens: true},
+		{
+			name:    "one hears late",
+			with:    []string{"1s kill a1 for 1s", "500ms isolate b1 for 20s"},
+			at:      20 * time.Second,
+			happens: true,
+		},
+		{
+			name:    "one is down",
+			with:    []string{"1s kill a1 for 1s", "500ms crash b1 for 20s"},
+			at:      20 * time.Second,
+			happens: true,
+		},
+		{
+			name:    "another is lost",
+			with:    []string{"4s kill a1 for 1s", "0s lost-store b1 for 10s"},
+			at:      12 * time.Second,
+			happens: true,
+		},
 		{name: "one node knows", with: []string{"1s kill a1 for 1s", "500ms isolate b1 for 10m"}, at: time.Minute},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

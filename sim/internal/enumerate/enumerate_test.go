@@ -30,8 +30,11 @@ func mustParse(t *testing.T, text string) Scenario {
 
 func TestParse(t *testing.T) {
 	got := mustParse(t, "# a comment; with a semicolon\nn=2;  put a\n\ncrash b at reply 2 of x.y a>b\n")
-	want := Scenario{Setup: "n=2", Steps: []Step{{Action: "put a"},
-		{Action: "crash b", At: Message{Call: Call{Method: "x.y", From: "a", To: "b"}, Number: 2, Reply: true}}}}
+	want := Scenario{
+		Setup: "n=2",
+		Steps: []Step{{Action: "put a"},
+			{Action: "crash b", At: Message{Call: Call{Method: "x.y", From: "a", To: "b"}, Number: 2, Reply: true}}},
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -60,8 +63,10 @@ func FuzzParse(f *testing.F) {
 // playBroadcast plays a scenario in which "send" makes a1 call b1 and c1, "kill" ends a1's process, and every action
 // takes a second. It returns the result, and the actions and handlers in the order in which they ended.
 func playBroadcast(s Scenario) (Result, string) {
-	c, err := machine.NewCluster(machine.Options{Net: net.DefaultOptions(),
-		Topology: netsim.UniformTopology("test", 3, 1, netsim.Path{}, netsim.Path{})})
+	c, err := machine.NewCluster(machine.Options{
+		Net:      net.DefaultOptions(),
+		Topology: netsim.UniformTopology("test", 3, 1, netsim.Path{}, netsim.Path{}),
+	})
 	if err != nil {
 		return Result{Err: err}, ""
 	}
@@ -109,8 +114,11 @@ func TestPlayer(t *testing.T) {
 		{name: "the caller stands still", steps: "send; next; x at request 1 of m a1>b1", want: "x b1 c1 next"},
 		{name: "at a reply", steps: "send; x at reply 1 of m a1>b1", want: "b1 x c1"},
 		{name: "the caller ends", steps: "send; kill at request 1 of m a1>c1", want: "b1 kill"},
-		{name: "a held request outlives its caller", steps: "send; kill; release; hold at request 1 of m a1>b1",
-			want: "c1 kill b1"},
+		{
+			name:  "a held request outlives its caller",
+			steps: "send; kill; release; hold at request 1 of m a1>b1",
+			want:  "c1 kill b1",
+		},
 		{name: "no such message", steps: "send; x at request 2 of m a1>b1", want: "b1 c1", unreached: 1},
 	} {
 		result, got := playBroadcast(mustParse(t, "setup;"+c.steps))
@@ -164,9 +172,12 @@ func TestRandomPlanFindsAFailureThatMinimizeShortens(t *testing.T) {
 
 func TestInterleaveRunsEachCaseOnce(t *testing.T) {
 	numbered := func(name string, size int) Search {
-		return Search{Size: size, Case: func(number int, _ RunFunc) Result {
-			return Result{Scenario: Scenario{Setup: fmt.Sprint(name, number)}}
-		}}
+		return Search{
+			Size: size,
+			Case: func(number int, _ RunFunc) Result {
+				return Result{Scenario: Scenario{Setup: fmt.Sprint(name, number)}}
+			},
+		}
 	}
 	search := Interleave([]Search{numbered("a", 3), numbered("b", 1), numbered("c", 2)})
 	var got []string

@@ -87,7 +87,9 @@ func (p *Player) Intercept(ctx context.Context, from, to *machine.Machine, metho
 	if !p.active {
 		return handle(ctx)
 	}
-	call, caller, callee := Call{Method: method, From: from.Name, To: to.Name}, from.Env, to.Env
+	call := Call{Method: method, From: from.Name, To: to.Name}
+	caller := from.Env
+	callee := to.Env
 	p.counts[call]++
 	m := Message{Call: call, Number: p.counts[call]}
 

@@ -156,8 +156,11 @@ func ListSearch(bounds string, lists ...[]Scenario) Search {
 			all = append(all, list[i])
 		}
 	}
-	return Search{Bounds: bounds, Size: len(all),
-		Case: func(number int, run RunFunc) Result { return run(all[number]) }}
+	return Search{
+		Bounds: bounds,
+		Size:   len(all),
+		Case:   func(number int, run RunFunc) Result { return run(all[number]) },
+	}
 }
 
 // Interleave returns a search of all cases of the given ones, which take turns until they are exhausted. Its Bounds has
@@ -174,8 +177,12 @@ func Interleave(searches []Search) Search {
 	}
 	slices.SortStableFunc(sources, func(a, b source) int { return a.number - b.number })
 
-	return Search{Bounds: strings.Join(bounds, "\n"), Size: len(sources), Case: func(number int, run RunFunc) Result {
-		from := sources[number]
-		return searches[from.search].Case(from.number, run)
-	}}
+	return Search{
+		Bounds: strings.Join(bounds, "\n"),
+		Size:   len(sources),
+		Case: func(number int, run RunFunc) Result {
+			from := sources[number]
+			return searches[from.search].Case(from.number, run)
+		},
+	}
 }

@@ -71,8 +71,14 @@ func (s *SpaceTimeDiagram) AddNetEvent(e net.Event) {
 		f.sent += e.Bytes
 		if c := f.frames.scan(e.Data); !c.isControl() {
 			f.inFlight = append(f.inFlight, len(s.messages))
-			s.messages = append(s.messages, message{content: c, from: e.From, to: e.To, sent: e.At, bytes: e.Bytes,
-				end: f.sent})
+			s.messages = append(s.messages, message{
+				content: c,
+				from:    e.From,
+				to:      e.To,
+				sent:    e.At,
+				bytes:   e.Bytes,
+				end:     f.sent,
+			})
 		}
 	case net.Close, net.Reset:
 		if f := s.flows[flowID{e.Conn, e.To}]; f != nil {

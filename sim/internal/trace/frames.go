@@ -72,7 +72,9 @@ func (s *frameScanner) scan(p []byte) (c content) {
 
 // classifyFrame adds the frame in s.prefix to c.
 func (s *frameScanner) classifyFrame(c *content) {
-	kind, stream, payload := s.prefix[0], binary.BigEndian.Uint32(s.prefix[5:]), s.prefix[frameHeaderBytes:]
+	kind := s.prefix[0]
+	stream := binary.BigEndian.Uint32(s.prefix[5:])
+	payload := s.prefix[frameHeaderBytes:]
 	switch {
 	case !s.greeted:
 		s.greeted, s.opaque = true, kind != frameHello

@@ -299,7 +299,10 @@ func (c *canvas) drawLogLines() {
 // after the time range ends at the edge.
 func (c *canvas) drawMessages() {
 	for _, m := range c.shown {
-		x1, y1, x2, y2 := c.axis.x(m.sent), c.rowY[m.from], c.axis.x(m.arrived), c.rowY[m.to]
+		x1 := c.axis.x(m.sent)
+		y1 := c.rowY[m.from]
+		x2 := c.axis.x(m.arrived)
+		y2 := c.rowY[m.to]
 		class, title := "request", fmt.Sprintf("%s: %d bytes, %v to %v", &m.content, m.bytes, m.sent, m.arrived)
 		if len(m.responses) > 0 {
 			class = "reply"

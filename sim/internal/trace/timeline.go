@@ -51,8 +51,12 @@ func RenderTimeline(h *check.History, violations []check.Violation, spans []Span
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		s := Span{Group: "clients", Track: fmt.Sprintf("client %d", op.Client), From: op.CalledAt,
-			To: op.ReturnedAt}
+		s := Span{
+			Group: "clients",
+			Track: fmt.Sprintf("client %d", op.Client),
+			From:  op.CalledAt,
+			To:    op.ReturnedAt,
+		}
 		s.Name = fmt.Sprintf("%s %s", op.Kind, op.Key)
 		if op.Return == check.Never {
 			s.To = end
@@ -70,16 +74,27 @@ func RenderTimeline(h *check.History, violations []check.Violation, spans []Span
 func (t *timelineBuilder) addSpan(s Span, args map[string]string) {
 	group, track := t.trackIDs(s)
 	at, length := toMicroseconds(s.From), toMicroseconds(max(s.To-s.From, 0))
-	t.events = append(t.events, chromeTraceEvent{Name: s.Name, Phase: "X", At: at, For: length, Group: group,
+	t.events = append(t.events, chromeTraceEvent{
+		Name:  s.Name,
+		Phase: "X",
+		At:    at,
+		For:   length,
+		Group: group,
 		Track: track,
-		Args:  args})
+		Args:  args,
+	})
 }
 
 // trackIDs returns the numeric IDs of a span's group and track, emitting name metadata on first use.
 func (t *timelineBuilder) trackIDs(s Span) (group, track int) {
 	name := func(what, text string) {
-		t.events = append(t.events, chromeTraceEvent{Name: what, Phase: "M", Group: group, Track: track,
-			Args: map[string]string{"name": text}})
+		t.events = append(t.events, chromeTraceEvent{
+			Name:  what,
+			Phase: "M",
+			Group: group,
+			Track: track,
+			Args:  map[string]string{"name": text},
+		})
 	}
 	group, known := t.groups[s.Group]
 	if !known {

@@ -58,9 +58,12 @@ func TestTimeline(t *testing.T) {
 			spans[e.Name] = e
 		}
 	}
-	for name, want := range map[string][2]float64{"up": {0, 2000}, "put a": {1000, 2000},
+	for name, want := range map[string][2]float64{
+		"up":          {0, 2000},
+		"put a":       {1000, 2000},
 		"FAULT get a": {4000, 1000},
-		"delete a":    {6000, 4000}} {
+		"delete a":    {6000, 4000},
+	} {
 		if e := spans[name]; e.At != want[0] || e.For != want[1] {
 			t.Errorf("%q is %+v, want %v", name, e, want)
 		}
@@ -82,16 +85,28 @@ func TestDiagram(t *testing.T) {
 	s.AddNetEvent(net.Event{Kind: net.Open, Conn: 1, From: "a1", To: "b1", At: at(0)})
 	s.AddNetEvent(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 100, At: at(1)})
 	s.AddNetEvent(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 77, At: at(2)})
-	s.AddNetEvent(net.Event{Kind: net.Deliver, Conn: 1, From: "a1", To: "b1", Bytes: clientFinishedBytes + 150,
-		At: at(50)})
+	s.AddNetEvent(net.Event{
+		Kind:  net.Deliver,
+		Conn:  1,
+		From:  "a1",
+		To:    "b1",
+		Bytes: clientFinishedBytes + 150,
+		At:    at(50),
+	})
 	s.AddNetEvent(net.Event{Kind: net.Close, Conn: 1, From: "b1", To: "a1", At: at(60)})
 	s.AddNetEvent(net.Event{Kind: net.Deliver, Conn: 1, From: "a1", To: "b1", Bytes: 27, At: at(70)}) // never read
 	s.AddSpan(Span{Track: "b", Name: "partition b", From: 0, To: at(90)})
 	h := &check.History{}
 	h.End(at(4), h.Begin(at(3), check.Op{Kind: check.Get, Key: "k", Value: 9, Size: -1}), check.OK)
 	svg := string(s.SVG(h, check.ReadAfterWriteDirect(h), 0, at(100)))
-	for text, want := range map[string]int{"100 bytes, 1ms to 50ms": 1, "77 bytes to b1 never came": 1,
-		"77 bytes, ": 0, "<title>partition b</title>": 1, `stroke="crimson"`: 1, "NaN": 0} {
+	for text, want := range map[string]int{
+		"100 bytes, 1ms to 50ms":     1,
+		"77 bytes to b1 never came":  1,
+		"77 bytes, ":                 0,
+		"<title>partition b</title>": 1,
+		`stroke="crimson"`:           1,
+		"NaN":                        0,
+	} {
 		if got := strings.Count(svg, text); got != want {
 			t.Errorf("%q is there %d times, want %d", text, got, want)
 		}

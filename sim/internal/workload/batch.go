@@ -84,9 +84,13 @@ func (r *runner) listObjects(op *Op) {
 
 // listPage reads one page of a listing. Every third operation uses version 1 of ListObjects.
 func (r *runner) listPage(op *Op, token string) (page check.ListPage, ok bool) {
-	query, listType, marker := "", "2", ""
+	query := ""
+	listType := "2"
+	marker := ""
 	if op.ID%3 == 0 {
-		listType, marker, token = "", token, ""
+		listType = ""
+		marker = token
+		token = ""
 	}
 	for _, p := range [][2]string{
 		{"continuation-token", token}, {"delimiter", op.Delim}, {"encoding-type", "url"}, {"list-type", listType},
@@ -114,8 +118,11 @@ func (r *runner) listPage(op *Op, token string) (page check.ListPage, ok bool) {
 		return page, false
 	}
 	for _, c := range x.Contents {
-		page.Entries = append(page.Entries, check.ListEntry{Key: unescapeKey(c.Key), ETag: unquoteETag(c.ETag),
-			Size: c.Size})
+		page.Entries = append(page.Entries, check.ListEntry{
+			Key:  unescapeKey(c.Key),
+			ETag: unquoteETag(c.ETag),
+			Size: c.Size,
+		})
 	}
 	for _, c := range x.CommonPrefixes {
 		page.Prefixes = append(page.Prefixes, unescapeKey(c.Prefix))
@@ -182,8 +189,12 @@ func (r *runner) uploadParts(op *Op) (id, document string, ok bool) {
 	for n := range op.Parts {
 		off, end := v.partRange(n, op.Parts)
 		query := fmt.Sprintf("partNumber=%d&uploadId=%s", n+1, auth.EscapeQuery(x.UploadId))
-		part := r.roundTrip(op, request{method: http.MethodPut, key: op.Key, query: query,
-			signed: "none"}.withContentBody(v, off, end))
+		part := r.roundTrip(op, request{
+			method: http.MethodPut,
+			key:    op.Key,
+			query:  query,
+			signed: "none",
+		}.withContentBody(v, off, end))
 		if part.outcome != check.OK {
 			return x.UploadId, "", false
 		}

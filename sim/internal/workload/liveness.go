@@ -22,9 +22,16 @@ func DrawExpiringOps(r *rand.Rand, nodes int, span time.Duration, first uint64) 
 	const clients, count = 2, 16
 	kinds := []Kind{Put, Put, Put, Put, Create, Delete, BeginUpload}
 	for i := range count {
-		op := Op{ID: first + uint64(i), Client: i % clients, Node: r.IntN(nodes), Signed: "hash",
-			Kind: kinds[r.IntN(len(kinds))], Key: fmt.Sprint(ExpiringPrefix, r.IntN(6)),
-			Pause: time.Duration(r.Int64N(2 * int64(span) * clients / count)), Size: 16 + r.Int64N(200)}
+		op := Op{
+			ID:     first + uint64(i),
+			Client: i % clients,
+			Node:   r.IntN(nodes),
+			Signed: "hash",
+			Kind:   kinds[r.IntN(len(kinds))],
+			Key:    fmt.Sprint(ExpiringPrefix, r.IntN(6)),
+			Pause:  time.Duration(r.Int64N(2 * int64(span) * clients / count)),
+			Size:   16 + r.Int64N(200),
+		}
 		if op.Kind == Put && r.IntN(4) == 0 {
 			op.Key = fmt.Sprint("keep/", r.IntN(2))
 		}
@@ -103,7 +110,10 @@ func (in BucketInspector) ReleaseHold(v check.ListedVersion) (retainUntil time.T
 
 // DeleteVersion deletes a version by its id, without bypassing a retention.
 func (in BucketInspector) DeleteVersion(v check.ListedVersion) error {
-	_, err := in.doRequest(request{method: http.MethodDelete, key: v.Key,
-		query: "versionId=" + auth.EscapeQuery(v.Version)})
+	_, err := in.doRequest(request{
+		method: http.MethodDelete,
+		key:    v.Key,
+		query:  "versionId=" + auth.EscapeQuery(v.Version),
+	})
 	return err
 }

@@ -28,9 +28,14 @@ func (op *Op) writtenContent() objectContent {
 // putHistoryOp returns the history entry for a put of the operation's value.
 func (op *Op) putHistoryOp() check.Op {
 	v := op.writtenContent()
-	return check.Op{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Size: v.size,
-		ETag: v.etag(op.Parts),
-		Note: string(op.Kind)}
+	return check.Op{
+		Kind:  check.Put,
+		Key:   op.Key,
+		Value: check.ValueID(v.id),
+		Size:  v.size,
+		ETag:  v.etag(op.Parts),
+		Note:  string(op.Kind),
+	}
 }
 
 // withContentBody returns the request with bytes [off, end) of v as its body.
@@ -49,8 +54,10 @@ func (r *runner) putObject(op *Op) {
 	v := op.writtenContent()
 	a := request{method: http.MethodPut, key: op.Key, signed: op.Signed, expect: op.Expect}.withContentBody(v, 0,
 		v.size)
-	a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)},
-		"Content-Type": {"application/x-granary"}}
+	a.header = http.Header{
+		idHeader:       {strconv.FormatUint(op.ID, 10)},
+		"Content-Type": {"application/x-granary"},
+	}
 	op.setStorageClass(a.header)
 	rec := op.putHistoryOp()
 	rec.Condition = r.setCondition(op, a.header)

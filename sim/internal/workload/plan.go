@@ -97,8 +97,14 @@ func DrawConditionalOps(r *rand.Rand, nodes int, span time.Duration, client int,
 	kinds := []Kind{Create, Create, Replace, Replace, Replace, Remove, Get, Head}
 	n := 30 + r.IntN(30)
 	for i := range n {
-		op := Op{ID: first + uint64(i), Client: client + r.IntN(clients), Node: r.IntN(nodes),
-			Kind: kinds[r.IntN(len(kinds))], Key: fmt.Sprint(ConditionalPrefix, r.IntN(keys)), Signed: "hash"}
+		op := Op{
+			ID:     first + uint64(i),
+			Client: client + r.IntN(clients),
+			Node:   r.IntN(nodes),
+			Kind:   kinds[r.IntN(len(kinds))],
+			Key:    fmt.Sprint(ConditionalPrefix, r.IntN(keys)),
+			Signed: "hash",
+		}
 		if r.IntN(4) > 0 {
 			op.Pause = time.Duration(r.Int64N(2 * int64(span) * int64(clients) / int64(n)))
 		}
@@ -161,7 +167,10 @@ func DrawPlan(seed uint64, o Options) Plan {
 	if o.Kinds != nil {
 		p.kinds = slices.DeleteFunc(p.kinds, func(k Kind) bool { return !slices.Contains(o.Kinds, k) })
 	}
-	p.hot, p.tail, p.folders, p.hotness = 1+r.IntN(4), 5+r.IntN(60), 1+r.IntN(6), 2+r.IntN(6)
+	p.hot = 1 + r.IntN(4)
+	p.tail = 5 + r.IntN(60)
+	p.folders = 1 + r.IntN(6)
+	p.hotness = 2 + r.IntN(6)
 	p.tail = cmp.Or(o.Keys, p.tail)
 	p.pause = 2 * p.o.Span * time.Duration(p.o.Clients) / time.Duration(p.o.Ops)
 	for range p.o.Clients {

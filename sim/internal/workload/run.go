@@ -88,8 +88,13 @@ func ReadBackAll(c Config) (since int64, s ResponseCounts) {
 	const readers = 4
 	r.runParallel("verify", readers, func(reader int) {
 		for i := reader; i < len(keys); i += readers {
-			r.getObject(&Op{Client: reader, Node: i % len(r.c.Reachable), Kind: Get, Key: keys[i],
-				Level: level})
+			r.getObject(&Op{
+				Client: reader,
+				Node:   i % len(r.c.Reachable),
+				Kind:   Get,
+				Key:    keys[i],
+				Level:  level,
+			})
 		}
 	})
 	for node := range r.c.Reachable {
@@ -116,11 +121,16 @@ func newRunner(c Config) *runner {
 		}
 	}
 	return &runner{
-		c: c, h: c.History, stats: ResponseCounts{}, etags: map[string]string{},
+		c:     c,
+		h:     c.History,
+		stats: ResponseCounts{},
+		etags: map[string]string{},
 		client: wire.S3Client{
-			Client: wire.Client{Sched: c.Sched, Env: c.Env, Link: c.Link},
-			Signer: auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: "s3"},
-			Serve:  c.Serve, Host: "s3.test", Timeout: c.Timeout,
+			Client:  wire.Client{Sched: c.Sched, Env: c.Env, Link: c.Link},
+			Signer:  auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: "s3"},
+			Serve:   c.Serve,
+			Host:    "s3.test",
+			Timeout: c.Timeout,
 		},
 	}
 }

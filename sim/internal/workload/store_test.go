@@ -67,8 +67,14 @@ const (
 func (n *testNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n.env.Sleep(r.Context(), time.Duration(n.env.Rand("lag").IntN(20))*time.Millisecond)
 	path, query, _ := strings.Cut(r.RequestURI, "?")
-	ar := &auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
-		ContentLength: r.ContentLength}
+	ar := &auth.Request{
+		Method:        r.Method,
+		Path:          path,
+		Query:         query,
+		Host:          r.Host,
+		Header:        r.Header,
+		ContentLength: r.ContentLength,
+	}
 	who, err := n.verifier.Verify(ar, n.env.Wall(), func(auth.KeyID, string) ([]auth.Secret, error) {
 		return []auth.Secret{testSecret}, nil
 	})
@@ -200,9 +206,14 @@ func (n *testNode) deleteMany(w http.ResponseWriter, body []byte) {
 }
 
 func (n *testNode) list(w http.ResponseWriter, q url.Values) {
-	prefix, delim, after := q.Get("prefix"), q.Get("delimiter"), q.Get("continuation-token")+q.Get("marker")
+	prefix := q.Get("prefix")
+	delim := q.Get("delimiter")
+	after := q.Get("continuation-token") + q.Get("marker")
 	most, _ := strconv.Atoi(q.Get("max-keys"))
-	out, lines, last, truncated := "", 0, "", false
+	out := ""
+	lines := 0
+	last := ""
+	truncated := false
 	for i, key := range slices.Sorted(maps.Keys(n.s.objects)) {
 		name, group := key, false
 		if rest, ok := strings.CutPrefix(key, prefix); !ok || (n.s.hide && i%7 == 2) {

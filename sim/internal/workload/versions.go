@@ -30,16 +30,24 @@ const (
 // delete the resulting versions. If locks is set, they also apply retentions and legal holds. Operation IDs
 // start at first.
 func DrawVersionOps(r *rand.Rand, nodes int, span time.Duration, first uint64, locks bool) (ops []Op) {
-	clients, keys, n := 2+r.IntN(4), 1+r.IntN(4), 40+r.IntN(60)
+	clients := 2 + r.IntN(4)
+	keys := 1 + r.IntN(4)
+	n := 40 + r.IntN(60)
 	kinds := []Kind{Put, Put, Put, Put, Create, Delete, RemoveVersion, RemoveVersion, RemoveVersion,
 		GetVersion, GetVersion, List, RemoveNewest, CompareVersion, CompareVersion}
 	if locks {
 		kinds = append(kinds, LockVersion, RemoveVersion, RemoveVersion)
 	}
 	for i := range n {
-		op := Op{ID: first + uint64(i), Client: r.IntN(clients), Node: r.IntN(nodes), Signed: "hash",
-			Kind: kinds[r.IntN(len(kinds))], Key: fmt.Sprintf("v/%d", r.IntN(keys)),
-			Pause: time.Duration(r.Int64N(2 * int64(span) * int64(clients) / int64(n)))}
+		op := Op{
+			ID:     first + uint64(i),
+			Client: r.IntN(clients),
+			Node:   r.IntN(nodes),
+			Signed: "hash",
+			Kind:   kinds[r.IntN(len(kinds))],
+			Key:    fmt.Sprintf("v/%d", r.IntN(keys)),
+			Pause:  time.Duration(r.Int64N(2 * int64(span) * int64(clients) / int64(n))),
+		}
 		if r.IntN(3) == 0 {
 			op.Pause = 0
 		}
@@ -170,8 +178,13 @@ func (r *versionRunner) executeOp(op *Op) {
 		case op.Retain < 0:
 			a.header.Set("X-Amz-Object-Lock-Legal-Hold", "ON")
 		}
-		r.mutateVersion(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
-			Locks: locksOf(a.header)}, a)
+		r.mutateVersion(op, check.VersionOp{
+			Kind:  check.Put,
+			Key:   op.Key,
+			Value: check.ValueID(v.id),
+			Until: until,
+			Locks: locksOf(a.header),
+		}, a)
 	}
 }
 
@@ -179,8 +192,12 @@ func (r *versionRunner) executeOp(op *Op) {
 func (r *versionRunner) removeVersion(op *Op, v versionRef) {
 	r.removed = v
 	r.mutateVersion(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
-		request{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
-			header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}}})
+		request{
+			method: http.MethodDelete,
+			key:    v.key,
+			query:  "versionId=" + auth.EscapeQuery(v.version),
+			header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}},
+		})
 }
 
 // locksOf returns the retention date and legal hold found in request or response headers.
@@ -216,8 +233,13 @@ func (r *versionRunner) lockVersion(op *Op, v versionRef) {
 		what, document = "retention", "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>"+date+
 			"</RetainUntilDate></Retention>"
 	}
-	r.mutateVersion(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until,
-		Locks: []string{lock}},
+	r.mutateVersion(op, check.VersionOp{
+		Kind:    check.Lock,
+		Key:     v.key,
+		Version: v.version,
+		Until:   until,
+		Locks:   []string{lock},
+	},
 		request{method: http.MethodPut, key: v.key, query: what + "=&versionId=" + auth.EscapeQuery(v.version)}.
 			withTextBody(document))
 }
@@ -238,8 +260,12 @@ func (r *versionRunner) mutateVersion(op *Op, rec check.VersionOp, a request) {
 // readVersion reads a whole version and verifies its content.
 func (r *versionRunner) readVersion(op *Op, v versionRef) {
 	i := r.h.Begin(check.VersionOp{Kind: check.Get, Key: v.key, Version: v.version})
-	ans := r.sendRequest(op, request{method: http.MethodGet, key: v.key, query: "versionId=" +
-		auth.EscapeQuery(v.version)})
+	ans := r.sendRequest(op, request{
+		method: http.MethodGet,
+		key:    v.key,
+		query: "versionId=" +
+			auth.EscapeQuery(v.version),
+	})
 	outcome := check.Failed
 	r.h.Ops[i].Note = ans.name
 	if ans.Response != nil {
@@ -250,7 +276,9 @@ func (r *versionRunner) readVersion(op *Op, v versionRef) {
 			n, err := io.Copy(content, ans.Body)
 			if err == nil && n == ans.Length {
 				rec := &r.h.Ops[i] // Ops may have been reallocated during the copy
-				rec.Value, rec.Mismatch, outcome = check.ValueID(content.v.id), content.mismatch, check.OK
+				rec.Value = check.ValueID(content.v.id)
+				rec.Mismatch = content.mismatch
+				outcome = check.OK
 				rec.Locks = locksOf(ans.Header)
 			}
 		case http.StatusMethodNotAllowed:
@@ -283,8 +311,14 @@ type versionPage struct {
 func (p *versionPage) listedVersions() (all []check.ListedVersion) {
 	for _, e := range p.Elements {
 		if marker := e.XMLName.Local == "DeleteMarker"; marker || e.XMLName.Local == "Version" {
-			all = append(all, check.ListedVersion{Key: e.Key, Version: e.VersionId, Latest: e.IsLatest,
-				Marker: marker, ETag: unquoteETag(e.ETag), Size: e.Size})
+			all = append(all, check.ListedVersion{
+				Key:     e.Key,
+				Version: e.VersionId,
+				Latest:  e.IsLatest,
+				Marker:  marker,
+				ETag:    unquoteETag(e.ETag),
+				Size:    e.Size,
+			})
 		}
 	}
 	return all

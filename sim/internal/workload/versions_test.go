@@ -17,9 +17,14 @@ func TestSlowRead(t *testing.T) {
 	sim := sched.New(sched.Options{Seed: 1})
 	defer sim.Stop()
 	node, h := sim.NewEnv(rt.NodeID{1}, "node"), &check.VersionHistory{}
-	c := Config{Sched: sim, Env: sim.NewEnv(rt.NodeID{99}, "clients"), Bucket: testBucket,
-		Region: testRegion, Key: testKey, Secret: testSecret,
-		Link: wire.Link{Delay: time.Millisecond, Up: 10 << 20, Down: 10 << 20},
+	c := Config{
+		Sched:  sim,
+		Env:    sim.NewEnv(rt.NodeID{99}, "clients"),
+		Bucket: testBucket,
+		Region: testRegion,
+		Key:    testKey,
+		Secret: testSecret,
+		Link:   wire.Link{Delay: time.Millisecond, Up: 10 << 20, Down: 10 << 20},
 		Serve: func(int) (*sched.Env, http.Handler, bool) {
 			return node, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				content := make([]byte, 100_000)
@@ -30,7 +35,8 @@ func TestSlowRead(t *testing.T) {
 				node.Sleep(r.Context(), time.Second)
 				w.Write(content[50_000:])
 			}), true
-		}}
+		},
+	}
 	done := false
 	c.Env.Go("read", func() {
 		r := &versionRunner{runner: newRunner(c), h: h}

@@ -48,16 +48,27 @@ func simulate(t *testing.T, seed uint64, s *store, crash bool, tweak func(*Optio
 	}
 	res := result{h: &check.History{}}
 	c := Config{
-		Sched: sim, Env: sim.NewEnv(rt.NodeID{99}, "clients"), Nodes: nodes, Bucket: testBucket,
-		Region: testRegion,
-		Key:    testKey, Secret: testSecret, Timeout: 5 * time.Second, Silent: 300, History: res.h,
-		Link: wire.Link{Delay: time.Millisecond, Up: 10 << 20, Down: 10 << 20},
+		Sched:   sim,
+		Env:     sim.NewEnv(rt.NodeID{99}, "clients"),
+		Nodes:   nodes,
+		Bucket:  testBucket,
+		Region:  testRegion,
+		Key:     testKey,
+		Secret:  testSecret,
+		Timeout: 5 * time.Second,
+		Silent:  300,
+		History: res.h,
+		Link:    wire.Link{Delay: time.Millisecond, Up: 10 << 20, Down: 10 << 20},
 		Serve: func(n int) (*sched.Env, http.Handler, bool) {
 			if live[n].Dead() {
 				return nil, nil, false
 			}
-			return live[n], &testNode{s: s, n: n, env: live[n],
-				verifier: &auth.Verifier{Region: testRegion, Service: "s3"}}, true
+			return live[n], &testNode{
+				s:        s,
+				n:        n,
+				env:      live[n],
+				verifier: &auth.Verifier{Region: testRegion, Service: "s3"},
+			}, true
 		},
 	}
 	running := true
@@ -142,16 +153,28 @@ func TestBrokenStores(t *testing.T) {
 		set  func(*store)
 		want []check.ViolationKind
 	}{
-		{name: "stale cache", set: func(s *store) { s.stale = true },
-			want: []check.ViolationKind{check.Stale, check.Resurrected}},
-		{name: "lost delete", set: func(s *store) { s.lostDelete = true },
-			want: []check.ViolationKind{check.Resurrected}},
+		{
+			name: "stale cache",
+			set:  func(s *store) { s.stale = true },
+			want: []check.ViolationKind{check.Stale, check.Resurrected},
+		},
+		{
+			name: "lost delete",
+			set:  func(s *store) { s.lostDelete = true },
+			want: []check.ViolationKind{check.Resurrected},
+		},
 		{name: "lost put", set: func(s *store) { s.lostPut = true }, want: []check.ViolationKind{check.Lost}},
 		{name: "bit flip", set: func(s *store) { s.flip = true }, want: []check.ViolationKind{check.WrongBytes}},
-		{name: "listing hides a key", set: func(s *store) { s.hide = true },
-			want: []check.ViolationKind{check.ListMissing}},
-		{name: "refused and stored", set: func(s *store) { s.takeBack = true },
-			want: []check.ViolationKind{check.FailedWriteSeen}},
+		{
+			name: "listing hides a key",
+			set:  func(s *store) { s.hide = true },
+			want: []check.ViolationKind{check.ListMissing},
+		},
+		{
+			name: "refused and stored",
+			set:  func(s *store) { s.takeBack = true },
+			want: []check.ViolationKind{check.FailedWriteSeen},
+		},
 	}
 	for _, tt := range tests {
 		seen := map[check.ViolationKind]int{}
@@ -183,7 +206,11 @@ func TestSameSeedSameRun(t *testing.T) {
 }
 
 func TestLargeObjects(t *testing.T) {
-	res := simulate(t, 5, newStore(3), false, func(o *Options) { o.Ops, o.Large, o.Clients = 60, 300, 2 })
+	res := simulate(t, 5, newStore(3), false, func(o *Options) {
+		o.Ops = 60
+		o.Large = 300
+		o.Clients = 2
+	})
 	if faults := judge(t, res); len(faults) > 0 {
 		t.Fatal(faults, check.ReadAfterWriteDirect(res.h))
 	}

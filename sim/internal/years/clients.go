@@ -189,8 +189,15 @@ func (s *simulation) interruptUpload(_ context.Context, node int) error {
 // writeItem replaces all values of a K2V item. A nil value deletes it.
 func (s *simulation) writeItem(round, i int, v k2v.Value) operation {
 	return func(ctx context.Context, node int) error {
-		c := &k2v.Client{HTTP: s.w.K2VHTTPClient(node), Endpoint: "http://sim", Bucket: "plain", Region: world.Region,
-			Key: auth.KeyID(s.owner.ID), Secret: auth.Secret(s.owner.Secret), Now: s.w.Env.Wall}
+		c := &k2v.Client{
+			HTTP:     s.w.K2VHTTPClient(node),
+			Endpoint: "http://sim",
+			Bucket:   "plain",
+			Region:   world.Region,
+			Key:      auth.KeyID(s.owner.ID),
+			Secret:   auth.Secret(s.owner.Secret),
+			Now:      s.w.Env.Wall,
+		}
 		pk, sk := fmt.Sprintf("%04d", round), fmt.Sprint(i)
 		item, err := c.Read(ctx, pk, sk)
 		if errors.Is(err, k2v.ErrNoSuchItem) {
@@ -233,8 +240,11 @@ func (s *simulation) rotateCredentials(_ context.Context, _ int) error {
 				identity.AdminToken{Name: name, Scope: identity.AdminScope})
 		}
 		if err == nil {
-			_, err = store.Identities().PutKey(ctx, identity.Key{Parent: s.owner.ID, Expires: s.w.Env.Wall().Add(day),
-				Share: &identity.Share{Bucket: "plain"}})
+			_, err = store.Identities().PutKey(ctx, identity.Key{
+				Parent:  s.owner.ID,
+				Expires: s.w.Env.Wall().Add(day),
+				Share:   &identity.Share{Bucket: "plain"},
+			})
 		}
 		if err == nil {
 			s.keys = append(s.keys, k)

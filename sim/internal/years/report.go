@@ -24,9 +24,12 @@ var merkleNodes = recordName(string([]byte{keyspace.MerkleNode}))
 // allowances lists everything that may grow. docs/how-to/disk-space.md has the same list for operators.
 var allowances = map[quantity]allowance{
 	// A bucket is deleted every fortnight. Its name and its ID stay.
-	{"table bucket", records}: {perFortnight: 1}, {"table bucket", size}: {perFortnight: 60},
-	{"table write lock", records}: {perFortnight: 1}, {"table write lock", size}: {perFortnight: 60},
-	{"paxos/bucket", records}: {perFortnight: 1}, {"paxos/bucket", size}: {perFortnight: 160},
+	{"table bucket", records}:     {perFortnight: 1},
+	{"table bucket", size}:        {perFortnight: 60},
+	{"table write lock", records}: {perFortnight: 1},
+	{"table write lock", size}:    {perFortnight: 60},
+	{"paxos/bucket", records}:     {perFortnight: 1},
+	{"paxos/bucket", size}:        {perFortnight: 160},
 
 	// Each hash prefix in which something was deleted keeps its GC state. There are at most 65,536.
 	{recordName(keyspace.GCState), records}: {perFortnight: 12},
@@ -34,12 +37,16 @@ var allowances = map[quantity]allowance{
 
 	// A node is replaced every year. Its ID stays, and so do the decisions on layouts, and its counts in the K2V index.
 	{recordName(keyspace.ClusterDocument), size}: {perYear: 600},
-	{recordName(keyspace.LastHeard), records}:    {perYear: 1}, {recordName(keyspace.LastHeard), size}: {perYear: 400},
-	{"paxos/layout", records}: {perYear: 1}, {"paxos/layout", size}: {perYear: 2000},
-	{"table k2v index", records}: {perYear: 1}, {"table k2v index", size}: {perYear: 400},
+	{recordName(keyspace.LastHeard), records}:    {perYear: 1},
+	{recordName(keyspace.LastHeard), size}:       {perYear: 400},
+	{"paxos/layout", records}:                    {perYear: 1},
+	{"paxos/layout", size}:                       {perYear: 2000},
+	{"table k2v index", records}:                 {perYear: 1},
+	{"table k2v index", size}:                    {perYear: 400},
 
 	// The Merkle tree covers the rows that stay.
-	{merkleNodes, records}: {perYear: 4}, {merkleNodes, size}: {perYear: 300},
+	{merkleNodes, records}: {perYear: 4},
+	{merkleNodes, size}:    {perYear: 300},
 }
 
 // periodicJobs must finish a pass at least every other fortnight, in every year. The lifecycle job runs on only

@@ -65,7 +65,9 @@ func Run(o Options) (*Report, error) {
 	}
 	options := world.DefaultOptions(o.Seed,
 		netsim.UniformTopology("years", 4, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{}))
-	options.Gateways, options.Capacity, options.Sched.Log = []string{"d1"}, capacity, o.Log
+	options.Gateways = []string{"d1"}
+	options.Capacity = capacity
+	options.Sched.Log = o.Log
 	if !o.DisableGC {
 		options.GC = table.GCForRequestMax(table.RequestMax)
 	}
@@ -137,8 +139,12 @@ func (s *simulation) runFortnight() error {
 	kinds := []fault.Kind{fault.Crash, fault.Kill, fault.Pause, fault.Isolate, fault.TornWrite, fault.StoreFailure}
 	var plan []fault.Event
 	if m := s.pickMachine(len(s.w.Machines)); m != s.away {
-		plan = []fault.Event{{At: time.Duration(s.random.Int64N(int64(4 * time.Second))), On: m.Name,
-			Kind: kinds[s.random.IntN(len(kinds))], For: time.Duration(1+s.random.IntN(10)) * time.Second}}
+		plan = []fault.Event{{
+			At:   time.Duration(s.random.Int64N(int64(4 * time.Second))),
+			On:   m.Name,
+			Kind: kinds[s.random.IntN(len(kinds))],
+			For:  time.Duration(1+s.random.IntN(10)) * time.Second,
+		}}
 	}
 	s.w.InjectFaults(plan)
 	return inOrder(func() error { return s.w.Do(stepTimeout, s.runClients) },

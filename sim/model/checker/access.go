@@ -21,14 +21,17 @@ func (b *bucketHistory) checkConfig() {
 	if len(ops) == 0 {
 		return
 	}
-	c := &configHistory{bucketHistory: b, changes: filter(b.ops, func(op *Operation) bool {
-		// A deletion that finds no guest still removes what an earlier one has left behind. An interrupted creation
-		// of the bucket finds nothing to remove, because a deletion has come first.
-		if op.Kind == model.CreateBucket {
-			return op.Succeeded()
-		}
-		return changesConfig(op) && (op.mayHaveEffect() || deletesGuest(op))
-	})}
+	c := &configHistory{
+		bucketHistory: b,
+		changes: filter(b.ops, func(op *Operation) bool {
+			// A deletion that finds no guest still removes what an earlier one has left behind. An interrupted creation
+			// of the bucket finds nothing to remove, because a deletion has come first.
+			if op.Kind == model.CreateBucket {
+				return op.Succeeded()
+			}
+			return changesConfig(op) && (op.mayHaveEffect() || deletesGuest(op))
+		}),
+	}
 	for _, op := range ops {
 		c.entries = append(append(c.entries, op.Adds()...), op.Response.Config...)
 	}

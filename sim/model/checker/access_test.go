@@ -12,8 +12,13 @@ func TestConfigHistories(t *testing.T) {
 	// at returns an acknowledged request that takes one second.
 	at := func(second float64, kind model.Kind, a model.Access, shown ...model.Entry) *Operation {
 		call := time.Duration(second * float64(time.Second))
-		return &Operation{Request: model.Request{Kind: kind, Bucket: "b", Access: a}, Call: call,
-			Return: call + time.Second, Outcome: Answered, Response: model.Response{Config: model.NewConfig(shown)}}
+		return &Operation{
+			Request:  model.Request{Kind: kind, Bucket: "b", Access: a},
+			Call:     call,
+			Return:   call + time.Second,
+			Outcome:  Answered,
+			Response: model.Response{Config: model.NewConfig(shown)},
+		}
 	}
 	fails := func(op *Operation, code string) *Operation { op.Response.Error = code; return op }
 	interrupted := func(op *Operation) *Operation { op.Outcome = Unknown; return op }

@@ -106,8 +106,13 @@ func (b *bucketHistory) attachPicture(v verdict) {
 
 func (b *bucketHistory) report(kind check.ViolationKind, subject string, op *Operation) {
 	b.result.Violations = append(b.result.Violations,
-		check.Violation{Kind: kind, Key: subject, Op: slices.Index(b.Ops, cmp.Or(op.whole, op)), By: -1,
-			Text: fmt.Sprint(op)})
+		check.Violation{
+			Kind: kind,
+			Key:  subject,
+			Op:   slices.Index(b.Ops, cmp.Or(op.whole, op)),
+			By:   -1,
+			Text: fmt.Sprint(op),
+		})
 }
 
 // subjectOf returns the Key of a violation that concerns op.

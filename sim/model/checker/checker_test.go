@@ -12,8 +12,14 @@ import (
 // span returns an answered operation on the key "f/k" that runs between two times, in seconds.
 func span(call, end int, r model.Request, response model.Response) *Operation {
 	r.Bucket = "b"
-	op := &Operation{Request: r, Invocation: call, Call: time.Duration(call) * time.Second,
-		Return: time.Duration(end) * time.Second, Outcome: Answered, Response: response}
+	op := &Operation{
+		Request:    r,
+		Invocation: call,
+		Call:       time.Duration(call) * time.Second,
+		Return:     time.Duration(end) * time.Second,
+		Outcome:    Answered,
+		Response:   response,
+	}
 	if op.Sent = op.Call; isObjectRequest(op) {
 		op.Key = "f/k"
 	}
@@ -97,8 +103,11 @@ func TestCheck(t *testing.T) {
 		{"expired", true, false, []*Operation{expire, writeOf(50, 51, null, "a"), readOf(120, "", "")}},
 		{"expired early", false, false, []*Operation{expire, writeOf(50, 51, null, "a"), readOf(100, "", "")}},
 	} {
-		h := &History{Monotonic: c.monotonic, Day: time.Minute,
-			Ops: append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{})}, c.ops...)}
+		h := &History{
+			Monotonic: c.monotonic,
+			Day:       time.Minute,
+			Ops:       append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{})}, c.ops...),
+		}
 		r := Check(h)
 		if (len(r.Violations) == 0) != c.legal || r.Undecided > 0 {
 			t.Errorf("%s: %+v, want legal: %v", c.name, r, c.legal)
@@ -115,8 +124,11 @@ func TestCheck(t *testing.T) {
 }
 
 func TestUnavailableWithoutFault(t *testing.T) {
-	h := &History{Faultless: true, Ops: []*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
-		interrupted(writeOf(50, 51, model.Null, "a")), readOf(60, "", "")}}
+	h := &History{
+		Faultless: true,
+		Ops: []*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
+			interrupted(writeOf(50, 51, model.Null, "a")), readOf(60, "", "")},
+	}
 	if r := Check(h); len(r.Violations) != 1 || r.Violations[0].Kind != Unavailable {
 		t.Errorf("violations: %v, want %q", r.Violations, Unavailable)
 	}

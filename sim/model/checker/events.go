@@ -249,8 +249,13 @@ func (f *folderEvents) checkMirror(listing *Operation) {
 	}
 	contents := check.BucketContents{Bucket: f.name}
 	for _, v := range listing.Response.Versions {
-		contents.Versions = append(contents.Versions, check.ListedVersion{Key: key, Version: v.ID,
-			Latest: v.ID == listing.Response.Latest, Marker: v.Marker, ETag: v.ETag})
+		contents.Versions = append(contents.Versions, check.ListedVersion{
+			Key:     key,
+			Version: v.ID,
+			Latest:  v.ID == listing.Response.Latest,
+			Marker:  v.Marker,
+			ETag:    v.ETag,
+		})
 	}
 	events := slices.DeleteFunc(slices.Clone(f.events), func(e check.NotificationEvent) bool {
 		return e.Key != key || isTagging(e)

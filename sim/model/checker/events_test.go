@@ -46,9 +46,13 @@ func TestEvents(t *testing.T) {
 		{"expiration", "", expired, events{first, eventOf(model.EventExpired, "", "", "11"), second}},
 		{"expiration missing", check.Undelivered, expired, events{first, second}},
 	} {
-		h := &History{Monotonic: true, Day: time.Minute, Events: check.EventLog{"b": c.events},
+		h := &History{
+			Monotonic: true,
+			Day:       time.Minute,
+			Events:    check.EventLog{"b": c.events},
 			Ops: append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
-				requestOf(2, 3, model.SetNotification, model.Settings{})}, c.ops...)}
+				requestOf(2, 3, model.SetNotification, model.Settings{})}, c.ops...),
+		}
 		var got check.ViolationKind
 		r := Check(h)
 		for _, v := range slices.Backward(r.Violations) {

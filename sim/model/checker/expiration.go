@@ -154,8 +154,13 @@ func (f *folderHistory) expire(s folderState, key string, selects func(model.Exp
 				continue
 			}
 			for _, after := range f.applyExpiration(s.Bucket, e, markerIDs) {
-				next = append(next, folderState{Bucket: after, running: s.running, decided: s.decided,
-					notBefore: max(s.notBefore, due), expired: s.expired + 1})
+				next = append(next, folderState{
+					Bucket:    after,
+					running:   s.running,
+					decided:   s.decided,
+					notBefore: max(s.notBefore, due),
+					expired:   s.expired + 1,
+				})
 			}
 		}
 	}

@@ -288,8 +288,13 @@ func (f *folderHistory) possibleEnvs(op *Operation) (envs []model.Env) {
 	for _, now := range times {
 		for _, id := range ids {
 			for _, markerID := range markerIDs {
-				envs = append(envs, model.Env{Now: now, Created: op.Call - f.ClockError, NewID: id, MarkerID: markerID,
-					PartSizeMin: f.PartSizeMin})
+				envs = append(envs, model.Env{
+					Now:         now,
+					Created:     op.Call - f.ClockError,
+					NewID:       id,
+					MarkerID:    markerID,
+					PartSizeMin: f.PartSizeMin,
+				})
 			}
 		}
 	}

@@ -37,8 +37,12 @@ type itemWrite struct {
 }
 
 func newItemHistory(b *bucketHistory, ops []*Operation) *itemHistory {
-	h := &itemHistory{bucketHistory: b, ops: ops,
-		lower: map[*Operation]model.Item{}, upper: map[*Operation]model.Item{}}
+	h := &itemHistory{
+		bucketHistory: b,
+		ops:           ops,
+		lower:         map[*Operation]model.Item{},
+		upper:         map[*Operation]model.Item{},
+	}
 	for _, op := range ops {
 		if op.Value == "" || !op.mayHaveEffect() {
 			continue
@@ -183,8 +187,10 @@ func (h *itemHistory) lowerBound(op *Operation) model.Item {
 		for i, w := range h.sources(op, data, known) {
 			effect := h.certainEffect(w)
 			if i > 0 {
-				effect = model.Item{Written: intersect(common.Written, effect.Written),
-					Replaced: intersect(common.Replaced, effect.Replaced)}
+				effect = model.Item{
+					Written:  intersect(common.Written, effect.Written),
+					Replaced: intersect(common.Replaced, effect.Replaced),
+				}
 			}
 			common = effect
 		}

@@ -20,13 +20,22 @@ type itemStep struct {
 }
 
 func itemTestHistory(faults bool, steps []itemStep) *History {
-	create := &Operation{Request: model.Request{Kind: model.CreateBucket, Bucket: "b"}, Call: -time.Minute,
-		Return: -time.Minute, Outcome: Answered}
+	create := &Operation{
+		Request: model.Request{Kind: model.CreateBucket, Bucket: "b"},
+		Call:    -time.Minute,
+		Return:  -time.Minute,
+		Outcome: Answered,
+	}
 	h := &History{Ops: []*Operation{create}, Replicas: 3, Faultless: !faults}
 	for i, s := range steps {
 		has := func(flag string) bool { return slices.Contains(strings.Fields(s.flags), flag) }
-		op := &Operation{Request: model.Request{Kind: s.kind, Bucket: "b", Key: "p/a"}, Invocation: i + 1,
-			Call: time.Duration(i+1) * 10 * time.Second, Outcome: Answered, AtRest: has("rest")}
+		op := &Operation{
+			Request:    model.Request{Kind: s.kind, Bucket: "b", Key: "p/a"},
+			Invocation: i + 1,
+			Call:       time.Duration(i+1) * 10 * time.Second,
+			Outcome:    Answered,
+			AtRest:     has("rest"),
+		}
 		op.Response.Error = s.code
 		switch s.kind {
 		case model.InsertItem:

@@ -60,8 +60,11 @@ func searchWithCosts[S state[S]](initial []S, events []event[S], costs map[*Oper
 	if porcupine.CheckOperations(model(&budget), ops) {
 		return verdict{undecided: budget < 0}
 	}
-	return verdict{illegal: true, culprit: findCulprit(events, placed),
-		picture: &picture.Picture{Model: model, Ops: ops}}
+	return verdict{
+		illegal: true,
+		culprit: findCulprit(events, placed),
+		picture: &picture.Picture{Model: model, Ops: ops},
+	}
 }
 
 // lastEvent is the input that ends a search. The optional events that have not happened are placed behind it, where

@@ -10,9 +10,13 @@ import (
 
 // placeWithTwoVersions returns the history of a place in which "v2" has replaced "v1", followed by more.
 func placeWithTwoVersions(more ...*Operation) *History {
-	return &History{Day: time.Minute, Faultless: true, Ops: append([]*Operation{
-		requestOf(0, 1, model.CreateBucket, model.Settings{Place: true}),
-		writeOf(20, 21, "v1", "a"), writeOf(22, 23, "v2", "b")}, more...)}
+	return &History{
+		Day:       time.Minute,
+		Faultless: true,
+		Ops: append([]*Operation{
+			requestOf(0, 1, model.CreateBucket, model.Settings{Place: true}),
+			writeOf(20, 21, "v1", "a"), writeOf(22, 23, "v2", "b")}, more...),
+	}
 }
 
 func TestTrash(t *testing.T) {

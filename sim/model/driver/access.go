@@ -26,11 +26,16 @@ func keyOf(guest string) Credentials {
 
 // configCodes translates the error codes of S3 and of the admin API to those of the model.
 var configCodes = map[string]string{
-	"no_such_bucket": model.NoSuchBucket, "no_such_rule": model.NoSuchRule, "public_blocked": model.PublicBlocked,
-	"identity_exists": model.GuestExists, "no_such_key": model.NoSuchGuest, "no_such_identity": model.NoSuchGuest,
+	"no_such_bucket":     model.NoSuchBucket,
+	"no_such_rule":       model.NoSuchRule,
+	"public_blocked":     model.PublicBlocked,
+	"identity_exists":    model.GuestExists,
+	"no_such_key":        model.NoSuchGuest,
+	"no_such_identity":   model.NoSuchGuest,
 	"InvalidAccessKeyId": model.NoSuchGuest,
 	// The only mistake that a generated policy can have is an unknown principal.
-	"malformed_policy": model.NoSuchGuest, "MalformedPolicy": model.NoSuchGuest,
+	"malformed_policy": model.NoSuchGuest,
+	"MalformedPolicy":  model.NoSuchGuest,
 }
 
 // sendConfigRequest sends a request for which Kind.ConcernsConfig holds, and records it.
@@ -201,8 +206,13 @@ func encodeAdminSetting(r *model.Request) (method, resource string, body any) {
 	switch r.Kind {
 	case model.Allow, model.Deny:
 		return http.MethodPost, map[model.Kind]string{model.Allow: "/allow", model.Deny: "/deny"}[r.Kind],
-			fields{"key": e.Guest, "prefix": e.Name, "read": grants(model.Read), "write": grants(model.Write),
-				"delete_versions": e.Section == model.Bans}
+			fields{
+				"key":             e.Guest,
+				"prefix":          e.Name,
+				"read":            grants(model.Read),
+				"write":           grants(model.Write),
+				"delete_versions": e.Section == model.Bans,
+			}
 	case model.MakePublic:
 		return http.MethodPost, "/public", fields{"prefix": e.Name, "list": e.Value != ""}
 	case model.MakePrivate:
@@ -247,9 +257,12 @@ func encodeAdminSetting(r *model.Request) (method, resource string, body any) {
 func encodePolicy(r *model.Request) fields {
 	var statements []fields
 	for _, e := range r.Access.Add {
-		statements = append(statements, fields{"Effect": e.Value, "Action": []model.Action{e.Action},
+		statements = append(statements, fields{
+			"Effect":    e.Value,
+			"Action":    []model.Action{e.Action},
 			"Principal": fields{"AWS": []string{cmp.Or(e.Guest, "*")}},
-			"Resource":  []string{"arn:aws:s3:::" + r.Bucket + "/" + e.Name + "*"}})
+			"Resource":  []string{"arn:aws:s3:::" + r.Bucket + "/" + e.Name + "*"},
+		})
 	}
 	return fields{"Version": "2012-10-17", "Statement": statements}
 }
@@ -355,6 +368,11 @@ func (s statementInfo) entry() (model.Entry, error) {
 		return model.Entry{Section: model.Bans, Guest: guest}, nil
 	}
 	_, pattern, _ := strings.Cut(s.Resource[0], "/")
-	return model.Entry{Section: model.Statements, Guest: guest, Action: model.Action(s.Action[0]),
-		Name: strings.TrimSuffix(pattern, "*"), Value: s.Effect}, nil
+	return model.Entry{
+		Section: model.Statements,
+		Guest:   guest,
+		Action:  model.Action(s.Action[0]),
+		Name:    strings.TrimSuffix(pattern, "*"),
+		Value:   s.Effect,
+	}, nil
 }

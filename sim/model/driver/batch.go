@@ -81,7 +81,9 @@ func (d *Driver) list(id, node int, b *bucket, kind model.Kind, prefix string,
 		if !slices.ContainsFunc(ops, func(op *checker.Operation) bool { return op.Key == e.Key }) {
 			request.Key = e.Key
 			op := d.begin(id, node, request)
-			op.Call, op.Sent, ops = call, call, append(ops, op)
+			op.Call = call
+			op.Sent = call
+			ops = append(ops, op)
 		}
 	}
 	for _, op := range ops {
@@ -90,8 +92,11 @@ func (d *Driver) list(id, node int, b *bucket, kind model.Kind, prefix string,
 			if e.Key != op.Key {
 				continue
 			}
-			response.Versions = append(response.Versions, model.Version{ID: e.VersionID,
-				Marker: e.XMLName.Local == "DeleteMarker", Content: model.Content{ETag: unquote(e.ETag), Size: e.Size}})
+			response.Versions = append(response.Versions, model.Version{
+				ID:      e.VersionID,
+				Marker:  e.XMLName.Local == "DeleteMarker",
+				Content: model.Content{ETag: unquote(e.ETag), Size: e.Size},
+			})
 			if e.IsLatest {
 				response.Latest += e.VersionID
 			}

@@ -145,8 +145,11 @@ func (d *Driver) decode(r *model.Request, reply Reply, code string) (response mo
 		}
 	case model.ListParts:
 		for _, p := range doc.Parts {
-			response.Parts = append(response.Parts, model.Part{Upload: r.Upload, Number: p.PartNumber,
-				Content: model.Content{ETag: unquote(p.ETag), MD5: unquote(p.ETag), Size: p.Size}})
+			response.Parts = append(response.Parts, model.Part{
+				Upload:  r.Upload,
+				Number:  p.PartNumber,
+				Content: model.Content{ETag: unquote(p.ETag), MD5: unquote(p.ETag), Size: p.Size},
+			})
 		}
 	case model.GetVersioning, model.GetObjectLock, model.GetLifecycle:
 		response.Settings = doc.settings()
@@ -156,8 +159,10 @@ func (d *Driver) decode(r *model.Request, reply Reply, code string) (response mo
 }
 
 func (d *Driver) decodeLock(h http.Header) (model.Lock, error) {
-	l := model.Lock{Mode: model.Mode(h.Get("x-amz-object-lock-mode")),
-		Hold: h.Get("x-amz-object-lock-legal-hold") == "ON"}
+	l := model.Lock{
+		Mode: model.Mode(h.Get("x-amz-object-lock-mode")),
+		Hold: h.Get("x-amz-object-lock-legal-hold") == "ON",
+	}
 	if l.Mode == "" {
 		return l, nil
 	}
@@ -176,9 +181,15 @@ func (doc *document) settings() (s model.Settings) {
 			s.ObjectLock.Mode, s.ObjectLock.Days = r.Mode, r.RetainedDays
 			continue
 		}
-		s.Lifecycle = append(s.Lifecycle, model.Rule{Prefix: r.Prefix + r.TagPrefix, Tag: joinTags(r.Tags),
-			Days: r.Days, Markers: r.Markers, NoncurrentDays: r.NoncurrentDays, KeepNoncurrent: r.KeepNoncurrent,
-			UploadDays: r.UploadDays})
+		s.Lifecycle = append(s.Lifecycle, model.Rule{
+			Prefix:         r.Prefix + r.TagPrefix,
+			Tag:            joinTags(r.Tags),
+			Days:           r.Days,
+			Markers:        r.Markers,
+			NoncurrentDays: r.NoncurrentDays,
+			KeepNoncurrent: r.KeepNoncurrent,
+			UploadDays:     r.UploadDays,
+		})
 	}
 	return s
 }

@@ -93,8 +93,13 @@ type Driver struct {
 
 // New returns a driver that appends to h. owner must be allowed to create buckets and to enable object lock.
 func New(c Cluster, owner Credentials, h *checker.History) *Driver {
-	return &Driver{cluster: c, owner: owner, history: h, contents: map[string]seed{},
-		durations: map[model.Kind]time.Duration{}}
+	return &Driver{
+		cluster:   c,
+		owner:     owner,
+		history:   h,
+		contents:  map[string]seed{},
+		durations: map[model.Kind]time.Duration{},
+	}
 }
 
 // SetUp runs the steps of generator.SetupLane, and waits until their settings have reached all nodes.
@@ -199,7 +204,9 @@ func (d *Driver) prepare(s generator.Step) attempt {
 	switch s.Kind {
 	case generator.DeleteObjects:
 		first, second := s, s
-		first.Kind, second.Kind, second.Key = model.DeleteObject, model.DeleteObject, s.Source
+		first.Kind = model.DeleteObject
+		second.Kind = model.DeleteObject
+		second.Key = s.Source
 		var requests []model.Request
 		for _, s := range []generator.Step{first, second} {
 			s.Source = ""
@@ -239,8 +246,15 @@ func (d *Driver) now() time.Duration {
 
 // begin records the call of a request.
 func (d *Driver) begin(id, node int, r model.Request) *checker.Operation {
-	op := &checker.Operation{Request: r, Invocation: id, Node: node % d.cluster.Nodes(), Call: d.now(), Sent: d.now(),
-		Outcome: checker.Unknown, AtRest: d.atRest}
+	op := &checker.Operation{
+		Request:    r,
+		Invocation: id,
+		Node:       node % d.cluster.Nodes(),
+		Call:       d.now(),
+		Sent:       d.now(),
+		Outcome:    checker.Unknown,
+		AtRest:     d.atRest,
+	}
 	d.history.Ops = append(d.history.Ops, op)
 	d.history.Revision++
 	return op
@@ -248,7 +262,9 @@ func (d *Driver) begin(id, node int, r model.Request) *checker.Operation {
 
 // end records the result of a request.
 func (d *Driver) end(op *checker.Operation, outcome checker.Outcome, response model.Response) {
-	op.Return, op.Outcome, op.Response = d.now(), outcome, response
+	op.Return = d.now()
+	op.Outcome = outcome
+	op.Response = response
 	d.history.Revision++
 }
 

@@ -52,8 +52,13 @@ func (d *Driver) asForm(r *model.Request, m Message) Message {
 	}
 	_ = form.WriteField("file", string(m.Body))
 	_ = form.Close()
-	return Message{API: S3, Method: http.MethodPost, Target: "/" + r.Bucket, Body: body.Bytes(),
-		Header: http.Header{"Content-Type": {form.FormDataContentType()}}}
+	return Message{
+		API:    S3,
+		Method: http.MethodPost,
+		Target: "/" + r.Bucket,
+		Body:   body.Bytes(),
+		Header: http.Header{"Content-Type": {form.FormDataContentType()}},
+	}
 }
 
 // signForm adds a policy that allows exactly the given fields, and its signature in Signature Version 4.

@@ -31,8 +31,12 @@ func (b *bucket) partitionOf(key string) *partition {
 	if i >= 0 {
 		return b.partitions[i]
 	}
-	p := &partition{bucket: b.name, name: name, tokens: map[string][]*checker.Operation{},
-		followers: map[string]follower{}}
+	p := &partition{
+		bucket:    b.name,
+		name:      name,
+		tokens:    map[string][]*checker.Operation{},
+		followers: map[string]follower{},
+	}
 	b.partitions = append(b.partitions, p)
 	return p
 }

@@ -93,8 +93,17 @@ func (d *Driver) learn(op *checker.Operation) {
 
 // resolve turns a step into a request. It fails if the step needs an upload or a part that does not exist.
 func (d *Driver) resolve(s generator.Step) (r model.Request, ok bool) {
-	r = model.Request{Kind: s.Kind, Bucket: s.Bucket, Key: s.Key, Source: s.Source, Tags: s.Tags, Lock: s.Lock,
-		Bypass: s.Bypass, IfNoneMatch: s.Match == generator.IfAbsent, Settings: s.Settings}
+	r = model.Request{
+		Kind:        s.Kind,
+		Bucket:      s.Bucket,
+		Key:         s.Key,
+		Source:      s.Source,
+		Tags:        s.Tags,
+		Lock:        s.Lock,
+		Bypass:      s.Bypass,
+		IfNoneMatch: s.Match == generator.IfAbsent,
+		Settings:    s.Settings,
+	}
 	if s.Key == "" {
 		return r, true
 	}

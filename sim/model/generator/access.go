@@ -108,15 +108,23 @@ func changePublic(l *lane) {
 		l.emit(Step{Kind: model.MakePrivate})
 		return
 	}
-	l.addOrRemove(model.MakePublic, model.MakePrivate, model.Entry{Section: model.PublicPrefixes,
-		Name: pick(l.generator, "", l.prefix(), l.prefix()), Value: pick(l.generator, "", "list")})
+	l.addOrRemove(model.MakePublic, model.MakePrivate, model.Entry{
+		Section: model.PublicPrefixes,
+		Name:    pick(l.generator, "", l.prefix(), l.prefix()),
+		Value:   pick(l.generator, "", "list"),
+	})
 }
 
 func replacePolicy(l *lane) {
 	var statements []model.Entry
 	for _, action := range []model.Action{model.Read, model.Write, model.DeleteVersion} {
-		statements = append(statements, model.Entry{Section: model.Statements, Action: action, Name: l.prefix(),
-			Guest: pick(l.generator, "", l.guest(), l.guest()), Value: pick(l.generator, "Allow", "Deny")})
+		statements = append(statements, model.Entry{
+			Section: model.Statements,
+			Action:  action,
+			Name:    l.prefix(),
+			Guest:   pick(l.generator, "", l.guest(), l.guest()),
+			Value:   pick(l.generator, "Allow", "Deny"),
+		})
 	}
 	l.replaceSection(statements, model.PutPolicy, model.SetPolicy)
 }
@@ -130,8 +138,14 @@ func changeBlock(l *lane) {
 func probe(l *lane) {
 	l.inviteGuests()
 	for range 3 {
-		l.emit(Step{Kind: model.Probe, Access: model.Access{Guest: pick(l.generator, "", l.guest(), l.guest()),
-			Action: pick(l.generator, model.Read, model.Write, model.List, model.DeleteVersion), Prefix: l.prefix()}})
+		l.emit(Step{
+			Kind: model.Probe,
+			Access: model.Access{
+				Guest:  pick(l.generator, "", l.guest(), l.guest()),
+				Action: pick(l.generator, model.Read, model.Write, model.List, model.DeleteVersion),
+				Prefix: l.prefix(),
+			},
+		})
 	}
 }
 

@@ -89,8 +89,10 @@ func (l *lane) drawTags(percent int) string {
 }
 
 func (l *lane) drawRetention() model.Lock {
-	return model.Lock{Mode: pick(l.generator, model.Governance, model.Compliance),
-		Until: pick(l.generator, 10*time.Second, model.Day, 2*model.Day)}
+	return model.Lock{
+		Mode:  pick(l.generator, model.Governance, model.Compliance),
+		Until: pick(l.generator, 10*time.Second, model.Day, 2*model.Day),
+	}
 }
 
 // newObject returns a step that creates an object.
@@ -162,10 +164,17 @@ func tag(l *lane) {
 }
 
 func lock(l *lane) {
-	s := Step{Kind: model.PutRetention, Key: l.key(), Version: l.maybeVersion(), Lock: l.drawRetention(),
-		Bypass: l.oneIn(3)}
+	s := Step{
+		Kind:    model.PutRetention,
+		Key:     l.key(),
+		Version: l.maybeVersion(),
+		Lock:    l.drawRetention(),
+		Bypass:  l.oneIn(3),
+	}
 	if l.oneIn(3) {
-		s.Kind, s.Lock, s.Bypass = model.PutLegalHold, model.Lock{Hold: l.oneIn(2)}, false
+		s.Kind = model.PutLegalHold
+		s.Lock = model.Lock{Hold: l.oneIn(2)}
+		s.Bypass = false
 	}
 	l.emit(s)
 }
@@ -202,20 +211,34 @@ func upload(l *lane) {
 	for number := 1; number <= parts; number++ {
 		s := l.newPart(create.Key, number)
 		if number < parts && l.oneIn(4) {
-			s.Kind, s.Size, s.Source, s.Version = model.UploadPart, l.PartSizeMin, "", 0
+			s.Kind = model.UploadPart
+			s.Size = l.PartSizeMin
+			s.Source = ""
+			s.Version = 0
 		}
 		l.emit(s)
 	}
 	if !l.oneIn(6) {
-		l.emit(Step{Kind: model.CompleteUpload, Key: create.Key, Upload: 1, Part: parts,
-			Match: pick(l.generator, 0, 0, 0, l.drawCondition())})
+		l.emit(Step{
+			Kind:   model.CompleteUpload,
+			Key:    create.Key,
+			Upload: 1,
+			Part:   parts,
+			Match:  pick(l.generator, 0, 0, 0, l.drawCondition()),
+		})
 	}
 }
 
 func (l *lane) newPart(key string, number int) Step {
 	if l.oneIn(5) {
-		return Step{Kind: model.UploadPartCopy, Key: key, Upload: 1, Part: number, Source: l.key(),
-			Version: l.maybeVersion()}
+		return Step{
+			Kind:    model.UploadPartCopy,
+			Key:     key,
+			Upload:  1,
+			Part:    number,
+			Source:  l.key(),
+			Version: l.maybeVersion(),
+		}
 	}
 	return Step{Kind: model.UploadPart, Key: key, Upload: 1, Part: number, Size: max(1, l.drawSize())}
 }
@@ -288,8 +311,10 @@ func replaceBucket(l *lane) {
 		deletion(l)
 		l.race(write)
 	}
-	l.emit(Step{Kind: model.CreateBucket,
-		Settings: model.Settings{ObjectLock: model.ObjectLock{Enabled: l.bucket.locks && l.oneIn(2)}}})
+	l.emit(Step{
+		Kind:     model.CreateBucket,
+		Settings: model.Settings{ObjectLock: model.ObjectLock{Enabled: l.bucket.locks && l.oneIn(2)}},
+	})
 	if l.webhooks {
 		l.emit(Step{Kind: model.SetNotification})
 	}

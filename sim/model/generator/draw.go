@@ -136,8 +136,14 @@ type lane struct {
 }
 
 func (g *generator) newLane(index int, b *bucket) *lane {
-	l := &lane{generator: g, index: index, bucket: b, racePercent: pick(g, 10, 30, 50), retries: g.oneIn(2),
-		blocks: g.oneIn(3)}
+	l := &lane{
+		generator:   g,
+		index:       index,
+		bucket:      b,
+		racePercent: pick(g, 10, 30, 50),
+		retries:     g.oneIn(2),
+		blocks:      g.oneIn(3),
+	}
 	if g.oneIn(4) {
 		l.racePercent, l.actions = 0, []action{racePair}
 		return l
@@ -160,8 +166,13 @@ func (g *generator) newLane(index int, b *bucket) *lane {
 func (g *generator) newReplacingLane(index int) *lane {
 	b := &bucket{name: fmt.Sprintf("%sscratch%d", g.Prefix, index), locks: g.oneIn(4)}
 	g.setUpOrdinaryBucket(b)
-	return &lane{generator: g, index: index, bucket: b, retries: g.oneIn(2),
-		actions: []action{replaceBucket, replaceBucket, replaceBucket, get, changeVersioning}}
+	return &lane{
+		generator: g,
+		index:     index,
+		bucket:    b,
+		retries:   g.oneIn(2),
+		actions:   []action{replaceBucket, replaceBucket, replaceBucket, get, changeVersioning},
+	}
 }
 
 // drawBurst adds an action, and any that race with it.

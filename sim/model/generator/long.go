@@ -12,8 +12,15 @@ var longActions = []action{stallPut, stallPut, stallPart, stallGet, copyLarge, m
 
 // drawLongRequest adds a lane with one of longActions and a folder of its own. It starts early in the span.
 func (g *generator) drawLongRequest(index int, b *bucket) {
-	l := &lane{generator: g, index: index, bucket: b, folder: fmt.Sprint("long", index), oneKey: true, blocks: true,
-		retries: g.oneIn(4)}
+	l := &lane{
+		generator: g,
+		index:     index,
+		bucket:    b,
+		folder:    fmt.Sprint("long", index),
+		oneKey:    true,
+		blocks:    true,
+		retries:   g.oneIn(4),
+	}
 	first := len(g.steps)
 	if b.place && g.oneIn(3) {
 		restoreLarge(l)
@@ -39,8 +46,13 @@ func writeLarge(l *lane) {
 	l.emit(Step{Kind: model.CreateUpload, Key: l.key()})
 	parts := 3 + l.IntN(6)
 	for number := 1; number <= parts; number++ {
-		l.emit(Step{Kind: model.UploadPart, Key: l.key(), Upload: 1, Part: number,
-			Size: l.PartSizeMin + l.IntN(l.BlockSize)})
+		l.emit(Step{
+			Kind:   model.UploadPart,
+			Key:    l.key(),
+			Upload: 1,
+			Part:   number,
+			Size:   l.PartSizeMin + l.IntN(l.BlockSize),
+		})
 	}
 	l.emit(Step{Kind: model.CompleteUpload, Key: l.key(), Upload: 1, Part: parts})
 }
@@ -48,8 +60,13 @@ func writeLarge(l *lane) {
 // stallPut replaces an object, which must survive if the upload fails.
 func stallPut(l *lane) {
 	put(l)
-	l.emit(Step{Kind: model.PutObject, Key: l.key(), Size: l.drawLargeSize(), Stall: l.drawStall(),
-		Match: pick(l.generator, 0, 0, 1)})
+	l.emit(Step{
+		Kind:  model.PutObject,
+		Key:   l.key(),
+		Size:  l.drawLargeSize(),
+		Stall: l.drawStall(),
+		Match: pick(l.generator, 0, 0, 1),
+	})
 }
 
 func stallPart(l *lane) {

@@ -32,8 +32,12 @@ func (g *generator) setUpPlace(b *bucket) {
 
 // restore restores a version, often after it has deleted or replaced the file.
 func restore(l *lane) {
-	s := Step{Kind: model.RestoreFromTrash, Key: l.key(), Version: l.drawVersion(),
-		Match: pick(l.generator, 0, 0, IfAbsent)}
+	s := Step{
+		Kind:    model.RestoreFromTrash,
+		Key:     l.key(),
+		Version: l.drawVersion(),
+		Match:   pick(l.generator, 0, 0, IfAbsent),
+	}
 	if l.oneIn(2) {
 		l.emit(Step{Kind: pick(l.generator, model.DeleteObject, model.PutObject), Key: s.Key, Size: l.drawSize()})
 		s.Version = 2

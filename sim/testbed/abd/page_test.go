@@ -22,12 +22,16 @@ var generatedBlock = regexp.MustCompile("(?s)(<!-- (file|output): (\\S+) -->\n``
 // check that the text of the page still describes them.
 func TestPage(t *testing.T) {
 	testtier.SkipSlow(t)
-	steps := map[string]func(*testing.T){"TestLinearizable": TestLinearizable, "TestLatency": TestLatency,
-		"TestEnumerateBug": TestEnumerateBug, "TestEnumerateFixed": TestEnumerateFixed,
+	steps := map[string]func(*testing.T){
+		"TestLinearizable":   TestLinearizable,
+		"TestLatency":        TestLatency,
+		"TestEnumerateBug":   TestEnumerateBug,
+		"TestEnumerateFixed": TestEnumerateFixed,
 		"TestWithoutWriteBack": func(t *testing.T) {
 			TestWithoutWriteBack(t)
 			golden.Check(t, diagramPath, readFile(t, filepath.Join(t.ArtifactDir(), "space-time.svg")))
-		}}
+		},
+	}
 	page := generatedBlock.ReplaceAllStringFunc(readFile(t, pagePath), func(block string) string {
 		m := generatedBlock.FindStringSubmatch(block)
 		if m[2] == "file" {

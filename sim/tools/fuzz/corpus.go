@@ -34,8 +34,12 @@ type seedSelector struct {
 // extendSeedCorpus adds the inputs in directory found that increase the package's coverage to the target's seed
 // corpus, smallest first.
 func (fs *fuzzSession) extendSeedCorpus(ctx context.Context, t *target, found string) error {
-	s := &seedSelector{target: t, binary: filepath.Join(fs.bin, "cover.test"),
-		scratch: filepath.Join(fs.bin, "scratch"), seedDir: filepath.Join("testdata", "fuzz", t.name)}
+	s := &seedSelector{
+		target:  t,
+		binary:  filepath.Join(fs.bin, "cover.test"),
+		scratch: filepath.Join(fs.bin, "scratch"),
+		seedDir: filepath.Join("testdata", "fuzz", t.name),
+	}
 	inputs, err := readInputs(found)
 	if err != nil || len(inputs) == 0 {
 		return err

@@ -155,8 +155,11 @@ func (c *alertChecker) expectAgreement(d time.Duration) {
 
 func (c *alertChecker) setDiskLost(m *world.Machine, lost bool) {
 	if c.w.LostDisks[m.Name] = nil; lost {
-		c.w.LostDisks[m.Name] = []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: nodeinfo.DataDirLost,
-			Cause: "input/output error"}}
+		c.w.LostDisks[m.Name] = []nodeinfo.DiskFault{{
+			Path:  "/mnt/a",
+			Kind:  nodeinfo.DataDirLost,
+			Cause: "input/output error",
+		}}
 	}
 }
 
@@ -246,7 +249,9 @@ func TestRefusedRecipientDoesNotAffectOthers(t *testing.T) {
 	o := world.DefaultOptions(1, topology)
 	o.PingInterval, o.FeatureLevel = 1500*time.Millisecond, membership.Level4
 	w, _ := withBucket(t, o, "")
-	c, received, refused := &alertChecker{t: t, w: w}, map[string]int{}, "b"
+	c := &alertChecker{t: t, w: w}
+	received := map[string]int{}
+	refused := "b"
 	w.LostDisks = map[string][]nodeinfo.DiskFault{}
 	w.ReceiveAlert = func(_ context.Context, _ *world.Machine, url string, m alert.Message) error {
 		if url == refused {

@@ -82,7 +82,9 @@ func TestCatchUpWithoutReads(t *testing.T) {
 func TestAntiEntropyCopiesPayloadWithRow(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("anti-entropy: row without its parts") {
 		w, c := newBucket(t, 1, mutant)
-		a, b, other := w.Machines[0], w.Machines[1], w.Machines[2]
+		a := w.Machines[0]
+		b := w.Machines[1]
+		other := w.Machines[2]
 		model := w.Net.Model()
 		must := func(err error) {
 			t.Helper()

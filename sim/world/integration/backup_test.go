@@ -53,8 +53,11 @@ func (c *client) post(path string, in any, code string) {
 }
 
 func initRequestFor(b backupapi.Backup, run string, nodes int) clusterapi.InitRequest {
-	return clusterapi.InitRequest{Params: layoutapi.Params{Replicas: nodes}, From: b.Origin(run),
-		InitialRole: clusterapi.InitialRole{Zone: "first", Capacity: 1 << 30}}
+	return clusterapi.InitRequest{
+		Params:      layoutapi.Params{Replicas: nodes},
+		From:        b.Origin(run),
+		InitialRole: clusterapi.InitialRole{Zone: "first", Capacity: 1 << 30},
+	}
 }
 
 // initFromBackup returns a client of a new cluster that is restoring the run "first". Its clocks are a minute ahead of
@@ -172,9 +175,15 @@ func TestRestoredClusterAwaitsConfirmation(t *testing.T) {
 	old.ok(err)
 	old.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
-		return errors.Join(err, s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org",
-			K2VEndpoint: "http://k2v", Bucket: "there", Region: world.Region, Key: string(remote.ID),
-			Secret: remote.Secret, Deletions: true}))
+		return errors.Join(err, s.SetReplication(ctx, b, &bucket.ReplicationTarget{
+			Endpoint:    "http://s3.example.org",
+			K2VEndpoint: "http://k2v",
+			Bucket:      "there",
+			Region:      world.Region,
+			Key:         string(remote.ID),
+			Secret:      remote.Secret,
+			Deletions:   true,
+		}))
 	}))
 	answerOf[json.RawMessage](old, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)
 	b := old.backUpConfig()
@@ -268,7 +277,9 @@ func TestRestoredVersionsAreRecognized(t *testing.T) {
 	c.expect(200, "PUT", "/photos/from-before", []byte("old"))
 	e.settle(t)
 
-	want, target, from := w.versions(t, "there"), c.readPhotos().Replication, "photos"
+	want := w.versions(t, "there")
+	target := c.readPhotos().Replication
+	from := "photos"
 	for _, name := range []string{"first", "second"} {
 		_, err := w.MakeBucket(name)
 		c.ok(errors.Join(err, w.WithBucket(name, enableVersioning)))
@@ -299,8 +310,11 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		public, err := policy.Parse("photos", `{"Statement":[{"Effect":"Allow","Principal":"*",`+
 			`"Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/*"}]}`)
-		_, link := s.Identities().PutKey(ctx, identity.Key{Parent: c.key.ID, Expires: w.Env.Wall().Add(time.Hour),
-			Share: &identity.Share{Bucket: "photos", BucketCreated: b.Created.UnixMilli()}})
+		_, link := s.Identities().PutKey(ctx, identity.Key{
+			Parent:  c.key.ID,
+			Expires: w.Env.Wall().Add(time.Hour),
+			Share:   &identity.Share{Bucket: "photos", BucketCreated: b.Created.UnixMilli()},
+		})
 		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
 		return errors.Join(err, link, quota, s.SetPolicy(ctx, b, public), s.SetVersioning(ctx, b, bucket.Versioned),
 			s.SetObjectLock(ctx, b, lock), s.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "old", Days: 9}}))
@@ -322,8 +336,12 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 		}
 	}
 	for _, c := range []*client{c, restoreIntoNewCluster(c)} {
-		expectTarget(c, backupapi.RestoreTarget{Exists: true, Public: []string{"its policy", "1 share link"},
-			Expiry: []string{`lifecycle rule "old"`}, RetentionMode: "GOVERNANCE"})
+		expectTarget(c, backupapi.RestoreTarget{
+			Exists:        true,
+			Public:        []string{"its policy", "1 share link"},
+			Expiry:        []string{`lifecycle rule "old"`},
+			RetentionMode: "GOVERNANCE",
+		})
 	}
 
 	c.post("/v1/backup/recreate", entry, "bucket_exists")
@@ -335,8 +353,11 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 			return err
 		})
 	}))
-	expectTarget(c, backupapi.RestoreTarget{Exists: true, CreatedAnew: true,
-		Lacks: []string{"versioning", "default retention", "quota"}})
+	expectTarget(c, backupapi.RestoreTarget{
+		Exists:      true,
+		CreatedAnew: true,
+		Lacks:       []string{"versioning", "default retention", "quota"},
+	})
 	c.expect(204, "DELETE", "/photos", nil)
 	c.post("/v1/backup/recreate", entry, "")
 	expectTarget(c, backupapi.RestoreTarget{Exists: true, CreatedAnew: true, RetentionMode: "GOVERNANCE"})
@@ -348,7 +369,11 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 
 // A failed, killed or overdue run is reported until the next complete one, and a long run is not.
 func TestBackupLog(t *testing.T) {
-	const started, completed, failed = backupapi.RunStarted, backupapi.RunCompleted, backupapi.RunFailed
+	const (
+		started   = backupapi.RunStarted
+		completed = backupapi.RunCompleted
+		failed    = backupapi.RunFailed
+	)
 	steps := []struct {
 		event, destination string
 		wait               time.Duration
@@ -369,8 +394,12 @@ func TestBackupLog(t *testing.T) {
 		w, c := withBucket(t, o, mutant)
 		var faults []string
 		for i, step := range steps {
-			c.post("/v1/backup/runs", backupapi.RunReport{Destination: step.destination, Event: step.event,
-				Repository: "r", Run: fmt.Sprint(i)}, "")
+			c.post("/v1/backup/runs", backupapi.RunReport{
+				Destination: step.destination,
+				Event:       step.event,
+				Repository:  "r",
+				Run:         fmt.Sprint(i),
+			}, "")
 			w.Kill(w.Machines[0])
 			w.mustRun(t, step.wait+time.Second)
 			w.Boot(w.Machines[0])
@@ -397,8 +426,12 @@ func TestBackupDestinations(t *testing.T) {
 	o.FeatureLevel = membership.Level3
 	w, c := withBucket(t, o)
 	report := func(repository, run string) {
-		c.post("/v1/backup/runs", backupapi.RunReport{Destination: "/disk", Event: backupapi.RunCompleted,
-			Repository: repository, Run: run}, "")
+		c.post("/v1/backup/runs", backupapi.RunReport{
+			Destination: "/disk",
+			Event:       backupapi.RunCompleted,
+			Repository:  repository,
+			Run:         run,
+		}, "")
 	}
 	expectRuns := func(want ...string) {
 		t.Helper()

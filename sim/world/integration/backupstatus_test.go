@@ -33,8 +33,12 @@ func (c *client) expectBackupWarnings(want ...string) {
 
 func (c *client) reportBackupRun(event, repository string) {
 	c.t.Helper()
-	c.post("/v1/backup/runs", backupapi.RunReport{Destination: "/disk", Event: event, Repository: repository,
-		Run: "1"}, "")
+	c.post("/v1/backup/runs", backupapi.RunReport{
+		Destination: "/disk",
+		Event:       event,
+		Repository:  repository,
+		Run:         "1",
+	}, "")
 }
 
 // Any kind of data needs a backup, and even a gateway says so.
@@ -67,8 +71,11 @@ func TestBackupFindings(t *testing.T) {
 	o.FeatureLevel = membership.Level4
 	w, c := withBucket(t, o)
 	report := func(destination, repository, topic, text string) {
-		c.post("/v1/backup/findings", backupapi.FindingsReport{Destination: destination, Repository: repository,
-			Findings: []statusapi.BackupFinding{{Topic: topic, Text: text}}}, "")
+		c.post("/v1/backup/findings", backupapi.FindingsReport{
+			Destination: destination,
+			Repository:  repository,
+			Findings:    []statusapi.BackupFinding{{Topic: topic, Text: text}},
+		}, "")
 	}
 	failEverything := func() {
 		report("/disk", "odd", backupapi.TopicDamage, "rot")

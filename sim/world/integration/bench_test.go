@@ -42,12 +42,28 @@ func (c *benchClient) do(ctx context.Context, at int, method, path string, body 
 		return fmt.Errorf("node %d is down", at)
 	}
 	h := http.Header{}
-	req := &http.Request{Method: method, URL: &url.URL{Path: path}, Host: "sim", Header: h, RequestURI: path,
-		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
-	signer := auth.Signer{Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Region: "sim",
-		Service: "s3"}
-	_, err := signer.Sign(&auth.Request{Method: method, Path: path, Host: "sim", Header: h,
-		ContentLength: req.ContentLength}, c.w.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	req := &http.Request{
+		Method:        method,
+		URL:           &url.URL{Path: path},
+		Host:          "sim",
+		Header:        h,
+		RequestURI:    path,
+		ContentLength: int64(len(body)),
+		Body:          io.NopCloser(bytes.NewReader(body)),
+	}
+	signer := auth.Signer{
+		Key:     auth.KeyID(c.key.ID),
+		Secret:  auth.Secret(c.key.Secret),
+		Region:  "sim",
+		Service: "s3",
+	}
+	_, err := signer.Sign(&auth.Request{
+		Method:        method,
+		Path:          path,
+		Host:          "sim",
+		Header:        h,
+		ContentLength: req.ContentLength,
+	}, c.w.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	if err != nil {
 		return err
 	}
@@ -108,7 +124,9 @@ func BenchmarkQuorum(b *testing.B) {
 		b.Run(preset, func(b *testing.B) {
 			c := benchWorld(b, preset)
 			content := bytes.Repeat([]byte("k"), 1<<10)
-			events, used, virtual := c.w.Sched.EventCount(), cpuTime(b), c.w.Sched.Now()
+			events := c.w.Sched.EventCount()
+			used := cpuTime(b)
+			virtual := c.w.Sched.Now()
 			b.ResetTimer()
 			if err := c.w.Do(24*time.Hour, func(ctx context.Context) error {
 				return c.load(ctx, b.N, content)

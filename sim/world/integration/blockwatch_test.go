@@ -17,7 +17,10 @@ func watchedWorld(t *testing.T, mutant string) (*testWorld, *client, *world.Bloc
 	topology := netsim.UniformTopology("spare", 3, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(oneOfEachZone(topology.Nodes), topology.Nodes[1])
 	o := world.DefaultOptions(1, topology)
-	o.Gateways, o.Code, o.BlockSize, o.CodedSizeMin = []string{topology.Nodes[3].Name}, "2+1", 20<<10, 4<<10
+	o.Gateways = []string{topology.Nodes[3].Name}
+	o.Code = "2+1"
+	o.BlockSize = 20 << 10
+	o.CodedSizeMin = 4 << 10
 	o.PingInterval = 1500 * time.Millisecond
 	w, c := withBucket(t, o, mutant)
 	watcher := w.WatchBlocks()
@@ -47,7 +50,9 @@ func TestBlockWatcherReportsMissingFragment(t *testing.T) {
 func TestFormerReplicaKeepsFragmentsUntilAllAreInSync(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("erasure: drop-at-majority") {
 		w, _, watcher := watchedWorld(t, mutant)
-		former, operator, added := w.Machines[0], w.Machines[1], w.Machines[3]
+		former := w.Machines[0]
+		operator := w.Machines[1]
+		added := w.Machines[3]
 		added.Node.Jobs().Find(repair.ResyncJob).Pause()
 		if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, former, 0),
 			w.apply(operator)); err != nil {

@@ -59,9 +59,12 @@ func TestCostDoesNotGrowWithBuckets(t *testing.T) {
 	tenant.expect(200, "PUT", "/tenant", nil)
 	c.ok(w.manage(w.Machines[0], func(ctx context.Context, s *bucket.Store) error {
 		_, errQuota := s.SetKeyQuota(ctx, tenant.key.ID, 1<<20)
-		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: identity.UserID("anna"), Policy: `{"Statement":
+		_, err := s.Identities().CreateIdentity(ctx, identity.Key{
+			ID: identity.UserID("anna"),
+			Policy: `{"Statement":
 			{"Effect":"Allow","Action":"*",
-			"Resource":["arn:aws:kms:*:0:key/*","arn:aws:s3:::live/*","arn:aws:s3:::ten*"]}}`})
+			"Resource":["arn:aws:kms:*:0:key/*","arn:aws:s3:::live/*","arn:aws:s3:::ten*"]}}`,
+		})
 		return errors.Join(errQuota, err)
 	}))
 	user := newClient(identity.Key{Parent: identity.UserID("anna")})

@@ -117,12 +117,16 @@ func TestReplacementLearnsChosenLayout(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: a replacement forgets the write fence") {
 		topology := netsim.UniformTopology("pair", 3, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 		o := world.DefaultOptions(1, topology)
-		o.Replicas, o.Partitions, o.Gateways = 2, 4, []string{topology.Nodes[2].Name}
+		o.Replicas = 2
+		o.Partitions = 4
+		o.Gateways = []string{topology.Nodes[2].Name}
 		w, err := newFormedCluster(t, o, mutant)
 		if err != nil {
 			t.Fatal(err)
 		}
-		other, lost, added := w.Machines[0], w.Machines[1], w.Machines[2]
+		other := w.Machines[0]
+		lost := w.Machines[1]
+		added := w.Machines[2]
 		before := other.Node.Cluster().LayoutNumber()
 		if err := w.stage(lost, added, 1<<40); err != nil {
 			t.Fatal(err)

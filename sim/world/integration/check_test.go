@@ -83,88 +83,163 @@ var damages = []struct {
 	want  string
 	spoil func(t *testing.T, w kv.Writer)
 }{
-	{name: "a bit of a row", want: "object row", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := rowOf(t, w, replica.Object, 0)
-		v[len(v)/2] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "a row of another table", want: "stored as content row", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, replica.Object, 0)
-		_, v := rowOf(t, w, replica.Content, 0)
-		w.Put(k, v)
-	}},
-	{name: "a row under another prefix", want: "its partition key hashes to", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := rowOf(t, w, replica.Object, 0)
-		k[1] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "an unknown table", want: "unknown table", spoil: func(t *testing.T, w kv.Writer) {
-		w.Put([]byte{rowkey.First, 0, 0, 200, 1}, []byte("x"))
-	}},
-	{name: "a key that is too short", want: "a key of 5 bytes", spoil: func(t *testing.T, w kv.Writer) {
-		w.Put([]byte{rowkey.First, 0, 0, byte(replica.Object), 1}, []byte("x"))
-	}},
-	{name: "a missing payload", want: "parts are missing", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, replica.Content, 0)
-		w.Delete(k)
-	}},
-	{name: "another payload", want: "its inline payload has", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, replica.Content, 0)
-		_, v := rowOf(t, w, replica.Content, 1)
-		w.Put(k, v)
-	}},
-	{name: "a lost row", want: "digests do not match the rows", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, replica.Object, 0)
-		w.Delete(k)
-	}},
-	{name: "malformed digest", want: "malformed digest", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := findRecord(t, w, "\x7f\x03")
-		w.Put(k, []byte("?"))
-	}},
-	{name: "a lost item", want: "counted {Entries:5", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := rowOf(t, w, replica.K2VItem, 0)
-		w.Delete(k)
-	}},
-	{name: "a lost count", want: "its items were not counted", spoil: func(t *testing.T, w kv.Writer) {
-		k, _ := findRecord(t, w, keyspace.K2VCount)
-		w.Delete(k)
-	}},
-	{name: "a count of nothing", want: "without items", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, keyspace.K2VCount)
-		k[len(k)-1] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "a register", want: "paxos/", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, keyspace.PaxosRegister)
-		v[3] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "the cluster document", want: "cluster/document", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, keyspace.ClusterDocument)
-		v[3] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "no store identity", want: "no identity", spoil: func(t *testing.T, w kv.Writer) {
-		w.Delete([]byte(keyspace.StoreIdentity))
-	}},
-	{name: "an unknown record", want: "not recognized", spoil: func(t *testing.T, w kv.Writer) {
-		w.Put([]byte("\x01nobody/knows"), []byte("x"))
-	}},
-	{name: "a block that is not there", want: "without a file", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, keyspace.BlockPresence)
-		k[len(k)-1] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "a block of another size", want: "recorded as", spoil: func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, keyspace.BlockPresence)
-		v[7] ^= 1
-		w.Put(k, v)
-	}},
-	{name: "a missing block that is not queued", want: "not in the repair queue",
+	{
+		name: "a bit of a row",
+		want: "object row",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := rowOf(t, w, replica.Object, 0)
+			v[len(v)/2] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "a row of another table",
+		want: "stored as content row",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := rowOf(t, w, replica.Object, 0)
+			_, v := rowOf(t, w, replica.Content, 0)
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "a row under another prefix",
+		want: "its partition key hashes to",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := rowOf(t, w, replica.Object, 0)
+			k[1] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "an unknown table",
+		want: "unknown table",
+		spoil: func(t *testing.T, w kv.Writer) {
+			w.Put([]byte{rowkey.First, 0, 0, 200, 1}, []byte("x"))
+		},
+	},
+	{
+		name: "a key that is too short",
+		want: "a key of 5 bytes",
+		spoil: func(t *testing.T, w kv.Writer) {
+			w.Put([]byte{rowkey.First, 0, 0, byte(replica.Object), 1}, []byte("x"))
+		},
+	},
+	{
+		name: "a missing payload",
+		want: "parts are missing",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := rowOf(t, w, replica.Content, 0)
+			w.Delete(k)
+		},
+	},
+	{
+		name: "another payload",
+		want: "its inline payload has",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := rowOf(t, w, replica.Content, 0)
+			_, v := rowOf(t, w, replica.Content, 1)
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "a lost row",
+		want: "digests do not match the rows",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := rowOf(t, w, replica.Object, 0)
+			w.Delete(k)
+		},
+	},
+	{
+		name: "malformed digest",
+		want: "malformed digest",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := findRecord(t, w, "\x7f\x03")
+			w.Put(k, []byte("?"))
+		},
+	},
+	{
+		name: "a lost item",
+		want: "counted {Entries:5",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := rowOf(t, w, replica.K2VItem, 0)
+			w.Delete(k)
+		},
+	},
+	{
+		name: "a lost count",
+		want: "its items were not counted",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, _ := findRecord(t, w, keyspace.K2VCount)
+			w.Delete(k)
+		},
+	},
+	{
+		name: "a count of nothing",
+		want: "without items",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := findRecord(t, w, keyspace.K2VCount)
+			k[len(k)-1] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "a register",
+		want: "paxos/",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := findRecord(t, w, keyspace.PaxosRegister)
+			v[3] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "the cluster document",
+		want: "cluster/document",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := findRecord(t, w, keyspace.ClusterDocument)
+			v[3] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "no store identity",
+		want: "no identity",
+		spoil: func(t *testing.T, w kv.Writer) {
+			w.Delete([]byte(keyspace.StoreIdentity))
+		},
+	},
+	{
+		name: "an unknown record",
+		want: "not recognized",
+		spoil: func(t *testing.T, w kv.Writer) {
+			w.Put([]byte("\x01nobody/knows"), []byte("x"))
+		},
+	},
+	{
+		name: "a block that is not there",
+		want: "without a file",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := findRecord(t, w, keyspace.BlockPresence)
+			k[len(k)-1] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "a block of another size",
+		want: "recorded as",
+		spoil: func(t *testing.T, w kv.Writer) {
+			k, v := findRecord(t, w, keyspace.BlockPresence)
+			v[7] ^= 1
+			w.Put(k, v)
+		},
+	},
+	{
+		name: "a missing block that is not queued",
+		want: "not in the repair queue",
 		spoil: func(t *testing.T, w kv.Writer) {
 			k, _ := findRecord(t, w, keyspace.BlockPresence)
 			w.Delete(k)
-		}},
+		},
+	},
 }
 
 // TestCheckFindsInjectedDamage checks that Check passes on a healthy cluster and reports each of many

@@ -35,7 +35,10 @@ func optionsWithSuccessor(replicas int) world.Options {
 	topology := netsim.UniformTopology("near", replicas, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 	o := world.DefaultOptions(1, topology)
-	o.Replicas, o.Gateways, o.Partitions, o.WatchDisks = replicas, []string{"a2"}, 16, true
+	o.Replicas = replicas
+	o.Gateways = []string{"a2"}
+	o.Partitions = 16
+	o.WatchDisks = true
 	o.PingInterval = 1500 * time.Millisecond
 	o.GC = table.GCConfig{WriteMax: 12 * time.Hour, ReadMax: 12 * time.Hour, Interval: 30 * time.Second}
 	return o
@@ -83,7 +86,9 @@ func TestHandoverWaitsForFailedDisk(t *testing.T) {
 		for _, mutant := range sched.MutantsToTest("block: a record on a failed disk completes a handover") {
 			t.Run(name, func(t *testing.T) {
 				w, c := withBucket(t, optionsWithSuccessor(1), mutant)
-				objects, from, to := c.putBlockObjects(8), w.Machines[0], w.Machines[1]
+				objects := c.putBlockObjects(8)
+				from := w.Machines[0]
+				to := w.Machines[1]
 				c.moveRole(from, to)
 				w.mustSettle(t, 1)
 				fail(c, to)
@@ -199,12 +204,19 @@ func TestRestartedReplicaCountsAfterSearch(t *testing.T) {
 func TestNodeWithHungDiskCanBeReplaced(t *testing.T) {
 	testtier.SkipSlow(t)
 	w, c := withBucket(t, optionsWithSuccessor(3))
-	objects, from, to := c.putBlockObjects(4), w.Machines[0], w.Machines[3]
+	objects := c.putBlockObjects(4)
+	from := w.Machines[0]
+	to := w.Machines[3]
 	c.ok(w.Net.Model().Isolate(from.Name))
 	w.Env.Go("upload", func() {
 		body := string(uniqueContent("cut", blockObjectSize))
-		_, _, _ = w.S3Client(c.key, time.Minute).Fetch(0, wire.Request{Method: "PUT", Target: "/photos/cut",
-			Header: http.Header{}, Body: strings.NewReader(body), Length: blockObjectSize})
+		_, _, _ = w.S3Client(c.key, time.Minute).Fetch(0, wire.Request{
+			Method: "PUT",
+			Target: "/photos/cut",
+			Header: http.Header{},
+			Body:   strings.NewReader(body),
+			Length: blockObjectSize,
+		})
 	})
 	w.mustRun(t, 500*time.Millisecond)
 	w.Crash(from)
@@ -253,7 +265,9 @@ func TestLoweredCapacityWaitsForSurplus(t *testing.T) {
 			for key := range strings.SplitSeq("abcdefghijklmnop", "") {
 				c.store(key, 100_000)
 			}
-			shrunk, other, successor := w.Machines[0], w.Machines[2], w.Machines[3]
+			shrunk := w.Machines[0]
+			other := w.Machines[2]
+			successor := w.Machines[3]
 			if obstacle == "offline replica" {
 				w.Crash(other)
 			} else {

@@ -91,7 +91,11 @@ func (c *client) uploadOnePart(key, class string, body []byte, partHeader ...str
 // a class other than STANDARD, and that operators see the code.
 func TestStorageClassSelectsCoding(t *testing.T) {
 	w, c := newCodedWorld(t, 1)
-	const class, source, ia = "X-Amz-Storage-Class", "X-Amz-Copy-Source", "STANDARD_IA"
+	const (
+		class  = "X-Amz-Storage-Class"
+		source = "X-Amz-Copy-Source"
+		ia     = "STANDARD_IA"
+	)
 	put := func(key, class string) {
 		c.putWith("/photos/"+key, uniqueContent(key, classObjectSize), "X-Amz-Storage-Class", class)
 	}
@@ -159,8 +163,11 @@ func TestTooFewFragments(t *testing.T) {
 	h := block.HashOf(data).String()
 	expectListed := func(marked bool) {
 		t.Helper()
-		want := repairapi.LostBlocks{Blocks: []repairapi.LostBlock{{Block: h, MarkedLost: marked,
-			Objects: []repairapi.LostObject{{Bucket: "photos", Key: "a"}}}}}
+		want := repairapi.LostBlocks{Blocks: []repairapi.LostBlock{{
+			Block:      h,
+			MarkedLost: marked,
+			Objects:    []repairapi.LostObject{{Bucket: "photos", Key: "a"}},
+		}}}
 		for i, m := range w.Machines {
 			if diff := cmp.Diff(want, answerOf[repairapi.LostBlocks](c.from(i), "GET", "/v1/blocks/lost",
 				"")); diff != "" {
@@ -172,8 +179,10 @@ func TestTooFewFragments(t *testing.T) {
 	unknown := block.HashOf(nil).String()
 	done := answerOf[repairapi.MarkLostResult](c.from(3), "POST", "/v1/blocks/mark-lost",
 		`{"blocks":["`+h+`","`+unknown+`"],"yes":true}`)
-	if diff := cmp.Diff(repairapi.MarkLostResult{Marked: []string{h},
-		Refused: []repairapi.RefusedBlock{{Block: unknown, Reason: repair.ErrNoReference.Error()}}}, done); diff != "" {
+	if diff := cmp.Diff(repairapi.MarkLostResult{
+		Marked:  []string{h},
+		Refused: []repairapi.RefusedBlock{{Block: unknown, Reason: repair.ErrNoReference.Error()}},
+	}, done); diff != "" {
 		t.Errorf("marking through the gateway (-want +got):\n%s", diff)
 	}
 	w.mustRun(t, time.Second)

@@ -105,7 +105,9 @@ func TestCongestedQuorumSlowsClientsDown(t *testing.T) {
 			if tt.cold {
 				w.Machines[0].WriteDelay, writes = 80*time.Millisecond, 40
 			}
-			accepted, rejected, unknown := map[string]bool{}, 0, 0
+			accepted := map[string]bool{}
+			rejected := 0
+			unknown := 0
 			w.measureLatenciesUntil(t, clients, func() bool { return len(accepted)+unknown >= writes },
 				func(ctx context.Context, task, round int) error {
 					name := fmt.Sprintf("(name%d-%d)", task, round)
@@ -155,14 +157,35 @@ func TestThrottleLetsRequestsFinish(t *testing.T) {
 		method, path, query, body string // the ID of the version of /photos/old is appended to a query
 		header                    []string
 	}{
-		{name: "deletion of a version", versioning: "Enabled", method: "DELETE", path: "/photos/old",
-			query: "versionId="},
-		{name: "tags of a version", versioning: "Enabled", method: "PUT", path: "/photos/old",
-			query: "tagging&versionId=", body: tags},
-		{name: "conditional write of a null version", versioning: "Suspended", method: "PUT", path: "/photos/new",
-			header: []string{"If-None-Match", "*"}},
-		{name: "move", versioning: "Enabled", method: "PUT", path: "/photos/new",
-			header: moveOf("/photos/old", "/photos/new").header},
+		{
+			name:       "deletion of a version",
+			versioning: "Enabled",
+			method:     "DELETE",
+			path:       "/photos/old",
+			query:      "versionId=",
+		},
+		{
+			name:       "tags of a version",
+			versioning: "Enabled",
+			method:     "PUT",
+			path:       "/photos/old",
+			query:      "tagging&versionId=",
+			body:       tags,
+		},
+		{
+			name:       "conditional write of a null version",
+			versioning: "Suspended",
+			method:     "PUT",
+			path:       "/photos/new",
+			header:     []string{"If-None-Match", "*"},
+		},
+		{
+			name:       "move",
+			versioning: "Enabled",
+			method:     "PUT",
+			path:       "/photos/new",
+			header:     moveOf("/photos/old", "/photos/new").header,
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w, c := congestCluster(t, "", 1)
@@ -201,7 +224,11 @@ func TestThrottleLetsRequestsFinish(t *testing.T) {
 
 // A disk that commits many writes together is not held to the initial limit.
 func TestThrottleWidensForFastCommits(t *testing.T) {
-	const clients, rounds, commit = 64, 12, 100 * time.Millisecond
+	const (
+		clients = 64
+		rounds  = 12
+		commit  = 100 * time.Millisecond
+	)
 	w, c := congestCluster(t, "", 1)
 	w.Machines[0].SyncDelay, w.Machines[0].Congested = commit, true
 	end := w.Sched.Now() + 2*rounds*commit // a write may wait for the previous commit too

@@ -33,7 +33,9 @@ const (
 func optionsWithSpare(replicas int) world.Options {
 	topology := netsim.UniformTopology("spare", replicas+1, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	o := world.DefaultOptions(1, topology)
-	o.Replicas, o.Partitions, o.PingInterval = replicas, 4, 1500*time.Millisecond
+	o.Replicas = replicas
+	o.Partitions = 4
+	o.PingInterval = 1500 * time.Millisecond
 	o.Capacities = map[string]uint64{topology.Nodes[replicas].Name: tinyCapacity}
 	o.GC = table.GCConfig{WriteMax: 20 * time.Second, ReadMax: 20 * time.Second, Interval: 5 * time.Second}
 	return o

@@ -37,7 +37,9 @@ func overwriteWithoutThird(t *testing.T, w *testWorld, c *client) machine.Backup
 func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("kv: keys are not verified") {
 		w, c := newBucket(t, 1, mutant)
-		a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
+		a := w.Machines[0]
+		b := w.Machines[1]
+		late := w.Machines[2]
 		overwriteWithoutThird(t, w, c)
 		w.Crash(b)
 		w.mustRun(t, time.Second)
@@ -68,7 +70,9 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 	const warning = "has not been confirmed by"
 	for _, rolledBack := range []bool{false, true} {
 		w, c := newBucket(t, 1)
-		a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
+		a := w.Machines[0]
+		b := w.Machines[1]
+		late := w.Machines[2]
 		backup := overwriteWithoutThird(t, w, c)
 		w.mustRun(t, statusapi.ConnectGracePeriod+10*time.Second) // b stores its record of a
 		if hasWarning(t, w, 0, warning) {

@@ -13,7 +13,9 @@ import (
 func keptGone(t *testing.T, mutant string) (gone bool) {
 	t.Helper()
 	w, c := spareWorld(t, 3, mutant)
-	knows, loses, away := w.Machines[0], w.Machines[1], w.Machines[2]
+	knows := w.Machines[0]
+	loses := w.Machines[1]
+	away := w.Machines[2]
 	c.expect(200, "PUT", "/photos/x", []byte("meow"))
 	w.mustRun(t, 5*time.Second)
 	w.Crash(away)

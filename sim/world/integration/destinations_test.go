@@ -48,10 +48,20 @@ func (e *externalStore) rewriteURLs(change func(*url.URL)) {
 		change(r.URL)
 		r.RequestURI = r.URL.RequestURI()
 		r.Header.Del("Authorization")
-		signer := auth.Signer{Key: auth.KeyID(e.key.ID), Secret: auth.Secret(e.key.Secret), Region: world.Region,
-			Service: "s3"}
-		_, _ = signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
-			Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, e.w.Env.Wall(),
+		signer := auth.Signer{
+			Key:     auth.KeyID(e.key.ID),
+			Secret:  auth.Secret(e.key.Secret),
+			Region:  world.Region,
+			Service: "s3",
+		}
+		_, _ = signer.Sign(&auth.Request{
+			Method:        r.Method,
+			Path:          r.URL.EscapedPath(),
+			Query:         r.URL.RawQuery,
+			Host:          r.Host,
+			Header:        r.Header,
+			ContentLength: r.ContentLength,
+		}, e.w.Env.Wall(),
 			auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	}
 }

@@ -33,8 +33,12 @@ func (h *heldVersions) put(c *client, key string, size int, header ...string) {
 	if a.Code != 200 {
 		c.t.Fatalf("PUT %s: %d %s", key, a.Code, a.Body)
 	}
-	*h = append(*h, world.HeldVersion{Bucket: "photos", Key: key, VersionID: a.Header().Get("X-Amz-Version-Id"),
-		ETag: strings.Trim(a.Header().Get("ETag"), `"`)})
+	*h = append(*h, world.HeldVersion{
+		Bucket:    "photos",
+		Key:       key,
+		VersionID: a.Header().Get("X-Amz-Version-Id"),
+		ETag:      strings.Trim(a.Header().Get("ETag"), `"`),
+	})
 }
 
 // expectViolation checks that some violation contains the text want or, if that is empty, that there is none.
@@ -119,7 +123,9 @@ func TestProposalIsRecoverableButNotAtRest(t *testing.T) {
 // causes it, and the block was recoverable before.
 func TestDestructionOfFragments(t *testing.T) {
 	o := replicaOptions(3)
-	o.Code, o.CodedSizeMin, o.TrimDelay = "2+1", 4<<10, time.Second
+	o.Code = "2+1"
+	o.CodedSizeMin = 4 << 10
+	o.TrimDelay = time.Second
 	w, c := withBucket(t, o)
 	var held heldVersions
 	watcher := w.WatchDestruction(held.list)
@@ -215,7 +221,9 @@ func TestWatchingDestructionKeepsSchedule(t *testing.T) {
 	var hashes [2]uint64
 	for i := range hashes {
 		o := optionsWithSpare(1)
-		o.Sched.Buggify, o.Sched.Shuffle, o.Sched.YieldPerMille = true, true, 50
+		o.Sched.Buggify = true
+		o.Sched.Shuffle = true
+		o.Sched.YieldPerMille = 50
 		w, c := withBucket(t, o)
 		var held heldVersions
 		if i == 1 {

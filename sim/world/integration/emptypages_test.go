@@ -66,9 +66,13 @@ func (c *client) followPages(query string) (names []string, empty int) {
 		if len(entries) == 0 {
 			empty++
 		}
-		for name, value := range map[string]string{"marker": page.NextMarker, "key-marker": page.NextKeyMarker,
-			"continuation-token": page.NextContinuationToken, "version-id-marker": page.NextVersionIdMarker,
-			"upload-id-marker": page.NextUploadIdMarker} {
+		for name, value := range map[string]string{
+			"marker":             page.NextMarker,
+			"key-marker":         page.NextKeyMarker,
+			"continuation-token": page.NextContinuationToken,
+			"version-id-marker":  page.NextVersionIdMarker,
+			"upload-id-marker":   page.NextUploadIdMarker,
+		} {
 			if params.Del(name); value != "" {
 				params.Set(name, value)
 			}
@@ -103,8 +107,12 @@ func TestListingsContinueAfterEmptyPages(t *testing.T) {
 	dead := slices.Concat([]string{"a/"}, numberedKeys("a/", 0, 6), numberedKeys("b/", 0, 6), numberedKeys("d", 0, 6))
 	for _, mutant := range sched.MutantsToTest("listing: a marker skips its common prefix") {
 		wrong := false
-		for query, load := range map[string]rowLoader{"": loadObjects, "list-type=2": loadObjects,
-			"versions": loadVersions, "uploads": loadUploads} {
+		for query, load := range map[string]rowLoader{
+			"":            loadObjects,
+			"list-type=2": loadObjects,
+			"versions":    loadVersions,
+			"uploads":     loadUploads,
+		} {
 			w, c := tinyScanWorld(t, time.Millisecond, mutant)
 			c.ok(w.SetVersioning("photos", bucket.Versioned))
 			c.loadRows(load, false, live...)

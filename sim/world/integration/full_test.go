@@ -26,7 +26,9 @@ const smallCapacity = 6 << 20
 // withSmallDisks returns a world with little space, and with the garbage collection delays of production.
 func withSmallDisks(t *testing.T, mutants ...string) (*testWorld, *client) {
 	o := threeSites(1)
-	o.Capacity, o.GC, o.PingInterval = smallCapacity, table.GCForRequestMax(table.RequestMax), 1500*time.Millisecond
+	o.Capacity = smallCapacity
+	o.GC = table.GCForRequestMax(table.RequestMax)
+	o.PingInterval = 1500 * time.Millisecond
 	o.PauseAntiEntropy = true
 	w, c := withBucket(t, o, mutants...)
 	w.mustRun(t, 5*time.Second)

@@ -25,7 +25,10 @@ func moveToFullNode(t *testing.T, configure func(*world.Options)) (c *client, fr
 	testtier.SkipSlow(t)
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
-	o.Replicas, o.Gateways, o.Partitions, o.GC = 1, []string{"b1"}, 16, table.GCForRequestMax(time.Minute)
+	o.Replicas = 1
+	o.Gateways = []string{"b1"}
+	o.Partitions = 16
+	o.GC = table.GCForRequestMax(time.Minute)
 	configure(&o)
 	w, c := withBucket(t, o)
 	for i := range handoverObjects {
@@ -199,10 +202,15 @@ func TestRemovalWaitsForRunningUpload(t *testing.T) {
 	testtier.SkipSlow(t)
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
-	o.Replicas, o.Gateways, o.Partitions, o.BlockSize = 1, []string{"b1"}, 16, 1<<20
+	o.Replicas = 1
+	o.Gateways = []string{"b1"}
+	o.Partitions = 16
+	o.BlockSize = 1 << 20
 	o.GC = table.GCForRequestMax(time.Hour)
 	w, c := withBucket(t, o)
-	from, to, content := w.Machines[0], w.Machines[1], uniqueContent("slow", 2<<20)
+	from := w.Machines[0]
+	to := w.Machines[1]
+	content := uniqueContent("slow", 2<<20)
 	c.at = 1
 	finish := c.startSlowPut("/photos/k", content, nil)
 	limitBlocks(to, 220_000)
@@ -264,7 +272,9 @@ func withReplicaLackingRows(t *testing.T, mutant string) (c, other *client) {
 	testtier.SkipSlow(t)
 	o := threeSites(1)
 	o.Topology.Nodes = append(o.Topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
-	o.Gateways, o.Partitions, o.GC = []string{"a2"}, 16, table.GCForRequestMax(time.Minute)
+	o.Gateways = []string{"a2"}
+	o.Partitions = 16
+	o.GC = table.GCForRequestMax(time.Minute)
 	o.DiskSizes = map[string]world.DiskSize{"b1": {Blocks: 1 << 30, Metadata: 500_000, Reserve: 400_000}}
 	w, c := withBucket(t, o, mutant)
 	key, err := w.MakeBucket("other")
@@ -288,7 +298,9 @@ func withReplicaLackingRows(t *testing.T, mutant string) (c, other *client) {
 func TestFullReplicaWaitsForNewReplica(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("space: a full replica skips its copy before the new ones have theirs") {
 		c, _ := withReplicaLackingRows(t, mutant)
-		leaving, complete, joining := c.w.Machines[0], c.w.Machines[2], c.w.Machines[3]
+		leaving := c.w.Machines[0]
+		complete := c.w.Machines[2]
+		joining := c.w.Machines[3]
 		c.w.Crash(joining)
 		c.moveRole(leaving, joining)
 		c.w.mustRun(t, 4*time.Minute)

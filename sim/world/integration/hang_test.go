@@ -26,7 +26,10 @@ func newHangCluster(t *testing.T, nodes, disks int) *hangCluster {
 	testtier.SkipSlow(t)
 	topology := netsim.UniformTopology("hang", nodes, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	o := world.DefaultOptions(1, topology)
-	o.Replicas, o.Partitions, o.ExtraDisks, o.WatchDisks = nodes, 4, disks-1, true
+	o.Replicas = nodes
+	o.Partitions = 4
+	o.ExtraDisks = disks - 1
+	o.WatchDisks = true
 	w, s3 := withBucket(t, o)
 	s3.disableBackupReminder()
 	c := &hangCluster{client: s3}
@@ -67,13 +70,18 @@ func TestHungDisk(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(test), func(t *testing.T) {
 			c := newHangCluster(t, test.nodes, test.disks)
-			w, m, objects := c.w, c.w.Machines[0], c.putBlockObjects(6)
+			w := c.w
+			m := c.w.Machines[0]
+			objects := c.putBlockObjects(6)
 			name := m.DiskName()
 			if test.fault == "metadata" {
 				name = world.DataDir
 			}
-			isHung := map[string]*bool{"writes": &m.Disk.Frozen, "all": &m.Disk.Hung,
-				"metadata": &m.StoreHung}[test.fault]
+			isHung := map[string]*bool{
+				"writes":   &m.Disk.Frozen,
+				"all":      &m.Disk.Hung,
+				"metadata": &m.StoreHung,
+			}[test.fault]
 			*isHung = true
 			c.startUploads(0)
 			w.mustRun(t, time.Minute)

@@ -28,7 +28,9 @@ func withGateway(t *testing.T, mutants ...string) (*testWorld, *client) {
 	t.Helper()
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("near", 4, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
-	o.Gateways, o.PingInterval, o.GC = []string{"d1"}, 1500*time.Millisecond, table.GCForRequestMax(table.RequestMax)
+	o.Gateways = []string{"d1"}
+	o.PingInterval = 1500 * time.Millisecond
+	o.GC = table.GCForRequestMax(table.RequestMax)
 	w, c := withBucket(t, o, mutants...)
 	return w, c.from(3)
 }

@@ -27,8 +27,11 @@ type feedReceivers struct {
 func newFeedReceivers(c *client) *feedReceivers {
 	key, err := c.w.MakeBucket("there")
 	c.ok(err)
-	f := &feedReceivers{externalStore: externalStore{w: c.w, key: key,
-		fails: func(*http.Request) (int, bool) { return 0, false }}}
+	f := &feedReceivers{externalStore: externalStore{
+		w:     c.w,
+		key:   key,
+		fails: func(*http.Request) (int, bool) { return 0, false },
+	}}
 	count := func(n *int, status int) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			*n++
@@ -96,7 +99,9 @@ func writeBehindAssignedNode(t *testing.T, mutants ...string) (events, objects, 
 
 	id, _ := w.Machines[0].Node.Cluster().FirstInSyncReplica(model.HashPrefixOf(b.ID))
 	assigned := slices.IndexFunc(w.Machines, func(m *world.Machine) bool { return m.ID == id })
-	c.at, f.log, refuse[w.Machines[assigned].Env] = (assigned+1)%len(w.Machines), nil, true
+	c.at = (assigned + 1) % len(w.Machines)
+	f.log = nil
+	refuse[w.Machines[assigned].Env] = true
 	c.expect(200, "PUT", "/photos/a", []byte("a"))
 	w.mustRun(t, 1200*time.Millisecond)
 	events, objects = f.events > 0, len(f.log) > 0

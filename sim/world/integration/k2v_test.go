@@ -37,8 +37,15 @@ import (
 
 // k2vClient returns a client of machine i.
 func k2vClient(w *testWorld, i int, key identity.Key) *k2v.Client {
-	return &k2v.Client{HTTP: w.K2VHTTPClient(i), Endpoint: "http://sim", Bucket: "bucket", Region: world.Region,
-		Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: w.Env.Wall}
+	return &k2v.Client{
+		HTTP:     w.K2VHTTPClient(i),
+		Endpoint: "http://sim",
+		Bucket:   "bucket",
+		Region:   world.Region,
+		Key:      auth.KeyID(key.ID),
+		Secret:   auth.Secret(key.Secret),
+		Now:      w.Env.Wall,
+	}
 }
 
 func TestK2VStory(t *testing.T) {
@@ -62,8 +69,11 @@ func TestK2VStory(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		story = k2vtest.Run(t, k2vtest.Fixture{Ctx: ctx,
-			Client: k2vClient(w, 0, key), Reader: k2vClient(w, 0, reader), Writer: k2vClient(w, 0, writer),
+		story = k2vtest.Run(t, k2vtest.Fixture{
+			Ctx:    ctx,
+			Client: k2vClient(w, 0, key),
+			Reader: k2vClient(w, 0, reader),
+			Writer: k2vClient(w, 0, writer),
 			Go: func(f func()) func() {
 				done := rt.NewFuture[struct{}](w.Env)
 				w.Env.Go("beside", func() { f(); done.Set(struct{}{}, nil) })

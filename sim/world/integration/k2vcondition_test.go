@@ -317,8 +317,13 @@ func (cc *k2vConditionCluster) add(at int, name string, conditional bool) *addit
 	if err != nil && !errors.Is(err, k2v.ErrNoSuchItem) {
 		return nil
 	}
-	a := &addition{name: name, conditional: conditional, seen: namesInItem(item.Values), began: cc.Sched.Now(),
-		condition: k2v.Condition{Absent: item.Token == "", Token: item.Token, Request: name}}
+	a := &addition{
+		name:        name,
+		conditional: conditional,
+		seen:        namesInItem(item.Values),
+		began:       cc.Sched.Now(),
+		condition:   k2v.Condition{Absent: item.Token == "", Token: item.Token, Request: name},
+	}
 	a.value = k2v.Value(strings.Join(append(slices.Clone(a.seen), name), " "))
 	if conditional {
 		_, a.err = cc.clients[at].InsertIf(ctx, "pk", "sk", a.condition, a.value)
@@ -344,7 +349,9 @@ func (cc *k2vConditionCluster) runContendedWrites(seed uint64) (all []*addition)
 		})
 	}
 	for range 4 {
-		m, begins, lasts := cc.Machines[random.IntN(3)], within(12_000), 200*time.Millisecond+within(3000)
+		m := cc.Machines[random.IntN(3)]
+		begins := within(12_000)
+		lasts := 200*time.Millisecond + within(3000)
 		if random.IntN(2) == 0 {
 			cc.Sched.After(begins, func() {
 				if !m.Down() {
@@ -394,7 +401,10 @@ func findHistoryViolations(all []*addition, left []string) (wrong []string) {
 func TestK2VConditionalContentionUnderFaults(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: the nearest replica judges",
 		"conditional: what is open is not finished") {
-		written, refused, unknown, wrong := 0, 0, 0, []string(nil)
+		written := 0
+		refused := 0
+		unknown := 0
+		wrong := []string(nil)
 		for seed := range uint64(20) {
 			f := newK2VConditionCluster(t, 100+seed, mutant)
 			all := f.runContendedWrites(seed)

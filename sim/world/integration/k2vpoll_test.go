@@ -17,7 +17,9 @@ func TestK2VPollPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, seen, marker := k2vClient(w, 0, key), map[string]bool{}, ""
+	c := k2vClient(w, 0, key)
+	seen := map[string]bool{}
+	marker := ""
 	poll := func(ctx context.Context) (n int, err error) {
 		for news := (k2v.RangeChanges{More: true}); news.More && err == nil; marker = news.Marker {
 			news, err = c.PollRange(ctx, k2v.Search{PK: "p"}, marker, 0)

@@ -37,7 +37,9 @@ func runPollCluster(t *testing.T, replicas int, roundTrip time.Duration, mutant 
 	c := &pollCluster{t: t, calls: map[string]int{}, polled: map[string]string{}}
 	path := netsim.Path{Delay: roundTrip / 2}
 	o := world.DefaultOptions(1, netsim.UniformTopology("sites", replicas, 1, path, netsim.Path{}))
-	o.Replicas, o.PauseAntiEntropy, o.CommitLatency = replicas, true, 2*time.Millisecond
+	o.Replicas = replicas
+	o.PauseAntiEntropy = true
+	o.CommitLatency = 2 * time.Millisecond
 	o.Intercept = func(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
 		handle func(context.Context) error) error {
 		crosses := c.cutOff != nil && (from == c.cutOff.ID) != (to == c.cutOff)

@@ -37,8 +37,13 @@ func (c *client) startSlowPut(target string, content []byte, header http.Header)
 	fast, status := c.w.OptionsForTest().BlockSize+1, 0
 	rest := &trickleReader{Reader: bytes.NewReader(content[fast:]), env: c.w.Env}
 	c.w.Env.Go("slow client", func() {
-		resp, _, err := c.w.S3Client(c.key, time.Hour).Fetch(c.at, wire.Request{Method: "PUT", Target: target,
-			Header: header, Body: io.MultiReader(bytes.NewReader(content[:fast]), rest), Length: int64(len(content))})
+		resp, _, err := c.w.S3Client(c.key, time.Hour).Fetch(c.at, wire.Request{
+			Method: "PUT",
+			Target: target,
+			Header: header,
+			Body:   io.MultiReader(bytes.NewReader(content[:fast]), rest),
+			Length: int64(len(content)),
+		})
 		if status = -1; err == nil {
 			status = resp.Status
 		}
@@ -71,7 +76,9 @@ func TestSlowUploadToNewReplica(t *testing.T) {
 		o := optionsWithSpare(tc.replicas)
 		o.GC, o.BlockSize = table.GCConfig{WriteMax: time.Hour, ReadMax: time.Hour, Interval: time.Minute}, 1<<20
 		w, c := withBucket(t, o, tc.mutant)
-		old, content, header := []byte("acknowledged"), uniqueContent("slow", 2<<20), http.Header{}
+		old := []byte("acknowledged")
+		content := uniqueContent("slow", 2<<20)
+		header := http.Header{}
 		etag := c.expect(200, "PUT", "/photos/k", old).Header().Get("ETag")
 		if tc.conditional {
 			header.Set("If-Match", etag)

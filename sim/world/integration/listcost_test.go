@@ -110,8 +110,15 @@ func numberedKeys(prefix string, from, to int) (keys []string) {
 // readK2VPage sends one ReadBatch request or, without a partition key, one ReadIndex request.
 func (c *client) readK2VPage(s k2vclient.Search) (keys []string, next string) {
 	c.t.Helper()
-	k := &k2vclient.Client{HTTP: c.w.K2VHTTPClient(c.at), Endpoint: "http://sim", Bucket: "photos",
-		Region: world.Region, Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Now: c.w.Env.Wall}
+	k := &k2vclient.Client{
+		HTTP:     c.w.K2VHTTPClient(c.at),
+		Endpoint: "http://sim",
+		Bucket:   "photos",
+		Region:   world.Region,
+		Key:      auth.KeyID(c.key.ID),
+		Secret:   auth.Secret(c.key.Secret),
+		Now:      c.w.Env.Wall,
+	}
 	c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {
 		if s.PK == "" {
 			page, err := k.ReadIndex(ctx, s)
@@ -171,14 +178,29 @@ func TestRequestCostDoesNotGrowWithRows(t *testing.T) {
 		{name: "objects", versioning: bucket.Unversioned, load: loadObjects, requests: objects},
 		{name: "null versions", versioning: bucket.Suspended, load: loadObjects, requests: objects},
 		{name: "delete markers", versioning: bucket.Versioned, load: loadVersions, requests: objects},
-		{name: "uploads", versioning: bucket.Unversioned, load: loadUploads,
-			requests: requests{"ListMultipartUploads": get("max-uploads=5&uploads=")}},
-		{name: "items", versioning: bucket.Unversioned, load: loadItems, requests: requests{
-			"ReadBatch":            search(k2vclient.Search{PK: "pk", Limit: 5}),
-			"ReadBatch in reverse": search(k2vclient.Search{PK: "pk", Limit: 5, Reverse: true}),
-			"DeleteBucket":         objects["DeleteBucket"]}},
-		{name: "partition keys", versioning: bucket.Unversioned, load: loadPartitions, requests: requests{
-			"ReadIndex": search(k2vclient.Search{Limit: 5})}},
+		{
+			name:       "uploads",
+			versioning: bucket.Unversioned,
+			load:       loadUploads,
+			requests:   requests{"ListMultipartUploads": get("max-uploads=5&uploads=")},
+		},
+		{
+			name:       "items",
+			versioning: bucket.Unversioned,
+			load:       loadItems,
+			requests: requests{
+				"ReadBatch":            search(k2vclient.Search{PK: "pk", Limit: 5}),
+				"ReadBatch in reverse": search(k2vclient.Search{PK: "pk", Limit: 5, Reverse: true}),
+				"DeleteBucket":         objects["DeleteBucket"],
+			},
+		},
+		{
+			name:       "partition keys",
+			versioning: bucket.Unversioned,
+			load:       loadPartitions,
+			requests: requests{
+				"ReadIndex": search(k2vclient.Search{Limit: 5})},
+		},
 	} {
 		for state, dead := range map[string]bool{"live": false, "dead": true} {
 			t.Run(state+" "+kind.name, func(t *testing.T) {

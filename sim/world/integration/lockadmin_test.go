@@ -139,8 +139,11 @@ func TestWaitingPeriodIsUsedOnce(t *testing.T) {
 			return w.RunOn(ctx, w.Machines[i%3], func(ctx context.Context, n *node.Node) error {
 				rec, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/v1/nodes", nil)
 				r.Header.Set("Authorization", "Bearer "+thief.secret)
-				n.Admin(admin.Config{ProcessInfo: w.ProcessInfoForTest(w.Machines[i%3]), Ready: n.Ready,
-					ObjectLockDelay: lockDelay}).WithTokenAuth().ServeHTTP(rec, r)
+				n.Admin(admin.Config{
+					ProcessInfo:     w.ProcessInfoForTest(w.Machines[i%3]),
+					Ready:           n.Ready,
+					ObjectLockDelay: lockDelay,
+				}).WithTokenAuth().ServeHTTP(rec, r)
 				codes[rec.Code]++
 				return nil
 			})

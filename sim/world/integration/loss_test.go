@@ -43,7 +43,9 @@ func withReplicas(t *testing.T, n int, mutants ...string) (*testWorld, *client) 
 func optionsWithReplicas(n int) world.Options {
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("near", n, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
-	o.Replicas, o.ExtraDisks, o.PingInterval = n, 1, 1500*time.Millisecond
+	o.Replicas = n
+	o.ExtraDisks = 1
+	o.PingInterval = 1500 * time.Millisecond
 	o.GC = table.GCForRequestMax(table.RequestMax)
 	return o
 }
@@ -328,7 +330,9 @@ func TestLocksOutlastLoss(t *testing.T) {
 		hold := func(target, status string) {
 			c.expect(200, "PUT", target+"&legal-hold", []byte("<LegalHold><Status>"+status+"</Status></LegalHold>"))
 		}
-		content, twin, both := c.putVersion("content", "1"), c.putVersion("twin", "2"), c.putVersion("both", "3")
+		content := c.putVersion("content", "1")
+		twin := c.putVersion("twin", "2")
+		both := c.putVersion("both", "3")
 		for _, target := range []string{content, twin, both} {
 			hold(target, "ON")
 		}
@@ -483,7 +487,8 @@ func TestCollectNowFreesInterruptedUploads(t *testing.T) {
 	cut := world.RandomUpload("/photos/cut", 4*block.SizeMax)
 	cut.Body = io.MultiReader(io.LimitReader(cut.Body, 3*block.SizeMax), &pausedBody{
 		rest:  iotest.ErrReader(errors.New("gone")),
-		pause: func() { w.Env.Sleep(w.Env.Background(), 5*time.Second) }})
+		pause: func() { w.Env.Sleep(w.Env.Background(), 5*time.Second) },
+	})
 	if _, err := w.SendS3(0, c.key, cut); err == nil {
 		t.Fatal("the upload was not interrupted")
 	}
@@ -497,12 +502,16 @@ func TestCollectNowFreesInterruptedUploads(t *testing.T) {
 
 	for _, target := range []string{"/photos/slow", strings.Replace(part, "partNumber=1", "partNumber=2", 1)} {
 		c.expediteGC()
-		slow, freed, status := world.RandomUpload(target, 2*block.SizeMax+10), false, 0
-		slow.Body = io.MultiReader(io.LimitReader(slow.Body, 2*block.SizeMax+5), &pausedBody{rest: slow.Body,
+		slow := world.RandomUpload(target, 2*block.SizeMax+10)
+		freed := false
+		status := 0
+		slow.Body = io.MultiReader(io.LimitReader(slow.Body, 2*block.SizeMax+5), &pausedBody{
+			rest: slow.Body,
 			pause: func() {
 				w.Env.Sleep(w.Env.Background(), 12*time.Minute)
 				freed = countBlocks() == 1
-			}})
+			},
+		})
 		c.ok(w.Do(time.Hour, func(context.Context) error {
 			resp, _, err := w.S3Client(c.key, time.Hour).Fetch(0, slow)
 			if err == nil {

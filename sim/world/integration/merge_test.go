@@ -124,8 +124,12 @@ func TestMergeAcrossPurge(t *testing.T) {
 			c.ok(w.Sched.RunUntil(time.Minute, w.LayoutSettled))
 			w.mustRun(t, 3*time.Second)
 
-			for target, want := range map[string]int{"kept": 200, "deleted": 404, "hidden": 200,
-				"hidden?versionId=null": 404} {
+			for target, want := range map[string]int{
+				"kept":                  200,
+				"deleted":               404,
+				"hidden":                200,
+				"hidden?versionId=null": 404,
+			} {
 				if got := c.do("HEAD", "/photos/"+target, nil).Code; got != want {
 					wrong = append(wrong, fmt.Sprintf("newest snapshot on node %d: %s: %d", newest, target, got))
 				}
@@ -210,8 +214,13 @@ func TestMergePausesExpirationAndReplication(t *testing.T) {
 		sum := md5.Sum(rules)
 		c.do("PUT", "/photos?lifecycle", rules, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
 		c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-			return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org",
-				Bucket: "there", Region: world.Region, Key: "key", Secret: "secret"})
+			return s.SetReplication(ctx, b, &bucket.ReplicationTarget{
+				Endpoint: "http://s3.example.org",
+				Bucket:   "there",
+				Region:   world.Region,
+				Key:      "key",
+				Secret:   "secret",
+			})
 		}))
 		w.mustRun(t, time.Second)
 

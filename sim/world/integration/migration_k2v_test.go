@@ -159,7 +159,9 @@ func batchAcrossAChange(t *testing.T, seed uint64, mutant string) (short int) {
 func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: written by a syncing store") {
 		w, c := spareWorld(t, 1, mutant)
-		m, operator, deputy := w.Machines[0], w.Machines[1], w.Machines[3]
+		m := w.Machines[0]
+		operator := w.Machines[1]
+		deputy := w.Machines[3]
 		k := k2vClient(w, 0, c.key)
 		k.Bucket = "photos"
 		insert := func(token k2v.CausalityToken, v string) (next k2v.CausalityToken) {
@@ -216,7 +218,9 @@ func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
 		w, c := spareWorld(t, 1, mutant)
-		knows, lost, late := w.Machines[0], w.Machines[1], w.Machines[2]
+		knows := w.Machines[0]
+		lost := w.Machines[1]
+		late := w.Machines[2]
 		k := k2vClient(w, 0, c.key)
 		k.Bucket = "photos"
 		w.Crash(late)

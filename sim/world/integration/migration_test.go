@@ -57,8 +57,11 @@ func (w *testWorld) stage(at, m *world.Machine, capacity int64) error {
 		if capacity < 0 {
 			return c.StageRoleRemoval(ctx, m.ID)
 		}
-		return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
-			Capacity: uint64(capacity)})
+		return c.StageRole(ctx, layout.Role{
+			Node:     m.ID,
+			Zone:     layout.ZoneName(m.Zone),
+			Capacity: uint64(capacity),
+		})
 	})
 }
 
@@ -136,7 +139,9 @@ func addAndDrain(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	for i := range 40 {
 		m.put(i, 0)
 	}
-	operator, added, drained := w.Machines[1], w.Machines[3], w.Machines[0]
+	operator := w.Machines[1]
+	added := w.Machines[3]
+	drained := w.Machines[0]
 	before := operator.Node.Cluster().LayoutNumber()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, drained, -1),
 		w.apply(operator)); err != nil {
@@ -185,7 +190,10 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	}
 	m := &bucketProbe{client: c, text: map[int]string{}}
 	m.put(0, 0)
-	replaced, lags, knows, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
+	replaced := w.Machines[0]
+	lags := w.Machines[1]
+	knows := w.Machines[2]
+	added := w.Machines[3]
 	w.Crash(lags)
 	w.mustRun(t, time.Second)
 	for i := range 64 {
@@ -257,7 +265,10 @@ func TestMigrationToleratesNodeFailure(t *testing.T) {
 		for i := range 32 {
 			m.put(i, 1)
 		}
-		drained, operator, fails, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
+		drained := w.Machines[0]
+		operator := w.Machines[1]
+		fails := w.Machines[2]
+		added := w.Machines[3]
 		added.Node.Jobs().Find(repair.ResyncJob).Pause()
 		before := operator.Node.Cluster().LayoutNumber()
 		if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, drained, -1),
@@ -297,7 +308,10 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	}
 	keys(func(i int) { m.put(i, 1) })
 	w.mustRun(t, 10*time.Second)
-	drained, operator, fails, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
+	drained := w.Machines[0]
+	operator := w.Machines[1]
+	fails := w.Machines[2]
+	added := w.Machines[3]
 	added.Node.Jobs().Find(repair.ResyncJob).SetSpeedLimit(2 * padding)
 	before := operator.Node.Cluster().LayoutNumber()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, drained, -1),
@@ -477,7 +491,9 @@ func TestLostStoreDoesNotVote(t *testing.T) {
 	for seed := range uint64(3) {
 		for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
 			w, c := spareWorld(t, seed, mutant)
-			a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
+			a := w.Machines[0]
+			b := w.Machines[1]
+			late := w.Machines[2]
 			w.Crash(late)
 			w.mustRun(t, time.Second)
 			for i := range 20 {

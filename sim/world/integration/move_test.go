@@ -86,18 +86,34 @@ func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (w
 		rival     func(a, b string) moveStep
 		allowed   []string // states of a and b if the rival succeeds
 	}{
-		{name: "upload-source", rival: func(a, _ string) moveStep { return moveStep{a, "new", nil} },
-			allowed: []string{"new old", "- new"}},
-		{name: "tag-source", rival: func(a, _ string) moveStep { return moveStep{a + "?tagging", tagging, nil} },
-			allowed: []string{"old1 old", "- old1"}},
-		{name: "create-target",
+		{
+			name:    "upload-source",
+			rival:   func(a, _ string) moveStep { return moveStep{a, "new", nil} },
+			allowed: []string{"new old", "- new"},
+		},
+		{
+			name:    "tag-source",
+			rival:   func(a, _ string) moveStep { return moveStep{a + "?tagging", tagging, nil} },
+			allowed: []string{"old1 old", "- old1"},
+		},
+		{
+			name:    "create-target",
 			rival:   func(_, b string) moveStep { return moveStep{b, "new", []string{"If-None-Match", "*"}} },
-			allowed: []string{"old new"}},
-		{name: "upload-target", duplicate: true, rival: func(_, b string) moveStep { return moveStep{b, "new", nil} },
-			allowed: []string{"old new", "- new"}},
+			allowed: []string{"old new"},
+		},
+		{
+			name:      "upload-target",
+			duplicate: true,
+			rival:     func(_, b string) moveStep { return moveStep{b, "new", nil} },
+			allowed:   []string{"old new", "- new"},
+		},
 		{name: "same", rival: func(a, b string) moveStep { return moveOf(a, b) }, allowed: []string{"- old"}},
-		{name: "opposite", duplicate: true, rival: func(a, b string) moveStep { return moveOf(b, a) },
-			allowed: []string{"old -", "- old"}},
+		{
+			name:      "opposite",
+			duplicate: true,
+			rival:     func(a, b string) moveStep { return moveOf(b, a) },
+			allowed:   []string{"old -", "- old"},
+		},
 	}
 	random, rounds := w.Sched.Rand("start times"), testtier.Repetitions(16, 200)
 	randomDelay := func(int) time.Duration { return time.Duration(random.Int64N(int64(5 * moveRoundTrip))) }

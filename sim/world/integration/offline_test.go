@@ -67,12 +67,24 @@ func TestOfflineReads(t *testing.T) {
 		{c: c, method: "GET", target: "/photos/cat", status: 200, marked: true},
 		{c: c, method: "GET", target: "/photos/cat", header: []string{"Range", "bytes=5-9"}, status: 206, marked: true},
 		{c: c, method: "HEAD", target: "/photos/cat", status: 200, marked: true},
-		{c: c, method: "OPTIONS", target: "/photos/cat", header: preflight, status: 403,
-			marked: true}, // the bucket has no CORS rules
+		{
+			c:      c,
+			method: "OPTIONS",
+			target: "/photos/cat",
+			header: preflight,
+			status: 403,
+			marked: true, // the bucket has no CORS rules
+		},
 		{c: c, method: "HEAD", target: "/photos", status: 200, marked: true},
 		{c: c, method: "GET", target: "/photos/dog", status: 404, marked: true},
-		{c: c, method: "GET", target: "/photos/cat",
-			header: []string{"X-Granary-Consistency", "read-after-write"}, status: 503, marked: true},
+		{
+			c:      c,
+			method: "GET",
+			target: "/photos/cat",
+			header: []string{"X-Granary-Consistency", "read-after-write"},
+			status: 503,
+			marked: true,
+		},
 		{c: c, method: "GET", target: "/photos?list-type=2", status: 503, marked: true},
 		{c: c, method: "GET", target: "/photos?policy", status: 503, marked: true},
 		{c: c, method: "PUT", target: "/photos/bird", status: 503},
@@ -170,7 +182,9 @@ func TestGatewayHasNoOfflineReads(t *testing.T) {
 func checkOfflineBound(t *testing.T, seed uint64, mutant string) (violations []string) {
 	const maxAge = 6 * time.Minute
 	w, c := newOfflineWorld(t, seed, bucket.OfflineReads{MaxAge: maxAge}, mutant)
-	m, cut, random := w.Machines[0], w.Sched.Now(), rand.New(rand.NewPCG(seed, 0))
+	m := w.Machines[0]
+	cut := w.Sched.Now()
+	random := rand.New(rand.NewPCG(seed, 0))
 	cutOff(w, c)
 	restarts, changesClock := 0, seed%2 == 1
 	var setBackAt, hidden time.Duration
@@ -228,8 +242,10 @@ func TestOfflineReadIsAbortedAtMaximumAge(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		read := bucket.RequestAuthorization{Bucket: b,
-			Allowed: func(*identity.Caller, *bucket.Bucket) bool { return true }}
+		read := bucket.RequestAuthorization{
+			Bucket:  b,
+			Allowed: func(*identity.Caller, *bucket.Bucket) bool { return true },
+		}
 		_ = offline.RunRevocable(ctx, read, func(ctx context.Context) error {
 			return w.Machines[0].Env.Sleep(ctx, time.Hour)
 		})

@@ -25,7 +25,9 @@ func TestDrainWaitsForOfflineDisk(t *testing.T) {
 			o := optionsWithSpare(1)
 			o.ExtraDisks = 1
 			w, c := withBucket(t, o, mutant)
-			objects, a, b := c.putBlockObjects(10), w.Machines[0], w.Machines[1]
+			objects := c.putBlockObjects(10)
+			a := w.Machines[0]
+			b := w.Machines[1]
 			offline := len(a.Disks()[1].Files())
 			a.Disks()[1].Dead = true
 			c.countUnreadable(objects) // lets the node notice the failure
@@ -62,7 +64,9 @@ func TestDrainWaitsForOfflineDisk(t *testing.T) {
 // A bad sector may become readable again, so it prevents the lost mark, and a drain waits until its object is deleted.
 func TestDrainWaitsForBadSector(t *testing.T) {
 	w, c := withBucket(t, optionsWithSpare(1), "")
-	objects, a, b := c.putBlockObjects(4), w.Machines[0], w.Machines[1]
+	objects := c.putBlockObjects(4)
+	a := w.Machines[0]
+	b := w.Machines[1]
 	broken := a.Disk.Files()[:1]
 	a.Disk.BreakSector(broken[0])
 

@@ -42,8 +42,14 @@ func (c *client) addDestructiveJobs(requests *int) {
 		if err := s.SetLifecycle(ctx, b, lifecycle.Rules{{Days: 1}}); err != nil {
 			return err
 		}
-		return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org", Bucket: "there",
-			K2VEndpoint: "http://s3.example.org", Region: world.Region, Key: "key", Secret: "secret"})
+		return s.SetReplication(ctx, b, &bucket.ReplicationTarget{
+			Endpoint:    "http://s3.example.org",
+			Bucket:      "there",
+			K2VEndpoint: "http://s3.example.org",
+			Region:      world.Region,
+			Key:         "key",
+			Secret:      "secret",
+		})
 	}))
 	c.withStore(func(ctx context.Context, s *bucket.Store) error {
 		anna, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: identity.KindUser.ID("anna")})

@@ -34,8 +34,12 @@ func TestPresignedURLExpiresByMedianClock(t *testing.T) {
 	w.Machines[1].SetWallOffset(-2 * time.Hour)
 	w.Machines[2].SetWallOffset(2 * time.Hour)
 	w.mustRun(t, 10*time.Second) // the clocks are compared
-	signer := auth.Signer{Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Region: "sim",
-		Service: "s3"}
+	signer := auth.Signer{
+		Key:     auth.KeyID(c.key.ID),
+		Secret:  auth.Secret(c.key.Secret),
+		Region:  "sim",
+		Service: "s3",
+	}
 	signed := w.Env.Wall()
 	for _, phase := range []struct {
 		after time.Duration

@@ -210,7 +210,9 @@ func removalAdapter() queueAdapter {
 // blocks, which are therefore copies too, but it fetches them.
 func trimAdapter() queueAdapter {
 	fill := func(r *queueRig, n int) stuckQueue {
-		m, late, lacking := r.w.Machines[0], r.w.Machines[1], r.w.Machines[2]
+		m := r.w.Machines[0]
+		late := r.w.Machines[1]
+		lacking := r.w.Machines[2]
 		storeWithout := func(absent *world.Machine, key string, blocks int) []block.Hash {
 			r.refuses = func(_ context.Context, to *world.Machine, method string) bool {
 				return to == absent && strings.HasPrefix(method, "block.put")
@@ -517,7 +519,9 @@ func replicationAdapter() queueAdapter {
 // The webhook refuses the events of some keys.
 func notificationAdapter() queueAdapter {
 	fill := func(r *queueRig, n int) stuckQueue {
-		isRefusing, written, received := true, n, check.EventLog{}
+		isRefusing := true
+		written := n
+		received := check.EventLog{}
 		r.w.Outside["hook"] = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r.requests++
 			body, err := io.ReadAll(req.Body)

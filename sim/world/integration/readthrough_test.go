@@ -28,8 +28,13 @@ func newImportingBucket(t *testing.T) (here, there *client, e *externalStore) {
 	e = &externalStore{w: w, fails: func(*http.Request) (int, bool) { return 0, false }}
 	w.Outside["old.example.org"] = e
 	here.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-		return s.SetImportSource(ctx, b, &bucket.ImportSource{Endpoint: "http://old.example.org", Bucket: "there",
-			Region: world.Region, Key: string(key.ID), Secret: key.Secret})
+		return s.SetImportSource(ctx, b, &bucket.ImportSource{
+			Endpoint: "http://old.example.org",
+			Bucket:   "there",
+			Region:   world.Region,
+			Key:      string(key.ID),
+			Secret:   key.Secret,
+		})
 	}))
 	return here, &client{t: t, w: w, key: key}, e
 }
@@ -60,8 +65,12 @@ func TestReadThrough(t *testing.T) {
 		{request: "PUT /photos/b If-None-Match *", body: "x", status: 200},
 		{request: "PUT /photos/a", body: "newer", status: 200},
 		{request: "DELETE /photos/a", status: 409, has: "after the import"},
-		{request: "POST /photos?delete Content-Md5 " + base64.StdEncoding.EncodeToString(sum[:]), body: both,
-			status: 200, has: "InvalidBucketState"},
+		{
+			request: "POST /photos?delete Content-Md5 " + base64.StdEncoding.EncodeToString(sum[:]),
+			body:    both,
+			status:  200,
+			has:     "InvalidBucketState",
+		},
 		{request: "GET /photos/a", status: 200, has: "newer"},
 		{request: "GET /photos/b", status: 404},
 		{request: "GET /photos/secret", status: 200},
@@ -165,7 +174,9 @@ func TestReadThroughOff(t *testing.T) {
 func TestReadThroughDownloads(t *testing.T) {
 	here, there, e := newImportingBucket(t)
 	there.expect(200, "PUT", "/there/a", []byte("a"))
-	w, now, most := here.w, 0, 0
+	w := here.w
+	now := 0
+	most := 0
 	e.fails = func(r *http.Request) (int, bool) {
 		if r.Method == "GET" {
 			now++

@@ -49,7 +49,11 @@ func TestReductionKeepsLastIntactCopy(t *testing.T) {
 // A node that never runs long enough to verify all its blocks still completes a reduction, and skips none of them.
 func TestReviewResumesAfterRestart(t *testing.T) {
 	testtier.SkipSlow(t)
-	const blocks, blockSize, uptime = 100, 1024, 40 * time.Second
+	const (
+		blocks    = 100
+		blockSize = 1024
+		uptime    = 40 * time.Second
+	)
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("three", 3, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
 	o.Partitions, o.BlockSize = 4, blockSize

@@ -85,8 +85,14 @@ func newReplicatedBucket(t *testing.T, seed uint64, deletions bool,
 	w.Outside["s3.example.org"] = e
 	c.expect(200, "PUT", "/photos/from-before", []byte("old"))
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-		return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org", Bucket: "there",
-			Region: world.Region, Key: string(key.ID), Secret: key.Secret, Deletions: deletions})
+		return s.SetReplication(ctx, b, &bucket.ReplicationTarget{
+			Endpoint:  "http://s3.example.org",
+			Bucket:    "there",
+			Region:    world.Region,
+			Key:       string(key.ID),
+			Secret:    key.Secret,
+			Deletions: deletions,
+		})
 	}))
 	return w, c, e
 }

@@ -21,12 +21,16 @@ func TestReplicatedDeletionSkipsOtherVersions(t *testing.T) {
 	key, err := w.MakeBucket("there")
 	c.ok(errors.Join(err, w.SetVersioning("photos", bucket.Versioned), w.SetVersioning("there", bucket.Versioned)))
 	heads, status := 0, 0
-	e := &externalStore{w: w, key: key, fails: func(r *http.Request) (int, bool) {
-		if r.Method == "HEAD" {
-			heads++
-		}
-		return status, false
-	}}
+	e := &externalStore{
+		w:   w,
+		key: key,
+		fails: func(r *http.Request) (int, bool) {
+			if r.Method == "HEAD" {
+				heads++
+			}
+			return status, false
+		},
+	}
 	w.Outside["s3.example.org"] = e
 	var ids []string
 	for i := range n {
@@ -65,6 +69,12 @@ func TestReplicatedDeletionSkipsOtherVersions(t *testing.T) {
 
 // target returns the replication target for the store's bucket, with deletions.
 func (e *externalStore) target() *bucket.ReplicationTarget {
-	return &bucket.ReplicationTarget{Endpoint: "http://s3.example.org", Bucket: "there", Region: world.Region,
-		Key: string(e.key.ID), Secret: e.key.Secret, Deletions: true}
+	return &bucket.ReplicationTarget{
+		Endpoint:  "http://s3.example.org",
+		Bucket:    "there",
+		Region:    world.Region,
+		Key:       string(e.key.ID),
+		Secret:    e.key.Secret,
+		Deletions: true,
+	}
 }

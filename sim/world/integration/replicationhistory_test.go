@@ -325,7 +325,9 @@ func TestReplicationBackToFormerSource(t *testing.T) {
 		}
 		c.ok(w.WithBucket("there", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			to := e.target()
-			to.Bucket, to.Key, to.Secret = "photos", string(c.key.ID), c.key.Secret
+			to.Bucket = "photos"
+			to.Key = string(c.key.ID)
+			to.Secret = c.key.Secret
 			return s.SetReplication(ctx, b, to)
 		}))
 		expectVersions()

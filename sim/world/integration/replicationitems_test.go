@@ -59,8 +59,10 @@ func withSmallFeedPages() world.Options {
 // it or because the changes of a failed key fill that page.
 func TestItemWaitsForObjectsOnLaterPages(t *testing.T) {
 	for _, cause := range []string{"backfill", "failed key"} {
-		for pages, o := range map[string]world.Options{"one page": singleNode(),
-			"several pages": withSmallFeedPages()} {
+		for pages, o := range map[string]world.Options{
+			"one page":      singleNode(),
+			"several pages": withSmallFeedPages(),
+		} {
 			t.Run(cause+", "+pages, func(t *testing.T) {
 				w, c := withBucket(t, o)
 				e := w.newExternalStore(t)

@@ -134,13 +134,23 @@ func TestDeletionHidesCopyFromBeforeVersioning(t *testing.T) {
 // message would. With onlyChange, it stores only the entry in the feed, as if that had been read from another replica.
 func (c *client) newLateWrite() (version string, deliver func(onlyChange bool)) {
 	b := c.w.bucketOf(c.t, "photos")
-	v := model.Version{ID: model.VersionID{1}, Stamp: hlc.At(c.w.Env.Wall()), State: model.StateComplete,
-		Versioning: b.Versioning, ETag: model.NewETag("d41d8cd98f00b204e9800998ecf8427e")}
+	v := model.Version{
+		ID:         model.VersionID{1},
+		Stamp:      hlc.At(c.w.Env.Wall()),
+		State:      model.StateComplete,
+		Versioning: b.Versioning,
+		ETag:       model.NewETag("d41d8cd98f00b204e9800998ecf8427e"),
+	}
 	sequence, registry := v.OrderKey(), &replica.Registry{}
 	tables := model.RegisterTables(registry, bucket.RegisterTables(registry))
 	change, err := tables.Changes.EncodeRow(model.ChangeSortKey(bucket.Replicator, v.Stamp, v.ID),
-		model.ChangeRow{Key: []byte("k"), Kind: model.Created, Version: v.S3VersionID(), Stamp: v.Stamp,
-			Sequence: sequence[:]})
+		model.ChangeRow{
+			Key:      []byte("k"),
+			Kind:     model.Created,
+			Version:  v.S3VersionID(),
+			Stamp:    v.Stamp,
+			Sequence: sequence[:],
+		})
 	c.ok(err)
 	state, err := tables.BuildRows("k", v)
 	c.ok(err)
@@ -153,8 +163,10 @@ func (c *client) newLateWrite() (version string, deliver func(onlyChange bool)) 
 		}
 		c.w.runAsClient(c.t, func(ctx context.Context) error {
 			return c.w.RunOn(ctx, c.w.Machines[0], func(ctx context.Context, n *node.Node) error {
-				_, err := n.Tables().WriteOne(ctx, table.Write{PK: model.PartitionKeyOf(b.ID),
-					Items: []table.WriteItem{item}})
+				_, err := n.Tables().WriteOne(ctx, table.Write{
+					PK:    model.PartitionKeyOf(b.ID),
+					Items: []table.WriteItem{item},
+				})
 				return err
 			})
 		})

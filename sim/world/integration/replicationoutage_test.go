@@ -119,7 +119,11 @@ func TestNewDestinationReceivesBackfill(t *testing.T) {
 			w.runAsClient(t, func(ctx context.Context) error {
 				return w.RunOn(ctx, coordinator, func(ctx context.Context, n *node.Node) error {
 					return n.Replicator().SetDestination(ctx, b, &bucket.ReplicationTarget{
-						Endpoint: "http://s3.example.org", Bucket: name, Key: "key", Secret: "secret"})
+						Endpoint: "http://s3.example.org",
+						Bucket:   name,
+						Key:      "key",
+						Secret:   "secret",
+					})
 				})
 			})
 		}

@@ -33,7 +33,9 @@ func TestResetTwice(t *testing.T) {
 				return err
 			}
 			w, c := withBucket(t, o, mutant)
-			first, second, m := w.Machines[0], w.Machines[1], w.Machines[2]
+			first := w.Machines[0]
+			second := w.Machines[1]
+			m := w.Machines[2]
 
 			losesResponse = true
 			if c.resetAndJoin(m, first) == nil {
@@ -75,7 +77,9 @@ func TestSecondLoss(t *testing.T) {
 			o := threeSites(1)
 			o.FeatureLevel = test.level
 			w, c := withBucket(t, o, test.mutant)
-			intact, failing, straggler := w.Machines[0], w.Machines[1], w.Machines[2]
+			intact := w.Machines[0]
+			failing := w.Machines[1]
+			straggler := w.Machines[2]
 			c.store("old", 100)
 			if test.resetBefore {
 				c.ok(c.resetAndJoin(straggler, intact))

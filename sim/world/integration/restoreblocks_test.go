@@ -39,7 +39,9 @@ func (c *client) undoMetadata(m *world.Machine, write func()) {
 func TestRestoreKeepsBlocksOfOtherNodesObjects(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("restore: lost references stay lost") {
 		c, _, m := twoNodesOneReplica(t, mutant)
-		w, objects, uploads := c.w, map[string]string{}, map[string]string{}
+		w := c.w
+		objects := map[string]string{}
+		uploads := map[string]string{}
 		older := c.putBlockObjects(6)
 		c.undoMetadata(m, func() {
 			for _, target := range slices.Sorted(maps.Keys(older)) {

@@ -114,7 +114,9 @@ func (w *testWorld) joinWithInitialRole(t *testing.T, m *world.Machine) {
 // could confirm the new layout is gone. The node believes the newcomer, but only after it has waited for that voter.
 func TestRestoredNodeOutlivesItsOnlyWitness(t *testing.T) {
 	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Level: membership.LevelMax})
-	first, replaced, newcomer := w.Machines[0], w.Machines[1], w.Machines[2]
+	first := w.Machines[0]
+	replaced := w.Machines[1]
+	newcomer := w.Machines[2]
 	params := layout.DefaultParams()
 	params.Replicas = 2
 	if err := w.operateOnLayout(first, func(ctx context.Context, c *membership.Cluster) error {

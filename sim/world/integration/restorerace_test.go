@@ -38,9 +38,15 @@ func TestVersionDeletionRacesWithPut(t *testing.T) {
 		err := w.Do(time.Minute, func(ctx context.Context) error {
 			// Two deletions compete, so that one of them is preempted.
 			return rt.Each(ctx, w.Env, "client", 3, 3, func(ctx context.Context, n int) error {
-				method, u, want, within := "DELETE", &url.URL{Path: path, RawQuery: version}, 204, 6*rtt
+				method := "DELETE"
+				u := &url.URL{Path: path, RawQuery: version}
+				want := 204
+				within := 6 * rtt
 				if n == 2 {
-					method, u, want, within = "PUT", &url.URL{Path: path}, 200, 12*rtt
+					method = "PUT"
+					u = &url.URL{Path: path}
+					want = 200
+					within = 12 * rtt
 				}
 				if err := w.Env.Sleep(ctx, time.Duration(random.Int64N(int64(within)))); err != nil {
 					return err

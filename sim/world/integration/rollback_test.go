@@ -18,7 +18,9 @@ import (
 func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) {
 	t.Helper()
 	w, c := spareWorld(t, seed, mutants...)
-	a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
+	a := w.Machines[0]
+	b := w.Machines[1]
+	late := w.Machines[2]
 	w.mustRun(t, 5*time.Second)
 	before := b.Backup()
 	w.Crash(late)

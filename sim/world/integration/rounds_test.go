@@ -77,13 +77,29 @@ func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL
 	for i := 0; i+1 < len(header); i += 2 {
 		h.Set(header[i], header[i+1])
 	}
-	req := &http.Request{Method: method, URL: u, Host: "sim", Header: h, RequestURI: u.RequestURI(),
-		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
-	signer := auth.Signer{Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Region: "sim",
-		Service: "s3"}
-	_, err := signer.Sign(&auth.Request{Method: method, Path: u.EscapedPath(), Query: u.RawQuery,
-		Host: "sim", Header: h,
-		ContentLength: req.ContentLength}, c.w.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	req := &http.Request{
+		Method:        method,
+		URL:           u,
+		Host:          "sim",
+		Header:        h,
+		RequestURI:    u.RequestURI(),
+		ContentLength: int64(len(body)),
+		Body:          io.NopCloser(bytes.NewReader(body)),
+	}
+	signer := auth.Signer{
+		Key:     auth.KeyID(c.key.ID),
+		Secret:  auth.Secret(c.key.Secret),
+		Region:  "sim",
+		Service: "s3",
+	}
+	_, err := signer.Sign(&auth.Request{
+		Method:        method,
+		Path:          u.EscapedPath(),
+		Query:         u.RawQuery,
+		Host:          "sim",
+		Header:        h,
+		ContentLength: req.ContentLength,
+	}, c.w.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	if err != nil {
 		return err
 	}

@@ -88,8 +88,13 @@ func (g linkGuest) expectStatus(status int, r *http.Request) (response *httptest
 
 func (g linkGuest) sign(status int, op, path string) (out guestSignature) {
 	g.t.Helper()
-	body, _ := json.Marshal(map[string]string{"op": op, "path": path, "password": g.password, "proof": g.proof,
-		"mtime": g.mtime})
+	body, _ := json.Marshal(map[string]string{
+		"op":       op,
+		"path":     path,
+		"password": g.password,
+		"proof":    g.proof,
+		"mtime":    g.mtime,
+	})
 	r := httptest.NewRequest("POST", "/.share", bytes.NewReader(body))
 	_, code, _ := strings.Cut(g.link.URL, "#")
 	r.Header.Set("Authorization", "Bearer "+code)
@@ -223,8 +228,13 @@ func TestFileLinkOpensOneKey(t *testing.T) {
 	}
 	signer.expect(403, "PUT", "/photos/trip/a*", nil)
 
-	for fields, want := range map[string]int{`"trip/a"`: 404, `"trip/"`: 400, `""`: 400, `"trip/../a"`: 400,
-		`"trip/ab","upload":true`: 400} {
+	for fields, want := range map[string]int{
+		`"trip/a"`:                404,
+		`"trip/"`:                 400,
+		`""`:                      400,
+		`"trip/../a"`:             400,
+		`"trip/ab","upload":true`: 400,
+	} {
 		request := tripLinkRequest(`,"file":true,"prefix":` + fields)
 		if status, text := sendAdminRequest(t, w, 0, "POST", "/v1/share-links", request, nil); status != want {
 			t.Errorf("%s: %d %s, want %d", request, status, text, want)
@@ -406,7 +416,9 @@ func TestRacingGuestsKeepTheirFiles(t *testing.T) {
 			answerOf[route.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
 			w.mustRun(t, 10*time.Minute)
 
-			files, copies, wrong := c.readTripFolder(), map[string]int{}, 0
+			files := c.readTripFolder()
+			copies := map[string]int{}
+			wrong := 0
 			for _, text := range files {
 				copies[text]++
 			}
@@ -509,17 +521,31 @@ func TestGuestUploadReservesBytesAsTheyArrive(t *testing.T) {
 		ownerStatus, guestStatus int
 	}{
 		{name: "a step does not fit", sentFirst: 10_000, ownerBytes: 2 * mebibyte, ownerStatus: 200, guestStatus: 403},
-		{name: "the end does not fit", sentFirst: 10_000, ownerBytes: mebibyte * 3 / 4, ownerStatus: 200,
-			guestStatus: 403},
-		{name: "arrived bytes count", sentFirst: mebibyte * 3 / 2, ownerBytes: mebibyte * 9 / 4, ownerStatus: 403,
-			guestStatus: 204},
+		{
+			name:        "the end does not fit",
+			sentFirst:   10_000,
+			ownerBytes:  mebibyte * 3 / 4,
+			ownerStatus: 200,
+			guestStatus: 403,
+		},
+		{
+			name:        "arrived bytes count",
+			sentFirst:   mebibyte * 3 / 2,
+			ownerBytes:  mebibyte * 9 / 4,
+			ownerStatus: 403,
+			guestStatus: 204,
+		},
 	} {
 		w.mustRun(t, 2*time.Second)
 		r, guestStatus := inbox.sign(200, "upload", "a").uploadRequest(make([]byte, mebibyte*5/2)), 0
-		r.Body = &pausingBody{ReadCloser: r.Body, before: test.sentFirst, pause: func() {
-			env := w.Machines[0].Env
-			_ = env.Sleep(env.Background(), pause)
-		}}
+		r.Body = &pausingBody{
+			ReadCloser: r.Body,
+			before:     test.sentFirst,
+			pause: func() {
+				env := w.Machines[0].Env
+				_ = env.Sleep(env.Background(), pause)
+			},
+		}
 		w.Env.Go("guest", func() { guestStatus = inbox.serve(w.Env.Background(), r).Code })
 		w.mustRun(t, time.Second)
 		ownerStatus := c.do("PUT", "/photos/own", make([]byte, test.ownerBytes)).Code

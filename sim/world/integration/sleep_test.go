@@ -28,7 +28,9 @@ func newSleepCluster(t *testing.T, mutant string) *client {
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "zgate", Zone: topology.Nodes[2].Zone})
 	o := world.DefaultOptions(1, topology)
-	o.GC, o.CommitLatency, o.Gateways = table.GCForRequestMax(table.RequestMax), 5*time.Millisecond, []string{"zgate"}
+	o.GC = table.GCForRequestMax(table.RequestMax)
+	o.CommitLatency = 5 * time.Millisecond
+	o.Gateways = []string{"zgate"}
 	w, c := withBucket(t, o, mutant)
 	w.mustRun(t, 15*time.Second)
 	return c

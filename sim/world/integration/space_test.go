@@ -142,7 +142,9 @@ func TestSpaceIsFreedAcrossRestarts(t *testing.T) {
 // At 1 MB per hour, 240 MB are forecast to fill in ten days. The forecast survives a restart.
 func TestCapacityForecast(t *testing.T) {
 	o := threeSites(4)
-	o.Topology.Nodes, o.Replicas, o.Capacity = o.Topology.Nodes[:1], 1, 240_000_000
+	o.Topology.Nodes = o.Topology.Nodes[:1]
+	o.Replicas = 1
+	o.Capacity = 240_000_000
 	w, c := withBucket(t, o)
 	for i := range 3 {
 		c.store(fmt.Sprint(i), 1_000_000)

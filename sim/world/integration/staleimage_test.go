@@ -65,14 +65,18 @@ func TestRestoredStoreDiscardsAcceptors(t *testing.T) {
 		mutant  string
 		restore func(*testWorld, *world.Machine, machine.Backup)
 	}{
-		{mutant: "revert: a restored store keeps its acceptors",
-			restore: func(w *testWorld, m *world.Machine, image machine.Backup) { w.restoreImage(t, m, image) }},
-		{mutant: "conditional: a snapshot keeps its acceptors",
+		{
+			mutant:  "revert: a restored store keeps its acceptors",
+			restore: func(w *testWorld, m *world.Machine, image machine.Backup) { w.restoreImage(t, m, image) },
+		},
+		{
+			mutant: "conditional: a snapshot keeps its acceptors",
 			restore: func(w *testWorld, m *world.Machine, image machine.Backup) {
 				if err := w.RestoreSnapshot(m, image); err != nil {
 					t.Fatal(err)
 				}
-			}},
+			},
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			w, c := withBucket(t, replicaOptions(3), mutant)

@@ -106,8 +106,10 @@ func TestContentionWithFaultyReplica(t *testing.T) {
 	}{
 		{name: "killed", inject: func(w *testWorld, m *world.Machine) error { w.Kill(m); return nil }},
 		{name: "silent", inject: func(w *testWorld, m *world.Machine) error { return w.Net.Model().Isolate(m.Name) }},
-		{name: "slow",
-			inject: func(_ *testWorld, m *world.Machine) error { m.SyncDelay = 5 * time.Second; return nil }},
+		{
+			name:   "slow",
+			inject: func(_ *testWorld, m *world.Machine) error { m.SyncDelay = 5 * time.Second; return nil },
+		},
 	}
 	for _, rtt := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
 		killed := map[string]time.Duration{}

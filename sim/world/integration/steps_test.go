@@ -49,7 +49,9 @@ func TestReplacementStoreCopiesVotes(t *testing.T) {
 	for i := range 32 {
 		m.put(8*i, 1)
 	}
-	operator, lost, added := w.Machines[1], w.Machines[2], w.Machines[3]
+	operator := w.Machines[1]
+	lost := w.Machines[2]
+	added := w.Machines[3]
 	added.Node.Jobs().Find(repair.ResyncJob).Pause()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, w.Machines[0], -1),
 		w.apply(operator)); err != nil {
@@ -124,7 +126,9 @@ func TestReadsSkipStragglers(t *testing.T) {
 		for i := range 40 {
 			m.put(8*i, 1) // in a block
 		}
-		stays, added, lags := w.Machines[1], w.Machines[3], w.Machines[5]
+		stays := w.Machines[1]
+		added := w.Machines[3]
+		lags := w.Machines[5]
 		lags.Node.Jobs().Find(repair.ResyncJob).Pause()
 		if err := errors.Join(w.stage(stays, added, 1<<40), w.stage(stays, lags, 1<<40),
 			w.stage(stays, w.Machines[0], -1), w.stage(stays, w.Machines[2], -1), w.apply(stays)); err != nil {
@@ -152,7 +156,9 @@ func TestReadsSkipStragglers(t *testing.T) {
 // nodes discover the layout on their own.
 func TestChosenLayoutSurvivesProposerCrash(t *testing.T) {
 	w, _ := spareWorld(t, 1)
-	operator, added, others := w.Machines[1], w.Machines[3], []*world.Machine{w.Machines[0], w.Machines[2]}
+	operator := w.Machines[1]
+	added := w.Machines[3]
+	others := []*world.Machine{w.Machines[0], w.Machines[2]}
 	if err := w.stage(operator, added, 1<<40); err != nil {
 		t.Fatal(err)
 	}

@@ -137,7 +137,9 @@ func TestStolenNodeRemovalDuringMigration(t *testing.T) {
 // removal when it returns.
 func TestStolenNodeRemovalNeedsMajority(t *testing.T) {
 	s := newStolenNodeCluster(t, 6)
-	a, b, c := s.honest[0], s.honest[1], s.honest[2]
+	a := s.honest[0]
+	b := s.honest[1]
+	c := s.honest[2]
 	s.Crash(b)
 	s.Crash(c)
 	s.mustRun(t, 5*time.Second)

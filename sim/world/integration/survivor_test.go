@@ -70,7 +70,9 @@ func TestLastNodeKeepsBucketWhoseCreationItMissed(t *testing.T) {
 func TestNewNodesJoinOnceQuorumIsBack(t *testing.T) {
 	for _, isLost := range []bool{false, true} {
 		w := newUnjoinedMachines(t, 1, 5, membership.BuildInfo{Level: membership.LevelMax})
-		first, absent, added := w.Machines[0], w.Machines[1:3], w.Machines[3:]
+		first := w.Machines[0]
+		absent := w.Machines[1:3]
+		added := w.Machines[3:]
 		c := &client{t: t, w: w}
 		c.ok(w.operateOnLayout(first, func(ctx context.Context, cluster *membership.Cluster) error {
 			return cluster.Bootstrap(ctx, layout.DefaultParams(), w.InitialRole(first))

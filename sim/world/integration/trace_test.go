@@ -79,9 +79,13 @@ func TestSlowRequestLogNamesASlowClient(t *testing.T) {
 	put := func(size int, wait time.Duration) (id string) {
 		data := content(size)
 		w.runAsClient(t, func(context.Context) error {
-			resp, _, err := s3.Fetch(0, wire.Request{Method: "PUT", Target: "/photos/a", Length: int64(size),
+			resp, _, err := s3.Fetch(0, wire.Request{
+				Method: "PUT",
+				Target: "/photos/a",
+				Length: int64(size),
 				Body: io.MultiReader(bytes.NewReader(data[:size/2]), delayingReader{w.Env, wait},
-					bytes.NewReader(data[size/2:]))})
+					bytes.NewReader(data[size/2:])),
+			})
 			if err == nil && resp.Status == http.StatusOK {
 				id = resp.Header.Get("X-Amz-Request-Id")
 			}

@@ -105,7 +105,9 @@ func TestVerifyFindsDamage(t *testing.T) {
 	m := w.Machines
 	c.store("a-small", 100)
 	c.store("empty", 0)
-	once, twice, all := c.store("once", 2<<20+5), c.store("twice", padding), c.store("thrice", padding)
+	once := c.store("once", 2<<20+5)
+	twice := c.store("twice", padding)
+	all := c.store("thrice", padding)
 	r := c.verify("")
 	c.expectReport(r, "intact, 5 with 3 in 3")
 	if want := int64(100 + 2<<20 + 5 + 2*padding); r.Bytes != want || !r.CoversAllData() {
@@ -393,7 +395,11 @@ func TestStopPermitsKeepLastCopy(t *testing.T) {
 
 // A restart inside a large object repeats none of the saved batches, and keeps what they have found.
 func TestVerificationResumesWithinObject(t *testing.T) {
-	const blockSize, batchSize, size = 1 << 10, 128 << 10, 640 << 10
+	const (
+		blockSize = 1 << 10
+		batchSize = 128 << 10
+		size      = 640 << 10
+	)
 	o := threeSites(1)
 	o.BlockSize = blockSize
 	w, c := withBucket(t, o)

@@ -35,8 +35,10 @@ func (c *client) insertItems(pk string, sorts ...string) {
 	c.withItemStore(func(ctx context.Context, s *items.Store, b bucket.BucketID) error {
 		var writes []items.Write
 		for _, sk := range sorts {
-			writes = append(writes, items.Write{Key: items.Key{Bucket: b, PK: pk, SK: sk},
-				Value: items.Value{Bytes: []byte("value")}})
+			writes = append(writes, items.Write{
+				Key:   items.Key{Bucket: b, PK: pk, SK: sk},
+				Value: items.Value{Bytes: []byte("value")},
+			})
 		}
 		return s.InsertBatch(ctx, writes)
 	})
@@ -60,8 +62,11 @@ func TestVerifyItems(t *testing.T) {
 	w.mustRun(t, 20*time.Second)
 	c.insertItems("pk", "c-extended", "d-new")
 	c.withItemStore(func(ctx context.Context, s *items.Store, b bucket.BucketID) error {
-		_, err := s.DeleteBatch(ctx, b, []items.Search{{PK: "pk", Single: true,
-			KeyRange: items.KeyRange{Start: "b-deleted"}}})
+		_, err := s.DeleteBatch(ctx, b, []items.Search{{
+			PK:       "pk",
+			Single:   true,
+			KeyRange: items.KeyRange{Start: "b-deleted"},
+		}})
 		return err
 	})
 	w.mustRun(t, 2*time.Minute)

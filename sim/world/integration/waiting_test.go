@@ -62,9 +62,16 @@ func newWaitingMeter(o *world.Options, period time.Duration) func(c *client, sta
 			}
 			c.w.mustRun(c.t, waitingPollInterval)
 		}
-		return waitingCost{state: state, reads: activity.reads - activity.digestReads,
-			digestReads: activity.digestReads, commits: activity.updates, writes: len(activity.written),
-			messages: messages, bytes: bytes, tombstoneReads: activity.tombstoneReads}
+		return waitingCost{
+			state:          state,
+			reads:          activity.reads - activity.digestReads,
+			digestReads:    activity.digestReads,
+			commits:        activity.updates,
+			writes:         len(activity.written),
+			messages:       messages,
+			bytes:          bytes,
+			tombstoneReads: activity.tombstoneReads,
+		}
 	}
 }
 
@@ -73,9 +80,14 @@ func measureWaitingCosts(t *testing.T, blocks int) (costs []waitingCost) {
 	const blockSize = 1024
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
-	o.Replicas, o.Gateways, o.Partitions, o.GC = 1, []string{"b1"}, 16, table.GCForRequestMax(12*time.Hour)
+	o.Replicas = 1
+	o.Gateways = []string{"b1"}
+	o.Partitions = 16
+	o.GC = table.GCForRequestMax(12 * time.Hour)
 	o.GC.Interval = time.Minute // also the interval of handovers
-	o.BlockSize, o.ExtraDisks, o.Sched.Tick = blockSize, 1, time.Second
+	o.BlockSize = blockSize
+	o.ExtraDisks = 1
+	o.Sched.Tick = time.Second
 	meter := newWaitingMeter(&o, 4*time.Minute)
 	w, c := withBucket(t, o)
 	from, to := w.Machines[0], w.Machines[1]

@@ -165,8 +165,11 @@ func TestEventNames(t *testing.T) {
 			"ObjectRemoved:Delete copy")
 
 		c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-			return s.SetLifecycle(ctx, b, lifecycle.Rules{{Filter: lifecycle.Filter{Prefix: "form"}, Days: 1,
-				NoncurrentDays: 1}})
+			return s.SetLifecycle(ctx, b, lifecycle.Rules{{
+				Filter:         lifecycle.Filter{Prefix: "form"},
+				Days:           1,
+				NoncurrentDays: 1,
+			}})
 		}))
 		w.mustRun(t, 2*time.Minute)
 		if versioned { // the marker, then the object's version, and finally the marker itself

@@ -21,8 +21,10 @@ import (
 )
 
 func insertPlain(ctx context.Context, n *node.Node, b bucket.Bucket) error {
-	_, err := n.K2VStore().Insert(ctx, k2v.Write{Key: k2v.Key{Bucket: b.ID, PK: "pk", SK: "sk"},
-		Value: k2v.Value{Bytes: []byte("content")}})
+	_, err := n.K2VStore().Insert(ctx, k2v.Write{
+		Key:   k2v.Key{Bucket: b.ID, PK: "pk", SK: "sk"},
+		Value: k2v.Value{Bytes: []byte("content")},
+	})
 	return err
 }
 
@@ -89,7 +91,9 @@ func deletionRace(t *testing.T, w *testWorld, b bucket.Bucket, later time.Durati
 
 // bucketWrites are the ways to write into a bucket.
 var bucketWrites = map[string]func(context.Context, *node.Node, bucket.Bucket) error{
-	"object": world.PutPlain, "item": insertPlain}
+	"object": world.PutPlain,
+	"item":   insertPlain,
+}
 
 // deletionRaces starts writes at all moments of a deletion, and returns the delays at which both succeeded.
 func deletionRaces(t *testing.T, w *testWorld, what string, write func(context.Context, *node.Node,

@@ -14,7 +14,10 @@ var minioGo = library{
 	module: "github.com/minio/minio-go/v7",
 	assumeRole: func(name, policy string) (bucket, error) {
 		c, err := credentials.NewSTSAssumeRole(os.Getenv("AWS_ENDPOINT_URL"), credentials.STSAssumeRoleOptions{
-			AccessKey: os.Getenv("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), Policy: policy})
+			AccessKey: os.Getenv("AWS_ACCESS_KEY_ID"),
+			SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
+			Policy:    policy,
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -39,8 +39,12 @@ func queriesFor(message []byte) []query {
 	return append(list, sectionQueries(message, root, nil)...)
 }
 
-var specifiers = []string{mime.SectionWhole: "", mime.SectionHeader: "HEADER", mime.SectionText: "TEXT",
-	mime.SectionMIME: "MIME"}
+var specifiers = []string{
+	mime.SectionWhole:  "",
+	mime.SectionHeader: "HEADER",
+	mime.SectionText:   "TEXT",
+	mime.SectionMIME:   "MIME",
+}
 
 // sectionQueries returns queries for the sections of a MIME part and its descendants, and for the first
 // nonexistent child at each level.

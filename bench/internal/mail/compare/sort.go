@@ -40,8 +40,11 @@ func SortMain(ctx context.Context, h *harness.Harness) (err error) {
 	if err != nil {
 		return err
 	}
-	store, _, err := cluster.StartDev(ctx, cluster.Options{Binary: binary, Folder: h.Dir + "/node",
-		Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + ports[0]}})
+	store, _, err := cluster.StartDev(ctx, cluster.Options{
+		Binary: binary,
+		Folder: h.Dir + "/node",
+		Env:    []string{"GRANARY_MAIL_IMAP_LISTEN=" + ports[0]},
+	})
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,9 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 	case CreateKeyRequest:
 		key, _ := o.Out.(Key)
 		e.Name, e.Grantee = in.Name, cmp.Or(key.ID, in.ID)
-		e.Principal, e.Policy, e.Permissions = string(in.parent()), in.Limit, formatKeyRights(in)
+		e.Principal = string(in.parent())
+		e.Policy = in.Limit
+		e.Permissions = formatKeyRights(in)
 	}
 }
 

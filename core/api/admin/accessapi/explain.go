@@ -50,8 +50,12 @@ func (h *Handler) ExplainAccess(r route.Request, in AccessQuery) (AccessDecision
 		return AccessDecision{}, err
 	}
 
-	req := policy.Request{Action: policy.Action(in.Action), Object: in.Object, TLS: in.TLS,
-		Time: h.Env.Wall()}
+	req := policy.Request{
+		Action: policy.Action(in.Action),
+		Object: in.Object,
+		TLS:    in.TLS,
+		Time:   h.Env.Wall(),
+	}
 	switch {
 	case req.Action.GrantedBy() == 0 && !req.Action.IsServiceAction():
 		e := route.BadRequest("%.80q is not a known bucket or object action", in.Action)

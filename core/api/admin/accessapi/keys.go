@@ -85,9 +85,19 @@ func isVisibleASCII(s, forbidden string) bool {
 
 // DescribeKey returns the description of an access key, without its secret.
 func (h *Handler) DescribeKey(k identity.Key) Key {
-	out := Key{ID: string(k.ID), Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created,
-		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
-		User: k.Parent.Name(), Limit: k.Limit, Disabled: k.Disabled}
+	out := Key{
+		ID:               string(k.ID),
+		Name:             k.Name,
+		CreateBuckets:    k.CreateBuckets,
+		Created:          k.Created,
+		Expires:          k.Expires,
+		QuotaBytes:       k.QuotaBytes,
+		EnableObjectLock: k.EnableObjectLock,
+		SetDates:         k.SetDates,
+		User:             k.Parent.Name(),
+		Limit:            k.Limit,
+		Disabled:         k.Disabled,
+	}
 	if k.PreviousSecretUntil.After(h.Env.Wall()) {
 		out.OldSecretExpires = k.PreviousSecretUntil
 	}
@@ -134,9 +144,16 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	if err := in.checkNewLimit(); err != nil {
 		return Key{}, err
 	}
-	k, err := h.Keys.PutKey(r.Ctx, identity.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
-		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates, Parent: in.parent(),
-		Limit: in.Limit, Disabled: in.Disabled})
+	k, err := h.Keys.PutKey(r.Ctx, identity.Key{
+		Name:             in.Name,
+		CreateBuckets:    in.CreateBuckets,
+		Expires:          expires,
+		EnableObjectLock: in.EnableObjectLock,
+		SetDates:         in.SetDates,
+		Parent:           in.parent(),
+		Limit:            in.Limit,
+		Disabled:         in.Disabled,
+	})
 	if err != nil {
 		return Key{}, err
 	}
@@ -161,9 +178,12 @@ func (r CreateKeyRequest) parent() identity.KeyID {
 func (h *Handler) checkKeyNameUnused(name string) error {
 	all, err := h.Keys.Keys()
 	if name != "" && slices.ContainsFunc(all, func(k identity.Key) bool { return k.Name == name && k.Parent == "" }) {
-		return &route.Error{Status: http.StatusConflict, Code: "key_exists",
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "key_exists",
 			Message: "an access key named " + name + " already exists",
-			Hint:    "choose another name, or give that key a new secret with granary key rotate"}
+			Hint:    "choose another name, or give that key a new secret with granary key rotate",
+		}
 	}
 	return err
 }
@@ -203,9 +223,18 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 			return Key{}, err
 		}
 	}
-	k, err := h.Keys.PutKey(r.Ctx, identity.Key{ID: identity.KeyID(in.ID), Secret: in.Secret, Name: in.Name,
-		CreateBuckets: in.CreateBuckets, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates,
-		Parent: in.parent(), Limit: in.Limit, Disabled: in.Disabled, Expires: expires})
+	k, err := h.Keys.PutKey(r.Ctx, identity.Key{
+		ID:               identity.KeyID(in.ID),
+		Secret:           in.Secret,
+		Name:             in.Name,
+		CreateBuckets:    in.CreateBuckets,
+		EnableObjectLock: in.EnableObjectLock,
+		SetDates:         in.SetDates,
+		Parent:           in.parent(),
+		Limit:            in.Limit,
+		Disabled:         in.Disabled,
+		Expires:          expires,
+	})
 	return h.DescribeKey(k), err
 }
 
@@ -214,21 +243,29 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 func (h *Handler) reimportKey(k *identity.Key, in CreateKeyRequest, expires time.Time) error {
 	switch {
 	case k.Secret != in.Secret:
-		return &route.Error{Status: http.StatusConflict, Code: "key_exists",
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "key_exists",
 			Message: "key " + in.ID + " already exists with a different secret",
-			Hint:    "delete it first: granary key delete"}
+			Hint:    "delete it first: granary key delete",
+		}
 	case k.Parent != in.parent() || k.Limit != in.Limit:
 		return fmt.Errorf("%w: %s exists with another user or limit, which cannot change: delete it first",
 			identity.ErrInvalidKey, k.Describe())
 	case !expires.IsZero():
 		k.Expires = expires
 	case !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires):
-		return &route.Error{Status: http.StatusConflict, Code: "key_expired",
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "key_expired",
 			Message: "key " + in.ID + " already exists and has expired",
-			Hint:    "set a new expiry with --expires"}
+			Hint:    "set a new expiry with --expires",
+		}
 	}
 	k.Name = in.Name
-	k.CreateBuckets, k.EnableObjectLock, k.SetDates = in.CreateBuckets, in.EnableObjectLock, in.SetDates
+	k.CreateBuckets = in.CreateBuckets
+	k.EnableObjectLock = in.EnableObjectLock
+	k.SetDates = in.SetDates
 	return nil
 }
 
@@ -251,8 +288,12 @@ func (h *Handler) ResolveKeyID(text string) (identity.KeyID, error) {
 
 	switch {
 	case len(named) > 1:
-		return "", &route.Error{Status: http.StatusConflict, Code: "ambiguous_key",
-			Message: "more than one access key is named " + text, Hint: "use the key's ID: see granary key list"}
+		return "", &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "ambiguous_key",
+			Message: "more than one access key is named " + text,
+			Hint:    "use the key's ID: see granary key list",
+		}
 	case len(named) == 1:
 		return named[0], nil
 	}
@@ -410,9 +451,12 @@ func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
 	if owned == 0 {
 		return nil
 	}
-	return &route.Error{Status: http.StatusConflict, Code: "mail_key",
+	return &route.Error{
+		Status:  http.StatusConflict,
+		Code:    "mail_key",
 		Message: "the mail server needs this key for its buckets",
-		Hint:    "if its secret has leaked, run granary key rotate " + string(id)}
+		Hint:    "if its secret has leaked, run granary key rotate " + string(id),
+	}
 }
 
 // SetKeyQuotaRequest limits the total bytes of all buckets that an access key owns. 0 means no limit.

@@ -59,19 +59,25 @@ func (h *Handler) SendS3Request(w http.ResponseWriter, r *http.Request, q Operat
 		return route.ErrMissingComponent("does not serve S3")
 	}
 	if identity.IsConsoleBearer(route.BearerSecret(r)) { // Operator.Revoked must not block, and a person's lookup can
-		return &route.Error{Status: http.StatusForbidden, Code: "forbidden",
+		return &route.Error{
+			Status:  http.StatusForbidden,
+			Code:    "forbidden",
 			Message: "the session of a person cannot send S3 requests through the admin API",
-			Hint:    "use an admin token"}
+			Hint:    "use an admin token",
+		}
 	}
 
-	as := signer.Operator{ID: operatorKeyID, Revoked: func() bool { return false },
+	as := signer.Operator{
+		ID:      operatorKeyID,
+		Revoked: func() bool { return false },
 		ChooseOwner: func(ctx context.Context, name string) (identity.KeyID, error) {
 			id, err := h.ChooseOwner(ctx, name, q.Owner)
 			if err != nil {
 				err = errors.New(strings.ReplaceAll(route.ToError(err).Error(), "\n", ": "))
 			}
 			return id, err
-		}}
+		},
+	}
 
 	inner := r.WithContext(r.Context())
 	inner.URL, inner.RequestURI = target, q.Request

@@ -152,7 +152,9 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		if sum, err := base64.StdEncoding.DecodeString(q.SHA256); err != nil || len(sum) != sha256.Size {
 			return r, route.BadRequest("sha256=%.60q: want the checksum of the request body in Base64", q.SHA256)
 		}
-		r.Method, r.Query, r.Header = http.MethodPost, "delete", http.Header{headerChecksum: {q.SHA256}}
+		r.Method = http.MethodPost
+		r.Query = "delete"
+		r.Header = http.Header{headerChecksum: {q.SHA256}}
 		return r, nil
 	}
 	return buildObjectRequest(name, q)
@@ -201,8 +203,10 @@ func buildObjectRequest(name string, q PresignQuery) (auth.Request, error) {
 		r.Method = http.MethodPut
 		if restores {
 			r.Header = http.Header{headerCopySource: {r.Path + auth.EscapePath(q.Object) + "?" + encodeQuery(params)}}
-			params = url.Values{"x-amz-storage-class": {q.StorageClass},
-				"x-amz-website-redirect-location": {q.Redirect}}
+			params = url.Values{
+				"x-amz-storage-class":             {q.StorageClass},
+				"x-amz-website-redirect-location": {q.Redirect},
+			}
 		}
 	default:
 		return r, route.BadRequest("op=%.40q: want list, versions, get, head, download, image, pdf, put, upload, "+
@@ -231,8 +235,11 @@ func writeCondition(q PresignQuery) url.Values {
 
 // listingQuery returns the query of a ListObjectsV2 or ListObjectVersions request.
 func listingQuery(q PresignQuery) string {
-	params := url.Values{"encoding-type": {"url"}, "prefix": {q.Object},
-		"max-keys": {strconv.Itoa(int(cmp.Or(q.Limit, PageSize)))}}
+	params := url.Values{
+		"encoding-type": {"url"},
+		"prefix":        {q.Object},
+		"max-keys":      {strconv.Itoa(int(cmp.Or(q.Limit, PageSize)))},
+	}
 	if !q.Recursive {
 		params.Set("delimiter", "/")
 	}

@@ -31,11 +31,14 @@ func (h *Handler) CheckReusedName(k identity.Key) error {
 	if more := len(holders) - listedPoliciesMax; more > 0 {
 		holders = append(holders[:listedPoliciesMax], fmt.Sprintf("and %d more", more))
 	}
-	return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+	return &route.Error{
+		Status: http.StatusConflict,
+		Code:   route.CodeConfirmationRequired,
 		Message: fmt.Sprintf("the name %s was used before, and its new holder could inherit access through "+
 			"NotPrincipal, aws:username or aws:userid in the policy of: %s", k.ID.Name(), strings.Join(holders, ", ")),
 		Hint: "choose another name, or review those policies and the files under that name, and then run " +
-			reuseCommand(k.ID)}
+			reuseCommand(k.ID),
+	}
 }
 
 // NameReuse describes what a new user, group, role or access key would inherit from a deleted holder of its name.

@@ -49,8 +49,12 @@ func (h *Handler) CreateToken(r route.Request, in CreateTokenRequest) (Token, er
 	if err != nil {
 		return Token{}, err
 	}
-	t, secret, err := h.Keys.AdminTokens.Create(r.Ctx, identity.AdminToken{Name: in.Name, Scope: in.Scope,
-		Expires: expires, Owner: route.TokenOf(r.HTTP).Owner})
+	t, secret, err := h.Keys.AdminTokens.Create(r.Ctx, identity.AdminToken{
+		Name:    in.Name,
+		Scope:   in.Scope,
+		Expires: expires,
+		Owner:   route.TokenOf(r.HTTP).Owner,
+	})
 	if err != nil {
 		return Token{}, err
 	}

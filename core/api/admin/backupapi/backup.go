@@ -87,8 +87,16 @@ func (e BackupEntry) Name() string {
 func (e BackupEntry) DecodeBucket() (bucket.Bucket, error) { return e.toStoreEntry().DecodeBucket() }
 
 func (e BackupEntry) toStoreEntry() bucket.BackupEntry {
-	return bucket.BackupEntry{Key: identity.KeyID(e.Key), Token: e.Token, Bucket: e.Bucket, Webhook: e.Webhook,
-		Provider: e.Provider, Setting: e.Setting, Row: e.Row, Prepare: e.Prepare}
+	return bucket.BackupEntry{
+		Key:      identity.KeyID(e.Key),
+		Token:    e.Token,
+		Bucket:   e.Bucket,
+		Webhook:  e.Webhook,
+		Provider: e.Provider,
+		Setting:  e.Setting,
+		Row:      e.Row,
+		Prepare:  e.Prepare,
+	}
 }
 
 // RestoreResult is the response to restoring a BackupEntry.
@@ -121,16 +129,29 @@ func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) 
 	}
 
 	origin := h.Cluster.Origin()
-	out := Backup{Layout: l, Entries: []BackupEntry{}, Cluster: hex.EncodeToString(h.Cluster.Status().ID),
-		Unconfirmed: origin.IsUnconfirmed(), Encrypted: h.Cluster.Encrypted() || h.ProcessInfo(r.Ctx).Encrypted,
-		ConfigFile: h.ConfigFile}
+	out := Backup{
+		Layout:      l,
+		Entries:     []BackupEntry{},
+		Cluster:     hex.EncodeToString(h.Cluster.Status().ID),
+		Unconfirmed: origin.IsUnconfirmed(),
+		Encrypted:   h.Cluster.Encrypted() || h.ProcessInfo(r.Ctx).Encrypted,
+		ConfigFile:  h.ConfigFile,
+	}
 	if origin.Confirmed && !origin.Incomplete {
 		out.RestoredFrom = strings.Fields(origin.Clusters)
 	}
 	for _, one := range all {
 		out.Entries = append(out.Entries,
-			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row,
-				Provider: one.Provider, Deleted: one.Deleted, Setting: one.Setting, Token: one.Token})
+			BackupEntry{
+				Key:      string(one.Key),
+				Webhook:  one.Webhook,
+				Bucket:   one.Bucket,
+				Row:      one.Row,
+				Provider: one.Provider,
+				Deleted:  one.Deleted,
+				Setting:  one.Setting,
+				Token:    one.Token,
+			})
 	}
 
 	alerts, err := h.Alerts.Destinations()

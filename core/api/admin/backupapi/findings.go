@@ -137,8 +137,10 @@ func (h *Handler) SetBackupReminder(r route.Request, in ReminderSetting) (route.
 // GetBackupSource serves GET /v1/backup/source.
 func (h *Handler) GetBackupSource(r route.Request, _ route.NoBody) (BackupSource, error) {
 	process, origin := h.ProcessInfo(r.Ctx), h.Cluster.Origin()
-	out := BackupSource{Restored: origin.Confirmed || origin.IsUnconfirmed(),
-		LifecycleDaySeconds: int64(process.LifecycleDay / time.Second)}
+	out := BackupSource{
+		Restored:            origin.Confirmed || origin.IsUnconfirmed(),
+		LifecycleDaySeconds: int64(process.LifecycleDay / time.Second),
+	}
 	if process.IdentifyFileSystems != nil {
 		out.FileSystems = process.IdentifyFileSystems()
 	}

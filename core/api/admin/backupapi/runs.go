@@ -92,7 +92,9 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 			out.Destinations = append(out.Destinations, e)
 		}
 		for _, run := range d.Runs {
-			e.Repository, e.LastRun, e.LastComplete = run.Repository, run.ID, time.Unix(run.Ended, 0).UTC()
+			e.Repository = run.Repository
+			e.LastRun = run.ID
+			e.LastComplete = time.Unix(run.Ended, 0).UTC()
 			e.Findings = describeFindings(d, run.Repository)
 			out.Destinations = append(out.Destinations, e)
 		}

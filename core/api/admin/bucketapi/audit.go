@@ -15,17 +15,23 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 	b, _ := o.Out.(Bucket)
 	switch in := o.In.(type) {
 	case CreateBucketRequest:
-		e.Bucket, e.Grantee, e.Permissions = in.Name, cmp.Or(b.Owner, in.Owner), "read,write,owner"
+		e.Bucket = in.Name
+		e.Grantee = cmp.Or(b.Owner, in.Owner)
+		e.Permissions = "read,write,owner"
 	case Grant:
 		id, _ := h.Access.ResolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
-		e.Grantee, e.Permissions, e.Object = cmp.Or(string(id), in.Key), formatPermissions(in), in.Prefix
+		e.Grantee = cmp.Or(string(id), in.Key)
+		e.Permissions = formatPermissions(in)
+		e.Object = in.Prefix
 		if in.Prefix != "" {
 			e.Policy = string(b.Policy)
 		}
 	case SetTrashRequest:
 		e.Change = fmt.Sprintf(`{"enabled":%t}`, in.Enabled != nil && *in.Enabled)
 	case SetTrashEmptierRequest:
-		e.Grantee, e.Permissions, e.Change = in.ID, "empty-trash", fmt.Sprintf(`{"allowed":%t}`, in.Allowed)
+		e.Grantee = in.ID
+		e.Permissions = "empty-trash"
+		e.Change = fmt.Sprintf(`{"allowed":%t}`, in.Allowed)
 	case PublicPrefix, MakePrivateRequest:
 		e.Policy = string(b.Policy)
 	case SetPolicyRequest:

@@ -10,11 +10,21 @@ import (
 )
 
 func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
-	out := Bucket{Name: b.Name, ID: b.ID.String(), Owner: string(b.Owner), Created: b.Created,
-		Grants: []Grant{}, Consistency: b.Consistency.String(), CORS: CORS{b.CORS},
-		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.IsPublic(),
-		PublicAccessBlock: b.PublicAccessBlock, BlocksShareLinks: b.BlocksShareLinks(),
-		Lifecycle: b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
+	out := Bucket{
+		Name:              b.Name,
+		ID:                b.ID.String(),
+		Owner:             string(b.Owner),
+		Created:           b.Created,
+		Grants:            []Grant{},
+		Consistency:       b.Consistency.String(),
+		CORS:              CORS{b.CORS},
+		Policy:            json.RawMessage(b.Policy.Document()),
+		Public:            b.Policy.IsPublic(),
+		PublicAccessBlock: b.PublicAccessBlock,
+		BlocksShareLinks:  b.BlocksShareLinks(),
+		Lifecycle:         b.Lifecycle,
+		Quota:             Quota{b.Quota.Bytes, b.Quota.Objects},
+	}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
 	h.describeStorageClass(&b, &out)
@@ -38,8 +48,13 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 			out.TrashEmptiers = append(out.TrashEmptiers, string(g.Key))
 		}
 		if g.Read || g.Write || g.Owner {
-			out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Keys.KeyName(g.Key), Read: g.Read,
-				Write: g.Write, Owner: g.Owner})
+			out.Grants = append(out.Grants, Grant{
+				Key:     string(g.Key),
+				KeyName: h.Keys.KeyName(g.Key),
+				Read:    g.Read,
+				Write:   g.Write,
+				Owner:   g.Owner,
+			})
 		}
 	}
 	return out
@@ -135,7 +150,9 @@ func (h *Handler) GrantPermissions(r route.Request, in Grant) (Bucket, error) {
 		return h.changePrefixGrant(r, id, in, true)
 	}
 	return h.updateGrant(r, id, in, func(g *bucket.Grant) {
-		g.Read, g.Write, g.Owner = g.Read || in.Read, g.Write || in.Write, g.Owner || in.Owner
+		g.Read = g.Read || in.Read
+		g.Write = g.Write || in.Write
+		g.Owner = g.Owner || in.Owner
 	})
 }
 
@@ -155,7 +172,9 @@ func (h *Handler) RevokePermissions(r route.Request, in Grant) (Bucket, error) {
 	hadGrant := false
 	b, err := h.updateGrant(r, id, in, func(g *bucket.Grant) {
 		hadGrant = g.Read || g.Write || g.Owner
-		g.Read, g.Write, g.Owner = g.Read && !in.Read, g.Write && !in.Write, g.Owner && !in.Owner
+		g.Read = g.Read && !in.Read
+		g.Write = g.Write && !in.Write
+		g.Owner = g.Owner && !in.Owner
 	})
 	if err == nil && !hadGrant { // the grant of a deleted key can be revoked, but a mistyped name must not pass
 		_, err = h.Keys.Key(r.Ctx, id)

@@ -38,8 +38,11 @@ func (h *Handler) RunLifecycle(r route.Request, _ route.NoBody) (peer.NodeRef, e
 	}
 	node, err := h.Lifecycle.NodeFor(b.ID)
 	if err != nil {
-		return peer.NodeRef{}, &route.Error{Status: http.StatusServiceUnavailable, Code: "node_unreachable",
-			Message: err.Error()}
+		return peer.NodeRef{}, &route.Error{
+			Status:  http.StatusServiceUnavailable,
+			Code:    "node_unreachable",
+			Message: err.Error(),
+		}
 	}
 	name := node.String()
 	if node == h.Env.Self() {

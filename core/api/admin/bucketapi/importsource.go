@@ -21,8 +21,14 @@ func importSourceOf(s *bucket.ImportSource) *ImportSource {
 	if s == nil {
 		return nil
 	}
-	return &ImportSource{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since,
-		AllowDotSegments: s.AllowDotSegments}
+	return &ImportSource{
+		Endpoint:         s.Endpoint,
+		Bucket:           s.Bucket,
+		Region:           s.Region,
+		Key:              s.Key,
+		Since:            s.Since,
+		AllowDotSegments: s.AllowDotSegments,
+	}
 }
 
 // SetReadThrough serves PUT /v1/buckets/{name}/read-through.

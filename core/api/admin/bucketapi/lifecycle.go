@@ -44,8 +44,15 @@ func (h *Handler) PreviewLifecycle(r route.Request, q LifecyclePreviewQuery) (Li
 		return LifecyclePreview{}, err
 	}
 	part, err := h.Previews.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), from)
-	return LifecyclePreview{Objects: part.Objects, Versions: part.Versions, Uploads: part.Uploads, Bytes: part.Bytes,
-		Transitions: part.Transitions, TransitionBytes: part.TransitionBytes, Next: hex.EncodeToString(part.Next)}, err
+	return LifecyclePreview{
+		Objects:         part.Objects,
+		Versions:        part.Versions,
+		Uploads:         part.Uploads,
+		Bytes:           part.Bytes,
+		Transitions:     part.Transitions,
+		TransitionBytes: part.TransitionBytes,
+		Next:            hex.EncodeToString(part.Next),
+	}, err
 }
 
 // LifecycleRuleEffect describes the existing data that a lifecycle rule would delete. The counts come from a scan of
@@ -91,8 +98,12 @@ func (h *Handler) PreviewLifecycleRule(r route.Request, in lifecycle.Rule) (out 
 		all.Versions, due.Versions = 0, 0
 	}
 
-	out = LifecycleRuleEffect{Objects: all.Objects, Versions: all.Versions, Due: due.Objects + due.Versions,
-		Truncated: all.Next != nil}
+	out = LifecycleRuleEffect{
+		Objects:   all.Objects,
+		Versions:  all.Versions,
+		Due:       due.Objects + due.Versions,
+		Truncated: all.Next != nil,
+	}
 	out.Warning = out.describe(b.Versioning == bucket.Versioned)
 	return out, nil
 }

@@ -148,8 +148,14 @@ func (h *Handler) SubscribeWebhook(r route.Request, in SubscribeWebhookRequest) 
 		if err != nil {
 			return err
 		}
-		rule := bucket.NotificationRule{ID: w.Name, Webhook: w.Name, ARN: w.ARN(), Events: in.Events,
-			Prefix: in.Prefix, Suffix: in.Suffix}
+		rule := bucket.NotificationRule{
+			ID:      w.Name,
+			Webhook: w.Name,
+			ARN:     w.ARN(),
+			Events:  in.Events,
+			Prefix:  in.Prefix,
+			Suffix:  in.Suffix,
+		}
 		rules := replaceOrAppend(b.NotificationRules, rule,
 			func(o bucket.NotificationRule) bool { return o.ID == rule.ID && o.Webhook == rule.Webhook })
 		if err := h.Buckets.SetNotificationRules(r.Ctx, *b, rules); err != nil {

@@ -150,8 +150,11 @@ func (h *Handler) checkObjectLock(b *bucket.Bucket, in SetObjectLockRequest) err
 		return err
 	}
 	if effects := IrreversibleEffects(h.bucketOf(*b), in.Retention); effects != "" && !in.Confirm {
-		return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
-			Message: "this change to bucket " + b.Name + " is irreversible: " + effects}
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    route.CodeConfirmationRequired,
+			Message: "this change to bucket " + b.Name + " is irreversible: " + effects,
+		}
 	}
 	return nil
 }

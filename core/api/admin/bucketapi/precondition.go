@@ -39,7 +39,10 @@ func (p Precondition) check(b *bucket.Bucket, setting string, current any) error
 	if reflect.DeepEqual(want, have) {
 		return nil
 	}
-	return &route.Error{Status: http.StatusConflict, Code: route.CodeSettingChanged,
+	return &route.Error{
+		Status:  http.StatusConflict,
+		Code:    route.CodeSettingChanged,
 		Message: "the " + setting + " of bucket " + b.Name + " has changed since it was read",
-		Hint:    "load it again, and repeat the edit"}
+		Hint:    "load it again, and repeat the edit",
+	}
 }

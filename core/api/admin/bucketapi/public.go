@@ -56,7 +56,9 @@ func prefixGrantsOf(b *bucket.Bucket) (grants []Grant, lists []bool) {
 		}
 		i := slices.IndexFunc(grants, func(g Grant) bool { return g.Key == key && g.Prefix == prefix })
 		if i < 0 {
-			i, grants, lists = len(grants), append(grants, Grant{Key: key, Prefix: prefix}), append(lists, false)
+			i = len(grants)
+			grants = append(grants, Grant{Key: key, Prefix: prefix})
+			lists = append(lists, false)
 		}
 		grants[i].Read = grants[i].Read || access == policy.AccessRead
 		grants[i].Write = grants[i].Write || access == policy.AccessWrite

@@ -54,8 +54,16 @@ func ReplicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 	if c == nil {
 		return ReplicationTarget{}
 	}
-	return ReplicationTarget{Endpoint: c.Endpoint, Bucket: c.Bucket, Region: c.Region, Key: c.Key, Prefix: c.Prefix,
-		Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments, K2VEndpoint: c.K2VEndpoint}
+	return ReplicationTarget{
+		Endpoint:         c.Endpoint,
+		Bucket:           c.Bucket,
+		Region:           c.Region,
+		Key:              c.Key,
+		Prefix:           c.Prefix,
+		Deletions:        c.Deletions,
+		AllowDotSegments: c.AllowDotSegments,
+		K2VEndpoint:      c.K2VEndpoint,
+	}
 }
 
 // GetReplication returns a bucket's replication target and backlog.
@@ -70,9 +78,16 @@ func (h *Handler) GetReplication(r route.Request, _ route.NoBody) (ReplicationTa
 	}
 
 	out := ReplicationTargetOf(b.Replication)
-	out.State = &ReplicationStatus{Pending: s.Backlog, PendingKeys: []PendingKey{}, Listing: s.Backfilling,
-		Listed: s.Backfilled,
-		Failed: s.Failed, Error: s.Error, Unsupported: s.Unsupported, ItemsError: s.Items.Error}
+	out.State = &ReplicationStatus{
+		Pending:     s.Backlog,
+		PendingKeys: []PendingKey{},
+		Listing:     s.Backfilling,
+		Listed:      s.Backfilled,
+		Failed:      s.Failed,
+		Error:       s.Error,
+		Unsupported: s.Unsupported,
+		ItemsError:  s.Items.Error,
+	}
 	if s.Items.SyncedAt > 0 {
 		out.State.ItemsSyncedAt = time.UnixMilli(s.Items.SyncedAt).UTC()
 	}
@@ -97,9 +112,17 @@ func (h *Handler) GetReplication(r route.Request, _ route.NoBody) (ReplicationTa
 
 // SetReplication serves PUT /v1/buckets/{name}/replication.
 func (h *Handler) SetReplication(r route.Request, in ReplicationTarget) (ReplicationTarget, error) {
-	to := &bucket.ReplicationTarget{Endpoint: in.Endpoint, Bucket: in.Bucket, Region: in.Region, Key: in.Key,
-		Secret: in.Secret, Prefix: in.Prefix, Deletions: in.Deletions, AllowDotSegments: in.AllowDotSegments,
-		K2VEndpoint: in.K2VEndpoint}
+	to := &bucket.ReplicationTarget{
+		Endpoint:         in.Endpoint,
+		Bucket:           in.Bucket,
+		Region:           in.Region,
+		Key:              in.Key,
+		Secret:           in.Secret,
+		Prefix:           in.Prefix,
+		Deletions:        in.Deletions,
+		AllowDotSegments: in.AllowDotSegments,
+		K2VEndpoint:      in.K2VEndpoint,
+	}
 	return ReplicationTargetOf(to), h.updateReplication(r, to)
 }
 

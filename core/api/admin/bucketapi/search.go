@@ -25,8 +25,12 @@ type BucketSearchQuery struct {
 
 // SearchBuckets serves GET /v1/bucket-search.
 func (h *Handler) SearchBuckets(r route.Request, q BucketSearchQuery) (page BucketPage, err error) {
-	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.Cursor, Text: q.Text, Key: identity.KeyID(q.Key),
-		Limit: accessapi.PageSize + 1})
+	found, err := h.Buckets.Search(bucket.SearchQuery{
+		From:  q.Cursor,
+		Text:  q.Text,
+		Key:   identity.KeyID(q.Key),
+		Limit: accessapi.PageSize + 1,
+	})
 	if err != nil {
 		return page, err
 	}

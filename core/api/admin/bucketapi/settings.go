@@ -21,8 +21,11 @@ const (
 )
 
 // VersioningNames maps the versioning states to their names in the API.
-var VersioningNames = map[bucket.Versioning]string{bucket.Unversioned: VersioningOff,
-	bucket.Versioned: VersioningEnabled, bucket.Suspended: VersioningSuspended}
+var VersioningNames = map[bucket.Versioning]string{
+	bucket.Unversioned: VersioningOff,
+	bucket.Versioned:   VersioningEnabled,
+	bucket.Suspended:   VersioningSuspended,
+}
 
 // changeBucket calls change with the bucket in the request's path, and returns the bucket as change leaves it.
 // No other change of the bucket's settings runs in between. change must use the request that it receives.
@@ -40,9 +43,12 @@ func (h *Handler) changeBucket(r route.Request, change func(route.Request, *buck
 
 // errNoSuchRule returns the error for a request to remove a part of a setting that the bucket does not have.
 func errNoSuchRule(b *bucket.Bucket, format string, args ...any) *route.Error {
-	return &route.Error{Status: http.StatusNotFound, Code: "no_such_rule",
+	return &route.Error{
+		Status:  http.StatusNotFound,
+		Code:    "no_such_rule",
 		Message: "bucket " + b.Name + " has no " + fmt.Sprintf(format, args...),
-		Hint:    "see granary bucket info " + b.Name}
+		Hint:    "see granary bucket info " + b.Name,
+	}
 }
 
 // SetVersioningRequest is a request to enable or suspend versioning.

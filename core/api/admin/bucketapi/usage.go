@@ -15,9 +15,17 @@ const UsageTimeout = 2 * time.Second
 
 // UsageOf converts the usage of one or more buckets to its form in the API.
 func UsageOf(u quota.Usage) *Usage {
-	return &Usage{Objects: u.Objects, Versions: u.Versions, Bytes: u.Bytes, Uploads: u.Uploads,
-		UploadBytes: u.UploadBytes, Items: u.Items.Count, ItemBytes: u.Items.Bytes,
-		MetadataBytes: u.Metadata + u.Items.Metadata, ChargedBytes: u.ChargedBytes()}
+	return &Usage{
+		Objects:       u.Objects,
+		Versions:      u.Versions,
+		Bytes:         u.Bytes,
+		Uploads:       u.Uploads,
+		UploadBytes:   u.UploadBytes,
+		Items:         u.Items.Count,
+		ItemBytes:     u.Items.Bytes,
+		MetadataBytes: u.Metadata + u.Items.Metadata,
+		ChargedBytes:  u.ChargedBytes(),
+	}
 }
 
 // DescribeBucketWithUsage returns the description of a bucket, including its usage.

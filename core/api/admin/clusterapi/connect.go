@@ -54,12 +54,18 @@ func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult
 	case errors.Is(err, membership.ErrNoCluster):
 		return ConnectResult{}, err
 	case errors.Is(err, rpc.ErrIdentity):
-		return ConnectResult{}, &route.Error{Status: http.StatusBadGateway, Code: "wrong_node",
+		return ConnectResult{}, &route.Error{
+			Status:  http.StatusBadGateway,
+			Code:    "wrong_node",
 			Message: "the node at " + in.Address + " is not " + members.DisplayName(n) + ": " + err.Error(),
-			Hint:    "granary status on that machine shows its name and address"}
+			Hint:    "granary status on that machine shows its name and address",
+		}
 	}
-	return ConnectResult{}, &route.Error{Status: http.StatusBadGateway, Code: "node_unreachable",
+	return ConnectResult{}, &route.Error{
+		Status:  http.StatusBadGateway,
+		Code:    "node_unreachable",
 		Message: "cannot connect to node " + members.DisplayName(n) + ": " + err.Error(),
 		Hint: "check that it is running and that its peer port is open; if it has no open port, run this command " +
-			"on it instead, with the address of a node that has one"}
+			"on it instead, with the address of a node that has one",
+	}
 }

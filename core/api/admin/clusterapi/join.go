@@ -90,9 +90,13 @@ func (h *Handler) InitCluster(r route.Request, in InitRequest) (statusapi.Status
 	}
 
 	defaults := layout.DefaultParams()
-	params := layout.Params{Replicas: cmp.Or(in.Replicas, defaults.Replicas), MinZones: in.MinZones,
-		MinRegions: in.MinRegions, Partitions: cmp.Or(in.Partitions, defaults.Partitions),
-		Tolerance: in.Tolerance}
+	params := layout.Params{
+		Replicas:   cmp.Or(in.Replicas, defaults.Replicas),
+		MinZones:   in.MinZones,
+		MinRegions: in.MinRegions,
+		Partitions: cmp.Or(in.Partitions, defaults.Partitions),
+		Tolerance:  in.Tolerance,
+	}
 	if in.Code != "" {
 		var replicas *int
 		if in.Replicas != 0 {

@@ -30,9 +30,12 @@ func (h *Handler) RemoveNode(r route.Request, _ route.NoBody) (route.EmptyRespon
 		}
 		// A replica that has dropped its references reports no missing blocks, although its successor may lack them.
 		if status.Before != nil && !n.Lost && h.Cluster.Routing().WasStorageNode(n.ID) {
-			return &route.Error{Status: http.StatusConflict, Code: "node_has_data",
+			return &route.Error{
+				Status:  http.StatusConflict,
+				Code:    "node_has_data",
 				Message: fmt.Sprintf("node %s may hold blocks that the migration needs", members.DisplayName(n)),
-				Hint:    "retry after the migration; if the node is permanently lost, use granary node remove --now"}
+				Hint:    "retry after the migration; if the node is permanently lost, use granary node remove --now",
+			}
 		}
 		if err := h.checkBlocksHandedOver(r, n); err != nil {
 			return err
@@ -53,11 +56,14 @@ func (h *Handler) checkBlocksHandedOver(r route.Request, n membership.NodeStatus
 	if !survey.DependsOnFormerReplica(n) {
 		return nil
 	}
-	return &route.Error{Status: http.StatusConflict, Code: "node_has_data",
+	return &route.Error{
+		Status:  http.StatusConflict,
+		Code:    "node_has_data",
 		Message: fmt.Sprintf("node %s may hold blocks that their new replicas still lack", members.DisplayName(n)),
 		Hint: "keep it online, and follow granary status until the other nodes are online and have all blocks; " +
 			"failed uploads count until they are collected (granary gc --now --yes), and lost objects until they are " +
-			"deleted (granary lost list); if the node is permanently lost, use granary node remove --now"}
+			"deleted (granary lost list); if the node is permanently lost, use granary node remove --now",
+	}
 }
 
 // RemoveNodeNow serves POST /v1/nodes/{node}/remove-now.

@@ -79,8 +79,12 @@ func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []r
 	}
 
 	if len(nodes) == 0 {
-		return nil, &route.Error{Status: http.StatusNotFound, Code: "no_such_zone",
-			Message: "no node is in zone " + zone, Hint: "see granary status"}
+		return nil, &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_zone",
+			Message: "no node is in zone " + zone,
+			Hint:    "see granary status",
+		}
 	}
 	return nodes, nil
 }

@@ -77,8 +77,12 @@ func convertError(err error) error {
 	_, isQuorum := errors.AsType[*quorum.Error](err)
 	switch {
 	case errors.Is(err, block.ErrLost):
-		return &route.Error{Status: http.StatusInternalServerError, Code: CodeLost, Message: err.Error(),
-			Hint: "see granary lost list"}
+		return &route.Error{
+			Status:  http.StatusInternalServerError,
+			Code:    CodeLost,
+			Message: err.Error(),
+			Hint:    "see granary lost list",
+		}
 	case quorum.BlockedBy(err, block.ErrDiskFull), !isQuorum && isAny(err, block.ErrDiskFull, quota.ErrExceeded):
 		return &route.Error{Status: http.StatusInsufficientStorage, Code: "insufficient_storage", Message: err.Error()}
 	case isQuorum: // it also matches the errors of single replicas
@@ -87,8 +91,11 @@ func convertError(err error) error {
 	case errors.Is(err, object.ErrNotRepairable):
 		return &route.Error{Status: http.StatusConflict, Code: CodeNotRepairable, Message: err.Error()}
 	case errors.Is(err, object.ErrEncrypted):
-		return &route.Error{Status: http.StatusConflict, Code: CodeEncrypted,
-			Message: "the object is encrypted with SSE-C, and cannot be backed up"}
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    CodeEncrypted,
+			Message: "the object is encrypted with SSE-C, and cannot be backed up",
+		}
 	case isAny(err, object.ErrBadKey, object.ErrBadVersion, object.ErrInvalidRange, object.ErrTooLarge,
 		object.ErrNotRestorable, k2v.ErrInvalid, io.ErrUnexpectedEOF):
 		return route.BadRequest("%v", err)

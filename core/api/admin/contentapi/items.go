@@ -212,8 +212,12 @@ func (h *Handler) restoreItem(ctx context.Context, b *bucket.Bucket, item Item, 
 	var writes []k2v.Write
 	var size quota.Size
 	for _, value := range slices.Backward(item.Values) { // a deletion comes last
-		w := k2v.Write{Key: key, Seen: current.Context, Value: k2v.Value{Deleted: value == nil, Bytes: value},
-			FromBackup: true}
+		w := k2v.Write{
+			Key:        key,
+			Seen:       current.Context,
+			Value:      k2v.Value{Deleted: value == nil, Bytes: value},
+			FromBackup: true,
+		}
 		writes, size.Bytes = append(writes, w), size.Bytes+w.EstimateQuotaBytes()
 	}
 	if mode != object.RestoreExact {

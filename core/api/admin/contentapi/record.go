@@ -105,9 +105,17 @@ func describeEntry(v object.VersionEntry) Entry {
 	if v.Lost {
 		return Entry{Key: string(v.Key), Lost: true}
 	}
-	e := Entry{Key: string(v.Key), ID: v.Version, Write: hex.EncodeToString(v.Order.Bytes()), Marker: v.Marker,
-		Size: v.Size, ETag: v.ETag, Modified: v.Modified.Truncate(time.Second), Written: v.FirstWritten,
-		Renamed: v.Renamed}
+	e := Entry{
+		Key:      string(v.Key),
+		ID:       v.Version,
+		Write:    hex.EncodeToString(v.Order.Bytes()),
+		Marker:   v.Marker,
+		Size:     v.Size,
+		ETag:     v.ETag,
+		Modified: v.Modified.Truncate(time.Second),
+		Written:  v.FirstWritten,
+		Renamed:  v.Renamed,
+	}
 	if a := v.Amendment; a.Stamp != 0 {
 		e.State = fmt.Sprintf("%016x%x", uint64(a.Stamp), a.ID[:8])
 	}
@@ -124,8 +132,10 @@ func describeEntry(v object.VersionEntry) Entry {
 }
 
 func describeVersion(e object.ExportedVersion) Version {
-	v := Version{Entry: describeEntry(e.VersionEntry),
-		Lock: Lock{LegalHold: e.Lock.LegalHold, HoldReleased: e.Lock.HoldReleased}}
+	v := Version{
+		Entry: describeEntry(e.VersionEntry),
+		Lock:  Lock{LegalHold: e.Lock.LegalHold, HoldReleased: e.Lock.HoldReleased},
+	}
 	if e.Lock.Mode != bucket.NoRetention {
 		v.Lock.Mode, v.Lock.Until = e.Lock.Mode.String(), e.Lock.RetainUntil()
 	}
@@ -143,8 +153,14 @@ func describeVersion(e object.ExportedVersion) Version {
 
 // parse is the inverse of describeVersion. It rejects a version that the store could not serve.
 func (v Version) parse() (e object.ExportedVersion, err error) {
-	e.Key, e.Version, e.Marker, e.Size, e.ETag = object.Key(v.Key), v.ID, v.Marker, v.Size, v.ETag
-	e.Modified, e.FirstWritten, e.Renamed = v.Modified, v.Written, v.Renamed
+	e.Key = object.Key(v.Key)
+	e.Version = v.ID
+	e.Marker = v.Marker
+	e.Size = v.Size
+	e.ETag = v.ETag
+	e.Modified = v.Modified
+	e.FirstWritten = v.Written
+	e.Renamed = v.Renamed
 	order, err := hex.DecodeString(v.Write)
 	if err != nil || (len(order) != model.BallotOrderLen && len(order) != len(e.Order)) {
 		return e, fmt.Errorf("write %.80q: want the value from a listing", v.Write)

@@ -44,8 +44,11 @@ func (h *Handler) ExportVersions(r route.Request, q VersionsQuery) (out Versions
 	if err != nil {
 		return out, err
 	}
-	query := object.VersionsQuery{Prefix: q.Prefix, ReportLost: true,
-		Max: h.Env.BatchLimit("backup: versions per page", object.PageMax)}
+	query := object.VersionsQuery{
+		Prefix:     q.Prefix,
+		ReportLost: true,
+		Max:        h.Env.BatchLimit("backup: versions per page", object.PageMax),
+	}
 	if query.KeyMarker, query.VersionMarker, err = decodeCursor(q.Cursor); err != nil {
 		return out, err
 	}
@@ -142,8 +145,12 @@ func (h *Handler) findVersion(ctx context.Context, q VersionQuery) (Version, *ob
 }
 
 func errKeyChanged(key string) error {
-	return &route.Error{Status: http.StatusServiceUnavailable, Code: "object_changed",
-		Message: fmt.Sprintf("object %q has changed during the request", key), Hint: "try again"}
+	return &route.Error{
+		Status:  http.StatusServiceUnavailable,
+		Code:    "object_changed",
+		Message: fmt.Sprintf("object %q has changed during the request", key),
+		Hint:    "try again",
+	}
 }
 
 // RestoreVersionQuery says where and how to restore a version.

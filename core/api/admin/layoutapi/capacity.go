@@ -32,13 +32,19 @@ func (h *Handler) stagedCapacityWarnings(r route.Request, c membership.Status) [
 // size of its disks, unless that is confirmed. A layout plan comes too late for this question, because the first
 // layout is applied automatically.
 func CheckInitialCapacity(role layout.Role, f nodeinfo.Process, confirmed []string) error {
-	in := plan.ReportInput{Names: map[rt.NodeID]string{role.Node: "this node"},
-		DiskBytes: map[rt.NodeID]uint64{role.Node: uint64(f.DiskTotal)}}
+	in := plan.ReportInput{
+		Names:     map[rt.NodeID]string{role.Node: "this node"},
+		DiskBytes: map[rt.NodeID]uint64{role.Node: uint64(f.DiskTotal)},
+	}
 	warnings := in.CheckCapacities([]layout.Role{role})
 	if len(warnings) == 0 || slices.Contains(confirmed, string(plan.CapacityAboveDisks)) {
 		return nil
 	}
-	return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+	return &route.Error{
+		Status:  http.StatusConflict,
+		Code:    route.CodeConfirmationRequired,
 		Message: formatNotices(warnings),
-		Hint:    "if this is intended, confirm it with --confirm " + string(plan.CapacityAboveDisks), Notices: warnings}
+		Hint:    "if this is intended, confirm it with --confirm " + string(plan.CapacityAboveDisks),
+		Notices: warnings,
+	}
 }

@@ -28,9 +28,16 @@ func (h *Handler) PlanCapacity(r route.Request, in CapacityPlanRequest) (plan.Ex
 //
 // Errors: *Error if the target is unreachable or a number is invalid.
 func (r CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
-	p := plan.ExpansionRequest{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: r.Target,
-		Prices: map[layout.ZoneName]float64{}, NewNodes: map[layout.ZoneName]int{}, AnyNodeMax: r.NodeMax,
-		Unit: r.Unit}
+	p := plan.ExpansionRequest{
+		Roles:      cluster.Roles,
+		Params:     cluster.Params,
+		Names:      cluster.Names,
+		Target:     r.Target,
+		Prices:     map[layout.ZoneName]float64{},
+		NewNodes:   map[layout.ZoneName]int{},
+		AnyNodeMax: r.NodeMax,
+		Unit:       r.Unit,
+	}
 	for zone, price := range r.Prices { //det:ok into another map
 		p.Prices[layout.NormalizeZoneName(zone)] = price
 	}
@@ -50,8 +57,12 @@ func (r CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.Expans
 	order, err := plan.CheapestExpansion(p)
 	switch {
 	case errors.Is(err, plan.ErrUnreachable):
-		return plan.ExpansionPlan{}, &route.Error{Status: http.StatusConflict, Code: "unreachable_target",
-			Message: err.Error(), Hint: "see granary layout explain for the limiting nodes and zones"}
+		return plan.ExpansionPlan{}, &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "unreachable_target",
+			Message: err.Error(),
+			Hint:    "see granary layout explain for the limiting nodes and zones",
+		}
 	case err != nil:
 		return plan.ExpansionPlan{}, route.BadRequest("%v", err)
 	}

@@ -36,9 +36,13 @@ func CheckInitialCode(p layout.Params, confirmed []string) error {
 	for _, n := range plan.CheckDurability(p, p.Replicas-max(1, p.MinZones)+1) {
 		if !slices.Contains(confirmed, string(n.Code)) {
 			notices := []plan.Notice{n}
-			return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+			return &route.Error{
+				Status:  http.StatusConflict,
+				Code:    route.CodeConfirmationRequired,
 				Message: formatNotices(notices),
-				Hint:    "if this is intended, confirm it with --confirm " + string(n.Code), Notices: notices}
+				Hint:    "if this is intended, confirm it with --confirm " + string(n.Code),
+				Notices: notices,
+			}
 		}
 	}
 	return nil

@@ -19,10 +19,17 @@ func (h *Handler) GetLayout(r route.Request, _ route.NoBody) (Layout, error) {
 		return Layout{}, membership.ErrNoCluster
 	}
 
-	l := Layout{Params: paramsOf(c.Params), Roles: []Role{}, Staged: changesOf(c, c.Pending),
-		Missing: c.Missing, Warnings: h.stagedCapacityWarnings(r, c)}
+	l := Layout{
+		Params:   paramsOf(c.Params),
+		Roles:    []Role{},
+		Staged:   changesOf(c, c.Pending),
+		Missing:  c.Missing,
+		Warnings: h.stagedCapacityWarnings(r, c),
+	}
 	if c.Layout != nil {
-		l.Version, l.Usable, l.Params = c.Layout.Number, c.Layout.UsableCapacity(), paramsOf(c.Layout.Params)
+		l.Version = c.Layout.Number
+		l.Usable = c.Layout.UsableCapacity()
+		l.Params = paramsOf(c.Layout.Params)
 		l.UsableCoded = c.Layout.CodedCapacity()
 		for _, role := range c.Layout.Roles {
 			l.Roles = append(l.Roles, roleOf(c, role))
@@ -36,8 +43,14 @@ func (h *Handler) GetLayout(r route.Request, _ route.NoBody) (Layout, error) {
 }
 
 func paramsOf(p layout.Params) Params {
-	return Params{Replicas: p.Replicas, MinZones: p.MinZones, MinRegions: p.MinRegions,
-		Partitions: p.Partitions, Tolerance: p.Tolerance, Code: p.CodeName()}
+	return Params{
+		Replicas:   p.Replicas,
+		MinZones:   p.MinZones,
+		MinRegions: p.MinRegions,
+		Partitions: p.Partitions,
+		Tolerance:  p.Tolerance,
+		Code:       p.CodeName(),
+	}
 }
 
 func roleOf(c membership.Status, r layout.Role) Role {
@@ -187,9 +200,16 @@ func (h *Handler) GetLayoutHistory(route.Request, route.NoBody) ([]LayoutHistory
 	}
 	list := []LayoutHistoryEntry{}
 	for _, v := range h.Cluster.LayoutHistory() {
-		list = append(list, LayoutHistoryEntry{Version: v.Number, Hash: v.Hash.String(), Created: v.Made.Time(),
-			Live: c.Layout != nil && v.Number == c.Layout.Number, Params: paramsOf(v.Params),
-			Changes: changesOf(c, v.Changes), Usable: v.Usable, Moves: v.Moves})
+		list = append(list, LayoutHistoryEntry{
+			Version: v.Number,
+			Hash:    v.Hash.String(),
+			Created: v.Made.Time(),
+			Live:    c.Layout != nil && v.Number == c.Layout.Number,
+			Params:  paramsOf(v.Params),
+			Changes: changesOf(c, v.Changes),
+			Usable:  v.Usable,
+			Moves:   v.Moves,
+		})
 	}
 	return list, nil
 }

@@ -61,8 +61,13 @@ func noStagedChanges(c membership.Status) bool {
 // plannerInput returns the planner's input for the staged layout. The bandwidth of each node is the observed
 // rate at which the local node, self, sends to it.
 func plannerInput(self rt.NodeID, c membership.Status) plan.ReportInput {
-	in := plan.ReportInput{Previous: c.Layout, Roles: c.Roles, Params: c.Params, Names: uniqueNodeNames(c),
-		Bandwidth: map[rt.NodeID]uint64{}}
+	in := plan.ReportInput{
+		Previous:  c.Layout,
+		Roles:     c.Roles,
+		Params:    c.Params,
+		Names:     uniqueNodeNames(c),
+		Bandwidth: map[rt.NodeID]uint64{},
+	}
 	fastest := uint64(0)
 	for _, n := range c.Nodes {
 		if !n.Connected && !n.Removed {
@@ -193,9 +198,13 @@ func (c Confirmation) checkPlan(r *plan.Report) error {
 	if len(unconfirmed) == 0 {
 		return nil
 	}
-	return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+	return &route.Error{
+		Status:  http.StatusConflict,
+		Code:    route.CodeConfirmationRequired,
 		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
-		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ","), Notices: unconfirmed}
+		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ","),
+		Notices: unconfirmed,
+	}
 }
 
 // CheckFeasible returns an error that explains why the layout in a report is infeasible, or nil if it is
@@ -204,8 +213,12 @@ func CheckFeasible(r *plan.Report) error {
 	if len(r.Refusals) == 0 {
 		return nil
 	}
-	return &route.Error{Status: http.StatusBadRequest, Code: "unsuitable_layout",
-		Message: "the layout is not possible:\n" + formatNotices(r.Refusals), Notices: r.Refusals}
+	return &route.Error{
+		Status:  http.StatusBadRequest,
+		Code:    "unsuitable_layout",
+		Message: "the layout is not possible:\n" + formatNotices(r.Refusals),
+		Notices: r.Refusals,
+	}
 }
 
 // formatNotices formats planner notices with their remedies, one per line.
@@ -252,8 +265,12 @@ func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanat
 
 	text, ok := report.ExplainNode(n.ID)
 	if !ok {
-		return LayoutExplanation{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: nameOrID + " has no role in the layout", Hint: "see granary layout show"}
+		return LayoutExplanation{}, &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_node",
+			Message: nameOrID + " has no role in the layout",
+			Hint:    "see granary layout show",
+		}
 	}
 	e.Text = text
 	return e, nil

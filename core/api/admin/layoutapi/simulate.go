@@ -55,8 +55,12 @@ func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID st
 	}
 	i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == n.ID })
 	if i < 0 {
-		return 0, &route.Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: nameOrID + " has no role in this layout", Hint: "see granary layout show; add it instead"}
+		return 0, &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_node",
+			Message: nameOrID + " has no role in this layout",
+			Hint:    "see granary layout show; add it instead",
+		}
 	}
 	return i, nil
 }
@@ -113,9 +117,17 @@ func (h *Handler) simulateAdd(c membership.Status, to *plan.ReportInput, in Simu
 // SimulationOf converts a planner report to a LayoutSimulation, including the partition table. The report's
 // layout must be feasible.
 func SimulationOf(r *plan.Report) LayoutSimulation {
-	s := LayoutSimulation{Usable: r.Usable.After, Bound: r.Usable.Bound, PartitionSize: r.Usable.PartitionSize,
-		Limiting: r.Limit.Limiting, Prices: map[string]float64{}, Version: r.Number, Split: r.Next.Split,
-		Params: paramsOf(r.Next.Params), Report: r}
+	s := LayoutSimulation{
+		Usable:        r.Usable.After,
+		Bound:         r.Usable.Bound,
+		PartitionSize: r.Usable.PartitionSize,
+		Limiting:      r.Limit.Limiting,
+		Prices:        map[string]float64{},
+		Version:       r.Number,
+		Split:         r.Next.Split,
+		Params:        paramsOf(r.Next.Params),
+		Report:        r,
+	}
 	if r.Usable.Before > 0 {
 		s.Moves = r.Migration.Replicas
 	}
@@ -126,8 +138,12 @@ func SimulationOf(r *plan.Report) LayoutSimulation {
 		if n.Removed {
 			continue
 		}
-		s.Nodes = append(s.Nodes, SimulatedNode{Name: n.Name, Zone: n.Zone, Capacity: n.Capacity,
-			Partitions: n.After})
+		s.Nodes = append(s.Nodes, SimulatedNode{
+			Name:       n.Name,
+			Zone:       n.Zone,
+			Capacity:   n.Capacity,
+			Partitions: n.After,
+		})
 		if n.Capacity > 0 {
 			s.Prices[n.Name] = n.Price
 		}

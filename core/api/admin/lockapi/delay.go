@@ -68,8 +68,12 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 	// A session would expire before the waiting period ends.
 	secret := route.BearerSecret(r.HTTP)
 	if _, isSession := h.Sessions.Find(secret, false); isSession || identity.IsConsoleBearer(secret) {
-		return &route.Error{Status: http.StatusConflict, Code: "not_local", Hint: localHint,
-			Message: "a bucket has object lock, so a console session cannot " + op.Text}
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "not_local",
+			Hint:    localHint,
+			Message: "a bucket has object lock, so a console session cannot " + op.Text,
+		}
 	}
 
 	fingerprint := fmt.Appendf(nil, "%q %d %q %v", token.Name, token.Created.UnixMilli(), op.Text, op.Arguments)
@@ -79,18 +83,24 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 		return err
 	}
 	if d := h.describeDelayedRequest(delayed); !d.Ready {
-		return &route.Error{Status: http.StatusConflict, Code: "waiting_period",
+		return &route.Error{
+			Status: http.StatusConflict,
+			Code:   "waiting_period",
 			Message: fmt.Sprintf("a bucket has object lock, so the request %s to %s must wait until %s", d.ID,
 				op.Text, h.describeEndOfWait(delayed)),
-			Hint: "repeat the request after that time with the same token, or " + localHint}
+			Hint: "repeat the request after that time with the same token, or " + localHint,
+		}
 	}
 
 	// The claim keeps concurrent requests from using the same waiting period twice.
 	release, err := h.Buckets.Cluster().ClaimDelayedRequest(r.Ctx, delayed)
 	if errors.Is(err, bucket.ErrNoSuchFile) {
-		return &route.Error{Status: http.StatusConflict, Code: "waiting_period",
+		return &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "waiting_period",
 			Message: "the waiting period for the request to " + op.Text + " has been used or cancelled",
-			Hint:    "repeat the request to start a new one, or " + localHint}
+			Hint:    "repeat the request to start a new one, or " + localHint,
+		}
 	}
 	if err != nil {
 		return err
@@ -130,9 +140,12 @@ func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequ
 		return all[i], nil
 	}
 	if len(all) >= delayedRequestsMax {
-		return d, &route.Error{Status: http.StatusTooManyRequests, Code: "too_many_requests",
+		return d, &route.Error{
+			Status:  http.StatusTooManyRequests,
+			Code:    "too_many_requests",
 			Message: fmt.Sprintf("%d requests are already waiting", len(all)),
-			Hint:    "cancel some (see granary object-lock status), or " + localHint}
+			Hint:    "cancel some (see granary object-lock status), or " + localHint,
+		}
 	}
 
 	ready := h.Env.Wall().Add(h.waitingPeriod())
@@ -147,9 +160,14 @@ func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequ
 }
 
 func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest {
-	return DelayedRequest{ID: fmt.Sprintf("%.*s", shortIDLen, d.ID), Token: d.Token, Operation: d.Operation,
-		NotBefore: time.UnixMilli(d.Ready).UTC(), Expires: time.UnixMilli(d.Expires).UTC(),
-		Ready: h.Env.Wall().UnixMilli() >= d.Ready && h.Cluster.RetentionTime() >= d.Reading}
+	return DelayedRequest{
+		ID:        fmt.Sprintf("%.*s", shortIDLen, d.ID),
+		Token:     d.Token,
+		Operation: d.Operation,
+		NotBefore: time.UnixMilli(d.Ready).UTC(),
+		Expires:   time.UnixMilli(d.Expires).UTC(),
+		Ready:     h.Env.Wall().UnixMilli() >= d.Ready && h.Cluster.RetentionTime() >= d.Reading,
+	}
 }
 
 // describeEndOfWait returns the date at which a waiting period ends, and says so if downtime has extended it.

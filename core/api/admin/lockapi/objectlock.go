@@ -70,9 +70,12 @@ func (h *Handler) CancelDelayedRequest(r route.Request, _ route.NoBody) (route.E
 	}
 
 	if !found {
-		return route.EmptyResponse{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_request",
+		return route.EmptyResponse{}, &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_request",
 			Message: fmt.Sprintf("no delayed request has the id %.40q", id),
-			Hint:    "see granary object-lock status"}
+			Hint:    "see granary object-lock status",
+		}
 	}
 	return route.EmptyResponse{}, nil
 }

@@ -72,7 +72,13 @@ func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, e
 	if err != nil || target.Host != host {
 		return nil, route.BadRequest("the path is malformed")
 	}
-	inner := &http.Request{Method: r.Method, URL: target, Host: host, Header: r.Header, Body: r.Body,
-		ContentLength: r.ContentLength}
+	inner := &http.Request{
+		Method:        r.Method,
+		URL:           target,
+		Host:          host,
+		Header:        r.Header,
+		Body:          r.Body,
+		ContentLength: r.ContentLength,
+	}
 	return h.Mail.Do(inner.WithContext(r.Context()))
 }

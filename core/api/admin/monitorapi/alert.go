@@ -71,8 +71,10 @@ func (h *Handler) PutAlertDestination(r route.Request, name, url string) (d aler
 	case errors.Is(err, alert.ErrNoSuchDestination), err == nil && old.URL == url:
 		err = set()
 	case err == nil:
-		err = h.Delays.RunProtected(r, lockapi.Operation{Text: "change the URL of the alert destination " + name,
-			Arguments: url}, set)
+		err = h.Delays.RunProtected(r, lockapi.Operation{
+			Text:      "change the URL of the alert destination " + name,
+			Arguments: url,
+		}, set)
 	}
 	return d, err
 }
@@ -83,8 +85,11 @@ func (h *Handler) RemoveAlertDestination(r route.Request, _ route.NoBody) (route
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
-	return route.EmptyResponse{}, h.Delays.RunProtected(r, lockapi.Operation{Text: "remove the alert destination " +
-		d.Name, Arguments: d.Added}, func() error { return h.Alerts.RemoveDestination(r.Ctx, d.Name) })
+	return route.EmptyResponse{}, h.Delays.RunProtected(r, lockapi.Operation{
+		Text: "remove the alert destination " +
+			d.Name,
+		Arguments: d.Added,
+	}, func() error { return h.Alerts.RemoveDestination(r.Ctx, d.Name) })
 }
 
 // TestAlertDestination serves POST /v1/alerts/{name}/test.

@@ -37,9 +37,20 @@ type ThrottleJobRequest struct {
 }
 
 func jobOf(s job.State) Job {
-	return Job{Name: s.Name, Unit: s.Unit, Done: s.Done, Total: s.Total, Passes: s.Passes, Rate: s.Rate,
-		ETASeconds: s.ETA.Seconds(), Bytes: s.Bytes, BytesRate: s.BytesRate, Speed: s.Speed,
-		Paused: s.Paused, Error: s.Error}
+	return Job{
+		Name:       s.Name,
+		Unit:       s.Unit,
+		Done:       s.Done,
+		Total:      s.Total,
+		Passes:     s.Passes,
+		Rate:       s.Rate,
+		ETASeconds: s.ETA.Seconds(),
+		Bytes:      s.Bytes,
+		BytesRate:  s.BytesRate,
+		Speed:      s.Speed,
+		Paused:     s.Paused,
+		Error:      s.Error,
+	}
 }
 
 // ListJobs serves GET /v1/jobs.
@@ -61,21 +72,28 @@ type JobQuery struct {
 
 // PauseJob serves POST /v1/jobs/{name}/pause.
 func (h *Handler) PauseJob(r route.Request, q JobQuery) (Job, error) {
-	return peer.AskNamed[Job](r.Ctx, h.Peers, q.Node, peer.Request{Action: peer.ActionPauseJob,
-		Job: r.HTTP.PathValue("name")})
+	return peer.AskNamed[Job](r.Ctx, h.Peers, q.Node, peer.Request{
+		Action: peer.ActionPauseJob,
+		Job:    r.HTTP.PathValue("name"),
+	})
 }
 
 // ResumeJob serves POST /v1/jobs/{name}/resume.
 func (h *Handler) ResumeJob(r route.Request, q JobQuery) (Job, error) {
-	return peer.AskNamed[Job](r.Ctx, h.Peers, q.Node, peer.Request{Action: peer.ActionResumeJob,
-		Job: r.HTTP.PathValue("name")})
+	return peer.AskNamed[Job](r.Ctx, h.Peers, q.Node, peer.Request{
+		Action: peer.ActionResumeJob,
+		Job:    r.HTTP.PathValue("name"),
+	})
 }
 
 // ThrottleJob serves POST /v1/jobs/{name}/throttle.
 func (h *Handler) ThrottleJob(r route.Request, in ThrottleJobRequest) (Job, error) {
 	if in.BytesPerSecond < 0 {
-		return Job{}, &route.Error{Status: http.StatusBadRequest, Code: "invalid_speed_limit",
-			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond)}
+		return Job{}, &route.Error{
+			Status:  http.StatusBadRequest,
+			Code:    "invalid_speed_limit",
+			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond),
+		}
 	}
 
 	name := r.HTTP.PathValue("name")
@@ -108,6 +126,10 @@ func (h *Handler) findJob(name string) (*job.Job, error) {
 	if j := h.Jobs.Find(name); j != nil {
 		return j, nil
 	}
-	return nil, &route.Error{Status: http.StatusNotFound, Code: "no_such_job",
-		Message: fmt.Sprintf("no job named %q on this node", name), Hint: "see granary job list"}
+	return nil, &route.Error{
+		Status:  http.StatusNotFound,
+		Code:    "no_such_job",
+		Message: fmt.Sprintf("no job named %q on this node", name),
+		Hint:    "see granary job list",
+	}
 }

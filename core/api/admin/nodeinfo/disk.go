@@ -54,8 +54,10 @@ func (p *Process) AddDiskFault(path string, kind DiskFaultKind, cause error) {
 // FailedDisks lists the disks with a fault other than a lack of space.
 func (p Process) FailedDisks() (list []health.FailedDisk) {
 	for _, d := range p.DiskFaults {
-		disk := health.FailedDisk{Path: strings.ToValidUTF8(d.Path, "?"),
-			IsHung: d.Kind == DiskHung || d.Kind == DataDirHung}
+		disk := health.FailedDisk{
+			Path:   strings.ToValidUTF8(d.Path, "?"),
+			IsHung: d.Kind == DiskHung || d.Kind == DataDirHung,
+		}
 		if d.Kind != DiskOutOfInodes && !slices.Contains(list, disk) {
 			list = append(list, disk)
 		}

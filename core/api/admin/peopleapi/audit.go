@@ -15,10 +15,15 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 	// A sign-in has no token, so its entry counts as verified only once it has succeeded.
 	case PasswordLoginRequest:
 		s, _ := o.Out.(LoginSession)
-		e.Key, e.Scope, e.Verified = h.auditedUser(in), s.Scope, o.Err == nil
+		e.Key = h.auditedUser(in)
+		e.Scope = s.Scope
+		e.Verified = o.Err == nil
 	case FinishLoginRequest, AcceptInvitationRequest, PasskeyLoginRequest:
 		s, _ := o.Out.(LoginSession)
-		e.Key, e.Subject, e.Scope, e.Verified = s.User, s.Subject, s.Scope, o.Err == nil
+		e.Key = s.User
+		e.Subject = s.Subject
+		e.Scope = s.Scope
+		e.Verified = o.Err == nil
 
 	case CreateIdentityRequest:
 		e.Grantee, e.Change = in.ID, formatJSON(in.IdentityChange)
@@ -30,7 +35,9 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 		e.Name = in.Issuer
 	case Place:
 		p, _ := o.Out.(Place)
-		e.Bucket, e.Grantee, e.Permissions = cmp.Or(p.Bucket, in.Bucket), in.Owner, "read,write"
+		e.Bucket = cmp.Or(p.Bucket, in.Bucket)
+		e.Grantee = in.Owner
+		e.Permissions = "read,write"
 
 	case AddPasskeyRequest:
 		p, _ := o.Out.(Passkey)
@@ -40,7 +47,10 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 		e.Name, e.Grantee = key.Name, key.ID
 	case CreateShareLinkRequest, CreateMyShareLinkRequest:
 		if link, ok := o.Out.(ShareLink); ok {
-			e.Grantee, e.Principal, e.Bucket, e.Object = link.ID, link.Owner, link.Bucket, link.Prefix
+			e.Grantee = link.ID
+			e.Principal = link.Owner
+			e.Bucket = link.Bucket
+			e.Object = link.Prefix
 			e.Permissions = "read"
 			if link.Upload {
 				e.Permissions = "write"

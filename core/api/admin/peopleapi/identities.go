@@ -123,10 +123,21 @@ func namesOf(ids []identity.KeyID) (names []string) {
 }
 
 func identityOf(k identity.Key, providers []identity.Provider) Identity {
-	out := Identity{ID: string(k.ID), Created: k.Created, Policy: k.Policy, Groups: namesOf(k.Groups),
-		Password: k.HasPassword, InvitedUntil: k.InvitedUntil,
-		ClaimedGroups: namesOf(k.Claimed), SignedIn: k.SignedIn, Scope: k.Scope, Disabled: k.Disabled,
-		CreateBuckets: k.CreateBuckets, EnableObjectLock: k.EnableObjectLock, QuotaBytes: k.QuotaBytes}
+	out := Identity{
+		ID:               string(k.ID),
+		Created:          k.Created,
+		Policy:           k.Policy,
+		Groups:           namesOf(k.Groups),
+		Password:         k.HasPassword,
+		InvitedUntil:     k.InvitedUntil,
+		ClaimedGroups:    namesOf(k.Claimed),
+		SignedIn:         k.SignedIn,
+		Scope:            k.Scope,
+		Disabled:         k.Disabled,
+		CreateBuckets:    k.CreateBuckets,
+		EnableObjectLock: k.EnableObjectLock,
+		QuotaBytes:       k.QuotaBytes,
+	}
 	for _, rule := range k.Trust {
 		name := rule.Issuer
 		if at := slices.IndexFunc(providers, func(p identity.Provider) bool { return p.Issuer == name }); at >= 0 {
@@ -142,9 +153,13 @@ func identityOf(k identity.Key, providers []identity.Provider) Identity {
 
 // ListIdentities serves GET /v1/identities.
 func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity, error) {
-	kinds, ok := map[string][]identity.Kind{"": {identity.KindGroup, identity.KindRole, identity.KindUser},
-		"user": {identity.KindUser}, "group": {identity.KindGroup}, "role": {identity.KindRole},
-		"link": {identity.KindShareLink}}[in.Kind]
+	kinds, ok := map[string][]identity.Kind{
+		"":      {identity.KindGroup, identity.KindRole, identity.KindUser},
+		"user":  {identity.KindUser},
+		"group": {identity.KindGroup},
+		"role":  {identity.KindRole},
+		"link":  {identity.KindShareLink},
+	}[in.Kind]
 	if !ok {
 		return nil, route.BadRequest("invalid kind %.40q: want user, group, role or link", in.Kind)
 	}
@@ -290,8 +305,12 @@ func requireAdminScope(r route.Request, change string) error {
 	if route.HasScope(r.HTTP, route.ScopeAdmin) {
 		return nil
 	}
-	return &route.Error{Status: http.StatusForbidden, Code: "forbidden", Message: change + " requires the scope admin",
-		Hint: "create a token with that scope: granary token create NAME --scope admin"}
+	return &route.Error{
+		Status:  http.StatusForbidden,
+		Code:    "forbidden",
+		Message: change + " requires the scope admin",
+		Hint:    "create a token with that scope: granary token create NAME --scope admin",
+	}
 }
 
 // checkScopeHolder requires the scope admin if id names a group that has a scope, or a member of one. Otherwise the

@@ -84,8 +84,11 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 
 	valid := time.Duration(cmp.Or(in.ValidSeconds, invitationSeconds)) * time.Second
 	out = UserInvitation{Expires: h.Env.Wall().Add(valid), Reset: user.HasPassword}
-	token, err := h.Accounts.Invitations.Create(r.Ctx, user.ID, identity.InviteOptions{Expires: out.Expires,
-		ByAdmin: route.HasScope(r.HTTP, route.ScopeAdmin), ReplaceProvider: in.ReplaceOpenID})
+	token, err := h.Accounts.Invitations.Create(r.Ctx, user.ID, identity.InviteOptions{
+		Expires:         out.Expires,
+		ByAdmin:         route.HasScope(r.HTTP, route.ScopeAdmin),
+		ReplaceProvider: in.ReplaceOpenID,
+	})
 	if err != nil {
 		return out, err
 	}

@@ -96,8 +96,11 @@ func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
 
 // GetLoginOptions reads only this node's copy, so that the sign-in page also loads without a quorum.
 func (h *Handler) GetLoginOptions(r route.Request, _ route.NoBody) (LoginOptions, error) {
-	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords, PasskeyURL: h.passkeyURL(r),
-		MembersOnly: route.IsMembersListener(r.Ctx)}
+	out := LoginOptions{
+		HTTPPasswords: h.AllowHTTPPasswords,
+		PasskeyURL:    h.passkeyURL(r),
+		MembersOnly:   route.IsMembersListener(r.Ctx),
+	}
 	all, err := h.Accounts.Providers.List()
 	if p, ok := findLoginProvider(all); ok {
 		out.Provider, out.ConsoleURL = p.Name, h.listenerURL(r)
@@ -114,11 +117,20 @@ func (h *Handler) loginApplication(r route.Request) (app oidc.Application, usern
 	}
 	p, ok := findLoginProvider(all)
 	if !ok || h.listenerURL(r) == "" {
-		return app, "", &route.Error{Status: http.StatusConflict, Code: "sign_in_not_configured",
-			Message: "single sign-on is not set up", Hint: "see granary provider add --help"}
+		return app, "", &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "sign_in_not_configured",
+			Message: "single sign-on is not set up",
+			Hint:    "see granary provider add --help",
+		}
 	}
-	return oidc.Application{Provider: oidc.Provider{Issuer: p.Issuer, JWKS: p.JWKS}, ClientID: p.ClientID,
-			ClientSecret: p.ClientSecret, Scopes: p.Scopes, RedirectURL: h.listenerURL(r) + "/"},
+	return oidc.Application{
+			Provider:     oidc.Provider{Issuer: p.Issuer, JWKS: p.JWKS},
+			ClientID:     p.ClientID,
+			ClientSecret: p.ClientSecret,
+			Scopes:       p.Scopes,
+			RedirectURL:  h.listenerURL(r) + "/",
+		},
 		cmp.Or(p.UsernameClaim, "preferred_username"), nil
 }
 
@@ -145,8 +157,12 @@ func (h *Handler) hideProviderError(err error) error {
 func (h *Handler) admitLogin(r route.Request, method string) error {
 	budget := method + " from " + limit.ClientFrom(limit.ContextForRequest(r.HTTP)).Address
 	if _, ok := h.Limits.logins.Reserve(budget, 1, 0); !ok {
-		return &route.Error{Status: http.StatusTooManyRequests, Code: "slow_down",
-			Message: "too many sign-ins from this address", Hint: "try again in a minute"}
+		return &route.Error{
+			Status:  http.StatusTooManyRequests,
+			Code:    "slow_down",
+			Message: "too many sign-ins from this address",
+			Hint:    "try again in a minute",
+		}
 	}
 	return nil
 }
@@ -186,8 +202,12 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 func (h *Handler) admitSession(login identity.Login) error {
 	budget := fmt.Sprintf("sign-in of %s by %s", login.User.ID, login.Rule)
 	if _, ok := h.Limits.creations.Reserve(budget, int(creationInterval/time.Second), 0); !ok {
-		return &route.Error{Status: http.StatusTooManyRequests, Code: "slow_down",
-			Message: "too many sign-ins of " + string(login.User.ID), Hint: "try again in a minute"}
+		return &route.Error{
+			Status:  http.StatusTooManyRequests,
+			Code:    "slow_down",
+			Message: "too many sign-ins of " + string(login.User.ID),
+			Hint:    "try again in a minute",
+		}
 	}
 	return nil
 }
@@ -207,8 +227,12 @@ func (h *Handler) openSession(r route.Request, login identity.Login, previous *i
 	if err != nil {
 		return out, err
 	}
-	return LoginSession{Account: h.accountOf(r.Ctx, caller), Secret: credentials.Bearer(),
-		Expires: credentials.Expires, Device: login.Device}, nil
+	return LoginSession{
+		Account: h.accountOf(r.Ctx, caller),
+		Secret:  credentials.Bearer(),
+		Expires: credentials.Expires,
+		Device:  login.Device,
+	}, nil
 }
 
 // lowerASCII converts only ASCII letters to lower case. strings.ToLower would also turn the Kelvin sign into k, and

@@ -67,9 +67,12 @@ func passkeyChallengeOf(p passkey.RelyingParty, challenge []byte) PasskeyChallen
 func (h *Handler) relyingParty(r route.Request) (passkey.RelyingParty, error) {
 	p, ok := passkey.NewRelyingParty(h.listenerURL(r))
 	if !ok {
-		return p, &route.Error{Status: http.StatusConflict, Code: "passkeys_not_configured",
+		return p, &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "passkeys_not_configured",
 			Message: "passkeys require a console with HTTPS and a host name",
-			Hint:    "set admin.console_url or admin.members_url to a URL such as https://files.example.org"}
+			Hint:    "set admin.console_url or admin.members_url to a URL such as https://files.example.org",
+		}
 	}
 	return p, nil
 }
@@ -131,8 +134,12 @@ func (h *Handler) StartMyPasskey(r route.Request, c *identity.Caller, in StartPa
 		return PasskeyOptions{}, err
 	}
 
-	out := PasskeyOptions{PasskeyChallenge: passkeyChallengeOf(p, challenge), UserName: c.ID().Name(),
-		UserHandle: []byte(c.ID().Name()), Algorithms: passkey.Algorithms()}
+	out := PasskeyOptions{
+		PasskeyChallenge: passkeyChallengeOf(p, challenge),
+		UserName:         c.ID().Name(),
+		UserHandle:       []byte(c.ID().Name()),
+		Algorithms:       passkey.Algorithms(),
+	}
 	existing, err := h.Accounts.Passkeys.List(r.Ctx, c)
 	for _, one := range existing {
 		out.Exclude = append(out.Exclude, one.CredentialID)
@@ -146,8 +153,11 @@ func (h *Handler) AddMyPasskey(r route.Request, c *identity.Caller, in AddPasske
 	if err != nil {
 		return Passkey{}, err
 	}
-	added, err := h.Accounts.Passkeys.Add(r.Ctx, c, p, in.Name, passkey.Registration{Challenge: in.Challenge,
-		ClientData: in.ClientData, AttestationObject: in.AttestationObject})
+	added, err := h.Accounts.Passkeys.Add(r.Ctx, c, p, in.Name, passkey.Registration{
+		Challenge:         in.Challenge,
+		ClientData:        in.ClientData,
+		AttestationObject: in.AttestationObject,
+	})
 	return passkeyOf(added), err
 }
 

@@ -50,9 +50,12 @@ func (h *Handler) isSecure(r *http.Request) bool {
 // client's address, for the limits on attempts.
 func (h *Handler) admitPassword(r route.Request) (context.Context, error) {
 	if !h.isSecure(r.HTTP) {
-		return nil, &route.Error{Status: http.StatusForbidden, Code: "https_required",
+		return nil, &route.Error{
+			Status:  http.StatusForbidden,
+			Code:    "https_required",
 			Message: "passwords are accepted only over HTTPS",
-			Hint:    "the operator must configure a certificate, or list the HTTPS proxy in s3.trusted_proxies"}
+			Hint:    "the operator must configure a certificate, or list the HTTPS proxy in s3.trusted_proxies",
+		}
 	}
 	return limit.WithClient(r.Ctx, limit.ClientFrom(limit.ContextForRequest(r.HTTP))), nil
 }
@@ -104,8 +107,12 @@ func (h *Handler) ChangeMyPassword(r route.Request, c *identity.Caller, in Chang
 	}
 	// Each change is a write to all nodes.
 	if _, ok := h.Limits.creations.Reserve("password of "+string(c.ID()), int(5*time.Minute/time.Second), 0); !ok {
-		return LoginSession{}, &route.Error{Status: http.StatusTooManyRequests, Code: "slow_down",
-			Message: "too many changes of the password", Hint: "try again in five minutes"}
+		return LoginSession{}, &route.Error{
+			Status:  http.StatusTooManyRequests,
+			Code:    "slow_down",
+			Message: "too many changes of the password",
+			Hint:    "try again in five minutes",
+		}
 	}
 	login, err := h.Accounts.Passwords.Change(r.Ctx, c, in.New)
 	if err != nil {

@@ -69,8 +69,13 @@ func AsPerson[In, Out any](
 }
 
 func (h *Handler) accountOf(ctx context.Context, c *identity.Caller) Account {
-	out := Account{User: string(c.Principal.ID), Scope: route.SessionScope(ctx, c), S3URL: h.Console.S3,
-		S3Region: h.ProcessInfo(ctx).S3Region, Password: c.HasPassword()}
+	out := Account{
+		User:     string(c.Principal.ID),
+		Scope:    route.SessionScope(ctx, c),
+		S3URL:    h.Console.S3,
+		S3Region: h.ProcessInfo(ctx).S3Region,
+		Password: c.HasPassword(),
+	}
 	for _, g := range c.Groups {
 		out.Groups = append(out.Groups, string(g.ID))
 	}
@@ -102,8 +107,13 @@ func (h *Handler) ListMyBuckets(r route.Request, c *identity.Caller, _ route.NoB
 		if len(folders) == 0 { // access comes from a grant
 			folders = []string{""}
 		}
-		out = append(out, MyBucket{Name: b.Name, Versioning: bucketapi.VersioningNames[b.Versioning], Folders: folders,
-			TrashDays: bucketapi.TrashDaysOf(&b), Shared: b.Place && b.Owner.Kind() == identity.KindGroup})
+		out = append(out, MyBucket{
+			Name:       b.Name,
+			Versioning: bucketapi.VersioningNames[b.Versioning],
+			Folders:    folders,
+			TrashDays:  bucketapi.TrashDaysOf(&b),
+			Shared:     b.Place && b.Owner.Kind() == identity.KindGroup,
+		})
 	}
 	return out, err
 }
@@ -132,8 +142,12 @@ func (h *Handler) PresignMyURL(r route.Request, c *identity.Caller, q accessapi.
 // admitCreation counts a new key or share link against a person's rate limit.
 func (h *Handler) admitCreation(c *identity.Caller) error {
 	if _, ok := h.Limits.creations.Reserve(string(c.Principal.ID), int(creationInterval/time.Second), 0); !ok {
-		return &route.Error{Status: http.StatusTooManyRequests, Code: "slow_down", Hint: "try again in a minute",
-			Message: fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval)}
+		return &route.Error{
+			Status:  http.StatusTooManyRequests,
+			Code:    "slow_down",
+			Hint:    "try again in a minute",
+			Message: fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval),
+		}
 	}
 	return nil
 }
@@ -153,8 +167,11 @@ func (h *Handler) deleteChild(r route.Request, c *identity.Caller, kind identity
 		return route.EmptyResponse{}, err
 	}
 	if k.Parent != c.Principal.ID || k.Kind() != kind {
-		return route.EmptyResponse{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_key",
-			Message: fmt.Sprintf("%s has no %s %.40q", c.Principal.ID, kind, id)}
+		return route.EmptyResponse{}, &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_key",
+			Message: fmt.Sprintf("%s has no %s %.40q", c.Principal.ID, kind, id),
+		}
 	}
 	return route.EmptyResponse{}, h.Accounts.DeleteKey(r.Ctx, id)
 }

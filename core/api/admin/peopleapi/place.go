@@ -46,8 +46,12 @@ type MyUsage struct {
 }
 
 func placeOf(b bucket.Bucket) Place {
-	return Place{Owner: string(b.Owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes,
-		TrashDays: bucketapi.TrashDaysOf(&b)}
+	return Place{
+		Owner:      string(b.Owner),
+		Bucket:     b.Name,
+		QuotaBytes: b.Quota.Bytes,
+		TrashDays:  bucketapi.TrashDaysOf(&b),
+	}
 }
 
 // CreatePlace serves POST /v1/places.
@@ -85,8 +89,12 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 			return nil, err
 		}
 		for _, b := range found {
-			out = append(out, MyUsage{Owner: string(owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes,
-				TrashDays: bucketapi.TrashDaysOf(&b)})
+			out = append(out, MyUsage{
+				Owner:      string(owner),
+				Bucket:     b.Name,
+				QuotaBytes: b.Quota.Bytes,
+				TrashDays:  bucketapi.TrashDaysOf(&b),
+			})
 			places = append(places, b)
 		}
 	}

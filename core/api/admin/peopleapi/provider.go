@@ -45,8 +45,17 @@ type SetProviderRequest struct {
 }
 
 func (h *Handler) providerOf(p identity.Provider) Provider {
-	out := Provider{Name: p.Name, ProviderSettings: ProviderSettings{Issuer: p.Issuer, Audience: p.Audience,
-		ClientID: p.ClientID, Scopes: p.Scopes, UsernameClaim: p.UsernameClaim, JWKS: p.JWKS}}
+	out := Provider{
+		Name: p.Name,
+		ProviderSettings: ProviderSettings{
+			Issuer:        p.Issuer,
+			Audience:      p.Audience,
+			ClientID:      p.ClientID,
+			Scopes:        p.Scopes,
+			UsernameClaim: p.UsernameClaim,
+			JWKS:          p.JWKS,
+		},
+	}
 	if p.ClientID != "" && h.Console.URL != "" {
 		out.RedirectURL = h.Console.URL + "/"
 	}
@@ -75,9 +84,16 @@ func (h *Handler) ListProviders(r route.Request, _ route.NoBody) (out []Provider
 
 // SetProvider serves PUT /v1/providers/{name}.
 func (h *Handler) SetProvider(r route.Request, in SetProviderRequest) (Provider, error) {
-	p := identity.Provider{Name: r.HTTP.PathValue("name"), Issuer: in.Issuer, Audience: in.Audience,
-		ClientID: in.ClientID, ClientSecret: in.ClientSecret, Scopes: in.Scopes, UsernameClaim: in.UsernameClaim,
-		JWKS: in.JWKS}
+	p := identity.Provider{
+		Name:          r.HTTP.PathValue("name"),
+		Issuer:        in.Issuer,
+		Audience:      in.Audience,
+		ClientID:      in.ClientID,
+		ClientSecret:  in.ClientSecret,
+		Scopes:        in.Scopes,
+		UsernameClaim: in.UsernameClaim,
+		JWKS:          in.JWKS,
+	}
 	if !in.SkipCheck || in.JWKS != "" {
 		if err := h.OIDC.CheckProvider(r.Ctx, oidc.Provider{Issuer: p.Issuer, JWKS: p.JWKS}); err != nil {
 			return Provider{}, err

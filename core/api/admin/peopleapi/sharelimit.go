@@ -54,8 +54,12 @@ func (l ShareLimits) DescribeLifetime() string {
 // describeConnection returns the properties of a request that the conditions of a policy can test.
 func (h *Handler) describeConnection(r route.Request) policy.Request {
 	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
-	return policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.HTTP.TLS != nil, Time: h.Env.Wall(),
-		Header: r.HTTP.Header}
+	return policy.Request{
+		Peer:   from.Addr().Unmap().WithZone(""),
+		TLS:    r.HTTP.TLS != nil,
+		Time:   h.Env.Wall(),
+		Header: r.HTTP.Header,
+	}
 }
 
 // checkPublishing checks that the owner's policies, the bucket and the cluster permit a new share link.
@@ -63,12 +67,18 @@ func (h *Handler) checkPublishing(r route.Request, owner *identity.Caller, b *bu
 	// The ARN of an access key without a user also has the form user/NAME.
 	subject := identity.UserID(owner.ID().Name())
 	if err := owner.CheckIssuing(h.describeConnection(r), subject, policy.CreateShareLink); err != nil {
-		return &route.Error{Status: http.StatusForbidden, Code: "forbidden",
-			Message: fmt.Sprintf("%s may not create share links: %v", owner.ID().Name(), err)}
+		return &route.Error{
+			Status:  http.StatusForbidden,
+			Code:    "forbidden",
+			Message: fmt.Sprintf("%s may not create share links: %v", owner.ID().Name(), err),
+		}
 	}
 	if b.BlocksShareLinks() {
-		return &route.Error{Status: http.StatusForbidden, Code: "forbidden",
-			Message: b.Name + " blocks public access, so its files cannot be shared by link"}
+		return &route.Error{
+			Status:  http.StatusForbidden,
+			Code:    "forbidden",
+			Message: b.Name + " blocks public access, so its files cannot be shared by link",
+		}
 	}
 	limits, err := h.GetShareLimits(r, nil)
 	if err == nil && limits.MaxLifetimeSeconds > 0 && validSeconds > limits.MaxLifetimeSeconds {

@@ -67,10 +67,20 @@ type CreateShareLinkRequest struct {
 }
 
 func shareLinkOf(k identity.Key) ShareLink {
-	return ShareLink{ID: string(k.ID), Owner: string(k.Parent), Created: k.Created, Expires: k.Expires,
+	return ShareLink{
+		ID:          string(k.ID),
+		Owner:       string(k.Parent),
+		Created:     k.Created,
+		Expires:     k.Expires,
 		HasPassword: k.Share.Password != "",
-		ShareSettings: ShareSettings{Bucket: k.Share.Bucket, Prefix: k.Share.Prefix, File: k.Share.File,
-			Upload: k.Share.Upload, FileBytesMax: k.Share.FileBytesMax}}
+		ShareSettings: ShareSettings{
+			Bucket:       k.Share.Bucket,
+			Prefix:       k.Share.Prefix,
+			File:         k.Share.File,
+			Upload:       k.Share.Upload,
+			FileBytesMax: k.Share.FileBytesMax,
+		},
+	}
 }
 
 func (in CreateMyShareLinkRequest) validate() error {
@@ -105,8 +115,13 @@ func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *buc
 	}
 
 	for _, action := range actions {
-		probe := policy.Request{Action: action, Object: key, Peer: from.Addr(), Time: h.Env.Wall(),
-			TLS: strings.HasPrefix(h.Console.S3, "https:")}
+		probe := policy.Request{
+			Action: action,
+			Object: key,
+			Peer:   from.Addr(),
+			Time:   h.Env.Wall(),
+			TLS:    strings.HasPrefix(h.Console.S3, "https:"),
+		}
 		if action == "s3:ListBucket" {
 			probe.Object, probe.Param = "", func(name string) (string, bool) {
 				value, sent := map[string]string{"prefix": s.Prefix, "delimiter": "/"}[name]
@@ -114,8 +129,12 @@ func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *buc
 			}
 		}
 		if d := b.Decide(owner, probe); !d.Allowed {
-			return &route.Error{Status: http.StatusForbidden, Code: "forbidden", Message: fmt.Sprintf(
-				"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule)}
+			return &route.Error{
+				Status: http.StatusForbidden,
+				Code:   "forbidden",
+				Message: fmt.Sprintf(
+					"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule),
+			}
 		}
 	}
 	return nil
@@ -135,12 +154,19 @@ func (h *Handler) checkTargetExists(r route.Request, owner *identity.Caller, b *
 	case err != nil:
 		return err
 	case s.File && first != prefix:
-		return &route.Error{Status: http.StatusNotFound, Code: "no_such_file", Hint: "check the spelling",
-			Message: fmt.Sprintf("bucket %s has no file %.200q", b.Name, prefix)}
+		return &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_file",
+			Hint:    "check the spelling",
+			Message: fmt.Sprintf("bucket %s has no file %.200q", b.Name, prefix),
+		}
 	case first == "":
-		return &route.Error{Status: http.StatusNotFound, Code: "no_such_folder",
+		return &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_folder",
 			Message: fmt.Sprintf("the folder %.200q of bucket %s has no files", prefix, b.Name),
-			Hint:    "check the spelling, or add a file first"}
+			Hint:    "check the spelling, or add a file first",
+		}
 	}
 	return nil
 }
@@ -178,8 +204,14 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 		err = h.checkTargetExists(r, owner, &b, in.ShareSettings)
 	}
 
-	s := &identity.Share{Bucket: in.Bucket, BucketCreated: b.Created.UnixMilli(), Prefix: in.Prefix, File: in.File,
-		Upload: in.Upload, FileBytesMax: in.FileBytesMax}
+	s := &identity.Share{
+		Bucket:        in.Bucket,
+		BucketCreated: b.Created.UnixMilli(),
+		Prefix:        in.Prefix,
+		File:          in.File,
+		Upload:        in.Upload,
+		FileBytesMax:  in.FileBytesMax,
+	}
 	if err == nil && in.Password != "" {
 		s.Password, err = h.Accounts.HashSharePassword(r.Ctx, in.Password)
 	}
@@ -240,8 +272,12 @@ func (h *Handler) DeleteShareLink(r route.Request, _ route.NoBody) (route.EmptyR
 	case k.Share != nil: // it may have expired
 		err = h.Accounts.DeleteKey(r.Ctx, id)
 	case err == nil || errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired):
-		err = &route.Error{Status: http.StatusNotFound, Code: "no_such_share_link", Hint: "see granary share list",
-			Message: fmt.Sprintf("no such share link: %.40q", id)}
+		err = &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_share_link",
+			Hint:    "see granary share list",
+			Message: fmt.Sprintf("no such share link: %.40q", id),
+		}
 	}
 	return route.EmptyResponse{}, err
 }

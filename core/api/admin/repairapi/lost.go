@@ -79,8 +79,10 @@ func (h *Handler) ListLostBlocks(r route.Request, q LostBlocksQuery) (out LostBl
 	if _, err := parseHashes(after); err != nil {
 		return out, err
 	}
-	pages, unreachable, err := peer.AskAll[LostBlocks](r.Ctx, h.Peers, peer.Request{Action: peer.ActionLostBlocks,
-		Blocks: after})
+	pages, unreachable, err := peer.AskAll[LostBlocks](r.Ctx, h.Peers, peer.Request{
+		Action: peer.ActionLostBlocks,
+		Blocks: after,
+	})
 	out = mergeLostBlocks(pages)
 	out.Unreachable = unreachable
 	return out, err
@@ -136,8 +138,12 @@ func (h *Handler) LocalLostBlocks(start []string) (out LostBlocks, err error) {
 
 	size, isRechecking := 0, h.Blocks.IsRechecking()
 	for _, l := range list {
-		b := LostBlock{Block: l.Hash.String(), MarkedLost: l.MarkedLost, BeingChecked: isRechecking && !l.MarkedLost,
-			Objects: []LostObject{}}
+		b := LostBlock{
+			Block:        l.Hash.String(),
+			MarkedLost:   l.MarkedLost,
+			BeingChecked: isRechecking && !l.MarkedLost,
+			Objects:      []LostObject{},
+		}
 		for _, ref := range l.Refs {
 			found, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(bucket.BucketID(ref.Bucket))})
 			if err != nil {
@@ -200,8 +206,10 @@ func (h *Handler) markLost(ctx context.Context, blocks []string, out *MarkLostRe
 		if len(blocks) == 0 {
 			break
 		}
-		done, err = peer.Ask[MarkLostResult](ctx, h.Peers, others[0], peer.Request{Action: peer.ActionMarkLost,
-			Blocks: blocks})
+		done, err = peer.Ask[MarkLostResult](ctx, h.Peers, others[0], peer.Request{
+			Action: peer.ActionMarkLost,
+			Blocks: blocks,
+		})
 	}
 	return err
 }
@@ -215,9 +223,13 @@ func (h *Handler) MarkLostLocally(ctx context.Context, blocks []string) (out Mar
 
 	causes, err := h.Blocks.MarkLost(ctx, list)
 	if err != nil {
-		return out, &route.Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
-			Message: err.Error(), Hint: "an offline node or disk may hold the last replica: bring it back " +
-				"online, mark the node lost (granary node accept-loss), or remove the disk from data.disks"}
+		return out, &route.Error{
+			Status:  http.StatusServiceUnavailable,
+			Code:    "not_marked_lost",
+			Message: err.Error(),
+			Hint: "an offline node or disk may hold the last replica: bring it back " +
+				"online, mark the node lost (granary node accept-loss), or remove the disk from data.disks",
+		}
 	}
 
 	for i, b := range list {

@@ -76,17 +76,30 @@ func scrubPassOf(p repair.ScrubPass) *ScrubPass {
 	if p.Began == 0 || len(p.Disks) == 0 { // no scrub has run yet
 		return nil
 	}
-	out := &ScrubPass{Started: time.UnixMilli(p.Began).UTC(), NamesOnly: p.Names, Missing: p.Missing,
-		Repaired: p.Healed, Disks: []ScrubDisk{}}
+	out := &ScrubPass{
+		Started:   time.UnixMilli(p.Began).UTC(),
+		NamesOnly: p.Names,
+		Missing:   p.Missing,
+		Repaired:  p.Healed,
+		Disks:     []ScrubDisk{},
+	}
 	if p.Ended != 0 {
 		ended := time.UnixMilli(p.Ended).UTC()
 		out.Ended = &ended
 	}
 	for _, d := range p.Disks {
-		out.Disks = append(out.Disks, ScrubDisk{Name: d.Name, Checked: d.Checked, Bytes: d.Bytes,
+		out.Disks = append(out.Disks, ScrubDisk{
+			Name:       d.Name,
+			Checked:    d.Checked,
+			Bytes:      d.Bytes,
 			Corrupt:    d.Bad - d.ReadErrors,
 			ReadErrors: d.ReadErrors,
-			Unknown:    d.Unknown, Removed: d.Removed, Adopted: d.Adopted, Moved: d.Moved, Failed: d.Failed})
+			Unknown:    d.Unknown,
+			Removed:    d.Removed,
+			Adopted:    d.Adopted,
+			Moved:      d.Moved,
+			Failed:     d.Failed,
+		})
 	}
 	return out
 }

@@ -21,15 +21,21 @@ type SnapshotResult struct {
 // CreateSnapshot serves POST /v1/snapshots.
 func (h *Handler) CreateSnapshot(r route.Request, _ route.NoBody) (SnapshotResult, error) {
 	if h.TakeSnapshot == nil {
-		return SnapshotResult{}, &route.Error{Status: http.StatusConflict, Code: "snapshots_disabled",
-			Message: "metadata snapshots are disabled on this node: set metadata.snapshots to 1 or more"}
+		return SnapshotResult{}, &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "snapshots_disabled",
+			Message: "metadata snapshots are disabled on this node: set metadata.snapshots to 1 or more",
+		}
 	}
 	ctx, cancel := h.Env.WithTimeout(r.Ctx, snapshotWait)
 	defer cancel()
 	name, err := h.TakeSnapshot(ctx)
 	if err != nil && ctx.Err() == nil {
-		return SnapshotResult{}, &route.Error{Status: http.StatusConflict, Code: "snapshot_failed",
-			Message: "cannot take a snapshot: " + err.Error()}
+		return SnapshotResult{}, &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "snapshot_failed",
+			Message: "cannot take a snapshot: " + err.Error(),
+		}
 	}
 	return SnapshotResult{Complete: err == nil, Name: name}, nil
 }

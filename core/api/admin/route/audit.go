@@ -10,8 +10,15 @@ import (
 // auditEntry returns the audit log entry for a request. e is nil if the request succeeded.
 func auditEntry(r *http.Request, verified bool, e *Error) audit.Entry {
 	e = cmp.Or(e, &Error{Status: http.StatusOK})
-	return audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: TokenOf(r).Name,
-		Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status, Error: e.Code}
+	return audit.Entry{
+		API:       "admin",
+		From:      cmp.Or(r.RemoteAddr, "@"),
+		Key:       TokenOf(r).Name,
+		Verified:  verified,
+		Operation: r.Method + " " + r.URL.RequestURI(),
+		Status:    e.Status,
+		Error:     e.Code,
+	}
 }
 
 // AuditRequest records a request in the audit log, unless that is nil. e is nil if the request succeeded. The

@@ -202,8 +202,12 @@ func ToError(err error) *Error {
 			return &Error{Status: k.status, Code: k.code, Message: err.Error(), Hint: k.hint}
 		}
 	}
-	return &Error{Status: http.StatusInternalServerError, Code: "internal", Message: err.Error(),
-		Hint: "see the node's log for details"}
+	return &Error{
+		Status:  http.StatusInternalServerError,
+		Code:    "internal",
+		Message: err.Error(),
+		Hint:    "see the node's log for details",
+	}
 }
 
 // BadRequest returns an error with the status 400 and the code bad_request.
@@ -213,10 +217,13 @@ func BadRequest(format string, args ...any) *Error {
 
 // ErrDevStore returns the error for cluster operations on a development store.
 func ErrDevStore() *Error {
-	return &Error{Status: http.StatusConflict, Code: "dev_store",
+	return &Error{
+		Status:  http.StatusConflict,
+		Code:    "dev_store",
 		Message: "this is a --dev store: a single node with one replica, which other nodes cannot reach",
 		Hint: "stop it, then run granary init --zone ZONE --advertise HOST to make it the first node of a " +
-			"cluster and keep its data"}
+			"cluster and keep its data",
+	}
 }
 
 // ErrMissingComponent returns the error for a request that needs a component that the node lacks. predicate
@@ -227,8 +234,12 @@ func ErrMissingComponent(predicate string) *Error {
 
 // ErrNoConsole returns the error for a request that needs the console of a node that serves none.
 func ErrNoConsole() *Error {
-	return &Error{Status: http.StatusConflict, Code: "no_console", Message: "the console is not enabled on this node",
-		Hint: `write listen = "auto" under [admin] in its granary.toml, and restart it`}
+	return &Error{
+		Status:  http.StatusConflict,
+		Code:    "no_console",
+		Message: "the console is not enabled on this node",
+		Hint:    `write listen = "auto" under [admin] in its granary.toml, and restart it`,
+	}
 }
 
 // CodeConfirmationRequired is the error code of an irreversible request that was not confirmed.

@@ -37,8 +37,11 @@ func TestMissingQuorumIsNotHidden(t *testing.T) {
 
 // TestRareErrors covers the codes that the tests of the whole API do not provoke.
 func TestRareErrors(t *testing.T) {
-	for err, want := range map[error]string{context.DeadlineExceeded: "504 timeout",
-		membership.ErrTokenRefused: "403 join_token_refused", quorum.ErrUnknown: "503 outcome_unknown"} {
+	for err, want := range map[error]string{
+		context.DeadlineExceeded:   "504 timeout",
+		membership.ErrTokenRefused: "403 join_token_refused",
+		quorum.ErrUnknown:          "503 outcome_unknown",
+	} {
 		if e := ToError(fmt.Errorf("here: %w", err)); fmt.Sprint(e.Status, " ", e.Code) != want {
 			t.Errorf("%v: %+v, want %s", err, e, want)
 		}

@@ -20,8 +20,11 @@ func (d *Description) decodeBody(r *http.Request, in any) error {
 		return BadRequest("cannot read the request body: %v", err)
 	}
 	if len(raw) > BodyMax {
-		return &Error{Status: http.StatusRequestEntityTooLarge, Code: "body_too_large",
-			Message: "the request body is too large"}
+		return &Error{
+			Status:  http.StatusRequestEntityTooLarge,
+			Code:    "body_too_large",
+			Message: "the request body is too large",
+		}
 	}
 	if len(raw) == 0 && (d.Body == nil || d.BodyOptional) {
 		return nil

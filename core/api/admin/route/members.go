@@ -62,9 +62,12 @@ func (router *Router) ForMembers() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// This precedes authentication, so that the response does not reveal whether a token is valid.
 		if pattern, _ := router.Match(r); !router.forMembers[pattern] {
-			router.denyRequest(w, r, &Error{Status: http.StatusNotFound, Code: "no_such_path",
+			router.denyRequest(w, r, &Error{
+				Status:  http.StatusNotFound,
+				Code:    "no_such_path",
 				Message: "this address serves only the pages for members",
-				Hint:    "operators use the address in admin.listen"})
+				Hint:    "operators use the address in admin.listen",
+			})
 			return
 		}
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), membersContextKey{}, true)))

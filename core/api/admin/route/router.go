@@ -28,8 +28,14 @@ type Router struct {
 // NewRouter returns a Router for the operations. Each operation is served by the handler whose type is the
 // receiver of its method, and NewRouter panics if there is none. The audit log may be nil.
 func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*Description, handlers ...any) *Router {
-	router := &Router{env: env, auth: auth, audit: log, mux: http.NewServeMux(), scopes: map[string]Scope{},
-		forMembers: map[string]bool{}}
+	router := &Router{
+		env:        env,
+		auth:       auth,
+		audit:      log,
+		mux:        http.NewServeMux(),
+		scopes:     map[string]Scope{},
+		forMembers: map[string]bool{},
+	}
 	for _, d := range operations {
 		i := slices.IndexFunc(handlers, func(h any) bool { return reflect.TypeOf(h) == d.handlerType })
 		if i < 0 {
@@ -49,8 +55,11 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 	}
 
 	router.addRoute(ScopeMetrics, "/", func(w http.ResponseWriter, r *http.Request) {
-		WriteJSON(w, nil, &Error{Status: http.StatusNotFound, Code: "no_such_path",
-			Message: "no such endpoint: " + r.Method + " " + r.URL.Path})
+		WriteJSON(w, nil, &Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_path",
+			Message: "no such endpoint: " + r.Method + " " + r.URL.Path,
+		})
 	})
 	return router
 }
@@ -81,8 +90,12 @@ func (router *Router) WithTokenAuth() http.Handler {
 		isSignInPage := needed == ScopeNone && r.Method == http.MethodGet
 		if router.forMembers[pattern] && !isSignInPage {
 			if err := router.auth.CheckRestored(); err != nil {
-				router.denyRequest(w, r, &Error{Status: http.StatusServiceUnavailable, Code: "not_ready",
-					Message: err.Error(), Hint: "try again later"})
+				router.denyRequest(w, r, &Error{
+					Status:  http.StatusServiceUnavailable,
+					Code:    "not_ready",
+					Message: err.Error(),
+					Hint:    "try again later",
+				})
 				return
 			}
 		}

@@ -44,8 +44,12 @@ func NewSessions(env rt.Env) *Sessions { return &Sessions{env: env, lock: env.Ne
 func (s *Sessions) Add(scope string, link bool, valid time.Duration) (identity.AdminToken, string) {
 	secret := base64.RawURLEncoding.EncodeToString(s.env.Secret(32))
 	hash, now := sha256.Sum256([]byte(secret)), s.env.Wall()
-	t := identity.AdminToken{Name: fmt.Sprintf("console-%.3x", hash), Scope: scope, Created: now,
-		Expires: now.Add(valid)}
+	t := identity.AdminToken{
+		Name:    fmt.Sprintf("console-%.3x", hash),
+		Scope:   scope,
+		Created: now,
+		Expires: now.Add(valid),
+	}
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	s.list = append(s.list[max(0, len(s.list)+1-sessionsMax):], session{t, hash, link, s.env.Now() + valid})

@@ -26,7 +26,9 @@ func TestOneWarningForEachCause(t *testing.T) {
 	}{
 		"full disk": {
 			change: func() {
-				f.DiskFree, f.MetadataFull, f.SnapshotsStarved = 0, "no space", true
+				f.DiskFree = 0
+				f.MetadataFull = "no space"
+				f.SnapshotsStarved = true
 				fillNode(0)
 			},
 			want:    []string{"critical disk-full"},
@@ -50,7 +52,9 @@ func TestOneWarningForEachCause(t *testing.T) {
 		"offline node and a risky setting": {
 			change: func() {
 				f.S3Plain, f.K2VPlain = true, true
-				c.Copies, c.Nodes[1].Connected, c.Undecided = []int{0, 8}, false, "zone lyon is missing"
+				c.Copies = []int{0, 8}
+				c.Nodes[1].Connected = false
+				c.Undecided = "zone lyon is missing"
 			},
 			want:    []string{"critical node-offline", "warning plain-http"},
 			inFirst: "the layout cannot be changed",
@@ -64,7 +68,9 @@ func TestOneWarningForEachCause(t *testing.T) {
 			want:   []string{"warning single-replica"},
 		},
 	} {
-		f, c, space = healthyProcess, clusterOf(t, 2, "paris", "lyon"), nil
+		f = healthyProcess
+		c = clusterOf(t, 2, "paris", "lyon")
+		space = nil
 		test.change()
 		local := processWarnings(f, c).ObservedBy(c.Nodes[0].ID.String())
 		collected := slices.Concat(local, layoutWarnings(f, c), spaceWarnings(c, space, nil))

@@ -18,7 +18,9 @@ const plausibleYearMin = 2020
 // dateWarnings returns the warnings about a date that the node doubts, and about timestamps that a wrong date has left.
 func dateWarnings(c membership.Status) (list health.Warnings) {
 	d := c.Date
-	effect, from, shown := "expiration is delayed", d.Confirmed, d.Shown.Format(time.DateOnly)
+	effect := "expiration is delayed"
+	from := d.Confirmed
+	shown := d.Shown.Format(time.DateOnly)
 	if d.Leaped {
 		effect, from = "writes and mail are refused", d.Accepted
 	}

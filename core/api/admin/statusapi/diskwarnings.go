@@ -23,7 +23,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 	blocks, writes := "Its blocks are fetched from other nodes", "new blocks go to other disks"
 	delay := " once it has been offline for ten minutes"
 	if f.NoWritableDisk {
-		blocks, writes, delay = "The other nodes serve its blocks", "this node cannot store new blocks", ""
+		blocks = "The other nodes serve its blocks"
+		writes = "this node cannot store new blocks"
+		delay = ""
 	}
 	if !isReplicated(c) {
 		blocks, delay = "Objects with blocks on it cannot be read, because there is no other replica", ""

@@ -20,20 +20,34 @@ func TestDiskWarnings(t *testing.T) {
 		state      membership.DiskState
 	}{
 		{fault: nodeinfo.DiskAbsent, replicas: 3, kind: "disk-failed", text: "fetched from other nodes", state: failed},
-		{fault: nodeinfo.DiskAbsent, last: true, replicas: 3, kind: "disk-failed", text: "other nodes serve",
-			state: unusable},
+		{
+			fault:    nodeinfo.DiskAbsent,
+			last:     true,
+			replicas: 3,
+			kind:     "disk-failed",
+			text:     "other nodes serve",
+			state:    unusable,
+		},
 		{fault: nodeinfo.DiskAbsent, replicas: 1, kind: "disk-failed", text: "adopt '/mnt/a' --yes", state: failed},
 		{fault: nodeinfo.DiskBroken, replicas: 1, kind: "disk-failed", text: "no other replica", state: failed},
 		{fault: nodeinfo.DiskReadOnly, replicas: 1, kind: "disk-read-only", text: "go to other disks", state: failed},
-		{fault: nodeinfo.DiskReadOnly, last: true, replicas: 1, kind: "disk-read-only", text: "cannot store",
-			state: unusable},
+		{
+			fault:    nodeinfo.DiskReadOnly,
+			last:     true,
+			replicas: 1,
+			kind:     "disk-read-only",
+			text:     "cannot store",
+			state:    unusable,
+		},
 		{fault: nodeinfo.DiskOutOfInodes, replicas: 1, kind: "disk-out-of-inodes", text: "df -i"},
 		{fault: nodeinfo.DiskFileUnreadable, replicas: 1, kind: "disk-permissions", text: "chown", state: failed},
 		{fault: nodeinfo.DataDirLost, replicas: 1, kind: "disk-failed", text: "cannot work without", state: unusable},
 		{fault: nodeinfo.DataDirReadOnly, replicas: 1, kind: "disk-read-only", text: "read-write", state: unusable},
 	} {
-		f := nodeinfo.Process{DiskFaults: []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: test.fault}},
-			NoWritableDisk: test.last}
+		f := nodeinfo.Process{
+			DiskFaults:     []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: test.fault}},
+			NoWritableDisk: test.last,
+		}
 		version := &layout.Version{Params: layout.Params{Replicas: test.replicas}}
 		list := diskWarnings(f, membership.Status{Layout: version})
 		if len(list) != 1 || list[0].Kind != test.kind || !strings.Contains(list[0].Text, test.text) ||

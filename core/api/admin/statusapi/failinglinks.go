@@ -16,7 +16,9 @@ import (
 // linksBySuspect assigns each failing link to the more likely source of the fault: the end that fails with more peers
 // or, failing that, the one that more peers report. A fault of one node then causes one warning.
 func linksBySuspect(c membership.Status) map[rt.NodeID][]membership.FailingLink {
-	peers, reports, seen := map[rt.NodeID]int{}, map[rt.NodeID]int{}, map[[2]rt.NodeID]bool{}
+	peers := map[rt.NodeID]int{}
+	reports := map[rt.NodeID]int{}
+	seen := map[[2]rt.NodeID]bool{}
 	for _, l := range c.FailingLinks {
 		reports[l.To]++
 		seen[[2]rt.NodeID{l.From, l.To}] = true

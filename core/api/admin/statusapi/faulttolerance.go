@@ -34,8 +34,12 @@ func faultTolerance(f nodeinfo.Process, c membership.Status,
 	}
 
 	survey := c.Needs.FaultTolerance()
-	s := &FaultTolerance{Survives: string(survey.Survives()), Text: survey.Text(members.Namer(c)),
-		Stopped: !survey.Now.IsZero(), ReadsWork: survey.Now.Writes > 0 && survey.Now.Reads == 0}
+	s := &FaultTolerance{
+		Survives:  string(survey.Survives()),
+		Text:      survey.Text(members.Namer(c)),
+		Stopped:   !survey.Now.IsZero(),
+		ReadsWork: survey.Now.Writes > 0 && survey.Now.Reads == 0,
+	}
 	for _, l := range survey.Losses {
 		if l.Node.IsZero() {
 			s.NeededZones = append(s.NeededZones, string(l.Zone))
@@ -75,8 +79,11 @@ func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	missing := max(0, c.Params.Replicas-len(roles), c.Params.MinZones-len(zones))
 	for i := range missing {
 		name := fmt.Sprintf("new zone %d", i+1)
-		roles = append(roles, layout.Role{Node: layout.NodeIDFromName(name), Zone: layout.ZoneName(name),
-			Capacity: layout.CapacityMax})
+		roles = append(roles, layout.Role{
+			Node:     layout.NodeIDFromName(name),
+			Zone:     layout.ZoneName(name),
+			Capacity: layout.CapacityMax,
+		})
 	}
 
 	s := &FaultTolerance{Survives: string(outage.Nothing), Text: "nothing yet"}

@@ -19,8 +19,13 @@ import (
 )
 
 // healthyProcess describes a process that started long ago and has no faults.
-var healthyProcess = nodeinfo.Process{Uptime: time.Hour, MetadataFsync: true, BlocksFsync: true, DiskTotal: 100e9,
-	DiskFree: 50e9}
+var healthyProcess = nodeinfo.Process{
+	Uptime:        time.Hour,
+	MetadataFsync: true,
+	BlocksFsync:   true,
+	DiskTotal:     100e9,
+	DiskFree:      50e9,
+}
 
 // clusterOf describes a healthy cluster with a node in each of these zones, named after it: "paris-1".
 func clusterOf(t *testing.T, replicas int, zones ...string) membership.Status {
@@ -29,9 +34,15 @@ func clusterOf(t *testing.T, replicas int, zones ...string) membership.Status {
 	for i, zone := range zones {
 		role := layout.Role{Node: rt.NodeID{byte(i + 1)}, Zone: layout.ZoneName(zone), Capacity: 1 << 40}
 		c.Roles = append(c.Roles, role)
-		c.Nodes = append(c.Nodes, membership.NodeStatus{ID: role.Node, Zone: role.Zone, Capacity: role.Capacity,
-			Member:    membership.MemberInfo{Name: fmt.Sprintf("%s-%d", zone, i+1)},
-			Connected: true, Partitions: c.Params.Partitions, Synced: 1})
+		c.Nodes = append(c.Nodes, membership.NodeStatus{
+			ID:         role.Node,
+			Zone:       role.Zone,
+			Capacity:   role.Capacity,
+			Member:     membership.MemberInfo{Name: fmt.Sprintf("%s-%d", zone, i+1)},
+			Connected:  true,
+			Partitions: c.Params.Partitions,
+			Synced:     1,
+		})
 	}
 	var err error
 	if c.Layout, err = layout.Assign(c.Roles, c.Params, nil); err != nil {
@@ -79,18 +90,48 @@ func TestFaultTolerance(t *testing.T) {
 		want     string
 	}{
 		{name: "three zones", replicas: 3, zones: three, change: same, want: "any zone"},
-		{name: "one zone", replicas: 3, zones: []string{"paris", "paris", "paris"}, change: same,
-			want: "any node; without zone paris, everything stops"},
-		{name: "a node down", replicas: 3, zones: three, change: down,
-			want: "nothing; without node lille-3 or paris-1, everything stops"},
-		{name: "a store copies", replicas: 3, zones: three, change: syncing,
-			want: "nothing; without node lille-3 or paris-1, everything stops"},
-		{name: "a disk full", replicas: 3, zones: three, change: full,
-			want: "nothing; without node lille-3 or paris-1, writes stop"},
-		{name: "a store copies, and is the last but one", replicas: 2, zones: three[:2], change: syncing,
-			want: "nothing; stopped now: writes and changes of buckets and keys"},
-		{name: "only one replica", replicas: 1, zones: three[:1], change: same,
-			want: "nothing; without node paris-1, everything stops"},
+		{
+			name:     "one zone",
+			replicas: 3,
+			zones:    []string{"paris", "paris", "paris"},
+			change:   same,
+			want:     "any node; without zone paris, everything stops",
+		},
+		{
+			name:     "a node down",
+			replicas: 3,
+			zones:    three,
+			change:   down,
+			want:     "nothing; without node lille-3 or paris-1, everything stops",
+		},
+		{
+			name:     "a store copies",
+			replicas: 3,
+			zones:    three,
+			change:   syncing,
+			want:     "nothing; without node lille-3 or paris-1, everything stops",
+		},
+		{
+			name:     "a disk full",
+			replicas: 3,
+			zones:    three,
+			change:   full,
+			want:     "nothing; without node lille-3 or paris-1, writes stop",
+		},
+		{
+			name:     "a store copies, and is the last but one",
+			replicas: 2,
+			zones:    three[:2],
+			change:   syncing,
+			want:     "nothing; stopped now: writes and changes of buckets and keys",
+		},
+		{
+			name:     "only one replica",
+			replicas: 1,
+			zones:    three[:1],
+			change:   same,
+			want:     "nothing; without node paris-1, everything stops",
+		},
 	} {
 		c := clusterOf(t, tt.replicas, tt.zones...)
 		changeNode(&c, min(1, len(tt.zones)-1), tt.change)
@@ -138,11 +179,15 @@ func TestProjectedFaultTolerance(t *testing.T) {
 	}{
 		{zones: []string{"paris"}, want: "nothing yet; with 2 more nodes, each in a separate zone: any zone"},
 		{zones: []string{"paris", "lyon"}, want: "nothing yet; with one more node in a separate zone: any zone"},
-		{zones: []string{"paris", "paris"},
+		{
+			zones: []string{"paris", "paris"},
 			want: "nothing yet; with one more node in a separate zone: any node; without " +
-				"zone paris, everything stops"},
-		{zones: []string{"paris", "paris", "paris"},
-			want: "nothing yet; soon: any node; without zone paris, everything stops"},
+				"zone paris, everything stops",
+		},
+		{
+			zones: []string{"paris", "paris", "paris"},
+			want:  "nothing yet; soon: any node; without zone paris, everything stops",
+		},
 	} {
 		c := clusterOf(t, 1, tt.zones...)
 		c.Layout, c.Params.Replicas = nil, 3

@@ -61,8 +61,11 @@ func (f healthFacts) isOnlyFull(n Node) bool { return f.disks[n.ID].Full() && !f
 func summarizeHealth(s Status, facts healthFacts) Health {
 	tolerance := cmp.Or(s.FaultTolerance, &FaultTolerance{Survives: "unknown"})
 	if tolerance.Survives == "" {
-		return Health{State: Starting, Verdict: Starting,
-			Reasons: []string{"this node is still connecting to its peers"}}
+		return Health{
+			State:   Starting,
+			Verdict: Starting,
+			Reasons: []string{"this node is still connecting to its peers"},
+		}
 	}
 
 	var reasons []string

@@ -25,36 +25,57 @@ func TestSummarizeHealth(t *testing.T) {
 		{change: warn("single-replica"), want: "healthy: "},
 		{change: func(s *Status) { s.Nodes[2].Connected = false }, want: "healthy: "},
 		{change: func(s *Status) { s.Nodes[0].Connected = false }, want: "degraded: node a is offline"},
-		{change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[1].Connected = false, false },
-			want: "degraded: nodes a and b are offline"},
-		{change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[0].Lost = false, true },
-			want: "degraded: node a is marked lost"},
+		{
+			change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[1].Connected = false, false },
+			want:   "degraded: nodes a and b are offline",
+		},
+		{
+			change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[0].Lost = false, true },
+			want:   "degraded: node a is marked lost",
+		},
 		{change: func(*Status) {}, disks: failed, want: "degraded: node b has a failed disk"},
 		{change: func(*Status) {}, disks: full, want: "degraded: node b is full"},
 		{change: func(s *Status) { s.Nodes[1].Partitions = 0 }, disks: full, want: "healthy: "},
-		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full,
-			want: "full: writes are failing, but reads still work; node b is full"},
-		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full | failed,
-			want: "offline: writes are failing, but reads still work; node b has a failed disk"},
+		{
+			change: func(s *Status) { s.FaultTolerance = writesFail },
+			disks:  full,
+			want:   "full: writes are failing, but reads still work; node b is full",
+		},
+		{
+			change: func(s *Status) { s.FaultTolerance = writesFail },
+			disks:  full | failed,
+			want:   "offline: writes are failing, but reads still work; node b has a failed disk",
+		},
 		{change: func(s *Status) { s.Integrity.Degraded = 3 }, want: "degraded: 3 of 256 partitions lack a replica"},
 		{change: warn("blocks-unavailable"), want: "data-lost: some objects have blocks that are on no reachable node"},
 		{change: warn("objects-unreadable"), want: "data-lost: some objects are unreadable"},
 		{change: warn("rows-lost"), want: "data-lost: some metadata is lost"},
-		{change: warn("objects-unreadable"), disks: failed,
-			want: "data-unavailable: some objects are unreadable; node b has a failed disk"},
-		{change: func(s *Status) { s.Warnings.Add(unavailableBlocksWarning("1 block", 1, true, false)) },
-			want: "degraded: the blocks of some objects are being checked"},
+		{
+			change: warn("objects-unreadable"),
+			disks:  failed,
+			want:   "data-unavailable: some objects are unreadable; node b has a failed disk",
+		},
+		{
+			change: func(s *Status) { s.Warnings.Add(unavailableBlocksWarning("1 block", 1, true, false)) },
+			want:   "degraded: the blocks of some objects are being checked",
+		},
 		{change: warn("future-timestamps"), want: "degraded: the timestamps of a node are in the future"},
 		{change: warn("metadata-damaged"), want: "degraded: the metadata of a node is damaged"},
 		{change: warn("rows-unreadable"), want: "degraded: the metadata of a node is damaged"},
 		{change: func(s *Status) { s.FaultTolerance.Stopped = true }, want: "offline: requests are failing"},
 		{change: func(s *Status) { *s = Status{} }, want: "offline: this node does not serve S3"},
-		{change: func(s *Status) { s.FaultTolerance.Survives, s.Ready = "", false },
-			want: "starting: this node is still connecting to its peers"},
+		{
+			change: func(s *Status) { s.FaultTolerance.Survives, s.Ready = "", false },
+			want:   "starting: this node is still connecting to its peers",
+		},
 	} {
-		s := Status{Ready: true, FaultTolerance: &FaultTolerance{Survives: "nothing"},
-			Integrity: &Integrity{Partitions: 256}, Nodes: []Node{{Name: "a", Partitions: 1, Connected: true},
-				{ID: "b", Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}}}
+		s := Status{
+			Ready:          true,
+			FaultTolerance: &FaultTolerance{Survives: "nothing"},
+			Integrity:      &Integrity{Partitions: 256},
+			Nodes: []Node{{Name: "a", Partitions: 1, Connected: true},
+				{ID: "b", Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}},
+		}
 		c.change(&s)
 		h := summarizeHealth(s, healthFacts{disks: map[string]membership.DiskState{"b": c.disks}})
 		stateOf := strings.NewReplacer(Full, Offline, DataLost, Degraded, DataUnavailable, Degraded)

@@ -48,8 +48,14 @@ func (h *Handler) GetIntegrity(r route.Request, _ route.NoBody) (Integrity, erro
 func (h *Handler) describeIntegrity(s health.ClusterSurvey) *Integrity {
 	last, complete, err := h.Verifier.LatestReports()
 	unresolved, failed := h.Verifier.UnresolvedReports()
-	out := &Integrity{Degraded: s.DegradedPartitions(), Text: replicaHealthText(s), Last: last, Complete: complete,
-		Unresolved: unresolved, Verified: lastVerificationText(last, complete)}
+	out := &Integrity{
+		Degraded:   s.DegradedPartitions(),
+		Text:       replicaHealthText(s),
+		Last:       last,
+		Complete:   complete,
+		Unresolved: unresolved,
+		Verified:   lastVerificationText(last, complete),
+	}
 	if err = cmp.Or(err, failed); err != nil { // must not fail the status request
 		out.Verified = "unknown: " + err.Error()
 	}

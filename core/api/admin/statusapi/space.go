@@ -60,15 +60,20 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) (health.Mig
 		return health.MigrationEstimate{}, err
 	}
 
-	to.Space, to.Integrity, to.Coding = s.Space(), h.describeIntegrity(s), s.Coding()
+	to.Space = s.Space()
+	to.Integrity = h.describeIntegrity(s)
+	to.Coding = s.Coding()
 	corrupt := s.CorruptBlocks()
 	for i, n := range to.Nodes {
 		to.Nodes[i].CorruptBlocks = corrupt[n.ID]
 	}
 
 	if b := s.ForwardBacklog(); b.Blocks > 0 {
-		to.Backlog = &CopyBacklog{Blocks: b.Blocks, Bytes: b.Bytes,
-			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second)}
+		to.Backlog = &CopyBacklog{
+			Blocks:      b.Blocks,
+			Bytes:       b.Bytes,
+			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second),
+		}
 	}
 	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
 		to.Integrity.Text = "not known yet"
@@ -162,7 +167,9 @@ func (h *Handler) bucketUsages(ctx context.Context, buckets []bucket.Bucket) ([]
 
 // addUsage returns e with the objects and bytes of o added.
 func (e UsageEntry) addUsage(o UsageEntry) UsageEntry {
-	e.Objects, e.Bytes, e.Error = e.Objects+o.Objects, e.Bytes+o.Bytes, cmp.Or(e.Error, o.Error)
+	e.Objects = e.Objects + o.Objects
+	e.Bytes = e.Bytes + o.Bytes
+	e.Error = cmp.Or(e.Error, o.Error)
 	return e
 }
 

@@ -25,7 +25,10 @@ func spaceWarnings(c membership.Status, nodes []health.NodeSpace, process *nodei
 		n := fullNode{NodeSpace: usage, cluster: c}
 		for _, member := range c.Nodes {
 			if member.ID.String() == usage.ID && member.Connected {
-				n.node, n.disks, n.partitions, n.Zone = member.ID, member.Disks, member.Partitions, string(member.Zone)
+				n.node = member.ID
+				n.disks = member.Disks
+				n.partitions = member.Partitions
+				n.Zone = string(member.Zone)
 			}
 		}
 		fillsSoon := n.DaysLeft > 0 && n.DaysLeft <= diskFullWarningDays

@@ -29,14 +29,31 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 		scheme = "https"
 	}
 	s := Status{
-		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console, Mail: f.Mail.Listen,
-		Node: LocalNode{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
-			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
-		Web: f.Web, S3: S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
-		Storage: DiskUsage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
-			DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
-			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted, Cipher: f.Cipher,
-			MetadataExceedsMemory: f.MetadataExceedsMemory},
+		Version: f.Version,
+		Dev:     f.Dev,
+		Ready:   true,
+		Console: h.Console,
+		Mail:    f.Mail.Listen,
+		Node: LocalNode{
+			ID:            h.Env.Self().String(),
+			Name:          f.Name,
+			UptimeSeconds: f.Uptime.Seconds(),
+			PeersListen:   f.PeersListen,
+			PeersAddress:  f.PeersAdvertise,
+		},
+		Web: f.Web,
+		S3:  S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
+		Storage: DiskUsage{
+			MetadataBytes:         f.MetadataBytes,
+			SnapshotBytes:         f.SnapshotBytes,
+			DiskTotal:             f.DiskTotal,
+			DiskFree:              f.DiskFree,
+			Error:                 f.DiskError,
+			Disks:                 f.Disks,
+			Encrypted:             f.Encrypted,
+			Cipher:                f.Cipher,
+			MetadataExceedsMemory: f.MetadataExceedsMemory,
+		},
 		Nodes: h.describeNodes(f, c),
 	}
 	if q.Brief {
@@ -82,8 +99,13 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 	}
 
 	if len(c.ID) > 0 {
-		s.Cluster = &ClusterStatus{ID: hex.EncodeToString(c.ID), Founder: c.Founder.String(),
-			Replicas: c.Params.Replicas, MinZones: c.Params.MinZones, Partitions: c.Params.Partitions}
+		s.Cluster = &ClusterStatus{
+			ID:         hex.EncodeToString(c.ID),
+			Founder:    c.Founder.String(),
+			Replicas:   c.Params.Replicas,
+			MinZones:   c.Params.MinZones,
+			Partitions: c.Params.Partitions,
+		}
 		s.Cluster.FeatureLevel = uint32(c.Level)
 		if c.Growth != nil {
 			s.Cluster.NodesMissing, s.Cluster.KeyMissing = &c.Growth.Missing, c.Growth.Plain
@@ -178,15 +200,28 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 	failingLinks := linksBySuspect(c)
 	for _, n := range c.Nodes {
 		list = append(list, Node{
-			ID: n.ID.String(), Name: n.Member.Name, Address: n.Member.Addr, Zone: string(n.Zone),
-			Capacity: n.Capacity, Partitions: n.Partitions, Self: n.ID == h.Env.Self(),
-			Connected: n.Connected, Disks: diskStateName(h.currentDiskState(f, n)), Starts: n.Starts,
-			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
-			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
-			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
-			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n), TransfersFailing: len(failingLinks[n.ID]) > 0,
-			Version: versionOf(n), Link: describeLink(n),
-			Full: h.currentDiskState(f, n).Full(),
+			ID:               n.ID.String(),
+			Name:             n.Member.Name,
+			Address:          n.Member.Addr,
+			Zone:             string(n.Zone),
+			Capacity:         n.Capacity,
+			Partitions:       n.Partitions,
+			Self:             n.ID == h.Env.Self(),
+			Connected:        n.Connected,
+			Disks:            diskStateName(h.currentDiskState(f, n)),
+			Starts:           n.Starts,
+			Connecting:       !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
+			RTTMillis:        float64(n.RTT) / float64(time.Millisecond),
+			Removed:          n.Removed,
+			Lost:             n.Lost,
+			Syncing:          n.Partitions > 0 && n.Synced < c.Layout.Number,
+			Encrypted:        n.Member.Encrypted,
+			NoOpenPort:       n.NoOpenPort,
+			Relay:            relayName(c, n),
+			TransfersFailing: len(failingLinks[n.ID]) > 0,
+			Version:          versionOf(n),
+			Link:             describeLink(n),
+			Full:             h.currentDiskState(f, n).Full(),
 		})
 
 		list[len(list)-1].setLiveCapacity(c, n)

@@ -32,9 +32,14 @@ type Link struct {
 }
 
 func describeUplink(u rpc.UplinkStatus) Uplink {
-	return Uplink{Capacity: u.Capacity, QueueDelayMillis: toMillis(u.QueueDelay),
-		UploadLimit: u.UploadLimit, DownloadLimit: u.DownloadLimit,
-		UploadTimetable: u.UploadTimetable, DownloadTimetable: u.DownloadTimetable}
+	return Uplink{
+		Capacity:          u.Capacity,
+		QueueDelayMillis:  toMillis(u.QueueDelay),
+		UploadLimit:       u.UploadLimit,
+		DownloadLimit:     u.DownloadLimit,
+		UploadTimetable:   u.UploadTimetable,
+		DownloadTimetable: u.DownloadTimetable,
+	}
 }
 
 func describeLink(n membership.NodeStatus) Link {

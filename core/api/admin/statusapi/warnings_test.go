@@ -29,10 +29,14 @@ func TestWarnings(t *testing.T) {
 			c.Copies, c.Nodes[1].Connected = []int{0, 8}, false
 		},
 		"If that is impossible, `granary node accept-loss": func() {
-			c.Copies, c.Nodes[1].Connected, c.Undecided = []int{0, 8}, false, undecided
+			c.Copies = []int{0, 8}
+			c.Nodes[1].Connected = false
+			c.Undecided = undecided
 		},
 		"If they make no progress, bring lyon-2 back online. If that is impossible, `granary node accept-loss": func() {
-			c.Copies, c.Nodes[1].Connected, c.Nodes[1].Partitions = []int{0, 8}, false, 0 // it is being drained
+			c.Copies = []int{0, 8}
+			c.Nodes[1].Connected = false
+			c.Nodes[1].Partitions = 0 // it is being drained
 		},
 		"Add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
 		"Bring it back online. If it is permanently lost, or has lost its data directory, replace it with `granary " +
@@ -73,8 +77,11 @@ func TestWarnings(t *testing.T) {
 
 // Only a node that stores data, or is about to, makes the lack of encryption on the others a warning.
 func TestEncryptionWarningIgnoresFormerNodes(t *testing.T) {
-	for name, n := range map[string]membership.NodeStatus{"joined": {Capacity: 1}, "retired": {},
-		"removed": {Partitions: 1, Removed: true, Lost: true}} {
+	for name, n := range map[string]membership.NodeStatus{
+		"joined":  {Capacity: 1},
+		"retired": {},
+		"removed": {Partitions: 1, Removed: true, Lost: true},
+	} {
 		c := clusterOf(t, 2, "paris", "lyon")
 		n.Member.Encrypted = true
 		c.Nodes = append(c.Nodes, n)
@@ -98,8 +105,16 @@ func TestDuplicateNodeNames(t *testing.T) {
 func TestMigrationProgress(t *testing.T) {
 	c := clusterOf(t, 2, "paris", "lyon")
 	c.Change = &migration.Progress{From: 1, To: 2, Partitions: 9, Readable: 3, Retired: 1, Syncing: []rt.NodeID{{2}}}
-	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"lyon-2"},
-		Transferring: []string{}, Fencing: []string{}}
+	want := &MigrationProgress{
+		From:         1,
+		To:           2,
+		Parts:        9,
+		Readable:     3,
+		Retired:      1,
+		Syncing:      []string{"lyon-2"},
+		Transferring: []string{},
+		Fencing:      []string{},
+	}
 	if d := cmp.Diff(want, migrationProgress(c, health.MigrationEstimate{})); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
@@ -107,7 +122,9 @@ func TestMigrationProgress(t *testing.T) {
 
 // A node whose transfers fail cannot tell whether its peers have a block, so its report is no reason to delete objects.
 func TestFailingTransfersAreNotReportedAsLoss(t *testing.T) {
-	reporter, peer, other := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
+	reporter := rt.NodeID{1}
+	peer := rt.NodeID{2}
+	other := rt.NodeID{3}
 	for link, wantLoss := range map[membership.FailingLink]bool{
 		{From: reporter, To: peer}:                 false,
 		{From: peer, To: reporter}:                 false,

@@ -54,8 +54,12 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 	case person != nil && !b.IsVisibleTo(person):
 		return access{}, errForbidden("you have no access to %s", b.Name)
 	case !b.Trash:
-		return access{}, &route.Error{Status: http.StatusConflict, Code: "no_trash", Message: b.Name + " has no trash",
-			Hint: "an operator can give a place one: granary place trash enable " + b.Name}
+		return access{}, &route.Error{
+			Status:  http.StatusConflict,
+			Code:    "no_trash",
+			Message: b.Name + " has no trash",
+			Hint:    "an operator can give a place one: granary place trash enable " + b.Name,
+		}
 	}
 
 	b.BypassTrash = true // canEmpty takes its place, and the policies still apply
@@ -64,9 +68,16 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 	if person != nil {
 		mover = memberMover{h.Objects}
 	}
-	return access{Trash: trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b}, person: person,
-		connection: policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.HTTP.TLS != nil,
-			Time: h.Env.Wall(), Header: r.HTTP.Header}}, nil
+	return access{
+		Trash:  trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b},
+		person: person,
+		connection: policy.Request{
+			Peer:   from.Addr().Unmap().WithZone(""),
+			TLS:    r.HTTP.TLS != nil,
+			Time:   h.Env.Wall(),
+			Header: r.HTTP.Header,
+		},
+	}, nil
 }
 
 // openMyTrash is openTrash for the person who has signed in.
@@ -161,8 +172,12 @@ func (a access) listFiles(ctx context.Context, q TrashQuery) (TrashPage, error) 
 	files, next, err := a.List(ctx, q.Prefix, q.From)
 	page := TrashPage{Files: []TrashedFile{}, Next: next, CanEmpty: a.canEmpty(ctx)}
 	for _, f := range files {
-		page.Files = append(page.Files, TrashedFile{FileVersion: FileVersion{Key: string(f.Key), Version: f.Version},
-			Size: f.Size, Time: f.Since, Deleted: f.Deleted})
+		page.Files = append(page.Files, TrashedFile{
+			FileVersion: FileVersion{Key: string(f.Key), Version: f.Version},
+			Size:        f.Size,
+			Time:        f.Since,
+			Deleted:     f.Deleted,
+		})
 	}
 	return page, mapCursorError(err)
 }

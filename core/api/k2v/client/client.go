@@ -104,16 +104,33 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 	if c.UseReserve && method == http.MethodPut {
 		header.Set(k2v.UseReserveHeader, "true")
 	}
-	req := (&http.Request{Method: method, URL: u, Host: u.Host, Header: header, Body: http.NoBody,
-		ContentLength: int64(len(body))}).WithContext(ctx)
+	req := (&http.Request{
+		Method:        method,
+		URL:           u,
+		Host:          u.Host,
+		Header:        header,
+		Body:          http.NoBody,
+		ContentLength: int64(len(body)),
+	}).WithContext(ctx)
 	if len(body) > 0 {
 		req.Body = io.NopCloser(bytes.NewReader(body))
 	}
 
-	signer := auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: k2v.SigningService,
-		PathTwice: true}
-	_, err = signer.Sign(&auth.Request{Method: method, Path: u.EscapedPath(), Query: u.RawQuery, Host: u.Host,
-		Header: header, ContentLength: req.ContentLength}, c.Now(),
+	signer := auth.Signer{
+		Key:       c.Key,
+		Secret:    c.Secret,
+		Region:    c.Region,
+		Service:   k2v.SigningService,
+		PathTwice: true,
+	}
+	_, err = signer.Sign(&auth.Request{
+		Method:        method,
+		Path:          u.EscapedPath(),
+		Query:         u.RawQuery,
+		Host:          u.Host,
+		Header:        header,
+		ContentLength: req.ContentLength,
+	}, c.Now(),
 		auth.PayloadHash(auth.Hashed, sha256.Sum256(body)))
 	if err != nil {
 		return Response{}, err
@@ -181,8 +198,11 @@ func (c *Client) doJSON(ctx context.Context, method, pk string, query url.Values
 }
 
 // errNoPartitionKey is returned without a request, whose path would address the whole bucket instead.
-var errNoPartitionKey = &Error{Status: http.StatusBadRequest, Code: "InvalidRequest",
-	Message: "the partition key is empty"}
+var errNoPartitionKey = &Error{
+	Status:  http.StatusBadRequest,
+	Code:    "InvalidRequest",
+	Message: "the partition key is empty",
+}
 
 // getItem sends a GET request for one item and decodes its values and causality token.
 func (c *Client) getItem(ctx context.Context, pk string, query url.Values) (Item, error) {
@@ -213,8 +233,11 @@ func (c *Client) Read(ctx context.Context, pk, sk string) (Item, error) {
 // Errors: ErrNotModified on timeout; *Error.
 func (c *Client) Poll(ctx context.Context, pk, sk string, token CausalityToken, wait time.Duration) (Item, error) {
 	token = cmp.Or(token, emptyToken)
-	return c.getItem(ctx, pk, url.Values{"sort_key": {sk}, "causality_token": {string(token)},
-		"timeout": {formatSeconds(wait)}})
+	return c.getItem(ctx, pk, url.Values{
+		"sort_key":        {sk},
+		"causality_token": {string(token)},
+		"timeout":         {formatSeconds(wait)},
+	})
 }
 
 // emptyToken is the causality token of a client that has read no values.

@@ -15,8 +15,15 @@ import (
 // lines. Two devices that add at the same time leave two values; the next one that adds unites both.
 // Nothing is lost.
 func ExampleClient_Update() {
-	c := &client.Client{HTTP: http.DefaultClient, Endpoint: "http://127.0.0.1:3904", Bucket: "demo",
-		Region: "us-east-1", Key: "GK…", Secret: "…", Now: time.Now}
+	c := &client.Client{
+		HTTP:     http.DefaultClient,
+		Endpoint: "http://127.0.0.1:3904",
+		Bucket:   "demo",
+		Region:   "us-east-1",
+		Key:      "GK…",
+		Secret:   "…",
+		Now:      time.Now,
+	}
 	add := func(line string) func([]client.Value) client.Value {
 		return func(values []client.Value) client.Value {
 			lines := []string{line}

@@ -53,8 +53,11 @@ func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer identity.K
 		name string
 		key  *identity.Key
 		may  bucket.Grant
-	}{{name: "reader", key: &reader, may: bucket.Grant{Read: true}}, {name: "writer", key: &writer,
-		may: bucket.Grant{Write: true}}} {
+	}{{name: "reader", key: &reader, may: bucket.Grant{Read: true}}, {
+		name: "writer",
+		key:  &writer,
+		may:  bucket.Grant{Write: true},
+	}} {
 		if *k.key, err = b.Identities().CreateKey(ctx, k.name, false); err != nil {
 			return reader, writer, err
 		}

@@ -35,7 +35,9 @@ func singleInsertion(pk, sk string, v client.Value) []client.BatchWrite {
 // checkKeyLimits checks that keys of the maximum length work, and that every operation rejects longer keys.
 func checkKeyLimits(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
-	most, over, x := strings.Repeat("k", 1024), strings.Repeat("k", 1025), client.Value("x")
+	most := strings.Repeat("k", 1024)
+	over := strings.Repeat("k", 1025)
+	x := client.Value("x")
 	_, err := c.Insert(ctx, most, most, "", x)
 	s.expectSuccess("the longest keys", err)
 	item, err := c.Read(ctx, most, most)
@@ -55,10 +57,16 @@ func checkKeyLimits(s *suiteRunner) {
 		what, field string
 		err         error
 	}{
-		{what: "ReadItem", field: "partition key", err: read(over, "a")}, {what: "ReadItem", field: "sort key",
-			err: read("a", over)},
-		{what: "PollItem", field: "partition key", err: poll(over, "a")}, {what: "PollItem", field: "sort key",
-			err: poll("a", over)},
+		{what: "ReadItem", field: "partition key", err: read(over, "a")}, {
+			what:  "ReadItem",
+			field: "sort key",
+			err:   read("a", over),
+		},
+		{what: "PollItem", field: "partition key", err: poll(over, "a")}, {
+			what:  "PollItem",
+			field: "sort key",
+			err:   poll("a", over),
+		},
 		{what: "InsertItem", field: "partition key", err: insert(over, "a", x)},
 		{what: "InsertItem", field: "sort key", err: insert("a", over, x)},
 		{what: "DeleteItem", field: "partition key", err: insert(over, "a", nil)},
@@ -74,8 +82,15 @@ func checkKeyLimits(s *suiteRunner) {
 		{what: "ReadBatch", field: "[0].end", err: search(client.Search{PK: "a", End: over})},
 		{what: "DeleteBatch", field: "[0].partitionKey", err: remove(client.DeleteRange{PK: over})},
 		{what: "DeleteBatch", field: "[0].prefix", err: remove(client.DeleteRange{PK: "a", Prefix: over})},
-		{what: "DeleteBatch", field: "[0].start", err: remove(client.DeleteRange{PK: "a", Start: over,
-			SingleItem: true})},
+		{
+			what:  "DeleteBatch",
+			field: "[0].start",
+			err: remove(client.DeleteRange{
+				PK:         "a",
+				Start:      over,
+				SingleItem: true,
+			}),
+		},
 		{what: "PollRange", field: "partition key", err: follow(client.Search{PK: over})},
 		{what: "PollRange", field: "prefix", err: follow(client.Search{PK: "a", Prefix: over})},
 	} {
@@ -139,8 +154,9 @@ func checkValueLimits(s *suiteRunner) {
 func checkBatchLimits(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const over = 10_001
-	insertions, searches, deletions := make([]client.BatchWrite, over), make([]client.Search, over),
-		make([]client.DeleteRange, over)
+	insertions := make([]client.BatchWrite, over)
+	searches := make([]client.Search, over)
+	deletions := make([]client.DeleteRange, over)
 	for i := range over {
 		insertions[i] = client.BatchWrite{PK: "nothing", SK: fmt.Sprint(i), Value: client.Value("x")}
 		searches[i].PK, deletions[i].PK = "nothing", "nothing"
@@ -248,7 +264,9 @@ func checkLargePages(s *suiteRunner) {
 			s.t.Errorf("page %d: %v", len(sizes), err)
 			return
 		}
-		sizes, start, more = append(sizes, len(found[0].Items)), found[0].NextStart, found[0].More
+		sizes = append(sizes, len(found[0].Items))
+		start = found[0].NextStart
+		more = found[0].More
 		total += len(found[0].Items)
 	}
 	if total != most || slices.Max(sizes) > 7 {
@@ -273,34 +291,62 @@ func checkWithoutQuorum(s *suiteRunner) {
 	}{
 		{what: "ReadItem", row: "read", ask: func() error { _, err := c.Read(ctx, "alone", "a"); return err }},
 		{what: "ReadIndex", row: "read", ask: func() error { _, err := c.ReadIndex(ctx, client.Search{}); return err }},
-		{what: "ReadBatch", row: "read", ask: func() error {
-			_, err := c.ReadBatch(ctx, []client.Search{{PK: "alone"}})
-			return err
-		}},
-		{what: "InsertItem", row: "write", ask: func() error {
-			_, err := c.Insert(ctx, "alone", "b", "", client.Value("x"))
-			return err
-		}},
-		{what: "DeleteItem", row: "write", ask: func() error {
-			_, err := c.Insert(ctx, "alone", "c", "", nil)
-			return err
-		}},
-		{what: "InsertBatch", row: "write", ask: func() error {
-			return c.InsertBatch(ctx, append(singleInsertion("alone", "d", client.Value("x")),
-				singleInsertion("else", "d", nil)...))
-		}},
-		{what: "DeleteBatch", row: "write", ask: func() error {
-			_, err := c.DeleteBatch(ctx, []client.DeleteRange{{PK: "alone"}})
-			return err
-		}},
-		{what: "PollItem", row: "poll", ask: func() error {
-			_, err := c.Poll(ctx, "alone", "a", token, time.Second)
-			return err
-		}},
-		{what: "PollRange", row: "poll", ask: func() error {
-			_, err := c.PollRange(ctx, client.Search{PK: "alone"}, news.Marker, time.Second)
-			return err
-		}},
+		{
+			what: "ReadBatch",
+			row:  "read",
+			ask: func() error {
+				_, err := c.ReadBatch(ctx, []client.Search{{PK: "alone"}})
+				return err
+			},
+		},
+		{
+			what: "InsertItem",
+			row:  "write",
+			ask: func() error {
+				_, err := c.Insert(ctx, "alone", "b", "", client.Value("x"))
+				return err
+			},
+		},
+		{
+			what: "DeleteItem",
+			row:  "write",
+			ask: func() error {
+				_, err := c.Insert(ctx, "alone", "c", "", nil)
+				return err
+			},
+		},
+		{
+			what: "InsertBatch",
+			row:  "write",
+			ask: func() error {
+				return c.InsertBatch(ctx, append(singleInsertion("alone", "d", client.Value("x")),
+					singleInsertion("else", "d", nil)...))
+			},
+		},
+		{
+			what: "DeleteBatch",
+			row:  "write",
+			ask: func() error {
+				_, err := c.DeleteBatch(ctx, []client.DeleteRange{{PK: "alone"}})
+				return err
+			},
+		},
+		{
+			what: "PollItem",
+			row:  "poll",
+			ask: func() error {
+				_, err := c.Poll(ctx, "alone", "a", token, time.Second)
+				return err
+			},
+		},
+		{
+			what: "PollRange",
+			row:  "poll",
+			ask: func() error {
+				_, err := c.PollRange(ctx, client.Search{PK: "alone"}, news.Marker, time.Second)
+				return err
+			},
+		},
 	}
 
 	var waits []func()

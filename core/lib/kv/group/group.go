@@ -96,9 +96,13 @@ const (
 // task of the committer; the node must then stop.
 func New(env rt.Env, engine Engine, onFailure func(error)) *Committer {
 	c := &Committer{
-		env: env, engine: engine, onFailure: onFailure,
-		tasks: rt.NewGroup(env, env.Background()), wake: env.NewWaiter(), lock: env.NewLock(),
-		writes: overlay.New(),
+		env:       env,
+		engine:    engine,
+		onFailure: onFailure,
+		tasks:     rt.NewGroup(env, env.Background()),
+		wake:      env.NewWaiter(),
+		lock:      env.NewLock(),
+		writes:    overlay.New(),
 	}
 	c.tasks.Go("kv commit", c.commitLoop)
 	return c

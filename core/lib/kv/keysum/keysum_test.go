@@ -58,7 +58,9 @@ func checkReads(t *testing.T, p *page, keys []byte) (failed int) {
 		got, err := keysum.Get(p, []byte{lo})
 		check(fmt.Sprint("get ", lo), got, err, between(lo, lo+1))
 		for hi := lo; hi <= 16; hi++ {
-			start, end, want := []byte{lo}, []byte{hi}, between(lo, hi)
+			start := []byte{lo}
+			end := []byte{hi}
+			want := between(lo, hi)
 			if lo == 0 {
 				start = nil
 			}

@@ -123,9 +123,12 @@ func TestOnDurable(t *testing.T) {
 	found := map[string]bool{}
 	for seed := range uint64(20) {
 		p, reports := newPlace(seed), ""
-		opts := memkv.Options{Latency: slow, OnDurable: func(before kv.Reader, changed [][]byte) {
-			reports += fmt.Sprintf("[%s] + %s; ", keys(before), changed)
-		}}
+		opts := memkv.Options{
+			Latency: slow,
+			OnDurable: func(before kv.Reader, changed [][]byte) {
+				reports += fmt.Sprintf("[%s] + %s; ", keys(before), changed)
+			},
+		}
 		p.life(t, func(env *sched.Env, _ *memkv.Store) {
 			s := memkv.Open(env, p.image, opts)
 			put(env.Background(), s, "a")

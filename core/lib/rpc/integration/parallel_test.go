@@ -118,14 +118,17 @@ func newTownIn(t *testing.T, topology netsim.Topology, tick time.Duration, tune 
 		w.env[i].Go("start", func() {
 			w.lines[i] = &lines{Transport: tr}
 			ep := rpc.New(w.env[i], w.lines[i], cfg)
-			ep.SetHooks(rpc.Hooks{Route: func(id rt.NodeID) (rpc.Route, bool) {
-				return rpc.Route{Addr: addrs[1-i]}, id == ids[1-i]
-			}, Piggyback: func(isResponse bool) []byte {
-				if i == 0 && !isResponse {
-					w.pings = append(w.pings, w.s.Now())
-				}
-				return nil
-			}})
+			ep.SetHooks(rpc.Hooks{
+				Route: func(id rt.NodeID) (rpc.Route, bool) {
+					return rpc.Route{Addr: addrs[1-i]}, id == ids[1-i]
+				},
+				Piggyback: func(isResponse bool) []byte {
+					if i == 0 && !isResponse {
+						w.pings = append(w.pings, w.s.Now())
+					}
+					return nil
+				},
+			})
 			rpc.Handle(ep, methodDouble, func(ctx context.Context, _ rt.NodeID, n *number) (*number, error) {
 				if n.N%2 == 1 {
 					return nil, errOdd

@@ -193,10 +193,14 @@ func TestFastLinkIsNotThrottled(t *testing.T) {
 		{name: "jitter", jitter: 20 * ms, disturb: func(*homes) {}},
 		{name: "clock drift", jitter: 0, disturb: func(h *homes) { h.nodes["b1"].driftPPM = 10_000 }},
 		{name: "clock step", jitter: 0, disturb: func(h *homes) { h.nodes["b1"].offset += 300 * ms }},
-		{name: "longer path", jitter: 0, disturb: func(h *homes) {
-			h.check(h.model.Degrade("a", "b", netsim.Degradation{Delay: 60 * ms}))
-			h.pass(10 * second)
-		}},
+		{
+			name:   "longer path",
+			jitter: 0,
+			disturb: func(h *homes) {
+				h.check(h.model.Degrade("a", "b", netsim.Degradation{Delay: 60 * ms}))
+				h.pass(10 * second)
+			},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h := newHomes(t, homesSpec{path: netsim.Path{Delay: 50 * ms, Jitter: tt.jitter}}, "a1", "a3", "b1")
@@ -224,12 +228,15 @@ func mustParseTimetable(t *testing.T, text string) pace.Timetable {
 func TestLimitsApplyToAllOtherZonesTogether(t *testing.T) {
 	const up, down = 2 * mbit, 8 * mbit
 	for _, delay := range []time.Duration{100 * time.Microsecond, 12 * ms} {
-		spec := homesSpec{path: netsim.Path{Delay: delay}, tune: func(node string, cfg *rpc.Config) {
-			if node == "a1" {
-				cfg.UploadLimit = mustParseTimetable(t, fmt.Sprint(up))
-				cfg.DownloadLimit = mustParseTimetable(t, fmt.Sprint(down))
-			}
-		}}
+		spec := homesSpec{
+			path: netsim.Path{Delay: delay},
+			tune: func(node string, cfg *rpc.Config) {
+				if node == "a1" {
+					cfg.UploadLimit = mustParseTimetable(t, fmt.Sprint(up))
+					cfg.DownloadLimit = mustParseTimetable(t, fmt.Sprint(down))
+				}
+			},
+		}
 		h := newHomes(t, spec, "a1", "a2", "b1", "c1")
 		m := h.measure(20*second, h.upload("a1", "b1", 4, rpc.Foreground), h.download("a1", "c1", 4, rpc.Background),
 			h.upload("b1", "a1", 4, rpc.Foreground), h.download("c1", "a1", 4, rpc.Foreground))

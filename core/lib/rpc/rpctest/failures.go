@@ -156,7 +156,9 @@ func testStress(e *testEnv) {
 			})
 		}
 	}, func(c *rpc.Config) {
-		c.QueueMaxBytes, c.MetaWindowBytes, c.BulkWindowBytes = 128<<10, 10_000, 100_000
+		c.QueueMaxBytes = 128 << 10
+		c.MetaWindowBytes = 10_000
+		c.BulkWindowBytes = 100_000
 		c.BackoffMin, c.BackoffMax = time.Millisecond, 2*time.Millisecond
 		c.CallsPerConn = 20
 	})

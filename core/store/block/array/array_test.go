@@ -252,7 +252,10 @@ func TestReadOnlyDisk(t *testing.T) {
 func TestLastDiskDisappearsAndReturns(t *testing.T) {
 	m := newRig(t, 1)
 	m.run(-1, func(ctx context.Context, env rt.Env, d block.Disk) {
-		a, h, gone, changes := d.(*array.Array), hash(1), errors.New("not mounted"), 0
+		a := d.(*array.Array)
+		h := hash(1)
+		gone := errors.New("not mounted")
+		changes := 0
 		a.OnDiskChange(func() { changes++ })
 		if err := d.Write(ctx, h, []byte("content")); err != nil || a.TakeOffline("disk 0", gone) {
 			t.Fatalf("%v, or another disk is in use", err)

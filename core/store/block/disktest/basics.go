@@ -160,7 +160,9 @@ func testReopen(t *testing.T, m DiskHarness) {
 }
 
 func testFullDisk(t *testing.T, m DiskHarness) {
-	a, b, c := testHash(3), testHash(4), testHash(50)
+	a := testHash(3)
+	b := testHash(4)
+	c := testHash(50)
 	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		return errors.Join(d.Write(ctx, a, testContent(1, 9000)), d.Write(ctx, b, testContent(2, 9000)))
 	})
@@ -184,7 +186,9 @@ func testFullDisk(t *testing.T, m DiskHarness) {
 
 // testBatchOnFullDisk checks that each file of a batch has its own result.
 func testBatchOnFullDisk(t *testing.T, m DiskHarness) {
-	a, b, c := testHash(3), testHash(4), testHash(50)
+	a := testHash(3)
+	b := testHash(4)
+	c := testHash(50)
 	old, smaller := testContent(1, 9000), testContent(2, 4000)
 	mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
 		return errors.Join(local.WriteAll(ctx, env, d, []local.File{{Hash: a, Data: old}, {Hash: b, Data: old}})...)
@@ -204,7 +208,9 @@ func testBatchOnFullDisk(t *testing.T, m DiskHarness) {
 // testReadOnlyDisk checks a disk that becomes read-only while it is open, is opened in that state, and then becomes
 // writable again.
 func testReadOnlyDisk(t *testing.T, m DiskHarness) {
-	a, b, content := testHash(3), testHash(50), testContent(1, 9000)
+	a := testHash(3)
+	b := testHash(50)
+	content := testContent(1, 9000)
 	wantReadOnly := func(ctx context.Context, d block.Disk) error {
 		u, err := d.Usage(ctx) // comes first, because an idle node has nothing else to go by
 		for i, refusal := range []error{u.ReadOnly, d.Write(ctx, a, nil), d.Write(ctx, b, nil), d.Remove(ctx, a)} {

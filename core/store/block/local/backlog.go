@@ -34,8 +34,14 @@ type QueueBacklog struct {
 }
 
 func newBacklog(c Config, j *job.Job, prefix []byte) *QueueBacklog {
-	return &QueueBacklog{env: c.Env, kv: c.KV, job: j, prefix: prefix, lock: c.Env.NewLock(),
-		tally: func(_, _ []byte, _ int64) {}}
+	return &QueueBacklog{
+		env:    c.Env,
+		kv:     c.KV,
+		job:    j,
+		prefix: prefix,
+		lock:   c.Env.NewLock(),
+		tally:  func(_, _ []byte, _ int64) {},
+	}
 }
 
 // countFirstPage begins to count the entries from before the start. It must precede all changes to the queue.

@@ -47,14 +47,18 @@ type freeList struct {
 
 func newBlockFreeList(env rt.Env) freeList {
 	pool := env.NewPool()
-	return freeList{get: func() []byte { return rt.Reuse[blockMemory](pool)[:] },
-		put: func(mem []byte) { pool.Put((*blockMemory)(mem)) }}
+	return freeList{
+		get: func() []byte { return rt.Reuse[blockMemory](pool)[:] },
+		put: func(mem []byte) { pool.Put((*blockMemory)(mem)) },
+	}
 }
 
 func newFragmentFreeList(env rt.Env) freeList {
 	pool := env.NewPool()
-	return freeList{get: func() []byte { return rt.Reuse[fragmentMemory](pool)[:] },
-		put: func(mem []byte) { pool.Put((*fragmentMemory)(mem)) }}
+	return freeList{
+		get: func() []byte { return rt.Reuse[fragmentMemory](pool)[:] },
+		put: func(mem []byte) { pool.Put((*fragmentMemory)(mem)) },
+	}
 }
 
 // Buffer is reference-counted, pooled memory for one block. It starts with one reference, and every holder
@@ -131,8 +135,15 @@ type BufferPool struct {
 }
 
 func newBufferPool(env rt.Env, free freeList, name string, size int64) *BufferPool {
-	return &BufferPool{env: env, name: name, timeout: BufferTimeout, lock: env.NewLock(),
-		limit: limit.NewSemaphore(env, size), free: free, severalTurn: rt.NewMutex(env)}
+	return &BufferPool{
+		env:         env,
+		name:        name,
+		timeout:     BufferTimeout,
+		lock:        env.NewLock(),
+		limit:       limit.NewSemaphore(env, size),
+		free:        free,
+		severalTurn: rt.NewMutex(env),
+	}
 }
 
 // TryAcquire returns a buffer if one is free, else nil.

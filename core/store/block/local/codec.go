@@ -54,8 +54,12 @@ type Codec struct {
 }
 
 func newBlockCodec(env rt.Env, compress bool) *Codec {
-	return &Codec{env: env, compress: compress, encoders: newCoderPool(env, newEncoder),
-		decoders: newCoderPool(env, newDecoder)}
+	return &Codec{
+		env:      env,
+		compress: compress,
+		encoders: newCoderPool(env, newEncoder),
+		decoders: newCoderPool(env, newDecoder),
+	}
 }
 
 // EncodeStored converts buf's content to its stored form, in place.

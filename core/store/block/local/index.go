@@ -40,14 +40,35 @@ type Index struct {
 
 func newIndex(c Config) *Index {
 	placement := &Placement{env: c.Env, topology: c.Layout}
-	ix := &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
-		features: c.Features,
-		Repairs: &RepairQueue{QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair), tables: c.Tables,
-			placement: placement, checkSpace: c.CheckSpace, features: c.Features},
-		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c, c.Jobs.Removal, keyDelete),
-			tables: c.Tables, removeDelay: c.RemoveDelay, isSuspended: c.KeepUnreferenced},
-		Trims: &TrimQueue{QueueBacklog: newBacklog(c, c.Jobs.Trim, keyTrim), tables: c.Tables,
-			rows: c.Rows, placement: placement, trimDelay: c.TrimDelay, codedSizeMin: c.CodedSizeMin},
+	ix := &Index{
+		env:       c.Env,
+		kv:        c.KV,
+		clock:     c.Clock,
+		tables:    c.Tables,
+		rows:      c.Rows,
+		Placement: placement,
+		features:  c.Features,
+		Repairs: &RepairQueue{
+			QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair),
+			tables:       c.Tables,
+			placement:    placement,
+			checkSpace:   c.CheckSpace,
+			features:     c.Features,
+		},
+		Deletions: &DeleteQueue{
+			QueueBacklog: newBacklog(c, c.Jobs.Removal, keyDelete),
+			tables:       c.Tables,
+			removeDelay:  c.RemoveDelay,
+			isSuspended:  c.KeepUnreferenced,
+		},
+		Trims: &TrimQueue{
+			QueueBacklog: newBacklog(c, c.Jobs.Trim, keyTrim),
+			tables:       c.Tables,
+			rows:         c.Rows,
+			placement:    placement,
+			trimDelay:    c.TrimDelay,
+			codedSizeMin: c.CodedSizeMin,
+		},
 	}
 	ix.Repairs.tally, ix.Trims.tally = ix.Repairs.counts.tally, ix.Trims.tallyBytes
 	return ix

@@ -195,11 +195,16 @@ func TestStoredFormRoundTrip(t *testing.T) {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
 			p, f := newBufferPool(env, newBlockFreeList(env), "test", 2), newBlockCodec(env, compress)
 			for name, data := range map[string][]byte{
-				"empty": nil, "byte": {7}, "small": bytes.Repeat([]byte("ab"), 300), "random": random,
-				"zeros": make([]byte, SizeMax), "half": append(bytes.Clone(random[:SizeMax/2]),
+				"empty":  nil,
+				"byte":   {7},
+				"small":  bytes.Repeat([]byte("ab"), 300),
+				"random": random,
+				"zeros":  make([]byte, SizeMax),
+				"half": append(bytes.Clone(random[:SizeMax/2]),
 					make([]byte, SizeMax/2)...),
 				"late":    append(make([]byte, 100_000), random[:SizeMax-100_000]...),
-				"numbers": numbers, "hashes": hex.AppendEncode(nil, random[:50_000]),
+				"numbers": numbers,
+				"hashes":  hex.AppendEncode(nil, random[:50_000]),
 			} {
 				checkForm(ctx, t, p, f, name, data)
 			}

@@ -72,7 +72,9 @@ func (r refRow) Join(o refRow) refRow {
 	if cmp.Or(bytes.Compare(o.Key, r.Key), bytes.Compare(o.Upload, r.Upload)) > 0 {
 		r, o = o, r
 	}
-	r.Created, r.Deleted, r.Lost = max(r.Created, o.Created), max(r.Deleted, o.Deleted), max(r.Lost, o.Lost)
+	r.Created = max(r.Created, o.Created)
+	r.Deleted = max(r.Deleted, o.Deleted)
+	r.Lost = max(r.Lost, o.Lost)
 	r.Coded = r.Coded || o.Coded
 	return r
 }
@@ -93,8 +95,13 @@ type RefTable struct {
 // RegisterTables adds this package's tables to a node's registry.
 func RegisterTables(r *replica.Registry) *RefTable {
 	rows := &RefTable{}
-	rows.refs = replica.Register(r, replica.TableDef[refRow]{ID: replica.BlockRef, Name: "block reference",
-		Kind: kindRef, Version: 1, PKLen: len(Hash{}), Join: refRow.Join,
+	rows.refs = replica.Register(r, replica.TableDef[refRow]{
+		ID:        replica.BlockRef,
+		Name:      "block reference",
+		Kind:      kindRef,
+		Version:   1,
+		PKLen:     len(Hash{}),
+		Join:      refRow.Join,
 		ListHooks: replica.ListHooks[refRow]{Live: refRow.isLive},
 		GCHooks: replica.GCHooks[refRow]{
 			Newest:    refRow.newestStamp,
@@ -104,12 +111,17 @@ func RegisterTables(r *replica.Registry) *RefTable {
 		TxHooks: replica.TxHooks[refRow]{
 			Validate: func(_ *replica.Tx, _ replica.Address, old *refRow, in refRow) error {
 				if old != nil && !old.isLive() && in.isLive() {
-					return &replica.Refusal{Code: RefDeleted,
-						Msg: "the upload that this block belongs to was aborted"}
+					return &replica.Refusal{
+						Code: RefDeleted,
+						Msg:  "the upload that this block belongs to was aborted",
+					}
 				}
 				return nil
 			},
-			OnMerge: rows.onMerge, OnRepair: rows.onRepair, OnLoss: rows.onLoss, OnMove: rows.onMove,
+			OnMerge:  rows.onMerge,
+			OnRepair: rows.onRepair,
+			OnLoss:   rows.onLoss,
+			OnMove:   rows.onMove,
 		},
 		SpaceHooks: replica.SpaceHooks[refRow]{Growth: growthOfRef},
 	})
@@ -328,8 +340,14 @@ func (r *RefTable) tombstoneRow(o Owner, at hlc.Stamp) (replica.Row, error) {
 
 // toRef converts the row of the given owner to a Ref.
 func (r refRow) toRef(owner []byte) Ref {
-	ref := Ref{Owner: Owner(owner), Bucket: r.Bucket, Key: string(r.Key), Part: r.Part, Created: r.Created,
-		Coded: r.Coded}
+	ref := Ref{
+		Owner:   Owner(owner),
+		Bucket:  r.Bucket,
+		Key:     string(r.Key),
+		Part:    r.Part,
+		Created: r.Created,
+		Coded:   r.Coded,
+	}
 	copy(ref.Upload[:], r.Upload)
 	return ref
 }

@@ -12,8 +12,12 @@ import (
 // A report that cannot be checked for lack of a buffer is kept, and does not ask for a scrub.
 func TestReportSurvivesOverload(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := &Store{env: env, lock: env.NewLock(), hashes: map[Hash]*hashLock{},
-			checking: NewMemory(env).NewPool("checking", 1)}
+		s := &Store{
+			env:      env,
+			lock:     env.NewLock(),
+			hashes:   map[Hash]*hashLock{},
+			checking: NewMemory(env).NewPool("checking", 1),
+		}
 		defer s.checking.TryAcquire(ctx).Release()
 		s.queueReport(Hash{1})
 		c := &FileScrubber{s: s}

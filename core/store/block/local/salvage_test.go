@@ -19,7 +19,9 @@ func TestRestoreBlock(t *testing.T) {
 		}
 		return fragments
 	}
-	good, otherCode, miscomputed := cut(content, 2), cut(content, 3), cut(bytes.ToUpper(content), 2)
+	good := cut(content, 2)
+	otherCode := cut(content, 3)
+	miscomputed := cut(bytes.ToUpper(content), 2)
 	for i, test := range []struct {
 		files [][]byte
 		want  error

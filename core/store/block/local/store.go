@@ -105,14 +105,26 @@ func New(c Config) *Store {
 	}
 	codecs.codedSizeMin, codecs.reencoding = c.CodedSizeMin, memory.NewFragmentPool("reencoding", reencodingMax)
 	c.Rows.index = newIndex(c)
-	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
-		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
+	s := &Store{
+		Index:            c.Rows.index,
+		Codec:            codecs,
+		Memory:           memory,
+		Jobs:             c.Jobs,
+		env:              c.Env,
+		kv:               c.KV,
+		tables:           c.Tables,
+		rows:             c.Rows,
+		disk:             c.Disk,
+		checkSpace:       c.CheckSpace,
 		features:         c.Features,
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
-		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
-		failedWrites:  map[Hash]bool{},
-		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
+		lock:             c.Env.NewLock(),
+		hashes:           map[Hash]*hashLock{},
+		waiters:          map[Hash]*blockWaiters{},
+		failedWrites:     map[Hash]bool{},
+		onCorruptFile:    func(context.Context, MemberDisk) error { return nil },
+	}
 	s.onReadError = func(context.Context, MemberDisk) error { return nil }
 	scrubBuffers := 0
 	for _, m := range s.MemberDisks() {

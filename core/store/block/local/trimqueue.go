@@ -173,7 +173,9 @@ func (q *TrimQueue) ListDue(from []byte, limit int) (due []Hash, next []byte, er
 	if len(from) == 0 {
 		from = keyTrim
 	}
-	now, delay, seen := wallMillis(q.env, 0), q.trimDelay.Milliseconds(), 0
+	now := wallMillis(q.env, 0)
+	delay := q.trimDelay.Milliseconds()
+	seen := 0
 	err = q.kv.View(func(r kv.Reader) error {
 		r.Ascend(from, kv.PrefixEnd(keyTrim), func(k, entry []byte) bool {
 			seen++

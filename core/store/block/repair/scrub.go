@@ -230,7 +230,9 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	members := j.local.MemberDisks()
 	used, isPaused := disksInUse(members), j.job.State().Paused
 	j.lock.Lock()
-	state, isRequested, hasDrainResults := j.state, j.requested, len(j.drains) > 0
+	state := j.state
+	isRequested := j.requested
+	hasDrainResults := len(j.drains) > 0
 	j.lock.Unlock()
 	isRunning, disksChanged := state.Current.isRunning(), !slices.Equal(used, state.DisksInUse)
 	isInNamesPass := isRunning && state.Current.Names

@@ -41,7 +41,10 @@ func (s *scrubState) interruptContentPass() {
 // was verified by that move.
 func (s *scrubState) resumeInterrupted(members []local.MemberDisk) {
 	old := s.Interrupted
-	s.Current, s.Searched, s.Seen, s.Interrupted = old.Pass, old.Searched, 0, nil
+	s.Current = old.Pass
+	s.Searched = old.Searched
+	s.Seen = 0
+	s.Interrupted = nil
 	s.Current.Disks, s.Cursors = newDiskResults(members), make([]scrubCursor, len(members))
 
 	for i, fresh := range s.Current.Disks {

@@ -76,17 +76,41 @@ func New(c Config) *Service {
 		c.HasFailedDisk = func(rt.NodeID) bool { return false }
 	}
 	store := c.Blocks.Local
-	r := &Service{env: c.Env, local: store, index: store.Index, fetcher: c.Blocks.Fetcher, blocks: c.Blocks,
-		topology: c.Topology, endpoint: c.Endpoint, group: c.Group, checkOwners: c.CheckOwners,
-		hasFailedDisk: c.HasFailedDisk, gaps: newSurveyGaps(c.Env),
-		resyncing: store.Memory.NewSizedPool("healing", windowBytes), checkMetadataSpace: c.CheckMetadataSpace}
-	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs,
-		window: newFetchWindow(c.Env), urgent: rt.NewSemaphore(c.Env, urgentMax)}
+	r := &Service{
+		env:                c.Env,
+		local:              store,
+		index:              store.Index,
+		fetcher:            c.Blocks.Fetcher,
+		blocks:             c.Blocks,
+		topology:           c.Topology,
+		endpoint:           c.Endpoint,
+		group:              c.Group,
+		checkOwners:        c.CheckOwners,
+		hasFailedDisk:      c.HasFailedDisk,
+		gaps:               newSurveyGaps(c.Env),
+		resyncing:          store.Memory.NewSizedPool("healing", windowBytes),
+		checkMetadataSpace: c.CheckMetadataSpace,
+	}
+	r.resync = &resyncJob{
+		s:      r,
+		job:    store.Jobs.Resync,
+		queue:  store.Index.Repairs,
+		window: newFetchWindow(c.Env),
+		urgent: rt.NewSemaphore(c.Env, urgentMax),
+	}
 	r.removal = &removalJob{s: r, env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
 	store.Index.Deletions.WakeOnExpedite()
 	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
-	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock(),
-		drains: map[string]drainCheck{}, startedAt: c.Env.Now(), features: c.Features}
+	r.scrub = &scrubJob{
+		env:       c.Env,
+		kv:        c.KV,
+		local:     store,
+		job:       store.Jobs.Scrub,
+		lock:      c.Env.NewLock(),
+		drains:    map[string]drainCheck{},
+		startedAt: c.Env.Now(),
+		features:  c.Features,
+	}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
 	store.OnCorruptFile(r.scrub.recordCorruption)
 	r.scrub.files.OnReadError(r.scrub.recordReadError)

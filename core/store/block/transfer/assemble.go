@@ -211,16 +211,26 @@ func (a *assembler) decodeWith(chosen []erasure.Fragment, candidates []receivedF
 // failure returns the error for a block that could not be restored.
 func (a *assembler) failure(replicas int) error {
 	have, k := a.largestGroup()
-	e := &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", a.hash), Need: max(1, k), Got: have, Of: replicas,
-		Causes: a.causes}
+	e := &quorum.Error{
+		Op:      "read",
+		Subject: fmt.Sprintf("block %v", a.hash),
+		Need:    max(1, k),
+		Got:     have,
+		Of:      replicas,
+		Causes:  a.causes,
+	}
 	switch {
 	case a.mismatch:
 		e.Got = min(have, k-1)
-		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node",
-			Err: fmt.Errorf("%w: no %d of %d decode to the block: %w", ErrTooFewFragments, k, have, local.ErrCorrupt)})
+		e.Causes = append(e.Causes, quorum.ReplicaCause{
+			Node: "this node",
+			Err:  fmt.Errorf("%w: no %d of %d decode to the block: %w", ErrTooFewFragments, k, have, local.ErrCorrupt),
+		})
 	case have > 0:
-		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node",
-			Err: fmt.Errorf("%w: found %d, and %d are needed", ErrTooFewFragments, have, k)})
+		e.Causes = append(e.Causes, quorum.ReplicaCause{
+			Node: "this node",
+			Err:  fmt.Errorf("%w: found %d, and %d are needed", ErrTooFewFragments, have, k),
+		})
 	}
 	return e
 }

@@ -33,11 +33,18 @@ type ClientBuffers struct {
 
 func newClientBuffers(env rt.Env, memory *local.Memory, spool SpoolFileFactory, cipher aead.Cipher,
 	hasSingleReplica func() bool) *ClientBuffers {
-	return &ClientBuffers{env: env, spool: spool, cipher: cipher,
-		extraWriting: memory.NewPool("extra_writing", extraWritingMax), hasSingleReplica: hasSingleReplica,
-		writing: memory.NewPool("writing", writingMax), reading: memory.NewPool("reading", readingMax),
-		filling: limit.NewSemaphore(env, fillingMax), readAhead: rt.NewSemaphore(env, aheadMax),
-		delivering: limit.NewSemaphore(env, deliveringMax+deliveringReserve)}
+	return &ClientBuffers{
+		env:              env,
+		spool:            spool,
+		cipher:           cipher,
+		extraWriting:     memory.NewPool("extra_writing", extraWritingMax),
+		hasSingleReplica: hasSingleReplica,
+		writing:          memory.NewPool("writing", writingMax),
+		reading:          memory.NewPool("reading", readingMax),
+		filling:          limit.NewSemaphore(env, fillingMax),
+		readAhead:        rt.NewSemaphore(env, aheadMax),
+		delivering:       limit.NewSemaphore(env, deliveringMax+deliveringReserve),
+	}
 }
 
 // BufferUpload reads the next block of a client's upload, up to size bytes, from r into a buffer, and reports whether

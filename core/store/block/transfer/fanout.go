@@ -102,8 +102,15 @@ type Fanout struct {
 
 // Send starts to send a payload to the direct targets of a route, under the layout plan of view.
 func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Replies) *Fanout {
-	f := &Fanout{s: s, payload: p, route: route, view: view, replies: replies, called: route.Direct,
-		ended: make([]atomic.Bool, len(route.Targets))}
+	f := &Fanout{
+		s:       s,
+		payload: p,
+		route:   route,
+		view:    view,
+		replies: replies,
+		called:  route.Direct,
+		ended:   make([]atomic.Bool, len(route.Targets)),
+	}
 	f.started = s.env.Now()
 	f.hedgedAt = f.started
 
@@ -123,7 +130,9 @@ func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Repl
 
 // callReplica sends the payload to one replica. It runs concurrently with the other methods.
 func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, error) {
-	s, p, i := f.s, f.payload, slices.Index(f.route.Targets, to)
+	s := f.s
+	p := f.payload
+	i := slices.Index(f.route.Targets, to)
 	req := &putRequest{Hash: p.Hash, Ref: p.Ref, Plan: f.view.Plan()}
 	if p.Buffer == nil {
 		req.Coded = p.Coded
@@ -137,8 +146,14 @@ func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, er
 		stored = p.Fragments[assigned.Position]
 	}
 	if to == s.env.Self() {
-		return s.storeOwnCopy(ctx, &outgoingBlock{req: req, stored: stored, mayShareCall: true, cork: p.Cork,
-			buffer: p.Buffer, releaseBuffer: func() { f.releaseBuffer(i) }})
+		return s.storeOwnCopy(ctx, &outgoingBlock{
+			req:           req,
+			stored:        stored,
+			mayShareCall:  true,
+			cork:          p.Cork,
+			buffer:        p.Buffer,
+			releaseBuffer: func() { f.releaseBuffer(i) },
+		})
 	}
 
 	defer f.releaseBuffer(i)

@@ -94,8 +94,13 @@ func (f *Fetcher) readCopyFrom(ctx context.Context, nodes []rt.NodeID, h local.H
 		reply, err := read.nextReply(ctx, 1)
 		switch {
 		case errors.Is(err, quorum.ErrAllAnswered):
-			return nil, &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", h), Need: 1, Of: len(nodes),
-				Causes: causes}
+			return nil, &quorum.Error{
+				Op:      "read",
+				Subject: fmt.Sprintf("block %v", h),
+				Need:    1,
+				Of:      len(nodes),
+				Causes:  causes,
+			}
 		case err != nil:
 			return nil, err
 		case reply.Err == nil || errors.Is(reply.Err, local.ErrFragment):
@@ -109,7 +114,9 @@ func (f *Fetcher) readCopyFrom(ctx context.Context, nodes []rt.NodeID, h local.H
 
 // fetchCopy reads a block into the call's buffer, verifies it, and returns the buffer. It releases it on error.
 func (f *Fetcher) fetchCopy(ctx context.Context, h local.Hash, call *fetchCall, size int64) (*local.Buffer, error) {
-	from, buf, filled := call.from, call.buf, false
+	from := call.from
+	buf := call.buf
+	filled := false
 	defer func() {
 		if !filled {
 			buf.Release()

@@ -119,8 +119,12 @@ func (f *Forwarder) accept(coordinator rt.NodeID, req *putRequest, size int) boo
 	}
 	for _, to := range req.Forward {
 		s.transit.beginSend(blockCopy{req.Hash, to}, forwardTimeout)
-		f.queue = append(f.queue, forwardedCopy{to: to, size: int64(size), queuedAt: now,
-			req: putRequest{Hash: req.Hash, Ref: req.Ref, Plan: req.Plan}})
+		f.queue = append(f.queue, forwardedCopy{
+			to:       to,
+			size:     int64(size),
+			queuedAt: now,
+			req:      putRequest{Hash: req.Hash, Ref: req.Ref, Plan: req.Plan},
+		})
 		f.addToBacklog(1, int64(size))
 	}
 

@@ -26,9 +26,15 @@ type Links struct {
 }
 
 func newLinks(c Config) *Links {
-	return &Links{env: c.Env, topology: c.Topology, endpoint: c.Endpoint,
-		uplink: newUplinkWindow(c.Env, c.Endpoint), lock: c.Env.NewLock(),
-		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}}
+	return &Links{
+		env:      c.Env,
+		topology: c.Topology,
+		endpoint: c.Endpoint,
+		uplink:   newUplinkWindow(c.Env, c.Endpoint),
+		lock:     c.Env.NewLock(),
+		sources:  map[rt.NodeID]*sourceStats{},
+		targets:  map[rt.NodeID]*sendTarget{},
+	}
 }
 
 // HasSingleReplica reports whether the cluster keeps only one copy of each block.

@@ -97,11 +97,16 @@ func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h loca
 	defer f.assembling.Release(int64(k))
 
 	nodes := f.withOtherMembers(f.links.orderForRead(view.Targets()))
-	a := &assembler{fetcher: f, hash: h, dst: dst, k: k,
+	a := &assembler{
+		fetcher: f,
+		hash:    h,
+		dst:     dst,
+		k:       k,
 		timeout: f.links.transferTimeout(nodes, getTimeout, min(size, local.SizeMax)),
 		fetch: func(ctx context.Context, call *fetchCall, buf *local.Buffer) ([]byte, error) {
 			return f.readStoredFrom(ctx, h, call, size, buf)
-		}}
+		},
+	}
 	defer a.close()
 
 	if err := a.run(ctx, view, nodes); err != nil {

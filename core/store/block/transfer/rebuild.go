@@ -27,13 +27,19 @@ const (
 // newRepairAssembler returns an assembler for background work. It asks one node at a time, because the first may
 // have a copy.
 func (f *Fetcher) newRepairAssembler(h local.Hash, dst *local.Buffer) *assembler {
-	return &assembler{fetcher: f, hash: h, dst: dst, k: 1, timeout: rebuildFetchTimeout,
+	return &assembler{
+		fetcher: f,
+		hash:    h,
+		dst:     dst,
+		k:       1,
+		timeout: rebuildFetchTimeout,
 		fetch: func(ctx context.Context, call *fetchCall, buf *local.Buffer) ([]byte, error) {
 			if call.from == f.env.Self() {
 				return f.local.ReadStored(ctx, h, buf.Scratch())
 			}
 			return f.fetchStored(ctx, h, call.from, buf)
-		}}
+		},
+	}
 }
 
 // rebuild returns the stored form of want, in buf. If a former holder of this node's position still has the

@@ -31,11 +31,20 @@ type server struct {
 
 func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 	memory := c.Local.Memory
-	return &server{env: c.Env, local: c.Local, topology: c.Topology, group: c.Group, transit: transit, forwarder: f,
+	return &server{
+		env:           c.Env,
+		local:         c.Local,
+		topology:      c.Topology,
+		group:         c.Group,
+		transit:       transit,
+		forwarder:     f,
 		inbound:       memory.NewPool("inbound", inboundMax),
 		resyncServing: memory.NewSizedPool("resync_serving", resyncServingMax),
-		serving:       memory.NewPool("serving", servingMax).WithTimeout(servingTimeout), lock: c.Env.NewLock(),
-		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}}
+		serving:       memory.NewPool("serving", servingMax).WithTimeout(servingTimeout),
+		lock:          c.Env.NewLock(),
+		transfers:     map[transferID]*stripedWrite{},
+		stripedReads:  map[transferID]*stripedRead{},
+	}
 }
 
 // learnLayout fetches the layout from the sender of a write if its plan is newer than this node's layout. Under

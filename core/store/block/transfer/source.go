@@ -109,7 +109,9 @@ func (l *Links) beginFetch(c *fetchCall, sizeMax int64) {
 
 // endFetch ends a fetch that delivered size bytes, or 0 if it failed, and updates the node's rate.
 func (l *Links) endFetch(c *fetchCall, sizeMax, size int64) {
-	rtt, now, meter := l.endpoint.Estimate(c.from).RTT, l.env.Now(), &c.source.meter
+	rtt := l.endpoint.Estimate(c.from).RTT
+	now := l.env.Now()
+	meter := &c.source.meter
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	if size > 0 {

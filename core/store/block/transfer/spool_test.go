@@ -22,8 +22,13 @@ import (
 
 // newCrowdedBuffers returns buffers of which other clients hold all the memory that slow clients may have.
 func newCrowdedBuffers(env *sched.Env, spool SpoolFileFactory) *ClientBuffers {
-	s := &ClientBuffers{env: env, spool: spool, filling: limit.NewSemaphore(env, 1),
-		delivering: limit.NewSemaphore(env, 1), writing: local.NewMemory(env).NewPool("writing", 2)}
+	s := &ClientBuffers{
+		env:        env,
+		spool:      spool,
+		filling:    limit.NewSemaphore(env, 1),
+		delivering: limit.NewSemaphore(env, 1),
+		writing:    local.NewMemory(env).NewPool("writing", 2),
+	}
 	s.filling.TryAcquire(limit.Client{})
 	s.delivering.TryAcquire(limit.Client{})
 	return s

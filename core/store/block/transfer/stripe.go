@@ -46,8 +46,14 @@ func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
 	id := s.env.Rand("block/transfer").Uint64()
 	var reqs []*writeStripeRequest
 	for off := 0; off < len(raw); off += stripeBytes {
-		reqs = append(reqs, &writeStripeRequest{Hash: req.Hash, Transfer: id, Size: len(raw), Offset: off,
-			Plan: req.Plan, Data: raw[off:min(off+stripeBytes, len(raw))]})
+		reqs = append(reqs, &writeStripeRequest{
+			Hash:     req.Hash,
+			Transfer: id,
+			Size:     len(raw),
+			Offset:   off,
+			Plan:     req.Plan,
+			Data:     raw[off:min(off+stripeBytes, len(raw))],
+		})
 	}
 	reqs[0].Ref, reqs[0].Forward = &req.Ref, req.Forward
 	s.env.Count("block_stripes_total", float64(len(reqs)))
@@ -138,9 +144,14 @@ func (s *server) joinTransfer(id transferID, req *writeStripeRequest) (t *stripe
 	t = s.transfers[id]
 	if t == nil {
 		first = true
-		t = &stripedWrite{hash: req.Hash, size: req.Size, remaining: req.Size,
-			seen: make([]bool, stripeCount(req.Size)),
-			buf:  rt.NewFuture[*local.Buffer](s.env), result: rt.NewFuture[struct{}](s.env)}
+		t = &stripedWrite{
+			hash:      req.Hash,
+			size:      req.Size,
+			remaining: req.Size,
+			seen:      make([]bool, stripeCount(req.Size)),
+			buf:       rt.NewFuture[*local.Buffer](s.env),
+			result:    rt.NewFuture[struct{}](s.env),
+		}
 		s.transfers[id] = t
 	}
 	t.users++

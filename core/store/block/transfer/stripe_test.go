@@ -37,16 +37,25 @@ const formPlain = 0
 
 // newStripeServer returns a server that can receive and serve stripes, but cannot store a block.
 func newStripeServer(env *sched.Env, d local.Disk) *server {
-	store := local.New(local.Config{Env: env, KV: memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}), Disk: d,
-		Rows: local.RegisterTables(&replica.Registry{})})
+	store := local.New(local.Config{
+		Env:  env,
+		KV:   memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}),
+		Disk: d,
+		Rows: local.RegisterTables(&replica.Registry{}),
+	})
 	return newServer(Config{Env: env, Local: store, Group: rt.NewGroup(env, env.Background())}, nil, nil)
 }
 
 // stripeRequests makes the stripes of a block.
 func stripeRequests(h local.Hash, stored []byte, transfer uint64) (reqs []*writeStripeRequest) {
 	for off := 0; off < len(stored); off += stripeBytes {
-		reqs = append(reqs, &writeStripeRequest{Hash: h, Transfer: transfer, Size: len(stored), Offset: off,
-			Data: stored[off:min(off+stripeBytes, len(stored))]})
+		reqs = append(reqs, &writeStripeRequest{
+			Hash:     h,
+			Transfer: transfer,
+			Size:     len(stored),
+			Offset:   off,
+			Data:     stored[off:min(off+stripeBytes, len(stored))],
+		})
 	}
 	reqs[0].Ref = &replica.Row{}
 	return reqs
@@ -157,9 +166,12 @@ func TestStripedReads(t *testing.T) {
 		d := &oneFileDisk{stored: stored}
 		s := newStripeServer(env, d)
 		readStripe := func(i, n int) ([]byte, error) {
-			resp, err := s.handleReadStripe(ctx, rt.NodeID{9}, &readStripeRequest{Hash: local.Hash{1},
+			resp, err := s.handleReadStripe(ctx, rt.NodeID{9}, &readStripeRequest{
+				Hash:     local.Hash{1},
 				Transfer: uint64(n),
-				Stripes:  n, Offset: i * stripeBytes})
+				Stripes:  n,
+				Offset:   i * stripeBytes,
+			})
 			if err != nil {
 				return nil, err
 			}

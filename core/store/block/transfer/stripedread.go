@@ -74,8 +74,11 @@ func (s *server) beginStripedRead(id transferID, req *readStripeRequest) *stripe
 	l := s.stripedReads[id]
 	known := l != nil
 	if !known {
-		l = &stripedRead{stored: rt.NewFuture[*local.Buffer](s.env), served: rt.NewFuture[struct{}](s.env),
-			remaining: req.Stripes}
+		l = &stripedRead{
+			stored:    rt.NewFuture[*local.Buffer](s.env),
+			served:    rt.NewFuture[struct{}](s.env),
+			remaining: req.Stripes,
+		}
 		s.stripedReads[id] = l
 	}
 	s.lock.Unlock()

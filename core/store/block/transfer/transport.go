@@ -85,11 +85,30 @@ func New(c Config) *Transport {
 	memory := c.Local.Memory
 	links, transit := newLinks(c), newTransitTracker(c.Env)
 	buffers := newClientBuffers(c.Env, memory, c.Spool, c.SpoolCipher, links.HasSingleReplica)
-	sender := &Sender{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
-		group: c.Group, links: links, transit: transit, features: c.Features}
-	fetcher := &Fetcher{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
-		group: c.Group, links: links, reading: buffers.reading, gathering: memory.NewPool("gathering", gatheringMax),
-		assembling: rt.NewSemaphore(c.Env, assemblingMax), lock: c.Env.NewLock()}
+	sender := &Sender{
+		env:      c.Env,
+		local:    c.Local,
+		topology: c.Topology,
+		quorum:   c.Quorum,
+		endpoint: c.Endpoint,
+		group:    c.Group,
+		links:    links,
+		transit:  transit,
+		features: c.Features,
+	}
+	fetcher := &Fetcher{
+		env:        c.Env,
+		local:      c.Local,
+		topology:   c.Topology,
+		quorum:     c.Quorum,
+		endpoint:   c.Endpoint,
+		group:      c.Group,
+		links:      links,
+		reading:    buffers.reading,
+		gathering:  memory.NewPool("gathering", gatheringMax),
+		assembling: rt.NewSemaphore(c.Env, assemblingMax),
+		lock:       c.Env.NewLock(),
+	}
 	fwd := &Forwarder{s: sender, buffers: memory.NewPool("forwarding", forwardTasks), lock: c.Env.NewLock()}
 
 	srv := newServer(c, transit, fwd)

@@ -55,8 +55,13 @@ type Slot struct {
 }
 
 func newUplinkWindow(env rt.Env, endpoint *rpc.Endpoint) *uplinkWindow {
-	return &uplinkWindow{env: env, endpoint: endpoint, queue: rt.NewMutex(env), released: env.NewWaiter(),
-		lock: env.NewLock()}
+	return &uplinkWindow{
+		env:      env,
+		endpoint: endpoint,
+		queue:    rt.NewMutex(env),
+		released: env.NewWaiter(),
+		lock:     env.NewLock(),
+	}
 }
 
 // limits returns the size of the window in bytes, or 0 if the uplink is fast and needs none. rate is the
@@ -155,7 +160,9 @@ func (w *uplinkWindow) tryAdmit(slot *Slot, size int64, force bool) (wait time.D
 		}
 	}
 
-	slot.transfer, w.admittedAt, w.lastSize = w.meter.Begin(now, size), now, size
+	slot.transfer = w.meter.Begin(now, size)
+	w.admittedAt = now
+	w.lastSize = size
 	return 0
 }
 

@@ -98,30 +98,67 @@ func TestDecide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := bucket.Bucket{Name: "b", Grants: []bucket.Grant{{Key: "GK1", Read: true, Owner: true}, {Key: "GK2",
-		Read: true}}}
+	b := bucket.Bucket{
+		Name: "b",
+		Grants: []bucket.Grant{{Key: "GK1", Read: true, Owner: true}, {
+			Key:  "GK2",
+			Read: true,
+		}},
+	}
 	for _, tt := range []struct {
 		key    string
 		action policy.Action
 		policy *policy.Policy
 		want   bucket.AccessDecision
 	}{
-		{key: "GK2", action: "s3:GetObject",
-			want: bucket.AccessDecision{Allowed: true, Rule: "the read permission of key GK2"}},
-		{key: "GK2", action: "s3:GetObject", policy: denial,
-			want: bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
-		{key: "GK2", action: "s3:PutObject",
-			want: bucket.AccessDecision{Rule: "no grant and no statement of the policy allows it"}},
-		{key: "GK1", action: "s3:DeleteBucket", policy: denial,
-			want: bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
-		{key: "GK1", action: "s3:PutBucketPolicy", policy: denial, want: bucket.AccessDecision{Allowed: true,
-			Rule: "the owner permission, which always allows managing the policy"}},
-		{key: "GK2", action: "s3:PutBucketPolicy", policy: denial,
-			want: bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
-		{key: "GK1", action: "s3:CreateBucket", want: bucket.AccessDecision{
-			Rule: "key GK1 lacks the create-buckets permission, and no identity policy allows it"}},
-		{key: "GK1", action: "s3:Unknown",
-			want: bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"}},
+		{
+			key:    "GK2",
+			action: "s3:GetObject",
+			want:   bucket.AccessDecision{Allowed: true, Rule: "the read permission of key GK2"},
+		},
+		{
+			key:    "GK2",
+			action: "s3:GetObject",
+			policy: denial,
+			want:   bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"},
+		},
+		{
+			key:    "GK2",
+			action: "s3:PutObject",
+			want:   bucket.AccessDecision{Rule: "no grant and no statement of the policy allows it"},
+		},
+		{
+			key:    "GK1",
+			action: "s3:DeleteBucket",
+			policy: denial,
+			want:   bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"},
+		},
+		{
+			key:    "GK1",
+			action: "s3:PutBucketPolicy",
+			policy: denial,
+			want: bucket.AccessDecision{
+				Allowed: true,
+				Rule:    "the owner permission, which always allows managing the policy",
+			},
+		},
+		{
+			key:    "GK2",
+			action: "s3:PutBucketPolicy",
+			policy: denial,
+			want:   bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"},
+		},
+		{
+			key:    "GK1",
+			action: "s3:CreateBucket",
+			want: bucket.AccessDecision{
+				Rule: "key GK1 lacks the create-buckets permission, and no identity policy allows it"},
+		},
+		{
+			key:    "GK1",
+			action: "s3:Unknown",
+			want:   bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"},
+		},
 	} {
 		b.Policy = tt.policy
 		if got := b.Decide(callerOf(tt.key), policy.Request{Action: tt.action, Object: "a"}); got != tt.want {
@@ -157,8 +194,12 @@ func TestWildcardPrincipal(t *testing.T) {
 		{key: "reader", action: "s3:DeleteBucket", want: false},
 		{key: "named", action: "s3:PutBucketPolicy", want: true},
 	} {
-		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
-			PublicAccessBlock: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
+		b := bucket.Bucket{
+			Name:              "b",
+			Policy:            p,
+			Grants:            []bucket.Grant{{Key: "reader", Read: true}},
+			PublicAccessBlock: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict},
+		}
 		if got := b.Decide(callerOf(tt.key), policy.Request{Action: tt.action}); got.Allowed != tt.want {
 			t.Errorf("%+v: %+v", tt, got)
 		}

@@ -22,8 +22,11 @@ func policyOf(statements string) string { return `{"Statement":[{` + statements 
 func (f *identityFixture) createReader(trusted identity.KeyID) {
 	f.must(0, func(ctx context.Context, s *bucket.Store) error {
 		_, err := s.Identities().CreateIdentity(ctx,
-			identity.Key{ID: reader, Policy: statement("Allow", "s3:GetObject", "*"),
-				Trust: []identity.TrustRule{{Key: trusted}, {Issuer: issuer, Claims: map[string]string{"sub": "1"}}}})
+			identity.Key{
+				ID:     reader,
+				Policy: statement("Allow", "s3:GetObject", "*"),
+				Trust:  []identity.TrustRule{{Key: trusted}, {Issuer: issuer, Claims: map[string]string{"sub": "1"}}},
+			})
 		return err
 	})
 	f.change(anna, func(k *identity.Key) { k.Policy = policyOf(allowReader) })
@@ -56,8 +59,11 @@ func (tc *testCluster) addKey(k identity.Key) identity.Credentials {
 }
 
 func (tc *testCluster) addCenturyLink() identity.Credentials {
-	return tc.addKey(identity.Key{Parent: anna, Expires: tc.Env.Wall().AddDate(100, 0, 0),
-		Share: &identity.Share{Bucket: "home"}})
+	return tc.addKey(identity.Key{
+		Parent:  anna,
+		Expires: tc.Env.Wall().AddDate(100, 0, 0),
+		Share:   &identity.Share{Bucket: "home"},
+	})
 }
 
 func TestWhoMayAssumeARole(t *testing.T) {

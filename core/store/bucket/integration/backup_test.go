@@ -53,8 +53,12 @@ func TestBackup(t *testing.T) {
 			s.SetOwnership(ctx, b, bucket.ObjectWriter), s.SetPublicRead(ctx, b, true),
 			s.SetEncryption(ctx, b, bucket.Encryption{Blocked: bucket.BlockedSSEC}), s.SetMFADeleteDisabled(ctx, b),
 			s.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "old", Days: 9}}),
-			s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://far", Bucket: "c", Key: "k",
-				Secret: "s"}))
+			s.SetReplication(ctx, b, &bucket.ReplicationTarget{
+				Endpoint: "http://far",
+				Bucket:   "c",
+				Key:      "k",
+				Secret:   "s",
+			}))
 		if err != nil {
 			return err
 		}

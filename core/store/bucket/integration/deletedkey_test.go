@@ -133,20 +133,29 @@ func TestRevocationAbortsRunningRequests(t *testing.T) {
 			_, err := s.Identities().RotateKey(ctx, k.ID, time.Hour)
 			return err
 		}},
-		"rotated at once": {want: bucket.ErrRevoked,
+		"rotated at once": {
+			want: bucket.ErrRevoked,
 			change: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 				_, err := s.Identities().RotateKey(ctx, k.ID, 0)
 				return err
-			}},
-		"key deleted": {want: bucket.ErrRevoked,
-			change: deleteKey},
-		"grant removed": {want: bucket.ErrRevoked,
+			},
+		},
+		"key deleted": {
+			want:   bucket.ErrRevoked,
+			change: deleteKey,
+		},
+		"grant removed": {
+			want: bucket.ErrRevoked,
 			change: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 				_, err := s.ChangeGrant(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = false })
 				return err
-			}},
-		"cut off": {cutOff: true, want: quorum.ErrUnavailable,
-			change: deleteKey},
+			},
+		},
+		"cut off": {
+			cutOff: true,
+			want:   quorum.ErrUnavailable,
+			change: deleteKey,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newTestCluster(t, 15)

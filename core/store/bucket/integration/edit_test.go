@@ -45,7 +45,9 @@ func (tc *testCluster) raceWithSlowEdit(delay time.Duration,
 	slow func(ctx context.Context, s *bucket.Store, stall func()) error,
 	fast func(context.Context, *bucket.Store) error) (err error) {
 	tc.t.Helper()
-	m, stalled, done := tc.Machines[0], false, false
+	m := tc.Machines[0]
+	stalled := false
+	done := false
 	m.SetWallOffset(20 * time.Second)
 	m.Env.Go("slow edit", func() {
 		ctx := m.Env.Background()
@@ -93,45 +95,60 @@ func TestEditScenarios(t *testing.T) {
 		mutant string
 		holds  func(*testCluster) bool
 	}{
-		{mutant: "edit lock: a replacement does not wait", holds: func(w *testCluster) bool {
-			err := w.raceWithSlowEdit(time.Second, publishSlowly, deletePolicy)
-			return err == nil && w.photos().Policy == nil
-		}},
-		{mutant: "edit lock: a late write gets a new timestamp", holds: func(w *testCluster) bool {
-			err := w.raceWithSlowEdit(beyondTimeout, publishSlowly, deletePolicy)
-			return errors.Is(err, quorum.ErrUnavailable) && w.photos().Policy == nil
-		}},
-		{mutant: "edit lock: success without the lock", holds: func(w *testCluster) bool {
-			slowEdit := func(ctx context.Context, s *bucket.Store, stall func()) error {
-				_, err := s.ChangeGrant(ctx, "photos", anna, func(g *bucket.Grant) {
-					stall()
-					g.Write = false
+		{
+			mutant: "edit lock: a replacement does not wait",
+			holds: func(w *testCluster) bool {
+				err := w.raceWithSlowEdit(time.Second, publishSlowly, deletePolicy)
+				return err == nil && w.photos().Policy == nil
+			},
+		},
+		{
+			mutant: "edit lock: a late write gets a new timestamp",
+			holds: func(w *testCluster) bool {
+				err := w.raceWithSlowEdit(beyondTimeout, publishSlowly, deletePolicy)
+				return errors.Is(err, quorum.ErrUnavailable) && w.photos().Policy == nil
+			},
+		},
+		{
+			mutant: "edit lock: success without the lock",
+			holds: func(w *testCluster) bool {
+				slowEdit := func(ctx context.Context, s *bucket.Store, stall func()) error {
+					_, err := s.ChangeGrant(ctx, "photos", anna, func(g *bucket.Grant) {
+						stall()
+						g.Write = false
+					})
+					return err
+				}
+				err := w.raceWithSlowEdit(beyondTimeout, slowEdit, func(ctx context.Context, s *bucket.Store) error {
+					_, err := s.ChangeGrant(ctx, "photos", anna, func(g *bucket.Grant) { g.Read = false })
+					return err
 				})
-				return err
-			}
-			err := w.raceWithSlowEdit(beyondTimeout, slowEdit, func(ctx context.Context, s *bucket.Store) error {
-				_, err := s.ChangeGrant(ctx, "photos", anna, func(g *bucket.Grant) { g.Read = false })
-				return err
-			})
-			g, _ := w.photos().Grant(anna)
-			return errors.Is(err, quorum.ErrUnknown) && !g.Read
-		}},
-		{mutant: "edit lock: a crashed holder keeps the lock", holds: func(w *testCluster) bool {
-			m := w.Machines[0]
-			m.Env.Go("edit", func() {
-				ctx := m.Env.Background()
-				_ = publishSlowly(ctx, m.Node.Buckets(), func() { _ = m.Env.Sleep(ctx, time.Hour) })
-			})
-			w.run(time.Second)
-			w.Crash(m)
-			return w.on(1, deletePolicy) == nil
-		}},
-		{mutant: "bucket: a deletion trusts the local index", holds: func(w *testCluster) bool {
-			w.must(1, func(ctx context.Context, s *bucket.Store) error {
-				return errors.Join(bucket.DropRowForTest(ctx, s, "photos"), s.Identities().DeleteKey(ctx, anna))
-			})
-			return w.photos().Policy == nil
-		}},
+				g, _ := w.photos().Grant(anna)
+				return errors.Is(err, quorum.ErrUnknown) && !g.Read
+			},
+		},
+		{
+			mutant: "edit lock: a crashed holder keeps the lock",
+			holds: func(w *testCluster) bool {
+				m := w.Machines[0]
+				m.Env.Go("edit", func() {
+					ctx := m.Env.Background()
+					_ = publishSlowly(ctx, m.Node.Buckets(), func() { _ = m.Env.Sleep(ctx, time.Hour) })
+				})
+				w.run(time.Second)
+				w.Crash(m)
+				return w.on(1, deletePolicy) == nil
+			},
+		},
+		{
+			mutant: "bucket: a deletion trusts the local index",
+			holds: func(w *testCluster) bool {
+				w.must(1, func(ctx context.Context, s *bucket.Store) error {
+					return errors.Join(bucket.DropRowForTest(ctx, s, "photos"), s.Identities().DeleteKey(ctx, anna))
+				})
+				return w.photos().Policy == nil
+			},
+		},
 	} {
 		for _, mutant := range sched.MutantsToTest(c.mutant) {
 			if holds := c.holds(newEditCluster(t, mutant)); holds != (mutant == "") {
@@ -179,8 +196,12 @@ func TestNameIsTakenAgain(t *testing.T) {
 			{deleted: "cleo", created: "cleo", principals: `"cleo"`},
 			{deleted: "dora", created: "user/dora", principals: `"dora"`},
 			{deleted: "user/emil", created: "emil", principals: `["emil","emil"]`},
-			{deleted: "user/finn", created: "user/finn", want: []string{"user/anna"},
-				principals: `["user/anna","arn:aws:iam::1:user/finn","user/finn"]`},
+			{
+				deleted:    "user/finn",
+				created:    "user/finn",
+				want:       []string{"user/anna"},
+				principals: `["user/anna","arn:aws:iam::1:user/finn","user/finn"]`,
+			},
 		} {
 			w.must(0, func(ctx context.Context, s *bucket.Store) error {
 				return errors.Join(takeName(ctx, s, identity.Key{ID: c.deleted}),

@@ -41,9 +41,11 @@ func newIdentityFixture(t *testing.T, mutant string) *identityFixture {
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		errProvider := s.Identities().Providers.Put(ctx,
 			identity.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
-		_, errGroup := s.Identities().CreateIdentity(ctx, identity.Key{ID: staff,
+		_, errGroup := s.Identities().CreateIdentity(ctx, identity.Key{
+			ID:     staff,
 			Policy: statement("Allow", "*", "home/${aws:username}/*"),
-			Trust:  []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}}})
+			Trust:  []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}},
+		})
 		if o.user, o.rule, err = s.Identities().SingleSignOn.SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
 			o.key, err = s.Identities().PutKey(ctx, identity.Key{Parent: anna})
 		}
@@ -121,105 +123,132 @@ var identityScenarios = []struct {
 	{mutant: "identity: a change rewrites every permission", holds: concurrentChangesAllHold},
 	{mutant: "identity: a withheld claim lifts a restriction", holds: withheldClaimsGainNothing},
 	{mutant: "identity: source key not checked", holds: assumedRoleEndsWithItsKey},
-	{mutant: "identity: limit skipped", holds: func(o *identityFixture) bool {
-		limit := statement("Allow", "s3:PutObject", "*")
-		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: limit})
-		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
-	}},
-	{mutant: "identity: limit after the owner's exception", holds: func(o *identityFixture) bool {
-		limit := statement("Allow", "s3:GetObject", "*")
-		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: limit})
-		o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
-		r := policy.Request{Action: policy.PutBucketPolicy}
-		return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
-	}},
-	{mutant: "identity: parent not checked", holds: func(o *identityFixture) bool {
-		o.change(anna, func(k *identity.Key) { k.Disabled = true })
-		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
-	}},
-	{mutant: "identity: rule not checked", holds: func(o *identityFixture) bool {
-		c := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
-		before := o.decide(c, o.home, readHome).Allowed
-		o.change(anna, func(k *identity.Key) { k.Trust = nil })
-		return before && !o.decide(c, o.home, readHome).Allowed
-	}},
-	{mutant: "identity: sign-out spares the sessions of keys", holds: func(o *identityFixture) bool {
-		for range 2 { // the second session begins after a sign-out
-			c := o.assumeRole()
+	{
+		mutant: "identity: limit skipped",
+		holds: func(o *identityFixture) bool {
+			limit := statement("Allow", "s3:PutObject", "*")
+			c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: limit})
+			return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
+		},
+	},
+	{
+		mutant: "identity: limit after the owner's exception",
+		holds: func(o *identityFixture) bool {
+			limit := statement("Allow", "s3:GetObject", "*")
+			c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: limit})
+			o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
+			r := policy.Request{Action: policy.PutBucketPolicy}
+			return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
+		},
+	},
+	{
+		mutant: "identity: parent not checked",
+		holds: func(o *identityFixture) bool {
+			o.change(anna, func(k *identity.Key) { k.Disabled = true })
+			return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
+		},
+	},
+	{
+		mutant: "identity: rule not checked",
+		holds: func(o *identityFixture) bool {
+			c := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
 			before := o.decide(c, o.home, readHome).Allowed
-			o.must(0, func(ctx context.Context, s *bucket.Store) error {
-				return s.Identities().EndSessions(ctx, anna)
+			o.change(anna, func(k *identity.Key) { k.Trust = nil })
+			return before && !o.decide(c, o.home, readHome).Allowed
+		},
+	},
+	{
+		mutant: "identity: sign-out spares the sessions of keys",
+		holds: func(o *identityFixture) bool {
+			for range 2 { // the second session begins after a sign-out
+				c := o.assumeRole()
+				before := o.decide(c, o.home, readHome).Allowed
+				o.must(0, func(ctx context.Context, s *bucket.Store) error {
+					return s.Identities().EndSessions(ctx, anna)
+				})
+				o.run(time.Second)
+				const signedOut = "user/anna was signed out after this session began"
+				if !before || o.decide(c, o.home, readHome).Rule != signedOut {
+					return false
+				}
+			}
+			return o.decide(permanent(o.key), o.home, readHome).Allowed
+		},
+	},
+	{
+		mutant: "identity: sign-in enables the user",
+		holds: func(o *identityFixture) bool {
+			o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+				if s == o.Machines[0].Node.Buckets() {
+					return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
+				}
+				_ = o.Machines[1].Env.Sleep(ctx, 5*time.Millisecond) // its read precedes the other write
+				_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
+				return err
 			})
 			o.run(time.Second)
-			const signedOut = "user/anna was signed out after this session began"
-			if !before || o.decide(c, o.home, readHome).Rule != signedOut {
-				return false
-			}
-		}
-		return o.decide(permanent(o.key), o.home, readHome).Allowed
-	}},
-	{mutant: "identity: sign-in enables the user", holds: func(o *identityFixture) bool {
-		o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
-			if s == o.Machines[0].Node.Buckets() {
-				return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
-			}
-			_ = o.Machines[1].Env.Sleep(ctx, 5*time.Millisecond) // its read precedes the other write
-			_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
-			return err
-		})
-		o.run(time.Second)
-		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
-	}},
-	{mutant: "identity: unknown group skipped", holds: func(o *identityFixture) bool {
-		// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
-		o.isolate(2)
-		o.must(0, func(ctx context.Context, s *bucket.Store) error {
-			banned, err := s.Identities().CreateIdentity(ctx,
-				identity.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
-			return errors.Join(err, update(ctx, s, anna,
-				func(k *identity.Key) { k.Groups = []identity.KeyID{banned.ID} }))
-		})
-		o.must(2, func(ctx context.Context, s *bucket.Store) error {
-			return bucket.CopyKeyFromForTest(ctx, s, o.Machines[0].Node.Buckets(), anna)
-		})
-		return !o.decide(permanent(o.key), o.home, readHome).Allowed
-	}},
-	{mutant: "identity: name without the register", holds: func(o *identityFixture) bool {
-		subjects := 1
-		errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
-			subjects++
-			_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer,
-				map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
-			return err
-		})
-		// Another subject has won the name carl, but has not written its row yet.
-		o.must(0, func(ctx context.Context, s *bucket.Store) error {
-			return bucket.ClaimUserNameForTest(ctx, s, "carl", "other")
-		})
-		var late error
-		o.must(1, func(ctx context.Context, s *bucket.Store) error {
-			claims := map[string]any{"sub": "late", "groups": "staff"}
-			_, _, late = s.Identities().SingleSignOn.SignIn(ctx, issuer, claims, "carl")
-			return nil
-		})
-		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
-	}},
-	{mutant: "identity: running request keeps its caller", holds: func(o *identityFixture) bool {
-		m, outcome := o.Machines[2], error(nil)
-		m.Env.Go("request", func() {
-			s, ctx := m.Node.Buckets(), m.Env.Background()
-			who, _ := authenticate(ctx, s, permanent(o.key))
-			allowed := func(who *identity.Caller, b *bucket.Bucket) bool { return b.Decide(who, readHome).Allowed }
-			authorization := bucket.RequestAuthorization{Caller: who, Bucket: o.home, Allowed: allowed}
-			outcome = s.RunRevocable(ctx, authorization,
-				func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
-		})
-		o.run(2 * time.Second)
-		before := outcome
-		o.change(staff, func(k *identity.Key) { k.Policy = "" })
-		o.run(2 * time.Second)
-		return before == nil && errors.Is(outcome, bucket.ErrRevoked)
-	}},
+			return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
+		},
+	},
+	{
+		mutant: "identity: unknown group skipped",
+		holds: func(o *identityFixture) bool {
+			// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
+			o.isolate(2)
+			o.must(0, func(ctx context.Context, s *bucket.Store) error {
+				banned, err := s.Identities().CreateIdentity(ctx,
+					identity.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
+				return errors.Join(err, update(ctx, s, anna,
+					func(k *identity.Key) { k.Groups = []identity.KeyID{banned.ID} }))
+			})
+			o.must(2, func(ctx context.Context, s *bucket.Store) error {
+				return bucket.CopyKeyFromForTest(ctx, s, o.Machines[0].Node.Buckets(), anna)
+			})
+			return !o.decide(permanent(o.key), o.home, readHome).Allowed
+		},
+	},
+	{
+		mutant: "identity: name without the register",
+		holds: func(o *identityFixture) bool {
+			subjects := 1
+			errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+				subjects++
+				_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer,
+					map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
+				return err
+			})
+			// Another subject has won the name carl, but has not written its row yet.
+			o.must(0, func(ctx context.Context, s *bucket.Store) error {
+				return bucket.ClaimUserNameForTest(ctx, s, "carl", "other")
+			})
+			var late error
+			o.must(1, func(ctx context.Context, s *bucket.Store) error {
+				claims := map[string]any{"sub": "late", "groups": "staff"}
+				_, _, late = s.Identities().SingleSignOn.SignIn(ctx, issuer, claims, "carl")
+				return nil
+			})
+			return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
+		},
+	},
+	{
+		mutant: "identity: running request keeps its caller",
+		holds: func(o *identityFixture) bool {
+			m, outcome := o.Machines[2], error(nil)
+			m.Env.Go("request", func() {
+				s, ctx := m.Node.Buckets(), m.Env.Background()
+				who, _ := authenticate(ctx, s, permanent(o.key))
+				allowed := func(who *identity.Caller, b *bucket.Bucket) bool { return b.Decide(who, readHome).Allowed }
+				authorization := bucket.RequestAuthorization{Caller: who, Bucket: o.home, Allowed: allowed}
+				outcome = s.RunRevocable(ctx, authorization,
+					func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
+			})
+			o.run(2 * time.Second)
+			before := outcome
+			o.change(staff, func(k *identity.Key) { k.Policy = "" })
+			o.run(2 * time.Second)
+			return before == nil && errors.Is(outcome, bucket.ErrRevoked)
+		},
+	},
 }
 
 func TestIdentityScenarios(t *testing.T) {
@@ -236,8 +265,11 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 	o := newIdentityFixture(t, "")
 	var link identity.Key
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		link, err = s.Identities().PutKey(ctx, identity.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
-			Share: &identity.Share{Bucket: "home", Prefix: "anna/*/"}})
+		link, err = s.Identities().PutKey(ctx, identity.Key{
+			Parent:  anna,
+			Expires: o.Env.Wall().Add(time.Hour),
+			Share:   &identity.Share{Bucket: "home", Prefix: "anna/*/"},
+		})
 		return err
 	})
 	o.run(time.Second)
@@ -261,21 +293,47 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 		rule    string
 	}{
 		{who: o.key, b: o.home, r: readHome, allowed: true, rule: "statement 1 of the policy of group/staff"},
-		{who: o.key, b: o.home, r: get("ben/a"),
-			rule: "no grant, no identity policy and no statement of the bucket policy allows it"},
+		{
+			who:  o.key,
+			b:    o.home,
+			r:    get("ben/a"),
+			rule: "no grant, no identity policy and no statement of the bucket policy allows it",
+		},
 		{who: o.key, b: mail, r: readHome, rule: "identity policies do not apply to the buckets of the mail server"},
 		{who: o.key, b: granted, r: get("ben/a"), allowed: true, rule: "the read permission of group/staff"},
-		{who: o.key, b: granted, r: policy.Request{Action: policy.K2VRead}, allowed: true,
-			rule: "the read permission of group/staff"},
-		{who: o.key, b: withPolicy("Allow", "*"), r: policy.Request{Action: policy.K2VRead},
-			rule: "it lacks the read permission, and no identity policy allows it"},
-		{who: o.key, b: withPolicy("Deny", "arn:aws:iam::0:group/staff"), r: readHome,
-			rule: "statement 1 of the policy denies it"},
-		{who: o.key, b: withPolicy("Allow", "arn:aws:iam::0:user/anna"), r: get("ben/a"), allowed: true,
-			rule: "statement 1 of the policy"},
+		{
+			who:     o.key,
+			b:       granted,
+			r:       policy.Request{Action: policy.K2VRead},
+			allowed: true,
+			rule:    "the read permission of group/staff",
+		},
+		{
+			who:  o.key,
+			b:    withPolicy("Allow", "*"),
+			r:    policy.Request{Action: policy.K2VRead},
+			rule: "it lacks the read permission, and no identity policy allows it",
+		},
+		{
+			who:  o.key,
+			b:    withPolicy("Deny", "arn:aws:iam::0:group/staff"),
+			r:    readHome,
+			rule: "statement 1 of the policy denies it",
+		},
+		{
+			who:     o.key,
+			b:       withPolicy("Allow", "arn:aws:iam::0:user/anna"),
+			r:       get("ben/a"),
+			allowed: true,
+			rule:    "statement 1 of the policy",
+		},
 		{who: link, b: o.home, r: get("anna/*/a"), allowed: true, rule: "statement 1 of the policy of group/staff"},
-		{who: link, b: withPolicy("Allow", "*"), r: get("anna/b/a"),
-			rule: "the scope of share link " + string(link.ID) + " does not allow it"},
+		{
+			who:  link,
+			b:    withPolicy("Allow", "*"),
+			r:    get("anna/b/a"),
+			rule: "the scope of share link " + string(link.ID) + " does not allow it",
+		},
 	} {
 		if got := o.decide(permanent(c.who), c.b, c.r); got.Allowed != c.allowed || got.Rule != c.rule {
 			t.Errorf("case %d: got %+v, want %v, %q", i, got, c.allowed, c.rule)
@@ -313,8 +371,10 @@ func TestIdentityThreats(t *testing.T) {
 			return k, err
 		}
 		role := func(sub string) (any, error) {
-			return s.Identities().CreateIdentity(ctx, identity.Key{ID: "role/ci",
-				Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}}})
+			return s.Identities().CreateIdentity(ctx, identity.Key{
+				ID:    "role/ci",
+				Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}},
+			})
 		}
 		offline := func(c identity.Credentials) (any, error) {
 			signer, err := s.Identities().FindSignerOffline(ctx, c.ID, c.Token)
@@ -340,8 +400,12 @@ func TestIdentityThreats(t *testing.T) {
 			map[string]any{"sub": "repo:other/site"})
 		expect("another repository", identity.ErrDenied)(nil, err)
 		provider := func(url, audience string) (any, error) {
-			return nil, s.Identities().Providers.Put(ctx, identity.Provider{Issuer: url, Name: "b", ClientID: "app",
-				Audience: audience})
+			return nil, s.Identities().Providers.Put(ctx, identity.Provider{
+				Issuer:   url,
+				Name:     "b",
+				ClientID: "app",
+				Audience: audience,
+			})
 		}
 		expect("audience equal to the client ID", identity.ErrInvalidProvider)(provider("https://b.example", "app"))
 		expect("issuer without TLS", identity.ErrInvalidProvider)(provider("http://b.example", "roles"))
@@ -356,8 +420,10 @@ func TestIdentityThreats(t *testing.T) {
 		expect("key of the former user", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.key)))
 		_, err = s.Identities().IssueSession(o.key, identity.Session{Use: identity.UseConsole})
 		expect("console session of a key", identity.ErrInvalidSession)(nil, err)
-		expired, _ := s.Identities().IssueSession(o.key, identity.Session{Use: identity.UseS3,
-			Expires: o.Env.Wall().Add(-time.Minute)})
+		expired, _ := s.Identities().IssueSession(o.key, identity.Session{
+			Use:     identity.UseS3,
+			Expires: o.Env.Wall().Add(-time.Minute),
+		})
 		expect("expired session", identity.ErrSessionExpired)(authenticate(ctx, s, expired))
 		return nil
 	})

@@ -41,8 +41,10 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	}
 	o := &identityFixture{testCluster: &testCluster{t: t, World: w}}
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, errUser := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna,
-			Policy: policyOf(`"Effect":"Deny","NotAction":["s3:Get*","s3:List*"],"Resource":"*"`)})
+		_, errUser := s.Identities().CreateIdentity(ctx, identity.Key{
+			ID:     anna,
+			Policy: policyOf(`"Effect":"Deny","NotAction":["s3:Get*","s3:List*"],"Resource":"*"`),
+		})
 		_, err := s.Create(ctx, "home", anna)
 		return errors.Join(errUser, err, blockHome(ctx, s))
 	})

@@ -152,8 +152,12 @@ func TestSharedWebhook(t *testing.T) {
 }
 
 func TestNotificationMatches(t *testing.T) {
-	n := bucket.NotificationRule{Webhook: "a", Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"},
-		Prefix: "in+1%3D/", Suffix: ".jpg"}
+	n := bucket.NotificationRule{
+		Webhook: "a",
+		Events:  []string{"ObjectCreated:*", "ObjectRemoved:Delete"},
+		Prefix:  "in+1%3D/",
+		Suffix:  ".jpg",
+	}
 	for _, c := range []struct {
 		event, key string
 		want       bool

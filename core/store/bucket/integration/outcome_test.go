@@ -26,7 +26,8 @@ func TestInterruptedChanges(t *testing.T) {
 			},
 			visible: func(ctx context.Context, s store, b bucket.Bucket) bool {
 				return errors.Is(s.SetVersioning(ctx, b, bucket.Suspended), bucket.ErrVersioningRequired)
-			}},
+			},
+		},
 		"webhook": {
 			apply: func(ctx context.Context, s store, b bucket.Bucket) error {
 				_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "https://example.com/"}, false)
@@ -35,7 +36,8 @@ func TestInterruptedChanges(t *testing.T) {
 			visible: func(ctx context.Context, s store, b bucket.Bucket) bool {
 				now, _ := s.ByName(ctx, b.Name)
 				return len(now.PrivateWebhooks) > 0
-			}},
+			},
+		},
 	} {
 		interrupted := 0
 		for after := 5 * time.Millisecond; after < 130*time.Millisecond; after += 10 * time.Millisecond {

@@ -40,10 +40,16 @@ func TestPlaceAllowsOnlyFiles(t *testing.T) {
 		if b.Quota.Bytes != 100e9 || b.HonorsPublicACLs() {
 			t.Errorf("got %+v, want the default quota and no ACLs", b)
 		}
-		for action, want := range map[policy.Action]bool{"s3:PutObject": true, "s3:ListBucket": true,
-			"s3:DeleteObjectVersion": false,
-			"s3:DeleteBucket":        false, "s3:PutBucketPolicy": false, "s3:PutBucketWebsite": false,
-			"s3:PutBucketOwnershipControls": false, "s3:PutBucketPublicAccessBlock": false} {
+		for action, want := range map[policy.Action]bool{
+			"s3:PutObject":                  true,
+			"s3:ListBucket":                 true,
+			"s3:DeleteObjectVersion":        false,
+			"s3:DeleteBucket":               false,
+			"s3:PutBucketPolicy":            false,
+			"s3:PutBucketWebsite":           false,
+			"s3:PutBucketOwnershipControls": false,
+			"s3:PutBucketPublicAccessBlock": false,
+		} {
 			r := policy.Request{Action: action}
 			if d := o.decide(permanent(o.key), b, r); d.Allowed != want || b.Decide(callerOf("user/ben"), r).Allowed {
 				t.Errorf("%s in the place of %s: %+v; want %v for anna, and no access for ben", action, owner, d, want)

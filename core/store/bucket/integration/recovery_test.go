@@ -145,7 +145,9 @@ func TestCoordinatorCrashes(t *testing.T) {
 
 func crashAtEveryRequest(w *testCluster) (faults error) {
 	w.must(1, createAnna)
-	enable, suspend, put := setVersioning(bucket.Versioned), setVersioning(bucket.Suspended), w.putObjectStep
+	enable := setVersioning(bucket.Versioned)
+	suspend := setVersioning(bucket.Suspended)
+	put := w.putObjectStep
 	exists := func(_ bucket.Bucket, exists bool) bool { return exists }
 	always := func(bucket.Bucket, bool) bool { return true }
 	cases := []struct {
@@ -305,7 +307,11 @@ func TestFailedSuspensionIsNotPublished(t *testing.T) {
 // The copies that versions 0.1 and 0.2 have let diverge come to agree without discarding versions, and the status
 // reports each bucket until its versioning is set again.
 func TestDivergedVersioningIsRecovered(t *testing.T) {
-	const none, enabled, suspended = bucket.Unversioned, bucket.Versioned, bucket.Suspended
+	const (
+		none      = bucket.Unversioned
+		enabled   = bucket.Versioned
+		suspended = bucket.Suspended
+	)
 	cases := []struct {
 		name                    string
 		reported, decided, want bucket.Versioning

@@ -19,8 +19,13 @@ func TestReplicationTarget(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup", Key: "GKX", Secret: "hush",
-		Prefix: "paris/"}
+	good := bucket.ReplicationTarget{
+		Endpoint: "https://s3.example.org",
+		Bucket:   "backup",
+		Key:      "GKX",
+		Secret:   "hush",
+		Prefix:   "paris/",
+	}
 	for name, change := range map[string]func(*bucket.ReplicationTarget){
 		"no scheme":      func(c *bucket.ReplicationTarget) { c.Endpoint = "s3.example.org" },
 		"a query":        func(c *bucket.ReplicationTarget) { c.Endpoint += "/?x=1" },

@@ -35,22 +35,38 @@ var keyChanges = []keyChange{
 		func(k identity.Key) bool { return !k.SetDates }),
 	attributeChange("disable", func(k *identity.Key) { k.Disabled = true },
 		func(k identity.Key) bool { return k.Disabled }),
-	{name: "set a quota", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		_, err := s.SetKeyQuota(ctx, k.ID, 1)
-		return err
-	}, holds: func(_, k identity.Key) bool { return k.QuotaBytes == 1 }},
-	{name: "import with an expiry", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		k.Expires = k.Created.Add(time.Hour)
-		_, err := s.Identities().PutKey(ctx, k)
-		return err
-	}, holds: func(_, k identity.Key) bool { return !k.Expires.IsZero() }},
-	{name: "end sessions", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		return s.Identities().EndSessions(ctx, k.ID)
-	}, holds: func(old, k identity.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret }},
-	{name: "rotate with an overlap", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		_, err := s.Identities().RotateKey(ctx, k.ID, time.Hour)
-		return err
-	}, holds: func(old, k identity.Key) bool { return k.Secret != old.Secret }},
+	{
+		name: "set a quota",
+		apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+			_, err := s.SetKeyQuota(ctx, k.ID, 1)
+			return err
+		},
+		holds: func(_, k identity.Key) bool { return k.QuotaBytes == 1 },
+	},
+	{
+		name: "import with an expiry",
+		apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+			k.Expires = k.Created.Add(time.Hour)
+			_, err := s.Identities().PutKey(ctx, k)
+			return err
+		},
+		holds: func(_, k identity.Key) bool { return !k.Expires.IsZero() },
+	},
+	{
+		name: "end sessions",
+		apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+			return s.Identities().EndSessions(ctx, k.ID)
+		},
+		holds: func(old, k identity.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret },
+	},
+	{
+		name: "rotate with an overlap",
+		apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+			_, err := s.Identities().RotateKey(ctx, k.ID, time.Hour)
+			return err
+		},
+		holds: func(old, k identity.Key) bool { return k.Secret != old.Secret },
+	},
 }
 
 // concurrentChangesAllHold makes every ordered pair of changes through two nodes, so that both read the row before
@@ -106,9 +122,12 @@ func withheldClaimsGainNothing(o *identityFixture) bool {
 	byTeam, byAddress := map[string]string{"team": "x"}, map[string]string{"email": address}
 	const group identity.KeyID = "group/contractors"
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: group, Policy: `{"Statement":[
+		_, err := s.Identities().CreateIdentity(ctx, identity.Key{
+			ID: group,
+			Policy: `{"Statement":[
 			{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/by-group"},
-			{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/*/by-group"}]}`})
+			{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/*/by-group"}]}`,
+		})
 		return err
 	})
 	o.home.Policy = policy.ParseOrDenyAll("home", `{"Statement":[
@@ -132,8 +151,11 @@ func withheldClaimsGainNothing(o *identityFixture) bool {
 		{rule: byAddress, claims: claims{"email": address, "email_verified": false}, restricted: true},
 		{rule: byAddress, claims: claims{"email": address}, restricted: true},
 		{rule: byAddress, claims: claims{"email": other, "email_verified": false}, restricted: true},
-		{rule: map[string]string{"email": address, "email_verified": "true"},
-			claims: claims{"email": other, "email_verified": false}, restricted: true},
+		{
+			rule:       map[string]string{"email": address, "email_verified": "true"},
+			claims:     claims{"email": other, "email_verified": false},
+			restricted: true,
+		},
 		{rule: map[string]string{"phone_number": "1"}, claims: claims{"phone_number": "1"}, restricted: true},
 	} {
 		o.change(group, func(k *identity.Key) { k.Trust = []identity.TrustRule{{Issuer: issuer, Claims: c.rule}} })

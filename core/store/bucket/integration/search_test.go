@@ -55,8 +55,11 @@ func TestIndexMatchesRows(t *testing.T) {
 				return err
 			}
 
-			page := bucket.Page{From: names[r.IntN(3)], Prefix: []string{"", "", "home"}[r.IntN(3)],
-				Limit: 1 + r.IntN(6)}
+			page := bucket.Page{
+				From:   names[r.IntN(3)],
+				Prefix: []string{"", "", "home"}[r.IntN(3)],
+				Limit:  1 + r.IntN(6),
+			}
 			var got, want []string
 			owned := 0
 			for _, name := range names {

@@ -76,7 +76,9 @@ func (tc *testCluster) birthOf(id identity.KeyID) (born hlc.Stamp) {
 // A key is collected once an offline gateway is removed, and not before. Its neighbors stay.
 func TestCollectionWaitsForEveryMember(t *testing.T) {
 	withCollection(t, func(w *testCluster) error {
-		before, k, after := w.createKey(0, 0), w.createKey(1, 0), w.createKey(2, 0)
+		before := w.createKey(0, 0)
+		k := w.createKey(1, 0)
+		after := w.createKey(2, 0)
 		w.run(time.Second)
 		w.Kill(w.Machines[gateway])
 		w.deleteKey(k.ID)
@@ -187,8 +189,11 @@ func TestCollectedKeyLeavesNothingUsable(t *testing.T) {
 		var running *identity.Caller
 		w.must(0, func(ctx context.Context, s *identity.Store) error {
 			var errs [3]error
-			link, errs[0] = s.PutKey(ctx, identity.Key{Parent: k.ID, Expires: w.Env.Wall().Add(time.Hour),
-				Share: &identity.Share{Bucket: "photos"}})
+			link, errs[0] = s.PutKey(ctx, identity.Key{
+				Parent:  k.ID,
+				Expires: w.Env.Wall().Add(time.Hour),
+				Share:   &identity.Share{Bucket: "photos"},
+			})
 			running, errs[1] = s.CallerFor(ctx, k.ID, "")
 			_, errs[2] = s.CreateIdentity(ctx, identity.Key{ID: user})
 			return errors.Join(append(errs[:], s.DeleteKey(ctx, user), identity.DeleteLocallyForTest(ctx, s, k.ID))...)

@@ -111,8 +111,12 @@ func TestBackupKeepsSignOuts(t *testing.T) {
 	var bearer string
 	var backup []identity.BackupEntry
 	newTestCluster(t, 1).withAccount(0, func(a accountTest) {
-		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{Issuer: rule.Issuer, Name: "id", ClientID: "c",
-			UsernameClaim: "name"}))
+		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{
+			Issuer:        rule.Issuer,
+			Name:          "id",
+			ClientID:      "c",
+			UsernameClaim: "name",
+		}))
 		a.create(identity.Key{ID: invitee, Trust: []identity.TrustRule{rule}})
 		user, id, err := a.SingleSignOn.SignIn(a.ctx, rule.Issuer, map[string]any{"sub": "1"}, invitee.Name())
 		bearer = a.openConsole(identity.Login{User: user, Rule: id}, err)

@@ -194,8 +194,10 @@ func TestInvitationReplacesProviderOnRequest(t *testing.T) {
 		const issuer = "https://id.example.org"
 		claims := map[string]any{"sub": "1", "groups": "family"}
 		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "console"}))
-		a.create(identity.Key{ID: "group/family",
-			Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "family"}}}})
+		a.create(identity.Key{
+			ID:    "group/family",
+			Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "family"}}},
+		})
 		_, _, err := a.SingleSignOn.SignIn(a.ctx, issuer, claims, "anna")
 		a.expect(nil)(nil, err)
 

@@ -157,8 +157,11 @@ func TestTokens(t *testing.T) {
 	create := func(name string, valid time.Duration) (secret string) {
 		t.Helper()
 		w.must(0, func(ctx context.Context, s *identity.Store) (err error) {
-			_, secret, err = s.AdminTokens.Create(ctx, identity.AdminToken{Name: name, Scope: "read",
-				Expires: w.Machines[0].Env.Wall().Add(valid)})
+			_, secret, err = s.AdminTokens.Create(ctx, identity.AdminToken{
+				Name:    name,
+				Scope:   "read",
+				Expires: w.Machines[0].Env.Wall().Add(valid),
+			})
 			return err
 		})
 		return secret

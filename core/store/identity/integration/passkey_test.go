@@ -67,8 +67,11 @@ func (f *passkeyFixture) resetAccount(ctx context.Context, s *identity.Store) er
 }
 
 func (f *passkeyFixture) openSession(ctx context.Context, s *identity.Store, login identity.Login) error {
-	session, err := s.IssueSession(login.User, identity.Session{Use: identity.UseConsole, Rule: login.Rule,
-		Expires: f.Machines[0].Env.Wall().Add(time.Hour)})
+	session, err := s.IssueSession(login.User, identity.Session{
+		Use:     identity.UseConsole,
+		Rule:    login.Rule,
+		Expires: f.Machines[0].Env.Wall().Add(time.Hour),
+	})
 	if err == nil {
 		f.caller, err = s.ConsoleSessions.Authenticate(ctx, session.Bearer())
 	}

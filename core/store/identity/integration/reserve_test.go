@@ -104,7 +104,11 @@ func TestNamedFieldsOverrideFailedGrant(t *testing.T) {
 	}{
 		{"group/staff", func(k *identity.Key) { k.Policy, k.Scope = allowAll, identity.AdminScope },
 			[]identity.Field{identity.FieldPolicy, identity.FieldScope}},
-		{invitee, func(k *identity.Key) { k.CreateBuckets, k.EnableObjectLock, k.SetDates = true, true, true },
+		{invitee, func(k *identity.Key) {
+			k.CreateBuckets = true
+			k.EnableObjectLock = true
+			k.SetDates = true
+		},
 			[]identity.Field{identity.FieldCreateBuckets, identity.FieldEnableObjectLock, identity.FieldSetDates}},
 	} {
 		for _, named := range [][]identity.Field{c.fields, nil} {
@@ -176,8 +180,10 @@ func TestFailedCreationOrSignInUndoesNoRevocation(t *testing.T) {
 				a.expect(nil)(nil, a.Providers.Put(a.ctx,
 					identity.Provider{Name: "home", Issuer: issuer, ClientID: "c"}))
 				for _, group := range []string{"admins", "family"} {
-					a.create(identity.Key{ID: identity.GroupID(group),
-						Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": group}}}})
+					a.create(identity.Key{
+						ID:    identity.GroupID(group),
+						Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": group}}},
+					})
 				}
 				a.expect(nil)(nil, signIn("known", "family")(a))
 			})

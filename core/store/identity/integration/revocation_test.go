@@ -29,43 +29,74 @@ func disableIdentity(ctx context.Context, s *identity.Store, id identity.KeyID) 
 }
 
 var revocations = []revocation{
-	{name: "delete the key", endsKey: true,
+	{
+		name:    "delete the key",
+		endsKey: true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			return s.DeleteKey(ctx, c.key.ID)
-		}},
-	{name: "disable the key", endsKey: true,
+		},
+	},
+	{
+		name:    "disable the key",
+		endsKey: true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			return disableIdentity(ctx, s, c.key.ID)
-		}},
-	{name: "rotate the key", endsKey: true,
+		},
+	},
+	{
+		name:    "rotate the key",
+		endsKey: true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			_, err := s.RotateKey(ctx, c.key.ID, 0)
 			return err
-		}},
-	{name: "delete the token", endsToken: true,
+		},
+	},
+	{
+		name:      "delete the token",
+		endsToken: true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			if err := c.Machines[0].Node.Buckets().CatchUp(ctx); err != nil { // as the admin API does
 				return err
 			}
 			return s.AdminTokens.Delete(ctx, c.user.Name())
-		}},
-	{name: "leave the group", endsToken: true, ofUser: true,
+		},
+	},
+	{
+		name:      "leave the group",
+		endsToken: true,
+		ofUser:    true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			_, err := s.UpdateIdentity(ctx, c.user, func(k *identity.Key) error { k.Groups = nil; return nil })
 			return err
-		}},
-	{name: "delete the user", endsKey: true, endsToken: true, ofUser: true,
+		},
+	},
+	{
+		name:      "delete the user",
+		endsKey:   true,
+		endsToken: true,
+		ofUser:    true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			return s.DeleteKey(ctx, c.user)
-		}},
-	{name: "disable the user", endsKey: true, endsToken: true, ofUser: true,
+		},
+	},
+	{
+		name:      "disable the user",
+		endsKey:   true,
+		endsToken: true,
+		ofUser:    true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			return disableIdentity(ctx, s, c.user)
-		}},
-	{name: "revoke what was issued", endsKey: true, endsToken: true, ofUser: true,
+		},
+	},
+	{
+		name:      "revoke what was issued",
+		endsKey:   true,
+		endsToken: true,
+		ofUser:    true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			return s.RevokeIssued(ctx, c.user)
-		}},
+		},
+	},
 }
 
 // revocationSchedules order three events and the pauses between them: node 1 issues the credentials, node 0 starts to

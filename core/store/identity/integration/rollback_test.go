@@ -58,8 +58,13 @@ func TestRestoreEndsSessionsAndInvitations(t *testing.T) {
 		mutants       []string
 	}{
 		{name: "single node", nodes: 1, wantEnded: true, mutants: []string{"restore: invitations stay open"}},
-		{name: "last survivor", nodes: 3, othersAreLost: true, wantEnded: true,
-			mutants: []string{"restore: sessions work until they are ended"}},
+		{
+			name:          "last survivor",
+			nodes:         3,
+			othersAreLost: true,
+			wantEnded:     true,
+			mutants:       []string{"restore: sessions work until they are ended"},
+		},
 		{name: "one node of three", nodes: 3},
 	} {
 		for _, mutant := range sched.MutantsToTest(test.mutants...) {

@@ -131,7 +131,11 @@ func Write[T any](ctx context.Context, c *Client, t replica.Table[T], sort strin
 
 // WriteEncoded sends a row of a global table to all nodes, and waits for a write quorum of the voters.
 func (c *Client) WriteEncoded(ctx context.Context, subject string, row replica.Row) error {
-	_, err := c.tables.WriteOne(ctx, table.Write{Subject: fmt.Sprintf("%q", subject), PK: replica.GlobalPK(),
-		Global: true, Items: []table.WriteItem{{With: []replica.Row{row}}}})
+	_, err := c.tables.WriteOne(ctx, table.Write{
+		Subject: fmt.Sprintf("%q", subject),
+		PK:      replica.GlobalPK(),
+		Global:  true,
+		Items:   []table.WriteItem{{With: []replica.Row{row}}},
+	})
 	return err
 }

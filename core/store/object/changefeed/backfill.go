@@ -83,7 +83,10 @@ func (f *Feed) appendChanges(ctx context.Context, b bucket.BucketID, c bucket.Ch
 			return err
 		}
 	}
-	_, err := f.tables.WriteOne(ctx, table.Write{Subject: "changes", PK: model.PartitionKeyOf(b),
-		Items: []table.WriteItem{{With: rows}}})
+	_, err := f.tables.WriteOne(ctx, table.Write{
+		Subject: "changes",
+		PK:      model.PartitionKeyOf(b),
+		Items:   []table.WriteItem{{With: rows}},
+	})
 	return err
 }

@@ -76,8 +76,12 @@ const changesPageMax = 1000
 // Cost: 1 round trip, or more if thousands of acknowledged changes follow from.
 func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []Change, next []byte, err error) {
-	q := table.ListRequest{Subject: "changes", PK: model.PartitionKeyOf(b), Prefix: []byte{model.FeedPrefix(c)},
-		Max: f.env.BatchLimit("change feed: changes per page", changesPageMax)}
+	q := table.ListRequest{
+		Subject: "changes",
+		PK:      model.PartitionKeyOf(b),
+		Prefix:  []byte{model.FeedPrefix(c)},
+		Max:     f.env.BatchLimit("change feed: changes per page", changesPageMax),
+	}
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}
@@ -89,10 +93,19 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 
 	for _, item := range res.Items {
 		row := item.Value
-		change := Change{Key: model.Key(row.Key), Kind: row.Kind, Cause: row.Cause, Version: row.Version,
-			Size: row.Size,
-			At:   row.Stamp.Time(), Position: item.Sort[1:], Sequence: row.Sequence, Provisional: row.Provisional,
-			ExplicitDate: row.Modified, row: row}
+		change := Change{
+			Key:          model.Key(row.Key),
+			Kind:         row.Kind,
+			Cause:        row.Cause,
+			Version:      row.Version,
+			Size:         row.Size,
+			At:           row.Stamp.Time(),
+			Position:     item.Sort[1:],
+			Sequence:     row.Sequence,
+			Provisional:  row.Provisional,
+			ExplicitDate: row.Modified,
+			row:          row,
+		}
 		if row.ETag != nil {
 			change.ETag = row.ETag.String()
 		}
@@ -149,8 +162,11 @@ func (f *Feed) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 	}
 
 	_, err = f.tables.WriteOne(rpc.WithPriority(ctx, rpc.Background),
-		table.Write{Subject: "changes", PK: model.PartitionKeyOf(b),
-			Items: []table.WriteItem{{With: rows}}})
+		table.Write{
+			Subject: "changes",
+			PK:      model.PartitionKeyOf(b),
+			Items:   []table.WriteItem{{With: rows}},
+		})
 	return err
 }
 
@@ -159,8 +175,11 @@ func (f *Feed) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 // Errors: *quorum.Error. Cost: 1 round trip, regardless of the size of the backlog.
 func (f *Feed) ChangeBacklog(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (int64, error) {
 	all, err := f.tables.Usage(ctx, model.PartitionKeyOf(b), "changes of bucket "+b.String(),
-		table.UsageSpan{Table: replica.Change, Start: []byte{model.FeedPrefix(c)},
-			End: []byte{model.FeedPrefix(c) + 1}})
+		table.UsageSpan{
+			Table: replica.Change,
+			Start: []byte{model.FeedPrefix(c)},
+			End:   []byte{model.FeedPrefix(c) + 1},
+		})
 	if err != nil {
 		return 0, err
 	}

@@ -63,7 +63,9 @@ func (s *lifecycleScan) confirmVersions(ctx context.Context, items []*expiredIte
 
 // confirmUpload evaluates the default period for an upload again, with the parts that a quorum has.
 func (s *lifecycleScan) confirmUpload(ctx context.Context, item *expiredItem) error {
-	rules, day, began := s.b.Lifecycle, s.expirer.day, item.began
+	rules := s.b.Lifecycle
+	day := s.expirer.day
+	began := item.began
 	if _, _, hasRule := rules.AbortTime(day, string(item.key), began); hasRule { // it ignores the parts
 		item.skipped = false
 		return nil

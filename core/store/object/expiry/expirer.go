@@ -86,9 +86,18 @@ type Expirer struct {
 
 // New returns a node's Expirer and registers its RPC handler.
 func New(c Config) *Expirer {
-	x := &Expirer{env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, uploads: c.Uploads,
-		topology: c.Topology, endpoint: c.Endpoint, day: c.Day, checkRules: c.CheckRules,
-		PageRows: c.Env.BatchLimit("lifecycle: rows per page", 1000)}
+	x := &Expirer{
+		env:        c.Env,
+		store:      c.Store,
+		rows:       c.Rows,
+		objects:    c.Objects,
+		uploads:    c.Uploads,
+		topology:   c.Topology,
+		endpoint:   c.Endpoint,
+		day:        c.Day,
+		checkRules: c.CheckRules,
+		PageRows:   c.Env.BatchLimit("lifecycle: rows per page", 1000),
+	}
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, x.handlePreviewExpiration)
 	return x
 }
@@ -227,8 +236,14 @@ func (expirer *Expirer) PreviewExpiration(ctx context.Context, b *bucket.Bucket,
 		return Stats{}, err
 	}
 	failed := &quorum.Error{Op: "preview", Subject: fmt.Sprintf("lifecycle of bucket %q", b.Name)}
-	req := &previewRequest{Bucket: b.ID, Versioning: b.Versioning, Rules: b.Lifecycle, Now: now.UnixMilli(),
-		From: from, Plan: plan}
+	req := &previewRequest{
+		Bucket:     b.ID,
+		Versioning: b.Versioning,
+		Rules:      b.Lifecycle,
+		Now:        now.UnixMilli(),
+		From:       from,
+		Plan:       plan,
+	}
 	if b.Trash {
 		req.Rules = b.Lifecycle.WithTrash()
 	}

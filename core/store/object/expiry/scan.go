@@ -174,8 +174,13 @@ func (s *lifecycleScan) evaluateObject(r *replica.Reader, k model.Key, current m
 		}
 		s.expired = append(s.expired, e)
 	case lifecycle.RemoveMarker:
-		s.expired = append(s.expired, expiredItem{key: k, name: newest.S3VersionID(), head: newest.Head(),
-			loneMarker: true, traffic: estimateTraffic(0)})
+		s.expired = append(s.expired, expiredItem{
+			key:        k,
+			name:       newest.S3VersionID(),
+			head:       newest.Head(),
+			loneMarker: true,
+			traffic:    estimateTraffic(0),
+		})
 	}
 	return nil
 }
@@ -189,8 +194,12 @@ func (s *lifecycleScan) hasExpired(k model.Key, v model.Version) bool {
 // lifecycleVersionOf returns the properties of the version that lifecycle rules depend on.
 func (s *lifecycleScan) lifecycleVersionOf(v model.Version) lifecycle.Version {
 	tags, _ := tagging.Parse(model.HeaderValue(v.Headers, model.HeaderTagging))
-	out := lifecycle.Version{Marker: v.State == model.StateMarker, Size: v.Size, Tags: tags,
-		Modified: model.ModifiedTime(v.Modified, v.Stamp)}
+	out := lifecycle.Version{
+		Marker:   v.State == model.StateMarker,
+		Size:     v.Size,
+		Tags:     tags,
+		Modified: model.ModifiedTime(v.Modified, v.Stamp),
+	}
 	if s.b.Trash { // a client that may set dates could otherwise backdate a deletion
 		out.Written = v.FirstWritten()
 	}
@@ -207,8 +216,16 @@ func (s *lifecycleScan) evaluateVersion(evaluator *lifecycle.Evaluator, k model.
 			return
 		}
 	}
-	s.expired = append(s.expired, expiredItem{key: k, name: v.S3VersionID(), head: v.Head(), size: v.Size,
-		class: class, traffic: estimateTraffic(v.Size), order: v.OrderKey(), tags: properties.Tags})
+	s.expired = append(s.expired, expiredItem{
+		key:     k,
+		name:    v.S3VersionID(),
+		head:    v.Head(),
+		size:    v.Size,
+		class:   class,
+		traffic: estimateTraffic(v.Size),
+		order:   v.OrderKey(),
+		tags:    properties.Tags,
+	})
 }
 
 // resumeVersions evaluates the versions of a key that follow the sort key after.
@@ -293,7 +310,9 @@ func (s *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 				return false
 			}
 			if u.IsOpen() {
-				open, began, last = &expiredItem{key: k, upload: &id}, u.Created.Time(), u.Created.Time()
+				open = &expiredItem{key: k, upload: &id}
+				began = u.Created.Time()
+				last = u.Created.Time()
 			}
 		} else if open != nil && u.Part != nil {
 			open.size += u.Part.Size

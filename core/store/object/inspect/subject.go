@@ -23,8 +23,11 @@ func (in *Inspector) SubjectOfRow(id replica.TableID, at replica.Address) (subje
 	case replica.Object:
 		return RowSubject{Bucket: model.BucketOf(at.PK), Key: model.Key(at.Sort)}, true, nil
 	case replica.Version:
-		return RowSubject{Bucket: model.BucketOf(at.PK), Key: model.ObjectKeyOf(at.Sort),
-			Version: model.VersionIDOf(at.Sort)}, true, nil
+		return RowSubject{
+			Bucket:  model.BucketOf(at.PK),
+			Key:     model.ObjectKeyOf(at.Sort),
+			Version: model.VersionIDOf(at.Sort),
+		}, true, nil
 	case replica.Upload:
 		return RowSubject{Bucket: model.BucketOf(at.PK), Key: model.ObjectKeyOf(at.Sort), Upload: true}, true, nil
 	case replica.Content:

@@ -113,8 +113,13 @@ func usageOfChange(_, row []byte) (u merkle.Usage) {
 }
 
 func (t *Tables) registerChanges(to *replica.Registry) {
-	t.Changes = replica.Register(to, replica.TableDef[ChangeRow]{ID: replica.Change, Name: "change",
-		Kind: kindChange, Version: 1, PKLen: pkLen, Join: ChangeRow.Join,
+	t.Changes = replica.Register(to, replica.TableDef[ChangeRow]{
+		ID:        replica.Change,
+		Name:      "change",
+		Kind:      kindChange,
+		Version:   1,
+		PKLen:     pkLen,
+		Join:      ChangeRow.Join,
 		ListHooks: replica.ListHooks[ChangeRow]{Live: func(c ChangeRow) bool { return c.Acked == 0 }},
 		GCHooks: replica.GCHooks[ChangeRow]{
 			Newest: func(c ChangeRow) hlc.Stamp { return max(c.Stamp, c.Acked, c.Published) },
@@ -209,8 +214,15 @@ func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	}
 
 	head := now.Head()
-	c := ChangeRow{Key: key, Kind: now.changeKind(), Cause: now.Cause, Version: now.S3VersionID(), Stamp: head.Stamp,
-		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.IsConditional()}
+	c := ChangeRow{
+		Key:         key,
+		Kind:        now.changeKind(),
+		Cause:       now.Cause,
+		Version:     now.S3VersionID(),
+		Stamp:       head.Stamp,
+		Sequence:    now.changeSequence(),
+		Provisional: now.Versioning == bucket.Versioned && !head.IsConditional(),
+	}
 	switch {
 	case now.State == StateMoved:
 		c, head.ID = ChangeRow{Stamp: now.Stamp, Acked: head.Stamp, Retracted: head.Stamp}, now.ID
@@ -227,7 +239,9 @@ func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		row := c
 		isDatedDeletion := c.Kind == VersionDeleted && now.Modified != 0
 		if consumer == bucket.Replicator && isDatedDeletion && t.Features.Has(featureDatedDeletions) {
-			row.Size, row.ETag, row.Modified = now.Size, now.ETag, now.Modified
+			row.Size = now.Size
+			row.ETag = now.ETag
+			row.Modified = now.Modified
 		}
 		if err := t.Changes.Merge(tx, ChangeSortKey(consumer, c.Stamp, head.ID), row); err != nil {
 			return err
@@ -308,8 +322,13 @@ func (t *Tables) reportRetractedVersion(tx *replica.Tx, at replica.Address, old 
 	sequence := bytes.Clone(c.Sequence)
 	sequence[len(sequence)-1]++ // cannot overflow: the second half is zero for an unconditional write
 	return t.Changes.Merge(tx, ChangeSortKey(consumerOfSortKey(at.Sort), c.Retracted, id),
-		ChangeRow{Key: c.Key, Kind: VersionDeleted, Version: c.Version, Stamp: c.Retracted,
-			Sequence: sequence})
+		ChangeRow{
+			Key:      c.Key,
+			Kind:     VersionDeleted,
+			Version:  c.Version,
+			Stamp:    c.Retracted,
+			Sequence: sequence,
+		})
 }
 
 // changeKind returns the kind of change that produced this state of an object or version.

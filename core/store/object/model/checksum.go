@@ -25,8 +25,18 @@ type (
 )
 
 var (
-	checksumAlgorithmNames = []string{1: "CRC32", 2: "CRC32C", 3: "CRC64NVME", 4: "SHA1", 5: "SHA256", 6: "SHA512",
-		7: "MD5", 8: "XXHASH64", 9: "XXHASH3", 10: "XXHASH128"}
+	checksumAlgorithmNames = []string{
+		1:  "CRC32",
+		2:  "CRC32C",
+		3:  "CRC64NVME",
+		4:  "SHA1",
+		5:  "SHA256",
+		6:  "SHA512",
+		7:  "MD5",
+		8:  "XXHASH64",
+		9:  "XXHASH3",
+		10: "XXHASH128",
+	}
 	checksumTypeNames = []string{1: "FULL_OBJECT", 2: "COMPOSITE"}
 )
 

@@ -10,10 +10,12 @@ import (
 )
 
 func genChecksum(t *rapid.T) Checksum {
-	return storedChecksum{Algo: checksumAlgorithm(rapid.IntRange(1, 10).Draw(t, "algorithm")),
+	return storedChecksum{
+		Algo:   checksumAlgorithm(rapid.IntRange(1, 10).Draw(t, "algorithm")),
 		Digest: rapid.SliceOfN(rapid.Byte(), 4, 64).Draw(t, "digest"),
 		Type:   checksumType(rapid.IntRange(0, 2).Draw(t, "type")),
-		Parts:  rapid.Uint16Max(PartMax).Draw(t, "parts")}.toChecksum()
+		Parts:  rapid.Uint16Max(PartMax).Draw(t, "parts"),
+	}.toChecksum()
 }
 
 func mustMarshal(t rapid.TB, v any) []byte {
@@ -27,9 +29,13 @@ func mustMarshal(t rapid.TB, v any) []byte {
 
 func TestHeadersAndChecksumsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		want := Version{State: StateComplete, Checksums: []Checksum{genChecksum(t)}, Headers: []Header{
-			{rapid.SampledFrom(headerNames).Draw(t, "header"), rapid.String().Draw(t, "value")},
-			{userMetadataPrefix + rapid.String().Draw(t, "name"), ""}}}
+		want := Version{
+			State:     StateComplete,
+			Checksums: []Checksum{genChecksum(t)},
+			Headers: []Header{
+				{rapid.SampledFrom(headerNames).Draw(t, "header"), rapid.String().Draw(t, "value")},
+				{userMetadataPrefix + rapid.String().Draw(t, "name"), ""}},
+		}
 		var got Version
 		err := codec.Unmarshal(mustMarshal(t, want), &got)
 		if err != nil || !slices.Equal(got.Headers, want.Headers) || !slices.Equal(got.Checksums, want.Checksums) {
@@ -53,10 +59,16 @@ func TestLossyEncodingsAreRejected(t *testing.T) {
 
 // TestSmallRowSize bounds the row of a small object that was written with the default checksum.
 func TestSmallRowSize(t *testing.T) {
-	row := ObjectRow{Winner: Version{ID: VersionID{1}, Stamp: 1 << 56, State: StateComplete, Size: 1000, Inline: true,
+	row := ObjectRow{Winner: Version{
+		ID:        VersionID{1},
+		Stamp:     1 << 56,
+		State:     StateComplete,
+		Size:      1000,
+		Inline:    true,
 		ETag:      NewETag("d41d8cd98f00b204e9800998ecf8427e"),
 		Headers:   []Header{{"Content-Type", "application/octet-stream"}},
-		Checksums: []Checksum{{"CRC64NVME", "AAAAAAAAAAA=", "FULL_OBJECT"}}}}
+		Checksums: []Checksum{{"CRC64NVME", "AAAAAAAAAAA=", "FULL_OBJECT"}},
+	}}
 	if n := len(mustMarshal(t, row)); n != 107 {
 		t.Errorf("the row has %d bytes, want 107", n)
 	}

@@ -122,7 +122,9 @@ func (v Version) ObjectScope(b bucket.BucketID, k Key) CipherScope {
 func (v Version) PartScope(b bucket.BucketID, k Key, at BlockPosition) CipherScope {
 	a := CipherScope{Ref: block.Ref{Owner: at.Owner, Bucket: b, Key: string(k)}}
 	if v.Multipart {
-		a.Upload, a.Part, a.Size = v.uploadID(), at.part, at.ownerSize
+		a.Upload = v.uploadID()
+		a.Part = at.part
+		a.Size = at.ownerSize
 	}
 	return a
 }

@@ -140,8 +140,13 @@ func (t *Tables) discardContent(tx *replica.Tx, key []byte, loser Version, at hl
 	for _, p := range loser.PartList() {
 		owners = append(owners, p.Owner[:])
 	}
-	return t.Garbage.Merge(tx, GarbageSortKey(key, id), GarbageRow{Owners: packOwners(owners), Size: loser.Size,
-		At: max(loser.Head().Stamp, at), Unreferenced: unreferenced, OfUpload: ofUpload})
+	return t.Garbage.Merge(tx, GarbageSortKey(key, id), GarbageRow{
+		Owners:       packOwners(owners),
+		Size:         loser.Size,
+		At:           max(loser.Head().Stamp, at),
+		Unreferenced: unreferenced,
+		OfUpload:     ofUpload,
+	})
 }
 
 // MarkUnreferenced records as garbage an owner that no row references. at is the earliest time at which its
@@ -415,8 +420,12 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 	unsure := !known || replica.PickUint(up.Value, fieldUploadCompletion, fieldVersionVersioning) != 0
 
 	// The upload ended before the purge mark, so its content need not wait for another GC round.
-	return t.Garbage.Merge(tx, GarbageSortKey([]byte(k), owner), GarbageRow{At: cmp.Or(gc.Purged, tx.Now()),
-		Owners: owner[:], Size: old.Part.Size, Unreferenced: unsure})
+	return t.Garbage.Merge(tx, GarbageSortKey([]byte(k), owner), GarbageRow{
+		At:           cmp.Or(gc.Purged, tx.Now()),
+		Owners:       owner[:],
+		Size:         old.Part.Size,
+		Unreferenced: unsure,
+	})
 }
 
 // completionUsesOwner reports whether the version created by upload row up still has a version row that

@@ -23,8 +23,13 @@ type ListEntry struct {
 
 // ListEntryOf describes an existing version in a listing.
 func ListEntryOf(v Version, k Key) ListEntry {
-	e := ListEntry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: ModifiedTime(v.Modified, v.Stamp),
-		Class: cmp.Or(v.Class, lifecycle.ClassStandard)}
+	e := ListEntry{
+		Key:      k,
+		Size:     v.Size,
+		ETag:     v.ETag.String(),
+		Modified: ModifiedTime(v.Modified, v.Stamp),
+		Class:    cmp.Or(v.Class, lifecycle.ClassStandard),
+	}
 	if len(v.Checksums) > 0 {
 		e.Checksum, e.ChecksumType = v.Checksums[0].Algo, v.Checksums[0].Type
 	}
@@ -38,10 +43,13 @@ func DecodeEntry(k Key, row []byte) (ListEntry, error) {
 	err := replica.SplitFields(f[:], replica.PickAt(row, fieldObjectWinner))
 	sum := replica.PickFirstElement(f[fieldVersionChecksums])
 	stamp := hlc.Stamp(replica.PickUint(f[fieldVersionStamp]))
-	return ListEntry{Key: k, Size: int64(replica.PickUint(f[fieldVersionSize])),
+	return ListEntry{
+		Key:          k,
+		Size:         int64(replica.PickUint(f[fieldVersionSize])),
 		ETag:         ETag(replica.PickBytes(f[fieldVersionETag])).String(),
 		Modified:     ModifiedTime(int64(replica.PickUint(f[fieldVersionModified])), stamp),
 		Checksum:     checksumAlgorithm(replica.PickUint(sum, fieldChecksumAlgo)).String(),
 		ChecksumType: checksumType(replica.PickUint(sum, fieldChecksumType)).String(),
-		Class:        cmp.Or(string(replica.PickBytes(f[fieldVersionClass])), lifecycle.ClassStandard)}, err
+		Class:        cmp.Or(string(replica.PickBytes(f[fieldVersionClass])), lifecycle.ClassStandard),
+	}, err
 }

@@ -72,8 +72,15 @@ func (v Version) LocateOffset(off int64) (at BlockPosition, ok bool) {
 	}
 	for _, p := range v.PartList() {
 		if size := v.BlockSizeOf(p); off < p.Size && size > 0 {
-			return BlockPosition{Owner: p.Owner, Block: int(off / size), Offset: off % size, BlockSize: size,
-				Remaining: p.Size - off, part: p.Number, ownerSize: p.Size}, true
+			return BlockPosition{
+				Owner:     p.Owner,
+				Block:     int(off / size),
+				Offset:    off % size,
+				BlockSize: size,
+				Remaining: p.Size - off,
+				part:      p.Number,
+				ownerSize: p.Size,
+			}, true
 		}
 		off -= p.Size
 	}

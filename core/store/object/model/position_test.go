@@ -17,8 +17,11 @@ func genLayout(t *rapid.T) Version {
 	}
 	v.Multipart = true
 	for i := range rapid.IntRange(1, 5).Draw(t, "parts") {
-		p := Part{Number: 2*i + 1, Owner: block.Owner{byte(i + 1)},
-			Size: int64(rapid.IntRange(0, 20).Draw(t, "part"))}
+		p := Part{
+			Number: 2*i + 1,
+			Owner:  block.Owner{byte(i + 1)},
+			Size:   int64(rapid.IntRange(0, 20).Draw(t, "part")),
+		}
 		if rapid.Bool().Draw(t, "other") {
 			p.BlockSize = 3
 		}

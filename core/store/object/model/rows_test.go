@@ -29,7 +29,9 @@ func genVersion(t *rapid.T) Version {
 	case 0:
 		v.State = StateMarker
 	case 1:
-		v.Inline, v.Size, v.ETag = true, int64(v.ID[0]), NewETag("e")
+		v.Inline = true
+		v.Size = int64(v.ID[0])
+		v.ETag = NewETag("e")
 		v.Former = []FormerVersion{{Key: "old", Name: NullVersion, Modified: 1}}
 	default:
 		v.Size, v.BlockSize = 3, 2
@@ -50,8 +52,10 @@ func TestObjectLaws(t *testing.T) { crdttest.CheckLaws(t, genObject()) }
 
 func TestGarbageLaws(t *testing.T) {
 	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) GarbageRow {
-		g := GarbageRow{At: hlc.Stamp(rapid.IntRange(0, 3).Draw(t, "at")),
-			Unreferenced: rapid.Bool().Draw(t, "loose")}
+		g := GarbageRow{
+			At:           hlc.Stamp(rapid.IntRange(0, 3).Draw(t, "at")),
+			Unreferenced: rapid.Bool().Draw(t, "loose"),
+		}
 		var owners [][]byte
 		for range rapid.IntRange(1, 3).Draw(t, "owners") {
 			id := genID(t)
@@ -95,8 +99,14 @@ func genBytes(t *rapid.T) []byte {
 func genUpload(t *rapid.T) UploadRow {
 	var u UploadRow
 	if rapid.Bool().Draw(t, "created") {
-		u = UploadRow{Created: 5, Headers: []Header{{"Expires", "b"}}, Algo: 1, Type: 2,
-			Modified: 7, Request: "a=b"}
+		u = UploadRow{
+			Created:  5,
+			Headers:  []Header{{"Expires", "b"}},
+			Algo:     1,
+			Type:     2,
+			Modified: 7,
+			Request:  "a=b",
+		}
 	}
 	u.State = UploadState(rapid.IntRange(0, 2).Draw(t, "state"))
 	if u.State == UploadCompleted {
@@ -114,8 +124,12 @@ func TestPartLaws(t *testing.T) {
 			return UploadRow{}
 		}
 		n := rapid.IntRange(1, 3).Draw(t, "stamp")
-		return UploadRow{Part: &PartRow{Stamp: hlc.Stamp(n), Size: int64(n), ETag: NewETag("e"),
-			BlockSize: 4}}
+		return UploadRow{Part: &PartRow{
+			Stamp:     hlc.Stamp(n),
+			Size:      int64(n),
+			ETag:      NewETag("e"),
+			BlockSize: 4,
+		}}
 	}))
 }
 
@@ -171,17 +185,29 @@ func TestDecodeEntry(t *testing.T) {
 }
 
 func goldenRows() map[string]any {
-	v := Version{ID: VersionID{1, 2}, Stamp: 1 << 40, State: StateComplete, Size: 70_000,
+	v := Version{
+		ID:        VersionID{1, 2},
+		Stamp:     1 << 40,
+		State:     StateComplete,
+		Size:      70_000,
 		ETag:      NewETag("d41d8c-2"),
 		Headers:   []Header{{"Content-Type", "text/plain"}, {"x-amz-meta-a", "b"}},
-		Checksums: []Checksum{{"CRC32C", "AAAAAA==", "FULL_OBJECT"}}, BlockSize: 1 << 20}
+		Checksums: []Checksum{{"CRC32C", "AAAAAA==", "FULL_OBJECT"}},
+		BlockSize: 1 << 20,
+	}
 	multi := v
 	multi.Multipart, multi.Upload = true, bytes.Repeat([]byte{5}, 16)
 	multi.Parts = []Part{{1, block.Owner{9}, 50_000, 0, nil}, {7, block.Owner{8}, 20_000, 4096, make([]byte, 4)}}
 	return map[string]any{
 		"object": ObjectRow{Winner: v},
-		"object-inline": ObjectRow{Winner: Version{ID: VersionID{6}, Stamp: 9, State: StateComplete, Size: 3,
-			Inline: true, Class: "GLACIER"}},
+		"object-inline": ObjectRow{Winner: Version{
+			ID:     VersionID{6},
+			Stamp:  9,
+			State:  StateComplete,
+			Size:   3,
+			Inline: true,
+			Class:  "GLACIER",
+		}},
 		"object-marker":    ObjectRow{Winner: Version{ID: VersionID{7}, Stamp: 10, State: StateMarker}},
 		"object-multipart": ObjectRow{Winner: multi},
 		"garbage":          GarbageRow{At: 7, Owners: bytes.Repeat([]byte{3}, 2*OwnerLen), Size: 70_000},
@@ -190,12 +216,21 @@ func goldenRows() map[string]any {
 		"content-blocks":   ContentRow{Hashes: bytes.Repeat([]byte{0xcd}, 2*HashLen)},
 		"content-ahead":    ContentRow{Hashes: bytes.Repeat([]byte{0xcd}, HashLen), Began: 6},
 		"upload":           UploadRow{Created: 5, Headers: v.Headers, Algo: 1, Type: 2},
-		"upload-completed": UploadRow{Created: 5, State: UploadCompleted, Ended: 6, Completion: &multi,
-			CompletionNonce: 11},
+		"upload-completed": UploadRow{
+			Created:         5,
+			State:           UploadCompleted,
+			Ended:           6,
+			Completion:      &multi,
+			CompletionNonce: 11,
+		},
 		"upload-aborted": UploadRow{State: UploadAborted, Ended: 6},
-		"upload-part": UploadRow{Part: &PartRow{Stamp: 6, Size: 5 << 20, ETag: NewETag("e"),
+		"upload-part": UploadRow{Part: &PartRow{
+			Stamp:     6,
+			Size:      5 << 20,
+			ETag:      NewETag("e"),
 			Checksums: v.Checksums,
-			BlockSize: 1 << 20}},
+			BlockSize: 1 << 20,
+		}},
 	}
 }
 

@@ -231,8 +231,12 @@ func (s *Salvager) Extents(v SalvagedVersion, keys []*ssec.Key) (iter.Seq[Salvag
 
 				// The extent starts with the inline content or the row's error. Even an incomplete segment
 				// may have this block's hash, and the result of reading the block then replaces both.
-				e := SalvagedExtent{Offset: offset, Size: min(size, p.Size-int64(i)*size),
-					Data: bytes.Clone(content.Data), Err: contentErr}
+				e := SalvagedExtent{
+					Offset: offset,
+					Size:   min(size, p.Size-int64(i)*size),
+					Data:   bytes.Clone(content.Data),
+					Err:    contentErr,
+				}
 				if at := i % perSegment * HashLen; at+HashLen <= len(content.Hashes) {
 					e.Data, e.Err = s.source.ReadBlock(block.Hash(content.Hashes[at:]))
 				}

@@ -53,14 +53,26 @@ func TestSalvagerReconcilesVersions(t *testing.T) {
 	}{
 		{name: "in agreement", object: newer, versions: []Version{newer, older}, want: 2},
 		{name: "pending deletion", object: newer, versions: []Version{at(2, StateRemoved), older}, want: 1},
-		{name: "pending deletion of the only version", object: newer, versions: []Version{at(2, StateRemoved)},
-			want: 0},
-		{name: "pending deletion of a marker", object: at(2, StateMarker),
-			versions: []Version{at(2, StateRemoved), older}, want: 1},
+		{
+			name:     "pending deletion of the only version",
+			object:   newer,
+			versions: []Version{at(2, StateRemoved)},
+			want:     0,
+		},
+		{
+			name:     "pending deletion of a marker",
+			object:   at(2, StateMarker),
+			versions: []Version{at(2, StateRemoved), older},
+			want:     1,
+		},
 		{name: "missed write", object: older, versions: []Version{newer, older}, want: 2},
 		{name: "lost object row", object: Version{}, versions: []Version{newer, older}, want: 2},
-		{name: "lost object row of a marker", object: Version{},
-			versions: []Version{at(2, StateMarker), older}, want: 0},
+		{
+			name:     "lost object row of a marker",
+			object:   Version{},
+			versions: []Version{at(2, StateMarker), older},
+			want:     0,
+		},
 		{name: "lost version row", object: newer, versions: []Version{older}, want: 2},
 	} {
 		source := &listedRows{}

@@ -105,8 +105,11 @@ var sortKeyLetters = rapid.StringOfN(rapid.SampledFrom([]rune{0, 'a', 'b', '/', 
 func TestOrderOfVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(name string) Version {
-			v := Version{ID: genID(t), Stamp: hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)),
-				Versioning: bucket.Versioned}
+			v := Version{
+				ID:         genID(t),
+				Stamp:      hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)),
+				Versioning: bucket.Versioned,
+			}
 			h := replica.Head{Stamp: v.Stamp, ID: v.ID}
 			for range rapid.IntRange(0, 2).Draw(t, "conditional writes") {
 				h = h.Next(hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)), genID(t))

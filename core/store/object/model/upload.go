@@ -78,12 +78,16 @@ type PartRow struct {
 // upload's own row offsets them with a negative size and metadata charge.
 func usageOfUpload(sort, row []byte) merkle.Usage {
 	if UploadState(replica.PickUint(row, fieldUploadState)) != UploadOpen {
-		return merkle.Usage{Bytes: -int64(replica.PickUint(row, fieldUploadSize)),
-			Metadata: -int64(replica.PickUint(row, fieldUploadPartsCharge))}
+		return merkle.Usage{
+			Bytes:    -int64(replica.PickUint(row, fieldUploadSize)),
+			Metadata: -int64(replica.PickUint(row, fieldUploadPartsCharge)),
+		}
 	}
 	if replica.PickUint(row, fieldUploadPart, fieldPartStamp) > 0 {
-		return merkle.Usage{Bytes: int64(replica.PickUint(row, fieldUploadPart, fieldPartSize)),
-			Metadata: PartCharge(ObjectKeyOf(sort))}
+		return merkle.Usage{
+			Bytes:    int64(replica.PickUint(row, fieldUploadPart, fieldPartSize)),
+			Metadata: PartCharge(ObjectKeyOf(sort)),
+		}
 	}
 	return merkle.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
 }
@@ -134,8 +138,14 @@ func (u UploadRow) Join(o UploadRow) UploadRow {
 	}
 	u.Ended = max(u.Ended, o.Ended)
 	if u.Created == 0 {
-		u.Created, u.Headers, u.Algo, u.Type = o.Created, o.Headers, o.Algo, o.Type
-		u.EncryptedSums, u.Lock, u.Modified, u.Request = o.EncryptedSums, o.Lock, o.Modified, o.Request
+		u.Created = o.Created
+		u.Headers = o.Headers
+		u.Algo = o.Algo
+		u.Type = o.Type
+		u.EncryptedSums = o.EncryptedSums
+		u.Lock = o.Lock
+		u.Modified = o.Modified
+		u.Request = o.Request
 	}
 	return u
 }
@@ -240,8 +250,10 @@ func (t *Tables) admitPart(tx *replica.Tx, at replica.Address, old *UploadRow) e
 	})
 
 	if attempts >= PartAttemptsMax {
-		return &replica.Refusal{Code: RefusedAttempts,
-			Msg: fmt.Sprintf("the part has already been uploaded %d times: abort the upload", attempts)}
+		return &replica.Refusal{
+			Code: RefusedAttempts,
+			Msg:  fmt.Sprintf("the part has already been uploaded %d times: abort the upload", attempts),
+		}
 	}
 	return err
 }
@@ -269,8 +281,11 @@ func (t *Tables) admitRecompletion(tx *replica.Tx, at replica.Address, done Vers
 	if isStillCurrent || hasOlderState || hasSameStamp {
 		return nil
 	}
-	return &replica.Refusal{Code: RefusedOverwritten, Msg: "the upload was completed and its object has since " +
-		"been overwritten"}
+	return &replica.Refusal{
+		Code: RefusedOverwritten,
+		Msg: "the upload was completed and its object has since " +
+			"been overwritten",
+	}
 }
 
 // PrefixEnd returns the smallest sort key greater than every key with prefix p. p must not consist only of
@@ -398,13 +413,20 @@ func SortKeySuffix(sort []byte) []byte { return sort[min(EscapedKeyLen(sort)+2, 
 
 // PartInfo describes the attempt as part number n.
 func (p PartRow) PartInfo(n int) PartInfo {
-	return PartInfo{Number: n, Size: p.Size, ETag: p.ETag.String(), Modified: p.Stamp.Time(),
-		Checksums: p.Checksums}
+	return PartInfo{
+		Number:    n,
+		Size:      p.Size,
+		ETag:      p.ETag.String(),
+		Modified:  p.Stamp.Time(),
+		Checksums: p.Checksums,
+	}
 }
 
 // CompletedUploadRow returns the row which records that an upload was completed as version v.
 func (t *Tables) CompletedUploadRow(k Key, id UploadID, up UploadRow, v Version) ([]replica.Row, error) {
-	up.State, up.Completion, up.Ended = UploadCompleted, &v, v.Stamp
+	up.State = UploadCompleted
+	up.Completion = &v
+	up.Ended = v.Stamp
 	row, err := t.Uploads.EncodeRow(UploadSortKey(k, id), up)
 	return []replica.Row{row}, err
 }

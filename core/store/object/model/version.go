@@ -160,8 +160,15 @@ func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []re
 // registerVersions registers the version table. It uses the same row type as the object table, but replicas
 // do not vote on timestamps: a version is written once and changed only by conditional writes.
 func (t *Tables) registerVersions(to *replica.Registry) {
-	t.Versions = replica.Register(to, replica.TableDef[ObjectRow]{ID: replica.Version, Name: "version",
-		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: t.JoinVersions, Index: indexVersion, Clone: ObjectRow.clone,
+	t.Versions = replica.Register(to, replica.TableDef[ObjectRow]{
+		ID:      replica.Version,
+		Name:    "version",
+		Kind:    kindVersion,
+		Version: 1,
+		PKLen:   pkLen,
+		Join:    t.JoinVersions,
+		Index:   indexVersion,
+		Clone:   ObjectRow.clone,
 		VoteHooks: replica.VoteHooks[ObjectRow]{
 			Last:    func(o ObjectRow) replica.Head { return o.Winner.Head() },
 			Amends:  ObjectRow.amendedNullVersion,
@@ -169,8 +176,10 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 			Decide:  ObjectRow.withDecided,
 		},
 		ListHooks: replica.ListHooks[ObjectRow]{
-			Live:    func(o ObjectRow) bool { return o.Winner.IsListable() },
-			Project: ObjectRow.projectForListing, Summary: projectEncodedVersion, Foldable: EscapedKeyLen,
+			Live:     func(o ObjectRow) bool { return o.Winner.IsListable() },
+			Project:  ObjectRow.projectForListing,
+			Summary:  projectEncodedVersion,
+			Foldable: EscapedKeyLen,
 			Unfinished: func(row []byte) bool {
 				return pickState(row) == StateRemoved &&
 					replica.PickAt(row, fieldObjectWinner, fieldVersionPending) != nil
@@ -183,11 +192,15 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 			},
 		},
 		GCHooks: replica.GCHooks[ObjectRow]{
-			Newest: ObjectRow.newestStamp, Oldest: ObjectRow.oldestStamp, Tombstone: ObjectRow.isTombstone,
-			OnCollect: t.onVersionCollect, ConvertedFrom: originalOfVersionRow,
+			Newest:        ObjectRow.newestStamp,
+			Oldest:        ObjectRow.oldestStamp,
+			Tombstone:     ObjectRow.isTombstone,
+			OnCollect:     t.onVersionCollect,
+			ConvertedFrom: originalOfVersionRow,
 		},
 		TxHooks: replica.TxHooks[ObjectRow]{
-			Validate: t.admitVersion, OnMerge: t.onVersionMerge,
+			Validate: t.admitVersion,
+			OnMerge:  t.onVersionMerge,
 			OnRepair: func(tx *replica.Tx, at replica.Address, is *ObjectRow) error {
 				t.Versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
 				return t.MarkKeyContentAsGarbage(tx, []byte(ObjectKeyOf(at.Sort)))
@@ -413,8 +426,14 @@ func (t *Tables) discardUnlessCurrent(tx *replica.Tx, key []byte, v Version, at 
 
 // WithHead returns v as a new write with head h, clearing the fields left by earlier amendments.
 func (v Version) WithHead(h replica.Head) Version {
-	v.Stamp, v.Chain, v.Amended, v.SourceAmended = h.Stamp, h.Chain, replica.Head{}, 0
-	v.LockChanged, v.Bypass, v.Pending, v.SourceHasBallot = false, false, false, false
+	v.Stamp = h.Stamp
+	v.Chain = h.Chain
+	v.Amended = replica.Head{}
+	v.SourceAmended = 0
+	v.LockChanged = false
+	v.Bypass = false
+	v.Pending = false
+	v.SourceHasBallot = false
 	return v
 }
 

@@ -77,8 +77,11 @@ func (t *Tables) MayHaveLostNullVersion(reader *replica.Reader, k Key) (bool, er
 		return false, nil
 	}
 
-	last := Version{ID: object.Lasted.Own.ID, Stamp: object.Lasted.Own.Stamp,
-		Chain: replica.Chain{Root: object.Lasted.Root}}
+	last := Version{
+		ID:    object.Lasted.Own.ID,
+		Stamp: object.Lasted.Own.Stamp,
+		Chain: replica.Chain{Root: object.Lasted.Root},
+	}
 	written, amended := null.Winner.writtenHead(), null.Winner.Amended
 	if written.Compare(last.Head()) >= 0 || amended.Compare(last.Head()) <= 0 {
 		return false, nil

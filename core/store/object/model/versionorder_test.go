@@ -35,7 +35,9 @@ func TestJoinVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		upgraded := rapid.Bool().Draw(t, "upgraded")
 		join := (&Tables{Features: feature.Select(func(feature.Feature) bool { return upgraded })}).JoinVersions
-		a, b, c := genNullRow(t), genNullRow(t), genNullRow(t)
+		a := genNullRow(t)
+		b := genNullRow(t)
+		c := genNullRow(t)
 		if !reflect.DeepEqual(join(a, a), a) || !reflect.DeepEqual(join(a, b), join(b, a)) ||
 			!reflect.DeepEqual(join(join(a, b), c), join(a, join(b, c))) {
 			t.Fatal("the join is not idempotent, commutative and associative")

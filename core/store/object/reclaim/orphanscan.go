@@ -77,9 +77,13 @@ type OrphanScanner struct {
 }
 
 func newOrphanScanner(c Config) *OrphanScanner {
-	s := &OrphanScanner{config: c, gc: c.Tables.GC(), job: c.Jobs.NewJob(refGCSpec),
+	s := &OrphanScanner{
+		config:   c,
+		gc:       c.Tables.GC(),
+		job:      c.Jobs.NewJob(refGCSpec),
 		restorer: &referenceRestorer{config: c},
-		pageRefs: cmp.Or(c.PageRefs, c.Env.BatchLimit("orphan scan: references per page", orphanPageRefs))}
+		pageRefs: cmp.Or(c.PageRefs, c.Env.BatchLimit("orphan scan: references per page", orphanPageRefs)),
+	}
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	return s
 }

@@ -52,8 +52,12 @@ type Reclaimer struct {
 // New returns a node's Reclaimer and registers its RPC handlers. It must be called before any row is merged, because
 // it connects the release queue to the transactions that free content.
 func New(c Config) *Reclaimer {
-	r := &Reclaimer{Releases: newReleaseQueue(c), Orphans: newOrphanScanner(c), config: c,
-		garbage: &garbageCounter{config: c, lock: c.Env.NewLock()}}
+	r := &Reclaimer{
+		Releases: newReleaseQueue(c),
+		Orphans:  newOrphanScanner(c),
+		config:   c,
+		garbage:  &garbageCounter{config: c, lock: c.Env.NewLock()},
+	}
 	c.Rows.OnFreed = r.Releases.add
 	c.Tables.Store.OnExpediteGC(r.Orphans.job.Wake)
 	rpc.Handle(c.Endpoint, methodFindOrphans, r.handleFindOrphans)

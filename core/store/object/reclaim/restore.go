@@ -85,8 +85,11 @@ func (rr *referenceRestorer) continuePass(ctx context.Context, j *job.Job) (fail
 // restoreBucket restores the references of a bucket's block lists. These include open uploads, and garbage that has not
 // been freed yet, whose references are released again with it or by the orphan scan.
 func (rr *referenceRestorer) restoreBucket(ctx context.Context, j *job.Job, b bucket.BucketID) error {
-	req := table.ListRequest{Subject: "block lists of bucket " + b.String(), PK: model.PartitionKeyOf(b),
-		Max: rr.config.Env.BatchLimit("reference restore: rows per page", restorePageRows)}
+	req := table.ListRequest{
+		Subject: "block lists of bucket " + b.String(),
+		PK:      model.PartitionKeyOf(b),
+		Max:     rr.config.Env.BatchLimit("reference restore: rows per page", restorePageRows),
+	}
 	for {
 		began := rr.config.Env.Now()
 		page, err := table.ListRows(ctx, rr.config.Tables, rr.config.Rows.Contents, req, table.ReadOptions{})

@@ -67,8 +67,12 @@ type Collector struct {
 
 // New returns a node's collector and registers its RPC handlers with the endpoint.
 func New(cfg Config) *Collector {
-	c := &Collector{Config: cfg, lock: cfg.Env.NewLock(), offline: map[rt.NodeID]bool{},
-		retriesLeft: returnRetries}
+	c := &Collector{
+		Config:      cfg,
+		lock:        cfg.Env.NewLock(),
+		offline:     map[rt.NodeID]bool{},
+		retriesLeft: returnRetries,
+	}
 	if cfg.MinAge > 0 {
 		c.job = cfg.Jobs.NewJob(jobSpec)
 	}

@@ -106,16 +106,19 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 	}
 
 	right, missing := 0, false
-	c := &digestBuilder{hash: hash.withCursor(loadBreakdownCursor(r)), emit: func(record []byte, want Digest) {
-		raw := r.Get(record)
-		if raw != nil {
-			right++
-		}
-		if got := decode(raw); raw == nil || got != want {
-			missing = missing || got.Rows > want.Rows
-			fault("digest %x has %v %+v, want %v %+v", record, got, got.Usage.Breakdown, want, want.Usage.Breakdown)
-		}
-	}}
+	c := &digestBuilder{
+		hash: hash.withCursor(loadBreakdownCursor(r)),
+		emit: func(record []byte, want Digest) {
+			raw := r.Get(record)
+			if raw != nil {
+				right++
+			}
+			if got := decode(raw); raw == nil || got != want {
+				missing = missing || got.Rows > want.Rows
+				fault("digest %x has %v %+v, want %v %+v", record, got, got.Usage.Breakdown, want, want.Usage.Breakdown)
+			}
+		},
+	}
 
 	c.addRows(r, []byte{rowkey.First}, -1)
 	c.flushAll()

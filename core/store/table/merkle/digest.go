@@ -41,21 +41,33 @@ type Usage struct {
 
 // Add returns the combined usage of two disjoint sets of rows.
 func (u Usage) Add(o Usage) Usage {
-	return Usage{Count: u.Count + o.Count, Bytes: u.Bytes + o.Bytes, Metadata: u.Metadata + o.Metadata,
-		Breakdown: u.Breakdown.add(o.Breakdown)}
+	return Usage{
+		Count:     u.Count + o.Count,
+		Bytes:     u.Bytes + o.Bytes,
+		Metadata:  u.Metadata + o.Metadata,
+		Breakdown: u.Breakdown.add(o.Breakdown),
+	}
 }
 
 // Max returns the greater value of each counter, given two replicas' usage of the same rows.
 func (u Usage) Max(o Usage) Usage {
 	a, b := u.Breakdown, o.Breakdown
-	return Usage{Count: max(u.Count, o.Count), Bytes: max(u.Bytes, o.Bytes), Metadata: max(u.Metadata, o.Metadata),
+	return Usage{
+		Count:        max(u.Count, o.Count),
+		Bytes:        max(u.Bytes, o.Bytes),
+		Metadata:     max(u.Metadata, o.Metadata),
 		Breakdown:    Breakdown{max(a.Current, b.Current), max(a.Markers, b.Markers)},
-		HasBreakdown: u.HasBreakdown || o.HasBreakdown}
+		HasBreakdown: u.HasBreakdown || o.HasBreakdown,
+	}
 }
 
 func (u Usage) sub(o Usage) Usage {
-	return Usage{Count: u.Count - o.Count, Bytes: u.Bytes - o.Bytes, Metadata: u.Metadata - o.Metadata,
-		Breakdown: u.Breakdown.sub(o.Breakdown)}
+	return Usage{
+		Count:     u.Count - o.Count,
+		Bytes:     u.Bytes - o.Bytes,
+		Metadata:  u.Metadata - o.Metadata,
+		Breakdown: u.Breakdown.sub(o.Breakdown),
+	}
 }
 
 // DigestOfRow returns the digest of a single row. incomplete is true if dependents of the row are missing locally.
@@ -120,8 +132,11 @@ func decode(b []byte) (d Digest) {
 	}
 	d.Rows = int64(binary.BigEndian.Uint64(b[1:]))
 	d.Sum = [2]uint64{binary.BigEndian.Uint64(b[9:]), binary.BigEndian.Uint64(b[17:])}
-	d.Usage = Usage{Count: int64(binary.BigEndian.Uint64(b[25:])), Bytes: int64(binary.BigEndian.Uint64(b[33:])),
-		Metadata: int64(binary.BigEndian.Uint64(b[41:]))}
+	d.Usage = Usage{
+		Count:    int64(binary.BigEndian.Uint64(b[25:])),
+		Bytes:    int64(binary.BigEndian.Uint64(b[33:])),
+		Metadata: int64(binary.BigEndian.Uint64(b[41:])),
+	}
 	if rest := b[storedLen:]; len(rest) > 0 {
 		d.Usage.Breakdown = Breakdown{int64(binary.BigEndian.Uint64(rest)), int64(binary.BigEndian.Uint64(rest[8:]))}
 	}

@@ -203,7 +203,9 @@ func TestRecountAfterCorruption(t *testing.T) {
 func TestBreakdownOfRepairedRow(t *testing.T) {
 	inStore(t, func(store kv.Store) {
 		update(t, store, func(w kv.Writer) {
-			key, tree, view := rowkey.Append(nil, 7, brokenDown, nil, []byte("k")), Tree{w, hash}, View{w, hash, 4}
+			key := rowkey.Append(nil, 7, brokenDown, nil, []byte("k"))
+			tree := Tree{w, hash}
+			view := View{w, hash, 4}
 			set(w, key, []byte("a"))
 			recorded := view.RecordedRange(key)
 			w.Put(key, []byte("rot"))

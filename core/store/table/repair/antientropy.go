@@ -84,10 +84,17 @@ type peerBackoff struct {
 
 func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
 	j := jobs.NewJob(antiEntropySpec)
-	return &antiEntropy{r: r, job: j, lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{},
-		caughtUp: map[rt.NodeID]bool{}, behind: map[rt.NodeID]rt.NodeID{},
-		failed: map[rt.NodeID]peerBackoff{}, matched: map[rt.NodeID]matchedSession{},
-		stalls: map[rt.NodeID]syncStall{}}
+	return &antiEntropy{
+		r:        r,
+		job:      j,
+		lock:     r.env.NewLock(),
+		hinted:   map[rt.NodeID]bool{},
+		caughtUp: map[rt.NodeID]bool{},
+		behind:   map[rt.NodeID]rt.NodeID{},
+		failed:   map[rt.NodeID]peerBackoff{},
+		matched:  map[rt.NodeID]matchedSession{},
+		stalls:   map[rt.NodeID]syncStall{},
+	}
 }
 
 // nextInterval returns the delay before the next anti-entropy session.

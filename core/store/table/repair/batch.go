@@ -66,7 +66,9 @@ func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullReques
 // skip dependents of the first row. In the same transaction it checks that this node is in the state that source
 // requires. A missing row yields an empty batch.
 func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
-	out, size, deadline := &pullResponse{}, 0, r.env.Now()+answerTimeMax
+	out := &pullResponse{}
+	size := 0
+	deadline := r.env.Now() + answerTimeMax
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, snap, source); err != nil {
 			return err
@@ -87,7 +89,9 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 				return nil // a split batch must be the first of its message
 			}
 
-			out.Batches, size, skip = append(out.Batches, b), size+n, 0
+			out.Batches = append(out.Batches, b)
+			size = size + n
+			skip = 0
 			if b.Next != 0 || r.env.Now() >= deadline {
 				return nil
 			}
@@ -141,8 +145,11 @@ func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 		}
 		if n := len(row.Value) + len(row.Sort); size == 0 || size+n <= budget {
 			size += n
-			b.Rows = append(b.Rows, replica.Row{Table: row.Table, Sort: bytes.Clone(row.Sort),
-				Value: bytes.Clone(row.Value)})
+			b.Rows = append(b.Rows, replica.Row{
+				Table: row.Table,
+				Sort:  bytes.Clone(row.Sort),
+				Value: bytes.Clone(row.Value),
+			})
 			return
 		}
 		b.Next = i - 1

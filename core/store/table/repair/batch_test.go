@@ -33,8 +33,13 @@ func TestBatchesOfManyDependents(t *testing.T) {
 	tab := replica.Register(registry, def)
 	store := memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})
 	rows := replica.NewStore(replica.StoreConfig{Env: env, KV: store, Registry: registry})
-	r := &Repairer{env: env, rows: rows, store: store, topology: newCluster(t, 0).nodes[0].topology,
-		limits: newSyncLimits(env)}
+	r := &Repairer{
+		env:      env,
+		rows:     rows,
+		store:    store,
+		topology: newCluster(t, 0).nodes[0].topology,
+		limits:   newSyncLimits(env),
+	}
 	env.Go("test", func() {
 		err := rows.UpdateLocal(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(markPK)

@@ -44,7 +44,13 @@ var (
 )
 
 func markDef(id replica.TableID, name string) replica.TableDef[mark] {
-	return replica.TableDef[mark]{ID: id, Name: name, Kind: kindMark, Version: 1, PKLen: 1, Join: mark.join,
+	return replica.TableDef[mark]{
+		ID:         id,
+		Name:       name,
+		Kind:       kindMark,
+		Version:    1,
+		PKLen:      1,
+		Join:       mark.join,
 		SpaceHooks: replica.SpaceHooks[mark]{Data: func(m mark) bool { return m.Pad != nil }},
 	}
 }
@@ -89,11 +95,24 @@ func bootNode(h *testcluster.Host) *node {
 		n.voted = replica.Register(registry, def)
 		n.registerObjects(registry)
 		queue := NewUnreadableQueue(n.Env, n.Jobs)
-		rows := replica.NewStore(replica.StoreConfig{Env: n.Env,
-			KV: memkv.Open(n.Env, n.image, memkv.Options{}), Clock: n.Clock, Registry: registry,
-			CheckSpace: func() error { return n.full }, OnUnreadable: queue.Add})
-		n.Repairer = New(Config{Env: n.Env, Rows: rows, Unreadable: queue, Topology: testcluster.Topology{Host: h},
-			Quorum: n.Quorum, Endpoint: n.Endpoint, Jobs: n.Jobs, Group: n.Group})
+		rows := replica.NewStore(replica.StoreConfig{
+			Env:          n.Env,
+			KV:           memkv.Open(n.Env, n.image, memkv.Options{}),
+			Clock:        n.Clock,
+			Registry:     registry,
+			CheckSpace:   func() error { return n.full },
+			OnUnreadable: queue.Add,
+		})
+		n.Repairer = New(Config{
+			Env:        n.Env,
+			Rows:       rows,
+			Unreadable: queue,
+			Topology:   testcluster.Topology{Host: h},
+			Quorum:     n.Quorum,
+			Endpoint:   n.Endpoint,
+			Jobs:       n.Jobs,
+			Group:      n.Group,
+		})
 		n.Endpoint.Start()
 	})
 	return n

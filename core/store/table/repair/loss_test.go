@@ -26,18 +26,30 @@ func TestDamagedRowWhileAReplicaIsReplaced(t *testing.T) {
 	}{
 		{name: "no copy", loss: replica.Lost},
 		{name: "older copy", inSync: marks{"k": {Stamp: 15}}, loss: replica.Uncertain, remains: 15},
-		{name: "copy on the new store", inSync: marks{"k": {Stamp: 15}}, replaced: marks{"k": {Stamp: 18}},
-			loss: replica.Uncertain, remains: 18},
+		{
+			name:     "copy on the new store",
+			inSync:   marks{"k": {Stamp: 15}},
+			replaced: marks{"k": {Stamp: 18}},
+			loss:     replica.Uncertain,
+			remains:  18,
+		},
 		{name: "purged row on the new store", replaced: marks{"k": {Stamp: 5}}, loss: replica.Lost},
 		{name: "two replicas", twoReplicas: true, loss: replica.Lost},
-		{name: "two replicas and an old copy", twoReplicas: true, replaced: marks{"k": {Stamp: 5}},
-			loss: replica.Uncertain, remains: 5},
+		{
+			name:        "two replicas and an old copy",
+			twoReplicas: true,
+			replaced:    marks{"k": {Stamp: 5}},
+			loss:        replica.Uncertain,
+			remains:     5,
+		},
 		{name: "store in sync", caughtUp: true, replaced: marks{"k": {Stamp: 20}}, loss: replica.Lost},
 		{name: "unverified store", unverified: true, loss: replica.NoLoss},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			c := newCluster(t, 1)
-			damaged, replaced, other := c.nodes[0], c.nodes[1], c.nodes[2]
+			damaged := c.nodes[0]
+			replaced := c.nodes[1]
+			other := c.nodes[2]
 			damaged.Do(func(context.Context) {
 				damaged.Endpoint.Preconnect(replaced.ID)
 				damaged.Endpoint.Preconnect(other.ID)
@@ -45,7 +57,9 @@ func TestDamagedRowWhileAReplicaIsReplaced(t *testing.T) {
 			c.Run(time.Second)
 			if test.twoReplicas {
 				set := &c.View.Live[0]
-				set.Nodes, set.Read, set.Write = append(set.Nodes[:0:0], damaged.ID, replaced.ID), 1, 2
+				set.Nodes = append(set.Nodes[:0:0], damaged.ID, replaced.ID)
+				set.Read = 1
+				set.Write = 2
 			}
 			c.putObjects(damaged, marks{"k": {Stamp: 20}})
 			c.putObjects(other, test.inSync)
@@ -90,7 +104,9 @@ func TestDamagedRowWhileAReplicaIsReplaced(t *testing.T) {
 func TestLateVerdictOnDiscardedRowExpires(t *testing.T) {
 	c := newCluster(t, 1)
 	n, set := c.nodes[0], &c.View.Live[0]
-	set.Nodes, set.Read, set.Write = append(set.Nodes[:0:0], n.ID), 1, 1
+	set.Nodes = append(set.Nodes[:0:0], n.ID)
+	set.Read = 1
+	set.Write = 1
 	n.Do(func(context.Context) { n.StartRowRepair() })
 	c.Run(time.Second)
 

@@ -100,8 +100,10 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	addReply := func(reply quorum.Reply[*rowResponse]) {
 		// A copy with a timestamp from the far future could never be overwritten, so it counts as a failure.
 		if reply.Err == nil && reply.Value.Value != nil {
-			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
-				Value: reply.Value.Value}))
+			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{
+				Table: table,
+				Value: reply.Value.Value,
+			}))
 		}
 
 		rows.hasReadError = rows.hasReadError || errors.Is(reply.Err, replica.ErrReadFailed)

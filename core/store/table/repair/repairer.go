@@ -70,10 +70,19 @@ type Repairer struct {
 
 // New returns a node's Repairer and registers its RPC handlers with the endpoint.
 func New(c Config) *Repairer {
-	r := &Repairer{env: c.Env, rows: c.Rows, store: c.Rows.KV(), topology: c.Topology, quorum: c.Quorum,
-		endpoint: c.Endpoint, group: c.Group,
-		hints:      rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("sync: hints in flight", hintsMax))),
-		unreadable: c.Unreadable, isConfirmedBy: c.IsConfirmedBy, limits: newSyncLimits(c.Env)}
+	r := &Repairer{
+		env:           c.Env,
+		rows:          c.Rows,
+		store:         c.Rows.KV(),
+		topology:      c.Topology,
+		quorum:        c.Quorum,
+		endpoint:      c.Endpoint,
+		group:         c.Group,
+		hints:         rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("sync: hints in flight", hintsMax))),
+		unreadable:    c.Unreadable,
+		isConfirmedBy: c.IsConfirmedBy,
+		limits:        newSyncLimits(c.Env),
+	}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
 	r.scrub.features = c.Features
 	c.Unreadable.onFound = r.scrub.job.Wake

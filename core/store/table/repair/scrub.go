@@ -147,8 +147,11 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 	case asked || (state.Began != 0 && len(state.Next) == 0 && due <= 0):
 		rs.progressShown = false
 		readErrors.beginPass()
-		return 0, rs.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First},
-			CorruptBefore: max(state.Corrupt, state.CorruptBefore)})
+		return 0, rs.saveState(ctx, scrubState{
+			Began:         now,
+			Next:          []byte{rowkey.First},
+			CorruptBefore: max(state.Corrupt, state.CorruptBefore),
+		})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
 		return 0, rs.saveState(ctx, scrubState{Began: now})
 	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty() && !rs.mustResumeAtFirstRow():

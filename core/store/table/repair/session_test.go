@@ -121,8 +121,11 @@ func TestSyncedRowsGetTheirVotes(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			answers, err := b.rows.Merge(ctx, replica.Batch{PK: markPK, Items: [][]replica.Row{{row}},
-				StampMax: hlc.StampMax})
+			answers, err := b.rows.Merge(ctx, replica.Batch{
+				PK:       markPK,
+				Items:    [][]replica.Row{{row}},
+				StampMax: hlc.StampMax,
+			})
 			if err != nil {
 				t.Error(err)
 				return
@@ -214,7 +217,9 @@ func TestSyncIgnoresUsage(t *testing.T) {
 func TestSlowPeerDoesNotStarveOthers(t *testing.T) {
 	testtier.SkipSlow(t)
 	c, rows := newCluster(t, 1), marks{}
-	a, b, slow := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	slow := c.nodes[2]
 	for i := range 10_000 {
 		rows[fmt.Sprintf("%04d", i)] = mark{Stamp: 5}
 	}

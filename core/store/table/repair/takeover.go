@@ -133,8 +133,12 @@ func (r *Repairer) fetchClosedStamp(ctx context.Context, p layout.Prefix, newest
 		return 0, err
 	}
 	plan := view.Plan()
-	source := migration.SourceRequirement{Fenced: max(plan.Newest, newest), Synced: plan.Anchor, Step: plan.Step,
-		Emergency: plan.Emergency}
+	source := migration.SourceRequirement{
+		Fenced:    max(plan.Newest, newest),
+		Synced:    plan.Anchor,
+		Step:      plan.Step,
+		Emergency: plan.Emergency,
+	}
 
 	failed := errors.New("no replica is connected")
 	for _, peer := range r.topology.Nearest(view.ReadSet().Nodes) {
@@ -186,8 +190,14 @@ func (r *Repairer) takeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		if err = r.adoptGCStates(ctx, states, false); err != nil {
 			break
 		}
-		x := &syncSession{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states),
-			readableOnly: readableOnly}
+		x := &syncSession{
+			r:            r,
+			peer:         peer,
+			source:       source,
+			pace:         pace,
+			watermarks:   watermarksOf(states),
+			readableOnly: readableOnly,
+		}
 
 		// Besides missing a state that the peer converts, a single pass could keep a deleted one that this node
 		// converts before the pass reaches it.
@@ -229,8 +239,14 @@ func (s *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowke
 		return nil
 	}
 	for range rangeTombstoneSyncsMax {
-		again := &syncSession{r: s.r, peer: s.peer, source: s.source, pace: s.pace, watermarks: s.watermarks,
-			readableOnly: s.readableOnly}
+		again := &syncSession{
+			r:            s.r,
+			peer:         s.peer,
+			source:       s.source,
+			pace:         s.pace,
+			watermarks:   s.watermarks,
+			readableOnly: s.readableOnly,
+		}
 		done, err := again.run(ctx, []rowkey.Range{keys})
 		if err != nil {
 			return err

@@ -127,8 +127,10 @@ func (s *Store) CreateWithBirth(ctx context.Context, write func(born hlc.Stamp) 
 	return err
 }
 
-var errLateBirth = &Refusal{Code: RefusedLate,
-	Msg: "the key or token was deleted, or the clock of the node that created it is behind: retry the request"}
+var errLateBirth = &Refusal{
+	Code: RefusedLate,
+	Msg:  "the key or token was deleted, or the clock of the node that created it is behind: retry the request",
+}
 
 // checkBirth refuses a coordinator's live row if a range tombstone covers it, or may do so because this node has
 // confirmed a range without having the row. The coordinator is unaware of that if it has resumed from an old image.

@@ -66,13 +66,16 @@ func (t *typedTable[T]) merkleTree(tx *Tx) merkle.Tree {
 	} else {
 		tx.AfterCommit(func() { changes.Add(1) })
 	}
-	return merkle.Tree{Writer: tx.w, Hash: func(key, stored []byte) merkle.Digest {
-		// The digest of a placeholder is wrong once the row is readable again, so the scrub must learn of it.
-		if codec.IsReadErrorPlaceholder(stored) {
-			tx.store.ReportRowError(WrapUnreadable(key, codec.ErrReadFailed))
-		}
-		return t.digestOf(key, stored)
-	}}
+	return merkle.Tree{
+		Writer: tx.w,
+		Hash: func(key, stored []byte) merkle.Digest {
+			// The digest of a placeholder is wrong once the row is readable again, so the scrub must learn of it.
+			if codec.IsReadErrorPlaceholder(stored) {
+				tx.store.ReportRowError(WrapUnreadable(key, codec.ErrReadFailed))
+			}
+			return t.digestOf(key, stored)
+		},
+	}
 }
 
 // CorrectDigests recounts the Merkle ranges that overlap the local keys in [from, end), in case a transaction has

@@ -24,7 +24,9 @@ type digestFixture struct {
 func newDigestFixture() *digestFixture {
 	d := &digestFixture{registry: &Registry{}}
 	def := markDef()
-	def.ID, def.Name, def.Derived = 201, "dependent", true
+	def.ID = 201
+	def.Name = "dependent"
+	def.Derived = true
 	d.dependents = registerTyped(d.registry, def)
 	def = markDef()
 	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
@@ -89,7 +91,9 @@ func TestDigestsEqualARecount(t *testing.T) {
 		pks := [][]byte{{0}, {7}}
 		keys := digestKeys()
 		for i := range 4000 {
-			tab, pk, sort := choose(r, d.first, d.last), choose(r, pks...), choose(r, keys...)
+			tab := choose(r, d.first, d.last)
+			pk := choose(r, pks...)
+			sort := choose(r, keys...)
 			m := mark{Stamp: 1 + r.Uint64N(9), Dead: r.IntN(4) == 0}
 			_ = w.Try(func() error {
 				if r.IntN(4) == 0 {
@@ -161,7 +165,11 @@ func TestDigestsAfterCorruption(t *testing.T) {
 // A row and its dependent are both corrupted. The row is repaired first, and stays incomplete until the dependent is
 // repaired.
 func TestRepairRowWithCorruptDependent(t *testing.T) {
-	d, w, pk, sort, m := newDigestFixture(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
+	d := newDigestFixture()
+	w := newWriter()
+	pk := []byte{0}
+	sort := []byte("k")
+	m := mark{Stamp: 5}
 	d.merge(t, w, d.first, pk, sort, m, true)
 	tx := d.newTx(w, pk)
 	key := tx.KeyOf(d.first.def.ID, sort)
@@ -225,7 +233,9 @@ func registerTyped(r *Registry, def TableDef[mark]) *typedTable[mark] {
 func TestDerivedRowsCountOnlyThroughTheirOwner(t *testing.T) {
 	digestsOf := func(withOwner, withDependent bool) (digests []merkle.Digest) {
 		d, w := newDigestFixture(), newWriter()
-		pk, sort, m := []byte{0}, []byte("k"), mark{Stamp: 1}
+		pk := []byte{0}
+		sort := []byte("k")
+		m := mark{Stamp: 1}
 		if withOwner {
 			d.merge(t, w, d.first, pk, sort, m, withDependent)
 		} else if err := d.dependents.Merge(d.newTx(w, pk), dependentOf(sort, m), m); err != nil {

@@ -26,8 +26,12 @@ var kindHighScore = codec.Register(0xf9, 1, "high score")
 func ExampleTableDef() {
 	var registry replica.Registry
 	scores := replica.Register(&registry, replica.TableDef[highScore]{
-		ID: 250, Name: "high score", Kind: kindHighScore, Version: 1, PKLen: 4,
-		Join: func(a, b highScore) highScore { return highScore{max(a.Points, b.Points)} },
+		ID:      250,
+		Name:    "high score",
+		Kind:    kindHighScore,
+		Version: 1,
+		PKLen:   4,
+		Join:    func(a, b highScore) highScore { return highScore{max(a.Points, b.Points)} },
 	})
 
 	withStore(&registry, func(ctx context.Context, store *replica.Store) error {
@@ -57,9 +61,12 @@ func withStore(registry *replica.Registry, f func(context.Context, *replica.Stor
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	var failed error
 	env.Go("example", func() {
-		failed = f(env.Background(), replica.NewStore(replica.StoreConfig{Env: env, Registry: registry,
-			KV:    memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}),
-			Clock: hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })}))
+		failed = f(env.Background(), replica.NewStore(replica.StoreConfig{
+			Env:      env,
+			Registry: registry,
+			KV:       memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}),
+			Clock:    hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil }),
+		}))
 	})
 	stopped := s.Run(time.Minute)
 	if err := errors.Join(failed, stopped); err != nil {

@@ -270,7 +270,9 @@ func (s *Store) AdoptPurgeMark(ctx context.Context, p layout.Prefix, at hlc.Stam
 			return errNotInSync
 		}
 		_, err := s.changeGCState(w, p, func(g *GCState) error {
-			g.Closed, g.Watermark, g.Purged = max(g.Closed, at), max(g.Watermark, at), max(g.Purged, at)
+			g.Closed = max(g.Closed, at)
+			g.Watermark = max(g.Watermark, at)
+			g.Purged = max(g.Purged, at)
 			return nil
 		})
 		return err

@@ -56,8 +56,11 @@ func withManualClock(t *testing.T, f func(context.Context, *Store, *manualClock)
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	clock, done := &manualClock{Env: env}, false
 	env.Go("test", func() {
-		f(env.Background(), NewStore(StoreConfig{Env: clock, Registry: &Registry{},
-			KV: memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})}), clock)
+		f(env.Background(), NewStore(StoreConfig{
+			Env:      clock,
+			Registry: &Registry{},
+			KV:       memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}),
+		}), clock)
 		done = true
 	})
 	if err := s.RunUntil(time.Minute, func() bool { return done }); err != nil {

@@ -166,7 +166,9 @@ func cborHead(b []byte) (major, n uint64, rest []byte, ok bool) {
 		return 0, 0, b, false
 	}
 	const shortMax = 23 // largest argument that fits into the initial byte
-	major, info, rest := uint64(b[0]>>5), b[0]&0x1f, b[1:]
+	major = uint64(b[0] >> 5)
+	info := b[0] & 0x1f
+	rest = b[1:]
 	if info <= shortMax {
 		return major, uint64(info), rest, true
 	}

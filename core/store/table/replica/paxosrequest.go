@@ -100,7 +100,10 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 			return err
 		}
 		tx := s.newTx(w, q.Row.PK, &after)
-		tx.origin, tx.stampMax, tx.began, tx.unsynced = Coordinator, stampMax, q.Began, !p.InSync
+		tx.origin = Coordinator
+		tx.stampMax = stampMax
+		tx.began = q.Began
+		tx.unsynced = !p.InSync
 		tx.UseReserve(q.UseReserve)
 		d := &paxosStep{PaxosRequest: q, Schema: schema, env: s.env, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
 		if !p.InSync {
@@ -206,7 +209,9 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 
 // assertTransition asserts the rules of Paxos for the change from before to ps.acceptor.
 func (ps *paxosStep) assertTransition(before Acceptor) bool {
-	promised, was, is := ps.acceptor.Promised, before.Accepted, ps.acceptor.Accepted
+	promised := ps.acceptor.Promised
+	was := before.Accepted
+	is := ps.acceptor.Accepted
 	keepsValue := was == nil || is == nil || was.Ballot != is.Ballot || was.Head == is.Head
 	return ps.env.Always(promised.Compare(before.Promised) >= 0, "the promise for a row never decreases") &&
 		ps.env.Always(is == nil || is.Ballot.Compare(promised) <= 0, "the promise for a row covers its proposal") &&

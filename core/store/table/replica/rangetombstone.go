@@ -52,9 +52,14 @@ func RangeTombstoneKeys() rowkey.Range { return globalRange(RangeTombstone) }
 
 // RegisterRangeTombstones adds the table that all tables with BirthHooks need.
 func RegisterRangeTombstones(r *Registry) {
-	r.rangeTombstones = Register(r, TableDef[rangeTombstoneRow]{ID: RangeTombstone, Name: "range tombstone",
-		Kind: kindRangeTombstone, Version: 1, PKLen: 1, Global: true,
-		Join: func(a, _ rangeTombstoneRow) rangeTombstoneRow { return a },
+	r.rangeTombstones = Register(r, TableDef[rangeTombstoneRow]{
+		ID:      RangeTombstone,
+		Name:    "range tombstone",
+		Kind:    kindRangeTombstone,
+		Version: 1,
+		PKLen:   1,
+		Global:  true,
+		Join:    func(a, _ rangeTombstoneRow) rangeTombstoneRow { return a },
 		TxHooks: TxHooks[rangeTombstoneRow]{
 			OnMerge: func(tx *Tx, at Address, _ *rangeTombstoneRow, _, _ rangeTombstoneRow) error {
 				return tx.applyRangeTombstone(at.Sort)
@@ -63,7 +68,8 @@ func RegisterRangeTombstones(r *Registry) {
 			OnRepair: func(tx *Tx, at Address, _ *rangeTombstoneRow) error {
 				return r.rangeTombstones.Merge(tx, at.Sort, rangeTombstoneRow{})
 			},
-		}})
+		},
+	})
 }
 
 // scanRangeTombstones calls f for the ranges that end at or after from, in order, until f returns false.

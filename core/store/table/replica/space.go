@@ -113,7 +113,9 @@ func (a *spaceAdmission) refundOnError(f func() error) error {
 	if a == nil {
 		return f()
 	}
-	values, records, catchUp := a.values.used.Load(), a.records.used.Load(), a.catchUp.used.Load()
+	values := a.values.used.Load()
+	records := a.records.used.Load()
+	catchUp := a.catchUp.used.Load()
 	err := f()
 	if err != nil {
 		a.values.lowerTo(values)

@@ -105,10 +105,20 @@ func NewStore(c StoreConfig) *Store {
 	if c.ComplianceClock == nil {
 		c.ComplianceClock = c.Env.Now
 	}
-	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
-		space: newSpaceAdmission(c), minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
-		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, features: c.Features,
-		isAnyCongested: c.IsAnyCongested, sliceTurn: rt.NewMutex(c.Env)}
+	s := &Store{
+		env:             c.Env,
+		onUnreadable:    c.OnUnreadable,
+		clock:           c.Clock,
+		registry:        c.Registry,
+		space:           newSpaceAdmission(c),
+		minAge:          c.MinAge,
+		closed:          newClosedStampSummary(c.Env, c.Clock, c.MinAge),
+		complianceClock: c.ComplianceClock,
+		purgeDelay:      c.PurgeDelay,
+		features:        c.Features,
+		isAnyCongested:  c.IsAnyCongested,
+		sliceTurn:       rt.NewMutex(c.Env),
+	}
 	s.kv = reportingStore{c.KV, s}
 	return s
 }
@@ -134,8 +144,16 @@ func (s *Store) UpdateLocal(ctx context.Context, f func(rows func(pk []byte) *Tx
 
 // newTx returns a Tx for a partition key in a local write transaction.
 func (s *Store) newTx(w kv.Writer, pk []byte, after *[]func()) *Tx {
-	return &Tx{Reader: *NewReader(w, pk), w: w, registry: s.registry, origin: Local, space: s.space,
-		afterCommit: after, closed: s.closed, store: s}
+	return &Tx{
+		Reader:      *NewReader(w, pk),
+		w:           w,
+		registry:    s.registry,
+		origin:      Local,
+		space:       s.space,
+		afterCommit: after,
+		closed:      s.closed,
+		store:       s,
+	}
 }
 
 // runAfterCommit runs the callbacks registered with Tx.AfterCommit if err is nil, and returns err.

@@ -153,8 +153,10 @@ func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, 
 // RefusedLate is the Refusal code for a write whose request began at or before the closed timestamp.
 const RefusedLate = "late"
 
-var errLate = &Refusal{Code: RefusedLate,
-	Msg: "the request took too long and its data may have been garbage collected: retry with smaller parts"}
+var errLate = &Refusal{
+	Code: RefusedLate,
+	Msg:  "the request took too long and its data may have been garbage collected: retry with smaller parts",
+}
 
 // checkUploadAge refuses a coordinator's write if its upload began at or before the closed timestamp, because
 // garbage collection may have deleted the uploaded data.

@@ -18,7 +18,9 @@ import (
 func TestWalk(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
-	env, r, d := s.NewEnv([32]byte{1}, "a"), rand.New(rand.NewPCG(1, 23)), newDigestFixture()
+	env := s.NewEnv([32]byte{1}, "a")
+	r := rand.New(rand.NewPCG(1, 23))
+	d := newDigestFixture()
 	store := memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})
 	rows := NewStore(StoreConfig{Env: env, KV: store, Registry: d.registry})
 	var want []string

@@ -66,15 +66,28 @@ func openMember(n *testbed.Node, electable bool) (testbed.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &member{n: n, log: log, inbox: rt.NewQueue[func()](n.Env, inboxMax), state: newStateMachine(),
+	m := &member{
+		n:         n,
+		log:       log,
+		inbox:     rt.NewQueue[func()](n.Env, inboxMax),
+		state:     newStateMachine(),
 		electable: electable,
-		locks:     newLockTable(), pending: map[uint64]*rt.Future[*response]{}, reads: map[uint64]*command{},
-		inFlight: make([]int, len(n.Members))}
+		locks:     newLockTable(),
+		pending:   map[uint64]*rt.Future[*response]{},
+		reads:     map[uint64]*command{},
+		inFlight:  make([]int, len(n.Members)),
+	}
 	m.election.reset(n.Env)
 	m.raw, err = raft.NewRawNode(&raft.Config{
-		ID: uint64(n.MemberIndex() + 1), ElectionTick: electionTicks, HeartbeatTick: 1, Storage: log,
-		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true,
-		Logger: quietLogger{},
+		ID:              uint64(n.MemberIndex() + 1),
+		ElectionTick:    electionTicks,
+		HeartbeatTick:   1,
+		Storage:         log,
+		MaxSizePerMsg:   1 << 20,
+		MaxInflightMsgs: 256,
+		CheckQuorum:     true,
+		PreVote:         true,
+		Logger:          quietLogger{},
 	})
 	if err != nil {
 		return nil, err

@@ -63,8 +63,11 @@ func loadLog(n *testbed.Node) (log *raft.MemoryStorage, fresh bool, err error) {
 	for i := range n.Members {
 		members.Voters = append(members.Voters, uint64(i+1))
 	}
-	first := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{ConfState: members, Index: new(uint64(1)),
-		Term: new(uint64(1))}}
+	first := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		ConfState: members,
+		Index:     new(uint64(1)),
+		Term:      new(uint64(1)),
+	}}
 	log = raft.NewMemoryStorage()
 	return log, fresh, errors.Join(log.ApplySnapshot(first), log.Append(entries), log.SetHardState(state))
 }

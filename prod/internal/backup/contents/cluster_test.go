@@ -45,7 +45,10 @@ func newCluster(t *testing.T, nodes int, configure ...func(*world.Options)) *clu
 	testtier.SkipSlow(t, "TestRestoreIntoRunningCluster")
 	topology := netsim.UniformTopology("near", nodes, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	o := world.DefaultOptions(1, topology)
-	o.Replicas, o.BlockSize, o.PartSizeMin, o.Partitions = min(nodes, 3), blockSize, blockSize/2, 16
+	o.Replicas = min(nodes, 3)
+	o.BlockSize = blockSize
+	o.PartSizeMin = blockSize / 2
+	o.Partitions = 16
 	for _, f := range configure {
 		f(&o)
 	}

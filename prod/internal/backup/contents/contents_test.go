@@ -185,8 +185,11 @@ func (c *cluster) putEncrypted(path string) {
 	const ssec = "X-Amz-Server-Side-Encryption-Customer-"
 	key, encode := []byte(large[:32]), base64.StdEncoding.EncodeToString
 	sum := md5.Sum(key)
-	header := http.Header{ssec + "Algorithm": {"AES256"}, ssec + "Key": {encode(key)},
-		ssec + "Key-Md5": {encode(sum[:])}}
+	header := http.Header{
+		ssec + "Algorithm": {"AES256"},
+		ssec + "Key":       {encode(key)},
+		ssec + "Key-Md5":   {encode(sum[:])},
+	}
 	client := c.S3Client(identity.Key{ID: identity.KeyID(c.owner.ID), Secret: c.owner.Secret}, time.Minute)
 	c.run(func(context.Context) error {
 		request, err := client.Sign(wire.Request{Method: "PUT", Target: path, Host: client.Host, Header: header},
@@ -277,7 +280,13 @@ func TestRestoreRejectsBadInput(t *testing.T) {
 		func(v *contents.Version) { v.Size-- },
 		func(v *contents.Version) { v.Size = -1 },
 		func(v *contents.Version) { v.Modified = time.Time{} },
-		func(v *contents.Version) { v.Marker, v.Size, v.ETag, v.Checksums, v.Headers = true, 0, "", nil, nil },
+		func(v *contents.Version) {
+			v.Marker = true
+			v.Size = 0
+			v.ETag = ""
+			v.Checksums = nil
+			v.Headers = nil
+		},
 		func(v *contents.Version) { v.Headers = []contents.Header{{Name: "Set-Cookie"}} },
 		func(v *contents.Version) { v.Checksums = []contents.Checksum{{Algo: "none"}} },
 		func(v *contents.Version) { v.Lock.Mode = "COMPLIANCE" },

@@ -53,7 +53,9 @@ func (b Bucket) read(ctx context.Context, q contentapi.VersionQuery) (v Version,
 	if err != nil {
 		return Version{}, nil, err
 	}
-	r.query.ID, r.query.Write, r.size = v.ID, v.Write, v.Size
+	r.query.ID = v.ID
+	r.query.Write = v.Write
+	r.size = v.Size
 	return v, r, nil
 }
 

@@ -9,7 +9,11 @@ import (
 )
 
 func TestRestoreAppliesDefaultRetention(t *testing.T) {
-	const compliance, governance, day = "COMPLIANCE", "GOVERNANCE", 24 * time.Hour
+	const (
+		compliance = "COMPLIANCE"
+		governance = "GOVERNANCE"
+		day        = 24 * time.Hour
+	)
 	type retention struct {
 		Mode string
 		Days time.Duration

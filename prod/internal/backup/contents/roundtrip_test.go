@@ -134,7 +134,9 @@ func compareBucket(t *testing.T, from, to *cluster, name string, saved backup) {
 	copied := to.save(to.bucket(name))
 	for i := range min(len(copied.Versions), len(saved.Versions)) {
 		v := &copied.Versions[i].Version
-		v.ID, v.Write, v.State = v.RestoredFrom, v.RestoredWrite, saved.Versions[i].Version.State
+		v.ID = v.RestoredFrom
+		v.Write = v.RestoredWrite
+		v.State = saved.Versions[i].Version.State
 		v.RestoredFrom, v.RestoredWrite = "", ""
 	}
 	expectEqual(t, "the backup of the copy of "+name, saved, copied)

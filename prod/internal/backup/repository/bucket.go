@@ -44,8 +44,15 @@ func openBucket(o Options, limiter *rateLimiter) (backend, error) {
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/")+"/", "/")
 	b := &bucket{http: outbound.NewHTTPClient(), prefix: prefix, limiter: limiter, warnf: func(string, ...any) {}}
 	b.env = sched.New(rt.NodeID{}, sched.Options{})
-	b.client = s3client.Bucket{Env: b.env, HTTP: b.http,
-		Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: o.Region, Key: o.Key, Secret: o.Secret}
+	b.client = s3client.Bucket{
+		Env:      b.env,
+		HTTP:     b.http,
+		Endpoint: u.Scheme + "://" + u.Host,
+		Name:     name,
+		Region:   o.Region,
+		Key:      o.Key,
+		Secret:   o.Secret,
+	}
 	if o.ReadOnly {
 		return b, nil
 	}

@@ -35,8 +35,12 @@ type endpointFunc func(*http.Request) (*http.Response, error)
 func (f endpointFunc) Do(r *http.Request) (*http.Response, error) { return f(r) }
 
 func respond(status int, body string) (*http.Response, error) {
-	return &http.Response{StatusCode: status, Header: http.Header{}, ContentLength: int64(len(body)),
-		Body: io.NopCloser(strings.NewReader(body))}, nil
+	return &http.Response{
+		StatusCode:    status,
+		Header:        http.Header{},
+		ContentLength: int64(len(body)),
+		Body:          io.NopCloser(strings.NewReader(body)),
+	}, nil
 }
 
 func newFakeBucket(t *testing.T, rate int64, endpoint endpointFunc) *bucket {

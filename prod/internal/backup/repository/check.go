@@ -127,16 +127,19 @@ func (r *Repository) checkRuns(ctx context.Context, report *CheckReport, lost ma
 		return err
 	}
 	missingPacks := map[blob.ID]bool{}
-	walker := treeWalker{r: r, visit: func(id content.ID) error {
-		if lost[id] {
-			return ErrDamaged
-		}
-		_, err := r.probeChunk(ctx, id, missingPacks)
-		if errors.Is(err, ErrDamaged) {
-			lost[id] = true
-		}
-		return err
-	}}
+	walker := treeWalker{
+		r: r,
+		visit: func(id content.ID) error {
+			if lost[id] {
+				return ErrDamaged
+			}
+			_, err := r.probeChunk(ctx, id, missingPacks)
+			if errors.Is(err, ErrDamaged) {
+				lost[id] = true
+			}
+			return err
+		},
+	}
 	for _, run := range c.runs {
 		damage, err := walker.walkRun(ctx, run)
 		if err != nil {

@@ -89,8 +89,12 @@ func (r *Repository) initObjects(ctx context.Context) (err error) {
 // metadataOptions configures an object that goes to the metadata packs. Its chunks are small, so that a small change
 // stores little.
 func metadataOptions(prefix content.IDPrefix) object.WriterOptions {
-	return object.WriterOptions{Prefix: prefix, Compressor: compressor, MetadataCompressor: compressor,
-		Splitter: "DYNAMIC-128K-BUZHASH"}
+	return object.WriterOptions{
+		Prefix:             prefix,
+		Compressor:         compressor,
+		MetadataCompressor: compressor,
+		Splitter:           "DYNAMIC-128K-BUZHASH",
+	}
 }
 
 func (r *Repository) writeObject(ctx context.Context, o object.WriterOptions, data []byte) (object.ID, error) {

@@ -74,8 +74,12 @@ func noFaults(string, blob.ID) error { return nil }
 
 // newMemory returns an initialized destination.
 func newMemory() *memory {
-	return &memory{blobs: map[blob.ID][]byte{keysBlob: sharedKeys()}, times: map[blob.ID]time.Time{},
-		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), hook: noFaults}
+	return &memory{
+		blobs: map[blob.ID][]byte{keysBlob: sharedKeys()},
+		times: map[blob.ID]time.Time{},
+		now:   time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+		hook:  noFaults,
+	}
 }
 
 func (m *memory) clone() *memory {

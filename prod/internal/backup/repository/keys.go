@@ -63,10 +63,17 @@ func randomBytes(n int) []byte {
 // generateKeys returns the content of keysBlob for a new repository.
 func generateKeys(ctx context.Context, passphrase string) ([]byte, error) {
 	config := &format.RepositoryConfig{
-		ContentFormat: format.ContentFormat{Hash: "BLAKE3-256-128", Encryption: encryption.DefaultAlgorithm,
-			HMACSecret: randomBytes(32), MasterKey: randomBytes(32),
-			MutableParameters: format.MutableParameters{Version: format.FormatVersion3, MaxPackSize: 20 << 20,
-				IndexVersion: content.DefaultIndexVersion}},
+		ContentFormat: format.ContentFormat{
+			Hash:       "BLAKE3-256-128",
+			Encryption: encryption.DefaultAlgorithm,
+			HMACSecret: randomBytes(32),
+			MasterKey:  randomBytes(32),
+			MutableParameters: format.MutableParameters{
+				Version:      format.FormatVersion3,
+				MaxPackSize:  20 << 20,
+				IndexVersion: content.DefaultIndexVersion,
+			},
+		},
 		// Half of Kopia's default, because each concurrent transfer buffers a chunk.
 		ObjectFormat: format.ObjectFormat{Splitter: "DYNAMIC-2M-BUZHASH"},
 	}

@@ -12,7 +12,9 @@ import (
 func TestOutage(t *testing.T) {
 	for outage, want := range map[time.Duration]error{65 * time.Minute: nil, 3 * time.Hour: ErrOutage} {
 		synctest.Test(t, func(t *testing.T) {
-			start, isFirst, warnings := time.Now(), true, 0
+			start := time.Now()
+			isFirst := true
+			warnings := 0
 			b := newFakeBucket(t, 0, func(r *http.Request) (*http.Response, error) {
 				if isFirst {
 					isFirst = false

@@ -43,8 +43,12 @@ func (r *Repository) openParts(ctx context.Context, list object.ID) (io.ReadClos
 	for _, part := range parts {
 		size += part.Length
 	}
-	in := &partsReader{r: r, depth: int(min(size/prefetchStepBytes, prefetchMax)), unrequested: parts,
-		current: loadedPart{data: bytes.NewReader(nil)}}
+	in := &partsReader{
+		r:           r,
+		depth:       int(min(size/prefetchStepBytes, prefetchMax)),
+		unrequested: parts,
+		current:     loadedPart{data: bytes.NewReader(nil)},
+	}
 	in.ctx, in.cancel = context.WithCancel(ctx)
 	return in, nil
 }

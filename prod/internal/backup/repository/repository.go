@@ -97,8 +97,13 @@ var connect = func(ctx context.Context, o Options, create bool) (*Repository, er
 
 // openRepository takes ownership of b.
 func openRepository(ctx context.Context, b backend, o Options, create bool, now func() time.Time) (*Repository, error) {
-	r := &Repository{storage: &storage{backend: b, readOnly: o.ReadOnly, now: now}, warn: o.Warn,
-		readSlots: make(chan struct{}, readsMax), suspects: map[blob.ID]bool{}, close: sync.OnceValue(b.close)}
+	r := &Repository{
+		storage:   &storage{backend: b, readOnly: o.ReadOnly, now: now},
+		warn:      o.Warn,
+		readSlots: make(chan struct{}, readsMax),
+		suspects:  map[blob.ID]bool{},
+		close:     sync.OnceValue(b.close),
+	}
 	r.location = o.Location
 	if b, ok := b.(*bucket); ok {
 		b.warnf = r.warnf

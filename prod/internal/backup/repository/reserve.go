@@ -58,7 +58,9 @@ func (r *Repository) releaseReserve(ctx context.Context) error {
 	if err := r.storage.removeBlob(ctx, reserveBlob); err != nil {
 		return err
 	}
-	r.records, r.repairErr, r.storage.index.listed = nil, nil, time.Time{}
+	r.records = nil
+	r.repairErr = nil
+	r.storage.index.listed = time.Time{}
 	if err := r.storage.refreshIndexListing(ctx); err != nil {
 		return err
 	}

@@ -71,9 +71,14 @@ func (r *Repository) encodeRun(kind string, s runState, root dirEntry) (record, 
 	if err != nil {
 		return record{}, err
 	}
-	snap := snapshot{Source: map[string]string{"host": "cluster", "userName": toolName, "path": "/backup"},
-		Start: clampTime(s.Start), End: clampTime(s.End), Root: root,
-		Tags: map[string]string{toolName: string(state)}, Pins: []string{toolName}}
+	snap := snapshot{
+		Source: map[string]string{"host": "cluster", "userName": toolName, "path": "/backup"},
+		Start:  clampTime(s.Start),
+		End:    clampTime(s.End),
+		Root:   root,
+		Tags:   map[string]string{toolName: string(state)},
+		Pins:   []string{toolName},
+	}
 	if !s.Complete {
 		snap.Incomplete = "errors"
 	}

@@ -91,8 +91,15 @@ func (f *folderWriter) finishFolder() (dirEntry, error) {
 	}
 	fmt.Fprintf(f.out, `],"summary":%s}`, summary)
 	id, err := f.out.Result()
-	return dirEntry{Name: f.name, Type: folderType, Mode: "0700", Size: f.summary.Size, Modified: f.summary.Newest,
-		Object: id, Summary: &f.summary}, err
+	return dirEntry{
+		Name:     f.name,
+		Type:     folderType,
+		Mode:     "0700",
+		Size:     f.summary.Size,
+		Modified: f.summary.Newest,
+		Object:   id,
+		Summary:  &f.summary,
+	}, err
 }
 
 // Tree writes a top-level folder of a run. It is not safe for concurrent use.

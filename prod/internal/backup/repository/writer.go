@@ -68,8 +68,11 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 		return nil, err
 	}
 	r.writing.Store(true)
-	state := runState{Run: Run{Number: c.nextNumber(), Cluster: cluster, Start: start.UTC()}, Attempt: randomID(),
-		Began: r.indexTime().Truncate(time.Second)}
+	state := runState{
+		Run:     Run{Number: c.nextNumber(), Cluster: cluster, Start: start.UTC()},
+		Attempt: randomID(),
+		Began:   r.indexTime().Truncate(time.Second),
+	}
 	if len(c.checkpoints) > 0 {
 		state.Sequence = c.checkpoints[0].Sequence
 	}
@@ -295,7 +298,10 @@ func (w *Writer) Commit(ctx context.Context, o Outcome) (Run, error) {
 			return Run{}, fmt.Errorf("the file %q is still open", name)
 		}
 	}
-	w.state.End, w.state.Complete, w.state.Keep, w.state.Summary = o.End.UTC(), o.Complete, o.Keep, o.Summary
+	w.state.End = o.End.UTC()
+	w.state.Complete = o.Complete
+	w.state.Keep = o.Keep
+	w.state.Summary = o.Summary
 	rec, err := w.saveStateLocked(ctx, snapshotType, w.trees)
 	if err != nil {
 		return Run{}, err

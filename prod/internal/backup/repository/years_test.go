@@ -79,7 +79,9 @@ func TestYearsOfConstantData(t *testing.T) {
 // are whole runs.
 func TestYearsOfPhotos(t *testing.T) {
 	testtier.SkipSlow(t)
-	m, photos, nights := newMemory(), map[string]ContentID{}, testtier.Repetitions(30, 730)
+	m := newMemory()
+	photos := map[string]ContentID{}
+	nights := testtier.Repetitions(30, 730)
 	r := m.open()
 	for night := range nights {
 		m.advance(day)

@@ -106,8 +106,12 @@ func fillStore(o options, out io.Writer) error {
 		return err
 	}
 
-	records := pack.SparseRecords{Hashes: g.hashes, Size: storedBlockBytes, Content: g.storedBlock,
-		Grow: (*os.File).Truncate}
+	records := pack.SparseRecords{
+		Hashes:  g.hashes,
+		Size:    storedBlockBytes,
+		Content: g.storedBlock,
+		Grow:    (*os.File).Truncate,
+	}
 	if o.allocate {
 		records.Grow = func(f *os.File, size int64) error {
 			return os.NewSyscallError("fallocate", syscall.Fallocate(int(f.Fd()), 0, 0, size))

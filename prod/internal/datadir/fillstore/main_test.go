@@ -42,7 +42,10 @@ func TestFilledStore(t *testing.T) {
 		t.Skip("the temporary directory does not support packs")
 	}
 	ctx, c := t.Context(), config.Default()
-	c.Data.Dir, c.S3.Listen, c.Data.Fsync, c.Metadata.Fsync = o.data, "127.0.0.1:0", false, false
+	c.Data.Dir = o.data
+	c.S3.Listen = "127.0.0.1:0"
+	c.Data.Fsync = false
+	c.Metadata.Fsync = false
 	withNode(t, c, func(s3 *minio.Client) {
 		golden.Must(s3.PutObject(ctx, o.bucket, "first", bytes.NewReader(make([]byte, 1e5)), 1e5,
 			minio.PutObjectOptions{}))

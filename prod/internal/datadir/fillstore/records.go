@@ -37,7 +37,12 @@ const (
 
 // The tables would take hours to merge this many rows, so the rows are encoded here. These declarations repeat the
 // parts of the released format that the tables do not export.
-const kindObject, kindContent, kindNullScan, kindReference codec.Kind = 0x30, 0x32, 0x38, 0x40
+const (
+	kindObject    codec.Kind = 0x30
+	kindContent   codec.Kind = 0x32
+	kindNullScan  codec.Kind = 0x38
+	kindReference codec.Kind = 0x40
+)
 
 type nullScanCursor struct {
 	FinishedTables int `cbor:"1,keyasint"`
@@ -66,8 +71,14 @@ type generator struct {
 
 func newGenerator(o options, tree *scratchTree) (*generator, error) {
 	source := rand.NewChaCha8([32]byte{})
-	g := &generator{options: o, tree: tree, began: time.Now().Add(-storeAge), random: rand.New(source),
-		hashes: make([]block.Hash, o.photos*blocksPerPhoto), buffer: make([]byte, storedBlockBytes)}
+	g := &generator{
+		options: o,
+		tree:    tree,
+		began:   time.Now().Add(-storeAge),
+		random:  rand.New(source),
+		hashes:  make([]block.Hash, o.photos*blocksPerPhoto),
+		buffer:  make([]byte, storedBlockBytes),
+	}
 	if err := tree.View(g.findBucket); err != nil {
 		return nil, err
 	}
@@ -138,7 +149,9 @@ func (g *generator) writeTime(object int) hlc.Stamp {
 func (g *generator) describeObject(object int) (key []byte, v model.Version, content model.ContentRow) {
 	v = model.Version{ID: versionID(object), Stamp: g.writeTime(object), State: model.StateComplete}
 	if object < g.photos {
-		v.Size, v.BlockSize, v.Began = blocksPerPhoto*block.SizeMax, block.SizeMax, v.Stamp
+		v.Size = blocksPerPhoto * block.SizeMax
+		v.BlockSize = block.SizeMax
+		v.Began = v.Stamp
 		v.ETag = append(model.ETag{md5.Size}, v.ID[:]...)
 		content.Hashes = make([]byte, 0, blocksPerPhoto*model.HashLen)
 		for _, h := range g.hashes[object*blocksPerPhoto:][:blocksPerPhoto] {
@@ -150,7 +163,9 @@ func (g *generator) describeObject(object int) (key []byte, v model.Version, con
 	// The keys look like SHA-256 hashes and cover their range, but ascend with the object's number.
 	content.Data = bytes.Repeat(v.ID[:], smallObjectBytes/len(v.ID))
 	sum := md5.Sum(content.Data)
-	v.Size, v.Inline, v.ETag = smallObjectBytes, true, append(model.ETag{md5.Size}, sum[:]...)
+	v.Size = smallObjectBytes
+	v.Inline = true
+	v.ETag = append(model.ETag{md5.Size}, sum[:]...)
 	position := math.MaxUint64 / uint64(g.small) * uint64(object-g.photos)
 	return fmt.Appendf(nil, "%016x%x%x", position, sum, v.ID[:8]), v, content
 }

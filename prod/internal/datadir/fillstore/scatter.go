@@ -26,13 +26,22 @@ const freePagesMax = 30_000
 
 // The layout of bbolt's pages. Source: docs/reference/disk-format.md.
 const (
-	pageSize, headerSize, elementSize = 4096, 16, 16
-	metaPages                         = 2
+	pageSize    = 4096
+	headerSize  = 16
+	elementSize = 16
+	metaPages   = 2
 
-	typeAt, countAt, overflowAt                             = 8, 10, 12
-	metaRootAt, metaFreelistAt, metaPagesAt, metaChecksumAt = 32, 48, 56, 72
+	typeAt         = 8
+	countAt        = 10
+	overflowAt     = 12
+	metaRootAt     = 32
+	metaFreelistAt = 48
+	metaPagesAt    = 56
+	metaChecksumAt = 72
 
-	branchPage, freelistPage, nestedTreeFlag = 1, 16, 1
+	branchPage     = 1
+	freelistPage   = 16
+	nestedTreeFlag = 1
 )
 
 var native = binary.NativeEndian

@@ -68,8 +68,14 @@ func TestFailedLoginsLimitedPerClient(t *testing.T) {
 		}
 		e := <-entries
 		e.Error = ""
-		if diff := cmp.Diff(audit.Entry{API: "imap", From: from + ":1", Key: user, Operation: "Login",
-			Verified: status == 200, Status: status}, e); diff != "" {
+		if diff := cmp.Diff(audit.Entry{
+			API:       "imap",
+			From:      from + ":1",
+			Key:       user,
+			Operation: "Login",
+			Verified:  status == 200,
+			Status:    status,
+		}, e); diff != "" {
 			t.Fatal(diff)
 		}
 	}

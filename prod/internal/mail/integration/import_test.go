@@ -46,11 +46,14 @@ func (s underreportingSession) Select(name string, o *imap.SelectOptions) (*imap
 func oldServer(t *testing.T) (string, *imapclient.Client) {
 	users := imapmemserver.New()
 	users.AddUser(imapmemserver.NewUser("old", "secret"))
-	server := imapserver.New(&imapserver.Options{InsecureAuth: true, DebugWriter: sevenBits{t},
-		Caps: imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapIMAP4rev2: {}, imap.CapListExtended: {}},
+	server := imapserver.New(&imapserver.Options{
+		InsecureAuth: true,
+		DebugWriter:  sevenBits{t},
+		Caps:         imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapIMAP4rev2: {}, imap.CapListExtended: {}},
 		NewSession: func(*imapserver.Conn) (imapserver.Session, *imapserver.GreetingData, error) {
 			return underreportingSession{users.NewSession().(imapserver.SessionIMAP4rev2)}, nil, nil
-		}})
+		},
+	})
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	go server.Serve(l)
 	t.Cleanup(func() { server.Close() })
@@ -152,8 +155,11 @@ func TestImportMissesNothing(t *testing.T) {
 		must(w.Wait())
 	}
 	source := must(mail.ParseImportURL("imap://" + addr))
-	im := mail.Importer{To: account, MessageMax: messageMax,
-		From: must(mail.OpenImportSource(t.Context(), source, "old", "secret"))}
+	im := mail.Importer{
+		To:         account,
+		MessageMax: messageMax,
+		From:       must(mail.OpenImportSource(t.Context(), source, "old", "secret")),
+	}
 	defer im.From.Close()
 	var got []string
 	for _, one := range must(im.Run(t.Context())) {
@@ -183,11 +189,20 @@ func TestImportDropsExcessKeywords(t *testing.T) {
 		must(w.Wait())
 	}
 	source := must(mail.ParseImportURL("imap://" + addr))
-	im := mail.Importer{To: must(r.store.Login(t.Context(), alice, password)), MessageMax: messageMax,
-		From: must(mail.OpenImportSource(t.Context(), source, "old", "secret"))}
+	im := mail.Importer{
+		To:         must(r.store.Login(t.Context(), alice, password)),
+		MessageMax: messageMax,
+		From:       must(mail.OpenImportSource(t.Context(), source, "old", "secret")),
+	}
 	defer im.From.Close()
-	want := []mail.ImportResult{{Source: "INBOX", Mailbox: "INBOX", Messages: 4, Copied: 4, Bytes: int64(4 * len(note)),
-		DroppedKeywords: []string{"more", long}}}
+	want := []mail.ImportResult{{
+		Source:          "INBOX",
+		Mailbox:         "INBOX",
+		Messages:        4,
+		Copied:          4,
+		Bytes:           int64(4 * len(note)),
+		DroppedKeywords: []string{"more", long},
+	}}
 	if diff := cmp.Diff(want, must(im.Run(t.Context()))); diff != "" {
 		t.Fatalf("receipts (-want +got):\n%s", diff)
 	}
@@ -210,8 +225,11 @@ func TestImportSpecialUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := must(mail.ParseImportURL("imap://" + r.listen(config.IMAP, near, 16)))
-	im := mail.Importer{From: must(mail.OpenImportSource(t.Context(), at, bob, password)), To: to,
-		MessageMax: messageMax}
+	im := mail.Importer{
+		From:       must(mail.OpenImportSource(t.Context(), at, bob, password)),
+		To:         to,
+		MessageMax: messageMax,
+	}
 	defer im.From.Close()
 	if receipts := must(im.Run(t.Context())); len(messagesOf(r.imap(alice), "Sent")) != 1 {
 		t.Errorf("%+v", receipts)

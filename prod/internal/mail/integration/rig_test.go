@@ -76,10 +76,12 @@ func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.Clien
 // importMailKey creates the access key of mail, with a known secret.
 func importMailKey(t *testing.T, d *daemon.Daemon) daemon.DevCredentials {
 	key := daemon.DevCredentials{KeyID: coremail.AccessKeyID, Secret: "secret-of-the-mail-key"}
-	socket := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+	socket := http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return net.Dial("unix", filepath.Join(d.DataDir(), "admin.sock"))
-		}}}
+		},
+	}}
 	resp := must(socket.Post("http://node/v1/keys/import", "application/json", strings.NewReader(
 		`{"id":"`+key.KeyID+`","secret":"`+key.Secret+`","create_buckets":true}`)))
 	if resp.Body.Close(); resp.StatusCode != http.StatusOK {
@@ -92,23 +94,41 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Helper()
 	testtier.SkipSlow(t, "TestLMTP", "TestSubmissionRequiresOwnAddress")
 	c := config.Default()
-	c.Data.Dir, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
+	c.Data.Dir = t.TempDir()
+	c.S3.Listen = "127.0.0.1:0"
+	c.K2V.Listen = "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
 	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: paniclog.NewWriter(t.Error)}))
-	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), importMailKey(t, d)
-	r.store = coremail.New(env, coremail.Config{MessageMax: messageMax,
-		Vault: fastVault{mail.NewVault(env), r.noteClient},
-		S3:    s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},
-		K2V: client.Client{HTTP: r, Endpoint: d.K2VURL(), Region: c.S3.RegionName(), Key: auth.KeyID(key.KeyID),
-			Secret: auth.Secret(key.Secret), Now: time.Now}})
+	r := &rig{T: t}
+	env := sched.New(rt.NodeID{}, sched.Options{})
+	key := importMailKey(t, d)
+	r.store = coremail.New(env, coremail.Config{
+		MessageMax: messageMax,
+		Vault:      fastVault{mail.NewVault(env), r.noteClient},
+		S3:         s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},
+		K2V: client.Client{
+			HTTP:     r,
+			Endpoint: d.K2VURL(),
+			Region:   c.S3.RegionName(),
+			Key:      auth.KeyID(key.KeyID),
+			Secret:   auth.Secret(key.Secret),
+			Now:      time.Now,
+		},
+	})
 	must(r.store.AddUser(t.Context(), alice, password, 0))
 	must(r.store.AddUser(t.Context(), bob, password, 0))
 	certified := httptest.NewTLSServer(nil)
 	certified.Close()
-	r.trust = &tls.Config{ServerName: "127.0.0.1",
-		RootCAs: certified.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
-	settings := mail.Config{Env: env, Store: r.store, Host: "test",
-		TLS: &tls.Config{Certificates: certified.TLS.Certificates}}
+	r.trust = &tls.Config{
+		ServerName: "127.0.0.1",
+		RootCAs:    certified.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs,
+	}
+	settings := mail.Config{
+		Env:   env,
+		Store: r.store,
+		Host:  "test",
+		TLS:   &tls.Config{Certificates: certified.TLS.Certificates},
+	}
 	if change != nil {
 		change(&settings)
 	}
@@ -164,8 +184,10 @@ const (
 func (r *rig) listen(protocol, from string, places int) string {
 	l := spoofedListener{must(net.Listen("tcp", "127.0.0.1:0")),
 		net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(from), 1))}
-	r.server.Serve(protocol, &inbound.Listener{Listener: l,
-		Limiter: inbound.NewConnLimiter(inbound.LimiterOptions{Max: places})})
+	r.server.Serve(protocol, &inbound.Listener{
+		Listener: l,
+		Limiter:  inbound.NewConnLimiter(inbound.LimiterOptions{Max: places}),
+	})
 	return l.Addr().String()
 }
 
@@ -194,8 +216,11 @@ func messagesOf(c *imapclient.Client, mailbox string) []*imapclient.FetchMessage
 	if must(c.Select(mailbox, nil).Wait()).NumMessages == 0 {
 		return nil
 	}
-	return must(c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{Flags: true, InternalDate: true,
-		BodySection: []*imap.FetchItemBodySection{{Peek: true}}}).Collect())
+	return must(c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{
+		Flags:        true,
+		InternalDate: true,
+		BodySection:  []*imap.FetchItemBodySection{{Peek: true}},
+	}).Collect())
 }
 
 // inbox returns the texts of the messages that a user has got, without the time of their arrival.

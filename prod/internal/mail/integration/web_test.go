@@ -113,7 +113,11 @@ func TestAccountPageCountsCheckedPasswords(t *testing.T) {
 		h.ServeHTTP(w, req)
 		return w
 	}
-	const signIn, own, guesses = "address=" + alice + "&password=", "Origin: https://mail.example.org", 12
+	const (
+		signIn  = "address=" + alice + "&password="
+		own     = "Origin: https://mail.example.org"
+		guesses = 12
+	)
 
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site",
 		"Origin: https://other.example", "Origin: null"} {

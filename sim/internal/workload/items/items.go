@@ -106,8 +106,11 @@ func DrawSteps(r *rand.Rand, ops int, span time.Duration) (steps []Step) {
 	clients := 2 + r.IntN(5)
 	each := ops / clients
 	for n := range each * clients {
-		steps = append(steps, Step{Client: n % clients, Number: n / clients,
-			Pause: time.Duration(r.Int64N(int64(2*span)/int64(each) + 1))})
+		steps = append(steps, Step{
+			Client: n % clients,
+			Number: n / clients,
+			Pause:  time.Duration(r.Int64N(int64(2*span)/int64(each) + 1)),
+		})
 	}
 	return steps
 }
@@ -135,9 +138,15 @@ func newRunner(c Config) *runner {
 }
 
 func (r *runner) clientFor(node int) *client.Client {
-	return &client.Client{HTTP: nodeHTTPClient{&r.Config, node % r.Nodes}, Endpoint: "http://k2v.test",
-		Bucket: r.Bucket,
-		Region: r.Region, Key: r.Key, Secret: r.Secret, Now: r.Env.Wall}
+	return &client.Client{
+		HTTP:     nodeHTTPClient{&r.Config, node % r.Nodes},
+		Endpoint: "http://k2v.test",
+		Bucket:   r.Bucket,
+		Region:   r.Region,
+		Key:      r.Key,
+		Secret:   r.Secret,
+		Now:      r.Env.Wall,
+	}
 }
 
 // Workload is a running K2V workload. Call RunClients, heal all faults, and call Verify, all from tasks of
@@ -346,9 +355,14 @@ func (r *runner) checkIndex() (found []check.Violation, err error) {
 		}
 	}
 	if !slices.Equal(got.Partitions, want) {
-		found = append(found, check.Violation{Kind: check.IndexWrong, Key: "index", Op: -1, By: -1,
+		found = append(found, check.Violation{
+			Kind: check.IndexWrong,
+			Key:  "index",
+			Op:   -1,
+			By:   -1,
 			Text: strings.ReplaceAll(fmt.Sprintf("the index has %+v, the items add up to %+v", got.Partitions, want),
-				"\n", " ")})
+				"\n", " "),
+		})
 	}
 	return found, nil
 }

@@ -94,13 +94,20 @@ func (c *simulatedClient) writeItem(node, pk, sk int, from check.CausalContext, 
 // sendWrite writes a value, or deletes the item if the value is empty. It returns the client's new causal
 // context.
 func (r *runner) sendWrite(node, pk, sk int, from check.CausalContext, v string, conditional bool) check.CausalContext {
-	i := r.History.Begin(r.Sched.Now(), check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: v, From: from,
-		Conditional: conditional})
+	i := r.History.Begin(r.Sched.Now(), check.ItemOp{
+		Write:       true,
+		Key:         historyKey(pk, sk),
+		Value:       v,
+		From:        from,
+		Conditional: conditional,
+	})
 	var value client.Value
 	if v != "" {
 		value = client.Value(v)
 	}
-	to, ctx, seen := r.clientFor(node), r.Env.Background(), client.CausalityToken(from.Token)
+	to := r.clientFor(node)
+	ctx := r.Env.Background()
+	seen := client.CausalityToken(from.Token)
 	partition, sort := fmt.Sprint("pk", pk), fmt.Sprint("sk", sk)
 	var token client.CausalityToken
 	var err error

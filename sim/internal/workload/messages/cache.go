@@ -48,7 +48,10 @@ type recordedView struct {
 // recordCache records a cache that was brought up to date with a final view.
 func (w *Workload) recordCache(who string, c *mailboxCache, final recordedView) {
 	op := *final.MailOp
-	op.Kind, op.Who, op.Session, op.Messages = check.MailCache, who, 0, nil
+	op.Kind = check.MailCache
+	op.Who = who
+	op.Session = 0
+	op.Messages = nil
 	w.beginOp(op, c.messages...)
 }
 

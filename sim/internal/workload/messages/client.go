@@ -46,8 +46,13 @@ var errDisconnected = errors.New("the connection ended")
 
 // newSession connects a client to a server.
 func (w *Workload) newSession(c *client, at *server) *session {
-	s := &session{Workload: w, client: c, server: at, who: c.name + "@" + at.env.Name(),
-		work: rt.NewQueue[func()](at.env, 1)}
+	s := &session{
+		Workload: w,
+		client:   c,
+		server:   at,
+		who:      c.name + "@" + at.env.Name(),
+		work:     rt.NewQueue[func()](at.env, 1),
+	}
 	s.ctx, s.close = at.env.WithCancel(at.ctx)
 	at.env.Go("session", func() {
 		for f, err := s.work.Get(s.ctx); err == nil; f, err = s.work.Get(s.ctx) {
@@ -148,15 +153,27 @@ func (s *session) recordLaterViews(v *mail.View) {
 
 // newOp returns a history entry for a mailbox operation that starts now.
 func (s *session) newOp(kind check.MailKind, box mail.MailboxInfo) check.MailOp {
-	return check.MailOp{Kind: kind, Who: s.who, At: s.World.Sched.Now(), Call: s.History.Tick(),
-		Return: check.Never, Name: box.Name, Box: uint64(box.ID), Validity: box.UIDValidity}
+	return check.MailOp{
+		Kind:     kind,
+		Who:      s.who,
+		At:       s.World.Sched.Now(),
+		Call:     s.History.Tick(),
+		Return:   check.Never,
+		Name:     box.Name,
+		Box:      uint64(box.ID),
+		Validity: box.UIDValidity,
+	}
 }
 
 // beginOp appends an operation on the given messages to the history.
 func (w *Workload) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp {
 	for _, m := range list {
-		op.Messages = append(op.Messages, check.MailMessage{UID: uint32(m.UID), Text: int(m.Size),
-			ModSeq: m.ModSeq, Flags: string(m.Flags)})
+		op.Messages = append(op.Messages, check.MailMessage{
+			UID:    uint32(m.UID),
+			Text:   int(m.Size),
+			ModSeq: m.ModSeq,
+			Flags:  string(m.Flags),
+		})
 	}
 	w.History.Ops = append(w.History.Ops, &op)
 	return &op
@@ -172,7 +189,9 @@ func (s *session) endOp(op *check.MailOp, err error) error {
 
 // recordView appends a mailbox view to the history.
 func (s *session) recordView(op check.MailOp, v *mail.View) {
-	op.Return, op.UIDNext, op.ModSeq = s.History.Tick(), uint32(v.UIDNext), v.HighestModSeq
+	op.Return = s.History.Tick()
+	op.UIDNext = uint32(v.UIDNext)
+	op.ModSeq = v.HighestModSeq
 	s.views = append(s.views, recordedView{s.beginOp(op, v.Messages.Slice()...), v})
 }
 
@@ -222,6 +241,11 @@ func (s *session) checkStepError(step Step, err error) {
 
 // addViolation records a violation that is evident without checking the history.
 func (s *session) addViolation(f check.ViolationKind, name, format string, args ...any) {
-	s.violations = append(s.violations, check.Violation{Kind: f, Key: name, Op: len(s.History.Ops) - 1, By: -1,
-		Text: s.who + ": " + fmt.Sprintf(format, args...)})
+	s.violations = append(s.violations, check.Violation{
+		Kind: f,
+		Key:  name,
+		Op:   len(s.History.Ops) - 1,
+		By:   -1,
+		Text: s.who + ": " + fmt.Sprintf(format, args...),
+	})
 }

@@ -136,8 +136,12 @@ func (w *Workload) findPlaintext() (all []check.Violation) {
 	for _, m := range w.World.Machines {
 		for _, text := range []string{plaintextMarker, world.MailPassword} {
 			if m.ContainsText(text) {
-				all = append(all, check.Violation{Kind: check.MailExposed, Op: -1, By: -1,
-					Text: fmt.Sprintf("%s has %q", m.Name, text)})
+				all = append(all, check.Violation{
+					Kind: check.MailExposed,
+					Op:   -1,
+					By:   -1,
+					Text: fmt.Sprintf("%s has %q", m.Name, text),
+				})
 			}
 		}
 	}

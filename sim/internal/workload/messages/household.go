@@ -51,8 +51,12 @@ func (s *session) setUpHousehold() error {
 	if !slices.ContainsFunc(s.Steps, func(step Step) bool { return step.Kind == File || step.Kind == Password }) {
 		return nil
 	}
-	s.household = household{enabled: true, replied: map[[2]int]bool{}, passwords: []string{firstPassword},
-		replaced: map[string]bool{}}
+	s.household = household{
+		enabled:   true,
+		replied:   map[[2]int]bool{},
+		passwords: []string{firstPassword},
+		replaced:  map[string]bool{},
+	}
 	_, err := s.server.AddUser(s.ctx, partnerAddress, world.MailPassword, 0)
 	return errors.Join(err, s.server.AddAlias(s.ctx, world.MailAddress, sharedAlias),
 		s.server.AddAlias(s.ctx, partnerAddress, sharedAlias),

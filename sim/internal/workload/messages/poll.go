@@ -13,8 +13,10 @@ import (
 
 // refusedPollResponse returns the error response to a poll of a range with too many recent rows.
 func refusedPollResponse() *http.Response {
-	return &http.Response{StatusCode: http.StatusBadRequest,
-		Body: io.NopCloser(strings.NewReader(`{"code":"InvalidRequest","message":"refused on purpose"}`))}
+	return &http.Response{
+		StatusCode: http.StatusBadRequest,
+		Body:       io.NopCloser(strings.NewReader(`{"code":"InvalidRequest","message":"refused on purpose"}`)),
+	}
 }
 
 // pollBody is the JSON body of a range poll's request or response.

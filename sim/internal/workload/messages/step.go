@@ -76,8 +76,13 @@ func DrawSteps(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
 	add := func(day, n int, span time.Duration) {
 		first := len(steps)
 		for range n {
-			s := Step{Day: day, At: time.Duration(r.Int64N(int64(span))).Truncate(beat),
-				Client: r.IntN(len(at)), Kind: kinds[r.IntN(len(kinds))], Stale: r.IntN(4) == 0}
+			s := Step{
+				Day:    day,
+				At:     time.Duration(r.Int64N(int64(span))).Truncate(beat),
+				Client: r.IntN(len(at)),
+				Kind:   kinds[r.IntN(len(kinds))],
+				Stale:  r.IntN(4) == 0,
+			}
 			if r.IntN(20) == 0 {
 				s.Limit = time.Duration(1+r.IntN(500)) * time.Millisecond
 			}

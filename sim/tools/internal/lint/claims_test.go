@@ -51,9 +51,13 @@ func TestClaimIndexReportsProblems(t *testing.T) {
 ### Untested
 * **Test:** None.
 `
-	tree := fstest.MapFS{claimIndex: {Data: []byte(page)}, "experiments/a/README.md": {}, "experiments/b/README.md": {},
+	tree := fstest.MapFS{
+		claimIndex:                {Data: []byte(page)},
+		"experiments/a/README.md": {},
+		"experiments/b/README.md": {},
 		"experiments/a/a.go":      {Data: []byte("type T[V any] int\nfunc (t *T[V]) Join() {}\n")},
-		"experiments/a/a_test.go": {Data: []byte("\nfunc TestA(t) {\n}\n\nfunc TestSlow(t) {\n\tt.Skip()\n}\n")}}
+		"experiments/a/a_test.go": {Data: []byte("\nfunc TestA(t) {\n}\n\nfunc TestSlow(t) {\n\tt.Skip()\n}\n")},
+	}
 	want := []string{
 		`"Bad": no Verdict`, `"Bad": the command does not run TestA`, `"Bad": a/a_test.go has no TestGone`,
 		`"Bad": TestSlow skips itself`, `"Bad": no figure a/gone.svg`,

@@ -57,12 +57,19 @@ func TestNoNameIsBannedTwice(t *testing.T) {
 
 func TestChecked(t *testing.T) {
 	for path, want := range map[string]bool{
-		"granary/core/rt": true, "granary/core/api/s3": true, "granary/netsim": true,
-		"granary/sim/world":  true,
-		"granary/netsim/wan": false, "granary/netsim/cmd/wan": false, "granary/sim/cmd/sim": false,
-		"granary/sim/tools/internal/lint": false, "granary/prod/internal/tcp": false,
-		"granary/corex": false, "fmt": false,
-		"granary/core/rt [granary/core/rt.test]": true, "granary/core/rt.test": false,
+		"granary/core/rt":                        true,
+		"granary/core/api/s3":                    true,
+		"granary/netsim":                         true,
+		"granary/sim/world":                      true,
+		"granary/netsim/wan":                     false,
+		"granary/netsim/cmd/wan":                 false,
+		"granary/sim/cmd/sim":                    false,
+		"granary/sim/tools/internal/lint":        false,
+		"granary/prod/internal/tcp":              false,
+		"granary/corex":                          false,
+		"fmt":                                    false,
+		"granary/core/rt [granary/core/rt.test]": true,
+		"granary/core/rt.test":                   false,
 	} {
 		if MustBeDeterministic(path) != want {
 			t.Errorf("Checked(%q) = %v", path, !want)

@@ -170,7 +170,9 @@ func (x evidenceIndex) checkDesignPage(page, text string) (problems []string) {
 	}
 
 	for _, at := range listHeading.FindAllStringSubmatchIndex(text, -1) {
-		level, title, section := at[3]-at[2], text[at[4]:at[5]], text[at[1]:]
+		level := at[3] - at[2]
+		title := text[at[4]:at[5]]
+		section := text[at[1]:]
 		section = regexp.MustCompile(fmt.Sprintf(`\n#{1,%d} `, level)).Split(section, 2)[0]
 		isExact := page == conditionalPage && title == "Rules"
 		for _, item := range numberedItem.FindAllStringSubmatch(section, -1) {

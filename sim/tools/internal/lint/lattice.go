@@ -42,9 +42,14 @@ func ParseImportRules(text string) (*ImportRules, error) {
 		rows  *[]importRule
 		width int
 	}{
-		"layers": {&l.layers, 2}, "ranks": {&l.ranks, 2}, "children": {&l.children, 3},
-		"parts": {&l.parts, 4}, "only": {&l.only, 3}, "third-party": {&l.thirdParty, 4},
-		"std": {&l.std, 2}, "std-suites": {&l.stdSuites, 2},
+		"layers":      {&l.layers, 2},
+		"ranks":       {&l.ranks, 2},
+		"children":    {&l.children, 3},
+		"parts":       {&l.parts, 4},
+		"only":        {&l.only, 3},
+		"third-party": {&l.thirdParty, 4},
+		"std":         {&l.std, 2},
+		"std-suites":  {&l.stdSuites, 2},
 	}
 	into, name := sections[""], ""
 	for i, line := range strings.Split(text, "\n") {

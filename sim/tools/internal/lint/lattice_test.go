@@ -136,8 +136,11 @@ func TestLatticeRejectsImports(t *testing.T) {
 		{from: "prod/internal/tcp", imp: "granary/sim/net", wantReason: "must not contain the simulator"},
 		{from: "bench/internal/load", imp: "granary/prod/internal/daemon", wantReason: "starts the binary"},
 		{from: "bench", imp: "granary/bench/internal/console", wantReason: ""},
-		{from: "bench/internal/load", imp: "granary/bench/internal/console",
-			wantReason: "must not reach the simulator"},
+		{
+			from:       "bench/internal/load",
+			imp:        "granary/bench/internal/console",
+			wantReason: "must not reach the simulator",
+		},
 		{from: "bench/internal/crash", imp: "granary/sim/check", wantReason: ""},
 		{from: "plots", imp: "granary/core/rt", wantReason: "data files"},
 		{from: "sim/tools/internal/lint", imp: "granary/core/rt", wantReason: "tree as text"},

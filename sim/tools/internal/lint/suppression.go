@@ -32,7 +32,10 @@ func suppressionsIn(fset *token.FileSet, f *ast.File) []Suppression {
 			}
 			pos := fset.Position(comment.Pos())
 			all = append(all, Suppression{
-				Pos: pos, Reason: strings.TrimSpace(reason), at: comment.Pos(), ownLine: !code[pos.Line],
+				Pos:     pos,
+				Reason:  strings.TrimSpace(reason),
+				at:      comment.Pos(),
+				ownLine: !code[pos.Line],
 			})
 		}
 	}

@@ -45,8 +45,12 @@ func main() {
 	if s.Caps().Has(imap.CapIMAP4rev2) {
 		must(s.Enable(imap.CapIMAP4rev2).Wait())
 	}
-	map[string]func(){"look": s.inspectMailboxes, "change": s.modifyMailboxes, "resync": s.fetchChanges,
-		"idle": s.awaitDelivery}[os.Args[1]]()
+	map[string]func(){
+		"look":   s.inspectMailboxes,
+		"change": s.modifyMailboxes,
+		"resync": s.fetchChanges,
+		"idle":   s.awaitDelivery,
+	}[os.Args[1]]()
 	panicOnError(s.Logout().Wait())
 }
 
@@ -89,8 +93,13 @@ func (s session) inspectMailboxes() {
 	printSection("mailboxes", slices.Sorted(slices.Values(mailboxes)))
 	s.selectInbox()
 	// These three commands are pipelined: all are sent before any response is read.
-	structures := s.Fetch(everyUID, &imap.FetchOptions{Envelope: true, Flags: true, RFC822Size: true,
-		InternalDate: true, BodyStructure: &imap.FetchItemBodyStructure{Extended: true}})
+	structures := s.Fetch(everyUID, &imap.FetchOptions{
+		Envelope:      true,
+		Flags:         true,
+		RFC822Size:    true,
+		InternalDate:  true,
+		BodyStructure: &imap.FetchItemBodyStructure{Extended: true},
+	})
 	noodles := s.UIDSearch(&imap.SearchCriteria{Body: []string{"noodles"}},
 		&imap.SearchOptions{ReturnAll: true})
 	unseen := s.UIDSearch(&imap.SearchCriteria{NotFlag: []imap.Flag{imap.FlagSeen}},

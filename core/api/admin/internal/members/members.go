@@ -70,13 +70,20 @@ func Find(c membership.Status, nameOrID string) (membership.NodeStatus, error) {
 	case 1:
 		return found[0], nil
 	case 0:
-		return membership.NodeStatus{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: "no node has the ID or name " + nameOrID, Hint: "see granary status"}
+		return membership.NodeStatus{}, &route.Error{
+			Status:  http.StatusNotFound,
+			Code:    "no_such_node",
+			Message: "no node has the ID or name " + nameOrID,
+			Hint:    "see granary status",
+		}
 	}
 
-	return membership.NodeStatus{}, &route.Error{Status: http.StatusConflict, Code: "ambiguous_node",
+	return membership.NodeStatus{}, &route.Error{
+		Status:  http.StatusConflict,
+		Code:    "ambiguous_node",
 		Message: "more than one node matches " + nameOrID,
-		Hint:    "use the node's ID, or a longer prefix of it: see granary status"}
+		Hint:    "use the node's ID, or a longer prefix of it: see granary status",
+	}
 }
 
 // DisplayName returns the name of a node, or its short ID if it has none.

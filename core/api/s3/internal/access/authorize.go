@@ -74,8 +74,13 @@ func (a *Authorization) runRevocable(allowed func(*identity.Caller, *bucket.Buck
 	r, outer := a.request, a.request.Context
 	defer func() { r.Context = outer }()
 
-	use := bucket.RequestAuthorization{Caller: a.Caller, Bucket: a.Bucket, Writes: r.Op.Writes(), Allowed: allowed,
-		Abort: abort}
+	use := bucket.RequestAuthorization{
+		Caller:  a.Caller,
+		Bucket:  a.Bucket,
+		Writes:  r.Op.Writes(),
+		Allowed: allowed,
+		Abort:   abort,
+	}
 	return a.RunWhileAllowed(use, func(ctx context.Context) error {
 		r.Context = ctx
 		return run(a.response, r, a)

@@ -108,9 +108,17 @@ func (a *Authorization) Evaluate(b *bucket.Bucket, action policy.Action, key obj
 // decide returns the decision about one action of the request. It is invalid if tags.err is set afterwards.
 func (a *Authorization) decide(who *identity.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
 	fields http.Header, tags *ObjectTags) bucket.AccessDecision {
-	r := policy.Request{Action: action, Object: string(key), Peer: request.ClientAddr(a.request.HTTP),
-		TLS: a.request.HTTP.TLS != nil, Time: a.request.Env.Wall(), Header: fields, Param: a.request.Params.Lookup,
-		Tags: tags.get, PublicRead: tags.isPublicRead}
+	r := policy.Request{
+		Action:     action,
+		Object:     string(key),
+		Peer:       request.ClientAddr(a.request.HTTP),
+		TLS:        a.request.HTTP.TLS != nil,
+		Time:       a.request.Env.Wall(),
+		Header:     fields,
+		Param:      a.request.Params.Lookup,
+		Tags:       tags.get,
+		PublicRead: tags.isPublicRead,
+	}
 	if b.Policy != nil || who.HasPolicies() {
 		r = a.request.DescribeForPolicy(r)
 		r.UploadHeaders = a.uploadHeaders

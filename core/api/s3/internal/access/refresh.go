@@ -23,9 +23,13 @@ func (a *Authorization) refreshPermissions() error {
 	}
 	b, err := a.findBucket()
 	if err == nil && b.ID == a.Bucket.ID {
-		a.Bucket.Grants, a.Bucket.Policy, a.Bucket.PublicAccessBlock = b.Grants, b.Policy, b.PublicAccessBlock
+		a.Bucket.Grants = b.Grants
+		a.Bucket.Policy = b.Policy
+		a.Bucket.PublicAccessBlock = b.PublicAccessBlock
 		a.Bucket.PolicyBindings = b.PolicyBindings
-		a.Bucket.Ownership, a.Bucket.PublicRead, a.Bucket.Trash = b.Ownership, b.PublicRead, b.Trash
+		a.Bucket.Ownership = b.Ownership
+		a.Bucket.PublicRead = b.PublicRead
+		a.Bucket.Trash = b.Trash
 	}
 	return err
 }

@@ -59,8 +59,11 @@ const placeholderKey object.Key = "any"
 // isPublic reports whether the bucket allows anonymous requests to perform the action on the key.
 func isPublic(r *request.Request, a *access.Authorization, action policy.Action, key object.Key) bool {
 	var anonymous *identity.Caller
-	return a.Bucket.Decide(anonymous, policy.Request{Action: action, Object: string(key),
-		Time: r.Env.Wall()}).Allowed
+	return a.Bucket.Decide(anonymous, policy.Request{
+		Action: action,
+		Object: string(key),
+		Time:   r.Env.Wall(),
+	}).Allowed
 }
 
 // isPublicRead reports whether anonymous requests may read the request's object or, if there is none, list

@@ -86,8 +86,10 @@ func withoutKeyGrants(r *request.Request, a *access.Authorization, wanted []requ
 		keys = []request.ACLGrant{{Grantee: string(a.Caller.ID()), Permission: "FULL_CONTROL"}}
 	}
 	return slices.DeleteFunc(slices.Clone(wanted), func(g request.ACLGrant) bool {
-		return slices.Contains(keys, g) || slices.Contains(keys, request.ACLGrant{Grantee: g.Grantee,
-			Permission: "FULL_CONTROL"})
+		return slices.Contains(keys, g) || slices.Contains(keys, request.ACLGrant{
+			Grantee:    g.Grantee,
+			Permission: "FULL_CONTROL",
+		})
 	})
 }
 
@@ -104,8 +106,10 @@ func parseCannedACL(r *request.Request, a *access.Authorization) (public bool, e
 		if r.Key != "" { // the WRITE permission has no meaning for objects
 			return checkGrants(r, a, request.PublicReadGrant)
 		}
-		return checkGrants(r, a, request.PublicReadGrant, request.ACLGrant{Grantee: request.AllUsersGroup,
-			Permission: "WRITE"})
+		return checkGrants(r, a, request.PublicReadGrant, request.ACLGrant{
+			Grantee:    request.AllUsersGroup,
+			Permission: "WRITE",
+		})
 	case "authenticated-read":
 		return checkGrants(r, a, request.ACLGrant{Grantee: authenticatedUsersGroup, Permission: "READ"})
 	case "aws-exec-read", "log-delivery-write":
@@ -124,8 +128,10 @@ func checkGrants(r *request.Request, a *access.Authorization, wanted ...request.
 		case isPublic && block != nil && block.BlockPublicAcls:
 			return false, s3err.New("AccessDenied",
 				"The bucket's public access block (BlockPublicAcls) does not allow public ACLs.")
-		case isPublic && slices.Contains(policyGrants(r, a), request.ACLGrant{Grantee: request.AllUsersGroup,
-			Permission: g.Permission}):
+		case isPublic && slices.Contains(policyGrants(r, a), request.ACLGrant{
+			Grantee:    request.AllUsersGroup,
+			Permission: g.Permission,
+		}):
 		case g != request.PublicReadGrant:
 			return false, errACLNotSupported(s3err.Sanitize(g.Permission) + " for " + s3err.Sanitize(g.Grantee))
 		case a.Bucket.Ownership.EnablesACLs():

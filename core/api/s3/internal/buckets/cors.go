@@ -73,9 +73,13 @@ func parseCORS(b []byte) (cors.Rules, error) {
 	rules := make(cors.Rules, 0, len(x.Rule))
 	for i := range x.Rule {
 		r := &x.Rule[i]
-		rule := cors.Rule{ID: strings.TrimSpace(r.ID), Origins: trimAll(r.AllowedOrigin),
-			Methods: trimAll(r.AllowedMethod), Headers: trimAll(r.AllowedHeader),
-			Expose: trimAll(r.ExposeHeader)}
+		rule := cors.Rule{
+			ID:      strings.TrimSpace(r.ID),
+			Origins: trimAll(r.AllowedOrigin),
+			Methods: trimAll(r.AllowedMethod),
+			Headers: trimAll(r.AllowedHeader),
+			Expose:  trimAll(r.ExposeHeader),
+		}
 		if r.MaxAgeSeconds != nil {
 			n, err := strconv.ParseInt(strings.TrimSpace(*r.MaxAgeSeconds), 10, 32)
 			if err != nil {

@@ -108,7 +108,9 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 	n, maxValue := &l.Days, lockDaysMax
 	given := d.Days
 	if d.Years != nil {
-		n, maxValue, given = &l.Years, lockYearsMax, d.Years
+		n = &l.Years
+		maxValue = lockYearsMax
+		given = d.Years
 	}
 	*n = *given
 	if *n < 1 {

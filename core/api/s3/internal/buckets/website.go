@@ -126,8 +126,11 @@ func parseWebsite(b []byte) (*website.Config, error) {
 // toRule converts the XML element to a rule.
 func (e *websiteRuleElement) toRule() (r website.Rule, err error) {
 	to, when := &e.Redirect, e.Condition
-	r = website.Rule{Key: to.ReplaceKeyWith, NewPrefix: to.ReplaceKeyPrefixWith,
-		Target: website.RedirectTarget{Host: to.HostName, Protocol: to.Protocol}}
+	r = website.Rule{
+		Key:       to.ReplaceKeyWith,
+		NewPrefix: to.ReplaceKeyPrefixWith,
+		Target:    website.RedirectTarget{Host: to.HostName, Protocol: to.Protocol},
+	}
 	if r.Key != nil && r.NewPrefix != nil {
 		return r, s3err.New("InvalidRequest", "A Redirect cannot have both ReplaceKeyWith and ReplaceKeyPrefixWith.")
 	}

@@ -112,8 +112,13 @@ func (in *Ingester) ResolveCopySource(w *response.Writer, r *request.Request,
 	use.Allowed = func(who *identity.Caller, b *bucket.Bucket) bool {
 		return a.EvaluateFor(who, b, action, s.key, r.Headers, tags.Snapshot()) == nil
 	}
-	return object.CopySource{Bucket: from.ID, Key: s.key, Version: version, Check: check,
-		SSEC: r.SourceSSEC}, use, nil
+	return object.CopySource{
+		Bucket:  from.ID,
+		Key:     s.key,
+		Version: version,
+		Check:   check,
+		SSEC:    r.SourceSSEC,
+	}, use, nil
 }
 
 // RunCopy runs a server-side copy while sending keep-alive whitespace to the client, and cancels it if access

@@ -11,8 +11,13 @@ import (
 
 // TestCompositeSum checks the checksum of an upload whose parts carry SHA-256.
 func TestCompositeSum(t *testing.T) {
-	part := object.PartInfo{Number: 1, ETag: md5Of("x"), Size: 1, Checksums: []object.Checksum{
-		{Algo: "SHA256", Value: checksum(auth.SHA256, "x")}}}
+	part := object.PartInfo{
+		Number: 1,
+		ETag:   md5Of("x"),
+		Size:   1,
+		Checksums: []object.Checksum{
+			{Algo: "SHA256", Value: checksum(auth.SHA256, "x")}},
+	}
 	up := object.UploadInfo{Algo: "SHA256", Type: "COMPOSITE"}
 	var none expectedChecksum
 	sums, err := none.combineParts(up, []object.PartInfo{part})

@@ -81,9 +81,15 @@ func (e *completedPartElement) toPartRef() (object.PartRef, error) {
 	}
 
 	values := [...]string{
-		auth.CRC32: e.ChecksumCRC32, auth.CRC32C: e.ChecksumCRC32C, auth.CRC64NVME: e.ChecksumCRC64NVME,
-		auth.SHA1: e.ChecksumSHA1, auth.SHA256: e.ChecksumSHA256, auth.SHA512: e.ChecksumSHA512,
-		auth.MD5: e.ChecksumMD5, auth.XXHash64: e.ChecksumXXHASH64, auth.XXHash3: e.ChecksumXXHASH3,
+		auth.CRC32:     e.ChecksumCRC32,
+		auth.CRC32C:    e.ChecksumCRC32C,
+		auth.CRC64NVME: e.ChecksumCRC64NVME,
+		auth.SHA1:      e.ChecksumSHA1,
+		auth.SHA256:    e.ChecksumSHA256,
+		auth.SHA512:    e.ChecksumSHA512,
+		auth.MD5:       e.ChecksumMD5,
+		auth.XXHash64:  e.ChecksumXXHASH64,
+		auth.XXHash3:   e.ChecksumXXHASH3,
 		auth.XXHash128: e.ChecksumXXHASH128,
 	}
 	for a := range auth.Algorithms {

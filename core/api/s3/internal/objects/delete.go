@@ -34,8 +34,11 @@ func (h *Handlers) reserveDeleteMarkerQuota(ctx context.Context, a *access.Autho
 	if h.Ingester.Quotas == nil || version != "" || a.Bucket.Versioning == bucket.Unversioned {
 		return func() {}, nil
 	}
-	w := quota.WriteRequest{Bucket: &a.Bucket, Marker: true,
-		Size: quota.Size{Bytes: quota.ObjectMetadataBytes(&a.Bucket, key, nil)}}
+	w := quota.WriteRequest{
+		Bucket: &a.Bucket,
+		Marker: true,
+		Size:   quota.Size{Bytes: quota.ObjectMetadataBytes(&a.Bucket, key, nil)},
+	}
 	done, refusal := h.Ingester.Quotas.Admit(ctx, w)
 	if refusal == nil {
 		return done, nil
@@ -127,8 +130,13 @@ func (h *Handlers) deleteObject(w *response.Writer, r *request.Request, a *acces
 
 	done := object.RemoveResult{Err: err}
 	if err == nil {
-		done = a.Objects.Remove(r.Context, &a.Bucket, []object.RemoveRequest{{Key: r.Key, Version: r.Version,
-			Bypass: a.BypassesGovernance(r.Key, r.Version), Condition: r.Condition, Modified: r.Modified}})[0]
+		done = a.Objects.Remove(r.Context, &a.Bucket, []object.RemoveRequest{{
+			Key:       r.Key,
+			Version:   r.Version,
+			Bypass:    a.BypassesGovernance(r.Key, r.Version),
+			Condition: r.Condition,
+			Modified:  r.Modified,
+		}})[0]
 	}
 	if done.Err != nil {
 		if f := s3err.From(done.Err, true); f.Name != "NoSuchKey" || len(r.Headers["If-Match"]) > 0 {
@@ -212,9 +220,13 @@ func (h *Handlers) auditDeletions(w *response.Writer, list *deleteObjectsRequest
 		return
 	}
 	e := w.AuditEntry()
-	e.Batch, e.Received, e.Source = true, 0, ""
+	e.Batch = true
+	e.Received = 0
+	e.Source = ""
 	for i, d := range results {
-		e.Object, e.Status, e.Error = list.objects[i].key, http.StatusNoContent, ""
+		e.Object = list.objects[i].key
+		e.Status = http.StatusNoContent
+		e.Error = ""
 		e.Version = list.objects[i].version
 		if d.failure != nil {
 			e.Status, e.Error = d.failure.Status, d.failure.Name
@@ -232,8 +244,11 @@ type deleteResult struct {
 
 // toRemoval converts an entry of a DeleteObjects request to a removal for the store.
 func toRemoval(a *access.Authorization, o objectIdentifier) object.RemoveRequest {
-	r := object.RemoveRequest{Key: object.Key(o.key), Version: access.NormalizeVersion(&a.Bucket, o.version),
-		Condition: object.Condition{ETag: o.etag}}
+	r := object.RemoveRequest{
+		Key:       object.Key(o.key),
+		Version:   access.NormalizeVersion(&a.Bucket, o.version),
+		Condition: object.Condition{ETag: o.etag},
+	}
 	r.Bypass = r.Version != "" && a.BypassesGovernance(r.Key, r.Version)
 	return r
 }

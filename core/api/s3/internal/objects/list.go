@@ -151,8 +151,13 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 	if err != nil {
 		return err
 	}
-	q := object.VersionsQuery{Prefix: l.query.Prefix, Delimiter: l.query.Delimiter, Max: l.maxKeys,
-		KeyMarker: r.Params.Get("key-marker"), VersionMarker: r.Params.Get("version-id-marker")}
+	q := object.VersionsQuery{
+		Prefix:        l.query.Prefix,
+		Delimiter:     l.query.Delimiter,
+		Max:           l.maxKeys,
+		KeyMarker:     r.Params.Get("key-marker"),
+		VersionMarker: r.Params.Get("version-id-marker"),
+	}
 	if q.VersionMarker != "" && q.KeyMarker == "" {
 		return s3err.InvalidArgument("version-id-marker", s3err.Sanitize(q.VersionMarker),
 			"A version-id-marker requires a key-marker.")

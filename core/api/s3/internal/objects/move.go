@@ -87,7 +87,9 @@ func (h *Handlers) moveObject(w *response.Writer, r *request.Request, a *access.
 	if h.Audit != nil {
 		e := w.AuditEntry()
 		e.Operation, e.Status = "DeleteObject", http.StatusNoContent
-		e.Bucket, e.Object, e.Source = from.Name, string(src.Key), ""
+		e.Bucket = from.Name
+		e.Object = string(src.Key)
+		e.Source = ""
 		h.Audit(e)
 	}
 	return sendCopyResult(w, a, &info)

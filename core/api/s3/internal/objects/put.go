@@ -31,8 +31,12 @@ func (h *Handlers) putObject(w *response.Writer, r *request.Request, a *access.A
 		return err
 	}
 
-	options := object.WriteOptions{Condition: r.Condition, Lock: lock, Deduplicate: a.MayDeduplicate(),
-		Modified: r.Modified}
+	options := object.WriteOptions{
+		Condition:   r.Condition,
+		Lock:        lock,
+		Deduplicate: a.MayDeduplicate(),
+		Modified:    r.Modified,
+	}
 	info, err := a.Objects.Put(r.Context, &a.Bucket, r.Key, headers, body.Size, body, options)
 	if err != nil {
 		return body.PreferReadError(err)

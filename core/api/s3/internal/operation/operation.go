@@ -97,8 +97,15 @@ func init() {
 	for i := range FixedSettings {
 		s := &FixedSettings[i]
 		for n, name := range s.Names {
-			o := Operation{Name: name, Method: [...]string{get, put, del}[n], Level: AtBucket, Param: s.Param,
-				Action: policy.Action("s3:Put" + s.Action), Setting: true, Fixed: s}
+			o := Operation{
+				Name:    name,
+				Method:  [...]string{get, put, del}[n],
+				Level:   AtBucket,
+				Param:   s.Param,
+				Action:  policy.Action("s3:Put" + s.Action),
+				Setting: true,
+				Fixed:   s,
+			}
 			switch o.Method {
 			case get:
 				o.Action = policy.Action("s3:Get" + s.Action)

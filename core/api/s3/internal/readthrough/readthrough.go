@@ -29,9 +29,17 @@ func (s *Sources) Client(r *request.Request, b *bucket.Bucket) *s3client.Bucket 
 	if source == nil || r.BypassesReadThrough() {
 		return nil
 	}
-	return &s3client.Bucket{Env: r.Env, HTTP: s.HTTP, Endpoint: source.Endpoint, Name: source.Bucket,
-		Region: source.Region, Key: source.Key, Secret: source.Secret, NoReadThrough: true,
-		RefuseDotSegments: !source.AllowDotSegments}
+	return &s3client.Bucket{
+		Env:               r.Env,
+		HTTP:              s.HTTP,
+		Endpoint:          source.Endpoint,
+		Name:              source.Bucket,
+		Region:            source.Region,
+		Key:               source.Key,
+		Secret:            source.Secret,
+		NoReadThrough:     true,
+		RefuseDotSegments: !source.AllowDotSegments,
+	}
 }
 
 // ErrSource returns the error for a request that failed because of the bucket's import source.
@@ -133,8 +141,13 @@ func (s *Sources) MergeListing(r *request.Request, a *access.Authorization, loca
 func convertPage(listed s3client.ListPage) object.ListPage {
 	page := object.ListPage{Prefixes: listed.Prefixes, Truncated: listed.NextKey != ""}
 	for _, v := range listed.Versions {
-		page.Entries = append(page.Entries, object.ListEntry{Key: object.Key(v.Key), Size: v.Size, ETag: v.ETag,
-			Modified: v.LastModified, Class: cmp.Or(v.StorageClass, object.ClassStandard)})
+		page.Entries = append(page.Entries, object.ListEntry{
+			Key:      object.Key(v.Key),
+			Size:     v.Size,
+			ETag:     v.ETag,
+			Modified: v.LastModified,
+			Class:    cmp.Or(v.StorageClass, object.ClassStandard),
+		})
 		page.NextKey = v.Key
 	}
 	for _, prefix := range listed.Prefixes {

@@ -67,7 +67,9 @@ func (b *Body) Sums() (object.BodyDigests, error) {
 	}
 	if s.Checksum.Algorithm != auth.NoAlgorithm {
 		sums.Checksums = []object.Checksum{{
-			Algo: s.Checksum.Algorithm.String(), Value: s.Checksum.String(), Type: b.typ,
+			Algo:  s.Checksum.Algorithm.String(),
+			Value: s.Checksum.String(),
+			Type:  b.typ,
 		}}
 	}
 
@@ -118,8 +120,14 @@ func (r *Request) OpenBody(typ string) (*Body, error) {
 
 	// An SSE-C object gets a random ETag, so its MD5 is needed only to verify Content-MD5.
 	spec.SkipMD5 = r.SSEC != nil
-	r.body = &Body{env: r.Env, work: hashingCPUWork(spec, r.Signature.Payload.Mode), ssec: r.SSEC,
-		verifier: auth.NewBodyVerifier(r.rawBody(), r.Signature.Payload, spec), Size: spec.Length, typ: typ}
+	r.body = &Body{
+		env:      r.Env,
+		work:     hashingCPUWork(spec, r.Signature.Payload.Mode),
+		ssec:     r.SSEC,
+		verifier: auth.NewBodyVerifier(r.rawBody(), r.Signature.Payload, spec),
+		Size:     spec.Length,
+		typ:      typ,
+	}
 	if typ == "" {
 		r.body.spare = extraPartHashers(sent)
 	}
@@ -190,10 +198,19 @@ func (r *Request) rawBody() io.Reader {
 // NewCopyBody returns a body that reads copied data from r and computes new checksums. It carries the
 // request's SSE-C key, if any.
 func (r *Request) NewCopyBody(content io.Reader, algo auth.Algorithm, typ string) object.Body {
-	spec := auth.BodySpec{Length: -1, Checksum: auth.Checksum{Algorithm: cmp.Or(algo, DefaultChecksum)},
-		SkipMD5: r.SSEC != nil}
-	return &Body{env: r.Env, verifier: auth.NewBodyVerifier(content, auth.Payload{}, spec), Size: -1, typ: typ,
-		ssec: r.SSEC, fromCopy: true}
+	spec := auth.BodySpec{
+		Length:   -1,
+		Checksum: auth.Checksum{Algorithm: cmp.Or(algo, DefaultChecksum)},
+		SkipMD5:  r.SSEC != nil,
+	}
+	return &Body{
+		env:      r.Env,
+		verifier: auth.NewBodyVerifier(content, auth.Payload{}, spec),
+		Size:     -1,
+		typ:      typ,
+		ssec:     r.SSEC,
+		fromCopy: true,
+	}
 }
 
 // FullObject is the checksum type of an object that was written in one request.

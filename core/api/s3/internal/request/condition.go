@@ -28,9 +28,12 @@ type Preconditions struct {
 // ParsePreconditions parses the four If-* headers with the given name prefix. A malformed date is treated as
 // absent (RFC 9110).
 func (r *Request) ParsePreconditions(prefix string) Preconditions {
-	return Preconditions{match: r.Headers[prefix+IfMatch], noneMatch: r.Headers[prefix+IfNoneMatch],
+	return Preconditions{
+		match:      r.Headers[prefix+IfMatch],
+		noneMatch:  r.Headers[prefix+IfNoneMatch],
 		modified:   parseDateHeader(r.Headers[prefix+IfModifiedSince]),
-		unmodified: parseDateHeader(r.Headers[prefix+IfUnmodifiedSince])}
+		unmodified: parseDateHeader(r.Headers[prefix+IfUnmodifiedSince]),
+	}
 }
 
 // ParseCopyPreconditions parses the conditions on the source of a copy. It rejects a malformed date, because

@@ -13,7 +13,9 @@ import (
 func TestConditions(t *testing.T) {
 	epoch := time.Date(2026, 3, 4, 5, 6, 7, 89e6, time.UTC)
 	info := object.Info{ETag: "e", Stamp: hlc.At(epoch)}
-	before, at, after := epoch.Add(-time.Hour), epoch, epoch.Add(time.Hour)
+	before := epoch.Add(-time.Hour)
+	at := epoch
+	after := epoch.Add(time.Hour)
 	tests := []struct {
 		match, noneMatch string
 		modified, unmod  time.Time
@@ -47,8 +49,10 @@ func TestConditions(t *testing.T) {
 				r.Headers.Set(name, value)
 			}
 		}
-		for name, value := range map[string]time.Time{"If-Modified-Since": tt.modified,
-			"If-Unmodified-Since": tt.unmod} {
+		for name, value := range map[string]time.Time{
+			"If-Modified-Since":   tt.modified,
+			"If-Unmodified-Since": tt.unmod,
+		} {
 			if !value.IsZero() {
 				r.Headers.Set(name, value.Format(http.TimeFormat))
 			}

@@ -93,8 +93,12 @@ func TestHashPipeline(t *testing.T) {
 					}
 					return nil
 				}
-				r := &Request{Env: env, Hashes: pool, Headers: http.Header{},
-					HTTP: &http.Request{Body: io.NopCloser(client), ContentLength: int64(c.size)}}
+				r := &Request{
+					Env:     env,
+					Hashes:  pool,
+					Headers: http.Header{},
+					HTTP:    &http.Request{Body: io.NopCloser(client), ContentLength: int64(c.size)},
+				}
 				r.Signature.Payload = auth.Payload{Mode: auth.Hashed, SHA256: sha256.Sum256(client.data)}
 				wantETag := md5.Sum(client.data)
 				if c.isDamaged {

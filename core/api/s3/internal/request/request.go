@@ -74,17 +74,36 @@ type Request struct {
 // and the connection of r.
 func (r *Request) NewSubrequest(ctx context.Context, op *operation.Operation, key object.Key,
 	headers http.Header) *Request {
-	return &Request{Env: r.Env, Domains: r.Domains, Documents: r.Documents, HTTP: r.HTTP, Context: ctx, ID: r.ID,
-		Start: r.Start, Headers: headers, Level: op.Level, BucketName: r.BucketName, Key: key, Op: op, OpName: op.Name,
-		Signature: r.Signature, Signer: r.Signer}
+	return &Request{
+		Env:        r.Env,
+		Domains:    r.Domains,
+		Documents:  r.Documents,
+		HTTP:       r.HTTP,
+		Context:    ctx,
+		ID:         r.ID,
+		Start:      r.Start,
+		Headers:    headers,
+		Level:      op.Level,
+		BucketName: r.BucketName,
+		Key:        key,
+		Op:         op,
+		OpName:     op.Name,
+		Signature:  r.Signature,
+		Signer:     r.Signer,
+	}
 }
 
 // SignedParts returns the parts of the request that the signature covers.
 func (r *Request) SignedParts() auth.Request {
 	return auth.Request{
-		Method: r.HTTP.Method, Path: r.Path, Query: r.Query, Host: r.HTTP.Host, Header: r.HTTP.Header,
-		ContentLength: r.HTTP.ContentLength, TransferEncoding: r.HTTP.TransferEncoding,
-		HostBucket: r.VirtualHostBucket(),
+		Method:           r.HTTP.Method,
+		Path:             r.Path,
+		Query:            r.Query,
+		Host:             r.HTTP.Host,
+		Header:           r.HTTP.Header,
+		ContentLength:    r.HTTP.ContentLength,
+		TransferEncoding: r.HTTP.TransferEncoding,
+		HostBucket:       r.VirtualHostBucket(),
 	}
 }
 

@@ -34,7 +34,9 @@ func (r *Request) ParseSSECKey(names SSECHeaders) (*ssec.Key, error) {
 		}
 		return ""
 	}
-	algorithm, key, sum := get(names.Algorithm), get(names.Key), get(names.KeyMD5)
+	algorithm := get(names.Algorithm)
+	key := get(names.Key)
+	sum := get(names.KeyMD5)
 	if algorithm == "" && key == "" && sum == "" {
 		return nil, nil
 	}

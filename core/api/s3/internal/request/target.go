@@ -59,7 +59,9 @@ func (r *Request) parseBucketAndKey() error {
 	}
 
 	// The names are set before they are validated, so that the logs show them.
-	r.Level, r.BucketName, r.Key = operation.AtBucket, name, object.Key(key)
+	r.Level = operation.AtBucket
+	r.BucketName = name
+	r.Key = object.Key(key)
 	if err := bucket.CheckName(name); err != nil {
 		return s3err.Wrap("InvalidBucketName", "", err).AddDetail("BucketName", s3err.Sanitize(name))
 	}

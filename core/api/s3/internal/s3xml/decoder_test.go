@@ -29,8 +29,12 @@ func TestXMLLimits(t *testing.T) {
 }
 
 func TestByteOrderMark(t *testing.T) {
-	for text, valid := range map[string]bool{"\uFEFF<Root/>": true, "\uFEFF" + Declaration + "<Root/>": true,
-		"\uFEFF\uFEFF<Root/>": false, "<Root/>\uFEFF": false} {
+	for text, valid := range map[string]bool{
+		"\uFEFF<Root/>":                    true,
+		"\uFEFF" + Declaration + "<Root/>": true,
+		"\uFEFF\uFEFF<Root/>":              false,
+		"<Root/>\uFEFF":                    false,
+	} {
 		if err := Unmarshal([]byte(text), "Root", &struct{}{}); (err == nil) != valid {
 			t.Errorf("%q: %v", text, err)
 		}

@@ -106,8 +106,16 @@ func (h *Handlers) downloadZip(w *response.Writer, r *request.Request, a *access
 
 	// Memory is charged to the key and not to the signature, of which a link's guests can obtain any number.
 	client := limit.Client{Address: limit.ClientFrom(r.Context).Address, Credential: string(a.Caller.Key.ID)}
-	d := &download{Handlers: h, w: w, r: r, a: a, prefix: prefix, headers: withoutReadConditions(r.Headers),
-		client: client, lock: r.Env.NewLock()}
+	d := &download{
+		Handlers: h,
+		w:        w,
+		r:        r,
+		a:        a,
+		prefix:   prefix,
+		headers:  withoutReadConditions(r.Headers),
+		client:   client,
+		lock:     r.Env.NewLock(),
+	}
 	defer d.releaseMemory()
 	if err := d.buildIndex(names); err != nil {
 		return err

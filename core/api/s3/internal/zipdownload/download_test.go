@@ -41,12 +41,24 @@ func TestZipNamingIsBounded(t *testing.T) {
 		trees    int // each has depth folders, and two files at the bottom
 		accepted func(error) bool
 	}{
-		{name: "at the limit", ctx: t.Context(), trees: foldersMax / depth,
-			accepted: func(err error) bool { return err == nil }},
-		{name: "above the limit", ctx: t.Context(), trees: foldersMax/depth + 1,
-			accepted: func(err error) bool { return strings.Contains(fmt.Sprint(err), "too many folders") }},
-		{name: "client has left", ctx: canceled, trees: 1,
-			accepted: func(err error) bool { return errors.Is(err, context.Canceled) }},
+		{
+			name:     "at the limit",
+			ctx:      t.Context(),
+			trees:    foldersMax / depth,
+			accepted: func(err error) bool { return err == nil },
+		},
+		{
+			name:     "above the limit",
+			ctx:      t.Context(),
+			trees:    foldersMax/depth + 1,
+			accepted: func(err error) bool { return strings.Contains(fmt.Sprint(err), "too many folders") },
+		},
+		{
+			name:     "client has left",
+			ctx:      canceled,
+			trees:    1,
+			accepted: func(err error) bool { return errors.Is(err, context.Canceled) },
+		},
 	} {
 		env := lockEnv{}
 		d := &download{Handlers: &Handlers{Memory: NewMemory(env)}, lock: env.NewLock(), prefix: "top/"}

@@ -65,8 +65,10 @@ func (d *download) indexFolder(ctx context.Context, prefix string) error {
 	for page := (object.ListPage{Truncated: true}); page.Truncated; found += len(page.Entries) {
 		query := object.ListQuery{Prefix: prefix, Token: page.NextToken, Max: object.PageMax}
 		w, r := d.newSubrequest(ctx, operation.ListObjectsV2, "", discardBody())
-		r.Params = request.Params{{Name: "prefix", Value: prefix}, {Name: "max-keys",
-			Value: strconv.Itoa(object.PageMax)}}
+		r.Params = request.Params{{Name: "prefix", Value: prefix}, {
+			Name:  "max-keys",
+			Value: strconv.Itoa(object.PageMax),
+		}}
 		err := d.serveSubrequest(w, r, func(_ *response.Writer, r *request.Request,
 			a *access.Authorization) (err error) {
 			if page, err = a.Objects.Lister().List(r.Context, a.Bucket.ID, query); err == nil {

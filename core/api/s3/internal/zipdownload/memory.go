@@ -16,8 +16,11 @@ type Memory struct {
 
 // NewMemory returns the memory of a node without downloads.
 func NewMemory(env rt.Env) *Memory {
-	return &Memory{Indexes: limit.NewSemaphore(env, nodeIndexBytesMax), Guests: limit.NewSemaphore(env, math.MaxInt64),
-		Prefetches: limit.NewSemaphore(env, nodePrefetchBytesMax)}
+	return &Memory{
+		Indexes:    limit.NewSemaphore(env, nodeIndexBytesMax),
+		Guests:     limit.NewSemaphore(env, math.MaxInt64),
+		Prefetches: limit.NewSemaphore(env, nodePrefetchBytesMax),
+	}
 }
 
 // guestOf returns one name for the pair of a client's address and key.

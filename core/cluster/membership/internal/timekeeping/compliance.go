@@ -91,7 +91,9 @@ func (k *Keeper) RetentionTime() time.Duration {
 // Errors: ErrClocks while too few clock readings are available, or while they disagree by more than
 // hlc.SkewMax, or show a date that this node has not accepted.
 func (k *Keeper) RetentionEnd(date time.Time) (time.Duration, error) {
-	now, wall, accepted := k.env.Now(), k.env.Wall(), k.clock.Wall().Time()
+	now := k.env.Now()
+	wall := k.env.Wall()
+	accepted := k.clock.Wall().Time()
 	k.lock.Lock()
 	defer k.lock.Unlock()
 	voters := k.voters().Nodes

@@ -43,8 +43,16 @@ type Keeper struct {
 
 // New returns a Keeper that adjusts c.Clock. Call Load before any other method.
 func New(c Config) *Keeper {
-	return &Keeper{env: c.Env, clock: c.Clock, voters: c.Voters, sources: c.Sources, isMember: c.IsMember,
-		isAlone: c.IsAlone, lock: c.Lock, clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}}
+	return &Keeper{
+		env:      c.Env,
+		clock:    c.Clock,
+		voters:   c.Voters,
+		sources:  c.Sources,
+		isMember: c.IsMember,
+		isAlone:  c.IsAlone,
+		lock:     c.Lock,
+		clocks:   peerClocks{readings: map[rt.NodeID]clockReading{}},
+	}
 }
 
 // HasReadings reports whether any peer's clocks are known. The caller must hold Config.Lock.
@@ -63,8 +71,13 @@ func (k *Keeper) Record(peer rt.NodeID, r Reading) {
 	now := k.env.Now()
 	k.lock.Lock()
 	defer k.lock.Unlock()
-	k.clocks.readings[peer] = clockReading{at: now, delay: r.RoundTrip / 2, stamp: r.Stamp,
-		wallAtZero: r.Wall.Add(-now), compliance: rt.AddDurations(r.Compliance, -now)}
+	k.clocks.readings[peer] = clockReading{
+		at:         now,
+		delay:      r.RoundTrip / 2,
+		stamp:      r.Stamp,
+		wallAtZero: r.Wall.Add(-now),
+		compliance: rt.AddDurations(r.Compliance, -now),
+	}
 	for id := range k.clocks.readings { //det:ok the keys are deleted, in any order
 		if !k.isMember(id) {
 			delete(k.clocks.readings, id)

@@ -79,8 +79,12 @@ func (p *proposer) tryFastPath(ctx context.Context, current Read) (replica.Head,
 //
 // After an error, seen is nil if the proposal may still be decided. Otherwise it is the join of the replicas' rows.
 func (p *proposer) sendFastProposal(ctx context.Context, view migration.View, b replica.Ballot) (seen Read, err error) {
-	round := p.sendToAll(view, replica.PaxosRequest{Phase: replica.FastAccept, Ballot: b, Proposal: p.proposal,
-		Began: p.write.Began})
+	round := p.sendToAll(view, replica.PaxosRequest{
+		Phase:    replica.FastAccept,
+		Ballot:   b,
+		Proposal: p.proposal,
+		Began:    p.write.Began,
+	})
 	defer round.FinishInBackground(p.proposal.Size())
 	seen = p.Replicas.NewRead(view, p.row, p.subject, nil)
 	votes := p.gatherFastVotes(ctx, view.Live[0], round, seen)

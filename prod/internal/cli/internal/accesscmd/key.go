@@ -88,8 +88,15 @@ func (c keyCreateCmd) Run(a *app.App) error {
 	}
 
 	var k accessapi.Key
-	in := accessapi.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.Seconds(),
-		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates, User: c.User, Limit: limit}
+	in := accessapi.CreateKeyRequest{
+		Name:             c.Name,
+		CreateBuckets:    c.CreateBuckets,
+		ValidSeconds:     c.Expires.Seconds(),
+		EnableObjectLock: c.EnableObjectLock,
+		SetDates:         c.SetDates,
+		User:             c.User,
+		Limit:            limit,
+	}
 	if err := app.Call(a, admin.CreateKey, in, &k); err != nil {
 		return err
 	}
@@ -129,9 +136,16 @@ func (c keyImportCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	in := accessapi.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
-		ValidSeconds: c.Expires.Seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates,
-		ReuseName: c.ReuseName}
+	in := accessapi.CreateKeyRequest{
+		ID:               c.ID,
+		Secret:           secret,
+		Name:             c.Name,
+		CreateBuckets:    c.CreateBuckets,
+		ValidSeconds:     c.Expires.Seconds(),
+		EnableObjectLock: c.EnableObjectLock,
+		SetDates:         c.SetDates,
+		ReuseName:        c.ReuseName,
+	}
 	return app.CallAndPrint(a, admin.ImportKey, in, func(k accessapi.Key) {
 		a.Printf("imported key %s\n", FormatKey(k.Name, k.ID))
 	})

@@ -65,8 +65,12 @@ func (a *App) NewAdminClient() (*Client, error) {
 			return nil, UsageError(fmt.Errorf("--admin %s: refusing to send the token to a remote host without "+
 				"TLS: use https", url))
 		}
-		return &Client{HTTP: &http.Client{Timeout: RequestTimeout}, Base: strings.TrimSuffix(url, "/"),
-			Token: token, location: "at " + url}, nil
+		return &Client{
+			HTTP:     &http.Client{Timeout: RequestTimeout},
+			Base:     strings.TrimSuffix(url, "/"),
+			Token:    token,
+			location: "at " + url,
+		}, nil
 	}
 
 	folder, err := a.findSocketDir()
@@ -121,8 +125,12 @@ func NewSocketClient(dataDir string) *Client {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return daemon.DialAdmin(ctx, dataDir)
 	}}
-	return &Client{HTTP: &http.Client{Transport: transport, Timeout: RequestTimeout}, Base: "http://granary",
-		location: "in " + dataDir, DataDir: dataDir}
+	return &Client{
+		HTTP:     &http.Client{Transport: transport, Timeout: RequestTimeout},
+		Base:     "http://granary",
+		location: "in " + dataDir,
+		DataDir:  dataDir,
+	}
 }
 
 // String implements route.Client.

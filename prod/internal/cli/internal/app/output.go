@@ -33,9 +33,13 @@ const (
 
 // ShowProgress periodically writes the result of progress to standard error until stop is called.
 func (a *App) ShowProgress(progress func() string) (stop func()) {
-	interval, before, after := logProgressInterval, "", "\n"
+	interval := logProgressInterval
+	before := ""
+	after := "\n"
 	if IsTerminal(a.Err) {
-		interval, before, after = terminalProgressInterval, "\r\x1b[K", ""
+		interval = terminalProgressInterval
+		before = "\r\x1b[K"
+		after = ""
 	}
 
 	ctx, cancel := context.WithCancel(a.Ctx)

@@ -25,9 +25,13 @@ import (
 // env prints. Without them, it sends its requests through the admin API, as the operator. owner is the access key
 // that owns the buckets that an operator creates. It defaults to the key of a --dev store, or to the only key.
 func (a *App) NewS3Client(bucket, owner string) (*s3client.Bucket, error) {
-	b := &s3client.Bucket{Name: bucket, Endpoint: a.Getenv("AWS_ENDPOINT_URL"), Key: a.Getenv("AWS_ACCESS_KEY_ID"),
-		Secret: a.Getenv("AWS_SECRET_ACCESS_KEY"),
-		Region: cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION"))}
+	b := &s3client.Bucket{
+		Name:     bucket,
+		Endpoint: a.Getenv("AWS_ENDPOINT_URL"),
+		Key:      a.Getenv("AWS_ACCESS_KEY_ID"),
+		Secret:   a.Getenv("AWS_SECRET_ACCESS_KEY"),
+		Region:   cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION")),
+	}
 	if b.Endpoint == "" || b.Key == "" || b.Secret == "" {
 		return a.NewOperatorS3Client(bucket, owner)
 	}
@@ -64,8 +68,13 @@ func (a *App) NewOperatorS3Client(bucket, owner string) (*s3client.Bucket, error
 		t.DialContext, t.Proxy = socket.DialContext, nil
 	}
 	server.HTTP = client
-	return &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: operatorTransport{server, owner},
-		Name: bucket, Endpoint: "http://granary", Region: s.S3.Region}, nil
+	return &s3client.Bucket{
+		Env:      sched.New(rt.NodeID{}, sched.Options{}),
+		HTTP:     operatorTransport{server, owner},
+		Name:     bucket,
+		Endpoint: "http://granary",
+		Region:   s.S3.Region,
+	}, nil
 }
 
 // operatorTransport sends unsigned S3 requests through the admin API.

@@ -19,13 +19,27 @@ const oneDay = 24 * time.Hour
 
 // durationUnits maps the names of units to their length. Months are missing, because they have no fixed length.
 var durationUnits = map[string]time.Duration{
-	"ms": time.Millisecond,
-	"s":  time.Second, "sec": time.Second, "second": time.Second, "seconds": time.Second,
-	"m": time.Minute, "min": time.Minute, "minute": time.Minute, "minutes": time.Minute,
-	"h": time.Hour, "hour": time.Hour, "hours": time.Hour,
-	"d": oneDay, "day": oneDay, "days": oneDay,
-	"w": 7 * oneDay, "week": 7 * oneDay, "weeks": 7 * oneDay,
-	"y": 365 * oneDay, "year": 365 * oneDay, "years": 365 * oneDay,
+	"ms":      time.Millisecond,
+	"s":       time.Second,
+	"sec":     time.Second,
+	"second":  time.Second,
+	"seconds": time.Second,
+	"m":       time.Minute,
+	"min":     time.Minute,
+	"minute":  time.Minute,
+	"minutes": time.Minute,
+	"h":       time.Hour,
+	"hour":    time.Hour,
+	"hours":   time.Hour,
+	"d":       oneDay,
+	"day":     oneDay,
+	"days":    oneDay,
+	"w":       7 * oneDay,
+	"week":    7 * oneDay,
+	"weeks":   7 * oneDay,
+	"y":       365 * oneDay,
+	"year":    365 * oneDay,
+	"years":   365 * oneDay,
 }
 
 // durationTerm matches the first number and unit of a duration. Upper case is not accepted, because 1M could

@@ -234,8 +234,11 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 				p.addProblem("buckets.%s: several keys are named %q: use the key ID", name, key)
 			}
 			g := want[id]
-			want[id] = bucketapi.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
-				Owner: g.Owner || more.Owner}
+			want[id] = bucketapi.Grant{
+				Read:  g.Read || more.Read,
+				Write: g.Write || more.Write,
+				Owner: g.Owner || more.Owner,
+			}
 		}
 
 		grant(b.Owner, bucketapi.Grant{Read: true, Write: true, Owner: true})
@@ -247,8 +250,11 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 			grant(key, bucketapi.Grant{Write: true})
 		}
 		current := map[string]bucketapi.Grant{}
-		found := bucketapi.Bucket{Name: name, Versioning: bucketapi.VersioningOff,
-			Consistency: table.ReadAfterWrite.String()}
+		found := bucketapi.Bucket{
+			Name:        name,
+			Versioning:  bucketapi.VersioningOff,
+			Consistency: table.ReadAfterWrite.String(),
+		}
 		if i := slices.IndexFunc(existing, func(b bucketapi.Bucket) bool { return b.Name == name }); i >= 0 {
 			found = existing[i]
 			for _, g := range found.Grants {
@@ -308,8 +314,11 @@ func (p *applyPlan) planGrantChange(op bucketcmd.GrantOperation, bucket, format,
 
 // subtractGrant returns the permissions in g that are not in other.
 func subtractGrant(g, other bucketapi.Grant) bucketapi.Grant {
-	return bucketapi.Grant{Read: g.Read && !other.Read, Write: g.Write && !other.Write,
-		Owner: g.Owner && !other.Owner}
+	return bucketapi.Grant{
+		Read:  g.Read && !other.Read,
+		Write: g.Write && !other.Write,
+		Owner: g.Owner && !other.Owner,
+	}
 }
 
 // executeAndPrint prints the planned steps, executing them first if --yes is set.

@@ -28,11 +28,20 @@ func TestManifestRejectsDurationWithoutUnit(t *testing.T) {
 // TestApplyRevokesBeforeUnblocking checks that removing the public access block, even if apply is interrupted,
 // does not expose a prefix or a listing that the manifest revokes.
 func TestApplyRevokesBeforeUnblocking(t *testing.T) {
-	p := settingsPlan{applyPlan: &applyPlan{},
-		now: bucketapi.Bucket{Name: "b", ACLs: true, PublicAccessBlock: new(bucketcmd.FullPublicAccessBlock(true)),
-			PublicPrefixes: []bucketapi.PublicPrefix{{Prefix: "old/"}}},
-		want: bucketManifest{BlockPublic: new(false), ACLPublicList: new(false),
-			Public: &[]bucketapi.PublicPrefix{{Prefix: "new/"}}}}
+	p := settingsPlan{
+		applyPlan: &applyPlan{},
+		now: bucketapi.Bucket{
+			Name:              "b",
+			ACLs:              true,
+			PublicAccessBlock: new(bucketcmd.FullPublicAccessBlock(true)),
+			PublicPrefixes:    []bucketapi.PublicPrefix{{Prefix: "old/"}},
+		},
+		want: bucketManifest{
+			BlockPublic:   new(false),
+			ACLPublicList: new(false),
+			Public:        &[]bucketapi.PublicPrefix{{Prefix: "new/"}},
+		},
+	}
 	p.planPublicAccess()
 	var steps string
 	for _, s := range p.steps {
@@ -47,8 +56,11 @@ func TestApplyRevokesBeforeUnblocking(t *testing.T) {
 // TestApplyRepeatsEnablingOfVersioning checks that apply completes an interrupted change, which it cannot tell from a
 // finished one.
 func TestApplyRepeatsEnablingOfVersioning(t *testing.T) {
-	p := settingsPlan{applyPlan: &applyPlan{}, want: bucketManifest{Versioning: new(true)},
-		now: bucketapi.Bucket{Name: "b", Versioning: bucketapi.VersioningEnabled}}
+	p := settingsPlan{
+		applyPlan: &applyPlan{},
+		want:      bucketManifest{Versioning: new(true)},
+		now:       bucketapi.Bucket{Name: "b", Versioning: bucketapi.VersioningEnabled},
+	}
 	p.planVersioningAndLock()
 	if len(p.steps) != 1 || !p.steps[0].isRepetition {
 		t.Errorf("the steps are %+v, want one repetition", p.steps)

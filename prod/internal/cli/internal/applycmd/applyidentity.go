@@ -70,8 +70,10 @@ func (p *applyPlan) planIdentities(d applyManifest, existing []peopleapi.Identit
 			p.ids[id] = id
 			if !exists {
 				p.addStep(func() error {
-					return app.Call(p.a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: id,
-						IdentityChange: in}, nil)
+					return app.Call(p.a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
+						ID:             id,
+						IdentityChange: in,
+					}, nil)
 				}, "create %s", id)
 			} else if len(changed) > 0 {
 				p.addStep(func() error { return app.Call(p.a, admin.UpdateIdentity.For(id), in, nil) },

@@ -400,8 +400,12 @@ func (p *settingsPlan) planNotifications() {
 	for _, to := range now.Destinations {
 		name := to.URL + to.Webhook
 		w, declared := want[name]
-		if rule := (bucketapi.NotificationRule{ID: w.Webhook, Events: w.Events, Prefix: w.Prefix,
-			Suffix: w.Suffix}); declared && sameJSON(to.Rules, []bucketapi.NotificationRule{rule}) {
+		if rule := (bucketapi.NotificationRule{
+			ID:     w.Webhook,
+			Events: w.Events,
+			Prefix: w.Prefix,
+			Suffix: w.Suffix,
+		}); declared && sameJSON(to.Rules, []bucketapi.NotificationRule{rule}) {
 			delete(want, name)
 		} else if !declared || len(to.Rules) > 1 || to.Rules[0].ID != w.Webhook { // S3 clients set these rules
 			addChange(p, admin.RemoveNotification, bucketapi.RemoveNotificationRequest{Destination: name},
@@ -412,11 +416,19 @@ func (p *settingsPlan) planNotifications() {
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		const text = "send the events %s of %s*%s to %s"
 		if w := want[name]; w.URL != "" {
-			addChange(p, admin.SetNotification, bucketapi.SetNotificationRequest{URL: w.URL, Events: w.Events,
-				Prefix: w.Prefix, Suffix: w.Suffix}, text, display.JoinOrDash(w.Events), w.Prefix, w.Suffix, name)
+			addChange(p, admin.SetNotification, bucketapi.SetNotificationRequest{
+				URL:    w.URL,
+				Events: w.Events,
+				Prefix: w.Prefix,
+				Suffix: w.Suffix,
+			}, text, display.JoinOrDash(w.Events), w.Prefix, w.Suffix, name)
 		} else {
-			addChange(p, admin.SubscribeWebhook, bucketapi.SubscribeWebhookRequest{Webhook: name, Events: w.Events,
-				Prefix: w.Prefix, Suffix: w.Suffix}, text, display.JoinOrDash(w.Events), w.Prefix, w.Suffix, name)
+			addChange(p, admin.SubscribeWebhook, bucketapi.SubscribeWebhookRequest{
+				Webhook: name,
+				Events:  w.Events,
+				Prefix:  w.Prefix,
+				Suffix:  w.Suffix,
+			}, text, display.JoinOrDash(w.Events), w.Prefix, w.Suffix, name)
 		}
 	}
 }
@@ -434,10 +446,16 @@ func (p *settingsPlan) planReplication() {
 		return
 	}
 
-	want := bucketapi.ReplicationTarget{Endpoint: spec.URL, Bucket: cmp.Or(spec.Bucket, p.now.Name),
-		Region: spec.Region,
-		Key:    spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments,
-		K2VEndpoint: spec.K2VEndpoint}
+	want := bucketapi.ReplicationTarget{
+		Endpoint:         spec.URL,
+		Bucket:           cmp.Or(spec.Bucket, p.now.Name),
+		Region:           spec.Region,
+		Key:              spec.Key,
+		Prefix:           spec.Prefix,
+		Deletions:        spec.Deletions,
+		AllowDotSegments: spec.AllowDotSegments,
+		K2VEndpoint:      spec.K2VEndpoint,
+	}
 	if now != nil && *now == want {
 		return
 	}

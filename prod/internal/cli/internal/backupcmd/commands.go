@@ -67,8 +67,11 @@ func recordName(location string) string {
 
 // openRepository opens the backup. It reads the secret of an S3 destination first, and then the passphrase.
 func (d Destination) openRepository(a *app.App, mode access) (repo *repository.Repository, err error) {
-	o := repository.Options{Destination: repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region},
-		ReadOnly: mode == readOnly, Warn: func(text string) { printWarning(a, text) }}
+	o := repository.Options{
+		Destination: repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region},
+		ReadOnly:    mode == readOnly,
+		Warn:        func(text string) { printWarning(a, text) },
+	}
 	o.Passphrase = d.lookUpSetting(a, app.PassphraseEnv)
 	hasJobPassphrase := o.Passphrase != a.Getenv(app.PassphraseEnv)
 	if o.IsS3() {

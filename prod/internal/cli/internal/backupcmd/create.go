@@ -97,7 +97,9 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 	}
 	record.Event = backupapi.RunCompleted
 	if err != nil {
-		record.Event, record.Run, record.Error = backupapi.RunFailed, "", fmt.Sprintf("%.300s", err)
+		record.Event = backupapi.RunFailed
+		record.Run = ""
+		record.Error = fmt.Sprintf("%.300s", err)
 	}
 	switch {
 	case errors.Is(err, repository.ErrLocked) && isRunning(a, record.Destination):
@@ -159,10 +161,17 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	}
 
 	c.signals.install(a)
-	o := backup.CreateOptions{Exclude: backup.Exclusions{Paths: c.Exclude, SSEC: c.ExcludeSSEC},
-		IncludeBackups: c.IncludeBackup, AllowShrink: c.AllowShrink, AllowLocal: c.AllowLocal,
-		RereadRuns: defaultRereadRuns, VerifyTime: defaultVerifyTime, Now: repo.Now, Progress: new(backup.Progress),
-		LifecycleDay: lifecycle.DayLength(time.Duration(c.source.LifecycleDaySeconds) * time.Second)}
+	o := backup.CreateOptions{
+		Exclude:        backup.Exclusions{Paths: c.Exclude, SSEC: c.ExcludeSSEC},
+		IncludeBackups: c.IncludeBackup,
+		AllowShrink:    c.AllowShrink,
+		AllowLocal:     c.AllowLocal,
+		RereadRuns:     defaultRereadRuns,
+		VerifyTime:     defaultVerifyTime,
+		Now:            repo.Now,
+		Progress:       new(backup.Progress),
+		LifecycleDay:   lifecycle.DayLength(time.Duration(c.source.LifecycleDaySeconds) * time.Second),
+	}
 	if c.Reread != nil {
 		o.RereadRuns, o.VerifyTime = int(*c.Reread), 0
 	}

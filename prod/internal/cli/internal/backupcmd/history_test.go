@@ -76,7 +76,9 @@ var objectKeys = []string{"a", "b", "c", "folder/d", "folder/e"}
 
 // drawPut draws from few contents, so that deleted content sometimes returns. The large size makes packs sparse.
 func drawPut(r *rand.Rand) step {
-	key, letter, size := pick(r, objectKeys...), 'A'+r.Int32N(8), pick(r, 2000, 3000, 30_000)
+	key := pick(r, objectKeys...)
+	letter := 'A' + r.Int32N(8)
+	size := pick(r, 2000, 3000, 30_000)
 	put := func(h *history) error { return h.owner.putObject(key, strings.Repeat(string(letter), size)) }
 	return newStep(put, "put %d times %c into %s", size, letter, key)
 }

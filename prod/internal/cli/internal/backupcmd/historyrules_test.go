@@ -259,7 +259,9 @@ func (h *history) makeShortAttempts(ending faultKind) error {
 	short := fault{kind: ending, uptime: packsPerAttempt*slowDownload + slowDownload/2}
 	attemptsMax := 6 + 2*h.damageCount // the repair of a pack takes an attempt of its own
 
-	known, existing, verified := len(h.saved), h.disk.listNewestFirst("p"), map[string]bool{}
+	known := len(h.saved)
+	existing := h.disk.listNewestFirst("p")
+	verified := map[string]bool{}
 	isUnverified := func(name string) bool { return slices.Contains(existing, name) && !verified[name] }
 	for range attemptsMax {
 		p, err := h.attemptRun("run", 1, short)

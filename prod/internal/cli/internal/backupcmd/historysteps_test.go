@@ -123,7 +123,9 @@ func runHistory(steps []step) error {
 func (p *process) execute(command func(*app.App) error) *process {
 	a := &app.App{}
 	a.Env = []string{"GRANARY_ADMIN_URL=http://127.0.0.1:1", "GRANARY_PASSPHRASE=" + historyPassphrase}
-	a.In, a.Out, a.Err = strings.NewReader(""), p, p
+	a.In = strings.NewReader("")
+	a.Out = p
+	a.Err = p
 	a.Ctx, p.cancel = context.WithCancel(context.Background())
 	defer p.cancel()
 	defer repository.UseDestinationForTest(p)()
@@ -297,7 +299,9 @@ func (h *history) recoverCluster(stated retention) error {
 
 	// The next run shows whether the new cluster really has these objects.
 	state := h.saved[h.runs[len(h.runs)-1].ID]
-	h.owner, h.stated, h.isLossAccepted = p.cluster, stated, false
+	h.owner = p.cluster
+	h.stated = stated
+	h.isLossAccepted = false
 	h.owner.objects, h.owner.isVersioned = maps.Clone(state.objects), state.isVersioned
 	return h.owner.send(driver.Admin, "POST", "/v1/merge/confirm", "")
 }

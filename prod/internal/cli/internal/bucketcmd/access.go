@@ -32,8 +32,10 @@ type bucketPrivateCmd struct {
 
 // Run removes public access from a bucket's policy. Without a prefix, it also disables ACLs.
 func (c bucketPrivateCmd) Run(a *app.App) error {
-	return changeSettings(a, admin.MakePrivate.For(c.Name), bucketapi.MakePrivateRequest{Prefix: c.Prefix,
-		All: c.Prefix == ""}, publicView, aclsView)
+	return changeSettings(a, admin.MakePrivate.For(c.Name), bucketapi.MakePrivateRequest{
+		Prefix: c.Prefix,
+		All:    c.Prefix == "",
+	}, publicView, aclsView)
 }
 
 type bucketACLsCmd struct {

@@ -99,8 +99,14 @@ type grantFlags struct {
 type GrantOperation = route.ResourceOperation[bucketapi.Grant, bucketapi.Bucket]
 
 func (g grantFlags) changeGrant(a *app.App, op GrantOperation) error {
-	in := bucketapi.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner, Prefix: g.Prefix,
-		DeleteVersions: g.DeleteVersions}
+	in := bucketapi.Grant{
+		Key:            g.Key,
+		Read:           g.Read,
+		Write:          g.Write,
+		Owner:          g.Owner,
+		Prefix:         g.Prefix,
+		DeleteVersions: g.DeleteVersions,
+	}
 	if g.DeleteVersions {
 		return app.CallAndPrint(a, op.For(g.Name), in, func(b bucketapi.Bucket) {
 			a.Printf("the policy of bucket %s %s key %s from deleting versions\n", b.Name,

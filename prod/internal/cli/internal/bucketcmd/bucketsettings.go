@@ -82,8 +82,12 @@ type bucketBlockPublicCmd struct {
 
 // FullPublicAccessBlock returns a public access block with all options on or all off.
 func FullPublicAccessBlock(on bool) policy.PublicAccessBlock {
-	return policy.PublicAccessBlock{BlockPublicAcls: on, IgnorePublicAcls: on, BlockPublicPolicy: on,
-		RestrictPublicBuckets: on}
+	return policy.PublicAccessBlock{
+		BlockPublicAcls:       on,
+		IgnorePublicAcls:      on,
+		BlockPublicPolicy:     on,
+		RestrictPublicBuckets: on,
+	}
 }
 
 // Run shows, sets or removes a bucket's public access block.

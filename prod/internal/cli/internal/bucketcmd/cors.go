@@ -29,8 +29,12 @@ type CORSRuleSpec struct {
 
 // ToRule converts the specification to a CORS rule.
 func (s CORSRuleSpec) ToRule() cors.Rule {
-	r := cors.Rule{Origins: s.Origins, Methods: FormatEach(s.Methods, strings.ToUpper),
-		Headers: *cmp.Or(s.Headers, &[]string{"*"}), Expose: *cmp.Or(s.Expose, &[]string{"ETag"})}
+	r := cors.Rule{
+		Origins: s.Origins,
+		Methods: FormatEach(s.Methods, strings.ToUpper),
+		Headers: *cmp.Or(s.Headers, &[]string{"*"}),
+		Expose:  *cmp.Or(s.Expose, &[]string{"ETag"}),
+	}
 	if len(r.Methods) == 0 {
 		r.Methods = []string{"GET", "HEAD"}
 	}

@@ -158,8 +158,11 @@ func (c bucketLifecycleCmd) confirmDeletions(a *app.App, rule lifecycle.Rule) er
 	case c.Yes:
 		fmt.Fprintf(a.Err, "Warning: %s.\n", app.EscapeTerminalText(effect.Warning))
 	case !a.AskToContinue(effect.Warning):
-		return &route.Error{Code: route.CodeConfirmationRequired, Message: effect.Warning,
-			Hint: "nothing was changed: confirm with --yes"}
+		return &route.Error{
+			Code:    route.CodeConfirmationRequired,
+			Message: effect.Warning,
+			Hint:    "nothing was changed: confirm with --yes",
+		}
 	}
 	return nil
 }

@@ -37,12 +37,21 @@ func (c bucketNotifyCmd) Run(a *app.App) error {
 		return app.CallAndPrint(a, admin.GetNotifications.For(c.Name), nil,
 			func(n bucketapi.Notifications) { printNotifications(a, c.Name, n) })
 	case !strings.Contains(c.URL, "/") && !c.NewSecret:
-		return changeSettings(a, admin.SubscribeWebhook.For(c.Name), bucketapi.SubscribeWebhookRequest{Webhook: c.URL,
-			Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix}, notificationView)
+		return changeSettings(a, admin.SubscribeWebhook.For(c.Name), bucketapi.SubscribeWebhookRequest{
+			Webhook: c.URL,
+			Events:  c.Events,
+			Prefix:  c.Prefix,
+			Suffix:  c.Suffix,
+		}, notificationView)
 	}
 
-	in := bucketapi.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
-		NewSecret: c.NewSecret}
+	in := bucketapi.SetNotificationRequest{
+		URL:       c.URL,
+		Events:    c.Events,
+		Prefix:    c.Prefix,
+		Suffix:    c.Suffix,
+		NewSecret: c.NewSecret,
+	}
 	return app.CallAndPrint(a, admin.SetNotification.For(c.Name), in, func(to bucketapi.NotificationDestination) {
 		printNotificationDestination(a, to)
 		printWebhookSecret(a, to.Secret)

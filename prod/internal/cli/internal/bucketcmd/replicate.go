@@ -49,9 +49,17 @@ func (c bucketReplicateCmd) Run(a *app.App) error {
 		return err
 	}
 
-	in := bucketapi.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
-		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments,
-		K2VEndpoint: c.K2VEndpoint}
+	in := bucketapi.ReplicationTarget{
+		Endpoint:         c.URL,
+		Bucket:           cmp.Or(c.Bucket, c.Name),
+		Region:           c.Region,
+		Key:              c.Key,
+		Secret:           secret,
+		Prefix:           c.Prefix,
+		Deletions:        c.Deletions,
+		AllowDotSegments: c.AllowDotSegments,
+		K2VEndpoint:      c.K2VEndpoint,
+	}
 	return app.CallAndPrint(a, admin.SetReplication.For(c.Name), in, func(to bucketapi.ReplicationTarget) {
 		printReplication(a, c.Name, to)
 		a.Printf("\nReplication starts within seconds. To show the backlog: granary bucket replicate %s\n", c.Name)

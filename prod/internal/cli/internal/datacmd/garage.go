@@ -41,9 +41,13 @@ func (imp Import) prepareGarageMove(a *app.App, i *importer.Importer, to *s3clie
 		Garage:  importer.GarageAdminClient{HTTP: client, URL: imp.GarageAdmin, Token: token},
 		From:    s3client.Bucket{Env: to.Env, HTTP: client, Endpoint: imp.Source, Region: imp.Region},
 		FromK2V: cmp.Or(imp.GarageK2V, defaultGarageK2V(imp.GarageAdmin)),
-		Cluster: cluster, To: *to, ToK2V: a.Getenv("K2V_ENDPOINT"),
-		Buckets: imp.Buckets, Key: imp.Key, Owner: imp.Owner,
-		Log: func(line string) { fmt.Fprintln(a.Err, app.EscapeTerminalLine(line)) },
+		Cluster: cluster,
+		To:      *to,
+		ToK2V:   a.Getenv("K2V_ENDPOINT"),
+		Buckets: imp.Buckets,
+		Key:     imp.Key,
+		Owner:   imp.Owner,
+		Log:     func(line string) { fmt.Fprintln(a.Err, app.EscapeTerminalLine(line)) },
 	}
 	tasks, leftOut, err := move.Prepare(a.Ctx, i)
 	if errors.Is(err, importer.ErrBucketArgument) {

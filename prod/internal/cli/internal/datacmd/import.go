@@ -79,8 +79,13 @@ func (imp Import) Run(a *app.App) error {
 	to.NoReadThrough = true
 
 	i := importer.New(to.Env, int64(rate))
-	i.Latest, i.Replace, i.Shared = imp.Latest, imp.Replace, imp.ReadThrough
-	i.ApplyRules, i.SyncTags, i.Skip, i.CopyAbsent = imp.ApplyRules, imp.SyncTags, imp.Skip, imp.CopyAbsent
+	i.Latest = imp.Latest
+	i.Replace = imp.Replace
+	i.Shared = imp.ReadThrough
+	i.ApplyRules = imp.ApplyRules
+	i.SyncTags = imp.SyncTags
+	i.Skip = imp.Skip
+	i.CopyAbsent = imp.CopyAbsent
 
 	var moves []importer.BucketTask
 	var leftOut []importer.Report
@@ -192,8 +197,10 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 			return nil, app.UsageError(fmt.Errorf("specify exactly one destination bucket for the files in %s",
 				imp.Source))
 		}
-		return []importer.BucketTask{{From: &importer.DirectorySource{Root: imp.Source, Headers: fileHeaders},
-			To: bucket(*to, imp.Buckets[0])}}, nil
+		return []importer.BucketTask{{
+			From: &importer.DirectorySource{Root: imp.Source, Headers: fileHeaders},
+			To:   bucket(*to, imp.Buckets[0]),
+		}}, nil
 	}
 
 	if _, err := outbound.ParseURL(imp.Source); err != nil {
@@ -208,7 +215,10 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 	}
 
 	from, names := *to, imp.Buckets
-	from.Endpoint, from.Key, from.Secret, from.Region = imp.Source, imp.Key, secret, imp.Region
+	from.Endpoint = imp.Source
+	from.Key = imp.Key
+	from.Secret = secret
+	from.Region = imp.Region
 	from.HTTP, from.NoReadThrough = prodoutbound.NewHTTPClient(), false
 	if len(names) == 0 {
 		names, err = from.ListBuckets(a.Ctx)
@@ -315,9 +325,14 @@ func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) err
 	}
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
-		if err := app.Call(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{Endpoint: from.Endpoint,
-			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
-			AllowDotSegments: imp.AllowDotSegments}, nil); err != nil {
+		if err := app.Call(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{
+			Endpoint:         from.Endpoint,
+			Bucket:           from.Name,
+			Region:           from.Region,
+			Key:              from.Key,
+			Secret:           from.Secret,
+			AllowDotSegments: imp.AllowDotSegments,
+		}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 

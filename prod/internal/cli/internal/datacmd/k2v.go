@@ -57,10 +57,15 @@ type k2vRangeFlags struct {
 func newK2VClient(a *app.App, bucket string, wait time.Duration) (*k2v.Client, error) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
 	client := outbound.WithStallTimeout(env, http.DefaultClient, app.RequestTimeout+wait)
-	c := &k2v.Client{HTTP: client, Bucket: bucket, Now: time.Now,
-		Endpoint: a.Getenv("K2V_ENDPOINT"), Region: a.Getenv("AWS_REGION"),
-		Key:    auth.KeyID(a.Getenv("AWS_ACCESS_KEY_ID")),
-		Secret: auth.Secret(a.Getenv("AWS_SECRET_ACCESS_KEY"))}
+	c := &k2v.Client{
+		HTTP:     client,
+		Bucket:   bucket,
+		Now:      time.Now,
+		Endpoint: a.Getenv("K2V_ENDPOINT"),
+		Region:   a.Getenv("AWS_REGION"),
+		Key:      auth.KeyID(a.Getenv("AWS_ACCESS_KEY_ID")),
+		Secret:   auth.Secret(a.Getenv("AWS_SECRET_ACCESS_KEY")),
+	}
 	if c.Endpoint != "" && c.Key != "" && c.Secret != "" {
 		c.Region = cmp.Or(c.Region, "us-east-1")
 		return c, nil
@@ -245,8 +250,16 @@ func (c k2vListCmd) Run(a *app.App) error {
 
 	page := k2v.SearchResult{More: true, NextStart: c.Start}
 	for page.More && len(page.Items) == 0 {
-		found, err := k.ReadBatch(a.Ctx, []k2v.Search{{PK: c.PK, Prefix: c.Prefix, Start: page.NextStart, End: c.End,
-			Limit: c.Limit, Reverse: c.Reverse, ConflictsOnly: c.Conflicts, Tombstones: c.Deleted}})
+		found, err := k.ReadBatch(a.Ctx, []k2v.Search{{
+			PK:            c.PK,
+			Prefix:        c.Prefix,
+			Start:         page.NextStart,
+			End:           c.End,
+			Limit:         c.Limit,
+			Reverse:       c.Reverse,
+			ConflictsOnly: c.Conflicts,
+			Tombstones:    c.Deleted,
+		}})
 		if err != nil {
 			return err
 		}
@@ -290,8 +303,13 @@ func (c k2vIndexCmd) Run(a *app.App) error {
 
 	page := k2v.IndexPage{More: true, NextStart: c.Start}
 	for page.More && len(page.Partitions) == 0 {
-		page, err = k.ReadIndex(a.Ctx, k2v.Search{Prefix: c.Prefix, Start: page.NextStart, End: c.End,
-			Limit: c.Limit, Reverse: c.Reverse})
+		page, err = k.ReadIndex(a.Ctx, k2v.Search{
+			Prefix:  c.Prefix,
+			Start:   page.NextStart,
+			End:     c.End,
+			Limit:   c.Limit,
+			Reverse: c.Reverse,
+		})
 		if err != nil {
 			return err
 		}

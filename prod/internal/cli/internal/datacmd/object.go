@@ -41,8 +41,15 @@ func (c objectHistoryCmd) Run(a *app.App) error {
 	}
 	var all []ObjectVersion
 	for _, v := range listed {
-		all = append(all, ObjectVersion{Key: v.Key, Version: v.VersionId, Time: v.LastModified, Size: v.Size,
-			Latest: v.IsLatest, Deleted: v.IsDeleteMarker(), Renamed: v.IsRenamed})
+		all = append(all, ObjectVersion{
+			Key:     v.Key,
+			Version: v.VersionId,
+			Time:    v.LastModified,
+			Size:    v.Size,
+			Latest:  v.IsLatest,
+			Deleted: v.IsDeleteMarker(),
+			Renamed: v.IsRenamed,
+		})
 	}
 
 	return a.PrintResult(all, func() {

@@ -71,8 +71,12 @@ func buildHistories(all []s3client.Version, scope keyScope) map[string]keyHistor
 		copiedAt := all[i].LastModified
 		for _, former := range slices.Backward(formerVersions(&all[i])) {
 			if scope.contains(former.Key) {
-				formerByKey[former.Key] = append(formerByKey[former.Key], historyEntry{id: former.VersionId,
-					modified: former.LastModified, listed: &all[i], copiedAt: copiedAt})
+				formerByKey[former.Key] = append(formerByKey[former.Key], historyEntry{
+					id:       former.VersionId,
+					modified: former.LastModified,
+					listed:   &all[i],
+					copiedAt: copiedAt,
+				})
 			}
 			copiedAt = former.LastModified
 		}

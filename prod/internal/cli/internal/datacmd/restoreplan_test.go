@@ -33,8 +33,14 @@ func parseListing(text string) (all []s3client.Version) {
 	for entry := range strings.FieldsSeq(text) {
 		chain := strings.Split(entry, "<")
 		own, kind := parse(chain[0])
-		v := s3client.Version{Key: own.Key, VersionId: own.VersionId, LastModified: own.LastModified, ETag: chain[0],
-			IsRenamed: kind == "r", FormerVersions: &s3client.FormerVersions{}}
+		v := s3client.Version{
+			Key:            own.Key,
+			VersionId:      own.VersionId,
+			LastModified:   own.LastModified,
+			ETag:           chain[0],
+			IsRenamed:      kind == "r",
+			FormerVersions: &s3client.FormerVersions{},
+		}
 		if kind != "" {
 			v.XMLName = xml.Name{Local: "DeleteMarker"}
 		}
@@ -134,8 +140,12 @@ func TestListingWithLongFormerKeys(t *testing.T) {
 	}))
 	defer server.Close()
 
-	b := s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: server.Client(), Endpoint: server.URL,
-		Name: "place"}
+	b := s3client.Bucket{
+		Env:      sched.New(rt.NodeID{}, sched.Options{}),
+		HTTP:     server.Client(),
+		Endpoint: server.URL,
+		Name:     "place",
+	}
 	if all, err := listVersions(t.Context(), &b, keyScope{isPrefix: true}); len(all) != 1000 || err != nil {
 		t.Errorf("%d versions, %v", len(all), err)
 	}

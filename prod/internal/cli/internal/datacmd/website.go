@@ -262,9 +262,18 @@ func (p *websitePublisher) incrementCounter(n *int) {
 }
 
 // extraContentTypes maps file extensions to media types that some systems' MIME databases lack.
-var extraContentTypes = map[string]string{".ico": "image/x-icon", ".map": "application/json", ".md": "text/markdown",
-	".txt": "text/plain; charset=utf-8", ".webmanifest": "application/manifest+json", ".woff": "font/woff",
-	".woff2": "font/woff2", ".mp4": "video/mp4", ".webm": "video/webm", ".mp3": "audio/mpeg"}
+var extraContentTypes = map[string]string{
+	".ico":         "image/x-icon",
+	".map":         "application/json",
+	".md":          "text/markdown",
+	".txt":         "text/plain; charset=utf-8",
+	".webmanifest": "application/manifest+json",
+	".woff":        "font/woff",
+	".woff2":       "font/woff2",
+	".mp4":         "video/mp4",
+	".webm":        "video/webm",
+	".mp3":         "audio/mpeg",
+}
 
 // contentEncodings maps the extensions of compressed files to their Content-Encoding.
 var contentEncodings = map[string]string{".br": "br", ".gz": "gzip", ".zst": "zstd"}

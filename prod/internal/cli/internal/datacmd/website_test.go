@@ -25,8 +25,10 @@ func TestPublishRejectsEscapingSymlinks(t *testing.T) {
 			t.Errorf("a link to %s: listed %q, %v", target, keys, err)
 		}
 		const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e" // so the file is read, but not sent
-		p := websitePublisher{websitePublishCmd: websitePublishCmd{Folder: folder},
-			etags: map[string]string{"link": emptyMD5}}
+		p := websitePublisher{
+			websitePublishCmd: websitePublishCmd{Folder: folder},
+			etags:             map[string]string{"link": emptyMD5},
+		}
 		if err := p.uploadFile(t.Context(), "link"); (err == nil) != allowed {
 			t.Errorf("a link to %s: upload: %v", target, err)
 		}

@@ -148,8 +148,13 @@ type layoutParamFlags struct {
 }
 
 func (f layoutParamFlags) toParamsRequest() (layoutapi.StageParamsRequest, error) {
-	in := layoutapi.StageParamsRequest{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
-		Partitions: f.Partitions, Code: f.Code}
+	in := layoutapi.StageParamsRequest{
+		Replicas:   f.Replicas,
+		MinZones:   f.MinZones,
+		MinRegions: f.MinRegions,
+		Partitions: f.Partitions,
+		Code:       f.Code,
+	}
 	if f.Tolerance != nil {
 		t, err := clusterfile.ParseTolerance(*f.Tolerance)
 		if err != nil {
@@ -227,8 +232,13 @@ type layoutApplyFlags struct {
 }
 
 func (f layoutApplyFlags) applyRequest() layoutapi.ApplyRequest {
-	return layoutapi.ApplyRequest{Version: f.Version, Confirmation: layoutapi.Confirmation{Confirm: f.Confirm,
-		Yes: f.Yes}}
+	return layoutapi.ApplyRequest{
+		Version: f.Version,
+		Confirmation: layoutapi.Confirmation{
+			Confirm: f.Confirm,
+			Yes:     f.Yes,
+		},
+	}
 }
 
 type layoutApplyCmd struct{ layoutApplyFlags }

@@ -109,8 +109,13 @@ func (s Service) CheckSandbox(c config.Config) error {
 	}
 
 	var writable, hidden []string
-	for property, parent := range map[string]string{"ReadWritePaths": "/", "StateDirectory": "/var/lib",
-		"LogsDirectory": "/var/log", "CacheDirectory": "/var/cache", "RuntimeDirectory": "/run"} {
+	for property, parent := range map[string]string{
+		"ReadWritePaths":   "/",
+		"StateDirectory":   "/var/lib",
+		"LogsDirectory":    "/var/log",
+		"CacheDirectory":   "/var/cache",
+		"RuntimeDirectory": "/run",
+	} {
 		for _, path := range s[property] {
 			writable = append(writable, filepath.Join(parent, strings.TrimLeft(path, "-+")))
 		}

@@ -55,9 +55,18 @@ func (aa mailArchiveArgs) openArchive(a *app.App) (mail.Archive, error) {
 	}
 
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/")+"/", "/")
-	return &mailserver.S3Archive{Prefix: prefix, Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}),
-		HTTP: outbound.NewHTTPClient(), Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: aa.Region,
-		Key: aa.Key, Secret: secret}}, nil
+	return &mailserver.S3Archive{
+		Prefix: prefix,
+		Bucket: s3client.Bucket{
+			Env:      sched.New(rt.NodeID{}, sched.Options{}),
+			HTTP:     outbound.NewHTTPClient(),
+			Endpoint: u.Scheme + "://" + u.Host,
+			Name:     name,
+			Region:   aa.Region,
+			Key:      aa.Key,
+			Secret:   secret,
+		},
+	}, nil
 }
 
 // transferMail calls transfer with the store and the archive, and prints its results.

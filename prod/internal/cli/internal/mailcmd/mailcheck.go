@@ -64,8 +64,14 @@ func checkAccount(a *app.App, account *mail.Account) error {
 	r := mailCheckResult{Messages: n, Faults: append([]string{}, faults...), Unreferenced: []unreferencedMessage{}}
 	list, listErr := account.ListUnreferenced(a.Ctx)
 	for _, m := range list {
-		r.Unreferenced = append(r.Unreferenced, unreferencedMessage{ID: m.Blob.String(), Stored: m.Stored,
-			Restorable: m.Restorable, Size: m.Size, From: m.From, Subject: m.Subject})
+		r.Unreferenced = append(r.Unreferenced, unreferencedMessage{
+			ID:         m.Blob.String(),
+			Stored:     m.Stored,
+			Restorable: m.Restorable,
+			Size:       m.Size,
+			From:       m.From,
+			Subject:    m.Subject,
+		})
 	}
 
 	err = a.PrintResult(r, func() { printMailCheck(a, r) })

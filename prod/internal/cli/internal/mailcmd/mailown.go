@@ -44,19 +44,35 @@ func (f mailBucketFlags) openStore(a *app.App, keepDeleted time.Duration) (*mail
 func (f mailBucketFlags) openBucketStore(a *app.App, env rt.Env, keepDeleted time.Duration) (*mail.Store, error) {
 	httpClient := outbound.NewHTTPClient()
 	httpClient.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox holds a connection for its long poll
-	s3 := s3client.Bucket{Env: env, HTTP: httpClient, Endpoint: cmp.Or(f.Endpoint, a.Getenv("AWS_ENDPOINT_URL")),
-		Key: a.Getenv("AWS_ACCESS_KEY_ID"), Secret: a.Getenv("AWS_SECRET_ACCESS_KEY"),
-		Region: cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION"), config.Default().S3.RegionName())}
-	items := k2v.Client{HTTP: httpClient, Endpoint: cmp.Or(f.K2VEndpoint, a.Getenv("K2V_ENDPOINT")),
-		Region: s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
+	s3 := s3client.Bucket{
+		Env:      env,
+		HTTP:     httpClient,
+		Endpoint: cmp.Or(f.Endpoint, a.Getenv("AWS_ENDPOINT_URL")),
+		Key:      a.Getenv("AWS_ACCESS_KEY_ID"),
+		Secret:   a.Getenv("AWS_SECRET_ACCESS_KEY"),
+		Region:   cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION"), config.Default().S3.RegionName()),
+	}
+	items := k2v.Client{
+		HTTP:     httpClient,
+		Endpoint: cmp.Or(f.K2VEndpoint, a.Getenv("K2V_ENDPOINT")),
+		Region:   s3.Region,
+		Key:      auth.KeyID(s3.Key),
+		Secret:   auth.Secret(s3.Secret),
+		Now:      time.Now,
+	}
 	if f.Bucket == "" || s3.Endpoint == "" || items.Endpoint == "" || s3.Key == "" || s3.Secret == "" {
 		return nil, app.UsageError(
 			errors.New("missing bucket, endpoints or credentials: set --bucket, --endpoint and " +
 				"--k2v-endpoint, and an access key for the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
 	}
 
-	store := mail.New(env, mail.Config{K2V: items, S3: s3, Vault: mailserver.NewVault(env), Bucket: f.Bucket,
-		KeepDeleted: keepDeleted})
+	store := mail.New(env, mail.Config{
+		K2V:         items,
+		S3:          s3,
+		Vault:       mailserver.NewVault(env),
+		Bucket:      f.Bucket,
+		KeepDeleted: keepDeleted,
+	})
 	if err := store.CheckConditionalWrites(a.Ctx); err != nil {
 		return nil, fmt.Errorf("the bucket %s at %s cannot hold mail: %w", f.Bucket, items.Endpoint, err)
 	}

@@ -101,18 +101,25 @@ func (c mailServeCmd) Run(a *app.App) error {
 	}
 
 	defer a.TrapSignals()()
-	server := mailserver.New(mailserver.Config{Env: env, Store: store, Host: "localhost", Version: a.Version,
-		Relay: relay})
+	server := mailserver.New(mailserver.Config{
+		Env:     env,
+		Store:   store,
+		Host:    "localhost",
+		Version: a.Version,
+		Relay:   relay,
+	})
 	for protocol, l := range map[string]net.Listener{config.IMAP: imap, config.Submission: submission} {
 		limiter := inbound.NewConnLimiter(inbound.LimiterOptions{Listener: protocol, Max: maxLocalMailConns, Log: log})
 		server.Serve(protocol, &inbound.Listener{Listener: l, Limiter: limiter})
 	}
 	pages := server.WebHandler(mailserver.WebConfig{})
-	web := &http.Server{ReadTimeout: app.RequestTimeout,
+	web := &http.Server{
+		ReadTimeout: app.RequestTimeout,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer inbound.AbortOnPanic(env)
 			pages.ServeHTTP(w, r)
-		})}
+		}),
+	}
 	defer web.Close()
 	go web.Serve(page)
 

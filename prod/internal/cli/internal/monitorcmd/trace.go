@@ -38,8 +38,15 @@ func (t Trace) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	query := monitorapi.TraceQuery{Node: t.Node, Bucket: t.Bucket, Prefix: t.Prefix, Key: t.Key, Operation: t.Operation,
-		Status: t.Status, MinDuration: t.MinDuration.String()}
+	query := monitorapi.TraceQuery{
+		Node:        t.Node,
+		Bucket:      t.Bucket,
+		Prefix:      t.Prefix,
+		Key:         t.Key,
+		Operation:   t.Operation,
+		Status:      t.Status,
+		MinDuration: t.MinDuration.String(),
+	}
 	if t.Errors {
 		query.Status = "errors"
 	}

@@ -12,11 +12,23 @@ import (
 )
 
 func TestTraceLine(t *testing.T) {
-	got := formatTracedRequest(tracing.TracedRequest{Time: time.Unix(3723, 4e6), Node: "oak",
-		Entry: audit.Entry{Operation: "PutObject", Bucket: "b", Object: "a\x1b", Status: 200, Received: 2048,
-			From: "192.0.2.1:5", RequestID: "ID", DurationMillis: 3200},
-		PhasesMillis:   map[string]float64{"other": 1, "commit": 199, "blocks": 3000},
-		SlowestReplica: "elm (zone x)", ReplicaWaitMillis: 2999})
+	got := formatTracedRequest(tracing.TracedRequest{
+		Time: time.Unix(3723, 4e6),
+		Node: "oak",
+		Entry: audit.Entry{
+			Operation:      "PutObject",
+			Bucket:         "b",
+			Object:         "a\x1b",
+			Status:         200,
+			Received:       2048,
+			From:           "192.0.2.1:5",
+			RequestID:      "ID",
+			DurationMillis: 3200,
+		},
+		PhasesMillis:      map[string]float64{"other": 1, "commit": 199, "blocks": 3000},
+		SlowestReplica:    "elm (zone x)",
+		ReplicaWaitMillis: 2999,
+	})
 	want := `01:02:03.004 oak 200    3.20s PutObject "b/a\x1b" ` + display.Size(int64(2048)) +
 		` [blocks 3.00s, commit 199ms, slowest replica elm (zone x) 3.00s] 192.0.2.1:5 ID`
 	if got != want {

@@ -56,7 +56,11 @@ type Role struct {
 // AfterApply selects the kind of identity for the subcommands that users, groups and roles share.
 func (u *User) AfterApply() error {
 	const kind = identity.KindUser
-	u.List.kind, u.Create.kind, u.Info.kind, u.SignOut.kind, u.Delete.kind = kind, kind, kind, kind, kind
+	u.List.kind = kind
+	u.Create.kind = kind
+	u.Info.kind = kind
+	u.SignOut.kind = kind
+	u.Delete.kind = kind
 	u.Disable.kind, u.Enable.kind = kind, kind
 	return nil
 }
@@ -64,14 +68,21 @@ func (u *User) AfterApply() error {
 // AfterApply selects the kind of identity for the shared subcommands.
 func (g *Group) AfterApply() error {
 	const kind = identity.KindGroup
-	g.List.kind, g.Create.kind, g.Info.kind, g.Delete.kind = kind, kind, kind, kind
+	g.List.kind = kind
+	g.Create.kind = kind
+	g.Info.kind = kind
+	g.Delete.kind = kind
 	return nil
 }
 
 // AfterApply selects the kind of identity for the shared subcommands.
 func (r *Role) AfterApply() error {
 	const kind = identity.KindRole
-	r.List.kind, r.Create.kind, r.Info.kind, r.SignOut.kind, r.Delete.kind = kind, kind, kind, kind, kind
+	r.List.kind = kind
+	r.Create.kind = kind
+	r.Info.kind = kind
+	r.SignOut.kind = kind
+	r.Delete.kind = kind
 	return nil
 }
 
@@ -140,8 +151,11 @@ type userCreateCmd struct {
 
 // Run creates a user or a role.
 func (c userCreateCmd) Run(a *app.App) error {
-	return createIdentity(a, c.id(), c.Policy, c.ReuseName, peopleapi.IdentityChange{AddGroups: c.Group,
-		CreateBuckets: &c.CreateBuckets, EnableObjectLock: &c.EnableObjectLock})
+	return createIdentity(a, c.id(), c.Policy, c.ReuseName, peopleapi.IdentityChange{
+		AddGroups:        c.Group,
+		CreateBuckets:    &c.CreateBuckets,
+		EnableObjectLock: &c.EnableObjectLock,
+	})
 }
 
 type groupCreateCmd struct {

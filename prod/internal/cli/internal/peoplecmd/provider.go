@@ -34,9 +34,16 @@ func (c providerAddCmd) Run(a *app.App) (err error) {
 	if c.Audience == "" && c.ClientID == "" {
 		return errors.New("specify --client-id for sign-in to the console, --audience for roles, or both")
 	}
-	in := peopleapi.SetProviderRequest{SkipCheck: c.SkipCheck,
-		ProviderSettings: peopleapi.ProviderSettings{Issuer: c.Issuer,
-			Audience: c.Audience, ClientID: c.ClientID, Scopes: c.Scopes, UsernameClaim: c.UsernameClaim}}
+	in := peopleapi.SetProviderRequest{
+		SkipCheck: c.SkipCheck,
+		ProviderSettings: peopleapi.ProviderSettings{
+			Issuer:        c.Issuer,
+			Audience:      c.Audience,
+			ClientID:      c.ClientID,
+			Scopes:        c.Scopes,
+			UsernameClaim: c.UsernameClaim,
+		},
+	}
 	if c.JWKS != "" {
 		raw, err := os.ReadFile(c.JWKS)
 		if err != nil {

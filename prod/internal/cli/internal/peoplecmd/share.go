@@ -42,7 +42,9 @@ func (c shareCreateCmd) Run(a *app.App) (err error) {
 	if !in.File && in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
 	}
-	in.Upload, in.ValidSeconds, in.CheckFolder = c.Upload, c.Expires.Seconds(), !c.NewFolder
+	in.Upload = c.Upload
+	in.ValidSeconds = c.Expires.Seconds()
+	in.CheckFolder = !c.NewFolder
 	if c.MaxFileSize != "" {
 		size, err := config.ParseSize(c.MaxFileSize)
 		if err != nil || size <= 0 {

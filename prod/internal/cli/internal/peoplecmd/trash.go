@@ -103,7 +103,9 @@ func (c trashEmptyCmd) Run(a *app.App) error {
 		if err := app.Call(a, admin.EmptyTrash.For(c.Place), in, &page); err != nil {
 			return fmt.Errorf("%w\nRun the same command again to delete the remaining files", err)
 		}
-		total.Files, total.Bytes, total.Kept = total.Files+page.Files, total.Bytes+page.Bytes, total.Kept+page.Kept
+		total.Files = total.Files + page.Files
+		total.Bytes = total.Bytes + page.Bytes
+		total.Kept = total.Kept + page.Kept
 		in.From = page.Next
 	}
 	return a.PrintResult(total, func() {

@@ -24,8 +24,11 @@ type userInviteCmd struct {
 // Run resets a user's account, and prints the link with which the person sets a password.
 func (c userInviteCmd) Run(a *app.App) error {
 	name := strings.TrimPrefix(c.Name, "user/")
-	in := peopleapi.InviteUserRequest{ValidSeconds: c.Expires.Seconds(), Revoke: c.Revoke,
-		ReplaceOpenID: c.ReplaceOpenID}
+	in := peopleapi.InviteUserRequest{
+		ValidSeconds:  c.Expires.Seconds(),
+		Revoke:        c.Revoke,
+		ReplaceOpenID: c.ReplaceOpenID,
+	}
 	return app.CallAndPrint(a, admin.InviteUser.For(string(identity.UserID(name))), in,
 		func(i peopleapi.UserInvitation) {
 			a.Printf("%s\n\nSend this link to %s only: whoever opens it first chooses the password.\n"+

@@ -54,11 +54,20 @@ func (c Check) Run(a *app.App) error {
 		return err
 	}
 
-	r := checkReport{MetadataBytes: found.Metadata.FileBytes, Records: found.Records,
-		Rows: map[string]int64{}, Blocks: found.Blocks.Blocks,
-		BlockBytes: found.Blocks.Bytes, BlocksRead: c.Blocks,
-		Missing: found.Blocks.Missing, Away: found.Blocks.Away, Unreferenced: found.Blocks.Unreferenced,
-		Leftover: found.Blocks.Leftover, Faulty: found.Faulty, Faults: append([]string{}, found.Faults...)}
+	r := checkReport{
+		MetadataBytes: found.Metadata.FileBytes,
+		Records:       found.Records,
+		Rows:          map[string]int64{},
+		Blocks:        found.Blocks.Blocks,
+		BlockBytes:    found.Blocks.Bytes,
+		BlocksRead:    c.Blocks,
+		Missing:       found.Blocks.Missing,
+		Away:          found.Blocks.Away,
+		Unreferenced:  found.Blocks.Unreferenced,
+		Leftover:      found.Blocks.Leftover,
+		Faulty:        found.Faulty,
+		Faults:        append([]string{}, found.Faults...),
+	}
 	for _, t := range found.Rows {
 		r.Rows[t.Table] = t.Rows
 	}

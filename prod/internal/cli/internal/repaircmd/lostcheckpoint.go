@@ -55,8 +55,13 @@ func openLostCheckpoint(path, nodeID string, fetch lostPageFunc) (*lostCheckpoin
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &lostCheckpoint{file: file, saved: bufio.NewReader(file), size: int64(len(wantHeader)),
-		fetch: fetch, savedAt: savedAt}, nil
+	return &lostCheckpoint{
+		file:    file,
+		saved:   bufio.NewReader(file),
+		size:    int64(len(wantHeader)),
+		fetch:   fetch,
+		savedAt: savedAt,
+	}, nil
 }
 
 // nextPage returns the saved pages in their order, and then fetches and saves further ones.

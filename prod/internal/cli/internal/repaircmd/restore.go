@@ -59,8 +59,12 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 		return err
 	}
 
-	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced,
-		"blocks_missing": done.MissingBlocks, "damaged_values": done.DamagedValues}
+	out := map[string]any{
+		"snapshot":       done.Snapshot.Name,
+		"replaced":       done.Replaced,
+		"blocks_missing": done.MissingBlocks,
+		"damaged_values": done.DamagedValues,
+	}
 	if done.LogGap != nil {
 		out["log_gap"] = done.LogGap
 	}

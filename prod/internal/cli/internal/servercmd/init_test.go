@@ -46,9 +46,12 @@ func TestNextStepAfterJoin(t *testing.T) {
 // A node that has just joined must not report the members that it has yet to dial as a lack of fault tolerance.
 func TestFaultToleranceAfterJoin(t *testing.T) {
 	for connected, want := range map[bool]string{true: "reported", false: "not known yet; still connecting to lyon"} {
-		s := statusapi.Status{FaultTolerance: &statusapi.FaultTolerance{Text: "reported"}, Nodes: []statusapi.Node{
-			{Name: "lille", Partitions: 1, Connected: true}, {Name: "lyon", Partitions: 1, Connected: connected},
-			{Name: "gateway"}}}
+		s := statusapi.Status{
+			FaultTolerance: &statusapi.FaultTolerance{Text: "reported"},
+			Nodes: []statusapi.Node{
+				{Name: "lille", Partitions: 1, Connected: true}, {Name: "lyon", Partitions: 1, Connected: connected},
+				{Name: "gateway"}},
+		}
 		if got := faultToleranceAfterJoin(s).Text; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -84,8 +87,11 @@ func TestSingleNodeKeepsNoMinimumOfZones(t *testing.T) {
 // A status can say that the node is ready, and still lack the first layout.
 func TestInitAwaitsFirstLayout(t *testing.T) {
 	statusWith := func(partitions int) statusapi.Status {
-		return statusapi.Status{Ready: true, Cluster: &statusapi.ClusterStatus{Replicas: 1},
-			Nodes: []statusapi.Node{{Self: true, Connected: true, Capacity: 1, Partitions: partitions}}}
+		return statusapi.Status{
+			Ready:   true,
+			Cluster: &statusapi.ClusterStatus{Replicas: 1},
+			Nodes:   []statusapi.Node{{Self: true, Connected: true, Capacity: 1, Partitions: partitions}},
+		}
 	}
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(statusWith(256))

@@ -12,7 +12,9 @@ import (
 // TestRestartFlags checks which flags outlive an edit of a configuration file that existed before the node started.
 func TestRestartFlags(t *testing.T) {
 	for initial, want := range map[bool]string{true: "node.zone=z", false: "node.zone=z peers.advertise=old:1"} {
-		file, zone, advertise := filepath.Join(t.TempDir(), "granary.toml"), "z", "old:1"
+		file := filepath.Join(t.TempDir(), "granary.toml")
+		zone := "z"
+		advertise := "old:1"
 		write := func(text string) {
 			if err := os.WriteFile(file, []byte("[node]\nzone = \"other\"\n"+text), 0o600); err != nil {
 				t.Fatal(err)

@@ -38,8 +38,10 @@ func TestVariablesOfContainerAreNotSaved(t *testing.T) {
 		if inContainer {
 			a.Env = append(a.Env, config.ImageVariable+"=true")
 		}
-		loaded, err := config.Load(config.Sources{Env: a.Env,
-			Flags: []config.FlagSetting{{Key: "node.zone", Value: "paris", Flag: "--zone"}}})
+		loaded, err := config.Load(config.Sources{
+			Env:   a.Env,
+			Flags: []config.FlagSetting{{Key: "node.zone", Value: "paris", Flag: "--zone"}},
+		})
 		if err == nil {
 			err = saveConfig(a, loaded)
 		}

@@ -119,10 +119,21 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 		}
 	}
 
-	opts := daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
-		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals, Tuning: a.Tuning, ConfigText: configText(loaded),
-		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart,
-		ReplaceProcess: next.replaceAfterSleep, PauseLimitResetsAt: wakeup.PauseLimitResetsAt(a)}
+	opts := daemon.Options{
+		Config:             c,
+		Dev:                dev,
+		Version:            a.Version,
+		Log:                a.Err,
+		Init:               loaded.Init,
+		FromDev:            a.FromDev,
+		Signals:            a.Signals,
+		Tuning:             a.Tuning,
+		ConfigText:         configText(loaded),
+		Joined:             func() error { return saveConfig(a, loaded) },
+		CheckRestart:       next.checkRestart,
+		ReplaceProcess:     next.replaceAfterSleep,
+		PauseLimitResetsAt: wakeup.PauseLimitResetsAt(a),
+	}
 	opts.InitManifest = applycmd.InitialManifest{File: loaded.Init.ApplyFile, Env: a.Env}
 	opts.Sockets = next.sockets
 	return wakeup.AwaitNetwork(a, isAddressMissing, func() (*daemon.Daemon, error) { return daemon.Start(a.Ctx, opts) })

@@ -284,7 +284,9 @@ func measureTable(rows [][]string) (width int) {
 func formatNodeRows(list []statusapi.Node) [][]string {
 	rows := [][]string{{"NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION"}}
 	for _, n := range list {
-		capacity, state, rtt := formatNodeCapacity(n), "offline", ""
+		capacity := formatNodeCapacity(n)
+		state := "offline"
+		rtt := ""
 		switch {
 		case n.Removed:
 			state, capacity = "removed", ""

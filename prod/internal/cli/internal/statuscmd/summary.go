@@ -156,7 +156,11 @@ func printMigration(a *app.App, m *statusapi.MigrationProgress) {
 
 // formatTimeLeft rounds an estimate up to a unit that does not suggest more precision than it has.
 func formatTimeLeft(seconds int64) string {
-	const minute, hour, day = 60, 60 * 60, 24 * 60 * 60
+	const (
+		minute = 60
+		hour   = 60 * 60
+		day    = 24 * 60 * 60
+	)
 	switch {
 	case seconds >= 2*day:
 		return display.Count(int((seconds+day-1)/day), "day")

@@ -65,8 +65,13 @@ const (
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer h.Env.ReportFatalPanic()
 	defer inbound.AbortOnPanic(h.Env)
-	s := &deadlineExtendingWriter{ResponseWriter: w, control: http.NewResponseController(w),
-		stallTimeout: h.StallTimeout, request: r, credits: h.credits}
+	s := &deadlineExtendingWriter{
+		ResponseWriter: w,
+		control:        http.NewResponseController(w),
+		stallTimeout:   h.StallTimeout,
+		request:        r,
+		credits:        h.credits,
+	}
 	defer s.releaseCredit()
 	s.extendWriteDeadline(0) // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {

@@ -67,7 +67,9 @@ func parse(text string) (f File, err error) {
 	}
 	format, formatErr := strconv.ParseUint(values["format"], 10, 32)
 	level, levelErr := strconv.ParseUint(values["level"], 10, 16)
-	f.Format, f.Level, f.Kind = uint32(format), membership.FeatureLevel(level), values["kind"]
+	f.Format = uint32(format)
+	f.Level = membership.FeatureLevel(level)
+	f.Kind = values["kind"]
 
 	// Another format or level may have other rules, so it is reported in preference to corruption.
 	if err := f.Check(membership.LevelMax); formatErr == nil && err != nil {

@@ -70,8 +70,13 @@ func TestBallastAtQuota(t *testing.T) {
 	}
 	expect := func(when string, want state) {
 		t.Helper()
-		checker := MetadataChecker{Path: dir, Reserve: full, Quota: b.Quota,
-			FreePageBytes: func() int64 { return 0 }, MakeRoom: func(int64) bool { return false }}
+		checker := MetadataChecker{
+			Path:          dir,
+			Reserve:       full,
+			Quota:         b.Quota,
+			FreePageBytes: func() int64 { return 0 },
+			MakeRoom:      func(int64) bool { return false },
+		}
 		if held, _, _ := b.measure(); held != want.ballast || (checker.Check() != nil) != want.refusesWrites {
 			t.Errorf("%s: the ballast has %d bytes, want %d; check: %v", when, held, want.ballast, checker.Check())
 		}

@@ -76,9 +76,17 @@ func discoverIn(t *testing.T, source, rulesText string) (File, error) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := &packages.Package{PkgPath: path, Fset: fset, Syntax: []*ast.File{file}, TypesInfo: &types.Info{
-			Types: map[ast.Expr]types.TypeAndValue{}, Instances: map[*ast.Ident]types.Instance{},
-			Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{}}}
+		p := &packages.Package{
+			PkgPath: path,
+			Fset:    fset,
+			Syntax:  []*ast.File{file},
+			TypesInfo: &types.Info{
+				Types:     map[ast.Expr]types.TypeAndValue{},
+				Instances: map[*ast.Ident]types.Instance{},
+				Defs:      map[*ast.Ident]types.Object{},
+				Uses:      map[*ast.Ident]types.Object{},
+			},
+		}
 		if p.Types, err = (&types.Config{Importer: imported}).Check(path, fset, p.Syntax, p.TypesInfo); err != nil {
 			t.Fatal(err)
 		}
@@ -133,18 +141,31 @@ func TestChangesAfterRelease(t *testing.T) {
 		{name: "form byte", old: "formZstd = 1", new: "formZstd = 2", want: forbidden},
 		{name: "binary integer", old: "binary.AppendUvarint", new: "binary.AppendVarint", want: forbidden},
 		{name: "JSON behind a generic wrapper", old: `"total"`, new: `"sum"`, want: forbidden},
-		{name: "name that is a key", old: "Count", new: "N", rules: "rename app.untagged.Count app.untagged.N",
-			want: forbidden},
+		{
+			name:  "name that is a key",
+			old:   "Count",
+			new:   "N",
+			rules: "rename app.untagged.Count app.untagged.N",
+			want:  forbidden,
+		},
 		{name: "field that is always written", old: "// field", new: `New int 'cbor:"3,keyasint"'`, want: forbidden},
-		{name: "array that is never empty", old: "// field", new: `New [4]byte 'cbor:"3,keyasint,omitempty"'`,
-			want: forbidden},
+		{
+			name: "array that is never empty",
+			old:  "// field",
+			new:  `New [4]byte 'cbor:"3,keyasint,omitempty"'`,
+			want: forbidden,
+		},
 		{name: "reused key", old: "// field", new: `New int 'cbor:"2,keyasint,omitempty"'`, want: forbidden},
 		{name: "custom encoder", old: "// declaration", new: "func (row) MarshalCBOR() {}", want: forbidden},
 		{name: "skip rule", old: "Size int64", new: "Size string", rules: "skip cbor app.row.Size", want: forbidden},
 
 		{name: "optional field", old: "// field", new: `New int 'cbor:"3,keyasint,omitempty"'`, want: needsLevel},
-		{name: "new struct", old: "// declaration", new: `type other struct{ A int 'cbor:"1,keyasint"' }`,
-			want: needsLevel},
+		{
+			name: "new struct",
+			old:  "// declaration",
+			new:  `type other struct{ A int 'cbor:"1,keyasint"' }`,
+			want: needsLevel,
+		},
 		{name: "new enum value", old: "closed)", new: "closed; lost)", want: needsLevel},
 		{name: "new kind version", old: "0x30, 1", new: "0x30, 2", want: needsLevel},
 		{name: "new method", old: "// statement", new: `rpc.NewMethod[row, row]("app.put")`, want: needsLevel},
