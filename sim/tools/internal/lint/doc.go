@@ -14,6 +14,8 @@
 //  7. Build time. Tests must not force other packages to be compiled again; see recompile_test.go.
 //  8. Conditions. An if header hides no step ([CheckIfHeaders]), and && inside || has parentheses
 //     ([CheckMixedConditions]).
+//  9. One thing on a line. A literal that spans several lines gives each field its own ([CheckLiteralLayout]), and an
+//     assignment lists at most two values ([CheckAssignments]).
 //
 // go test -run . ./sim/tools/internal/lint applies all rules to the whole module. The analyzer is also a vet tool:
 //
