@@ -67,6 +67,12 @@ func TestChores(t *testing.T) {
 
 	s.find("confirm with --yes", "! granary join --replace "+old)
 
+	// With the two machines swapped, the command would remove the new one, which has no role yet.
+	successor := s.find(`(?s)"node": \{.*?"id": "(\w+)"`, "granary status --json")
+	s.at = "alpha"
+	s.find("confirm with --yes", "! granary join --replace "+successor)
+	s.at = "new"
+
 	// The command applies nothing that somebody else has staged.
 	s.run("granary layout assign beta --capacity 2G")
 	s.find("(?s)other changes that were staged earlier.*layout revert", "! granary join --yes --replace gamma-"+old)

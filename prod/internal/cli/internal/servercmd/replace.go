@@ -93,15 +93,23 @@ func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old st
 			"changed.\nIf this is the new machine, run:\n  %s", repeat)
 	}
 
-	if capacityAfterStaging(n) == 0 {
-		return fmt.Errorf("this node has no capacity, so it cannot take over any data; nothing was changed.\nTo give "+
-			"it one, and to continue, run:\n  granary layout assign %s --capacity SIZE --zone ZONE%s\n  %s",
-			display.ShortID(self), a.FormatDataDirFlag(), repeat)
+	if err := checkHasCapacity(a, n, repeat); err != nil {
+		return err
 	}
 	if n.Capacity > 0 && old.Capacity > 0 {
 		return checkEnoughNodesRemain(a, server, old)
 	}
 	return nil
+}
+
+// checkHasCapacity returns an error if a successor would store nothing once the staged changes are applied.
+func checkHasCapacity(a *app.App, successor statusapi.Node, repeat string) error {
+	if capacityAfterStaging(successor) > 0 {
+		return nil
+	}
+	return fmt.Errorf("this node has no capacity, so it cannot take over any data; nothing was changed.\nTo give "+
+		"it one, and to continue, run:\n  granary layout assign %s --capacity SIZE --zone ZONE%s\n  %s",
+		display.ShortID(successor.ID), a.FormatDataDirFlag(), repeat)
 }
 
 // checkEnoughNodesRemain returns an error if the storage nodes other than old are too few for the replicas. The command
@@ -148,16 +156,27 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 	isRemovalStaged := slices.ContainsFunc(live.Staged,
 		func(c layoutapi.RoleChange) bool { return c.Node == old.ID && c.To == nil })
 
-	if hasRole(old.ID) || !hasRole(self) {
+	// Even if the layout needs no change, the command ends by removing a member for good.
+	changesLayout := hasRole(old.ID) || !hasRole(self)
+	if !j.isPlanConfirmed && (changesLayout || !old.Removed) {
 		heading := fmt.Sprintf("To replace node %s (%s), this node will:", old.Name, display.ShortID(old.ID))
-		if !j.isPlanConfirmed {
-			if err := a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old)); err != nil {
-				return err
-			}
+		if err := a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old)); err != nil {
+			return err
 		}
+	}
 
+	if changesLayout {
 		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
 		change.Stage = func() error {
+			// This follows a wait for an earlier migration, during which somebody may have reverted this node's role.
+			successor, err := FindNode(a, server, self)
+			if err != nil {
+				return err
+			}
+			if err := checkHasCapacity(a, successor, repeat); err != nil {
+				return err
+			}
+
 			if isRemovalStaged || old.Removed || !hasRole(old.ID) {
 				return nil
 			}
