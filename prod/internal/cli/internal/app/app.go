@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 
 	"golang.org/x/term"
 
@@ -154,7 +155,13 @@ func (a *App) LoadConfig(s ConfigFlags) (*config.Loaded, error) {
 	if err != nil {
 		return nil, UsageError(err)
 	}
-	loaded, err := config.Load(a.ConfigSources(flags))
+	sources := a.ConfigSources(flags)
+	if a.hasChosenDefaultDirOverService(sources.File) {
+		if err := refuseForeignDir(config.DefaultDir); err != nil {
+			return nil, err
+		}
+	}
+	loaded, err := config.Load(sources)
 	if datadir.IsDiskFailure(err) {
 		err = datadir.ExplainConfigReadError(err)
 	}
@@ -165,6 +172,28 @@ func (a *App) LoadConfig(s ConfigFlags) (*config.Loaded, error) {
 		fmt.Fprintf(a.Err, "warning: %v (ignored)\n", f)
 	}
 	return loaded, nil
+}
+
+// hasChosenDefaultDirOverService reports whether a command that has found the given configuration file acts on
+// ./granary-data only because that exists, and would otherwise act on the installed service.
+func (a *App) hasChosenDefaultDirOverService(file string) bool {
+	isNamed := a.Dev || cmp.Or(a.Data, a.Config, a.Getenv("GRANARY_DATA_DIR"), a.Getenv("GRANARY_CONFIG")) != ""
+	return !isNamed && file != config.SystemFile && pathExists(config.SystemFile)
+}
+
+// refuseForeignDir returns an error if root runs this process, and dir is not root's. Anybody who can write to the
+// working directory could have created it, in order to receive the requests that root means for the service.
+func refuseForeignDir(dir string) error {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	var stat syscall.Stat_t
+	if syscall.Lstat(dir, &stat) == nil && stat.Uid == 0 {
+		return nil
+	}
+	return UsageError(fmt.Errorf("%s in the working directory belongs to another user, and this machine also has the "+
+		"systemd service.\nTo act on the service, change to another directory. To act on that node, add --data %[1]s",
+		dir))
 }
 
 // ConfigSources returns the configuration file, the environment and the given flags, together with --data.

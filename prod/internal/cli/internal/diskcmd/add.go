@@ -126,6 +126,11 @@ func (c *chore) planConfiguration(path string) error {
 		}
 	}
 
+	if err := c.node.CheckEditable(file); err != nil {
+		return fmt.Errorf("%w; nothing was changed.\nSet data.disks to %s yourself, restart the node, and repeat this "+
+			"command to raise its capacity", err, list)
+	}
+
 	c.addStep(func() error { return c.node.CreateDir(path) }, "Create that directory for the node's user.")
 	c.addStep(func() error { return c.configureDisks(file, disks) }, "Change the section [data] of %s to:\ndisks = %s",
 		file, list)

@@ -15,6 +15,7 @@
 //   - The node cannot choose the user. It is the one in the service's unit, or else the owner of the data directory,
 //     which must not be reached through another user's symbolic link. A file that the operator names with --config
 //     is trusted to name that directory.
+//   - A command that remains root edits only files that no other user can replace.
 //   - None of root's groups is kept.
 //   - As root, the command reads only the configuration file and the credentials that the unit names. The files that
 //     the configuration names are opened as the node's user.

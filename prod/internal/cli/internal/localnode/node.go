@@ -97,6 +97,19 @@ func (n *Node) BecomeUser() error {
 	return nil
 }
 
+// CheckEditable returns an error if this process cannot safely edit a file, either as root or after BecomeUser.
+//
+// If another user can replace the file, root has to become the node's user first. That is not possible if the node
+// seems to have none, which that other user can bring about by hiding the data directory for a moment. Nor is it
+// possible with a service, which the command must go on to control.
+func (n *Node) CheckEditable(file string) error {
+	mustRemainRoot := os.Geteuid() == 0 && (n.user == nil || n.Service != nil)
+	if mustRemainRoot && !IsControlledByRoot(file) {
+		return fmt.Errorf("root does not edit %s, because another user could replace it or its directory", file)
+	}
+	return nil
+}
+
 // loadServiceKey adopts the encryption key that the unit gives to the service, unless the caller has named one.
 func (n *Node) loadServiceKey() (err error) {
 	const variable = "GRANARY_ENCRYPTION_KEY_FILE"
