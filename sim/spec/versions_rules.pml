@@ -186,7 +186,7 @@
 #endif
 
 /* rule OBJECT_ROW_BEFORE_EDIT: Before a version is deleted, its object row is brought to a write quorum.
- * function: core/store/object.(*Store).prepareObjectRowForEdit
+ * function: core/store/object.versionEditor.prepareObjectRowForEdit
  * mutant: versions: a null version is edited without its object row
  */
 #ifndef OBJECT_ROW_BEFORE_EDIT
