@@ -366,7 +366,7 @@ func versionFlagAdapter() queueAdapter {
 }
 
 // The node with the index of one bucket refuses writes. The index of the unrelated bucket is on another node. No job
-// sends the counts, so their progress is what the index shows.
+// sends the counts, so the test reads their progress from the index.
 func k2vCountAdapter() queueAdapter {
 	fill := func(r *queueRig, n int) stuckQueue {
 		// The counts are queued by the ID of their bucket, and the unrelated ones must come last.

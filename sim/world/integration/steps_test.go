@@ -19,8 +19,8 @@ import (
 	"granary/sim/world"
 )
 
-// readVotes returns the registers of which a machine has a state. voter tells whether the machine takes part in
-// votes.
+// readVotes returns the names of the registers with a stored state on a machine. voter is set if the machine takes
+// part in votes.
 func readVotes(t *testing.T, m *world.Machine) (votes map[string]bool, voter bool) {
 	t.Helper()
 	votes = map[string]bool{}
