@@ -60,7 +60,7 @@ run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
 ##@ Tests and static checks
 
 # Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
-build latency test test-long mutants next-level race sim sim-fixed sim-cover: export GOGC ?= 400
+build latency test test-long mutants next-level race race-sample sim sim-fixed sim-cover: export GOGC ?= 400
 
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
@@ -152,6 +152,11 @@ years: ## Simulate five years for N seeds (default 1), from a random seed or fro
 mutants: ## Check that the tests detect deliberately broken protocol steps
 	$(GO) run ./sim/cmd/mutants
 
+.PHONY: check-mutants
+check-mutants: export GOGC ?= 400
+check-mutants: ## Check that every mutant applies, compiles and has a test, without running the tests
+	$(GO) run ./sim/cmd/mutants -check
+
 fuzz: ## Run the fuzz targets until each has used its time budget (ONLY selects some)
 	$(GO) build -o $(BIN)/fuzz ./sim/tools/fuzz
 	$(BIN)/fuzz $(if $(ONLY),-only $(ONLY))
@@ -218,10 +223,18 @@ NO_RACE := $(NO_RACE)|YearsOf.*|PruneAfterWrongClock|InterruptedRewriteOfIndex
 NO_RACE := $(NO_RACE)|BackupOfWholeCluster|RoundTripOfGeneratedStates|RandomHistories|.*KeepTheirMeaning
 NO_RACE := $(NO_RACE)|Chores|ReplacementOfRemovedNode|ReplacementWithoutQuorum
 
+# The sample omits the slow tests, and these packages, which account for most of the time. The three nodes under load
+# run much of datadir, but only "make race" checks the backup.
+NO_RACE_SAMPLE := /prod/(compat|internal/(backup(/.*)?|cli|datadir|openapi))$$
+
+.PHONY: race-sample
+race: RACE_TESTS = -run . ./prod/internal/cli ./prod/internal/datadir ./prod/...
 race: ## Run the race detector on the tests of prod and on three nodes under load
+race-sample: RACE_TESTS = $$($(GO) list ./prod/... | grep -Ev '$(NO_RACE_SAMPLE)')
+race-sample: ## Run the race detector on most quick tests of prod and on three nodes under load
+race race-sample:
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -run . -skip '^Test($(NO_RACE))$$' \
-		./prod/internal/cli ./prod/internal/datadir ./prod/...
+	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -skip '^Test($(NO_RACE))$$' $(RACE_TESTS)
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
 clients: ## Run third-party clients and test suites (ONLY selects some)

@@ -36,15 +36,16 @@ const (
 )
 
 func main() {
-	only := flag.Bool("build", false, "write the overlay without running tests")
+	buildOnly := flag.Bool("build", false, "write the overlay without running tests")
+	checkOnly := flag.Bool("check", false, "only check that every patch applies, compiles and has a test")
 	flag.Parse()
-	if err := run(*only); err != nil {
+	if err := run(*buildOnly, *checkOnly); err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)
 		os.Exit(1)
 	}
 }
 
-func run(buildOnly bool) error {
+func run(buildOnly, checkOnly bool) error {
 	names, overlay, err := buildOverlay()
 	if err != nil || buildOnly {
 		return err
@@ -53,6 +54,14 @@ func run(buildOnly bool) error {
 	if err != nil {
 		return err
 	}
+	if checkOnly {
+		if err := checkTypes(overlay, packages); err != nil {
+			return err
+		}
+		fmt.Printf("All %d mutants apply, compile and have a test. \"make mutants\" runs those tests.\n", len(names))
+		return nil
+	}
+
 	args := append([]string{"test", "-vet=off", "-timeout", "40m", "-tags", "mutants", "-overlay", overlay,
 		"-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
 	cmd := exec.Command("go", args...)
