@@ -60,7 +60,7 @@ type RestoreOptions struct {
 type RestoreResult struct {
 	Snapshot      MetadataSnapshot
 	Replaced      string // path of the preserved previous store; empty if there was none
-	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
+	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk, or in an unreadable pack
 	DamagedValues int64  // rows whose values are lost, and must be repaired from other nodes
 
 	LogGap         *LogGap // nil unless the present store was accepted with a gap in its log

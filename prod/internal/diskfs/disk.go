@@ -400,8 +400,9 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	}
 	defer func() { <-d.reads }()
 	records := d.packs.List(byPath, shard)
-	if err := d.packs.CheckListing(byPath, shard, records); err != nil {
-		return nil, fmt.Errorf("list blocks: %w: %w", local.ErrUnsearched, err)
+	unsearched := d.packs.CheckListing(byPath, shard, records)
+	if unsearched != nil {
+		unsearched = fmt.Errorf("list blocks: %w: %w", local.ErrUnsearched, unsearched)
 	}
 	files, err := d.listFiles(shard)
 	if err != nil {
@@ -409,7 +410,7 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	}
 	found := append(files, records...)
 	slices.SortFunc(found, block.Hash.Compare)
-	return slices.Compact(found), nil
+	return slices.Compact(found), unsearched
 }
 
 // OmitStored implements local.Searcher. Unlike List, it does not read the index of the packs.

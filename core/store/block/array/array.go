@@ -288,16 +288,21 @@ func (a *Array) Remove(ctx context.Context, h block.Hash) error {
 // List implements block.Disk. A block on several disks is listed once.
 func (a *Array) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	var all []block.Hash
+	var unsearched error
 	err := a.eachOnlineDisk(func(m local.MemberDisk) error {
 		page, err := m.Disk.List(ctx, shard)
 		all = append(all, page...)
+		if errors.Is(err, local.ErrUnsearched) { // the remaining disks must still be listed
+			unsearched = cmp.Or(unsearched, fmt.Errorf("disk %s: %w", m.Name, err))
+			return nil
+		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	slices.SortFunc(all, block.Hash.Compare)
-	return slices.Compact(all), nil
+	return slices.Compact(all), unsearched
 }
 
 // OmitStored implements local.Searcher.

@@ -3,6 +3,7 @@ package local
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -131,8 +132,15 @@ func (c *OfflineChecker) checkOrderIndex() {
 
 // checkFiles compares presence records with block files by merging both in hash order.
 func (c *OfflineChecker) checkFiles(ctx context.Context, found *CheckCounts) error {
+	isUnsearched := false
 	for shard := range Shards {
 		page, err := c.Disk.List(ctx, byte(shard))
+		if errors.Is(err, ErrUnsearched) {
+			if !isUnsearched { // one unreadable pack affects all shards
+				c.Fault("blocks that seem to have no file may only be unreadable: %w", err)
+			}
+			isUnsearched, err = true, nil
+		}
 		if err != nil {
 			return err
 		}

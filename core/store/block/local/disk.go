@@ -84,7 +84,7 @@ type Disk interface {
 	// List returns the hashes of all files in a shard, in ascending order. Files written or removed concurrently
 	// may or may not be included.
 	//
-	// Errors: ErrDisk; ErrUnsearched if read errors may have hidden some files.
+	// Errors: ErrDisk; ErrUnsearched, with the files that were found, if read errors may have hidden others.
 	List(ctx context.Context, shard byte) ([]Hash, error)
 	// Walk returns the next page of files in the order in which the disk reads them fastest. A walk starts at the zero
 	// Position, and is complete when next is zero again. It continues after next or after any element of a page, even
@@ -154,8 +154,8 @@ type Searcher interface {
 	OmitStored(ctx context.Context, shard byte, hashes []Hash) ([]Hash, error)
 }
 
-// OmitStored is Searcher.OmitStored for any disk. It returns ErrDisk only if the whole disk has failed, so the caller
-// must confirm each absence with a read.
+// OmitStored is Searcher.OmitStored for any disk. It returns ErrDisk only if the whole disk has failed, and
+// never ErrUnsearched, so the caller must confirm each absence with a read.
 func OmitStored(ctx context.Context, d Disk, shard byte, hashes []Hash) (rest []Hash, err error) {
 	if s, ok := d.(Searcher); ok {
 		rest, err = s.OmitStored(ctx, shard, hashes)
@@ -163,6 +163,9 @@ func OmitStored(ctx context.Context, d Disk, shard byte, hashes []Hash) (rest []
 		var files []Hash
 		files, err = d.List(ctx, shard)
 		rest = OmitListed(hashes, files)
+	}
+	if errors.Is(err, ErrUnsearched) {
+		return rest, nil
 	}
 	if errors.Is(err, ErrDisk) {
 		_, err = d.Usage(ctx)

@@ -106,11 +106,11 @@ func (fs *FileScrubber) FindMissing(ctx context.Context, shard byte) (records in
 }
 
 // listWithoutFile returns the blocks of a shard that have a presence record but no file, and the number of all records
-// in the shard.
+// in the shard. Like FindMissing, it includes the blocks in a part of the disk that cannot be searched.
 func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte) (missing []Hash, records int64,
 	err error) {
 	files, err := disk.List(ctx, shard)
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrUnsearched) {
 		return nil, 0, err
 	}
 	records, err = scanPresent(ctx, store, shard, func(h Hash) {

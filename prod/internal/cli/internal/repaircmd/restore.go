@@ -90,8 +90,10 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 				display.Count(int(done.DamagedValues), "row"), outcome)
 		}
 		if done.MissingBlocks > 0 {
-			a.Printf("The disk no longer holds %s referenced by the snapshot. %s\n",
+			a.Printf("The disk no longer holds, or cannot read, %s referenced by the snapshot. %s\n",
 				display.Count(done.MissingBlocks, "block"), outcome)
+			a.Printf("An unreadable block may still be intact. Do not discard the disk before you have started the "+
+				"node and looked for read errors in granary status%s\n", a.FormatDataDirFlag())
 		}
 		if done.OnlyReplica {
 			a.Printf("%s", statuscmd.RollbackNotice)
