@@ -159,3 +159,19 @@ func TestFragmentSparesCopyWithReadError(t *testing.T) {
 		c.check(bytes.Equal(failing.Peek(c.hash), c.fullCopy()), "the last copy is gone")
 	})
 }
+
+// A disk that cannot be searched does not stop the search for lost references. The block may be on it, and so
+// gets one.
+func TestReferenceIsRestoredForUnsearchedDisk(t *testing.T) {
+	a, h := newNodeWithTwoDisks(t, nil), block.Hash{1}
+	for want := range 2 {
+		a.must(func(ctx context.Context, s *testStore) error {
+			_, err := s.Local.RestoreReference(ctx, h, refOf(1))
+			return err
+		})
+		if got := a.refers(h); got != want {
+			t.Errorf("the block has %d references, want %d", got, want)
+		}
+		a.replaceSecondDisk(unsearchedDisk{a.store.Local.MemberDisks()[1].Disk})
+	}
+}

@@ -155,7 +155,10 @@ func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func(
 // has the reference, even a deleted one, or if the block's file is absent or corrupt. The repair that the new reference
 // queues adopts an unrecorded file. Ref.Coded is set if an intact fragment is found.
 //
-// Errors: a disk is offline or cannot be searched, and so may have the file; errors of the metadata store.
+// A block also gets its reference if its file is unreadable, or may be in a part of a disk that cannot be
+// searched.
+//
+// Errors: a disk is offline or hangs, and so may have the file; errors of the metadata store.
 func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored bool, err error) {
 	var known bool
 	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
@@ -171,7 +174,7 @@ func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored
 
 	held, intact, err := s.FindIntactFile(ctx, h)
 	switch {
-	case errors.Is(err, ErrDisk):
+	case errors.Is(err, ErrDisk), errors.Is(err, ErrUnsearched):
 		// The file may become readable again, so it gets its reference. An error could stop the search for good.
 	case err != nil:
 		return false, err
