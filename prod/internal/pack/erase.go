@@ -78,10 +78,14 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 		// An error would let one bad pack hold up all removals. Other errors, such as a lack of descriptors,
 		// may be temporary, and are returned so that the removal is repeated.
 		f, err := s.openRecord(dir, r, os.O_RDONLY)
-		if isUnverifiable(err) || errors.Is(err, fs.ErrPermission) {
+		switch {
+		case mayHaveBadSector(err):
+			s.abandon(h, r)
+			continue
+		case isUnverifiable(err), errors.Is(err, fs.ErrPermission):
 			s.forget(&h, r)
 			continue
-		} else if err != nil {
+		case err != nil:
 			return err
 		}
 		f.Close()
@@ -169,6 +173,9 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 		done.state = erased
 		s.putLocked(done.record)
 		s.addErasuresLocked(p, done)
+		if mayHaveBadSector(err) {
+			p.addUnerased(r)
+		}
 	}
 	return nil
 }

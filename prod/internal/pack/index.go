@@ -212,7 +212,7 @@ func (s *Store) saveIndex(dir durable.Dir) {
 		s.stampPack(dir, p)
 	}
 	s.mu.Lock()
-	needed := int64(s.table.len+len(s.packs)) * entrySize
+	needed := s.countNeededEntriesLocked() * entrySize
 	isStale := s.indexIsStale
 	isSaved := len(s.unsaved) == 0
 	s.mu.Unlock()
@@ -249,6 +249,15 @@ func (s *Store) saveIndex(dir durable.Dir) {
 		s.opts.Warn("cannot save the index of the packs, so the next start may be slow", "err", err)
 	}
 	s.indexErr = err
+}
+
+// countNeededEntriesLocked estimates the number of entries that a rewrite keeps.
+func (s *Store) countNeededEntriesLocked() int64 {
+	count := s.table.len + len(s.packs)
+	for _, p := range s.packs {
+		count += 2 * len(p.unerased) // a live and a dead entry
+	}
+	return int64(count)
 }
 
 // stampPack logs a stamp, provided that the file's size and time go with the records in the table.
@@ -340,6 +349,9 @@ func (s *Store) syncIndex(f *os.File) error {
 func (s *Store) isEntryCurrentLocked(p *pack, e indexEntry) bool {
 	if e.kind == kindStamp {
 		return e == p.stampEntry()
+	}
+	if _, ok := p.unerased[e.page]; ok {
+		return true // all entries of the page, because the last one may name another block with the same key
 	}
 	r := s.recordOf(p, e)
 	now, ok := s.table.get(r)

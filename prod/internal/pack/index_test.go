@@ -124,6 +124,48 @@ func TestDamageDoesNotRewriteIndex(t *testing.T) {
 	f.expect(blocks)
 }
 
+// Garbage in a deleted, truncated or zeroed pack has no unreadable page, so nothing has to remember it.
+func TestAbsentGarbageIsForgotten(t *testing.T) {
+	for name, destroy := range map[string]func(path string) error{
+		"deleted":   os.Remove,
+		"truncated": func(path string) error { return os.Truncate(path, 0) },
+		"zeroed":    func(path string) error { return os.WriteFile(path, make([]byte, 6*PageSize), 0o600) },
+	} {
+		f := newFixture(t, Options{NoSync: true})
+		f.fill(2)
+		f.isHeld = true
+		f.must(f.Remove(byPath, testHash(0)))
+		f.isHeld = false
+		f.must(destroy(f.packPaths()[0]), f.Remove(byPath, testHash(1)))
+		f.maintain()
+		if p := f.packs[0]; p.records != 0 || len(p.unerased) != 0 {
+			t.Errorf("%s: %d records and %d unerased ones remain", name, p.records, len(p.unerased))
+		}
+	}
+}
+
+// A rewrite keeps the entries of unerased garbage, so they must not count as a reason for one.
+func TestUnerasedGarbageDoesNotRewriteIndex(t *testing.T) {
+	f := newFixture(t, Options{NoSync: true})
+	f.fill(1)
+	for n := 1; n <= slackMax; n++ {
+		h := testHash(n)
+		r := record{key: f.table.keyOf(h), page: uint32(100 + n), pages: 1}
+		f.add(h, r)
+		f.abandon(h, r)
+	}
+	f.maintain()
+	index, err := os.Open(f.indexPath())
+	f.must(err)
+	defer index.Close()
+
+	f.write(testHash(0), []byte("replaced"))
+	f.maintain()
+	if stat, err := statFile(index); err != nil || stat.Nlink == 0 {
+		t.Errorf("the index was replaced: %v", err)
+	}
+}
+
 func TestIndexStaysSmall(t *testing.T) {
 	testtier.SkipSlow(t)
 	f := newFixture(t, Options{NoSync: true})

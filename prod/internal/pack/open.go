@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -235,7 +236,10 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		defer f.Close()
 		stat, err = statFile(f)
 	}
+
+	// Garbage may keep its entries in the index, but not the stamp with which a later Open would trust them.
 	s.mu.Lock()
+	s.indexIsStale = s.indexIsStale || (p.garbage > 0 && p.stamp != 0)
 	p.stamp = 0
 	p.isChanged = true
 	s.mu.Unlock()
@@ -294,10 +298,44 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
 			"pages", scan.debris, "read_error", scan.readErr)
 		s.mu.Lock()
-		defer s.mu.Unlock()
 		p.isSuspect = true
+		s.mu.Unlock()
+	}
+
+	// Garbage with a bad sector can never be erased, and must not leave its pack unscanned for good. A
+	// salvage is looking for removed blocks too.
+	if !s.opts.IncludeRemoved {
+		scan.unread = s.omitUnerased(p, scan.unread)
+	}
+	if len(scan.unread) == 0 {
+		scan.readErr = nil
 	}
 	return nil
+}
+
+// omitUnerased returns the unread pages that lie outside the known garbage of a pack. Only those can begin an
+// unknown record, because an offset is never written twice. It reduces p.unerased to the records that have
+// unread pages. The entries of the others make the index stale.
+func (s *Store) omitUnerased(p *pack, unread []span) (rest []span) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	garbage := slices.SortedFunc(maps.Values(p.unerased), comparePositions)
+	count := len(garbage)
+	p.unerased = nil
+	for _, run := range unread {
+		for page := run.from; page < run.to; page++ {
+			for len(garbage) > 0 && garbage[0].end() <= page {
+				garbage = garbage[1:]
+			}
+			if len(garbage) > 0 && garbage[0].page <= page {
+				p.addUnerased(garbage[0])
+			} else {
+				rest = appendPage(rest, page)
+			}
+		}
+	}
+	s.indexIsStale = s.indexIsStale || len(p.unerased) < count
+	return rest
 }
 
 func (s *Store) setScanError(p *pack, err error, unread []span) {
@@ -338,8 +376,12 @@ func (s *Store) dropUnconfirmed(known []record, spans []span, size int64) (kept 
 			kept = append(kept, r)
 			continue
 		}
+		if r.state == torn || r.state == dead {
+			s.packs[r.slot].addUnerased(r) // until omitUnerased has the result of the scan
+		} else {
+			s.indexIsStale = true
+		}
 		s.deleteLocked(r)
-		s.indexIsStale = true
 	}
 	return kept
 }

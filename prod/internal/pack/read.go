@@ -131,6 +131,11 @@ func isUnverifiable(err error) bool {
 		errors.Is(err, unix.EBADMSG) || errors.Is(err, errFileSystemCorrupt)
 }
 
+// mayHaveBadSector reports whether an error of openRecord suggests that a scan may fail to read the record.
+func mayHaveBadSector(err error) bool {
+	return isUnverifiable(err) && err != errAbsent && err != errBlank
+}
+
 func (f recordFile) content() *io.SectionReader {
 	return io.NewSectionReader(f.File, offsetOf(f.page)+HeaderSize, int64(f.head.size))
 }

@@ -210,3 +210,66 @@ func TestScanOutlastsReadErrors(t *testing.T) {
 	f.restart()
 	f.expect(blocks)
 }
+
+// The unreadable pages of a removed or replaced record hide no block, also after a rewrite of the index.
+// Those of an unknown record next to it still do.
+func TestUnreadableGarbageHidesNothing(t *testing.T) {
+	h := testHash(1)
+	for _, event := range []string{"replaced", "removed", "removed during a hold"} {
+		var bad span
+		isBad := func(at int64) bool { return offsetOf(bad.from) <= at && at < offsetOf(bad.to) }
+		f := newFixture(t, Options{
+			NoSync:        true,
+			newScanReader: func(file *os.File) io.ReaderAt { return failingReader{file, isBad} },
+		})
+		blocks := f.fill(3)
+		at := f.locate(h)
+		if event == "removed during a hold" {
+			f.isHeld = true
+			f.must(f.Remove(byPath, h))
+			f.isHeld = false
+		}
+
+		// Only the reads of a scan can be made to fail. The others treat a damaged header like an unreadable
+		// one.
+		f.overwrite(at.Path, at.Offset-HeaderSize, []byte("damage"))
+		bad = span{3, 5}
+		delete(blocks, h)
+		if event == "replaced" {
+			blocks[h] = []byte("repaired")
+			f.write(h, blocks[h])
+		} else {
+			f.must(f.Remove(byPath, h))
+		}
+
+		for range 3 {
+			f.indexIsStale = true
+			f.maintain()
+			f.restart()
+			if err := f.ScanError(byPath); err != nil {
+				t.Errorf("%s: the pack counts as unscanned: %v", event, err)
+			}
+			if f.indexIsStale {
+				t.Errorf("%s: the start causes a rewrite of the index", event)
+			}
+			f.expect(blocks)
+		}
+
+		salvage := f.opts
+		salvage.ReadOnly, salvage.IncludeRemoved = true, true
+		s, err := Open(byPath, salvage)
+		f.must(err)
+		if s.ScanError(byPath) == nil {
+			t.Errorf("%s: the record counts as absent in a salvage", event)
+		}
+
+		// The index loses the next record, whose header becomes unreadable too.
+		f.forget(nil, f.lookUp(testHash(2))[0])
+		f.indexIsStale = true
+		bad = span{3, 7}
+		f.restart()
+		if got := f.packs[0].unread; f.ScanError(byPath) == nil || !slices.Equal(got, []span{{6, 7}}) {
+			t.Errorf("%s: the pages %v count as unread, want only page 6", event, got)
+		}
+	}
+}
