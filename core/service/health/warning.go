@@ -61,9 +61,12 @@ func (w Warning) Spec() warning.Spec { return warning.Lookup(w.Kind) }
 
 var lineJoiner = strings.NewReplacer("\n- ", " ", "\n", " ")
 
+// JoinLines puts the paragraphs and list items of a cause or a remedy on one line.
+func JoinLines(text string) string { return lineJoiner.Replace(text) }
+
 // JoinFields returns the title, the cause and the remedy in one line.
 func (w Warning) JoinFields() string {
-	return lineJoiner.Replace(w.Title + ". " + w.Cause + " " + cmp.Or(w.Remedy, w.Spec().GeneralRemedy))
+	return JoinLines(w.Title + ". " + w.Cause + " " + cmp.Or(w.Remedy, w.Spec().GeneralRemedy))
 }
 
 // Sentence capitalizes a clause, and ends it with a period.

@@ -151,5 +151,11 @@ func Lookup(code string) Spec {
 	return Spec{Code: code, Severity: Normal, Rank: len(declared)}
 }
 
+// IsDeclared reports whether this version knows a code.
+func IsDeclared(code string) bool {
+	_, ok := byCode[code]
+	return ok
+}
+
 // All returns the declarations in the order of their ranks.
 func All() []Spec { return slices.Clone(declared) }

@@ -16,6 +16,8 @@ var severities = []string{warning.Critical, warning.Normal, warning.Note}
 // arrangeWarnings prepares a list for people: it merges the symptoms of each cause into one warning, and puts the
 // worst warnings first. The symptoms stay in the list, with PartOf set. nameOf returns the name of the node with an ID.
 // The result is never nil.
+//
+// Of equal warnings, the earliest becomes the main one, so this node's own must precede those of its peers.
 func arrangeWarnings(collected health.Warnings, nameOf func(id string) string) health.Warnings {
 	list := append(health.Warnings{}, collected...)
 
@@ -64,7 +66,7 @@ func mergeDuplicates(main *health.Warning, others health.Warnings, nameOf func(i
 	var names []string
 	for i, w := range others {
 		isSameProblem := w.Kind == main.Kind && w.Subject == main.Subject && w.Variant == main.Variant &&
-			w.Acknowledged == main.Acknowledged
+			w.Severity == main.Severity && w.Acknowledged == main.Acknowledged
 		isFromOtherNode := w.Node != "" && main.Node != "" && w.Node != main.Node
 		if isSameProblem && isFromOtherNode && w.PartOf == "" {
 			others[i].PartOf = main.Key()
@@ -118,21 +120,28 @@ func absorbSymptom(main, symptom *health.Warning, copies warning.Texts) {
 		main.Severity = warning.Critical
 	}
 
+	// The texts of a peer must not pass for those of another node, least of all its commands. They are put on one
+	// line, so that the label covers all of them.
+	title, cause := symptom.Title, symptom.Cause
+	remedy := symptom.Remedy
+	hasSameAuthor := symptom.Node == main.Node && symptom.NodeName == main.NodeName
+	if symptom.NodeName != "" && !hasSameAuthor {
+		title = nodeLabel(*symptom) + title
+		cause = health.JoinLines(cause)
+		remedy = "Advice from node " + symptom.NodeName + ", to follow there: " + health.JoinLines(remedy)
+	}
+
 	if copies&warning.Title != 0 {
-		title := symptom.Title
-		if symptom.Node != main.Node {
-			title = nodeLabel(*symptom) + title
-		}
 		main.Cause += " " + health.Sentence(title)
 	}
 	if copies&warning.Cause != 0 {
-		main.Cause += " " + symptom.Cause
+		main.Cause += " " + cause
 	}
 
 	if copies&warning.Remedy != 0 && !strings.Contains(main.Remedy, symptom.Remedy) {
 		if symptom.Severity == warning.Note { // it adds to the general advice, but cannot replace it
 			main.Remedy = cmp.Or(main.Remedy, main.Spec().GeneralRemedy)
 		}
-		main.Remedy = strings.TrimPrefix(main.Remedy+"\n"+symptom.Remedy, "\n")
+		main.Remedy = strings.TrimPrefix(main.Remedy+"\n"+remedy, "\n")
 	}
 }

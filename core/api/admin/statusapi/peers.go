@@ -23,6 +23,7 @@ const fullGatewayRemedy = "It has no partitions, so wait until their data has le
 func peerWarnings(c membership.Status, n membership.NodeStatus, sent health.PeerWarnings, space *health.ClusterSpace,
 	survey health.ClusterSurvey) (list health.Warnings) {
 	for _, w := range sent.List {
+		w = sanitizePeerWarning(w)
 		switch {
 		case w.Kind == warning.BlocksUnavailable && hasFailingTransfers(c, n.ID):
 			// The peer has no survey, so it does not know that others fail to reach it. This is no evidence of a loss.
@@ -43,6 +44,24 @@ func peerWarnings(c membership.Status, n membership.NodeStatus, sent health.Peer
 		}
 	}
 	return list.ObservedBy(n.ID.String())
+}
+
+// sanitizePeerWarning clears the fields that only the recipient of a warning may set, and limits its severity. A peer
+// may raise that of the kind, but not lower it, because a warning that passes for a note would hide its symptoms. A
+// kind that only a newer node knows absorbs nothing, so it may be a note.
+//
+// The title and the text are put on one line, because a second one could pass for a warning of this node. The cause and
+// the remedy keep their lines, which are shown indented under the title.
+func sanitizePeerWarning(w health.Warning) health.Warning {
+	w.PartOf = ""
+	w.CanAcknowledge, w.Acknowledged = false, false
+	w.Title, w.Text = health.JoinLines(w.Title), health.JoinLines(w.Text)
+
+	isNewerNote := w.Severity == warning.Note && !warning.IsDeclared(w.Kind)
+	if w.Severity != warning.Critical && !isNewerNote {
+		w.Severity = w.Spec().Severity
+	}
+	return w
 }
 
 // isSuperseded reports whether the list that a peer has sent makes an inferred warning redundant. The health goes by
