@@ -10,7 +10,7 @@
 //  1. Passwords are accepted only over TLS or from the same machine.
 //  2. A client IP address may send ten wrong passwords, and then one per minute. An account tolerates fifty,
 //     and then one per minute, from IP addresses that have not logged in to it before. An IPv6 /48 counts as one
-//     address.
+//     address. Its clients that have logged in to an account share ten more attempts for that account.
 //  3. LMTP accepts only clients on the same machine or in the networks that the operator configures.
 //  4. A message is rejected permanently only if a retry cannot succeed. A truncated message is not delivered,
 //     unless its own sender closes TLS cleanly in the middle of the last BDAT chunk.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -26,6 +27,8 @@ const (
 	accountFailuresMax = 50
 	// knownNetworksMax is the number of client networks remembered per account.
 	knownNetworksMax = 16
+	// knownClientsMax is the number of results of clientName remembered per account.
+	knownClientsMax = 16
 	// addressMax is the maximum length of an email address (RFC 5321 §4.5.3.1).
 	addressMax = 254
 )
@@ -76,22 +79,72 @@ func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, secret
 		return account, err
 	}
 
-	err = s.clientLimiter.attemptLogin(ctx, network, func() error {
+	// A client that has logged in before has a budget of its own, which the rest of its network cannot use up.
+	client, budget := clientName(c, address), network
+	isKnownClient := s.knownClients.contains(client)
+	if isKnownClient {
+		budget = client
+	}
+
+	err = s.clientLimiter.attemptLogin(ctx, budget, func() error {
 		user, _, err := s.loginFailureKey(limit.WithClient(ctx, limit.Client{Address: network}), address)
 		switch {
 		case err != nil:
 			return err
-		case s.knownNetworks.Contains(user, network):
-			err = verify(network)
-		default:
+		case !s.knownNetworks.Contains(user, network):
 			err = s.accountLimiter.attemptLogin(ctx, user, func() error { return verify(network) })
+		case isKnownClient:
+			// Clients stay known after a change of the password. Their failures are summed, so that a former
+			// holder of the password gains nothing from having used many /64s or email addresses.
+			err = s.clientLimiter.attemptLogin(ctx, "known "+user+" "+network, func() error { return verify(network) })
+		default:
+			err = verify(network)
 		}
 		if err == nil {
 			s.knownNetworks.Add(user, network)
+			s.knownClients.add(user, client)
 		}
 		return err
 	})
 	return account, err
+}
+
+// clientName identifies the logins to an email address from one IPv4 address or IPv6 /64. It does not resolve aliases,
+// because a client beyond its limit must not cause lookups in the directory.
+func clientName(c remoteEnd, address string) string {
+	normalized := mail.NormalizeAddress(address[:min(len(address), addressMax)])
+	return inbound.ClientNetwork(c.RemoteAddr()).String() + " " + normalized
+}
+
+// knownClients remembers the clients that have most recently logged in to each account. Unlike
+// password.KnownNetworks, it finds a client without knowing the account. It is safe for concurrent use.
+type knownClients struct {
+	mu     sync.Mutex
+	all    map[string]bool
+	byUser map[string][]string // least recently used first
+}
+
+func newKnownClients() *knownClients {
+	return &knownClients{all: map[string]bool{}, byUser: map[string][]string{}}
+}
+
+func (k *knownClients) contains(client string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.all[client]
+}
+
+// add records a successful login. If the account has too many clients, it forgets the least recently used one.
+func (k *knownClients) add(user, client string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	clients := slices.DeleteFunc(k.byUser[user], func(other string) bool { return other == client })
+	if len(clients) == knownClientsMax {
+		delete(k.all, clients[0])
+		clients = clients[1:]
+	}
+	k.byUser[user] = append(clients, client)
+	k.all[client] = true
 }
 
 // checkLocalPassword verifies a password received from the same machine, for example from webmail. Each

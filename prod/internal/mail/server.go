@@ -61,6 +61,7 @@ type Server struct {
 
 	accountLimiter *failedLoginLimiter     // failed remote logins per account
 	knownNetworks  *password.KnownNetworks // grouped by account
+	knownClients   *knownClients           // results of clientName
 }
 
 // New returns a Server and starts its store's background maintenance. The caller must eventually call Stop.
@@ -76,6 +77,7 @@ func New(c Config) *Server {
 		clientLimiter:  newFailedLoginLimiter(c.Env, failuresMax),
 		accountLimiter: newFailedLoginLimiter(c.Env, accountFailuresMax),
 		knownNetworks:  password.NewKnownNetworks(c.Env, knownNetworksMax),
+		knownClients:   newKnownClients(),
 		relaySlots:     limit.NewSemaphore(c.Env, relayTransactionsMax),
 		memory:         limit.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background:     rt.NewGroup(c.Env, c.Env.Background()),
