@@ -12,6 +12,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
 	"granary/core/s3/policy"
@@ -137,6 +138,7 @@ type importDestination struct {
 	app        *app.App
 	reuseNames bool
 	existing   map[identity.KeyID]bool
+	bucketsOf  map[identity.KeyID][]string // the inverse of listGrantees
 	admitted   map[identity.KeyID]bool
 	kindCounts map[identity.Kind]int
 	keyCounts  map[identity.KeyID]int // the access keys and share links of each admitted user
@@ -152,11 +154,16 @@ func readImportDestination(a *app.App, reuseNames bool) (*importDestination, err
 	if err := app.Call(a, admin.ListKeys.AfterCatchUp(), nil, &keys); err != nil {
 		return nil, err
 	}
+	var buckets []bucketapi.Bucket
+	if err := app.Call(a, admin.ListBuckets.AfterCatchUp(), nil, &buckets); err != nil {
+		return nil, err
+	}
 
 	d := &importDestination{
 		app:        a,
 		reuseNames: reuseNames,
 		existing:   map[identity.KeyID]bool{},
+		bucketsOf:  map[identity.KeyID][]string{},
 		admitted:   map[identity.KeyID]bool{},
 		kindCounts: map[identity.Kind]int{},
 		keyCounts:  map[identity.KeyID]int{},
@@ -167,6 +174,11 @@ func readImportDestination(a *app.App, reuseNames bool) (*importDestination, err
 	}
 	for _, k := range keys {
 		d.existing[identity.KeyID(k.ID)] = true
+	}
+	for _, b := range buckets {
+		for _, id := range listGrantees(b) {
+			d.bucketsOf[identity.KeyID(id)] = append(d.bucketsOf[identity.KeyID(id)], b.Name)
+		}
 	}
 	return d, nil
 }
@@ -186,6 +198,9 @@ func (d *importDestination) admitEntry(k identity.Key) (isNew bool, err error) {
 	if err := d.checkLimits(k); err != nil {
 		return false, refusal{err}
 	}
+	if err := d.checkNamesake(k); err != nil {
+		return false, refusal{err}
+	}
 	if err := d.checkNameReuse(k); err != nil {
 		return false, err
 	}
@@ -198,28 +213,77 @@ func (d *importDestination) admitEntry(k identity.Key) (isNew bool, err error) {
 	return true, nil
 }
 
-// compareExisting refuses an entry that exists with other settings. That protects an existing user, whose permissions
-// MinIO's keys of the same name would inherit.
-func (d *importDestination) compareExisting(k identity.Key) (err error) {
-	var same bool
+// compareExisting refuses an entry that exists with other settings, or with access of its own. MinIO's keys would
+// otherwise inherit the permissions of an existing user or group of the same name. An existing entry may be disabled or
+// expire earlier, which gives nobody access.
+func (d *importDestination) compareExisting(k identity.Key) error {
+	var differences []string
+	add := func(differs bool, name string) {
+		if differs {
+			differences = append(differences, name)
+		}
+	}
+
 	if k.Parent == "" {
 		var old peopleapi.Identity
-		err = app.Call(d.app, admin.GetIdentity.For(string(k.ID)), nil, &old)
-		same = old.Policy == k.Policy && slices.Equal(old.Groups, groupNamesOf(k)) && len(old.Trust) == 0 &&
-			old.Scope == "" && !old.CreateBuckets && !old.EnableObjectLock && (old.Disabled || !k.Disabled)
+		if err := app.Call(d.app, admin.GetIdentity.For(string(k.ID)), nil, &old); err != nil {
+			return err
+		}
 		d.keyCounts[k.ID] = len(old.Keys)
+		add(old.Policy != k.Policy, "policy")
+		add(!slices.Equal(old.Groups, groupNamesOf(k)) || len(old.ClaimedGroups) > 0, "groups")
+		add(len(old.Trust) > 0, "trust rules")
+		add(old.Password, "password")
+		add(!old.InvitedUntil.IsZero(), "invitation")
+		add(old.Scope != "", "scope")
+		add(old.CreateBuckets, "permission to create buckets")
+		add(old.EnableObjectLock, "permission to enable object lock")
+		add(k.Disabled && !old.Disabled, "not disabled")
 	} else {
 		var old accessapi.Key
-		err = app.Call(d.app, admin.GetKeySecret.For(string(k.ID)), nil, &old)
+		if err := app.Call(d.app, admin.GetKeySecret.For(string(k.ID)), nil, &old); err != nil {
+			return err
+		}
 		// The expiry was sent as a duration, so it has shifted by the difference between the clocks.
 		expiresInTime := k.Expires.IsZero() || (!old.Expires.IsZero() && old.Expires.Sub(k.Expires) < 15*time.Minute)
-		same = expiresInTime && old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit &&
-			(old.Disabled || !k.Disabled)
+		add(!expiresInTime, "expiry")
+		add(old.Secret != k.Secret, "secret")
+		add(!old.OldSecretExpires.IsZero(), "previous secret")
+		add(old.User != k.Parent.Name(), "user")
+		add(old.Limit != k.Limit, "limit")
+		add(k.Disabled && !old.Disabled, "not disabled")
 	}
-	if err == nil && !same {
-		return refusal{errors.New("it exists here with other settings")}
+	for _, name := range d.bucketsOf[k.ID] {
+		differences = append(differences, "access to bucket "+name)
 	}
-	return err
+
+	if len(differences) > 0 {
+		return refusal{fmt.Errorf("it exists here with other settings (%s)", strings.Join(differences, ", "))}
+	}
+	return nil
+}
+
+// listGrantees returns the IDs to which a bucket gives access, through a grant or by name in its policy. The owner of a
+// place has a grant too.
+func listGrantees(b bucketapi.Bucket) []string {
+	var ids []string
+	for _, g := range b.Grants {
+		ids = append(ids, g.Key)
+	}
+	if len(b.Policy) > 0 {
+		p := policy.ParseOrDenyAll(b.Name, string(b.Policy))
+		for _, id := range p.AccessKeys() {
+			if !p.NamesAccessKey(id) { // only a Deny names it
+				continue
+			}
+			ids = append(ids, id)
+			if !strings.Contains(id, "/") { // a bare name, as from an ARN, stands for both a key and a user
+				ids = append(ids, string(identity.UserID(id)))
+			}
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // checkLimits applies the cluster's limits to a new entry. Its policy and a user's or group's name are already valid.
@@ -241,6 +305,20 @@ func (d *importDestination) checkLimits(k identity.Key) error {
 		return fmt.Errorf("a cluster can have at most %d groups", identity.GroupsMax)
 	case len(k.Groups) > identity.MembershipsMax:
 		return fmt.Errorf("a user can belong to at most %d groups", identity.MembershipsMax)
+	}
+	return nil
+}
+
+// checkNamesake refuses a new user who would share the statements of bucket policies with an existing access key of the
+// same name, and the reverse.
+func (d *importDestination) checkNamesake(k identity.Key) error {
+	namesake := identity.UserID(string(k.ID))
+	if k.Kind() == identity.KindUser {
+		namesake = identity.KeyID(k.ID.Name())
+	}
+	if buckets := d.bucketsOf[k.ID]; d.existing[namesake] && len(buckets) > 0 {
+		return fmt.Errorf("the policy of bucket %s would give it the access of %s, which exists here and has the "+
+			"same ARN", buckets[0], namesake)
 	}
 	return nil
 }
