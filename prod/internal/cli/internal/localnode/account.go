@@ -88,7 +88,7 @@ func newAccount(u *user.User, service Service) (*account, error) {
 	return found, nil
 }
 
-// become sets the real, effective and saved IDs of all threads.
+// become sets the real, effective and saved IDs of all threads. The user cannot trace the process afterwards.
 func (u *account) become() error {
 	if err := syscall.Setgroups(u.groups); err != nil {
 		return err
@@ -97,5 +97,5 @@ func (u *account) become() error {
 		return err
 	}
 	// The user comes last, because only root may change its groups.
-	return syscall.Setuid(u.uid)
+	return setUser(u.uid)
 }
