@@ -146,12 +146,15 @@ func (d document) withoutUnsignedFences(theirs document) document {
 // document, after filterGossip.
 //
 // An inviter records the store of a joining node without a signature, so the node's next store does not accept the
-// record, and cannot know that it has to outrank it. Only the node itself can refute the record. Any other member may
+// record, and cannot know that it has to outrank it. The same applies to the recorded store itself, if another
+// inviter has then given it a lower generation. Only the node itself can refute the record. Any other member may
 // simply not have heard of the join yet.
 func (c *Cluster) withoutAbandonedStore(doc document, peer rt.NodeID, claimed migration.NodeProgress) document {
 	listed := doc.progressOf(peer)
+	joined := listed.Join(claimed)
+	hidesClaim := joined.Generation != claimed.Generation || !bytes.Equal(joined.Store, claimed.Store)
 	isUnconfirmed := listed.Proof == nil && listed.Synced == 0
-	if !isUnconfirmed || claimed.Proof == nil || bytes.Equal(listed.Join(claimed).Store, claimed.Store) {
+	if !isUnconfirmed || claimed.Proof == nil || !hidesClaim {
 		return doc
 	}
 

@@ -52,13 +52,20 @@ func TestStoreRebuiltDuringMigration(t *testing.T) {
 }
 
 // An inviter's record of a store that never got the response yields to the node's own progress, but not to hearsay.
-// Generation 1 results from an interrupted first join, and generation 3 from two interrupted rejoins.
+// Generation 1 results from an interrupted first join, and generation 3 from two interrupted rejoins. The record
+// has the node's present store if that has then joined through a member that knew fewer of its predecessors.
 func TestAbandonedStoreIsForgotten(t *testing.T) {
-	for generation := uint64(1); generation <= 3; generation++ {
+	for _, tc := range []struct {
+		generation  uint64
+		isSameStore bool
+	}{{1, false}, {2, false}, {3, false}, {2, true}, {3, true}} {
 		w := newTestCluster(t, 48, 3)
 		w.form(3)
 		inviter, m := w.machines[1], w.machines[2]
-		id, abandoned := m.env.Self(), migration.NodeProgress{Generation: generation, Store: []byte("unused")}
+		id, abandoned := m.env.Self(), migration.NodeProgress{Generation: tc.generation, Store: []byte("unused")}
+		if tc.isSameStore {
+			abandoned.Store = m.store
+		}
 		m.env.Kill()
 		w.run(time.Second)
 		w.must(inviter, func(ctx context.Context, c *Cluster) error {
@@ -67,11 +74,13 @@ func TestAbandonedStoreIsForgotten(t *testing.T) {
 			})
 		})
 		w.run(20 * time.Second)
-		if !inviter.c.doc.listsStore(id, abandoned.Store) {
-			t.Fatalf("generation %d: another member has refuted the record", generation)
+		if !inviter.c.doc.listsStore(id, abandoned.Store) || inviter.c.doc.progressOf(id).Generation != tc.generation {
+			t.Fatalf("%+v: another member has refuted the record", tc)
 		}
 
 		w.boot(m)
-		w.within(time.Minute, func() bool { return w.agree(3) && inviter.c.doc.listsStore(id, m.store) })
+		w.within(time.Minute, func() bool {
+			return w.agree(3) && inviter.c.doc.listsStore(id, m.store) && inviter.c.doc.progressOf(id).Proof != nil
+		})
 	}
 }
