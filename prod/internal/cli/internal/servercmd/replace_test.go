@@ -1,6 +1,21 @@
 package servercmd
 
-import "testing"
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/statusapi"
+	"granary/core/rt"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/datadir/adminsock"
+)
 
 // A token that was cut off must not pass for one with another zone or node.
 func TestReplacementToken(t *testing.T) {
@@ -14,5 +29,121 @@ func TestReplacementToken(t *testing.T) {
 		if _, got, err := splitReplacement(word[:end]); err == nil {
 			t.Errorf("%s was accepted as %+v", word[:end], got)
 		}
+	}
+}
+
+// fakeNode is the admin API of a node in a cluster with two replicas. A change of the layout fails the test.
+type fakeNode struct {
+	nodes        []statusapi.Node // the inviter, the old node, and the successor
+	isMember     bool
+	migration    *statusapi.MigrationProgress
+	onLayoutRead func()
+
+	output    strings.Builder
+	interrupt context.CancelFunc
+}
+
+const (
+	oldIndex       = 1
+	successorIndex = 2
+)
+
+var inviterID = rt.NodeID{1}
+
+// newFakeNode returns the member with the given index.
+func newFakeNode(self int) *fakeNode {
+	f := &fakeNode{
+		nodes: []statusapi.Node{
+			{ID: inviterID.String(), Name: "inviter", Capacity: 1, Partitions: 1, Connected: true},
+			{ID: rt.NodeID{2}.String(), Name: "old", Capacity: 1, Partitions: 1},
+			{ID: rt.NodeID{3}.String(), Name: "successor", StagedCapacity: new(uint64(1))},
+		},
+		isMember:     true,
+		onLayoutRead: func() {},
+	}
+	f.nodes[self].Self, f.nodes[self].Connected = true, true
+	return f
+}
+
+// Write receives the output of the command, and interrupts it once it waits.
+func (f *fakeNode) Write(p []byte) (int, error) {
+	if strings.HasPrefix(string(p), "Waiting") {
+		f.interrupt()
+	}
+	return f.output.Write(p)
+}
+
+func (f *fakeNode) respond(r *http.Request) (response any, ok bool) {
+	switch r.Method + " " + r.URL.Path {
+	case "POST /v1/join":
+		f.isMember = true
+		return f.status(), true
+	case "GET /v1/status":
+		return f.status(), true
+	case "GET /v1/nodes":
+		return f.nodes, true
+	case "GET /v1/layout":
+		f.onLayoutRead()
+		live := layoutapi.Layout{Roles: []layoutapi.Role{{Node: inviterID.String()}, {Node: f.nodes[oldIndex].ID}}}
+		live.Replicas = 2
+		return live, true
+	}
+	for _, n := range f.nodes {
+		if r.Method == http.MethodGet && slices.Contains([]string{n.ID, n.Name}, filepath.Base(r.URL.Path)) {
+			return n, true
+		}
+	}
+	return nil, false
+}
+
+func (f *fakeNode) status() (s statusapi.Status) {
+	s.Node.ID = f.nodes[slices.IndexFunc(f.nodes, func(n statusapi.Node) bool { return n.Self })].ID
+	if !f.isMember {
+		return s
+	}
+	s.Ready, s.Nodes = true, f.nodes
+	s.Cluster = &statusapi.ClusterStatus{Replicas: 2, Migration: f.migration}
+	return s
+}
+
+// run runs granary join on the node.
+func (f *fakeNode) run(t *testing.T, j Join) error {
+	dir := t.TempDir()
+	var listener net.Listener
+	err := adminsock.WithShortPath(filepath.Join(dir, adminsock.Name), func(path string) (err error) {
+		listener, err = net.Listen("unix", path)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		response, ok := f.respond(r)
+		if !ok {
+			t.Errorf("unexpected request: %s %s", r.Method, r.URL)
+			w.WriteHeader(http.StatusBadRequest)
+		}
+		json.NewEncoder(w).Encode(response)
+	})}
+	go server.Serve(listener)
+	defer server.Close()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	f.interrupt = cancel
+	return j.Run(&app.App{
+		Ctx:         ctx,
+		Invocation:  app.Invocation{In: strings.NewReader(""), Out: f, Err: f},
+		GlobalFlags: app.GlobalFlags{Data: dir},
+	})
+}
+
+// The layout must not lose the old node if the successor's role is reverted after the first check.
+func TestSuccessorIsCheckedAgain(t *testing.T) {
+	f := newFakeNode(successorIndex)
+	f.onLayoutRead = func() { f.nodes[successorIndex].StagedCapacity = nil }
+	err := f.run(t, Join{Replace: "old", Yes: true})
+	if err == nil || !strings.Contains(err.Error(), "this node has no capacity") {
+		t.Errorf("got %v after:\n%s", err, &f.output)
 	}
 }
