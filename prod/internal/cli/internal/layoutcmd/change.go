@@ -19,13 +19,16 @@ type Change struct {
 	Nodes []string
 	// Confirm has the codes of the plan's warnings that the operator has accepted.
 	Confirm []string
+	// WaitAdvice, if not empty, follows the notice about an earlier migration. It begins with a line break.
+	WaitAdvice string
 }
 
 // Apply waits for a running migration to end, and then stages and applies the change. The operator must confirm the
 // plan if it has serious warnings, or includes changes that somebody else has staged. Otherwise the change stays
 // staged.
 func (c Change) Apply(a *app.App, server *app.Client) error {
-	if err := AwaitMigration(a, server, "Waiting for the previous change of the layout to finish."); err != nil {
+	notice := "Waiting for the previous change of the layout to finish. If it makes no progress, see granary status"
+	if err := AwaitMigration(a, server, notice+c.WaitAdvice); err != nil {
 		return err
 	}
 	if err := c.Stage(); err != nil {

@@ -165,8 +165,15 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 		}
 	}
 
+	lossAdvice := ""
+	if live.Replicas == 2 && !old.Connected && !old.Lost && !old.Removed {
+		lossAdvice = fmt.Sprintf("\nWith two replicas, the copying cannot end while the old node might return. If it "+
+			"is gone for good, run this in another terminal:\n  granary node accept-loss %s --yes%s",
+			display.ShortID(old.ID), a.FormatDataDirFlag())
+	}
+
 	if changesLayout {
-		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
+		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm, WaitAdvice: lossAdvice}
 		change.Stage = func() error {
 			// This follows a wait for an earlier migration, during which somebody may have reverted this node's role.
 			successor, err := FindNode(a, server, self)
@@ -189,11 +196,7 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 
 	notice := "This node is copying its data from the others, while clients go on working. If you interrupt this " +
 		"command, the copying continues. To complete the replacement then, run:\n  " + repeat
-	if live.Replicas == 2 && !old.Connected && !old.Lost && !old.Removed {
-		notice += "\nWith two replicas, the copying cannot end while the old node might return. If it is gone for " +
-			"good, run this in another terminal:\n  granary node accept-loss " + display.ShortID(old.ID) + " --yes"
-	}
-	if err := layoutcmd.AwaitMigration(a, server, notice); err != nil {
+	if err := layoutcmd.AwaitMigration(a, server, notice+lossAdvice); err != nil {
 		return err
 	}
 	if old.Removed {

@@ -147,3 +147,19 @@ func TestSuccessorIsCheckedAgain(t *testing.T) {
 		t.Errorf("got %v after:\n%s", err, &f.output)
 	}
 }
+
+// With two replicas, a dead node also blocks a migration that began before its replacement.
+func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
+	for _, isOnline := range []bool{false, true} {
+		f := newFakeNode(successorIndex)
+		f.nodes[oldIndex].Connected = isOnline
+		f.migration = &statusapi.MigrationProgress{Parts: 1}
+		err := f.run(t, Join{Replace: "old", Yes: true})
+
+		output := f.output.String()
+		remedy := "granary node accept-loss " + rt.NodeID{2}.Short() + " --yes --data "
+		if !strings.Contains(output, "Waiting") || strings.Contains(output, remedy) == isOnline {
+			t.Errorf("old node online: %v: got %v after:\n%s", isOnline, err, output)
+		}
+	}
+}
