@@ -58,6 +58,8 @@ func TestChores(t *testing.T) {
 	token := s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes")
 	s.find("meant for the new machine", "! granary join "+token)
 	s.find("too few nodes for its 3 replicas; nothing was changed", "! granary join --replace beta --yes")
+	own := s.find(`granary-join-\S+`, "granary node invite --replace alpha --yes")
+	s.find("cannot replace itself", "! granary join "+own)
 	s.find(`"staged": \[\]`, "granary layout show --json")
 
 	s.startNode("new", "granary join TOKEN --zone lille --name gamma")

@@ -51,6 +51,9 @@ func (j Join) Run(a *app.App) error {
 			return cmp.Or(statusErr, app.UsageError(errors.New("this node is in no cluster yet, so it needs a token: "+
 				"run granary node invite on a member")))
 		}
+		if err := j.refuseSelfReplacement(a, server); err != nil {
+			return err
+		}
 		return j.replace(a, server, before)
 	}
 	if word == "" {
@@ -94,7 +97,8 @@ func (j Join) join(a *app.App, server *app.Client, token membership.JoinToken, r
 	}
 	isInviter := func(n statusapi.Node) bool { return n.ID == token.Node.String() }
 	if j.Replace != "" && slices.ContainsFunc(s.Nodes, isInviter) {
-		return s, nil // an earlier attempt has joined, and was interrupted during the replacement
+		// An earlier attempt may have joined, and been interrupted during the replacement.
+		return s, j.refuseSelfReplacement(a, server)
 	}
 
 	own, local := s.Node.PeersAddress, config.IsLoopback(cmp.Or(token.JoinerAddr, token.Addr))

@@ -51,6 +51,28 @@ func FindNode(a *app.App, server *app.Client, nameOrID string) (n statusapi.Node
 	return n, err
 }
 
+// refuseSelfReplacement returns an error if j.Replace is the node behind server. It applies to a node that was
+// a member before the command began.
+func (j Join) refuseSelfReplacement(a *app.App, server *app.Client) error {
+	old, err := FindNode(a, server, j.Replace)
+	if err != nil {
+		return err
+	}
+	if !old.Self {
+		return nil
+	}
+
+	// If this command has started the node, the refusal stops it again.
+	alternative := fmt.Sprintf("If this node has already rejoined after the loss of its data, it only has to run: "+
+		"see granary status%[1]s\nIf it is stopped, start its service or, without the package, run:\n  %[2]s "+
+		"server%[1]s", a.FormatDataDirFlag(), a.ProgramName())
+	if old.Lost {
+		alternative = "This node was declared lost, so its machine can only join with an empty data directory."
+	}
+	return fmt.Errorf("this is node %s (%s), which cannot replace itself; nothing was changed.\nRun the command on "+
+		"the new machine. %s", old.Name, display.ShortID(old.ID), alternative)
+}
+
 // replaceNode hands the data of j.Replace to the node behind server, and then removes it from the cluster. Each step is
 // derived from the state of the cluster, so a repetition continues where an interrupted call has stopped.
 func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
@@ -59,7 +81,7 @@ func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
 		return err
 	}
 	name := fmt.Sprintf("%s (%s)", old.Name, display.ShortID(old.ID))
-	if old.Self {
+	if old.Self { // it has just rejoined with a new store, under the identity that has survived
 		a.PrintfUnlessJSON("This is node %s itself, so nothing has to be replaced. It copies any data that it "+
 			"lacks from the other nodes: see granary status\n", name)
 		return nil

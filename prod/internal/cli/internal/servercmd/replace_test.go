@@ -2,6 +2,7 @@ package servercmd
 
 import (
 	"context"
+	"crypto/ed25519"
 	"encoding/json"
 	"net"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/datadir/adminsock"
@@ -160,6 +162,32 @@ func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
 		remedy := "granary node accept-loss " + rt.NodeID{2}.Short() + " --yes --data "
 		if !strings.Contains(output, "Waiting") || strings.Contains(output, remedy) == isOnline {
 			t.Errorf("old node online: %v: got %v after:\n%s", isOnline, err, output)
+		}
+	}
+}
+
+// Only a node that has lost its store, but not its identity, may use the token for its own replacement.
+func TestNodeCannotReplaceItself(t *testing.T) {
+	plain := membership.JoinToken{Addr: "127.0.0.1:3901", Node: inviterID, Secret: make([]byte, ed25519.SeedSize)}
+	token := Replacement{Node: "old", Zone: "lille"}.AppendTo(plain.String())
+	for _, tc := range []struct {
+		name     string
+		command  Join
+		isMember bool
+		isLost   bool
+		refusal  string
+	}{
+		{name: "member", command: Join{Token: token}, isMember: true, refusal: "cannot replace itself"},
+		{name: "no token", command: Join{Replace: "old"}, isMember: true, refusal: "cannot replace itself"},
+		{name: "rejoined", command: Join{Token: token}, isMember: true, refusal: "granary server --data "},
+		{name: "lost", command: Join{Token: token}, isMember: true, isLost: true, refusal: "empty data directory"},
+		{name: "reset", command: Join{Token: token}},
+	} {
+		f := newFakeNode(oldIndex)
+		f.isMember, f.nodes[oldIndex].Lost = tc.isMember, tc.isLost
+		err := f.run(t, tc.command)
+		if (err == nil) != (tc.refusal == "") || (err != nil && !strings.Contains(err.Error(), tc.refusal)) {
+			t.Errorf("%s: got %v after:\n%s", tc.name, err, &f.output)
 		}
 	}
 }
