@@ -53,6 +53,8 @@ type step struct {
 	isHidden bool
 	// isNested is set if listed seems to be a file of another backup. fetchVersion clears it if that is not so.
 	isNested bool
+	// hasFailed is set if the latest attempt that has reached listed could not reread it.
+	hasFailed bool
 
 	done  chan struct{} // closed once the fields below are set; nil if the step needs no request
 	saved *record       // nil if the version is gone
@@ -209,11 +211,11 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		// needs a request.
 		s.isNested = !e.Marker && b.mayBeNested(ctx, b.source, b.name, e.Key)
 		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
-		candidates := []*record{s.old}
+		var attempted []*record
 		for _, c := range cursors {
-			candidates = append(candidates, seekRecord(c, e.Key, e.Write, addRemoved))
+			attempted = append(attempted, seekRecord(c, e.Key, e.Write, addRemoved))
 		}
-		if err := b.planStep(ctx, s, candidates); err != nil {
+		if err := b.planStep(ctx, s, attempted); err != nil {
 			return nil, err
 		}
 		emit(s)

@@ -76,6 +76,10 @@ type creation struct {
 	mailBuckets map[string]bool
 	keep        map[repository.RunID]bool // the earlier runs that have something which is now lost or excluded
 
+	// hasSameShare is set for each of the checkpoints in whose attempt the same versions were due for a
+	// reread.
+	hasSameShare []bool
+
 	verified   *repository.Verification   // by the first attempt
 	rules      map[string]lifecycle.Rules // by bucket
 	backupKeys map[Selector]bool          // whether an object holds the keys of a granary backup
@@ -86,6 +90,11 @@ type creation struct {
 type earlierRun struct {
 	repository.Run
 	summary Summary
+}
+
+// checkpointSummary is the Run.Summary of a checkpoint.
+type checkpointSummary struct {
+	RereadRuns int `json:"reread_runs"` // of its attempt
 }
 
 // Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
@@ -186,10 +195,29 @@ func (c *creation) beginRun(ctx context.Context) error {
 	if c.writer, err = c.repo.Begin(ctx, c.clusterID, c.Now()); err != nil {
 		return err
 	}
-	checkpoints, err := c.repo.Checkpoints(ctx)
-	checkpoints = slices.DeleteFunc(checkpoints, func(r repository.Run) bool { return r.Cluster != c.clusterID })
+	summary, err := json.Marshal(checkpointSummary{RereadRuns: c.RereadRuns})
+	if err != nil {
+		return err
+	}
+	c.writer.SetCheckpointSummary(summary)
+
+	checkpoints, err := c.listCheckpoints(ctx)
 	c.checkpoints = checkpoints[:min(len(checkpoints), checkpointsMax)]
+	for _, run := range c.checkpoints {
+		var earlier checkpointSummary
+		isKnown := json.Unmarshal(run.Summary, &earlier) == nil // version 0.5 has written none
+		c.hasSameShare = append(c.hasSameShare, isKnown && earlier.RereadRuns == c.RereadRuns)
+	}
 	return err
+}
+
+// listCheckpoints returns the checkpoints of this cluster's attempts at this run, newest first. If the newest
+// run was lost, there may also be some with a higher number, for which other versions were due for a reread.
+func (c *creation) listCheckpoints(ctx context.Context) ([]repository.Run, error) {
+	checkpoints, err := c.repo.Checkpoints(ctx)
+	return slices.DeleteFunc(checkpoints, func(r repository.Run) bool {
+		return r.Cluster != c.clusterID || r.Number != c.writer.Number()
+	}), err
 }
 
 // verifySavedPacks continues the verification where the last run that verified anything has stopped.

@@ -287,8 +287,9 @@ func TestResumedRunContinuesRereading(t *testing.T) {
 	f := newFixture(t)
 	f.options.RereadRuns = 1
 	f.put("a", "1")
-	f.put("b", "2")
+	v := f.put("b", "2")
 	f.createCompleteRun()
+	v.readErr = contents.ErrLost
 
 	// The cluster goes down after it has listed the first object.
 	f.listErr = errors.New("connection refused")
@@ -298,9 +299,62 @@ func TestResumedRunContinuesRereading(t *testing.T) {
 	}
 	f.expectEqual("reread by the first attempt", f.reads, "[a]")
 
+	// These attempts fail when they read the settings, which follow the objects. The checkpoint of the one
+	// without rereads neither replaces the reread of "b", nor hides its loss later.
 	f.listErr, f.downErr = nil, nil
+	refused := errors.New("connection refused")
+	for i, attempt := range []struct {
+		rereadRuns int
+		wantReads  string
+	}{{0, "[]"}, {1, "[b]"}, {1, "[b]"}} {
+		f.options.RereadRuns = attempt.rereadRuns
+		f.afterList = func() { f.configErr = refused }
+		if _, _, err := f.tryCreate(); !errors.Is(err, refused) {
+			t.Fatalf("attempt %d has returned %v", i+2, err)
+		}
+		f.configErr = nil
+		f.expectEqual(fmt.Sprint("reread by attempt ", i+2), f.reads, attempt.wantReads)
+	}
+
+	// The run reports the loss even if its last attempt has no reread due.
+	f.options.RereadRuns = 0
+	f.createRun(wantProblems{losses: 1})
+	f.expectEqual("kept runs", f.keptRuns(), "[1]")
+}
+
+// After the loss of the newest run, a checkpoint can have a higher number than the run that is being written.
+func TestCheckpointOfLaterRunIsIgnored(t *testing.T) {
+	f := newFixture(t)
+	listMetadata := func() []string {
+		paths, err := filepath.Glob(filepath.Join(f.destination.Location, "[qx]", "*", "*"))
+		f.must(err)
+		return paths
+	}
+	f.put("a", "1")
+	f.put("z", "moved")
 	f.createCompleteRun()
-	f.expectEqual("reread by the second attempt", f.reads, "[b]")
+	ofFirstRun := listMetadata()
+	f.createCompleteRun()
+	ofSecondRun := slices.DeleteFunc(listMetadata(), func(p string) bool { return slices.Contains(ofFirstRun, p) })
+
+	f.options.RereadRuns = 1
+	refused := errors.New("connection refused")
+	f.afterList = func() { f.configErr = refused }
+	if _, _, err := f.tryCreate(); !errors.Is(err, refused) {
+		t.Fatalf("the attempt has returned %v", err)
+	}
+	f.configErr = nil
+	for _, path := range ofSecondRun {
+		f.must(os.Remove(path))
+	}
+	f.expectEqual("remaining runs", len(f.listRuns()), 1)
+
+	// The checkpoint proves no reread, and the run does not search it for the target of this move.
+	delete(f.keys, "z")
+	f.put("y", "moved")
+	report := f.createCompleteRun()
+	f.expectEqual("reads", f.reads, "[a y]")
+	f.expectEqual("notes", report.Notes.First, "[]")
 }
 
 func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {

@@ -44,6 +44,7 @@ type fakeCluster struct {
 	listErr   error  // ends the listing after its first entry
 	afterList func() // runs once, between the next listing and its reads
 	downErr   error
+	configErr error
 	rules     lifecycle.Rules
 	aliases   []bucketapi.Bucket // further buckets with the same contents
 
@@ -97,7 +98,7 @@ func (c *fakeCluster) String() string {
 }
 
 func (c *fakeCluster) ReadConfig(context.Context) (*backupapi.Backup, error) {
-	return new(c.config), nil
+	return new(c.config), c.configErr
 }
 
 func (c *fakeCluster) OpenBucket(name, _ string) Bucket {

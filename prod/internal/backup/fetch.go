@@ -50,16 +50,21 @@ func (b *bucketBackup) isLoss(s *step, err error) bool {
 	return isRepeated || errors.Is(err, contents.ErrLost) || errors.Is(err, errContentDiffers)
 }
 
-// planStep completes a step that needs no request, and sets the done channel of any other. candidates are the
-// earlier records of its version, or nil.
-func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*record) error {
-	// If each attempt began the rereading anew, short attempts would never get past it.
-	wasReread := b.verified.IsResumed && slices.ContainsFunc(candidates, func(r *record) bool {
-		isFromCheckpoint := r != nil && r != s.old
-		return isFromCheckpoint && r.isUpToDate(s.listed)
-	})
+// planStep completes a step that needs no request, and sets the done channel of any other. attempted has the
+// record of its version in each of b.checkpoints, or nil.
+func (b *bucketBackup) planStep(ctx context.Context, s *step, attempted []*record) error {
+	// If each attempt began the rereading anew, short attempts would never get past it. A failed reread is
+	// repeated even if it is not due, because only the last attempt reports anything.
+	wasReread := false
+	for i, r := range slices.Backward(attempted) {
+		if r != nil {
+			wasReread = wasReread || (b.hasSameShare[i] && r.isUpToDate(s.listed))
+			s.hasFailed = r.State == stateUnread && r.Content != ""
+		}
+	}
+	needsReread := s.hasFailed || (!wasReread && b.isDueForReread(s.listed))
 
-	for _, r := range candidates {
+	for _, r := range slices.Concat([]*record{s.old}, attempted) {
 		if r == nil || r.Content == "" {
 			continue
 		}
@@ -81,7 +86,7 @@ func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*reco
 	case s.isMail && (b.report.Mail == nil || !b.isDueForReread(e)):
 	case s.old != nil && s.old.Unsaved == unsavedSSEC && s.old.isUpToDate(e):
 		s.saved = &record{Version: s.old.Version, Unsaved: unsavedSSEC}
-	case s.known != nil && s.known.isUpToDate(e) && !s.known.Suspect && (wasReread || !b.isDueForReread(e)):
+	case s.known != nil && s.known.isUpToDate(e) && !s.known.Suspect && !needsReread:
 		s.saved = &record{Version: s.known.Version, Content: s.known.Content}
 		s.saved.Entry = *e
 	default:
@@ -172,7 +177,8 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 
 // readListed reads as much of the listed version as the run needs.
 func (b *bucketBackup) readListed(ctx context.Context, s *step) error {
-	if s.known != nil && s.known.State != stateUnread && !s.known.Suspect && !b.isDueForReread(s.listed) {
+	needsReread := s.hasFailed || b.isDueForReread(s.listed)
+	if s.known != nil && s.known.State != stateUnread && !s.known.Suspect && !needsReread {
 		v, err := b.source.Stat(ctx, *s.listed)
 		s.saved = &record{Version: v, Content: s.known.Content}
 		return err

@@ -101,7 +101,7 @@ func (c *creation) checkMoves(ctx context.Context, ids map[string]string) error 
 	if err := c.writer.Checkpoint(ctx); err != nil {
 		return err
 	}
-	checkpoints, err := c.repo.Checkpoints(ctx)
+	checkpoints, err := c.listCheckpoints(ctx)
 	if err != nil {
 		return err
 	} else if len(checkpoints) == 0 {
