@@ -60,6 +60,9 @@ type bucketReplicator struct {
 	lastErr       error     // most recent failure of any key
 	err           error     // error that blocks the whole bucket
 	oldest        time.Time // time of the oldest pending change; zero if there is none
+	// mustRescan is set if a change that a scan has passed may have become due since the replicator last
+	// waited. An old failure or postponement that merely recurs does not set it.
+	mustRescan bool
 	// backfilling is set while existing keys are still being added to the change feed, and backfilled counts
 	// the keys added so far.
 	backfilling bool
@@ -157,7 +160,7 @@ func (br *bucketReplicator) run(ctx context.Context) {
 		} else {
 			tries = 0
 			if idle && from == nil {
-				br.awaitChanges(ctx)
+				br.awaitChanges(ctx, scanStarted)
 			}
 		}
 	}
@@ -166,10 +169,14 @@ func (br *bucketReplicator) run(ctx context.Context) {
 // awaitChanges waits for the next poll of the change feed. An empty feed is not polled until the replicator is woken.
 //
 // A destination may refuse thousands of keys for weeks. The wait therefore grows with the changes that are waiting for
-// a retry, up to the longest backoff. A new change ends it, because it wakes the replicator.
-func (br *bucketReplicator) awaitChanges(ctx context.Context) {
+// a retry, up to the longest backoff. A new change ends it, because it wakes the replicator, and a recent
+// failure shortens it. scanStarted is the start of the scan that has just ended.
+func (br *bucketReplicator) awaitChanges(ctx context.Context, scanStarted time.Duration) {
 	br.lock.Lock()
 	isIdle, isEmpty := len(br.busy) == 0, br.oldest.IsZero()
+	if br.mustRescan {
+		br.changesReadInVain, br.mustRescan = 0, false
+	}
 	br.lock.Unlock()
 
 	// Keys that are in progress need a poll for their acknowledgement.
@@ -180,10 +187,34 @@ func (br *bucketReplicator) awaitChanges(ctx context.Context) {
 		interval = min(pollInterval*time.Duration(br.changesReadInVain)/waitingChangesPerPoll, retryBackoff.Max)
 	}
 	br.changesReadInVain = 0
+	if !isEmpty && interval > pollInterval {
+		interval = br.limitWait(interval, scanStarted)
+	}
 
 	if br.w.Env.Sleep(ctx, pollInterval) == nil && interval > pollInterval {
 		_ = br.wakeObjects.ParkFor(ctx, interval-pollInterval)
 	}
+}
+
+// limitWait shortens a wait so that no retry is late by more than half of its backoff. It ignores the retries
+// that were already due at scanStarted: their changes have left the feed, or wait for the backoff of their
+// key.
+func (br *bucketReplicator) limitWait(wait, scanStarted time.Duration) time.Duration {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	now := br.w.Env.Now()
+	limit := func(f *keyFailure) {
+		if f.retryAt > scanStarted {
+			wait = min(wait, f.retryAt+retryBackoff.Delay(f.tries-1)/2-now)
+		}
+	}
+	for _, f := range br.failed { //det:ok finds the minimum
+		limit(f)
+	}
+	for _, f := range br.postponed { //det:ok finds the minimum
+		limit(f)
+	}
+	return wait
 }
 
 // cleanUp acknowledges completed changes and aborts this node's multipart uploads, which no other node could
@@ -287,10 +318,7 @@ func (br *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Gro
 	}
 
 	items, began := br.groupByKey(page), br.w.Env.Now()
-	br.changesReadInVain += len(page)
-	if len(items) > 0 {
-		br.changesReadInVain = 0
-	}
+	br.countPage(len(page), len(items) > 0)
 	for _, it := range items {
 		switch {
 		// Return regularly, so that the caller rereads the settings and the start of the feed.
@@ -306,6 +334,14 @@ func (br *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Gro
 		}
 	}
 	return next, len(items) == 0, nil
+}
+
+// countPage records a page of the feed for awaitChanges. hasWork is set if any of its changes is due.
+func (br *bucketReplicator) countPage(changes int, hasWork bool) {
+	br.changesReadInVain += changes
+	if hasWork {
+		br.changesReadInVain = 0
+	}
 }
 
 // isIdle reports whether no key is being replicated or awaiting acknowledgement.
@@ -407,6 +443,8 @@ func (br *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyCha
 		i := at[change.Key]
 		if i == 0 {
 			if br.mustKeyWait(change.Key) {
+				// The work in progress may end in a postponement, which must not delay this change.
+				br.mustRescan = br.mustRescan || (br.busy[change.Key] && br.failed[change.Key] == nil)
 				continue
 			}
 			items = append(items, keyChanges{key: change.Key})
@@ -434,6 +472,7 @@ func (br *bucketReplicator) continueBackfill(ctx context.Context, cursor changef
 	}
 	br.lock.Lock()
 	br.backfilling, br.backfilled = more, n
+	br.mustRescan = true
 	br.lock.Unlock()
 	return br.w.Changes.AckChanges(ctx, br.id, bucket.Replicator, []changefeed.Change{cursor})
 }
@@ -475,15 +514,21 @@ func (br *bucketReplicator) ackCompleted(ctx context.Context) error {
 	}
 
 	br.copies.forget(ctx, done)
+	br.releaseKeys(done)
+	return nil
+}
+
+// releaseKeys ends the work on the keys of acknowledged changes, and unblocks the changes that wait for them.
+func (br *bucketReplicator) releaseKeys(done []changefeed.Change) {
 	br.lock.Lock()
 	defer br.lock.Unlock()
+	br.mustRescan = br.mustRescan || len(done) > 0
 	br.resumeOverwrites(done)
 	for _, change := range done {
 		delete(br.busy, change.Key)
 		delete(br.postponed, string(change.Position))
 		delete(br.skipped, skippedVersion{change.Key, change.Version})
 	}
-	return nil
 }
 
 // setError records the error that blocks the whole bucket; nil clears it.

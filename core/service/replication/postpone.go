@@ -26,9 +26,16 @@ func (br *bucketReplicator) postponeKey(it keyChanges, reason error) {
 	br.lock.Lock()
 	defer br.lock.Unlock()
 	delete(br.busy, it.key)
+	br.noteEndOfRetry(it.key)
 	if len(it.changes) > 0 {
 		delete(br.failed, it.key)
 	}
+}
+
+// noteEndOfRetry requests another scan if a key that had failed has not failed again. Its other changes, and
+// the keys beyond failedKeysMax, may have been waiting for it. The caller must hold br.lock.
+func (br *bucketReplicator) noteEndOfRetry(k object.Key) {
+	br.mustRescan = br.mustRescan || br.failed[k] != nil
 }
 
 func (br *bucketReplicator) postponeChange(change changefeed.Change, reason error) {
@@ -103,6 +110,7 @@ func (br *bucketReplicator) postponeOvertakenVersions(it *keyChanges, overtaken 
 	})
 	br.lock.Lock()
 	defer br.lock.Unlock()
+	br.noteEndOfRetry(it.key)
 	delete(br.failed, it.key)
 }
 

@@ -136,6 +136,107 @@ func TestFailedKeysAreBounded(t *testing.T) {
 	}
 }
 
+// A long backlog stretches the wait for the next poll, but not at the expense of the work that has arisen
+// since.
+func TestLongBacklogDoesNotDelayRetries(t *testing.T) {
+	refused := errors.New("refused")
+	fail := func(br *bucketReplicator, times int) {
+		for range times {
+			br.recordResult(keyChanges{key: "new"}, refused)
+		}
+	}
+	// retryOld spreads the retries of 100 keys over the longest backoff. The first one is due, and is attempted.
+	retryOld := func(br *bucketReplicator, arePostponed bool, finish func(keyChanges, error)) {
+		var page []changefeed.Change
+		for i := range time.Duration(100) {
+			name := fmt.Sprint(int(i))
+			page = append(page, changefeed.Change{Key: object.Key(name), Position: []byte(name)})
+			f := &keyFailure{tries: 20, retryAt: br.w.Env.Now() + i*retryBackoff.Max/100}
+			if arePostponed {
+				br.postponed[name] = f
+			} else {
+				br.failed[object.Key(name)] = f
+			}
+		}
+		items := br.groupByKey(page)
+		br.countPage(len(page), len(items) > 0)
+		for _, it := range items {
+			br.busy[it.key] = true
+			br.countPage(1000, false)
+			finish(it, refused)
+		}
+		br.releaseKeys(nil)
+	}
+	const spreadWait = 5*time.Minute + 6*time.Second // until the second of those retries is late
+	old := keyChanges{key: "old", changes: []changefeed.Change{{Key: "old"}}}
+	for name, c := range map[string]struct {
+		prepare  func(*bucketReplicator)
+		wantWait time.Duration
+	}{
+		"only old failures": {func(*bucketReplicator) {}, retryBackoff.Max},
+		"first failure":     {func(br *bucketReplicator) { fail(br, 1) }, 15 * time.Second},
+		"fourth failure":    {func(br *bucketReplicator) { fail(br, 4) }, 2 * time.Minute},
+		"postponed change": {func(br *bucketReplicator) {
+			br.postponeChange(changefeed.Change{}, errUnsettled)
+		}, 15 * time.Second},
+		"failure whose change has left the feed": {func(br *bucketReplicator) {
+			fail(br, 1)
+			_ = br.w.Env.Sleep(br.w.Env.Background(), time.Minute)
+		}, retryBackoff.Max},
+		"old failure that recurs": {func(br *bucketReplicator) {
+			retryOld(br, false, br.recordResult)
+		}, spreadWait},
+		"old postponement that recurs": {func(br *bucketReplicator) {
+			retryOld(br, true, br.postponeKey)
+		}, spreadWait},
+		// Both make room below the limit on failed keys.
+		"failed key that is postponed": {func(br *bucketReplicator) { br.postponeKey(old, refused) }, pollInterval},
+		"failed key that is overtaken": {func(br *bucketReplicator) {
+			br.postponeOvertakenVersions(&old, nil)
+		}, pollInterval},
+		"change that was passed while its key was in progress": {func(br *bucketReplicator) {
+			br.busy["new"] = true
+			br.groupByKey([]changefeed.Change{{Key: "new"}})
+			br.postponeKey(keyChanges{key: "new"}, nil)
+		}, pollInterval},
+		// Its acknowledgement may have resumed an overwrite that the scan had already passed.
+		"key that has finished during the scan": {func(br *bucketReplicator) {
+			br.busy["copy"] = true
+			br.releaseKeys([]changefeed.Change{{Key: "copy"}})
+		}, pollInterval},
+	} {
+		s := sched.New(sched.Options{Seed: 1})
+		t.Cleanup(s.Stop)
+		env := s.NewEnv(rt.NodeID{1}, "a")
+		br := &bucketReplicator{
+			w:           &Worker{Config: Config{Env: env}},
+			lock:        env.NewLock(),
+			wakeObjects: env.NewWaiter(),
+			busy:        map[object.Key]bool{},
+			failed:      map[object.Key]*keyFailure{"old": {tries: 20, retryAt: env.Now() + retryBackoff.Max}},
+			postponed:   map[string]*keyFailure{},
+			oldest:      time.Unix(1, 0),
+		}
+		var waited time.Duration
+		env.Go("test", func() {
+			c.prepare(br)
+			began := env.Now()
+			br.countPage(100_000, false)
+			br.awaitChanges(env.Background(), began)
+			waited = env.Now() - began
+		})
+		if err := s.Run(time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		if br.mustRescan {
+			t.Errorf("%s: the next wait would be short too", name)
+		}
+		if waited.Round(time.Second) != c.wantWait {
+			t.Errorf("%s: waited %v, want %v", name, waited, c.wantWait)
+		}
+	}
+}
+
 // A full index of copies stops reading the feed, and continues at the same place once copies are acknowledged.
 func TestCopyIndexIsBounded(t *testing.T) {
 	const pageSize, pages = 1000, indexedCopiesMax/1000 + 1
