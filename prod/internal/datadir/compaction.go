@@ -66,6 +66,12 @@ func (st *Storage) compactMetadata(ctx context.Context, pace func(context.Contex
 
 // compactionWarnings reports that compaction is stalled, because deletions of small objects then free nothing.
 func (st *Storage) compactionWarnings() (list health.Warnings) {
+	// Only the next compaction can clear these warnings.
+	resumeAdvice := ""
+	if st.isJobPaused(compactionSpec) {
+		resumeAdvice = " The job is paused, so also run `granary job resume metadata-compaction` on this node."
+	}
+
 	err := st.compactionError.get()
 	if errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err) {
 		list.Add(health.Warning{
@@ -73,7 +79,7 @@ func (st *Storage) compactionWarnings() (list health.Warnings) {
 			Title: "the space of deleted metadata and small objects cannot be freed",
 			Cause: "Freeing it requires compaction, and compaction has no room for a temporary copy.",
 			Remedy: "To make room for compaction, move other files off the disk, enlarge it, or delete large " +
-				"objects. See docs/how-to/disk-space.md.",
+				"objects. See docs/how-to/disk-space.md." + resumeAdvice,
 		})
 	}
 	if st.linkedGarbage.Load() > 0 {
@@ -84,8 +90,14 @@ func (st *Storage) compactionWarnings() (list health.Warnings) {
 			Cause:   "The metadata snapshots share their files.",
 			Remedy: fmt.Sprintf("To release the files of the snapshots, finish any upgrade or recovery, free up "+
 				"more space, or delete the snapshots in %s. See docs/how-to/disk-space.md.",
-				st.dir.filePath(snapshotsName)),
+				st.dir.filePath(snapshotsName)) + resumeAdvice,
 		})
 	}
 	return list
+}
+
+// isJobPaused reports whether an operator has paused a job, which need not have been started yet.
+func (st *Storage) isJobPaused(spec job.Spec) bool {
+	j := st.node.Jobs().Find(spec.Name)
+	return j != nil && j.State().Paused
 }

@@ -16,6 +16,7 @@ import (
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
 )
 
 // featurePacks stores blocks in packs, which version 0.2 cannot read.
@@ -144,6 +145,21 @@ func (m *packMaintainer) reportIdle() {
 	m.job.setObstacle(m.disk, nil)
 }
 
+// explainCompactionPause returns the reason why a disk frees no space, or the zero value. last is the reason
+// that the disk's last compaction has found, so it is outdated while the job is paused.
+func explainCompactionPause(isJobPaused, awaitsCompaction bool, last diskfs.Pause) diskfs.Pause {
+	if !isJobPaused {
+		return last
+	}
+	if !awaitsCompaction {
+		return diskfs.Pause{}
+	}
+	return diskfs.Pause{
+		Cause:  "an operator has paused the job",
+		Remedy: "run `granary job resume pack-compaction` on this node",
+	}
+}
+
 // packWarnings reports the disks that have an unreadable pack, or cannot free the space of removed blocks.
 func (st *Storage) packWarnings() (list health.Warnings) {
 	for _, m := range st.disk.MemberDisks() {
@@ -174,7 +190,9 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 				Remedy: "Delete the copy that has those links, such as one made by `cp -al`.",
 			})
 		}
-		pause := fileDisk(m).CompactionPause()
+		disk := fileDisk(m)
+		pause := explainCompactionPause(st.isJobPaused(packCompactionSpec), disk.AwaitsCompaction(),
+			disk.CompactionPause())
 		if pause.Cause != "" && !m.IsDraining() {
 			list.Add(health.Warning{
 				Kind:    warning.CompactionPaused,

@@ -15,6 +15,7 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/store/block"
+	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/pack"
 	"granary/sim/testtier"
@@ -90,6 +91,43 @@ func TestPackCompactionJob(t *testing.T) {
 	m.runStep(ctx)
 	if s := m.job.State(); s.Done != paused.Total || s.Total != paused.Total || s.Error != "" {
 		t.Errorf("after the pause, %d bytes are left, and the job has %+v", disk.CompactionBacklog(), s)
+	}
+}
+
+// A paused job cannot notice that the cause of its warning is gone, so the remedy includes its resumption.
+func TestStalledCompactionNamesPause(t *testing.T) {
+	d := startUnjoined(t)
+	d.node.Jobs().Find(compactionSpec.Name).Pause()
+	d.compactionError.set(bolt.ErrNoRoom)
+	d.linkedGarbage.Store(1)
+	list := d.compactionWarnings()
+	if len(list) != 2 {
+		t.Errorf("the warnings are %v", list)
+	}
+	for _, w := range list {
+		if !strings.Contains(w.Text, "granary job resume metadata-compaction") {
+			t.Errorf("the text is %q", w.Text)
+		}
+	}
+}
+
+func TestExplainCompactionPause(t *testing.T) {
+	const byOperator = "an operator has paused the job"
+	full := diskfs.Pause{Cause: "the disk is full"}
+	for _, c := range []struct {
+		isJobPaused, awaitsCompaction bool
+		last                          diskfs.Pause
+		wantCause                     string
+	}{
+		{awaitsCompaction: true},
+		{awaitsCompaction: true, last: full, wantCause: full.Cause},
+		{isJobPaused: true, last: full},
+		{isJobPaused: true, awaitsCompaction: true, wantCause: byOperator},
+		{isJobPaused: true, awaitsCompaction: true, last: full, wantCause: byOperator},
+	} {
+		if got := explainCompactionPause(c.isJobPaused, c.awaitsCompaction, c.last); got.Cause != c.wantCause {
+			t.Errorf("%+v: got %+v", c, got)
+		}
 	}
 }
 

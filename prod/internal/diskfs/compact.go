@@ -64,6 +64,10 @@ func (d *Disk) CompactionPause() Pause {
 	return pause
 }
 
+// AwaitsCompaction reports whether the disk has removed blocks whose space only Compact may be able to free.
+// Unlike CompactionPause, it does not depend on the last call of Compact. It needs no I/O.
+func (d *Disk) AwaitsCompaction() bool { return !d.suitsPacks && d.packs.NeedsCompaction() }
+
 func (d *Disk) warnOfPausedCompaction(cause, remedy string) {
 	d.compaction.pause.Store(Pause{Cause: cause, Remedy: remedy})
 	if now := d.env.Now(); now >= d.compaction.nextWarning {

@@ -44,7 +44,13 @@ func TestCompactionBorrowsFromReserve(t *testing.T) {
 		if got, err := d.Read(ctx, kept, nil); string(got) != "kept" || (statErr != nil) != c.wantMove {
 			t.Errorf("%+v: read %q, %v; the old pack: %v", c, got, err, statErr)
 		}
+		if d.AwaitsCompaction() {
+			t.Errorf("%+v: a file system that frees holes awaits compaction", c)
+		}
 		d.suitsPacks = false
+		if d.AwaitsCompaction() == c.wantMove {
+			t.Errorf("%+v: AwaitsCompaction returns %t", c, c.wantMove)
+		}
 		if cause := d.CompactionPause().Cause; (cause == "") != c.wantMove {
 			t.Errorf("%+v: the cause of the pause is %q", c, cause)
 		}

@@ -58,13 +58,17 @@ func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list
 	}
 
 	if j := h.Jobs.Find(gc.JobName); j != nil {
-		cause := j.State().Error
-		if cause != "" {
+		state := j.State()
+		remedy := "Correct that. Garbage collection then resumes by itself."
+		if state.Paused {
+			remedy = "Correct that. The job is paused, so also run `granary job resume gc` on this node."
+		}
+		if state.Error != "" {
 			list.Add(health.Warning{
 				Kind:   warning.GCStalled,
 				Title:  "the space of overwritten and deleted data is not being reclaimed",
-				Cause:  health.Sentence("garbage collection reports: " + cause),
-				Remedy: "Correct that. Garbage collection then resumes by itself.",
+				Cause:  health.Sentence("garbage collection reports: " + state.Error),
+				Remedy: remedy,
 			})
 		}
 	}
