@@ -159,8 +159,8 @@ replace_node() {
 # fill_disk fills the only disk of a single node, whose encryption key only root and the service can read.
 fill_disk() {
 	local page=how-to/disks advice
-	boot cellar 10.9.0.12
-	on cellar '
+	boot pantry 10.9.0.12
+	on pantry '
 		mkdir /var/lib/granary; mount -t tmpfs -o size=420M none /var/lib/granary
 		apt install ./granary_*.deb
 		(umask 077; granary config keygen >/etc/granary/encryption.key)
@@ -172,12 +172,12 @@ fill_disk() {
 		mkdir files; for i in {1..200}; do head -c 900K /dev/urandom >files/$i; done
 		refuse granary import files photos' < <(grep -A2 -Fx '[Service]' docs/how-to/encryption-at-rest.md)
 
-	advice=$(await_advice cellar 'sudo granary status' 'sudo granary disk add')
-	plug_in cellar /mnt/disk1
-	paste cellar "${advice% *} /mnt/disk1"
-	on cellar 'granary import files photos'
-	await_health cellar
-	on cellar 'systemctl stop granary; granary check --blocks'
+	advice=$(await_advice pantry 'sudo granary status' 'sudo granary disk add')
+	plug_in pantry /mnt/disk1
+	paste pantry "${advice% *} /mnt/disk1"
+	on pantry 'granary import files photos'
+	await_health pantry
+	on pantry 'systemctl stop granary; granary check --blocks'
 }
 
 move_into_service() {
