@@ -73,8 +73,9 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 		Attempt: randomID(),
 		Began:   r.indexTime().Truncate(time.Second),
 	}
-	if len(c.checkpoints) > 0 {
-		state.Sequence = c.checkpoints[0].Sequence
+	// After the loss of a run, the first checkpoint may have a higher Number, but a lower Sequence.
+	for _, checkpoint := range c.checkpoints {
+		state.Sequence = max(state.Sequence, checkpoint.Sequence)
 	}
 	if state.Retention, err = r.loadRetention(ctx); err != nil {
 		return nil, err

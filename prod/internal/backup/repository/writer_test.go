@@ -103,6 +103,30 @@ func TestResume(t *testing.T) {
 	}
 }
 
+func TestOrderOfAttemptsAfterLossOfRun(t *testing.T) {
+	m := newMemory()
+	lost := m.backUp(files{"b/a": "a"})
+	r := m.open()
+	attempt := func(name string, checkpoints int) {
+		w := must(r.Begin(ctx, name, m.now))
+		for range checkpoints {
+			check(t, w.Checkpoint(ctx))
+		}
+	}
+	attempt("stale", 1)
+	check(t, r.removeRecords(ctx, map[string]bool{string(lost.ID): true}))
+	attempt("older", 2)
+	attempt("newer", 1)
+
+	var got []string
+	for _, checkpoint := range must(r.Checkpoints(ctx)) {
+		got = append(got, fmt.Sprint(checkpoint.Number, " ", checkpoint.Cluster))
+	}
+	if want := []string{"2 stale", "1 newer", "1 older"}; !slices.Equal(got, want) {
+		t.Errorf("got the checkpoints %q, want %q", got, want)
+	}
+}
+
 // TestOnlyPruneDeletes exceeds Kopia's thresholds for retention, and for compacting manifests and epochs.
 func TestOnlyPruneDeletes(t *testing.T) {
 	m := newMemory()
