@@ -94,7 +94,8 @@ type earlierRun struct {
 
 // checkpointSummary is the Run.Summary of a checkpoint.
 type checkpointSummary struct {
-	RereadRuns int `json:"reread_runs"` // of its attempt
+	PreviousRun repository.RunID `json:"previous_run"` // the newest run when its attempt began; empty if none
+	RereadRuns  int              `json:"reread_runs"`  // of its attempt
 }
 
 // Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
@@ -195,7 +196,7 @@ func (c *creation) beginRun(ctx context.Context) error {
 	if c.writer, err = c.repo.Begin(ctx, c.clusterID, c.Now()); err != nil {
 		return err
 	}
-	summary, err := json.Marshal(checkpointSummary{RereadRuns: c.RereadRuns})
+	summary, err := json.Marshal(checkpointSummary{PreviousRun: c.previousRunID(), RereadRuns: c.RereadRuns})
 	if err != nil {
 		return err
 	}
@@ -211,13 +212,31 @@ func (c *creation) beginRun(ctx context.Context) error {
 	return err
 }
 
-// listCheckpoints returns the checkpoints of this cluster's attempts at this run, newest first. If the newest
-// run was lost, there may also be some with a higher number, for which other versions were due for a reread.
+// previousRunID returns the ID of the newest earlier run, or "" if there is none.
+func (c *creation) previousRunID() repository.RunID {
+	if len(c.earlier) == 0 {
+		return ""
+	}
+	return c.earlier[0].ID
+}
+
+// listCheckpoints returns the checkpoints of this cluster's attempts at this run, newest first. The
+// repository may also have some that follow a lost run. Their records are older than those of the run that
+// has taken its number, and would hide the losses that it has found.
 func (c *creation) listCheckpoints(ctx context.Context) ([]repository.Run, error) {
 	checkpoints, err := c.repo.Checkpoints(ctx)
 	return slices.DeleteFunc(checkpoints, func(r repository.Run) bool {
-		return r.Cluster != c.clusterID || r.Number != c.writer.Number()
+		return r.Cluster != c.clusterID || !followsRun(r, c.previousRunID())
 	}), err
+}
+
+// followsRun reports whether previous is known to have been the newest run when a checkpoint's attempt began.
+func followsRun(checkpoint repository.Run, previous repository.RunID) bool {
+	var summary checkpointSummary
+	if json.Unmarshal(checkpoint.Summary, &summary) != nil { // version 0.5 has written none
+		return checkpoint.Number == 1 && previous == ""
+	}
+	return summary.PreviousRun == previous
 }
 
 // verifySavedPacks continues the verification where the last run that verified anything has stopped.

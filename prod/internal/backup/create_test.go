@@ -12,6 +12,7 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
 )
 
 func newItem(sk, value string) contents.Item {
@@ -330,7 +331,7 @@ func TestCheckpointOfLaterRunIsIgnored(t *testing.T) {
 		f.must(err)
 		return paths
 	}
-	f.put("a", "1")
+	v := f.put("a", "1")
 	f.put("z", "moved")
 	f.createCompleteRun()
 	ofFirstRun := listMetadata()
@@ -352,9 +353,26 @@ func TestCheckpointOfLaterRunIsIgnored(t *testing.T) {
 	// The checkpoint proves no reread, and the run does not search it for the target of this move.
 	delete(f.keys, "z")
 	f.put("y", "moved")
-	report := f.createCompleteRun()
+	v.readErr = contents.ErrLost
+	report := f.createRun(wantProblems{losses: 1})
 	f.expectEqual("reads", f.reads, "[a y]")
 	f.expectEqual("notes", report.Notes.First, "[]")
+
+	// The next run has the number of the checkpoint, whose record of "a" is older than the loss.
+	f.createRun(wantProblems{losses: 1})
+}
+
+// Version 0.5 wrote checkpoints without a summary.
+func TestCheckpointWithoutSummaryResumesOnlyFirstRun(t *testing.T) {
+	for _, test := range []struct {
+		number   int
+		previous repository.RunID
+		want     bool
+	}{{1, "", true}, {2, "", false}, {2, "first", false}} {
+		if got := followsRun(repository.Run{Number: test.number}, test.previous); got != test.want {
+			t.Errorf("a checkpoint of run %d follows %q: %v", test.number, test.previous, got)
+		}
+	}
 }
 
 func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {

@@ -268,13 +268,6 @@ func (w *Writer) saveStateLocked(ctx context.Context, kind string, trees map[str
 	return rec, w.r.saveRecords(ctx, rec)
 }
 
-// Number returns the Run.Number of the run and of its checkpoints.
-func (w *Writer) Number() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.state.Number
-}
-
 // SetCheckpointSummary sets the Run.Summary of the later checkpoints. Commit replaces it.
 func (w *Writer) SetCheckpointSummary(summary json.RawMessage) {
 	w.mu.Lock()
