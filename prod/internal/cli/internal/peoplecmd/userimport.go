@@ -142,7 +142,10 @@ type importDestination struct {
 	admitted   map[identity.KeyID]bool
 	kindCounts map[identity.Kind]int
 	keyCounts  map[identity.KeyID]int // the access keys and share links of each admitted user
-	newGroups  []identity.Key
+	groups     []identity.Key         // the admitted ones, whether new or not
+
+	standaloneKeys map[identity.KeyID]bool // the existing access keys that belong to no user
+	bucketPolicies []*policy.Policy
 }
 
 func readImportDestination(a *app.App, reuseNames bool) (*importDestination, error) {
@@ -167,6 +170,8 @@ func readImportDestination(a *app.App, reuseNames bool) (*importDestination, err
 		admitted:   map[identity.KeyID]bool{},
 		kindCounts: map[identity.Kind]int{},
 		keyCounts:  map[identity.KeyID]int{},
+
+		standaloneKeys: map[identity.KeyID]bool{},
 	}
 	for _, i := range identities {
 		d.existing[identity.KeyID(i.ID)] = true
@@ -174,8 +179,10 @@ func readImportDestination(a *app.App, reuseNames bool) (*importDestination, err
 	}
 	for _, k := range keys {
 		d.existing[identity.KeyID(k.ID)] = true
+		d.standaloneKeys[identity.KeyID(k.ID)] = k.User == ""
 	}
 	for _, b := range buckets {
+		d.bucketPolicies = append(d.bucketPolicies, policy.ParseOrDenyAll(b.Name, string(b.Policy)))
 		for _, id := range listGrantees(b) {
 			d.bucketsOf[identity.KeyID(id)] = append(d.bucketsOf[identity.KeyID(id)], b.Name)
 		}
@@ -189,10 +196,15 @@ func (d *importDestination) admitEntry(k identity.Key) (isNew bool, err error) {
 	if err := minioiam.CheckDependencies(k, d.admitted); err != nil {
 		return false, refusal{err}
 	}
+	if err := d.checkSharedUserName(k); err != nil {
+		return false, refusal{err}
+	}
 	if d.existing[k.ID] {
-		err := d.compareExisting(k)
-		d.admitted[k.ID] = err == nil
-		return false, err
+		if err := d.compareExisting(k); err != nil {
+			return false, err
+		}
+		d.markAdmitted(k)
+		return false, nil
 	}
 
 	if err := d.checkLimits(k); err != nil {
@@ -204,13 +216,17 @@ func (d *importDestination) admitEntry(k identity.Key) (isNew bool, err error) {
 	if err := d.checkNameReuse(k); err != nil {
 		return false, err
 	}
-	d.admitted[k.ID] = true
+	d.markAdmitted(k)
 	d.kindCounts[k.Kind()]++
 	d.keyCounts[k.Parent]++
-	if k.Kind() == identity.KindGroup {
-		d.newGroups = append(d.newGroups, k)
-	}
 	return true, nil
+}
+
+func (d *importDestination) markAdmitted(k identity.Key) {
+	d.admitted[k.ID] = true
+	if k.Kind() == identity.KindGroup {
+		d.groups = append(d.groups, k)
+	}
 }
 
 // compareExisting refuses an entry that exists with other settings, or with access of its own. MinIO's keys would
@@ -323,6 +339,29 @@ func (d *importDestination) checkNamesake(k identity.Key) error {
 	return nil
 }
 
+// checkSharedUserName refuses a user who has the same aws:username as an existing access key, if a policy
+// gives access by that name. A key that belongs to a user has that user's name instead of its own. An
+// existing user is refused too, because MinIO's keys would inherit its access.
+func (d *importDestination) checkSharedUserName(k identity.Key) error {
+	if k.Kind() != identity.KindUser || !d.standaloneKeys[identity.KeyID(k.ID.Name())] {
+		return nil
+	}
+	favorsName := func(p *policy.Policy) bool { return p.FavorsName(string(k.ID)) }
+	if slices.ContainsFunc(d.bucketPolicies, favorsName) || d.isFavoredByImport(k) {
+		return fmt.Errorf("a policy may give it the access of the key %s, which exists here and has the same "+
+			"aws:username", k.ID.Name())
+	}
+	return nil
+}
+
+// isFavoredByImport reports whether an entry's policy, or that of any admitted group, favors its name.
+func (d *importDestination) isFavoredByImport(k identity.Key) bool {
+	favorsName := func(holder identity.Key) bool {
+		return policy.ParseIdentityOrDenyAll(holder.Policy).FavorsName(string(k.ID))
+	}
+	return favorsName(k) || slices.ContainsFunc(d.groups, favorsName)
+}
+
 // checkNameReuse refuses a new entry that would inherit access from a deleted holder of its name, unless the operator
 // has confirmed that.
 func (d *importDestination) checkNameReuse(k identity.Key) error {
@@ -341,10 +380,7 @@ func (d *importDestination) checkNameReuse(k identity.Key) error {
 		return nil
 	}
 
-	favorsName := func(holder identity.Key) bool {
-		return policy.ParseIdentityOrDenyAll(holder.Policy).FavorsName(string(k.ID))
-	}
-	if len(reuse.Policies) > 0 || favorsName(k) || slices.ContainsFunc(d.newGroups, favorsName) {
+	if len(reuse.Policies) > 0 || d.isFavoredByImport(k) {
 		return refusal{errors.New("its name was used before, and a policy would give it the access of the former " +
 			"holder: if that is intended, add --reuse-names")}
 	}

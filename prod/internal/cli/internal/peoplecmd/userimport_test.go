@@ -106,3 +106,53 @@ func TestImportReportsDifferencesOfExistingEntries(t *testing.T) {
 		}
 	}
 }
+
+func TestImportRefusesUserNameOfStandaloneKey(t *testing.T) {
+	homePolicy := func(principal string) string {
+		return `{"Version":"2012-10-17","Statement":{"Effect":"Allow",` + principal +
+			`"Action":"s3:GetObject","Resource":"arn:aws:s3:::home/${aws:username}/*"}}`
+	}
+	forBucket, forIdentity := homePolicy(`"Principal":"*",`), homePolicy("")
+	for name, test := range map[string]struct {
+		bucketPolicy, groupPolicy, userPolicy string
+		existing                              string // a group or user
+		keyOwner                              string // of the existing key anna
+		isRefused                             bool
+	}{
+		"no policy":              {},
+		"a bucket policy":        {bucketPolicy: forBucket, isRefused: true},
+		"the user's policy":      {userPolicy: forIdentity, isRefused: true},
+		"a new group":            {groupPolicy: forIdentity, isRefused: true},
+		"an imported group":      {groupPolicy: forIdentity, existing: "group/staff", isRefused: true},
+		"an imported user":       {bucketPolicy: forBucket, existing: "user/anna", isRefused: true},
+		"the user's own key":     {bucketPolicy: forBucket, existing: "user/anna", keyOwner: "anna"},
+		"a key of somebody else": {bucketPolicy: forBucket, keyOwner: "ben"},
+	} {
+		c := fakeCluster{
+			group:  peopleapi.Identity{ID: "group/other"},
+			user:   peopleapi.Identity{ID: "user/ben"},
+			key:    accessapi.Key{ID: "anna", User: test.keyOwner},
+			bucket: bucketapi.Bucket{Name: "home", Policy: []byte(test.bucketPolicy)},
+		}
+		switch test.existing {
+		case "group/staff":
+			c.group = peopleapi.Identity{ID: test.existing, Policy: test.groupPolicy}
+		case "user/anna":
+			c.user = peopleapi.Identity{ID: test.existing, Groups: []string{"staff"}}
+		}
+		destination, err := readImportDestination(&app.App{Ctx: t.Context(), AdminHandler: &c}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := destination.admitEntry(identity.Key{ID: "group/staff", Policy: test.groupPolicy}); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+
+		user := identity.Key{ID: "user/anna", Policy: test.userPolicy, Groups: []identity.KeyID{"group/staff"}}
+		_, err = destination.admitEntry(user)
+		_, isRefused := errors.AsType[refusal](err)
+		if isRefused != test.isRefused || (err != nil && !isRefused) {
+			t.Errorf("%s: got %v, want a refusal: %v", name, err, test.isRefused)
+		}
+	}
+}
