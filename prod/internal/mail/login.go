@@ -79,7 +79,9 @@ func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, secret
 		return account, err
 	}
 
-	// A client that has logged in before has a budget of its own, which the rest of its network cannot use up.
+	// A client that has logged in before has a budget of its own, which failures for other accounts cannot
+	// use up. Anybody at the same IPv4 address or in the same /64 can spend it by naming the email address,
+	// and can tell that it exists once the network's budget is exhausted.
 	client, budget := clientName(c, address), network
 	isKnownClient := s.knownClients.contains(client)
 	if isKnownClient {
@@ -167,7 +169,8 @@ func (s *Server) checkLocalPassword(ctx context.Context, address string, verify 
 }
 
 // loginFailureKey returns the key under which failed logins for an email address are counted. Nonexistent
-// addresses also get a key, so that rate limiting does not reveal which accounts exist.
+// addresses also get a key, so that rate limiting reveals an account only to the networks from which it has
+// logged in.
 func (s *Server) loginFailureKey(ctx context.Context, address string) (user string, exists bool, err error) {
 	if err = s.Prepare(ctx); err == nil {
 		user, err = s.Store.UserID(ctx, address)
