@@ -33,7 +33,7 @@ func TestBackups(t *testing.T) {
 			t.Parallel()
 			c := openFixture(t, strings.TrimSuffix(archive, archiveSuffix))
 			repository := filepath.Join(c.root, repositoryDir)
-			c.checkBackupRuns(repository)
+			c.checkRepository(repository)
 			c.startDaemons()
 			c.restoreBackup(repository)
 			c.manifest = c.mapVersionIDs(c.manifest)
@@ -46,24 +46,40 @@ func TestBackups(t *testing.T) {
 	}
 }
 
-// listBackupRuns returns the output of granary backup list as sorted lines of the form PATH=VALUE.
-func (c *cluster) listBackupRuns(repository string) (fields []string) {
-	var runs any
-	check(c.t, json.Unmarshal(c.runCommand(0, "backup list --json "+repository, backupPassphrase()), &runs))
-	flattenJSON(runs, "", func(path string, value any) { fields = append(fields, fmt.Sprint(path, "=", value)) })
+// listBackupFields returns the JSON output of a backup command as sorted lines of the form PATH=VALUE.
+func (c *cluster) listBackupFields(command, repository string) (fields []string) {
+	var output any
+	check(c.t, json.Unmarshal(c.runCommand(0, command+" --json "+repository, backupPassphrase()), &output))
+	flattenJSON(output, "", func(path string, value any) { fields = append(fields, fmt.Sprint(path, "=", value)) })
 	slices.Sort(fields)
 	return fields
 }
 
-// checkBackupRuns compares the runs of a repository with those in the manifest, if it lists any.
-func (c *cluster) checkBackupRuns(repository string) {
-	if c.BackupRuns == nil {
-		return
+func (c *cluster) listBackupRuns(repository string) []string {
+	return c.listBackupFields("backup list", repository)
+}
+
+// listBackupSettings returns the stored retention, and the settings of the last job.
+func (c *cluster) listBackupSettings(repository string) []string {
+	return c.listBackupFields("backup retention", repository)
+}
+
+// checkRepository compares a repository's runs, settings and damage receipt with those that the manifest has.
+func (c *cluster) checkRepository(repository string) {
+	compare := func(subject string, got, want []string) {
+		missing := slices.DeleteFunc(slices.Clone(want), func(f string) bool { return slices.Contains(got, f) })
+		if len(missing) > 0 {
+			c.t.Errorf("the backup's %s lack %q: %q", subject, missing, got)
+		}
 	}
-	got := c.listBackupRuns(repository)
-	missing := slices.DeleteFunc(slices.Clone(c.BackupRuns), func(f string) bool { return slices.Contains(got, f) })
-	if len(missing) > 0 {
-		c.t.Errorf("the backup's runs lack %q: %q", missing, got)
+	if c.BackupRuns != nil {
+		compare("runs", c.listBackupRuns(repository), c.BackupRuns)
+	}
+	if c.BackupSettings != nil {
+		compare("settings", c.listBackupSettings(repository), c.BackupSettings)
+	}
+	if c.HasDamageReceipt {
+		c.checkDamageReceipt(repository)
 	}
 }
 
@@ -97,9 +113,11 @@ func (c *cluster) mapVersionIDs(m manifest) (mapped manifest) {
 	return mapped
 }
 
-// createBackup leaves out the large objects, because a backup does not compress content.
-const createBackup = "backup create --allow-local --exclude-sse-c --exclude objects/compressible " +
-	"--exclude objects/multipart "
+const (
+	// backupFlags leaves out the large objects, because a backup does not compress content.
+	backupFlags  = "--allow-local --exclude-sse-c --exclude objects/compressible --exclude objects/multipart "
+	createBackup = "backup create " + backupFlags
+)
 
 // startBackup writes the first run of the backup fixture.
 func (g *generator) startBackup() {
@@ -119,15 +137,19 @@ var (
 // restore it on.
 func (g *generator) finishBackup(fixture string) {
 	repository := filepath.Join(g.backupRoot, repositoryDir)
-	g.runCommand(0, createBackup+repository, backupPassphrase())
-	runs := g.pruneBackup(repository)
+	settings := g.runBackupJob(repository)
+	runs := g.checkPrunedBackup(repository)
+	g.checkDamageReceipt(repository)
 	check(g.t, os.Remove(filepath.Join(repository, "granary.reserve.f"))) // over 1 MiB of padding
 	writeFile(g.t, filepath.Join(g.backupRoot, filepath.Base(g.configFile(0))), readFile(g.t, g.configFile(0)))
 
 	m := g.manifest
 	m.BackupRuns = runs
+	m.BackupSettings = settings
+	m.HasDamageReceipt = true
 	m.Uploads = nil
 	m.Warnings = nil
+	m.AcknowledgedWarnings = nil
 	m.Snapshot = ""
 	m.SnapshotProbes = nil
 	m.Probes = nil

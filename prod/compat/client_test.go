@@ -196,6 +196,7 @@ func (c *cluster) awaitReady() {
 type request struct {
 	API    string   `json:"api,omitempty"`        // s3 (the default), k2v or admin
 	KeyID  string   `json:"access_key,omitempty"` // defaults to mainKeyID
+	Region string   `json:"region,omitempty"`     // of the signature; defaults to us-east-1
 	Line   string   `json:"request"`              // the method and the target
 	Header []string `json:"header,omitempty"`     // each of the form "NAME: VALUE"
 	Body   string   `json:"body,omitempty"`
@@ -232,7 +233,7 @@ func (c *cluster) send(q request) response {
 		signer := auth.Signer{
 			Key:     auth.KeyID(id),
 			Secret:  auth.Secret(c.Secrets[id]),
-			Region:  "us-east-1",
+			Region:  cmp.Or(q.Region, "us-east-1"),
 			Service: api,
 		}
 		_, err = signer.Sign(&auth.Request{

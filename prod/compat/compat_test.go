@@ -38,6 +38,7 @@ func TestFixtures(t *testing.T) {
 			c.checkDataDirs()
 			nodes := c.startNodes()
 			c.checkContent(true)
+			c.checkAcknowledgements(nodes[0])
 			c.checkWrites()
 			if len(nodes) > 1 { // without one node, reads need the parity fragments
 				c.stopNodes(nodes[len(nodes)-1])

@@ -6,14 +6,19 @@
 //   - plain is a single node without encryption. It alone has mail and, from 0.2.0, passwords, a passkey, a trash
 //     and a recovery hold. From 0.3.0, one of its packs has a hole, which the archive keeps as zeros. From 0.4.0, it
 //     has purged mail, and records of backups. From 0.5.0, those include findings and a failed scheduled job.
+//     From 0.6.0, it has an acknowledged warning and an access key with a short secret, and must accept signatures
+//     for any region, because its configuration names none.
 //   - encrypted is a single node with encryption at rest and two block disks, of which one holds a snapshot. From
 //     0.3.0, it has a backlog of bucket replication, whose destination does not exist. From 0.4.0, it was
-//     created from a backup. From 0.5.0, its backup reminder is disabled.
+//     created from a backup. From 0.5.0, its backup reminder is disabled. From 0.6.0, it is encrypted with
+//     ChaCha20-Poly1305, except that its first records use AES-GCM. So does its first block, unless the generator's
+//     processor had no AES instructions. The fixtures of earlier releases use only AES-GCM.
 //   - coded is three nodes with the erasure code 2+1. Encrypted fragments would make the archive too large. From
 //     0.5.0, each node has a saved job schedule, which granary check decodes. The generator waits two minutes for it.
 //   - backup, from 0.4.0, has no data directory. It is a backup repository with runs of plain, which TestBackups
 //     restores and continues. From 0.5.0, it has been pruned, keeps a run because a bucket has shrunk, leaves out a
-//     nested backup, and records the position of its verification and the use of --allow-local.
+//     nested backup, and records the position of its verification and the use of --allow-local. From 0.6.0, it has
+//     a stored retention, the settings of a job, and a damage receipt that lists no damage.
 //
 // The nodes were killed, so their last writes exist only in the write-ahead log. No node has lost data or a full disk,
 // so the records of those states are not covered. Neither are these additions of 0.5.0, most of which need a fault, an
@@ -25,6 +30,15 @@
 //   - In backups: granary.checking, granary.future, the leases of restores, and the releases of lost runs. The file
 //     granary.pruned is present, but only a prune reads it. Monthly runs have no format of their own, because a prune
 //     selects them by their dates.
+//
+// These additions of 0.6.0 are not covered either:
+//
+//   - On nodes: K2V values that are marked as retried, which needs a replica that fails during a write; read errors in
+//     the results of scrubs and verifications, and in the list of lost data; the block and the write ID in that list;
+//     the bound of an accepted loss; and findings about a backup's retention. The mount points in LASTRUN and the node
+//     of a backup run may be present, but depend on the machine and are not compared.
+//   - In backups: the damaged runs in a receipt, the summaries of checkpoints, and resumed verifications. The file
+//     granary.verifying is present, but its signature is valid only at the backup's original location.
 //
 // Fixtures never change, and SHA256SUMS pins them. If TestFixtures fails, users' disks would fail in the same way:
 // fix the program. "make fixtures RELEASE=X.Y.Z" adds those of a new release. The test takes its expectations from

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -55,6 +56,8 @@ type generator struct {
 	coded     bool
 	encrypted bool
 	processes []*exec.Cmd
+	// env holds further environment variables for every later start of the nodes.
+	env []string
 	// backupRoot holds the files of the backup fixture.
 	backupRoot string
 }
@@ -92,8 +95,14 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	if g.coded {
 		g.awaitJobSchedule()
 	}
+	if g.isPlain() {
+		g.acknowledgePlainHTTP()
+	}
 	g.importMainKey()
 	g.writeBuckets()
+	if g.encrypted {
+		g.switchToChaCha20()
+	}
 	if g.isPlain() {
 		g.writePackWithHole()
 		g.writeMail() // nothing is purged during the hold
@@ -102,6 +111,8 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	g.writeContent()
 	g.Objects = append(g.Objects, restored...) // the first object must be that of the share link
 	if g.isPlain() {
+		g.writeShortSecret()
+		g.probeOtherRegion()
 		g.startBackup()
 		g.writeBackupFindings()
 		g.writeFailedBackup()
@@ -174,7 +185,7 @@ func (g *generator) prepareDataDir(node int) {
 func (g *generator) startProcesses(env ...string) {
 	for i := range g.Nodes {
 		cmd, log := exec.Command(*binaryFlag, "server"), createLog(g.t)
-		cmd.Env = append(g.environment(i), env...)
+		cmd.Env = slices.Concat(g.environment(i), g.env, env)
 		cmd.Stdout = log
 		cmd.Stderr = log
 		check(g.t, cmd.Start())
@@ -277,8 +288,10 @@ func (g *generator) checkCoverage() {
 	require("the job schedule", !g.coded || count("*/metadata.db",
 		func(s string) bool { return strings.Contains(s, keyspace.JobSchedule) }) == len(g.Nodes))
 	if g.encrypted {
-		require("a block that was compressed before its encryption",
-			countBlocks("disk?", func(s string) bool { return len(s) < blockSize/2 }) > 0)
+		require("a disk with ChaCha20-Poly1305",
+			count("disk?/DISK", func(s string) bool { return strings.HasPrefix(s, "granary disk 4\n") }) > 0)
+		require("a compressed block besides the one that precedes the change of the cipher",
+			countBlocks("disk?", func(s string) bool { return len(s) < blockSize/2 }) > 1)
 		require("a snapshot on a block disk", count("disk2/snapshot/metadata.db", hasValue) == 1)
 		require("a block of several encrypted pieces",
 			countBlocks("disk?", func(s string) bool { return len(s) > 64<<10+encryption.Overhead }) > 0)

@@ -56,9 +56,9 @@ func (g *generator) writeBackupFindings() {
 	g.Warnings = append(g.Warnings, "backup-nested", "backup-bucket-shrunk", "backup-job-failed")
 }
 
-// pruneBackup removes the first of four runs and checks the others. It returns the result of listBackupRuns.
-func (g *generator) pruneBackup(repository string) []string {
-	g.runCommand(0, "backup prune --keep 1 "+repository, backupPassphrase())
+// checkPrunedBackup checks a backup from which a prune has removed the first of four runs. It returns the result of
+// listBackupRuns.
+func (g *generator) checkPrunedBackup(repository string) []string {
 	g.runCommand(0, "backup check "+repository, backupPassphrase())
 	if len(readFile(g.t, filepath.Join(repository, "granary.pruned.f"))) == 0 {
 		g.t.Error("the backup's list of pruned packs is empty")

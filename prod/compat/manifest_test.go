@@ -35,8 +35,14 @@ type manifest struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// AbsentWarnings are the kinds that it must not have, because they have been switched off.
 	AbsentWarnings []string `json:"absent_warnings,omitempty"`
+	// AcknowledgedWarnings are the warnings that must count as acknowledged if they arise.
+	AcknowledgedWarnings []warningEntry `json:"acknowledged_warnings,omitempty"`
 	// BackupRuns are the fields that listBackupRuns must return for the backup fixture. Later versions may add others.
 	BackupRuns []string `json:"backup_runs,omitempty"`
+	// BackupSettings are the fields that listBackupSettings must return, in the same way.
+	BackupSettings []string `json:"backup_settings,omitempty"`
+	// HasDamageReceipt is set if the backup fixture has a damage receipt.
+	HasDamageReceipt bool `json:"damage_receipt,omitempty"`
 
 	// Probes always hold. SnapshotProbes describe logBucket in the snapshot, and LogProbes its final state.
 	Probes         []probe `json:"probes"`
@@ -47,6 +53,14 @@ type manifest struct {
 type nodeEntry struct {
 	Dir      string `json:"dir"`
 	PeerAddr string `json:"peer_address"`
+}
+
+// warningEntry holds the fields of a health.Warning to which an acknowledgement applies, under the same JSON names.
+type warningEntry struct {
+	Kind    string `json:"kind"`
+	Node    string `json:"node,omitempty"`
+	Subject string `json:"subject,omitempty"`
+	Basis   string `json:"basis,omitempty"`
 }
 
 type objectEntry struct {
