@@ -250,9 +250,8 @@ var (
 // A lack of space.
 var (
 	NodeNearlyFull = declare("node-nearly-full", Spec{
-		Severity:  Normal,
-		Summary:   "A node is 85 % full, or will be full within two weeks.",
-		NamesNode: true,
+		Severity: Normal,
+		Summary:  "A node is 85 % full, or will be full within two weeks.",
 		SymptomOf: []Relation{
 			{
 				Causes:  []string{DiskFailed, DiskHung, DiskReadOnly, DiskPermissions},

@@ -40,8 +40,6 @@ type Spec struct {
 	SymptomOf []Relation
 	// IsShared is set if several nodes tend to report the same problem, which the status then shows once.
 	IsShared bool
-	// NamesNode is set if the texts name their node, so that they need no label in the status of another node.
-	NamesNode bool
 	// GeneralRemedy is the advice for a warning that has no remedy of its own, and gets none from a symptom.
 	GeneralRemedy string
 

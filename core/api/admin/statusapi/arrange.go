@@ -42,18 +42,19 @@ func arrangeWarnings(collected health.Warnings, nameOf func(id string) string) h
 
 	for i, w := range list {
 		list[i].Remedy = cmp.Or(w.Remedy, w.Spec().GeneralRemedy)
-		list[i].Title = nodeLabel(w) + w.Title
-		list[i].Text = nodeLabel(w) + w.Text
+		list[i].Title = labelWithNode(w, w.Title)
+		list[i].Text = labelWithNode(w, w.Text)
 	}
 	return list
 }
 
-// nodeLabel returns the prefix that names the node of a warning in the status of another node, or "".
-func nodeLabel(w health.Warning) string {
-	if w.NodeName == "" || w.Spec().NamesNode {
-		return ""
+// labelWithNode makes a text of a warning begin with the name of the peer that has sent it, if there is one.
+func labelWithNode(w health.Warning, text string) string {
+	label := "node " + w.NodeName
+	if w.NodeName == "" || strings.HasPrefix(text, label+" ") {
+		return text
 	}
-	return "node " + w.NodeName + ": "
+	return label + ": " + text
 }
 
 func compareUrgency(a, b health.Warning) int {
@@ -126,7 +127,7 @@ func absorbSymptom(main, symptom *health.Warning, copies warning.Texts) {
 	remedy := symptom.Remedy
 	hasSameAuthor := symptom.Node == main.Node && symptom.NodeName == main.NodeName
 	if symptom.NodeName != "" && !hasSameAuthor {
-		title = nodeLabel(*symptom) + title
+		title = labelWithNode(*symptom, title)
 		cause = health.JoinLines(cause)
 		remedy = "Advice from node " + symptom.NodeName + ", to follow there: " + health.JoinLines(remedy)
 	}

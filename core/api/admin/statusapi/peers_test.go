@@ -113,6 +113,23 @@ func TestTitleAndTextOfPeerHaveOneLine(t *testing.T) {
 	}
 }
 
+// No kind is exempt from the label, because a peer chooses the kind as well as the texts.
+func TestEveryWarningOfPeerNamesIt(t *testing.T) {
+	for _, spec := range warning.All() {
+		list := arrangeWarnings(health.Warnings{{
+			Kind:     spec.Code,
+			NodeName: "lyon-2",
+			Title:    "node paris-1 is damaged",
+			Text:     "this node is damaged",
+		}}, strings.ToUpper)
+
+		w := list[0]
+		if w.Title != "node lyon-2: node paris-1 is damaged" || w.Text != "node lyon-2: this node is damaged" {
+			t.Errorf("%s: got the title %q and the text %q", spec.Code, w.Title, w.Text)
+		}
+	}
+}
+
 func TestCopiedTitleNamesItsPeerOnce(t *testing.T) {
 	inferred := health.Warning{Kind: warning.DiskFull, Node: "id", Cause: "Inferred cause."}
 	sent := health.Warning{
