@@ -3,6 +3,7 @@ package peoplecmd
 import (
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -59,7 +60,7 @@ func (c userImportCmd) Run(a *app.App) error {
 		return app.ConfigError(fmt.Errorf("read %s: %w", c.File, err))
 	}
 
-	destination, err := readImportDestination(a, c.ReuseNames)
+	destination, err := readImportDestination(a, plan.Entries, c.ReuseNames)
 	if err != nil {
 		return err
 	}
@@ -144,11 +145,13 @@ type importDestination struct {
 	keyCounts  map[identity.KeyID]int // the access keys and share links of each admitted user
 	groups     []identity.Key         // the admitted ones, whether new or not
 
-	standaloneKeys map[identity.KeyID]bool // the existing access keys that belong to no user
+	// localKeys has, by its aws:username, the ID of an existing access key that is not among the imported ones.
+	localKeys      map[string]string
 	bucketPolicies []*policy.Policy
 }
 
-func readImportDestination(a *app.App, reuseNames bool) (*importDestination, error) {
+// readImportDestination reads what the cluster has before an import of the given entries.
+func readImportDestination(a *app.App, entries []identity.Key, reuseNames bool) (*importDestination, error) {
 	var identities []peopleapi.Identity
 	if err := app.Call(a, admin.ListIdentities.AfterCatchUp(), peopleapi.IdentityQuery{}, &identities); err != nil {
 		return nil, err
@@ -171,15 +174,21 @@ func readImportDestination(a *app.App, reuseNames bool) (*importDestination, err
 		kindCounts: map[identity.Kind]int{},
 		keyCounts:  map[identity.KeyID]int{},
 
-		standaloneKeys: map[identity.KeyID]bool{},
+		localKeys: map[string]string{},
 	}
 	for _, i := range identities {
 		d.existing[identity.KeyID(i.ID)] = true
 		d.kindCounts[identity.KeyID(i.ID).Kind()]++
 	}
+	exportedOwners := map[string]string{} // by the ID of an access key
+	for _, k := range entries {
+		exportedOwners[string(k.ID)] = k.Parent.Name()
+	}
 	for _, k := range keys {
 		d.existing[identity.KeyID(k.ID)] = true
-		d.standaloneKeys[identity.KeyID(k.ID)] = k.User == ""
+		if k.User == "" || k.User != exportedOwners[k.ID] {
+			d.localKeys[cmp.Or(k.User, k.ID)] = k.ID
+		}
 	}
 	for _, b := range buckets {
 		d.bucketPolicies = append(d.bucketPolicies, policy.ParseOrDenyAll(b.Name, string(b.Policy)))
@@ -339,17 +348,18 @@ func (d *importDestination) checkNamesake(k identity.Key) error {
 	return nil
 }
 
-// checkSharedUserName refuses a user who has the same aws:username as an existing access key, if a policy
-// gives access by that name. A key that belongs to a user has that user's name instead of its own. An
+// checkSharedUserName refuses a user who has the same aws:username as an access key that is not from MinIO, if a
+// policy gives access by that name. A key that belongs to a user has that user's name instead of its own. An
 // existing user is refused too, because MinIO's keys would inherit its access.
 func (d *importDestination) checkSharedUserName(k identity.Key) error {
-	if k.Kind() != identity.KindUser || !d.standaloneKeys[identity.KeyID(k.ID.Name())] {
+	localKey, isShared := d.localKeys[k.ID.Name()]
+	if k.Kind() != identity.KindUser || !isShared {
 		return nil
 	}
 	favorsName := func(p *policy.Policy) bool { return p.FavorsName(string(k.ID)) }
 	if slices.ContainsFunc(d.bucketPolicies, favorsName) || d.isFavoredByImport(k) {
 		return fmt.Errorf("a policy may give it the access of the key %s, which exists here and has the same "+
-			"aws:username", k.ID.Name())
+			"aws:username", localKey)
 	}
 	return nil
 }

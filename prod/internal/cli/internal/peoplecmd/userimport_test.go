@@ -1,6 +1,7 @@
 package peoplecmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -84,7 +85,7 @@ func TestImportReportsDifferencesOfExistingEntries(t *testing.T) {
 			bucket: bucketapi.Bucket{Name: "photos"},
 		}
 		test.change()
-		destination, err := readImportDestination(&app.App{Ctx: t.Context(), AdminHandler: &c}, false)
+		destination, err := readImportDestination(&app.App{Ctx: t.Context(), AdminHandler: &c}, entries, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,31 +108,41 @@ func TestImportReportsDifferencesOfExistingEntries(t *testing.T) {
 	}
 }
 
-func TestImportRefusesUserNameOfStandaloneKey(t *testing.T) {
+func TestImportRefusesUserNameOfOtherKey(t *testing.T) {
 	homePolicy := func(principal string) string {
 		return `{"Version":"2012-10-17","Statement":{"Effect":"Allow",` + principal +
 			`"Action":"s3:GetObject","Resource":"arn:aws:s3:::home/${aws:username}/*"}}`
 	}
 	forBucket, forIdentity := homePolicy(`"Principal":"*",`), homePolicy("")
+	entries := []identity.Key{{ID: "anna", Parent: "user/anna"}}
 	for name, test := range map[string]struct {
 		bucketPolicy, groupPolicy, userPolicy string
 		existing                              string // a group or user
-		keyOwner                              string // of the existing key anna
+		keyID                                 string // of the existing key, if it is not anna
+		keyOwner                              string
 		isRefused                             bool
 	}{
-		"no policy":              {},
-		"a bucket policy":        {bucketPolicy: forBucket, isRefused: true},
-		"the user's policy":      {userPolicy: forIdentity, isRefused: true},
-		"a new group":            {groupPolicy: forIdentity, isRefused: true},
-		"an imported group":      {groupPolicy: forIdentity, existing: "group/staff", isRefused: true},
-		"an imported user":       {bucketPolicy: forBucket, existing: "user/anna", isRefused: true},
-		"the user's own key":     {bucketPolicy: forBucket, existing: "user/anna", keyOwner: "anna"},
-		"a key of somebody else": {bucketPolicy: forBucket, keyOwner: "ben"},
+		"no policy":                   {},
+		"a bucket policy":             {bucketPolicy: forBucket, isRefused: true},
+		"the user's policy":           {userPolicy: forIdentity, isRefused: true},
+		"a new group":                 {groupPolicy: forIdentity, isRefused: true},
+		"an imported group":           {groupPolicy: forIdentity, existing: "group/staff", isRefused: true},
+		"an imported user":            {bucketPolicy: forBucket, existing: "user/anna", isRefused: true},
+		"the user's own key":          {bucketPolicy: forBucket, existing: "user/anna", keyOwner: "anna"},
+		"a key of somebody else":      {bucketPolicy: forBucket, keyOwner: "ben"},
+		"a local user, but no policy": {existing: "user/anna", keyID: "GKlocal", keyOwner: "anna"},
+		"a local user": {
+			bucketPolicy: forBucket,
+			existing:     "user/anna",
+			keyID:        "GKlocal",
+			keyOwner:     "anna",
+			isRefused:    true,
+		},
 	} {
 		c := fakeCluster{
 			group:  peopleapi.Identity{ID: "group/other"},
 			user:   peopleapi.Identity{ID: "user/ben"},
-			key:    accessapi.Key{ID: "anna", User: test.keyOwner},
+			key:    accessapi.Key{ID: cmp.Or(test.keyID, "anna"), User: test.keyOwner},
 			bucket: bucketapi.Bucket{Name: "home", Policy: []byte(test.bucketPolicy)},
 		}
 		switch test.existing {
@@ -140,7 +151,7 @@ func TestImportRefusesUserNameOfStandaloneKey(t *testing.T) {
 		case "user/anna":
 			c.user = peopleapi.Identity{ID: test.existing, Groups: []string{"staff"}}
 		}
-		destination, err := readImportDestination(&app.App{Ctx: t.Context(), AdminHandler: &c}, false)
+		destination, err := readImportDestination(&app.App{Ctx: t.Context(), AdminHandler: &c}, entries, false)
 		if err != nil {
 			t.Fatal(err)
 		}
