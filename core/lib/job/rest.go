@@ -12,6 +12,8 @@ const (
 	clientActivityTTL = time.Second
 	// itemCostMin is the least number of bytes that ChargeItem charges while clients are active.
 	itemCostMin = 256 << 10
+	// limitCheckInterval is how soon a resting job notices that its speed limit has changed.
+	limitCheckInterval = 5 * time.Second
 )
 
 // RestRatio derives the length of a rest from the duration of the work before it. Unlike a fixed rate, this scales
@@ -111,18 +113,30 @@ func (j *Job) awaitSpeedLimit(ctx context.Context, work Work) error {
 	case work.Charge == ChargeIfBusy && !j.registry.hasActiveClients():
 		cost = 0
 	}
-	return j.sleep(ctx, j.charge(work, cost))
+
+	// Under a low limit, one block can cost hours, which must not delay the effect of a new limit.
+	wait, limit := j.charge(work, cost)
+	for ; wait > limitCheckInterval; wait -= limitCheckInterval {
+		if err := j.env.Sleep(ctx, limitCheckInterval); err != nil {
+			return err
+		}
+		if j.State().Speed != limit {
+			return j.WaitWhilePaused(ctx)
+		}
+	}
+	return j.sleep(ctx, wait)
 }
 
-// charge records the bytes of a step, counts its cost toward the speed limit, and returns the time to wait.
-func (j *Job) charge(work Work, cost int64) time.Duration {
+// charge records the bytes of a step, counts its cost toward the speed limit, and returns the time to wait
+// and that limit.
+func (j *Job) charge(work Work, cost int64) (wait time.Duration, bytesPerSecond int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	now := j.env.Now()
 	j.bytes += work.Bytes
 	j.env.Count("job_bytes_total", float64(work.Bytes), "name", j.spec.Name)
 	if j.bytesPerSecond == 0 {
-		return 0
+		return 0, 0
 	}
 
 	for len(j.throttledUntil) <= work.Disk {
@@ -133,7 +147,7 @@ func (j *Job) charge(work Work, cost int64) time.Duration {
 	micros := cost % j.bytesPerSecond * int64(time.Second/time.Microsecond) / j.bytesPerSecond
 	duration := time.Duration(seconds)*time.Second + time.Duration(micros)*time.Microsecond
 	j.throttledUntil[work.Disk] = max(j.throttledUntil[work.Disk], now) + duration
-	return j.throttledUntil[work.Disk] - now
+	return j.throttledUntil[work.Disk] - now, j.bytesPerSecond
 }
 
 // sleep blocks for d, and then for as long as the job is paused.
@@ -149,7 +163,8 @@ func (j *Job) sleep(ctx context.Context, d time.Duration) error {
 // ErrCannotThrottle means that a job would ignore a speed limit.
 var ErrCannotThrottle = errors.New("the job cannot be throttled")
 
-// SetSpeedLimit sets the limit in bytes per second that Rest enforces; 0 means unlimited.
+// SetSpeedLimit sets the limit in bytes per second that Rest enforces; 0 means unlimited. A Rest that is waiting
+// for the previous limit ends within five seconds.
 //
 // Errors: ErrCannotThrottle for any other limit than 0, unless the job's Spec has CanThrottle.
 func (j *Job) SetSpeedLimit(bytesPerSecond int64) error {

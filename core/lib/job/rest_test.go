@@ -20,6 +20,7 @@ func TestRest(t *testing.T) {
 		{"bytes", job.Work{Bytes: speed / 8, Took: time.Minute}, 125 * ms, 125 * ms},
 		{"small item", job.Work{Bytes: speed / 8, Charge: job.ChargeItem}, 125 * ms, 250 * ms},
 		{"large item", job.Work{Bytes: speed, Charge: job.ChargeItem}, time.Second, time.Second},
+		{"long rest", job.Work{Bytes: 61 * speed}, 61 * time.Second, 61 * time.Second},
 		{"if busy", job.Work{Bytes: speed, Charge: job.ChargeIfBusy}, 0, time.Second},
 		{"no charge", job.Work{Bytes: speed, Charge: job.ChargeNothing}, 0, 0},
 		{"short step", toClients(10 * ms), 0, 30 * ms},
@@ -41,6 +42,26 @@ func TestRest(t *testing.T) {
 			}
 		})
 	}
+}
+
+// An operator who has set too low a limit must be able to correct it without a restart.
+func TestNewSpeedLimitEndsRest(t *testing.T) {
+	run(t, func(env rt.Env) {
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", CanThrottle: true, Speed: 1000})
+		env.Spawn("operator", func() {
+			if err := errors.Join(env.Sleep(env.Background(), time.Minute), j.SetSpeedLimit(0)); err != nil {
+				t.Error(err)
+			}
+		})
+
+		for _, want := range []time.Duration{time.Minute, 0} {
+			began := env.Now()
+			err := j.Rest(env.Background(), job.Work{Bytes: 1 << 20})
+			if got := env.Now() - began; err != nil || got < want || got > want+5*time.Second {
+				t.Errorf("rested for %v with the error %v, want about %v", got, err, want)
+			}
+		}
+	})
 }
 
 func TestSpeedLimitRequiresCanThrottle(t *testing.T) {

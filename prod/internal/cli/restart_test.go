@@ -86,6 +86,10 @@ func TestRollingRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	ok(`(?s)1 with 3 replicas in 3 zones.*signature is valid`, "verify", "--check", "report")
+
+	ok(`2.5 ?MB?/s`, "job", "throttle", "verify", "20Mbit/s")
+	ok("", "job", "pause", "verify")
+	ok("granary job resume verify", "verify", "--full")
 }
 
 // TestCapacityAboveDisks checks that init and layout apply need a confirmation for a capacity far above the disks.

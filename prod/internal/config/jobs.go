@@ -38,7 +38,7 @@ func (j Jobs) parseSpeeds() (limits map[string]int64, errs []error) {
 	for _, entry := range j.Speeds {
 		name, text, _ := strings.Cut(entry, "=")
 		name = strings.TrimSpace(name)
-		speed, err := parseJobSpeed(strings.TrimSpace(text))
+		speed, err := ParseJobSpeed(strings.TrimSpace(text))
 		if !slices.Contains(names, name) {
 			err = fmt.Errorf("expected NAME=RATE for one of the jobs %s", strings.Join(names, ", "))
 		} else if _, repeated := limits[name]; repeated {
@@ -52,7 +52,9 @@ func (j Jobs) parseSpeeds() (limits map[string]int64, errs []error) {
 	return limits, errs
 }
 
-func parseJobSpeed(text string) (int64, error) {
+// ParseJobSpeed returns a job's speed limit in bytes per second, given a text such as 50M or 20Mbit/s. The result is 0
+// for 0 or unlimited. A rate below 1K is an error.
+func ParseJobSpeed(text string) (int64, error) {
 	if text == "0" || text == "unlimited" {
 		return 0, nil
 	}

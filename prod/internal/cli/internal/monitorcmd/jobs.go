@@ -87,16 +87,16 @@ func (c jobResumeCmd) Run(a *app.App) error {
 
 type jobThrottleCmd struct {
 	Job   string `arg:"" help:"Job name, as shown by granary job list."`
-	Speed string `arg:"" help:"Bytes per second, such as 100M; 0 removes the limit."`
+	Speed string `arg:"" help:"Rate, such as 100M (bytes per second) or 20Mbit/s; 0 removes the limit."`
 }
 
 // Run limits the throughput of a background job.
 func (c jobThrottleCmd) Run(a *app.App) error {
-	size, err := config.ParseSize(c.Speed)
+	speed, err := config.ParseJobSpeed(c.Speed)
 	if err != nil {
-		return err
+		return app.UsageError(fmt.Errorf("%.40q: %w", c.Speed, err))
 	}
-	in := monitorapi.ThrottleJobRequest{BytesPerSecond: int64(size)}
+	in := monitorapi.ThrottleJobRequest{BytesPerSecond: speed}
 	return app.CallAndShow(a, admin.ThrottleJob.For(c.Job), in, printJob)
 }
 

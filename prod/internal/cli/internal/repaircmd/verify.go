@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
@@ -44,6 +46,9 @@ func (v Verify) Run(a *app.App) error {
 		return err
 	}
 
+	if err := v.warnIfPaused(a); err != nil {
+		return err
+	}
 	if v.Full && !v.Wait {
 		return a.PrintResult(r, func() {
 			a.Printf("started the verify job: see granary job list for progress, and granary verify --last for " +
@@ -51,6 +56,19 @@ func (v Verify) Run(a *app.App) error {
 		})
 	}
 	return v.awaitResult(a, r)
+}
+
+// warnIfPaused explains why a verification will make no progress, if its job is paused.
+func (v Verify) warnIfPaused(a *app.App) error {
+	var jobs []monitorapi.Job
+	if err := app.Call(a, admin.ListJobs, nil, &jobs); err != nil {
+		return err
+	}
+	name := display.Choose(v.Full, verify.FullJob, verify.SpotJob)
+	if slices.ContainsFunc(jobs, func(j monitorapi.Job) bool { return j.Name == name && j.Paused }) {
+		fmt.Fprintf(a.Err, "the job %s is paused: the verification waits for granary job resume %[1]s\n", name)
+	}
+	return nil
 }
 
 // awaitResult polls a running verification until it finishes, and prints its report.
