@@ -51,6 +51,19 @@ func TestUserImport(t *testing.T) {
 	granary("", "user", "enable", "ben")
 	granary("left out user/ben: it exists[^\n]* keeps its access", "user", "import", export, "--yes")
 
+	// A repetition must not revive a credential that was revoked here.
+	granary("", "key", "delete", "anna-phone")
+	granary("left out anna-phone: its name was deleted here", "user", "import", export, "--yes")
+
+	// A service account may have any name in MinIO.
+	writeExport(t, filepath.Join(dir, "names.zip"), map[string]string{
+		"users": `"granary-mail":{"secretKey":"example-secret-mail"},"gil":{"secretKey":"example-secret-gil"}`,
+		"svcaccts": `"user/dora":{"parent":"gil","secretKey":"example-secret",` +
+			`"claims":{"sa-policy":"inherited-policy"}}`,
+	})
+	granary("left out granary-mail: [^\n]*reserved", "user", "import", "names.zip")
+	granary("imported gil.*left out user/dora: key id", "user", "import", "names.zip", "--yes")
+
 	// A preview leaves out what the import leaves out: a name with a home folder that was used before, a secret that
 	// is too short, and a group too many.
 	granary("", "user", "delete", "anna")

@@ -16,6 +16,7 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
+	"granary/core/mail"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
@@ -25,7 +26,7 @@ import (
 type userImportCmd struct {
 	File       string `arg:"" help:"ZIP file written by mc admin cluster iam export."`
 	Yes        bool   `help:"Import. Without this, only show what would be imported."`
-	ReuseNames bool   `help:"Let imported users inherit the access of deleted ones with the same name."`
+	ReuseNames bool   `help:"Import entries that were deleted here, with any access that policies give their names."`
 }
 
 // userImportResult is the --json output of granary user import.
@@ -205,6 +206,10 @@ func (d *importDestination) admitEntry(k identity.Key) (isNew bool, err error) {
 	if err := minioiam.CheckDependencies(k, d.admitted); err != nil {
 		return false, refusal{err}
 	}
+	// An invalid key ID could be that of an existing user or group, so this precedes the comparison.
+	if err := validateImportedKey(k); err != nil {
+		return false, refusal{err}
+	}
 	if err := d.checkSharedUserName(k); err != nil {
 		return false, refusal{err}
 	}
@@ -311,14 +316,25 @@ func listGrantees(b bucketapi.Bucket) []string {
 	return slices.Compact(ids)
 }
 
+// validateImportedKey checks the ID and the secret of an access key. It accepts every user and group.
+func validateImportedKey(k identity.Key) error {
+	if k.Parent == "" {
+		return nil
+	}
+	if k.ID == mail.AccessKeyID {
+		return errors.New("its ID is reserved for the mail server")
+	}
+	if err := accessapi.ValidateNewKey(newKeyRequest(k)); err != nil {
+		return errors.New(route.ToError(err).Message)
+	}
+	return nil
+}
+
 // checkLimits applies the cluster's limits to a new entry. Its policy and a user's or group's name are already valid.
 func (d *importDestination) checkLimits(k identity.Key) error {
 	if k.Parent != "" {
 		if d.keyCounts[k.Parent] >= identity.ChildrenMax {
 			return fmt.Errorf("a user can have at most %d access keys and share links", identity.ChildrenMax)
-		}
-		if err := accessapi.ValidateNewKey(newKeyRequest(k)); err != nil {
-			return errors.New(route.ToError(err).Message)
 		}
 		return nil
 	}
@@ -372,8 +388,8 @@ func (d *importDestination) isFavoredByImport(k identity.Key) bool {
 	return favorsName(k) || slices.ContainsFunc(d.groups, favorsName)
 }
 
-// checkNameReuse refuses a new entry that would inherit access from a deleted holder of its name, unless the operator
-// has confirmed that.
+// checkNameReuse refuses a new entry with the name of a deleted one, unless the operator has confirmed that. It could
+// revive a revoked credential, or inherit the access of somebody else.
 func (d *importDestination) checkNameReuse(k identity.Key) error {
 	if d.reuseNames {
 		return nil
@@ -394,7 +410,7 @@ func (d *importDestination) checkNameReuse(k identity.Key) error {
 		return refusal{errors.New("its name was used before, and a policy would give it the access of the former " +
 			"holder: if that is intended, add --reuse-names")}
 	}
-	return nil
+	return refusal{errors.New("its name was deleted here: to import it nevertheless, add --reuse-names")}
 }
 
 func groupNamesOf(k identity.Key) (names []string) {
