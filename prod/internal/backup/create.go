@@ -221,7 +221,7 @@ func (c *creation) previousRunID() repository.RunID {
 }
 
 // listCheckpoints returns the checkpoints of this cluster's attempts at this run, newest first. The
-// repository may also have some that follow a lost run. Their records are older than those of the run that
+// repository may also have some that follow a lost run. Their records may be older than those of a run that
 // has taken its number, and would hide the losses that it has found.
 func (c *creation) listCheckpoints(ctx context.Context) ([]repository.Run, error) {
 	checkpoints, err := c.repo.Checkpoints(ctx)

@@ -323,7 +323,7 @@ func TestResumedRunContinuesRereading(t *testing.T) {
 	f.expectEqual("kept runs", f.keptRuns(), "[1]")
 }
 
-// After the loss of the newest run, a checkpoint can have a higher number than the run that is being written.
+// After the loss of the newest run, a checkpoint can follow another run than the one that is being written does.
 func TestCheckpointOfLaterRunIsIgnored(t *testing.T) {
 	f := newFixture(t)
 	listMetadata := func() []string {
@@ -358,7 +358,7 @@ func TestCheckpointOfLaterRunIsIgnored(t *testing.T) {
 	f.expectEqual("reads", f.reads, "[a y]")
 	f.expectEqual("notes", report.Notes.First, "[]")
 
-	// The next run has the number of the checkpoint, whose record of "a" is older than the loss.
+	// The checkpoint's record of "a" is older than the loss, and must not hide it from the next run.
 	f.createRun(wantProblems{losses: 1})
 }
 

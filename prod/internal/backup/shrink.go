@@ -132,7 +132,7 @@ func (c *creation) reportShrinkage(bucket string, bases ...repository.Run) {
 func FindShrinkages(runs []repository.Run) (open []Shrinkage) {
 	isKept := map[int]bool{}
 	for _, run := range runs {
-		isKept[run.Number] = run.Kept
+		isKept[run.Number] = isKept[run.Number] || run.Kept // numbers can repeat after a loss
 	}
 	for _, run := range runs {
 		summary, _ := SummaryOf(run) // runs and prunes refuse an unknown format

@@ -58,7 +58,7 @@ func (c *catalog) selectRuns(keep int, monthly []RunID) (retained, removed []sto
 		}
 		isRecent := len(c.runs)-i <= keep
 		isRecentComplete := run.Complete && complete <= keep
-		if isRecent || isRecentComplete || run.Kept || slices.Contains(keepers, run.ID) {
+		if isRecent || isRecentComplete || run.Kept || slices.Contains(keepers, run.ID) || c.mayBeNewest(run) {
 			retained = append(retained, run)
 		} else {
 			removed = append(removed, run)
@@ -67,6 +67,20 @@ func (c *catalog) selectRuns(keep int, monthly []RunID) (retained, removed []sto
 	slices.Reverse(retained)
 	slices.Reverse(removed)
 	return retained, removed
+}
+
+// mayBeNewest reports whether a run shares its number with another, and no run is known to follow them both. The
+// numbers then come from separate histories, and do not prove that the last run of the catalog has the newest data.
+func (c *catalog) mayBeNewest(run storedRun) bool {
+	last := c.runs[len(c.runs)-1]
+	count, isFollowed := 0, true
+	for _, other := range c.runs {
+		if other.Number == run.Number {
+			count++
+			isFollowed = isFollowed && last.Start.After(other.Start)
+		}
+	}
+	return count > 1 && !isFollowed
 }
 
 // pruner holds the state of one call of Prune.
@@ -92,7 +106,8 @@ type pruner struct {
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
 // run that keeps it. Because of the safety margins, their space returns only in later calls, after a day or two.
 // The runs in monthly, each the last complete one of its month, are retained too. If a kept or monthly run is
-// known to be damaged, so are the runs before it, back to the nearest intact, complete one.
+// known to be damaged, so are the runs before it, back to the nearest intact, complete one. Runs that share a
+// number are retained until a later run follows them.
 //
 // Errors: ErrNoRuns; ErrDamaged if it would remove a complete run, and retain only damaged ones.
 func (r *Repository) Prune(ctx context.Context, keep int, monthly ...RunID) (PruneReport, error) {

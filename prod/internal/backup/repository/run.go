@@ -20,7 +20,7 @@ type RunID string
 // Run describes a run or a checkpoint.
 type Run struct {
 	ID       RunID           `json:"id"`
-	Number   int             `json:"number"` // counts from 1, and orders runs regardless of the clock
+	Number   int             `json:"number"` // from 1, with gaps; orders runs regardless of the clock
 	Cluster  string          `json:"cluster"`
 	Start    time.Time       `json:"start"`
 	End      time.Time       `json:"end"`
@@ -62,8 +62,9 @@ type snapshot struct {
 // storedRun is a decoded record.
 type storedRun struct {
 	runState
-	recordID string
-	root     dirEntry
+	recordID     string
+	root         dirEntry
+	isCheckpoint bool
 }
 
 func (r *Repository) encodeRun(kind string, s runState, root dirEntry) (record, error) {
@@ -104,14 +105,26 @@ func (r *Repository) findRuns(ctx context.Context, kind string) ([]storedRun, er
 	if err != nil {
 		return nil, err
 	}
-	return decodeRuns(records)
+	runs, err := decodeRuns(records)
+	slices.SortFunc(runs, compareAge)
+	return runs, err
+}
+
+// compareAge orders two runs, or two checkpoints, oldest first. Runs share a Number only if the later one could not
+// see the earlier one. Their Sequences are then unrelated, and only the clock can tell them apart.
+func compareAge(a, b storedRun) int {
+	byAttempt := a.Sequence - b.Sequence
+	if !a.isCheckpoint {
+		byAttempt = cmp.Or(a.Began.Compare(b.Began), a.Start.Compare(b.Start))
+	}
+	return cmp.Or(a.Number-b.Number, byAttempt, a.End.Compare(b.End), cmp.Compare(a.ID, b.ID))
 }
 
 func decodeRuns(records []record) (runs []storedRun, err error) {
 	for _, rec := range records {
 		var snap snapshot
 		err := json.Unmarshal(rec.Data, &snap)
-		run := storedRun{recordID: rec.ID, root: snap.Root}
+		run := storedRun{recordID: rec.ID, root: snap.Root, isCheckpoint: rec.isLive(checkpointType)}
 		if state, ok := snap.Tags[toolName]; ok && err == nil {
 			err = json.Unmarshal([]byte(state), &run.runState)
 		}
@@ -120,10 +133,7 @@ func decodeRuns(records []record) (runs []storedRun, err error) {
 		}
 		runs = append(runs, run)
 	}
-	slices.SortFunc(runs, func(a, b storedRun) int {
-		return cmp.Or(a.Number-b.Number, a.Sequence-b.Sequence, a.End.Compare(b.End), cmp.Compare(a.ID, b.ID))
-	})
-	return runs, err
+	return runs, nil
 }
 
 func (r *Repository) loadCatalog(ctx context.Context) (*catalog, error) {

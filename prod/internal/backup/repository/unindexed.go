@@ -76,9 +76,9 @@ func (r *Repository) listUnindexed(ctx context.Context, prefixes ...blob.ID) (ma
 	return blobs, err
 }
 
-// listUnindexedRuns returns the committed runs that only packs outside the index describe, oldest first. The index has
-// either lost them, or they were pruned by version 0.4, which does not write prunedBlob.
-func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindexed []Run, err error) {
+// readUnindexedRecords returns the runs and checkpoints in the committed packs outside the index, in no particular
+// order and with repetitions. After an error, it returns those that it has found so far.
+func (r *Repository) readUnindexedRecords(ctx context.Context) (found []storedRun, err error) {
 	blobs, err := r.listUnindexed(ctx, content.PackBlobIDPrefixSpecial, content.BlobIDPrefixSession)
 	if err != nil {
 		return nil, err
@@ -93,6 +93,26 @@ func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindex
 			uncommitted[content.SessionIDFromBlobID(id)] = true
 		}
 	}
+	for id, m := range blobs {
+		if pruned[id] || uncommitted[content.SessionIDFromBlobID(id)] {
+			continue
+		}
+		runs, err := r.readRunsInPack(ctx, m)
+		if isFault(err) { // after any other error, the pack has no run that could be recovered
+			return found, err
+		}
+		found = append(found, runs...)
+	}
+	return found, ctx.Err()
+}
+
+// listUnindexedRuns returns the committed runs that only packs outside the index describe, oldest first. The index has
+// either lost them, or they were pruned by version 0.4, which does not write prunedBlob.
+func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindexed []Run, err error) {
+	found, err := r.readUnindexedRecords(ctx)
+	if err != nil {
+		return nil, err
+	}
 	isKnown := map[RunID]bool{"": true} // the snapshots of the kopia program have no ID
 	for _, run := range c.runs {
 		isKnown[run.ID] = true
@@ -100,23 +120,14 @@ func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindex
 	for _, rec := range c.releases {
 		isKnown[RunID(rec.Labels["lost"])] = true
 	}
-	for id, m := range blobs {
-		if pruned[id] || uncommitted[content.SessionIDFromBlobID(id)] {
-			continue
-		}
-		runs, err := r.readRunsInPack(ctx, m)
-		if isFault(err) { // after any other error, the pack has no run that could be recovered
-			return nil, err
-		}
-		for _, run := range runs {
-			if !isKnown[run.ID] {
-				isKnown[run.ID] = true
-				unindexed = append(unindexed, run.Run)
-			}
+	for _, run := range found {
+		if !run.isCheckpoint && !isKnown[run.ID] {
+			isKnown[run.ID] = true
+			unindexed = append(unindexed, run.Run)
 		}
 	}
 	slices.SortFunc(unindexed, func(a, b Run) int { return a.Number - b.Number })
-	return unindexed, ctx.Err()
+	return unindexed, nil
 }
 
 // wouldRetain reports whether Prune would retain a run that the catalog lacks.
@@ -126,7 +137,7 @@ func (c *catalog) wouldRetain(run Run, keep int, monthly []RunID) bool {
 		if slices.Contains(other.Keep, run.ID) && !c.isReleased(run.ID, other.ID) {
 			return true
 		}
-		isLater := other.Number > run.Number || other.Start.After(run.Start) // numbers repeat after a loss
+		isLater := other.Number > run.Number || other.Start.After(run.Start) // numbers can repeat after a loss
 		if isLater && (other.Complete || !run.Complete) {
 			keep--
 			isLastOfMonth = isLastOfMonth && other.Month() != run.Month()
@@ -168,7 +179,7 @@ func (r *Repository) ReleaseLost(ctx context.Context, numbers []int) (found []in
 	return found, r.retryIfFull(ctx, func(bool) error { return r.saveRecords(ctx, releases...) })
 }
 
-// readRunsInPack finds runs through a pack's own index.
+// readRunsInPack finds runs and checkpoints through a pack's own index.
 func (r *Repository) readRunsInPack(ctx context.Context, m blob.Metadata) ([]storedRun, error) {
 	scratch := content.NewWriteManager(ctx, r.contents.SharedManager, content.SessionOptions{}, "") // never flushed
 	infos, err := scratch.RecoverIndexFromPackBlob(ctx, m.BlobID, m.Length, true)
@@ -190,5 +201,7 @@ func (r *Repository) readRunsInPack(ctx context.Context, m blob.Metadata) ([]sto
 		}
 		all = append(all, records...)
 	}
-	return decodeRuns(slices.DeleteFunc(all, func(rec record) bool { return !rec.isLive(snapshotType) }))
+	return decodeRuns(slices.DeleteFunc(all, func(rec record) bool {
+		return !rec.isLive(snapshotType) && !rec.isLive(checkpointType)
+	}))
 }

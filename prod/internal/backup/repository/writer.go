@@ -67,20 +67,36 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 	if err := r.ensureRecordCopies(ctx); err != nil {
 		return nil, err
 	}
+	// An unreadable pack outside the index is probably garbage, so it must not prevent a run.
+	unindexed, err := r.readUnindexedRecords(ctx)
+	if err != nil {
+		r.warnf("the new run may repeat the number of a run that the index has lost: %v", err)
+	}
 	r.writing.Store(true)
 	state := runState{
-		Run:     Run{Number: c.nextNumber(), Cluster: cluster, Start: start.UTC()},
+		Run:     Run{Cluster: cluster, Start: start.UTC()},
 		Attempt: randomID(),
 		Began:   r.indexTime().Truncate(time.Second),
 	}
-	// After the loss of a run, the first checkpoint may have a higher Number, but a lower Sequence.
-	for _, checkpoint := range c.checkpoints {
-		state.Sequence = max(state.Sequence, checkpoint.Sequence)
-	}
+	state.Number, state.Sequence = choosePosition(slices.Concat(c.runs, c.checkpoints, unindexed))
 	if state.Retention, err = r.loadRetention(ctx); err != nil {
 		return nil, err
 	}
 	return &Writer{r: r, state: state, files: map[string]*namedFile{}, trees: map[string]*Tree{}}, nil
+}
+
+// choosePosition returns the Number and the initial Sequence with which a new attempt follows all of the given runs
+// and checkpoints. It shares the Number of the newest checkpoint, so that its commit makes that one obsolete.
+func choosePosition(earlier []storedRun) (number, sequence int) {
+	number = 1
+	for _, run := range earlier {
+		if run.isCheckpoint {
+			number, sequence = max(number, run.Number), max(sequence, run.Sequence)
+		} else {
+			number = max(number, run.Number+1)
+		}
+	}
+	return number, sequence
 }
 
 // noteFailure returns err. Unless that is nil or a SourceError, the run can no longer be committed.

@@ -106,25 +106,29 @@ func TestResume(t *testing.T) {
 func TestOrderOfAttemptsAfterLossOfRun(t *testing.T) {
 	m := newMemory()
 	lost := m.backUp(files{"b/a": "a"})
-	r := m.open()
-	attempt := func(name string, checkpoints int) {
-		w := must(r.Begin(ctx, name, m.now))
-		for range checkpoints {
-			check(t, w.Checkpoint(ctx))
+	expectCheckpoints := func(want ...string) {
+		t.Helper()
+		var got []string
+		for _, checkpoint := range must(m.open().Checkpoints(ctx)) {
+			got = append(got, fmt.Sprint(checkpoint.Number, " ", checkpoint.Cluster))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got the checkpoints %q, want %q", got, want)
 		}
 	}
-	attempt("stale", 1)
+	m.interruptAttempt(t, "stale", 3)
+	r := m.open()
+	must(r.Runs(ctx)) // loads the records
 	check(t, r.removeRecords(ctx, map[string]bool{string(lost.ID): true}))
-	attempt("older", 2)
-	attempt("newer", 1)
+	expectCheckpoints("2 stale")
 
-	var got []string
-	for _, checkpoint := range must(r.Checkpoints(ctx)) {
-		got = append(got, fmt.Sprint(checkpoint.Number, " ", checkpoint.Cluster))
-	}
-	if want := []string{"2 stale", "1 newer", "1 older"}; !slices.Equal(got, want) {
-		t.Errorf("got the checkpoints %q, want %q", got, want)
-	}
+	m.advance(-day) // the order must not depend on the clock
+	m.interruptAttempt(t, "older", 2)
+	m.interruptAttempt(t, "newer", 1)
+	expectCheckpoints("2 newer", "2 older", "2 stale")
+
+	m.backUp(files{"b/a": "b"})
+	expectCheckpoints()
 }
 
 // TestOnlyPruneDeletes exceeds Kopia's thresholds for retention, and for compacting manifests and epochs.
