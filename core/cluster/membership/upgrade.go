@@ -35,7 +35,7 @@ const (
 	Level4 FeatureLevel = 4
 	// Level5 adds the formats and rules of every Feature whose value is 5.
 	Level5 FeatureLevel = 5
-	// Level6 adds the formats and rules of every Feature whose value is 6. It is not released yet.
+	// Level6 adds the formats and rules of every Feature whose value is 6.
 	Level6 FeatureLevel = 6
 )
 
