@@ -283,19 +283,29 @@ func TestWrongDirectoriesAreRejected(t *testing.T) {
 		{name: "zero marker", make: marker(ID{}.String()), id: ID{}, want: ErrWrongDisk, hint: "damaged"},
 		{name: "somebody's files", make: file("letters/one.txt"), id: ID{}, want: ErrNotEmpty, hint: "empty directory"},
 		{name: "blocks without marker", make: file("blocks/ab/some"), id: ID{}, want: ErrNotEmpty, hint: "restore"},
+		{
+			name: "unreadable blocks without marker",
+			make: func(root string) error {
+				dir := filepath.Join(root, "blocks")
+				return errors.Join(os.Mkdir(dir, 0o700), os.Symlink("other", filepath.Join(dir, "other")))
+			},
+			id:   ID{},
+			want: block.ErrDisk,
+			hint: "other",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			root := t.TempDir()
-			if err := tt.make(root); err != nil {
+			root := filepath.Join(t.TempDir(), "disk [1]") // as a pattern, the name would not match itself
+			if err := errors.Join(os.Mkdir(root, 0o700), tt.make(root)); err != nil {
 				t.Fatal(err)
 			}
-			before, _ := filepath.Glob(filepath.Join(root, "*"))
+			before, _ := os.ReadDir(root)
 			_, err := Open(sched.New(rt.NodeID{}, sched.Options{}), Options{Root: root, ID: tt.id})
 			if !errors.Is(err, tt.want) || !strings.Contains(err.Error(), tt.hint) {
 				t.Errorf("error %v, want %v with %q", err, tt.want, tt.hint)
 			}
-			if after, _ := filepath.Glob(filepath.Join(root, "*")); len(after) != len(before) {
+			if after, _ := os.ReadDir(root); len(after) != len(before) {
 				t.Errorf("the folder was touched: %v, before %v", after, before)
 			}
 		})

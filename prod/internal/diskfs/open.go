@@ -212,12 +212,42 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 		}
 	}
 
-	inside, err := filepath.Glob(filepath.Join(d.opts.Root, "blocks", "*", "*"))
-	if err == nil && len(inside) > 0 {
-		err = fmt.Errorf("%w: found blocks, such as %s, but no %s file: restore that file", ErrNotEmpty,
+	inside, err := listBlockPaths(d.opts.Root)
+	if err != nil {
+		return wrapDiskError(err)
+	}
+	if len(inside) > 0 {
+		return fmt.Errorf("%w: found blocks, such as %s, but no %s file: restore that file", ErrNotEmpty,
 			filepath.Base(inside[0]), markerName)
 	}
-	return err
+	return nil
+}
+
+// listBlockPaths returns the paths of all entries in the block directories of the disk in root. Unlike
+// filepath.Glob, it takes root literally, and fails if a directory cannot be read.
+func listBlockPaths(root string) (paths []string, err error) {
+	shards, err := os.ReadDir(filepath.Join(root, "blocks"))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	for _, shard := range shards {
+		if shard.Type().IsRegular() {
+			continue
+		}
+		dir := filepath.Join(root, "blocks", shard.Name())
+		entries, err := os.ReadDir(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range entries {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths, nil
 }
 
 // syncParent syncs the parent of the disk's directory, in case an interrupted Open created the directory. An

@@ -320,7 +320,10 @@ func (d *Disk) LinkedGarbage() int64 { return d.packs.LinkedGarbage() }
 // LocateBlocks returns the places of the block files and then of the records on the disk in root, as pack.Locate
 // does. It is meant for tests that inspect or damage blocks.
 func LocateBlocks(root string) (all []pack.Location, err error) {
-	paths, _ := filepath.Glob(filepath.Join(root, "blocks", "*", "*"))
+	paths, err := listBlockPaths(root)
+	if err != nil {
+		return nil, err
+	}
 	for _, path := range paths {
 		h, isBlock := parseBlockFileName(filepath.Base(path))
 		if info, err := os.Stat(path); err == nil && isBlock {
