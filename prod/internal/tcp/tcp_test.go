@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/lib/rpc/rpctest"
 	"granary/core/rt"
+	"granary/core/service/warning/refusal"
 	"granary/prod/internal/sched"
 	"granary/sim/testtier"
 )
@@ -40,6 +42,18 @@ func TestConformance(t *testing.T) {
 			Run:   func(f func()) { f() },
 		}
 	})
+}
+
+// Only a refusal by the expected peer shows that this peer is running.
+func TestRefusalIdentifiesPeer(t *testing.T) {
+	near, far := node(t, 10).Transport, node(t, 20).Transport
+	far.Admit(func(rt.NodeID) bool { return false })
+	for _, peer := range []rt.NodeID{far.Self(), NodeIDOf(identity(30))} {
+		_, err := near.Dial(t.Context(), rpc.Target{Addr: far.Addr(), Peer: peer})
+		if !errors.Is(err, rpc.ErrIdentity) || errors.Is(err, refusal.ErrNotAdmitted) != (peer == far.Self()) {
+			t.Errorf("dial %s at the address of %s: %v", peer.Short(), far.Self().Short(), err)
+		}
+	}
 }
 
 // A client without TLS, with an unknown protocol or without a certificate is disconnected without affecting

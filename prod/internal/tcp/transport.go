@@ -15,6 +15,7 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/warning/refusal"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/socket"
 )
@@ -229,7 +230,7 @@ func (t *Transport) dialResult(ctx context.Context, c *peerConn, err error) (rpc
 	case errors.Is(err, rpc.ErrIdentity):
 		return nil, err
 	case refusedByPeer(err):
-		return nil, fmt.Errorf("%w: the peer does not admit this node: %w", rpc.ErrIdentity, err)
+		return nil, fmt.Errorf("%w: the other end rejected the TLS handshake: %w", rpc.ErrIdentity, err)
 	}
 	return nil, fmt.Errorf("%w: %w", rpc.ErrUnreachable, err)
 }
@@ -295,7 +296,8 @@ func (t *Transport) handshakeAsClient(ctx context.Context, raw net.Conn, to rpc.
 	return c, nil
 }
 
-// awaitAdmission waits for the server's admissionByte.
+// awaitAdmission waits for the server's admissionByte. The server has already proved its identity, whereas an
+// alert during the handshake could come from any program.
 func (c *peerConn) awaitAdmission(ctx context.Context) error {
 	c.tls.SetReadDeadline(time.Now().Add(c.t.cfg.HandshakeTimeout))
 	stop := context.AfterFunc(ctx, func() { c.tls.SetReadDeadline(time.Unix(1, 0)) })
@@ -303,6 +305,9 @@ func (c *peerConn) awaitAdmission(ctx context.Context) error {
 	_, err := io.ReadFull(c.tls, verdict[:])
 	if !stop() && err == nil {
 		return ctx.Err()
+	}
+	if refusedByPeer(err) {
+		err = fmt.Errorf("%w: %w: %w", rpc.ErrIdentity, refusal.ErrNotAdmitted, err)
 	}
 	if err == nil && verdict[0] != admissionByte {
 		err = fmt.Errorf("%w: unexpected admission byte %q", rpc.ErrIdentity, verdict)

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 )
@@ -113,6 +114,9 @@ func (h *Handler) AcceptNodeLoss(r route.Request, in AcceptLossRequest) (route.E
 			"revocations may be undone: confirmation is required", members.DisplayName(n))
 		e.Hint = "losing one node of three does not require this: to replace it, run granary node invite " +
 			"--replace " + n.ID.Short()
+		if remedy := statusapi.RefusalRemedy(h.Cluster.Status()); remedy != "" {
+			e.Hint = remedy
+		}
 		return route.EmptyResponse{}, e
 	}
 	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("accept the loss of node %s", n),

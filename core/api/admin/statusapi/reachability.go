@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
+	"granary/core/service/warning/refusal"
 )
 
 // PortCheck is the result of the inviting node's attempt to connect to a node that has just joined.
@@ -47,6 +49,21 @@ func offlineReason(n membership.NodeStatus) string {
 		return fmt.Sprintf("The last connection error was %q.", text)
 	}
 	return "This node has no connection to it."
+}
+
+// RefusalRemedy returns the advice for a node that lacks a quorum while running members refuse it, and "" for
+// any other node. It replaces the advice to accept a loss, with which a removed node would form a second
+// cluster.
+func RefusalRemedy(c membership.Status) string {
+	names := members.NamesWhere(c, func(n membership.NodeStatus) bool {
+		return !n.Connected && !n.Lost && !n.Removed && errors.Is(n.ConnectionError, refusal.ErrNotAdmitted)
+	})
+	if c.Undecided == "" || len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("Node %s is running but refuses this node, which has probably been removed or replaced. To "+
+		"check, run `granary node list` on %[1]s. If so, stop this node, and do not declare the others lost.\n"+
+		"If %[1]s has lost its data instead, let it rejoin with a token from `granary node invite`.", names[0])
 }
 
 // offlineGatewayWarnings returns a warning for each offline member without partitions, except a storage node that has

@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -211,7 +212,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
 				Cause:   offlineReason(n),
-				Remedy:  "Bring it back online.\n" + newAddressRemedy(c, n) + replacementRemedy(c, n),
+				Remedy:  offlineRemedy(c, n),
 			})
 		}
 	}
@@ -223,7 +224,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 				Kind:   warning.NoQuorum,
 				Title:  "buckets, access keys and the layout cannot be changed",
 				Cause:  fmt.Sprintf("Too few nodes are online: %s.", c.Undecided),
-				Remedy: "Bring the offline nodes back online.",
+				Remedy: cmp.Or(RefusalRemedy(c), "Bring the offline nodes back online."),
 			})
 		}
 	}
@@ -307,6 +308,9 @@ const lossCaveat = ", but recent writes, deletions and revocations may then be u
 func underReplicationRemedy(c membership.Status) string {
 	down := func(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Connected && !n.Lost }
 	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
+	if remedy := RefusalRemedy(c); remedy != "" {
+		return remedy
+	}
 	switch {
 	case c.Undecided != "": // without a quorum no new layout can replace them
 		return "Bring the offline nodes back online. If that is impossible, `granary node accept-loss NODE " +
@@ -339,6 +343,11 @@ func stalledSyncRemedy(c membership.Status) string {
 	return fmt.Sprintf("\nIf they make no progress, bring %s back online. If that is impossible, `granary node "+
 		"accept-loss NODE --yes` lets them finish without a node and the data that only it held",
 		phrase.JoinNames(offline)) + lossCaveat
+}
+
+// offlineRemedy returns the advice for an offline storage node.
+func offlineRemedy(c membership.Status, n membership.NodeStatus) string {
+	return cmp.Or(RefusalRemedy(c), "Bring it back online.\n"+newAddressRemedy(c, n)+replacementRemedy(c, n))
 }
 
 // newAddressRemedy returns the advice for an offline node that may only have moved, or have lost its relay. A node with

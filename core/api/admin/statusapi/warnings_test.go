@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -11,8 +12,10 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning/refusal"
 )
 
 // TestWarnings checks the warning for each risky setting or state, in a cluster of two nodes.
@@ -71,6 +74,38 @@ func TestWarnings(t *testing.T) {
 			inferPeerWarnings(c, c.Nodes[1], health.ClusterSurvey{}))
 		if !strings.Contains(got.String(), want) || (want == "" && len(got) > 0) {
 			t.Errorf("got the warnings %q, want %q", got, want)
+		}
+	}
+}
+
+// A node that was removed in its absence must not be advised to declare the others lost, which would split
+// the cluster.
+func TestRefusedNodeIsNotAdvisedToAcceptLoss(t *testing.T) {
+	refused := fmt.Errorf("%w: %w", rpc.ErrIdentity, refusal.ErrNotAdmitted)
+	for _, tc := range []struct {
+		name      string
+		errs      [2]error // of the two peers; nil if connected
+		isRemoved bool
+	}{
+		{"both refuse", [2]error{refused, refused}, true},
+		{"one refuses and one is offline", [2]error{rpc.ErrUnreachable, refused}, true},
+		{"other machines have their addresses", [2]error{rpc.ErrIdentity, rpc.ErrIdentity}, false},
+		{"a quorum admits this node", [2]error{nil, refused}, false},
+	} {
+		c := clusterOf(t, 3, "paris", "lyon", "lille")
+		c.Copies = []int{0, 8}
+		for i, err := range tc.errs {
+			c.Nodes[i+1].Connected, c.Nodes[i+1].ConnectionError = err == nil, err
+		}
+		hasQuorum := tc.errs[0] == nil
+		if !hasQuorum {
+			c.Undecided = "2 of 3 zones must be heard"
+		}
+
+		got := layoutWarnings(healthyProcess, c).String()
+		if strings.Contains(got, "probably been removed") != tc.isRemoved ||
+			strings.Contains(got, "accept-loss") != (!hasQuorum && !tc.isRemoved) {
+			t.Errorf("%s: got %s", tc.name, got)
 		}
 	}
 }

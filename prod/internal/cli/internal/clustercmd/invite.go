@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/warning/refusal"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/servercmd"
@@ -85,6 +87,13 @@ func warnIfNoQuorum(a *app.App, nodes []statusapi.Node, old string) {
 	}
 
 	a.Printf("Too few nodes are online to admit a new machine, so its join would fail at present.\n")
+	isRefusing := func(n statusapi.Node) bool {
+		return !n.Lost && strings.Contains(n.ConnectionError, refusal.ErrNotAdmitted.Error())
+	}
+	if slices.ContainsFunc(nodes, isRefusing) {
+		a.Printf("This node has probably been removed or replaced, because others refuse it: see granary status\n\n")
+		return
+	}
 	isGone := func(n statusapi.Node) bool { return display.ShortID(n.ID) == old && !n.Connected }
 	if !hasQuorum(slices.DeleteFunc(slices.Clone(nodes), isGone)) {
 		a.Printf("FIRST bring the offline nodes back: see granary status\n\n")
