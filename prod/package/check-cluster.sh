@@ -151,7 +151,7 @@ replace_node() {
 	on successor 'hostname lille; apt install ./granary_*.deb; systemctl start granary'
 	on successor "$(grep -E 'sudo .*(apt|sed|systemctl) ' "$work/told" | sed s/HOST/lille.example.org/)"
 	paste successor "$(grep -o 'sudo granary join .*' "$work/told")" | tee "$work/joined"
-	grep -q 'has replaced lille' "$work/joined"
+	grep -q 'Node lille .* has been replaced' "$work/joined"
 	await_health paris
 	on paris 'granary verify --full --wait' | grep 'intact: every verified object has 3 replicas'
 }

@@ -72,7 +72,7 @@ func TestChores(t *testing.T) {
 	// With the two machines swapped, the command would remove the new one, which has no role yet.
 	successor := s.find(`(?s)"node": \{.*?"id": "(\w+)"`, "granary status --json")
 	s.at = "alpha"
-	s.find("confirm with --yes", "! granary join --replace "+successor)
+	s.find("stores no data yet", "! granary join --yes --replace "+successor)
 	s.at = "new"
 
 	// The command applies nothing that somebody else has staged.
@@ -84,7 +84,7 @@ func TestChores(t *testing.T) {
 	self := s.find(`layout assign (\w+) --capacity SIZE`, "! granary join --yes --replace "+old)
 	s.run("granary layout assign " + self + " --zone lille --capacity 2G")
 	for range 2 {
-		s.find("has replaced gamma", "granary join --yes --replace "+old)
+		s.find(`Node gamma \S+ has been replaced`, "granary join --yes --replace "+old)
 	}
 	s.awaitStatus(func(status statusapi.Status) bool {
 		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Removed })
@@ -101,7 +101,7 @@ func TestReplacementOfRemovedNode(t *testing.T) {
 	token := s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes")
 	s.run("granary node remove gamma --now")
 	s.startNode("new", "granary join "+token)
-	s.nodes["new"].awaitOutput("has replaced gamma")
+	s.nodes["new"].awaitOutput("has been replaced")
 	s.at = "new"
 	s.find(`(?s)"name": "new",[^}]*"partitions": [1-9]`, "granary node list --json")
 }
@@ -121,7 +121,7 @@ func TestReplacementWithoutQuorum(t *testing.T) {
 	s.run(invite + " >told")
 	s.find("node invite --replace", s.find(`granary node accept-loss \w+ --yes`, "cat told"))
 	s.startNode("new", "granary join "+s.find(`granary-join-\S+`, "cat told"))
-	s.nodes["new"].awaitOutput("has replaced beta")
+	s.nodes["new"].awaitOutput("has been replaced")
 }
 
 // Root's commands leave no file that the node could not use, and cannot be led to files that it could not reach itself.

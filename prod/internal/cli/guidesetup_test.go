@@ -178,7 +178,7 @@ var guides = map[string]guide{
 				s.define("join TOKEN", "join "+s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes"))
 			},
 			"join TOKEN --zone lyon": func(s *sandbox) {
-				s.nodes["node3"].awaitOutput("This node has replaced gamma")
+				s.nodes["node3"].awaitOutput("has been replaced, and is no longer a member")
 				s.find(`node3 +lille`, "granary node list")
 				s.define("join TOKEN", "join TOKEN")
 			},

@@ -91,11 +91,16 @@ func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
 	if err := j.checkSuccessor(a, server, self, old, repeat); err != nil {
 		return err
 	}
+	if err := j.confirmReplacement(a, server, self, old); err != nil {
+		return err
+	}
 	if err := j.handOverData(a, server, self, old, repeat); err != nil {
 		return fmt.Errorf("%w\nThis node has joined, but has not replaced %s yet. To continue, run:\n  %s", err,
 			name, repeat)
 	}
-	a.PrintfUnlessJSON("This node has replaced %s, which is no longer a member. If that machine made the nightly "+
+
+	// Any storage node can complete a replacement, so this one need not be the successor.
+	a.PrintfUnlessJSON("Node %s has been replaced, and is no longer a member. If that machine made the nightly "+
 		"backup, or clients used its address, move those to another node.\n", name)
 	return nil
 }
@@ -106,6 +111,12 @@ func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old st
 	n, err := FindNode(a, server, self)
 	if err != nil {
 		return err
+	}
+
+	if old.Capacity == 0 && capacityAfterStaging(old) > 0 && !old.Draining && !old.Removed {
+		return fmt.Errorf("node %s (%s) stores no data yet, so there is nothing to take over; nothing was changed.\n"+
+			"If it is the new machine, run the command there, with the name of the old node", old.Name,
+			display.ShortID(old.ID))
 	}
 
 	// The plan that came with the token is about a new machine. A member accepts the token without using it, so that
@@ -164,6 +175,31 @@ func capacityAfterStaging(n statusapi.Node) uint64 {
 	return n.Capacity
 }
 
+// hasRole reports whether a node has a role in the live layout.
+func hasRole(live layoutapi.Layout, id string) bool {
+	return slices.ContainsFunc(live.Roles, func(r layoutapi.Role) bool { return r.Node == id })
+}
+
+// isHandoverApplied reports whether the live layout has the successor instead of the old node.
+func isHandoverApplied(live layoutapi.Layout, successor, old string) bool {
+	return hasRole(live, successor) && !hasRole(live, old)
+}
+
+// confirmReplacement asks for confirmation, unless the token has given it or nothing remains to be changed.
+func (j Join) confirmReplacement(a *app.App, server *app.Client, self string, old statusapi.Node) error {
+	var live layoutapi.Layout
+	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
+		return err
+	}
+
+	// Even if the layout needs no change, the command ends by removing a member for good.
+	if j.isPlanConfirmed || (old.Removed && isHandoverApplied(live, self, old.ID)) {
+		return nil
+	}
+	heading := fmt.Sprintf("To replace node %s (%s), this node will:", old.Name, display.ShortID(old.ID))
+	return a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old))
+}
+
 func (j Join) handOverData(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
 	if err := awaitConnections(a, server, old.ID); err != nil {
 		return err
@@ -171,20 +207,6 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 	var live layoutapi.Layout
 	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
 		return err
-	}
-	hasRole := func(id string) bool {
-		return slices.ContainsFunc(live.Roles, func(r layoutapi.Role) bool { return r.Node == id })
-	}
-	isRemovalStaged := slices.ContainsFunc(live.Staged,
-		func(c layoutapi.RoleChange) bool { return c.Node == old.ID && c.To == nil })
-
-	// Even if the layout needs no change, the command ends by removing a member for good.
-	changesLayout := hasRole(old.ID) || !hasRole(self)
-	if !j.isPlanConfirmed && (changesLayout || !old.Removed) {
-		heading := fmt.Sprintf("To replace node %s (%s), this node will:", old.Name, display.ShortID(old.ID))
-		if err := a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old)); err != nil {
-			return err
-		}
 	}
 
 	lossAdvice := ""
@@ -194,23 +216,9 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 			display.ShortID(old.ID), a.FormatDataDirFlag())
 	}
 
-	if changesLayout {
+	if !isHandoverApplied(live, self, old.ID) {
 		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm, WaitAdvice: lossAdvice}
-		change.Stage = func() error {
-			// This follows a wait for an earlier migration, during which somebody may have reverted this node's role.
-			successor, err := FindNode(a, server, self)
-			if err != nil {
-				return err
-			}
-			if err := checkHasCapacity(a, successor, repeat); err != nil {
-				return err
-			}
-
-			if isRemovalStaged || old.Removed || !hasRole(old.ID) {
-				return nil
-			}
-			return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: old.ID}, nil)
-		}
+		change.Stage = func() error { return stageHandover(a, server, self, old.ID, repeat) }
 		if err := change.Apply(a, server); err != nil {
 			return err
 		}
@@ -227,11 +235,42 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 	return removeWhenUnneeded(a, server, old.ID)
 }
 
+// stageHandover stages the removal of the old node's role, if that is still necessary. It reads the state
+// again, because it follows a wait for an earlier migration. Meanwhile, somebody may have reverted the
+// successor's role, or have accepted the loss of the old node, which also stages the removal.
+func stageHandover(a *app.App, server *app.Client, self, oldID, repeat string) error {
+	successor, err := FindNode(a, server, self)
+	if err != nil {
+		return err
+	}
+	if err := checkHasCapacity(a, successor, repeat); err != nil {
+		return err
+	}
+
+	old, err := FindNode(a, server, oldID)
+	if err != nil {
+		return err
+	}
+	var live layoutapi.Layout
+	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
+		return err
+	}
+	isRemovalStaged := slices.ContainsFunc(live.Staged,
+		func(c layoutapi.RoleChange) bool { return c.Node == oldID && c.To == nil })
+	if isRemovalStaged || old.Removed || !hasRole(live, oldID) {
+		return nil
+	}
+	return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: oldID}, nil)
+}
+
 // ListReplacementSteps returns the plan of a member that replaces a node.
 func ListReplacementSteps(old statusapi.Node) []string {
+	takePlace := "Take the old node's place in the layout."
+	if old.Capacity > 0 {
+		takePlace += fmt.Sprintf(" It asks first if it is too small to replace %s.", display.Size(old.Capacity))
+	}
 	return []string{
-		fmt.Sprintf("Take the old node's place in the layout. It asks first if it is too small to replace %s.",
-			display.Size(old.Capacity)),
+		takePlace,
 		"Copy its data from the other nodes, while clients go on working.",
 		"Remove the old node from the cluster, for good.",
 	}
@@ -240,7 +279,10 @@ func ListReplacementSteps(old statusapi.Node) []string {
 // awaitConnections gives a new member some seconds to reach the storage nodes other than the old one. Its plan would
 // otherwise warn that they are offline.
 func awaitConnections(a *app.App, server *app.Client, old string) error {
-	isMissing := func(n statusapi.Node) bool { return n.Partitions > 0 && !n.Connected && !n.Lost && n.ID != old }
+	isMissing := func(n statusapi.Node) bool {
+		isStorageNode := n.Partitions > 0 || (capacityAfterStaging(n) > 0 && !n.Removed)
+		return isStorageNode && !n.Connected && !n.Lost && n.ID != old
+	}
 	for range 15 {
 		var nodes []statusapi.Node
 		if err := admin.ListNodes.Call(a.Ctx, server, nil, &nodes); err != nil {

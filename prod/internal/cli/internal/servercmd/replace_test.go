@@ -39,7 +39,9 @@ type fakeNode struct {
 	nodes        []statusapi.Node // the inviter, the old node, and the successor
 	isMember     bool
 	migration    *statusapi.MigrationProgress
+	staged       []layoutapi.RoleChange
 	onLayoutRead func()
+	onWait       func() // if nil, the command is interrupted once it waits
 
 	output    strings.Builder
 	interrupt context.CancelFunc
@@ -67,10 +69,14 @@ func newFakeNode(self int) *fakeNode {
 	return f
 }
 
-// Write receives the output of the command, and interrupts it once it waits.
+// Write receives the output of the command.
 func (f *fakeNode) Write(p []byte) (int, error) {
 	if strings.HasPrefix(string(p), "Waiting") {
-		f.interrupt()
+		if f.onWait == nil {
+			f.interrupt()
+		} else {
+			f.onWait()
+		}
 	}
 	return f.output.Write(p)
 }
@@ -87,8 +93,13 @@ func (f *fakeNode) respond(r *http.Request) (response any, ok bool) {
 	case "GET /v1/layout":
 		f.onLayoutRead()
 		live := layoutapi.Layout{Roles: []layoutapi.Role{{Node: inviterID.String()}, {Node: f.nodes[oldIndex].ID}}}
-		live.Replicas = 2
+		live.Replicas, live.Staged = 2, f.staged
 		return live, true
+	case "GET /v1/layout/plan":
+		return layoutapi.Plan{Unchanged: true}, true
+	case "DELETE /v1/nodes/" + f.nodes[oldIndex].ID:
+		f.nodes[oldIndex].Removed = true
+		return nil, true
 	}
 	for _, n := range f.nodes {
 		if r.Method == http.MethodGet && slices.Contains([]string{n.ID, n.Name}, filepath.Base(r.URL.Path)) {
@@ -162,6 +173,37 @@ func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
 		remedy := "granary node accept-loss " + rt.NodeID{2}.Short() + " --yes --data "
 		if !strings.Contains(output, "Waiting") || strings.Contains(output, remedy) == isOnline {
 			t.Errorf("old node online: %v: got %v after:\n%s", isOnline, err, output)
+		}
+	}
+}
+
+// That remedy stages the removal of the old node's role, which cannot be staged twice.
+func TestLossIsAcceptedDuringWait(t *testing.T) {
+	f := newFakeNode(successorIndex)
+	f.migration = &statusapi.MigrationProgress{Parts: 1}
+	f.onWait = func() {
+		f.migration, f.nodes[oldIndex].Lost = nil, true
+		f.staged = []layoutapi.RoleChange{{Node: f.nodes[oldIndex].ID}}
+	}
+	if err := f.run(t, Join{Replace: "old", Yes: true}); err != nil || !f.nodes[oldIndex].Removed {
+		t.Errorf("got %v after:\n%s", err, &f.output)
+	}
+}
+
+// A replacement that was refused or not confirmed must not end with the advice to continue it.
+func TestRefusedReplacement(t *testing.T) {
+	for _, tc := range []struct {
+		self    int
+		command Join
+		refusal string
+	}{
+		{successorIndex, Join{Replace: "old"}, "confirm with --yes"},
+		{oldIndex, Join{Replace: "successor", Yes: true}, "stores no data yet"},
+	} {
+		f := newFakeNode(tc.self)
+		err := f.run(t, tc.command)
+		if err == nil || !strings.Contains(err.Error(), tc.refusal) || strings.Contains(err.Error(), "To continue") {
+			t.Errorf("replace %s: got %v after:\n%s", tc.command.Replace, err, &f.output)
 		}
 	}
 }
