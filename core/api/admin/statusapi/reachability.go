@@ -89,10 +89,14 @@ func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
 		if n.Capacity > 0 {
 			noun = "node"
 		}
+		zone := ""
+		if n.Zone != "" { // a member without a role has none
+			zone = fmt.Sprintf(" (zone %s)", n.Zone)
+		}
 		list.Add(health.Warning{
 			Kind:    warning.GatewayOffline,
 			Subject: n.ID.String(),
-			Title:   fmt.Sprintf("%s %s (zone %s) is offline", noun, members.DisplayName(n), n.Zone),
+			Title:   fmt.Sprintf("%s %s%s is offline", noun, members.DisplayName(n), zone),
 			Cause: offlineReason(n) + " It has no partitions, but its clients are not served, and rolling restarts " +
 				"and upgrades wait for it.",
 			Remedy: "Bring it back online.\nIf it is no longer needed, run " + removal + ".",

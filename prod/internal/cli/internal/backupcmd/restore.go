@@ -85,7 +85,7 @@ func (c restoreCmd) Run(a *app.App) error {
 		}
 		err = a.PrintResult(&r.Result, func() {
 			printRestoreResult(a, noun, &r.Result)
-			c.printLocation(a)
+			c.printLocation(a, &r.Result)
 		})
 		if n := r.Result.Failures.Count; n > 0 {
 			return fmt.Errorf("the restore had %s: repeat it, or choose another run with --at",
@@ -96,8 +96,10 @@ func (c restoreCmd) Run(a *app.App) error {
 }
 
 // printLocation tells the user where a restore to a directory has put the files, and who can read them.
-func (c restoreCmd) printLocation(a *app.App) {
-	if c.To == "" {
+func (c restoreCmd) printLocation(a *app.App, r *backup.RestoreResult) {
+	var none backup.Outcomes
+	hasNoFiles := r.Versions == none && r.Items == none && r.Messages == none
+	if c.To == "" || (hasNoFiles && r.Failures.Count > 0) {
 		return
 	}
 	a.Printf("The files are in %s, in a folder for each bucket.\n", c.To)

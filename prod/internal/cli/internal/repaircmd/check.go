@@ -96,7 +96,7 @@ func printCheckReport(a *app.App, found *datadir.CheckResult, blocksRead bool) {
 
 	how := "contents not verified (use --blocks)"
 	if blocksRead {
-		how = "all contents verified"
+		how = display.Choose(found.Faulty == 0, "all contents verified", "contents checked; see the errors below")
 	}
 	if found.NoDisk {
 		how = "the disk could not be read"

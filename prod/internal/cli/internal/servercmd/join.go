@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/service/warning/refusal"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
@@ -109,7 +112,7 @@ func (j Join) join(a *app.App, server *app.Client, token membership.JoinToken, r
 
 	role.Gateway, role.Confirm = j.Gateway, j.Confirm
 	err = admin.JoinCluster.Call(a.Ctx, server, clusterapi.JoinRequest{Token: token.String(), InitialRole: role}, &s)
-	if err != nil && local && s.Cluster == nil && token.JoinerAddr == "" {
+	if err != nil && local && s.Cluster == nil && token.JoinerAddr == "" && mayHaveMissedInviter(err) {
 		err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
 			"on that machine\n%s", err, token.Addr, advertiseHint)
 	}
@@ -118,14 +121,25 @@ func (j Join) join(a *app.App, server *app.Client, token membership.JoinToken, r
 	}
 
 	check := s.PortCheck
+	members := slices.DeleteFunc(slices.Clone(s.Nodes), func(n statusapi.Node) bool { return n.Removed })
 	s = awaitLayoutAndPrintMembership(a, server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
-		display.Count(len(s.Nodes), "node"))
+		display.Count(len(members), "node"))
 	s.PortCheck = check
 	printPortCheck(a, check)
 	if token.JoinerAddr != "" {
 		printConnectCommand(a, s, token.JoinerAddr)
 	}
 	return s, nil
+}
+
+// mayHaveMissedInviter reports whether a join may have failed because its inviter is not at the token's
+// address.
+func mayHaveMissedInviter(err error) bool {
+	e, ok := errors.AsType[*route.Error](err)
+	if !ok || strings.Contains(e.Message, refusal.ErrNotAdmitted.Error()) {
+		return false
+	}
+	return slices.Contains([]string{"peer_unreachable", "refused_by_peer", "timeout"}, e.Code)
 }
 
 // replace lets the member behind server, whose status is s, replace the node j.Replace.
