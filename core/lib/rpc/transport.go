@@ -84,6 +84,9 @@ var (
 	ErrUnreachable = errors.New("peer unreachable")
 	ErrIdentity    = errors.New("peer identity refused")
 	ErrClosed      = errors.New("transport closed")
+	// ErrNotAdmitted accompanies ErrIdentity if the peer has proved its identity, and has then rejected this node's
+	// key. That peer is therefore running. ErrIdentity alone also covers another machine at the peer's address.
+	ErrNotAdmitted = errors.New("the peer does not admit this node")
 	// ErrLookupPending accompanies ErrUnreachable if a dial has waited in vain for the first lookup of a host name. The
 	// lookup continues under its own deadline, so a caller that has the time can dial again at once.
 	ErrLookupPending = errors.New("no name server has answered yet")

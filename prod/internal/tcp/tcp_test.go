@@ -11,7 +11,6 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/lib/rpc/rpctest"
 	"granary/core/rt"
-	"granary/core/service/warning/refusal"
 	"granary/prod/internal/sched"
 	"granary/sim/testtier"
 )
@@ -50,7 +49,7 @@ func TestRefusalIdentifiesPeer(t *testing.T) {
 	far.Admit(func(rt.NodeID) bool { return false })
 	for _, peer := range []rt.NodeID{far.Self(), NodeIDOf(identity(30))} {
 		_, err := near.Dial(t.Context(), rpc.Target{Addr: far.Addr(), Peer: peer})
-		if !errors.Is(err, rpc.ErrIdentity) || errors.Is(err, refusal.ErrNotAdmitted) != (peer == far.Self()) {
+		if !errors.Is(err, rpc.ErrIdentity) || errors.Is(err, rpc.ErrNotAdmitted) != (peer == far.Self()) {
 			t.Errorf("dial %s at the address of %s: %v", peer.Short(), far.Self().Short(), err)
 		}
 	}

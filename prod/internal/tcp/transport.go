@@ -15,7 +15,6 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/service/warning/refusal"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/socket"
 )
@@ -307,7 +306,7 @@ func (c *peerConn) awaitAdmission(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if refusedByPeer(err) {
-		err = fmt.Errorf("%w: %w: %w", rpc.ErrIdentity, refusal.ErrNotAdmitted, err)
+		err = fmt.Errorf("%w: %w: %w", rpc.ErrIdentity, rpc.ErrNotAdmitted, err)
 	}
 	if err == nil && verdict[0] != admissionByte {
 		err = fmt.Errorf("%w: unexpected admission byte %q", rpc.ErrIdentity, verdict)

@@ -12,10 +12,10 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
-	"granary/core/service/warning/refusal"
 )
 
 // PortCheck is the result of the inviting node's attempt to connect to a node that has just joined.
@@ -56,7 +56,7 @@ func offlineReason(n membership.NodeStatus) string {
 // cluster.
 func RefusalRemedy(c membership.Status) string {
 	names := members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return !n.Connected && !n.Lost && !n.Removed && errors.Is(n.ConnectionError, refusal.ErrNotAdmitted)
+		return !n.Connected && !n.Lost && !n.Removed && errors.Is(n.ConnectionError, rpc.ErrNotAdmitted)
 	})
 	if c.Undecided == "" || len(names) == 0 {
 		return ""

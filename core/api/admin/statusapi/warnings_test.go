@@ -15,7 +15,6 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
-	"granary/core/service/warning/refusal"
 )
 
 // TestWarnings checks the warning for each risky setting or state, in a cluster of two nodes.
@@ -81,7 +80,7 @@ func TestWarnings(t *testing.T) {
 // A node that was removed in its absence must not be advised to declare the others lost, which would split
 // the cluster.
 func TestRefusedNodeIsNotAdvisedToAcceptLoss(t *testing.T) {
-	refused := fmt.Errorf("%w: %w", rpc.ErrIdentity, refusal.ErrNotAdmitted)
+	refused := fmt.Errorf("%w: %w", rpc.ErrIdentity, rpc.ErrNotAdmitted)
 	for _, tc := range []struct {
 		name      string
 		errs      [2]error // of the two peers; nil if connected

@@ -10,8 +10,8 @@ import (
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/layout"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/service/warning/refusal"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/servercmd"
@@ -88,7 +88,7 @@ func warnIfNoQuorum(a *app.App, nodes []statusapi.Node, old string) {
 
 	a.Printf("Too few nodes are online to admit a new machine, so its join would fail at present.\n")
 	isRefusing := func(n statusapi.Node) bool {
-		return !n.Lost && strings.Contains(n.ConnectionError, refusal.ErrNotAdmitted.Error())
+		return !n.Lost && strings.Contains(n.ConnectionError, rpc.ErrNotAdmitted.Error())
 	}
 	if slices.ContainsFunc(nodes, isRefusing) {
 		a.Printf("This node has probably been removed or replaced, because others refuse it: see granary status\n\n")

@@ -12,7 +12,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
-	"granary/core/service/warning/refusal"
+	"granary/core/lib/rpc"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
@@ -136,7 +136,7 @@ func (j Join) join(a *app.App, server *app.Client, token membership.JoinToken, r
 // address.
 func mayHaveMissedInviter(err error) bool {
 	e, ok := errors.AsType[*route.Error](err)
-	if !ok || strings.Contains(e.Message, refusal.ErrNotAdmitted.Error()) {
+	if !ok || strings.Contains(e.Message, rpc.ErrNotAdmitted.Error()) {
 		return false
 	}
 	return slices.Contains([]string{"peer_unreachable", "refused_by_peer", "timeout"}, e.Code)
