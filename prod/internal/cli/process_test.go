@@ -380,6 +380,8 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 	if far.Addr = "192.0.2.1:3901"; err != nil {
 		t.Fatal(err)
 	}
+	unanswered := far
+	unanswered.Addr = freePort(t)
 	for _, mistake := range []struct {
 		token, zone string
 		code        int
@@ -389,8 +391,9 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 			token: tokens[0],
 			zone:  "lyon",
 			code:  ExitFailed,
-			want:  "(?s)the token was used.*a join token is valid for one use.*is this machine",
+			want:  "(?s)the token was used.*a join token is valid for one use[^\n]*\n$",
 		},
+		{token: unanswered.String(), zone: "lyon", code: ExitFailed, want: "is this machine"},
 		{token: far.String(), zone: "lyon", code: ExitFailed, want: "other nodes cannot reach this node"},
 		{token: tokens[1], zone: "ZONE", code: ExitUsage, want: "replace ZONE"},
 	} {
