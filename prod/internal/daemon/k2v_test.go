@@ -114,6 +114,7 @@ func TestK2VStory(t *testing.T) {
 				d.StopWithShortTimeout()
 			}
 		},
+		HasRealClock: true,
 	})
 	if n := d.node.K2VStore().WaitingPolls(); n != 0 {
 		t.Errorf("%d polls still wait", n)

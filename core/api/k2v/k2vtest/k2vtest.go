@@ -45,6 +45,9 @@ type Fixture struct {
 	SetCORS func(cors.Rules) error
 	// IsolateNode permanently disconnects the other replicas.
 	IsolateNode func()
+	// HasRealClock reduces the largest batch that must succeed. A batch has one deadline, so the maximum size would
+	// test the speed of the machine. Only the simulator checks that size.
+	HasRealClock bool
 }
 
 // CreateKeys creates the access keys for Fixture.Reader and Fixture.Writer, and grants them their permissions.

@@ -190,7 +190,11 @@ func checkBatchLimits(s *suiteRunner) {
 // page by page. A client that began polling the partition before the batch receives all the items.
 func checkPagination(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
-	const most, page = 10_000, 1500
+	const page = 1500
+	most := 10_000
+	if s.w.HasRealClock {
+		most = 2000
+	}
 	before, err := c.PollRange(ctx, client.Search{PK: "pages"}, "", time.Second)
 	s.expectSuccess("a marker for an empty partition", err)
 
@@ -201,7 +205,7 @@ func checkPagination(s *suiteRunner) {
 	for i := range keys {
 		keys[i] = client.BatchWrite{PK: fmt.Sprintf("pages/%05d", i), SK: "x", Value: client.Value("x")}
 	}
-	s.expectSuccess("a batch of 10,000", c.InsertBatch(ctx, items))
+	s.expectSuccess(fmt.Sprint("a batch of ", most), c.InsertBatch(ctx, items))
 	s.coverage.markCovered("limit/batch")
 	s.expectSuccess("a batch of 1,501 partition keys", c.InsertBatch(ctx, keys))
 	s.w.FlushIndex()
