@@ -190,7 +190,10 @@ backup_across_upgrade() {
 		echo "-- a shorter retention waits for its confirmation"
 		sed -i s/KEEP=4/KEEP=3/ /etc/granary/backup.env
 		systemctl start granary-backup
-		warns backup-retention; has_runs 2 3 4 5
+		warns backup-prune-failed # version 0.5.0 would not know backup-retention after a rollback
+		granary status >status || true
+		grep -F "granary backup retention" status
+		has_runs 2 3 4 5
 		unlock granary backup retention /mnt/backup/granary --keep 3
 
 		echo "-- the machine is shut down during a run"
@@ -218,7 +221,15 @@ backup_across_upgrade() {
 		unlock granary backup check /mnt/backup/granary
 		unlock granary backup restore /mnt/backup/granary --to rescued; diff -r files rescued/photos
 		sed -i /KEEP=/d /etc/granary/backup.env
-		switch_to ./granary_*.deb; has_retention 3 12; has_runs 9 10 11'
+		switch_to ./granary_*.deb; has_retention 3 12; has_runs 9 10 11
+
+		echo "-- after the upgrade is finished, a shorter retention has its own warning, which the confirmation ends"
+		granary upgrade finish
+		echo GRANARY_BACKUP_KEEP=2 >>/etc/granary/backup.env
+		systemctl reset-failed; systemctl start granary-backup
+		warns backup-retention
+		unlock granary backup retention /mnt/backup/granary --keep 2
+		refuse warns backup-'
 }
 
 backup() {
