@@ -191,8 +191,7 @@ backup_across_upgrade() {
 		sed -i s/KEEP=4/KEEP=3/ /etc/granary/backup.env
 		systemctl start granary-backup
 		warns backup-prune-failed # version 0.5.0 would not know backup-retention after a rollback
-		granary status >status || true
-		grep -F "granary backup retention" status
+		{ granary status --json || true; } | grep "stored retention .* still applies"
 		has_runs 2 3 4 5
 		unlock granary backup retention /mnt/backup/granary --keep 3
 
