@@ -31,7 +31,7 @@ type rowBatch struct {
 }
 
 // pullRequest requests rows and their dependents by local key. Skip is the number of leading dependents of the first
-// row to omit.
+// row that the caller has received. They are omitted, except for the first; see readRowWithDependents.
 type pullRequest struct {
 	Keys [][]byte `cbor:"1,keyasint"`
 	Skip int      `cbor:"2,keyasint,omitempty"`
@@ -62,7 +62,7 @@ func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullReques
 	return resp, err
 }
 
-// readRowsForPull reads as many of the requested rows and their dependents as fit into one message, omitting the first
+// readRowsForPull reads as many of the requested rows and their dependents as fit into one message, resuming after
 // skip dependents of the first row. In the same transaction it checks that this node is in the state that source
 // requires. A missing row yields an empty batch.
 func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
@@ -114,8 +114,11 @@ func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 	})
 }
 
-// readRowWithDependents reads a row and its dependents, omitting the first skip dependents. Dependents that exceed the
-// byte budget are left for the next batch.
+// readRowWithDependents reads a row and its dependents, from the index skip on. Dependents that exceed the byte budget
+// are left for the next batch.
+//
+// The row may have been replaced since the earlier batches, whose dependents then belong to its predecessor. The first
+// dependent is the only one that need not be on a quorum yet, so every batch includes it, outside the budget.
 func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 	skip, budget int) (b rowBatch, size int, err error) {
 	s, at, err := r.rows.Registry().ParseKey(key)
@@ -140,19 +143,19 @@ func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 	i := 0
 	take := func(row replica.Row) {
 		i++
-		if i <= skip || b.Next != 0 {
+		wasSent := i <= skip
+		if (wasSent && i > 1) || b.Next != 0 {
 			return
 		}
-		if n := len(row.Value) + len(row.Sort); size == 0 || size+n <= budget {
+		if !wasSent {
+			n := len(row.Value) + len(row.Sort)
+			if size > 0 && size+n > budget {
+				b.Next = i - 1
+				return
+			}
 			size += n
-			b.Rows = append(b.Rows, replica.Row{
-				Table: row.Table,
-				Sort:  bytes.Clone(row.Sort),
-				Value: bytes.Clone(row.Value),
-			})
-			return
 		}
-		b.Next = i - 1
+		b.Rows = append(b.Rows, replica.Row{Table: row.Table, Sort: bytes.Clone(row.Sort), Value: bytes.Clone(row.Value)})
 	}
 
 	// The dependents precede the row, so that the receiver never stores a row whose content is still to come.
@@ -160,6 +163,7 @@ func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 		return b, 0, err
 	}
 	id, _, _ := s.Describe()
+	skip = min(skip, i) // the row itself is never omitted
 	take(replica.Row{Table: id, Sort: at.Sort, Value: value})
 	return b, size, nil
 }

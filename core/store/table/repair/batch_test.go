@@ -14,12 +14,40 @@ import (
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
+	"granary/sim/testcluster"
 )
 
-// Dependents that exceed one message are sent ahead of their row in several messages. A missing row yields an
-// empty batch.
+// Dependents that exceed one message are sent ahead of their row in several messages, each of which begins with the
+// first. A missing row yields an empty batch.
 func TestBatchesOfManyDependents(t *testing.T) {
-	s := sched.New(sched.Options{Seed: 1})
+	withManyDependents(t, "", func(r *Repairer, tab replica.Table[mark]) {
+		got, messages := readAll(t, r, [][]byte{keyOf(tab, "a"), keyOf(tab, "absent"), keyOf(tab, "big"),
+			keyOf(tab, "c")}, 0)
+		want := "[a big/0 big/1 big/2 big/0 big/3 big/4 big/5 big/0 big/6 big/7 big/8 big/0 big/9 big c]"
+		if fmt.Sprint(got) != want {
+			t.Errorf("%v in %d messages", got, messages)
+		}
+	})
+}
+
+// A transfer resumes by the index of a dependent, although the row may meanwhile have been replaced by one with fewer.
+func TestResumedTransferOfReplacedRow(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("anti-entropy: a resumed transfer omits the first dependent") {
+		withManyDependents(t, mutant, func(r *Repairer, tab replica.Table[mark]) {
+			for _, skip := range []int{1, 2, 5} {
+				got, _ := readAll(t, r, [][]byte{keyOf(tab, "small")}, skip)
+				if isWhole := fmt.Sprint(got) == "[small/0 small]"; isWhole != (mutant == "") {
+					t.Errorf("mutant %q, after %d dependents: %v", mutant, skip, got)
+				}
+			}
+		})
+	}
+}
+
+// withManyDependents runs f on a replica with the rows a and c, which have no dependents, small, which has one, and
+// big, which has ten. Three of those fill a message.
+func withManyDependents(t *testing.T, mutant string, f func(*Repairer, replica.Table[mark])) {
+	s := sched.New(testcluster.SchedOptions(1, mutant))
 	t.Cleanup(s.Stop)
 	env, registry := s.NewEnv(rt.NodeID{1}, "a"), &replica.Registry{}
 	def := markDef(201, "dependent")
@@ -47,7 +75,8 @@ func TestBatchesOfManyDependents(t *testing.T) {
 				dependent := mark{Stamp: 1, Pad: make([]byte, answerBytesMax/4)}
 				err = errors.Join(err, dependents.Merge(tx, fmt.Appendf(nil, "big/%d", i), dependent))
 			}
-			for _, sort := range []string{"a", "big", "c"} {
+			err = errors.Join(err, dependents.Merge(tx, []byte("small/0"), mark{Stamp: 1}))
+			for _, sort := range []string{"a", "big", "c", "small"} {
 				err = errors.Join(err, tab.Merge(tx, []byte(sort), mark{Stamp: 1}))
 			}
 			return err
@@ -55,22 +84,18 @@ func TestBatchesOfManyDependents(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		got, messages := readAll(t, r, [][]byte{keyOf(tab, "a"), keyOf(tab, "absent"), keyOf(tab, "big"),
-			keyOf(tab, "c")})
-		want := "[a big/0 big/1 big/2 big/3 big/4 big/5 big/6 big/7 big/8 big/9 big c]"
-		if fmt.Sprint(got) != want || messages < 3 {
-			t.Errorf("%v in %d messages", got, messages)
-		}
+		f(r, tab)
 	})
 	if err := s.Run(0); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// readAll reads the batches of rows, and returns the sort keys in them and the number of messages.
-func readAll(t *testing.T, r *Repairer, keys [][]byte) (got []string, messages int) {
+// readAll reads the batches of rows, resuming after skip dependents of the first. It returns the sort keys in them and
+// the number of messages.
+func readAll(t *testing.T, r *Repairer, keys [][]byte, skip int) (got []string, messages int) {
 	t.Helper()
-	for skip := 0; len(keys) > 0; messages++ {
+	for ; len(keys) > 0; messages++ {
 		out, err := r.readRowsForPull(keys, skip, migration.SourceRequirement{})
 		if err != nil {
 			t.Error(err)

@@ -97,17 +97,17 @@ func (r *Repairer) isOnlyReplica(key []byte) bool {
 }
 
 // assessLoss asks all other replicas for an unreadable row. It returns NoLoss if repairRow would succeed with their
-// answers, or if any of them is absent. Otherwise remains is the join of their readable copies. cause is the error of
+// answers, or if any of them is absent. Otherwise remains holds their readable copies. cause is the error of
 // the local read.
-func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (loss replica.Loss, remains []byte) {
+func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (loss replica.Loss, remains peerRows) {
 	s, _, view, err := r.locateRow(key)
 	isAbsent := func(n rt.NodeID) bool { return n != r.env.Self() && !r.endpoint.Connected(n) }
 	if err != nil || slices.ContainsFunc(view.Targets(), isAbsent) {
-		return replica.NoLoss, nil
+		return replica.NoLoss, peerRows{}
 	}
 	theirs, noQuorum := r.readReplacement(ctx, s, view, key, cause)
 	if noQuorum == nil || !theirs.complete {
-		return replica.NoLoss, nil
+		return replica.NoLoss, peerRows{}
 	}
 
 	if theirs.joined != nil {
@@ -117,21 +117,21 @@ func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (los
 			return nil
 		})
 		if provable || err != nil {
-			return replica.NoLoss, nil
+			return replica.NoLoss, peerRows{}
 		}
 	}
 
 	// A replica that is not in sync cannot be waited for, because this very row may keep it from finishing its copy.
-	remains, err = r.joinUnsyncedCopies(ctx, s, view, key, &theirs)
+	err = r.addUnsyncedCopies(ctx, s, view, key, &theirs)
 	switch {
 	case err != nil:
-		return replica.NoLoss, nil
+		return replica.NoLoss, peerRows{}
 	case errors.Is(cause, codec.ErrReadFailed), theirs.hasReadError:
-		return replica.ReadFailed, remains
-	case remains == nil:
-		return replica.Lost, nil
+		return replica.ReadFailed, theirs
+	case theirs.joined == nil:
+		return replica.Lost, theirs
 	}
-	return replica.Uncertain, remains
+	return replica.Uncertain, theirs
 }
 
 // isUnneeded reports whether the row at a local key is a derived row that no other row needs, such as the block list
@@ -145,11 +145,11 @@ func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
 	}) == nil && unneeded
 }
 
-// replaceLostRow replaces a row that is beyond repair with the remains on other replicas, or removes it if they are
-// nil. It does nothing if the row has become readable.
+// replaceLostRow replaces a row that is beyond repair with the remains on other replicas, or removes it if there
+// are none. It does nothing if the row has become readable.
 //
 // Errors: replica.ErrUnreadable if the row is a dependent whose owner is unreadable too; errors of the store.
-func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte, mode DiscardMode) error {
+func (r *Repairer) replaceLostRow(ctx context.Context, key []byte, remains peerRows, mode DiscardMode) error {
 	s, at, err := r.rows.Registry().ParseKey(key)
 	if err != nil {
 		return err
@@ -164,8 +164,8 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte, mode
 			return errChangedDuringRepair
 		}
 		r.env.Count("table_discarded_rows_total", 1)
-		if remains != nil {
-			return s.ReplaceUnreadable(tx, key, stored, remains, nil)
+		if remains.joined != nil {
+			return remains.replaceLocalRow(tx, s, key, stored, nil)
 		}
 
 		keys, err := s.DependentOf(&tx.Reader, at)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"granary/core/cluster/migration"
@@ -24,9 +25,16 @@ import (
 // acknowledged write. The join of several copies is their merged state. A replica is in sync once it has copied
 // all rows that the layout assigns to it.
 
+// peerCopy is the answer of another replica to a rowRequest.
+type peerCopy struct {
+	*rowResponse
+	// dependents holds the row's first dependent, unless this replica has all of them already.
+	dependents []replica.Row
+}
+
 // peerRows holds the copies of a row on other replicas.
 type peerRows struct {
-	copies []*rowResponse
+	copies []peerCopy
 	joined []byte // join of the copies; nil if there are none
 	// complete is set if every other replica has returned the row, lacks it, cannot read it, or is listed in unsynced.
 	complete bool
@@ -37,6 +45,33 @@ type peerRows struct {
 	awaitsRecovery bool
 	// hasReadError is set if the disk of one of the replicas has failed to read its copy.
 	hasReadError bool
+}
+
+// add joins a copy of a row of table s with the others.
+func (p *peerRows) add(s replica.Schema, c peerCopy) (err error) {
+	p.copies = append(p.copies, c)
+	if p.joined == nil {
+		p.joined = c.Value
+	} else {
+		p.joined, err = s.Join(p.joined, c.Value)
+	}
+	return err
+}
+
+// replaceLocalRow stores the join of the copies in place of the record stored at a local key, together with their
+// dependents. It removes the row if there are no copies. For lost, see replica.Schema.ReplaceUnreadable.
+func (p peerRows) replaceLocalRow(tx *replica.Tx, s replica.Schema, key, stored, lost []byte) error {
+	// A full node needs its rows repaired too, or it could not delete them. The dependents of a copy that loses the
+	// join become garbage through the table's OnRepair hook.
+	stored = bytes.Clone(stored) // it must outlast the writes below
+	pulled := *tx
+	pulled.SkipSpaceChecks()
+	for _, c := range p.copies {
+		if _, err := pulled.MergeFrom(replica.AntiEntropy, c.dependents); err != nil {
+			return err
+		}
+	}
+	return s.ReplaceUnreadable(tx, key, stored, p.joined, lost)
 }
 
 // findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
@@ -84,28 +119,17 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		set = layout.QuorumSet{Nodes: others, Read: len(others)}
 	}
 
-	table, _, _ := s.Describe()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
 	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	round := quorum.StartRound(r.quorum, r.topology.Nearest(others), 0, replica.ReadTimeout,
-		func(ctx context.Context, to rt.NodeID) (*rowResponse, error) {
-			return methodGetRow.Call(ctx, r.endpoint, to, req)
-		})
+		func(ctx context.Context, to rt.NodeID) (peerCopy, error) { return r.fetchCopy(ctx, to, req) })
 	defer round.Close()
 
 	tally := quorum.NewReadTally(set.ForReads())
 	answered := 0
 	pending := false
-	addReply := func(reply quorum.Reply[*rowResponse]) {
-		// A copy with a timestamp from the far future could never be overwritten, so it counts as a failure.
-		if reply.Err == nil && reply.Value.Value != nil {
-			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{
-				Table: table,
-				Value: reply.Value.Value,
-			}))
-		}
-
+	addReply := func(reply quorum.Reply[peerCopy]) error {
 		rows.hasReadError = rows.hasReadError || errors.Is(reply.Err, replica.ErrReadFailed)
 
 		// A peer whose own copy is unreadable has answered, although it does not count towards the quorum.
@@ -119,9 +143,10 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 			pending = pending || reply.Value.Pending
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
-		if reply.Err == nil && reply.Value.Value != nil {
-			rows.copies = append(rows.copies, reply.Value)
+		if reply.Err != nil || reply.Value.Value == nil {
+			return nil
 		}
+		return rows.add(s, reply.Value)
 	}
 
 	// Keep waiting even when a quorum has become impossible, because a single copy may suffice. A pending write
@@ -131,7 +156,9 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		if err != nil {
 			break
 		}
-		addReply(reply)
+		if err := addReply(reply); err != nil {
+			return peerRows{}, err
+		}
 	}
 
 	// A row may be given up only if no replica was silent. A pending conditional write may have been
@@ -141,42 +168,92 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	rows.awaitsRecovery = pending &&
 		view.ReadSet().HasWriteQuorum(func(n rt.NodeID) bool { return slices.Contains(rows.readers, n) })
 
-	for _, c := range rows.copies {
-		if rows.joined == nil {
-			rows.joined = c.Value
-		} else if rows.joined, err = s.Join(rows.joined, c.Value); err != nil {
-			return peerRows{}, err
-		}
-	}
-
 	if tally.Verdict(false) != quorum.Acked {
 		return rows, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
 	}
 	return rows, nil
 }
 
-// joinUnsyncedCopies returns the join of the copies in theirs, and of those on the replicas that are not in sync, or
-// nil if there are none. It fails if one of those replicas does not answer. It updates theirs.hasReadError.
+// fetchCopy reads a row from another replica. The copy may be an unacknowledged write that no other replica has, so it
+// comes with its first dependent: the row alone would replace its predecessor here, and be unreadable after the loss
+// of that replica. Any further dependents are on a quorum before the row is written.
+//
+// Errors: those of the calls; replica.ErrReadFailed if the peer cannot read a dependent; hlc.ErrAhead.
+// Cost: one round trip, and a second if this replica lacks a dependent of the copy.
+func (r *Repairer) fetchCopy(ctx context.Context, peer rt.NodeID, req *rowRequest) (c peerCopy, err error) {
+	s, at, err := r.rows.Registry().ParseKey(req.Key)
+	if err != nil {
+		return c, err
+	}
+	if c.rowResponse, err = methodGetRow.Call(ctx, r.endpoint, peer, req); err != nil || c.Value == nil {
+		return c, err
+	}
+
+	// A dependent that is here but unreadable has its own place in the queue, and may be waiting for this row.
+	lacksDependents := false
+	err = r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
+		whole, err := s.Dependents(rows, at, c.Value, func(replica.Row) {})
+		lacksDependents = !whole && err == nil
+		return nil
+	})
+	if err == nil && lacksDependents {
+		err = r.pullFirstDependent(ctx, peer, req.Key, &c)
+	}
+	if err != nil {
+		return c, err
+	}
+
+	// A copy with a timestamp from the far future could never be overwritten.
+	table, _, _ := s.Describe()
+	return c, r.ReportFutureStamp(peer, r.rows.CheckStamp(replica.Row{Table: table, Value: c.Value}))
+}
+
+// pullFirstDependent adds the first dependent to a peer's copy of the row at a local key. The row may have changed
+// since it was read, so c is updated to the state that the dependent belongs to.
+func (r *Repairer) pullFirstDependent(ctx context.Context, peer rt.NodeID, key []byte, c *peerCopy) error {
+	got, err := methodPull.Call(ctx, r.endpoint, peer, &pullRequest{Keys: [][]byte{key}, Skip: math.MaxInt32})
+	if err != nil {
+		return err
+	}
+	if len(got.Batches) != 1 || got.Batches[0].Next != 0 {
+		return fmt.Errorf("the dependents of a row did not come in one batch: %w", replica.ErrMalformedRow)
+	}
+	if got.Batches[0].Skipped {
+		return fmt.Errorf("a dependent of the row: %w", replica.ErrReadFailed) // it may also be corrupt
+	}
+
+	// The batch is empty if the row has been purged meanwhile, or if the peer runs version 0.6.
+	rows := got.Batches[0].Rows
+	if last := len(rows) - 1; last >= 0 {
+		if !bytes.Equal(rows[last].Value, c.Value) {
+			c.Value, c.Range = rows[last].Value, merkle.Fingerprint{}
+		}
+		c.dependents = rows[:last]
+	}
+	return nil
+}
+
+// addUnsyncedCopies adds the copies on the replicas that are not in sync to theirs, and updates theirs.hasReadError. It
+// fails if one of those replicas does not answer.
 //
 // It is the last search before a row is given up. Waiting for those replicas to get in sync could take forever,
 // because a source with a damaged row does not count toward their copy.
-func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, view migration.View, key []byte,
-	theirs *peerRows) (joined []byte, err error) {
-	joined = theirs.joined
+func (r *Repairer) addUnsyncedCopies(ctx context.Context, s replica.Schema, view migration.View, key []byte,
+	theirs *peerRows) error {
 	if len(theirs.unsynced) == 0 {
-		return joined, nil
+		return nil
 	}
 
 	// A store that was restored from an old image may have a row that has since been deleted without a trace.
 	// Up to the GC watermark, all in-sync replicas had the same rows, so if one of them has answered, it has
 	// the last word.
 	var gc replica.GCState
-	err = r.store.View(func(snap kv.Reader) (err error) {
+	err := r.store.View(func(snap kv.Reader) (err error) {
 		gc, err = replica.ReadGCState(snap, rowkey.Prefix(key))
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	isOutdated := func(row []byte) bool {
 		if len(theirs.readers) == 0 || !s.Collectable() {
@@ -188,35 +265,25 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 
 	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	table, _, _ := s.Describe()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
 
 	// This flag makes a replica answer although it is not in sync. Each must do so, since it may have the last
 	// copy.
 	req.Plan.Emergency = true
 	for _, peer := range theirs.unsynced {
-		resp, err := methodGetRow.Call(ctx, r.endpoint, peer, req)
-		switch {
-		case errors.Is(err, replica.ErrUnreadable):
+		c, err := r.fetchCopy(ctx, peer, req)
+		if errors.Is(err, replica.ErrUnreadable) {
 			theirs.hasReadError = theirs.hasReadError || errors.Is(err, replica.ErrReadFailed)
 			continue
-		case err != nil:
-			return nil, err
-		case resp.Value == nil || isOutdated(resp.Value):
-			continue
 		}
-
-		// A copy with a timestamp from the far future could never be overwritten.
-		if err := r.rows.CheckStamp(replica.Row{Table: table, Value: resp.Value}); err != nil {
-			return nil, r.ReportFutureStamp(peer, err)
+		if err == nil && c.Value != nil && !isOutdated(c.Value) {
+			err = theirs.add(s, c)
 		}
-		if joined == nil {
-			joined = resp.Value
-		} else if joined, err = s.Join(joined, resp.Value); err != nil {
-			return nil, err
+		if err != nil {
+			return err
 		}
 	}
-	return joined, nil
+	return nil
 }
 
 // rowRequest asks for the row at a local key.

@@ -49,7 +49,7 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 		loss, _ = r.assessLoss(ctx, next.key, cause)
 	}
 	if loss == replica.Lost && r.isUnneeded(next.key) {
-		loss, err = replica.NoLoss, r.replaceLostRow(ctx, next.key, nil, DiscardLost)
+		loss, err = replica.NoLoss, r.replaceLostRow(ctx, next.key, peerRows{}, DiscardLost)
 	}
 	if loss == replica.ReadFailed && r.isUnneeded(next.key) {
 		// Its owner may yet arrive, so the row is left to garbage collection. It needs no warning meanwhile.
@@ -144,7 +144,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte, cause error) error
 		// The row and those that need it change in one transaction, so no read or crash finds them without it.
 		r.env.Count("table_repaired_rows_total", 1)
 		r.env.Sometimes("unreadable row repaired", true)
-		if err := s.ReplaceUnreadable(tx, key, stored, theirs.joined, lost); err != nil {
+		if err := theirs.replaceLocalRow(tx, s, key, stored, lost); err != nil {
 			return err
 		}
 		return replaceLocalRows(tx, broken)
@@ -195,7 +195,7 @@ func replaceLocalRows(tx *replica.Tx, broken []rowWithLostDependent) error {
 	for _, b := range broken {
 		// The hooks of one replacement may have changed the next row.
 		if stored := bytes.Clone(tx.Records().Get(b.key)); stored != nil {
-			if err := b.ReplaceUnreadable(tx, b.key, stored, b.theirs.joined, nil); err != nil {
+			if err := b.theirs.replaceLocalRow(tx, b.Schema, b.key, stored, nil); err != nil {
 				return err
 			}
 		}
