@@ -89,15 +89,14 @@ func (uw *uploadWriter) appendHash(owner block.Owner, h block.Hash) {
 	uw.segments = append(uw.segments, listSegment{next, h[:]})
 }
 
-// storeBlockLists prepares the block lists for the commit. Short lists become part of its batch, and longer ones are
-// written to a quorum now. That must not happen any earlier: a list that no row references is neither repaired nor
-// migrated, and an upload can take hours.
+// storeBlockLists prepares the block lists for the commit. A single short list becomes part of its batch, and anything
+// more is written to a quorum now. That must not happen any earlier: a list that no row references is neither repaired
+// nor migrated, and an upload can take hours.
 func (uw *uploadWriter) storeBlockLists(ctx context.Context) (commitContent, error) {
-	blocks := 0
-	for _, segment := range uw.segments {
-		blocks += len(segment.hashes) / model.HashLen
-	}
-	fitsCommit := blocks < uw.s.rows.SegmentBlocks && len(uw.segments) <= uw.s.copyWindow()
+	// A commit may reach only one replica, from which reads and repairs spread the row with just its first list. It
+	// must therefore not carry a second one, however short (DESIGN.md, invariant 14).
+	fitsCommit := len(uw.segments) == 0 ||
+		(len(uw.segments) == 1 && len(uw.segments[0].hashes) < uw.s.rows.SegmentBlocks*model.HashLen)
 
 	var rows []replica.Row
 	for _, segment := range uw.segments {

@@ -266,30 +266,32 @@ func TestInterruptedCompletionReplacesEarlierWrite(t *testing.T) {
 	}
 }
 
-// A copy reads the source and commits, however many parts the source has.
-func TestCopyTakesTwoRoundTrips(t *testing.T) {
-	c := newClusterOf(t, 1, 256*kib, flat(), table.GCConfig{})
-	c.open()
-	u := c.upload("source")
+// A copy reads the source and commits. If the source has several parts, it stores their block lists in between.
+func TestRoundTripsOfCopy(t *testing.T) {
 	one, two := content(1, PartSizeMin), content(2, 1000)
-	if _, _, err := u.timeCompletion(u.parts(one, two)...); err != nil {
-		t.Fatal(err)
-	}
-	c.Run(10 * time.Second)
-	n := c.nodes[0]
-	n.must(func(ctx context.Context, s *Store) error {
-		start := n.Env.Now()
-		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
-			Bucket: testBucket,
-			Key:    "source",
-			Check:  func(Info) error { return nil },
-		}, nil, WriteOptions{})
-		if took := n.Env.Now() - start; took > roundTrip*5/2 {
-			t.Errorf("the copy took %v", took)
+	for roundTrips, parts := range map[time.Duration][][]byte{2: {one}, 3: {one, two}} {
+		c := newClusterOf(t, 1, 256*kib, flat(), table.GCConfig{})
+		c.open()
+		u := c.upload("source")
+		if _, _, err := u.timeCompletion(u.parts(parts...)...); err != nil {
+			t.Fatal(err)
 		}
-		return err
-	})
-	c.nodes[1].expectContent("copy", slices.Concat(one, two))
+		c.Run(10 * time.Second)
+		n := c.nodes[0]
+		n.must(func(ctx context.Context, s *Store) error {
+			start := n.Env.Now()
+			_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{
+				Bucket: testBucket,
+				Key:    "source",
+				Check:  func(Info) error { return nil },
+			}, nil, WriteOptions{})
+			if took := n.Env.Now() - start; took > roundTrips*roundTrip+roundTrip/2 {
+				t.Errorf("the copy of %d parts took %v", len(parts), took)
+			}
+			return err
+		})
+		c.nodes[1].expectContent("copy", slices.Concat(parts...))
+	}
 }
 
 // deleteOneOfTwoCompletions lets two concurrent completions of an upload of "one" create two versions of the key
