@@ -36,7 +36,7 @@ func (sim *simulation) checkBrokenLinks() error {
 		return err
 	}
 
-	// If Buggify fails this request, the deletion fails too, and the write is skipped.
+	// If Buggify fails this request, the deletion fails too, and the read is skipped.
 	const name = "recreated"
 	if _, err := sim.w.SendS3(order[1], sim.key, wire.Request{Method: "PUT", Target: "/" + name}); err != nil {
 		return err
@@ -44,12 +44,7 @@ func (sim *simulation) checkBrokenLinks() error {
 	if err := sim.w.Net.Model().Cut(first.Name, second.Name); err != nil {
 		return err
 	}
-	write := pick(r, []wire.Request{
-		world.RandomUpload("/"+name+"/key", 100),
-		{Method: "DELETE", Target: "/" + name + "?cors"},
-		{Method: "DELETE", Target: "/" + name},
-	})
-	if _, err := sim.w.CheckRecreatedBucket(sim.key, name, order[0], order[1], write); err != nil {
+	if _, err := sim.w.CheckRecreatedBucket(sim.key, name, order[0], order[1]); err != nil {
 		return err
 	}
 

@@ -21,7 +21,7 @@ var RareStates = []string{
 	"a full node was emptied",
 	"a gateway was stopped for good",
 	"a node yielded to one with more quorums",
-	"a write to a recreated bucket had to be retried",
+	"a recreated bucket was read behind a broken link",
 	"a layout was applied under faults",
 	"a look-up found references without an owner",
 	"a peer reported a pause",

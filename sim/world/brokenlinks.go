@@ -128,22 +128,26 @@ func (w *World) CheckOfflineReported(observer, stopped *Machine) error {
 	return fmt.Errorf("%s does not warn that %s is offline:\n%v", observer.Name, stopped.Name, warnings)
 }
 
-// CheckRecreatedBucket deletes an empty bucket and creates it again through the machine with the index creator, and at
-// once sends a write for it through the machine other. That write must succeed or get 503. The returned status is
-// that of the write, or 0 if the bucket could not be recreated.
-func (w *World) CheckRecreatedBucket(key identity.Key, name string, creator, other int, write wire.Request) (int,
-	error) {
-	for _, method := range []string{"DELETE", "PUT"} {
-		status, err := w.SendS3(creator, key, wire.Request{Method: method, Target: "/" + name})
+// CheckRecreatedBucket deletes an empty bucket, creates it again and uploads an object, all through the machine with the
+// index creator. It then reads the object at once through the machine other, which must not take it for missing. It
+// returns the status of the last request that it has sent, and stops at the first that fails.
+func (w *World) CheckRecreatedBucket(key identity.Key, name string, creator, other int) (int, error) {
+	bucket, object := "/"+name, "/"+name+"/key"
+	for _, request := range []wire.Request{
+		{Method: "DELETE", Target: bucket},
+		{Method: "PUT", Target: bucket},
+		RandomUpload(object, 100),
+	} {
+		status, err := w.SendS3(creator, key, request)
 		if err != nil || status >= http.StatusMultipleChoices {
-			return 0, err
+			return status, err
 		}
 	}
 
-	status, err := w.SendS3(other, key, write)
-	w.Env.Sometimes("a write to a recreated bucket had to be retried", status == http.StatusServiceUnavailable)
-	if err == nil && status >= http.StatusMultipleChoices && status != http.StatusServiceUnavailable {
-		err = fmt.Errorf("%s %s: status %d just after the bucket was recreated", write.Method, write.Target, status)
+	status, err := w.SendS3(other, key, wire.Request{Method: "GET", Target: object})
+	w.Env.Sometimes("a recreated bucket was read behind a broken link", status == http.StatusOK)
+	if err == nil && status != http.StatusOK && status != http.StatusServiceUnavailable {
+		err = fmt.Errorf("GET %s: status %d just after the bucket was recreated", object, status)
 	}
 	return status, err
 }

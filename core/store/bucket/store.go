@@ -20,6 +20,7 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/internal/global"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Config holds the dependencies of a Store. All fields except Reservations are required.
@@ -180,7 +181,10 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 }
 
 // Create creates a bucket and grants owner all permissions. The bucket gets a new ID, so it contains nothing
-// from an earlier bucket with the same name. Cost: two round trips.
+// from an earlier bucket with the same name.
+//
+// Cost: two round trips. A name that was used before takes at least one more, or table.LeaseDuration while a member of
+// the cluster is unreachable.
 //
 // Errors: ErrInvalidName; ErrBucketOwned, returned together with the bucket; ErrBucketExists; *quorum.Error,
 // which matches quorum.ErrUnknown if the bucket may have been created.
@@ -223,7 +227,8 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 		}
 	}
 
-	n, err := s.changeNameRecord(ctx, name, func(now nameRecord) (nameRecord, error) {
+	var announced hlc.Stamp // of the name's latest deletion that every node knows; a new name has none
+	claim := func(now nameRecord) (nameRecord, error) {
 		switch live := now.Incarnation.Live; {
 		case now.isBucket(BucketID(id)):
 			return now, nil // an interrupted attempt succeeded
@@ -233,15 +238,56 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
 		case !ready: // the name has become free in the meantime
 			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errLockChanged)
+		case now.Stamp != announced:
+			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errUnannouncedDeletion)
 		}
 		return with, nil
-	})
+	}
+
+	// This node usually knows the deletion already. Otherwise the register reveals it, and the claim is repeated.
+	n, err := s.readPublishedRecord(name)
+	if err != nil {
+		return Bucket{}, err
+	}
+	for range 2 {
+		if !n.Incarnation.Live && n.Stamp != announced {
+			if err := s.announceDeletion(ctx, name, n); err != nil {
+				// Whatever the outcome of that write, the bucket has definitely not been created.
+				return Bucket{}, fmt.Errorf("bucket %q: %w: %v", name, quorum.ErrUnavailable, err)
+			}
+			announced = n.Stamp
+		}
+		if n, err = s.changeNameRecord(ctx, name, claim); !errors.Is(err, errUnannouncedDeletion) {
+			break
+		}
+	}
+
 	if err == nil && with.ObjectLock {
 		// Versions 0.1 and 0.2 do not derive object lock from the record, so they need the row.
 		_, err = s.publishWriteRules(ctx, name, n)
 	}
 	b, _ := s.toBucket(n.toBucketRow(), name)
 	return b, err
+}
+
+// errUnannouncedDeletion means that a name cannot be reused yet, because some node may still resolve it to the deleted
+// bucket.
+var errUnannouncedDeletion = errors.New("a bucket of this name has just been deleted")
+
+// announceDeletion returns once every node has the decided record of a bucket's deletion, or has lost its lease.
+//
+// findBucket confirms a miss with the name's register, but not a hit. A node that still had the deleted bucket would
+// therefore serve it, empty and with its old permissions, in place of its successor.
+func (s *Store) announceDeletion(ctx context.Context, name string, deletion nameRecord) error {
+	row, err := s.rows.buckets.EncodeRow([]byte(name), deletion.toBucketRow())
+	if err != nil {
+		return err
+	}
+	barrier, err := s.tables.WriteToAll(ctx, fmt.Sprintf("deletion of bucket %q", name), []replica.Row{row})
+	if err != nil {
+		return err
+	}
+	return barrier.AwaitAll(ctx)
 }
 
 // Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before

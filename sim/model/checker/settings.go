@@ -109,6 +109,18 @@ func (b *bucketHistory) mayBeAbsent(op *Operation) bool {
 	return !slices.ContainsFunc(b.bucketOps, created) || slices.Contains(absent, true)
 }
 
+// followsCreation reports whether op began after the bucket's creation was acknowledged, and ended before any later
+// deletion began. No node then serves an earlier bucket of the name. Source: docs/reference/consistency.md.
+func (b *bucketHistory) followsCreation(op *Operation) bool {
+	return slices.ContainsFunc(b.bucketOps, func(creation *Operation) bool {
+		mayUndo := func(o *Operation) bool {
+			return o.Kind == model.DeleteBucket && o.mayHaveEffect() && o.end() >= creation.Call && o.Call <= op.end()
+		}
+		isAcknowledged := creation.Kind == model.CreateBucket && creation.Succeeded() && creation.Return < op.Call
+		return isAcknowledged && !slices.ContainsFunc(b.bucketOps, mayUndo)
+	})
+}
+
 // setting returns a valueOf for possibleValues. A new bucket has the settings that the model gives it.
 func setting[T any](put, get model.Kind, field func(model.Settings) T) func(*Operation) (T, bool) {
 	return func(op *Operation) (T, bool) {

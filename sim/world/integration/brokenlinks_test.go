@@ -1,14 +1,15 @@
 package integration
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
+	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/netsim"
 	"granary/sim/sched"
-	"granary/sim/wire"
 	"granary/sim/world"
 )
 
@@ -44,7 +45,28 @@ func TestNodeWithFewerQuorumsIsUnready(t *testing.T) {
 	}
 }
 
-// A node that still knows only the deleted bucket asks its client to retry, and the retry reaches the new bucket.
+// Once a bucket has been created again, no node serves its predecessor, whether or not the creator can reach that node.
+func TestRecreatedBucketIsNeverEmpty(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("bucket: a name is reused at once") {
+		for _, outage := range []string{"link", "node", "none"} {
+			w, c := withBucket(t, equalSites(5), mutant)
+			w.mustRun(t, 2*time.Second)
+			switch outage {
+			case "link":
+				c.ok(w.Net.Model().Cut(w.Machines[0].Name, w.Machines[1].Name))
+			case "node":
+				w.Kill(w.Machines[4])
+			}
+			status, err := w.CheckRecreatedBucket(c.key, "photos", 0, 1)
+			if mustFail := mutant != "" && outage == "link"; (status != 200) != mustFail || (err != nil) != mustFail {
+				t.Errorf("outage of %s, mutant %q: status %d, %v", outage, mutant, status, err)
+			}
+		}
+	}
+}
+
+// A request that is overtaken by the deletion and the creation of its bucket asks its client to retry, and the retry
+// reaches the new bucket.
 func TestRecreatedBucketIsNeverMissing(t *testing.T) {
 	const writeMutant = "bucket: a refused write overlooks the new bucket"
 	const settingMutant = "bucket: a recreated bucket is reported as missing"
@@ -57,15 +79,28 @@ func TestRecreatedBucketIsNeverMissing(t *testing.T) {
 		{"DELETE", "/photos", settingMutant, 204},
 	} {
 		for _, mutant := range sched.MutantsToTest(test.mutant) {
-			w, c := withBucket(t, equalSites(5), mutant)
-			w.mustRun(t, 2*time.Second)
-			c.ok(w.Net.Model().Cut(w.Machines[0].Name, w.Machines[1].Name))
-			write := wire.Request{Method: test.method, Target: test.target}
-			status, err := w.CheckRecreatedBucket(c.key, "photos", 0, 1, write)
-			if (err != nil) != (mutant != "") || (err == nil && status != 503) {
-				t.Errorf("%s %s, mutant %q: status %d, %v", test.method, test.target, mutant, status, err)
+			var slow *world.Machine // its calls wait until the bucket has been recreated
+			o := equalSites(5)
+			o.Intercept = func(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
+				handle func(context.Context) error) error {
+				for slow != nil && from == slow.ID && to.Env.Sleep(ctx, 10*time.Millisecond) == nil {
+				}
+				return handle(ctx)
 			}
+			w, c := withBucket(t, o, mutant)
+			w.mustRun(t, 2*time.Second)
+
+			slow = w.Machines[1]
+			answer := c.from(1).startPatientRequest(test.method, test.target, "")
+			w.mustRun(t, 100*time.Millisecond)
+			c.from(0).expect(204, "DELETE", "/photos", nil)
+			c.expect(200, "PUT", "/photos", nil)
+			slow = nil
 			w.mustRun(t, 3*time.Second)
+
+			if want := map[bool]int{true: 503, false: 404}[mutant == ""]; answer.status != want {
+				t.Errorf("%s %s, mutant %q: status %d, want %d", test.method, test.target, mutant, answer.status, want)
+			}
 			c.from(1).expect(test.status, test.method, test.target, nil)
 		}
 	}

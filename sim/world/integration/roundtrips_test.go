@@ -102,6 +102,10 @@ func TestRoundTripTable(t *testing.T) {
 func (r *roundTripTable) measureObjects() {
 	r.addSection("Buckets and objects")
 	r.measureS3("CreateBucket", "PUT /bucket", nil)
+	r.do("PUT", "/reused", nil)
+	r.do("DELETE", "/reused", nil)
+	r.idle()
+	r.measureS3("CreateBucket with the name of a deleted bucket", "PUT /reused", nil)
 	r.measureS3("ListBuckets", "GET /", nil)
 	r.measureS3("HeadBucket", "HEAD /bucket", nil)
 	r.measureS3("PutObject, small", "PUT /bucket/small", content(1024))
@@ -126,9 +130,13 @@ func (r *roundTripTable) measureMultipart() {
 		id, _, _ = strings.Cut(id, "<")
 		return "/bucket/" + key + "?uploadId=" + id
 	}
-	complete := func(part *answer) []byte {
-		return []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + part.Header().Get("ETag") +
-			"</ETag></Part></CompleteMultipartUpload>")
+	complete := func(parts ...*answer) []byte {
+		body := []byte("<CompleteMultipartUpload>")
+		for i, part := range parts {
+			body = fmt.Appendf(body, "<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1,
+				part.Header().Get("ETag"))
+		}
+		return append(body, "</CompleteMultipartUpload>"...)
 	}
 	upload := target("multi", r.measureS3("CreateMultipartUpload", "POST /bucket/multi?uploads", nil))
 	r.measureS3("UploadPart, small", "PUT "+upload+"&partNumber=1", content(1024))
@@ -139,6 +147,12 @@ func (r *roundTripTable) measureMultipart() {
 	upload = target("absent", r.do("POST", "/bucket/absent?uploads", nil))
 	part = r.do("PUT", upload+"&partNumber=1", content(1024))
 	r.measureS3("CompleteMultipartUpload with `If-None-Match: *`", "POST "+upload, complete(part), "If-None-Match", "*")
+
+	upload = target("parts", r.do("POST", "/bucket/parts?uploads", nil))
+	first := r.do("PUT", upload+"&partNumber=1", content(5<<20))
+	r.do("POST", upload, complete(first, r.do("PUT", upload+"&partNumber=2", content(1024))))
+	r.idle()
+	r.measureS3("CopyObject of an object with several parts", "PUT /bucket/copy3", nil, "X-Amz-Copy-Source", "/bucket/parts")
 }
 
 func (r *roundTripTable) measureVersions() {
