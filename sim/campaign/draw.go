@@ -41,6 +41,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
 	p.drawSleeps(rand.New(rand.NewPCG(seed, sleepStream)), o)
 	p.drawCongestion(rand.New(rand.NewPCG(seed, congestionStream)), o)
+	p.drawReadErrors(rand.New(rand.NewPCG(seed, readErrorsStream)), o)
 	p.Config.drawTinyLimits(rand.New(rand.NewPCG(seed, tinyLimitsStream)), o)
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))

@@ -57,6 +57,8 @@ var mutants = []mutant{
 	{"k2v: the nearest replica judges", 6, Options{Items: true}, []check.ViolationKind{check.ItemUnseen}, ""},
 	{"k2v: token ignored", 6, Options{Items: true}, []check.ViolationKind{check.ItemSuperseded}, ""},
 	{"k2v: token ignored", 20, Options{Focus: modelTopic}, []check.ViolationKind{checker.Disagrees}, ""},
+	{"object: a commit carries several block lists", 200, Options{Focus: modelTopic},
+		[]check.ViolationKind{check.Exposed}, ""},
 	{"k2v: a retry is not marked", 12, Options{Focus: retriesTopic}, []check.ViolationKind{check.ItemSuperseded}, ""},
 	{"k2v: the last writer wins", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
 	{"k2v: token covers siblings", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},

@@ -181,7 +181,9 @@ func Run(p *Plan, o Options) *Result {
 	}
 	defer w.Close()
 	run.w = w
+	exposure := w.WatchExposure()
 	r.Err = run.runPhases()
+	r.Violations = append(exposure.Violations, r.Violations...)
 	if run.blocks != nil { // first, because they are usually the cause of the others
 		r.Violations = append(run.blocks.Violations, r.Violations...)
 	}

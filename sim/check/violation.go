@@ -52,6 +52,8 @@ const (
 	Leaked ViolationKind = "leak"
 	// Destroyed means that a node dropped the last row, content or block file from which a version was recoverable.
 	Destroyed ViolationKind = "data destroyed"
+	// Exposed means that a row has reached more machines than its content, so that one loss would leave it unreadable.
+	Exposed ViolationKind = "row outruns its content"
 	// Incomplete means that a replica of an idle cluster lacks something that the layout assigns to it.
 	Incomplete ViolationKind = "replica is incomplete"
 	// Contradictory means that two records of the same fact disagree in an idle cluster.

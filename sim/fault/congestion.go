@@ -14,7 +14,7 @@ var congestion = KindInfo{
 }
 
 // Extras returns the descriptions of the kinds that can be added to a plan of any shape, in report order.
-func Extras() []KindInfo { return append(Sleeps(), congestion) }
+func Extras() []KindInfo { return append(Sleeps(), congestion, readErrors) }
 
 // IsExtra reports whether the kind is one of Extras.
 func (k Kind) IsExtra() bool {

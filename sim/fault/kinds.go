@@ -236,7 +236,7 @@ func (k Kind) CutsPower() bool {
 
 // lookupInfo returns the description of a fault kind, and false if the kind is unknown.
 func (k Kind) lookupInfo() (KindInfo, bool) {
-	for _, list := range [][]KindInfo{kinds, sleeps, {congestion}, hangs, operatorSteps} {
+	for _, list := range [][]KindInfo{kinds, sleeps, {congestion, readErrors}, hangs, operatorSteps} {
 		if i := slices.IndexFunc(list, func(f KindInfo) bool { return f.Kind == k }); i >= 0 {
 			return list[i], true
 		}

@@ -59,6 +59,7 @@ func (w *World) machineOf(host *machine.Machine) *Machine {
 func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 	if e.Kind.Destructive() {
 		f.w.watcher.beginDamage(f.w.machineOf(host))
+		f.w.exposure.recordDamage(f.w.machineOf(host))
 	}
 	switch m := f.w.machineOf(host); e.Kind {
 	case fault.RowRot:
@@ -69,6 +70,8 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 				m.CorruptRowKey(r)
 			}
 		}
+	case fault.ReadErrors:
+		m.failRowReads(r, int(e.Amount))
 	case fault.LostStore:
 		f.recordLostStore(m)
 	case fault.LayoutChange:
@@ -103,6 +106,8 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 				f.w.Sched.Fail(fmt.Errorf("fault %v: %w", e, err))
 			}
 		})
+	case fault.ReadErrors:
+		m.KV.RestoreReads() // this also ends the errors of an overlapping fault
 	case fault.Rollback:
 		f.recordLostStore(m)
 	case fault.LayoutChange:

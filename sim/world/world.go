@@ -193,6 +193,7 @@ type World struct {
 	watcher         *BlockWatcher // nil until WatchBlocks is called
 
 	destruction *DestructionWatcher // nil until WatchDestruction is called
+	exposure    *ExposureWatcher    // nil until WatchExposure is called
 }
 
 // New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
@@ -304,9 +305,12 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Latency: func(writes int, _ int64) time.Duration {
 			return w.opts.CommitLatency + m.SyncDelay + time.Duration(writes)*m.WriteDelay
 		},
-		Sync:      func() error { return m.syncStore(env) },
-		OnCommit:  func(key []byte) { w.watcher.onCommit(m, key) },
-		OnDurable: func(before kv.Reader, keys [][]byte) { w.destruction.onCommit(m, before, keys) },
+		Sync:     func() error { return m.syncStore(env) },
+		OnCommit: func(key []byte) { w.watcher.onCommit(m, key) },
+		OnDurable: func(before kv.Reader, keys [][]byte) {
+			w.destruction.onCommit(m, before, keys)
+			w.exposure.onCommit(m, before, keys)
+		},
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
 	store = paddedStore{store, m}

@@ -34,6 +34,7 @@ var features = []feature{
 	{percent: 25, actions: []action{move}},
 	{percent: 20, actions: []action{deleteBoth}},
 	{percent: 30, actions: []action{upload, upload, changeUpload}},
+	{percent: 15, actions: []action{copyUpload}},
 	{percent: 15, actions: []action{putSlowly}},
 	{percent: 80, needsLocks: true, actions: []action{lock, lock, deleteVersion}},
 	{percent: 40, needsLocks: true, actions: []action{configureObjectLock}},
@@ -226,6 +227,38 @@ func upload(l *lane) {
 			Part:   parts,
 			Match:  pick(l.generator, 0, 0, 0, l.drawCondition()),
 		})
+	}
+}
+
+// copyUpload completes an upload of two parts, and then copies and moves the object while other requests read it. Each
+// copy has several block lists that no earlier request has stored.
+func copyUpload(l *lane) {
+	key, other := l.keys()
+	l.emit(Step{Kind: model.CreateUpload, Key: key})
+	for number := 1; number <= 2; number++ {
+		l.emit(Step{Kind: model.UploadPart, Key: key, Upload: 1, Part: number, Size: l.PartSizeMin})
+	}
+	l.emit(Step{Kind: model.CompleteUpload, Key: key, Upload: 1, Part: 2})
+
+	// A change of tags and a refused condition write the row back at any consistency level. They must read it while
+	// the commit is on its way, which is in the second half of the copy.
+	raceRead := func() {
+		tagging := Step{Kind: model.PutTagging, Key: key, Tags: l.drawTags(100)}
+		refused := Step{Kind: model.PutObject, Key: key, Size: 16, Match: IfAbsent}
+		read := pick(l.generator, tagging, tagging, refused, refused, Step{Kind: model.GetObject, Key: key})
+		l.race(func(l *lane) { l.emit(read) })
+		if s := &l.steps[len(l.steps)-1]; s.Races {
+			s.Pause, s.Progress = 0, 40+l.IntN(60)
+		}
+	}
+	for range 6 {
+		if l.oneIn(6) {
+			l.emit(Step{Kind: model.MoveObject, Source: key, Key: other})
+			key, other = other, key
+		} else {
+			l.emit(Step{Kind: model.CopyObject, Source: key, Key: key, Tags: l.drawTags(100)})
+		}
+		raceRead()
 	}
 }
 

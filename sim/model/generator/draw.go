@@ -148,6 +148,10 @@ func (g *generator) newLane(index int, b *bucket) *lane {
 		l.racePercent, l.actions = 0, []action{racePair}
 		return l
 	}
+	if g.oneIn(6) {
+		l.racePercent, l.actions = 0, []action{copyUpload}
+		return l
+	}
 	for _, f := range features {
 		if g.IntN(100) >= f.percent || (f.needsLocks && !b.locks) || (f.notInPlaces && b.place) {
 			continue
