@@ -172,6 +172,45 @@ func TestWriteCanTakeEffectTwiceAtDefaultLevel(t *testing.T) {
 	report(t, "at the monotonic level, v1 stays deleted")
 }
 
+// deleteAfterFastWrite is like deleteDuringSlowWrite, but the clock of v1's coordinator is five seconds ahead. B
+// coordinates the deletion, and has heard nothing from that clock since the write began.
+func deleteAfterFastWrite(level check.ConsistencyLevel) (simulation, []check.ValueID) {
+	p := newPlan(1, level, "")
+	p.Faults = []fault.Event{
+		{Kind: fault.ClockSkew, On: nodes[gateway].Name, At: 100 * ms, For: time.Minute, Amount: int64(5 * time.Second)},
+		slowLink(gateway, replicaB, 1500*ms, 4990*ms, time.Second),
+		slowLink(gateway, replicaC, 1500*ms, 4990*ms, time.Second),
+		slowLink(replicaA, replicaB, 1500*ms, 4990*ms, time.Second),
+		slowLink(replicaC, replicaB, 600*ms, 4990*ms, time.Second),
+	}
+	return runScript(p, []request{
+		{5000 * ms, workload.Put, gateway},
+		{5100 * ms, workload.Get, replicaC},
+		{5250 * ms, workload.Delete, replicaB},
+		{9000 * ms, workload.Get, replicaC},
+	})
+}
+
+// The second anomaly needs no retry if a clock is wrong. The deletion then gets a lower timestamp than the write that
+// was read before it, and its quorum has not seen that write yet.
+func TestFastClockLetsWriteTakeEffectTwice(t *testing.T) {
+	s, reads := deleteAfterFastWrite(check.ReadAfterWrite)
+	if !slices.Equal(reads, []check.ValueID{1, 1}) || s.Err != nil || len(s.Violations) != 1 ||
+		s.Violations[0].Kind != check.NotLinearizable {
+		t.Fatalf("read %v, want v1 twice, which violates only linearizability\n%v", reads, s.Report())
+	}
+	if retries := s.Sometimes["write retried with a higher stamp"]; retries > 0 {
+		t.Fatalf("%d writes were retried, want none", retries)
+	}
+	report(t, "as expected, a fast clock brings v1 back without any retry")
+
+	s, reads = deleteAfterFastWrite(check.Monotonic)
+	s.requireConsistent(t)
+	if !slices.Equal(reads, []check.ValueID{1, 0}) {
+		t.Fatalf("read %v at the monotonic level, want v1 and then no object", reads)
+	}
+}
+
 // A write is read and replaced before it reaches C, and B's vote is later still. The write is not repeated, because
 // its coordinator waits for that vote. If A coordinates, it also receives the replacement before it stores the write.
 func TestSlowWriteTakesEffectOnce(t *testing.T) {

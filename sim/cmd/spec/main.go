@@ -127,7 +127,7 @@ func selectSearches(models []*model, o options) ([]search, error) {
 func runSearches(ctx context.Context, w io.Writer, searches []search, o options) []result {
 	// Complete searches take longest. They start first, so that none is left to run alone at the end.
 	queue := make(chan search, len(searches))
-	for _, k := range []kind{kindClean, kindIdle, kindBreak} {
+	for _, k := range []kind{kindClean, kindIdle, kindBreak, kindFails} {
 		for _, s := range searches {
 			if s.kind == k {
 				queue <- s
@@ -192,7 +192,7 @@ func summarize(w io.Writer, results []result, elapsed time.Duration) error {
 		}
 		if r.violation != "" {
 			needed[name] = true
-		} else if r.search.kind != kindClean && r.err == nil {
+		} else if r.search.kind.omitsRule() && r.err == nil {
 			idle = append(idle, name)
 		}
 	}

@@ -32,14 +32,22 @@ const (
 	kindClean kind = "clean" // with every rule, a complete search finds no violation
 	kindBreak kind = "break" // without one rule, the search finds a violation
 	kindIdle  kind = "idle"  // even without one rule, a complete search finds no violation
+	// kindFails means that the search finds a violation even with every rule. It records a limit of a design.
+	kindFails kind = "fails"
 )
+
+// expectsViolation reports whether a search of this kind must find a violation.
+func (k kind) expectsViolation() bool { return k == kindBreak || k == kindFails }
+
+// omitsRule reports whether a search of this kind switches off the rule that it is named after.
+func (k kind) omitsRule() bool { return k == kindBreak || k == kindIdle }
 
 // search is one run of the model checker.
 type search struct {
 	model  *model
 	kind   kind
 	large  bool
-	name   string   // the name of the rule, unless kind is kindClean
+	name   string   // the name of the rule, if the kind omits one
 	bounds []string // as NAME=VALUE
 	off    []string // the rules that are switched off
 }
@@ -168,13 +176,13 @@ func (m *model) parseSearches(list string) error {
 }
 
 func (m *model) parseSearch(fields []string) (search, error) {
-	if len(fields) < 3 || !slices.Contains([]kind{kindClean, kindBreak, kindIdle}, kind(fields[0])) ||
+	if len(fields) < 3 || !slices.Contains([]kind{kindClean, kindBreak, kindIdle, kindFails}, kind(fields[0])) ||
 		(fields[1] != "small" && fields[1] != "large") {
-		return search{}, errors.New("want clean|break|idle small|large NAME [BOUND=VALUE ...]")
+		return search{}, errors.New("want clean|break|idle|fails small|large NAME [BOUND=VALUE ...]")
 	}
 
 	s := search{model: m, kind: kind(fields[0]), large: fields[1] == "large", name: fields[2]}
-	if s.kind != kindClean {
+	if s.kind.omitsRule() {
 		if !m.hasRule(s.name) {
 			return search{}, fmt.Errorf("the model has no rule %s", s.name)
 		}

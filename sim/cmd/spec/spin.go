@@ -34,7 +34,7 @@ type result struct {
 }
 
 func (r result) isExpected() bool {
-	return r.err == nil && (r.violation != "") == (r.search.kind == kindBreak)
+	return r.err == nil && (r.violation != "") == r.search.kind.expectsViolation()
 }
 
 func checkTools() error {
@@ -83,7 +83,7 @@ func (v *verifier) compile(ctx context.Context, shorten bool) error {
 
 	// A small search for a violation takes less time than the optimizer would.
 	optimization := "-O1"
-	if v.search.kind == kindBreak && !v.search.large && !shorten {
+	if v.search.kind.expectsViolation() && !v.search.large && !shorten {
 		optimization = "-O0"
 	}
 
