@@ -82,6 +82,11 @@ backup-histories: ## Run N random histories of backups, kills and damage (defaul
 	$(GO) test -vet=off -count=1 -timeout 0 -v -run TestRandomHistories ./prod/internal/cli/internal/backupcmd \
 		-histories $(or $(N),1000) -seed $(or $(SEED),1) $(if $(COMMANDS),-commands)
 
+.PHONY: credential-histories
+credential-histories: ## Run N random histories of revocations, imports and recoveries (default 500), starting at SEED
+	$(GO) test -vet=off -count=1 -timeout 0 -parallel 8 -run 'TestCredentialHistories$$' ./prod/internal/cli \
+		-histories $(or $(N),500) -seed $(or $(SEED),1)
+
 .PHONY: schema schema-release
 schema: ## Record the stored and transmitted formats of an unreleased feature level
 	$(GO) test -vet=off $$(git grep -l --untracked 'golden[.]CheckEncodings(' -- '*_test.go' | sed 's,^,./,; s,/[^/]*$$,,') \

@@ -295,7 +295,7 @@ func TestInheritedStatementIsReported(t *testing.T) {
 	// Only older versions keep the statement, so the test postdates the new user instead.
 	w.mustSend(command{"DELETE", "identities/user%2Fanna", ""})
 	w.must(0, func(ctx context.Context, n *node.Node) error {
-		heir := identity.Key{ID: "user/anna", Created: n.Env().Wall().Add(5 * time.Second)}
+		heir := identity.Key{ID: "user/anna", Created: n.Env().Wall().Add(5 * time.Second), ReuseName: true}
 		_, err := n.Identities().CreateIdentity(ctx, heir)
 		return err
 	})

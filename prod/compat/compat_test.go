@@ -251,7 +251,7 @@ func (c *cluster) checkWrites() {
 
 	// The new user must not be refused because of the register that an earlier holder of the name has won.
 	c.runCommand(0, "user delete anna", "")
-	c.runCommand(0, "user create anna", "")
+	c.runCommand(0, "user create anna --reuse-name", "")
 
 	const item = "/items/p?sort_key=conflict"
 	c.sendOK(request{API: "k2v", Line: "PUT " + item, Body: "resolved", Header: c.causalityHeader(item)})

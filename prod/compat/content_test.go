@@ -287,7 +287,7 @@ func (g *generator) writeIdentities() {
 	writeFile(g.t, policy, []byte(`{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject",`+
 		`"Resource":"arn:aws:s3:::objects/*"}]}`))
 	g.writeFormerUser("anna")
-	g.runCommands("group create family --policy "+policy, "user create anna --group family",
+	g.runCommands("group create family --policy "+policy, "user create anna --group family --reuse-name",
 		"user create ben --group family", "role create deploy", "policy set role/deploy "+policy,
 		"provider add ci https://id.invalid --audience granary --skip-check",
 		"trust add role/deploy --provider ci --claim sub=deploy")

@@ -62,7 +62,7 @@ func (g *generator) writeBoundPolicy(user, userKeyID string) {
 	const namesake = "namesake"
 	g.writeFormerUser(namesake)
 	g.Secrets[namesake] = derivePassword(namesake)
-	g.runCommand(0, "key import "+namesake+" --name "+namesake, g.Secrets[namesake])
+	g.runCommand(0, "key import "+namesake+" --reuse-name --name "+namesake, g.Secrets[namesake])
 
 	allow := func(key, operator string) string {
 		return fmt.Sprintf(`{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::policy/%s",`+

@@ -152,6 +152,7 @@ func (sim *simulation) retrySetup(ctx context.Context, step func() error) (err e
 
 // ensureIdentity creates a user, group or role, or completes an earlier attempt to do so.
 func ensureIdentity(ctx context.Context, s *bucket.Store, k identity.Key) error {
+	k.ReuseName = true
 	_, err := s.Identities().CreateIdentity(ctx, k)
 	if errors.Is(err, identity.ErrIdentityExists) {
 		_, err = s.Identities().UpdateIdentity(ctx, k.ID, func(*identity.Key) error { return nil })

@@ -77,7 +77,7 @@ type Components struct {
 	GarbageBytes func() int64
 	// CheckPort asks a member to dial this node back.
 	CheckPort func(ctx context.Context, by rt.NodeID) (nat.PortCheck, error)
-	// MailKey is the access key of the mail server, which cannot be deleted while it owns buckets.
+	// MailKey is the access key of the mail server.
 	MailKey identity.KeyID
 }
 

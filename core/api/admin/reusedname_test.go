@@ -3,16 +3,21 @@ package admin_test
 import (
 	"fmt"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// A deleted name can be taken again, but needs a confirmation if a policy would pass its access on.
+// A deleted name can be taken again, but needs a confirmation. The refusal names the policies that would pass its
+// access on.
 func TestReusedNameNeedsConfirmation(t *testing.T) {
 	w := newCluster(t)
-	for range 2 { // no policy refers to the name yet
-		w.must("POST", "/v1/identities", `{"id":"user/marianne"}`, nil)
-		w.must("DELETE", "/v1/identities/user%2Fmarianne", "", nil)
+	w.must("POST", "/v1/identities", `{"id":"user/marianne"}`, nil)
+	w.must("DELETE", "/v1/identities/user%2Fmarianne", "", nil)
+	status, text := w.do("POST", "/v1/identities", `{"id":"user/marianne"}`, nil)
+	if status != http.StatusConflict || !strings.Contains(text, "confirmation_required") {
+		t.Errorf("a name to which no policy refers: %d %s", status, text)
 	}
 
 	const homes = `{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject",` +
@@ -29,5 +34,39 @@ func TestReusedNameNeedsConfirmation(t *testing.T) {
 			t.Errorf("%s: %d %s; want a refusal that names the group", request.path, status, text)
 		}
 		w.must("POST", request.path, "{"+request.fields+`,"reuse_name":true}`, nil)
+	}
+}
+
+// Version 0.6.0 refuses the entry of a deleted name unless a user could have it, so the others are in a field that it
+// ignores. The name of that field is part of the format of backups.
+func TestBackupKeepsDeletionsApart(t *testing.T) {
+	w := newCluster(t)
+	for _, id := range []string{"APPKEY01", "app"} {
+		w.must("POST", "/v1/keys/import", fmt.Sprintf(`{"id":%q,"secret":%q}`, id, aSecret), nil)
+		w.must("DELETE", "/v1/keys/"+id, "", nil)
+	}
+	for _, id := range []string{"group/staff", "role/deploy", "user/anna"} {
+		w.must("POST", "/v1/identities", fmt.Sprintf(`{"id":%q}`, id), nil)
+		w.must("DELETE", "/v1/identities/"+url.PathEscape(id), "", nil)
+	}
+
+	type entry struct {
+		Key     string
+		Deleted bool
+	}
+	var backup struct{ Entries, Deletions []entry }
+	w.must("GET", "/v1/backup", "", &backup)
+	known := slices.DeleteFunc(backup.Entries, func(e entry) bool { return !e.Deleted })
+	const want = "[{app true} {user/anna true}] [{APPKEY01 true} {group/staff true} {role/deploy true}]"
+	if got := fmt.Sprint(known, backup.Deletions); got != want {
+		t.Errorf("deleted entries and deletions: %s, want %s", got, want)
+	}
+}
+
+// Whoever chooses the secret of the mail server's key can read the buckets of all mailboxes.
+func TestMailKeyCannotBeImported(t *testing.T) {
+	request := fmt.Sprintf(`{"id":"granary-mail","secret":%q,"reuse_name":true}`, aSecret)
+	if status, text := newCluster(t).do("POST", "/v1/keys/import", request, nil); !strings.Contains(text, "reserved") {
+		t.Errorf("%d %s", status, text)
 	}
 }

@@ -126,7 +126,7 @@ func TestPrivateOverridesFailedRequest(t *testing.T) {
 // A user keeps the prefix grants of a deleted access key with the same name. A grant to a new key with that name would
 // allow it nothing, and is refused until the old ones are revoked.
 func TestPrefixGrantToNameKeptByUser(t *testing.T) {
-	const key = `{"id":"ben","secret":"0123456789abcdef0123456789abcdef"}`
+	const key = `{"id":"ben","secret":"0123456789abcdef0123456789abcdef","reuse_name":true}`
 	const first, second = `{"key":"ben","prefix":"a/","read":true}`, `{"key":"ben","prefix":"b/","read":true}`
 	w := newCluster(t)
 	w.must("POST", "/v1/keys/import", key, nil)

@@ -47,7 +47,6 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		S3:          c.S3,
 		Audit:       c.Audit,
 		Console:     c.Console,
-		MailKey:     n.MailKey,
 		Auth:        auth,
 		Sessions:    auth.Sessions,
 	}

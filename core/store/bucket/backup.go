@@ -24,7 +24,7 @@ type BackupEntry struct {
 	Bucket   string
 	Setting  string // one of clusterSettings
 	Row      []byte // the encoded table row
-	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
+	// Deleted is set if Key was deleted, and the entry only keeps its name from being taken again by accident.
 	Deleted bool
 	// Prepare restores a bucket without the settings that would refuse or announce its restored contents.
 	Prepare bool

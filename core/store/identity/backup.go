@@ -25,7 +25,7 @@ type BackupEntry struct {
 	Token    string // the hash of the secret
 	Key      KeyID
 	Row      []byte // the encoded table row
-	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
+	// Deleted is set if Key was deleted, and the entry only keeps its name from being taken again by accident.
 	Deleted bool
 }
 
@@ -48,10 +48,11 @@ func (b *Backup) ListEntries() (all []BackupEntry, err error) {
 			return failed == nil
 		}
 
-		// Deleted names come first, because people can sign in as soon as the provider and a group are restored.
+		// Deleted names come first, because people can sign in as soon as the provider and a group are restored. A
+		// row with a birth has a generated ID, and its tombstone would soon be collected anyway. The form of an ID
+		// does not show that, because those of Garage look the same.
 		err := b.store.keys.table.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			return !row.isTombstone() || !KeyID(id).reservesUserName() ||
-				add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
+			return !row.isTombstone() || row.Born != 0 || add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
 		})
 		if err == nil && failed == nil {
 			err = b.store.Providers.table.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
@@ -59,7 +60,7 @@ func (b *Backup) ListEntries() (all []BackupEntry, err error) {
 			})
 		}
 		for i := 0; i < len(keys) && err == nil && failed == nil; i++ {
-			add(BackupEntry{Key: keys[i].id}, kindKey, keys[i].keyRow)
+			add(BackupEntry{Key: keys[i].id, Deleted: keys[i].isTombstone()}, kindKey, keys[i].keyRow)
 		}
 		return errors.Join(err, failed)
 	})
@@ -146,7 +147,8 @@ func (b *Backup) RestoreToken(ctx context.Context, hash string, saved []byte) er
 }
 
 // keysInRestoreOrder returns the live rows of the table of access keys, each after the rows that it refers to. A
-// restore resolves references by name, so those to deleted rows and removed providers are left out.
+// restore resolves references by name, so those to deleted rows and removed providers are left out. An
+// access key that the interrupted deletion of its user has left behind is returned as a tombstone.
 func (b *Backup) keysInRestoreOrder() ([]namedRow, error) {
 	providers, err := b.store.Providers.List()
 	if err != nil {
@@ -184,6 +186,8 @@ func (b *Backup) keysInRestoreOrder() ([]namedRow, error) {
 				all = append(all, row)
 			} else if !b.store.keys.isDeleted(state.Parent, state.ParentReference) {
 				children = append(children, row)
+			} else if row.Born == 0 {
+				children = append(children, namedRow{row.id, keyRow{Generation: row.Generation + 1}})
 			}
 		}
 	}
@@ -225,6 +229,7 @@ func (b *Backup) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 	if !ok {
 		return b.restoreDeletedName(ctx, id)
 	}
+	k.ReuseName = true // the backup may also have a deleted namesake, which has been restored before
 
 	now, err := b.store.keys.readQuorumRow(ctx, id)
 	if err != nil {
@@ -268,15 +273,15 @@ func (b *Backup) restoreSessionLog(ctx context.Context, id KeyID, saved sessionL
 	return b.store.keys.writeRow(ctx, id, row)
 }
 
-// reservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The
+// ReservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The
 // generated IDs of access keys and share links do not, because they contain capital letters.
-func (k KeyID) reservesUserName() bool {
+func (k KeyID) ReservesUserName() bool {
 	return (k.Kind() == KindUser || k.Kind() == KindAccessKey) && CheckIdentityName(k.Name()) == nil
 }
 
-// restoreDeletedName records that a user or access key once existed, unless the cluster has a row with its ID.
+// restoreDeletedName records that a row once existed, unless the cluster has a row with its ID.
 func (b *Backup) restoreDeletedName(ctx context.Context, id KeyID) error {
-	if !id.reservesUserName() {
+	if !isPrintable(string(id)) || len(id) > KeyIDMax {
 		return errMissing(id)
 	}
 	row, stamp, err := b.store.keys.readKeyForChange(ctx, id)

@@ -2,19 +2,25 @@ package identity
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 
+// ErrDeletedName refuses a new row with the name of a deleted one, unless Key.ReuseName is set. Otherwise an import
+// or a script that is repeated would undo a revocation.
+var ErrDeletedName = errors.New("its name was deleted here")
+
 // namesake returns the access key that has the name of a user, or the user who has the name of an access key. In a
 // policy, a bare name stands for both. ok is false if there can be none.
 func (k KeyID) namesake() (other KeyID, ok bool) {
 	if k.Kind() == KindUser {
-		return KeyID(k.Name()), k.reservesUserName()
+		return KeyID(k.Name()), k.ReservesUserName()
 	}
-	return UserID(string(k)), k.reservesUserName()
+	return UserID(string(k)), k.ReservesUserName()
 }
 
 // policyPrincipals returns the names by which bucket policies refer to a row, and to no other live row.
@@ -46,11 +52,12 @@ func (s *Store) removeAccess(ctx context.Context, id KeyID) error {
 	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
 }
 
-// removeInheritedAccess is called before a row is created, with its tombstone or the zero row. It sets
-// NamesakeGeneration, which keeps late policies from applying to the row. It also removes the grants and policy
-// statements of a deleted row with the same name. They remain if the deletion was interrupted, or if
-// access was granted at the same time.
-func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row *keyRow) error {
+// prepareCreation is called before k is created, with its tombstone or the zero row as read from a quorum. It is the
+// one place that refuses a deleted name. It sets NamesakeGeneration, which keeps late policies from applying to the
+// row. If a name is reused, it removes the grants and policy statements of the deleted row. They remain if the
+// deletion was interrupted, or if access was granted at the same time.
+func (s *Store) prepareCreation(ctx context.Context, k Key, row *keyRow) error {
+	id := k.ID
 	namesake, err := s.readNamesake(ctx, id)
 	if err != nil {
 		return err
@@ -60,6 +67,9 @@ func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row *keyRow
 	}
 	if !row.isTombstone() && !namesake.isTombstone() {
 		return nil
+	}
+	if !k.ReuseName {
+		return fmt.Errorf("%s: %w", k.Describe(), ErrDeletedName)
 	}
 	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
 }

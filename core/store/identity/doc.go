@@ -25,6 +25,8 @@
 //  8. A built-in session is valid only under the password with which it began, and while the user has no
 //     single sign-on.
 //  9. A restore that no replica can correct revives no session of a user, and no invitation.
+//  10. A deleted name is taken again only with Key.ReuseName, also after a backup has been restored. Only the deletion
+//     of a generated ID is ever forgotten.
 //
 // DESIGN.md describes the lifetime of console sessions, and how a single one is ended.
 //

@@ -124,12 +124,12 @@ func errMissing(id KeyID) error {
 	return fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 }
 
-// CreateIdentity creates the user, role or group k.ID for an operator, who may also take the name of a deleted
-// user or of an access key. The secret is generated, unless k has one. After a *quorum.Error, the name may be
-// reserved for a repetition with the same settings, until DeleteKey releases it.
+// CreateIdentity creates the user, role or group k.ID for an operator, who may also take the name of an access
+// key and, with k.ReuseName, a deleted name. The secret is generated, unless k has one. After a *quorum.Error, the name
+// may be reserved for a repetition with the same settings, until DeleteKey releases it.
 //
-// Errors: ErrIdentityExists, ErrInvalidKey, ErrTooMany, ErrNoSuchKey for an unknown group, ErrNoSuchProvider,
-// policy.ErrMalformed; *quorum.Error.
+// Errors: ErrIdentityExists, ErrDeletedName, ErrInvalidKey, ErrTooMany, ErrNoSuchKey for an unknown group,
+// ErrNoSuchProvider, policy.ErrMalformed; *quorum.Error.
 func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.Secret == "" && k.Kind() != KindGroup {
 		k.Secret = NewSecret(s.env)
@@ -156,7 +156,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 		}
 	}
 	previous := row
-	if err := s.removeInheritedAccess(ctx, k.ID, &row); err != nil {
+	if err := s.prepareCreation(ctx, k, &row); err != nil {
 		return k, err
 	}
 	if err := s.checkIdentityCount(k.Kind()); err != nil {

@@ -67,6 +67,9 @@ type Key struct {
 	Disabled bool
 	// SignedOut is the time of the latest EndSessions in Unix milliseconds, or 0. It only grows.
 	SignedOut int64
+
+	// ReuseName is never stored. It lets PutKey or CreateIdentity take a name that was deleted; see ErrDeletedName.
+	ReuseName bool
 }
 
 // String returns the key ID, so that logging a Key does not reveal its secret.
@@ -341,7 +344,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	previous := row
 	old, exists := row.toKey(k.ID)
 	if !exists {
-		if err := s.removeInheritedAccess(ctx, k.ID, &row); err != nil {
+		if err := s.prepareCreation(ctx, k, &row); err != nil {
 			return k, err
 		}
 		if !generated {

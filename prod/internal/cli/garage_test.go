@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -195,6 +196,30 @@ func TestImportFromGarage(t *testing.T) {
 	c.run("granary key rotate reader")
 	c.run("granary bucket quota photos --size 1G")
 	c.expectImport(1, "photos", "not imported: keys: .*different secret", "not imported: quota: .*different one")
+}
+
+// TestImportFromGarageKeepsRevocations checks that a repeated import gives nothing back, and says so.
+func TestImportFromGarageKeepsRevocations(t *testing.T) {
+	c := startGarageCase(t)
+	c.garage.admin["GetNodeStatistics?node=*"] = c.garage.admin["GetNodeStatistics without items"]
+	wiki := "GetKeyInfo?showSecretKey=true&id=" + garageKeyID(garageWiki)
+	c.garage.admin[wiki] = bytes.Replace(c.garage.admin[wiki], []byte("null"), []byte(`"2099-01-01T00:00:00Z"`), 1)
+	buckets := "photos " + c.garage.bucket(garageWiki, "data").ID
+	c.expectImport(0, buckets)
+
+	c.run("granary key delete reader")
+	c.run("granary bucket deny photos --key app --write")
+	c.secret = fmt.Sprintf("%064d", garageWiki)
+	c.run("granary key import " + garageKeyID(garageWiki) + " --name wiki --expires 1d")
+	before := c.run("granary key list")
+	c.expectImport(1, buckets, `keys: the key GK0+4: .*deleted here.*--reuse-name`,
+		`keys: the key GK0+1 has fewer permissions here`, `"wiki": may create buckets in Garage, but not here`,
+		`"wiki": expires earlier here`)
+	c.expectBuckets("data wiki [wiki:rwo] {0 0}", "photos app [app:ro] {1000000 100}")
+	if after := c.run("granary key list"); after != before {
+		t.Errorf("the keys have changed from\n%s\nto\n%s", before, after)
+	}
+	c.expectImport(0, buckets+" --skip keys")
 }
 
 // TestImportFromGarageIntoExistingBuckets checks that a bucket which the cluster already has is used only on request,

@@ -101,6 +101,7 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 			CreateBuckets:    true,
 			EnableObjectLock: true,
 			SetDates:         true,
+			ReuseName:        true, // the store must work with the credentials in its file
 		})
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)

@@ -22,6 +22,9 @@ import (
 // fallbackOwnerName is the name of the access key that is created for buckets without an owner in Garage.
 const fallbackOwnerName = "imported-buckets"
 
+// expiryTolerance is the difference between two expiry times of a key that is put down to clocks and rounding.
+const expiryTolerance = time.Minute
+
 // GarageMove imports what Garage keeps outside the S3 API: keys, grants, owners, local bucket names, quotas and K2V
 // items. It sends only reads to Garage.
 type GarageMove struct {
@@ -179,7 +182,7 @@ func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placemen
 }
 
 func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
-	// A repeated import keeps the permissions that Garage does not have.
+	// A repeated import keeps the permissions that Garage does not have. The node refuses a key that was deleted.
 	var here accessapi.Key
 	if err := admin.GetKey.For(k.ID).Call(ctx, g.Cluster, nil, &here); err != nil && !IsPermanentError(err) {
 		return err
@@ -194,6 +197,16 @@ func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
 	}
 	if !k.Expiration.IsZero() {
 		in.ValidSeconds = max(int64(time.Until(k.Expiration).Seconds()), 1)
+	}
+
+	// A permission or a later expiry that only Garage has may have been revoked here since the first import.
+	if here.ID != "" && in.CreateBuckets && !here.CreateBuckets {
+		in.CreateBuckets = false
+		g.Log(fmt.Sprintf("key %s %q: may create buckets in Garage, but not here, which stays so", k.ID, k.Name))
+	}
+	if !here.Expires.IsZero() && k.Expiration.Sub(here.Expires) > expiryTolerance {
+		in.ValidSeconds = 0
+		g.Log(fmt.Sprintf("key %s %q: expires earlier here than in Garage, which stays so", k.ID, k.Name))
 	}
 	return admin.ImportKey.Call(ctx, g.Cluster, in, nil)
 }
@@ -337,7 +350,8 @@ func (t *garageTask) chooseOwner(ctx context.Context) (string, error) {
 	return k.ID, err
 }
 
-// importGrants adds the grants of the imported keys to the bucket, and returns its new state.
+// importGrants adds the grants of the imported keys to the bucket, and returns its new state. A key that has or has had
+// a grant on the bucket gets no further permissions, because they may have been revoked here.
 func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (bucketapi.Bucket, error) {
 	g := t.move
 	var granted []string
@@ -353,11 +367,19 @@ func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (b
 			continue
 		}
 
-		in := bucketapi.Grant{Key: grant.Key, Read: p.Read, Write: p.Write, Owner: p.Owner}
-		if !slices.ContainsFunc(here.Grants, func(has bucketapi.Grant) bool { return includesGrant(has, in) }) {
-			if err := admin.GrantPermissions.For(t.name).Call(ctx, g.Cluster, in, &here); err != nil {
+		in := bucketapi.Grant{Key: grant.Key, Read: p.Read, Write: p.Write, Owner: p.Owner, Initial: true}
+		isSufficient := func(has bucketapi.Grant) bool { return includesGrant(has, in) }
+		if !slices.ContainsFunc(here.Grants, isSufficient) {
+			var updated bucketapi.Bucket
+			if err := admin.GrantPermissions.For(t.name).Call(ctx, g.Cluster, in, &updated); err != nil {
 				return here, err
 			}
+			here.Grants = updated.Grants
+		}
+		if !slices.ContainsFunc(here.Grants, isSufficient) {
+			t.report.addOmission(propertyKeys, "the key %s has fewer permissions here than in Garage (%s), and they "+
+				"may have been revoked: to add them, use granary bucket allow", grant.Key, p)
+			continue
 		}
 		granted = append(granted, fmt.Sprintf("%s %q (%s)", grant.Key, g.keys[grant.Key].Name, p))
 	}

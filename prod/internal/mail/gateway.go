@@ -60,6 +60,7 @@ func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
 			Secret:        rand.Text() + rand.Text(),
 			Name:          "mail server",
 			CreateBuckets: true,
+			ReuseName:     true, // the secret is new, so a deleted key stays revoked
 		})
 	}
 	return err

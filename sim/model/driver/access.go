@@ -143,7 +143,7 @@ func (d *Driver) encodeConfigRequest(r *model.Request) Message {
 	case model.Probe:
 		return d.encodeProbe(r.Bucket, a)
 	case model.ImportKey:
-		key := fields{"id": keyOf(a.Guest).ID, "secret": keyOf(a.Guest).Secret}
+		key := fields{"id": keyOf(a.Guest).ID, "secret": keyOf(a.Guest).Secret, "reuse_name": true}
 		if model.GuestEntry(a.Guest).Section == model.Users {
 			key["user"] = a.Guest
 		}
@@ -151,7 +151,7 @@ func (d *Driver) encodeConfigRequest(r *model.Request) Message {
 	case model.DeleteKey:
 		return adminMessage(http.MethodDelete, "keys/"+a.Guest, nil)
 	case model.CreateUser:
-		return adminMessage(http.MethodPost, "identities", fields{"id": a.Guest})
+		return adminMessage(http.MethodPost, "identities", fields{"id": a.Guest, "reuse_name": true})
 	case model.DeleteUser:
 		return adminMessage(http.MethodDelete, "identities/"+url.PathEscape(a.Guest), nil)
 	case model.PutPolicy, model.PutPublicAccessBlock, model.PutBucketTagging, model.PutCORS, model.PutWebsite:

@@ -24,7 +24,6 @@ type Handler struct {
 	Auth        *route.Authenticator
 	Sessions    *route.Sessions
 	Console     nodeinfo.ConsoleOrigins // an empty URL means that no console is served
-	MailKey     identity.KeyID          // cannot be deleted while it owns buckets
 	S3          *s3.OperatorHandler     // if nil, the S3 requests of operators fail
 	Audit       audit.Sink              // may be nil
 }

@@ -54,6 +54,9 @@ const (
 	keyNameMax = 128
 )
 
+// mailKeyID is the access key that the mail server creates for itself, with a secret that nobody has chosen.
+const mailKeyID = "granary-mail"
+
 // ValidateNewKey validates the name, ID and secret of a new access key.
 func ValidateNewKey(in CreateKeyRequest) error {
 	if len(in.Name) > keyNameMax {
@@ -68,6 +71,9 @@ func ValidateNewKey(in CreateKeyRequest) error {
 	}
 	if isOperatorKeyID(in.ID) {
 		return route.BadRequest("key id %q is reserved for the S3 requests of operators", in.ID)
+	}
+	if in.ID == mailKeyID {
+		return route.BadRequest("key id %q is reserved for the mail server", in.ID)
 	}
 
 	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !isVisibleASCII(in.Secret, "") {
@@ -234,6 +240,7 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 		Limit:            in.Limit,
 		Disabled:         in.Disabled,
 		Expires:          expires,
+		ReuseName:        in.ReuseName,
 	})
 	return h.DescribeKey(k), err
 }
@@ -433,15 +440,15 @@ type CreateKeyRequest struct {
 	Limit string `json:"limit,omitempty"`
 	// Disabled creates the key in the disabled state.
 	Disabled bool `json:"disabled,omitempty"`
-	// ReuseName confirms that an imported key may inherit the access that policies gave to a deleted holder of its
-	// name. Without it, such a request fails with the code confirmation_required.
+	// ReuseName confirms that an imported key may have a name that was deleted, and inherit the access that policies
+	// gave to its former holder. Without it, such a request fails with the code confirmation_required.
 	ReuseName bool `json:"reuse_name,omitempty"`
 }
 
 // checkMailKeyUnused returns an error if id is the mail access key and still owns buckets. Deleting the key
 // would lock users out of their mail.
 func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
-	if id != h.MailKey {
+	if id != mailKeyID {
 		return nil
 	}
 	owned, err := h.Buckets.CountBuckets(bucket.OwnedBy(id))

@@ -14,7 +14,8 @@ import (
 const listedPoliciesMax = 10
 
 // CheckReusedName asks for confirmation if k is about to take the name of a deleted principal, and a policy would pass
-// that principal's access on to it. It reads this node's copy, so the request must have caught up with a quorum. Only a
+// that principal's access on to it. The store refuses every deleted name, so this only adds the policies that the
+// operator should review first. It reads this node's copy, so the request must have caught up with a quorum. Only a
 // reused name costs a scan of the buckets and groups.
 //
 // Errors: a *route.Error with route.CodeConfirmationRequired; store errors.
@@ -37,7 +38,7 @@ func (h *Handler) CheckReusedName(k identity.Key) error {
 		Message: fmt.Sprintf("the name %s was used before, and its new holder could inherit access through "+
 			"NotPrincipal, aws:username or aws:userid in the policy of: %s", k.ID.Name(), strings.Join(holders, ", ")),
 		Hint: "choose another name, or review those policies and the files under that name, and then run " +
-			reuseCommand(k.ID),
+			ReuseCommand(k.ID),
 	}
 }
 
@@ -87,8 +88,8 @@ func (h *Handler) findPoliciesFavoring(k identity.Key) (holders []string, err er
 	return holders, nil
 }
 
-// reuseCommand returns the command that creates a principal although its name was used before.
-func reuseCommand(id identity.KeyID) string {
+// ReuseCommand returns the command that creates a principal although its name was used before.
+func ReuseCommand(id identity.KeyID) string {
 	if id.Kind() == identity.KindAccessKey {
 		return fmt.Sprintf("granary key import %s --reuse-name", id)
 	}

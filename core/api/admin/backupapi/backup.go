@@ -25,6 +25,9 @@ type Backup struct {
 	// Entries lists all cluster settings, identity providers, groups, roles, users, access keys, share links, admin
 	// tokens, shared webhooks, buckets and alert destinations, in the order in which they must be restored.
 	Entries []BackupEntry `json:"entries"`
+	// Deletions has the entries of deleted groups and roles, and of deleted access keys whose IDs are not valid as user
+	// names. They must be restored before Entries. Versions up to 0.6 ignore this field, but would refuse such entries.
+	Deletions []BackupEntry `json:"deletions,omitempty"`
 	// Cluster is the ID of the cluster. Backups of versions up to 0.3 lack it and the following fields.
 	Cluster string `json:"cluster,omitempty"`
 	// RestoredFrom lists the clusters that this one has replaced by a complete and confirmed restore.
@@ -71,7 +74,8 @@ type BackupEntry struct {
 	Alert    string `json:"alert,omitempty"`
 	Setting  string `json:"setting,omitempty"`
 	Row      []byte `json:"row"`
-	// Deleted marks a user or access key that was deleted. Its entry keeps sign-ins from taking the name.
+	// Deleted marks an access key, user, group or role that was deleted. Its entry keeps sign-ins, imports and scripts
+	// from taking the name again.
 	Deleted bool `json:"deleted,omitempty"`
 	// Prepare is set in a request that precedes the restore of a bucket's contents. It holds back the settings that
 	// would refuse or announce them, until the request is repeated without it.
@@ -141,17 +145,21 @@ func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) 
 		out.RestoredFrom = strings.Fields(origin.Clusters)
 	}
 	for _, one := range all {
-		out.Entries = append(out.Entries,
-			BackupEntry{
-				Key:      string(one.Key),
-				Webhook:  one.Webhook,
-				Bucket:   one.Bucket,
-				Row:      one.Row,
-				Provider: one.Provider,
-				Deleted:  one.Deleted,
-				Setting:  one.Setting,
-				Token:    one.Token,
-			})
+		entry := BackupEntry{
+			Key:      string(one.Key),
+			Webhook:  one.Webhook,
+			Bucket:   one.Bucket,
+			Row:      one.Row,
+			Provider: one.Provider,
+			Deleted:  one.Deleted,
+			Setting:  one.Setting,
+			Token:    one.Token,
+		}
+		if one.Deleted && !one.Key.ReservesUserName() {
+			out.Deletions = append(out.Deletions, entry)
+		} else {
+			out.Entries = append(out.Entries, entry)
+		}
 	}
 
 	alerts, err := h.Alerts.Destinations()

@@ -143,6 +143,9 @@ func (h *Handler) GrantPermissions(r route.Request, in Grant) (Bucket, error) {
 	if err != nil {
 		return Bucket{}, err
 	}
+	if in.Initial {
+		return h.addInitialGrant(r, id, in)
+	}
 	if in.DeleteVersions {
 		return h.changeVersionDeletion(r, id, in, true)
 	}
@@ -156,8 +159,21 @@ func (h *Handler) GrantPermissions(r route.Request, in Grant) (Bucket, error) {
 	})
 }
 
+// addInitialGrant serves a request with Grant.Initial.
+func (h *Handler) addInitialGrant(r route.Request, id identity.KeyID, in Grant) (Bucket, error) {
+	if hasPermission := in.Read || in.Write || in.Owner; !hasPermission || in.Prefix != "" || in.DeleteVersions {
+		return Bucket{}, route.BadRequest("an initial grant needs read, write or owner, on the whole bucket")
+	}
+	grant := bucket.Grant{Key: id, Read: in.Read, Write: in.Write, Owner: in.Owner}
+	b, err := h.Buckets.AddInitialGrant(r.Ctx, r.HTTP.PathValue("name"), grant)
+	return h.bucketOf(b), err
+}
+
 // RevokePermissions serves POST /v1/buckets/{name}/deny.
 func (h *Handler) RevokePermissions(r route.Request, in Grant) (Bucket, error) {
+	if in.Initial {
+		return Bucket{}, route.BadRequest("only a request that allows permissions can be initial")
+	}
 	id, err := h.Access.ResolveKeyID(in.Key)
 	if err != nil {
 		return Bucket{}, err

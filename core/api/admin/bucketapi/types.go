@@ -112,6 +112,9 @@ type Grant struct {
 	// DeleteVersions is used only in requests, and without other permissions. Denying it adds a statement to the
 	// bucket policy that forbids deleting versions permanently. Allowing it removes that statement.
 	DeleteVersions bool `json:"delete_versions,omitempty"`
+	// Initial is used only in requests that allow permissions on a whole bucket. Such a request changes nothing if the
+	// key has or has ever had a grant on the bucket, so its repetition undoes no revocation.
+	Initial bool `json:"initial,omitempty"`
 	// KeyName is the name of the access key. It is set only in responses.
 	KeyName string `json:"key_name,omitempty"`
 }

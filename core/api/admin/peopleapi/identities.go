@@ -109,8 +109,8 @@ type CreateIdentityRequest struct {
 	ID string `json:"id"` // user/NAME, group/NAME or role/NAME
 	// QuotaBytes is the quota of a user or role; 0 means none. If it is absent, a user gets the default quota.
 	QuotaBytes *int64 `json:"quota_bytes,omitempty"`
-	// ReuseName confirms that the identity may inherit the access that policies gave to a deleted holder of its
-	// name. Without it, such a request fails with the code confirmation_required.
+	// ReuseName confirms that the identity may have a name that was deleted, and inherit the access that policies
+	// gave to its former holder. Without it, such a request fails with the code confirmation_required.
 	ReuseName bool `json:"reuse_name,omitempty"`
 	IdentityChange
 }
@@ -245,7 +245,7 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 // CreateIdentity serves POST /v1/identities.
 func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Identity, error) {
 	providers, err := h.Accounts.Providers.List()
-	k := identity.Key{ID: identity.KeyID(in.ID)}
+	k := identity.Key{ID: identity.KeyID(in.ID), ReuseName: in.ReuseName}
 	if err == nil && k.Kind() == identity.KindUser {
 		k.QuotaBytes, err = h.Buckets.Cluster().DefaultQuota()
 	}

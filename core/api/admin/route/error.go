@@ -59,6 +59,8 @@ var errorKinds = []struct {
 		"see granary user list, group list or role list"},
 	{identity.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
 	{identity.ErrIdentityExists, http.StatusConflict, "identity_exists", ""},
+	{identity.ErrDeletedName, http.StatusConflict, CodeConfirmationRequired, "choose another name, or bring it " +
+		"back with the flag --reuse-name of `granary key import`, `user create`, `group create` or `role create`"},
 	{identity.ErrTooMany, http.StatusConflict, "limit_reached", ""},
 	{identity.ErrSessionPolicyTooLarge, http.StatusBadRequest, "session_policy_too_large", ""},
 	{identity.ErrKeyExpired, http.StatusConflict, "key_expired", "create a new key with granary key create"},

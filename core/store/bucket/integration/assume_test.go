@@ -95,10 +95,11 @@ func TestWhoMayAssumeARole(t *testing.T) {
 	// A new user of the same name is trusted only after a new rule, which does not revive old sessions.
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		errDelete := s.Identities().DeleteKey(ctx, anna)
-		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna, Policy: policyOf(allowReader)})
+		_, err := s.Identities().CreateIdentity(ctx,
+			identity.Key{ID: anna, Policy: policyOf(allowReader), ReuseName: true})
 		return errors.Join(errDelete, err)
 	})
-	key := o.addKey(identity.Key{Parent: anna, ID: o.key.ID, Secret: o.key.Secret})
+	key := o.addKey(identity.Key{Parent: anna, ID: o.key.ID, Secret: o.key.Secret, ReuseName: true})
 	o.assumeReader(key, identity.ErrDenied)
 	o.change(reader, func(k *identity.Key) { k.Trust = append(k.Trust, identity.TrustRule{Key: anna}) })
 	o.assumeReader(key, nil)

@@ -135,7 +135,7 @@ func TestBackupOfTokens(t *testing.T) {
 		ids := s.Identities()
 		deleted := ids.DeleteKey(ctx, anna)
 		admins, group := ids.CreateIdentity(ctx, identity.Key{ID: "group/admins", Scope: identity.AdminScope})
-		_, user := ids.CreateIdentity(ctx, identity.Key{ID: anna, Groups: []identity.KeyID{admins.ID}})
+		_, user := ids.CreateIdentity(ctx, identity.Key{ID: anna, Groups: []identity.KeyID{admins.ID}, ReuseName: true})
 		for i, owner := range owners {
 			_, secrets[i], err = ids.AdminTokens.Create(ctx, identity.AdminToken{Name: strconv.Itoa(i), Owner: owner})
 			if err != nil {

@@ -158,8 +158,9 @@ func TestEditScenarios(t *testing.T) {
 	}
 }
 
-// takeName creates a user, a group or an access key.
+// takeName creates a user, a group or an access key, even if its name was deleted.
 func takeName(ctx context.Context, s *bucket.Store, k identity.Key) (err error) {
+	k.ReuseName = true
 	if k.Kind() != identity.KindAccessKey {
 		_, err = s.Identities().CreateIdentity(ctx, k)
 		return err

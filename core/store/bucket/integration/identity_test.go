@@ -416,7 +416,7 @@ func TestIdentityThreats(t *testing.T) {
 		expect("name of an access key", identity.ErrDenied)(signIn("2", "backup"))
 		expect("delete", nil)(nil, s.Identities().DeleteKey(ctx, anna))
 		expect("name of a deleted user", identity.ErrDenied)(signIn("1", "anna"))
-		expect("operator takes the name", nil)(s.Identities().CreateIdentity(ctx, identity.Key{ID: anna}))
+		expect("operator takes the name", nil)(nil, createAnna(ctx, s))
 		expect("key of the former user", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.key)))
 		_, err = s.Identities().IssueSession(o.key, identity.Session{Use: identity.UseConsole})
 		expect("console session of a key", identity.ErrInvalidSession)(nil, err)

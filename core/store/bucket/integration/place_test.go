@@ -29,7 +29,7 @@ func (tc *testCluster) expectPlace(i int, name string, owner identity.KeyID, siz
 }
 
 func createAnna(ctx context.Context, s *bucket.Store) error {
-	_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna})
+	_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna, ReuseName: true})
 	return err
 }
 

@@ -228,8 +228,8 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 		}
 
 		// An operator may reuse the name, and a repeated restore leaves that user alone.
-		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna})
-		if err = errors.Join(err, restore(ctx, s)); err == nil {
+		err := errors.Join(createAnna(ctx, s), restore(ctx, s))
+		if err == nil {
 			_, err = s.Identities().Key(ctx, anna)
 		}
 		return err

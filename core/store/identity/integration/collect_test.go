@@ -265,7 +265,7 @@ func TestDamagedRangeTombstoneIsReplaced(t *testing.T) {
 
 // A new user completes the interrupted deletion of the previous one, so that the IDs of its keys can be used again.
 func TestKeyOfHalfDeletedUserCanBeImported(t *testing.T) {
-	user := identity.Key{ID: identity.UserID("annabel")}
+	user := identity.Key{ID: identity.UserID("annabel"), ReuseName: true}
 	newTestCluster(t, 1).must(0, func(ctx context.Context, s *identity.Store) error {
 		_, err := s.CreateIdentity(ctx, user)
 		key, errKey := s.PutKey(ctx, identity.Key{Parent: user.ID})
@@ -274,7 +274,7 @@ func TestKeyOfHalfDeletedUserCanBeImported(t *testing.T) {
 		}
 
 		_, err = s.CreateIdentity(ctx, user)
-		_, errKey = s.PutKey(ctx, identity.Key{ID: key.ID, Secret: key.Secret, Parent: user.ID})
+		_, errKey = s.PutKey(ctx, identity.Key{ID: key.ID, Secret: key.Secret, Parent: user.ID, ReuseName: true})
 		_, errUse := s.CallerFor(ctx, key.ID, "")
 		return errors.Join(err, errKey, errUse)
 	})

@@ -17,7 +17,7 @@ import (
 // most one of them, and of any that has succeeded.
 func (tc *testCluster) raceCreations(id identity.KeyID, cutAfter time.Duration) error {
 	const document = `{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}`
-	settings := [2]identity.Key{{ID: id, Policy: document}, {ID: id, Name: "second"}}
+	settings := [2]identity.Key{{ID: id, Policy: document, ReuseName: true}, {ID: id, Name: "second", ReuseName: true}}
 	var errs [2]error
 	create := func(ctx context.Context, s *identity.Store) error {
 		i := 1
@@ -70,7 +70,9 @@ func TestCreationsDoNotMerge(t *testing.T) {
 			for _, cutAfter := range []time.Duration{0, 15, 35, 55, 75, 95, 115, 135, 155} {
 				failures = append(failures, w.raceCreations(id, cutAfter*time.Millisecond))
 			}
-			w.withAccount(1, func(a accountTest) { a.create(identity.Key{ID: id, CreateBuckets: true}) })
+			w.withAccount(1, func(a accountTest) {
+				a.create(identity.Key{ID: id, CreateBuckets: true, ReuseName: true})
+			})
 		}
 		if err := errors.Join(failures...); (err == nil) != (mutant == "") {
 			t.Errorf("with mutant %q: %v", mutant, err)

@@ -176,7 +176,7 @@ func TestInvitationEnds(t *testing.T) {
 		check(identity.ErrInvalidInvitation, func() { a.invite(identity.InviteOptions{}) })
 		check(identity.ErrInvalidInvitation, func() {
 			a.expect(nil)(nil, a.DeleteKey(a.ctx, invitee))
-			a.create(identity.Key{ID: invitee})
+			a.create(identity.Key{ID: invitee, ReuseName: true})
 		})
 		check(identity.ErrDenied, func() {
 			update(func(k *identity.Key) { k.Groups = []identity.KeyID{"group/admins"} })

@@ -251,6 +251,7 @@ func TestRotationDoesNotRestoreDeletedKey(t *testing.T) {
 		}
 	}
 	w.must(1, func(ctx context.Context, s *identity.Store) error {
+		k.ReuseName = true
 		if _, err := s.PutKey(ctx, k); err != nil {
 			return err
 		}

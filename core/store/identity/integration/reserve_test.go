@@ -201,7 +201,7 @@ func TestFailedCreationOrSignInUndoesNoRevocation(t *testing.T) {
 
 // A node is cut off during each round trip of an import. A deletion at another node is final, and frees the ID.
 func TestDeletionWithdrawsFailedImport(t *testing.T) {
-	key := identity.Key{ID: "imported", Secret: "0123456789abcdef0123456789abcdef"}
+	key := identity.Key{ID: "imported", Secret: "0123456789abcdef0123456789abcdef", ReuseName: true}
 	importKey := func(a accountTest) error {
 		_, err := a.PutKey(a.ctx, key)
 		return err

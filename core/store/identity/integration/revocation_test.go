@@ -249,7 +249,7 @@ func TestSlowRequestIssuesNoKey(t *testing.T) {
 		},
 		func(a accountTest) {
 			a.expect(nil)(nil, a.DeleteKey(a.ctx, invitee))
-			a.create(identity.Key{ID: invitee})
+			a.create(identity.Key{ID: invitee, ReuseName: true})
 		},
 	}
 	for _, mutant := range sched.MutantsToTest("identity: a new key is not confirmed") {

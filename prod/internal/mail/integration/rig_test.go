@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/textproto"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,6 +24,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
+	"granary/core/store/identity"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/inbound"
@@ -76,17 +76,8 @@ func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.Clien
 // importMailKey creates the access key of mail, with a known secret.
 func importMailKey(t *testing.T, d *daemon.Daemon) daemon.DevCredentials {
 	key := daemon.DevCredentials{KeyID: coremail.AccessKeyID, Secret: "secret-of-the-mail-key"}
-	socket := http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(context.Context, string, string) (net.Conn, error) {
-			return net.Dial("unix", filepath.Join(d.DataDir(), "admin.sock"))
-		},
-	}}
-	resp := must(socket.Post("http://node/v1/keys/import", "application/json", strings.NewReader(
-		`{"id":"`+key.KeyID+`","secret":"`+key.Secret+`","create_buckets":true}`)))
-	if resp.Body.Close(); resp.StatusCode != http.StatusOK {
-		t.Fatalf("import the key of mail: %s", resp.Status)
-	}
+	must(d.NodeForTest().Identities().PutKey(t.Context(),
+		identity.Key{ID: coremail.AccessKeyID, Secret: key.Secret, CreateBuckets: true}))
 	return key
 }
 

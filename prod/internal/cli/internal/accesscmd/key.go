@@ -127,7 +127,7 @@ type keyImportCmd struct {
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
-	ReuseName        bool `help:"Inherit what policies gave a deleted holder of the name."`
+	ReuseName        bool `help:"Take a deleted ID, with what policies give that name."`
 }
 
 // Run stores an existing access key in the cluster, reading its secret from standard input.

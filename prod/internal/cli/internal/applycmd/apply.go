@@ -20,6 +20,7 @@ import (
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
@@ -65,13 +66,30 @@ func planFile(a *app.App, file string) (*applyPlan, error) {
 		return nil, err
 	}
 	p := newPlan(a, file, d, state)
-	if err := p.refuseDeletedKeys(state.keys); err != nil {
+	if err := p.refuseDeletedNames(); err != nil {
 		return nil, err
 	}
 	if err := p.joinProblems(); err != nil {
 		return nil, app.ConfigError(err)
 	}
 	return p, nil
+}
+
+// refuseDeletedNames adds a problem for each new key, user, group or role whose name has been deleted. The node would
+// refuse it too, but only after the earlier steps, and the list of changes would not show that.
+func (p *applyPlan) refuseDeletedNames() error {
+	for _, section := range slices.Sorted(maps.Keys(p.newIDs)) {
+		id := identity.KeyID(p.newIDs[section])
+		var reuse accessapi.NameReuse
+		if err := app.Call(p.a, admin.GetNameReuse.For(string(id)), nil, &reuse); err != nil {
+			return fmt.Errorf("check whether %s has been deleted: %w", id.Describe(), err)
+		}
+		if reuse.Deleted {
+			p.addProblem("%s: the name %s has been deleted, which may have revoked its access: remove it from the "+
+				"file, replace it, or bring it back with %s", section, id.Name(), accessapi.ReuseCommand(id))
+		}
+	}
+	return nil
 }
 
 // clusterState holds the parts of a cluster that a manifest can declare.
@@ -107,6 +125,7 @@ func newPlan(a *app.App, file string, d applyManifest, state clusterState) *appl
 		ids:          map[string]string{},
 		names:        map[string]string{},
 		suppliedKeys: map[string]string{},
+		newIDs:       map[string]string{},
 	}
 	for _, k := range state.keys {
 		p.indexKey(k)
@@ -162,6 +181,7 @@ type applyPlan struct {
 	ids          map[string]string
 	names        map[string]string // access key names by ID
 	suppliedKeys map[string]string // names of the declared keys with supplied secrets, by ID
+	newIDs       map[string]string // the chosen IDs of the keys, users, groups and roles to create, by section
 	steps        []applyStep
 	problems     []string
 }

@@ -69,6 +69,7 @@ func (p *applyPlan) planIdentities(d applyManifest, existing []peopleapi.Identit
 			in, changed := p.diffIdentity(kind.String()+"s."+name, have, declared[name])
 			p.ids[id] = id
 			if !exists {
+				p.newIDs[kind.String()+"s."+name] = id
 				p.addStep(func() error {
 					return app.Call(p.a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
 						ID:             id,

@@ -132,28 +132,10 @@ func (p *applyPlan) planSuppliedKey(name string, want keyManifest, existing []ac
 		CreateBuckets:    want.CreateBuckets,
 		EnableObjectLock: want.EnableObjectLock,
 	}
+	p.newIDs["keys."+name] = id
 	p.addStep(func() error { return app.Call(p.a, admin.ImportKey, in, nil) },
 		"create key %s with the ID %s and the supplied secret", name, id)
 	return accessapi.ValidateNewKey(in)
-}
-
-// refuseDeletedKeys adds a problem for each supplied key that has been deleted. Creating it again would make a revoked
-// secret valid, and give it the manifest's grants.
-func (p *applyPlan) refuseDeletedKeys(existing []accessapi.Key) error {
-	for _, id := range slices.Sorted(maps.Keys(p.suppliedKeys)) {
-		if _, exists := findKey(existing, id); exists {
-			continue
-		}
-		var reuse accessapi.NameReuse
-		if err := app.Call(p.a, admin.GetNameReuse.For(id), nil, &reuse); err != nil {
-			return fmt.Errorf("check whether the key %s has been deleted: %w", id, err)
-		}
-		if reuse.Deleted {
-			p.addProblem("keys.%s: a key or user %s has been deleted, so its secret may be revoked: remove the key "+
-				"from the file, or give it a new id and a new secret", p.suppliedKeys[id], id)
-		}
-	}
-	return nil
 }
 
 func findKey(keys []accessapi.Key, id string) (accessapi.Key, bool) {

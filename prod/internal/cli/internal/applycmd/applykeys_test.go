@@ -33,7 +33,7 @@ func TestApplyDoesNotReviveDeletedKey(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := apply.Run(a); !strings.Contains(fmt.Sprint(err), "its secret may be revoked") {
+	if err := apply.Run(a); !strings.Contains(fmt.Sprint(err), "key import worker --reuse-name") {
 		t.Errorf("apply after the deletion: %v", err)
 	}
 	if app.Call(a, admin.GetKey.For("worker"), nil, nil) == nil {

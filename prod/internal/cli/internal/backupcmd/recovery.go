@@ -254,7 +254,7 @@ func (r *Recovery) restoreContents(a *app.App, server *app.Client, isEncrypted b
 // restoreEntries restores the identities, buckets and settings; see backupapi.BackupEntry.Prepare. It skips the
 // entries that the cluster refuses, and then returns their errors.
 func (r *Recovery) restoreEntries(a *app.App, server *app.Client, prepare bool) (refused error) {
-	for _, entry := range r.Config.Entries {
+	for _, entry := range slices.Concat(r.Config.Deletions, r.Config.Entries) {
 		var result backupapi.RestoreResult
 		entry.Prepare = prepare
 		err := callWhenAvailable(a, server, admin.RestoreBackupEntry, entry, &result)

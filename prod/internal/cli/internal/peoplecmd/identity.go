@@ -146,7 +146,7 @@ type userCreateCmd struct {
 	Group            []string `placeholder:"NAME" help:"Group to join. Can be repeated."`
 	CreateBuckets    bool     `help:"Allow creating buckets."`
 	EnableObjectLock bool     `help:"Allow enabling object lock on buckets."`
-	ReuseName        bool     `help:"Inherit what policies gave a deleted holder of the name."`
+	ReuseName        bool     `help:"Take a deleted name, with what policies give that name."`
 }
 
 // Run creates a user or a role.
@@ -163,7 +163,7 @@ type groupCreateCmd struct {
 	Policy string `placeholder:"FILE" help:"JSON file with the identity policy."`
 	Scope  string `placeholder:"SCOPE" help:"Admin API scope of members who sign in: read, keys or admin."`
 
-	ReuseName bool `help:"Inherit what policies gave a deleted holder of the name."`
+	ReuseName bool `help:"Take a deleted name, with what policies give that name."`
 }
 
 // Run creates a group.

@@ -16,7 +16,6 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
-	"granary/core/mail"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
@@ -321,9 +320,6 @@ func validateImportedKey(k identity.Key) error {
 	if k.Parent == "" {
 		return nil
 	}
-	if k.ID == mail.AccessKeyID {
-		return errors.New("its ID is reserved for the mail server")
-	}
 	if err := accessapi.ValidateNewKey(newKeyRequest(k)); err != nil {
 		return errors.New(route.ToError(err).Message)
 	}
@@ -388,8 +384,8 @@ func (d *importDestination) isFavoredByImport(k identity.Key) bool {
 	return favorsName(k) || slices.ContainsFunc(d.groups, favorsName)
 }
 
-// checkNameReuse refuses a new entry with the name of a deleted one, unless the operator has confirmed that. It could
-// revive a revoked credential, or inherit the access of somebody else.
+// checkNameReuse leaves out a new entry with the name of a deleted one, unless the operator has confirmed that. The
+// node would refuse it, but a preview must show that too, and the other entries must still be imported.
 func (d *importDestination) checkNameReuse(k identity.Key) error {
 	if d.reuseNames {
 		return nil
