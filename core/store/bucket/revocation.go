@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"granary/core/lib/hlc"
+	"granary/core/s3/policy"
+	"granary/core/store/identity"
 )
 
 // AddInitialGrant stores a grant, unless the bucket has or has ever had one for the same key. It is for imports, whose
@@ -24,4 +26,31 @@ func (s *Store) AddInitialGrant(ctx context.Context, name string, g Grant) (Buck
 	})
 	b, _ := s.toBucket(row, name)
 	return b, err
+}
+
+// ListLastingSettings names the settings of b that a caller may have made, and that would go on exposing or deleting
+// data after the caller's revocation. Who has made a setting is not recorded. Any policy that concerns the caller
+// counts as the permission to change all of them, because its conditions cannot be evaluated without a request.
+func (b *Bucket) ListLastingSettings(c *identity.Caller) (names []string) {
+	var r policy.Request
+	c.Identify(b.Name, &r)
+	granted, _ := b.findGrant(c, policy.Owner)
+	mayConfigure := granted != 0 || c.HasPolicies() || b.Policy.NamesSender(&r)
+	granted, _ = b.findGrant(c, policy.Write)
+	mayWrite := granted != 0 || mayConfigure
+
+	add := func(isPresent bool, name string) {
+		if isPresent {
+			names = append(names, name)
+		}
+	}
+	if mayConfigure {
+		add(b.Policy.IsPublic() || b.PublicRead, "public access")
+		add(b.Policy != nil, "policy")
+		add(len(b.Lifecycle) > 0, "expiration rules")
+		add(len(b.NotificationRules) > 0, "webhooks")
+		add(b.Website != nil, "website")
+	}
+	add(mayWrite && b.Ownership.EnablesACLs(), "object ACLs")
+	return names
 }

@@ -112,6 +112,17 @@ func (s *Store) CallerFor(ctx context.Context, id KeyID, sessionPolicy string) (
 	return r.resolve(namedRow{id, row}, session, "")
 }
 
+// CallerIfEnabled is like CallerFor without a session policy, but also accepts a row that has expired, is disabled or
+// has a disabled parent. It shows what the row could do before, and must not be used to authorize a request.
+func (s *Store) CallerIfEnabled(ctx context.Context, id KeyID) (*Caller, error) {
+	row, err := s.keys.findKeyRow(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	r := resolver{s: s, ctx: ctx, ignoresStatus: true}
+	return r.resolve(namedRow{id, row}, nil, "")
+}
+
 // RefreshCaller resolves the caller of a running request again. As at AWS, the expiry of its session is ignored.
 //
 // Errors: as for ResolveCaller.
@@ -132,6 +143,8 @@ type resolver struct {
 	known []namedRow // rows read earlier, which may be newer than this node's copy
 	// offline makes a row that has not reached this node an error; see FindSignerOffline.
 	offline bool
+	// ignoresStatus accepts rows that are disabled or have expired; see CallerIfEnabled.
+	ignoresStatus bool
 }
 
 // readMissingRow reads a row that has not reached this node from a quorum.
@@ -229,6 +242,8 @@ func (r *resolver) usableKey(row namedRow) (Key, error) {
 	switch {
 	case !ok:
 		return k, refusal("%s was deleted", row.id.Describe())
+	case r.ignoresStatus:
+		return k, nil
 	case k.Disabled:
 		return k, refusal("%s is disabled", k.Describe())
 	case hasExpired(k.Expires, r.s.env.Wall()):

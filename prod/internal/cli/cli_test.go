@@ -357,8 +357,15 @@ func TestGolden(t *testing.T) {
 		},
 
 		"key-import-empty": {args: "key import GKA", in: "\n"},
-		"key-delete":       {args: "key delete GKA", answers: map[string]string{"DELETE /v1/keys/GKA": "{}"}},
-		"key-info":         {args: "key info GKA", answers: map[string]string{"GET /v1/keys/GKA": keyJSON}},
+		"key-delete": {
+			args: "key delete GKA",
+			answers: map[string]string{
+				"GET /v1/keys/GKA":    `{"settings_to_review":[{"bucket":"photos","settings":["policy","website"]}]}`,
+				"DELETE /v1/keys/GKA": "{}",
+			},
+		},
+		"key-delete-unlisted": {args: "key delete GKA", answers: map[string]string{"DELETE /v1/keys/GKA": "{}"}},
+		"key-info":            {args: "key info GKA", answers: map[string]string{"GET /v1/keys/GKA": keyJSON}},
 		"key-info-secret": {
 			args:    "key info GKA --show-secret",
 			answers: map[string]string{"GET /v1/keys/GKA/secret": secretJSON},
@@ -374,7 +381,7 @@ func TestGolden(t *testing.T) {
 		},
 		"key-rotate-at-once": {
 			args:    "key rotate GKA --overlap 0s",
-			answers: map[string]string{"POST /v1/keys/GKA/rotate": secretJSON},
+			answers: map[string]string{"POST /v1/keys/GKA/rotate": secretJSON, "GET /v1/keys/GKA": keyJSON},
 		},
 		"key-info-rotated": {args: "key info GKA", answers: map[string]string{"GET /v1/keys/GKA": rotatedJSON}},
 		"console": {

@@ -329,7 +329,7 @@ var guides = map[string]guide{
 	"security-incidents": {
 		start:  (*sandbox).startCluster,
 		setup:  "granary key create me; granary token create old --scope read",
-		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "NAME", "old")},
+		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "laptop", "me", "NAME", "old")},
 	},
 	"roles": {
 		setup: withBuckets("photos"),

@@ -354,6 +354,9 @@ func (h *Handler) describeRequestedKey(r route.Request, as func(identity.Key) Ke
 		return Key{}, err
 	}
 	out := as(k)
+	if out.SettingsToReview, err = h.findSettingsToReview(r.Ctx, k.ID); err != nil {
+		return Key{}, err
+	}
 	all, err := h.Buckets.Search(bucket.SearchQuery{Key: k.ID})
 	for _, b := range all {
 		if _, ok := b.Grant(k.ID); ok {
@@ -361,6 +364,24 @@ func (h *Handler) describeRequestedKey(r route.Request, as func(identity.Key) Ke
 		}
 	}
 	return out, err
+}
+
+// findSettingsToReview returns Key.SettingsToReview.
+func (h *Handler) findSettingsToReview(ctx context.Context, id identity.KeyID) (found []BucketSettings, err error) {
+	caller, err := h.Keys.CallerIfEnabled(ctx, id)
+	if errors.Is(err, identity.ErrDenied) { // the interrupted deletion of its user has left the key behind
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	buckets, err := h.Buckets.BucketsVisibleTo(ctx, caller, bucket.Page{})
+	for _, b := range buckets {
+		if settings := b.ListLastingSettings(caller); len(settings) > 0 {
+			found = append(found, BucketSettings{Bucket: b.Name, Settings: settings})
+		}
+	}
+	return found, err
 }
 
 // RotateKey serves POST /v1/keys/{id}/rotate.
@@ -415,6 +436,16 @@ type Key struct {
 	// Limit is the JSON text of a policy that narrows the user's rights for this key.
 	Limit    string `json:"limit,omitempty"`
 	Disabled bool   `json:"disabled,omitempty"`
+	// SettingsToReview lists the bucket settings that whoever holds the key may have made, and that stay in effect
+	// after its rotation or deletion. It is set only in the description of a single key.
+	SettingsToReview []BucketSettings `json:"settings_to_review,omitempty"`
+}
+
+// BucketSettings names some settings of a bucket.
+type BucketSettings struct {
+	Bucket string `json:"bucket"`
+	// Settings has any of "public access", "policy", "expiration rules", "webhooks", "website" and "object ACLs".
+	Settings []string `json:"settings"`
 }
 
 // RotateKeyRequest is a request to replace the secret of an access key.

@@ -27,8 +27,8 @@ export default async function ({ id, from }) {
       h("small", `${id} · created ${formatTime(key.created)}`),
       hasScope("keys") && [
         button("Show secret", () => get(path`keys/${id}/secret`).then(showSecret)),
-        button("Rotate", () => rotateKey(key)),
-        button("Revoke", () => revokeKey(key)),
+        button("Rotate", () => get(path`keys/${id}`).then(rotateKey)),
+        button("Revoke", () => get(path`keys/${id}`).then(revokeKey)),
       ],
     ),
     section(
@@ -51,14 +51,30 @@ export default async function ({ id, from }) {
   ];
 }
 
+// settingsToReview lists the bucket settings that a thief could have made with the key, and that outlast it.
+function settingsToReview(key) {
+  return (
+    key.settings_to_review && [
+      h("p", "These bucket settings stay in effect. If the key was stolen, the thief may have made them:"),
+      h(
+        "ul",
+        key.settings_to_review.map(b => h("li", `${b.bucket}: ${b.settings.join(", ")}`)),
+      ),
+    ]
+  );
+}
+
 const rotateKey = key =>
   formDialog(
     "Rotate the secret of " + displayName(key),
-    dropdown("The old secret expires", "hours", [
-      [24, "in a day"],
-      [168, "in a week"],
-      [0, "immediately"],
-    ]),
+    [
+      dropdown("The old secret expires", "hours", [
+        [24, "in a day"],
+        [168, "in a week"],
+        [0, "immediately"],
+      ]),
+      settingsToReview(key),
+    ],
     {
       submitLabel: "Rotate",
       cliCommand: v => command`granary key rotate ${key.id} --overlap ${v.hours}h`,
@@ -70,10 +86,13 @@ const rotateKey = key =>
 const revokeKey = key =>
   formDialog(
     `Revoke key ${displayName(key)}?`,
-    h(
-      "p",
-      "Its permissions are removed, and its clients and presigned URLs stop working. Its buckets are kept.",
-    ),
+    [
+      h(
+        "p",
+        "Its permissions are removed, and its clients and presigned URLs stop working. Its buckets are kept.",
+      ),
+      settingsToReview(key),
+    ],
     {
       submitLabel: "Revoke",
       kind: "danger",

@@ -3,6 +3,7 @@ package accesscmd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -165,15 +166,21 @@ func (c keyRotateCmd) Run(a *app.App) error {
 		return err
 	}
 
+	var errReview error
+	if k.OldSecretExpires.IsZero() {
+		k.SettingsToReview, errReview = fetchSettingsToReview(a, k.ID)
+	}
 	shown := k
 	if !c.ShowSecret {
 		shown.Secret = ""
 	}
 
+	defer warnOfFailedReview(a, errReview)
 	return a.PrintResult(shown, func() {
 		a.Printf("key id   %s\nsecret   %s\n\n", k.ID, k.Secret)
 		if k.OldSecretExpires.IsZero() {
 			a.Printf("The old secret is no longer valid.\n")
+			printSettingsToReview(a, k.SettingsToReview)
 			return
 		}
 		a.Printf("The old secret expires at %s UTC. Update all clients before then.\n",
@@ -187,8 +194,50 @@ type keyDeleteCmd struct {
 
 // Run revokes an access key.
 func (c keyDeleteCmd) Run(a *app.App) error {
-	return app.CallAndPrintSuccess(a, admin.DeleteKey.For(c.ID), nil,
-		"revoked key %s and removed its permissions\n", c.ID)
+	// Only the key's permissions lead to its buckets, so they are read first. A failure must not stop the revocation.
+	settings, errReview := fetchSettingsToReview(a, c.ID)
+	if err := app.Call(a, admin.DeleteKey.For(c.ID), nil, nil); err != nil {
+		if !a.JSON { // the key may be gone nevertheless, and a repetition could then no longer list them
+			printSettingsToReview(a, settings)
+		}
+		return err
+	}
+	defer warnOfFailedReview(a, errReview)
+	return a.PrintResult(keyDeletion{settings}, func() {
+		a.Printf("revoked key %s and removed its permissions\n", c.ID)
+		printSettingsToReview(a, settings)
+	})
+}
+
+// keyDeletion is the --json output of granary key delete.
+type keyDeletion struct {
+	SettingsToReview []accessapi.BucketSettings `json:"settings_to_review,omitempty"`
+}
+
+// fetchSettingsToReview returns the bucket settings that the holder of a key may have made, through any node.
+func fetchSettingsToReview(a *app.App, key string) ([]accessapi.BucketSettings, error) {
+	var k accessapi.Key
+	err := app.Call(a, admin.GetKey.For(key).AfterCatchUp(), nil, &k)
+	return k.SettingsToReview, err
+}
+
+func printSettingsToReview(a *app.App, all []accessapi.BucketSettings) {
+	if len(all) == 0 {
+		return
+	}
+	a.Printf("\nThese bucket settings stay in effect. If the key was stolen, the thief may have made them:\n")
+	for _, b := range all {
+		a.Printf("  %s: %s\n", b.Bucket, strings.Join(b.Settings, ", "))
+	}
+	a.Printf("Review them with granary bucket info BUCKET and granary bucket policy BUCKET.\n")
+}
+
+// warnOfFailedReview keeps a failure of fetchSettingsToReview from looking like an empty list.
+func warnOfFailedReview(a *app.App, err error) {
+	if err != nil {
+		fmt.Fprintf(a.Err, "warning: if the key was stolen, review the settings of its buckets, which could not be "+
+			"listed: %s\n", app.EscapeTerminalLine(err.Error()))
+	}
 }
 
 type keyInfoCmd struct {
