@@ -36,7 +36,7 @@ func (t *Transport) DialOver(carrier rpc.Conn, target rpc.Target) (rpc.Conn, err
 	case peer != target.Peer:
 		err = fmt.Errorf("%w: the node there is %s", rpc.ErrIdentity, peer.Short())
 	case admitted == 0:
-		err = fmt.Errorf("%w: it does not admit %s", rpc.ErrIdentity, key.Short())
+		err = fmt.Errorf("%w: %s", errNotAdmitted, key.Short())
 	default:
 		return carriedConn{carrier, peer, target.Class}, nil
 	}

@@ -64,6 +64,9 @@ func (d *dialAttempt) dialError(kind error, reason string) error {
 	return fmt.Errorf("dial %s at %s: %w: %s", d.target.Peer.Short(), d.target.Addr, kind, reason)
 }
 
+// errNotAdmitted is the error of a dial whose target has proved its identity, and then rejected the caller's key.
+var errNotAdmitted = fmt.Errorf("%w: %w", rpc.ErrIdentity, rpc.ErrNotAdmitted)
+
 // finished reports whether the attempt has completed or been abandoned.
 func (d *dialAttempt) finished() bool {
 	return d.returned || d.conn != nil || d.err != nil || !d.t.alive()
@@ -107,7 +110,7 @@ func (d *dialAttempt) handleRequest(round int) {
 	case p.self != d.target.Peer && !d.target.AnyPeer:
 		refusal = d.dialError(rpc.ErrIdentity, "the node there is "+p.self.Short())
 	case p.admit == nil || !p.admit(d.key):
-		refusal = d.dialError(rpc.ErrIdentity, "it does not admit "+d.key.Short())
+		refusal = d.dialError(errNotAdmitted, d.key.Short())
 	}
 	size := emptyPacketBytes
 	if round > 0 {

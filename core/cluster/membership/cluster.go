@@ -41,6 +41,9 @@ var (
 	// ErrReachable indicates that a node cannot be marked as lost because it still responds.
 	ErrReachable = errors.New(
 		"the node is reachable, so it is not lost; if it was stolen, run granary node remove NODE --now")
+	// ErrRefused indicates that a node cannot be marked as lost because it is running, but does not admit this one.
+	ErrRefused = errors.New("the node is running, so it is not lost, but it refuses this node, which has probably " +
+		"been removed or replaced")
 	// ErrMigrating indicates that the layout cannot change because the previous migration is still running.
 	ErrMigrating = errors.New("the previous layout migration is not finished")
 	// ErrChanged indicates that the live layout or the staged changes were modified after a version was

@@ -33,6 +33,33 @@ func TestAcceptLossOfRunningNode(t *testing.T) {
 	}
 }
 
+// A node that was removed while it was off must not declare the members that refuse it lost, because it would then
+// serve clients as a second cluster. A refusing node that has been stopped can be declared lost.
+func TestAcceptLossOnRemovedNode(t *testing.T) {
+	w := newTestCluster(t, 1, 4)
+	w.form(3)
+	first, removed := w.machines[0], w.machines[3]
+	w.join(removed, removed.gateway())
+	w.within(time.Minute, func() bool { return w.agree(4) })
+	removed.env.Kill()
+	w.must(first, func(ctx context.Context, c *Cluster) error {
+		return c.RemoveEmptyMember(ctx, simnet.NodeIDOf(removed.id))
+	})
+	w.within(time.Minute, func() bool { return w.agree(3) })
+
+	w.boot(removed)
+	accept := func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, simnet.NodeIDOf(first.id)) }
+	for _, when := range []string{"at its first dial", "during the backoff"} {
+		if err := w.on(removed, accept); !errors.Is(err, ErrRefused) {
+			t.Errorf("%s: got %v, want ErrRefused", when, err)
+		}
+	}
+
+	first.env.Kill()
+	w.run(time.Minute)
+	w.must(removed, accept)
+}
+
 // After the loss of most members, the survivors must not spend their gossip on timeouts. The others accept a
 // declaration only in an exchange that follows their own lossTimeout.
 func TestGossipSkipsLostNodes(t *testing.T) {

@@ -60,10 +60,10 @@ func (c *Cluster) bootstrap(ctx context.Context, params layout.Params, role layo
 // unreachable from them for lossTimeout. This node probes it first, since it may simply not have connected
 // yet.
 //
-// Errors: ErrNotMember, ErrReachable.
+// Errors: ErrNotMember, ErrReachable, ErrRefused.
 func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {
-	if node != c.env.Self() && (c.isReachable(node) || c.probeNode(ctx, node)) {
-		return fmt.Errorf("node %s: %w", node.Short(), ErrReachable)
+	if err := c.checkNotRunning(ctx, node); err != nil {
+		return fmt.Errorf("node %s: %w", node.Short(), err)
 	}
 	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if _, ok := doc.Members.Get(node); !ok || node == c.env.Self() {
@@ -73,6 +73,27 @@ func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {
 		delta.Staged = layout.StagedChanges{}.WithoutRole(stamp, node)
 		return delta, nil
 	})
+}
+
+// checkNotRunning returns ErrReachable or ErrRefused if there is evidence that another node is running.
+func (c *Cluster) checkNotRunning(ctx context.Context, node rt.NodeID) error {
+	if node == c.env.Self() {
+		return nil
+	}
+	if c.isReachable(node) {
+		return ErrReachable
+	}
+
+	// A peer that rejects this node has proved its identity first. If this node was removed while it was off, it
+	// would otherwise declare the whole cluster lost, and acknowledge writes on its own.
+	responded, err := c.probeNode(ctx, node)
+	switch {
+	case responded:
+		return ErrReachable
+	case errors.Is(err, rpc.ErrNotAdmitted):
+		return ErrRefused
+	}
+	return nil
 }
 
 // DepartedNodes returns the nodes that were marked as lost, even if they were removed later, and the other removed
@@ -88,10 +109,10 @@ func (c *Cluster) DepartedNodes() (lost, removed []rt.NodeID) {
 	return lost, removed
 }
 
-// probeNode reports whether a node responds to a call, even if only with an error.
-func (c *Cluster) probeNode(ctx context.Context, node rt.NodeID) bool {
-	err := c.gossipWith(ctx, node, false)
-	return err == nil || errors.Is(err, rpc.ErrRemote)
+// probeNode reports whether a node responds to a call, even if only with an error, and returns the call's error.
+func (c *Cluster) probeNode(ctx context.Context, node rt.NodeID) (responded bool, err error) {
+	err = c.gossipWith(ctx, node, false)
+	return err == nil || errors.Is(err, rpc.ErrRemote), err
 }
 
 // AnnounceSelf writes this node's Member information to the cluster document if it has changed or a peer has

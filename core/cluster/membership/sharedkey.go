@@ -28,7 +28,10 @@ const (
 // An open connection is not enough, because it may be left over from before the machine was reset. The response cannot
 // come from the joining machine, which admits no peers yet. Store IDs are of no help, because clones share those too.
 func (c *Cluster) checkKeyIsFree(ctx context.Context, id rt.NodeID) error {
-	if !c.isReachable(id) || !c.probeNode(ctx, id) {
+	if !c.isReachable(id) {
+		return nil
+	}
+	if responded, _ := c.probeNode(ctx, id); !responded {
 		return nil
 	}
 	addr, _ := c.MemberAddr(id)

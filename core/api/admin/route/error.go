@@ -112,6 +112,9 @@ var errorKinds = []struct {
 		"upgrade all nodes, then run granary upgrade finish"},
 	{membership.ErrFounder, http.StatusConflict, "node_is_founder", ""},
 	{membership.ErrReachable, http.StatusConflict, "node_reachable", ""},
+	{membership.ErrRefused, http.StatusConflict, "node_reachable",
+		"run granary node list on that node. If this one is no longer a member, stop it. If that node has lost its " +
+			"data instead, stop it there, and repeat this command"},
 	{membership.ErrLost, http.StatusConflict, "node_lost", ""},
 	{membership.ErrMigrating, http.StatusConflict, "migration_in_progress",
 		"wait until granary status shows that the layout migration has finished"},

@@ -94,11 +94,13 @@ func testAuthentication(e *testEnv) {
 		e.Errorf("dialled before Admit: %v, want ErrIdentity", err)
 	}
 	b.Admit(func(p rt.NodeID) bool { return p == key })
-	if err := dial(rpc.Target{Peer: b.Self()}); !errors.Is(err, rpc.ErrIdentity) {
-		e.Errorf("a stranger dialled: %v, want ErrIdentity", err)
+	if err := dial(rpc.Target{Peer: b.Self()}); !errors.Is(err, rpc.ErrIdentity) ||
+		!errors.Is(err, rpc.ErrNotAdmitted) {
+		e.Errorf("a stranger dialled: %v, want ErrIdentity and ErrNotAdmitted", err)
 	}
-	if err := dial(rpc.Target{Peer: key, As: &id}); !errors.Is(err, rpc.ErrIdentity) {
-		e.Errorf("dialled the wrong node: %v, want ErrIdentity", err)
+	if err := dial(rpc.Target{Peer: key, As: &id}); !errors.Is(err, rpc.ErrIdentity) ||
+		errors.Is(err, rpc.ErrNotAdmitted) {
+		e.Errorf("dialled the wrong node: %v, want only ErrIdentity", err)
 	}
 	if err := dial(rpc.Target{Peer: b.Self(), As: &id}); err != nil {
 		e.Errorf("the guest was refused: %v", err)
