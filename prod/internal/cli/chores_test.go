@@ -114,7 +114,7 @@ func TestReplacementWithoutQuorum(t *testing.T) {
 	s.startNode("beta", "granary join TOKEN --zone lyon")
 	s.awaitSettled()
 	const invite = "granary node invite --replace beta --yes"
-	s.run(invite + " >told; ! grep FIRST told")
+	s.run(invite + " >told; ! grep -e FIRST -e 'only copy' told")
 
 	s.stopNode("beta")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
@@ -122,6 +122,19 @@ func TestReplacementWithoutQuorum(t *testing.T) {
 	s.find("node invite --replace", s.find(`granary node accept-loss \w+ --yes`, "cat told"))
 	s.startNode("new", "granary join "+s.find(`granary-join-\S+`, "cat told"))
 	s.nodes["new"].awaitOutput("has been replaced")
+}
+
+// Both commands that ask to replace a single node say that its only copy moves, and offer the safe way.
+func TestReplacementOfSingleNodeWarns(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startSingleNode("oak")
+	const warning = `(?s)MOVE the only copy.*are lost.*granary backup create.*Move a single node.*confirm with --yes`
+	s.find(warning, "! granary node invite --replace oak")
+
+	s.startNode("elm", "granary join TOKEN --zone lyon")
+	s.at = "elm"
+	s.find(warning, "! granary join --replace oak")
 }
 
 // Root's commands leave no file that the node could not use, and cannot be led to files that it could not reach itself.

@@ -177,6 +177,7 @@ func (c nodeInviteCmd) planReplacement(a *app.App, server *app.Client) (r server
 	heading := fmt.Sprintf("The machine that uses this token will replace node %s (%s), %s. It will:", old.Name, id,
 		state)
 	join := fmt.Sprintf("Join the cluster in the zone %s. If it stands elsewhere, add --zone to its command.", old.Zone)
-	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, servercmd.ListReplacementSteps(old)...))
+	steps := servercmd.ListReplacementSteps(old, s.Cluster.Replicas)
+	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, steps...))
 	return servercmd.Replacement{Node: id, Zone: old.Zone}, err
 }

@@ -197,7 +197,7 @@ func (j Join) confirmReplacement(a *app.App, server *app.Client, self string, ol
 		return nil
 	}
 	heading := fmt.Sprintf("To replace node %s (%s), this node will:", old.Name, display.ShortID(old.ID))
-	return a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old))
+	return a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old, live.Replicas))
 }
 
 func (j Join) handOverData(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
@@ -263,17 +263,20 @@ func stageHandover(a *app.App, server *app.Client, self, oldID, repeat string) e
 	return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: oldID}, nil)
 }
 
-// ListReplacementSteps returns the plan of a member that replaces a node.
-func ListReplacementSteps(old statusapi.Node) []string {
+// ListReplacementSteps returns the plan of a member that replaces a node, in a layout with that many replicas.
+func ListReplacementSteps(old statusapi.Node, replicas int) []string {
 	takePlace := "Take the old node's place in the layout."
 	if old.Capacity > 0 {
 		takePlace += fmt.Sprintf(" It asks first if it is too small to replace %s.", display.Size(old.Capacity))
 	}
-	return []string{
-		takePlace,
-		"Copy its data from the other nodes, while clients go on working.",
-		"Remove the old node from the cluster, for good.",
+	transfer := "Copy its data from the other nodes, while clients go on working."
+	if replicas == 1 {
+		transfer = "MOVE the only copy of its data, while clients go on working. The old node deletes each part\n" +
+			"that has arrived, so if the new machine fails or is wiped, even halfway, those parts are lost.\n" +
+			"Make a backup first, with granary backup create. It is safer to stop the old node and copy its\n" +
+			"directories instead: see \"Move a single node\" in docs/how-to/change-layout.md."
 	}
+	return []string{takePlace, transfer, "Remove the old node from the cluster, for good."}
 }
 
 // awaitConnections gives a new member some seconds to reach the storage nodes other than the old one. Its plan would
