@@ -196,8 +196,11 @@ func (b *Bucket) PutSubresource(ctx context.Context, name string, doc []byte) (h
 	return h, err
 }
 
-// VersioningEnabled is the status of a bucket with versioning enabled.
-const VersioningEnabled = "Enabled"
+// The statuses of a bucket whose versioning has been configured.
+const (
+	VersioningEnabled   = "Enabled"
+	VersioningSuspended = "Suspended"
+)
 
 // VersioningStatus returns the bucket's versioning status: "Enabled", "Suspended", or "" if versioning was never
 // enabled or is not supported.

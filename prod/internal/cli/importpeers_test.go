@@ -186,6 +186,10 @@ func TestImportFromOtherStores(t *testing.T) {
 		"unversioned":   testImportKeepsVersioningOff,
 		"deleted":       testImportKeepsDeletions,
 		"omitted":       testImportOmittedVersions,
+		"after-latest":  testImportSuspendedAfterLatest,
+		"null-with-id":  testImportNullVersionsWithIDs,
+		"not-suspended": testImportSuspensionRefused,
+		"options":       testImportVersioningOptions,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeSource{}

@@ -76,7 +76,7 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		err = i.checkDatesCanBeKept(ctx, m)
 	}
 	if err == nil && (m.versions || m.locks) {
-		err = m.setVersioning(ctx, current, s3client.VersioningEnabled)
+		err = i.prepareVersioning(ctx, m, current)
 	}
 	if err == nil && m.locks {
 		err = enableObjectLock(ctx, m.To)
@@ -88,6 +88,19 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		return err
 	}
 	return errors.Join(m.loadExtraKeys(), m.loadWatermarks(ctx), i.importSettings(ctx, m, beforeCopy))
+}
+
+// prepareVersioning gives the destination, whose versioning status is current, the status for copying versions.
+func (i *Importer) prepareVersioning(ctx context.Context, m *BucketTask, current string) error {
+	if m.versioning == s3client.VersioningSuspended && !m.locks && !i.skipsSetting(propertyVersioning) {
+		err := m.setVersioning(ctx, current, s3client.VersioningSuspended)
+		if !IsPermanentError(err) {
+			m.nulls = new(nullVersionCopier)
+			return err
+		}
+		// The bucket may need versioning for a trash or for locks. importVersioning reports that at the end.
+	}
+	return m.setVersioning(ctx, current, s3client.VersioningEnabled)
 }
 
 // checkVersioningMayBeEnabled refuses an import that needs versioning in an existing bucket whose versioning state it
@@ -166,21 +179,23 @@ func (i *Importer) importVersioning(ctx context.Context, m *BucketTask) error {
 }
 
 // setVersioning changes the destination's versioning status from current to want. A bucket reads as versioned even if
-// that change was interrupted, and a copy could then replace an object without keeping it. Each run therefore enables
-// versioning once, whatever the status.
+// that change was interrupted, and a copy could then replace an object without keeping it. Each run therefore requests
+// the status at least once.
 func (t *BucketTask) setVersioning(ctx context.Context, current, want string) error {
 	isRepetition := current == want
-	if isRepetition && (want != s3client.VersioningEnabled || t.versioningSent) {
+	if isRepetition && t.versioningSent == want {
 		return nil
 	}
 
-	t.versioningSent = true
+	t.versioningSent = "" // a request that fails may still take effect
 	err := t.To.SetVersioning(ctx, want)
 	if isRepetition && IsPermanentError(err) { // the key may only write objects, or the bucket has a trash
-		t.report.addUnverified("that the request which enabled versioning here has finished: %v", err)
-		return nil
+		t.report.addUnverified("that the request which set the versioning state here has finished: %v", err)
+	} else if err != nil {
+		return err
 	}
-	return err
+	t.versioningSent = want
+	return nil
 }
 
 // finishBucket completes the report of a bucket whose objects have been compared, and imports the settings that

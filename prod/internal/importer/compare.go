@@ -255,6 +255,9 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if from.Size != to.Size || from.IsDeleteMarker() != to.IsDeleteMarker() {
 		return false, nil
 	}
+	if k.m.nulls != nil && isNullVersion(to) && !isNullVersion(from) {
+		return false, nil // the next write would destroy a version that the source keeps
+	}
 
 	datesDiffer := k.m.dates && !keptDate(from).Equal(keptDate(to))
 	if datesDiffer {
@@ -407,6 +410,9 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 		}
 
 		to := &p.to[plan.copies[s]]
+		if s == len(p.from)-1 && m.nulls.keepsCurrentNull(p) && !isNullVersion(to) && !from.IsDeleteMarker() {
+			t.nullsWithID++
+		}
 		// A delete marker has no metadata in which a replica could have recorded its original date.
 		if m.dates && !from.IsDeleteMarker() && !keptDate(from).Equal(keptDate(to)) && !m.mayBeClientWrite(to) {
 			t.otherDates++

@@ -22,10 +22,15 @@ const followMax = 3
 
 // syncKey copies the missing versions of a key, and updates the attributes of its existing copies.
 func (i *Importer) syncKey(ctx context.Context, m *BucketTask, p keyVersions) error {
-	defer i.uploads.Delete(m.To.Name + "/" + p.key)
 	if !i.skips(propertyReadback) {
 		p.readBack = map[string]bool{}
 	}
+	return i.copyKey(ctx, m, p)
+}
+
+// copyKey is syncKey, but reads existing copies back only if p.readBack is set.
+func (i *Importer) copyKey(ctx context.Context, m *BucketTask, p keyVersions) error {
+	defer i.uploads.Delete(m.To.Name + "/" + p.key)
 
 	var err error
 	for follows := 0; ; follows++ {
@@ -92,18 +97,25 @@ func (i *Importer) appendVersions(ctx context.Context, m *BucketTask, p *keyVers
 		if !appended && n < plan.repeated && plan.copies[s] >= 0 {
 			continue // no gap could be filled, so this version's copy is still in its place
 		}
+		staysNull := s == len(p.from)-1 && m.nulls.keepsCurrentNull(*p)
+		if staysNull && m.nulls.isDeferring.Load() {
+			break
+		}
 
-		err := i.copyVersion(ctx, m, p, v)
+		err := i.copyVersion(ctx, m, p, v, staysNull)
 		switch {
 		case err == nil:
 			appended = true
 			m.unreadable.Delete(versionName{key: p.key}) // a copy without an ID has been replaced
+			if staysNull {
+				m.unreadable.Delete(versionName{p.key, nullVersion})
+			}
 			if plan.lost[s] {
 				i.updateTally(m, func(*tally) { m.report.Recovered++ })
 			}
 		case s == len(p.from)-1:
 			return err
-		case IsPermanentError(err) && !isQuotaExceeded(err):
+		case IsPermanentError(err) && !isQuotaExceeded(err) && !errors.Is(err, errVersioningChange):
 			i.recordError(m, p.key, fmt.Errorf("version %s: %w", v.VersionId, err))
 		default:
 			return fmt.Errorf("version %s, for which the newer ones wait: %w", v.VersionId, err)
@@ -137,8 +149,16 @@ func isPreconditionFailed(err error) bool {
 	return errors.As(err, &e) && e.Status == http.StatusPreconditionFailed
 }
 
-// copyVersion copies an object version or a delete marker, and records the copy's ETag in p.
-func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersions, v *s3client.Version) error {
+// copyVersion copies an object version or a delete marker, and records the copy's ETag in p. staysNull is set
+// if the copy must become the key's null version.
+func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersions, v *s3client.Version,
+	staysNull bool) error {
+	release, err := m.holdVersioning(ctx, staysNull)
+	if err != nil {
+		return err
+	}
+	defer release()
+
 	if v.IsDeleteMarker() {
 		i.job.AddDone(objectOverhead)
 		return m.To.PutDeleteMarker(ctx, v.Key, m.addDate(http.Header{}, v))

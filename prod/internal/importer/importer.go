@@ -71,8 +71,10 @@ type BucketTask struct {
 	job        *job.Job
 	// unreadable maps the versionName of each copy that could not be read back to the error.
 	unreadable *sync.Map
-	// versioningSent is set once this run has requested a versioning status for the destination.
-	versioningSent bool
+	// versioningSent is the versioning status that this run has last given the destination, or "".
+	versioningSent string
+	// nulls is nil unless old versions are copied from a suspended source to a destination that can be suspended.
+	nulls *nullVersionCopier
 
 	objectWatermark, itemWatermark watermark
 	copyAbsent                     bool // also copy the keys that the watermarks cover
@@ -139,7 +141,8 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m.compared = map[string]bool{}
 		m.tally = tally{}
 		m.report = Report{Bucket: m.To.Name}
-		m.unreadable, m.versioningSent = new(sync.Map), false
+		m.unreadable, m.versioningSent = new(sync.Map), ""
+		m.nulls = nil
 		m.copyAbsent = i.CopyAbsent || i.Replace
 		if m.garage != nil {
 			m.report = m.garage.report
@@ -167,6 +170,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	i.beginPhase("scanning for missing objects", 0)
 	err := i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
 		plan, _ := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
+		m.nulls.observePlan(p, plan)
 		for _, v := range plan.missing {
 			cost.Add(v.Size + objectOverhead)
 		}
@@ -186,6 +190,11 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	i.beginPhase("copying", cost.Load())
 	if err := i.forEachKey(ctx, tasks, i.syncKey); err != nil {
 		return nil, err
+	}
+	for n := range tasks {
+		if err := i.copyDeferredNullVersions(ctx, tasks[n:n+1]); err != nil {
+			return nil, err
+		}
 	}
 
 	i.beginPhase("comparing", objects.Load())

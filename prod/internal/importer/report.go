@@ -141,6 +141,7 @@ type tally struct {
 	stored       int64 // versions in the source, without delete markers
 	copied       int64 // versions copied by this run, without delete markers
 	otherDates   int64 // versions that have another date in the destination, without delete markers
+	nullsWithID  int64 // current null versions of a suspended source whose copies have version IDs
 	lostClasses  []string
 	tagsProbed   bool
 	tagsDenied   bool
@@ -163,6 +164,10 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	if t.otherDates > 0 {
 		r.addOmission(propertyDates, "objects that have another modification date here: %d. --replace copies them "+
 			"again, unless old versions are imported", t.otherDates)
+	}
+	if t.nullsWithID > 0 {
+		r.addNote("objects that an earlier import has given version IDs, so that deleting or overwriting them frees "+
+			"no space, unlike in the source: %d. See \"Suspended versioning\" in docs/how-to/import.md", t.nullsWithID)
 	}
 	slices.Sort(t.lostClasses)
 	if len(t.lostClasses) > 0 {

@@ -22,7 +22,7 @@ const (
 	beforeCopy        settingStage = iota
 	afterComparison                // once all objects match, because the setting would affect the copies
 	afterConfirmation              // also needs Importer.ApplyRules, because the setting deletes or publishes objects
-	never                          // only reported, because it refers to resources of the source
+	never                          // only reported, because it needs resources or features of the source
 )
 
 // bucketSetting is a sub-resource of a bucket.
@@ -40,6 +40,8 @@ const (
 	settingTags      = "bucket-tags"
 	settingCORS      = "cors"
 	settingWebsite   = "website"
+	// settingVersioningOptions stands for everything but the status in the versioning configuration.
+	settingVersioningOptions = "versioning-options"
 )
 
 // settings lists the bucket settings that an import looks for, in the order of application.
@@ -56,6 +58,7 @@ var settings = []bucketSetting{
 	{"notification", "notification", never},
 	{"replication", "replication", never},
 	{"logging", "logging", never},
+	{settingVersioningOptions, "versioning", never},
 	// The policy is last, because it may deny the other changes. A public one also needs confirmation.
 	{settingPolicy, "policy", afterComparison},
 }
@@ -65,7 +68,9 @@ var settings = []bucketSetting{
 func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...settingStage) error {
 	for _, s := range settings {
 		isSkippedRetention := s.name == settingRetention && !m.locks
-		if m.remote == nil || !slices.Contains(stages, s.stage) || i.skipsSetting(s.name) || isSkippedRetention {
+		isSkippedOption := s.name == settingVersioningOptions && (m.versioning == "" || i.skips(propertyVersioning))
+		isSkipped := i.skipsSetting(s.name) || isSkippedRetention || isSkippedOption
+		if m.remote == nil || !slices.Contains(stages, s.stage) || isSkipped {
 			continue
 		}
 
@@ -188,6 +193,10 @@ func (r *Report) recordSetting(name string, err error) error {
 // applySetting gives the destination a setting of the source, or returns a permanent error with the reason
 // why it must not.
 func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSetting, want settingDocument) error {
+	if s.name == settingVersioningOptions {
+		return refuse("granary lacks " + want.canonical + ": it applies the versioning state to all keys alike, and " +
+			"never asks for an MFA code")
+	}
 	if s.stage == never {
 		return refuse("it refers to accounts or services of the source: configure it here by hand")
 	}
@@ -312,10 +321,24 @@ func parseSetting(s *bucketSetting, raw []byte) (settingDocument, error) {
 		}
 	case err == nil && s.subresource == "acl" && isPrivateACL(raw):
 		return settingDocument{}, nil
+	case err == nil && s.name == settingVersioningOptions:
+		return settingDocument{raw, strings.Join(listVersioningOptions(root), ", ")}, nil
 	case err == nil:
 		return settingDocument{raw, strings.Join(root.canonicalChildren(), "")}, nil
 	}
 	return settingDocument{}, permanentError{fmt.Errorf("malformed document: %w", err)}
+}
+
+// listVersioningOptions returns the names of the elements of a versioning configuration that are in effect, other than
+// its status. Examples are MinIO's ExcludedPrefixes and ExcludeFolders, and Amazon's MfaDelete.
+func listVersioningOptions(root xmlElement) (names []string) {
+	for _, c := range root.Children {
+		isOff := len(c.Children) == 0 && slices.Contains([]string{"", "false", "Disabled"}, strings.TrimSpace(c.Text))
+		if name := c.XMLName.Local; name != "Status" && !isOff && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // isPrivateACL reports whether an ACL grants access to at most one account.
