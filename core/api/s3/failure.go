@@ -159,7 +159,7 @@ func (exc *exchange) setDeleteMarkerHeaders(err error) {
 	exc.w.SetVersionHeader(exc.bucket(), m.Version)
 	if m.Requested {
 		exc.w.SetHeader("Allow", http.MethodDelete)
-		exc.w.SetModifiedHeaders(m.Modified(), m.ExplicitDate != 0)
+		exc.w.SetModifiedHeaders(m.Modified(), m.ExplicitDate != 0, m.DateRestored)
 	}
 }
 

@@ -69,6 +69,10 @@ const HeaderReadThrough = "X-Granary-Read-Through"
 // format. Responses have it for the objects and delete markers that were written that way.
 const HeaderModified = "X-Granary-Last-Modified"
 
+// HeaderDateRestored is the response header that is "true" if HeaderModified was not chosen by a writer: a recovery
+// from a backup has set it to the time of the original write.
+const HeaderDateRestored = "X-Granary-Date-Restored"
+
 // HeaderSourceVersion is the user metadata field in which bucket replication records the ID of the version that it has
 // copied.
 const HeaderSourceVersion = "X-Amz-Meta-Granary-Version"

@@ -128,6 +128,7 @@ type DeleteMarkerError struct {
 	Requested bool // the request named the marker's version ID
 	// ExplicitDate is the modification date that the writer specified, in Unix seconds, or 0.
 	ExplicitDate int64
+	DateRestored bool // as in Info
 }
 
 // Modified returns the marker's Last-Modified time in UTC.
@@ -187,6 +188,7 @@ func notFoundError(v model.Version, k Key, name string) error {
 			Stamp:        v.Stamp,
 			Requested:    name != "",
 			ExplicitDate: v.Modified,
+			DateRestored: v.HasRestoredWriteDate(),
 		}
 	case name != "":
 		return fmt.Errorf("version %.80q of object %s: %w", name, model.QuoteKey(k), ErrNoSuchVersion)

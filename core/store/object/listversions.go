@@ -45,7 +45,7 @@ type VersionEntry struct {
 // versionEntryOf describes a version or a delete marker, except for Latest.
 func versionEntryOf(k Key, v model.Version) VersionEntry {
 	e := model.ListEntryOf(v, k)
-	if v.Original != nil && v.Modified == v.FirstWritten().Unix() {
+	if v.HasRestoredWriteDate() {
 		e.Modified = v.FirstWritten() // the restored date lacks the milliseconds
 	}
 	return VersionEntry{

@@ -399,7 +399,7 @@ func testImportOlderSource(c importCase, f *fakeSource) {
 	f.versions = []fakeVersion{{key: "k", content: "22", day: 2, latest: true}}
 	c.expectImport(0, "all found")
 	f.update(func() { f.versions[0].content, f.versions[0].day = "1", 1 })
-	c.expectImport(1, "older/k: newer in the destination, where an import has written it")
+	c.expectImport(1, "older/k: newer in the destination, where an import or a restore has written it")
 	c.expectImport(1, "read-through remains enabled", "--read-through")
 	c.expectVersions("k:2@2")
 	c.expectImport(0, "read-through is disabled", "--read-through", "--replace")

@@ -41,9 +41,12 @@ type keepReason string
 const (
 	keptNewer keepReason = "newer in the destination"
 	keptTie   keepReason = "differs in the destination, but has the same date, so either may be newer"
-	// keptImport is either a copy of a version that the source has deleted, or comes from another source.
-	keptImport keepReason = "newer in the destination, where an import has written it (--replace goes back to the " +
-		"source's older version)"
+	// keptImport is a copy of a version that the source has deleted, or comes from another source or from a backup.
+	keptImport keepReason = "newer in the destination, where an import or a restore has written it (--replace goes " +
+		"back to the source's older version)"
+	// keptUncertain is either an outdated copy, or a client's write that was restored into a running cluster.
+	keptUncertain keepReason = "differs in the destination, where an import or a restore has written it with a date " +
+		"after the start of read-through, so it may be an application's write (compare both, and upload the right one)"
 )
 
 // keyMatcher compares the versions of one key, and caches the requests that this needs.
@@ -204,7 +207,9 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 	imported, err := k.isImported(ctx, d)
 	order := keptDate(current).Compare(keptDate(&k.from[len(k.from)-1]))
 	switch {
-	case !imported && k.m.mayBeClientWrite(current):
+	case k.m.mayBeClientWrite(current) && imported && order <= 0:
+		return keptUncertain, err
+	case k.m.mayBeClientWrite(current):
 		return keptNewer, err
 	case k.replace || order < 0:
 		return "", err
@@ -223,13 +228,14 @@ func (k *keyMatcher) isOwnCopy(v *s3client.Version) bool {
 	return k.ownETag != "" && k.ownETag == v.ETag
 }
 
-// mayBeClientWrite reports whether a destination version that has no kept date was written after clients
-// started to use the destination.
+// mayBeClientWrite reports whether a destination version is dated after clients started to use the
+// destination. A kept date does not rule that out, because the restore of a backup gives one to a client's write too.
 func (t *BucketTask) mayBeClientWrite(v *s3client.Version) bool {
 	return !t.SharedSince.IsZero() && !v.LastModified.Before(t.SharedSince)
 }
 
-// isImported reports whether an import is known to have written destination version d.
+// isImported reports whether destination version d has a kept date, other than one that a recovery has given to a
+// client's write.
 func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
 	v := &k.to[d]
 	if k.isOwnCopy(v) {
@@ -245,7 +251,7 @@ func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
 	if e := new(s3client.Error); errors.As(err, &e) && IsPermanentError(err) && e.Status != http.StatusForbidden {
 		h, err = e.Header, nil // a delete marker, an SSE-C object, or a version that is lost or was just deleted
 	}
-	k.imported[d] = h.Get(s3client.HeaderModified) != ""
+	k.imported[d] = h.Get(s3client.HeaderModified) != "" && h.Get(s3client.HeaderDateRestored) == ""
 	return k.imported[d], err
 }
 

@@ -19,11 +19,11 @@ import (
 
 // parseHistory returns the versions of a key from words such as "a10": a letter for the content, which also
 // determines the size, and a date. A trailing * marks a version that a client wrote, and "-" is a delete marker.
-// A + after the date marks a version with other headers.
+// A + after the date marks a version with other headers, and a trailing ^ a client's write after a recovery.
 func parseHistory(words string) (all []s3client.Version) {
 	for word := range strings.FieldsSeq(words) {
 		var date int64
-		fmt.Sscan(strings.TrimRight(word[1:], "+*"), &date)
+		fmt.Sscan(strings.TrimRight(word[1:], "+*^"), &date)
 		v := s3client.Version{
 			Key:          "k",
 			VersionId:    word,
@@ -57,6 +57,9 @@ func newHistoryBucket(t *testing.T) *Bucket {
 		if !strings.HasSuffix(id, "*") {
 			w.Header().Set(s3client.HeaderModified, "kept")
 		}
+		if strings.HasSuffix(id, "^") {
+			w.Header().Set(s3client.HeaderDateRestored, "true")
+		}
 		if strings.Contains(id, "+") {
 			w.Header().Set("X-Amz-Meta-M", "2")
 		}
@@ -80,7 +83,12 @@ func newHistoryTask(from, to *Bucket, lost ...string) *BucketTask {
 // stale copies, and keeps whatever may be newer.
 func TestPlanKey(t *testing.T) {
 	bucket := newHistoryBucket(t)
-	reasons := map[keepReason]string{keptNewer: "newer", keptTie: "tie", keptImport: "import"}
+	reasons := map[keepReason]string{
+		keptNewer:     "newer",
+		keptTie:       "tie",
+		keptImport:    "import",
+		keptUncertain: "uncertain",
+	}
 	for _, tt := range []struct {
 		name, from, to string
 		sharedSince    int64
@@ -96,20 +104,18 @@ func TestPlanKey(t *testing.T) {
 		{name: "current deleted", from: "a1 b2", to: "a1 b2 c3", sharedSince: 0, want: "import", replace: "b2"},
 		{name: "marker deleted", from: "a1", to: "a1 -2", sharedSince: 0, want: "import", replace: "a1"},
 		{name: "newer import from elsewhere", from: "a1", to: "x2", want: "import", replace: "a1"},
-		{
-			name:        "newer import during read-through",
-			from:        "a1",
-			to:          "x60",
-			sharedSince: 50,
-			want:        "import",
-			replace:     "a1",
-		},
+		{name: "restored during read-through", from: "a1", to: "x60", sharedSince: 50, want: "newer", replace: "newer"},
+		{name: "imported before read-through", from: "a1", to: "x40", sharedSince: 50, want: "import", replace: "a1"},
+		{name: "recovered client write", from: "a1", to: "x2^", want: "newer", replace: "a1"},
+		{name: "recovered client write in the same second", from: "b5", to: "a5^", want: "tie", replace: "b5"},
+		{name: "recovered, source ahead", from: "b90", to: "a80^", sharedSince: 50, want: "newer", replace: "newer"},
 		{name: "client write in the same second", from: "b5", to: "a5*", want: "tie", replace: "b5"},
 		{name: "restored earlier", from: "a1 b2", to: "a1 b2 c3 b2", sharedSince: 0, want: ""},
 		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
 		{name: "overwritten in the same second", from: "b5", to: "a5", sharedSince: 0, want: "b5", replace: "b5"},
 		{name: "overwritten with new metadata", from: "a6", to: "a5", sharedSince: 0, want: "a6", replace: "a6"},
-		{name: "source clock ahead", from: "b90", to: "a80", sharedSince: 50, want: "b90", replace: "b90"},
+		{name: "source clock ahead", from: "b90", to: "a80", sharedSince: 50, want: "uncertain", replace: "uncertain"},
+		{name: "outdated before read-through", from: "b90", to: "a40", sharedSince: 50, want: "b90", replace: "b90"},
 		{name: "newer client write", from: "a1 b2", to: "a1 x9*", sharedSince: 0, want: "newer", replace: "b2"},
 		{name: "client's return to old content", from: "a1 b2", to: "a9*", want: "newer", replace: "b2"},
 		{name: "client's deletion of an expired history", from: "-1 b2", to: "-9*", want: "newer", replace: "b2"},

@@ -38,6 +38,9 @@ type Backup struct {
 	Encrypted bool `json:"encrypted,omitempty"`
 	// ConfigFile is the configuration with which the responding node has started. A restore does not apply it.
 	ConfigFile string `json:"config_file,omitempty"`
+	// UnlistedKeys has, by bucket name, the object keys that read-through has found although the source of the import
+	// does not list them. Versions up to 0.6 neither save nor restore them.
+	UnlistedKeys map[string][]string `json:"unlisted_keys,omitempty"`
 }
 
 // Continues reports whether b may be added to a repository whose newest run is of the given cluster.
@@ -80,6 +83,8 @@ type BackupEntry struct {
 	// Prepare is set in a request that precedes the restore of a bucket's contents. It holds back the settings that
 	// would refuse or announce them, until the request is repeated without it.
 	Prepare bool `json:"prepare,omitempty"`
+	// UnlistedKey is set in a request that restores only this one of Backup.UnlistedKeys, for a Bucket that exists.
+	UnlistedKey string `json:"unlisted_key,omitempty"`
 }
 
 // Name returns the name of the entry, whatever its kind.
@@ -162,11 +167,27 @@ func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) 
 		}
 	}
 
+	if out.UnlistedKeys, err = h.listUnlistedKeys(r); err != nil {
+		return Backup{}, err
+	}
+
 	alerts, err := h.Alerts.Destinations()
 	for _, d := range alerts {
 		out.Entries = append(out.Entries, BackupEntry{Alert: d.Name, Row: []byte(d.URL)})
 	}
 	return out, err
+}
+
+// listUnlistedKeys returns the value of Backup.UnlistedKeys.
+func (h *Handler) listUnlistedKeys(r route.Request) (map[string][]string, error) {
+	keys := map[string][]string{}
+	all, err := h.Buckets.LocalBuckets()
+	for _, b := range all {
+		if err == nil && b.Source != nil {
+			keys[b.Name], err = h.Buckets.UnlistedKeys(r.Ctx, b.ID)
+		}
+	}
+	return keys, err
 }
 
 // RestoreBackupEntry serves POST /v1/backup/restore.
@@ -181,6 +202,13 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 	if in.Alert != "" {
 		_, err := h.Monitor.PutAlertDestination(r, in.Alert, string(in.Row))
 		return RestoreResult{}, err
+	}
+	if in.UnlistedKey != "" {
+		b, err := h.Buckets.ByName(r.Ctx, in.Bucket)
+		if err != nil {
+			return RestoreResult{}, err
+		}
+		return RestoreResult{}, h.Buckets.RecordUnlistedKey(r.Ctx, b.ID, in.UnlistedKey)
 	}
 
 	target, err := h.Buckets.RestoreEntry(r.Ctx, in.toStoreEntry())

@@ -19,6 +19,12 @@ func (o VersionOrder) Bytes() []byte {
 	return o[:]
 }
 
+// HasRestoredWriteDate reports whether the version's explicit date only repeats the time of its original write. That
+// distinguishes the restored write of a client from a restored copy that an import has made.
+func (v Version) HasRestoredWriteDate() bool {
+	return v.Original != nil && v.Modified == v.FirstWritten().Unix()
+}
+
 // FirstWritten returns the time at which a client wrote the version. Unlike the modification date, the client cannot
 // choose it, and unlike the timestamp, it survives a restore from a backup.
 func (v Version) FirstWritten() time.Time {

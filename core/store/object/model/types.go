@@ -101,6 +101,8 @@ type Info struct {
 	Lock LockState
 	// ExplicitDate is the modification date that the writer specified, in Unix seconds, or 0.
 	ExplicitDate int64
+	// DateRestored is set if ExplicitDate comes from a recovery, and is the time of the original write.
+	DateRestored bool
 }
 
 // Modified returns the object's Last-Modified time in UTC. Only version listings show its milliseconds.

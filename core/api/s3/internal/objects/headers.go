@@ -72,7 +72,7 @@ func isNonScriptableType(contentType string) bool {
 // headers.
 func setValidatorHeaders(w *response.Writer, a *access.Authorization, info *object.Info) {
 	w.SetHeader("Etag", response.QuoteETag(info.ETag))
-	w.SetModifiedHeaders(info.Modified(), info.ExplicitDate != 0)
+	w.SetModifiedHeaders(info.Modified(), info.ExplicitDate != 0, info.DateRestored)
 	w.SetVersionHeader(&a.Bucket, info.VersionName)
 	setLockHeaders(w, a, info)
 }

@@ -26,11 +26,15 @@ func (w *Writer) SetExpirationHeader(b *bucket.Bucket, info *object.Info) {
 }
 
 // SetModifiedHeaders sets Last-Modified. An explicit date is repeated in its own header, by which an import
-// distinguishes its copies from the writes of applications.
-func (w *Writer) SetModifiedHeaders(date time.Time, explicit bool) {
+// distinguishes its copies from the writes of applications. A recovery gives those an explicit date too, so a further
+// header marks a date that is restored.
+func (w *Writer) SetModifiedHeaders(date time.Time, explicit, restored bool) {
 	w.SetHeader("Last-Modified", FormatTime(date))
 	if explicit {
 		w.SetHeader(s3client.HeaderModified, FormatTime(date))
+	}
+	if restored {
+		w.SetHeader(s3client.HeaderDateRestored, "true")
 	}
 }
 

@@ -258,6 +258,9 @@ func (r *Recovery) restoreEntries(a *app.App, server *app.Client, prepare bool) 
 		var result backupapi.RestoreResult
 		entry.Prepare = prepare
 		err := callWhenAvailable(a, server, admin.RestoreBackupEntry, entry, &result)
+		if err == nil && !prepare {
+			err = r.restoreUnlistedKeys(a, server, entry.Bucket)
+		}
 		if _, ok := errors.AsType[*route.Error](err); ok {
 			refused = errors.Join(refused, fmt.Errorf("not restored: %s: %v", entry.Name(), err))
 		} else if err != nil {
@@ -276,6 +279,17 @@ func (r *Recovery) restoreEntries(a *app.App, server *app.Client, prepare bool) 
 		}
 	}
 	return refused
+}
+
+// restoreUnlistedKeys restores the keys that a resumed import must copy although their source does not list them.
+func (r *Recovery) restoreUnlistedKeys(a *app.App, server *app.Client, bucket string) error {
+	for _, key := range r.Config.UnlistedKeys[bucket] {
+		entry := backupapi.BackupEntry{Bucket: bucket, UnlistedKey: key}
+		if err := callWhenAvailable(a, server, admin.RestoreBackupEntry, entry, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // callWhenAvailable repeats an operation for as long as the cluster is unavailable.
