@@ -41,7 +41,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.WANFlag(&s.wan)
 	h.Flags.StringVar(&s.cacheDir, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
 	h.Flags.IntVar(&s.fileCount, "files", 1000, "small files that each client stores; messages for mbsync")
-	h.Flags.Uint64Var(&s.seed, "seed", 0, "seed of import-minio-access; 0: random")
+	h.Flags.Uint64Var(&s.seed, "seed", 0, "seed of import-minio-access and import-minio-writes; 0: random")
 	only := h.Flags.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
 		strings.Join(TrialLabels(), ","))
 	if err := h.Setup(ctx); err != nil {
@@ -118,7 +118,7 @@ func allTrials() (all []trial) {
 	for i := range importTrials {
 		all = append(all, &importTrials[i])
 	}
-	all = append(all, accessTrial{})
+	all = append(all, accessTrial{}, writesTrial{})
 	for i := range mailClients {
 		all = append(all, &mailClients[i])
 	}

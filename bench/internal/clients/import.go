@@ -67,20 +67,11 @@ func (t *importTrial) run(ctx context.Context, s *testEnv) (cells []string, err 
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	w := &importSession{peer: t.peer.name, home: filepath.Join(s.runDir, t.label())}
-	if w.source, err = s.startPeer(ctx, t.peer, w.home); err != nil {
+	stop, err := w.startStores(ctx, s, t.peer)
+	if err != nil {
 		return nil, err
 	}
-	defer w.source.Close()
-	if w.destination, _, err = cluster.StartDev(ctx, cluster.Options{Binary: s.binary, Folder: w.home}); err != nil {
-		return nil, err
-	}
-	defer w.destination.Close()
-	from, fromErr := w.source.S3Client(0)
-	to, toErr := w.destination.S3Client(0)
-	if err := errors.Join(fromErr, toErr); err != nil {
-		return nil, err
-	}
-	w.from, w.to = from.Client, to.Client
+	defer stop()
 	var names []string
 	for _, step := range t.steps {
 		w.bucket, names = step.name, append(names, step.name)
@@ -101,6 +92,31 @@ type importSession struct {
 	peer, home, bucket  string
 	source, destination *cluster.Cluster
 	from, to            *minio.Client
+}
+
+// startStores starts the source and the destination, and creates their clients. Unless it fails, the caller must call
+// stop.
+func (s *importSession) startStores(ctx context.Context, e *testEnv, peer peerStore) (stop func(), err error) {
+	if s.source, err = e.startPeer(ctx, peer, s.home); err != nil {
+		return nil, err
+	}
+	if s.destination, _, err = cluster.StartDev(ctx, cluster.Options{Binary: e.binary, Folder: s.home}); err != nil {
+		s.source.Close()
+		return nil, err
+	}
+	stop = func() {
+		s.destination.Close()
+		s.source.Close()
+	}
+
+	from, fromErr := s.source.S3Client(0)
+	to, toErr := s.destination.S3Client(0)
+	if err := errors.Join(fromErr, toErr); err != nil {
+		stop()
+		return nil, err
+	}
+	s.from, s.to = from.Client, to.Client
+	return stop, nil
 }
 
 // runImport imports the bucket. It fails unless no key differs, the receipt lists exactly the given properties
