@@ -387,8 +387,9 @@ func TestCheckpointOfOverwrittenFile(t *testing.T) {
 	defer f.Close()
 
 	putErr := put(s, "k", "v")
-	_, writeErr := f.Write(make([]byte, 2*treePageSize))
-	if err := errors.Join(putErr, writeErr); err != nil {
+	_, firstErr := f.WriteAt(make([]byte, metaTxAt), 0) // other transaction IDs would show a rollback instead
+	_, secondErr := f.WriteAt(make([]byte, metaTxAt), treePageSize)
+	if err := errors.Join(putErr, firstErr, secondErr); err != nil {
 		t.Fatal(err)
 	}
 	if err := (*commitEngine)(s).checkpointAndWait(); !errors.Is(err, ErrDamaged) {

@@ -198,13 +198,18 @@ func (c compaction) copyNextRecords(target *treeCopy) (size int64, done bool, er
 func (c compaction) installCopy(target *treeCopy) error {
 	// bbolt falls back to the previous transaction if the newer meta page is damaged, so the last two must both be
 	// complete. A tree without the position would ignore the log.
+	var lastTxs [2]int
 	finish := func(tx *bbolt.Tx) error {
+		lastTxs = [2]int{lastTxs[1], tx.ID()}
 		return errors.Join(c.applied.put(tx), c.usage.putFiles(tx, c.usage.sortedIDs()))
 	}
 	target.update(finish)
 	target.db.NoSync = !c.opts.Fsync
 	target.update(finish)
 	target.err = cmp.Or(target.err, failpoint.Pass("bolt/tree-synced"))
+	if err := c.checkTreeUnchanged(); err != nil {
+		return err
+	}
 	if target.err == nil {
 		target.err = c.dir.Rename(c.path+compactSuffix, c.path)
 	}
@@ -214,6 +219,7 @@ func (c compaction) installCopy(target *treeCopy) error {
 
 	c.views.deferCleanup(c.db.Close)
 	c.db, c.copy = target.db, nil
+	c.lastTxs = lastTxs
 	c.revision.Add(1)
 	err := failpoint.Pass("bolt/tree-renamed")
 	if err == nil && c.opts.Fsync {

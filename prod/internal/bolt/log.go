@@ -44,14 +44,18 @@ func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
 	return logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
 }
 
-// readUnappliedWrites returns the logged writes that have not been applied to the file.
-func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.Layer, error) {
-	var at logPosition
-	err := db.View(func(tx *bbolt.Tx) (err error) {
-		at, err = readPosition(tx)
+// viewPosition is readPosition in a transaction of its own.
+func viewPosition(db *bbolt.DB) (p logPosition, err error) {
+	err = db.View(func(tx *bbolt.Tx) (err error) {
+		p, err = readPosition(tx)
 		return err
 	})
+	return p, err
+}
 
+// readUnappliedWrites returns the logged writes that have not been applied to the file.
+func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.Layer, error) {
+	at, err := viewPosition(db)
 	writes := overlay.NewLayer()
 	if err != nil {
 		return writes, err
@@ -67,6 +71,36 @@ func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.L
 	return writes, err
 }
 
+// previousLog describes the log files that the previous run has left.
+type previousLog struct {
+	writes *overlay.Layer // those that the tree lacks
+	// start is the position of the tree, and end is its position once it has the writes.
+	start, end logPosition
+	// foreign lists the files that the tree cannot account for; see wal.Classify.
+	foreign []string
+}
+
+func (s *Store) readPreviousLog() (p previousLog, err error) {
+	if p.writes, err = readUnappliedWrites(s.db.DB, s.dir, s.path); err != nil {
+		return p, err
+	}
+	if p.start, err = viewPosition(s.db.DB); err != nil {
+		return p, err
+	}
+	p.end.log = p.start.log
+	p.end.applied, p.foreign, err = wal.Classify(s.dir, s.path, p.start.log, p.start.applied)
+	return p, err
+}
+
+// setAsideLog keeps log files that cannot be replayed from being overwritten.
+func (s *Store) setAsideLog(files []string) error {
+	if len(files) > 0 && s.opts.OnForeignLog != nil {
+		s.opts.OnForeignLog()
+	}
+	return s.setAside(files, s.path, "found a write-ahead log that does not belong to this state of the metadata "+
+		"store, and set it aside; it may hold writes that the store lacks: see docs/how-to/recover.md")
+}
+
 // LogRemains holds the intact records of a store's log that have not been applied to its bbolt file.
 type LogRemains struct {
 	wal.Remains
@@ -80,11 +114,9 @@ func ReadLogRemains(path string) (r LogRemains, err error) {
 	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
 		return r, newDamageError("it is empty")
 	}
-	err = withReadOnlyDB(byPath, path, 0, func(db *bbolt.DB) error {
-		return db.View(func(tx *bbolt.Tx) (err error) {
-			r.at, err = readPosition(tx)
-			return err
-		})
+	err = withReadOnlyDB(byPath, path, 0, func(db *bbolt.DB) (err error) {
+		r.at, err = viewPosition(db)
+		return err
 	})
 	if err != nil {
 		return r, err

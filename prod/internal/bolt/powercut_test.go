@@ -49,9 +49,14 @@ func (s *recordedStore) promise(name string, allowed ...map[string]string) {
 	opts, checkMore := s.opts, s.checkMore
 	opts.Fsync = false
 	s.Promise(name, func() error {
+		opts, hasForeignLog := opts, false
+		opts.OnForeignLog = func() { hasForeignLog = true }
 		store, err := Open(s.env, s.path, opts)
 		if err != nil {
 			return err
+		}
+		if hasForeignLog {
+			return errors.Join(errors.New("the store's own log was set aside"), store.Close())
 		}
 		err = store.View(func(r kv.Reader) error {
 			got := readAll(r)

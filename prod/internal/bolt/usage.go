@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -151,7 +152,7 @@ func (s *Store) loadUsage(recount bool) error {
 }
 
 // removeUnreferencedFiles deletes the value files that a crash has left behind, and reports missing ones.
-func (s *Store) removeUnreferencedFiles() error {
+func (s *Store) removeUnreferencedFiles(previous previousLog) error {
 	ids, err := listValueFiles(s.dir, s.values.dir)
 	if err != nil {
 		return err
@@ -170,10 +171,11 @@ func (s *Store) removeUnreferencedFiles() error {
 			"files", missing, "directory", s.values.dir)
 	}
 
-	// A crash leaves a log and loses no file. Otherwise the tree may be older than the directory, because bbolt
-	// fell back to its previous meta page or the file was replaced, and the surplus may be the only copy of rows.
+	// A crash leaves the tree's log and loses no file. Otherwise the tree may be older than the directory, because
+	// bbolt fell back to its previous meta page or the file was replaced, and the surplus may be the only copy of rows.
 	_, logErr := s.dir.Stat(wal.FilePaths(s.path)[0])
-	isExplainedByCrash := logErr == nil && missing <= 0
+	hasOwnLog := logErr == nil && previous.start.log != 0 && len(previous.foreign) == 0
+	isExplainedByCrash := hasOwnLog && missing <= 0
 	if !isExplainedByCrash {
 		return s.setAsideValueFiles(ids)
 	}
@@ -196,20 +198,30 @@ func (s *Store) finishValueFileRemovals() error {
 	return nil
 }
 
-// setAsideValueFiles moves value files to a new directory, which only the operator deletes.
+// setAsideValueFiles keeps value files that the tree does not account for.
 func (s *Store) setAsideValueFiles(ids []fileID) error {
-	if len(ids) == 0 {
+	var files []string
+	for _, id := range ids {
+		files = append(files, id.pathIn(s.values.dir))
+	}
+	return s.setAside(files, s.values.dir, "found value files that do not belong to this state of the metadata store; "+
+		"delete them once the node has recovered")
+}
+
+// setAside logs a message, and moves some files of one directory to a new one, which only the operator deletes. Its
+// path begins with prefix.
+func (s *Store) setAside(files []string, prefix, message string) error {
+	if len(files) == 0 {
 		return nil
 	}
-	aside := fmt.Sprintf("%s.orphaned-%d", s.values.dir, s.env.Wall().UnixMilli())
-	s.env.Error("found value files that do not belong to this state of the metadata store; delete them once the "+
-		"node has recovered", "directory", aside)
+	aside := fmt.Sprintf("%s.orphaned-%d", prefix, s.env.Wall().UnixMilli())
+	s.env.Error(message, "directory", aside)
 	if err := s.dir.MkdirAll(aside); err != nil {
 		return err
 	}
 
-	for _, id := range ids {
-		if err := s.dir.Rename(id.pathIn(s.values.dir), id.pathIn(aside)); err != nil {
+	for _, file := range files {
+		if err := s.dir.Rename(file, filepath.Join(aside, filepath.Base(file))); err != nil {
 			return err
 		}
 	}
@@ -217,5 +229,5 @@ func (s *Store) setAsideValueFiles(ids []fileID) error {
 	if err := s.dir.SyncDir(aside); err != nil {
 		return err
 	}
-	return s.dir.SyncDir(s.values.dir)
+	return s.dir.SyncDir(filepath.Dir(files[0]))
 }

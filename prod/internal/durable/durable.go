@@ -5,7 +5,9 @@
 package durable
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -105,4 +107,19 @@ func (d Dir) MkdirAll(path string) error {
 		}
 	}
 	return d.SyncDir(parent)
+}
+
+// ErrChanged means that an open file no longer holds what this process has written to it.
+var ErrChanged = errors.New("the file has been rolled back, replaced or overwritten while it was in use")
+
+// CheckContent returns ErrChanged if a file has other bytes than want at an offset, or ends before them. A failed read
+// is no evidence about the content, so it returns nil then.
+func CheckContent(f *os.File, offset int64, want []byte) error {
+	got := make([]byte, len(want))
+	n, err := f.ReadAt(got, offset)
+	hasReadFailed := err != nil && !errors.Is(err, io.EOF)
+	if hasReadFailed || bytes.Equal(got[:n], want) {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", f.Name(), ErrChanged)
 }

@@ -14,6 +14,7 @@
 //  3. Records of another log, or of an earlier segment in the same file, are ignored.
 //  4. A page that the drive cannot read never ends the log. It is an error if it may hold a record, and is ignored if
 //     the readable pages show that the segment ends before it.
+//  5. Append fails if the previous record is gone from its file, as after a rollback of the file system.
 //
 // A record is a header followed by the payload, padded to 4 bytes. The header holds the payload's length, its
 // CRC-32C, and a CRC-32C over those two fields, the log ID, the segment number and the record's offset. All

@@ -150,14 +150,39 @@ func (s segmentID) scanRecords(b []byte, correction uint32, visit func(payload [
 	}
 }
 
-// HasSegment reports whether the files at path hold the beginning of a segment of log id.
+// Classify accounts for the files at path, given the arguments of a successful Replay. last is the last segment of
+// which Replay has seen a record, or else applied. foreign lists the files that begin with neither such a segment nor
+// an applied one. They belong to another log, or to a later state of this one, and may be the only copy of their
+// records.
 //
-// Errors: ErrUnreadable, and file system errors.
-func HasSegment(path string, id, number uint64) (bool, error) {
-	file, err := readLogFile(durable.Dir{}, segmentPath(path, number))
-	if err != nil {
-		return false, err
+// Errors: file system errors. Cost: a checksum for each segment that the log has had, if a file is foreign.
+func Classify(dir durable.Dir, path string, id, applied uint64) (last uint64, foreign []string, _ error) {
+	last = applied
+	for n := applied + 1; n <= applied+2; n++ {
+		file, err := readLogFile(dir, segmentPath(path, n))
+		if err != nil {
+			return 0, nil, err
+		}
+		if len(file.content) < headerSize || [headerSize]byte(file.content) == [headerSize]byte{} {
+			continue // no segment has begun in it
+		}
+
+		if number := findSegment(file.content, id, n); number > 0 {
+			last = max(last, number)
+		} else {
+			foreign = append(foreign, segmentPath(path, n))
+		}
 	}
-	first, _ := segmentID{id, number}.readRecord(file.content, 0)
-	return first != nil, file.checkReadable(0, headerSize)
+	return last, foreign, nil
+}
+
+// findSegment returns the segment of log id with which a file begins, or 0 if that is neither newest nor an earlier
+// one. An empty segment leaves its file as it is, so any of those is possible.
+func findSegment(content []byte, id, newest uint64) uint64 {
+	for n := int64(newest); n > 0; n -= 2 {
+		if first, _ := (segmentID{id, uint64(n)}).readRecord(content, 0); first != nil {
+			return uint64(n)
+		}
+	}
+	return 0
 }

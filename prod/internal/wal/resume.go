@@ -36,7 +36,7 @@ func Resume(dir durable.Dir, path string, id, applied uint64, sync bool,
 			return nil, l.Close()
 		}
 		l.sizes[i] = stat.Size
-		if l.files[i], err = dir.OpenFile(name, os.O_WRONLY, 0); err != nil {
+		if l.files[i], err = dir.OpenFile(name, os.O_RDWR, 0); err != nil {
 			return nil, l.Close() // Create needs no permission for the old files
 		}
 	}

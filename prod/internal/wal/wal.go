@@ -81,6 +81,11 @@ type Log struct {
 	used     int64       // size of the current segment, in bytes; 0 if it has no records
 	prevSize int64       // size of the previous segment
 	buf      []byte
+
+	// These describe the beginning of the latest write. lastFile is nil if there is none to look for.
+	lastFile   *os.File
+	lastOffset int64
+	lastHeader [headerSize]byte
 }
 
 // bufferMax is the capacity of the largest record buffer that is kept for reuse, in bytes.
@@ -94,7 +99,7 @@ func Create(dir durable.Dir, path string, id uint64, sync bool) (*Log, error) {
 		return nil, err
 	}
 	for i, name := range FilePaths(path) {
-		f, err := dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err := dir.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
@@ -113,9 +118,14 @@ func Create(dir durable.Dir, path string, id uint64, sync bool) (*Log, error) {
 // Append durably adds a record. payload must append the record's content to its argument and return the
 // result. The content must be at least one byte and less than 4 GiB.
 //
-// Errors: file system errors. The record may or may not be in the log afterwards, and the caller must not
-// append again.
+// Errors: durable.ErrChanged and file system errors. The record may or may not be in the log afterwards, and the
+// caller must not append again.
 func (l *Log) Append(payload func([]byte) []byte) error {
+	// A record behind the end of a file that was rolled back would make it a damaged log.
+	if err := l.CheckUnchanged(); err != nil {
+		return err
+	}
+
 	// A segment begins with the size of the previous one. Replay could otherwise not tell a sealed segment that
 	// has lost its end from a complete one. That record shares the write and the sync of the caller's first.
 	b := l.buf[:0]
@@ -151,8 +161,23 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 			return err
 		}
 	}
+
+	// A rollback between the check above and the write has left a gap, which the new record would hide from now on.
+	if err := l.CheckUnchanged(); err != nil {
+		return err
+	}
+	l.lastFile, l.lastOffset = f, l.used
+	l.lastHeader = [headerSize]byte(b)
 	l.used += int64(len(b))
 	return failpoint.Pass("wal/synced")
+}
+
+// CheckUnchanged returns durable.ErrChanged if the latest record is gone from its file. It reads from the page cache.
+func (l *Log) CheckUnchanged() error {
+	if l.lastFile == nil {
+		return nil
+	}
+	return durable.CheckContent(l.lastFile, l.lastOffset, l.lastHeader[:])
 }
 
 // writeRecords writes b at the end of the current segment. It is idempotent.
@@ -180,6 +205,9 @@ func (l *Log) preallocate(f *os.File, size int64) error {
 // Rotate seals the current segment and starts the next. The new segment overwrites the predecessor of the
 // sealed one, whose records the caller must already have applied.
 func (l *Log) Rotate() {
+	if l.used == 0 { // the latest record is in the file that the new segment overwrites
+		l.lastFile = nil
+	}
 	l.number++
 	l.prevSize, l.used = l.used, 0
 }

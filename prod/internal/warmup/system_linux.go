@@ -20,3 +20,9 @@ func Request(f *os.File, offset, length int64) {
 func Evict(f *os.File, offset, length int64) {
 	_ = unix.Fadvise(int(f.Fd()), offset, length, unix.FADV_DONTNEED)
 }
+
+// EvictMapped is like Evict for the first bytes of a file that this process has mapped, read-only, at an address.
+func EvictMapped(f *os.File, address uintptr, length int64) {
+	_, _, _ = unix.Syscall(unix.SYS_MADVISE, address, uintptr(length), unix.MADV_DONTNEED)
+	Evict(f, 0, length)
+}
