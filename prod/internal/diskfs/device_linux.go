@@ -116,3 +116,14 @@ func (d blockDevice) isOneRotationalDrive() bool {
 	raw, _ := os.ReadFile(filepath.Join(dir, "queue", "rotational"))
 	return strings.TrimSpace(string(raw)) == "1"
 }
+
+// ListBranches returns the directories of which mergerfs composes a path or, if that is missing, its nearest ancestor.
+// It returns nil for any other file system.
+func ListBranches(path string) []string {
+	value := make([]byte, 64<<10)
+	n, err := unix.Getxattr(path, "user.mergerfs.allpaths", value)
+	if errors.Is(err, os.ErrNotExist) && path != filepath.Dir(path) {
+		return ListBranches(filepath.Dir(path))
+	}
+	return strings.FieldsFunc(string(value[:max(n, 0)]), func(r rune) bool { return r == 0 })
+}

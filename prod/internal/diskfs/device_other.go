@@ -10,3 +10,6 @@ func findBlockDevice(string) blockDevice { return blockDevice{} }
 func (blockDevice) check(string) error { return nil }
 
 func (blockDevice) isOneRotationalDrive() bool { return false }
+
+// ListBranches returns nil on this system.
+func ListBranches(string) []string { return nil }

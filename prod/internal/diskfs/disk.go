@@ -47,6 +47,8 @@ type Options struct {
 	// ID is the identity of the disk that Root must contain. The zero ID accepts any disk, and creates a new
 	// disk in a missing or empty directory.
 	ID ID
+	// MustExist keeps Open from creating Root, whose absence may mean that its disk is not mounted.
+	MustExist bool
 	// Reserve is the free space that Write leaves unused, in bytes. Zero selects the default, 1 % of the file
 	// system but at least 256 MiB and at most 4 GiB. A negative value disables the reserve.
 	Reserve int64
@@ -116,6 +118,7 @@ type Disk struct {
 	denied atomic.Pointer[block.Hash] // the last block whose file could not be read for lack of permission
 
 	wrappedKeyErr error
+	fileSystem    FileSystem
 
 	packs       *pack.Store
 	cache       pack.CacheLimiter

@@ -5,7 +5,7 @@
 //	  DISK            the format number and the disk's ID, to distinguish it from an empty mount point;
 //	                  if encrypted, also a key check and the wrapped data key (see marker.go)
 //	  LOCK            locked by the process that uses the disk
-//	  tmp/            files being written; Open removes them, but no files of other programs
+//	  tmp/            files being written; Open completes or removes them, but no files of other programs
 //	  blocks/00..ff/  block files, named by their hash in hexadecimal and grouped by its first byte
 //	  packs/          packs and their index
 //	  snapshot/       a copy of the node's metadata, if package datadir keeps one here
@@ -43,6 +43,7 @@
 //     ChaCha20-Poly1305.
 //  11. No file is opened through a symbolic link, because a disk may have been in other hands. Links to directories
 //     are followed.
+//  12. Open removes a temporary file only if it holds no intact block, or if the block's own file is at least as good.
 //
 // Each durable step has a failpoint before and after it (see package failpoint).
 package diskfs

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -62,22 +63,71 @@ func MeasureFileSystem(path string) (mountPoint string, used int64, err error) {
 	if err != nil {
 		return "", 0, err
 	}
-	used = int64(stats.Blocks-stats.Bfree) * blockUnit(stats)
+	mountPoint, err = FindMountPoint(path)
+	return mountPoint, int64(stats.Blocks-stats.Bfree) * blockUnit(stats), err
+}
 
-	if mountPoint, err = filepath.Abs(path); err != nil {
-		return "", 0, err
-	}
-	if mountPoint, err = filepath.EvalSymlinks(mountPoint); err != nil {
-		return "", 0, err
-	}
-	id, err := IdentifyFileSystem(mountPoint)
-	for err == nil && mountPoint != "/" {
-		var parentID string
-		parentID, err = IdentifyFileSystem(filepath.Dir(mountPoint))
-		if parentID != id {
-			break
+// FileSystem describes a mounted file system. The zero value stands for an unknown one, as outside Linux.
+type FileSystem struct {
+	// Type is the name in the mount table, such as ext4 or fuse.mergerfs.
+	Type string
+	// Pool is the same for all datasets of a ZFS pool, and for all subvolumes of a Btrfs file system, which share their
+	// free space. It is empty for other types.
+	Pool string
+}
+
+// unionTypes are the file systems that merge the directories of several disks. shfs is Unraid's /mnt/user.
+var unionTypes = []string{"fuse.mergerfs", "fuse.shfs", "fuse.mhddfs", "fuse.unionfs", "fuse.unionfs-fuse"}
+
+// FindFileSystem returns the file system that holds a path, or would hold it if it were created.
+func FindFileSystem(path string) FileSystem {
+	top, _ := FindMountPoint(path) // whoever uses the path reports the error
+	return lookUpMount(top)
+}
+
+// FileSystem returns the result of FindFileSystem from the time of Open. It needs no I/O.
+func (d *Disk) FileSystem() FileSystem { return d.fileSystem }
+
+// IsUnion reports whether the file system is a union of disks. It then stays mounted if one of them is missing, and
+// merely lacks that disk's files.
+func (fs FileSystem) IsUnion() bool { return slices.Contains(unionTypes, fs.Type) }
+
+// SnapshotCommand returns a command that shows the file system's own snapshots, or "" if it cannot have any.
+func (fs FileSystem) SnapshotCommand() string {
+	return map[string]string{"zfs": "zfs list -o space", "btrfs": "sudo btrfs subvolume list -s MOUNTPOINT"}[fs.Type]
+}
+
+// IsRemote reports whether an absolute path is on a network share. It follows no symbolic links, because any access to
+// a share whose server is gone can hang.
+func IsRemote(path string) bool {
+	return slices.Contains([]string{"nfs", "nfs4", "cifs", "smb3", "fuse.sshfs"}, lookUpMount(path).Type)
+}
+
+// MountTable is the file that lists the mounts of this process. Tests replace it, since mounting needs root.
+var MountTable = "/proc/self/mountinfo"
+
+var mountPathDecoder = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+// lookUpMount returns the innermost mount around an absolute path. A bind mount, such as the volume of a container, has
+// the device, the type and the source of its origin. Source of the format: proc_pid_mountinfo(5).
+func lookUpMount(path string) (found FileSystem) {
+	table, _ := os.ReadFile(MountTable) // only Linux has it
+	longest := 0
+	for line := range strings.Lines(string(table)) {
+		before, after, _ := strings.Cut(line, " - ")
+		mount, origin := strings.Split(before, " "), strings.Split(after, " ")
+		if len(mount) < 5 || len(origin) < 2 {
+			continue
 		}
-		mountPoint = filepath.Dir(mountPoint)
+
+		// Of several mounts at one point, the last hides the others.
+		prefix := strings.TrimSuffix(mountPathDecoder.Replace(mount[4]), "/") + "/"
+		if len(prefix) >= longest && path != "" && strings.HasPrefix(path+"/", prefix) {
+			// Unlike stat, the table has the same device number for all subvolumes of Btrfs.
+			zfsPool, _, _ := strings.Cut(origin[1], "/")
+			pools := map[string]string{"zfs": zfsPool, "btrfs": mount[2]}
+			longest, found = len(prefix), FileSystem{Type: origin[0], Pool: pools[origin[0]]}
+		}
 	}
-	return mountPoint, used, err
+	return found
 }

@@ -14,8 +14,10 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/pack"
+	"granary/prod/internal/warmup"
 )
 
 // Errors that Open returns in addition to those of block.Disk, for use with errors.Is.
@@ -44,7 +46,7 @@ const lockName = "LOCK"
 // SnapshotPath returns the path of the metadata snapshot that a node may keep on the disk in root.
 func SnapshotPath(root string) string { return filepath.Join(root, "snapshot", "metadata.db") }
 
-// Open locks the disk in opts.Root, creating it if opts allow that. It removes the temporary files of
+// Open locks the disk in opts.Root, creating it if opts allow that. It completes or removes the temporary files of
 // interrupted writes, and makes all visible blocks durable. An existing disk that cannot be changed is opened for
 // reads (rule 7).
 //
@@ -119,6 +121,7 @@ func (d *Disk) open() error {
 	}
 
 	d.mount, _ = FindMountPoint(d.opts.Root) // the disk works without it
+	d.fileSystem = lookUpMount(d.mount)
 	d.device = findBlockDevice(filepath.Join(d.opts.Root, markerName))
 	d.quota = d.opts.MetadataQuota
 	if !d.quota.Covers(d.opts.Root) {
@@ -212,42 +215,21 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 		}
 	}
 
-	inside, err := listBlockPaths(d.opts.Root)
-	if err != nil {
+	shards, err := os.ReadDir(filepath.Join(d.opts.Root, "blocks"))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return wrapDiskError(err)
 	}
-	if len(inside) > 0 {
-		return fmt.Errorf("%w: found blocks, such as %s, but no %s file: restore that file", ErrNotEmpty,
-			filepath.Base(inside[0]), markerName)
+	for _, shard := range shards {
+		inside, err := os.ReadDir(filepath.Join(d.opts.Root, "blocks", shard.Name()))
+		if err != nil && !shard.Type().IsRegular() {
+			return wrapDiskError(err)
+		}
+		if len(inside) > 0 {
+			return fmt.Errorf("%w: found blocks, such as %s, but no %s file: restore that file", ErrNotEmpty,
+				inside[0].Name(), markerName)
+		}
 	}
 	return nil
-}
-
-// listBlockPaths returns the paths of all entries in the block directories of the disk in root. Unlike
-// filepath.Glob, it takes root literally, and fails if a directory cannot be read.
-func listBlockPaths(root string) (paths []string, err error) {
-	shards, err := os.ReadDir(filepath.Join(root, "blocks"))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	for _, shard := range shards {
-		if shard.Type().IsRegular() {
-			continue
-		}
-		dir := filepath.Join(root, "blocks", shard.Name())
-		entries, err := os.ReadDir(dir)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range entries {
-			paths = append(paths, filepath.Join(dir, e.Name()))
-		}
-	}
-	return paths, nil
 }
 
 // syncParent syncs the parent of the disk's directory, in case an interrupted Open created the directory. An
@@ -299,8 +281,8 @@ func lockFile(dir durable.Dir, path string, access int) (*os.File, error) {
 	return f, nil
 }
 
-// prepareDirs creates missing directories, checks that all are writable, removes the temporary files, and syncs all
-// directories.
+// prepareDirs creates missing directories, checks that all are writable, clears away the temporary files, and syncs
+// all directories.
 func (d *Disk) prepareDirs(dir durable.Dir) error {
 	root := d.opts.Root
 	paths := []string{filepath.Join(root, "tmp"), filepath.Join(root, "blocks")}
@@ -332,11 +314,71 @@ func (d *Disk) prepareDirs(dir durable.Dir) error {
 		if !isTempName(name) {
 			continue // it belongs to another program
 		}
-		if err := dir.Remove(filepath.Join(paths[0], name)); err != nil {
+		if err := d.resolveTempFile(dir, filepath.Join(paths[0], name)); err != nil {
 			return err
 		}
 	}
 	return d.syncDirs(dir, append(paths, root))
+}
+
+// resolveTempFile completes the write that has left a temporary file, or removes that file (rule 12).
+//
+// A complete block may have been acknowledged, if the file system has undone its rename although the directory was
+// synced. The metadata is not asked, because it may have lost its latest commits too. A block that it does not know is
+// removed by the scrub, like that of a write that was interrupted just after its rename.
+func (d *Disk) resolveTempFile(dir durable.Dir, temp string) error {
+	stem, _, _ := strings.Cut(filepath.Base(temp), ".")
+	h, isBlock := parseBlockFileName(stem)
+	if !isBlock {
+		return dir.Remove(temp)
+	}
+
+	value, tempErr := d.assessFile(dir, temp, h)
+	present, presentErr := d.assessFile(dir, d.blockPath(h), h)
+	if err := errors.Join(tempErr, presentErr); err != nil {
+		d.env.Warn("keeping a temporary file, because it or its block cannot be read", "file", temp, "err", err)
+		return nil
+	}
+	if value <= present {
+		return dir.Remove(temp)
+	}
+	return renameFile(dir, temp, d.blockPath(h))
+}
+
+// fileValue ranks the files that a disk can have for one block.
+type fileValue int
+
+const (
+	worthless fileValue = iota // missing, incomplete or corrupt
+	intactFragment
+	intactCopy
+)
+
+// assessFile makes a file durable, and verifies that it holds block h. It bypasses the page cache, where a failed sync
+// may have left content that the drive lacks.
+func (d *Disk) assessFile(dir durable.Dir, path string, h block.Hash) (fileValue, error) {
+	f, err := dir.Open(path)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ELOOP) { // rule 11
+		return worthless, nil
+	}
+	if err != nil {
+		return worthless, err
+	}
+	defer f.Close()
+	info, statErr := f.Stat()
+	if err := cmp.Or(statErr, durable.SyncFile(f)); err != nil {
+		return worthless, err
+	}
+
+	warmup.Evict(f, 0, 0)
+	stored, err := d.decodeBlock(h, f, info.Size(), nil)
+	switch holding, corruption := local.InspectFile(h, stored); {
+	case err != nil || corruption != nil:
+		return worthless, err
+	case holding.IsCopy():
+		return intactCopy, nil
+	}
+	return intactFragment, nil
 }
 
 // isTempName reports whether a Disk creates files with this name in tmp.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -320,11 +321,9 @@ func (d *Disk) LinkedGarbage() int64 { return d.packs.LinkedGarbage() }
 // LocateBlocks returns the places of the block files and then of the records on the disk in root, as pack.Locate
 // does. It is meant for tests that inspect or damage blocks.
 func LocateBlocks(root string) (all []pack.Location, err error) {
-	paths, err := listBlockPaths(root)
-	if err != nil {
-		return nil, err
-	}
-	for _, path := range paths {
+	names, _ := fs.Glob(os.DirFS(root), "blocks/*/*") // the pattern is valid
+	for _, name := range names {
+		path := filepath.Join(root, name)
 		h, isBlock := parseBlockFileName(filepath.Base(path))
 		if info, err := os.Stat(path); err == nil && isBlock {
 			all = append(all, pack.Location{Hash: h, Path: path, Size: info.Size()})

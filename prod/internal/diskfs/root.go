@@ -24,7 +24,7 @@ func identifyDir(dir durable.Dir, path string) (dirIdentity, error) {
 // claimRoot opens the disk's directory and remembers its identity. It creates the directory only if no particular disk
 // is expected. The caller must close it.
 func (d *Disk) claimRoot() (durable.Dir, error) {
-	if mayBeNew := d.opts.ID == (ID{}) && !d.opts.ReadOnly; mayBeNew {
+	if mayBeNew := d.opts.ID == (ID{}) && !d.opts.ReadOnly; mayBeNew && !d.opts.MustExist {
 		if err := durable.MkdirAll(d.opts.Root); err != nil {
 			return durable.Dir{}, wrapDiskError(err)
 		}
