@@ -172,6 +172,9 @@ func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 	if err := os.RemoveAll(filepath.Join(n.DataDir, "blocks")); err != nil {
 		return err
 	}
+	if err := os.MkdirAll(disk, 0o700); err != nil {
+		return err
+	}
 	n.Setenv("GRANARY_DATA_DISKS=" + disk)
 	_, err := n.Restart(ctx)
 	return err

@@ -9,8 +9,12 @@ import (
 const featureDataFaults feature.Feature = 4
 
 // ReadErrorRemedy is the beginning of all advice about read errors.
-const ReadErrorRemedy = "Check the disk's cable and power supply. If the errors continue, stop the node, copy the " +
-	"disk with ddrescue, and continue with the copy."
+const ReadErrorRemedy = "Check the disk's cable and power supply, or the file server of a network share. If the " +
+	"errors of a disk continue, stop the node, copy the disk with ddrescue, and continue with the copy."
+
+// UnionCaution precedes all advice to give up data, if a node keeps its files on a union of disks.
+const UnionCaution = "On a union of disks, the files of a missing disk look lost. Before you delete or discard " +
+	"anything, make sure that every disk of the union is mounted."
 
 // DataFaults is a node's evidence of unreadable data. Each field corresponds to a warning in its own status.
 type DataFaults struct {

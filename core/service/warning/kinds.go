@@ -31,6 +31,10 @@ var (
 		Severity: Critical,
 		Summary:  "Unavailable blocks may be on a disk that `data.disks` no longer lists.",
 	})
+	DiskUnion = declare("disk-union", Spec{
+		Severity: Normal,
+		Summary:  "A node keeps data on [a union of disks](../how-to/file-systems.md#unions-of-disks).",
+	})
 	RowsReadErrors = declare("rows-read-errors", Spec{
 		Severity: Critical,
 		Summary:  "Read errors make some metadata unavailable, and no replica can supply it.",
@@ -270,6 +274,11 @@ var (
 			symptomOf(SameNode, Title|Remedy, DiskFull, DiskOutOfInodes),
 			symptomOf(SameNode, Title, NodeNearlyFull),
 		},
+	})
+	DisksSharePool = declare("disks-share-pool", Spec{
+		Severity:          Normal,
+		Summary:           "Two block disks of a node are in one ZFS pool or Btrfs file system.",
+		AcknowledgedUntil: "another block disk shares a pool",
 	})
 	CompactionStalled = declare("compaction-stalled", Spec{
 		Severity:  Normal,

@@ -31,6 +31,7 @@ func TestChores(t *testing.T) {
 	s.run("granary layout revert")
 	s.find("capacity is now 3.0 GB", add+" --yes")
 	s.run("cp alpha/granary.toml before; " + add + " --yes; cmp alpha/granary.toml before")
+	s.find("no disk of its own is mounted", "! granary disk add second --yes")
 	s.find(`alpha/blocks .* ok\n.*/second .* ok\n`, "granary disk list")
 	s.awaitSettled()
 

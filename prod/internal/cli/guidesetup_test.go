@@ -212,6 +212,7 @@ var guides = map[string]guide{
 			useOwnKey(s)
 		}},
 	},
+	"file-systems": fileSystemsGuide,
 	"expand-single-node": {before: hooks{
 		"granary init": func(s *sandbox) {
 			s.startNode("node1", "granary server --dev")

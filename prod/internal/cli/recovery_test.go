@@ -305,6 +305,7 @@ var snapshotsGuide = guide{
 // recoverGuide resets one of three nodes, and then moves the cluster to new addresses.
 var recoverGuide = guide{
 	start: (*sandbox).startCluster,
+	omit:  []string{"A log that was set aside"}, // see TestSalvageOfLogThatWasSetAside
 	before: hooks{
 		"systemctl stop": func(s *sandbox) { loseNode(s, "gamma"); s.at = "gamma" },
 		"granary join": func(s *sandbox) {

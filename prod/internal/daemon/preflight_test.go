@@ -56,7 +56,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 			},
 		},
 		{
-			want:   "cannot write to /proc",
+			want:   "Mount its disk",
 			change: func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} },
 		},
 		{want: "unrelated files", change: func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},

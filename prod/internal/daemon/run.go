@@ -12,6 +12,7 @@ import (
 
 	"granary/prod/internal/daemon/internal/gctune"
 	"granary/prod/internal/datadir"
+	"granary/prod/internal/durable"
 )
 
 // ErrRestart means that the node stopped because an operator requested a restart.
@@ -81,7 +82,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		stop = d.stopForRestart
 	}
 	err := stop(ctx)
-	if datadir.IsDiskFailure(err) { // a requested restart must not hide that
+	if datadir.IsDiskFailure(err) || errors.Is(err, durable.ErrChanged) { // a requested restart must not hide that
 		return fatalError{datadir.ExplainFailure(d.opts.Config, err)}
 	}
 	isRestartCancelled := errors.Is(cause, ErrRestart) && !isRestarting.Load()

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"granary/core/lib/aead"
+	"granary/prod/internal/datadir/fscheck"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
@@ -140,8 +141,13 @@ func (in *Inspection) adoptConfiguredDisk(i int) error {
 	// Replacing a damaged record is one purpose of this function, so the error of the plan does not count.
 	found, opts := in.disks.configured[i].found, in.diskOptions(in.disks.configured[i].knownDisk)
 
+	hasBlocks, _ := diskfs.HasBlocks(opts.Root)
+	if err := fscheck.RefuseUnion(opts.Root); err != nil && !hasBlocks {
+		return err
+	}
+
 	// The blocks of a disk that the node cannot recognize may be another node's, and would look like garbage.
-	if hasBlocks, _ := diskfs.HasBlocks(opts.Root); hasBlocks && (found != opts.ID || found == diskfs.ID{}) {
+	if hasBlocks && (found != opts.ID || found == diskfs.ID{}) {
 		if err := loadHold(c).begin(nil, true); err != nil {
 			return err
 		}

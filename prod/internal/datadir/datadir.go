@@ -82,9 +82,13 @@ func (in *Inspection) requireDataDir() error {
 }
 
 // claim prepares for writing to a directory that need not exist yet. It creates the directory and restricts it to its
-// owner. If Inspect has not locked it, claim does, and renews the inspection.
+// owner. If Inspect has not locked it, claim does, and renews the inspection. It refuses to put the first data on a
+// union of disks.
 func (in *Inspection) claim(ctx context.Context) error {
 	in.assertComplete()
+	if err := in.checkUnusedDataDir(); err != nil {
+		return err
+	}
 	if err := createDataDir(in.path); err != nil {
 		return fmt.Errorf("open data directory %s: %w", in.path, err)
 	}

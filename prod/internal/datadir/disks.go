@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"granary/core/api/admin/nodeinfo"
@@ -67,9 +66,7 @@ func (b *blockDisks) probeDisks(ctx context.Context) {
 // shareSpaceWith lets blocks displace snapshots, if a disk that receives blocks is on their file system.
 func (b *blockDisks) shareSpaceWith(s *snapshotSpace) {
 	for _, d := range b.MemberDisks() {
-		var disk, data syscall.Stat_t
-		if d.Weight > 0 && syscall.Stat(d.Name, &disk) == nil && syscall.Stat(s.dataDir, &data) == nil &&
-			disk.Dev == data.Dev {
+		if d.Weight > 0 && s.quota.Covers(d.Name) {
 			b.snapshots = s
 		}
 	}
@@ -195,6 +192,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 	for i, s := range slots {
 		s.opts.ReadOnly = readOnly
 		s.opts.Evict = in.diskEviction
+		s.opts.MustExist = s.isNew() && in.mustDirExist(s.opts.Root)
 		if !readOnly {
 			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
 			s.opts.ChooseCipher = user.chooseCipher

@@ -185,6 +185,7 @@ func TestDiskSnapshotScheduleAndPlacement(t *testing.T) {
 		}
 
 		b, sameDevice := diskSnapshot(filepath.Join(mount, "b")), diskSnapshot(t.TempDir())
+		mustSucceed(t, os.Mkdir(string(b), 0o700))
 		opts.Config.Data.Disks = []string{string(sameDevice), string(a) + "=0", string(b)}
 		for _, enabled := range []bool{true, false} {
 			opts.Config.Metadata.DiskSnapshot = enabled
@@ -355,6 +356,7 @@ func TestDrainKeepsDiskSnapshot(t *testing.T) {
 	onSmallDisk(t, func(mount string) {
 		opts, a := diskSnapshotOptions(t, mount)
 		b := diskSnapshot(filepath.Join(mount, "b"))
+		mustSucceed(t, os.Mkdir(string(b), 0o700))
 		run := func(update, wantA, wantB bool, disks ...string) {
 			t.Helper()
 			opts.Config.Data.Disks = disks

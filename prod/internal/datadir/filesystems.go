@@ -1,10 +1,15 @@
 package datadir
 
 import (
+	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/nodeinfo"
+	"granary/core/service/health"
+	"granary/core/service/warning"
+	"granary/prod/internal/datadir/fscheck"
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/diskfs"
 )
@@ -51,12 +56,55 @@ func (st *Storage) measureFileSystems() (list []nodeinfo.FileSystem) {
 				MountPoint:        mountPoint,
 				Used:              used,
 				ConfiguredReserve: int64(st.opts.Config.Data.Reserve),
+				SnapshotCommand:   diskfs.FindFileSystem(path).SnapshotCommand(),
 			})
 		}
 		list[index].HoldsBlocks = i > 0
 	}
 	if ballast, err := os.Stat(st.dir.filePath(freespace.BallastName)); err == nil {
 		list[0].Used -= ballast.Size()
+	}
+	return list
+}
+
+// fileSystemWarnings reports the directories that are on a union, and the block disks whose space is counted twice.
+func (st *Storage) fileSystemWarnings() (list health.Warnings) {
+	var onUnion []string
+	if st.fileSystem.IsUnion() {
+		onUnion = append(onUnion, st.dir.path)
+	}
+	firstInPool := map[string]string{}
+	for _, m := range st.disk.MemberDisks() {
+		disk := fileDisk(m)
+		if disk == nil {
+			continue
+		}
+		if disk.FileSystem().IsUnion() {
+			onUnion = append(onUnion, m.Name)
+		}
+
+		switch pool := disk.FileSystem().Pool; {
+		case pool == "" || m.Weight == 0:
+		case firstInPool[pool] == "":
+			firstInPool[pool] = m.Name
+		default:
+			list.Add(health.Warning{
+				Kind:    warning.DisksSharePool,
+				Subject: m.Name,
+				Title:   fmt.Sprintf("the disks at %s and %s share the space of one pool", firstInPool[pool], m.Name),
+				Cause:   "The node counts that space twice, so it will be full sooner than the status predicts.",
+				Remedy:  "Drain one of them, and lower the node's capacity: see docs/how-to/disks.md.",
+			})
+		}
+	}
+
+	if len(onUnion) > 0 {
+		list.Add(health.Warning{
+			Kind:   warning.DiskUnion,
+			Title:  "this node keeps data on a union of disks, in " + strings.Join(onUnion, " and "),
+			Cause:  fscheck.UnionDanger,
+			Remedy: "Move it to the disks themselves: see \"Move a node off a union\" in docs/how-to/file-systems.md.",
+		})
 	}
 	return list
 }

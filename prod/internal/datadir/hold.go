@@ -205,7 +205,13 @@ func (st *Storage) holdIfStoreWasSwapped() {
 	}
 	st.log.Warn("the metadata store is not the one that ran last, and may be an old copy; keeping the present " +
 		"snapshots and all unreferenced blocks")
-	if err := st.hold.begin(last.cluster, true); err != nil {
+	st.holdAtStart()
+}
+
+// holdAtStart begins a hold because the store may lack objects that the node has had. It would otherwise free their
+// blocks.
+func (st *Storage) holdAtStart() {
+	if err := st.hold.begin(st.dir.findLastCluster(), true); err != nil {
 		st.log.Warn("cannot record the recovery hold", "err", err)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir/internal/formatfile"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/failpoint"
 )
 
@@ -106,6 +107,10 @@ func (in *Inspection) lockAndInspect(ctx context.Context) error {
 		err := in.takeLock()
 		if err == nil && in.mustEvictCache() {
 			err = in.evictCache()
+		} else if err == nil && diskfs.FindFileSystem(in.path).Type == "zfs" {
+			// A rollback brings back the evidence of an earlier clean stop, but leaves the newer pages of a mapped file
+			// in the page cache. ZFS has a cache of its own, from which they are read again.
+			err = durable.Dir{}.EvictTree(in.filePath(metadataName), nil)
 		}
 		if err != nil {
 			return fmt.Errorf("open data directory %s: %w", in.path, err)

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -9,6 +10,7 @@ import (
 	"slices"
 
 	"granary/prod/internal/bolt"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/refusal"
 	"granary/prod/internal/wal"
@@ -82,9 +84,24 @@ var readFailureAdvice = []string{
 		"see docs/how-to/disk-errors.md.",
 }
 
+// fileServerAdvice replaces the advice about drives for an error on a network share.
+const fileServerAdvice = "The file server has failed to answer, or has lost the node's file locks, so the data may " +
+	"well be intact. Check the server and the network, mount the share anew, and start the node again: see " +
+	"docs/how-to/file-systems.md."
+
+// isFileServerFailure reports whether err is a disk failure on a network share. A failed sync may name no file, and is
+// then put down to the data directory.
+func isFileServerFailure(err error, dataDir string) bool {
+	cause := cmp.Or(findIOError(err), &fs.PathError{Path: dataDir})
+	return IsDiskFailure(err) && !durable.IsOutOfSpace(err) && diskfs.IsRemote(absolutePath(cause.Path))
+}
+
 // ExplainConfigReadError returns the refusal for a configuration file that its drive has failed to read. That file is
 // often in the data directory, and is then the first to meet a fault.
 func ExplainConfigReadError(err error) error {
+	if isFileServerFailure(err, "") {
+		return refusal.New(codeDiskUnreadable, err, fileServerAdvice)
+	}
 	return refusal.New(codeDiskUnreadable, err, readFailureAdvice...)
 }
 

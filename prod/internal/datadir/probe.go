@@ -21,7 +21,7 @@ import (
 const diskWatchInterval = time.Second
 
 // watchDisksLoop takes block disks offline when they disappear, and back online when they appear. It stops the node if
-// the data directory leaves its path.
+// the data directory leaves its path, or if the files of the metadata store change beneath it.
 func (st *Storage) watchDisksLoop(ctx context.Context) error {
 	tasks := rt.NewGroup(st.env, ctx)
 	for st.env.Sleep(ctx, rt.UntilTick(st.env, diskWatchInterval)) == nil {
@@ -29,6 +29,7 @@ func (st *Storage) watchDisksLoop(ctx context.Context) error {
 			st.stopWithoutDataDir(err)
 			return nil
 		}
+		st.kv.FailIfFilesChanged()
 		st.disk.probeDisks(ctx)
 		st.reopenOfflineDisks(tasks)
 	}

@@ -20,11 +20,12 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/service/health"
 	"granary/core/store/table/merkle"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/fscheck"
 	"granary/prod/internal/datadir/internal/formatfile"
-	"granary/prod/internal/datadir/internal/fscheck"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
@@ -108,17 +109,23 @@ func ExplainFailure(c config.Config, err error) error {
 	}
 	advice := writeFailureAdvice
 	switch {
+	case errors.Is(err, durable.ErrChanged):
+		advice = "The node has stopped so that it does not damage that file. If the whole data directory was rolled " +
+			"back, start the node again, and stop it before the next rollback. Otherwise run granary check first, " +
+			sameFlags + "."
+	case isFileServerFailure(err, c.Data.Dir):
+		return refusal.New(classifyProblem(err), err, fileServerAdvice)
 	case isReadFailure(err):
 		return refusal.New(codeDiskUnreadable, err, append(slices.Clone(readFailureAdvice),
 			"If neither helps, this names the way back, "+sameFlags+":", "granary check")...)
 	case isMetadataDamage(err):
-		return refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk. This "+
-			"names the way back, "+sameFlags+":", "granary check")
+		return refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk, unless "+
+			"you have just rolled back its files. This names the way back, "+sameFlags+":", "granary check")
 	case errors.Is(err, syscall.EROFS):
 		advice = fscheck.ReadOnlyAdvice
 	case durable.IsOutOfSpace(err):
 		advice = "The disk is full, or at its quota. Stop whatever is filling it, and start the node again: see " +
-			"docs/how-to/disk-space.md."
+			"docs/how-to/disk-space.md." + fscheck.SnapshotAdvice
 	}
 	return fmt.Errorf("%w\n%s", err, advice)
 }
@@ -131,6 +138,9 @@ func explainError(ctx context.Context, opts Options, err error) error {
 	}
 	if denied := explainPermissionError(opts.Config, err); denied != nil {
 		return denied
+	}
+	if isFileServerFailure(err, opts.Config.Data.Dir) {
+		return refusal.New(classifyProblem(err), err, fileServerAdvice)
 	}
 
 	switch code := classifyProblem(err); code {
@@ -342,6 +352,9 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 		}
 	}
 
+	if diskfs.FindFileSystem(a.path).IsUnion() {
+		steps = slices.Insert(steps, 0, health.UnionCaution)
+	}
 	if a.isNewWithBlocks() {
 		steps = slices.Insert(steps, 0, "If this is a new node with a copy of another node's block disk, run granary "+
 			"disk adopt PATH --new-node instead of the commands below.")

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"granary/prod/internal/bolt"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/failpoint"
 )
@@ -49,6 +50,7 @@ func removeSnapshot(data, name string) error {
 // progress.
 func removeSnapshotLeftovers(data string, hold *recoveryHold) error {
 	paths, err := listDirPaths(filepath.Join(data, snapshotsName))
+	mayLackDisk := diskfs.FindFileSystem(data).IsUnion() // the rest of a snapshot may then be on that disk
 	for _, path := range paths {
 		owner, isValueDir := strings.CutSuffix(path, bolt.ValueDirSuffix)
 		name, _, _ := strings.Cut(filepath.Base(path), snapshotSuffix)
@@ -56,7 +58,7 @@ func removeSnapshotLeftovers(data string, hold *recoveryHold) error {
 		if !isOurs && name != linkProbeName {
 			continue
 		}
-		if isValueDir && (snap.prefix == replacedPrefix || hold.protects(name)) {
+		if isValueDir && (snap.prefix == replacedPrefix || hold.protects(name) || mayLackDisk) {
 			continue // the values may be all that is left of a replaced store or a held snapshot
 		}
 		if strings.HasSuffix(path, ".tmp") {

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/store/block/local"
 	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/fscheck"
 	"granary/prod/internal/datadir/internal/formatfile"
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/datadir/provision"
@@ -80,6 +81,7 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 		dir:          in,
 		hold:         loadHold(in.opts.Config.Data),
 		ballast:      ballast,
+		fileSystem:   diskfs.FindFileSystem(in.path),
 		nodeFiles:    map[string]string{},
 		storeChanged: make(chan struct{}, 1),
 	}
@@ -151,7 +153,7 @@ func (in *Inspection) CheckNextStart(ctx context.Context) error {
 // checkStart returns the reason why no node can start in the directory, if there is one. mayBeLate is as for
 // checkAnyDiskUsable.
 func (in *Inspection) checkStart(mayBeLate bool) error {
-	if err := cmp.Or(in.problem, in.disks.err); err != nil {
+	if err := cmp.Or(in.problem, in.disks.err, in.checkUnusedDataDir(), in.checkUnusedDisks()); err != nil {
 		return err
 	}
 
@@ -176,6 +178,47 @@ func (in *Inspection) checkStart(mayBeLate bool) error {
 		parts = append(parts, part)
 	}
 	return cmp.Or(err, checkAnyDiskUsable(parts, mayBeLate))
+}
+
+// hasCluster reports whether the node is in a cluster, or is being recovered from having been in one.
+func (in *Inspection) hasCluster() bool {
+	return in.lastRun.isInCluster() || in.store != nil || in.isHeld || in.remains.data != ""
+}
+
+// checkUnusedDataDir refuses a data directory that holds no data yet, and is on a union of disks.
+func (in *Inspection) checkUnusedDataDir() error {
+	if in.kind != "" && in.hasCluster() {
+		return nil
+	}
+	return fscheck.RefuseUnion(in.path)
+}
+
+// checkUnusedDisks refuses the block directories that hold no data yet, and would not keep it safely. One that has data
+// is never refused, because the node must run to serve it.
+func (in *Inspection) checkUnusedDisks() error {
+	for _, d := range in.disks.configured {
+		isUnused := !in.hasCluster() || (d.isNew() && d.found == diskfs.ID{})
+		if !isUnused || isHungDir(d.path) {
+			continue
+		}
+		if err := fscheck.RefuseUnion(d.path); err != nil {
+			return err
+		}
+		if _, err := os.Stat(d.path); errors.Is(err, os.ErrNotExist) && in.mustDirExist(d.path) {
+			return refusal.New(codeDiskMissing, fmt.Errorf("%s is new in data.disks, but does not exist", d.path),
+				"Mount its disk, or add its volume to the container. If the disk is mounted, create the directory "+
+					"on it, which for a container must be done on the host:",
+				fmt.Sprintf("sudo install -d -m 700 -o %d -g %d %s", os.Geteuid(), os.Getegid(), quoteForShell(d.path)))
+		}
+	}
+	return nil
+}
+
+// mustDirExist reports whether a start must not create a new block directory. If one that the operator has added is
+// missing, its disk is probably not mounted, and would later hide the blocks that the node moves there.
+func (in *Inspection) mustDirExist(root string) bool {
+	dir, _ := realPath(in.path) // it exists if the node has a cluster
+	return len(in.opts.Config.Data.Disks) > 0 && in.hasCluster() && !isInside(root, dir)
 }
 
 func checkDataDirKind(have, want string) error {

@@ -42,6 +42,7 @@ type Storage struct {
 	isRotating bool // the key file has older master keys
 	ballast    *freespace.Ballast
 	hold       *recoveryHold
+	fileSystem diskfs.FileSystem // of the data directory
 
 	// These are set by OpenStores.
 	env         *sched.Env
@@ -160,7 +161,7 @@ func (st *Storage) openMetadataStore() error {
 	opts.LogAdvanced, opts.MakeRoom = st.NoteChange, st.ballast.Quota.NoteError
 	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
 	opts.CloseTimeout, opts.StartupGrace = lastCheckpointTimeout, startupGrace
-	opts.ChooseCipher = st.chooseCipher
+	opts.ChooseCipher, opts.OnForeignLog = st.chooseCipher, st.holdAtStart
 	store, err := bolt.Open(st.env, path, opts)
 	if err != nil {
 		return err
@@ -284,7 +285,7 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 	hold, packs := sampleOf(ctx, st.samplers.holdWarnings), sampleOf(ctx, st.samplers.packWarnings)
 	f.Warnings = slices.Concat(st.snapshotWarnings(), hold, st.compactionWarnings(), congested,
 		st.keyWarnings, st.unlistedDiskWarnings(), packs, st.quotaWarnings(),
-		st.ignoredSecret.Load().Warnings())
+		st.fileSystemWarnings(), st.ignoredSecret.Load().Warnings())
 	st.describeDisks(ctx, f)
 	return f.DiskState() | slowState
 }

@@ -26,6 +26,9 @@ const (
 // ErrKeyEncrypted means that the file of the node key is encrypted, but no data key was given.
 var ErrKeyEncrypted = errors.New("it is encrypted, but the data directory has no ENCRYPTION file")
 
+// ErrKeyExposed means that the permissions of the node key are too wide.
+var ErrKeyExposed = errors.New("it is accessible to other users")
+
 // LoadOrCreateNodeKey reads the node's key from path. If the file does not exist, it generates a key and stores
 // it durably. It rejects a file that other users can access. If dataKey is not nil, the file is encrypted
 // with it, and a plaintext key file supplied by the operator is rewritten in encrypted form.
@@ -59,7 +62,7 @@ func checkPrivate(path string) error {
 		return fmt.Errorf("tcp: node key: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return fmt.Errorf("tcp: node key %s is accessible to other users (mode %04o): run chmod 600 on it", path, mode)
+		return fmt.Errorf("tcp: node key %s must have mode 0600, but has %04o: %w", path, mode, ErrKeyExposed)
 	}
 	return nil
 }

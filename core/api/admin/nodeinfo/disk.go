@@ -113,4 +113,6 @@ type FileSystem struct {
 	// ConfiguredReserve is the value of data.reserve, or 0 if the default applies.
 	ConfiguredReserve int64
 	HoldsBlocks       bool
+	// SnapshotCommand lists the file system's own snapshots. It is empty unless that is ZFS or Btrfs.
+	SnapshotCommand string
 }

@@ -40,8 +40,13 @@ func arrangeWarnings(collected health.Warnings, nameOf func(id string) string) h
 	}
 	slices.SortStableFunc(list, compareUrgency)
 
+	hasUnion := list.HasKind(warning.DiskUnion)
 	for i, w := range list {
 		list[i].Remedy = cmp.Or(w.Remedy, w.Spec().GeneralRemedy)
+		if hasUnion && w.Spec().IsDataLoss {
+			list[i].Remedy = health.UnionCaution + "\n" + list[i].Remedy
+			w.Text += " " + health.UnionCaution
+		}
 		list[i].Title = labelWithNode(w, w.Title)
 		list[i].Text = labelWithNode(w, w.Text)
 	}

@@ -135,3 +135,19 @@ func TestRecheckDoesNotHideLossOfAnotherNode(t *testing.T) {
 		t.Errorf("the health gives only the reasons %q", reasons)
 	}
 }
+
+// A union on any node may hide the data that another one misses.
+func TestUnionAddsCautionToLosses(t *testing.T) {
+	var lost, union health.Warnings
+	lost.Add(unavailableBlocksWarning("1 block", 1, false, false))
+	union.Add(health.Warning{Kind: warning.DiskUnion, Title: "this node keeps data on a union of disks"})
+
+	for want, others := range map[string]health.Warnings{DataLost: nil, DataUnavailable: union.ObservedBy("b")} {
+		list := arrangeWarnings(slices.Concat(lost.ObservedBy("a"), others), strings.ToUpper)
+		hasCaution := strings.HasPrefix(list[0].Remedy, health.UnionCaution)
+		got := judgeUnreadableData(Status{Warnings: list}, healthFacts{})
+		if got != want || hasCaution != (others != nil) {
+			t.Errorf("the data is %s, want %s; the remedy is %q", got, want, list[0].Remedy)
+		}
+	}
+}

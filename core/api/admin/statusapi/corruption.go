@@ -35,7 +35,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 					phrase.Agree(s.Total-s.Done, "is", "are")),
 				Cause: "The disk has returned damaged data or read errors. The rows will be repaired if an " +
 					"intact replica exists.",
-				Remedy: "Check the disk and its cable.",
+				Remedy: "Check the disk, and its cable or file server.",
 			})
 		}
 	}

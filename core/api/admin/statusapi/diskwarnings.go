@@ -41,9 +41,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
-				Remedy: fmt.Sprintf("Check its cable, path and permissions, and mount it. The node then uses it "+
-					"without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run `granary disk "+
-					"adopt %s --yes`, and start it again.", diskReplacementRemedy(c, d.Path),
+				Remedy: fmt.Sprintf("Check its cable or file server, its path and permissions, and mount it. The node "+
+					"then uses it without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run "+
+					"`granary disk adopt %s --yes`, and start it again.", diskReplacementRemedy(c, d.Path),
 					phrase.QuoteForShell(d.Path)),
 			})
 		case nodeinfo.DiskBroken:
@@ -52,8 +52,8 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline after errors", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
-				Remedy: "Check the disk and its cable. The node uses it again once it passes a test, but waits " +
-					"longer after each failure; to try it at once, restart the node.\n" +
+				Remedy: "Check the disk, and its cable or file server. The node uses it again once it passes a test, " +
+					"but waits longer after each failure; to try it at once, restart the node.\n" +
 					diskReplacementRemedy(c, d.Path),
 			})
 		case nodeinfo.DiskHung:

@@ -170,7 +170,8 @@ func judgeUnreadableData(s Status, facts healthFacts) string {
 		return (n.Partitions > 0 || n.Draining) && !n.Lost && isOutOfService
 	}
 	mayReturn := slices.ContainsFunc(s.Nodes, mayHideData) || s.Warnings.HasKind(warning.DiskReadErrors,
-		warning.RowsReadErrors, warning.DiskUnlisted, warning.PackUnreadable, warning.NodeStillNeeded)
+		warning.RowsReadErrors, warning.DiskUnlisted, warning.DiskUnion, warning.PackUnreadable,
+		warning.NodeStillNeeded)
 	if isConfirmed && !mayReturn {
 		return DataLost
 	}

@@ -242,6 +242,12 @@ func (n fullNode) remedies() (list []string) {
 		list = append(list, fmt.Sprintf("lower data.reserve, which keeps %s free, and restart it",
 			phrase.Size(n.fileSystems[0].ConfiguredReserve)))
 	}
+	for _, fs := range n.fileSystems {
+		if fs.SnapshotCommand != "" && (isLimitedByDisks || n.needsRoomForMetadata()) {
+			list = append(list, fmt.Sprintf("delete snapshots of the file system at %s, which keep the space of "+
+				"deleted data (see `%s`)", fs.MountPoint, fs.SnapshotCommand))
+		}
+	}
 	if remedy := n.otherFilesRemedy(); remedy != "" {
 		list = append(list, remedy)
 	}

@@ -216,6 +216,10 @@ func TestSpaceAdviceBeginsWithTheCause(t *testing.T) {
 			capacity:   9e9,
 			fileSystem: nodeinfo.FileSystem{Used: 21e8},
 		},
+		"ways: delete snapshots of the file system at /tank": {
+			capacity:   9e9,
+			fileSystem: nodeinfo.FileSystem{MountPoint: "/tank", Used: 21e8, SnapshotCommand: "zfs list -o space"},
+		},
 		"ways: lower data.reserve": {
 			capacity:   9e9,
 			fileSystem: nodeinfo.FileSystem{Used: 21e8, ConfiguredReserve: 7e9},

@@ -43,6 +43,11 @@ func (cmd addCmd) Run(a *app.App) error {
 		return fmt.Errorf("%s is already a disk of this node, and its state is %s. If it is a new disk in the place "+
 			"of a failed one, run:\n  granary disk replace %s", path, disk.State, display.ShellQuoteIfNeeded(path))
 	}
+
+	// A directory that is configured already may have been listed by hand, or unmounted since an earlier run.
+	if err := c.checkOwnDisk(path); err != nil {
+		return err
+	}
 	if !c.isConfigured(path) {
 		if err := c.planConfiguration(path); err != nil {
 			return err
@@ -152,9 +157,6 @@ func (c *chore) checkNewDir(path string) error {
 					"it, or restart the node, and repeat this command", d.Path)
 			}
 		}
-	}
-	if err := c.checkOwnDisk(path); err != nil {
-		return err
 	}
 
 	entries, err := os.ReadDir(path)

@@ -22,6 +22,7 @@ import (
 	"granary/prod/internal/cli/internal/layoutcmd"
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/fscheck"
 	"granary/prod/internal/diskfs"
 )
 
@@ -157,9 +158,12 @@ func (c *chore) confirmAndRun(heading string) error {
 	return nil
 }
 
-// checkOwnDisk returns an error if a directory is on the system disk, or shares its file system with another directory
-// of the node. That usually means that its disk is not mounted.
+// checkOwnDisk returns an error if a directory is on the system disk, or shares its file system or its pool with
+// another directory of the node. That usually means that its disk is not mounted. It also refuses a union of disks.
 func (c *chore) checkOwnDisk(path string) error {
+	if err := fscheck.RefuseUnion(path); err != nil {
+		return err
+	}
 	if c.AllowUnmounted {
 		return nil
 	}
@@ -169,13 +173,13 @@ func (c *chore) checkOwnDisk(path string) error {
 	}
 
 	neighbor := ""
-	if mount == "/" {
+	if sharesSpace("/", mount) {
 		neighbor = "the system"
 	}
 	for _, other := range append([]config.BlockDisk{{Path: c.node.Data.Dir}}, c.configured...) {
 		disk := findDisk(c.running, other.Path)
 		mayHang := disk != nil && disk.State.HasFailed()
-		if filepath.Clean(other.Path) != path && !mayHang && isOnSameFileSystem(other.Path, mount) {
+		if filepath.Clean(other.Path) != path && !mayHang && sharesSpace(other.Path, mount) {
 			neighbor = cmp.Or(neighbor, other.Path)
 		}
 	}
@@ -195,9 +199,14 @@ func guessMountPoint(path string) string {
 	return path
 }
 
-func isOnSameFileSystem(a, b string) bool {
+// sharesSpace reports whether two directories exist, and are on one file system or in one pool.
+func sharesSpace(a, b string) bool {
 	var first, second syscall.Stat_t
-	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
+	if syscall.Stat(a, &first) != nil || syscall.Stat(b, &second) != nil {
+		return false
+	}
+	pool := diskfs.FindFileSystem(a).Pool
+	return first.Dev == second.Dev || (pool != "" && pool == diskfs.FindFileSystem(b).Pool)
 }
 
 // checkInterruption returns an error if the node must not stop at present. If it is merely one that can never stop

@@ -31,7 +31,8 @@ func printDisks(a *app.App, list statusapi.DiskList) {
 			a.Printf("\n%s: %s\n", d.Path, d.Cause)
 		}
 		if d.State.HasFailed() {
-			a.Printf("Check its cable and its mount. To replace it, mount an empty disk in its place, and run:\n"+
+			a.Printf("Check its mount, and its cable or file server. To replace it, mount an empty disk in its "+
+				"place, and run:\n"+
 				"  granary disk replace %s%s\n", display.ShellQuoteIfNeeded(d.Path), a.FormatDataDirFlag())
 		}
 	}

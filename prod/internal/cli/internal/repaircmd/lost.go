@@ -77,6 +77,7 @@ func (c blockMarkLostCmd) Run(a *app.App) error {
 	if c.All == (len(c.Blocks) > 0) {
 		return app.UsageError(errors.New("specify either block hashes or --all"))
 	}
+	_, _ = warnOfUnions(a) // a damaged node must be repairable without its status
 	if c.All {
 		list, err := listLostBlocks(a)
 		if err != nil {

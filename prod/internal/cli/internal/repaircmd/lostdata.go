@@ -12,6 +12,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 	"granary/core/service/loss"
+	"granary/core/service/warning"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 )
@@ -22,16 +23,24 @@ type lostListCmd struct {
 
 // Run lists the data that cannot be read.
 func (c lostListCmd) Run(a *app.App) error {
-	var status statusapi.Status
-	if c.Checkpoint != "" {
-		if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &status); err != nil {
-			return err
-		}
+	status, err := warnOfUnions(a)
+	if err != nil && c.Checkpoint != "" {
+		return err
 	}
 	return c.list(a, status.Node.ID, func(cursor string) (page loss.Page, err error) {
 		err = app.Call(a, admin.ListLostData, repairapi.LostDataQuery{Cursor: cursor}, &page)
 		return page, err
 	})
+}
+
+// warnOfUnions prints a caution if a node of the cluster keeps data on a union of disks, and returns the status from
+// which it knows that. Every command that offers to give up data must call it first.
+func warnOfUnions(a *app.App) (status statusapi.Status, err error) {
+	err = app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &status)
+	if status.Warnings.HasKind(warning.DiskUnion) {
+		fmt.Fprintf(a.Err, "warning: a node keeps data on a union: see granary status. %s\n", health.UnionCaution)
+	}
+	return status, err
 }
 
 func (c lostListCmd) list(a *app.App, nodeID string, fetch lostPageFunc) error {
@@ -140,10 +149,12 @@ func (c lostDiscardCmd) Run(a *app.App) error {
 	case c.Versions && (c.Yes || c.DespiteReadErrors):
 		return app.UsageError(errors.New("--yes and --despite-read-errors apply only to rows: --versions shows a " +
 			"list, and asks you to confirm it"))
-	case c.Versions:
-		return c.discardVersions(a)
-	case c.Confirm != "":
+	case !c.Versions && c.Confirm != "":
 		return app.UsageError(errors.New("--confirm needs --versions"))
+	}
+	_, _ = warnOfUnions(a) // a damaged node must be repairable without its status
+	if c.Versions {
+		return c.discardVersions(a)
 	}
 
 	var total loss.DiscardResult

@@ -14,6 +14,7 @@ import (
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/refusal"
+	"granary/prod/internal/tcp"
 )
 
 // The codes of refusals that concern a file system rather than the files on it.
@@ -31,7 +32,7 @@ const ReadOnlyAdvice = "The file system is read-only. If the kernel's log shows 
 
 // unsupportedErrors are the errors with which file systems reject what they do not implement.
 var unsupportedErrors = []error{errors.ErrUnsupported, os.ErrPermission, syscall.ENODEV, syscall.EINVAL,
-	syscall.ENOLCK, syscall.EIO}
+	syscall.ENOLCK, syscall.EIO, tcp.ErrKeyExposed}
 
 // ExplainError adds the remedy and the code to an error from a start that was caused by a read-only, full or
 // unsuitable file system. Other errors are returned unchanged.
@@ -48,7 +49,7 @@ func ExplainError(err error, dataDir string, blockDirs []string) error {
 			"other programs"+startAgain)
 	case durable.IsOutOfSpace(err):
 		return refusal.New(CodeDiskFull, err, "The disk or its quota is full. Stop whatever is filling it, and "+
-			"raise the quota, delete files of other programs"+startAgain)
+			"raise the quota, delete files of other programs"+startAgain+SnapshotAdvice)
 	case !slices.ContainsFunc(unsupportedErrors, is):
 		return err
 	}
@@ -59,12 +60,34 @@ func ExplainError(err error, dataDir string, blockDirs []string) error {
 		if missing := findMissingFeatures(dir, features); len(missing) > 0 {
 			return refusal.New(codeFileSystemUnsupported, err,
 				fmt.Sprintf("The file system of %s lacks %s.", dir, strings.Join(missing, " and ")),
-				"Move that directory to a file system such as ext4 or XFS: see \"File system requirements\" in "+
-					"docs/how-to/disks.md.")
+				"Move that directory to a file system such as ext4 or XFS, or change the options of its mount: see "+
+					"docs/how-to/file-systems.md.")
 		}
 		features = blockDirFeatures
 	}
 	return err
+}
+
+// SnapshotAdvice follows the advice about a full file system.
+const SnapshotAdvice = " On ZFS and Btrfs, snapshots keep the space of deleted files."
+
+// UnionDanger explains why a union of disks is unsupported.
+const UnionDanger = "A union can lose acknowledged data in a power cut, and hides the absence of one of its disks."
+
+// RefuseUnion returns a refusal if a directory, which need not exist, is on a union of disks. It is meant for those
+// that hold no data yet.
+func RefuseUnion(dir string) error {
+	if !diskfs.FindFileSystem(dir).IsUnion() {
+		return nil
+	}
+	examples := "/mnt/cache and /mnt/disk1 in place of Unraid's /mnt/user, or the branches of a mergerfs pool"
+	if branches := diskfs.ListBranches(dir); len(branches) > 0 {
+		examples = strings.Join(branches, " or ")
+	}
+	return refusal.New(codeFileSystemUnsupported, fmt.Errorf("%s is on a union of disks, such as mergerfs", dir),
+		UnionDanger, "Use directories on the disks themselves, such as those in "+examples+": one for the data "+
+			"directory, and one on each disk in data.disks. For a container, mount those as its volumes. See "+
+			"docs/how-to/file-systems.md.")
 }
 
 // fileSystemFeature is something that a node needs from a file system.

@@ -1,2 +1,0 @@
-// Package fscheck explains a failed start that was caused by a read-only, full or unsuitable file system.
-package fscheck
