@@ -9,7 +9,8 @@
 // The main types, from the bottom up:
 //
 //   - A [Topology] describes zones, nodes and paths. [ParseTopology] reads one from TOML, and [Preset] returns a
-//     built-in one.
+//     built-in one. A [Zone] can have the connection of a real home, with changing rates, stalls, bursts of
+//     loss and cross traffic.
 //   - A [Model] simulates a topology. [Model.Send] returns a packet's arrival time or reports its loss.
 //     Packets queue on links and stay in order between two nodes. Faults (Cut, Isolate, Degrade and their
 //     inverses) apply to the packets sent after them.

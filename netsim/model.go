@@ -40,8 +40,8 @@ type nodeState struct {
 	zone *zoneState
 }
 
-// nodePair is the directed path from one node to another. Invariant: its arrival times never decrease; last
-// is the most recent one.
+// nodePair is the directed path from one node to another. Invariant: its arrival times never decrease, apart
+// from the delay that a Reordering adds; last is the most recent one.
 type nodePair struct {
 	m        *Model
 	from, to *nodeState
@@ -49,6 +49,9 @@ type nodePair struct {
 	out      []*sharedLink // links on the sending side, in order
 	in       *sharedLink   // downlink of the receiving zone, or nil
 	last     time.Duration
+
+	extraDelay  *delayProcess  // for path.Extra, or nil
+	impairments []*impairments // of the zones whose boundaries the path crosses
 }
 
 // NewModel returns a model of t at time 0, without faults. It returns the errors of Topology.Validate.
@@ -66,7 +69,11 @@ func NewModel(t Topology) (*Model, error) {
 	}
 	m.topo.Nodes = nil
 	for _, z := range t.Zones {
-		m.zones[z.Name] = &zoneState{name: z.Name}
+		m.zones[z.Name] = &zoneState{
+			name:        z.Name,
+			impairments: newImpairments(z),
+			cross:       newCrossFlows(z.CrossTraffic, t.Between.Delay),
+		}
 		m.zones[z.Name].setLinks(z)
 	}
 	for _, l := range t.Links {
@@ -89,7 +96,8 @@ func newSharedLink(r BitRate) *sharedLink {
 // Topology returns the current topology, including added nodes. The caller must not modify it.
 func (m *Model) Topology() Topology { return m.topo }
 
-// Path returns the declared path from one node to another, ignoring faults. Errors: ErrUnknownName.
+// Path returns the declared path from one node to another, ignoring faults and the settings of their zones.
+// Errors: ErrUnknownName.
 func (m *Model) Path(from, to string) (Path, error) {
 	p, err := m.lookupPair(from, to)
 	if err != nil {
@@ -106,11 +114,12 @@ func (m *Model) Path(from, to string) (Path, error) {
 // all lost if any is.
 //
 // Ordering: packets from one node to another arrive in the order in which they were sent, possibly at the
-// same time.
+// same time, unless one of their zones has a Reordering.
 //
 // Errors: ErrUnknownName. Send panics if now decreases or size is out of range.
 //
-// Cost: a few random values. Only the first packet between two nodes allocates.
+// Cost: a few random values, and the simulation of both zones' cross traffic since their last packet. Only the
+// first packet between two nodes allocates.
 func (m *Model) Send(now time.Duration, from, to string, size int, draw RandFunc) (time.Duration, bool, error) {
 	p, err := m.lookupPair(from, to)
 	if err != nil {
@@ -121,13 +130,14 @@ func (m *Model) Send(now time.Duration, from, to string, size int, draw RandFunc
 }
 
 // QueueDelay returns the total time that a packet of size bytes sent at now would wait for busy links. It
-// does not modify the model. Send bounds only the queues of zones, so a caller that wants to bound all
+// reserves nothing. Send bounds only the queues of zones, so a caller that wants to bound all
 // queues calls QueueDelay first and drops the packet itself. Errors: ErrUnknownName.
 func (m *Model) QueueDelay(now time.Duration, from, to string, size int) (time.Duration, error) {
 	p, err := m.lookupPair(from, to)
 	if err != nil {
 		return 0, err
 	}
+	p.advanceCrossTraffic(now)
 	head := now
 	for _, l := range p.out {
 		_, s := l.findSlot(head, size)
@@ -172,6 +182,7 @@ func (m *Model) rebuildRoutes() {
 		for _, b := range m.topo.Nodes {
 			if p := m.pairs[[2]string{a.Name, b.Name}]; p != nil {
 				p.out, p.in = nil, nil
+				p.impairments = nil
 				m.buildRoute(p)
 			}
 		}
@@ -208,14 +219,23 @@ func (m *Model) buildRoute(p *nodePair) {
 			between = m.topo.Between
 		}
 	}
+	previous := p.path
 	p.path = between
 	if own, ok := m.links[[2]string{p.from.name, p.to.name}]; ok {
 		p.path = own
 		p.appendLink(newSharedLink(own.Bandwidth))
 	}
+	if p.path.Extra != previous.Extra {
+		p.extraDelay = newDelayProcess(p.path.Extra)
+	}
 	if crossZone {
 		p.appendLink(p.from.zone.up)
 		p.in = p.to.zone.down
+		for _, z := range []*zoneState{p.from.zone, p.to.zone} {
+			if z.impairments != nil {
+				p.impairments = append(p.impairments, z.impairments)
+			}
+		}
 	}
 	if crossZone || linked {
 		if m.zoneLinks[zonePair] == nil {
@@ -227,10 +247,16 @@ func (m *Model) buildRoute(p *nodePair) {
 	}
 }
 
-// isLossy reports whether the path has a nonzero random loss rate.
+// isLossy reports whether the path loses or reorders packets at random.
 func (p *nodePair) isLossy() bool {
 	_, extra := p.m.activeFaults(p)
-	return p.path.Loss+extra.Loss > 0
+	return p.path.Loss+extra.Loss > 0 || slices.ContainsFunc(p.impairments, (*impairments).isLossy)
+}
+
+// advanceCrossTraffic lets the cross traffic of both zones take its place in their queues, up to the time now.
+func (p *nodePair) advanceCrossTraffic(now time.Duration) {
+	p.from.zone.cross.advanceTo(now)
+	p.to.zone.cross.advanceTo(now)
 }
 
 func (p *nodePair) appendLink(l *sharedLink) {
@@ -253,6 +279,7 @@ func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Durati
 	if cut || p.m.exceedsMTU(p, size) {
 		return 0, false
 	}
+	p.advanceCrossTraffic(now)
 	head, tail := now, now
 	for _, l := range p.out {
 		if l.isFull(head, size) {
@@ -265,6 +292,13 @@ func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Durati
 	crossZone := p.from.zone != p.to.zone
 	if crossZone {
 		p.from.zone.traffic.Sent += int64(size)
+	}
+	extra.Delay += p.extraDelay.sample(now, draw)
+	var holdBack time.Duration
+	for _, zone := range p.impairments {
+		extra.Delay += zone.sampleDelay(now, draw)
+		extra.Loss += zone.sampleLossRate(now, draw)
+		holdBack += zone.sampleHoldBack(draw)
 	}
 	delay, lost := p.sampleDelayAndLoss(size, extra, draw)
 	if lost {
@@ -282,7 +316,7 @@ func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Durati
 		p.to.zone.traffic.Received += int64(size)
 	}
 	p.last = max(p.last, tail)
-	return p.last, true
+	return p.last + holdBack, true
 }
 
 // advanceClock validates the arguments of a send and advances the model's time.

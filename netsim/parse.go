@@ -2,8 +2,11 @@ package netsim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -21,46 +24,52 @@ type (
 		Link    []fileLink `toml:"link"`
 	}
 	filePath struct {
-		Delay     *string `toml:"delay"`
-		Jitter    *string `toml:"jitter"`
-		Loss      *string `toml:"loss"`
-		Bandwidth *string `toml:"bandwidth"`
+		Delay     *string         `toml:"delay"`
+		Jitter    *string         `toml:"jitter"`
+		Loss      *string         `toml:"loss"`
+		Bandwidth *string         `toml:"bandwidth"`
+		Extra     filePercentiles `toml:"extra"`
 	}
-	fileZone struct {
-		Name  string  `toml:"name"`
-		Up    *string `toml:"up"`
-		Down  *string `toml:"down"`
-		Queue *string `toml:"queue"`
-		NAT   bool    `toml:"nat"`
-	}
-	fileNode struct {
+	// filePercentiles maps keys such as p99 to delays.
+	filePercentiles map[string]string
+	fileNode        struct {
 		Name    string `toml:"name"`
 		Zone    string `toml:"zone"`
 		Address string `toml:"address"`
 	}
 	fileLink struct {
-		From      string  `toml:"from"`
-		To        string  `toml:"to"`
-		Both      bool    `toml:"both"`
-		Delay     *string `toml:"delay"`
-		Jitter    *string `toml:"jitter"`
-		Loss      *string `toml:"loss"`
-		Bandwidth *string `toml:"bandwidth"`
+		From      string          `toml:"from"`
+		To        string          `toml:"to"`
+		Both      bool            `toml:"both"`
+		Delay     *string         `toml:"delay"`
+		Jitter    *string         `toml:"jitter"`
+		Loss      *string         `toml:"loss"`
+		Bandwidth *string         `toml:"bandwidth"`
+		Extra     filePercentiles `toml:"extra"`
 	}
 )
 
-// ParseTopology parses a topology file.
+// ParseTopology parses a topology file that names no trace files. LoadTopology also reads those.
 //
-// Format: TOML. [between] and [inside] set delay, jitter, loss and bandwidth, which default to 0 and
-// unlimited. [[zone]] has name, up, down, queue and nat. [[node]] has name, zone and address. [[link]] has
-// from, to, both (which also sets the reverse direction), and any path settings to override. A zone link
-// inherits its other settings from [between] or [inside], and a node link inherits them from its zones, except
-// for bandwidth.
+// Format: TOML, as described in docs/reference/topology.md. [between] and [inside] set delay, jitter, extra, loss
+// and bandwidth, which default to 0 and unlimited. [[zone]] has a name and the settings of a Zone. [[node]] has
+// name, zone and address. [[link]] has from, to, both (which also sets the reverse direction), and any path
+// settings to override. A zone link inherits its other settings from [between] or [inside], and a node link
+// inherits them from its zones, except for bandwidth.
 // Quantities are strings such as "50ms", "0.1%" and "200Mbit/s". The units are h, m, s, ms, us and ns; % and
 // ppm; and Gbit/s, Mbit/s, kbit/s and bit/s.
 //
 // Errors: ErrTopology. One error lists all invalid values, and all unknown keys with their line numbers.
 func ParseTopology(data []byte) (Topology, error) {
+	return parseTopology(data, func(string) ([]byte, error) {
+		return nil, errors.New("only a topology that is loaded from a file can name a trace")
+	})
+}
+
+// readFunc returns the content of the named file.
+type readFunc func(name string) ([]byte, error)
+
+func parseTopology(data []byte, readTrace readFunc) (Topology, error) {
 	if len(data) > FileMax {
 		return Topology{}, fmt.Errorf("topology of %d bytes: %w: at most %d", len(data), ErrTopology, FileMax)
 	}
@@ -81,7 +90,7 @@ func ParseTopology(data []byte) (Topology, error) {
 	} else if err != nil {
 		return Topology{}, fmt.Errorf("topology: %w: %w", ErrTopology, err)
 	}
-	t := c.convertTopology(f)
+	t := c.convertTopology(f, readTrace)
 	if err := errors.Join(c.toError(f.Name), t.Validate()); err != nil {
 		return Topology{}, err
 	}
@@ -89,18 +98,13 @@ func ParseTopology(data []byte) (Topology, error) {
 }
 
 // convertTopology converts a decoded file to a Topology, and records the values that cannot be parsed.
-func (v *topologyValidator) convertTopology(f topologyFile) Topology {
+func (v *topologyValidator) convertTopology(f topologyFile, readTrace readFunc) Topology {
 	t := Topology{Name: f.Name}
 	t.Between = v.overridePath("between", f.Between, Path{})
 	t.Inside = v.overridePath("inside", f.Inside, Path{})
 	zoneOf := map[string]string{}
 	for _, z := range f.Zone {
-		what := fmt.Sprintf("zone %q", z.Name)
-		zone := Zone{Name: z.Name, NAT: z.NAT}
-		readQuantity(v, what+": up", z.Up, rateUnits, &zone.Up)
-		readQuantity(v, what+": down", z.Down, rateUnits, &zone.Down)
-		readQuantity(v, what+": queue", z.Queue, timeUnits, &zone.Queue)
-		t.Zones = append(t.Zones, zone)
+		t.Zones = append(t.Zones, v.convertZone(z, readTrace))
 	}
 	for _, n := range f.Node {
 		t.Nodes = append(t.Nodes, Node(n))
@@ -150,7 +154,9 @@ func (t *Topology) zonePath(links map[[2]string]Path, from, to string) Path {
 	return t.Between
 }
 
-func (l fileLink) pathSettings() filePath { return filePath{l.Delay, l.Jitter, l.Loss, l.Bandwidth} }
+func (l fileLink) pathSettings() filePath {
+	return filePath{l.Delay, l.Jitter, l.Loss, l.Bandwidth, l.Extra}
+}
 
 func (l fileLink) directions() [][2]string {
 	if l.Both && l.From != l.To {
@@ -165,7 +171,30 @@ func (v *topologyValidator) overridePath(what string, p filePath, base Path) Pat
 	readQuantity(v, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
 	readQuantity(v, what+": loss", p.Loss, lossUnits, &base.Loss)
 	readQuantity(v, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
+	if p.Extra != nil {
+		base.Extra = v.convertPercentiles(what+": extra", p.Extra)
+	}
 	return base
+}
+
+// convertPercentiles returns nil for a table that is absent or empty.
+func (v *topologyValidator) convertPercentiles(what string, table filePercentiles) *DelayDistribution {
+	var percentiles []Percentile
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		rank, ok := parseRank(key)
+		if !ok {
+			v.addProblem("%s: unknown key %q, want a percentile such as p0, p50, p99, p999 or p100", what, key)
+			continue
+		}
+		p, delay := Percentile{Rank: rank}, table[key]
+		readQuantity(v, what+": "+key, &delay, timeUnits, &p.Delay)
+		percentiles = append(percentiles, p)
+	}
+	if percentiles == nil {
+		return nil
+	}
+	slices.SortFunc(percentiles, func(a, b Percentile) int { return cmp.Compare(a.Rank, b.Rank) })
+	return &DelayDistribution{Percentiles: percentiles}
 }
 
 // WithSetting returns a copy of p with one setting (delay, jitter, loss or bandwidth) changed. value has the syntax

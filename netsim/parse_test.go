@@ -78,6 +78,27 @@ func TestParse(t *testing.T) {
 	}
 }
 
+const invalidZones = `
+[[zone]]
+name = "a"
+up = "1Mbit/s"
+schedule = [{ for = "1s", up = "2Mbit/s" }, { for = "1s", down = "2Mbit/s" }]
+up_trace = "t"
+delay_trace = "t"
+[[zone]]
+name = "b"
+schedule = [{ up = "2Mbit/s" }]
+extra = { median = "1ms", p50 = "2ms", p99 = "1ms" }
+bursts = { every = "1s", length = "2s" }
+reorder = { share = "1%" }
+cross_traffic = { uploads = 100, down = "1Mbit/s" }
+[[zone]]
+name = "c"
+queue = "1s"
+down_queue = "0"
+schedule = [{ for = "0", delay = "1ms" }]
+`
+
 func TestParseReportsEveryError(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
@@ -121,6 +142,27 @@ link = [{from = "a", to = "q"}, {from = "n", to = "a"}, {from = "n", to = "n"},
 				`node "m": address "n" is that of node "n"`, `link "a" to "q": "q" is not declared`,
 				`link "n" to "a": joins a node and a zone`, `link "n" to "n": joins a node to itself`,
 				`link "a" to "a": declared twice`},
+		},
+		{
+			name: "zone settings",
+			file: invalidZones,
+			want: []string{
+				`zone "a": up: has both a constant rate of 1Mbit/s and a schedule or trace`,
+				`zone "a": schedule: down: step 2 sets it, so the first step must too`,
+				`zone "a": up_trace: the schedule sets the same value`,
+				`zone "a": delay_trace: "t": only a topology that is loaded from a file can name a trace`,
+				`zone "b": schedule: step 1 needs "for"`,
+				`zone "b": extra: unknown key "median"`,
+				`zone "b": extra: p99 is 1ms, want 2ms to 1h0m0s`,
+				`zone "b": bursts: length 2s and every 1s`,
+				`zone "b": bursts: loss 0 ppm`,
+				`zone "b": reorder: delay 0s`,
+				`zone "b": cross_traffic: 100 uploads, want 0 to 64`,
+				`zone "b": cross_traffic: the zone's uplink needs a rate and a queue`,
+				`zone "b": cross_traffic: the zone's downlink needs a rate and a queue`,
+				`zone "c": up_queue or down_queue is 0`,
+				`zone "c": delay: step 1 lasts 0s`,
+			},
 		},
 		{name: "size", file: strings.Repeat("#", FileMax+1), want: []string{"at most 1048576"}},
 	} {
@@ -183,6 +225,7 @@ func TestQuantitiesRoundTrip(t *testing.T) {
 //fuzz:others
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(whole))
+	f.Add([]byte(invalidZones))
 	for _, name := range PresetNames() {
 		data, err := os.ReadFile("presets/" + name + ".toml")
 		if err != nil {

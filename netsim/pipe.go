@@ -11,7 +11,8 @@ import (
 // Invariant: busy holds disjoint, non-adjacent intervals in ascending order. No two packets therefore use the
 // link at the same time, and the bytes carried in any interval are at most rate × duration.
 type sharedLink struct {
-	rate  BitRate
+	rate  BitRate       // the mean, if there is a curve
+	curve *rateCurve    // nil if the rate is constant
 	queue time.Duration // longest wait before a packet is dropped; 0 means unlimited
 	busy  []busyInterval
 }
@@ -19,12 +20,16 @@ type sharedLink struct {
 // busyInterval is a half-open time interval [start, end) during which a link is busy.
 type busyInterval struct{ start, end time.Duration }
 
-// withLimits returns a link with sl's reservations and the given rate and queue. A nil link has unlimited
-// bandwidth.
-func (sl *sharedLink) withLimits(rate BitRate, queue time.Duration) *sharedLink {
+// withLimits returns a link with sl's reservations, the given queue, and either a constant rate or a schedule. A
+// nil link has unlimited bandwidth.
+func (sl *sharedLink) withLimits(rate BitRate, schedule *Schedule[BitRate], queue time.Duration) *sharedLink {
+	curve := newRateCurve(schedule)
+	if curve != nil {
+		rate = curve.meanRate()
+	}
 	l := newSharedLink(rate)
 	if l != nil {
-		l.queue = queue
+		l.curve, l.queue = curve, queue
 		if sl != nil {
 			l.busy = sl.busy
 		}
@@ -32,13 +37,25 @@ func (sl *sharedLink) withLimits(rate BitRate, queue time.Duration) *sharedLink 
 	return l
 }
 
-// isFull reports whether n bytes that reach the link at the given time would wait longer than its queue.
+// isFull reports whether n bytes that reach the link at the given time find its queue full.
 func (sl *sharedLink) isFull(at time.Duration, n int) bool {
 	if sl.queue == 0 {
 		return false
 	}
 	_, slot := sl.findSlot(at, n)
+	if sl.curve != nil {
+		// A modem's buffer has a fixed size, so packets wait longer while the link is slow.
+		return sl.curve.bitsBetween(at, slot.start) > sl.rate.bitsIn(sl.queue)
+	}
 	return slot.start-at > sl.queue
+}
+
+// transmitEnd returns when n bytes have been transmitted, if their transmission begins at start.
+func (sl *sharedLink) transmitEnd(start time.Duration, n int) time.Duration {
+	if sl.curve != nil {
+		return sl.curve.transmitEnd(start, n)
+	}
+	return start + sl.rate.transmitTime(n)
 }
 
 // reserveSlot reserves the first free interval at or after at that fits n bytes (n >= 1), and discards
@@ -53,13 +70,12 @@ func (sl *sharedLink) reserveSlot(now, at time.Duration, n int) busyInterval {
 
 // findSlot returns the first free interval for n bytes at or after at, and its insertion index in busy.
 func (sl *sharedLink) findSlot(at time.Duration, n int) (int, busyInterval) {
-	need := sl.rate.transmitTime(n)
 	i := sort.Search(len(sl.busy), func(i int) bool { return sl.busy[i].end > at })
-	start := at
-	for ; i < len(sl.busy) && sl.busy[i].start < start+need; i++ {
-		start = max(start, sl.busy[i].end)
+	slot := busyInterval{at, sl.transmitEnd(at, n)}
+	for ; i < len(sl.busy) && sl.busy[i].start < slot.end; i++ {
+		slot = busyInterval{sl.busy[i].end, sl.transmitEnd(sl.busy[i].end, n)}
 	}
-	return i, busyInterval{start, start + need}
+	return i, slot
 }
 
 func (sl *sharedLink) dropExpired(now time.Duration) {

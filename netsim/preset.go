@@ -3,6 +3,7 @@ package netsim
 import (
 	"embed"
 	"fmt"
+	"path/filepath"
 	"slices"
 )
 
@@ -10,7 +11,13 @@ import (
 var presetFiles embed.FS
 
 // PresetNames returns the names of the built-in topologies.
-func PresetNames() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat", "homes"} }
+func PresetNames() []string {
+	return []string{
+		"lan", "3dc-100ms", "3dc-100ms-flat", "homes",
+		"clean10", "clean20", "short10", "dsl", "cable", "wifi", "bursts", "lte", "starlink", "lossy24", "lossy",
+		"policer", "reorder", "call", "shared", "dslshared",
+	}
+}
 
 // Preset returns a built-in topology:
 //
@@ -21,6 +28,8 @@ func PresetNames() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-fla
 //     by 100 ms is the number of round trips.
 //   - homes: 3 zones of 1 node with a round-trip time of 24 ms, uplinks of 20, 50 and 10 Mbit/s, and queues
 //     of 200 ms. The third zone is behind NAT.
+//   - all others: 4 zones of 1 node, of which zone a has the kind of connection that the preset is named for.
+//     docs/reference/topology.md lists their figures and sources.
 //
 // Errors: ErrTopology for an unknown name.
 func Preset(name string) (Topology, error) {
@@ -32,9 +41,10 @@ func Preset(name string) (Topology, error) {
 }
 
 // LoadTopology returns the preset with the given name if there is one. Otherwise it parses the file that read (such
-// as os.ReadFile) returns for the name.
+// as os.ReadFile) returns for the name. It also calls read for the traces that the file names, whose paths are
+// relative to the file's directory.
 //
-// Errors: ErrTopology, or the error from read.
+// Errors: ErrTopology, or the error from reading the topology file.
 func LoadTopology(name string, read func(name string) ([]byte, error)) (Topology, error) {
 	if slices.Contains(PresetNames(), name) {
 		return Preset(name)
@@ -44,5 +54,10 @@ func LoadTopology(name string, read func(name string) ([]byte, error)) (Topology
 		return Topology{}, fmt.Errorf("topology %q is neither a preset %v nor a readable file: %w", name, PresetNames(),
 			err)
 	}
-	return ParseTopology(data)
+	return parseTopology(data, func(trace string) ([]byte, error) {
+		if !filepath.IsAbs(trace) {
+			trace = filepath.Join(filepath.Dir(name), trace)
+		}
+		return read(trace)
+	})
 }

@@ -47,8 +47,14 @@ func (l LossRate) String() string { return formatQuantity(int64(l), lossUnits) }
 
 // transmitTime returns how long n bytes occupy a link of rate r, which must not be zero. It rounds up to a
 // nanosecond, so that a link never exceeds its rate.
-func (r BitRate) transmitTime(n int) time.Duration {
-	hi, lo := bits.Mul64(uint64(n), 8*uint64(time.Second))
+func (r BitRate) transmitTime(n int) time.Duration { return r.timeForBits(8 * int64(n)) }
+
+// bitsIn returns how many whole bits a link of rate r carries in the time d.
+func (r BitRate) bitsIn(d time.Duration) int64 { return mulDiv(int64(r), int64(d), int64(time.Second)) }
+
+// timeForBits is like transmitTime, for n bits.
+func (r BitRate) timeForBits(n int64) time.Duration {
+	hi, lo := bits.Mul64(uint64(n), uint64(time.Second))
 	q, rest := bits.Div64(hi, lo, uint64(r))
 	if rest > 0 {
 		q++

@@ -96,7 +96,7 @@ func (s *Stream) transmitTrain(now time.Duration, number uint64) {
 		s.markMissing(t)
 		return
 	}
-	s.arrivals = append(s.arrivals, arrivalEvent{at: at, train: number})
+	s.arrivals.push(arrivalEvent{at: at, train: number})
 }
 
 // markMissing records that the latest transmission of the segment burst t will never be acknowledged, and

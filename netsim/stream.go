@@ -2,6 +2,7 @@ package netsim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -77,8 +78,17 @@ type arrivalEvent struct {
 	windowOnly   bool   // a window update that acknowledges no train
 }
 
-// arrivalQueue is a FIFO of events. It is sorted by time, because packets between two nodes arrive in order.
+// arrivalQueue is a list of events, sorted by time and then by insertion.
 type arrivalQueue []arrivalEvent
+
+// push inserts an event. It belongs at the end, unless the network has reordered packets.
+func (q *arrivalQueue) push(e arrivalEvent) {
+	i := len(*q)
+	for i > 0 && (*q)[i-1].at > e.at {
+		i--
+	}
+	*q = slices.Insert(*q, i, e)
+}
 
 func (q arrivalQueue) nextTime() (time.Duration, bool) {
 	if len(q) == 0 {
@@ -120,14 +130,20 @@ func (m *Model) NewStream(
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{tcp: t, path: path, back: back, draw: draw, accepts: accepts}
+	s := newStream(path, back, t, roundTrip)
+	s.draw, s.accepts = draw, accepts
+	return s, nil
+}
+
+func newStream(path, back *nodePair, t TCPParams, roundTrip time.Duration) *Stream {
+	s := &Stream{tcp: t, path: path, back: back}
 	s.windowEnd, s.advertisedEnd = t.Receive, t.Receive
 	s.cwnd = min(int64(t.InitialWindow*t.Segment), t.Window)
 	s.ssthresh = t.Window
 	if roundTrip > 0 {
 		s.rto.addSample(roundTrip)
 	}
-	return s, nil
+	return s
 }
 
 // PairStreams makes a and b the two directions of one connection, so that each stream's acknowledgements are
@@ -180,7 +196,7 @@ func (s *Stream) sendWindowUpdate(now time.Duration) {
 		return
 	}
 	s.advertisedEnd = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, arrivalEvent{
+	s.acks.push(arrivalEvent{
 		at:           at,
 		nextExpected: s.nextExpected,
 		windowEnd:    s.advertisedEnd,
@@ -214,7 +230,6 @@ func (s *Stream) AdvanceTo(now time.Duration) {
 // handleNextEvent handles the earliest event, or returns false if none is due by now. Ties are broken in the order
 // arrivals, acknowledgements, retransmission timeouts, window updates.
 func (s *Stream) handleNextEvent(now time.Duration) bool {
-	const never = time.Duration(1<<63 - 1)
 	next := func(at time.Duration, ok bool) time.Duration {
 		if !ok {
 			return never
@@ -283,7 +298,7 @@ func (s *Stream) enqueueAck(number uint64, at time.Duration, ok bool) {
 		return
 	}
 	s.advertisedEnd = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, arrivalEvent{
+	s.acks.push(arrivalEvent{
 		at:           at,
 		train:        number,
 		nextExpected: s.nextExpected,

@@ -302,7 +302,7 @@ func TestWatch(t *testing.T) {
 // NextEventTime is never in the past.
 func TestStreamsDeliver(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := mustModel(t, drawTopology(t))
+		m := mustModel(t, drawImpairments(t, drawTopology(t)))
 		tcp := DefaultTCP()
 		tcp.Receive = rapid.SampledFrom([]int64{3000, 64 << 10, 4 << 20}).Draw(t, "receive")
 		tcp.Window = rapid.SampledFrom([]int64{1460, 20_000, 4 << 20}).Draw(t, "window")
@@ -353,6 +353,25 @@ func TestStreamsDeliver(t *testing.T) {
 		}
 		t.Fatalf("%d of %d bytes at %v", s.ArrivedBytes(), d.sent, d.now)
 	})
+}
+
+// drawImpairments gives the first zone of topo some of the properties of a bad connection.
+func drawImpairments(t *rapid.T, topo Topology) Topology {
+	z := &topo.Zones[0]
+	if rapid.Bool().Draw(t, "stalls") {
+		z.Extra = &DelayDistribution{Percentiles: []Percentile{{500_000, ms}, {million, 500 * ms}}}
+	}
+	if rapid.Bool().Draw(t, "bursts") {
+		z.Bursts = LossBursts{Every: time.Second, Length: 100 * ms, Loss: TotalLoss}
+	}
+	if rapid.Bool().Draw(t, "reordering") {
+		z.Reorder = Reordering{Share: 200_000, Delay: 300 * ms}
+	}
+	if rapid.Bool().Draw(t, "outages") {
+		z.Up, z.UpQueue = 0, 50*ms
+		z.UpSchedule = &Schedule[BitRate]{Steps: []Step[BitRate]{{time.Second, 2e6}, {300 * ms, 0}}}
+	}
+	return topo
 }
 
 // driver steps a stream through time and checks its invariants.

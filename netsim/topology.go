@@ -1,6 +1,7 @@
 package netsim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,7 +36,8 @@ type Topology struct {
 	Links           []Link
 }
 
-// Zone is a group of nodes at one location that share an uplink and a downlink.
+// Zone is a group of nodes at one location that share an uplink and a downlink. Its settings apply to the
+// packets that leave or enter it, in addition to those of their Path.
 type Zone struct {
 	Name string
 	// Up and Down limit the total traffic that leaves and enters the zone. Zero means unlimited.
@@ -43,9 +45,29 @@ type Zone struct {
 	// Queue is the longest time that a packet waits for the uplink or the downlink. A packet that would wait
 	// longer is dropped. Zero means unlimited.
 	Queue time.Duration
+	// UpQueue and DownQueue replace Queue for one direction, unless they are zero.
+	UpQueue, DownQueue time.Duration
+	// UpSchedule and DownSchedule, if not nil, are rates that change over time. Up or Down must then be zero. The
+	// queue of such a link has a fixed size: the bytes that it carries at its mean rate in the queue's time.
+	UpSchedule, DownSchedule *Schedule[BitRate]
+	// DelaySchedule, if not nil, is a one-way delay that changes over time.
+	DelaySchedule *Schedule[time.Duration]
+	// Extra, if not nil, is a random one-way delay. All packets of the zone share its stalls, as on Wi-Fi.
+	Extra *DelayDistribution
+	// Bursts are periods of loss, which all packets of the zone share.
+	Bursts LossBursts
+	// Reorder lets packets overtake each other.
+	Reorder Reordering
+	// CrossTraffic competes with the nodes for the uplink and the downlink.
+	CrossTraffic CrossTraffic
 	// NAT is whether the zone has no open port: its nodes can dial out, but accept connections only from each
 	// other. A Model carries packets regardless; the layer that has connections enforces this.
 	NAT bool
+}
+
+// Queues returns the queue of the uplink and that of the downlink. Zero means unlimited.
+func (z Zone) Queues() (up, down time.Duration) {
+	return cmp.Or(z.UpQueue, z.Queue), cmp.Or(z.DownQueue, z.Queue)
 }
 
 // Node is a machine in a zone.
@@ -62,6 +84,8 @@ type Path struct {
 	Jitter    time.Duration // uniform in Delay ± Jitter; at most Delay
 	Loss      LossRate      // independent for each packet
 	Bandwidth BitRate
+	// Extra, if not nil, is a random delay that is added to Delay. It is independent for each directed pair of nodes.
+	Extra *DelayDistribution
 }
 
 // Link overrides the directed path from one zone or node to another. If From and To are the same zone, it
@@ -167,8 +191,23 @@ func (v *topologyValidator) checkZone(z Zone) {
 	v.checkName(what, z.Name, "zone")
 	v.checkRate(what+": up", z.Up)
 	v.checkRate(what+": down", z.Down)
-	if z.Queue < 0 || z.Queue > DelayMax {
-		v.addProblem("%s: queue %v, want 0 to %v", what, z.Queue, DelayMax)
+	v.checkDelay(what+": queue", z.Queue)
+	v.checkDelay(what+": up_queue", z.UpQueue)
+	v.checkDelay(what+": down_queue", z.DownQueue)
+	v.checkRateSchedule(what+": up", z.UpSchedule, z.Up)
+	v.checkRateSchedule(what+": down", z.DownSchedule, z.Down)
+	if z.DelaySchedule != nil {
+		checkSchedule(v, what+": delay", z.DelaySchedule, DelayMax)
+	}
+	v.checkDistribution(what+": extra", z.Extra)
+	v.checkBursts(what+": bursts", z.Bursts)
+	v.checkReordering(what+": reorder", z.Reorder)
+	v.checkCrossTraffic(what+": cross_traffic", z)
+}
+
+func (v *topologyValidator) checkDelay(what string, d time.Duration) {
+	if d < 0 || d > DelayMax {
+		v.addProblem("%s %v, want 0 to %v", what, d, DelayMax)
 	}
 }
 
@@ -209,9 +248,7 @@ func (v *topologyValidator) checkRate(what string, r BitRate) {
 }
 
 func (v *topologyValidator) checkPath(what string, p Path) {
-	if p.Delay < 0 || p.Delay > DelayMax {
-		v.addProblem("%s: delay %v, want 0 to %v", what, p.Delay, DelayMax)
-	}
+	v.checkDelay(what+": delay", p.Delay)
 	if p.Jitter < 0 || p.Jitter > p.Delay {
 		v.addProblem("%s: jitter %v, want 0 to the delay, %v", what, p.Jitter, p.Delay)
 	}
@@ -219,6 +256,7 @@ func (v *topologyValidator) checkPath(what string, p Path) {
 		v.addProblem("%s: loss %d ppm, want 0 to %d", what, int64(p.Loss), int64(TotalLoss))
 	}
 	v.checkRate(what+": bandwidth", p.Bandwidth)
+	v.checkDistribution(what+": extra", p.Extra)
 }
 
 func (v *topologyValidator) checkLink(l Link, seen map[[2]string]bool) {

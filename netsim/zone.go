@@ -7,7 +7,7 @@ import (
 )
 
 // ZoneTraffic counts the packets that crossed a zone's boundary, in bytes on the wire. A packet counts when
-// it is sent, not when it arrives.
+// it is sent, not when it arrives. Cross traffic is not counted.
 type ZoneTraffic struct {
 	// Sent is the bytes that entered the uplink, including retransmissions and packets that were lost later.
 	Sent int64
@@ -22,10 +22,16 @@ type zoneState struct {
 	name     string
 	up, down *sharedLink
 	traffic  ZoneTraffic
+	// impairments is nil if the zone has none, and so is cross.
+	impairments *impairments
+	cross       *crossFlows
 }
 
 func (z *zoneState) setLinks(spec Zone) {
-	z.up, z.down = z.up.withLimits(spec.Up, spec.Queue), z.down.withLimits(spec.Down, spec.Queue)
+	upQueue, downQueue := spec.Queues()
+	z.up = z.up.withLimits(spec.Up, spec.UpSchedule, upQueue)
+	z.down = z.down.withLimits(spec.Down, spec.DownSchedule, downQueue)
+	z.cross.attach(z.up, z.down)
 }
 
 func (m *Model) lookupZone(name string) (*zoneState, error) {
@@ -58,13 +64,14 @@ func (m *Model) UplinkDelay(now time.Duration, zone string) (time.Duration, erro
 	if err != nil || z.up == nil {
 		return 0, err
 	}
+	z.cross.advanceTo(now)
 	_, slot := z.up.findSlot(now, 1)
 	return slot.start - now, nil
 }
 
 // SetZoneRates changes the rates of a zone's uplink and downlink, for packets sent afterwards. Zero means
-// unlimited. Queued packets keep their arrival times. Errors: ErrUnknownName, or ErrTopology, in which case
-// the model is unchanged.
+// unlimited. The rates replace any schedules. Queued packets keep their arrival times. Errors: ErrUnknownName,
+// or ErrTopology, in which case the model is unchanged.
 func (m *Model) SetZoneRates(zone string, up, down BitRate) error {
 	z, err := m.lookupZone(zone)
 	if err != nil {
@@ -74,6 +81,7 @@ func (m *Model) SetZoneRates(zone string, up, down BitRate) error {
 	t.Zones = slices.Clone(t.Zones)
 	spec := &t.Zones[slices.IndexFunc(t.Zones, func(o Zone) bool { return o.Name == zone })]
 	spec.Up, spec.Down = up, down
+	spec.UpSchedule, spec.DownSchedule = nil, nil
 	if err := t.Validate(); err != nil {
 		return err
 	}

@@ -105,3 +105,14 @@ func TestCanDial(t *testing.T) {
 		}
 	}
 }
+
+func TestEachDirectionHasItsQueue(t *testing.T) {
+	m := homeModel(t, "up = \"12Mbit/s\"\ndown = \"12Mbit/s\"\nqueue = \"20ms\"\nup_queue = \"100ms\"")
+	for range 300 {
+		m.Send(0, "a1", "b1", MTU, seeded(1))
+		m.Send(0, "b1", "a1", MTU, seeded(1))
+	}
+	if got, _ := m.Traffic("a"); got.Sent != 101*MTU || got.Received != 21*MTU {
+		t.Errorf("counted %+v, want 101 packets sent and 21 received", got)
+	}
+}

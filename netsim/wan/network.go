@@ -34,7 +34,7 @@ type Options struct {
 	// Seed seeds the random jitter and loss. Runs with equal seeds still differ, because real processes
 	// decide when packets are sent.
 	Seed uint64
-	// Sysctl holds kernel settings to apply in every namespace, such as net.ipv4.tcp_congestion_control. A
+	// Sysctl holds kernel settings to apply in every namespace, such as net.ipv4.tcp_slow_start_after_idle. A
 	// namespace starts with the host's settings.
 	Sysctl map[string]string
 }
@@ -61,8 +61,9 @@ type node struct {
 	netsim.Node
 	addr    netip.Addr
 	ns      *namespace
-	queue   time.Duration // the queue that its zone declares
-	gateway *gateway      // nil unless its zone is behind NAT
+	gateway *gateway // nil unless its zone is behind NAT
+	// upWait and downWait are the longest waits that the queues of its zone declare.
+	upWait, downWait time.Duration
 }
 
 // baseAddr is the network address. The nodes' addresses follow it consecutively.
@@ -129,7 +130,8 @@ func StartNetwork(t netsim.Topology, o Options) (_ *Network, err error) {
 			return nil, fmt.Errorf("node %s: %w", one.Name, wrapPrivilegeError(err))
 		}
 		g, _ := n.findGateway(zone.Name)
-		n.nodes = append(n.nodes, node{Node: one, addr: addr, ns: s, queue: zone.Queue, gateway: g})
+		upWait, downWait := declaredWaits(zone)
+		n.nodes = append(n.nodes, node{Node: one, addr: addr, ns: s, gateway: g, upWait: upWait, downWait: downWait})
 		if err := s.setSysctls(o.Sysctl); err != nil {
 			return nil, fmt.Errorf("node %s: %w", one.Name, err)
 		}
@@ -145,9 +147,23 @@ func StartNetwork(t netsim.Topology, o Options) (_ *Network, err error) {
 	return n, nil
 }
 
-// hasLoss reports whether any path in the topology has a nonzero loss rate.
+// declaredWaits returns how long the queues of a zone let a packet wait for its uplink and its downlink, or zero
+// for a queue that the zone does not declare. The queue of a link with a schedule is limited in bytes, not in time.
+func declaredWaits(z netsim.Zone) (up, down time.Duration) {
+	up, down = z.Queues()
+	if up > 0 && z.UpSchedule != nil {
+		up = netsim.DelayMax
+	}
+	if down > 0 && z.DownSchedule != nil {
+		down = netsim.DelayMax
+	}
+	return up, down
+}
+
+// hasLoss reports whether any path or zone in the topology loses or reorders packets at random.
 func hasLoss(t netsim.Topology) bool {
 	return t.Between.Loss > 0 || t.Inside.Loss > 0 ||
+		slices.ContainsFunc(t.Zones, func(z netsim.Zone) bool { return z.Bursts.Loss > 0 || z.Reorder.Share > 0 }) ||
 		slices.ContainsFunc(t.Links, func(l netsim.Link) bool { return l.Loss > 0 })
 }
 

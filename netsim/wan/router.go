@@ -23,6 +23,10 @@ import (
 // readsMax is the number of packets read from one device before moving on to the next.
 const readsMax = 32
 
+// crossTrafficInterval is the longest time that the router sleeps if a zone has cross traffic. The next packet has to
+// wait while the model simulates the traffic of that time.
+const crossTrafficInterval = 10 * time.Millisecond
+
 // The router thread reserves 90 % of each millisecond of one CPU with SCHED_DEADLINE. If the kernel denies
 // that, it falls back to a SCHED_FIFO priority above ordinary processes and below kernel threads. Priority
 // alone is not enough on a busy machine; see DESIGN.md.
@@ -50,14 +54,15 @@ const (
 // router forwards packets between the nodes' devices. It runs on one thread; mu guards the fields that other
 // goroutines access.
 type router struct {
-	devices       []device
-	byAddr        map[netip.Addr]*node
-	gateways      []*gateway
-	queueDelayMax time.Duration
-	draw          netsim.RandFunc
-	start         time.Time
-	wakeFD        int // an eventfd that wakes the thread
-	stopped       atomic.Bool
+	devices         []device
+	byAddr          map[netip.Addr]*node
+	gateways        []*gateway
+	queueDelayMax   time.Duration
+	draw            netsim.RandFunc
+	hasCrossTraffic bool
+	start           time.Time
+	wakeFD          int // an eventfd that wakes the thread
+	stopped         atomic.Bool
 
 	heap          packetHeap
 	pool          bufferPool
@@ -86,6 +91,9 @@ func newRouter(m *netsim.Model, nodes []node, gateways []*gateway, queue time.Du
 		wakeFD:        wakeFD,
 		model:         m,
 	}
+	r.hasCrossTraffic = slices.ContainsFunc(m.Topology().Zones, func(z netsim.Zone) bool {
+		return z.CrossTraffic != netsim.CrossTraffic{}
+	})
 	for i := range nodes {
 		r.byAddr[nodes[i].addr] = &nodes[i]
 		r.devices = append(r.devices, device{fd: nodes[i].ns.tun, node: &nodes[i]})
@@ -119,6 +127,11 @@ func (r *router) run() error {
 	r.stats.RealTime = realTime
 	r.mu.Unlock()
 	for !r.stopped.Load() {
+		if r.hasCrossTraffic {
+			r.mu.Lock()
+			r.model.AdvanceCrossTraffic(r.now())
+			r.mu.Unlock()
+		}
 		r.deliverDue()
 		if err := r.waitForWork(); err != nil {
 			return err
@@ -175,11 +188,15 @@ func raiseAllThreads() bool {
 	return err == nil
 }
 
-// waitForWork blocks until a device is readable or the earliest packet is due.
+// waitForWork blocks until a device is readable, or the earliest packet or the cross traffic is due.
 func (r *router) waitForWork() error {
 	var timeout *unix.Timespec
 	if len(r.heap) > 0 {
 		t := unix.NsecToTimespec(int64(max(0, r.heap[0].due-r.now())))
+		timeout = &t
+	}
+	if r.hasCrossTraffic && (timeout == nil || timeout.Nano() > int64(crossTrafficInterval)) {
+		t := unix.NsecToTimespec(int64(crossTrafficInterval))
 		timeout = &t
 	}
 	if _, err := unix.Ppoll(r.polled, timeout, nil); err != nil && err != unix.EINTR {
@@ -280,7 +297,7 @@ func (r *router) schedulePacket(from, to *node, fd int, data []byte) {
 	if err != nil {
 		panic(fmt.Sprintf("wan: the model rejected nodes of its own topology: %v", err))
 	}
-	if wait > max(r.queueDelayMax, from.queue+to.queue) {
+	if wait > max(r.queueDelayMax, from.upWait+to.downWait) {
 		r.stats.Dropped++
 		return
 	}
