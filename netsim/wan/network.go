@@ -34,6 +34,9 @@ type Options struct {
 	// Seed seeds the random jitter and loss. Runs with equal seeds still differ, because real processes
 	// decide when packets are sent.
 	Seed uint64
+	// Congestion is the TCP congestion control of the nodes, such as "cubic". The default is the host's. See
+	// DESIGN.md, "Congestion control", for a host that does not allow the algorithm in namespaces.
+	Congestion string
 	// Sysctl holds kernel settings to apply in every namespace, such as net.ipv4.tcp_slow_start_after_idle. A
 	// namespace starts with the host's settings.
 	Sysctl map[string]string
@@ -134,6 +137,11 @@ func StartNetwork(t netsim.Topology, o Options) (_ *Network, err error) {
 		n.nodes = append(n.nodes, node{Node: one, addr: addr, ns: s, gateway: g, upWait: upWait, downWait: downWait})
 		if err := s.setSysctls(o.Sysctl); err != nil {
 			return nil, fmt.Errorf("node %s: %w", one.Name, err)
+		}
+		if o.Congestion != "" {
+			if err := s.setCongestionControl(o.Congestion, addr); err != nil {
+				return nil, fmt.Errorf("node %s: congestion control %q: %w", one.Name, o.Congestion, err)
+			}
 		}
 	}
 	n.router, err = newRouter(model, n.nodes, n.gateways, o.Queue, rand.NewPCG(o.Seed, 0).Uint64)

@@ -6,12 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"runtime"
 	"strings"
-	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -78,6 +77,27 @@ func (n *namespace) setSysctls(sysctl map[string]string) error {
 			}
 		}
 		return nil
+	})
+}
+
+// setCongestionControl selects the TCP congestion control of the namespace, whose device has the given address.
+func (n *namespace) setCongestionControl(algorithm string, addr netip.Addr) error {
+	err := n.setSysctls(map[string]string{"net.ipv4.tcp_congestion_control": algorithm})
+	if errors.Is(err, unix.ENOENT) {
+		return errors.New("the kernel does not have it; see sysctl net.ipv4.tcp_available_congestion_control")
+	}
+	if !errors.Is(err, unix.EPERM) {
+		return err
+	}
+
+	// Even for root, the default of a namespace must be among the algorithms that the host allows to unprivileged
+	// programs. A route may name any algorithm.
+	return runInNamespace(n.file, func() error {
+		device, err := net.InterfaceByName(deviceName)
+		if err != nil {
+			return err
+		}
+		return setRouteCongestionControl(uint32(device.Index), addr, algorithm)
 	})
 }
 
@@ -165,45 +185,4 @@ func configureDevice(sock int, device string, addr netip.Prefix) (index uint32, 
 	ioctl("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, "lo", up)
 	got := ioctl("SIOCGIFINDEX", unix.SIOCGIFINDEX, device, func(*unix.Ifreq) error { return nil })
 	return got.Uint32(), err
-}
-
-// setMaxSegments limits the number of segments per offloaded packet. It uses netlink because there is no
-// ioctl for this setting.
-func setMaxSegments(index uint32) error {
-	sock, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		return os.NewSyscallError("socket", err)
-	}
-	defer unix.Close(sock)
-	const length = unix.SizeofNlMsghdr + unix.SizeofIfInfomsg + 8
-	msg := make([]byte, 0, length)
-	le := binary.NativeEndian
-	msg = le.AppendUint32(msg, length)
-	msg = le.AppendUint16(msg, unix.RTM_NEWLINK)
-	msg = le.AppendUint16(msg, unix.NLM_F_REQUEST|unix.NLM_F_ACK)
-	msg = le.AppendUint32(msg, 1) // sequence
-	msg = le.AppendUint32(msg, 0) // port
-	msg = append(msg, unix.AF_UNSPEC, 0, 0, 0)
-	msg = le.AppendUint32(msg, index)
-	msg = le.AppendUint32(msg, 0) // flags
-	msg = le.AppendUint32(msg, 0) // change mask
-	msg = le.AppendUint16(msg, 8)
-	msg = le.AppendUint16(msg, unix.IFLA_GSO_MAX_SEGS)
-	msg = le.AppendUint32(msg, trainMax)
-	if err := unix.Sendto(sock, msg, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return os.NewSyscallError("netlink send", err)
-	}
-	reply := make([]byte, 4096)
-	n, _, err := unix.Recvfrom(sock, reply, 0)
-	if err != nil {
-		return os.NewSyscallError("netlink receive", err)
-	}
-	head := int(unsafe.Sizeof(unix.NlMsghdr{}))
-	if n < head+4 || le.Uint16(reply[4:]) != unix.NLMSG_ERROR {
-		return fmt.Errorf("netlink answered %d bytes of type %d", n, le.Uint16(reply[4:]))
-	}
-	if code := int32(le.Uint32(reply[head:])); code != 0 {
-		return fmt.Errorf("set the segment offload limit of %s: %w", deviceName, syscall.Errno(-code))
-	}
-	return nil
 }

@@ -4,6 +4,7 @@
 // requires root.
 //
 //	wan up TOPOLOGY [-queue 100ms] [-seed 1] [-wait]     start a netsim preset or topology file
+//	       [-congestion cubic]                           and select the nodes' TCP congestion control
 //	wan nodes                                            list names, zones and addresses
 //	wan exec NODE -- PROGRAM ARGUMENTS                   run a program on a node
 //	wan cut A B; wan heal A B                            nodes, zones or '*', in both directions
@@ -39,7 +40,7 @@ import (
 	"granary/netsim/wan"
 )
 
-const usage = `usage: wan up TOPOLOGY [-name NAME] [-queue 100ms] [-seed 1] [-wait]
+const usage = `usage: wan up TOPOLOGY [-name NAME] [-queue 100ms] [-seed 1] [-congestion cubic] [-wait]
        wan nodes | exec NODE -- PROGRAM … | cut A B | heal A B | set FROM TO delay=… | stats [-reset] | down
        wan nat-timeout ZONE DURATION | renumber ZONE
 TOPOLOGY is a file or one of: `
@@ -57,10 +58,11 @@ func main() {
 
 // subcommandArgs holds the parsed arguments and flags of a wan subcommand.
 type subcommandArgs struct {
-	args  []string // positional arguments
-	name  string
-	queue time.Duration
-	seed  uint64
+	args       []string // positional arguments
+	name       string
+	queue      time.Duration
+	seed       uint64
+	congestion string
 	// sysctl holds the key=value arguments of -sysctl.
 	sysctl []string
 	wait   bool
@@ -77,6 +79,8 @@ func run(verb string, args []string) error {
 		flags.DurationVar(&c.queue, "queue", 100*time.Millisecond,
 			"maximum queueing delay; packets that would wait longer are dropped")
 		flags.Uint64Var(&c.seed, "seed", 1, "`seed` of jitter and losses")
+		flags.StringVar(&c.congestion, "congestion", "",
+			"TCP congestion control `algorithm` of the nodes, such as cubic (default: the host's)")
 		flags.Func("sysctl", "kernel `setting=value` for every namespace (repeatable)",
 			func(s string) error {
 				c.sysctl = append(c.sysctl, s)
@@ -128,7 +132,8 @@ func (a *subcommandArgs) startNetwork() error {
 	runtime.GOMAXPROCS(16)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	n, err := wan.StartNetwork(topology, wan.Options{Queue: a.queue, Seed: a.seed, Sysctl: sysctl})
+	options := wan.Options{Queue: a.queue, Seed: a.seed, Congestion: a.congestion, Sysctl: sysctl}
+	n, err := wan.StartNetwork(topology, options)
 	if err != nil {
 		return err
 	}
@@ -146,6 +151,7 @@ func (a *subcommandArgs) startInBackground() error {
 		return err
 	}
 	args := []string{"up", "-wait", "-name", a.name, "-queue", a.queue.String(), "-seed", fmt.Sprint(a.seed)}
+	args = append(args, "-congestion", a.congestion)
 	for _, s := range a.sysctl {
 		args = append(args, "-sysctl", s)
 	}
