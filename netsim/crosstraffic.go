@@ -2,6 +2,7 @@ package netsim
 
 import (
 	"math"
+	"math/rand/v2"
 	"time"
 )
 
@@ -12,10 +13,10 @@ const UploadsMax = 64
 const never = time.Duration(math.MaxInt64)
 
 // CrossTraffic is the traffic of other devices in a zone. It starts at time 0 and never ends. It shares the zone's
-// rates and queues with the nodes, but no jitter, loss or fault applies to it. The zero value has none.
+// rates and queues with the nodes, but no loss, stall or fault applies to it. The zero value has none.
 type CrossTraffic struct {
-	// Uploads is the number of TCP connections that send as fast as they can, to a server whose one-way delay is
-	// that of Topology.Between.
+	// Uploads is the number of TCP connections that send as fast as they can, to a server with the delay and
+	// jitter of Topology.Between.
 	Uploads int
 	// Up and Down are the rates of flows that send full packets at a constant rate, regardless of losses, as a
 	// video call roughly does. Zero means no flow.
@@ -52,13 +53,15 @@ func (m *Model) AdvanceCrossTraffic(now time.Duration) {
 }
 
 // crossFlows simulates the CrossTraffic of a zone. A Model has no timers, so the flows lag behind, and catch up
-// whenever a node uses the zone's links. They need no random values.
+// whenever a node uses the zone's links. Their jitter is a fixed sequence, so that catching up takes no random
+// values from the caller.
 type crossFlows struct {
 	// out and in are the paths between a device in the zone and a distant server. They belong to a private Model,
 	// which has its own clock and counters, no faults, and only the zone's links in common with the nodes.
 	out, in  *nodePair
 	uploads  []*Stream
 	constant []constantFlow
+	draw     RandFunc
 	started  bool
 }
 
@@ -68,21 +71,25 @@ type constantFlow struct {
 	interval, next time.Duration
 }
 
-// newCrossFlows returns nil for a zone without cross traffic. delay is the one-way delay to the server.
-func newCrossFlows(spec CrossTraffic, delay time.Duration) *crossFlows {
+// newCrossFlows returns nil for a zone without cross traffic. between is the topology's path between zones.
+func newCrossFlows(spec CrossTraffic, between Path) *crossFlows {
 	if spec == (CrossTraffic{}) {
 		return nil
 	}
+	// At a full drop-tail queue, a flow with regular timing takes the free places from one with jitter.
+	// Source: Floyd and Jacobson, "On traffic phase effects in packet-switched gateways", 1992.
+	path := Path{Delay: between.Delay, Jitter: between.Jitter}
 	private := &Model{}
 	device, server := &nodeState{zone: &zoneState{}}, &nodeState{zone: &zoneState{}}
 	c := &crossFlows{
-		out: &nodePair{m: private, from: device, to: server, path: Path{Delay: delay}},
-		in:  &nodePair{m: private, from: server, to: device, path: Path{Delay: delay}},
+		out:  &nodePair{m: private, from: device, to: server, path: path},
+		in:   &nodePair{m: private, from: server, to: device, path: path},
+		draw: rand.NewPCG(1, 1).Uint64,
 	}
-	tcp := DefaultTCP()
-	tcp.Train = 2 // what Linux sends at once on a slow link
 	for range spec.Uploads {
-		c.uploads = append(c.uploads, newStream(c.out, c.in, tcp, 2*delay))
+		s := newStream(c.out, c.in, DefaultTCP(), 2*path.Delay)
+		s.draw = c.draw
+		c.uploads = append(c.uploads, s)
 	}
 	if spec.Up != 0 {
 		c.constant = append(c.constant, constantFlow{path: c.out, interval: spec.Up.transmitTime(MTU)})
@@ -139,7 +146,7 @@ func (c *crossFlows) handleNextEvent(now time.Duration) bool {
 	case first > now:
 		return false
 	case flow != nil:
-		flow.path.send(first, MTU, nil)
+		flow.path.send(first, MTU, c.draw)
 		flow.next += flow.interval
 	default:
 		upload.AdvanceTo(first)

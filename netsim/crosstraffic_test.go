@@ -40,7 +40,7 @@ func TestCrossTrafficTakesItsShare(t *testing.T) {
 		{`{ up = "2Mbit/s" }`, "a1", "b1", 2.8e6, 3.1e6},
 		{`{ up = "2Mbit/s" }`, "b1", "a1", 4.7e6, 5e6},
 		{`{ down = "2Mbit/s" }`, "b1", "a1", 2.8e6, 3.1e6},
-		{`{ uploads = 1 }`, "a1", "b1", 1.5e6, 3.5e6},
+		{`{ uploads = 1 }`, "a1", "b1", 1.8e6, 3e6},
 		{`{ uploads = 4 }`, "a1", "b1", 0.5e6, 1.7e6},
 	} {
 		m := homeModel(t, link+"cross_traffic = "+c.traffic+"\n[between]\ndelay = \"12ms\"\njitter = \"1ms\"")
