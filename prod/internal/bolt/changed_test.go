@@ -196,6 +196,21 @@ func TestAppliedSegmentsAreNotSetAside(t *testing.T) {
 	}
 }
 
+// The log position has no checksum. If damage has moved it far ahead, the log must not pass for an applied one.
+func TestLogIsKeptIfPositionIsDamaged(t *testing.T) {
+	m := newModel(t, 1, fast())
+	path, at := m.crash(), m.store.position
+	at.applied ^= 1 << 20
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
+	m.must(err)
+	m.must(errors.Join(db.Update(at.put), db.Close()))
+
+	open(t, path, m.opts)
+	if kept, _ := filepath.Glob(path + ".orphaned-*/*"); len(kept) != 1 {
+		t.Errorf("kept %v, want one file of the log", kept)
+	}
+}
+
 // A snapshot has its newest transaction in the first meta page, whether its ID is even or odd.
 func TestSnapshotIsNotTakenForRollback(t *testing.T) {
 	m := newModel(t, 1, fast())

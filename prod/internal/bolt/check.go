@@ -51,7 +51,7 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 	}
 	report.FileBytes = size
 	err = withReadOnlyDB(byPath, path, opts.LockTimeout, func(db *bbolt.DB) error {
-		log, err := readUnappliedWrites(db, byPath, path)
+		log, err := readPreviousLog(db, byPath, path)
 		if err != nil {
 			return err
 		}
@@ -62,7 +62,7 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			}
 			defer p.Close()
 			p.interrupt = opts.Interrupt
-			c := fullCheck{file: p, log: log, files: newValueFileCache(byPath, path), opts: opts}
+			c := fullCheck{file: p, log: log.writes, files: newValueFileCache(byPath, path), opts: opts}
 			c.files.dir = cmp.Or(opts.ValueDir, c.files.dir)
 			return c.run(&report, visit)
 		})

@@ -201,12 +201,12 @@ func TestUncommittedWritesAreInvisible(t *testing.T) {
 		t.Errorf("seen before it was durable: %q", early)
 	}
 	careless := func(s *Store) string {
-		log, err := readUnappliedWrites(s.db.DB, s.dir, s.db.Path())
+		log, err := readPreviousLog(s.db.DB, s.dir, s.db.Path())
 		if err != nil {
 			t.Error(err)
 		}
 		var all []string
-		log.Each(func(w overlay.Write) { all = append(all, string(w.Key)) })
+		log.writes.Each(func(w overlay.Write) { all = append(all, string(w.Key)) })
 		return strings.Join(all, " ")
 	}
 	if early := visibleTooEarly(t, careless); early == "" {

@@ -53,42 +53,25 @@ func viewPosition(db *bbolt.DB) (p logPosition, err error) {
 	return p, err
 }
 
-// readUnappliedWrites returns the logged writes that have not been applied to the file.
-func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.Layer, error) {
-	at, err := viewPosition(db)
-	writes := overlay.NewLayer()
-	if err != nil {
-		return writes, err
-	}
-	if at.log == 0 {
-		return writes, nil // the file has never had a log
-	}
+// previousLog describes the log files that the previous run has left.
+type previousLog struct {
+	wal.Summary
+	start  logPosition    // of the tree
+	writes *overlay.Layer // those that the tree lacks
+}
 
-	err = wal.Replay(dir, path, at.log, at.applied, func(record []byte) error { return decodeRecord(record, writes) })
+// readPreviousLog reads the log beside a bbolt file. Any log is foreign to a file that has never had one.
+func readPreviousLog(db *bbolt.DB, dir durable.Dir, path string) (p previousLog, err error) {
+	if p.start, err = viewPosition(db); err != nil {
+		return p, err
+	}
+	p.writes = overlay.NewLayer()
+	p.Summary, err = wal.Replay(dir, path, p.start.log, p.start.applied, func(_ uint64, record []byte) error {
+		return decodeRecord(record, p.writes)
+	})
 	if errors.Is(err, wal.ErrDamaged) {
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	return writes, err
-}
-
-// previousLog describes the log files that the previous run has left.
-type previousLog struct {
-	writes *overlay.Layer // those that the tree lacks
-	// start is the position of the tree, and end is its position once it has the writes.
-	start, end logPosition
-	// foreign lists the files that the tree cannot account for; see wal.Classify.
-	foreign []string
-}
-
-func (s *Store) readPreviousLog() (p previousLog, err error) {
-	if p.writes, err = readUnappliedWrites(s.db.DB, s.dir, s.path); err != nil {
-		return p, err
-	}
-	if p.start, err = viewPosition(s.db.DB); err != nil {
-		return p, err
-	}
-	p.end.log = p.start.log
-	p.end.applied, p.foreign, err = wal.Classify(s.dir, s.path, p.start.log, p.start.applied)
 	return p, err
 }
 

@@ -90,7 +90,7 @@ func (r *SalvageReader) readLog(path string) {
 	}
 
 	var writes []overlay.Write
-	collect := func(record []byte) error {
+	collect := func(_ uint64, record []byte) error {
 		for len(record) > 0 {
 			var w overlay.Write
 			w, record = decodeWrite(record)
@@ -106,7 +106,8 @@ func (r *SalvageReader) readLog(path string) {
 		r.LogErr = errors.New("the position in the log is lost")
 	} else {
 		at = *r.tree.position
-		r.LogErr = errors.Join(r.LogErr, wal.Replay(byPath, path, at.log, at.applied, collect))
+		_, err := wal.Replay(byPath, path, at.log, at.applied, collect)
+		r.LogErr = errors.Join(r.LogErr, err)
 	}
 	empty := 0
 	for _, name := range wal.FilePaths(path) {
@@ -122,7 +123,7 @@ func (r *SalvageReader) readLog(path string) {
 	}
 	if r.LogErr != nil { // further errors would only repeat it
 		writes = nil
-		_ = wal.Salvage(path, at.log, at.applied, func(record []byte) { _ = collect(record) })
+		_ = wal.Salvage(path, at.log, at.applied, func(record []byte) { _ = collect(0, record) })
 	}
 
 	slices.Reverse(writes)

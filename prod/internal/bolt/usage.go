@@ -174,7 +174,7 @@ func (s *Store) removeUnreferencedFiles(previous previousLog) error {
 	// A crash leaves the tree's log and loses no file. Otherwise the tree may be older than the directory, because
 	// bbolt fell back to its previous meta page or the file was replaced, and the surplus may be the only copy of rows.
 	_, logErr := s.dir.Stat(wal.FilePaths(s.path)[0])
-	hasOwnLog := logErr == nil && previous.start.log != 0 && len(previous.foreign) == 0
+	hasOwnLog := logErr == nil && previous.start.log != 0 && len(previous.Foreign) == 0
 	isExplainedByCrash := hasOwnLog && missing <= 0
 	if !isExplainedByCrash {
 		return s.setAsideValueFiles(ids)

@@ -11,7 +11,8 @@
 //  2. Corruption is an error if an intact record follows it. Otherwise it cannot be told from an interrupted
 //     Append, and ends the log. A crash tears only the last record, but a disk that loses the last block of the log
 //     silently takes all records in it.
-//  3. Records of another log, or of an earlier segment in the same file, are ignored.
+//  3. Records of another log, or of an earlier segment in the same file, are ignored. Replay lists the files of
+//     another log, and judges each file by the same read that yields its records.
 //  4. A page that the drive cannot read never ends the log. It is an error if it may hold a record, and is ignored if
 //     the readable pages show that the segment ends before it.
 //  5. Append fails if the previous record is gone from its file, as after a rollback of the file system.

@@ -3,12 +3,35 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"granary/prod/internal/durable"
 )
+
+// A failing drive may deliver a page only once. The summary must still agree with the records (rule 3).
+func TestSummaryAgreesWithRecords(t *testing.T) {
+	path, l := create(t, 7)
+	add(t, l, "a")
+	defer func() { readAt = (*os.File).ReadAt }()
+	found, err := Replay(durable.Dir{}, path, 7, 0, func(uint64, []byte) error {
+		readAt = func(f *os.File, b []byte, offset int64) (int, error) {
+			if f.Name() == segmentPath(path, 1) {
+				return 0, &os.PathError{Op: "read", Path: f.Name(), Err: syscall.EIO}
+			}
+			return f.ReadAt(b, offset)
+		}
+		return nil
+	})
+	if err != nil || found.Last != 1 || found.Foreign != nil {
+		t.Errorf("last segment %d, foreign files %v: %v", found.Last, found.Foreign, err)
+	}
+}
 
 // TestBadSector checks rule 4, and that only the records that touch the unreadable page are given up.
 func TestBadSector(t *testing.T) {

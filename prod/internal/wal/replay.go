@@ -20,25 +20,31 @@ import (
 // ErrDamaged means that durable records of a log are corrupt or missing.
 var ErrDamaged = errors.New("damaged log")
 
-// Replay calls f, in order, for each record of log id in the segments after applied. f may retain the slices.
-// If the files are missing or belong to another log, there are no records. Replay does not modify the files.
-//
-// Errors: ErrDamaged, ErrUnreadable, errors from f, and file system errors.
-func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []byte) error) error {
-	_, err := replaySegments(dir, path, id, applied, func(_ uint64, record []byte) error { return f(record) })
-	return err
+// Summary accounts for the files that Replay has read.
+type Summary struct {
+	// Last is the last segment of which Replay has seen a record, or else the applied one.
+	Last uint64
+	// Foreign lists the files that begin with neither a replayed segment nor an applied one. They belong to another
+	// log, or to a later state of this one, and may be the only copy of their records.
+	Foreign []string
+
+	contents [2][]byte // the valid bytes of the two segments after the applied one, from which Resume continues
 }
 
-// replaySegments implements Replay. It also returns the valid bytes of the two segments after applied, from
-// which Resume continues the log.
-func replaySegments(dir durable.Dir, path string, id, applied uint64,
-	f func(segment uint64, record []byte) error) (contents [2][]byte, _ error) {
+// Replay calls f, in order, for each record of log id in the segments after applied, with the number of its segment. f
+// may retain the slices. If the files are missing or belong to another log, there are no records. Replay does not
+// modify the files.
+//
+// Errors: ErrDamaged, ErrUnreadable, errors from f, and file system errors.
+func Replay(dir durable.Dir, path string, id, applied uint64,
+	f func(segment uint64, record []byte) error) (Summary, error) {
+	found := Summary{Last: applied}
 	var end int64 // size of the previous segment, in bytes
 	for n := applied + 1; n <= applied+2; n++ {
 		// If a missing file did have a sealed segment, the comparison of sizes below reveals that.
 		file, err := readLogFile(dir, segmentPath(path, n))
 		if err != nil {
-			return contents, err
+			return found, err
 		}
 		b := file.content
 
@@ -52,23 +58,28 @@ func replaySegments(dir durable.Dir, path string, id, applied uint64,
 		case first == nil:
 			next = 0 // replayRecords then checks that no valid record follows
 		case len(first) < 8:
-			return contents, fmt.Errorf("%w: %s: the first record of segment %d has only %d bytes", ErrDamaged,
+			return found, fmt.Errorf("%w: %s: the first record of segment %d has only %d bytes", ErrDamaged,
 				path, n, len(first))
 		case n == applied+2 && int64(binary.LittleEndian.Uint64(first)) != end:
-			return contents, fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes",
+			return found, fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes",
 				ErrDamaged, path, n-1, end, binary.LittleEndian.Uint64(first))
+		}
+		if first != nil {
+			found.Last = n
+		} else if s.isForeign(b) {
+			found.Foreign = append(found.Foreign, segmentPath(path, n))
 		}
 
 		end, err = s.replayRecords(file, next, func(record []byte) error { return f(n, record) })
 		if errors.Is(err, ErrUnreadable) {
-			return contents, err // it names the file
+			return found, err // it names the file
 		}
 		if err != nil {
-			return contents, fmt.Errorf("%s: %w", segmentPath(path, n), err)
+			return found, fmt.Errorf("%s: %w", segmentPath(path, n), err)
 		}
-		contents[n-applied-1] = b[:min(end, int64(len(b)))] // a truncated file may lack the last padding
+		found.contents[n-applied-1] = b[:min(end, int64(len(b)))] // a truncated file may lack the last padding
 	}
-	return contents, nil
+	return found, nil
 }
 
 // replayRecords calls f for each record in the segment's file, starting at offset, and returns the
@@ -150,39 +161,19 @@ func (s segmentID) scanRecords(b []byte, correction uint32, visit func(payload [
 	}
 }
 
-// Classify accounts for the files at path, given the arguments of a successful Replay. last is the last segment of
-// which Replay has seen a record, or else applied. foreign lists the files that begin with neither such a segment nor
-// an applied one. They belong to another log, or to a later state of this one, and may be the only copy of their
-// records.
-//
-// Errors: file system errors. Cost: a checksum for each segment that the log has had, if a file is foreign.
-func Classify(dir durable.Dir, path string, id, applied uint64) (last uint64, foreign []string, _ error) {
-	last = applied
-	for n := applied + 1; n <= applied+2; n++ {
-		file, err := readLogFile(dir, segmentPath(path, n))
-		if err != nil {
-			return 0, nil, err
-		}
-		if len(file.content) < headerSize || [headerSize]byte(file.content) == [headerSize]byte{} {
-			continue // no segment has begun in it
-		}
+// staleSegmentsMax is how many segments isForeign looks back. An empty segment leaves its file as it is, so the file may
+// hold any earlier one. But a much greater distance means that the number of the applied segment is damaged.
+const staleSegmentsMax = 1 << 16
 
-		if number := findSegment(file.content, id, n); number > 0 {
-			last = max(last, number)
-		} else {
-			foreign = append(foreign, segmentPath(path, n))
+// isForeign reports whether b, the file of a segment that has not begun, holds anything but an earlier one of its log.
+func (s segmentID) isForeign(b []byte) bool {
+	if len(b) < headerSize || [headerSize]byte(b) == [headerSize]byte{} {
+		return false // the file was never used
+	}
+	for age := uint64(2); age < min(s.number, staleSegmentsMax); age += 2 {
+		if first, _ := (segmentID{s.log, s.number - age}).readRecord(b, 0); first != nil {
+			return false
 		}
 	}
-	return last, foreign, nil
-}
-
-// findSegment returns the segment of log id with which a file begins, or 0 if that is neither newest nor an earlier
-// one. An empty segment leaves its file as it is, so any of those is possible.
-func findSegment(content []byte, id, newest uint64) uint64 {
-	for n := int64(newest); n > 0; n -= 2 {
-		if first, _ := (segmentID{id, uint64(n)}).readRecord(content, 0); first != nil {
-			return uint64(n)
-		}
-	}
-	return 0
+	return true
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Resume opens an existing log for appending, so that the caller need not apply its records first. It calls f like
-// Replay, and also passes the number of each record's segment. The last segment that was begun becomes the current one.
+// Replay. The last segment that was begun becomes the current one.
 //
 // The result is nil if the log cannot be continued, because the segment after applied is empty, or a file is missing or
 // has an odd size. The caller must then apply the records, and use Create.
@@ -16,18 +16,12 @@ import (
 // Errors: those of Replay.
 func Resume(dir durable.Dir, path string, id, applied uint64, sync bool,
 	f func(segment uint64, record []byte) error) (*Log, error) {
-	contents, err := replaySegments(dir, path, id, applied, f)
-	if err != nil {
+	found, err := Replay(dir, path, id, applied, f)
+	if err != nil || len(found.contents[0]) == 0 {
 		return nil, err
 	}
-	if len(contents[0]) == 0 {
-		return nil, nil
-	}
-	l, current := &Log{segmentID: segmentID{id, applied + 1}, dir: dir, path: path, sync: sync}, contents[0]
-	if len(contents[1]) > 0 {
-		l.number, current = applied+2, contents[1]
-	}
-	l.used = int64(len(current))
+	current := found.contents[found.Last-applied-1]
+	l := &Log{segmentID: segmentID{id, found.Last}, dir: dir, path: path, sync: sync, used: int64(len(current))}
 
 	for i, name := range FilePaths(path) {
 		stat, err := dir.Stat(name)

@@ -41,7 +41,7 @@ func add(t testing.TB, l *Log, records ...string) {
 
 func replay(path string, id, applied uint64) (all string, err error) {
 	var list []string
-	err = Replay(durable.Dir{}, path, id, applied, func(r []byte) error {
+	_, err = Replay(durable.Dir{}, path, id, applied, func(_ uint64, r []byte) error {
 		list = append(list, string(r))
 		return nil
 	})
