@@ -65,6 +65,31 @@ func openWithOld(t *testing.T, opts Options) (path string, s *Store) {
 	return path, s
 }
 
+// A crash before any transaction of a replay loses nothing, even if the newer meta page is damaged as well.
+func TestFailpointCrashInReplayWithDamagedMetaPage(t *testing.T) {
+	m := newModel(t, 1, fast())
+	m.write(20)
+	path := m.crash()
+
+	var crashed []string
+	m.must(pingcap.EnableCall(failpoint.Every, func(at string) {
+		if at == "bolt/commit-before" {
+			crashed = append(crashed, copyStore(t, path))
+		}
+	}))
+	open(t, path, m.opts)
+	m.must(pingcap.Disable(failpoint.Every))
+	if len(crashed) == 0 {
+		t.Fatal("the replay has made no transaction")
+	}
+
+	for _, path := range crashed {
+		m.damageNewerMetaPage(path)
+		m.store, _ = open(t, path, m.opts)
+		m.verify()
+	}
+}
+
 // A commit is atomic across a crash at any step, and becomes visible only once it is durable.
 func TestFailpointCrashInCommit(t *testing.T) {
 	for _, tt := range []struct{ at, survives, visible string }{

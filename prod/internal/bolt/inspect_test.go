@@ -93,17 +93,20 @@ func TestDamagedMetaPageKeepsLog(t *testing.T) {
 			m.write(5)
 			path := m.crash()
 
-			raw, err := os.ReadFile(path)
-			m.must(err)
-			newer := raw
-			if second := raw[treePageSize:]; native.Uint64(second[metaTxAt:]) > native.Uint64(raw[metaTxAt:]) {
-				newer = second
-			}
-			newer[metaChecksumAt] ^= 1
-			m.must(os.WriteFile(path, raw, 0o600))
-
+			m.damageNewerMetaPage(path)
 			m.store, _ = open(t, path, m.opts)
 			m.verify()
 		})
 	}
+}
+
+func (m *model) damageNewerMetaPage(path string) {
+	raw, err := os.ReadFile(path)
+	m.must(err)
+	newer := raw
+	if second := raw[treePageSize:]; native.Uint64(second[metaTxAt:]) > native.Uint64(raw[metaTxAt:]) {
+		newer = second
+	}
+	newer[metaChecksumAt] ^= 1
+	m.must(os.WriteFile(path, raw, 0o600))
 }
