@@ -58,8 +58,7 @@ func TestRolledBackFilesFailTheStore(t *testing.T) {
 		{"both", func(m *model) { m.write(5); m.checkpoint(); m.write(5); m.checkpoint(); m.write(5) }, ""},
 	} {
 		for name, step := range steps {
-			isHarmless := name == test.skip || (name == "compaction" && test.affected == "log")
-			if isHarmless {
+			if name == test.skip {
 				continue
 			}
 			t.Run(test.affected+"/"+name, func(t *testing.T) {
@@ -81,6 +80,30 @@ func TestRolledBackFilesFailTheStore(t *testing.T) {
 				m.reopen(m.store.path)
 			})
 		}
+	}
+}
+
+// A value file that a view has kept beyond its checkpoint is needed again after a rollback of that checkpoint.
+func TestRolledBackValueFilesAreKept(t *testing.T) {
+	for name, step := range map[string]func(*Store) error{
+		"close":      (*Store).Close,
+		"compaction": func(s *Store) error { return compactAll(s, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, 1, separating())
+			m.setRange(0, 10, 1000)
+			m.checkpoint()
+			snapshot, content := m.readFiles(FilePaths(m.store.path)...), maps.Clone(m.want)
+
+			m.setRange(0, 10, 2000)
+			m.store.withTreeFile(func(treeFile) { m.checkpoint() })
+			m.overwriteFiles(snapshot)
+			if err := step(m.store); !errors.Is(err, durable.ErrChanged) {
+				t.Errorf("got %v, want ErrChanged", err)
+			}
+			m.want = content
+			m.reopen(m.store.path)
+		})
 	}
 }
 

@@ -66,6 +66,7 @@ func (c compaction) run() error {
 	c.compactMu.Lock()
 	defer c.compactMu.Unlock()
 	c.linkedGarbage = map[string]int64{}
+	c.FailIfFilesChanged() // a tree that was rolled back may refer to the obsolete value files again
 	if err := c.commits.Err(); err != nil {
 		return err
 	}
