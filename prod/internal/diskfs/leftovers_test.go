@@ -3,6 +3,7 @@ package diskfs
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -63,6 +64,28 @@ func TestOpenKeepsCompleteTemporaryFiles(t *testing.T) {
 				t.Errorf("the temporary file is left: %v", err)
 			}
 		})
+	}
+}
+
+// A crash can cut an encrypted temporary file anywhere, also within the overhead of its cipher.
+func TestOpenRemovesTruncatedTemporaryFiles(t *testing.T) {
+	h, _ := newStoredBlock()
+	m := newMachine(t)
+	m.opts.NoSync, m.opts.Encryption = true, encryption.NewKey(make([]byte, encryption.SecretSize))
+	_, _, stop := m.open()
+	stop()
+
+	tempDir := filepath.Join(m.opts.Root, "tmp")
+	for _, size := range []int{0, 1, encryption.Overhead, 100, pieceSize + encryption.Overhead + 1} {
+		if err := os.WriteFile(filepath.Join(tempDir, fmt.Sprint(h, ".", size)), make([]byte, size), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, _, stop = m.open()
+	stop()
+	left, _ := os.ReadDir(tempDir)
+	if _, err := os.Stat(filepath.Join(m.opts.Root, "blocks", h.String()[:2], h.String())); err == nil || len(left) > 0 {
+		t.Errorf("files that are left: %v, the block's file: %v", left, err)
 	}
 }
 
