@@ -177,6 +177,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"seaweedfs":     testImportDisorder,
 		"minio":         testImportUnlisted,
 		"ignored-grant": testImportIgnoredGrant,
+		"revoked-grant": testImportRevokedGrant,
 		"served":        testImportServedUnlisted,
 		"overwritten":   testImportOverwritten,
 		"settings":      testImportSettings,
@@ -277,6 +278,24 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 	c.expectImport(1, "has a policy here", "--apply-rules", "--replace")
 	f.update(func() { f.settings = nil })
 	c.expectImport(0, "has a policy here")
+}
+
+// A grant in a policy that was removed here returns only if the operator confirms that.
+func testImportRevokedGrant(c importCase, f *fakeSource) {
+	f.server = "SeaweedFS"
+	f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true}}
+	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["` + c.to.Key +
+		`"]},"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
+	c.expectImport(0, "imported settings: policy")
+	c.expectImport(0, "imported settings: policy")
+
+	if code, text := startGranary(c.T, c.dir, "bucket", "policy", c.to.Name, "--delete").awaitExit(); code != 0 {
+		c.Fatalf("exit %d: %s", code, text)
+	}
+	c.expectImport(1, "may have been revoked here.*--apply-rules")
+	c.expectSetting("policy", "")
+	c.expectImport(0, "imported settings: policy", "--apply-rules")
+	c.expectSetting("policy", c.to.Key)
 }
 
 func testImportServedUnlisted(c importCase, f *fakeSource) {
