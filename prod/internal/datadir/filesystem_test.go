@@ -129,6 +129,18 @@ func TestNodeOnUnion(t *testing.T) {
 	}
 }
 
+// The disk of the union that is missing may be the one with the DISK file.
+func TestOfflineDiskOnUnionIsReported(t *testing.T) {
+	pretendRootIsOn(t, "ext4 /dev/sda")
+	opts, pool := options(t.TempDir()), t.TempDir()
+	opts.Config.Data.Disks = []string{t.TempDir(), pool}
+	s := storeOneBlock(t, opts)
+
+	mustSucceed(t, os.Remove(filepath.Join(pool, diskName)),
+		os.WriteFile(diskfs.MountTable, []byte("2 1 0:2 / "+pool+" rw - fuse.mergerfs a:b rw\n"), 0o600))
+	expectStatusText(t, start(t, s.opts), warning.DiskUnion, true)
+}
+
 // Only a first start creates the directories of data.disks that lie outside the data directory.
 func TestAddedDiskMustExist(t *testing.T) {
 	opts, mountPoint := options(t.TempDir()), t.TempDir()

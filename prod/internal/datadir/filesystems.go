@@ -75,15 +75,17 @@ func (st *Storage) fileSystemWarnings() (list health.Warnings) {
 	}
 	firstInPool := map[string]string{}
 	for _, m := range st.disk.MemberDisks() {
-		disk := fileDisk(m)
-		if disk == nil {
-			continue
+		var fs diskfs.FileSystem
+		if disk := fileDisk(m); disk != nil {
+			fs = disk.FileSystem()
+		} else { // a union may lack the disk with the DISK file; a pool may be that of a bare mount point
+			fs.Type = diskfs.LookUpMount(absolutePath(m.Name)).Type
 		}
-		if disk.FileSystem().IsUnion() {
+		if fs.IsUnion() {
 			onUnion = append(onUnion, m.Name)
 		}
 
-		switch pool := disk.FileSystem().Pool; {
+		switch pool := fs.Pool; {
 		case pool == "" || m.Weight == 0:
 		case firstInPool[pool] == "":
 			firstInPool[pool] = m.Name

@@ -93,7 +93,7 @@ const fileServerAdvice = "The file server has failed to answer, or has lost the 
 // then put down to the data directory.
 func isFileServerFailure(err error, dataDir string) bool {
 	cause := cmp.Or(findIOError(err), &fs.PathError{Path: dataDir})
-	return IsDiskFailure(err) && !durable.IsOutOfSpace(err) && diskfs.IsRemote(absolutePath(cause.Path))
+	return IsDiskFailure(err) && !durable.IsOutOfSpace(err) && diskfs.LookUpMount(absolutePath(cause.Path)).IsRemote()
 }
 
 // ExplainConfigReadError returns the refusal for a configuration file that its drive has failed to read. That file is

@@ -82,7 +82,7 @@ var unionTypes = []string{"fuse.mergerfs", "fuse.shfs", "fuse.mhddfs", "fuse.uni
 // FindFileSystem returns the file system that holds a path, or would hold it if it were created.
 func FindFileSystem(path string) FileSystem {
 	top, _ := FindMountPoint(path) // whoever uses the path reports the error
-	return lookUpMount(top)
+	return LookUpMount(top)
 }
 
 // FileSystem returns the result of FindFileSystem from the time of Open. It needs no I/O.
@@ -97,10 +97,9 @@ func (fs FileSystem) SnapshotCommand() string {
 	return map[string]string{"zfs": "zfs list -o space", "btrfs": "sudo btrfs subvolume list -s MOUNTPOINT"}[fs.Type]
 }
 
-// IsRemote reports whether an absolute path is on a network share. It follows no symbolic links, because any access to
-// a share whose server is gone can hang.
-func IsRemote(path string) bool {
-	return slices.Contains([]string{"nfs", "nfs4", "cifs", "smb3", "fuse.sshfs"}, lookUpMount(path).Type)
+// IsRemote reports whether the file system is a network share.
+func (fs FileSystem) IsRemote() bool {
+	return slices.Contains([]string{"nfs", "nfs4", "cifs", "smb3", "fuse.sshfs"}, fs.Type)
 }
 
 // MountTable is the file that lists the mounts of this process. Tests replace it, since mounting needs root.
@@ -108,9 +107,10 @@ var MountTable = "/proc/self/mountinfo"
 
 var mountPathDecoder = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// lookUpMount returns the innermost mount around an absolute path. A bind mount, such as the volume of a container, has
-// the device, the type and the source of its origin. Source of the format: proc_pid_mountinfo(5).
-func lookUpMount(path string) (found FileSystem) {
+// LookUpMount returns the innermost mount around an absolute path. Unlike FindFileSystem, it follows no symbolic links,
+// and so cannot hang on a failed disk or share. A bind mount, such as the volume of a container, has the device, the
+// type and the source of its origin. Source of the format: proc_pid_mountinfo(5).
+func LookUpMount(path string) (found FileSystem) {
 	table, _ := os.ReadFile(MountTable) // only Linux has it
 	longest := 0
 	for line := range strings.Lines(string(table)) {

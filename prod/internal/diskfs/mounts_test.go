@@ -45,8 +45,8 @@ func TestLookUpMount(t *testing.T) {
 		"/srv/pool/disk/granary": {},
 		"/desktop":               {},
 	} {
-		got := lookUpMount(path)
-		if got.Pool != want.pool || got.IsUnion() != want.isUnion || IsRemote(path) != want.isRemote {
+		got := LookUpMount(path)
+		if got.Pool != want.pool || got.IsUnion() != want.isUnion || got.IsRemote() != want.isRemote {
 			t.Errorf("%q is on %+v, want %+v", path, got, want)
 		}
 	}

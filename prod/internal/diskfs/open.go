@@ -121,7 +121,7 @@ func (d *Disk) open() error {
 	}
 
 	d.mount, _ = FindMountPoint(d.opts.Root) // the disk works without it
-	d.fileSystem = lookUpMount(d.mount)
+	d.fileSystem = LookUpMount(d.mount)
 	d.device = findBlockDevice(filepath.Join(d.opts.Root, markerName))
 	d.quota = d.opts.MetadataQuota
 	if !d.quota.Covers(d.opts.Root) {
