@@ -32,6 +32,8 @@ type CheckReport struct {
 	// DamagedValues counts the values that are corrupt or missing in their value files. They read as zeros.
 	// With Options.TolerateUnreadableValues, it includes those with read errors.
 	DamagedValues int64
+	// UnusedLogErr is a read error in a part of the log that holds no records.
+	UnusedLogErr error
 }
 
 // CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
@@ -55,6 +57,7 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 		if err != nil {
 			return err
 		}
+		report.UnusedLogErr = log.UnusedPartErr
 		return db.View(func(tx *bbolt.Tx) error {
 			p, err := openPageFile(byPath, tx, os.O_RDONLY)
 			if err != nil {

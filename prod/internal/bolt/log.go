@@ -67,7 +67,7 @@ func readPreviousLog(db *bbolt.DB, dir durable.Dir, path string) (p previousLog,
 	}
 	p.writes = overlay.NewLayer()
 	p.Summary, err = wal.Replay(dir, path, p.start.log, p.start.applied, func(_ uint64, record []byte) error {
-		return decodeRecord(record, p.writes)
+		return decodeRecord(record, func(w overlay.Write) { p.writes.Set(w) })
 	})
 	if errors.Is(err, wal.ErrDamaged) {
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -114,15 +114,15 @@ func (r LogRemains) WriteLog(copyPath string, records [][]byte) error {
 	return wal.Rewrite(copyPath, r.at.log, r.at.applied, records)
 }
 
-// decodeRecord adds the writes of a log record to a layer.
-func decodeRecord(record []byte, writes *overlay.Layer) error {
+// decodeRecord calls visit for each write of a log record.
+func decodeRecord(record []byte, visit func(overlay.Write)) error {
 	for len(record) > 0 {
 		var w overlay.Write
 		w, record = decodeWrite(record)
 		if w.Key == nil {
 			return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
 		}
-		writes.Set(w)
+		visit(w)
 	}
 	return nil
 }

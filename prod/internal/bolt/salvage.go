@@ -91,15 +91,7 @@ func (r *SalvageReader) readLog(path string) {
 
 	var writes []overlay.Write
 	collect := func(_ uint64, record []byte) error {
-		for len(record) > 0 {
-			var w overlay.Write
-			w, record = decodeWrite(record)
-			if w.Key == nil {
-				return fmt.Errorf("%w: malformed record", wal.ErrDamaged)
-			}
-			writes = append(writes, w)
-		}
-		return nil
+		return decodeRecord(record, func(w overlay.Write) { writes = append(writes, w) })
 	}
 	var at logPosition
 	if r.tree.position == nil {

@@ -13,9 +13,7 @@ import (
 	"granary/core/store/table/merkle"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
-	"granary/prod/internal/durable"
 	"granary/prod/internal/sched"
-	"granary/prod/internal/wal"
 )
 
 // CheckResult is the result of checking a data directory.
@@ -112,7 +110,7 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 		result.AddFault("%w", err)
 	}
 
-	if logErr := wal.CheckReadable(durable.Dir{}, in.filePath(metadataName)); logErr != nil && err == nil {
+	if logErr := result.Metadata.UnusedLogErr; logErr != nil && err == nil {
 		result.AddFault("%w; that part is unused, and the next start replaces the file", logErr)
 	}
 

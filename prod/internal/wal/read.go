@@ -71,17 +71,3 @@ func (f logFile) checkReadable(from, to int64) error {
 	}
 	return nil
 }
-
-// CheckReadable returns the first read error in the files of a log, even in a part that holds no records.
-func CheckReadable(dir durable.Dir, path string) error {
-	for _, name := range FilePaths(path) {
-		file, err := readLogFile(dir, name)
-		if err != nil {
-			return err
-		}
-		if err := file.checkReadable(0, int64(len(file.content))); err != nil {
-			return err
-		}
-	}
-	return nil
-}

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ type Summary struct {
 	// Foreign lists the files that begin with neither a replayed segment nor an applied one. They belong to another
 	// log, or to a later state of this one, and may be the only copy of their records.
 	Foreign []string
+	// UnusedPartErr is the first read error in a part of the files that holds no records.
+	UnusedPartErr error
 
 	contents [2][]byte // the valid bytes of the two segments after the applied one, from which Resume continues
 }
@@ -77,6 +80,7 @@ func Replay(dir durable.Dir, path string, id, applied uint64,
 		if err != nil {
 			return found, fmt.Errorf("%s: %w", segmentPath(path, n), err)
 		}
+		found.UnusedPartErr = cmp.Or(found.UnusedPartErr, file.checkReadable(0, int64(len(b))))
 		found.contents[n-applied-1] = b[:min(end, int64(len(b)))] // a truncated file may lack the last padding
 	}
 	return found, nil
@@ -161,8 +165,8 @@ func (s segmentID) scanRecords(b []byte, correction uint32, visit func(payload [
 	}
 }
 
-// staleSegmentsMax is how many segments isForeign looks back. An empty segment leaves its file as it is, so the file may
-// hold any earlier one. But a much greater distance means that the number of the applied segment is damaged.
+// staleSegmentsMax is how many segments isForeign looks back. An empty segment leaves its file as it is, so the file
+// may hold any earlier one. But a much greater distance means that the number of the applied segment is damaged.
 const staleSegmentsMax = 1 << 16
 
 // isForeign reports whether b, the file of a segment that has not begun, holds anything but an earlier one of its log.
