@@ -77,14 +77,15 @@ func TestOpenRemovesTruncatedTemporaryFiles(t *testing.T) {
 
 	tempDir := filepath.Join(m.opts.Root, "tmp")
 	for _, size := range []int{0, 1, encryption.Overhead, 100, pieceSize + encryption.Overhead + 1} {
-		if err := os.WriteFile(filepath.Join(tempDir, fmt.Sprint(h, ".", size)), make([]byte, size), 0o600); err != nil {
+		temp := filepath.Join(tempDir, fmt.Sprint(h, ".", size))
+		if err := os.WriteFile(temp, make([]byte, size), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, _, stop = m.open()
+	_, d, stop := m.open()
 	stop()
 	left, _ := os.ReadDir(tempDir)
-	if _, err := os.Stat(filepath.Join(m.opts.Root, "blocks", h.String()[:2], h.String())); err == nil || len(left) > 0 {
+	if _, err := os.Stat(d.blockPath(h)); err == nil || len(left) > 0 {
 		t.Errorf("files that are left: %v, the block's file: %v", left, err)
 	}
 }
