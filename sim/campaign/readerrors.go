@@ -15,8 +15,8 @@ const readErrorsStream = 63
 // readErrorDurations are the lengths of the faults. Only the longest outlasts the delay before a row is repaired.
 var readErrorDurations = []time.Duration{time.Second / 3, 3 * time.Second, 20 * time.Second, 20 * time.Second}
 
-// drawReadErrors adds passing read errors of rows, on any of the nodes, to half of the plans of the model topic and to a
-// fifth of the focused plans of a swarm. Plans without other faults get none.
+// drawReadErrors adds passing read errors of rows, on any of the nodes, to half of the plans of the model topic and to
+// a fifth of the focused plans of a swarm. Plans without other faults get none.
 func (p *Plan) drawReadErrors(r *rand.Rand, o Options) {
 	percent := r.IntN(100)
 	isDrawn := (p.Config.Topic == modelTopic && percent < 50) || (o.Swarm && p.Config.Focused && percent < 20)

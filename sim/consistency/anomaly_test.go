@@ -177,7 +177,7 @@ func TestWriteCanTakeEffectTwiceAtDefaultLevel(t *testing.T) {
 func deleteAfterFastWrite(level check.ConsistencyLevel) (simulation, []check.ValueID) {
 	p := newPlan(1, level, "")
 	p.Faults = []fault.Event{
-		{Kind: fault.ClockSkew, On: nodes[gateway].Name, At: 100 * ms, For: time.Minute, Amount: int64(5 * time.Second)},
+		{Kind: fault.ClockSkew, On: nodes[gateway].Name, At: 100 * ms, For: time.Minute, Amount: int64(5000 * ms)},
 		slowLink(gateway, replicaB, 1500*ms, 4990*ms, time.Second),
 		slowLink(gateway, replicaC, 1500*ms, 4990*ms, time.Second),
 		slowLink(replicaA, replicaB, 1500*ms, 4990*ms, time.Second),

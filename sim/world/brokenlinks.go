@@ -128,8 +128,8 @@ func (w *World) CheckOfflineReported(observer, stopped *Machine) error {
 	return fmt.Errorf("%s does not warn that %s is offline:\n%v", observer.Name, stopped.Name, warnings)
 }
 
-// CheckRecreatedBucket deletes an empty bucket, creates it again and uploads an object, all through the machine with the
-// index creator. It then reads the object at once through the machine other, which must not take it for missing. It
+// CheckRecreatedBucket deletes an empty bucket, creates it again and uploads an object, all through the machine with
+// the index creator. It then reads the object at once through the machine other, which must not take it for missing. It
 // returns the status of the last request that it has sent, and stops at the first that fails.
 func (w *World) CheckRecreatedBucket(key identity.Key, name string, creator, other int) (int, error) {
 	bucket, object := "/"+name, "/"+name+"/key"

@@ -17,8 +17,8 @@ import (
 // So must each part of an open upload, which a completion may use. Otherwise the loss of that machine would leave an
 // unreadable object, perhaps in the place of an acknowledged one.
 //
-// The rule holds for unacknowledged writes too, so the watcher needs no history, and no machine has to be lost. Like the
-// DestructionWatcher, it compares the states before and after each commit, and counts machines that are down.
+// The rule holds for unacknowledged writes too, so the watcher needs no history, and no machine has to be lost. Like
+// the DestructionWatcher, it compares the states before and after each commit, and counts machines that are down.
 //
 // The redundancy covers one loss at a time. Once a fault has destroyed data on a machine, the watcher therefore
 // considers only the loss of that machine. With a single replica, it checks nothing.
@@ -194,13 +194,19 @@ func (s storageState) findOpenPart(stores []*replica.Reader, sort []byte) model.
 	}
 	idEnd := len(sort) - model.PartSuffixLen
 	id := model.UploadID(sort[idEnd-len(model.UploadID{}) : idEnd])
-	upload := joinCopies(s.objects.Uploads, stores, model.UploadSortKey(model.ObjectKeyOf(sort), id), model.UploadRow.Join)
+	uploadSort := model.UploadSortKey(model.ObjectKeyOf(sort), id)
+	upload := joinCopies(s.objects.Uploads, stores, uploadSort, model.UploadRow.Join)
 	if upload.Created == 0 || !upload.IsOpen() {
 		return model.Version{}
 	}
 
 	_, owner := model.ParsePartSortKey(sort)
-	return model.Version{ID: model.VersionID(owner), State: model.StateComplete, Size: part.Size, BlockSize: part.BlockSize}
+	return model.Version{
+		ID:        model.VersionID(owner),
+		State:     model.StateComplete,
+		Size:      part.Size,
+		BlockSize: part.BlockSize,
+	}
 }
 
 // joinCopies returns the join of the intact copies of a row, or the zero value if there are none.

@@ -198,7 +198,8 @@ func (f *folderHistory) isExempt(op *Operation) bool {
 		return false
 	}
 
-	// The node may have known no bucket, or a deleted one, which is empty. After a creation, it can only lack the grants.
+	// The node may have known no bucket, or a deleted one, which is empty. After a creation, it can only lack the
+	// grants.
 	sawNothing := len(op.Response.Versions) == 0 && op.Response.Version.ID == "" && len(op.Response.Parts) == 0
 	mustSeeBucket := f.followsCreation(op) && op.Response.Error != model.AccessDenied
 	if sawNothing && f.mayBeAbsent(op) && !mustSeeBucket {

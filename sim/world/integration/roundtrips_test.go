@@ -152,7 +152,8 @@ func (r *roundTripTable) measureMultipart() {
 	first := r.do("PUT", upload+"&partNumber=1", content(5<<20))
 	r.do("POST", upload, complete(first, r.do("PUT", upload+"&partNumber=2", content(1024))))
 	r.idle()
-	r.measureS3("CopyObject of an object with several parts", "PUT /bucket/copy3", nil, "X-Amz-Copy-Source", "/bucket/parts")
+	r.measureS3("CopyObject of an object with several parts", "PUT /bucket/copy3", nil,
+		"X-Amz-Copy-Source", "/bucket/parts")
 }
 
 func (r *roundTripTable) measureVersions() {

@@ -155,7 +155,11 @@ func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 			}
 			size += n
 		}
-		b.Rows = append(b.Rows, replica.Row{Table: row.Table, Sort: bytes.Clone(row.Sort), Value: bytes.Clone(row.Value)})
+		b.Rows = append(b.Rows, replica.Row{
+			Table: row.Table,
+			Sort:  bytes.Clone(row.Sort),
+			Value: bytes.Clone(row.Value),
+		})
 	}
 
 	// The dependents precede the row, so that the receiver never stores a row whose content is still to come.
