@@ -215,7 +215,9 @@ func (f *folderHistory) isExempt(op *Operation) bool {
 // A listing of versions is not a snapshot of a key. While the key changes, only the versions that are not affected by
 // the change are compared.
 func (f *folderHistory) matcher(op *Operation) func(*model.Response) bool {
-	changes := func(o *Operation) bool { return o.changesVersions(op.Key) && op.overlaps(o) }
+	changes := func(o *Operation) bool {
+		return o.changesVersions(op.Key) && (op.overlaps(o) || f.mayHaveLeftDuplicate(o, op))
+	}
 	expires := f.mayPurge(op)
 	if op.Response.Error != "" {
 		// S3 does not say which error takes precedence if a request is both invalid and refused by the state.
@@ -236,6 +238,15 @@ func (f *folderHistory) matcher(op *Operation) func(*model.Response) bool {
 	return func(r *model.Response) bool { return r.Error == "" && slices.Equal(settled(r), want) }
 }
 
+// mayHaveLeftDuplicate reports whether a write that has ended before op may have been attempted with versioning
+// enabled, before it created a null version. A replica that knew of the suspension has refused that attempt, so the
+// replicas can disagree about the duplicate. Source: "Duplicate versions" in docs/how-to/versioning.md.
+func (f *folderHistory) mayHaveLeftDuplicate(write, op *Operation) bool {
+	createdNull := write.createsVersion() && write.Succeeded() && write.Response.Version.ID == model.Null
+	return createdNull && !write.isConditional() && write.Return < op.Call &&
+		slices.Contains(f.possibleVersioning(write.Call, write.end()), model.Enabled)
+}
+
 // isUnsettled reports whether a version of the key that op reads may be created or deleted while op runs.
 func (f *folderHistory) isUnsettled(op *Operation, id string) bool {
 	key := op.Key
@@ -249,6 +260,7 @@ func (f *folderHistory) isUnsettled(op *Operation, id string) bool {
 		}
 		if !op.overlaps(o) {
 			acknowledged = acknowledged || (o.Return < op.Call && o.createsVersion() && o.Response.Version.ID == id)
+			changing = changing || (id != model.Null && f.mayHaveLeftDuplicate(o, op))
 			continue
 		}
 		if id == model.Null || (o.Kind == model.DeleteObject && o.VersionID == id) {
