@@ -119,6 +119,32 @@ func TestTreeReplacedByCopyLosesNothing(t *testing.T) {
 	m.reopen(path)
 }
 
+// A commit to a log file that is no longer at its path would not survive a crash, so it must not be acknowledged.
+func TestReplacedLogFailsTheStore(t *testing.T) {
+	for _, isCopyStale := range []bool{false, true} {
+		m := newModel(t, 1, fast())
+		m.write(20)
+		path := m.store.path
+		log := wal.FilePaths(path)[1]
+		copied, content := m.readFiles(log)[log], maps.Clone(m.want)
+		if isCopyStale {
+			m.write(5)
+		}
+		m.must(errors.Join(os.WriteFile(log+".copy", copied, 0o600), os.Rename(log+".copy", log)))
+
+		m.store.FailIfFilesChanged()
+		if err := m.store.commits.Err(); errors.Is(err, durable.ErrChanged) != isCopyStale {
+			t.Errorf("stale copy %t: the idle store reports %v", isCopyStale, err)
+		}
+		if err := put(m.store, "late", ""); !errors.Is(err, durable.ErrChanged) {
+			t.Errorf("stale copy %t: got %v, want ErrChanged", isCopyStale, err)
+		}
+		m.store.Close()
+		m.want = content
+		m.reopen(path)
+	}
+}
+
 func TestDeletedTreeFailsTheStore(t *testing.T) {
 	m := newModel(t, 1, fast())
 	m.must(os.Remove(m.store.path))

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -122,7 +123,7 @@ func Create(dir durable.Dir, path string, id uint64, sync bool) (*Log, error) {
 // caller must not append again.
 func (l *Log) Append(payload func([]byte) []byte) error {
 	// A record behind the end of a file that was rolled back would make it a damaged log.
-	if err := l.CheckUnchanged(); err != nil {
+	if err := l.checkOpenFile(); err != nil {
 		return err
 	}
 
@@ -163,17 +164,31 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	}
 
 	// A rollback between the check above and the write has left a gap, which the new record would hide from now on.
-	if err := l.CheckUnchanged(); err != nil {
+	if err := l.checkOpenFile(); err != nil {
 		return err
 	}
 	l.lastFile, l.lastOffset = f, l.used
 	l.lastHeader = [headerSize]byte(b)
 	l.used += int64(len(b))
-	return failpoint.Pass("wal/synced")
+	return cmp.Or(l.CheckUnchanged(), failpoint.Pass("wal/synced"))
 }
 
-// CheckUnchanged returns durable.ErrChanged if the latest record is gone from its file. It reads from the page cache.
+// CheckUnchanged returns durable.ErrChanged if the file that Replay would read lacks the latest record. It opens that
+// file anew, because another may have taken the place of the open one. That also makes an NFS client ask its server.
 func (l *Log) CheckUnchanged() error {
+	if l.lastFile == nil {
+		return nil
+	}
+	f, err := l.dir.Open(l.lastFile.Name())
+	if err != nil { // this is no evidence about the content
+		return l.checkOpenFile()
+	}
+	defer f.Close()
+	return durable.CheckContent(f, l.lastOffset, l.lastHeader[:])
+}
+
+// checkOpenFile is like CheckUnchanged, for the file to which the record was written.
+func (l *Log) checkOpenFile() error {
 	if l.lastFile == nil {
 		return nil
 	}
