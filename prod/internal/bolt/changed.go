@@ -42,12 +42,16 @@ func (s *Store) FailIfFilesChanged() {
 // checkTreeUnchanged returns durable.ErrChanged if the meta pages of the file at the store's path are not those of its
 // last two transactions. The caller holds treeMu.
 func (s *Store) checkTreeUnchanged() error {
-	// Another file may have taken the place of the open one. Opening it also makes an NFS client ask its server.
-	f, err := s.dir.Open(s.path)
-	if err != nil {
-		return nil // this is no evidence about the content
+	// Another file may have taken the place of the open one. Only then is the path opened, because on FUSE that drops
+	// the whole file from the page cache.
+	f := s.db.file
+	if !s.dir.LeadsTo(s.path, f) {
+		var err error
+		if f, err = s.dir.Open(s.path); err != nil {
+			return nil // this is no evidence about the content
+		}
+		defer f.Close()
 	}
-	defer f.Close()
 
 	// After a rollback, ZFS keeps answering from the former pages of a mapped file, also to ordinary reads. Only the
 	// time, which it sets back, shows that they must be read anew. Source: https://github.com/openzfs/zfs/issues/10931.

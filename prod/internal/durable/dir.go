@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -37,10 +38,17 @@ func OpenDir(path string) (Dir, error) {
 func (d Dir) Close() error { return d.file.Close() }
 
 // IsAtPath reports whether the path that was passed to OpenDir still leads to the directory.
-func (d Dir) IsAtPath() bool {
-	opened, openedErr := d.file.Stat()
-	current, currentErr := os.Stat(d.file.Name())
-	return openedErr == nil && currentErr == nil && os.SameFile(opened, current)
+func (d Dir) IsAtPath() bool { return Dir{}.LeadsTo(d.file.Name(), d.file) }
+
+// LeadsTo reports whether a path is known to name an open file.
+func (d Dir) LeadsTo(path string, f *os.File) bool {
+	opened, openedErr := f.Stat()
+	current, currentErr := d.Stat(path)
+	if openedErr != nil || currentErr != nil {
+		return false
+	}
+	stat := opened.Sys().(*syscall.Stat_t)
+	return stat.Dev == current.Dev && stat.Ino == current.Ino
 }
 
 // callAt makes a system call with the directory's descriptor, and the name of path relative to it.
