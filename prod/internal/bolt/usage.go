@@ -221,7 +221,7 @@ func (s *Store) setAside(files []string, prefix, message string) error {
 	}
 
 	for _, file := range files {
-		if err := s.dir.Rename(file, filepath.Join(aside, filepath.Base(file))); err != nil {
+		if err := s.dir.Move(file, filepath.Join(aside, filepath.Base(file))); err != nil {
 			return err
 		}
 	}

@@ -158,6 +158,22 @@ func (d Dir) Rename(from, to string) error {
 	})
 }
 
+// Move is like Rename for a file that fits in memory, but falls back to a durable copy if the directories are on
+// different disks. A union of disks may put a new directory on any of them.
+func (d Dir) Move(from, to string) error {
+	if err := d.Rename(from, to); !errors.Is(err, unix.EXDEV) {
+		return err
+	}
+	content, err := d.ReadFile(from)
+	if err == nil {
+		err = d.WriteFile(to, content, func(string) error { return nil })
+	}
+	if err != nil {
+		return err
+	}
+	return d.Remove(from)
+}
+
 // Remove deletes a file or an empty directory. It ignores a missing one.
 func (d Dir) Remove(path string) error {
 	return d.callAt("remove", path, func(dir int, name string) error {
