@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,8 @@ var ErrNotMounted = errors.New("no file system is mounted")
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
 // repeated after a crash. If the disk has blocks that may be another node's, it begins a recovery hold.
 //
-// Errors: path is not configured, ErrNotDataDir, ErrNotMounted unless allowUnmounted is set, or those of diskfs.Adopt.
+// Errors: path is not configured, ErrNotDataDir, or those of diskfs.Adopt. Unless allowUnmounted is set, also
+// ErrNotMounted, and the refusal of a new directory that does not exist.
 func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 	if err := in.requireDataDir(); err != nil {
 		return err
@@ -35,7 +37,8 @@ func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 		return err
 	}
 	if !allowUnmounted {
-		if err := in.checkStillMounted(in.disks.configured[i].path); err != nil {
+		disk := in.disks.configured[i]
+		if err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirExists(disk)); err != nil {
 			return err
 		}
 	}

@@ -104,7 +104,7 @@ func TestAdoptAtPathOfMovedDisk(t *testing.T) {
 	opts.Config.Data.Disks = []string{a}
 	s := storeOneBlock(t, opts)
 	s.opts.Config.Data.Disks = []string{a, c}
-	mustSucceed(t, os.Rename(a, c), runAdopt(s.opts.Config, a))
+	mustSucceed(t, os.Rename(a, c), os.Mkdir(a, 0o700), runAdopt(s.opts.Config, a))
 	s.run(s.want)
 }
 

@@ -153,6 +153,9 @@ func TestAddedDiskMustExist(t *testing.T) {
 	if err := runConfigCheck(t.Context(), s.opts); refusal.CodeOf(err) != codeDiskMissing {
 		t.Errorf("config check: %v", err)
 	}
+	if err := runAdopt(s.opts.Config, added); refusal.CodeOf(err) != codeDiskMissing {
+		t.Errorf("disk adopt: %v", err)
+	}
 
 	mustSucceed(t, os.Mkdir(added, 0o700))
 	s.run(s.want)

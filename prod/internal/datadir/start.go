@@ -201,17 +201,22 @@ func (in *Inspection) checkUnusedDisks() error {
 		if !isUnused || isHungDir(d.path) {
 			continue
 		}
-		if err := fscheck.RefuseUnion(d.path); err != nil {
+		if err := cmp.Or(fscheck.RefuseUnion(d.path), in.checkNewDirExists(d)); err != nil {
 			return err
-		}
-		if _, err := os.Stat(d.path); errors.Is(err, os.ErrNotExist) && in.mustDirExist(d.path) {
-			return refusal.New(codeDiskMissing, fmt.Errorf("%s is new in data.disks, but does not exist", d.path),
-				"Mount its disk, or add its volume to the container. If the disk is mounted, create the directory "+
-					"on it, which for a container must be done on the host:",
-				fmt.Sprintf("sudo install -d -m 700 -o %d -g %d %s", os.Geteuid(), os.Getegid(), quoteForShell(d.path)))
 		}
 	}
 	return nil
+}
+
+// checkNewDirExists refuses a new block directory that is missing, and must not be created.
+func (in *Inspection) checkNewDirExists(d configuredDisk) error {
+	if _, err := os.Stat(d.path); !errors.Is(err, os.ErrNotExist) || !d.isNew() || !in.mustDirExist(d.path) {
+		return nil
+	}
+	return refusal.New(codeDiskMissing, fmt.Errorf("%s is new in data.disks, but does not exist", d.path),
+		"Mount its disk, or add its volume to the container. If the disk is mounted, create the directory on it, "+
+			"which for a container must be done on the host:",
+		fmt.Sprintf("sudo install -d -m 700 -o %d -g %d %s", os.Geteuid(), os.Getegid(), quoteForShell(d.path)))
 }
 
 // mustDirExist reports whether a start must not create a new block directory. If one that the operator has added is
