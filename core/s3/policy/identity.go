@@ -157,14 +157,31 @@ func (s *statement) allowsFolderAction(r *Request) bool {
 		slices.ContainsFunc(folderActions, func(action string) bool { return s.actions.contains(r, action) })
 }
 
+// lastingActions make the bucket settings that can go on exposing or deleting data without their author.
+var lastingActions = []string{"s3:putbucketpolicy", "s3:putbucketacl", "s3:putbucketownershipcontrols",
+	"s3:putlifecycleconfiguration", "s3:putbucketnotification", "s3:putbucketwebsite"}
+
+func (s *statement) allowsLastingAction(r *Request) bool {
+	return !s.deny && s.principals.contains(r) &&
+		slices.ContainsFunc(lastingActions, func(action string) bool { return s.actions.contains(r, action) })
+}
+
+// MayConfigure reports whether an Allow statement lets the sender of r give r.Bucket a policy, an ACL, lifecycle rules,
+// notifications or a website. Conditions and Deny statements are ignored, so the result must not authorize a request.
+func (p *Policy) MayConfigure(r *Request) bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
+		return s.allowsLastingAction(r) && s.resources.contains(r, arnPrefix+r.Bucket)
+	})
+}
+
 // BucketPatterns returns patterns that cover at least the buckets that Folders reports as named for the sender of
-// r. Each is a bucket name, or a prefix followed by "*".
+// r, and those of MayConfigure. Each is a bucket name, or a prefix followed by "*".
 func (p *Policy) BucketPatterns(r *Request) (patterns []string) {
 	if p == nil {
 		return nil
 	}
 	for _, s := range p.statements {
-		if !s.allowsFolderAction(r) {
+		if !s.allowsFolderAction(r) && !s.allowsLastingAction(r) {
 			continue
 		}
 		if s.resources.negated {

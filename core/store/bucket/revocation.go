@@ -28,6 +28,18 @@ func (s *Store) AddInitialGrant(ctx context.Context, name string, g Grant) (Buck
 	return b, err
 }
 
+// BucketsWithinReach returns the buckets that a caller can see, and those that an identity policy lets it configure
+// without any access to their objects. They are sorted by name.
+//
+// Errors and cost: those of BucketsVisibleTo.
+func (s *Store) BucketsWithinReach(ctx context.Context, c *identity.Caller) ([]Bucket, error) {
+	return s.searchByCaller(ctx, c, Page{}, func(b *Bucket) bool {
+		var r policy.Request
+		c.Identify(b.Name, &r)
+		return b.IsVisibleTo(c) || (b.ReservedFor == "" && c.MayConfigure(&r))
+	})
+}
+
 // ListLastingSettings names the settings of b that a caller may have made, and that would go on exposing or deleting
 // data after the caller's revocation. Who has made a setting is not recorded. Any policy that concerns the caller
 // counts as the permission to change all of them, because its conditions cannot be evaluated without a request.

@@ -66,6 +66,13 @@ type Page struct {
 // Cost: no round trip while this node holds its lease. It reads the buckets of the page, and those that match a
 // resource of the caller's identity policies up to its first wildcard.
 func (s *Store) BucketsVisibleTo(ctx context.Context, c *identity.Caller, p Page) ([]Bucket, error) {
+	return s.searchByCaller(ctx, c, p, func(b *Bucket) bool { return b.IsVisibleTo(c) })
+}
+
+// searchByCaller returns a page of the buckets that keep accepts, among those that name a caller or that match
+// identity.Caller.BucketPatterns.
+func (s *Store) searchByCaller(ctx context.Context, c *identity.Caller, p Page,
+	keep func(*Bucket) bool) ([]Bucket, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, fmt.Errorf("list of buckets: %w", err)
 	}
@@ -79,8 +86,7 @@ func (s *Store) BucketsVisibleTo(ctx context.Context, c *identity.Caller, p Page
 		prefix, wildcard := strings.CutSuffix(pattern, "*")
 		ranges = append(ranges, nameRange{prefix: prefix, exact: !wildcard})
 	}
-	return s.readRanges(ranges, SearchQuery{From: p.From, Prefix: p.Prefix, Limit: p.Limit},
-		func(b *Bucket) bool { return b.IsVisibleTo(c) })
+	return s.readRanges(ranges, SearchQuery{From: p.From, Prefix: p.Prefix, Limit: p.Limit}, keep)
 }
 
 // nameRange is a cursor over the names in a set that begin with prefix or, if exact is set, are equal to it.

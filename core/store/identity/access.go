@@ -107,6 +107,11 @@ func (c *Caller) Folders(r *policy.Request) (prefixes []string, named bool) {
 	return prefixes, named
 }
 
+// MayConfigure reports whether policy.Policy.MayConfigure holds for one of the caller's identity policies.
+func (c *Caller) MayConfigure(r *policy.Request) bool {
+	return slices.ContainsFunc(c.policies, func(p namedPolicy) bool { return !p.denyOnly && p.MayConfigure(r) })
+}
+
 // BucketPatterns combines the results of policy.Policy.BucketPatterns for the caller's identity policies.
 func (c *Caller) BucketPatterns(r *policy.Request) (patterns []string) {
 	for i := 0; c != nil && i < len(c.policies); i++ {

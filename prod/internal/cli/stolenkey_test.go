@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -21,6 +22,12 @@ func TestRevocationListsSettings(t *testing.T) {
 		granary bucket public shared
 		granary webhook set hook https://hooks.example.org/ --buckets photos`)
 	phone := s.find(`key id +(\S+)`, "granary key create phone --user anna")
+
+	// This key may configure a bucket that it can neither list nor see.
+	writeFiles(t, s.dir, map[string]string{"deploy.json": `{"Version":"2012-10-17","Statement":{"Effect":"Allow",` +
+		`"Action":"s3:PutLifecycleConfiguration","Resource":"arn:aws:s3:::*otos"}}`})
+	s.run("granary user create deploy --policy " + filepath.Join(s.dir, "deploy.json"))
+	deploy := s.find(`key id +(\S+)`, "granary key create deploy --user deploy")
 
 	thief := clientOn(s, "oak", "photos")
 	for subresource, document := range map[string]string{
@@ -44,6 +51,7 @@ func TestRevocationListsSettings(t *testing.T) {
 		{"rotate me --overlap 1h", ""},
 		{"rotate me --overlap 0s", all},
 		{"delete reader", ""},
+		{"delete " + deploy, all},
 		{"delete me", all},
 		{"delete " + phone, "shared: public access, policy"},
 	} {

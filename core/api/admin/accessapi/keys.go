@@ -375,7 +375,7 @@ func (h *Handler) findSettingsToReview(ctx context.Context, id identity.KeyID) (
 	if err != nil {
 		return nil, err
 	}
-	buckets, err := h.Buckets.BucketsVisibleTo(ctx, caller, bucket.Page{})
+	buckets, err := h.Buckets.BucketsWithinReach(ctx, caller)
 	for _, b := range buckets {
 		if settings := b.ListLastingSettings(caller); len(settings) > 0 {
 			found = append(found, BucketSettings{Bucket: b.Name, Settings: settings})
