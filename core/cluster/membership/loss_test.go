@@ -60,6 +60,25 @@ func TestAcceptLossOnRemovedNode(t *testing.T) {
 	w.must(removed, accept)
 }
 
+// A node that was told of its removal needs no answer from a member to know that it must not declare that member lost.
+func TestAcceptLossAfterNoticeOfRemoval(t *testing.T) {
+	w := newTestCluster(t, 1, 3)
+	w.form(3)
+	first, removed := w.machines[0], w.machines[2]
+	w.must(first, func(ctx context.Context, c *Cluster) error {
+		_, err := c.RemoveNow(ctx, simnet.NodeIDOf(removed.id))
+		return err
+	})
+	w.run(time.Minute)
+	first.env.Kill()
+	w.run(time.Minute)
+
+	accept := func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, simnet.NodeIDOf(first.id)) }
+	if err := w.on(removed, accept); !errors.Is(err, ErrRemoved) {
+		t.Errorf("got %v, want ErrRemoved", err)
+	}
+}
+
 // After the loss of most members, the survivors must not spend their gossip on timeouts. The others accept a
 // declaration only in an exchange that follows their own lossTimeout.
 func TestGossipSkipsLostNodes(t *testing.T) {

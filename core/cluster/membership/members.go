@@ -60,8 +60,11 @@ func (c *Cluster) bootstrap(ctx context.Context, params layout.Params, role layo
 // unreachable from them for lossTimeout. This node probes it first, since it may simply not have connected
 // yet.
 //
-// Errors: ErrNotMember, ErrReachable, ErrRefused.
+// Errors: ErrNotMember, ErrReachable, ErrRefused; ErrRemoved if this node knows of its own removal.
 func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {
+	if c.currentDocument().isRemoved(c.env.Self()) {
+		return fmt.Errorf("this node cannot declare another one lost: %w", ErrRemoved)
+	}
 	if err := c.checkNotRunning(ctx, node); err != nil {
 		return fmt.Errorf("node %s: %w", node.Short(), err)
 	}
