@@ -160,20 +160,18 @@ func (t *BucketTask) reportRemainingPolicy(ctx context.Context, s *bucketSetting
 	return nil
 }
 
-// describePolicyRisk returns the reason why a policy may allow more here than the owner intends, or "".
+// describePolicyRisk returns the reason why a policy may allow more here than in the source or than the owner
+// intends, or "".
 func (t *BucketTask) describePolicyRisk(p *policy.Policy) string {
 	isKnownServer := slices.ContainsFunc([]string{"AmazonS3", "MinIO", "SeaweedFS", "granary"},
 		func(name string) bool { return strings.HasPrefix(t.server, name) })
-	grantsToNames := slices.ContainsFunc(p.AccessKeys(), p.NamesAccessKey)
-	isRepeatedImport := !t.objectWatermark.saved.IsZero()
 	switch {
-	case !isKnownServer && grantsToNames:
+	case !isKnownServer && slices.ContainsFunc(p.AccessKeys(), p.NamesAccessKey):
 		return "it grants access to named users, which has had no effect if the source is a MinIO behind a proxy"
 	case (t.isMinIO() || !isKnownServer) && strings.Contains(p.Document(), `"aws:SourceIp"`):
 		return "it tests aws:SourceIp, which behind a proxy is the proxy's address unless that is in trusted_proxies"
-	case isRepeatedImport && grantsToNames:
-		// Revoking the last grant of a policy removes the policy, so its absence does not show that it is new.
-		return "it grants access to named users, which may have been revoked here since an earlier import"
+	case !t.objectWatermark.saved.IsZero():
+		return "this import is a repetition, so the access that it grants may have been revoked here"
 	}
 	return ""
 }
