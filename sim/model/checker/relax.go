@@ -150,8 +150,12 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 	for _, env.NewID = range r.markerIDs {
 		byKey := *req
 		byKey.VersionID = ""
-		t := execute(s.Bucket, &byKey, p.Progress, settings, env)
-		all = append(all, transition{t.bucket, t.progress, first.response})
+
+		// An attempt without versioning may have deleted the null version before the next one adds a marker.
+		for _, before := range []model.Bucket{s.Bucket, first.bucket} {
+			t := execute(before, &byKey, p.Progress, settings, env)
+			all = append(all, transition{t.bucket, t.progress, first.response})
+		}
 	}
 
 	if r.missesEqualTarget {
