@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"granary/plots/internal/plots"
+	"granary/plots"
 )
 
 func main() {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/plots/internal/plots"
+	"granary/plots"
 )
 
 var update = flag.Bool("update", false, "draw the figures of testdata again instead of comparing them")
@@ -25,7 +25,7 @@ func TestCommittedFiguresAreUpToDate(t *testing.T) {
 		}
 	}
 	drawn := 0
-	for _, root := range []string{"testdata", "../../../experiments"} {
+	for _, root := range []string{"testdata", "../experiments"} {
 		err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 			if err == nil && d.Name() == plots.SpecFileName {
 				drawn += compare(t, name)
@@ -318,4 +318,38 @@ func TestOmittedSeriesAndCategories(t *testing.T) {
 			t.Errorf("the figure has %q: %t, want %t", text, got, want)
 		}
 	}
+}
+
+// A line chart can have a logarithmic axis, marks, units in its x column, and rows without a value.
+func TestLogAxisMarksAndGaps(t *testing.T) {
+	render := func(data string) ([]byte, error) {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "data.csv"), []byte("loss,ms,low,high\n"+data), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		figure := plots.Figure{
+			Data:   "data.csv",
+			Kind:   plots.Lines,
+			X:      plots.XAxis{Axis: plots.Axis{Label: "loss", Unit: "%"}, Column: "loss"},
+			Y:      plots.Axis{Label: "latency", Log: true},
+			Series: []plots.Series{{Y: "ms", Low: "low", High: "high", Optional: true}},
+			Marks:  []plots.Mark{{From: 1, To: 2, Label: "inside"}, {From: 7, To: 8, Label: "outside"}},
+		}
+		return figure.Render(dir)
+	}
+
+	svg, err := render("0%,3,2,4\n1%,,,\n4%,700,,\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, _ := texts(t, svg)
+	want := "loss (%) 0 1 2 3 4 latency 1 10 100 1,000 inside"
+	if text := strings.TrimSpace(strings.Join(got, " ")); text != want {
+		t.Errorf("the figure has the text %q, want %q", text, want)
+	}
+
+	_, err = render("0%,0,,\n4%,700,,\n")
+	refused(t, err, plots.ErrData, []string{"logarithmic axis y"})
+	_, err = render("0ms,1,,\n")
+	refused(t, err, plots.ErrData, []string{"data.csv:2:", `"0ms"`})
 }

@@ -3,6 +3,7 @@ package plots
 import (
 	"image/color"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,13 +27,16 @@ const (
 	capWidth      = 6
 )
 
+// Colors is the number of series with a label that a figure can distinguish.
+const Colors = 7
+
 // seriesMax is the maximum number of series in a figure.
 const seriesMax = 14
 
 // palette is Okabe and Ito's palette without its yellow, which is hard to see on white.
 //
 // Source: M. Okabe, K. Ito, "Color Universal Design", 2008.
-var palette = []color.RGBA{
+var palette = [Colors]color.RGBA{
 	{R: 0x00, G: 0x72, B: 0xb2, A: 0xff}, // blue
 	{R: 0xd5, G: 0x5e, B: 0x00, A: 0xff}, // vermilion
 	{R: 0x00, G: 0x9e, B: 0x73, A: 0xff}, // green
@@ -51,6 +55,7 @@ var marks = []draw.GlyphDrawer{
 var (
 	textColor = color.RGBA{R: 0x22, G: 0x22, B: 0x22, A: 0xff}
 	gridColor = color.RGBA{R: 0xdd, G: 0xdd, B: 0xdd, A: 0xff}
+	markColor = color.NRGBA{A: 0x14} // translucent, so that overlapping marks are darker
 )
 
 // seriesStyle is the color and marker of a series.
@@ -129,6 +134,30 @@ func (roundTicker) Ticks(low, high float64) []plot.Tick {
 		all = append(all, plot.Tick{Value: i * step, Label: formatWithCommas(i * step)})
 	}
 	return all
+}
+
+// useLogScale makes an axis logarithmic, and extends its range to powers of ten.
+func useLogScale(axis *plot.Axis) {
+	low := math.Floor(math.Log10(axis.Min) + tickEpsilon)
+	high := max(math.Ceil(math.Log10(axis.Max)-tickEpsilon), low+1)
+	axis.Min, axis.Max = math.Pow(10, low), math.Pow(10, high)
+	axis.Scale, axis.Tick.Marker = plot.LogScale{}, logTicker{}
+}
+
+// logTicker is a plot.Ticker that labels the powers of ten, and marks their multiples.
+type logTicker struct{}
+
+// Ticks returns the tick marks between low and high, which must be positive.
+func (logTicker) Ticks(low, high float64) []plot.Tick {
+	var all []plot.Tick
+	for exponent := math.Floor(math.Log10(low)); exponent <= math.Log10(high)+tickEpsilon; exponent++ {
+		power := math.Pow(10, exponent)
+		all = append(all, plot.Tick{Value: power, Label: formatWithCommas(power)})
+		for factor := 2.0; factor < 10; factor++ {
+			all = append(all, plot.Tick{Value: factor * power})
+		}
+	}
+	return slices.DeleteFunc(all, func(t plot.Tick) bool { return t.Value < low || t.Value > high })
 }
 
 // tickEpsilon is the rounding error tolerated when testing for a multiple of the tick step.

@@ -32,9 +32,18 @@ func (p points) YError(i int) (low, high float64) { return p[i].y - p[i].low, p[
 // errNotShown is returned for a row in a category that the figure omits.
 var errNotShown = errors.New("not shown")
 
+// selectRows returns the rows of the series. An optional series skips those without a value.
+func (s *Series) selectRows(t *CSVTable) ([]Row, error) {
+	if !s.Optional {
+		return t.requireMatchingRows(s.Where)
+	}
+	rows, err := t.matchingRows(s.Where)
+	return slices.DeleteFunc(rows, func(row Row) bool { return t.isEmpty(row, s.Y) }), err
+}
+
 // readPoints reads the series' points from t, sorted by x. xOf returns the x coordinate of a row.
 func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points, error) {
-	rows, err := t.requireMatchingRows(s.Where)
+	rows, err := s.selectRows(t)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +59,7 @@ func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points
 			return nil, err
 		}
 		d.low, d.high = d.y, d.y
-		if s.Low != "" {
+		if s.Low != "" && !(s.Optional && t.isEmpty(row, s.Low)) {
 			if d.low, err = t.parseNumber(row, s.Low); err != nil {
 				return nil, err
 			}
@@ -85,9 +94,10 @@ func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points
 // drawLines draws a line chart.
 func (f *Figure) drawLines(t *CSVTable, p *plot.Plot, l *legend) error {
 	var strokes, spreads, markers []plot.Plotter // drawn above all bands, in this order
+	xOf := func(row Row) (float64, error) { return t.parseQuantity(row, f.X.Column, f.X.Unit) }
 	for i := range f.Series {
 		s := &f.Series[i]
-		all, err := s.readPoints(t, func(row Row) (float64, error) { return t.parseNumber(row, f.X.Column) })
+		all, err := s.readPoints(t, xOf)
 		if err != nil {
 			return err
 		}
@@ -115,10 +125,13 @@ func (f *Figure) drawLines(t *CSVTable, p *plot.Plot, l *legend) error {
 		if s.Style == Dashed {
 			line.Dashes = []vg.Length{vg.Points(5), vg.Points(3)}
 		}
+		if s.Style == Steps {
+			line.StepStyle = plotter.PreStep
+		}
 		if s.Style != Points {
 			strokes, icons = append(strokes, line), append(icons, line)
 		}
-		if s.Style != Line && s.Style != Dashed {
+		if s.Style != Line && s.Style != Dashed && s.Style != Steps {
 			markers, icons = append(markers, scatter), append(icons, scatter)
 		}
 		l.add(s.Label, icons...)
@@ -227,4 +240,28 @@ func newGrid() *plotter.Grid {
 	g.Horizontal = draw.LineStyle{Color: gridColor, Width: vg.Points(0.6)}
 	g.Vertical.Color = nil
 	return g
+}
+
+// markPlotter is a plot.Plotter that shades intervals of the x axis.
+type markPlotter []Mark
+
+// Plot draws each mark with its label on a line of its own. A mark is at least one point wide, so that an instant is
+// visible too.
+func (marks markPlotter) Plot(c draw.Canvas, p *plot.Plot) {
+	toX, _ := p.Transforms(&c)
+	for i, m := range marks {
+		left, right := toX(max(m.From, p.X.Min)), toX(min(m.To, p.X.Max))
+		if right < left {
+			continue // outside the axis
+		}
+		right = max(right, left+1)
+		c.FillPolygon(markColor, []vg.Point{
+			{X: left, Y: c.Min.Y}, {X: left, Y: c.Max.Y}, {X: right, Y: c.Max.Y}, {X: right, Y: c.Min.Y},
+		})
+
+		style := p.X.Tick.Label
+		style.XAlign, style.YAlign = draw.XLeft, draw.YTop
+		x := min(left+3, c.Max.X-style.Width(m.Label))
+		c.FillText(style, vg.Point{X: x, Y: c.Max.Y - vg.Length(i)*textSize}, m.Label)
+	}
 }

@@ -25,9 +25,18 @@
 // restricts the chart to the listed categories, in that order.
 //
 // A figure also accepts height and width, in points, and an axis accepts min and max. A line series accepts
-// style ("both", "points", "line" or "dashed") and spread ("bars" or "band"). Any series accepts color (1 to
-// 7, by default its position in the list) and optional = true, which omits it if no row matches. Unknown
-// settings are errors. A label may contain {column} placeholders, which the series' first row fills.
+// style ("both", "points", "line", "dashed" or "steps") and spread ("bars" or "band"). Any series accepts color
+// (1 to 7, by default its position in the list) and optional = true, which skips the rows whose y is empty, and
+// omits the series if no row remains. Unknown settings are errors. A label may contain {column} placeholders,
+// which the series' first row fills.
+//
+// In a line chart, an axis accepts log = true for a logarithmic scale, and the values of the x column may end in
+// the unit of the axis, as in "0.5%". Such a chart can also shade intervals of x:
+//
+//	[[figure.mark]]
+//	from = 10
+//	to = 20
+//	label = "zone a is down"
 //
 // The colors are from Okabe and Ito's palette, which color-blind readers can distinguish. Each series also
 // has its own marker. Two series of one color are an error, except for lines without a label.
@@ -36,4 +45,6 @@
 // iteration order.
 //
 // Errors: every data error includes the file name and line number.
+//
+// This package is not public API, and may change at any time.
 package plots

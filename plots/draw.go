@@ -46,7 +46,7 @@ func DrawAll(root string) ([]string, error) {
 	return drawn, err
 }
 
-// Render renders the figure as SVG from its data file in dir. f must be valid, as returned by ReadSpec.
+// Render renders the figure as SVG from its data file in dir. f must be valid; see Spec.ListProblems.
 //
 // Errors: ErrData, or a file system error.
 func (f *Figure) Render(dir string) ([]byte, error) {
@@ -58,7 +58,7 @@ func (f *Figure) Render(dir string) ([]byte, error) {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
 	p, legend := newPlot(f), newLegend()
-	p.Add(newGrid())
+	p.Add(markPlotter(f.Marks), newGrid())
 	if f.Kind == Bars {
 		err = f.drawBars(t, p, &legend)
 	} else {
@@ -79,7 +79,7 @@ func (f *Figure) resolveSeries(t *CSVTable) (*Figure, error) {
 	result := *f
 	result.Series = nil
 	for i, s := range f.Series {
-		rows, err := t.matchingRows(s.Where)
+		rows, err := s.selectRows(t)
 		if err != nil {
 			return f, err
 		}
@@ -97,21 +97,30 @@ func (f *Figure) resolveSeries(t *CSVTable) (*Figure, error) {
 }
 
 // setAxisRanges applies the axis ranges from the description. By default, x spans the data, and y runs from 0
-// (or the tick below a negative minimum) to the tick above the maximum.
+// (or the tick below a negative minimum) to the tick above the maximum. A logarithmic axis spans whole powers of ten.
 func (f *Figure) setAxisRanges(p *plot.Plot) error {
-	p.Y.Min = min(p.Y.Min, 0)
-	low, high := p.Y.Min, p.Y.Max
-	p.Y.Min, p.Y.Max = -roundUpToTick(-high, -low), roundUpToTick(low, high)
+	if !f.Y.Log {
+		p.Y.Min = min(p.Y.Min, 0)
+		low, high := p.Y.Min, p.Y.Max
+		p.Y.Min, p.Y.Max = -roundUpToTick(-high, -low), roundUpToTick(low, high)
+	}
 	for _, axis := range []struct {
 		name string
 		of   *plot.Axis
 		spec Axis
 	}{{"x", &p.X, f.X.Axis}, {"y", &p.Y, f.Y}} {
+		hasNonPositiveData := axis.of.Min <= 0
+		if axis.spec.Log {
+			useLogScale(axis.of)
+		}
 		if axis.spec.Min != nil {
 			axis.of.Min = *axis.spec.Min
 		}
 		if axis.spec.Max != nil {
 			axis.of.Max = *axis.spec.Max
+		}
+		if axis.spec.Log && (hasNonPositiveData || axis.of.Min <= 0) {
+			return fmt.Errorf("%w: the logarithmic axis %s needs positive values", ErrData, axis.name)
 		}
 		if axis.of.Min > axis.of.Max {
 			return fmt.Errorf("%w: axis %s from %g to %g", ErrData, axis.name, axis.of.Min, axis.of.Max)

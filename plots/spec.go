@@ -26,6 +26,7 @@ const (
 	Points = "points"
 	Line   = "line"
 	Dashed = "dashed"
+	Steps  = "steps" // a line that has the value of each point back to the previous one
 
 	Band = "band"
 )
@@ -46,6 +47,14 @@ type Figure struct {
 	Width  float64  `toml:"width"`  // in points; 0: widthDefault
 	Height float64  `toml:"height"` // in points; 0: heightDefault
 	Series []Series `toml:"series"`
+	Marks  []Mark   `toml:"mark"`
+}
+
+// Mark is a labeled interval of the x axis, which is shaded behind the data.
+type Mark struct {
+	From  float64 `toml:"from"`
+	To    float64 `toml:"to"`
+	Label string  `toml:"label"`
 }
 
 // Axis holds an axis's label and unit, and optional bounds that override the range of the data.
@@ -54,6 +63,7 @@ type Axis struct {
 	Unit  string   `toml:"unit"`
 	Min   *float64 `toml:"min"`
 	Max   *float64 `toml:"max"`
+	Log   bool     `toml:"log"` // a logarithmic scale, which needs positive values
 }
 
 // XAxis is an Axis with the source of its values: a numeric column, or a category template.
@@ -74,9 +84,9 @@ type Series struct {
 	Low    string `toml:"low"`
 	High   string `toml:"high"`
 	Spread string `toml:"spread"` // bars, band; empty: bars
-	Style  string `toml:"style"`  // both, points, line, dashed; empty: both
+	Style  string `toml:"style"`  // both, points, line, dashed, steps; empty: both
 	Color  int    `toml:"color"`  // 1-based palette index; 0: the series' position in the list
-	// Optional leaves the series out if it has no data.
+	// Optional skips the rows without a value, and leaves the series out if it has no data.
 	Optional bool `toml:"optional"`
 }
 
@@ -108,14 +118,14 @@ func ReadSpec(name string) (*Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", name, ErrSpec, err)
 	}
-	if faults := s.listProblems(); faults != nil {
+	if faults := s.ListProblems(); faults != nil {
 		return nil, fmt.Errorf("%s: %w:\n%s", name, ErrSpec, strings.Join(faults, "\n"))
 	}
 	return s, nil
 }
 
-// listProblems returns all validation problems of s.
-func (s *Spec) listProblems() []string {
+// ListProblems returns all validation problems of s, or nil if it is valid.
+func (s *Spec) ListProblems() []string {
 	var faults []string
 	if len(s.Figures) == 0 {
 		faults = append(faults, "no [[figure]]")
@@ -153,6 +163,10 @@ func (f *Figure) listProblems() []string {
 	check(f.Kind != Bars || (f.X.Category != "" && f.X.Column == ""), "bars want x.category, and no x.column")
 	check(f.Kind != Lines || f.X.Only == nil, "x.only is for categories")
 	check(f.Kind != Bars || (f.X.Min == nil && f.X.Max == nil), "x has categories, so neither min nor max")
+	check(f.Kind != Bars || !(f.X.Log || f.Y.Log || f.Marks != nil), "log and mark are for lines")
+	for _, m := range f.Marks {
+		check(m.From <= m.To, "mark %q: from %g is greater than to %g", m.Label, m.From, m.To)
+	}
 	for _, side := range []float64{f.Width, f.Height} {
 		check(side == 0 || (side >= sideMin && side <= sideMax), "a side of %g points, want %d to %d", side,
 			sideMin, sideMax)
@@ -203,9 +217,9 @@ func (s *Series) listProblems(kind string) []string {
 		return faults
 	}
 	switch s.Style {
-	case "", Both, Points, Line, Dashed:
+	case "", Both, Points, Line, Dashed, Steps:
 	default:
-		check(false, "style %q, want %q, %q, %q or %q", s.Style, Both, Points, Line, Dashed)
+		check(false, "style %q, want %q, %q, %q, %q or %q", s.Style, Both, Points, Line, Dashed, Steps)
 	}
 	check(s.Spread == "" || s.Spread == Bars || s.Spread == Band, "spread %q, want %q or %q", s.Spread, Bars, Band)
 	check(s.Spread == "" || s.Low != "", "spread without low and high")

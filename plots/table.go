@@ -77,11 +77,22 @@ func (t *CSVTable) columnIndex(name string) (int, error) {
 
 // parseNumber parses a row's value in the named column, which must be a finite number.
 func (t *CSVTable) parseNumber(row Row, name string) (float64, error) {
+	return t.parseQuantity(row, name, "")
+}
+
+// isEmpty reports whether the named column exists, and the row has no value in it.
+func (t *CSVTable) isEmpty(row Row, name string) bool {
+	i := slices.Index(t.Columns, name)
+	return i >= 0 && row.Texts[i] == ""
+}
+
+// parseQuantity is like parseNumber, but the number may be followed by the unit.
+func (t *CSVTable) parseQuantity(row Row, name, unit string) (float64, error) {
 	i, err := t.columnIndex(name)
 	if err != nil {
 		return 0, err
 	}
-	v, err := strconv.ParseFloat(row.Texts[i], 64)
+	v, err := strconv.ParseFloat(strings.TrimSuffix(row.Texts[i], unit), 64)
 	if err != nil || math.IsInf(v, 0) || math.IsNaN(v) {
 		return 0, fmt.Errorf("%s:%d: %w: column %q is %q, want a finite number", t.Name, row.Line, ErrData,
 			name, row.Texts[i])
