@@ -30,6 +30,14 @@ type Options struct {
 	LogFolder string
 	// Cgroup, if not empty, is the directory of the Linux control group in which the servers run.
 	Cgroup string
+	// Replicas, if not 0, replaces the default of a cluster that is started from specs: three for granary, and one per
+	// zone for Garage. It must be at least 2.
+	Replicas int
+	// Code is the erasure code of a granary cluster that is started from specs, such as "2+1". Replicas must be its
+	// number of fragments.
+	Code string
+	// Capacity, if not 0, is the capacity in bytes of the granary nodes that are started from specs.
+	Capacity uint64
 	// GarageNoSync keeps Garage's default of acknowledging writes without an fsync.
 	GarageNoSync bool
 	// GarageK2V enables Garage's K2V API, which not every build has.
@@ -190,8 +198,8 @@ type NodeSpec struct {
 	Prefix     []string // prepended to every command line of the node, for example to enter its network namespace
 }
 
-// StartFromSpecs creates a cluster with three replicas from the given node specs, and an access key. The first node
-// initializes the cluster. The storage nodes must span at least three zones.
+// StartFromSpecs creates a cluster from the given node specs, and an access key. The first node initializes the
+// cluster. Unless o.Replicas is set, there are three replicas, and the storage nodes must span at least three zones.
 func StartFromSpecs(ctx context.Context, o Options, specs []NodeSpec) (*Cluster, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, err
@@ -209,9 +217,18 @@ func StartFromSpecs(ctx context.Context, o Options, specs []NodeSpec) (*Cluster,
 
 // startNodes starts the nodes one at a time and applies a layout that includes all of them.
 func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) error {
+	layoutFlags, applyFlags := []string{"--replicas", "3", "--min-zones", "3"}, []string(nil)
+	if o.Replicas != 0 {
+		layoutFlags = []string{"--replicas", fmt.Sprint(o.Replicas), "--zones", fmt.Sprint(countStorageZones(specs))}
+		applyFlags = []string{"--yes"}
+	}
+	if o.Code != "" {
+		layoutFlags = append(layoutFlags, "--code", o.Code, "--confirm", "no_spare_fragment")
+	}
+
 	for i, p := range specs {
 		n := o.PrepareNode(p)
-		args := []string{"init", "--replicas", "3", "--min-zones", "3", "--zone", p.Zone}
+		args := append([]string{"init", "--zone", p.Zone}, layoutFlags...)
 		member := func() error { _, err := n.printedJoinTokens(); return err }
 		if i > 0 {
 			token, err := c.JoinToken(ctx, i-1)
@@ -223,6 +240,8 @@ func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) e
 		}
 		if p.Gateway {
 			args = append(args, "--gateway")
+		} else if o.Capacity != 0 {
+			args = append(args, "--capacity", fmt.Sprint(o.Capacity))
 		}
 		c.Nodes = append(c.Nodes, n)
 		if err := n.StartProcess(args...); err != nil {
@@ -235,14 +254,24 @@ func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) e
 	if err := c.WaitReady(ctx); err != nil {
 		return err
 	}
-	// The initial layout was created as soon as three zones were present, so a second one is needed for the
+	// The initial layout was created as soon as enough zones were present, so a second one is needed for the
 	// later nodes. Applying it fails until the first node sees all others online.
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	return c.Nodes[0].awaitCondition(ctx, "apply the layout", func() error {
-		_, err := c.Nodes[0].RunCommand(ctx, "layout", "apply")
+		_, err := c.Nodes[0].RunCommand(ctx, append([]string{"layout", "apply"}, applyFlags...)...)
 		return err
 	})
+}
+
+func countStorageZones(specs []NodeSpec) int {
+	zones := map[string]bool{}
+	for _, spec := range specs {
+		if !spec.Gateway {
+			zones[spec.Zone] = true
+		}
+	}
+	return len(zones)
 }
 
 // AddNode starts a node in a new zone and joins it to the cluster with a token from the first node.

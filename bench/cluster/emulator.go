@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
 
 	"granary/bench/report"
@@ -21,8 +22,8 @@ type Emulator struct {
 	*wan.Client
 	// Places lists the nodes, in topology order. A caller may truncate it to keep the last nodes out of a cluster.
 	Places []wan.NodeInfo
-	// Gateway may be set to the name of a node that is to store no data. MinIO has no such nodes, and ignores it.
-	Gateway string
+	// Gateways may be set to the names of the nodes that are to store no data. MinIO has no such nodes, and ignores it.
+	Gateways []string
 
 	binary, name string
 }
@@ -62,9 +63,23 @@ func StartEmulator(wanBinary, topology string, flags ...string) (*Emulator, erro
 func (e *Emulator) Specs() []NodeSpec {
 	specs := wanSpecs(e.binary, e.name, e.Places)
 	for i := range specs {
-		specs[i].Gateway = specs[i].Name == e.Gateway
+		specs[i].Gateway = slices.Contains(e.Gateways, specs[i].Name)
 	}
 	return specs
+}
+
+// SelectCongestionControl selects the TCP congestion control of the nodes in Places, such as "cubic". A host need not
+// allow that algorithm as the default of a namespace, but a route can always name it. It needs the program ip.
+func (e *Emulator) SelectCongestionControl(name string) error {
+	const script = `routes=$(ip route) && echo "$routes" |
+		while read -r route; do ip route change $route congctl "$0" || exit; done`
+	for _, spec := range e.Specs() {
+		command := append(spec.Prefix, "sh", "-c", script, name)
+		if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("select %s on %s with the program ip, from iproute2: %w: %s", name, spec.Name, err, out)
+		}
+	}
+	return nil
 }
 
 // Dial opens a TCP connection from inside a node's network namespace.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -55,7 +56,7 @@ func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, err
 	return startGarageFromSpecs(ctx, o, specs, nil)
 }
 
-// startGarageFromSpecs implements StartGarage, with one replica per zone. dial is as in Cluster.
+// startGarageFromSpecs implements StartGarage, by default with one replica per zone. dial is as in Cluster.
 func startGarageFromSpecs(ctx context.Context, o Options, specs []NodeSpec, dial dialFunc) (*GarageCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
@@ -68,7 +69,7 @@ func startGarageFromSpecs(ctx context.Context, o Options, specs []NodeSpec, dial
 	}
 	err := os.MkdirAll(o.Folder, 0o700)
 	for len(g.Nodes) < len(specs) && err == nil {
-		err = g.addNode(ctx, o, specs[len(g.Nodes)], len(zones))
+		err = g.addNode(ctx, o, specs[len(g.Nodes)], cmp.Or(o.Replicas, len(zones)))
 	}
 	if err == nil {
 		err = g.finishSetup(ctx)

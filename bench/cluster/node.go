@@ -45,6 +45,8 @@ type Node struct {
 	env    []string
 	cgroup string   // see Options.Cgroup
 	proc   *process // nil until the node is first started
+
+	serverArgs []string // the arguments of Start, if the program is MinIO
 }
 
 // newNode creates o.Folder if necessary and prepares a node on free ports, without starting it.
@@ -182,6 +184,9 @@ func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 
 // Start starts a stopped node without waiting for it. A node becomes ready only once it can reach a quorum.
 func (n *Node) Start() error {
+	if n.serverArgs != nil {
+		return n.StartProcess(n.serverArgs...)
+	}
 	args := []string{"server"}
 	if n.Zone == "" {
 		args = append(args, "--dev")

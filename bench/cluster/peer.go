@@ -145,8 +145,8 @@ func (c *Cluster) startMinIONodes(ctx context.Context, o Options, addresses []st
 		drives = append(drives, scheme+"://"+addresses[i]+n.DataDir)
 	}
 	for _, n := range c.Nodes {
-		args := slices.Concat([]string{"server", "--quiet", "--address", listenAddress(n)}, tlsArgs, drives)
-		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.StartProcess(args...)); err != nil {
+		n.serverArgs = slices.Concat([]string{"server", "--quiet", "--address", listenAddress(n)}, tlsArgs, drives)
+		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.Start()); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}

@@ -88,7 +88,7 @@ func (b *testbed) start(ctx context.Context, s store, wanBinary string, o cluste
 	if b.network, err = cluster.StartEmulator(wanBinary, file); err != nil {
 		return t, err
 	}
-	b.network.Gateway = b.network.Places[a2].Name
+	b.network.Gateways = []string{b.network.Places[a2].Name}
 
 	switch s.system {
 	case report.Garage:

@@ -47,7 +47,7 @@ func (e *experiment) startTestbed(ctx context.Context, s scenario, folder string
 		w.cluster, err = w.network.StartSystem(ctx, s.system, options)
 		return w, err
 	}
-	w.network.Gateway = s.gateway
+	w.network.Gateways = []string{s.gateway}
 	w.cluster, err = cluster.StartFromSpecs(ctx, options, w.network.Specs())
 	if err != nil {
 		return nil, err
