@@ -343,6 +343,14 @@ console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulate
 
 ##@ Experiments
 
+.PHONY: study
+study: export GOGC ?= 400
+study: ## Run the study FILE in the simulator or, with REAL=1, on real processes (needs root); takes OUT and FLAGS
+	$(if $(FILE),,$(error name a study with FILE=...; see docs/tutorial/run-a-study.md))
+	$(if $(REAL),$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan)
+	@$(GO) build -o $(BIN)/ ./experiments/cmd/study
+	@$(BIN)/study -out '$(OUT)' $(if $(REAL),-real -granary $(BIN)/granary -wan $(BIN)/wan) $(FLAGS) '$(FILE)'
+
 latency: ## Simulate S3 latency between distant zones, and draw it; takes RTT, JITTER, REPLICAS and TOPOLOGY
 	@$(GO) run ./experiments/latency -out $(BIN)/results -version '$(VERSION)' \
 		-rtt '$(RTT)' -jitter '$(JITTER)' -replicas '$(REPLICAS)' -topology '$(TOPOLOGY)' $(FLAGS)

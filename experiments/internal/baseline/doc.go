@@ -6,6 +6,8 @@
 //   - lockstore: a quorum lock followed by a quorum read or write, as in MinIO;
 //   - fourround: a quorum store whose PUT takes four round trips.
 //
-// All baselines keep three replicas, one per zone. They have two advantages over granary: clients call them
-// without HTTP or signatures, and in measurements, disk I/O and computation take no time.
+// Package quorumstore, the textbook quorum store, is not linearizable. Only studies measure it.
+//
+// All other baselines keep three replicas, one per zone. They have two advantages over granary: clients call
+// them without HTTP or signatures, and in measurements, disk I/O and computation take no time.
 package baseline

@@ -1,0 +1,194 @@
+package study
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/csv"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The operations of clients.
+const (
+	get    = "get"
+	put    = "put"
+	remove = "delete"
+)
+
+var operations = []string{get, put, remove}
+
+// clientGroup is an entry of [[clients]].
+type clientGroup struct {
+	Name, Prefix string
+	At           []string
+	Rate         float64
+	Arrivals     string
+	Concurrency  int
+	Pause        duration
+	Mix          map[string]int
+	Keys         int
+	Zipf         float64
+	Size         any // one size, or a list
+	Trace        string
+
+	sizes   []int
+	trace   []request
+	prefill []request // the writes that create the keys before the clients start
+}
+
+// Limits on groups of clients. A value begins with the number of its request, so it has a minimum size.
+const (
+	sizeMin = 8
+	sizeMax = 1 << 30
+	keysMax = 1_000_000
+)
+
+// plainName matches the names of groups and keys, which must need no escaping in URLs and file names.
+var plainName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]*$`)
+
+// checkClients checks the groups of clients of a variant, and fills in their defaults.
+func (s *study) checkClients(v *variant) {
+	v.Clients = slices.Clone(v.Clients)
+	for i := range v.Clients {
+		g, path := &v.Clients[i], joinPath("clients", i)
+		g.Name = cmp.Or(g.Name, "clients")
+		g.Prefix = cmp.Or(g.Prefix, g.Name)
+		s.require(plainName.MatchString(g.Name) && plainName.MatchString(g.Prefix), path+".name",
+			"the name and the prefix may have only letters, digits, -, _ and dots")
+		s.require(!slices.ContainsFunc(v.Clients[:i], func(other clientGroup) bool { return other.Name == g.Name }),
+			path+".name", "two groups of clients have the name %q", g.Name)
+		s.checkNodeNames(v, g.At, path+".at")
+		if len(g.At) == 0 {
+			for _, n := range v.topology.Nodes {
+				g.At = append(g.At, n.Name)
+			}
+		}
+
+		unused := []string{"concurrency", "pause"}
+		switch {
+		case g.Trace != "":
+			unused = append(unused, "rate", "arrivals", "mix", "keys", "zipf", "size")
+			s.accept(g.readTrace(v, s.resolvePath(g.Trace)), path+".trace")
+		case g.Rate == 0:
+			unused = []string{"arrivals"}
+			fallthrough
+		default:
+			s.checkGenerator(g, path)
+		}
+		for _, key := range unused {
+			s.require(s.lines[path+"."+key] == 0, path+"."+key,
+				"%s has no effect here: a group has either a rate, a concurrency or a trace", key)
+		}
+		isBaseline := v.System.Type == raft || v.System.Type == quorum
+		s.require(!isBaseline || slices.Max(append(g.sizes, 0)) <= baselineSizeMax, path+".size",
+			"%s stores values of at most %d bytes", v.System.Name, baselineSizeMax)
+	}
+}
+
+// checkGenerator checks a group whose requests are drawn at random.
+func (s *study) checkGenerator(g *clientGroup, path string) {
+	s.require((0 < g.Rate && g.Rate <= 1e6) || (g.Rate == 0 && g.Concurrency > 0), path+".rate",
+		"the clients need a rate of up to a million requests per second, a positive concurrency, or a trace")
+	s.require(slices.Contains([]string{"", "poisson", "regular"}, g.Arrivals), path+".arrivals",
+		`arrivals must be "poisson" or "regular"`)
+	total := 0
+	for operation, percent := range g.Mix {
+		s.require(slices.Contains(operations, operation) && percent >= 0, path+".mix",
+			"mix gives the percentages of %v, not %s = %d", operations, operation, percent)
+		total += percent
+	}
+	s.require(total == 100, path+".mix", "the clients need a mix that adds up to 100, such as { get = 90, put = 10 }")
+	s.require(g.Keys > 0 || g.Mix[get]+g.Mix[remove] == 0, path+".keys", "to get or delete, the clients need keys")
+	s.require(g.Zipf == 0 || (g.Zipf > 0 && g.Keys > 0), path+".zipf", "zipf must be positive, and needs keys")
+
+	sizes, isList := g.Size.([]any)
+	if !isList {
+		sizes = []any{cmp.Or[any](g.Size, "1KiB")}
+	}
+	for _, value := range sizes {
+		size, err := parseSize(formatValue(value))
+		s.accept(err, path+".size")
+		s.require(err != nil || size >= sizeMin, path+".size", "a value must have at least %d bytes", sizeMin)
+		g.sizes = append(g.sizes, size)
+	}
+	isValid := s.require(len(sizes) > 0, path+".size", "the list of sizes is empty") &&
+		s.require(0 <= g.Keys && g.Keys <= keysMax, path+".keys", "keys must be 0 to %d", keysMax)
+	if isValid && g.Mix[put] < 100 {
+		for key := range g.Keys {
+			g.prefill = append(g.prefill, g.newRequest(put, key+1, g.sizes[key%len(g.sizes)]))
+		}
+	}
+}
+
+func (g *clientGroup) newRequest(operation string, key any, size int) request {
+	return request{Clients: g.Name, Operation: operation, Key: fmt.Sprint(g.Prefix, "/", key), Size: size}
+}
+
+var sizeUnits = map[string]float64{"": 1, "B": 1, "kB": 1e3, "MB": 1e6, "KiB": 1 << 10, "MiB": 1 << 20}
+
+// parseSize parses a number of bytes, such as "1000" or "1.5MiB".
+func parseSize(text string) (int, error) {
+	number, unit := splitQuantity(text)
+	value, err := strconv.ParseFloat(number, 64)
+	if value *= sizeUnits[unit]; err != nil || sizeUnits[unit] == 0 || value > sizeMax {
+		return 0, fmt.Errorf(`%q is not a size of up to 1 GiB, such as 1000, "30kB", "4KiB" or "1.5MiB"`, text)
+	}
+	return int(math.Round(value)), nil
+}
+
+// splitQuantity splits a text such as "0.5%" into its number and its unit.
+func splitQuantity(text string) (number, unit string) {
+	unit = strings.TrimLeft(text, "0123456789.")
+	return strings.TrimSuffix(text, unit), strings.TrimSpace(unit)
+}
+
+const traceHeader = "start_s,node,operation,key,size"
+
+// readTrace reads the requests of a group from a CSV file. A key that is read before it is written is prefilled.
+func (g *clientGroup) readTrace(v *variant, path string) error {
+	data, err := v.readInput(path)
+	if err != nil {
+		return err
+	}
+	r := csv.NewReader(bytes.NewReader(data))
+	if header, _ := r.Read(); strings.Join(header, ",") != traceHeader {
+		return fmt.Errorf("%s:1: a trace must begin with the line %s", g.Trace, traceHeader)
+	}
+	records, err := r.ReadAll()
+	if err != nil {
+		return fmt.Errorf("%s: %w", g.Trace, err)
+	}
+
+	isKnownKey, previous := map[string]bool{}, time.Duration(0)
+	for i, fields := range records {
+		size, err := parseSize(cmp.Or(fields[4], "0"))
+		q := g.newRequest(strings.ToLower(fields[2]), fields[3], max(size, sizeMin))
+		q.Node = cmp.Or(fields[1], g.At[i%len(g.At)])
+		start, startErr := time.ParseDuration(fields[0] + "s")
+		switch {
+		case startErr != nil || start < previous || start >= v.Duration.Duration:
+			err = fmt.Errorf("start_s must ascend from 0 to less than the study's duration of %v", v.Duration)
+		case !slices.Contains(g.At, q.Node):
+			err = fmt.Errorf("the node %q is not one of %v", q.Node, g.At)
+		case !slices.Contains(operations, q.Operation):
+			err = fmt.Errorf("the operation %q is not one of %v", q.Operation, operations)
+		case !plainName.MatchString(strings.ReplaceAll(fields[3], "/", "-")):
+			err = fmt.Errorf("the key %q may have only letters, digits, -, _, / and dots", fields[3])
+		}
+		if err != nil {
+			return fmt.Errorf("%s:%d: %w", g.Trace, i+2, err)
+		}
+		if q.Operation == get && !isKnownKey[q.Key] {
+			g.prefill = append(g.prefill, g.newRequest(put, fields[3], q.Size))
+		}
+		q.Start, previous = start, start
+		isKnownKey[q.Key] = true
+		g.trace, g.sizes = append(g.trace, q), append(g.sizes, q.Size)
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package study
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"granary/plots"
+)
+
+// figureSet collects the figures of one group of clients and one operation.
+type figureSet struct {
+	*study
+	tables  map[string]Table // by file name
+	kind    Row              // the clients and the operation
+	figures []plots.Figure
+}
+
+// planFigures returns the figures of the study file, followed by the standard ones.
+func (s *study) planFigures(tables map[string]Table) []plots.Figure {
+	figures, isPlanned := slices.Clone(s.variants[0].Figure), map[string]bool{}
+	for _, row := range tables["summary.csv"] {
+		set := &figureSet{study: s, tables: tables, kind: Row{"clients": row["clients"], "operation": row["operation"]}}
+		if name := fmt.Sprint(set.kind); !isPlanned[name] {
+			isPlanned[name] = true
+			set.addSweepFigures()
+			set.addTimeFigures()
+			figures = append(figures, set.figures...)
+		}
+	}
+	return figures
+}
+
+// addSweepFigures compares the variants by their percentiles and anomalies, over the values of the first variable or,
+// without a sweep, by system.
+func (f *figureSet) addSweepFigures() {
+	where, title := Row{"phase": wholeRun}, ""
+	if len(f.tables["summary.csv"].Where(Row{"phase": during})) >= len(f.variants) {
+		where, title = Row{"phase": during}, " during the faults"
+	}
+	x := plots.XAxis{Axis: plots.Axis{Label: "system"}, Category: "{system}"}
+	if len(f.variables) > 0 {
+		x = planAxis(f.variables[0])
+	}
+	figure := plots.Figure{Data: "summary.csv", Kind: plots.Lines, X: x}
+	if x.Category != "" {
+		figure.Kind = plots.Bars
+	}
+	columns := slices.DeleteFunc(f.listVariantColumns(), func(column string) bool { return column == x.Label })
+
+	for _, y := range []struct{ name, column, label, unit string }{
+		{"p50", "p50_ms", "median latency", "ms"},
+		{"p99", "p99_ms", "p99 latency", "ms"},
+		{"failed", "failed_percent", "failed requests", "%"},
+		{"stale", "stale_percent", "stale reads", "%"},
+	} {
+		figure.Title, figure.Y = y.label+title, plots.Axis{Label: y.label, Unit: y.unit}
+		f.add(y.name, figure, columns, plots.Series{
+			Where: where,
+			Y:     y.column,
+			Low:   y.column + "_low",
+			High:  y.column + "_high",
+		})
+	}
+}
+
+// planAxis returns a numeric axis if all values of a variable are numbers with the same unit, and otherwise an axis
+// of categories.
+func planAxis(v variable) plots.XAxis {
+	_, unit := splitQuantity(formatValue(v.values[0]))
+	for _, value := range v.values {
+		number, ownUnit := splitQuantity(formatValue(value))
+		if number == "" || ownUnit != unit || strings.ContainsAny(unit, "0123456789") {
+			return plots.XAxis{Axis: plots.Axis{Label: v.name}, Category: "{" + v.name + "}"}
+		}
+	}
+	return plots.XAxis{Axis: plots.Axis{Label: v.name, Unit: unit}, Column: v.name}
+}
+
+// addTimeFigures shows latency and anomalies over time, and the distribution of latency.
+func (f *figureSet) addTimeFigures() {
+	columns := f.listVariantColumns()
+	figure := plots.Figure{Data: "timeline.csv", Kind: plots.Lines}
+	figure.X = plots.XAxis{Axis: plots.Axis{Label: "start of the request", Unit: "s"}, Column: "start_s"}
+	if i := slices.IndexFunc(f.variants, func(v *variant) bool { return len(v.runs) > 0 }); i >= 0 {
+		for _, p := range f.variants[i].runs[0].Faults {
+			figure.Marks = append(figure.Marks, plots.Mark{From: p.From.Seconds(), To: p.To.Seconds(), Label: p.Label})
+		}
+	}
+
+	// A linear axis would flatten latencies that differ by orders of magnitude.
+	latency := plots.Axis{Label: "latency", Unit: "ms"}
+	if all := f.tables["distribution.csv"].Where(f.kind).Numbers("latency_ms"); len(all) > 0 {
+		latency.Log = slices.Max(all) > 30*slices.Min(all)
+	}
+	figure.Title, figure.Y = "median and maximum latency", latency
+	f.add("time", figure, columns, plots.Series{
+		Y:      "p50_ms",
+		Low:    "p50_ms",
+		High:   "max_ms",
+		Spread: plots.Band,
+		Style:  plots.Line,
+	})
+	for _, y := range [][2]string{{"failed", "failed requests"}, {"stale", "stale reads"}} {
+		figure.Title, figure.Y = y[1], plots.Axis{Label: y[1], Unit: "%"}
+		f.add(y[0]+"-time", figure, columns, plots.Series{Y: y[0] + "_percent", Style: plots.Line})
+	}
+
+	figure = plots.Figure{Data: "distribution.csv", Kind: plots.Lines, Title: "distribution of latency"}
+	figure.X = plots.XAxis{Axis: latency, Column: "latency_ms"}
+	figure.Y = plots.Axis{Label: "requests at least this slow", Unit: "%", Log: true}
+	f.add("distribution", figure, columns, plots.Series{Y: "percent_at_least", Style: plots.Steps})
+}
+
+// add adds a figure with a series like the given one for each combination of values in the columns. It adds nothing if
+// all values are zero or missing, and several figures if one cannot distinguish that many series.
+func (f *figureSet) add(name string, figure plots.Figure, columns []string, like plots.Series) {
+	rows := f.tables[figure.Data].Where(f.kind).Where(like.Where)
+	if rows.Sum(like.Y) == 0 {
+		return
+	}
+	var all []plots.Series
+	for _, row := range rows {
+		series, labels := like, []string(nil)
+		series.Where, series.Optional = maps.Clone(f.kind), true
+		maps.Copy(series.Where, like.Where)
+		for _, column := range columns {
+			series.Where[column] = row[column]
+			if number, _ := splitQuantity(row[column]); number != "" {
+				labels = append(labels, column+" "+row[column])
+			} else if len(columns) == 1 || len(rows.Where(Row{column: row[column]})) < len(rows) {
+				labels = append(labels, row[column]) // a name explains itself, and is omitted if all series share it
+			}
+		}
+		series.Label = strings.Join(labels, ", ")
+		isSame := func(other plots.Series) bool { return maps.Equal(other.Where, series.Where) }
+		if !slices.ContainsFunc(all, isSame) {
+			all = append(all, series)
+		}
+	}
+
+	groups := [][]plots.Series{all}
+	if len(all) > plots.Colors {
+		bySystem := map[string][]plots.Series{}
+		for _, series := range all {
+			bySystem[series.Where["system"]] = append(bySystem[series.Where["system"]], series)
+		}
+		groups = nil
+		for _, system := range slices.Sorted(maps.Keys(bySystem)) {
+			groups = slices.AppendSeq(groups, slices.Chunk(bySystem[system], plots.Colors))
+		}
+	}
+	name = fmt.Sprintf("%s-%s-%s", f.kind["clients"], f.kind["operation"], name)
+	figure.Title = fmt.Sprintf("%s, %s: %s", f.kind["clients"], f.kind["operation"], figure.Title)
+	figure.Width = 640
+	for i, series := range groups {
+		figure.File, figure.Series = name+".svg", series
+		if len(groups) > 1 {
+			figure.File = fmt.Sprintf("%s-%d.svg", name, i+1)
+		}
+		if slices.ContainsFunc(series, func(s plots.Series) bool { return len(rows.Where(s.Where).Numbers(s.Y)) > 0 }) {
+			f.figures = append(f.figures, figure)
+		}
+	}
+}

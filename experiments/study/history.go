@@ -1,0 +1,126 @@
+package study
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"granary/sim/check"
+)
+
+// request is one line of requests.csv.
+type request struct {
+	Clients, Node, Operation, Key string
+	Size                          int           // of the value that was sent or received, in bytes
+	Start, Latency                time.Duration // Start is relative to the end of the warm-up
+	Failure                       string        // empty after a success
+	// Stale is set for a read that missed a write which was acknowledged before the read began.
+	Stale bool
+	// WentBack is set for a read that returned an older value than a read which had ended before it began.
+	WentBack bool
+}
+
+// period is the time during which a fault was active or data was migrating.
+type period struct {
+	From, To time.Duration
+	Label    string
+}
+
+// run is the result of one variant with one seed.
+type run struct {
+	Requests    []request // in the order in which they were sent, including those of the warm-up
+	Faults      []period
+	ZoneBytes   int64
+	Migration   time.Duration // total duration of the migrations after layout changes
+	IsMigrating bool          // the last migration did not finish
+	// Lateness is the 99th percentile of the delay that the emulator added to packets by mistake.
+	Lateness                     time.Duration
+	Linearizable, ReadAfterWrite verdict
+
+	seed uint64
+}
+
+// verdict is a checker's answer. The verdict of several runs is the greatest of theirs.
+type verdict int
+
+const (
+	holds verdict = iota
+	undecided
+	violated
+)
+
+func (v verdict) String() string { return [...]string{"yes", "unknown", "no"}[v] }
+
+func newVerdict(violations, undecidedKeys int) verdict {
+	switch {
+	case violations > 0:
+		return violated
+	case undecidedKeys > 0:
+		return undecided
+	}
+	return holds
+}
+
+var errWrongContent = errors.New("wrong content")
+
+// describeFailure returns the text of an error for requests.csv.
+func describeFailure(err error) string {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "timeout"
+	}
+	firstLine, _, _ := strings.Cut(err.Error(), "\n")
+	return firstLine
+}
+
+// checkerBudget limits porcupine's steps for one key. Its memory grows with the product of the steps and the
+// operations, and a popular key has many more operations here than in a campaign.
+const checkerBudget = 200_000
+
+// checkHistory sets the verdicts of the run, and marks the anomalies in requests, which correspond to h.Ops.
+func (r *run) checkHistory(h *check.History, requests []request) error {
+	for _, v := range check.ReadAfterWriteDirect(h) {
+		if v.Kind == check.Stale || v.Kind == check.Lost || v.Kind == check.Resurrected {
+			requests[v.Op].Stale = true
+		} else {
+			requests[v.Op].Failure = errWrongContent.Error() // such as the value of another key
+		}
+	}
+	markReadsThatWentBack(h, requests)
+
+	wrong := 0
+	for _, q := range requests {
+		if q.Failure == errWrongContent.Error() {
+			wrong++
+		}
+	}
+	model := check.ReadAfterWriteModel(h, checkerBudget)
+	violations, undecidedKeys, err := check.Linearizable(h, checkerBudget)
+	r.ReadAfterWrite = newVerdict(wrong+len(model.Illegal), len(model.Unknown))
+	r.Linearizable = newVerdict(wrong+len(violations), undecidedKeys)
+	return err
+}
+
+// markReadsThatWentBack sets request.WentBack. A value counts as older only if its write was acknowledged before the
+// other write began, because a store may order concurrent writes as it likes. Reads of absent keys are ignored.
+func markReadsThatWentBack(h *check.History, requests []request) {
+	readsByKey := map[string][]int{}
+	for i, op := range h.Ops {
+		if op.Kind == check.Get && !op.Absent && requests[i].Failure == "" {
+			readsByKey[op.Key] = append(readsByKey[op.Key], i)
+		}
+	}
+	for _, reads := range readsByKey {
+		slices.SortFunc(reads, func(a, b int) int { return cmp.Compare(h.Ops[a].Return, h.Ops[b].Return) })
+		newest := []int64{0} // newest[n] is the latest call of a write that one of the first n reads returned
+		for n, i := range reads {
+			write := &h.Ops[h.Ops[i].Value-1]
+			earlier := sort.Search(n, func(k int) bool { return h.Ops[reads[k]].Return > h.Ops[i].Call })
+			requests[i].WentBack = write.Outcome == check.OK && write.Return < newest[earlier]
+			newest = append(newest, max(newest[n], write.Call))
+		}
+	}
+}

@@ -1,0 +1,30 @@
+package study
+
+import (
+	"slices"
+
+	"granary/netsim"
+	"granary/sim/fault"
+)
+
+// realFaults are the kinds of faults that real processes support.
+var realFaults = []fault.Kind{fault.Crash, fault.Kill, fault.Pause, fault.ZoneLoss, fault.Isolate, fault.Partition,
+	fault.LayoutChange}
+
+// garageConsistency maps granary's consistency levels to Garage's modes with the same quorums.
+var garageConsistency = map[string]string{"read-after-write": "consistent", "eventual": "degraded"}
+
+// checkRealSystem checks what real processes need beyond the simulator.
+func (s *study) checkRealSystem(v *variant, path string) {
+	sys, t := v.System, v.topology
+	if sys.Type == granary && len(t.Nodes) > 0 {
+		s.require(sys.Replicas > 1, path+".replicas", "real processes need at least two replicas")
+		s.require(!t.ZoneOf(t.Nodes[0].Name).NAT, "topology",
+			"the others join the first node, so it needs an open port")
+	} else if sys.Type == garage || sys.Type == minio {
+		s.require(!slices.ContainsFunc(t.Nodes, func(n netsim.Node) bool { return t.ZoneOf(n.Name).NAT }), path,
+			"%s needs an open port in every zone; set nat = false in [network]", sys.Type)
+		s.require(sys.Type != garage || garageConsistency[sys.Consistency] != "", path+".consistency",
+			"garage has no consistency level %q", sys.Consistency)
+	}
+}

@@ -1,0 +1,73 @@
+package study
+
+import (
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"granary/netsim/wan"
+	"granary/sim/fault"
+	"granary/sim/testtier"
+)
+
+// The end of one fault does not undo another one.
+func TestOverlappingRealFaults(t *testing.T) {
+	v := mustLoad(t, `topology = "homes"
+		duration = "10s"
+		faults = ["1s zone-loss a for 2s", "2s isolate b1 for good", "2s kill a1 for 2s"]
+		clients = [{ rate = 1, mix = { put = 100 } }]`, Options{Real: true}).variants[0]
+	killA, cutAB := faultEffect{kind: fault.Kill}, faultEffect{fault.Isolate, 0, 1}
+	cutAC, cutBC := faultEffect{fault.Isolate, 0, 2}, faultEffect{fault.Isolate, 1, 2}
+	for second, effects := range [][]faultEffect{
+		{}, {killA, cutAB, cutAC}, {killA, cutAB, cutAC, cutBC}, {killA, cutAB, cutBC}, {cutAB, cutBC},
+	} {
+		want := faultState{}
+		for _, effect := range effects {
+			want[effect] = true
+		}
+		got := (&processes{variant: v}).computeFaultState(v.plan, time.Duration(second)*time.Second)
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(faultEffect{})); diff != "" {
+			t.Errorf("after %d s (-want +got):\n%s", second, diff)
+		}
+	}
+}
+
+// A study runs on the real binary: the network delays its requests, and a fault takes its node down.
+func TestRealProcesses(t *testing.T) {
+	testtier.SkipSlow(t)
+	if err := wan.CheckPrivileges(); err != nil {
+		t.Skip(err)
+	}
+	if _, err := exec.LookPath("ip"); err != nil {
+		t.Skip(err)
+	}
+	bin := t.TempDir()
+	build := exec.Command("go", "build", "-o", bin, "granary/prod/cmd/granary", "granary/netsim/cmd/wan")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+
+	r := mustRun(t, writeStudy(t, `topology = "3dc-100ms-flat"
+		duration = "6s"
+		warmup = "0s"
+		seeds = 1
+		faults = ["1s zone-loss b for good"]
+		network.between.delay = "20ms"
+		systems = [{ type = "granary", nodes = ["a1", "b1", "c1"] }]
+		clients = [
+		  { name = "survivor", at = ["a1"], rate = 5, mix = { get = 50, put = 50 }, keys = 4 },
+		  { name = "victim", at = ["b1"], rate = 5, mix = { put = 100 } },
+		]`), Options{
+		Real:     true,
+		Programs: map[string]string{granary: filepath.Join(bin, "granary"), "wan": filepath.Join(bin, "wan")},
+	})
+	r.readRows(t, "requests.csv", Row{"clients": "victim", "phase": "during", "failure": "the node is down"})
+	for _, row := range r.readRows(t, "summary.csv", Row{"clients": "survivor", "phase": "all"}) {
+		if row["failed"] != "0" || row["read_after_write"] != "yes" || !(row.Number("mean_ms") >= 40) {
+			t.Errorf("want successful requests that take at least a round trip: %v", row)
+		}
+	}
+}

@@ -1,0 +1,16 @@
+//go:build !linux
+
+package study
+
+import (
+	"context"
+	"errors"
+)
+
+var errNeedsLinux = errors.New("real processes need Linux")
+
+func (*study) prepareRealMode(context.Context) (string, error) { return "", errNeedsLinux }
+
+func (*study) runProcesses(context.Context, *variant, uint64) (*run, error) {
+	return nil, errNeedsLinux
+}

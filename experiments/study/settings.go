@@ -1,0 +1,295 @@
+package study
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/lib/rpc"
+	"granary/core/store/table"
+	"granary/experiments/internal/baseline/quorumstore"
+	"granary/experiments/internal/baseline/raftlog"
+	"granary/netsim"
+	"granary/plots"
+	"granary/sim/fault"
+	"granary/sim/sched"
+	"granary/sim/testbed"
+)
+
+// settings mirrors a study file after the substitution of its variables. docs/reference/studies.md describes the
+// fields. Those that have no effect on a run are left out of its identity; see variant.identify.
+type settings struct {
+	Topology                  string
+	Network                   map[string]any
+	Warmup, Duration, Timeout duration
+	Faults                    []string
+	Clients                   []clientGroup
+	Seeds                     int            `json:"-"`
+	Systems                   []system       `json:"-"`
+	Sweep                     map[string]any `json:"-"`
+	Figure                    []plots.Figure `json:"-"`
+}
+
+type duration struct{ time.Duration }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *duration) UnmarshalText(text []byte) (err error) {
+	if d.Duration, err = time.ParseDuration(string(text)); err != nil || d.Duration < 0 {
+		return fmt.Errorf(`%q is not a duration such as "30s" or "1.5m"`, text)
+	}
+	return nil
+}
+
+// system is an entry of [[systems]].
+type system struct {
+	Name              string `json:"-"`
+	Type              string
+	Nodes             []string
+	Replicas          int
+	Consistency, Code string
+	Gateways, Mutants []string
+	R, W              int
+}
+
+// The built-in types of systems.
+const (
+	granary = "granary"
+	raft    = "raft"
+	quorum  = "quorum"
+	garage  = "garage"
+	minio   = "minio"
+)
+
+// systemSettings lists the settings of each built-in type, besides name, type and nodes.
+var systemSettings = map[string][]string{
+	granary: {"replicas", "consistency", "code", "gateways", "mutants"},
+	raft:    nil,
+	quorum:  {"r", "w"},
+	garage:  {"replicas", "consistency", "gateways"},
+	minio:   nil,
+}
+
+// variant is one system under one combination of the swept values. It runs once for each seed.
+type variant struct {
+	settings
+	System system
+	// Inputs holds the topology and the traces, by absolute path.
+	Inputs map[string][]byte
+
+	values       []string // of the variables
+	topologyName string   // a preset, or a key of Inputs
+	topology     netsim.Topology
+	plan         []fault.Event
+	open         testbed.OpenFunc // nil for a system that speaks S3
+	runs         []*run           // those that have finished, ordered by seed
+}
+
+func (v *variant) nodeIndex(name string) int {
+	return slices.IndexFunc(v.topology.Nodes, func(n netsim.Node) bool { return n.Name == name })
+}
+
+// readInput reads a file on which the runs depend.
+func (v *variant) readInput(path string) (data []byte, err error) {
+	if v.Inputs[path] == nil {
+		v.Inputs[path], err = os.ReadFile(path)
+	}
+	return v.Inputs[path], err
+}
+
+// study is a valid study file.
+type study struct {
+	*document
+	Options
+	dir       string // the absolute path of the file's directory
+	variables []variable
+	variants  []*variant // ordered by the values of the variables, and then by system
+}
+
+// load reads a study file, and checks every variant that o selects. The error lists all problems with their lines.
+func load(file string, o Options) (s *study, err error) {
+	s = &study{document: &document{name: file}, Options: o}
+	if s.text, err = os.ReadFile(file); err != nil {
+		return nil, err
+	}
+	if s.dir, err = filepath.Abs(filepath.Dir(file)); err != nil {
+		return nil, err
+	}
+	var top map[string]any
+	if !s.decode(s.text, &top) {
+		return nil, s.joinProblems()
+	}
+	s.indexValues()
+	sweep, _ := top["sweep"].(map[string]any)
+	s.variables = s.readSweep(sweep)
+	if len(s.problems) == 0 {
+		s.addVariants(map[string]any{}, nil)
+	}
+	return s, s.joinProblems()
+}
+
+// addVariants adds the variants for all combinations of the variables that have no value yet. labels are the values
+// of the others, as text.
+func (s *study) addVariants(values map[string]any, labels []string) {
+	if len(labels) < len(s.variables) {
+		next := s.variables[len(labels)]
+		for _, value := range next.values {
+			values[next.name] = value
+			s.addVariants(values, append(slices.Clone(labels), formatValue(value)))
+		}
+		return
+	}
+
+	known := len(s.problems)
+	text := s.substitute(values)
+	file := settings{Seeds: 5, Warmup: duration{5 * time.Second}, Timeout: duration{30 * time.Second}}
+	if len(s.problems) > known || !s.decode(text, &file) {
+		return
+	}
+	file.Seeds = cmp.Or(s.Seeds, file.Seeds)
+	s.require(file.Seeds > 0, "seeds", "seeds must be at least 1")
+	s.require(file.Duration.Duration > 0, "duration", `the study needs a duration, such as duration = "30s"`)
+	s.require(file.Timeout.Duration > 0, "timeout", "timeout must be positive")
+	s.require(len(file.Clients) > 0, "clients", "the study needs at least one table [[clients]]")
+	if problems := (&plots.Spec{Figures: file.Figure}).ListProblems(); len(file.Figure) > 0 {
+		s.require(problems == nil, "figure", "%s", strings.Join(problems, "; "))
+	}
+
+	for path, system := range s.selectSystems(file.Systems) {
+		v := &variant{settings: file, System: system, Inputs: map[string][]byte{}, values: labels}
+		if s.loadTopology(v) && s.checkSystem(v, path) {
+			s.checkFaults(v)
+			s.checkClients(v)
+			s.variants = append(s.variants, v)
+		}
+	}
+}
+
+// selectSystems yields the systems to run, with their paths in the file. The path is empty for a system that only the
+// options name.
+func (s *study) selectSystems(listed []system) iter.Seq2[string, system] {
+	var names []string
+	for i := range listed {
+		name := cmp.Or(listed[i].Name, listed[i].Type)
+		s.require(!slices.Contains(names, name), joinPath("systems", i), "two systems have the name %q", name)
+		listed[i].Name, names = name, append(names, name)
+	}
+	selected := s.Systems
+	if len(selected) == 0 {
+		selected = slices.Clone(names)
+		if len(listed) == 0 {
+			selected = []string{granary}
+		}
+		for _, name := range slices.Sorted(maps.Keys(s.Stores)) {
+			if !slices.ContainsFunc(listed, func(other system) bool { return other.Type == name }) {
+				selected = append(selected, name)
+			}
+		}
+	}
+	return func(yield func(string, system) bool) {
+		for n, name := range selected {
+			path, next := "", system{Name: name, Type: name}
+			if i := slices.Index(names, name); i >= 0 {
+				path, next = joinPath("systems", i), listed[i]
+			}
+			if !slices.Contains(selected[:n], name) && !yield(path, next) {
+				return
+			}
+		}
+	}
+}
+
+// checkSystem checks the system of a variant and fills in its defaults. It reports whether the system can run.
+func (s *study) checkSystem(v *variant, path string) bool {
+	sys, known := &v.System, len(s.problems)
+	allowed, isBuiltIn := systemSettings[sys.Type]
+	v.open = s.Stores[sys.Type]
+	types := slices.Sorted(maps.Keys(s.Stores))
+	if !s.require(isBuiltIn != (v.open != nil), path+".type", "%q must be exactly one of the types %s", sys.Type,
+		strings.Join(append([]string{granary, raft, quorum, garage, minio}, types...), ", ")) {
+		return false
+	}
+	for _, key := range slices.Concat(systemSettings[granary], systemSettings[quorum]) {
+		isSet := s.lines[path+"."+key] > 0
+		s.require(!isSet || slices.Contains(allowed, key), path+"."+key, "%s has no setting %s", sys.Type, key)
+	}
+	isS3 := sys.Type == granary || sys.Type == garage || sys.Type == minio
+	s.require(!s.Real || isS3, path, "%s runs only in the simulator; choose others with -systems", sys.Type)
+	s.require(s.Real || !isS3 || sys.Type == granary, path,
+		"%s runs only as real processes; add -real, or choose others with -systems", sys.Type)
+
+	s.restrictNodes(v, path+".nodes")
+	nodes := len(v.topology.Nodes)
+	switch sys.Type {
+	case raft:
+		v.open = raftlog.Open
+	case quorum:
+		sys.R, sys.W = cmp.Or(sys.R, nodes/2+1), cmp.Or(sys.W, nodes/2+1)
+		s.require(min(sys.R, sys.W) > 0 && max(sys.R, sys.W) <= nodes, path+".r", "r and w must be 1 to %d", nodes)
+		v.open = quorumstore.Open(sys.R, sys.W)
+	case granary, garage:
+		params, err := layout.Params{Replicas: cmp.Or(sys.Replicas, 3)}.WithCode(sys.Code)
+		s.accept(err, path+".code")
+		s.require(sys.Replicas == 0 || sys.Replicas == params.Replicas, path+".replicas",
+			"the code %s has %d replicas; omit this setting", sys.Code, params.Replicas)
+		sys.Replicas, sys.Consistency = params.Replicas, cmp.Or(sys.Consistency, table.ReadAfterWrite.String())
+		if params.Data == 0 {
+			sys.Code = ""
+		}
+		most := min(nodes-len(sys.Gateways), layout.ReplicasMax)
+		s.require(1 <= sys.Replicas && sys.Replicas <= most, path+".replicas",
+			"%s has %d replicas, but its nodes allow only 1 to %d", sys.Name, sys.Replicas, most)
+		_, err = table.ParseConsistency(sys.Consistency)
+		s.accept(err, path+".consistency")
+		s.checkNodeNames(v, sys.Gateways, path+".gateways")
+		s.require(len(sys.Mutants) == 0 || (sched.MutantsBuilt && !s.Real), path+".mutants",
+			"mutants need the simulator, in a build with mutants; see sim/mutants/README.md")
+	}
+	if s.Real {
+		s.checkRealSystem(v, path)
+	}
+	return len(s.problems) == known
+}
+
+func (s *study) checkNodeNames(v *variant, names []string, path string) {
+	for i, name := range names {
+		s.require(v.nodeIndex(name) >= 0, path, "%s has no node %q", v.System.Name, name)
+		s.require(!slices.Contains(names[:i], name), path, "the node %q is listed twice", name)
+	}
+}
+
+// studyFaults are the kinds of faults that a study may have. The operator steps of campaigns are missing, because they
+// need features that a study leaves off, such as garbage collection and multiple disks.
+var studyFaults = slices.Concat(fault.Kinds(), fault.Extras(), fault.Hangs())
+
+// checkFaults parses the plan of a variant, and checks that its system and the mode can carry it out.
+func (s *study) checkFaults(v *variant) {
+	for i, line := range v.Faults {
+		path := joinPath("faults", i)
+		e, err := fault.Parse(line)
+		if !s.accept(err, path) || !s.accept(e.Validate(v.topology), path) {
+			continue
+		}
+		k := slices.IndexFunc(studyFaults, func(info fault.KindInfo) bool { return info.Kind == e.Kind })
+		if !s.require(k >= 0 && !e.Aimed, path, "%q is available only in campaigns", line) {
+			continue
+		}
+		s.require(!studyFaults[k].NeedsExtension || v.System.Type == granary, path,
+			"%s applies only to granary, not to %s", e.Kind, v.System.Name)
+		s.require(!s.Real || slices.Contains(realFaults, e.Kind), path, "real processes support only the faults %v",
+			realFaults)
+		s.require(e.At < v.Duration.Duration, path, "the fault begins after the study's duration of %v", v.Duration)
+		s.require(e.Kind != fault.LayoutChange || (e.For > 0 && e.At+e.For < v.Duration.Duration), path,
+			"a layout change is applied when it ends, so it must end before the study does")
+		v.plan = append(v.plan, e)
+	}
+}
+
+// baselineSizeMax is the size of the largest value for the baselines, which send a value in a single message.
+const baselineSizeMax = rpc.MessageMax - 64<<10

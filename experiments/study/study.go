@@ -1,0 +1,265 @@
+// Package study measures what a workload sees of replicated stores on a given network, under faults. A study is one
+// TOML file that names the topology, the faults, the clients, the systems to compare and the values to sweep. It runs
+// in the simulator or on real processes, and yields CSV files, SVG figures and an HTML report.
+//
+// docs/tutorial/run-a-study.md is a tutorial, and docs/reference/studies.md describes the file and the results. The
+// command experiments/cmd/study runs the built-in systems. To add a store of your own, call [Main] or [Run] with it.
+//
+// This package is part of granary's public API.
+package study
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/gob"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"granary/bench/cluster"
+	"granary/bench/parallel"
+	"granary/sim/testbed"
+)
+
+// Options select what [Run] runs, and where its output goes. The zero value simulates the whole file, silently.
+type Options struct {
+	// Out is the directory of the results. The default for NAME.toml is NAME.results, next to it.
+	Out string
+	// Stores are further types of systems for the simulator, by name. If Systems is empty, a store that the file does
+	// not list runs in addition to the file's systems.
+	Stores map[string]testbed.OpenFunc
+	// Systems, if not empty, replaces the file's list. Each is the name of a system in the file, or else a type, which
+	// runs with its default settings.
+	Systems []string
+	// Seeds, if not 0, replaces the file's number of seeds.
+	Seeds int
+	// Real selects real processes on an emulated network instead of the simulator. That needs Linux and root.
+	Real bool
+	// Programs has the paths of the binaries for real processes: "wan", and "granary", "garage" or "minio".
+	Programs map[string]string
+	// Progress, if not nil, receives a line for each run, and a table of the results.
+	Progress io.Writer
+}
+
+// Main runs the study that the command line names, with the flags of experiments/cmd/study, and exits if that fails.
+// stores is as in [Options], and may be nil.
+func Main(stores map[string]testbed.OpenFunc) {
+	o := Options{Stores: stores, Progress: os.Stdout, Programs: map[string]string{}}
+	flag.StringVar(&o.Out, "out", "", "`directory` of the results (default: NAME.results, next to the file)")
+	flag.IntVar(&o.Seeds, "seeds", 0, "`number` of seeds, instead of the file's")
+	flag.BoolVar(&o.Real, "real", false, "run real processes instead of the simulator; needs Linux and root")
+	systems := flag.String("systems", "", "comma-separated `names` or types of systems, instead of the file's")
+	programs := map[string]*string{granary: new("bin/granary"), "wan": new("bin/wan"), garage: new(""), minio: new("")}
+	for name, path := range programs {
+		cluster.ProgramFlag(flag.CommandLine, path, name, *path, "`path` of the "+name+" binary, for -real")
+	}
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "usage: study [FLAGS] FILE\ndocs/reference/studies.md describes the file.")
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+	if flag.NArg() != 1 {
+		flag.Usage()
+		os.Exit(2)
+	}
+	o.Systems = strings.FieldsFunc(*systems, func(c rune) bool { return c == ',' })
+	for name, path := range programs {
+		o.Programs[name] = *path
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends the program at once
+	if _, err := Run(ctx, flag.Arg(0), o); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// Run runs every variant of a study file with every seed, writes the results to o.Out, and returns the content of
+// summary.csv. Simulations run in parallel, and the same program writes the same CSV files for the same study.
+//
+// Each finished run is saved in o.Out at once. A later call reuses it, unless its settings, its input files or the
+// programs have changed.
+//
+// Errors: if the file has mistakes, nothing runs, and the error lists them with their lines. If runs fail or ctx ends,
+// Run writes and returns the results of the finished runs, together with the error.
+func Run(ctx context.Context, file string, o Options) (Table, error) {
+	o.Out = cmp.Or(o.Out, strings.TrimSuffix(file, ".toml")+".results")
+	o.Progress = cmp.Or(o.Progress, io.Discard)
+	s, err := load(file, o)
+	if err != nil {
+		return nil, err
+	}
+	page := reportPage{Mode: "Simulated"}
+	if o.Real {
+		if page.Mode, err = s.prepareRealMode(ctx); err != nil {
+			return nil, err
+		}
+	}
+	jobs, err := s.planJobs()
+	if err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(filepath.Join(o.Out, "runs"), 0o777); err != nil {
+		return nil, err
+	}
+
+	runErr := s.runJobs(ctx, jobs)
+	finished, lateness := 0, time.Duration(0)
+	for _, j := range jobs {
+		if page.Seeds = max(page.Seeds, int(j.seed)); j.result != nil {
+			finished, lateness = finished+1, max(lateness, j.result.Lateness)
+			for _, v := range j.variants {
+				v.runs = append(v.runs, j.result)
+			}
+		}
+	}
+	if finished == 0 {
+		return nil, runErr
+	}
+	if finished < len(jobs) {
+		page.Warnings = append(page.Warnings, fmt.Sprintf(
+			"The results are incomplete: only %d of %d runs have finished.", finished, len(jobs)))
+	}
+	if lateness > latenessMax {
+		page.Warnings = append(page.Warnings, fmt.Sprintf("The machine was too busy for an accurate emulation: in "+
+			"one run, 1 %% of the packets were at least %v late. Measure again on an idle machine.", lateness))
+	}
+	summary, err := s.writeResults(page)
+	return summary, errors.Join(runErr, err)
+}
+
+// latenessMax is the 99th percentile of the emulator's timing errors above which the report has a warning.
+const latenessMax = 2 * time.Millisecond
+
+// job is a run to perform.
+type job struct {
+	// variants share the run. There are several if a variable affects only other systems.
+	variants []*variant
+	seed     uint64
+	path     string // of the saved result
+	result   *run   // nil unless the run has finished
+}
+
+// planJobs returns the runs of the study, ordered by seed, so that an interrupted study covers all variants.
+func (s *study) planJobs() (jobs []*job, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	programs, digests := map[string]string{"": self}, map[string][32]byte{}
+	if s.Real {
+		programs["wan"] = s.Programs["wan"]
+		for _, v := range s.variants {
+			programs[v.System.Type] = s.Programs[v.System.Type]
+		}
+	}
+	for name, path := range programs {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		digests[name] = sha256.Sum256(data)
+	}
+
+	byPath := map[string]*job{}
+	for _, v := range s.variants {
+		id, err := v.identify(digests[""], digests["wan"], digests[v.System.Type])
+		if err != nil {
+			return nil, err
+		}
+		for seed := 1; seed <= v.Seeds; seed++ {
+			path := filepath.Join(s.Out, "runs", fmt.Sprintf("%s-%d.gob", id, seed))
+			if byPath[path] == nil {
+				byPath[path] = &job{seed: uint64(seed), path: path}
+				jobs = append(jobs, byPath[path])
+			}
+			byPath[path].variants = append(byPath[path].variants, v)
+		}
+	}
+	slices.SortStableFunc(jobs, func(a, b *job) int { return cmp.Compare(a.seed, b.seed) })
+	return jobs, nil
+}
+
+// identify returns a digest of everything that determines the runs of a variant: its exported fields, and the digests
+// of the programs.
+func (v *variant) identify(programs ...[32]byte) (string, error) {
+	text, err := json.Marshal([]any{v, programs})
+	return fmt.Sprintf("%.12x", sha256.Sum256(text)), err
+}
+
+// runJobs performs the jobs in order until ctx ends. A failed run does not stop the others.
+func (s *study) runJobs(ctx context.Context, jobs []*job) error {
+	workers := runtime.GOMAXPROCS(0)
+	if s.Real {
+		workers = 1 // clusters would compete for the processors
+	}
+	var mu sync.Mutex
+	var started atomic.Int64
+	ended, errs := 0, make([]error, len(jobs))
+	parallel.All(workers, func(int) error {
+		for i := started.Add(1) - 1; i < int64(len(jobs)); i = started.Add(1) - 1 {
+			name := jobs[i].variants[0].System.Name
+			for k, value := range jobs[i].variants[0].values {
+				name += fmt.Sprintf(", %s %s", s.variables[k].name, value)
+			}
+			name += fmt.Sprint(", seed ", jobs[i].seed)
+
+			status, err := s.runJob(ctx, jobs[i])
+			if err != nil && ctx.Err() != nil {
+				continue // later jobs may have been saved
+			}
+			if err != nil {
+				status, errs[i] = "FAILED", fmt.Errorf("%s: %w", name, err)
+			}
+			mu.Lock()
+			ended++
+			fmt.Fprintf(s.Progress, "[%d/%d] %s: %s\n", ended, len(jobs), name, status)
+			mu.Unlock()
+		}
+		return nil
+	})
+	if ended < len(jobs) {
+		errs = append(errs, fmt.Errorf("the study was interrupted; repeat the command to continue: %w", ctx.Err()))
+	}
+	return errors.Join(errs...)
+}
+
+// runJob loads the saved result of a job, or else performs the run and saves it. A file that was cut short does not
+// decode, so its run is repeated.
+func (s *study) runJob(ctx context.Context, j *job) (status string, err error) {
+	r := &run{seed: j.seed}
+	if data, err := os.ReadFile(j.path); err == nil && gob.NewDecoder(bytes.NewReader(data)).Decode(r) == nil {
+		j.result = r
+		return "saved earlier", nil
+	}
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
+
+	start, perform := time.Now(), simulate
+	if s.Real {
+		perform = s.runProcesses
+	}
+	if r, err = perform(ctx, j.variants[0], j.seed); err != nil {
+		return "", err
+	}
+	r.seed, j.result = j.seed, r
+	var data bytes.Buffer
+	err = errors.Join(gob.NewEncoder(&data).Encode(r), os.WriteFile(j.path, data.Bytes(), 0o666))
+	return fmt.Sprintf("%.1f s", time.Since(start).Seconds()), err
+}
