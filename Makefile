@@ -377,10 +377,14 @@ uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO
 		-wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/uplink && exit $$status
 
+# Runs the study of the experiment $1, and copies the CSV files $2 of its results next to it.
+run_study = $(GO) run ./experiments/cmd/study -out $(BIN)/studies/$1 experiments/$1/study.toml && \
+	cp $(2:%=$(BIN)/studies/$1/%.csv) experiments/$1
+
 figures: ## Run the simulated experiments and render their figures
 	$(GO) run ./experiments/quorum
 	$(GO) run ./experiments/placement
-	$(GO) run ./experiments/availability
+	$(call run_study,availability,runs summary timeline)
 	$(GO) run ./experiments/latency -all -out experiments/latency -version '$(VERSION)'
 	$(GO) run ./experiments/consistency
 	$(GO) run ./experiments/conditions
