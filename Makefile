@@ -351,6 +351,11 @@ study: ## Run the study FILE in the simulator or, with REAL=1, on real processes
 	@$(GO) build -o $(BIN)/ ./experiments/cmd/study
 	@$(BIN)/study -out '$(OUT)' $(if $(REAL),-real -granary $(BIN)/granary -wan $(BIN)/wan) $(FLAGS) '$(FILE)'
 
+.PHONY: fidelity
+fidelity: ## Compare simulated with real latencies, and write the table to bin/fidelity (needs root, and an idle machine)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
+	$(GO) run ./experiments/fidelity -bin $(BIN) $(FLAGS)
+
 latency: ## Simulate S3 latency between distant zones, and draw it; takes RTT, JITTER, REPLICAS and TOPOLOGY
 	@$(GO) run ./experiments/latency -out $(BIN)/results -version '$(VERSION)' \
 		-rtt '$(RTT)' -jitter '$(JITTER)' -replicas '$(REPLICAS)' -topology '$(TOPOLOGY)' $(FLAGS)
