@@ -388,6 +388,7 @@ run_study = $(GO) run ./experiments/cmd/study -out $(BIN)/studies/$1 experiments
 
 figures: ## Run the simulated experiments and render their figures
 	$(GO) run ./experiments/quorum
+	$(GO) run ./experiments/quorum -pbs experiments/quorum/pbs.csv
 	$(GO) run ./experiments/placement
 	$(call run_study,availability,runs summary timeline)
 	$(GO) run ./experiments/latency -all -out experiments/latency -version '$(VERSION)'

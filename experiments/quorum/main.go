@@ -49,13 +49,18 @@ func main() {
 	flag.IntVar(&p.reads, "reads", p.reads, "reads for each pair of quorum sizes and jitter")
 	flag.Uint64Var(&p.seed, "seed", p.seed, "`seed` of the simulator")
 	flag.IntVar(&p.zones, "replicas", p.zones, "`number` of replicas, each in its own zone")
+	pbs := flag.String("pbs", "", "instead, write the comparison with the PBS paper to this `file`")
 	flag.Parse()
 	if p.zones < 2 || p.zones > 9 || p.reads < 1 {
 		fmt.Fprintf(os.Stderr, "quorum: -replicas %d -reads %d: want 2 to 9, and at least 1\n", p.zones, p.reads)
 		os.Exit(2)
 	}
 	p.sizes = allQuorumSizes(p.zones)
-	if err := writeResults(*out, p); err != nil {
+	write := writeResults
+	if *pbs != "" {
+		write, out = writePBS, pbs
+	}
+	if err := write(*out, p); err != nil {
 		fmt.Fprintln(os.Stderr, "quorum:", err)
 		os.Exit(1)
 	}
