@@ -33,11 +33,22 @@ func PresetNames() []string {
 //
 // Errors: ErrTopology for an unknown name.
 func Preset(name string) (Topology, error) {
-	data, err := presetFiles.ReadFile("presets/" + name + ".toml")
+	data, err := PresetText(name)
 	if err != nil {
-		return Topology{}, fmt.Errorf("preset %q: %w: the presets are %v", name, ErrTopology, PresetNames())
+		return Topology{}, err
 	}
 	return ParseTopology(data)
+}
+
+// PresetText returns the topology file of a preset, for programs that change it before they parse it.
+//
+// Errors: ErrTopology for an unknown name.
+func PresetText(name string) ([]byte, error) {
+	data, err := presetFiles.ReadFile("presets/" + name + ".toml")
+	if err != nil {
+		return nil, fmt.Errorf("preset %q: %w: the presets are %v", name, ErrTopology, PresetNames())
+	}
+	return data, nil
 }
 
 // LoadTopology returns the preset with the given name if there is one. Otherwise it parses the file that read (such

@@ -142,9 +142,12 @@ func findCommit() string {
 	if stamp["vcs.modified"] == "true" {
 		commit += "-dirty"
 	}
-	if commit == "" && findCheckout() != "" { // go run leaves no stamp
-		out, _ := exec.Command("git", "-C", findCheckout(), "describe", "--always", "--dirty", "--exclude=*").Output()
-		commit = strings.TrimSpace(string(out))
+	if commit == "" { // go run leaves no stamp, and in another module the stamp is not granary's
+		if dir, err := exec.Command("go", "list", "-f", "{{.Module.Dir}}", "granary/netsim").Output(); err == nil {
+			checkout := strings.TrimSpace(string(dir))
+			out, _ := exec.Command("git", "-C", checkout, "describe", "--always", "--dirty", "--exclude=*").Output()
+			commit = strings.TrimSpace(string(out))
+		}
 	}
 	return cmp.Or(commit, "unknown")
 }

@@ -3,13 +3,9 @@ package study
 import (
 	"cmp"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
-	"sync"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -42,7 +38,7 @@ func (s *study) loadTopology(v *variant) bool {
 
 	base, merged := v.Inputs[v.topologyName], map[string]any{}
 	if isPreset {
-		base, err = readPreset(v.Topology)
+		base, err = netsim.PresetText(v.Topology)
 	}
 	if isPreset || v.Topology == "" {
 		v.topologyName = s.resolvePath(filepath.Base(s.name)) // traces are then relative to the study
@@ -94,23 +90,6 @@ func mergeValues(base, changes any, key string) any {
 func identifyEntry(entry any) string {
 	table, _ := entry.(map[string]any)
 	return fmt.Sprintln(table["name"], table["from"], table["to"])
-}
-
-// findCheckout returns the directory of granary's source code, or "" if the working directory is neither inside it
-// nor in a module that requires it.
-var findCheckout = sync.OnceValue(func() string {
-	dir, _ := exec.Command("go", "list", "-f", "{{.Module.Dir}}", "granary/netsim").Output()
-	return strings.TrimSpace(string(dir))
-})
-
-// readPreset returns the text of a preset, which netsim provides only in parsed form.
-func readPreset(name string) ([]byte, error) {
-	file := filepath.Join("netsim", "presets", name+".toml")
-	if findCheckout() == "" {
-		return nil, fmt.Errorf("[network] can change a preset only if the study runs in granary's checkout, or in a "+
-			"module that requires it; copy %s next to the study instead", file)
-	}
-	return os.ReadFile(filepath.Join(findCheckout(), file))
 }
 
 // restrictNodes reduces the topology of a variant to the nodes of its system.
