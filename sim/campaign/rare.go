@@ -134,7 +134,8 @@ func faultGoalName(k fault.Kind) string { return "fault " + string(k) }
 // campaign with mail or a topic, it lists only the unreached states of that campaign's own list.
 func (s *Summary) UnreachedGoals() (names []string) {
 	for _, f := range append(fault.Kinds(), fault.Extras()...) {
-		if s.Faults[f.Kind] == 0 && !s.Mail && s.Topic == "" {
+		isRequired := !s.Mail && s.Topic == "" && f.Kind != fault.ReadErrors // that is a goal of the model topic
+		if isRequired && s.Faults[f.Kind] == 0 {
 			names = append(names, faultGoalName(f.Kind))
 		}
 	}

@@ -27,19 +27,21 @@ func (m *Machine) CorruptRowKey(r *rand.Rand) bool {
 	return m.KV.FlipKeyBitFrom([]byte{rowkey.First}, r.Uint64)
 }
 
-// failRowReads makes the machine's disk fail to read about the given percentage of its rows. It selects only from
-// tables whose rows can be large enough for a value file, because a read error in any other record stops a real node.
-// Global rows are left out too, since they would only make all requests fail.
-func (m *Machine) failRowReads(r *rand.Rand, percent int) {
+// failRowReads makes the machine's disk fail to read about the given percentage of its rows, and returns their number.
+// It selects only from tables whose rows can be large enough for a value file, because a read error in any other
+// record stops a real node. Global rows are left out too, since they would only make all requests fail.
+func (m *Machine) failRowReads(r *rand.Rand, percent int) (count int) {
 	m.KV.Reader().Ascend([]byte{rowkey.First}, []byte{rowkey.First + 1}, func(key, _ []byte) bool {
 		switch replica.TableID(rowkey.Table(key)) {
 		case replica.Object, replica.Version, replica.Content, replica.Upload, replica.Garbage, replica.K2VItem:
 			if r.IntN(100) < percent {
 				m.KV.FailReads(key)
+				count++
 			}
 		}
 		return true
 	})
+	return count
 }
 
 // onStoreFailure stops a node whose metadata store has failed. As in production, the supervisor restarts the

@@ -71,7 +71,7 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 			}
 		}
 	case fault.ReadErrors:
-		m.failRowReads(r, int(e.Amount))
+		f.w.Env.Sometimes("rows had read errors", m.failRowReads(r, int(e.Amount)) > 0)
 	case fault.LostStore:
 		f.recordLostStore(m)
 	case fault.LayoutChange:
