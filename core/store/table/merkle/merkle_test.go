@@ -104,6 +104,36 @@ func TestTreeEqualsARecount(t *testing.T) {
 	}
 }
 
+// A row that was counted while it was unreadable leaves an error in the digests. That must be corrected even if the row
+// has been removed since, together with any number of the others.
+func TestMiscountOfRemovedRowIsCorrected(t *testing.T) {
+	keys := keysOf(rand.New(rand.NewPCG(1, 21)), 48)
+	slices.SortFunc(keys, bytes.Compare)
+	for removed := range len(keys) + 1 {
+		inStore(t, func(store kv.Store) {
+			update(t, store, func(w kv.Writer) {
+				for _, key := range keys {
+					set(w, key, []byte("a"))
+				}
+				Tree{w, hash}.UpdateRow(keys[0], hash(keys[0], []byte("a")), hash(keys[0], []byte("placeholder")))
+				for _, key := range keys[:removed] {
+					set(w, key, nil)
+				}
+				if Check(w, hash) == nil {
+					t.Errorf("%d rows removed: the digests were not miscounted", removed)
+				}
+
+				for _, key := range FindMiscountedRanges(w, hash, []byte{rowkey.First}, []byte{rowkey.First + 1}) {
+					Tree{w, hash}.CorrectRange(key)
+				}
+				if err := Check(w, hash); err != nil {
+					t.Errorf("%d rows removed: %v", removed, err)
+				}
+			})
+		})
+	}
+}
+
 // Anti-entropy compares each global table every few seconds, which must not cost more as the table grows.
 func TestDigestOfAllRowsOfAGroupHashesNone(t *testing.T) {
 	inStore(t, func(store kv.Store) {

@@ -2,6 +2,7 @@ package merkle
 
 import (
 	"bytes"
+	"slices"
 
 	"granary/core/lib/kv"
 )
@@ -9,11 +10,19 @@ import (
 // A split or a recount of a range hashes its rows as the store returns them. If the disk fails to read one of them and
 // later recovers, the range is miscounted: its digest has the right number of rows, but not their content.
 
-// FindMiscountedRanges returns the key of one row from each miscounted range that has rows in [from, end). hash must
-// return the zero Digest for an unreadable row.
+// FindMiscountedRanges returns a key from each miscounted range that starts or has rows in [from, end). A range may be
+// named twice. hash must return the zero Digest for an unreadable row.
 //
 // Cost: a scan of those ranges.
 func FindMiscountedRanges(r kv.Reader, hash RowHashFunc, from, end []byte) (keys [][]byte) {
+	// Every range begins with a row, except for the first of a group. That one keeps its error even after all its rows
+	// have been removed, so only the group's digest leads to it.
+	r.AscendKeys(recordKey(levelGroup, from), recordEnd(levelGroup, end), func(record []byte) bool {
+		keys = append(keys, rowKeyOf(record))
+		return true
+	})
+	keys = slices.DeleteFunc(keys, func(group []byte) bool { return computeCorrection(r, hash, group) == Digest{} })
+
 	for bytes.Compare(from, end) < 0 {
 		var key []byte
 		r.AscendKeys(from, end, func(k []byte) bool {
@@ -41,8 +50,8 @@ func (t Tree) CorrectRange(key []byte) {
 // row is unreadable or missing, because the digest is then the only evidence of that row.
 func computeCorrection(r kv.Reader, hash RowHashFunc, key []byte) Digest {
 	from, recorded := recordedRange(r, key)
-	if recorded.Rows == 0 {
-		return Digest{} // the table is excluded from the tree
+	if recorded == (Digest{}) {
+		return Digest{} // the range is empty, or its table is excluded from the tree
 	}
 
 	hash = hash.withCursor(loadBreakdownCursor(r))
