@@ -242,6 +242,11 @@ func (sim *simulation) settleModel(held func() []world.HeldVersion) error {
 			return err
 		}
 	}
+	if sim.Faults[fault.ReadErrors] > 0 {
+		if err := sim.w.Sched.Run(readErrorRecoveryTime); err != nil {
+			return err
+		}
+	}
 	left, err := sim.w.AwaitReplicas(held)
 	sim.Violations = append(sim.Violations, left...)
 	return err

@@ -12,6 +12,10 @@ import (
 // readErrorsStream is the random stream of drawReadErrors.
 const readErrorsStream = 63
 
+// readErrorRecoveryTime is the time in which a node must notice that its rows are readable again, and correct their
+// digests with a scrub of its own.
+const readErrorRecoveryTime = time.Minute
+
 // readErrorDurations are the lengths of the faults. Only the longest outlasts the delay before a row is repaired.
 var readErrorDurations = []time.Duration{time.Second / 3, 3 * time.Second, 20 * time.Second, 20 * time.Second}
 
