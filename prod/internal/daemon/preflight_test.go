@@ -63,7 +63,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		{want: "", change: func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
 		{
 			want:   "",
-			change: func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} },
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, t.TempDir()} },
 		},
 		{want: "data.disks is empty", change: func(*config.Config) {}},
 	} {
