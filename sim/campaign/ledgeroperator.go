@@ -263,7 +263,13 @@ func (lr *ledgerRun) countGaps(status replication.Status) (n int64) {
 		isReported := slices.ContainsFunc(status.Pending, func(p replication.PendingKey) bool {
 			return string(p.Key) == v.key && strings.Contains(p.Error, "a newer one was replicated first")
 		})
-		if isReported && !v.current && lr.unaligned[c] && !slices.Equal(source, replica) {
+
+		// The replica can have an object from before versioning twice, and an import then adds the second copy to the
+		// source. Both of its versions there match the same one at the replica.
+		isDuplicate := v.imported && slices.ContainsFunc(lr.source.history(v.key), func(o sourceVersion) bool {
+			return o.isNull() && o.content == v.content && o.date == v.date
+		})
+		if isReported && !v.current && lr.unaligned[c] && (isDuplicate || !slices.Equal(source, replica)) {
 			n++
 		}
 	}
