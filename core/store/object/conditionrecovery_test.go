@@ -154,7 +154,7 @@ func TestWriteBackOfUnsatisfiableRangeHasContent(t *testing.T) {
 	})
 }
 
-// The proposal of a copy has a block list for each part. No read returns more than one of them.
+// Version 0.6 proposes a copy with a block list for each part. No read returns more than one of them.
 func playRecoveryWithoutBlockLists(c *versionCluster) error {
 	first, second := content(1, PartSizeMin), content(2, 100)
 	u := c.upload("source")
@@ -166,14 +166,41 @@ func playRecoveryWithoutBlockLists(c *versionCluster) error {
 	c.Run(5 * time.Second)
 
 	c.recoverAndLoseCoordinator(func(ctx context.Context, s *Store) error {
-		source := CopySource{Bucket: testBucket, Key: "source", Check: func(Info) error { return nil }}
-		_, err := s.Copier().Copy(ctx, plainBucket, "k", source, nil, WriteOptions{Condition: Condition{Absent: true}})
-		return err
+		return proposeCopyWithAllLists(ctx, s, "source", "k")
 	}, func(ctx context.Context, s *Store) error {
 		_, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
 		return err
 	})
 	return c.b.reads("k", slices.Concat(first, second))
+}
+
+// proposeCopyWithAllLists copies a multipart object to a free key, with all block lists in the proposal. The copy adds
+// no references to the blocks, so the source must stay.
+func proposeCopyWithAllLists(ctx context.Context, s *Store, from, to Key) error {
+	source, err := s.get(ctx, testBucket, from, GetOptions{}, false)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	var with commitContent
+	for _, p := range source.version.Parts {
+		list, err := s.readContentRow(ctx, testBucket, from, model.ContentSortKey([]byte(from), p.Owner, 0), true)
+		if err != nil {
+			return err
+		}
+		row, err := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(to), p.Owner, 0), list)
+		if err != nil {
+			return err
+		}
+		with.rows = append(with.rows, row)
+	}
+
+	v := source.version
+	v.ID, v.Upload = model.NewID(s.env), nil
+	w := newObjectWrite(plainBucket, to, WriteOptions{Condition: Condition{Absent: true}})
+	_, err = s.commitVersion(ctx, w, v, with, nil)
+	return err
 }
 
 // Two calls complete an upload, and so propose the same ID. The call at c is slow, and its replica misses both the
