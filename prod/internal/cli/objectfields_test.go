@@ -70,6 +70,7 @@ func (r record) addHeader(name, value string) {
 		"Content-Security-Policy", "Vary"): // these do not describe the object
 	case hasPrefix("Content-Length", "Etag", "Last-Modified", "X-Granary-Last-Modified", "X-Amz-Version-Id",
 		"X-Amz-Tagging-Count", "X-Amz-Restore"): // these repeat another field
+	case name == "X-Granary-Date-Restored": // this says that the object is a copy
 	case hasPrefix("X-Amz-Meta-Granary-"): // replication adds these
 	case name == "Content-Type" && value == "binary/octet-stream", hasPrefix("X-Amz-Object-Lock-") && value == "OFF":
 	case hasPrefix("X-Amz-Meta-"):

@@ -183,7 +183,7 @@ func (c *cluster) describeWithS3(bucket string) (lines []string) {
 		get := "GET " + v.target(bucket)
 		reply := c.s3(get, "", "X-Amz-Checksum-Mode: ENABLED")
 		for _, name := range []string{"Date", "X-Amz-Request-Id", "X-Amz-Id-2", "X-Amz-Version-Id", "X-Amz-Expiration",
-			"X-Granary-Last-Modified"} {
+			"X-Granary-Last-Modified", "X-Granary-Date-Restored"} {
 			reply.Header.Del(name)
 		}
 		lines = append(lines, fmt.Sprintf("%x %v", sha256.Sum256(reply.Body), reply.Header),
