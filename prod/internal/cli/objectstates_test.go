@@ -167,7 +167,7 @@ var bucketKinds = []model.Kind{model.CreateBucket, model.DeleteBucket, generator
 func drawHistories(t *testing.T) (histories [][]generator.Step) {
 	const lengthMax = 6
 	isRead := regexp.MustCompile("^(Get|List|Read|Poll)").MatchString
-	for seed := range uint64(100) {
+	for seed := range uint64(300) {
 		byFolder := map[string][]generator.Step{}
 		for _, s := range generator.Draw(rand.New(rand.NewPCG(seed, 0)),
 			generator.Options{Steps: 200, Sequential: true, BlockSize: objectmodel.InlineMax}) {
