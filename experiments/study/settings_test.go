@@ -162,6 +162,7 @@ func TestNetworkChangesPresets(t *testing.T) {
 	}
 }
 
+//fuzz:others
 func FuzzLoad(f *testing.F) {
 	f.Add(validStudy, "")
 	f.Add("topology = \"lan\"\nduration = \"9s\"\nclients = [{ trace = \"t.csv\" }]", traceHeader+"\n1,,get,k,9\n")

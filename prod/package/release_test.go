@@ -52,13 +52,14 @@ func TestVersionsAgree(t *testing.T) {
 // The experiments of "make figures" were run with the latest release, or with a later development build.
 func TestExperimentsNameTheRelease(t *testing.T) {
 	t.Chdir("../..")
-	commands := regexp.MustCompile(`\) run .*\./(experiments/\S+)`).FindAllStringSubmatch(readText(t, "Makefile"), -1)
+	recipe := regexp.MustCompile(`\nfigures:.*(\n\t.*)+`).FindString(readText(t, "Makefile"))
+	commands := regexp.MustCompile(`(?:\) run .*\./experiments/|run_study,)([\w-]+)`).FindAllStringSubmatch(recipe, -1)
 	if len(commands) == 0 {
 		t.Fatal("the Makefile runs no experiment")
 	}
 	want := "Measured with granary " + cli.Release
 	for _, command := range commands {
-		if page := command[1] + "/README.md"; !strings.Contains(readText(t, page), want) {
+		if page := "experiments/" + command[1] + "/README.md"; !strings.Contains(readText(t, page), want) {
 			t.Errorf("%s does not contain %q; run make figures, and update the page", page, want)
 		}
 	}
