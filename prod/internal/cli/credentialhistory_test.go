@@ -83,7 +83,7 @@ func (s accessState) isDeletedName(id string) bool {
 	return !s.exists(id) && (s.revoked[access{id: id}] || s.revoked[access{id: namesake}])
 }
 
-// credentialHistory is a cluster of one node, the sources of its credentials, and a model of what was revoked.
+// credentialHistory is a cluster of one node, the sources of its credentials, and a model of the revocations.
 type credentialHistory struct {
 	accessState
 	t       *testing.T

@@ -130,7 +130,8 @@ func testImportSuspendedAfterLatest(c importCase, f *fakeSource) {
 	c.expectSetting("versioning", "Suspended")
 }
 
-// The null versions of an enabled source get IDs. If the source is suspended later, the receipt says what that means.
+// The null versions of a source with versioning enabled are imported under new IDs. If versioning is suspended there
+// later, the receipt of the next import counts those objects in a note.
 func testImportNullVersionsWithIDs(c importCase, f *fakeSource) {
 	f.settings = map[string]string{"versioning": versioningEnabled}
 	f.versions = []fakeVersion{{key: "k", id: "null", content: "1", day: 1, latest: true}}
