@@ -250,6 +250,7 @@ func (n *Node) createItemStore(c Config, rows *k2v.Tables) {
 		Group:            n.group,
 		ValueMax:         c.ValueMax,
 		ThrottleScrub:    n.jobs.Find(rowrepair.ScrubJob).Rest,
+		ListBuckets:      n.listBucketIDs,
 		CheckContentFits: n.checkContentFits,
 	})
 	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)
@@ -350,6 +351,7 @@ func (n *Node) createRecoveryServices(c Config) {
 		Jobs:              n.jobs,
 		EndSessions:       n.identities.EndSessionsAfterRollback,
 		RestoreReferences: n.RestoreReferences,
+		WithdrawCounts:    n.items.WithdrawLostCounts,
 		PauseJobs:         n.pause.BeginAfterRestore,
 	})
 }

@@ -59,6 +59,8 @@ type Config struct {
 	PauseJobs func(context.Context) error
 	// RestoreReferences is node.Node.RestoreReferences.
 	RestoreReferences func()
+	// WithdrawCounts is k2v.Store.WithdrawLostCounts.
+	WithdrawCounts func()
 }
 
 // Migrator copies the data that a new layout assigns to one node, and deletes the rows that it assigns

@@ -152,6 +152,9 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 	if mayLackReferences {
 		m.RestoreReferences()
 	}
+	if m.pending.Lost {
+		m.WithdrawCounts()
+	}
 
 	// The copy has not brought back the rows that were deleted meanwhile, so their content needs to be found. If the
 	// node has restarted since it stopped dropping them, that is left to the regular scrub.

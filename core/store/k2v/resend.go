@@ -1,11 +1,15 @@
 package k2v
 
 import (
+	"cmp"
 	"context"
+	"sync/atomic"
+	"time"
 
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
 
@@ -14,10 +18,11 @@ import (
 //
 // It returns once the counts are durably marked as dirty, and continues in the background if ctx ends first. It then
 // compares the counts with the items in the background, and corrects them. A restart ends that comparison, and another
-// call starts it over.
+// call starts it over. It also calls WithdrawLostCounts.
 //
 // Errors: store and context errors. Cost: a transaction for every 1,000 partition keys, and a read of all local items.
 func (s *Store) ResendCounts(ctx context.Context) error {
+	s.WithdrawLostCounts()
 	marked := rt.NewFuture[struct{}](s.env)
 	s.group.Go("k2v counts", func(ctx context.Context) error {
 		err := s.eachCountPage(ctx, s.markCounts)
@@ -34,6 +39,79 @@ func (s *Store) ResendCounts(ctx context.Context) error {
 	return err
 }
 
+// withdrawalBackoff spaces the attempts to read the index for WithdrawLostCounts.
+var withdrawalBackoff = rt.Backoff{Min: time.Second, Max: time.Minute}
+
+// WithdrawLostCounts corrects, in the background, the counts that an earlier store of this node has sent to the index.
+// That store may have counted a write which reached no other replica. Nothing arrives for such a partition key, so
+// this store would never send a count of its own.
+//
+// It retries until it has read the index of every bucket. A restart ends it, and another call starts it over.
+//
+// Cost: a quorum read of each bucket's whole index.
+func (s *Store) WithdrawLostCounts() {
+	s.group.Go("k2v lost counts", func(ctx context.Context) error {
+		ctx, cancel := s.supersede(ctx, &s.cancelWithdrawal)
+		defer cancel()
+
+		done := map[bucket.BucketID]bool{}
+		for retry := 0; ; retry++ {
+			buckets, err := s.listBuckets(ctx)
+			for _, b := range buckets {
+				if !done[b] {
+					failure := s.markMisreportedCounts(ctx, b)
+					done[b], err = failure == nil, cmp.Or(err, failure)
+				}
+			}
+			if err == nil || s.env.Sleep(ctx, withdrawalBackoff.Delay(retry)) != nil {
+				return nil
+			}
+		}
+	})
+}
+
+// markMisreportedCounts marks the counts of a bucket as dirty for which the index has other numbers from this node.
+func (s *Store) markMisreportedCounts(ctx context.Context, b bucket.BucketID) error {
+	_, err := s.walkIndex(ctx, b, KeyRange{}, true, nil, func(sort []byte, row indexRow) (bool, error) {
+		reported, ok := row.Replicas.Get(s.env.Self())
+		if !ok {
+			return true, nil
+		}
+
+		pk, matches := itemPK(b, string(sort)), false
+		err := s.store.View(func(r kv.Reader) error {
+			local, intact := loadCount(r, pk)
+			matches = !intact || local.Count.Counts == reported.Counts // a scrub rebuilds an unreadable count
+			return nil
+		})
+		if err != nil || matches {
+			return true, err
+		}
+
+		return true, s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			tx := rows(pk)
+			local, err := s.rows.recountItems(&tx.Reader, pk)
+			if err != nil {
+				return err
+			}
+			local.PK = string(sort)
+			return local.putDirty(tx.Records(), pk, s.nowMillis())
+		})
+	})
+	return err
+}
+
+// supersede cancels the task whose cancel function is in latest, and returns the context of its successor.
+func (s *Store) supersede(
+	ctx context.Context, latest *atomic.Pointer[context.CancelFunc],
+) (context.Context, context.CancelFunc) {
+	ctx, cancel := s.env.WithCancel(ctx)
+	if previous := latest.Swap(&cancel); previous != nil {
+		(*previous)()
+	}
+	return ctx, cancel
+}
+
 // StartCountComparison compares the local counts with the items in the background, and corrects them, as the second
 // part of ResendCounts does.
 func (s *Store) StartCountComparison() {
@@ -48,11 +126,8 @@ func (s *Store) StartCountComparison() {
 // compareCounts corrects all local counts. It cancels the previous comparison, which may have passed items that have
 // been copied back since, and returns nil if it is cancelled itself.
 func (s *Store) compareCounts(ctx context.Context) error {
-	ctx, cancel := s.env.WithCancel(ctx)
+	ctx, cancel := s.supersede(ctx, &s.cancelComparison)
 	defer cancel()
-	if previous := s.cancelComparison.Swap(&cancel); previous != nil {
-		(*previous)()
-	}
 
 	err := s.eachCountPage(ctx, s.correctCounts)
 	if ctx.Err() != nil {

@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/core/store/table"
 )
 
@@ -32,6 +33,8 @@ type Config struct {
 	StoreID  []byte    // identifies the local kv store; a new or restored store has a different ID
 	// ThrottleScrub blocks for as long as the pause and the speed limit of the row scrub require for a read.
 	ThrottleScrub func(context.Context, job.Work) error
+	// ListBuckets returns the IDs of all buckets.
+	ListBuckets func(context.Context) ([]bucket.BucketID, error)
 	// Features decides which behaviors the cluster's feature level enables.
 	Features feature.Gates
 	// CheckContentFits returns an error that wraps replica.ErrFull if a value should not be sent to the replicas of a
@@ -62,6 +65,8 @@ type Store struct {
 	checkContentFits func(pk []byte) error
 	throttleScrub    func(context.Context, job.Work) error
 	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
+	listBuckets      func(context.Context) ([]bucket.BucketID, error)
+	cancelWithdrawal atomic.Pointer[context.CancelFunc] // ends the latest run of WithdrawLostCounts
 }
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.
@@ -79,6 +84,7 @@ func New(c Config) *Store {
 		valueMax:         c.ValueMax,
 		actor:            actorOf(c.Env.Self(), c.StoreID),
 		throttleScrub:    c.ThrottleScrub,
+		listBuckets:      c.ListBuckets,
 		features:         c.Features,
 		checkContentFits: c.CheckContentFits,
 	}

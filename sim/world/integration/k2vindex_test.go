@@ -223,3 +223,33 @@ func TestK2VIndexRebuildSurvivesRestart(t *testing.T) {
 		t.Errorf("the index has %v", got)
 	}
 }
+
+// A write that reaches only one replica is not acknowledged, but that replica counts it. If its store is then lost,
+// the index must stop listing the partition key, although no replica has anything to say about it.
+func TestK2VIndexForgetsWriteOfLostStore(t *testing.T) {
+	o := optionsWithReplicas(3)
+	o.PauseAntiEntropy = true
+	w, c := withBucket(t, o)
+	lost := w.Machines[0]
+	c.insertItems("kept", "s")
+
+	c.ok(w.Net.Model().Isolate(lost.Name))
+	c.withItemClient(func(ctx context.Context, k *k2v.Client) error {
+		if _, err := k.Insert(ctx, "lost", "s", "", k2v.Value("value")); err == nil {
+			t.Error("a write to one replica was acknowledged")
+		}
+		return nil
+	})
+	w.Net.Model().ClearFaults()
+	w.mustRun(t, 30*time.Second)
+	if got := c.indexedEntries(); got["lost"] != 1 {
+		t.Fatalf("the index has %v before the loss, want it to list the unacknowledged write", got)
+	}
+
+	w.loseStoreAndRejoin(t, lost, w.Machines[1])
+	w.ResumeAntiEntropy()
+	w.mustRun(t, time.Minute)
+	if got, want := c.indexedEntries(), map[string]int64{"kept": 1}; !maps.Equal(got, want) {
+		t.Errorf("the index has %v, want %v", got, want)
+	}
+}
