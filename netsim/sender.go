@@ -5,58 +5,60 @@ import (
 	"time"
 )
 
-// This file implements the sender of a Stream: congestion control, acknowledgement processing and
-// retransmission.
+// This file implements the sender of a Stream: acknowledgement processing and retransmission.
 //
-// Source: RFC 5681 (slow start, congestion avoidance, restart after idle); RFC 6298 (retransmission timeout);
-// RFC 8985 (a train is lost if a later one is acknowledged, since packets stay in order); RFC 2861 and 7661
-// (an unused congestion window stops growing and decays).
+// Source: RFC 6298 (retransmission timeout); RFC 8985 (a train is lost if a later one is acknowledged, and a probe
+// reveals a loss at the end of a transfer).
+
+// probeSlack is added to the two round trips that precede a tail loss probe. Source: Linux's TCP_TIMEOUT_MIN_US.
+const probeSlack = 2 * time.Millisecond
 
 // sendPending sends as much as the congestion and receive windows allow, retransmissions first.
 func (s *Stream) sendPending(now time.Duration) {
 	if s.halted || (len(s.retransmits) == 0 && s.sent == s.queued) {
 		return
 	}
-	if s.inFlight == 0 && !s.tcp.KeepWindow && now-s.lastSent > s.rto.baseRTO(s.tcp) {
-		s.cwnd = min(s.cwnd, int64(s.tcp.InitialWindow*s.tcp.Segment))
+	if s.acked == s.sent {
+		s.endPause(now)
 	}
-	for len(s.retransmits) > 0 {
-		t := s.trainAt(s.retransmits[0])
-		if s.inFlight > 0 && s.inFlight+t.size > s.cwnd {
-			return
-		}
-		t.retransmitted = true
-		s.transmitTrain(now, s.retransmits[0])
-		s.retransmits = dropFront(s.retransmits, 1)
+
+	for len(s.retransmits) > 0 && s.hasRoomFor(s.trainAt(s.retransmits[0])) {
+		s.retransmitFirst(now)
 	}
-	for s.sent < s.queued {
+	for len(s.retransmits) == 0 && s.sent < s.queued {
 		n := s.nextTrainSize()
 		if n == 0 {
-			return
+			break
 		}
 		s.sent += n
 		s.trains = append(s.trains, segmentTrain{end: s.sent, size: n})
 		s.transmitTrain(now, s.base+uint64(len(s.trains))-1)
-		s.decayUnusedWindow(now)
+	}
+	s.cc.recordUsage(s.acked, s.sent, s.inFlight)
+}
+
+// endPause accounts for the time since the last transmission, when all earlier data has been acknowledged.
+func (s *Stream) endPause(now time.Duration) {
+	pause := now - s.lastSent
+	s.lastSent = now
+	s.cc.curve.skipPause(pause)
+	if timeouts := int64((pause - 1) / s.rto.baseRTO(s.tcp)); timeouts > 0 && !s.tcp.KeepWindow {
+		s.cc.restartAfterIdle(timeouts, int64(s.tcp.InitialWindow*s.tcp.Segment))
 	}
 }
 
-// decayUnusedWindow halves the unused part of the congestion window after each retransmission timeout during
-// which it was never half full, so that a low-rate flow does not keep a large window.
-func (s *Stream) decayUnusedWindow(now time.Duration) {
-	if s.tcp.KeepWindow || 2*s.inFlight >= s.cwnd {
-		s.used, s.usedAt = 0, now
-		return
-	}
-	s.used = max(s.used, s.inFlight)
-	if now-s.usedAt < s.rto.baseRTO(s.tcp) {
-		return
-	}
-	if enough := max(s.used, int64(s.tcp.InitialWindow*s.tcp.Segment)); enough < s.cwnd {
-		s.ssthresh = max(s.ssthresh, s.cwnd/4*3)
-		s.cwnd = (s.cwnd + enough) / 2
-	}
-	s.used, s.usedAt = 0, now
+// hasRoomFor reports whether a train may be retransmitted now. The first retransmission of a recovery never waits.
+// Neither does one into an empty network, because a train can be larger than the whole window.
+func (s *Stream) hasRoomFor(t *segmentTrain) bool {
+	startsRecovery := s.cc.phase == phaseRecovery && s.cc.recovery.sent == 0
+	return startsRecovery || s.inFlight == 0 || s.inFlight+t.size <= s.cc.cwnd
+}
+
+// retransmitFirst sends the oldest train that awaits retransmission.
+func (s *Stream) retransmitFirst(now time.Duration) {
+	s.trainAt(s.retransmits[0]).retransmitted = true
+	s.transmitTrain(now, s.retransmits[0])
+	s.retransmits = dropFront(s.retransmits, 1)
 }
 
 // nextTrainSize returns the size in bytes of the next burst of new data that the congestion and receive
@@ -69,7 +71,7 @@ func (s *Stream) nextTrainSize() int64 {
 		train *= int64(s.tcp.Train)
 	}
 	left := min(s.queued-s.sent, train)
-	n := min(left, s.cwnd-s.inFlight, s.windowEnd-s.sent)
+	n := min(left, s.cc.cwnd-s.inFlight, s.windowEnd-s.sent)
 	if n <= 0 || (n < left && n < segment && s.inFlight > 0) {
 		return 0
 	}
@@ -88,6 +90,7 @@ func (s *Stream) transmitTrain(now time.Duration, number uint64) {
 	t.order = s.transmissions
 	s.transmissions++
 	s.inFlight += t.size
+	s.cc.recovery.sent += t.size
 	s.lastSent = now
 	if s.reverse != nil && s.reverse.delayedAck.at != 0 {
 		s.reverse.enqueueAck(s.reverse.delayedAck.train, at, ok)
@@ -105,34 +108,38 @@ func (s *Stream) markMissing(t *segmentTrain) {
 	t.state = trainMissing
 	s.lost++
 	if s.rtoDeadline == 0 && !s.halted {
-		s.rtoDeadline = t.sentAt + s.rto.currentRTO(s.tcp)
+		s.rtoDeadline = t.sentAt + s.lossTimeout()
 	}
 }
 
 // handleAck processes an acknowledgement that arrives at the sender.
 func (s *Stream) handleAck(e arrivalEvent) {
 	s.windowEnd = max(s.windowEnd, e.windowEnd)
-	before := s.inFlight
 	order := uint64(0)
-	fresh := int64(0)
+	sample := ackSample{at: e.at}
 	if !e.windowOnly && e.train >= s.base {
 		t := s.trainAt(e.train)
 		order = t.order
 		if !t.retransmitted {
-			s.rto.addSample(e.at - t.sentAt)
+			sample.rtt = e.at - t.sentAt
+			s.rto.addSample(sample.rtt)
 		}
-		fresh += s.markAcked(e.train)
+		sample.fresh += s.markAcked(e.train)
 	}
 	for n := s.base; n < e.nextExpected; n++ {
-		fresh += s.markAcked(n)
+		sample.fresh += s.markAcked(n)
 	}
-	s.dropAcked()
-	if fresh > 0 {
-		s.growWindow(before, fresh)
-		s.rto.backoff = 0
-		s.detectLosses(order)
+
+	if sample.fresh > 0 {
+		s.resolveMissing(order, &sample)
+		s.dropAcked()
+		sample.acked, sample.sent = s.acked, s.sent
+		sample.inFlight = s.inFlight
+		s.cc.handleAck(sample)
+		s.rto.backoff, s.hasProbed = 0, false
 		s.resetRTO(e.at)
 	}
+
 	// Acknowledgements are handled late while they have no effect. A loss that is noticed in the meantime can give
 	// one of them something to send, and that cannot happen in the past.
 	s.sendPending(max(e.at, s.path.m.now))
@@ -168,36 +175,19 @@ func (s *Stream) dropAcked() {
 	s.trains, s.base = dropFront(s.trains, i), s.base+uint64(i)
 }
 
-// growWindow enlarges the congestion window for newly acknowledged bytes, if at least half of the window was
-// in use.
-func (s *Stream) growWindow(flight, fresh int64) {
-	switch {
-	case 2*flight < s.cwnd:
-	case s.cwnd < s.ssthresh:
-		s.cwnd += fresh
-	default:
-		s.cwnd += int64(s.tcp.Segment) * fresh / s.cwnd
-	}
-	s.cwnd = min(s.cwnd, s.tcp.Window)
-}
-
-// detectLosses queues for retransmission the missing trains that were sent before the transmission just
-// acknowledged. It halves the congestion window once per loss episode.
-func (s *Stream) detectLosses(order uint64) {
-	if s.lost == 0 {
-		return
-	}
-	episode := false
-	for i := range s.trains {
-		if t := &s.trains[i]; t.state == trainMissing && t.order < order {
-			episode = episode || t.order >= s.recover
-			s.queueRetransmit(uint64(i) + s.base)
+// resolveMissing settles the missing trains that were sent before the transmission just acknowledged, and adds
+// the outcome to sample. If only a train's own acknowledgement was lost, the selective acknowledgements of the
+// later one cover it. The other trains are queued for retransmission.
+func (s *Stream) resolveMissing(order uint64, sample *ackSample) {
+	for i := 0; s.lost > 0 && i < len(s.trains); i++ {
+		switch t, number := &s.trains[i], s.base+uint64(i); {
+		case t.state != trainMissing || t.order >= order:
+		case t.arrived:
+			sample.fresh += s.markAcked(number)
+		default:
+			sample.revealsLoss = true
+			s.queueRetransmit(number)
 		}
-	}
-	if episode {
-		s.ssthresh = max(s.inFlight/2, 2*int64(s.tcp.Segment))
-		s.cwnd = s.ssthresh
-		s.recover = s.transmissions
 	}
 }
 
@@ -214,19 +204,33 @@ func (s *Stream) queueRetransmit(number uint64) {
 func (s *Stream) resetRTO(now time.Duration) {
 	s.rtoDeadline = 0
 	if s.lost > 0 && !s.halted {
-		s.rtoDeadline = now + s.rto.currentRTO(s.tcp)
+		s.rtoDeadline = now + s.lossTimeout()
 	}
 }
 
-// handleRTO handles a retransmission timeout: it queues all missing trains for retransmission, shrinks the
-// congestion window to one segment, and doubles the timeout.
+// mayProbe reports whether the next expiry of the retransmission timer sends a tail loss probe.
+func (s *Stream) mayProbe() bool { return s.cc.phase == phaseOpen && !s.hasProbed }
+
+// lossTimeout returns how long the sender waits for an acknowledgement before it probes or retransmits.
+func (s *Stream) lossTimeout() time.Duration {
+	rto := s.rto.currentRTO(s.tcp)
+	// The acknowledgement of a single segment may be delayed, so its probe is not sent early.
+	if s.mayProbe() && s.rto.srtt > 0 && s.inFlight > int64(s.tcp.Segment) {
+		return min(2*s.rto.srtt+probeSlack, rto)
+	}
+	return rto
+}
+
+// handleRTO handles the expiry of the retransmission timer. Unless a probe is due, it queues all missing trains for
+// retransmission, shrinks the congestion window to one segment, and doubles the timeout.
 func (s *Stream) handleRTO(now time.Duration) {
 	s.rtoDeadline = 0
-	if s.rto.backoff == 0 {
-		s.ssthresh = max(s.inFlight/2, 2*int64(s.tcp.Segment))
-		s.recover = s.transmissions
+	if s.mayProbe() {
+		s.sendProbe(now)
+		return
 	}
-	s.cwnd = int64(s.tcp.Segment)
+
+	s.cc.handleTimeout(s.sent)
 	s.rto.backoff++
 	for i := range s.trains {
 		if s.trains[i].state == trainMissing {
@@ -234,4 +238,20 @@ func (s *Stream) handleRTO(now time.Duration) {
 		}
 	}
 	s.sendPending(now)
+}
+
+// sendProbe retransmits the last missing train. Its acknowledgement reveals the earlier losses, so that a loss at
+// the end of a transfer costs no more of the window than any other.
+func (s *Stream) sendProbe(now time.Duration) {
+	s.hasProbed = true
+	last := len(s.trains) - 1
+	for s.trains[last].state != trainMissing {
+		last--
+	}
+	if !s.trains[last].arrived {
+		s.cc.startRecovery(s.sent)
+	}
+	s.queueRetransmit(s.base + uint64(last))
+	s.retransmitFirst(now)
+	s.resetRTO(now)
 }

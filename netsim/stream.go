@@ -41,13 +41,12 @@ type Stream struct {
 	watch          bool          // the owner is waiting for acked to grow
 	halted         bool          // the sender has stopped
 
-	cwnd, ssthresh, inFlight int64
-	rto                      rtoEstimator
-	lastSent                 time.Duration
-	used                     int64         // peak bytes in flight since usedAt
-	usedAt                   time.Duration // when the window was last half full, or last shrank
-	transmissions            uint64        // number of transmissions so far
-	recover                  uint64        // transmissions before this one belong to the last loss episode
+	cc            congestionControl
+	inFlight      int64
+	rto           rtoEstimator
+	lastSent      time.Duration
+	transmissions uint64 // number of transmissions so far
+	hasProbed     bool   // a tail loss probe was sent, and nothing has been acknowledged since
 }
 
 // segmentTrain is a burst of up to TCPParams.Train segments that is simulated as one packet.
@@ -136,10 +135,8 @@ func (m *Model) NewStream(
 }
 
 func newStream(path, back *nodePair, t TCPParams, roundTrip time.Duration) *Stream {
-	s := &Stream{tcp: t, path: path, back: back}
+	s := &Stream{tcp: t, path: path, back: back, cc: newCongestionControl(t)}
 	s.windowEnd, s.advertisedEnd = t.Receive, t.Receive
-	s.cwnd = min(int64(t.InitialWindow*t.Segment), t.Window)
-	s.ssthresh = t.Window
 	if roundTrip > 0 {
 		s.rto.addSample(roundTrip)
 	}
@@ -159,7 +156,7 @@ func (s *Stream) ArrivedBytes() int64 { return s.arrived }
 func (s *Stream) UnackedBytes() int64 { return s.queued - s.acked }
 
 // CongestionWindow returns the congestion window in bytes, for an owner that sizes its send buffer accordingly.
-func (s *Stream) CongestionWindow() int64 { return s.cwnd }
+func (s *Stream) CongestionWindow() int64 { return s.cc.cwnd }
 
 // WatchAcks sets whether the owner is waiting for UnackedBytes to decrease. If so, NextEventTime also
 // includes acknowledgements that have no other effect.

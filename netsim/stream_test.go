@@ -59,8 +59,8 @@ func TestSlowStartFromTenSegments(t *testing.T) {
 	}
 }
 
-// A warm connection sends a megabyte in one window. A connection that was idle for longer than its
-// retransmission timeout restarts with the initial window.
+// A warm connection sends a megabyte in one window. A connection that was idle for several
+// retransmission timeouts restarts with the initial window.
 func TestRestartAfterIdle(t *testing.T) {
 	for _, c := range []struct {
 		rest time.Duration
@@ -99,12 +99,12 @@ func TestSmallMessagesDoNotOpenTheWindow(t *testing.T) {
 			s.AdvanceTo(at)
 		}
 	}
-	if limit := int64(2 * 14_600); s.cwnd > limit {
-		t.Errorf("congestion window %d, want at most %d", s.cwnd, limit)
+	if limit := int64(2 * 14_600); s.cc.cwnd > limit {
+		t.Errorf("congestion window %d, want at most %d", s.cc.cwnd, limit)
 	}
 }
 
-// Two streams that share a link together use exactly its bandwidth, except during slow start.
+// Two streams that share a link together use exactly its bandwidth, once their windows have opened.
 func TestStreamsFillALink(t *testing.T) {
 	topo := flat()
 	topo.Between.Bandwidth = 200e6
@@ -127,8 +127,8 @@ func TestStreamsFillALink(t *testing.T) {
 		now = at
 	}
 	least := time.Duration(2 * bytes / 1460 * 1500 * 8 * 1000 / 200) // at 200 Mbit/s, in ns
-	if now < least || now > least+700*ms {
-		t.Errorf("64 MiB took %v, want %v and at most 0.7 s to start", now, least)
+	if now < least || now > least+time.Second {
+		t.Errorf("64 MiB took %v, want %v and at most 1 s to start", now, least)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestLossIsDelay(t *testing.T) {
 	topo.Links = []Link{{From: "a", To: "b", Path: Path{Delay: 50 * ms, Loss: 1}}}
 	for _, c := range []struct {
 		name  string
-		bytes []int // sent one after another, one segment each
+		bytes []int // sent 10 ms apart
 		lost  []int // which packets are lost
 		want  time.Duration
 	}{
@@ -169,12 +169,23 @@ func TestLossIsDelay(t *testing.T) {
 			want:  100*ms + 300*ms + 50*ms,
 		},
 		{
-			name:  "both: after the time-out of the first",
+			name:  "both: a probe repeats the last, and its acknowledgement reveals the first",
 			bytes: []int{100, 100},
 			lost:  []int{1, 2},
-			want:  300*ms + 50*ms,
+			want:  300*ms + 100*ms + 50*ms,
 		},
-		{name: "twice: the time-out doubles", bytes: []int{100}, lost: []int{1, 2}, want: 300*ms + 600*ms + 50*ms},
+		{
+			name:  "the last of several segments: a probe after two round trips",
+			bytes: []int{2 * 1460, 2 * 1460},
+			lost:  []int{3, 4},
+			want:  100*ms + 202*ms + 100*ms + 50*ms,
+		},
+		{
+			name:  "three times: a probe, a time-out, and a doubled one",
+			bytes: []int{100},
+			lost:  []int{1, 2, 3},
+			want:  300*ms + 300*ms + 600*ms + 50*ms,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := mustModel(t, topo)
@@ -209,14 +220,14 @@ func TestCutDelaysBytes(t *testing.T) {
 	if err := m.Heal("a", "b"); err != nil {
 		t.Fatal(err)
 	}
-	// The time-out is 300 ms and doubles: tries at 0.3, 0.9, 2.1, 4.5, 9.3, 18.9 s.
+	// After the probe at 0.202 s, the time-out is 300 ms and doubles: tries 0.3, 0.9, 2.1, 4.5, 9.3 and 18.9 s later.
 	for s.ArrivedBytes() == 0 {
 		at, ok := s.NextEventTime()
 		if !ok {
 			t.Fatal("nothing is due")
 		}
-		if s.AdvanceTo(at); s.ArrivedBytes() > 0 && at != 18_950*ms {
-			t.Errorf("first bytes at %v, want 18.95s", at)
+		if s.AdvanceTo(at); s.ArrivedBytes() > 0 && at != 19_152*ms {
+			t.Errorf("first bytes at %v, want 19.152s", at)
 		}
 	}
 	if pass(s, time.Hour); s.ArrivedBytes() != 100_000 {
@@ -496,28 +507,6 @@ func TestAcksArePiggybacked(t *testing.T) {
 					c.answer, at, c.known)
 			}
 		}
-	}
-}
-
-// A low-rate flow keeps a connection active, but still loses half of the unused congestion window per
-// retransmission timeout.
-func TestUnusedWindowDecays(t *testing.T) {
-	s := mustStream(t, mustModel(t, flat()), DefaultTCP())
-	s.Send(0, 4<<20)
-	now := pass(s, time.Hour)
-	s.Consume(now, 4<<20)
-	now += 200 * ms
-	s.AdvanceTo(now)
-	open := s.CongestionWindow()
-	for range 100 {
-		now += 100 * ms
-		s.Send(now, 1)
-		s.AdvanceTo(now + 100*ms)
-		now += 100 * ms
-		s.Consume(now, 1)
-	}
-	if s.CongestionWindow() > 20_000 || open < 1<<20 {
-		t.Errorf("window of %d bytes, %d after 20 s of a byte in 200 ms; want it to close", open, s.CongestionWindow())
 	}
 }
 

@@ -27,7 +27,7 @@ type TCPParams struct {
 	// piggybacked on reverse data. It applies only to joined streams. Zero disables delayed acknowledgements.
 	AckDelay time.Duration
 	// KeepWindow preserves the congestion window when a connection is idle for longer than its retransmission
-	// timeout. By default, the window falls back to InitialWindow.
+	// timeout. By default, each such timeout halves the window, down to InitialWindow.
 	KeepWindow bool
 }
 

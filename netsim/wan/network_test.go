@@ -25,7 +25,7 @@ import (
 )
 
 // up starts a topology for a test. The test is skipped if the process may not do that.
-func up(t *testing.T, topo netsim.Topology, o Options) *Network {
+func up(t testing.TB, topo netsim.Topology, o Options) *Network {
 	t.Helper()
 	if err := CheckPrivileges(); errors.Is(err, ErrPrivilege) || errors.Is(err, os.ErrNotExist) {
 		t.Skipf("no network can be made here: %v", err)
@@ -244,12 +244,13 @@ func transfer(n *Network, data []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer listener.Close()
+	b1 := slices.IndexFunc(n.nodes, func(n node) bool { return n.Name == "b1" })
 	err = n.RunInNamespace("a1", func() (err error) {
 		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return err
 		}
-		if err := unix.Connect(fd, &unix.SockaddrInet4{Port: 80, Addr: addrOf(1).As4()}); err != nil {
+		if err := unix.Connect(fd, &unix.SockaddrInet4{Port: 80, Addr: addrOf(b1).As4()}); err != nil {
 			return err
 		}
 		f := os.NewFile(uintptr(fd), "tcp")
