@@ -253,6 +253,16 @@ func (p *nodePair) isLossy() bool {
 	return p.path.Loss+extra.Loss > 0 || slices.ContainsFunc(p.impairments, (*impairments).isLossy)
 }
 
+// hasRoomForTrains reports whether every queue of the path holds several trains of the given size. A queue takes or
+// drops a train as a whole, so a shorter one would lose far more than it does with single packets.
+func (p *nodePair) hasRoomForTrains(size int64) bool {
+	const trainsMin = 4
+	isShort := func(l *sharedLink) bool {
+		return l != nil && l.queue != 0 && l.queue < l.rate.transmitTime(trainsMin*int(size))
+	}
+	return !isShort(p.in) && !slices.ContainsFunc(p.out, isShort)
+}
+
 // advanceCrossTraffic lets the cross traffic of both zones take its place in their queues, up to the time now.
 func (p *nodePair) advanceCrossTraffic(now time.Duration) {
 	p.from.zone.cross.advanceTo(now)

@@ -66,9 +66,9 @@ func (s *Stream) retransmitFirst(now time.Duration) {
 // remaining data or no data is in flight.
 func (s *Stream) nextTrainSize() int64 {
 	segment := int64(s.tcp.Segment)
-	train := segment
-	if !s.path.isLossy() {
-		train *= int64(s.tcp.Train)
+	train := segment * int64(s.tcp.Train)
+	if s.queued-s.sent > segment && (s.path.isLossy() || !s.path.hasRoomForTrains(train)) {
+		train = segment
 	}
 	left := min(s.queued-s.sent, train)
 	n := min(left, s.cc.cwnd-s.inFlight, s.windowEnd-s.sent)

@@ -13,9 +13,9 @@ type TCPParams struct {
 	Segment, Header int
 	// InitialWindow is the congestion window of a new or previously idle connection, in segments.
 	InitialWindow int
-	// Train is the maximum number of segments simulated as one event. Lossy paths use trains of one segment,
-	// so that each loss has a realistic cost. Larger trains are cheaper to simulate, but share links more
-	// coarsely.
+	// Train is the maximum number of segments simulated as one event. Paths with losses or a short queue use
+	// trains of one segment, so that each loss has a realistic cost. Larger trains are cheaper to simulate, but
+	// share links more coarsely.
 	Train int
 	// Window is the maximum congestion window and Receive is the size of the receive buffer, in bytes.
 	Window, Receive int64
