@@ -12,6 +12,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	"granary/core/lib/kv/memkv"
@@ -26,9 +27,11 @@ import (
 type Options struct {
 	Sched    sched.Options
 	Net      net.Options     // start from net.DefaultOptions
-	Topology netsim.Topology // one machine is created per node
+	Topology netsim.Topology // one machine is created per node, except for Bystanders
 	Disk     disk.Timing
 	NoSync   bool // disk syncs have no effect
+	// Bystanders are the names of the nodes that exist only in the network's model, as the ends of other traffic.
+	Bystanders []string
 }
 
 // Cluster is a set of simulated machines. A run is determined by the seed in its options.
@@ -55,10 +58,13 @@ func NewCluster(o Options) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{Sched: s, Net: network, Env: s.NewEnv(rt.NodeID{}, "world")}
-	for i, n := range o.Topology.Nodes {
+	for _, n := range o.Topology.Nodes {
+		if slices.Contains(o.Bystanders, n.Name) {
+			continue
+		}
 		m := &Machine{Name: n.Name, Zone: n.Zone, KV: memkv.NewDiskImage(), Disk: disk.NewImage()}
 		binary.BigEndian.PutUint64(m.Identity.Seed[:], o.Sched.Seed)
-		binary.BigEndian.PutUint32(m.Identity.Seed[28:], uint32(i+1))
+		binary.BigEndian.PutUint32(m.Identity.Seed[28:], uint32(len(c.Machines)+1))
 		m.ID = net.NodeIDOf(m.Identity)
 		m.Disk.Timing, m.Disk.NoSync = o.Disk, o.NoSync
 		c.Machines = append(c.Machines, m)

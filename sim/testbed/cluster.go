@@ -42,7 +42,9 @@ type Config struct {
 	Seed uint64
 	// Topology has one machine per node. If it has no nodes, DefaultTopology is used.
 	Topology netsim.Topology
-	Settings Settings
+	// Bystanders are the nodes of Topology that get no machine; see machine.Options.
+	Bystanders []string
+	Settings   Settings
 	// Mutants are the deliberate bugs to enable in a build of sim/cmd/mutants.
 	Mutants []string
 	// Recorder, if not nil, receives the log and the messages.
@@ -113,9 +115,10 @@ type process struct {
 func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 	s := cfg.Settings
 	o := machine.Options{
-		Net:      net.DefaultOptions(),
-		Topology: topologyOrDefault(cfg.Topology),
-		Disk:     disk.SSDTiming(),
+		Net:        net.DefaultOptions(),
+		Topology:   topologyOrDefault(cfg.Topology),
+		Bystanders: cfg.Bystanders,
+		Disk:       disk.SSDTiming(),
 		Sched: sched.Options{
 			Seed:          cfg.Seed,
 			Shuffle:       s.Shuffle,
@@ -141,8 +144,8 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 		routes:        map[rt.NodeID]rpc.Route{},
 		running:       map[string]process{},
 	}
-	for i, m := range c.Machines {
-		c.members, c.routes[m.ID] = append(c.members, m.ID), rpc.Route{Addr: o.Topology.Nodes[i].Addr()}
+	for _, m := range c.Machines {
+		c.members, c.routes[m.ID] = append(c.members, m.ID), rpc.Route{Addr: c.Net.Addr(m.Name)}
 		m.Process = machine.Process{
 			Start:    func(env *sched.Env) error { return c.startStore(m, env) },
 			Stopping: func() { delete(c.running, m.Name) },

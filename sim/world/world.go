@@ -47,7 +47,8 @@ import (
 type Options struct {
 	Sched         sched.Options
 	Net           net.Options
-	Topology      netsim.Topology // one machine is created per node
+	Topology      netsim.Topology // one machine is created per node, except for Bystanders
+	Bystanders    []string        // see machine.Options
 	Replicas      int
 	Code          string        // erasure code of the first layout, such as "2+1"; overrides Replicas
 	Capacity      uint64        // capacity of every node that is not a gateway, in bytes
@@ -202,11 +203,12 @@ func New(o Options) (*World, error) {
 		return nil, fmt.Errorf("LifecycleDay is %v, but must be a whole number of seconds, and at least one", day)
 	}
 	c, err := machine.NewCluster(machine.Options{
-		Sched:    o.Sched,
-		Net:      o.Net,
-		Topology: o.Topology,
-		Disk:     o.Disk,
-		NoSync:   o.NoSync,
+		Sched:      o.Sched,
+		Net:        o.Net,
+		Topology:   o.Topology,
+		Bystanders: o.Bystanders,
+		Disk:       o.Disk,
+		NoSync:     o.NoSync,
 	})
 	if err != nil {
 		return nil, err
