@@ -15,26 +15,42 @@ import (
 
 // The operations of clients.
 const (
-	get    = "get"
-	put    = "put"
-	remove = "delete"
+	get         = "get"
+	put         = "put"
+	remove      = "delete"
+	listObjects = "list"
+	listBuckets = "list-buckets"
+	ping        = "ping"
 )
 
-var operations = []string{get, put, remove}
+var (
+	// keyOperations concern a single key, and so are part of the history that the checkers examine.
+	keyOperations = []string{get, put, remove}
+	mixOperations = []string{get, put, remove, listObjects, listBuckets}
+	operations    = append(slices.Clone(mixOperations), ping)
+)
+
+// The kinds of content, other than random bytes that differ for each put.
+const (
+	repeated  = "repeated"
+	goSources = "go-sources"
+)
 
 // clientGroup is an entry of [[clients]].
 type clientGroup struct {
-	Name, Prefix string
-	At           []string
-	Rate         float64
-	Arrivals     string
-	Concurrency  int
-	Pause        duration
-	Mix          map[string]int
-	Keys         int
-	Zipf         float64
-	Size         any // one size, or a list
-	Trace        string
+	Name, Prefix       string
+	At                 []string
+	Rate               float64
+	Arrivals           string
+	Concurrency, Count int
+	Pause              duration
+	Mix                map[string]int
+	Keys               int
+	Zipf               float64
+	Size               any // one size, or a list
+	Content            string
+	Trace              string
+	Ping               string
 
 	sizes   []int
 	trace   []request
@@ -69,40 +85,76 @@ func (s *study) checkClients(v *variant) {
 			}
 		}
 
-		unused := []string{"concurrency", "pause"}
-		switch {
-		case g.Trace != "":
-			unused = append(unused, "rate", "arrivals", "mix", "keys", "zipf", "size")
-			s.accept(g.readTrace(v, s.resolvePath(g.Trace)), path+".trace")
-		case g.Rate == 0:
-			unused = []string{"arrivals"}
-			fallthrough
-		default:
-			s.checkGenerator(g, path)
+		s.checkRequests(v, g, path)
+		if g.Count > 0 && slices.ContainsFunc(v.Clients[:i], func(earlier clientGroup) bool {
+			return earlier.Count > 0 && earlier.Prefix == g.Prefix && earlier.Mix[put] > 0
+		}) {
+			g.prefill = nil // the earlier group creates the keys
 		}
-		for _, key := range unused {
-			s.require(s.lines[path+"."+key] == 0, path+"."+key,
-				"%s has no effect here: a group has either a rate, a concurrency or a trace", key)
-		}
+		s.require(v.open == nil || g.Mix[listObjects]+g.Mix[listBuckets] == 0, path+".mix",
+			"%s has no listings", v.System.Name)
 		isBaseline := v.System.Type == raft || v.System.Type == quorum
 		s.require(!isBaseline || slices.Max(append(g.sizes, 0)) <= baselineSizeMax, path+".size",
 			"%s stores values of at most %d bytes", v.System.Name, baselineSizeMax)
 	}
 }
 
-// checkGenerator checks a group whose requests are drawn at random.
-func (s *study) checkGenerator(g *clientGroup, path string) {
-	s.require((0 < g.Rate && g.Rate <= 1e6) || (g.Rate == 0 && g.Concurrency > 0), path+".rate",
-		"the clients need a rate of up to a million requests per second, a positive concurrency, or a trace")
+// checkRequests checks the settings that determine the requests of a group, and their times.
+func (s *study) checkRequests(v *variant, g *clientGroup, path string) {
+	closedLoop, values := []string{"concurrency", "pause", "count"}, []string{"mix", "keys", "zipf", "size", "content"}
+	var unused []string
+	switch {
+	case g.Trace != "":
+		unused = slices.Concat(closedLoop, values, []string{"rate", "arrivals", "ping"})
+		s.accept(g.readTrace(v, s.resolvePath(g.Trace)), path+".trace")
+	case g.Ping != "":
+		unused = slices.Concat(closedLoop, values)
+		s.checkPings(v, g, path)
+	case g.Rate != 0:
+		unused = closedLoop
+		fallthrough
+	default:
+		s.checkGenerator(g, path)
+	}
+	for _, key := range unused {
+		s.require(s.lines[path+"."+key] == 0, path+"."+key,
+			"%s has no effect here: a group has either a rate, a concurrency, a trace, or pings at a rate", key)
+	}
 	s.require(slices.Contains([]string{"", "poisson", "regular"}, g.Arrivals), path+".arrivals",
 		`arrivals must be "poisson" or "regular"`)
+}
+
+const rateMax = 1e6
+
+// checkPings checks a group that pings a node, which need not belong to the system.
+func (s *study) checkPings(v *variant, g *clientGroup, path string) {
+	s.require(0 < g.Rate && g.Rate <= rateMax, path+".rate", "pings need a rate of up to a million per second")
+	if !s.require(v.nodeIndex(g.Ping) >= 0 || slices.Contains(v.bystanders, g.Ping), path+".ping",
+		"the topology has no node %q", g.Ping) {
+		return
+	}
+	for _, node := range g.At {
+		s.require(v.nodeIndex(node) < 0 || v.network.CanDial(node, g.Ping), path+".ping",
+			"%s is behind NAT, so %s cannot ping it", g.Ping, node)
+	}
+}
+
+// checkGenerator checks a group whose requests are drawn at random.
+func (s *study) checkGenerator(g *clientGroup, path string) {
+	s.require((0 < g.Rate && g.Rate <= rateMax) || (g.Rate == 0 && g.Concurrency > 0), path+".rate",
+		"the clients need a rate of up to a million requests per second, a positive concurrency, or a trace")
+	s.require(g.Count >= 0, path+".count", "count must not be negative")
 	total := 0
 	for operation, percent := range g.Mix {
-		s.require(slices.Contains(operations, operation) && percent >= 0, path+".mix",
-			"mix gives the percentages of %v, not %s = %d", operations, operation, percent)
+		s.require(slices.Contains(mixOperations, operation) && percent >= 0, path+".mix",
+			"mix gives the percentages of %v, not %s = %d", mixOperations, operation, percent)
 		total += percent
 	}
 	s.require(total == 100, path+".mix", "the clients need a mix that adds up to 100, such as { get = 90, put = 10 }")
+	s.require(slices.Contains([]string{"", "random", repeated, goSources}, g.Content), path+".content",
+		`content must be "random", %q or %q`, repeated, goSources)
+	s.require(g.Keys == 0 || !g.hasFixedContent(), path+".content",
+		"the checkers cannot tell equal values apart, so this content needs keys = 0")
 	s.require(g.Keys > 0 || g.Mix[get]+g.Mix[remove] == 0, path+".keys", "to get or delete, the clients need keys")
 	s.require(g.Zipf == 0 || (g.Zipf > 0 && g.Keys > 0), path+".zipf", "zipf must be positive, and needs keys")
 
@@ -124,6 +176,9 @@ func (s *study) checkGenerator(g *clientGroup, path string) {
 		}
 	}
 }
+
+// hasFixedContent reports whether all puts of a size send the same bytes.
+func (g *clientGroup) hasFixedContent() bool { return g.Content == repeated || g.Content == goSources }
 
 func (g *clientGroup) newRequest(operation string, key any, size int) request {
 	return request{Clients: g.Name, Operation: operation, Key: fmt.Sprint(g.Prefix, "/", key), Size: size}
@@ -175,8 +230,8 @@ func (g *clientGroup) readTrace(v *variant, path string) error {
 			err = fmt.Errorf("start_s must ascend from 0 to less than the study's duration of %v", v.Duration)
 		case !slices.Contains(g.At, q.Node):
 			err = fmt.Errorf("the node %q is not one of %v", q.Node, g.At)
-		case !slices.Contains(operations, q.Operation):
-			err = fmt.Errorf("the operation %q is not one of %v", q.Operation, operations)
+		case !slices.Contains(keyOperations, q.Operation):
+			err = fmt.Errorf("the operation %q is not one of %v", q.Operation, keyOperations)
 		case !plainName.MatchString(strings.ReplaceAll(fields[3], "/", "-")):
 			err = fmt.Errorf("the key %q may have only letters, digits, -, _, / and dots", fields[3])
 		}

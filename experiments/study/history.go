@@ -24,19 +24,29 @@ type request struct {
 	WentBack bool
 }
 
-// period is the time during which a fault was active or data was migrating.
+// period is the time during which a fault was active or data was migrating or being repaired.
 type period struct {
 	From, To time.Duration
 	Label    string
 }
 
+// catchUp is the period from the end of the sequence and of the faults until the nodes stored their last block.
+type catchUp struct {
+	Period      period
+	IsComplete  bool  // the nodes then stored nothing for quietTime, and lack no blocks that they had
+	StoredBytes int64 // on all nodes, at the end of the run
+}
+
 // run is the result of one variant with one seed.
 type run struct {
-	Requests    []request // in the order in which they were sent, including those of the warm-up
+	Requests    []request     // in the order of their starts, including those of the warm-up
+	End         time.Duration // of the measured period
 	Faults      []period
 	ZoneBytes   int64
-	Migration   time.Duration // total duration of the migrations after layout changes
-	IsMigrating bool          // the last migration did not finish
+	UplinkBytes map[string]int64 // sent by the zones of each group of clients
+	CatchUp     *catchUp         // nil without a sequence
+	Migration   time.Duration    // total duration of the migrations after layout changes
+	IsMigrating bool             // the last migration did not finish
 	// Lateness is the 99th percentile of the delay that the emulator added to packets by mistake.
 	Lateness                     time.Duration
 	Linearizable, ReadAfterWrite verdict

@@ -9,7 +9,7 @@ import (
 
 // realFaults are the kinds of faults that real processes support.
 var realFaults = []fault.Kind{fault.Crash, fault.Kill, fault.Pause, fault.ZoneLoss, fault.Isolate, fault.Partition,
-	fault.LayoutChange}
+	fault.LostBlocks, fault.LayoutChange}
 
 // garageConsistency maps granary's consistency levels to Garage's modes with the same quorums.
 var garageConsistency = map[string]string{"read-after-write": "consistent", "eventual": "degraded"}
@@ -27,4 +27,15 @@ func (s *study) checkRealSystem(v *variant, path string) {
 		s.require(sys.Type != garage || garageConsistency[sys.Consistency] != "", path+".consistency",
 			"garage has no consistency level %q", sys.Consistency)
 	}
+}
+
+// checkRealFault checks that real processes can carry out a fault.
+func (s *study) checkRealFault(v *variant, e fault.Event, path string) {
+	s.require(slices.Contains(realFaults, e.Kind), path, "real processes support only the faults %v", realFaults)
+	s.require(e.Kind != fault.LostBlocks || v.System.Type != minio, path, "%s does not apply to minio", e.Kind)
+
+	// These faults cut only the paths between the system's nodes, so pings would fare better than in the simulator.
+	isCut := e.Kind.CutsPower() || e.Kind == fault.Isolate || e.Kind == fault.Partition
+	hasPings := slices.ContainsFunc(v.Clients, func(g clientGroup) bool { return g.Ping != "" })
+	s.require(!isCut || !hasPings, path, "real processes cannot combine %s with pings", e.Kind)
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -25,7 +26,12 @@ import (
 	"granary/sim/testbed"
 )
 
-var realSystems = map[string]report.System{granary: report.Current, garage: report.Garage, minio: report.MinIO}
+var realSystems = map[string]report.System{
+	granary:      report.Current,
+	earlierBuild: report.Before,
+	garage:       report.Garage,
+	minio:        report.MinIO,
+}
 
 // prepareRealMode checks the privileges and the binaries, and describes them and the machine for the report.
 func (s *study) prepareRealMode(ctx context.Context) (description string, err error) {
@@ -34,12 +40,12 @@ func (s *study) prepareRealMode(ctx context.Context) (description string, err er
 	}
 	binaries := map[report.System]*string{}
 	for _, v := range s.variants {
-		for _, name := range []string{"wan", v.System.Type} {
+		for _, name := range []string{"wan", v.System.Program} {
 			if _, err := os.Stat(s.Programs[name]); err != nil {
 				return "", fmt.Errorf("name the %s binary with -%[1]s FILE: %w", name, err)
 			}
 		}
-		binaries[realSystems[v.System.Type]] = new(s.Programs[v.System.Type])
+		binaries[realSystems[v.System.Program]] = new(s.Programs[v.System.Program])
 	}
 	programs, err := cluster.IdentifyPrograms(ctx, binaries, "")
 	if err != nil {
@@ -56,12 +62,12 @@ func (s *study) prepareRealMode(ctx context.Context) (description string, err er
 // processes is a target that consists of real processes on an emulated network.
 type processes struct {
 	*variant
-	ctx     context.Context
-	start   time.Time
-	network *cluster.Emulator
-	cluster *cluster.Cluster
-	clients []*http.Client // by node
-
+	ctx      context.Context
+	start    time.Time
+	emulator *cluster.Emulator
+	cluster  *cluster.Cluster
+	clients  []*http.Client          // by node
+	echoes   map[string]*net.UDPConn // the sockets that answer pings, by node name
 }
 
 // runProcesses performs one run on a new network and cluster.
@@ -72,17 +78,17 @@ func (s *study) runProcesses(ctx context.Context, v *variant, seed uint64) (r *r
 		if err := p.startNetwork(s.Programs["wan"], folder, seed); err != nil {
 			return fmt.Errorf("start the network: %w", err)
 		}
-		if err := p.startCluster(s.Programs[v.System.Type], folder); err != nil {
+		if err := p.startCluster(s.Programs[v.System.Program], folder); err != nil {
 			return fmt.Errorf("start the cluster: %w", err)
 		}
 		p.sleep(settleTime)
-		if _, err := p.network.Stats(true); err != nil {
+		if _, err := p.emulator.Stats(true); err != nil {
 			return err
 		}
 		if r, err = measure(ctx, p, v, seed); err != nil {
 			return err
 		}
-		stats, err := p.network.Stats(false)
+		stats, err := p.emulator.Stats(false)
 		r.Lateness = stats.Errors.Quantile(990)
 		return err
 	})
@@ -103,23 +109,28 @@ func (p *processes) startNetwork(wanBinary, folder string, seed uint64) (err err
 		}
 	}
 	// As in the simulator, a link drops packets only if the topology limits its queue.
-	p.network, err = cluster.StartEmulator(wanBinary, topology, "-seed", fmt.Sprint(seed), "-queue", "1m",
+	p.emulator, err = cluster.StartEmulator(wanBinary, topology, "-seed", fmt.Sprint(seed), "-queue", "1m",
 		"-sysctl", "net.ipv4.tcp_congestion_control=reno", "-sysctl", "net.ipv4.tcp_slow_start_after_idle=1",
 		"-sysctl", "net.ipv4.tcp_wmem=4096 16384 4194304", "-sysctl", "net.ipv4.tcp_rmem=4096 131072 6291456")
 	if err != nil {
 		return err
 	}
-	p.network.Places = slices.DeleteFunc(p.network.Places, func(n wan.NodeInfo) bool { return p.nodeIndex(n.Name) < 0 })
-	p.network.Gateways = p.System.Gateways
-	return p.network.SelectCongestionControl("cubic")
+	if err := p.startEchoes(); err != nil {
+		return err
+	}
+	isBystander := func(n wan.NodeInfo) bool { return slices.Contains(p.bystanders, n.Name) }
+	p.emulator.Places = slices.DeleteFunc(p.emulator.Places, isBystander)
+	p.emulator.Gateways = p.System.Gateways
+	return p.emulator.SelectCongestionControl("cubic")
 }
 
 // startCluster starts the system, and creates the bucket.
 func (p *processes) startCluster(binary, folder string) (err error) {
 	sys := p.System
-	p.cluster, err = p.network.StartSystem(p.ctx, realSystems[sys.Type], cluster.Options{
+	p.cluster, err = p.emulator.StartSystem(p.ctx, realSystems[sys.Type], cluster.Options{
 		Binary:            binary,
 		Folder:            folder,
+		Env:               sys.Environment,
 		Replicas:          sys.Replicas,
 		Code:              sys.Code,
 		Capacity:          nodeCapacity,
@@ -140,7 +151,7 @@ func (p *processes) startCluster(binary, folder string) (err error) {
 		p.clients = append(p.clients, &http.Client{Transport: transport, Timeout: p.Timeout.Duration})
 	}
 
-	if _, err := p.sendToPath(0, put, "/"+bucket, nil); err != nil || sys.Type != granary {
+	if _, err := p.sendHTTP(0, http.MethodPut, "/"+bucket, "", nil); err != nil || sys.Type != granary {
 		return err
 	}
 	if sys.Code != "" {
@@ -155,11 +166,14 @@ func (p *processes) close() (err error) {
 	for _, client := range p.clients {
 		client.CloseIdleConnections()
 	}
+	for _, echo := range p.echoes {
+		echo.Close()
+	}
 	if p.cluster != nil {
 		err = p.cluster.Close()
 	}
-	if p.network != nil {
-		if shutdownErr := p.network.Shutdown(); !errors.Is(shutdownErr, wan.ErrNotRunning) {
+	if p.emulator != nil {
+		if shutdownErr := p.emulator.Shutdown(); !errors.Is(shutdownErr, wan.ErrNotRunning) {
 			err = errors.Join(err, shutdownErr)
 		}
 	}
@@ -186,18 +200,19 @@ func (p *processes) spawn(task func()) (wait func()) {
 }
 
 func (p *processes) send(node int, operation, key string, value []byte) ([]byte, error) {
-	return p.sendToPath(node, operation, "/"+bucket+"/"+key, value)
+	method, path, query := formatS3Request(operation, key)
+	return p.sendHTTP(node, method, path, query, value)
 }
 
-func (p *processes) sendToPath(node int, operation, path string, value []byte) ([]byte, error) {
-	url := "http://localhost" + path
-	req, err := http.NewRequestWithContext(p.ctx, httpMethods[operation], url, bytes.NewReader(value))
+func (p *processes) sendHTTP(node int, method, path, query string, value []byte) ([]byte, error) {
+	url := strings.TrimSuffix("http://localhost"+path+"?"+query, "?")
+	req, err := http.NewRequestWithContext(p.ctx, method, url, bytes.NewReader(value))
 	if err != nil {
 		return nil, err
 	}
 	id, secret := auth.KeyID(p.cluster.Key.ID), auth.Secret(p.cluster.Key.Secret)
 	signer := auth.Signer{Key: id, Secret: secret, Region: cluster.Region, Service: "s3"}
-	signed := &auth.Request{Method: req.Method, Path: path, Host: req.Host, Header: req.Header}
+	signed := &auth.Request{Method: req.Method, Path: path, Query: query, Host: req.Host, Header: req.Header}
 	if _, err := signer.Sign(signed, time.Now(), auth.PayloadHash(auth.Unsigned, [32]byte{})); err != nil {
 		return nil, err
 	}
@@ -207,7 +222,7 @@ func (p *processes) sendToPath(node int, operation, path string, value []byte) (
 	}
 	defer resp.Body.Close()
 	content, err := io.ReadAll(resp.Body)
-	if err := cmp.Or(err, checkStatus(operation, resp.StatusCode)); err != nil {
+	if err := cmp.Or(err, checkStatus(method, resp.StatusCode)); err != nil {
 		return nil, err
 	}
 	return content, nil
@@ -242,7 +257,7 @@ func (p *processes) startFaults(plan []fault.Event) (finish func() error) {
 // the end of one fault does not undo an overlapping one.
 type faultState map[faultEffect]bool
 
-// faultEffect is a node that is killed or paused, or a node that is isolated from a peer.
+// faultEffect is a node that is killed, paused or has lost its blocks, or a node that is isolated from a peer.
 type faultEffect struct {
 	kind       fault.Kind
 	node, peer int
@@ -258,12 +273,12 @@ func (p *processes) computeFaultState(plan []fault.Event, t time.Duration) fault
 			if !isActive || !isHit(node) {
 				continue
 			}
-			if e.Kind == fault.Kill || e.Kind == fault.Pause {
-				state[faultEffect{kind: e.Kind, node: node}] = true
-				continue
-			}
 			if e.Kind.CutsPower() {
 				state[faultEffect{kind: fault.Kill, node: node}] = true
+			}
+			if e.Kind == fault.Kill || e.Kind == fault.Pause || e.Kind == fault.LostBlocks {
+				state[faultEffect{kind: e.Kind, node: node}] = true
+				continue
 			}
 			for peer := range p.topology.Nodes {
 				if !isHit(peer) {
@@ -282,19 +297,24 @@ func (p *processes) changeFaultState(old, next faultState) (err error) {
 	for i, node := range nodes {
 		for k, peer := range nodes {
 			if cut := (faultEffect{fault.Isolate, i, k}); next[cut] && !old[cut] {
-				err = errors.Join(err, p.network.Cut(node.Name, peer.Name))
+				err = errors.Join(err, p.emulator.Cut(node.Name, peer.Name))
 			} else if old[cut] && !next[cut] {
-				err = errors.Join(err, p.network.Heal(node.Name, peer.Name))
+				err = errors.Join(err, p.emulator.Heal(node.Name, peer.Name))
 			}
 		}
 	}
 	for i, node := range nodes {
 		killed, paused := faultEffect{kind: fault.Kill, node: i}, faultEffect{kind: fault.Pause, node: i}
+		lost := faultEffect{kind: fault.LostBlocks, node: i}
+		losesBlocks := next[lost] && !old[lost]
+		if losesBlocks {
+			err = errors.Join(err, p.loseBlocks(node))
+		}
 		if next[killed] {
 			err = errors.Join(err, node.Kill(p.ctx))
 			continue
 		}
-		if old[killed] {
+		if old[killed] || (losesBlocks && !node.Running()) {
 			err = errors.Join(err, node.Start())
 		}
 		if next[paused] {
@@ -328,10 +348,11 @@ func (p *processes) changeLayout(changes []fault.Event) error {
 
 func (p *processes) isLayoutStable() bool { return p.cluster.Nodes[0].CheckLayoutStable(p.ctx) == nil }
 
-func (p *processes) countZoneBytes() (sent int64, err error) {
-	stats, err := p.network.Stats(false)
-	for _, zone := range stats.Zones {
-		sent += zone.Sent
+func (p *processes) countZoneBytes() (map[string]int64, error) {
+	stats, err := p.emulator.Stats(false)
+	sent := map[string]int64{}
+	for name, zone := range stats.Zones {
+		sent[name] = zone.Sent
 	}
 	return sent, err
 }

@@ -3,6 +3,8 @@ package study
 import (
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,8 +37,8 @@ func TestOverlappingRealFaults(t *testing.T) {
 	}
 }
 
-// A study runs on the real binary: the network delays its requests, and a fault takes its node down.
-func TestRealProcesses(t *testing.T) {
+// prepareRealOptions builds the binaries for real processes, or skips the test if it cannot run them.
+func prepareRealOptions(t *testing.T) Options {
 	testtier.SkipSlow(t)
 	if err := wan.CheckPrivileges(); err != nil {
 		t.Skip(err)
@@ -49,7 +51,14 @@ func TestRealProcesses(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	return Options{
+		Real:     true,
+		Programs: map[string]string{granary: filepath.Join(bin, "granary"), "wan": filepath.Join(bin, "wan")},
+	}
+}
 
+// A study runs on the real binary: the network delays its requests, and a fault takes its node down.
+func TestRealProcesses(t *testing.T) {
 	r := mustRun(t, writeStudy(t, `topology = "3dc-100ms-flat"
 		duration = "6s"
 		warmup = "0s"
@@ -60,14 +69,28 @@ func TestRealProcesses(t *testing.T) {
 		clients = [
 		  { name = "survivor", at = ["a1"], rate = 5, mix = { get = 50, put = 50 }, keys = 4 },
 		  { name = "victim", at = ["b1"], rate = 5, mix = { put = 100 } },
-		]`), Options{
-		Real:     true,
-		Programs: map[string]string{granary: filepath.Join(bin, "granary"), "wan": filepath.Join(bin, "wan")},
-	})
+		]`), prepareRealOptions(t))
 	r.readRows(t, "requests.csv", Row{"clients": "victim", "phase": "during", "failure": "the node is down"})
 	for _, row := range r.readRows(t, "summary.csv", Row{"clients": "survivor", "phase": "all"}) {
 		if row["failed"] != "0" || row["read_after_write"] != "yes" || !(row.Number("mean_ms") >= 40) {
 			t.Errorf("want successful requests that take at least a round trip: %v", row)
 		}
+	}
+}
+
+// A real node fetches the blocks that it has lost, while pings cross the same network.
+func TestRealRepairWithPings(t *testing.T) {
+	r := mustRun(t, writeStudy(t, strings.Replace(homeStudy, "60s", "25s", 1)+`faults = ["8s lost-blocks c1 for 1s"]
+		clients = [
+		  { name = "upload", at = ["b1"], concurrency = 1, count = 1, mix = { put = 100 }, size = "4MiB" },
+		  { name = "list", at = ["b1"], concurrency = 1, count = 1, mix = { list = 100 } },
+		  { name = "ping", at = ["a1"], ping = "d1", rate = 5 },
+		]`), prepareRealOptions(t))
+	upload := r.readRows(t, "summary.csv", Row{"clients": "upload", "failed": "0"})[0]
+	checkNear(t, upload, "stored_mb", 3*4<<20/1e6, 0.3)
+	r.readRows(t, "summary.csv", Row{"clients": "list", "failed": "0"})
+	pings := r.readRows(t, "requests.csv", Row{"operation": "ping", "failure": ""})
+	if fastest := slices.Min(pings.Numbers("latency_ms")); fastest < 24 || upload["catch_up_s"] == "0.000" {
+		t.Errorf("a ping took %v ms and the repair %s s, want at least 24 and 0.25", fastest, upload["catch_up_s"])
 	}
 }

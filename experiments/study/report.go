@@ -97,6 +97,9 @@ func (s *study) formatTable(summary Table, latencies ...string) [][]string {
 	for _, name := range latencies {
 		columns = append(columns, name+"_ms")
 	}
+	if s.variants[0].hasSequence() { // it may have too few requests for any percentile
+		columns = append(columns, "mean_ms", "request_mbit_s", "uplink_mb", "catch_up_s")
+	}
 	columns = append(columns, "ok_per_s", "zone_mb", "linearizable")
 
 	lines := [][]string{columns}

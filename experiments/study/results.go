@@ -19,8 +19,8 @@ type resultFile struct {
 var resultFiles = []resultFile{
 	{"requests.csv", "seed clients node operation key size phase start_s latency_ms failure stale went_back",
 		listRequests},
-	{"runs.csv", "seed requests failed stale went_back max_ms zone_bytes migration_s read_after_write linearizable " +
-		"lateness_ms", listRuns},
+	{"runs.csv", "seed requests failed stale went_back max_ms zone_bytes migration_s catch_up_s " +
+		"read_after_write linearizable lateness_ms", listRuns},
 	{"summary.csv", "clients operation phase runs requests failed stale went_back read_after_write linearizable" +
 		listMetricColumns(), summarize},
 	{"timeline.csv", "clients operation start_s requests failed stale went_back failed_percent stale_percent " +
@@ -88,13 +88,13 @@ func listRequests(v *variant, addLine func(...any)) {
 
 func listRuns(v *variant, addLine func(...any)) {
 	for _, r := range v.runs {
-		s := r.samplePhase(wholeRun, v.Duration.Duration, func(*request) bool { return true })
+		s := r.samplePhase(wholeRun, func(*request) bool { return true })
 		migration := r.Migration.Seconds()
 		if r.IsMigrating {
 			migration = math.NaN()
 		}
 		addLine(r.seed, s.requests, s.failed, s.stale, s.wentBack, s.percentile(1000), r.ZoneBytes, migration,
-			r.ReadAfterWrite, r.Linearizable, millis(r.Lateness))
+			r.catchUpSeconds(), r.ReadAfterWrite, r.Linearizable, millis(r.Lateness))
 	}
 }
 
@@ -118,7 +118,8 @@ func summarize(v *variant, addLine func(...any)) {
 			var total sample
 			var readAfterWrite, linearizable verdict
 			for _, r := range v.runs {
-				s := r.samplePhase(phase, v.Duration.Duration, isSelected)
+				s := r.samplePhase(phase, isSelected)
+				s.uplinkBytes = r.UplinkBytes[clients]
 				samples = append(samples, s)
 				total.requests, total.failed = total.requests+s.requests, total.failed+s.failed
 				total.stale, total.wentBack = total.stale+s.stale, total.wentBack+s.wentBack

@@ -55,7 +55,10 @@ type system struct {
 	Replicas          int
 	Consistency, Code string
 	Gateways, Mutants []string
+	Environment       []string
 	R, W              int
+	// Program is the key of the system's binary in Options.Programs.
+	Program string `toml:"-"`
 }
 
 // The built-in types of systems.
@@ -67,9 +70,12 @@ const (
 	minio   = "minio"
 )
 
+// earlierBuild is the key in Options.Programs of a second binary of granary, and the name of the system that runs it.
+const earlierBuild = "before"
+
 // systemSettings lists the settings of each built-in type, besides name, type and nodes.
 var systemSettings = map[string][]string{
-	granary: {"replicas", "consistency", "code", "gateways", "mutants"},
+	granary: {"replicas", "consistency", "code", "gateways", "mutants", "environment"},
 	raft:    nil,
 	quorum:  {"r", "w"},
 	garage:  {"replicas", "consistency", "gateways"},
@@ -83,9 +89,11 @@ type variant struct {
 	// Inputs holds the topology and the traces, by absolute path.
 	Inputs map[string][]byte
 
-	values       []string // of the variables
-	topologyName string   // a preset, or a key of Inputs
-	topology     netsim.Topology
+	values       []string        // of the variables
+	topologyName string          // a preset, or a key of Inputs
+	network      netsim.Topology // with the bystanders
+	topology     netsim.Topology // with only the system's nodes
+	bystanders   []string        // the nodes that do not run the system
 	plan         []fault.Event
 	open         testbed.OpenFunc // nil for a system that speaks S3
 	runs         []*run           // those that have finished, ordered by seed
@@ -198,11 +206,28 @@ func (s *study) selectSystems(listed []system) iter.Seq2[string, system] {
 			if i := slices.Index(names, name); i >= 0 {
 				path, next = joinPath("systems", i), listed[i]
 			}
-			if !slices.Contains(selected[:n], name) && !yield(path, next) {
-				return
+			if slices.Contains(selected[:n], name) {
+				continue
+			}
+			for _, build := range s.listBuilds(next) {
+				if !yield(path, build) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// listBuilds returns a system, followed by its twin for the earlier build of granary if the options name one.
+func (s *study) listBuilds(sys system) []system {
+	sys.Program = sys.Type
+	if sys.Type != granary || s.Programs[earlierBuild] == "" {
+		return []system{sys}
+	}
+	s.require(s.Real, "", "an earlier build runs only as real processes; add -real")
+	twin := sys
+	twin.Name, twin.Program = strings.TrimPrefix(sys.Name+"-"+earlierBuild, granary+"-"), earlierBuild
+	return []system{sys, twin}
 }
 
 // checkSystem checks the system of a variant and fills in its defaults. It reports whether the system can run.
@@ -250,6 +275,10 @@ func (s *study) checkSystem(v *variant, path string) bool {
 		s.checkNodeNames(v, sys.Gateways, path+".gateways")
 		s.require(len(sys.Mutants) == 0 || (sched.MutantsBuilt && !s.Real), path+".mutants",
 			"mutants need the simulator, in a build with mutants; see sim/mutants/README.md")
+		for _, entry := range sys.Environment {
+			s.require(s.Real && strings.Index(entry, "=") > 0, path+".environment",
+				"environment needs real processes, and entries of the form NAME=value")
+		}
 	}
 	if s.Real {
 		s.checkRealSystem(v, path)
@@ -282,8 +311,9 @@ func (s *study) checkFaults(v *variant) {
 		}
 		s.require(!studyFaults[k].NeedsExtension || v.System.Type == granary, path,
 			"%s applies only to granary, not to %s", e.Kind, v.System.Name)
-		s.require(!s.Real || slices.Contains(realFaults, e.Kind), path, "real processes support only the faults %v",
-			realFaults)
+		if s.Real {
+			s.checkRealFault(v, e, path)
+		}
 		s.require(e.At < v.Duration.Duration, path, "the fault begins after the study's duration of %v", v.Duration)
 		s.require(e.Kind != fault.LayoutChange || (e.For > 0 && e.At+e.For < v.Duration.Duration), path,
 			"a layout change is applied when it ends, so it must end before the study does")

@@ -64,6 +64,7 @@ func mustLoad(t *testing.T, text string, o Options) *study {
 // Each mistake is reported once, with its line and an explanation, and nothing runs.
 func TestMistakesHaveLines(t *testing.T) {
 	const system, generator = `type = "granary"`, "concurrency = 2\nkeys = 5\n[clients.mix]\nget = 100"
+	const pingsThroughNAT = "rate = 1\nat = [\"a1\"]\nping = \"b1\"\n[network]\nzone = [{ name = \"b\", nat = true }]"
 	traces := [][2]string{
 		{"late.csv", traceHeader + "\n1,,get,k,\n10,,get,k,\n"},
 		{"list.csv", traceHeader + "\n1,,list,k,\n"},
@@ -86,7 +87,20 @@ func TestMistakesHaveLines(t *testing.T) {
 		{"keys = 5", "keys = 5\nrate = 3", ":15: concurrency has no effect", false},
 		{"concurrency = 2", "", ":13: the clients need a rate", false},
 		{"get = 100", "get = 90", ":17: the clients need a mix that adds up to 100", false},
-		{"get = 100", "list = 100", ":17: mix gives the percentages of [get put delete]", false},
+		{"get = 100", "ping = 100", ":17: mix gives the percentages of [get put delete list list-buckets]", false},
+		{"keys = 5", "keys = 5\ncount = -1", ":17: count must not be negative", false},
+		{`"$rate"`, "\"$rate\"\ncount = 3", ":11: count has no effect", false},
+		{"keys = 5", "keys = 5\ncontent = \"text\"", `:17: content must be "random"`, false},
+		{"keys = 5", "keys = 5\ncontent = \"repeated\"", ":17: the checkers cannot tell equal values apart", false},
+		{generator, `ping = "b1"`, ":13: pings need a rate", false},
+		{generator, "rate = 1\nping = \"z1\"", `:16: the topology has no node "z1"`, false},
+		{generator, "rate = 1\nping = \"b1\"\nsize = 9", ":17: size has no effect", false},
+		{generator, pingsThroughNAT, ":17: b1 is behind NAT, so a1 cannot ping it", false},
+		{"get = 100\n\n[[systems]]\n" + system, "list = 100\n[[systems]]\ntype = \"raft\"", ":17: raft has no listings",
+			false},
+		{system, system + "\nenvironment = [\"A=b\"]", ":22: environment needs real processes", false},
+		{system, system + "\nenvironment = [\"A\"]", ":22: environment needs real processes, and entries of", true},
+		{system, system + "\nprogram = \"before\"", `:22: there is no setting "systems.program"`, true},
 		{`"second"`, `"first"`, `:14: two groups of clients have the name "first"`, false},
 		{generator, `trace = "late.csv"`, ":15: late.csv:3: start_s must ascend", false},
 		{generator, `trace = "list.csv"`, `:15: list.csv:2: the operation "list"`, false},
@@ -122,6 +136,48 @@ func TestMistakesHaveLines(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(filepath.Dir(file), "s.results")); err == nil {
 			t.Errorf("with %q: the study ran", c.new)
 		}
+	}
+}
+
+func TestRealFaultsThatAreRefused(t *testing.T) {
+	for text, want := range map[string]string{
+		`faults = ["1s partition b for 1s"]
+		clients = [{ rate = 1, ping = "b1" }]`: ":3: real processes cannot combine partition with pings",
+		`faults = ["1s lost-blocks b1 for 1s"]
+		systems = [{ type = "minio" }]
+		clients = [{ rate = 1, mix = { put = 100 } }]`: ":3: lost-blocks does not apply to minio",
+	} {
+		_, err := load(writeStudy(t, "topology = \"lan\"\nduration = \"9s\"\n"+text), Options{Real: true})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+// Each system of granary gets a twin with the same settings for the earlier build, whose runs are saved separately.
+func TestEarlierBuild(t *testing.T) {
+	text := strings.Replace(validStudy, "[sweep]", `replicas = 2
+		[[systems]]
+		name = "coded"
+		type = "granary"
+		code = "2+1"
+		[[systems]]
+		type = "garage"
+		[sweep]`, 1)
+	o := Options{Real: true, Programs: map[string]string{earlierBuild: "old"}}
+	var got []string
+	for _, v := range mustLoad(t, strings.Replace(text, "[1, 2.5]", "[1]", 1), o).variants {
+		got = append(got, fmt.Sprint(v.System.Name, " ", v.System.Program, " ", v.System.Replicas))
+	}
+	want := []string{"granary granary 2", "before before 2", "coded granary 3", "coded-before before 3",
+		"garage garage 3"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("variants (-want +got):\n%s", diff)
+	}
+
+	o.Real = false
+	if _, err := load(writeStudy(t, validStudy), o); err == nil || !strings.Contains(err.Error(), "add -real") {
+		t.Errorf("in the simulator: got %v, want a refusal", err)
 	}
 }
 

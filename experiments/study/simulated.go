@@ -2,10 +2,13 @@ package study
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -38,17 +41,19 @@ const (
 type simulation struct {
 	*machine.Cluster
 	*variant
-	store *testbed.Cluster // nil for granary
-	world *world.World     // nil for other systems
-	s3    wire.S3Client
+	store      *testbed.Cluster // nil for granary
+	world      *world.World     // nil for other systems
+	s3         wire.S3Client
+	pingRandom *rand.Rand
 }
 
 // simulate performs one run in the simulator.
 func simulate(ctx context.Context, v *variant, seed uint64) (r *run, err error) {
 	s := &simulation{variant: v}
+	config := testbed.Config{Seed: seed, Topology: v.network, Bystanders: v.bystanders}
 	if v.open == nil {
 		err = s.startGranary(seed)
-	} else if s.store, err = testbed.NewCluster(testbed.Config{Seed: seed, Topology: v.topology}, v.open); err == nil {
+	} else if s.store, err = testbed.NewCluster(config, v.open); err == nil {
 		s.Cluster = s.store.Cluster
 	}
 	if s.Cluster != nil {
@@ -57,6 +62,7 @@ func simulate(ctx context.Context, v *variant, seed uint64) (r *run, err error) 
 	if err != nil {
 		return nil, fmt.Errorf("start the cluster: %w", err)
 	}
+	s.pingRandom = s.Sched.Rand("study/pings")
 	err = s.Do(v.Warmup.Duration+v.Duration.Duration+24*time.Hour, func(context.Context) (err error) {
 		s.sleep(settleTime)
 		r, err = measure(ctx, s, v, seed)
@@ -67,7 +73,8 @@ func simulate(ctx context.Context, v *variant, seed uint64) (r *run, err error) 
 
 // startGranary forms a cluster with the bucket. Unlike in world.DefaultOptions, its processors and disks take time.
 func (s *simulation) startGranary(seed uint64) (err error) {
-	o := world.DefaultOptions(seed, s.topology)
+	o := world.DefaultOptions(seed, s.network)
+	o.Bystanders = s.bystanders
 	o.Sched = sched.Options{Seed: seed, CPU: sched.MeasuredCPU(), Tick: time.Second, Mutants: s.System.Mutants}
 	o.Disk, o.Compress = disk.SSDTiming(), true
 	o.Replicas, o.Code = s.System.Replicas, s.System.Code
@@ -119,13 +126,14 @@ func (s *simulation) send(node int, operation, key string, value []byte) ([]byte
 	if s.world.Machines[node].Down() {
 		return nil, testbed.ErrDown
 	}
-	req := wire.Request{Method: httpMethods[operation], Target: "/" + bucket + "/" + key}
+	method, path, query := formatS3Request(operation, key)
+	req := wire.Request{Method: method, Target: strings.TrimSuffix(path+"?"+query, "?")}
 	if value != nil {
 		req.Body, req.Length = bytes.NewReader(value), int64(len(value))
 	}
 	resp, content, err := s.s3.Fetch(node, req)
 	if err == nil {
-		err = checkStatus(operation, resp.Status)
+		err = checkStatus(method, resp.Status)
 	}
 	if err != nil {
 		return nil, err
@@ -154,6 +162,20 @@ func (s *simulation) sendToStore(node, operation, key string, value []byte) ([]b
 		return nil, err
 	}
 	return content, nil
+}
+
+func (s *simulation) ping(from, to string) error {
+	deadline := s.now() + pingTimeout
+	for range 2 {
+		arrival, isDelivered, err := s.Net.Model().Send(s.now(), from, to, pingSize, s.pingRandom.Uint64)
+		if err != nil || !isDelivered || arrival > deadline {
+			s.sleep(deadline - s.now())
+			return cmp.Or(err, context.DeadlineExceeded)
+		}
+		s.sleep(arrival - s.now())
+		from, to = to, from
+	}
+	return nil
 }
 
 func (s *simulation) startFaults(plan []fault.Event) (finish func() error) {
@@ -195,13 +217,21 @@ func (s *simulation) isLayoutStable() bool {
 	return !first.Down() && !first.Node.Cluster().Layouts().Migrating()
 }
 
-func (s *simulation) countZoneBytes() (sent int64, err error) {
+func (s *simulation) countZoneBytes() (map[string]int64, error) {
+	sent := map[string]int64{}
 	for _, zone := range s.topology.Zones {
 		traffic, err := s.Net.Model().Traffic(zone.Name)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		sent += traffic.Sent
+		sent[zone.Name] = traffic.Sent
 	}
 	return sent, nil
+}
+
+func (s *simulation) countStoredBytes() (total int64, err error) {
+	for _, m := range s.Machines {
+		total += m.Disk.UsedBytes()
+	}
+	return total, nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 	"gonum.org/v1/gonum/stat/distuv"
 )
@@ -14,7 +15,7 @@ const (
 	warmup   = "warmup"
 	wholeRun = "all"
 	before   = "before" // no fault has begun
-	during   = "during" // a fault is active, or data is migrating
+	during   = "during" // a fault is active, data is migrating, or nodes are catching up after a fault
 	after    = "after"
 )
 
@@ -37,6 +38,9 @@ type sample struct {
 	latencies                         []float64 // of the successful requests, in ms; sorted by percentile
 	// completed and bytes count the successful requests that ended within a phase, which lasted for seconds.
 	completed, bytes, seconds float64
+	// valueBytes is the total size of the values of the requests in latencies.
+	valueBytes  float64
+	uplinkBytes int64
 }
 
 func (s *sample) add(q *request) {
@@ -45,7 +49,7 @@ func (s *sample) add(q *request) {
 		s.failed++
 		return
 	}
-	s.latencies = append(s.latencies, millis(q.Latency))
+	s.latencies, s.valueBytes = append(s.latencies, millis(q.Latency)), s.valueBytes+float64(q.Size)
 	if q.Stale {
 		s.stale++
 	}
@@ -68,7 +72,8 @@ func (s *sample) percentile(perMille int) float64 {
 
 // samplePhase returns the sample of the selected requests that began in a phase. Throughput instead counts those that
 // ended in it, because an overloaded system would otherwise be credited with work that it does later.
-func (r *run) samplePhase(phase string, end time.Duration, isSelected func(*request) bool) *sample {
+func (r *run) samplePhase(phase string, isSelected func(*request) bool) *sample {
+	end := r.End
 	isInPhase := func(t time.Duration) bool { return 0 <= t && t < end && (phase == wholeRun || r.phaseAt(t) == phase) }
 	s := &sample{}
 	for i := range r.Requests {
@@ -111,6 +116,9 @@ func percentileMetric(name string, perMille int) metric {
 
 func (s *sample) percentOf(count int) float64 { return 100 * float64(count) / float64(s.requests) }
 
+// megabitsPerSecond returns the rate of the successful requests while each was in progress.
+func (s *sample) megabitsPerSecond() float64 { return 8 * s.valueBytes / 1e3 / floats.Sum(s.latencies) }
+
 var metrics = []metric{
 	{name: "mean_ms", value: func(_ *run, s *sample) float64 { return stat.Mean(s.latencies, nil) }},
 	percentileMetric("p50_ms", 500),
@@ -120,10 +128,30 @@ var metrics = []metric{
 	{name: "max_ms", value: func(_ *run, s *sample) float64 { return s.percentile(1000) }},
 	{name: "ok_per_s", value: func(_ *run, s *sample) float64 { return s.completed / s.seconds }},
 	{name: "mb_per_s", value: func(_ *run, s *sample) float64 { return s.bytes / 1e6 / s.seconds }},
+	{name: "request_mbit_s", value: func(_ *run, s *sample) float64 { return s.megabitsPerSecond() }},
 	{name: "failed_percent", value: func(_ *run, s *sample) float64 { return s.percentOf(s.failed) }},
 	{name: "stale_percent", value: func(_ *run, s *sample) float64 { return s.percentOf(s.stale) }},
 	{name: "went_back_percent", value: func(_ *run, s *sample) float64 { return s.percentOf(s.wentBack) }},
 	{name: "zone_mb", value: func(r *run, _ *sample) float64 { return float64(r.ZoneBytes) / 1e6 }},
+	{name: "uplink_mb", value: func(_ *run, s *sample) float64 { return float64(s.uplinkBytes) / 1e6 }},
+	{name: "stored_mb", value: func(r *run, _ *sample) float64 { return r.storedMegabytes() }},
+	{name: "catch_up_s", value: func(r *run, _ *sample) float64 { return r.catchUpSeconds() }},
+}
+
+// storedMegabytes returns the size of all nodes' blocks, or NaN if it was not measured.
+func (r *run) storedMegabytes() float64 {
+	if r.CatchUp == nil {
+		return math.NaN()
+	}
+	return float64(r.CatchUp.StoredBytes) / 1e6
+}
+
+// catchUpSeconds returns the length of the catch-up, or NaN if it was not measured or did not finish.
+func (r *run) catchUpSeconds() float64 {
+	if r.CatchUp == nil || !r.CatchUp.IsComplete {
+		return math.NaN()
+	}
+	return (r.CatchUp.Period.To - r.CatchUp.Period.From).Seconds()
 }
 
 // tailSamplesMin is the number of requests that must lie above a percentile, in all runs together.

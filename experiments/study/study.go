@@ -49,7 +49,8 @@ type Options struct {
 	Seeds int
 	// Real selects real processes on an emulated network instead of the simulator. That needs Linux and root.
 	Real bool
-	// Programs has the paths of the binaries for real processes: "wan", and "granary", "garage" or "minio".
+	// Programs has the paths of the binaries for real processes: "wan", and "granary", "garage" or "minio". If it
+	// has "before", which is another build of granary, each system of that type also runs with this binary.
 	Programs map[string]string
 	// Progress, if not nil, receives a line for each run, and a table of the results.
 	Progress io.Writer
@@ -67,6 +68,9 @@ func Main(stores map[string]testbed.OpenFunc) {
 	for name, path := range programs {
 		cluster.ProgramFlag(flag.CommandLine, path, name, *path, "`path` of the "+name+" binary, for -real")
 	}
+	programs[earlierBuild] = new("")
+	cluster.ProgramFlag(flag.CommandLine, programs[earlierBuild], earlierBuild, "",
+		"`path` of another granary binary to compare with, for -real")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: study [FLAGS] FILE\ndocs/reference/studies.md describes the file.")
 		flag.PrintDefaults()
@@ -87,6 +91,13 @@ func Main(stores map[string]testbed.OpenFunc) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+// Check returns the mistakes that [Run] would report for a study file, without running it. It needs neither root nor
+// the binaries.
+func Check(file string, o Options) error {
+	_, err := load(file, o)
+	return err
 }
 
 // Run runs every variant of a study file with every seed, writes the results to o.Out, and returns the content of
@@ -165,7 +176,7 @@ func (s *study) planJobs() (jobs []*job, err error) {
 	if s.Real {
 		programs["wan"] = s.Programs["wan"]
 		for _, v := range s.variants {
-			programs[v.System.Type] = s.Programs[v.System.Type]
+			programs[v.System.Program] = s.Programs[v.System.Program]
 		}
 	}
 	for name, path := range programs {
@@ -178,7 +189,7 @@ func (s *study) planJobs() (jobs []*job, err error) {
 
 	byPath := map[string]*job{}
 	for _, v := range s.variants {
-		id, err := v.identify(digests[""], digests["wan"], digests[v.System.Type])
+		id, err := v.identify(digests[""], digests["wan"], digests[v.System.Program])
 		if err != nil {
 			return nil, err
 		}

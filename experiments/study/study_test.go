@@ -143,9 +143,9 @@ func (*lateTarget) send(int, string, string, []byte) ([]byte, error) { return ni
 
 func TestLatencyCountsFromIntendedStart(t *testing.T) {
 	w := &workload{target: &lateTarget{}, variant: mustLoad(t, validStudy, Options{}).variants[0], ctx: t.Context()}
-	w.runOpenLoop(slices.Values([]request{{Node: "a1", Operation: remove, Start: 2 * time.Second}}))
-	if q := w.requests[0]; q.Start != 2*time.Second || q.Latency != time.Second {
-		t.Errorf("start %v, latency %v; want 2s and 1s", q.Start, q.Latency)
+	w.runOpenLoop(slices.Values([]request{{Node: "a1", Operation: remove, Start: time.Second}}))
+	if q := w.requests[0]; q.Start != time.Second || q.Latency != time.Second {
+		t.Errorf("start %v, latency %v; want 1s for both", q.Start, q.Latency)
 	}
 }
 

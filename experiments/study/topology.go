@@ -96,10 +96,16 @@ func identifyEntry(entry any) string {
 func (s *study) restrictNodes(v *variant, path string) {
 	t, names := &v.topology, v.System.Nodes
 	s.checkNodeNames(v, names, path)
-	isOmitted := func(name string) bool {
-		return len(names) > 0 && v.nodeIndex(name) >= 0 && !slices.Contains(names, name)
+	for _, n := range t.Nodes {
+		if len(names) > 0 && !slices.Contains(names, n.Name) {
+			v.bystanders = append(v.bystanders, n.Name)
+		}
 	}
-	t.Links = slices.DeleteFunc(t.Links, func(l netsim.Link) bool { return isOmitted(l.From) || isOmitted(l.To) })
+	v.network = *t // the two share their zones
+	isOmitted := func(name string) bool { return slices.Contains(v.bystanders, name) }
+	t.Links = slices.DeleteFunc(slices.Clone(t.Links), func(l netsim.Link) bool {
+		return isOmitted(l.From) || isOmitted(l.To)
+	})
 	t.Nodes = slices.DeleteFunc(slices.Clone(t.Nodes), func(n netsim.Node) bool { return isOmitted(n.Name) })
 	s.require(len(t.Nodes) > 0, path, "%s has no nodes", v.System.Name)
 

@@ -8,15 +8,18 @@ import (
 	"fmt"
 	"hash/crc32"
 	"iter"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
 	"slices"
 	"sort"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"granary/bench/content"
 	"granary/sim/check"
 	"granary/sim/fault"
 	"granary/sim/testbed"
@@ -31,26 +34,45 @@ type target interface {
 	// send sends a request to a node, and returns the value of a get. Errors: testbed.ErrNotFound for an absent key;
 	// testbed.ErrDown if the request was not sent; any other error leaves the outcome unknown.
 	send(node int, operation, key string, value []byte) ([]byte, error)
+	// ping sends a datagram from one node to another and back. It fails if that takes longer than pingTimeout.
+	ping(from, to string) error
 	// startFaults starts a plan without layout changes. After finish, no further fault begins.
 	startFaults(plan []fault.Event) (finish func() error)
 	// changeLayout stages the capacities of the events and applies them, through the first node.
 	changeLayout(changes []fault.Event) error
 	// isLayoutStable reports whether the first node is up, and knows of no migration in progress.
 	isLayoutStable() bool
-	// countZoneBytes returns the bytes that all zones have sent to other zones so far.
-	countZoneBytes() (int64, error)
+	// countZoneBytes returns the bytes that each zone has sent to other zones so far.
+	countZoneBytes() (map[string]int64, error)
+	// countStoredBytes returns the total size of the blocks on all nodes.
+	countStoredBytes() (int64, error)
 }
 
 const bucket = "study"
 
-var httpMethods = map[string]string{get: http.MethodGet, put: http.MethodPut, remove: http.MethodDelete}
+// A ping has the size of that of the program ping, in bytes on the wire, and counts as lost after a fixed time.
+const (
+	pingSize    = 84
+	pingTimeout = 5 * time.Second
+)
+
+// formatS3Request returns the method, the path and the query for an operation. The key of a listing is its prefix.
+func formatS3Request(operation, key string) (method, path, query string) {
+	switch operation {
+	case listBuckets:
+		return http.MethodGet, "/", ""
+	case listObjects:
+		return http.MethodGet, "/" + bucket, "list-type=2&prefix=" + url.QueryEscape(key)
+	}
+	return strings.ToUpper(operation), "/" + bucket + "/" + key, ""
+}
 
 // checkStatus converts the status of an S3 response to an error of target.send.
-func checkStatus(operation string, status int) error {
+func checkStatus(method string, status int) error {
 	switch {
 	case status/100 == 2:
 		return nil
-	case status == http.StatusNotFound && operation == get:
+	case status == http.StatusNotFound && method == http.MethodGet:
 		return testbed.ErrNotFound
 	}
 	return fmt.Errorf("status %d", status)
@@ -60,19 +82,26 @@ func checkStatus(operation string, status int) error {
 type workload struct {
 	target
 	*variant
-	ctx    context.Context
-	seed   uint64
-	origin time.Duration // the target's time at the end of the warm-up
+	ctx      context.Context
+	seed     uint64
+	origin   time.Duration     // the target's time at the end of the warm-up
+	contents map[string][]byte // of the groups with fixed content, by name
+	// stoppedAt is the end of the measured period if the sequence has brought it forward, and otherwise 0.
+	stoppedAt atomic.Int64
 
 	mu        sync.Mutex // never held while a task blocks, so simulated tasks do not contend for it
 	history   check.History
 	requests  []request // one for each operation of the history, with the target's times
+	unchecked []request // pings and listings, with the target's times
 	checksums map[check.ValueID]uint32
 }
 
 // measure prefills the keys, and then runs the warm-up and the measured period. It must be called from a task of t.
 func measure(ctx context.Context, t target, v *variant, seed uint64) (*run, error) {
 	w := &workload{target: t, variant: v, ctx: ctx, seed: seed, checksums: map[check.ValueID]uint32{}}
+	if err := w.prepareContents(); err != nil {
+		return nil, err
+	}
 	if err := w.prefillKeys(); err != nil {
 		return nil, err
 	}
@@ -81,17 +110,20 @@ func measure(ctx context.Context, t target, v *variant, seed uint64) (*run, erro
 
 	var waits []func()
 	for i := range v.Clients {
-		waits = append(waits, w.startClients(&v.Clients[i], uint64(i))...)
+		if v.Clients[i].Count == 0 {
+			waits = append(waits, w.startClients(&v.Clients[i], uint64(i))...)
+		}
 	}
 	r := &run{}
-	err := w.runPlan(r)
+	err := w.runMeasuredPeriod(r)
 	waitAll(waits)
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}
 
 	err = r.checkHistory(&w.history, w.requests)
-	r.Requests = w.requests[prefilled:]
+	r.Requests = append(w.requests[prefilled:], w.unchecked...)
+	slices.SortStableFunc(r.Requests, func(a, b request) int { return cmp.Compare(a.Start, b.Start) })
 	for i := range r.Requests {
 		r.Requests[i].Start -= w.origin
 	}
@@ -104,10 +136,45 @@ func waitAll(waits []func()) {
 	}
 }
 
-// sleepUntil waits until a time of the measured period, and reports whether the clients should still be running.
+// end returns the length of the measured period.
+func (w *workload) end() time.Duration {
+	return cmp.Or(time.Duration(w.stoppedAt.Load()), w.Duration.Duration)
+}
+
+// elapsed returns the current time within the measured period.
+func (w *workload) elapsed() time.Duration { return w.now() - w.origin }
+
+// sleepUntil waits until a time of the measured period, and reports whether the clients should still be running. It
+// sleeps in steps, in order to notice an interruption or an early end.
 func (w *workload) sleepUntil(t time.Duration) bool {
-	w.sleep(w.origin + min(t, w.Duration.Duration) - w.now())
-	return t < w.Duration.Duration && w.ctx.Err() == nil
+	for w.ctx.Err() == nil && w.elapsed() < min(t, w.end()) {
+		w.sleep(min(min(t, w.end())-w.elapsed(), time.Second))
+	}
+	return t < w.end() && w.ctx.Err() == nil
+}
+
+// prepareContents fills w.contents.
+func (w *workload) prepareContents() (err error) {
+	w.contents = map[string][]byte{}
+	for i, g := range w.Clients {
+		if g.Content == repeated {
+			// No request has such a number.
+			w.contents[g.Name] = w.generateValue(math.MaxUint64-uint64(i), slices.Max(g.sizes))
+		} else if g.Content == goSources && err == nil {
+			w.contents[g.Name], err = content.GoSources(w.ctx, slices.Max(g.sizes))
+		}
+	}
+	return err
+}
+
+// generateValue returns a number, followed by random bytes that defeat compression and deduplication.
+func (w *workload) generateValue(number uint64, size int) []byte {
+	var seed [32]byte
+	binary.BigEndian.PutUint64(seed[:], number)
+	binary.BigEndian.PutUint64(seed[sizeMin:], w.seed)
+	value := append(make([]byte, 0, size), seed[:sizeMin]...)[:size]
+	rand.NewChaCha8(seed).Read(value[sizeMin:])
+	return value
 }
 
 // prefillKeys writes each key that the clients expect to exist, a few at a time.
@@ -134,54 +201,6 @@ func (w *workload) prefillKeys() error {
 	}
 	waitAll(waits)
 	return cmp.Or(errs...)
-}
-
-// runPlan injects the faults and changes the layout, and returns at the end of the measured period. It records the
-// periods of the faults and the traffic in r.
-func (w *workload) runPlan(r *run) error {
-	var faults []fault.Event
-	changes := map[time.Duration][]fault.Event{} // by the time at which they are applied
-	for _, e := range w.plan {
-		if e.Kind == fault.LayoutChange {
-			changes[e.At+e.For] = append(changes[e.At+e.For], e)
-			continue
-		}
-		faults = append(faults, e)
-		label := fmt.Sprint(e.Kind, " ", e.On)
-		if e.To != "" {
-			label += ">" + e.To
-		}
-		r.Faults = append(r.Faults, period{e.At, e.At + cmp.Or(e.For, w.Duration.Duration-e.At), label})
-	}
-
-	w.sleepUntil(0)
-	before, err := w.countZoneBytes()
-	if err != nil {
-		return err
-	}
-	finishFaults := w.startFaults(faults)
-	for _, at := range slices.Sorted(maps.Keys(changes)) {
-		if !w.sleepUntil(at) {
-			return errors.Join(w.ctx.Err(), finishFaults())
-		}
-		start := w.now() - w.origin // later than at if an earlier migration was still in progress
-		if err := w.changeLayout(changes[at]); err != nil {
-			return errors.Join(fmt.Errorf("change the layout at %v: %w", at, err), finishFaults())
-		}
-		isRunning := true
-		for isRunning && !w.isLayoutStable() {
-			isRunning = w.sleepUntil(w.now() - w.origin + 100*time.Millisecond)
-		}
-		end := w.now() - w.origin
-		r.Faults = append(r.Faults, period{start, end, "migration"})
-		r.Migration += end - start
-		r.IsMigrating = !isRunning
-	}
-	for w.sleepUntil(w.now() - w.origin + time.Second) { // in steps, so that a simulation notices an interruption
-	}
-	after, err := w.countZoneBytes()
-	r.ZoneBytes = after - before
-	return errors.Join(err, finishFaults())
 }
 
 // startClients starts the tasks of the group with the given index. Each has its own random stream, so all systems
@@ -216,24 +235,41 @@ type client struct {
 	random     *rand.Rand
 	node       string
 	popularity []float64
-	id, count  uint64
+	id         uint64
+	sent       int
 }
 
 func (c *client) drawRequest() request {
-	operation := remove
-	if percent := c.random.IntN(100); percent < c.Mix[get] {
-		operation = get
-	} else if percent < c.Mix[get]+c.Mix[put] {
-		operation = put
+	if c.Ping != "" {
+		return request{Clients: c.Name, Node: c.node, Operation: ping, Key: c.Ping}
 	}
-	c.count++
-	var key any = fmt.Sprintf("new-%x-%d", c.id, c.count)
-	if c.Keys > 0 {
+	operation, percent := "", c.random.IntN(100)
+	for _, operation = range mixOperations {
+		if percent -= c.Mix[operation]; percent < 0 {
+			break
+		}
+	}
+	c.sent++
+	var key any = fmt.Sprintf("new-%x-%d", c.id, c.sent)
+	switch {
+	case !slices.Contains(keyOperations, operation):
+		key = ""
+	case c.Keys > 0 && c.Count > 0 && c.Zipf == 0:
+		key = 1 + (c.sent-1)%c.Keys
+	case c.Keys > 0:
 		key = 1 + sort.SearchFloat64s(c.popularity[1:], c.random.Float64()*c.popularity[c.Keys])
 	}
 	q := c.newRequest(operation, key, c.sizes[c.random.IntN(len(c.sizes))])
 	q.Node = c.node
 	return q
+}
+
+// drawPause returns the time to wait before the next request of a closed loop.
+func (c *client) drawPause() time.Duration {
+	if c.Arrivals == "regular" {
+		return c.Pause.Duration
+	}
+	return time.Duration(c.random.Int64N(2*int64(c.Pause.Duration) + 1))
 }
 
 // drawSchedule yields an endless sequence of requests at the client's rate.
@@ -271,8 +307,12 @@ const failurePause = 100 * time.Millisecond
 
 // runClosedLoop sends one request after another.
 func (w *workload) runClosedLoop(c *client) {
-	for pause := time.Duration(0); w.sleepUntil(w.now() - w.origin + pause); {
-		pause = time.Duration(c.random.Int64N(2*int64(c.Pause.Duration) + 1))
+	var pause time.Duration
+	if c.Count > 0 {
+		pause = c.drawPause() // after the previous group's last request
+	}
+	for (c.Count == 0 || c.sent < c.Count) && w.sleepUntil(w.elapsed()+pause) {
+		pause = c.drawPause()
 		if err := w.perform(c.drawRequest(), w.now()); err != nil {
 			pause = max(pause, failurePause)
 		}
@@ -284,20 +324,22 @@ var operationKinds = map[string]check.OpKind{get: check.Get, put: check.Put, rem
 // perform sends a request and records it. Its latency counts from start, the target's time for which it was planned,
 // so that a client which falls behind does not hide delays. Reading an absent key is no error.
 func (w *workload) perform(q request, start time.Duration) error {
+	if !slices.Contains(keyOperations, q.Operation) {
+		return w.performUnchecked(q, start)
+	}
 	node := w.nodeIndex(q.Node)
 	w.mu.Lock()
 	i := w.history.Begin(w.now(), check.Op{Client: node, Kind: operationKinds[q.Operation], Key: q.Key, Size: -1})
 	w.requests = append(w.requests, q)
 	w.mu.Unlock()
 
-	// A value is the number of its request, followed by random bytes that defeat compression and deduplication.
 	var value []byte
-	if q.Operation == put {
-		var seed [32]byte
-		binary.BigEndian.PutUint64(seed[:], uint64(i+1))
-		binary.BigEndian.PutUint64(seed[sizeMin:], w.seed)
-		value = append(make([]byte, 0, q.Size), seed[:sizeMin]...)[:q.Size]
-		rand.NewChaCha8(seed).Read(value[sizeMin:])
+	if fixed := w.contents[q.Clients]; q.Operation == put {
+		if fixed != nil {
+			value = fixed[:q.Size]
+		} else {
+			value = w.generateValue(uint64(i+1), q.Size)
+		}
 		checksum := crc32.ChecksumIEEE(value)
 		w.mu.Lock()
 		w.history.Ops[i].Value, w.checksums[check.ValueID(i+1)] = check.ValueID(i+1), checksum
@@ -329,5 +371,23 @@ func (w *workload) perform(q request, start time.Duration) error {
 	}
 	w.history.End(w.now(), i, outcome)
 	w.requests[i] = q
+	return err
+}
+
+// performUnchecked is like perform, for a ping or a listing.
+func (w *workload) performUnchecked(q request, start time.Duration) (err error) {
+	if q.Operation == ping {
+		err = w.ping(q.Node, q.Key)
+	} else {
+		_, err = w.send(w.nodeIndex(q.Node), q.Operation, q.Key, nil)
+	}
+	q.Start, q.Latency = start, w.now()-start
+	q.Size = 0
+	if err != nil {
+		q.Failure = describeFailure(err)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unchecked = append(w.unchecked, q)
 	return err
 }
