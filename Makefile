@@ -392,7 +392,7 @@ figures: ## Run the simulated experiments and render their figures
 	$(GO) run ./experiments/placement
 	$(call run_study,availability,runs summary timeline)
 	$(GO) run ./experiments/latency -all -out experiments/latency -version '$(VERSION)'
-	$(GO) run ./experiments/consistency
+	$(call run_study,consistency,summary)
 	$(GO) run ./experiments/conditions
 	$(GO) run ./experiments/k2v-conflict
 	$(GO) run ./experiments/erasure

@@ -1,87 +1,84 @@
-package main
+package consistency
 
 import (
-	"bytes"
-	stdcsv "encoding/csv"
+	"maps"
 	"os"
-	"strconv"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"testing"
-	"time"
 
-	"granary/core/store/table"
+	"granary/core/lib/golden"
+	"granary/experiments/study"
 	"granary/sim/testtier"
 )
+
+// runSlowestWriter runs the study with only its longest delay, and returns the summary.
+func runSlowestWriter(t *testing.T, o study.Options) study.Table {
+	t.Helper()
+	o.Out, o.Seeds = t.TempDir(), 1
+	file := filepath.Join(o.Out, "study.toml")
+	shorterDelays := regexp.MustCompile(`(sweep.delay = \[).*, `)
+	text := shorterDelays.ReplaceAll(golden.Must(os.ReadFile("study.toml")), []byte("$1"))
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	summary, err := study.Run(t.Context(), file, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return summary
+}
 
 // The output of a run depends only on its seed.
 func TestOutputIsDeterministic(t *testing.T) {
 	testtier.SkipSlow(t)
-	p := params{seed: 3, trials: 8, writerDelays: []time.Duration{400 * time.Millisecond}}
-	var runs [2][]byte
-	for i := range runs {
-		cells, err := measureAll(p)
-		if err != nil {
-			t.Fatal(err)
-		}
-		runs[i] = resultsCSV(cells)
-	}
-	if !bytes.Equal(runs[0], runs[1]) {
-		t.Errorf("two runs of a seed differ:\n%s\n%s", runs[0], runs[1])
+	o := study.Options{Systems: []string{"monotonic"}}
+	first, second := runSlowestWriter(t, o), runSlowestWriter(t, o)
+	if !slices.EqualFunc(first, second, maps.Equal) {
+		t.Errorf("two runs of a seed differ:\n%v\n%v", first, second)
 	}
 }
 
 // With a slow writer, successive reads can go back in time at the default level. At the monotonic level they
 // never do, and no read is stale.
 func TestMonotonicReadsThroughS3(t *testing.T) {
-	for _, tc := range []struct {
-		level table.Consistency
-		back  bool
-	}{
-		{level: table.ReadAfterWrite, back: true},
-		{level: table.Monotonic, back: false},
-		{level: table.Eventual, back: true},
-	} {
-		c := levelResult{level: tc.level, writerDelay: 400 * time.Millisecond, trials: 60}
-		if err := c.measure(1); err != nil {
-			t.Fatal(err)
-		}
-		if c.nonMonotonic > 0 != tc.back || (tc.level != table.Eventual && c.stale > 0) {
-			t.Errorf("%v: %d of %d went back, %d were stale", tc.level, c.nonMonotonic, c.trials, c.stale)
+	summary := runSlowestWriter(t, study.Options{})
+	for level, goesBack := range map[string]bool{"eventual": true, "read-after-write": true, "monotonic": false} {
+		rows := summary.Where(study.Row{"system": level})
+		back, stale := rows.Sum("went_back"), rows.Sum("stale")
+		failed := rows.Sum("failed")
+		if len(rows) == 0 || failed > 0 || (back > 0) != goesBack || (level != "eventual" && stale > 0) {
+			t.Errorf("%s: of %v requests, %v went back, %v were stale and %v failed", level, rows.Sum("requests"),
+				back, stale, failed)
 		}
 	}
 }
 
 // The committed data supports the verdict in README.md.
 func TestDataSupportsVerdict(t *testing.T) {
-	f, err := os.Open("data.csv")
-	if err != nil {
-		t.Fatal(err)
+	summary := golden.Must(study.ReadTable("summary.csv"))
+	quiet := summary.Where(study.Row{"clients": "quiet"})
+	if len(quiet) != 3*6 || summary.Sum("failed") > 0 {
+		t.Fatalf("%d variants with %v failures", len(quiet), summary.Sum("failed"))
 	}
-	defer f.Close()
-	rows, err := stdcsv.NewReader(f).ReadAll()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(rows) != 1+3*len(defaultParams().writerDelays) {
-		t.Fatalf("%d rows", len(rows))
-	}
-	back := map[string]int{}
-	for _, row := range rows[1:] {
-		level, number := row[0], make([]float64, len(row))
-		for i, s := range row[1:] {
-			if number[i+1], err = strconv.ParseFloat(s, 64); err != nil {
-				t.Fatal(err)
-			}
+	for _, row := range quiet {
+		level, ms := row["system"], row.Number("mean_ms")
+		stale := summary.Where(study.Row{"system": level}).Sum("stale")
+		isExpected := stale == 0 && 94 <= ms && ms <= 102
+		if level == "eventual" {
+			isExpected = ms < 1
 		}
-		back[level] += int(number[3])
-		if stale, rest := number[4], number[5]; level == "eventual" {
-			if rest > 1 {
-				t.Errorf("an eventual read takes %v ms at rest", rest)
-			}
-		} else if stale > 0 || rest < 94 || rest > 102 {
-			t.Errorf("%s, slow by %s ms: %v stale, %v ms at rest", level, row[1], stale, rest)
+		if !isExpected {
+			t.Errorf("%s with a delay of %s: %v stale, and %v ms without a write", level, row["delay"], stale, ms)
+		}
+		if level == "monotonic" && row["linearizable"] != "yes" {
+			t.Errorf("monotonic with a delay of %s: linearizable: %s", row["delay"], row["linearizable"])
 		}
 	}
-	if back["monotonic"] > 0 || back["read-after-write"] < 50 || back["eventual"] < 500 {
-		t.Errorf("went back: %v", back)
+	back := func(level string) float64 { return summary.Where(study.Row{"system": level}).Sum("went_back") }
+	if back("monotonic") > 0 || back("read-after-write") < 50 || back("eventual") < 500 {
+		t.Errorf("went back: %v monotonic, %v read-after-write and %v eventual reads", back("monotonic"),
+			back("read-after-write"), back("eventual"))
 	}
 }
