@@ -377,13 +377,18 @@ consistency-real: build ## Check the consistency of real processes; GARAGE=FILE 
 	$(BIN)/consistency-real -granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS)
 
 uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/uplink ./plots/cmd/plots
-	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/uplink -granary $(BIN)/granary \
-		-wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
-		$(BIN)/plots experiments/uplink && exit $$status
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/cmd/study
+	rm -rf $(BIN)/studies/uplink
+	@set -e; for name in $(filter-out aws,$(PARTS)); do \
+		systems=granary,$(if $(GARAGE),garage); [ $$name = repair ] || systems+=,$(if $(MINIO),minio); \
+		$(HIGH_PRIORITY) $(BIN)/study -real -out $(BIN)/studies/uplink/$$name -systems $$systems \
+			-granary $(BIN)/granary -wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' -minio '$(MINIO)' \
+			$(FLAGS) experiments/uplink/$$name.toml; done
+	$(GO) test -vet=off -count=1 -v ./experiments/uplink -run 'TestTargets|TestAWS' \
+		-results '$(abspath $(BIN))/studies/uplink' $(if $(filter aws,$(PARTS)),-bin '$(abspath $(BIN))')
 
-# Runs the study of the experiment $1, and copies the CSV files $2 of its results next to it.
-run_study = $(GO) run ./experiments/cmd/study -out $(BIN)/studies/$1 experiments/$1/study.toml && \
+# Runs the study of the experiment $1, and copies the CSV files $2 of its results next to it. $3 are build flags.
+run_study = $(GO) run $3 ./experiments/cmd/study -out $(BIN)/studies/$1 experiments/$1/study.toml && \
 	cp $(2:%=$(BIN)/studies/$1/%.csv) experiments/$1
 
 figures: ## Run the simulated experiments and render their figures
@@ -397,7 +402,7 @@ figures: ## Run the simulated experiments and render their figures
 	$(GO) run ./experiments/k2v-conflict
 	$(GO) run ./experiments/erasure
 	$(GO) run ./sim/cmd/mutants -build
-	$(GO) run -tags mutants -overlay $(BIN)/_mutants/overlay.json ./experiments/rebalance
+	$(call run_study,rebalance,runs timeline,-tags mutants -overlay $(BIN)/_mutants/overlay.json)
 	$(GO) run ./plots/cmd/plots experiments
 
 ##@ Packages and releases
