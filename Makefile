@@ -343,6 +343,9 @@ console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulate
 
 ##@ Experiments
 
+# This prefix runs a measurement with real-time scheduling, if that is allowed.
+HIGH_PRIORITY = $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5)
+
 .PHONY: study
 study: export GOGC ?= 400
 study: ## Run the study FILE in the simulator or, with REAL=1, on real processes (needs root); takes OUT and FLAGS
@@ -366,9 +369,10 @@ latency-real: build ## Measure real processes 100 ms apart; GARAGE=FILE and MINI
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -o $(BIN)/latency-real ./experiments/latency/real
 	$(GO) build -o $(BIN)/plots ./plots/cmd/plots
-	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/latency-real \
+	@status=0; $(HIGH_PRIORITY) $(BIN)/latency-real \
 		-granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
-		$(BIN)/plots experiments/latency && exit $$status
+		$(BIN)/plots experiments/latency && \
+		$(GO) test -vet=off -count=1 ./experiments/latency/real -run TestPage -update && exit $$status
 
 .PHONY: consistency-real
 consistency-real: build ## Check the consistency of real processes; GARAGE=FILE and MINIO=FILE add those stores (needs root)

@@ -1,10 +1,5 @@
-//go:build linux
-
-// Command real measures the request latency of real granary, Garage and MinIO processes. They run on the
-// local machine, in network namespaces (netsim/wan) that emulate three zones with 100 ms round trips. The
-// command adds its rows to the experiment's data and updates the tables in README.md. It must run as root.
-//
-// The network and the nodes are child processes that exit with the command, however it ends.
+// Command real runs talk.toml on real granary, Garage and MinIO processes, and merges their latencies with the
+// simulated and published ones in ../data.csv. It needs Linux and root, and must be started at the top of the checkout.
 package main
 
 import (
@@ -14,8 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"regexp"
-	"slices"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -23,146 +17,94 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/report"
 	"granary/bench/s3lat"
-	"granary/netsim/wan"
+	"granary/experiments/study"
 )
 
-// experiment holds the options and results of one invocation.
-type experiment struct {
-	programs    map[report.System]cluster.Program // the systems to measure
-	wan         string                            // path of the binary
-	count       int                               // requests per operation
-	idleCount   int                               // requests per operation in the measurements with idle periods
-	bigCount    int                               // requests per operation on the largest objects
-	idle        time.Duration
-	attempts    int // maximum attempts per measurement when the network emulation is inaccurate
-	congestion  string
-	queue       time.Duration // maximum queueing delay of a link; packets that would wait longer are dropped
-	resyncSpeed int           // MiB/s
-	only        regexp.Regexp
-	keep        bool
-	rows        []s3lat.Row
-	discarded   []string // names of measurements discarded because the emulation was inaccurate
-	machine     string
+// The setting of talk.toml. README.md of the parent directory derives the lower bound of a quorum's mean latency.
+const (
+	topology    = "3dc-100ms"
+	objectSize  = 256
+	roundTrip   = 100 * time.Millisecond
+	quorumBound = 95333 * time.Microsecond
+)
+
+// latenessMax is the highest 99th percentile of the emulator's timing errors at which a run is accepted, in ms.
+const latenessMax = 0.5
+
+// operations maps the groups of clients in talk.toml to the operations of data.csv.
+var operations = map[string]s3lat.Operation{
+	"put":     s3lat.PutObject,
+	"get":     s3lat.GetObject,
+	"list":    s3lat.ListObjects,
+	"buckets": s3lat.ListBuckets,
+	"delete":  s3lat.RemoveObject,
 }
 
 func main() {
-	if err := errors.Join(realMain(), cluster.CheckPanics()); err != nil {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "real:", err)
 		os.Exit(1)
 	}
 }
 
-func realMain() (err error) {
-	r := &experiment{}
-	binaries := cluster.SelectionFlags(flag.CommandLine, report.AllSystems, nil).Binaries
+func run() error {
+	systems := []report.System{report.Current, report.Garage, report.MinIO}
+	binaries := cluster.SelectionFlags(flag.CommandLine, systems, nil).Binaries
 	garageVersion := flag.String("garage-version", "", "`version` of a Garage binary that reports only a commit")
-	cluster.ProgramFlag(flag.CommandLine, &r.wan, "wan", "bin/wan", "path of the `binary`")
-	flag.IntVar(&r.count, "n", 100, "requests per operation")
-	flag.IntVar(&r.idleCount, "rest-n", 5, "requests per operation in the measurements with idle periods")
-	flag.IntVar(&r.bigCount, "big-n", 5, "requests per operation on 64 MiB objects")
-	flag.DurationVar(&r.idle, "rest", 10*time.Second, "idle period before each request counted by -rest-n")
-	flag.IntVar(&r.attempts, "attempts", 3, "maximum attempts per measurement when the network emulation is "+
-		"inaccurate")
-	flag.StringVar(&r.congestion, "congestion", "",
-		"`name` of a TCP congestion control that namespaces may select; its results are stored in separate rows")
-	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "maximum queueing delay of a link")
-	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "resync rate limit in MiB/s; a higher limit needs more test data")
-	flag.TextVar(&r.only, "only", regexp.MustCompile("^"+talkScenario),
-		"run the measurements whose names match this `regexp`; a dot selects all")
-	rounds := flag.Int("rounds", 3, "with -before: turns of each binary; the results are only printed")
-	flag.BoolVar(&r.keep, "keep", false, "keep data directories and logs")
-	out := flag.String("out", "experiments/latency", "`directory` of the experiment; if empty, results are only "+
-		"printed")
+	var wan string
+	cluster.ProgramFlag(flag.CommandLine, &wan, "wan", "bin/wan", "path of the `binary`")
 	flag.Parse()
-	if err := wan.CheckPrivileges(); err != nil {
-		return err
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if r.programs, err = cluster.IdentifyPrograms(ctx, binaries, *garageVersion); err != nil {
-		return err
-	}
-	if _, ok := r.programs[report.Before]; ok {
-		return r.compareBuilds(ctx, *rounds)
-	}
-	if r.machine, err = report.DescribeMachine(ctx, os.TempDir()); err != nil {
-		return err
-	}
-	err = r.runScenarios(ctx)
-	fmt.Print(s3lat.FormatTable(r.rows))
-	if *out != "" && len(r.rows) > 0 {
-		// Measurements that were complete before a failure are published.
-		err = errors.Join(err, r.publishResults(*out))
-	}
-	return errors.Join(err, r.checkDiscarded())
-}
+	programs, err := cluster.IdentifyPrograms(ctx, binaries, *garageVersion)
 
-// compareBuilds runs the selected measurements with the binary under test and an earlier one in turn, each time on a
-// new cluster, and prints the ratios of their medians. It stores nothing.
-func (e *experiment) compareBuilds(ctx context.Context, rounds int) error {
-	results, builds := &report.Results{}, e.programs
-	for round := range rounds {
-		for _, system := range report.AllSystems[:2] {
-			fmt.Printf("round %d: %s\n", round+1, system)
-			e.programs, e.rows = map[report.System]cluster.Program{report.Current: builds[system]}, nil
-			if err := e.runScenarios(ctx); err != nil {
-				return err
+	for _, system := range systems {
+		if program, isGiven := programs[system]; isGiven {
+			name := strings.ToLower(string(system))
+			o := study.Options{Systems: []string{name}, Real: true, Progress: os.Stdout}
+			o.Out = filepath.Join("bin", "studies", "talk", name)
+			o.Programs = map[string]string{name: program.Path, "wan": wan}
+			runErr := os.RemoveAll(o.Out) // a saved run would not be measured again
+			if runErr == nil {
+				_, runErr = study.Run(ctx, "experiments/latency/real/talk.toml", o)
 			}
-			for _, row := range e.rows {
-				t := report.Trial{Results: results, Scenario: nameScenario(row), System: system}
-				t.Add(median, report.Millis(row.P50))
+			if runErr == nil {
+				runErr = publishResults(o.Out, "experiments/latency/data.csv", system, program.Version)
 			}
+			err = errors.Join(err, runErr)
 		}
 	}
-	fmt.Print("\n", results.FormatOverview(report.Overview{
-		Title:   scenarioTitle,
-		Columns: []string{median},
-		Others:  results.ListOthers(),
-	}))
-	return e.checkDiscarded()
+	return err
 }
 
-func (e *experiment) checkDiscarded() error {
-	if len(e.discarded) == 0 {
-		return nil
-	}
-	return fmt.Errorf("measurements discarded because the machine was too busy to emulate the network accurately: %s",
-		strings.Join(e.discarded, "; "))
-}
-
-// runScenarios runs every scenario that has a measurement selected by -only.
-func (e *experiment) runScenarios(ctx context.Context) error {
-	for _, s := range allScenarios(e) {
-		s.measurements = slices.DeleteFunc(s.measurements, func(m measurement) bool {
-			return !e.only.MatchString(s.measurementName(m))
-		})
-		if len(s.measurements) == 0 {
-			continue
-		}
-		err := cluster.WithTempFolder(e.keep, func(folder string) error { return e.runScenario(ctx, s, folder) })
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
-		}
-	}
-	return nil
-}
-
-// runScenario starts the network and cluster of a scenario, runs its measurements, and stops both.
-func (e *experiment) runScenario(ctx context.Context, s scenario, folder string) (err error) {
-	w, err := e.startTestbed(ctx, s, folder)
-	if err != nil {
+// publishResults replaces a system's rows for the talk's setting in the file data with the results in a directory.
+// It refuses a run with failed requests or an inaccurate network.
+func publishResults(results, data string, system report.System, version string) error {
+	runs, runsErr := study.ReadTable(filepath.Join(results, "runs.csv"))
+	requests, err := study.ReadTable(filepath.Join(results, "requests.csv"))
+	if err := errors.Join(runsErr, err); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, w.close()) }()
-	for _, m := range s.measurements {
-		if s.resync {
-			err = e.runDuringResync(ctx, w, m, func() error { return e.measureWithRetries(ctx, w, m) })
-		} else {
-			err = e.measureWithRetries(ctx, w, m)
-		}
-		if err != nil {
-			return err
-		}
+	if failed, lateness := runs.Sum("failed"), runs[0].Number("lateness_ms"); failed > 0 || lateness > latenessMax {
+		return fmt.Errorf("%s: %v requests failed, and 1 %% of the packets were %v ms late; measure again on an idle "+
+			"machine", system, failed, lateness)
 	}
-	return nil
+
+	var rows []s3lat.Row
+	setting := s3lat.RowKey{Source: s3lat.Real, System: string(system), Topology: topology, Size: objectSize}
+	for group, operation := range operations {
+		var latencies []time.Duration
+		for _, ms := range requests.Where(study.Row{"clients": group}).Numbers("latency_ms") {
+			latencies = append(latencies, time.Duration(ms*float64(time.Millisecond)))
+		}
+		key := setting
+		key.Operation = operation
+		row := s3lat.Summarize(key, latencies, roundTrip, quorumBound*time.Duration(operation.QuorumRounds()))
+		row.Version = version
+		rows = append(rows, row)
+	}
+	return s3lat.UpdateCSV(data, rows, func(old s3lat.RowKey) bool {
+		old.Operation = ""
+		return old == setting
+	})
 }
