@@ -380,6 +380,7 @@ consistency-real: build ## Check the consistency of real processes; GARAGE=FILE 
 	$(GO) build -o $(BIN)/consistency-real ./experiments/consistency/real
 	$(BIN)/consistency-real -granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS)
 
+uplink: PARTS = $(or $(ONLY),upload rates again repair idle aws)
 uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/cmd/study
 	rm -rf $(BIN)/studies/uplink
