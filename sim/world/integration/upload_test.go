@@ -84,8 +84,11 @@ func TestUplinkCarriesOneCopy(t *testing.T) {
 
 // A fast uplink also carries only one copy once an upload has saturated it.
 func TestSaturatedFastUplinkCarriesOneCopy(t *testing.T) {
-	_, c := withBucket(t, world.DefaultOptions(1, netsim.HomeTopology(1, 400e6, 400e6, 400e6)))
-	c.measurePut("first", randomContent(1, 32*mib), 400e6)
+	w, c := withBucket(t, world.DefaultOptions(1, netsim.HomeTopology(1, 400e6, 400e6, 400e6)))
+	c.measurePut("first", randomContent(1, 96*mib), 400e6)
+	if !w.Machines[0].Node.Cluster().Status().Uplink.Bottleneck {
+		t.Fatal("the first upload has not saturated the uplink")
+	}
 	if _, amplification := c.measurePut("second", randomContent(2, 12*mib), 400e6); amplification > 1.12 {
 		t.Errorf("%.2f bytes sent per byte", amplification)
 	}

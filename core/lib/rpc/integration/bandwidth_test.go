@@ -31,7 +31,7 @@ func TestBandwidth(t *testing.T) {
 	for range left {
 		w.env[0].Go("load", func() {
 			defer func() { left-- }()
-			for range 20 {
+			for range 60 { // until the send buffers have stopped growing with the windows
 				take(t, w, 1<<20)
 			}
 		})

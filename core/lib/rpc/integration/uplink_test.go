@@ -190,7 +190,8 @@ func TestFastLinkIsNotThrottled(t *testing.T) {
 		jitter  time.Duration
 		disturb func(h *homes)
 	}{
-		{name: "jitter", jitter: 20 * ms, disturb: func(*homes) {}},
+		// Jitter ends TCP's slow start at random, and the windows then take a while to open.
+		{name: "jitter", jitter: 20 * ms, disturb: func(h *homes) { h.pass(20 * second) }},
 		{name: "clock drift", jitter: 0, disturb: func(h *homes) { h.nodes["b1"].driftPPM = 10_000 }},
 		{name: "clock step", jitter: 0, disturb: func(h *homes) { h.nodes["b1"].offset += 300 * ms }},
 		{
