@@ -12,8 +12,9 @@ const UploadsMax = 64
 // never is later than any event.
 const never = time.Duration(math.MaxInt64)
 
-// CrossTraffic is the traffic of other devices in a zone. It starts at time 0 and never ends. It shares the zone's
-// rates and queues with the nodes, but no loss, stall or fault applies to it. The zero value has none.
+// CrossTraffic is the traffic of other devices in a zone. It lasts from time 0 until Model.SetCrossTraffic
+// replaces it. It shares the zone's rates and queues with the nodes, but no loss, stall or fault applies to it. The
+// zero value has none.
 type CrossTraffic struct {
 	// Uploads is the number of TCP connections that send as fast as they can, to a server with the delay and
 	// jitter of Topology.Between.
@@ -52,6 +53,19 @@ func (m *Model) AdvanceCrossTraffic(now time.Duration) {
 	}
 }
 
+// SetCrossTraffic replaces a zone's cross traffic from the time now, which must not be after the next send. Uploads
+// begin with slow start. Errors: ErrUnknownName, or ErrTopology, in which case the model is unchanged.
+func (m *Model) SetCrossTraffic(now time.Duration, zone string, traffic CrossTraffic) error {
+	z, spec, err := m.editZone(zone, func(spec *Zone) { spec.CrossTraffic = traffic })
+	if err != nil {
+		return err
+	}
+	z.cross.advanceTo(now)
+	z.cross = newCrossFlows(spec.CrossTraffic, m.topo.Between, now)
+	z.cross.attach(z.up, z.down)
+	return nil
+}
+
 // crossFlows simulates the CrossTraffic of a zone. A Model has no timers, so the flows lag behind, and catch up
 // whenever a node uses the zone's links. Their jitter is a fixed sequence, so that catching up takes no random
 // values from the caller.
@@ -62,6 +76,7 @@ type crossFlows struct {
 	uploads  []*Stream
 	constant []constantFlow
 	draw     RandFunc
+	start    time.Duration
 	started  bool
 }
 
@@ -72,7 +87,7 @@ type constantFlow struct {
 }
 
 // newCrossFlows returns nil for a zone without cross traffic. between is the topology's path between zones.
-func newCrossFlows(spec CrossTraffic, between Path) *crossFlows {
+func newCrossFlows(spec CrossTraffic, between Path, start time.Duration) *crossFlows {
 	if spec == (CrossTraffic{}) {
 		return nil
 	}
@@ -82,9 +97,10 @@ func newCrossFlows(spec CrossTraffic, between Path) *crossFlows {
 	private := &Model{}
 	device, server := &nodeState{zone: &zoneState{}}, &nodeState{zone: &zoneState{}}
 	c := &crossFlows{
-		out:  &nodePair{m: private, from: device, to: server, path: path},
-		in:   &nodePair{m: private, from: server, to: device, path: path},
-		draw: rand.NewPCG(1, 1).Uint64,
+		out:   &nodePair{m: private, from: device, to: server, path: path},
+		in:    &nodePair{m: private, from: server, to: device, path: path},
+		draw:  rand.NewPCG(1, 1).Uint64,
+		start: start,
 	}
 	for range spec.Uploads {
 		s := newStream(c.out, c.in, DefaultTCP(), 2*path.Delay)
@@ -92,10 +108,10 @@ func newCrossFlows(spec CrossTraffic, between Path) *crossFlows {
 		c.uploads = append(c.uploads, s)
 	}
 	if spec.Up != 0 {
-		c.constant = append(c.constant, constantFlow{path: c.out, interval: spec.Up.transmitTime(MTU)})
+		c.constant = append(c.constant, constantFlow{path: c.out, interval: spec.Up.transmitTime(MTU), next: start})
 	}
 	if spec.Down != 0 {
-		c.constant = append(c.constant, constantFlow{path: c.in, interval: spec.Down.transmitTime(MTU)})
+		c.constant = append(c.constant, constantFlow{path: c.in, interval: spec.Down.transmitTime(MTU), next: start})
 	}
 	return c
 }
@@ -119,7 +135,7 @@ func (c *crossFlows) advanceTo(now time.Duration) {
 		c.started = true
 		for _, s := range c.uploads {
 			s.queued = math.MaxInt64
-			s.sendPending(0)
+			s.sendPending(c.start)
 		}
 	}
 	for c.handleNextEvent(now) {

@@ -70,6 +70,23 @@ func TestCompetingUploadFillsTheQueue(t *testing.T) {
 	}
 }
 
+func TestSetCrossTrafficStartsAndEndsAnUpload(t *testing.T) {
+	m := presetModel(t, "dsl")
+	for _, step := range []struct {
+		at      time.Duration
+		uploads int
+	}{{time.Hour, 1}, {time.Hour + time.Minute, 0}} {
+		if err := m.SetCrossTraffic(step.at, "a", CrossTraffic{Uploads: step.uploads}); err != nil {
+			t.Fatal(err)
+		}
+		before, _ := m.UplinkDelay(step.at, "a")
+		after, _ := m.UplinkDelay(step.at+time.Minute, "a")
+		if starts := step.uploads > 0; (before > time.Second) == starts || (after > time.Second) != starts {
+			t.Errorf("with %d uploads, the wait went from %v to %v", step.uploads, before, after)
+		}
+	}
+}
+
 // The results do not depend on when the cross traffic catches up.
 func TestAdvanceCrossTrafficChangesNothing(t *testing.T) {
 	lazy, eager := presetModel(t, "shared"), presetModel(t, "shared")

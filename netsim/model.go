@@ -72,7 +72,7 @@ func NewModel(t Topology) (*Model, error) {
 		m.zones[z.Name] = &zoneState{
 			name:        z.Name,
 			impairments: newImpairments(z),
-			cross:       newCrossFlows(z.CrossTraffic, t.Between),
+			cross:       newCrossFlows(z.CrossTraffic, t.Between, 0),
 		}
 		m.zones[z.Name].setLinks(z)
 	}

@@ -73,20 +73,32 @@ func (m *Model) UplinkDelay(now time.Duration, zone string) (time.Duration, erro
 // unlimited. The rates replace any schedules. Queued packets keep their arrival times. Errors: ErrUnknownName,
 // or ErrTopology, in which case the model is unchanged.
 func (m *Model) SetZoneRates(zone string, up, down BitRate) error {
-	z, err := m.lookupZone(zone)
+	z, spec, err := m.editZone(zone, func(spec *Zone) {
+		spec.Up, spec.Down = up, down
+		spec.UpSchedule, spec.DownSchedule = nil, nil
+	})
 	if err != nil {
 		return err
 	}
-	t := m.topo
-	t.Zones = slices.Clone(t.Zones)
-	spec := &t.Zones[slices.IndexFunc(t.Zones, func(o Zone) bool { return o.Name == zone })]
-	spec.Up, spec.Down = up, down
-	spec.UpSchedule, spec.DownSchedule = nil, nil
-	if err := t.Validate(); err != nil {
-		return err
-	}
-	m.topo = t
-	z.setLinks(*spec)
+	z.setLinks(spec)
 	m.rebuildRoutes()
 	return nil
+}
+
+// editZone changes the settings of a zone in the model's topology, unless the result is invalid. The caller must apply
+// the returned settings to the zone's state.
+func (m *Model) editZone(name string, edit func(*Zone)) (*zoneState, Zone, error) {
+	z, err := m.lookupZone(name)
+	if err != nil {
+		return nil, Zone{}, err
+	}
+	t := m.topo
+	t.Zones = slices.Clone(t.Zones)
+	spec := &t.Zones[slices.IndexFunc(t.Zones, func(o Zone) bool { return o.Name == name })]
+	edit(spec)
+	if err := t.Validate(); err != nil {
+		return nil, Zone{}, err
+	}
+	m.topo = t
+	return z, *spec, nil
 }
