@@ -31,8 +31,8 @@ type dialAttempt struct {
 	timer     *sched.Timer
 }
 
-// Dial implements rpc.Transport. It retransmits until ctx is done or Options.Tries packets have gone
-// unanswered.
+// Dial implements rpc.Transport. It retransmits until ctx is done, the target's timeout has passed, or
+// Options.Tries packets have gone unanswered.
 func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, error) {
 	t.env.Now()
 	d := &dialAttempt{t: t, target: target, key: t.self, waiter: t.env.NewWaiter()}
@@ -47,8 +47,12 @@ func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, erro
 	if target.As != nil {
 		d.key = NodeIDOf(*target.As)
 	}
+	start := t.net.sched.Now()
 	d.sendRequest()
-	err := d.waiter.Park(ctx)
+	err := d.await(ctx, target.ConnectTimeout(), func() bool { return d.round > 0 })
+	if err == nil && d.round > 0 {
+		err = d.await(ctx, target.ReportConnected(t.net.sched.Now()-start), func() bool { return false })
+	}
 	d.returned = true
 	d.timer.Stop()
 	switch {
@@ -58,6 +62,16 @@ func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, erro
 		return nil, d.err
 	}
 	return nil, err
+}
+
+// await blocks until the attempt has completed or isDone returns true, for at most the given time.
+func (d *dialAttempt) await(ctx context.Context, timeout time.Duration, isDone func() bool) (err error) {
+	ctx, cancel := d.t.env.WithTimeout(ctx, timeout)
+	defer cancel()
+	for err == nil && d.conn == nil && d.err == nil && !isDone() {
+		err = d.waiter.Park(ctx)
+	}
+	return err
 }
 
 func (d *dialAttempt) dialError(kind error, reason string) error {
@@ -131,6 +145,7 @@ func (d *dialAttempt) handleResponse(round int, p *Transport, refusal error) {
 	}
 	if round == 0 {
 		d.peer = p
+		d.waiter.Unpark()
 		if d.tries == 1 {
 			d.roundTrip = d.t.net.sched.Now() - d.sentAt
 		}

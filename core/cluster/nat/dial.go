@@ -34,7 +34,6 @@ func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	defer cancel()
 	r := &dialRace{t: t, ctx: ctx, to: to, results: rt.NewQueue[dialResult](t.env, attemptsMax)}
 	r.run()
-	r.awaitDirectError()
 	return r.finish()
 }
 
@@ -157,22 +156,6 @@ func (r *dialRace) wait(d time.Duration) (done bool) {
 		}
 	}
 	return true
-}
-
-// awaitDirectError waits for the error of a direct attempt that the deadline has just ended. Unlike the context's
-// error, it names the step that got no answer.
-func (r *dialRace) awaitDirectError() {
-	for r.winner == nil && r.directErr == nil && errors.Is(r.ctx.Err(), context.DeadlineExceeded) {
-		result, err := r.results.GetFor(r.t.env.Background(), pollInterval)
-		switch {
-		case err != nil:
-			return
-		case result.err == nil:
-			result.conn.Close()
-		case result.direct:
-			r.directErr = result.err
-		}
-	}
 }
 
 // finish closes the connections that lost the race, and returns its outcome.

@@ -109,7 +109,7 @@ var methodDialBack = rpc.NewMethod[struct{}, PortCheck]("nat.dial_back", rpc.Met
 //
 // Errors: RPC errors, which mean that the result is unknown.
 func (t *Transport) CheckPort(ctx context.Context, by rt.NodeID) (PortCheck, error) {
-	ctx, cancel := t.env.WithTimeout(ctx, 2*setupTimeout)
+	ctx, cancel := t.endpoint.WithTimeout(ctx, 2*setupTimeout, by)
 	defer cancel()
 	check, err := methodDialBack.Call(ctx, t.endpoint, by, &struct{}{})
 	if err != nil {

@@ -43,8 +43,9 @@ func (t *Transport) requestTunnel(ctx context.Context, peer rt.NodeID) (*tunnel,
 	p.awaiting = append(p.awaiting, arrival)
 	t.lock.Unlock()
 	t.endpoint.RequestCallback(peer)
-	end := t.env.Now() + setupTimeout
-	for !arrival.Done() && ctx.Err() == nil && t.env.Now() < end && t.canReverse(peer) {
+	start := t.env.Now()
+	isOverdue := func() bool { return t.env.Now()-start >= t.endpoint.StretchTimeout(setupTimeout, peer) }
+	for !arrival.Done() && ctx.Err() == nil && !isOverdue() && t.canReverse(peer) {
 		step, cancel := t.env.WithTimeout(ctx, pollInterval)
 		_, _ = arrival.Get(step)
 		cancel()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -15,9 +16,11 @@ import (
 const (
 	// tunnelsMax is the maximum number of open tunnels with one member.
 	tunnelsMax = 1024
-	// setupTimeout limits a tunnel's dial, and the time until its header and any inner handshake are
-	// complete.
+	// setupTimeout limits a tunnel's dial, and the wait for a callback. It is stretched on a slow path.
 	setupTimeout = 5 * time.Second
+	// headerTimeout limits the time until a tunnel's header and any inner handshake are complete. It suits the slowest
+	// path, because neither end of a relayed stream can measure both of its legs.
+	headerTimeout = link.TimeoutFactorMax * setupTimeout
 )
 
 var (
@@ -77,7 +80,7 @@ type tunnel struct {
 // registerTunnel starts tracking a new connection of class Tunnel. It closes the connection instead if the peer
 // is not a member, which excludes the keys of join tokens, or has too many tunnels.
 func (t *Transport) registerTunnel(raw rpc.Conn) (*tunnel, error) {
-	tun := &tunnel{Conn: raw, t: t, deadline: t.env.Now() + setupTimeout}
+	tun := &tunnel{Conn: raw, t: t, deadline: t.env.Now() + headerTimeout}
 	t.lock.Lock()
 	// Membership is checked under the lock, so that a concurrent removal either is seen here or finds the tunnel.
 	err := t.checkTunnelAllowed(raw.Peer())
@@ -158,9 +161,7 @@ func (t *Transport) dialTunnel(ctx context.Context, peer rt.NodeID) (*tunnel, er
 	if !ok {
 		return nil, errNotMember
 	}
-	ctx, cancel := t.env.WithTimeout(ctx, setupTimeout)
-	defer cancel()
-	raw, err := t.Transport.Dial(ctx, rpc.Target{Addr: addr, Peer: peer, Class: rpc.Tunnel})
+	raw, err := t.Transport.Dial(ctx, rpc.Target{Addr: addr, Peer: peer, Class: rpc.Tunnel, Timeout: setupTimeout})
 	if err != nil {
 		return nil, err
 	}

@@ -121,7 +121,8 @@ type Config struct {
 	// queued behind data.
 	PingEvery time.Duration
 	// SilenceMax is the time without received data after which a connection is closed. Detection may take up
-	// to half a PingEvery longer. It must be at least twice PingEvery.
+	// to half a PingEvery longer. It must be at least twice PingEvery. Like the next two timeouts, it is
+	// stretched on a slow path; see link.StretchTimeout.
 	SilenceMax time.Duration
 	// DialTimeout limits the time to connect, and HelloTimeout the subsequent exchange of hello frames.
 	DialTimeout  time.Duration

@@ -10,7 +10,7 @@
 // The contract with the caller:
 //
 //  1. A call returns when its response arrives, its context is done, or its connection fails. A connection to
-//     a silent peer fails within Config.SilenceMax.
+//     a silent peer fails within Config.SilenceMax, or up to five times that on a slow path.
 //  2. An error indicates whether the peer may have executed the call: ErrUnsent means that it certainly did
 //     not, ErrUnknown that it may have. See [Error].
 //  3. A handler's context is done at the caller's deadline, when the caller cancels, or when the connection

@@ -68,8 +68,9 @@ func (c *conn) checkIdleLiveness(now time.Duration) error {
 	used := now - c.usedAt
 	c.lock.Unlock()
 	silent := now - time.Duration(c.lastRead.Load())
+	isOverdue := unanswered && pinged >= c.stretchTimeout(c.ep.cfg.SilenceMax)
 	switch {
-	case !c.dialled && silent >= idleSilenceMax, c.dialled && unanswered && pinged >= c.ep.cfg.SilenceMax:
+	case !c.dialled && silent >= idleSilenceMax, c.dialled && isOverdue:
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
 	case c.dialled && c.parallel.Load() && used >= c.ep.cfg.ParallelIdleTimeout:
 		c.closeWithError(errIdleTimeout)

@@ -1,9 +1,12 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"time"
 
+	"granary/core/lib/link"
 	"granary/core/rt"
 )
 
@@ -36,6 +39,24 @@ type Target struct {
 	// Parallel hints that the connection will carry short bursts between idle periods, and that each burst
 	// should be sent without delay.
 	Parallel bool
+	// Timeout limits the time to connect, which takes one round trip. The limit for the whole dial follows from that
+	// time; see ReportConnected. If Timeout is 0, only the context limits the dial.
+	Timeout time.Duration
+	// OnConnect, if not nil, receives the time that it took to connect, before the handshake begins. It must not block.
+	OnConnect func(elapsed time.Duration)
+}
+
+// ConnectTimeout returns the time that a Transport has to connect to the target.
+func (t Target) ConnectTimeout() time.Duration { return cmp.Or(t.Timeout, 24*time.Hour) }
+
+// ReportConnected returns the time that is left for the handshake, and calls OnConnect. A Transport must call it as
+// soon as it has connected. A dial thus adapts to a slow path without any earlier measurement, whereas it ends after
+// Timeout if the other end is gone or frozen.
+func (t Target) ReportConnected(elapsed time.Duration) (left time.Duration) {
+	if t.OnConnect != nil {
+		t.OnConnect(elapsed)
+	}
+	return link.StretchTimeout(t.ConnectTimeout(), elapsed) - elapsed
 }
 
 // Transport opens and accepts authenticated, ordered, reliable byte streams between nodes. It does not
@@ -48,7 +69,7 @@ type Transport interface {
 	// Dial connects to t and authenticates both ends.
 	//
 	// Errors: ErrUnreachable; ErrIdentity if the other end presented the wrong key or rejected ours; ctx's
-	// error.
+	// error; context.DeadlineExceeded after t.Timeout.
 	Dial(ctx context.Context, t Target) (Conn, error)
 	// Accept blocks until a peer that passes the admission function connects. After Close it returns
 	// ErrClosed.

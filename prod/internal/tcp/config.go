@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/prod/internal/fdlimit"
@@ -19,7 +20,9 @@ type Config struct {
 	Advertise string
 	// MapAddr, if not nil, returns the address to dial in place of the one that a peer advertises.
 	MapAddr func(advertised string) string
-	// HandshakeTimeout limits the duration of incoming and outgoing handshakes. The default is 5 s.
+	// HandshakeTimeout limits the duration of incoming and outgoing handshakes. The default of 25 s suits the slowest
+	// path, because the accepting end knows neither the caller nor its round-trip time. A dial usually has a shorter
+	// limit; see rpc.Target.Timeout.
 	HandshakeTimeout time.Duration
 	// HandshakesMax limits concurrent incoming handshakes with an inbound.ConnLimiter. The limit applies
 	// separately to the addresses of known members and to all others. The default is 256, or less if file
@@ -31,7 +34,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, link.TimeoutFactorMax*5*time.Second)
 	c.HandshakesMax = cmp.Or(c.HandshakesMax, min(256, 1+fdlimit.Current()/32))
 	return c
 }

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -144,6 +145,30 @@ func TestHandshakesAreBounded(t *testing.T) {
 		t.Fatalf("after they are gone: %v", err)
 	}
 	c.Close()
+}
+
+// A frozen node's kernel still accepts connections, so the handshake must have a limit of its own.
+func TestTargetTimeoutLimitsHandshake(t *testing.T) {
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	near, err := Listen(Config{Identity: identity(10), HandshakeTimeout: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer near.Close()
+
+	var connectTime time.Duration
+	_, err = near.Dial(t.Context(), rpc.Target{
+		Addr:      frozen.Addr().String(),
+		Timeout:   time.Second,
+		OnConnect: func(elapsed time.Duration) { connectTime = elapsed },
+	})
+	if !errors.Is(err, context.DeadlineExceeded) || connectTime == 0 {
+		t.Errorf("connected after %v, and failed with: %v", connectTime, err)
+	}
 }
 
 // TestUnknownAddressesCannotBlockMembers checks that a known address can complete its handshake however many

@@ -222,7 +222,7 @@ func (t *Transport) dialResult(ctx context.Context, c *peerConn, err error) (rpc
 		return c, nil
 	case t.ctx.Err() != nil:
 		return nil, rpc.ErrClosed
-	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+	case errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return nil, err
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("%w: %w", ctx.Err(), err)
@@ -246,10 +246,15 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) 
 	if t.cfg.MapAddr != nil {
 		addr = t.cfg.MapAddr(addr)
 	}
-	raw, err := t.resolver.connect(ctx, &dialer, addr)
+	start := time.Now()
+	connecting, cancelConnect := context.WithTimeout(ctx, to.ConnectTimeout())
+	defer cancelConnect()
+	raw, err := t.resolver.connect(connecting, &dialer, addr)
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancelHandshake := context.WithTimeout(ctx, to.ReportConnected(time.Since(start)))
+	defer cancelHandshake()
 
 	// The handshake has the first packets of full size.
 	c, err := t.handshakeAsClient(ctx, raw, to)
@@ -302,7 +307,7 @@ func (c *peerConn) awaitAdmission(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { c.tls.SetReadDeadline(time.Unix(1, 0)) })
 	var verdict [1]byte
 	_, err := io.ReadFull(c.tls, verdict[:])
-	if !stop() && err == nil {
+	if !stop() {
 		return ctx.Err()
 	}
 	if refusedByPeer(err) {
