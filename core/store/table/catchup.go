@@ -26,7 +26,7 @@ func (t *Tables) CatchUp(ctx context.Context) error {
 		}
 	}
 
-	wait, cancel := t.env.WithTimeout(ctx, LeaseDuration)
+	wait, cancel := t.endpoint.WithTimeout(ctx, LeaseDuration, voters.Nodes...)
 	defer cancel()
 	for {
 		renewed := t.lease.pendingRenewalAfter(start)
@@ -54,7 +54,11 @@ func (l *globalLease) requestSync(voter rt.NodeID) {
 	l.t.group.Go("catch up with a voter", func(ctx context.Context) error {
 		for l.takeSyncRequest(voter) {
 			// After a failure, the voter's next heartbeat has the same effect.
-			_ = rt.Guard(l.t.env, "catch up with a voter", func() error { return l.syncWithVoter(ctx, voter) })
+			err := rt.Guard(l.t.env, "catch up with a voter", func() error { return l.syncWithVoter(ctx, voter) })
+			if err != nil && ctx.Err() == nil {
+				l.t.env.Debug("failed to sync buckets and access keys with a voter", "voter",
+					l.t.topology.Describe(voter), "err", err)
+			}
 		}
 		return nil
 	})

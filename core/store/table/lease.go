@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -24,6 +23,9 @@ const (
 	// copy includes all rows of a read quorum of voters. An acknowledged write, such as the revocation of an
 	// access key, is therefore in effect on every node after this time.
 	LeaseDuration = 10 * time.Second
+
+	// The next three timeouts are stretched on slow paths.
+
 	// leaseWait is the period after lease expiry or node startup during which requests wait for a renewal.
 	leaseWait = 5 * time.Second
 	// leaseRetry is how long a request waits for connections to the voters if the lease expired more than
@@ -31,7 +33,8 @@ const (
 	leaseRetry = 2 * time.Second
 	// catchUpTimeout limits the duration of a sync session with a voter whose global rows differ.
 	catchUpTimeout = 4 * time.Second
-	// catchUpConcurrency limits the number of voters with which the lease syncs in parallel.
+
+	// catchUpConcurrency is the number of running sync sessions from which a heartbeat starts no further one.
 	catchUpConcurrency = 8
 )
 
@@ -41,14 +44,12 @@ const (
 type globalLease struct {
 	t       *Tables
 	started time.Duration
-	wake    rt.Waiter // wakes run when a voter's digest differs
 
 	lock        rt.Locker
 	until       time.Duration
 	lastConnect time.Duration // time of the last attempt to connect to the voters
 	// per voter, the latest time as of which this node has all of the voter's rows
 	syncedAt map[rt.NodeID]time.Duration
-	differs  map[rt.NodeID]bool
 	renewed  *rt.Future[struct{}] // completed on renewal; nil if no request is waiting
 	latest   *heartbeat           // cached local heartbeat, valid while the store's commit count equals commits
 	commits  int64
@@ -62,10 +63,8 @@ func newGlobalLease(t *Tables) *globalLease {
 	l := &globalLease{
 		t:             t,
 		started:       t.env.Now(),
-		wake:          t.env.NewWaiter(),
 		lock:          t.env.NewLock(),
 		syncedAt:      map[rt.NodeID]time.Duration{},
-		differs:       map[rt.NodeID]bool{},
 		syncRequested: map[rt.NodeID]bool{},
 	}
 	l.loadAge()
@@ -167,12 +166,15 @@ func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
 	t.lease.markSynced(from, sentAt, view.ReadSet(), mine)
 }
 
-// markDiverged records that a voter's global rows differ from the local rows, and schedules a sync.
+// markDiverged schedules a sync with a voter whose global rows differ from the local rows. If too many are running, it
+// leaves that to the voter's next heartbeat.
 func (l *globalLease) markDiverged(voter rt.NodeID) {
 	l.lock.Lock()
-	l.differs[voter] = true
+	running := len(l.syncRequested)
 	l.lock.Unlock()
-	l.wake.Unpark()
+	if running < catchUpConcurrency {
+		l.requestSync(voter)
+	}
 }
 
 // markSynced records that this node has all global rows that a voter had at the given time, and tries to
@@ -222,9 +224,12 @@ func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Du
 // Errors: quorum.ErrUnavailable if no read quorum of voters is reachable; context errors.
 // Cost: none while the lease is valid. Up to leaseWait just after expiry or startup. After a longer lapse,
 // the node connects to the voters and waits for up to leaseRetry.
-func (t *Tables) AwaitLease(ctx context.Context) error {
+func (t *Tables) AwaitLease(ctx context.Context) error { return t.awaitLease(ctx, false) }
+
+// awaitLease implements AwaitLease. If retried is set, it does not wait for connections after a longer lapse.
+func (t *Tables) awaitLease(ctx context.Context, retried bool) error {
 	l := t.lease
-	for retried := false; ; retried = true {
+	for ; ; retried = true {
 		renewed, left, err := l.pendingRenewal(t.env.Now(), retried)
 		if renewed == nil {
 			return err
@@ -303,13 +308,14 @@ func (l *globalLease) pendingRenewal(now time.Duration, retried bool) (renewed *
 	if now < l.until { // this node is a voter and forms a read quorum by itself
 		return nil, 0, nil
 	}
-	left = max(l.until, l.started) + leaseWait - now
+	voters := view.ReadSet().Nodes
+	left = max(l.until, l.started) + l.t.endpoint.StretchTimeout(leaseWait, voters...) - now
 	if left <= 0 {
 		if retried {
 			return nil, 0, l.leaseError(view.ReadSet())
 		}
 		l.connectVoters(view.ReadSet(), now)
-		left = l.lastConnect + leaseRetry - now
+		left = l.lastConnect + l.t.endpoint.StretchTimeout(leaseRetry, voters...) - now
 	}
 
 	if l.renewed == nil {
@@ -349,32 +355,10 @@ func (l *globalLease) leaseError(set layout.QuorumSet) error {
 	return fmt.Errorf("this node's copy may be out of date by more than %v: %w", LeaseDuration, e)
 }
 
-// run syncs with voters whose global rows differ, until the node stops.
-func (l *globalLease) run(ctx context.Context) error {
-	for {
-		if err := l.wake.Park(ctx); err != nil {
-			return nil
-		}
-		l.lock.Lock()
-		voters := slices.SortedFunc(maps.Keys(l.differs), rt.NodeID.Compare)
-		clear(l.differs)
-		l.lock.Unlock()
-
-		_ = rt.Each(ctx, l.t.env, "catch up with a voter", catchUpConcurrency, len(voters),
-			func(ctx context.Context, i int) error {
-				err := l.syncWithVoter(ctx, voters[i])
-				if err != nil && ctx.Err() == nil {
-					l.t.env.Debug("failed to sync buckets and access keys with a voter", "voter",
-						l.t.topology.Describe(voters[i]), "err", err)
-				}
-				return err
-			})
-	}
-}
-
 // syncWithVoter copies missing global rows from a voter, and then counts the voter toward the lease.
 func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error {
-	ctx, cancel := l.t.env.WithTimeout(ctx, catchUpTimeout)
+	timeout := l.t.endpoint.StretchTimeout(catchUpTimeout, voter)
+	ctx, cancel := l.t.env.WithTimeout(ctx, timeout)
 	defer cancel()
 	view, err := l.t.topology.GlobalView()
 	if err != nil {
@@ -391,7 +375,7 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.Store.GlobalRanges(), source,
 		func(context.Context, int) error { return nil })
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w within %v", quorum.ErrSilent, catchUpTimeout)
+		return fmt.Errorf("%w within %v", quorum.ErrSilent, timeout)
 	}
 	if err != nil {
 		return err

@@ -28,13 +28,7 @@ func (t *Tables) HoldsLease() bool {
 // the first seconds after the lease's expiry or the node's start. Later it answers at once, and reconnects to
 // the voters in the background.
 func (t *Tables) IsCutOff(ctx context.Context) bool {
-	renewed, left, err := t.lease.pendingRenewal(t.env.Now(), true)
-	if renewed != nil {
-		wait, cancel := t.env.WithTimeout(ctx, left)
-		defer cancel()
-		_, err = renewed.Get(wait)
-	}
-	return err != nil && t.CheckLease(0) != nil
+	return t.awaitLease(ctx, true) != nil && t.CheckLease(0) != nil
 }
 
 // CheckOfflineReplica returns nil if this node is an in-sync replica of partition key pk, according to the last

@@ -209,11 +209,10 @@ func New(c Config) *Tables {
 	return t
 }
 
-// Start starts the background work: anti-entropy, lease renewal for the global tables, the row scrub, row
+// Start starts the background work: anti-entropy, the record of the global lease's age, the row scrub, row
 // repair, recovery of abandoned conditional writes, and garbage collection.
 func (t *Tables) Start() {
 	t.Repairer.StartAntiEntropy()
-	t.group.Keep("global lease", t.lease.run)
 	t.group.Keep("persist lease age", t.lease.persistAgeLoop)
 	t.Repairer.StartRowRepair()
 	t.recovery.Start(t.group)
