@@ -6,6 +6,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/lib/link"
 	"granary/core/rt"
 )
 
@@ -182,20 +183,23 @@ func (p *peerClocks) majorityStamp(nodes []rt.NodeID, self rt.NodeID, own hlc.St
 // would fall back to its wrong clock as soon as another node stopped.
 func (p *peerClocks) compareClocks(voters []rt.NodeID, self rt.NodeID, now time.Duration,
 	origin time.Time) (offset, correction time.Duration) {
-	var walls []time.Duration
+	var walls, votes []time.Duration
 	for _, id := range voters {
 		r, ok := p.readings[id]
 		if id == self {
 			r, ok = clockReading{at: now, wallAtZero: origin}, true
 		}
 		if ok && now-r.at <= ReadingMaxAge {
-			walls = append(walls, r.wallAtZero.Add(r.delay).Sub(origin))
+			// On a slow link, nearly all of the delay may be in one direction, and would look like an offset.
+			ahead, doubt := r.wallAtZero.Add(r.delay).Sub(origin), max(r.delay-link.SlowRTT/2, 0)
+			walls = append(walls, ahead-min(max(ahead, -doubt), doubt))
+			votes = append(votes, ahead)
 		}
 	}
 
 	majority := len(voters)/2 + 1
 	slices.Sort(walls)
-	votes := slices.Clone(walls)
+	slices.Sort(votes)
 	if len(walls) < len(voters) && slices.Contains(voters, self) && !p.corrected.IsZero() {
 		votes[slices.Index(votes, 0)] = p.corrected.Sub(origin)
 		slices.Sort(votes)
