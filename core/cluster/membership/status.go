@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/layout/outage"
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -113,6 +114,8 @@ type NodeStatus struct {
 	Partitions int    // number of partitions in the newest layout
 	Connected  bool
 	RTT        time.Duration // 0 if not measured
+	// IsLinkLossy is true if the member is behind the uplink, and pings to it often wait for a retransmission.
+	IsLinkLossy bool
 	// ConnectionError is the reason why the member is not connected, or nil if there is none yet.
 	ConnectionError error
 	// Path is the route of this node's calls to the member, if it is connected.
@@ -217,6 +220,7 @@ func (c *Cluster) Status() Status {
 		n.NoOpenPort = n.Path.Kind == rpc.Reversed
 		estimate := c.endpoint.Estimate(id)
 		n.RTT = estimate.RTT.Mean
+		n.IsLinkLossy = estimate.Class == link.Remote && estimate.RTT.IsLossy()
 		n.Bandwidth = uint64(estimate.SaturatedRate)
 		n.Link = c.endpoint.Link(id)
 		n.Program, n.Unconfirmed = c.buildInfoOf(id), slices.Contains(unconfirmed, id)

@@ -9,6 +9,9 @@ type RTT struct {
 	// Least is the minimum over at least the last rttWindow samples. It approximates the path latency without
 	// queueing delay, like min_rtt in BBR.
 	Least time.Duration
+	// LatePPM is the share of the samples, in parts per million, that exceeded their predecessor by a retransmission
+	// timeout. It is exponentially weighted, 1/256 for each sample. TCP hides packet loss, except for such delays.
+	LatePPM int64
 
 	windowMin time.Duration // minimum in this window; Least also covers the previous window
 	samples   int           // number of samples in this window
@@ -19,6 +22,9 @@ type RTT struct {
 // seconds in a row.
 const rttWindow = 64
 
+// retransmissionDelayMin is the least time that Linux's TCP adds to a round trip when it repeats a single packet.
+const retransmissionDelayMin = 200 * time.Millisecond
+
 // addSample updates the estimate, using the algorithm of RFC 6298, section 2, in integer arithmetic.
 func (r *RTT) addSample(sample time.Duration) {
 	sample = max(sample, 1)
@@ -26,6 +32,10 @@ func (r *RTT) addSample(sample time.Duration) {
 		*r = RTT{Mean: sample, Dev: sample / 2, Least: sample, windowMin: sample, samples: 1}
 		return
 	}
+	if sample-r.latest[0] >= retransmissionDelayMin {
+		r.LatePPM += 1_000_000 / 256
+	}
+	r.LatePPM -= r.LatePPM / 256
 	if r.samples == rttWindow {
 		r.Least = r.windowMin
 		r.windowMin = sample
@@ -44,3 +54,6 @@ func (r RTT) IsKnown() bool { return r.Mean != 0 }
 
 // Upper returns a time that round trips rarely exceed: the mean plus four deviations.
 func (r RTT) Upper() time.Duration { return r.Mean + 4*r.Dev }
+
+// IsLossy reports whether at least 1.5 % of the recent pings were late, which takes about 1 % loss in each direction.
+func (r RTT) IsLossy() bool { return r.LatePPM >= 15_000 }

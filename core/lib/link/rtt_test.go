@@ -40,3 +40,28 @@ func TestRTTLeast(t *testing.T) {
 		t.Errorf("on a longer way: %+v, want a distance of 50 ms", r)
 	}
 }
+
+func TestLossIsToldFromAStall(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		isLate func(ping int) bool
+		want   bool
+	}{
+		{"clean", func(int) bool { return false }, false},
+		{"one long stall", func(ping int) bool { return ping >= 950 && ping < 990 }, false},
+		{"2 % loss in each direction", func(ping int) bool { return ping%25 == 1 }, true},
+		{"loss that has ended", func(ping int) bool { return ping%25 == 1 && ping < 600 }, false},
+	} {
+		var rtt RTT
+		for ping := range 1000 {
+			sample := 24 * time.Millisecond
+			if c.isLate(ping) {
+				sample += 224 * time.Millisecond
+			}
+			rtt.addSample(sample)
+		}
+		if rtt.IsLossy() != c.want {
+			t.Errorf("%s: %d ppm are late", c.name, rtt.LatePPM)
+		}
+	}
+}

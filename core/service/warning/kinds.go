@@ -505,6 +505,14 @@ var (
 		Summary:           "The metadata disk of a node cannot keep up with the writes.",
 		AcknowledgedUntil: "another node has the problem",
 	})
+	LinkSlow = declare("link-slow", Spec{
+		Severity: Note,
+		Summary:  "The link to an online node [is slow](../how-to/tune-network.md#slow-and-lossy-links).",
+	})
+	LinkLossy = declare("link-lossy", Spec{
+		Severity: Note,
+		Summary:  "The link to an online node [is lossy](../how-to/tune-network.md#slow-and-lossy-links).",
+	})
 	NodeUnencrypted = declare("node-unencrypted", Spec{
 		Severity:          Normal,
 		Summary:           "A node stores data without the encryption that other nodes use.",

@@ -218,7 +218,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	}
 	if !starting {
 		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c),
-			offlineGatewayWarnings(c))
+			offlineGatewayWarnings(c), linkQualityWarnings(c))
 		if c.Undecided != "" {
 			list.Add(health.Warning{
 				Kind:   warning.NoQuorum,
