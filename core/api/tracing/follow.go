@@ -204,7 +204,7 @@ func (t *Tracer) readNode(ctx context.Context, r *nodeReader, f Filter) {
 	if r.gap.Error != "" {
 		return
 	}
-	ctx, cancel := t.Env.WithTimeout(ctx, readTimeout)
+	ctx, cancel := t.Endpoint.WithTimeout(ctx, readTimeout, r.node)
 	defer cancel()
 	var list []TracedRequest
 	resp, err := methodRead.Call(ctx, t.Endpoint, r.node, &readRequest{From: r.at, Filter: f})

@@ -206,7 +206,7 @@ func (c *Cluster) decideVersion(ctx context.Context, v *layout.Version) (*layout
 	if v.Number == 1 {
 		return v, nil
 	}
-	ctx, cancel := c.env.WithTimeout(ctx, decideTimeout)
+	ctx, cancel := c.endpoint.WithTimeout(ctx, decideTimeout)
 	defer cancel()
 	raw, err := v.Seal()
 	if err != nil {

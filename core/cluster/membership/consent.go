@@ -175,7 +175,7 @@ func (c *Cluster) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
 		r.At = now
 		r.Proof = c.signMessage(r.signedBytes())
 		c.group.Go("cluster remind", func(ctx context.Context) error {
-			ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
+			ctx, cancel := c.endpoint.WithTimeout(ctx, gossipTimeout, peer)
 			defer cancel()
 			if _, err := methodConsent.Call(ctx, c.endpoint, peer, &r); err != nil {
 				c.env.Debug("a peer has not consented to a removal yet", "peer", peer.Short(), "err", err)
@@ -275,7 +275,7 @@ func (c *Cluster) persistRemovalRequests() {
 // stolen node could evade the limit by asking each voter to remove different nodes. The node to be removed is
 // not contacted.
 func (c *Cluster) exchangeRemovalRequests(ctx context.Context, r *removalRequest, voters []rt.NodeID) {
-	ctx, cancel := c.env.WithTimeout(ctx, compareTimeout)
+	ctx, cancel := c.endpoint.WithTimeout(ctx, compareTimeout, voters...)
 	defer cancel()
 	ours := c.mergeRemovalRequests(r.By, nil)
 	others := slices.DeleteFunc(slices.Clone(voters), func(id rt.NodeID) bool {

@@ -126,7 +126,7 @@ func (c *Cluster) gossipWith(ctx context.Context, peer rt.NodeID, full bool) err
 // sendGossip sends req to a peer and merges the document in its response. If the documents still differ, it
 // sends the merged document back.
 func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
-	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
+	ctx, cancel := c.endpoint.WithTimeout(ctx, gossipTimeout, peer)
 	defer cancel()
 	c.lock.Lock()
 	req.Checked = c.incarnations.checked[peer]

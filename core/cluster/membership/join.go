@@ -14,6 +14,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -36,13 +37,14 @@ type joinResponse struct {
 var methodJoin = rpc.NewMethod[joinRequest, joinResponse]("cluster.join", rpc.Meta)
 
 const (
-	// joinTimeout is the timeout for the whole join procedure.
-	joinTimeout = 15 * time.Second
+	// joinTimeout is the timeout for the whole join procedure. The new node has not measured the path, so it suits the
+	// slowest. A join through an unreachable inviter fails earlier, with its dial.
+	joinTimeout = link.TimeoutFactorMax * 5 * time.Second
 	// joinBytesMax is the maximum size of a join request, in bytes.
 	joinBytesMax = 4 << 10
 	// disconnectDelay is how long the connection of a used or expired token stays open, so that the response
-	// can be delivered.
-	disconnectDelay = 5 * time.Second
+	// can be delivered. The inviter has not measured the path, so the delay suits the slowest.
+	disconnectDelay = link.TimeoutFactorMax * 5 * time.Second
 )
 
 // joinProofMessage returns the message that a joining node signs to bind its key to the token.
@@ -379,11 +381,7 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 	if doc, _ := c.snapshot(); len(doc.ID) > 0 {
 		return ErrInCluster
 	}
-	timeout := joinTimeout
-	if t.JoinerAddr != "" {
-		timeout += carrierWait
-	}
-	ctx, cancel := c.env.WithTimeout(ctx, timeout)
+	ctx, cancel := c.env.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 
 	self := c.env.Self()

@@ -154,7 +154,7 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 // the joined errors of the rest.
 func (c *Cluster) callAll(ctx context.Context, nodes []rt.NodeID, f func(context.Context, rt.NodeID) error) (
 	succeeded []rt.NodeID, errs error) {
-	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
+	ctx, cancel := c.endpoint.WithTimeout(ctx, gossipTimeout) // a callee may have to ask other members
 	defer cancel()
 	results := rt.NewQueue[nodeCallResult](c.env, max(1, len(nodes)))
 	for _, id := range nodes {

@@ -11,6 +11,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"granary/core/cluster/feature"
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -24,11 +25,9 @@ const FeatureReversedJoin feature.Feature = 6
 const (
 	// carrierInterval is the pause between an inviter's attempts to connect to the new node.
 	carrierInterval = 2 * time.Second
-	// carrierTimeout limits the dial of a carrier, and separately the handshake inside it.
+	// carrierTimeout limits the dial of a carrier; see rpc.Target.Timeout. The handshake inside it gets the limit of
+	// the slowest path, because the two nodes have not measured theirs yet.
 	carrierTimeout = 5 * time.Second
-	// carrierWait is the time that a reversed join gets in addition to joinTimeout. It covers an attempt that began
-	// just before the new node started.
-	carrierWait = carrierTimeout + carrierInterval
 )
 
 // NewJoinTokenAt issues a single-use join token for a node that has an open port at addr, but may be unable to dial any
@@ -100,14 +99,13 @@ func (c *Cluster) startDiallingJoiner(key rt.NodeID) {
 
 // dialJoiner opens a carrier to addr, and serves the connection inside it if that is made with the token's key.
 func (c *Cluster) dialJoiner(ctx context.Context, key rt.NodeID, addr string) error {
-	dialCtx, cancel := c.env.WithTimeout(ctx, carrierTimeout)
-	defer cancel()
 	identity := deriveCarrierIdentity(key)
-	carrier, err := c.transport.Dial(dialCtx, rpc.Target{
+	carrier, err := c.transport.Dial(ctx, rpc.Target{
 		Addr:    addr,
 		AnyPeer: true,
 		Class:   rpc.Tunnel,
 		As:      &identity,
+		Timeout: carrierTimeout,
 	})
 	if err != nil {
 		return err
@@ -131,10 +129,10 @@ func deriveCarrierIdentity(tokenKey rt.NodeID) rpc.Identity {
 	return rpc.Identity{Seed: blake3.Sum256(append([]byte("granary join carrier\x00"), tokenKey[:]...))}
 }
 
-// handshakeOver runs a handshake inside a carrier, and aborts it after carrierTimeout or when ctx is done.
+// handshakeOver runs a handshake inside a carrier, and aborts it after a timeout or when ctx is done.
 func (c *Cluster) handshakeOver(ctx context.Context, carrier rpc.Conn,
 	handshake func(rpc.Conn) (rpc.Conn, error)) (rpc.Conn, error) {
-	ctx, cancel := c.env.WithTimeout(ctx, carrierTimeout)
+	ctx, cancel := c.env.WithTimeout(ctx, link.TimeoutFactorMax*carrierTimeout)
 	defer cancel()
 	result := rt.NewFuture[rpc.Conn](c.env)
 	c.group.Go("join handshake", func(context.Context) error {

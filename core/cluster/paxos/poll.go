@@ -30,7 +30,7 @@ type polledVote struct {
 func (r *Registers) PollVoters(ctx context.Context, key string, set layout.QuorumSet, plan migration.Plan) (
 	value []byte, isCertain bool, failures error) {
 	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(id rt.NodeID) bool { return id == r.env.Self() })
-	round := quorum.StartRound(r.quorum, others, 0, pollTimeout,
+	round := quorum.StartRound(r.quorum, others, 0, r.endpoint.StretchTimeout(pollTimeout, others...),
 		func(ctx context.Context, to rt.NodeID) (polledVote, error) { return r.pollVoter(ctx, to, key, plan) })
 	defer round.Close()
 

@@ -104,7 +104,7 @@ func (c *Challenges) Redeem(ctx context.Context, challenge []byte, purpose, user
 	if len(challenge) < issuerBytes || !slices.Contains(c.members(), rt.NodeID(challenge)) {
 		return ErrChallenge
 	}
-	ctx, cancel := c.env.WithTimeout(ctx, redeemTimeout)
+	ctx, cancel := c.endpoint.WithTimeout(ctx, redeemTimeout, rt.NodeID(challenge))
 	defer cancel()
 	_, err := methodRedeem.Call(ctx, c.endpoint, rt.NodeID(challenge), &redeemRequest{challenge, purpose, user})
 

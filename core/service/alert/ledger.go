@@ -230,7 +230,7 @@ func (w *Worker) syncLedger(ctx context.Context, peers []peer) {
 		return
 	}
 
-	ctx, cancel := w.Env.WithTimeout(ctx, syncTimeout)
+	ctx, cancel := w.Endpoint.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	_ = rt.Each(ctx, w.Env, "sync alerts", syncTasks, len(peers), func(ctx context.Context, i int) error {
 		p := &peers[i]

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
@@ -35,9 +36,9 @@ type LagReport struct {
 
 // CollectLags calls ask for each node, and returns the lags that the nodes report. It omits the nodes that do not
 // answer promptly, whose buckets are about to be reassigned.
-func CollectLags(ctx context.Context, env rt.Env, nodes []rt.NodeID,
+func CollectLags(ctx context.Context, env rt.Env, endpoint *rpc.Endpoint, nodes []rt.NodeID,
 	ask func(context.Context, rt.NodeID) (*LagReport, error)) []Lag {
-	ctx, cancel := env.WithTimeout(ctx, lagTimeout)
+	ctx, cancel := endpoint.WithTimeout(ctx, lagTimeout, nodes...)
 	defer cancel()
 	lags := make([][]Lag, len(nodes))
 	_ = rt.Each(ctx, env, "collect lags", len(nodes), len(nodes), func(ctx context.Context, i int) error {

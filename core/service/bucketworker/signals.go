@@ -139,7 +139,7 @@ func (s *Signals) sendSignals(ctx context.Context, peer rt.NodeID) error {
 			connectedAt = s.Env.Now()
 		}
 		for batch := range slices.Chunk(all, s.Env.BatchLimit("signals: buckets per message", signalBucketsMax)) {
-			call, cancel := s.Env.WithTimeout(ctx, signalTimeout)
+			call, cancel := s.Endpoint.WithTimeout(ctx, signalTimeout, peer)
 			_, err := methodSignal.Call(call, s.Endpoint, peer, &signalRequest{batch})
 			cancel()
 			if err != nil && s.Env.Now()-connectedAt < signalRetryPeriod {

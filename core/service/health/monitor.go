@@ -402,7 +402,7 @@ func (m *Monitor) recentReports(ctx context.Context, c membership.Status) (map[r
 // collectReports requests a report from every connected node. The result is shared between callers, so it
 // does not use any caller's context.
 func (m *Monitor) collectReports(nodes []membership.NodeStatus) map[rt.NodeID]nodeReport {
-	ctx, cancel := m.Env.WithTimeout(m.Env.Background(), reportTimeout)
+	ctx, cancel := m.Endpoint.WithTimeout(m.Env.Background(), reportTimeout)
 	defer cancel()
 	reports, lock := map[rt.NodeID]nodeReport{}, m.Env.NewLock()
 	for _, n := range nodes {

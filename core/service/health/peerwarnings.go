@@ -95,7 +95,7 @@ func (m *Monitor) startWarningsFetch(n membership.NodeStatus) warningsFetch {
 	isRunning := fetch.response != nil && !fetch.response.Done()
 	if !isRunning {
 		fetch.response = rt.NewFuture[PeerWarnings](m.Env)
-		fetch.waitUntil = m.Env.Now() + min(peerWarningsWait+2*n.RTT, reportTimeout)
+		fetch.waitUntil = m.Env.Now() + min(peerWarningsWait+2*n.RTT, m.Endpoint.StretchTimeout(reportTimeout, n.ID))
 	}
 	state := *fetch
 	m.fetchesMu.Unlock()
@@ -117,7 +117,7 @@ func (m *Monitor) startWarningsFetch(n membership.NodeStatus) warningsFetch {
 }
 
 func (m *Monitor) fetchWarnings(ctx context.Context, peer rt.NodeID) (PeerWarnings, error) {
-	ctx, cancel := m.Env.WithTimeout(ctx, peerWarningsTimeout)
+	ctx, cancel := m.Endpoint.WithTimeout(ctx, peerWarningsTimeout, peer)
 	defer cancel()
 	response, err := methodWarnings.Call(ctx, m.Endpoint, peer, &struct{}{})
 	if err != nil {

@@ -137,7 +137,7 @@ func (vf *verification) randomKey(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	ctx, cancel := vf.Env.WithTimeout(ctx, keyTimeout)
+	ctx, cancel := vf.Endpoint.WithTimeout(ctx, keyTimeout, node)
 	defer cancel()
 	resp, err := methodRandomKey.Call(ctx, vf.Endpoint, node,
 		&randomKeyRequest{vf.At.ID, vf.Env.Rand("verify").Uint64()})

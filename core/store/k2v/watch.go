@@ -192,7 +192,7 @@ func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
 		delete(box.seen, pk)
 		w.lock.Unlock()
 
-		nctx, cancel := s.env.WithTimeout(ctx, notifyTimeout)
+		nctx, cancel := s.endpoint.WithTimeout(ctx, notifyTimeout, node)
 		_, err := methodNotify.Call(nctx, s.endpoint, node, n)
 		cancel()
 		if err != nil {

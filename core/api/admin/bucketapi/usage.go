@@ -31,7 +31,7 @@ func UsageOf(u quota.Usage) *Usage {
 // DescribeBucketWithUsage returns the description of a bucket, including its usage.
 func (h *Handler) DescribeBucketWithUsage(ctx context.Context, b bucket.Bucket) Bucket {
 	out := h.bucketOf(b)
-	ctx, cancel := h.Env.WithTimeout(ctx, UsageTimeout)
+	ctx, cancel := h.Peers.WithTimeout(ctx, UsageTimeout)
 	defer cancel()
 	u, err := h.Usage.Usage(ctx, b.ID)
 	if err != nil {

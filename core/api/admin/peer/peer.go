@@ -117,6 +117,11 @@ type Client struct {
 // Listen makes c serve the requests of other nodes, in place of any earlier Client of the same Endpoint.
 func (c *Client) Listen() { c.Endpoint.local.Store(c) }
 
+// WithTimeout returns a context for calls to any members, whose timeout allows for slow links.
+func (c *Client) WithTimeout(ctx context.Context, base time.Duration) (context.Context, context.CancelFunc) {
+	return c.Endpoint.rpc.WithTimeout(ctx, base)
+}
+
 // serve performs a request on this node. A failure of the request is part of the response, so that the calling node
 // can pass it on to the operator unchanged.
 func (c *Client) serve(ctx context.Context, req *Request) (*response, error) {
@@ -190,7 +195,7 @@ func AskAll[T any](ctx context.Context, c *Client, req Request) (
 			return strings.Compare(members.DisplayName(a), members.DisplayName(b))
 		})
 
-	limited, cancel := c.Env.WithTimeout(ctx, peerTimeout)
+	limited, cancel := c.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	results, failures := make([]T, len(nodes)), make([]error, len(nodes))
 	err = rt.Each(ctx, c.Env, "ask node", peerConcurrency, len(nodes), func(_ context.Context, i int) error {

@@ -216,7 +216,7 @@ func (h *Handler) totalUsage(ctx context.Context, exceedsMemory bool) *TotalUsag
 	if isCongested {
 		timeout = congestedUsageTimeout
 	}
-	ctx, cancel := h.Env.WithTimeout(ctx, timeout)
+	ctx, cancel := h.Health.Endpoint.WithTimeout(ctx, timeout)
 	defer cancel()
 	sum, err := quota.SumUsage(ctx, h.Env, ids, h.Usage.Usage)
 	if err != nil && isCongested && ctx.Err() != nil {
