@@ -9,7 +9,7 @@ SEEDS ?= 1000
 COVER_SEEDS ?= 200
 MAIL_SEEDS ?= 100
 # The features that have their own simulation plans; see "sim -focus".
-TOPICS ?= erasure hang household identity ledger model retries rollback sessions space
+TOPICS ?= erasure hang household identity ledger links model retries rollback sessions space
 TOPIC_SEEDS ?= 200
 SHARD ?= 1/1
 FIRST ?= -1

@@ -39,6 +39,7 @@ const sharedTickStream = 211
 // and a sixth of those have no faults. With Options.Swarm, most seeds yield a focused plan instead.
 func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
+	p.drawBadLinks(o)
 	p.drawSleeps(rand.New(rand.NewPCG(seed, sleepStream)), o)
 	p.drawCongestion(rand.New(rand.NewPCG(seed, congestionStream)), o)
 	p.drawReadErrors(rand.New(rand.NewPCG(seed, readErrorsStream)), o)

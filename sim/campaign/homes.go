@@ -82,6 +82,11 @@ func (c *Config) applyHomes(t *netsim.Topology) error {
 	if len(c.Homes) > 0 && len(c.Homes) != len(t.Zones) {
 		return fmt.Errorf("%d homes for %d zones", len(c.Homes), len(t.Zones))
 	}
+	for _, change := range c.LinkChanges {
+		if change.Home < 0 || change.Home >= len(c.Homes) {
+			return fmt.Errorf("a link change names home %d of %d", change.Home, len(c.Homes))
+		}
+	}
 	for i, h := range c.Homes {
 		z, up := &t.Zones[i], netsim.BitRate(h.Mbit)*1_000_000
 		z.Up = up
@@ -109,11 +114,13 @@ func (sim *simulation) survivorsCanConnect() bool {
 
 // isCalm reports whether the plan has no faults, and hence no layout migration. An abandoned upload counts as
 // a fault, because it can leave a reference on a replica that never receives the block. A plan with
-// erasure coding is never calm, because its uploads share blocks.
+// erasure coding is never calm, because its uploads share blocks, and neither is one with bad links, on which an
+// attempt to upload may fail.
 func (p *Plan) isCalm() bool {
 	abandons := slices.ContainsFunc(p.Ops, func(op workload.Op) bool { return op.Kind == workload.Abandon })
 	return len(p.Faults) == 0 && !p.Config.Buggify && !p.Config.Mail && !abandons && !p.Config.Erasure.isEnabled() &&
-		p.Config.SmallDisks.Capacity == 0 && p.Config.Topic != ledgerTopic && p.Config.Topic != spaceTopic
+		p.Config.SmallDisks.Capacity == 0 && p.Config.Topic != ledgerTopic && p.Config.Topic != spaceTopic &&
+		len(p.Config.LinkChanges) == 0
 }
 
 // missingCopyInterval is the interval at which a calm run asks every node for missing blocks.

@@ -60,6 +60,8 @@ var mutants = []mutant{
 	{"object: a commit carries several block lists", 200, Options{Focus: modelTopic},
 		[]check.ViolationKind{check.Exposed}, ""},
 	{"k2v: a retry is not marked", 12, Options{Focus: retriesTopic}, []check.ViolationKind{check.ItemSuperseded}, ""},
+	{"rpc: timeouts ignore the round trip", 200, Options{Focus: linksTopic},
+		[]check.ViolationKind{check.FailedOnLivingLink}, ""},
 	{"k2v: the last writer wins", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
 	{"k2v: token covers siblings", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
 	{"lock: the end of a retention overflows", 8, Options{Locks: true},

@@ -66,6 +66,8 @@ type Config struct {
 	IntraZoneDelay time.Duration `json:"inside"` // one-way latency within a zone
 	// Homes has one entry per zone, or none if all zones have unlimited bandwidth and open ports.
 	Homes []Home `json:"homes,omitempty"`
+	// LinkChanges make the connections of some homes bad while the clients run. They are sorted by time.
+	LinkChanges []LinkChange `json:"linkchanges,omitempty"`
 	// UploadMbit and DownloadMbit are the bandwidth limits of every node, in Mbit/s; 0 means none.
 	UploadMbit   int `json:"uploadlimit,omitempty"`
 	DownloadMbit int `json:"downloadlimit,omitempty"`

@@ -276,7 +276,9 @@ func (sim *simulation) runPhases() error {
 		sim.w.Sched.After(span, sim.faults.HealTemporary)
 	}
 	stopWatching := sim.watchMissingCopies()
+	restoreLinks := sim.scheduleLinkChanges()
 	err = sim.w.Do(phaseTimeout, sim.runWorkload)
+	restoreLinks()
 	sim.Faults = sim.faults.Counts()
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
@@ -458,6 +460,9 @@ func (sim *simulation) runWorkload(context.Context) error {
 	g.Go("objects", func(context.Context) error {
 		c := sim.clientConfig()
 		c.Until, c.Timeout = sim.workloadDeadline(), sim.plan.Config.ClientTimeout
+		if sim.plan.Config.Topic == linksTopic {
+			c.OnGiveUp = sim.reportGiveUp
+		}
 		sim.Responses = workload.Run(c, newWorkloadPlan(sim.plan.Ops))
 		return nil
 	})

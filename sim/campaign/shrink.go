@@ -174,7 +174,11 @@ var configResets = []func(c *Config){
 	func(c *Config) { c.ReferenceDelayMax = 0 },
 	func(c *Config) { c.Operators.SecondDisk = false },
 	func(c *Config) { c.Operators.PreviousLevel = false },
-	func(c *Config) { c.Homes = nil },
+	func(c *Config) { c.LinkChanges = nil },
+	func(c *Config) {
+		c.Homes = nil
+		c.LinkChanges = nil
+	},
 	func(c *Config) {
 		c.UploadMbit = 0
 		c.DownloadMbit = 0

@@ -27,6 +27,7 @@ var topics = []topic{
 	{spaceTopic, (*Plan).drawSpace, spaceRareStates},
 	{hangTopic, (*Plan).drawHangs, hangRareStates},
 	{retriesTopic, (*Plan).drawRetries, retriesRareStates},
+	{linksTopic, (*Plan).drawLinksTopic, linksRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

@@ -5,6 +5,9 @@ import "slices"
 // FailedAfterHealing means that an operation failed after all faults had been healed.
 const FailedAfterHealing ViolationKind = "operation failed although all was healed"
 
+// FailedOnLivingLink means that all attempts of an operation failed, although the links were only slow or lossy.
+const FailedOnLivingLink ViolationKind = "operation kept failing on a bad link"
+
 // NeedlessUnknown means that a conditional write ended with an unknown outcome, although it met no fault and no plain
 // write.
 const NeedlessUnknown ViolationKind = "unknown outcome without a fault"

@@ -114,6 +114,9 @@ func (r *runner) countResponse(op *Op, a response) {
 	if a.Response != nil {
 		status = a.Status
 	}
+	if a.Response == nil || a.Status >= 500 || strings.HasSuffix(a.name, "cut off") {
+		r.failures[op.Client] = name
+	}
 	r.c.Sched.AddToTrace("s3 answer", op.ID, uint64(status), uint64(a.outcome))
 }
 

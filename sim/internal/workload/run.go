@@ -44,6 +44,9 @@ type Config struct {
 	// Until is the virtual time after which clients start no more operations; 0 means no limit.
 	Until   time.Duration
 	History *check.History
+	// OnGiveUp, if not nil, makes the clients of Run repeat an operation that meets a server error or gets no complete
+	// response. It receives the failures of an operation that has failed AttemptsMax times.
+	OnGiveUp func(op Op, failures []string)
 }
 
 // ResponseCounts counts responses by operation kind and result, such as "put 200" or "get refused".
@@ -62,7 +65,11 @@ func (c ResponseCounts) String() string {
 // after the bucket has been created.
 func Run(c Config, p Plan) ResponseCounts {
 	r := newRunner(c)
-	r.runClients("client", p, r.executeOp)
+	execute := r.executeOp
+	if c.OnGiveUp != nil {
+		execute = r.executeWithRetries
+	}
+	r.runClients("client", p, execute)
 	return r.stats
 }
 
@@ -110,6 +117,8 @@ type runner struct {
 	client wire.S3Client
 	stats  ResponseCounts
 	etags  map[string]string // last observed ETag of each conditionally written key
+	// failures holds, by client, the latest response that calls for another attempt.
+	failures map[int]string
 }
 
 func newRunner(c Config) *runner {
@@ -121,10 +130,11 @@ func newRunner(c Config) *runner {
 		}
 	}
 	return &runner{
-		c:     c,
-		h:     c.History,
-		stats: ResponseCounts{},
-		etags: map[string]string{},
+		c:        c,
+		h:        c.History,
+		stats:    ResponseCounts{},
+		etags:    map[string]string{},
+		failures: map[int]string{},
 		client: wire.S3Client{
 			Client:  wire.Client{Sched: c.Sched, Env: c.Env, Link: c.Link},
 			Signer:  auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: "s3"},
