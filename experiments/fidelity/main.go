@@ -28,17 +28,19 @@ const missesMax = 2
 func main() {
 	bin := flag.String("bin", "bin", "`directory` with the binaries granary and wan, which also receives the results")
 	only := flag.String("only", "*", "`pattern` of the studies to run")
-	seeds := flag.Int("seeds", 0, "`number` of seeds, instead of the studies' own")
+	var o study.Options
+	flag.IntVar(&o.Seeds, "seeds", 0, "`number` of seeds, instead of the studies' own")
+	flag.IntVar(&o.Parallel, "parallel", 0, "`number` of a study's runs at a time")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, *bin, *only, *seeds); err != nil {
+	if err := run(ctx, *bin, *only, o); err != nil {
 		fmt.Fprintln(os.Stderr, "fidelity:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, bin, only string, seeds int) error {
+func run(ctx context.Context, bin, only string, o study.Options) error {
 	files, _ := filepath.Glob(filepath.Join("experiments", "fidelity", only+".toml"))
 	if len(files) == 0 {
 		return fmt.Errorf("no study matches %q; run this command at the top of the checkout", only)
@@ -54,19 +56,15 @@ func run(ctx context.Context, bin, only string, seeds int) error {
 
 	page := "Latencies in ms, as simulated / real. The machine had " + machine + ".\n\n" +
 		"| Study | Requests | p50 | p90 | p99 | Within tolerance |\n|---|---|---|---|---|---|\n"
+	o.Programs = map[string]string{"granary": filepath.Join(bin, "granary"), "wan": filepath.Join(bin, "wan")}
+	o.Progress = os.Stdout
 	misses := 0
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".toml")
 		summaries := map[string]study.Table{}
 		for _, mode := range []string{"real", "simulated"} {
-			summaries[mode], err = study.Run(ctx, file, study.Options{
-				Out:      filepath.Join(bin, "fidelity", name, mode),
-				Seeds:    seeds,
-				Real:     mode == "real",
-				Programs: map[string]string{"granary": filepath.Join(bin, "granary"), "wan": filepath.Join(bin, "wan")},
-				Progress: os.Stdout,
-			})
-			if err != nil {
+			o.Out, o.Real = filepath.Join(bin, "fidelity", name, mode), mode == "real"
+			if summaries[mode], err = study.Run(ctx, file, o); err != nil {
 				return fmt.Errorf("%s, %s: %w", name, mode, err)
 			}
 		}

@@ -49,6 +49,9 @@ type Options struct {
 	Seeds int
 	// Real selects real processes on an emulated network instead of the simulator. That needs Linux and root.
 	Real bool
+	// Parallel is the number of runs at a time. The default is one per processor in the simulator, and 1 for real
+	// processes, whose clusters would compete for the processors unless their network is slow.
+	Parallel int
 	// Programs has the paths of the binaries for real processes: "wan", and "granary", "garage" or "minio". If it
 	// has "before", which is another build of granary, each system of that type also runs with this binary.
 	Programs map[string]string
@@ -63,6 +66,7 @@ func Main(stores map[string]testbed.OpenFunc) {
 	flag.StringVar(&o.Out, "out", "", "`directory` of the results (default: NAME.results, next to the file)")
 	flag.IntVar(&o.Seeds, "seeds", 0, "`number` of seeds, instead of the file's")
 	flag.BoolVar(&o.Real, "real", false, "run real processes instead of the simulator; needs Linux and root")
+	flag.IntVar(&o.Parallel, "parallel", 0, "`number` of runs at a time (default: one per processor, or 1 with -real)")
 	systems := flag.String("systems", "", "comma-separated `names` or types of systems, instead of the file's")
 	programs := map[string]*string{granary: new("bin/granary"), "wan": new("bin/wan"), garage: new(""), minio: new("")}
 	for name, path := range programs {
@@ -119,6 +123,9 @@ func Run(ctx context.Context, file string, o Options) (Table, error) {
 	if o.Real {
 		if page.Mode, err = s.prepareRealMode(ctx); err != nil {
 			return nil, err
+		}
+		if o.Parallel > 1 {
+			page.Mode += fmt.Sprintf(", up to %d clusters at a time", o.Parallel)
 		}
 	}
 	jobs, err := s.planJobs()
@@ -217,7 +224,10 @@ func (v *variant) identify(programs ...[32]byte) (string, error) {
 func (s *study) runJobs(ctx context.Context, jobs []*job) error {
 	workers := runtime.GOMAXPROCS(0)
 	if s.Real {
-		workers = 1 // clusters would compete for the processors
+		workers = 1
+	}
+	if s.Parallel > 0 {
+		workers = s.Parallel
 	}
 	var mu sync.Mutex
 	var started atomic.Int64
