@@ -32,7 +32,7 @@ func (ix *Index) entryAfterSurvey(rows *replica.Reader, h Hash, entry repairReco
 	ix.env.Sometimes("no object needed a block that cannot be restored", result.Unused)
 	if result.InTransit {
 		ix.env.Sometimes("resync left a block to its sender", true)
-		ix.Repairs.expect(h, transitTTL)
+		ix.Repairs.expect(h)
 		return entry.withRank(RankInTransit), nil
 	}
 

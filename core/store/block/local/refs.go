@@ -262,7 +262,7 @@ func (r *RefTable) repairIfUnsatisfied(tx *replica.Tx, h Hash, ref refRow) {
 
 		// A recent reference has probably overtaken its block, which should not be reported as missing yet.
 		if r.index.clock.Wall() < ref.Created.Add(recentRefAge) {
-			r.index.Repairs.expect(h, SurveyGrace)
+			r.index.Repairs.expect(h)
 		}
 	} else if ref.Coded && entry.Rank == RankConfirmedMissing {
 		r.index.Repairs.requestRepair(tx, h) // the earlier survey may have asked only the replicas

@@ -5,19 +5,17 @@ import "time"
 const (
 	// TransitCheckInterval is how often resync asks again whether blocks are still in transit.
 	TransitCheckInterval = 5 * time.Second
-	// transitTTL is how long a sender's confirmation keeps a block from counting as missing.
-	transitTTL = 3 * TransitCheckInterval
-	// SurveyGrace is how long an absent block with a reference younger than recentRefAge does not count as
-	// missing before its first survey.
-	SurveyGrace  = 3 * time.Second
+	// transitTTL is how long a sender's confirmation keeps a block from counting as missing. So does a reference that
+	// is younger than recentRefAge, until the block's first survey, which takes seconds on a slow link.
+	transitTTL   = 3 * TransitCheckInterval
 	recentRefAge = 15 * time.Minute
 	// recentMax is the number of blocks in one generation of a RecentBlocks.
 	recentMax = 4096
 )
 
-// expect marks a block as in transit to this node for ttl.
-func (q *RepairQueue) expect(h Hash, ttl time.Duration) {
-	until := q.env.Now() + ttl
+// expect marks a block as in transit to this node for transitTTL.
+func (q *RepairQueue) expect(h Hash) {
+	until := q.env.Now() + transitTTL
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	q.incoming.Put(h, until)

@@ -144,7 +144,7 @@ func (s *Service) IsLost(ctx context.Context, h local.Hash) bool {
 	if slices.ContainsFunc(s.topology.DataHolders(), isAbsent) {
 		return false
 	}
-	ctx, cancel := s.env.WithTimeout(ctx, lossCheckTimeout)
+	ctx, cancel := s.endpoint.WithTimeout(ctx, lossCheckTimeout)
 	defer cancel()
 	rejections, err := s.searchAllMembers(ctx, []local.Hash{h})
 	return err == nil && rejections[0] == nil

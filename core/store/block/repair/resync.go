@@ -45,7 +45,7 @@ const (
 	// does not delay more urgent blocks.
 	resyncStepTime = 10 * time.Second
 	// surveyInterval is the longest pause between surveys while blocks are being fetched.
-	surveyInterval = local.SurveyGrace / 3
+	surveyInterval = time.Second
 	// overloadedDelay is the pause of a resync task after a replica was too busy to send a block.
 	overloadedDelay = time.Second
 	// headStartMax is how long fetches wait for a large backlog to be found and surveyed, and headStartPoll how often
@@ -267,7 +267,7 @@ func (j *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 }
 
 // startSurveys keeps surveying while blocks are fetched: after each call of wake, so that the surveys stay far ahead
-// of the fetches, and at least every surveyInterval. On a slow link a page outlasts transitTTL and SurveyGrace, after
+// of the fetches, and at least every surveyInterval. On a slow link a page outlasts transitTTL, after
 // which blocks in transit would count as missing. stop waits for a running survey, and returns the error that ended
 // the surveys, if any.
 func (j *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() error) {

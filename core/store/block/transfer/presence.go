@@ -170,7 +170,7 @@ func (f *Fetcher) QueryPresence(ctx context.Context, page []local.Hash, batches 
 		if digests {
 			timeout += time.Duration(len(req.Hashes)) * verificationTimeout
 		}
-		ctx, cancel := f.env.WithTimeout(ctx, timeout)
+		ctx, cancel := f.endpoint.WithTimeout(ctx, timeout, batches[i].Node)
 		defer cancel()
 		if resp, err := methodPresenceQuery.Call(ctx, f.endpoint, batches[i].Node, req); err == nil {
 			answers[i] = *resp
