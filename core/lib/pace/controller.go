@@ -14,8 +14,8 @@ const (
 
 	// drainInterval is the interval at which the queue is emptied, so that the base delay can be measured.
 	drainInterval = 15 * time.Second
-	// A trial without pacing lasts for trialTime. It starts after another sender's queue has held the rate
-	// down for contestedTime, and at most once per trialInterval.
+	// A trial without pacing lasts until the rate has not risen for trialTime. It starts after another sender's queue
+	// has held the rate down for contestedTime, and at least trialInterval after the previous one.
 	trialTime     = 3 * time.Second
 	contestedTime = 2 * time.Second
 	trialInterval = 30 * time.Second
@@ -62,7 +62,8 @@ type Sample struct {
 type Controller struct {
 	engaged bool
 	rate    int64 // the output; 0 while not engaged, and during a trial
-	// steady is the integral term: the rate at which the queue is expected to stay as it is.
+	// steady is the integral term: the rate at which the queue is expected to stay as it is. During a trial, it is
+	// the rate that has been achieved.
 	steady int64
 	// capacity is the estimated rate of the saturated link, as last confirmed at confirmedAt. It is 0 if
 	// unknown. capacityAtQueue is its value when a queue was last seen.
@@ -92,6 +93,9 @@ type plateau struct {
 
 // Rate returns the rate at which to send, or 0 for no limit.
 func (c *Controller) Rate() int64 { return c.rate }
+
+// InTrial reports whether pacing is suspended in order to find out what plain TCP achieves beside another sender.
+func (c *Controller) InTrial() bool { return c.engaged && c.rate == 0 }
 
 // Capacity returns the estimated rate of the link if it was recently saturated, and 0 otherwise.
 func (c *Controller) Capacity(now time.Duration) int64 {
@@ -142,6 +146,7 @@ func (c *Controller) Update(s Sample) {
 		c.detectSaturation(s)
 		c.detectQueue(s, elapsed)
 	case s.Now < c.trialEnd:
+		c.continueTrial(s)
 	case c.isLongerPath(s):
 		c.baseShift += s.Delay
 		c.release()
@@ -180,6 +185,16 @@ func (c *Controller) detectSaturation(s Sample) {
 	}
 }
 
+// continueTrial extends a trial for as long as the rate keeps rising. TCP needs many round trips to obtain its share,
+// and a full queue makes each of them long.
+func (c *Controller) continueTrial(s Sample) {
+	if c.smoothed > c.steady*9/8 {
+		c.steady, c.trialEnd = c.smoothed, s.Now+trialTime
+		c.capacity = max(c.capacity, c.steady)
+		c.capacityAtQueue = c.capacity
+	}
+}
+
 // isLongerPath reports whether the delay has ignored a large reduction of the rate, which a queue would not.
 func (c *Controller) isLongerPath(s Sample) bool {
 	if (s.Delay-c.flat.delay).Abs() > flatBand+s.Jitter/2 || s.Delay < backgroundPolicy.delay {
@@ -206,8 +221,7 @@ func (c *Controller) target(s Sample) time.Duration {
 // percent adds 10 ms of delay per second on any link, so relative changes need no tuning to the link's speed.
 func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	if c.rate == 0 { // a trial has ended
-		c.steady = max(c.smoothed, rateMin)
-		c.share = c.smoothed * 8 / 10
+		c.share = c.steady * 8 / 10
 		c.verified = true
 	}
 	target := c.target(s)
@@ -234,18 +248,18 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	// Data that TCP accepted earlier can keep the queue long. The link then still delivers at its full rate.
 	c.steady = min(max(c.steady, floor, min(s.Delivered, c.capacity)*9/10), rateMax)
 	c.rate = max(c.steady+scale(c.steady, offTarget, response), rateMin)
-	displaced := s.Delivered < max(c.capacity*6/10, floor*5/4)
-	if displaced {
+	if s.Delivered < max(c.capacity*6/10, floor*5/4) {
 		c.rate = max(c.rate, floor)
 	}
 
 	// Backing off cannot shorten another sender's queue, so a long contest starts a trial without pacing. The
 	// queue is also drained regularly, so that the base delay can be measured.
+	displaced := c.smoothed < max(c.capacity*6/10, floor*3/2)
 	c.contestedFor = extendIf(displaced && s.Delay > target+engageDelay/2, c.contestedFor, elapsed)
 	switch {
 	case c.contestedFor >= contestedTime && (s.Foreground || !c.verified) &&
 		(c.trialEnd == 0 || s.Now > c.trialEnd+trialInterval):
-		c.rate = 0
+		c.rate, c.steady = 0, max(c.smoothed, rateMin)
 		c.trialEnd = s.Now + trialTime
 		c.contestedFor = 0
 	case s.Now < c.drainEnd:
