@@ -35,7 +35,7 @@ func TestParallelConnectionsAreReversedButNotRelayed(t *testing.T) {
 	for from, want := range []int{80, 0} {
 		h, got := c.hosts[from], 0
 		for range 2 {
-			h.do(func(context.Context) { got = h.endpoint.EnsureParallelConns(c.hosts[2].id, 80) })
+			h.do(func(context.Context) { got, _ = h.endpoint.EnsureParallelConns(c.hosts[2].id, 80) })
 			c.run(3 * time.Second)
 		}
 		if got != want {

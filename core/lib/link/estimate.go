@@ -58,6 +58,36 @@ func (e Estimate) IsFar() bool { return e.RTT.Least >= farRTT }
 // Limit returns the lower of the limits in the two directions.
 func (e Estimate) Limit() int64 { return LowerLimit(e.SendLimit, e.ReceiveLimit) }
 
+// Settings of ConnsFor.
+const (
+	// connBytes is the data per round trip that one TCP connection is expected to carry. At 2 % random loss, it carries
+	// half as much again. On a link that drops packets because it is full, such windows cause a loss of about 4 %.
+	//
+	// Source: Mathis et al., "The macroscopic behavior of the TCP congestion avoidance algorithm", 1997.
+	connBytes = 6500
+	// ConnsMin connections keep a link busy while one of them waits for a retransmission timeout.
+	ConnsMin = 4
+	// CompetingConns is the most connections with which a node takes its share of a queue that another sender fills.
+	CompetingConns = 8
+)
+
+// ConnsFor returns how many TCP connections, up to most, a transfer at the given rate should use. That rate may be
+// the result of too few connections on a lossy path, so the result is enough to exceed it there, and to correct it.
+func (e Estimate) ConnsFor(rate int64, most int) int {
+	if rate == 0 {
+		return most
+	}
+	connsAt := func(rtt time.Duration) int { return int(1 + rate/1000*rtt.Milliseconds()/connBytes) }
+	idle, current := connsAt(e.RTT.Least), connsAt(e.RTT.Recent())
+	if idle == 1 && current <= 2 {
+		return 1
+	}
+
+	// A longer round trip slows every connection down. But if a queue is its cause, more of them would only displace
+	// the other senders.
+	return min(most, max(ConnsMin, idle, min(current, CompetingConns)))
+}
+
 // ExtendTimeout returns the timeout for a bulk call that transfers up to the given number of bytes to or from
 // the peer. It adds to base the time that the bytes take at the small share of a slow or limited link that one
 // of several background calls may get. The result is at most ten times base.

@@ -7,6 +7,9 @@ const (
 	// slowStartRounds round trips that a request for 1 MiB takes on an idle TCP connection.
 	overdueFactor   = 4
 	slowStartRounds = 8
+	// meterTTL is how long a Meter's rate counts as recent. Transfers avoid a slow peer, so only the expiry of its
+	// rate lets them find out that it has recovered.
+	meterTTL = time.Minute
 )
 
 // Meter measures the combined rate of overlapping transfers. By Little's law, it is the mean number of bytes in
@@ -17,6 +20,7 @@ type Meter struct {
 	load     int64         // integral of inFlight in byte-milliseconds; it may wrap, since only differences count
 	loadAt   time.Duration // when load was last updated
 	rate     int64
+	rateAt   time.Duration // the time of the latest sample
 }
 
 // Transfer is one transfer that a Meter counts as in flight.
@@ -28,6 +32,14 @@ type Transfer struct {
 
 // Rate returns the moving average of the samples.
 func (m *Meter) Rate() int64 { return m.rate }
+
+// RecentRate is like Rate, but returns 0 if there has been no sample for a minute.
+func (m *Meter) RecentRate(now time.Duration) int64 {
+	if now-m.rateAt > meterTTL {
+		return 0
+	}
+	return m.rate
+}
 
 // InFlight returns the total size of the transfers in progress.
 func (m *Meter) InFlight() int64 { return m.inFlight }
@@ -62,14 +74,20 @@ func (m *Meter) MeanInFlight(now time.Duration, t Transfer) int64 {
 // of MeanInFlight, which the caller may correct if the sizes were estimates.
 func (m *Meter) Sample(now time.Duration, t Transfer, bytes int64, rtt RTT) int64 {
 	sample := bytesPerSecond(bytes, now-t.start-rtt.Least)
-	m.rate = averageRate(m.rate, sample)
+	m.rate, m.rateAt = averageRate(m.RecentRate(now), sample), now
 	return sample
 }
 
-// IsOverdue reports whether a transfer is much slower than the earlier ones, allowing for the transfers that it
+// IsOverdue reports whether a transfer is much slower than the recent ones, allowing for the transfers that it
 // has shared the link with. It is false while the rate is unknown.
 func (m *Meter) IsOverdue(now time.Duration, t Transfer, rtt RTT) bool {
-	return m.rate != 0 && now-t.start > slowStartRounds*rtt.Least+OverdueAfter(m.MeanInFlight(now, t), m.rate)
+	return t.IsSlowerThan(m.RecentRate(now), now, m.MeanInFlight(now, t), rtt)
+}
+
+// IsSlowerThan reports whether the given bytes would have taken much less time at rate than has passed since t began.
+// It is false for a rate of 0.
+func (t Transfer) IsSlowerThan(rate int64, now time.Duration, bytes int64, rtt RTT) bool {
+	return rate != 0 && now-t.start > slowStartRounds*rtt.Least+OverdueAfter(bytes, rate)
 }
 
 // OverdueAfter returns the time, apart from latency, after which bytes are overdue at a positive rate.

@@ -1,6 +1,9 @@
 package link
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // RTT is an estimate of the round-trip time to a peer.
 type RTT struct {
@@ -13,8 +16,9 @@ type RTT struct {
 	// timeout. It is exponentially weighted, 1/256 for each sample. TCP hides packet loss, except for such delays.
 	LatePPM int64
 
-	windowMin time.Duration // minimum in this window; Least also covers the previous window
-	samples   int           // number of samples in this window
+	latest    [4]time.Duration // the last samples, newest first
+	windowMin time.Duration    // minimum in this window; Least also covers the previous window
+	samples   int              // number of samples in this window
 }
 
 // rttWindow is the number of samples per window of the minimum RTT. An increase in path latency is detected
@@ -30,6 +34,7 @@ func (r *RTT) addSample(sample time.Duration) {
 	sample = max(sample, 1)
 	if r.Mean == 0 {
 		*r = RTT{Mean: sample, Dev: sample / 2, Least: sample, windowMin: sample, samples: 1}
+		r.latest[0] = sample
 		return
 	}
 	if sample-r.latest[0] >= retransmissionDelayMin {
@@ -41,6 +46,7 @@ func (r *RTT) addSample(sample time.Duration) {
 		r.windowMin = sample
 		r.samples = 0
 	}
+	r.latest = [...]time.Duration{sample, r.latest[0], r.latest[1], r.latest[2]}
 	r.windowMin = min(r.windowMin, sample)
 	r.Least = min(r.Least, sample)
 	r.samples++
@@ -51,6 +57,10 @@ func (r *RTT) addSample(sample time.Duration) {
 
 // IsKnown reports whether there is at least one sample.
 func (r RTT) IsKnown() bool { return r.Mean != 0 }
+
+// Recent returns the minimum of the last four samples. Unlike Least it includes a standing queue, and follows a path
+// that has become longer within seconds. Unlike Mean, it ignores pings that had to be retransmitted.
+func (r RTT) Recent() time.Duration { return max(r.Least, slices.Min(r.latest[:])) }
 
 // Upper returns a time that round trips rarely exceed: the mean plus four deviations.
 func (r RTT) Upper() time.Duration { return r.Mean + 4*r.Dev }

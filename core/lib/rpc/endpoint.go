@@ -289,7 +289,7 @@ func (ep *Endpoint) unregisterConn(c *conn, cause error) {
 	ep.prunePeer(c.peer)
 	ep.lock.Unlock()
 	for _, lane := range lanes {
-		lane.closeWithError(ErrConnLost)
+		lane.closeWithError(cause)
 	}
 }
 

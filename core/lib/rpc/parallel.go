@@ -21,10 +21,12 @@ const (
 	// parallelMessageMax is the maximum message size on a parallel connection: a single frame, sent in one
 	// write.
 	parallelMessageMax = 48 << 10
-	// parallelCallsMax is the number of concurrent calls at which a parallel connection counts as busy. Such
-	// calls delay each other by a round trip or two, which is still less than the slow start of another idle
-	// connection.
-	parallelCallsMax = 4
+	// parallelCallsMax is the maximum number of concurrent calls on all parallel connections to one peer. It leaves
+	// over a fifth of the peer's Config.RequestsMax to the other calls.
+	parallelCallsMax = 800
+	// parallelQueueMax replaces Config.QueueMaxBytes on a parallel connection. Data that is queued has passed the
+	// gates, so with long queues on so many connections, pacing would take effect only after several blocks.
+	parallelQueueMax = 16 << 10
 	// parallelDialsMax is the maximum number of concurrent dials of parallel connections to one peer.
 	parallelDialsMax = 8
 )
@@ -32,13 +34,13 @@ const (
 // errIdleTimeout closes a parallel connection that has been unused for ParallelIdleTimeout.
 var errIdleTimeout = fmt.Errorf("%w: idle timeout", ErrConnLost)
 
-// EnsureParallelConns returns the number of parallel connections to a peer that are not busy, up to want and
-// Config.ParallelMax. If the peer is connected without a relay, it opens any missing connections in the
-// background. It does not block.
-func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) int {
+// EnsureParallelConns returns the number of open parallel connections to a peer, up to want and Config.ParallelMax.
+// If the peer is connected without a relay, it opens any missing connections in the background, and reports whether
+// some are being dialled. It does not block.
+func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) (open int, dialling bool) {
 	want = min(want, ep.cfg.ParallelMax)
 	if id == ep.self || want <= 0 {
-		return 0
+		return 0, false
 	}
 
 	now := ep.env.Now()
@@ -48,22 +50,16 @@ func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) int {
 	p.called = true
 	p.parallelWanted = max(p.parallelWanted, want)
 	ep.startParallelDials(p, now)
-	free := 0
-	for _, c := range p.parallel {
-		if c.activeStreams.Load() < parallelCallsMax && !c.unusable.Load() {
-			free++
-		}
-	}
-	return min(free, want)
+	return min(len(p.parallel), want), p.parallelDials > 0
 }
 
 // startParallelDials dials parallel connections up to the wanted number, a few at a time. The caller must hold
 // ep.lock.
 func (ep *Endpoint) startParallelDials(p *peer, now time.Duration) {
+	p.parallel = slices.DeleteFunc(p.parallel, func(c *conn) bool { return c.unusable.Load() })
 	if ep.closed || now < p.retryAt || !p.meta.isUsable() || p.meta.c.path().Kind == Relayed {
 		return
 	}
-	p.parallel = slices.DeleteFunc(p.parallel, func(c *conn) bool { return c.unusable.Load() })
 	for p.parallelDials < parallelDialsMax && len(p.parallel)+p.parallelDials < p.parallelWanted &&
 		ep.parallel < ep.cfg.ParallelTotalMax {
 		p.parallelDials++
@@ -92,8 +88,11 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		if c != nil {
 			p.parallel = append(p.parallel, c)
 		}
-		if c == nil || !ParallelConnsHelp(estimate.RTT.Least, estimate.Limit()) {
-			p.parallelWanted = 0 // stop dialling until the next EnsureParallelConns
+
+		// A failure, or a limit that has been found meanwhile, stops the dialling until the next EnsureParallelConns.
+		p.parallelWanted = estimate.ConnsFor(estimate.Limit(), p.parallelWanted)
+		if c == nil {
+			p.parallelWanted = 0
 		}
 		ep.startParallelDials(p, now)
 	}
@@ -142,14 +141,15 @@ func (p *peer) removeParallel(c *conn) (toClose []*conn) {
 
 var errNoParallel = errors.New("no parallel connection is open")
 
-// parallelConnsByLoad returns the usable parallel connections to a peer, least busy first.
-func (ep *Endpoint) parallelConnsByLoad(id rt.NodeID) (*peer, []*conn) {
+// parallelConnsByLoad returns up to n usable parallel connections to a peer, least busy first. They are the oldest
+// ones, so that concurrent transfers do not use more than n together.
+func (ep *Endpoint) parallelConnsByLoad(p *peer, n int) []*conn {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
-	p := ep.getOrCreatePeer(id)
 	lanes := slices.DeleteFunc(slices.Clone(p.parallel), func(c *conn) bool { return c.unusable.Load() })
+	lanes = lanes[:min(n, len(lanes))]
 	slices.SortStableFunc(lanes, func(a, b *conn) int {
 		return cmp.Compare(a.activeStreams.Load(), b.activeStreams.Load())
 	})
-	return p, lanes
+	return lanes
 }

@@ -2,23 +2,34 @@ package rpc
 
 import (
 	"context"
+	"slices"
 
 	"granary/core/lib/codec"
 	"granary/core/rt"
 )
 
-// CallParallel makes several calls to one peer concurrently, spread over its open parallel connections; it
-// does not wait for more to be opened. It passes each response to take in arrival order, until all have
-// arrived or take reports enough. The remaining calls are then dropped without being cancelled, so their
-// handlers should return soon, for example with ErrUnanswered.
+// CallParallel makes several calls to one peer concurrently, spread over its open parallel connections. It passes each
+// response to take in arrival order, until all have arrived or take reports enough. The remaining calls are then
+// dropped without being cancelled, so their handlers should return soon, for example with ErrUnanswered.
 //
-// Errors: the first *Error or error from take; ErrUnsent if no parallel connection is open or a message is
-// too large for one. After an error, all other calls are cancelled.
-func (m Method[Req, Resp]) CallParallel(ctx context.Context, ep *Endpoint, to rt.NodeID, reqs []*Req,
+// conns returns how many connections to use at most, and is asked again whenever all of them have a backlog. Missing
+// ones are opened in the background.
+//
+// Errors: the first *Error or error from take; ErrUnsent if no parallel connection is open, a message is
+// too large for one, or too many calls are in progress (ErrOverloaded). After an error, all other calls are cancelled.
+func (m Method[Req, Resp]) CallParallel(ctx context.Context, ep *Endpoint, to rt.NodeID, conns func() int, reqs []*Req,
 	take func(i int, resp *Resp) (enough bool, err error)) error {
 	start := ep.env.Now()
 	w := &parallelCall{ep: ep, info: m.info, waiter: ep.env.NewWaiter(), streams: make([]*stream, len(reqs))}
-	err := w.sendRequests(ctx, to, func(i int) ([]byte, error) { return codec.Marshal(reqs[i]) })
+	ep.lock.Lock()
+	w.peer = ep.getOrCreatePeer(to)
+	ep.lock.Unlock()
+	defer w.peer.parallelCalls.Add(-int64(len(reqs)))
+	if w.peer.parallelCalls.Add(int64(len(reqs))) > parallelCallsMax {
+		return w.abortWithError(ErrOverloaded)
+	}
+
+	err := w.sendRequests(ctx, conns, func(i int) ([]byte, error) { return codec.Marshal(reqs[i]) })
 	if err == nil {
 		err = w.gatherResponses(ctx, func(i int, msg []byte) (bool, error) {
 			resp := new(Resp)
@@ -48,14 +59,10 @@ type parallelCall struct {
 	anyAnswered bool      // at least one response has arrived
 }
 
-// sendRequests sends every request, using msg to encode each.
-func (c *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(i int) ([]byte, error)) error {
+// sendRequests sends every request, using msg to encode each. The connections take turns, but one with a backlog is
+// skipped, since it may be recovering from a loss.
+func (c *parallelCall) sendRequests(ctx context.Context, conns func() int, msg func(i int) ([]byte, error)) error {
 	var lanes []*conn
-	c.peer, lanes = c.ep.parallelConnsByLoad(to)
-	if len(lanes) == 0 {
-		return c.abortWithError(errNoParallel)
-	}
-
 	for i := range c.streams {
 		m, err := msg(i)
 		if err == nil && len(m) > parallelMessageMax {
@@ -64,7 +71,24 @@ func (c *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(
 		if err != nil {
 			return c.abortWithError(err)
 		}
-		st := lanes[i%len(lanes)].newStream()
+
+		hasSpace := func(lane *conn) bool {
+			lane.lock.Lock()
+			defer lane.lock.Unlock()
+			return lane.hasQueueSpace(len(m))
+		}
+		next := slices.IndexFunc(lanes, hasSpace)
+		if next < 0 {
+			open, _ := c.ep.EnsureParallelConns(c.peer.id, conns())
+			lanes = c.ep.parallelConnsByLoad(c.peer, open)
+			if len(lanes) == 0 {
+				return c.abortWithError(errNoParallel)
+			}
+			next = max(0, slices.IndexFunc(lanes, hasSpace))
+		}
+		st := lanes[next].newStream()
+		lanes = append(slices.Delete(lanes, next, next+1), st.c)
+
 		st.sendWaiter = c.waiter
 		if _, err := st.c.openStream(ctx, st, outgoingCall{info: c.info, msg: m}); err != nil {
 			return c.abortWithError(err)

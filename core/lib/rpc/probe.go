@@ -282,7 +282,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 		}
 		c.lock.Unlock()
 	}
-	unblocked := func(c *conn) bool { return !slices.Contains(blocked, c.peer) }
+	unblocked := func(c *conn) bool { return !slices.Contains(blocked, c.peer) && c.peer.traffic.blocked.Load() == 0 }
 	return active, idle, len(active) > 0 && !slices.ContainsFunc(active, unblocked)
 }
 

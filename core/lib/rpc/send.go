@@ -76,6 +76,10 @@ func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 		return nil
 	}
 
+	if c.parallel.Load() {
+		c.peer.traffic.blocked.Add(1)
+		defer c.peer.traffic.blocked.Add(-1)
+	}
 	st.spaceNeeded, st.granted = n, false
 	c.spaceWaiters = append(c.spaceWaiters, st)
 	for {
@@ -109,7 +113,11 @@ func (c *conn) checkSendable(st *stream) error {
 }
 
 func (c *conn) hasQueueSpace(n int) bool {
-	return c.queuedBytes == 0 || c.queuedBytes+n <= c.ep.cfg.QueueMaxBytes
+	limit := c.ep.cfg.QueueMaxBytes
+	if c.parallel.Load() {
+		limit = parallelQueueMax
+	}
+	return c.queuedBytes == 0 || c.queuedBytes+n <= limit
 }
 
 // grantQueueSpace grants free space in the send queue to waiting streams in FIFO order. The caller must hold

@@ -15,13 +15,8 @@ import (
 // the queueing delay on the uplink. A task waits at the gates before it queues a frame, so control frames and
 // Meta calls are never delayed. See core/lib/pace/DESIGN.md.
 
-const (
-	// ungatedBytesMax is the size up to which the first frame of a message bypasses the gates.
-	ungatedBytesMax = 2 << 10
-	// parallelBytesMin is the bandwidth-delay product from which parallel connections are worthwhile. Below
-	// it, a single connection fills the link within three round trips.
-	parallelBytesMin = 128 << 10
-)
+// ungatedBytesMax is the size up to which the first frame of a message bypasses the gates.
+const ungatedBytesMax = 2 << 10
 
 // uplink is an endpoint's state for pacing and bandwidth limits.
 type uplink struct {
@@ -63,6 +58,7 @@ func (u *uplink) sendLimit(now time.Duration) int64 {
 type peerTraffic struct {
 	admitted atomic.Int64 // total bytes that have passed the gates
 	waiting  atomic.Int64 // bytes waiting at the gates
+	blocked  atomic.Int64 // tasks waiting for space in the queues of parallel connections
 	sent     atomic.Int64 // total bytes written to the peer's connections
 	received atomic.Int64 // total Bulk bytes from the peer
 	probedAt atomic.Int64 // when the peer's latest probe arrived
@@ -250,6 +246,8 @@ type UplinkStatus struct {
 	Bottleneck bool
 	// Capacity is the rate that this node achieved on the saturated uplink, or 0 if it was not saturated.
 	Capacity int64
+	// Competing is true while the node sends without pacing, to obtain its share beside another sender.
+	Competing bool
 	// QueueDelay is the current delay in the uplink's queue. It is measured only during transfers.
 	QueueDelay time.Duration
 	// UploadLimit and DownloadLimit are the limits now in force, or 0.
@@ -265,7 +263,7 @@ func (ep *Endpoint) Uplink() UplinkStatus {
 	u.lock.Lock()
 	s.Capacity = u.controller.Capacity(now)
 	if now-u.sample.Now < time.Second {
-		s.QueueDelay = u.sample.Delay
+		s.QueueDelay, s.Competing = u.sample.Delay, u.controller.InTrial()
 	}
 	u.lock.Unlock()
 	s.Rate = link.LowerLimit(s.Capacity, s.UploadLimit)
@@ -298,10 +296,4 @@ func (ep *Endpoint) Link(id rt.NodeID) LinkStatus {
 		return LinkStatus{}
 	}
 	return LinkStatus{Rate: c.measured.delivered.Rate(), QueueDelay: c.measured.queueDelay()}
-}
-
-// ParallelConnsHelp reports whether parallel connections speed up a transfer on a path with the given
-// round-trip time and rate. A rate of 0 means that no bottleneck is known.
-func ParallelConnsHelp(rtt time.Duration, rate int64) bool {
-	return rate == 0 || rate/1000*rtt.Milliseconds() >= parallelBytesMin
 }

@@ -36,11 +36,12 @@ func (stopped) Merge(hlc.Stamp) {}
 
 // town is two endpoints, 100 ms apart, in the simulator.
 type town struct {
-	t   *testing.T
-	s   *sched.Sched
-	net *net.Net
-	env [2]*sched.Env
-	ep  [2]*rpc.Endpoint
+	conns int
+	t     *testing.T
+	s     *sched.Sched
+	net   *net.Net
+	env   [2]*sched.Env
+	ep    [2]*rpc.Endpoint
 
 	lines [2]*lines
 	pings []time.Duration // when the first node pinged
@@ -180,13 +181,16 @@ func (tw *town) do(f func()) {
 }
 
 // parallel opens n lanes and returns how many there are a second later.
-func (tw *town) parallel(n int) (open int) {
+func (tw *town) parallel(n int) int {
 	tw.t.Helper()
 	tw.do(func() { tw.ep[0].EnsureParallelConns(tw.peer(), n) })
 	tw.pass(3 * time.Second)
-	tw.do(func() { open = tw.ep[0].EnsureParallelConns(tw.peer(), n) })
-	return open
+	tw.do(func() { tw.conns, _ = tw.ep[0].EnsureParallelConns(tw.peer(), n) })
+	return tw.conns
 }
+
+// openConns makes CallParallel use the connections that parallel has opened.
+func (tw *town) openConns() int { return tw.conns }
 
 // double makes n calls side by side, each with so many bytes, and returns how long they took.
 func (tw *town) double(numbers []int, bytes int) (took time.Duration, err error) {
@@ -197,7 +201,7 @@ func (tw *town) double(numbers []int, bytes int) (took time.Duration, err error)
 			reqs = append(reqs, &number{N: n, Data: make([]byte, bytes)})
 		}
 		start := tw.env[0].Now()
-		err = methodDouble.CallParallel(tw.env[0].Background(), tw.ep[0], tw.peer(), reqs,
+		err = methodDouble.CallParallel(tw.env[0].Background(), tw.ep[0], tw.peer(), tw.openConns, reqs,
 			func(i int, resp *number) (enough bool, err error) {
 				if resp.N != 2*numbers[i] || len(resp.Data) != bytes {
 					err = fmt.Errorf("the answer to %d is %d with %d bytes", numbers[i], resp.N, len(resp.Data))
@@ -248,10 +252,22 @@ func TestParallelConnsLimitPerPeer(t *testing.T) {
 		t.Errorf("a message longer than a frame: %v, want ErrUnsent and ErrTooLarge", err)
 	}
 	w.do(func() {
-		if n := w.ep[0].EnsureParallelConns(w.ep[0].Self(), 5); n != 0 {
+		if n, _ := w.ep[0].EnsureParallelConns(w.ep[0].Self(), 5); n != 0 {
 			t.Errorf("%d lanes to the node itself", n)
 		}
 	})
+}
+
+// Calls on parallel connections leave part of the peer's quota of requests to the other calls.
+func TestParallelCallsAreLimited(t *testing.T) {
+	w := newTown(t, nil)
+	w.parallel(8)
+	if _, err := w.double(even(801), 1); !errors.Is(err, rpc.ErrUnsent) || !errors.Is(err, rpc.ErrOverloaded) {
+		t.Errorf("801 calls: %v, want ErrUnsent and ErrOverloaded", err)
+	}
+	if _, err := w.double(even(800), 1); err != nil {
+		t.Errorf("800 calls afterwards: %v", err)
+	}
 }
 
 // There are never more than ParallelTotalMax parallel connections, and closing some allows others to open.
@@ -388,7 +404,7 @@ func (tw *town) stall(numbers ...int) (took time.Duration, err error) {
 		ctx, cancel := tw.env[0].WithTimeout(tw.env[0].Background(), time.Minute)
 		defer cancel()
 		start := tw.env[0].Now()
-		err = methodStall.CallParallel(ctx, tw.ep[0], tw.peer(), reqs,
+		err = methodStall.CallParallel(ctx, tw.ep[0], tw.peer(), tw.openConns, reqs,
 			func(int, *number) (bool, error) { return true, nil })
 		took = tw.env[0].Now() - start
 	})

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/link"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
@@ -53,9 +54,9 @@ func (l *Links) ResizeSlotForFragments(slot *Slot, view migration.View, size int
 func (l *Links) ReleaseSlot(slot *Slot) { l.ResizeSlot(slot, 0) }
 
 // ShouldForward reports whether a block should cross the uplink as rarely as possible. The only block of an upload
-// has the lowest latency if it is sent to all replicas, so it is forwarded only if it had to wait for the window.
+// has the lowest latency if it is sent to all replicas, unless the copies would compete for the uplink.
 func (l *Links) ShouldForward(slot *Slot, singleBlock bool) bool {
-	return slot != nil && (slot.waited || !singleBlock) && l.uplink.isLimited()
+	return slot != nil && (slot.waited || !singleBlock || l.endpoint.Uplink().Bottleneck) && l.uplink.isLimited()
 }
 
 // ZoneAffinity keeps the blocks of one upload with one remote zone. It is safe for concurrent use.
@@ -103,24 +104,35 @@ func (z *ZoneAffinity) ChooseForwarder(remote []rt.NodeID) rt.NodeID {
 	return usable[slices.Index(zones, z.zone)]
 }
 
-// dropSlowReplicas returns the replicas that have not failed recently and are at least half as fast as the
-// fastest, or all replicas if there are none. If explore is set, an unknown rate counts as fast.
-func (l *Links) dropSlowReplicas(replicas []rt.NodeID, explore bool) (usable []rt.NodeID) {
+// dropSlowReplicas returns the replicas that have not failed recently, and are at least half as fast as the fastest,
+// both in passing blocks on and in receiving them. It returns all replicas if all have failed. If explore is set, an
+// unknown rate of receiving counts as fast.
+func (l *Links) dropSlowReplicas(replicas []rt.NodeID, explore bool) []rt.NodeID {
 	healthy := slices.DeleteFunc(slices.Clone(replicas), l.isAvoidedAsForwarder)
 	if len(healthy) == 0 {
 		return replicas
 	}
-	rates := make([]int64, len(healthy))
-	for i, id := range healthy {
-		rates[i] = l.endpoint.Estimate(id).WriteRate
+
+	// No forwarder needs to pass blocks on faster than this node can send them.
+	healthy = l.keepFastest(healthy, func(e link.Estimate) int64 { return cmp.Or(e.Limit(), slowRate) })
+	return l.keepFastest(healthy, func(e link.Estimate) int64 {
 		if explore {
-			rates[i] = cmp.Or(rates[i], slowRate)
+			return cmp.Or(e.WriteRate, slowRate)
 		}
+		return e.WriteRate
+	})
+}
+
+// keepFastest returns the nodes whose rate is unknown, or at least half of the highest.
+func (l *Links) keepFastest(nodes []rt.NodeID, rateOf func(link.Estimate) int64) (kept []rt.NodeID) {
+	rates := make([]int64, len(nodes))
+	for i, id := range nodes {
+		rates[i] = rateOf(l.endpoint.Estimate(id))
 	}
 	for i, rate := range rates {
 		if rate == 0 || 2*rate >= slices.Max(rates) {
-			usable = append(usable, healthy[i])
+			kept = append(kept, nodes[i])
 		}
 	}
-	return usable
+	return kept
 }

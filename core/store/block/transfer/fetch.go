@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -38,8 +37,6 @@ type Fetcher struct {
 
 	lock       rt.Locker
 	rangeCache []cachedBlock // oldest first; guarded by lock
-	// repairFetches counts the copies that repairs are fetching from each node. It is guarded by lock.
-	repairFetches map[rt.NodeID]int
 }
 
 // readCopy reads a block from one replica, as described at Read. It returns ErrFragment as soon as a replica sends a
@@ -146,10 +143,14 @@ func (f *Fetcher) readStoredFrom(ctx context.Context, h local.Hash, call *fetchC
 	if call.from == f.env.Self() {
 		return f.local.ReadStored(ctx, h, buf.Data[:0])
 	}
-	sizeMax := min(size, local.SizeMax) + local.TrailerLen
-	f.links.beginFetch(call, sizeMax)
-	defer func() { f.links.endFetch(call, sizeMax, int64(len(stored))) }()
-	return f.receiveStored(ctx, h, call.from, int(sizeMax), buf, &call.source.received)
+	isBusy := f.links.beginFetch(call, int(min(size, local.SizeMax))+local.TrailerLen)
+	defer func() { f.links.endFetch(call, len(stored)) }()
+	if conns := f.links.connsForFetch(call); !isBusy && f.links.awaitConns(ctx, call.from, call.sizeMax, conns) {
+		if stored, err = f.receiveStripes(ctx, h, call, conns, buf.Data[:0]); f.links.isFinal(ctx, call.from, err) {
+			return stored, err
+		}
+	}
+	return f.receiveWhole(ctx, &getRequest{Hash: h}, call, buf.Data[:0])
 }
 
 func (f *Fetcher) logCorruptReply(from rt.NodeID, err error) {
@@ -158,36 +159,26 @@ func (f *Fetcher) logCorruptReply(from rt.NodeID, err error) {
 	f.env.Sometimes("replica delivered a damaged block", true)
 }
 
-// receiveStored fetches a block's stored form from another node. It uses a striped read if the node is
-// distant and enough parallel connections are free, and otherwise a single call.
-func (f *Fetcher) receiveStored(ctx context.Context, h local.Hash, from rt.NodeID, maxLen int, buf *local.Buffer,
-	arrived *atomic.Int64) ([]byte, error) {
-	estimate := f.endpoint.Estimate(from)
-	if f.links.useStripes(from, stripeCount(maxLen), estimate, estimate.ReceiveLimit) {
-		stored, err := f.receiveStripes(ctx, h, from, maxLen, buf, arrived)
-		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) || errors.Is(err, local.ErrCorrupt) {
-			return stored, err
-		}
-		f.env.Sometimes("a block's lanes failed it", true)
-	}
-	_, body, err := methodGet.CallBody(ctx, f.endpoint, from, &getRequest{Hash: h}, rpc.Body{})
+// receiveWhole fetches a block's stored form into dst, in a single call.
+func (f *Fetcher) receiveWhole(ctx context.Context, req *getRequest, call *fetchCall, dst []byte) ([]byte, error) {
+	_, body, err := methodGet.CallBody(ctx, f.endpoint, call.from, req, rpc.Body{})
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	return readAllBounded(buf.Data[:0], byteCountingReader{body, arrived})
+	return readAllBounded(dst, progressReader{body, call})
 }
 
-// byteCountingReader adds the number of bytes read to a shared counter.
-type byteCountingReader struct {
+// progressReader counts the bytes that it reads as the progress of a fetch.
+type progressReader struct {
 	io.Reader
-	n *atomic.Int64
+	call *fetchCall
 }
 
 // Read implements io.Reader.
-func (r byteCountingReader) Read(b []byte) (int, error) {
+func (r progressReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
-	r.n.Add(int64(n))
+	r.call.addProgress(n)
 	return n, err
 }
 

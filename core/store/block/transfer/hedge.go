@@ -87,18 +87,26 @@ func (r *hedgedRead) nextReply(ctx context.Context, wanted int) (reply quorum.Re
 		}
 		if reply, err = r.round.Next(ctx, wait); !errors.Is(err, rt.ErrTimeout) {
 			r.active = slices.DeleteFunc(r.active, func(id rt.NodeID) bool { return id == reply.Node })
+			if err == nil {
+				r.f.links.unwatchFetch(r.callTo(reply.Node))
+			}
 			return reply, err
 		}
 
 		// A stalled fetch is not cancelled, since it may still finish before its replacement.
 		stalled = slices.Clone(r.active)
-		r.active = slices.DeleteFunc(r.active, func(id rt.NodeID) bool { return r.f.links.isStalled(r.callTo(id)) })
+		r.active = slices.DeleteFunc(r.active, func(id rt.NodeID) bool {
+			return r.f.links.isStalled(r.callTo(id), r.nodes[r.asked:])
+		})
 		stalled = slices.DeleteFunc(stalled, func(id rt.NodeID) bool { return slices.Contains(r.active, id) })
 	}
 }
 
 // close cancels the remaining fetches, and releases the buffers of late replies.
 func (r *hedgedRead) close() {
+	for i := range r.asked {
+		r.f.links.unwatchFetch(&r.calls[i])
+	}
 	r.round.Close()
 	r.round.DrainReplies(func(late *local.Buffer) { late.Release() })
 }

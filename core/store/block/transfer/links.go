@@ -21,7 +21,7 @@ type Links struct {
 	uploadTurn atomic.Uint64 // rotates the zone that receives an upload
 
 	lock    rt.Locker // guards the following fields
-	sources map[rt.NodeID]*sourceStats
+	sources map[sourceKey]*sourceStats
 	targets map[rt.NodeID]*sendTarget
 }
 
@@ -32,7 +32,7 @@ func newLinks(c Config) *Links {
 		endpoint: c.Endpoint,
 		uplink:   newUplinkWindow(c.Env, c.Endpoint),
 		lock:     c.Env.NewLock(),
-		sources:  map[rt.NodeID]*sourceStats{},
+		sources:  map[sourceKey]*sourceStats{},
 		targets:  map[rt.NodeID]*sendTarget{},
 	}
 }
@@ -88,14 +88,6 @@ func (l *Links) ReconnectedAmong(failures []quorum.ReplicaFailure) (nodes []rt.N
 		}
 	}
 	return nodes
-}
-
-// useStripes reports whether a block should be transferred to or from peer in n stripes. It opens missing
-// connections in the background. limit is the estimate's limit in the transfer's direction: a single connection
-// soon fills a slow link.
-func (l *Links) useStripes(peer rt.NodeID, n int, estimate link.Estimate, limit int64) bool {
-	return n > 1 && estimate.IsFar() && rpc.ParallelConnsHelp(estimate.RTT.Least, limit) &&
-		l.endpoint.EnsureParallelConns(peer, n) >= n
 }
 
 func (l *Links) isRemote(id rt.NodeID) bool { return l.endpoint.Estimate(id).Class == link.Remote }

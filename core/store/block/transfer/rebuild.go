@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -147,9 +146,7 @@ func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h loc
 
 	failures := []error{local.ErrNotFound}
 	for _, from := range sources {
-		f.countRepairFetch(from, 1)
 		stored, err := f.fetchStored(ctx, h, from, buf)
-		f.countRepairFetch(from, -1)
 		if err == nil {
 			err = f.local.Codec.VerifyStored(ctx, stored, h)
 		}
@@ -185,42 +182,57 @@ func (f *Fetcher) orderForRepair(replicas []rt.NodeID) []rt.NodeID {
 		}
 	}
 
-	f.lock.Lock()
-	defer f.lock.Unlock()
 	slices.SortStableFunc(remote, func(a, b rt.NodeID) int {
-		return f.repairFetches[a]/repairSpread - f.repairFetches[b]/repairSpread
+		return f.links.repairLoad(a)/repairSpread - f.links.repairLoad(b)/repairSpread
 	})
 	return slices.Concat(near, remote, offline)
 }
 
-func (f *Fetcher) countRepairFetch(from rt.NodeID, delta int) {
-	f.lock.Lock()
-	defer f.lock.Unlock()
-	if f.repairFetches == nil {
-		f.repairFetches = map[rt.NodeID]int{}
-	}
-	f.repairFetches[from] += delta
-}
-
-// fetchStored fetches the stored form of a block from a node, without verifying it. It has no deadline, since
+// fetchStored fetches the stored form of a block from a node, which the caller must verify. It has no deadline, since
 // background traffic may be very slow, but fails if no byte arrives during one getTimeout.
-func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID, buf *local.Buffer) ([]byte, error) {
+func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
+	buf *local.Buffer) (stored []byte, err error) {
+	call := &fetchCall{from: from, isRepair: true}
+	f.links.watchFetch(call)
+	defer f.links.unwatchFetch(call)
+	sizeMax := min(cap(buf.Scratch()), storedSizeMax)
+	mayStripe := sizeMax > smallBlockMax && suitsStripes(f.endpoint.Estimate(from))
+
+	// The first block from a source measures its rate, and the others wait for that; see connsForFetch.
+	if mayStripe && f.links.recentRate(call) == 0 {
+		if err := call.source.firstRepair.Lock(ctx); err != nil {
+			return nil, err
+		}
+		if f.links.recentRate(call) == 0 {
+			defer call.source.firstRepair.Unlock()
+		} else {
+			call.source.firstRepair.Unlock()
+		}
+	}
+
+	isBusy := f.links.beginFetch(call, sizeMax)
+	defer func() { f.links.endFetch(call, len(stored)) }()
 	ctx, cancel := f.env.WithCancel(ctx)
 	defer cancel()
-	var received atomic.Int64
 	f.group.Go("watch a fetch", func(context.Context) error {
-		for seen := int64(0); f.env.Sleep(ctx, getTimeout) == nil && received.Load() > seen; {
-			seen = received.Load()
+		for seen := int64(0); f.env.Sleep(ctx, getTimeout) == nil && call.received.Load() > seen; {
+			seen = call.received.Load()
 		}
 		cancel()
 		return nil
 	})
-	_, body, err := methodGet.CallBody(ctx, f.endpoint, from, &getRequest{Hash: h, Resync: true}, rpc.Body{})
-	if err != nil {
-		return nil, err
+
+	// Only the single call tells a replica that its copy is missing or corrupt, so it also follows those results.
+	if conns := f.links.connsForFetch(call); mayStripe && !isBusy && f.links.awaitConns(ctx, from, sizeMax, conns) {
+		stored, err = f.receiveStripes(ctx, h, call, conns, buf.Scratch())
+		if err == nil && f.local.Codec.VerifyStored(ctx, stored, h) == nil {
+			return stored, nil
+		}
+		if errors.Is(err, rpc.ErrUnknown) && f.links.isFinal(ctx, from, err) {
+			return nil, err
+		}
 	}
-	defer body.Close()
-	return readAllBounded(buf.Scratch(), byteCountingReader{body, &received})
+	return f.receiveWhole(ctx, &getRequest{Hash: h, Resync: true}, call, buf.Scratch())
 }
 
 // WithContent restores the verified content of a block into buf from any members, and then calls use.

@@ -39,31 +39,33 @@ func (s *Sender) IsSendingTo(h local.Hash, to rt.NodeID) bool {
 	return s.transit.isSending(blockCopy{h, to})
 }
 
-// sendBlock sends a block's stored form to another node. It uses a striped transfer if the node is distant,
-// enough parallel connections are free and little other data is in flight to it. Otherwise it uses a single call,
-// which it may share with other blocks for the same nearby node. cork may be nil.
+// sendBlock sends a block's stored form to another node. It uses a striped transfer if the node is distant. Otherwise
+// it uses a single call, which it may share with other blocks for the same nearby node. cork may be nil.
 func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte,
 	cork *Cork) (resp PutResponse, err error) {
-	window := s.links.sendTargetFor(to).window
+	target := s.links.sendTargetFor(to)
+	window := target.window
 	estimate := s.endpoint.Estimate(to)
 
 	// The uplink's window, its rate samples and hedging all need the reply to each block as soon as it has arrived.
-	isFar := estimate.IsFar()
+	mayStripe := suitsStripes(estimate)
 	isRemote := estimate.Class == link.Remote
 	if forced := newForcedCork(s.env); forced != nil {
 		cork = forced
-		isFar = false
+		mayStripe = false
 		isRemote = false
 	}
-	isBehindUplink := isRemote || len(req.Forward) > 0
-	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !isBehindUplink && s.features.Has(featureBlockBatches)}
+	needsOwnCall := isRemote || mayStripe || len(req.Forward) > 0
+	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !needsOwnCall && s.features.Has(featureBlockBatches)}
 	if b.mayShareCall {
 		b.cork = cork
 	}
 
-	// A distant node needs more bytes in flight than the window allows, so they are only counted.
+	// The window also bounds the calls for stripes. On a link that is both long and very fast, it would limit the rate,
+	// so further blocks pass it in one piece.
 	var shared *batch
-	if isFar {
+	overflows := mayStripe && target.isWindowLimited.Load() && window.bytesInFlight() >= sendWindowBytes-storedSizeMax
+	if overflows {
 		window.overdraw(b)
 	} else if shared, err = window.acquire(ctx, b); err != nil {
 		return resp, err
@@ -83,16 +85,15 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		s.env.Sometimes("a block of an interrupted batch was sent by itself", true)
 	}
 
-	if window.bytesInFlight() <= outboundMax &&
-		s.links.useStripes(to, stripeCount(len(raw)), estimate, estimate.SendLimit) {
+	if mayStripe && !overflows && s.links.awaitConns(ctx, to, len(raw), s.links.connsForSend(to, len(raw))) {
+		start, wasBusy := s.env.Now(), window.bytesInFlight() > sendWindowBytes*3/4
 		resp, err := s.sendStripes(ctx, to, req, raw)
-
-		// An error from the receiver is final. A failure of one of the many connections is not, so the block is then
-		// sent again in one piece.
-		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) {
+		if wasBusy {
+			target.isWindowLimited.Store(err == nil && s.env.Now()-start < 2*estimate.RTT.Least)
+		}
+		if s.links.isFinal(ctx, to, err) {
 			return resp, err
 		}
-		s.env.Sometimes("a block's lanes failed it", true)
 	}
 	return s.sendWhole(ctx, to, req, raw)
 }

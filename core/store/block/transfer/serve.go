@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/rpc"
@@ -14,15 +15,16 @@ import (
 
 // server handles the block transfers that other nodes start.
 type server struct {
-	env           rt.Env
-	local         *local.Store
-	topology      Topology
-	group         *rt.Group
-	transit       *transitTracker
-	forwarder     *Forwarder
-	inbound       *local.BufferPool // blocks being received from other nodes
-	serving       *local.BufferPool // blocks being sent to other nodes
-	resyncServing *local.SizedPool  // blocks being sent for other nodes' resync
+	env            rt.Env
+	local          *local.Store
+	topology       Topology
+	group          *rt.Group
+	transit        *transitTracker
+	forwarder      *Forwarder
+	inbound        *local.BufferPool                               // blocks being received from other nodes
+	serving        *local.BufferPool                               // blocks being sent to other nodes
+	resyncServing  *local.SizedPool                                // blocks being sent for other nodes' resync
+	stretchTimeout func(time.Duration, ...rt.NodeID) time.Duration // rpc.Endpoint.StretchTimeout
 
 	lock         rt.Locker // guards the following fields
 	transfers    map[transferID]*stripedWrite
@@ -32,18 +34,19 @@ type server struct {
 func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 	memory := c.Local.Memory
 	return &server{
-		env:           c.Env,
-		local:         c.Local,
-		topology:      c.Topology,
-		group:         c.Group,
-		transit:       transit,
-		forwarder:     f,
-		inbound:       memory.NewPool("inbound", inboundMax),
-		resyncServing: memory.NewSizedPool("resync_serving", resyncServingMax),
-		serving:       memory.NewPool("serving", servingMax).WithTimeout(servingTimeout),
-		lock:          c.Env.NewLock(),
-		transfers:     map[transferID]*stripedWrite{},
-		stripedReads:  map[transferID]*stripedRead{},
+		env:            c.Env,
+		local:          c.Local,
+		topology:       c.Topology,
+		stretchTimeout: c.Endpoint.StretchTimeout,
+		group:          c.Group,
+		transit:        transit,
+		forwarder:      f,
+		inbound:        memory.NewPool("inbound", inboundMax),
+		resyncServing:  memory.NewSizedPool("resync_serving", resyncServingMax),
+		serving:        memory.NewPool("serving", servingMax).WithTimeout(servingTimeout),
+		lock:           c.Env.NewLock(),
+		transfers:      map[transferID]*stripedWrite{},
+		stripedReads:   map[transferID]*stripedRead{},
 	}
 }
 

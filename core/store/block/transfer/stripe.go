@@ -11,16 +11,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
-const (
-	// stripeBytes is the size of a stripe, the part of a block sent over one connection. With its envelope
-	// and an object key of any length, a stripe fits in TCP's initial congestion window: 10 segments of 1460
-	// bytes, in TLS records of 1400 bytes.
-	stripeBytes = 13 << 10
-	// outboundMax is the maximum number of block bytes in flight to a node at which the next block is still
-	// striped. It is what a 200 Mbit/s link carries in 100 ms. Striping helps on an idle link; on a busy one,
-	// 64 MiB objects arrive sooner if most blocks are sent unstriped (experiments/latency/real).
-	outboundMax = 5 << 19
-)
+// stripeBytes is the size of a stripe, the part of a block sent over one connection. With its envelope
+// and an object key of any length, a stripe fits in TCP's initial congestion window: 10 segments of 1460
+// bytes, in TLS records of 1400 bytes.
+const stripeBytes = 13 << 10
 
 // writeStripeRequest carries one stripe of a block's stored form. All stripes of a transfer are sent concurrently
 // over separate connections, so they may arrive in any order.
@@ -41,8 +35,8 @@ var methodWriteStripe = rpc.NewMethod[writeStripeRequest, PutResponse]("block.wr
 // stripeCount returns the number of stripes needed for size bytes.
 func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
 
-func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (resp PutResponse,
-	err error) {
+func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
+	raw []byte) (resp PutResponse, err error) {
 	id := s.env.Rand("block/transfer").Uint64()
 	var reqs []*writeStripeRequest
 	for off := 0; off < len(raw); off += stripeBytes {
@@ -56,11 +50,15 @@ func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
 		})
 	}
 	reqs[0].Ref, reqs[0].Forward = &req.Ref, req.Forward
-	s.env.Count("block_stripes_total", float64(len(reqs)))
-	s.env.Sometimes("block sent in pieces", true)
+
+	conns := func() int { return s.links.connsForSend(to, len(raw)) }
 	// The receiver responds once, for the whole block.
-	err = methodWriteStripe.CallParallel(ctx, s.endpoint, to, reqs,
+	err = methodWriteStripe.CallParallel(ctx, s.endpoint, to, conns, reqs,
 		func(_ int, r *PutResponse) (enough bool, err error) { resp = *r; return true, nil })
+	if err == nil {
+		s.env.Count("block_stripes_total", float64(len(reqs)))
+		s.env.Sometimes("block sent in pieces", true)
+	}
 	return resp, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/lib/kv/memkv"
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block/local"
@@ -43,7 +44,9 @@ func newStripeServer(env *sched.Env, d local.Disk) *server {
 		Disk: d,
 		Rows: local.RegisterTables(&replica.Registry{}),
 	})
-	return newServer(Config{Env: env, Local: store, Group: rt.NewGroup(env, env.Background())}, nil, nil)
+	s := newServer(Config{Env: env, Local: store, Group: rt.NewGroup(env, env.Background())}, nil, nil)
+	s.stretchTimeout = func(base time.Duration, _ ...rt.NodeID) time.Duration { return base }
+	return s
 }
 
 // stripeRequests makes the stripes of a block.
@@ -234,29 +237,45 @@ func TestStripedReads(t *testing.T) {
 	})
 }
 
-// A node's rate is estimated from the bytes that it delivers, and a fetch stalls if it stops or only trickles.
+// A node's rate is estimated from the bytes that it delivers. A fetch stalls if it stops, or if it only trickles
+// compared with the node's recent rate or that of an alternative.
 func TestFetchStalls(t *testing.T) {
 	c := testcluster.New(t, testcluster.FlatTopology(1, 0), 0, sched.Options{Seed: 1}, simnet.DefaultOptions())
 	h := c.Hosts[0]
 	h.Boot(func() {
 		links := newLinks(Config{Env: h.Env, Endpoint: h.Endpoint})
-		fetch := func(took time.Duration, progress, delivered int64) (stalled bool) {
-			call := &fetchCall{from: rt.NodeID{1}}
+		fast, slow := rt.NodeID{1}, rt.NodeID{2}
+		fetch := func(from rt.NodeID, took time.Duration, progress, delivered int, others ...rt.NodeID) (stalled bool) {
+			call := &fetchCall{from: from}
 			links.watchFetch(call)
+			defer links.unwatchFetch(call)
 			links.beginFetch(call, 1e6)
-			defer links.endFetch(call, 1e6, delivered)
+			defer links.endFetch(call, delivered)
 			h.Env.Sleep(h.Env.Background(), took)
-			call.source.received.Add(progress)
-			return links.isStalled(call)
+			call.addProgress(progress)
+			return links.isStalled(call, others)
 		}
-		if fetch(100*time.Millisecond, 1, 5e5) || fetch(700*time.Millisecond, 1, 0) {
+		meterOf := func(id rt.NodeID) *link.Meter { return &links.sources[sourceKey{node: id}].meter }
+
+		if fetch(fast, 100*time.Millisecond, 1, 5e5) || fetch(fast, 700*time.Millisecond, 1, 0) {
 			t.Error("a fetch stalled at an unknown or a tolerable rate")
 		}
-		if !fetch(time.Millisecond, 0, 0) || !fetch(900*time.Millisecond, 1, 0) {
-			t.Error("a fetch that stopped or trickled did not stall")
+		if m := meterOf(fast); m.Rate() != 5e6 || m.InFlight() != 0 {
+			t.Errorf("a failed fetch still counts: %+v", m)
 		}
-		if s := links.sources[rt.NodeID{1}]; s.meter.Rate() != 5e6 || s.inFlight != 0 || s.meter.InFlight() != 0 {
-			t.Errorf("failed fetches still count: %+v, %d in flight", s.meter, s.inFlight)
+		if fetch(slow, time.Second, 1e5, 0) || !fetch(slow, time.Second, 1e5, 0, fast) {
+			t.Error("a slow fetch should stall if, and only if, a much faster node is left to ask")
+		}
+		if rate := meterOf(slow).Rate(); rate != 1e5 {
+			t.Errorf("the node that lost against a hedge has the rate %d, want that of its progress", rate)
+		}
+		if !fetch(fast, 900*time.Millisecond, 1, 0) || !fetch(fast, time.Millisecond, 0, 0) {
+			t.Error("a fetch that trickled or stopped did not stall")
+		}
+
+		h.Env.Sleep(h.Env.Background(), time.Minute)
+		if fetch(slow, 30*time.Second, 1e5, 0, fast) {
+			t.Error("rates still count after a minute")
 		}
 	})
 }

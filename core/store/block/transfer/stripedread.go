@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"granary/core/lib/rpc"
@@ -98,7 +97,7 @@ func (s *server) serveStripedRead(ctx context.Context, id transferID, l *striped
 	buf, err := s.loadForStripedRead(ctx, h)
 	l.stored.Set(buf, err)
 	if err == nil {
-		s.awaitAllStripesRequested(ctx, l, stripedReadTimeout)
+		s.awaitAllStripesRequested(ctx, l, s.stretchTimeout(stripedReadTimeout, id.from))
 	}
 	s.lock.Lock()
 	l.released = true
@@ -148,12 +147,10 @@ func (s *server) recordStripeRequest(l *stripedRead, buf *local.Buffer) (ok bool
 	return ok
 }
 
-// receiveStripes fetches the stripes of a block of at most maxLen bytes in parallel and assembles them in
-// buf.
-func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, from rt.NodeID, maxLen int, buf *local.Buffer,
-	arrived *atomic.Int64) ([]byte, error) {
-	dst := buf.Data[:0]
-	n := stripeCount(maxLen)
+// receiveStripes fetches the stripes of a block over the given number of connections, and assembles them in dst.
+func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, call *fetchCall, conns int,
+	dst []byte) ([]byte, error) {
+	n := stripeCount(call.sizeMax)
 	id := f.env.Rand("block/transfer").Uint64()
 	reqs := make([]*readStripeRequest, n)
 	for i := range reqs {
@@ -161,21 +158,21 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, from rt.Node
 	}
 
 	size := -1
-	err := methodReadStripe.CallParallel(ctx, f.endpoint, from, reqs, func(i int, resp *readStripeResponse) (bool,
-		error) {
+	take := func(i int, resp *readStripeResponse) (bool, error) {
 		if size < 0 {
 			size = resp.Size
 		}
 		off := i * stripeBytes
-		if resp.Size != size || size > min(maxLen, cap(dst)) ||
+		if resp.Size != size || size > min(call.sizeMax, cap(dst)) ||
 			len(resp.Data) != max(min(stripeBytes, size-off), 0) {
 			return false, fmt.Errorf("block %v: invalid stripe at offset %d of %d bytes, with length %d: %w", h,
 				off, resp.Size, len(resp.Data), local.ErrCorrupt)
 		}
 		copy(dst[off:cap(dst)], resp.Data)
-		arrived.Add(int64(len(resp.Data)))
+		call.addProgress(len(resp.Data))
 		return false, nil
-	})
+	}
+	err := methodReadStripe.CallParallel(ctx, f.endpoint, call.from, func() int { return conns }, reqs, take)
 	if err != nil {
 		return nil, err
 	}

@@ -49,8 +49,11 @@ const forwarderAvoidTime = 5 * time.Minute
 // sendTarget holds the flow control and recent failures of a node to which this node sends blocks. It is
 // guarded by Links.lock.
 type sendTarget struct {
-	// window counts the block bytes in flight to the node. Only sends to a nearby node block on it.
+	// window counts the block bytes in flight to the node.
 	window *sendWindow
+	// isWindowLimited is set if a block took less than two round trips although the window was almost full. The link
+	// could then carry more. It needs no lock.
+	isWindowLimited atomic.Bool
 	// bypassUntil is the time until which uploads prefer other forwarders.
 	bypassUntil time.Duration
 	// avoidUntil is the time until which no write of fragments relies on the node.
@@ -58,7 +61,7 @@ type sendTarget struct {
 }
 
 func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
-	limit := int64(nearWindow)
+	limit := int64(sendWindowBytes)
 	if id == l.env.Self() {
 		limit = math.MaxInt64 // this node's own copies need no further memory
 	} else if l.env.Buggify("block: tiny window", 0.5) {

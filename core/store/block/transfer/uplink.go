@@ -22,6 +22,11 @@ const (
 	windowTime    = time.Second
 	windowMin     = 2 * local.SizeMax
 	windowInitial = 3 * local.SizeMax
+	// windowRounds round trips are added to windowTime, because a block needs that many to repair its losses. With a
+	// smaller window, the measured rate would be the one that the window allows.
+	windowRounds = 8
+	// windowCompeting is the lower bound beside another sender, whose queue makes each block take seconds.
+	windowCompeting = 4 * local.SizeMax
 	// windowStallMax is how long a full window may go without progress before it admits another block, so that
 	// hung replicas do not stop the uploads to healthy ones.
 	windowStallMax = 15 * time.Second
@@ -43,6 +48,7 @@ type uplinkWindow struct {
 	waiting int
 	meter   link.Meter
 	fast    bool
+	rtt     time.Duration // the least round-trip time to the replica of the latest sample
 	// admittedAt and lastSize are the time and size of the latest admission.
 	admittedAt time.Duration
 	lastSize   int64
@@ -68,10 +74,13 @@ func newUplinkWindow(env rt.Env, endpoint *rpc.Endpoint) *uplinkWindow {
 // uplink's rate in bytes per second, or 0 if unknown. Package rpc notices a saturated uplink before the first
 // block has arrived, but not the other limits of a path, so both measurements are used.
 func (w *uplinkWindow) limits() (window, rate int64) {
-	limit := w.endpoint.Uplink().Rate
+	uplink := w.endpoint.Uplink()
+	limit := uplink.Rate
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	switch rate = w.meter.Rate(); {
+	case uplink.Competing:
+		return max(windowCompeting, rate), 0 // the known rates would keep the node from finding a higher one
 	case limit != 0 && limit < fastRate && (w.fast || rate == 0 || limit < rate):
 		rate = limit
 	case w.fast:
@@ -79,7 +88,7 @@ func (w *uplinkWindow) limits() (window, rate int64) {
 	case rate == 0:
 		return windowInitial, 0
 	}
-	return max(windowMin, rate*windowTime.Milliseconds()/1000), rate
+	return max(windowMin, rate*(windowTime+windowRounds*w.rtt).Milliseconds()/1000), rate
 }
 
 // bindingLimit returns the rate that restricts the uplink, or 0. It ignores a high configured limit that uploads at
@@ -196,6 +205,7 @@ func (w *uplinkWindow) recordQuorum(slot *Slot, rtt link.RTT) int64 {
 		return 0
 	}
 	sample := w.meter.Sample(now, slot.transfer, load, rtt)
+	w.rtt = rtt.Least
 	w.fast = w.meter.Rate() >= fastRate || (w.fast && w.meter.Rate() >= slowRate)
 	return sample
 }

@@ -11,9 +11,9 @@ import (
 const (
 	// BatchMax is the maximum number of blocks in one call.
 	BatchMax = 4
-	// nearWindow is the maximum number of block bytes in flight to a nearby node. Any more would only queue in that
-	// node's memory, waiting for its disk. It holds two batches, so that one can travel while the other is stored.
-	nearWindow = 2 * BatchMax * storedSizeMax
+	// sendWindowBytes is the maximum number of block bytes in flight to a node. Any more would only queue in that
+	// node's memory or on the link. It holds two batches, so that one can travel while the other is stored.
+	sendWindowBytes = 2 * BatchMax * storedSizeMax
 	// storedSizeMax is the size of the largest copy or fragment.
 	storedSizeMax = local.SizeMax + local.TrailerLen
 )

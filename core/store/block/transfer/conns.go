@@ -1,0 +1,111 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"granary/core/lib/link"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+// This file decides whether a block travels in stripes, and over how many connections. Stripes avoid TCP's slow start
+// on an idle link. On a lossy link, they are the only way to exceed the rate of one connection.
+
+const (
+	// stripedBytesMax is the maximum number of block bytes in flight from a fast source at which the next fetch is
+	// still striped. A busy link needs no help with slow start, and whole blocks cost less processor time.
+	stripedBytesMax = 7 << 19
+	// A block of largeBlockMin bytes waits up to dialRoundTrips for the first parallel connections. Their slow start is
+	// shorter than that of a single connection by about the time of their handshakes.
+	largeBlockMin  = local.SizeMax / 2
+	dialRoundTrips = 5
+	// The rate of whole blocks includes slow starts and disk syncs, so the link may be faster by these factors. That of
+	// a repair is closer to the truth, because a repair keeps many blocks in flight.
+	uploadHeadroom, repairHeadroom = 4, 2
+)
+
+// suitsStripes reports whether stripes can help on a path. On a short one, slow start costs little, but loss may still
+// be what has made it slow.
+func suitsStripes(e link.Estimate) bool {
+	return e.IsFar() || (e.Class == link.Remote && e.Limit() != 0 && e.Limit() < slowRate)
+}
+
+// connsForSend returns the number of connections over which a block of size bytes should be sent now.
+func (l *Links) connsForSend(to rt.NodeID, size int) int {
+	estimate := l.endpoint.Estimate(to)
+	_, measured := l.uplink.limits()
+	rate, most := cmp.Or(estimate.SendLimit, uploadHeadroom*measured), stripeCount(size)
+	switch {
+	case l.endpoint.Uplink().Competing:
+		return min(most, link.CompetingConns)
+	case rate == 0 && size >= largeBlockMin:
+		// The initial windows of all connections would hold a whole block, which takes seconds on a slow uplink. They
+		// are opened for the next one.
+		l.endpoint.EnsureParallelConns(to, most)
+		return link.ConnsMin
+	}
+	return estimate.ConnsFor(rate, most)
+}
+
+// connsForFetch is like connsForSend, for a fetch.
+//
+// A replica answers all requests for stripes at once, which its pacer can moderate only once it knows the rate of its
+// uplink. A download therefore begins with whole blocks while the connections are being opened, and a repair with a
+// single block.
+func (l *Links) connsForFetch(c *fetchCall) int {
+	estimate, measured := l.endpoint.Estimate(c.from), l.recentRate(c)
+	rate, most := estimate.ReceiveLimit, stripeCount(c.sizeMax)
+	switch {
+	case c.isRepair && measured == 0:
+		most = min(most, link.ConnsMin)
+	case c.isRepair:
+		// A repair may run for hours over a slow downlink, whose rate no peer announces.
+		rate = link.LowerLimit(rate, repairHeadroom*measured)
+	case measured == 0 && rate == 0 && most > 1 && estimate.IsFar():
+		if open, _ := l.endpoint.EnsureParallelConns(c.from, most); open < most {
+			return 1
+		}
+	}
+	return estimate.ConnsFor(rate, most)
+}
+
+// awaitConns reports whether a block should travel in stripes over up to want connections, and opens the missing ones
+// in the background.
+func (l *Links) awaitConns(ctx context.Context, peer rt.NodeID, size, want int) bool {
+	estimate := l.endpoint.Estimate(peer)
+	deadline := l.env.Now() + dialRoundTrips*estimate.RTT.Mean
+	for want > 1 && suitsStripes(estimate) {
+		open, dialling := l.endpoint.EnsureParallelConns(peer, want)
+		if open >= min(want, link.ConnsMin) {
+			return true
+		}
+		mayWait := dialling && size >= largeBlockMin && l.env.Now() < deadline
+		if !mayWait || l.env.Sleep(ctx, estimate.RTT.Mean/8) != nil {
+			break
+		}
+	}
+	return false
+}
+
+// isFinal reports whether the result of a striped transfer stands. After a failure of one of the many connections,
+// the block is transferred again in one piece, unless the peer has fallen silent altogether.
+func (l *Links) isFinal(ctx context.Context, peer rt.NodeID, err error) bool {
+	if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) || errors.Is(err, local.ErrCorrupt) {
+		return true
+	}
+
+	// A NAT may have forgotten an idle connection, which only a probe can tell from the loss of the peer.
+	if errors.Is(err, rpc.ErrSilent) {
+		l.endpoint.ProbeLiveness(peer)
+		if l.env.Sleep(ctx, l.responseTimeout(peer)+hedgeCheckInterval) != nil || l.isUnresponsive(peer, 0) {
+			return true
+		}
+	}
+	if !errors.Is(err, rpc.ErrOverloaded) {
+		l.env.Sometimes("a block's lanes failed it", true)
+	}
+	return false
+}
