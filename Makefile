@@ -392,6 +392,15 @@ uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO
 	$(GO) test -vet=off -count=1 -v ./experiments/uplink -run 'TestTargets|TestAWS' \
 		-results '$(abspath $(BIN))/studies/uplink' $(if $(filter aws,$(PARTS)),-bin '$(abspath $(BIN))')
 
+.PHONY: links
+links: ## Measure transfers on bad links; BEFORE=FILE and GARAGE=FILE add comparisons, and ONLY selects studies (needs root)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/cmd/study
+	@set -e; for name in $(or $(ONLY),small download uploads catch-up controls dsl); do \
+		systems=granary; grep -q '"garage"' experiments/links/$$name.toml && systems+=,$(if $(GARAGE),garage); \
+		$(HIGH_PRIORITY) $(BIN)/study -real -out $(BIN)/studies/links/$$name -systems $$systems \
+			-granary $(BIN)/granary -wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' \
+			$(FLAGS) experiments/links/$$name.toml; done
+
 # Runs the study of the experiment $1, and copies the CSV files $2 of its results next to it. $3 are build flags.
 run_study = $(GO) run $3 ./experiments/cmd/study -out $(BIN)/studies/$1 experiments/$1/study.toml && \
 	cp $(2:%=$(BIN)/studies/$1/%.csv) experiments/$1
