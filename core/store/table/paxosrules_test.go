@@ -85,7 +85,7 @@ func TestConditionalRules(t *testing.T) {
 		{play: playMonotonicReadWithOldLayout, mutants: []string{"monotonic: an outdated layout needs no write-back"}},
 		{play: playOldBallotAtReplacement, mutants: []string{"conditional: a replacement accepts an old ballot"}},
 
-		// These mutants were written as a blind test of "make explore"; see experiments/search.
+		// These mutants were written as a blind test of "make explore".
 		{play: playTwoPendingProposals, mutants: []string{"blind: recovery takes the first proposal"}},
 		{play: playRowInOldImage, mutants: []string{"blind: prepare joins unsynced rows"}},
 		{play: playWriteOnSpreadState, mutants: []string{"blind: spreading the state closes the ballot"}},

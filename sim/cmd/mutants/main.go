@@ -6,9 +6,6 @@
 // applied together, as one overlay for the go command. Every test that mentions a mutant's name runs in that
 // build, and uses [sched.MutantsToTest] to choose the mutants to enable.
 //
-// The patches in sim/mutants/reverts undo the fixes of past defects, for experiments/search. They are applied too,
-// but need no test, because each fix has a regression test in the normal build.
-//
 // Run it from the repository root. The overlay is kept in bin/_mutants for replays:
 //
 //	go run -tags mutants -overlay bin/_mutants/overlay.json ./sim/cmd/sim -mutant "quorum of one" -seed 7
@@ -85,9 +82,7 @@ func buildOverlay() (names []string, overlay string, err error) {
 		if err != nil {
 			return nil, "", err
 		}
-		if !isRevert(file) {
-			names = append(names, mutantNames(string(text))...)
-		}
+		names = append(names, mutantNames(string(text))...)
 		for _, m := range regexp.MustCompile(`(?m)^--- a/(.+)$`).FindAllSubmatch(text, -1) {
 			source := string(m[1])
 			if replace[source] != "" {
@@ -129,7 +124,7 @@ func listPatches() ([]string, error) {
 	patches, err := filepath.Glob(patchDir + "/*/*.patch")
 	var reverts []string
 	for _, file := range patches {
-		if isRevert(file) {
+		if filepath.Dir(file) == revertDir {
 			reverts = append(reverts, file)
 		} else {
 			files = append(files, file)
@@ -137,8 +132,6 @@ func listPatches() ([]string, error) {
 	}
 	return append(files, reverts...), err
 }
-
-func isRevert(file string) bool { return filepath.Dir(file) == revertDir }
 
 // mutantNames returns the names that a patch passes to env.Mutant. A patch for a package without an Env tests for
 // the name in its first line in some other way.
