@@ -188,9 +188,9 @@ check-recipes: ## Run the guide's recipes with Debian's S3 clients (CLIENTS=debi
 		$(GO_TEST) -count=1 -run TestGuides ./prod/internal/cli'
 
 .PHONY: upgrades
-upgrades: next-level ## Upgrade a cluster from every recorded release to this build
+upgrades: next-level ## Upgrade clusters from the first and the previous release to this build
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next -only upgrade -all-releases
+	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next -only upgrade -first-release
 
 # The processor of a Raspberry Pi 5. QEMU 7 fails; see findings/qemu-user-large-shared-map.sh.
 QEMU ?= qemu-aarch64 -cpu cortex-a76
@@ -443,7 +443,7 @@ $(BIN)/granary-%.deb:
 		install -D -m 644 $$source/bin/release/*.deb $@
 
 check-package: $(if $(filter backup cluster mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
-check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb $(BIN)/granary-0.5.0.deb)
+check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb $(BIN)/granary-0.6.0.deb)
 check-package: ## Run the guides to installation, clusters, disks, backups and upgrades on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh

@@ -75,7 +75,6 @@ func (n *Node) createAdminComponents(c Config) {
 		Objects:   n.objects,
 		Inspector: n.inspector,
 		Verifier:  n.verifier,
-		Features:  n.features,
 	})
 	n.adminPeers = peer.NewEndpoint(n.endpoint)
 	n.permits = restart.New(restart.Config{

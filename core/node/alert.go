@@ -30,7 +30,6 @@ func (n *Node) createAlertWorker(c Config, status func() *admin.Handler) {
 		KV:             c.KV,
 		Files:          n.buckets.Cluster(),
 		Members:        n.cluster,
-		Features:       n.features,
 		Endpoint:       n.endpoint,
 		Group:          n.group,
 		Sender:         c.AlertSender,

@@ -56,7 +56,6 @@ func (n *Node) createAPIHandlers(c Config) {
 		Cores:        c.Cores,
 		DefaultCORS:  defaultCORS,
 		CheckServing: c.CheckReady,
-		Features:     n.features,
 		WebIdentity:  &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc},
 	}
 	s3Handler := s3.New(n.s3Config)

@@ -18,7 +18,6 @@ import (
 	"granary/core/api/s3"
 	"granary/core/api/tracing"
 	"granary/core/api/web"
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/nat"
 	"granary/core/cluster/paxos"
@@ -70,7 +69,6 @@ type Node struct {
 	endpoint   *rpc.Endpoint
 	pings      pingCache
 	cluster    *membership.Cluster
-	features   feature.Gates
 	quorum     *quorum.RoundRunner
 	tables     *table.Tables
 	registers  *paxos.Registers
@@ -126,8 +124,8 @@ type worker interface {
 // Open loads a node's state and assembles its components. It opens no connections and starts no task that
 // contacts other nodes.
 //
-// Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt; ErrFormat,
-// in which case nothing was written.
+// Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt; ErrFormat and
+// membership.ErrUpgradeSkipped, in which cases nothing was written.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	commits := &watchedStore{Store: c.KV, env: c.Env, lastDiskProgress: c.LastKVProgress}
 	c.KV = commits
@@ -147,6 +145,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	var ceiling hlc.Stamp
 	err := c.KV.View(func(r kv.Reader) (err error) {
 		if n.format, err = ReadStoreFormat(r, c.Program.Level); err != nil {
+			return err
+		}
+		if err := checkUpgradeFinished(r, max(n.format.Level, c.RecordedLevel)); err != nil {
 			return err
 		}
 		if raw := r.Get(keyClockCeiling); len(raw) == 8 {
@@ -196,7 +197,6 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.features = n.cluster.RequireFeature
 
 	if err := n.createComponents(c); err != nil {
 		return n, err

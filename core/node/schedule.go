@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
@@ -32,9 +31,6 @@ func (n *Node) loadJobSchedule() {
 // anyway, so that they cost an idle node no further sync.
 func (n *Node) putClocksAndSchedule(w kv.Writer) {
 	n.cluster.PutClocks(w)
-	if !n.features.Has(feature.JobSchedule) {
-		return
-	}
 
 	raw, err := n.jobs.EncodeSchedule()
 	if err != nil {

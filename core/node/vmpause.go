@@ -10,7 +10,6 @@ import (
 )
 
 // createPauseDetector creates the detector for pauses of virtual machines, and connects it to pings and hellos.
-// Below membership.FeaturePauseReports, pings name no run, so nothing is recorded and no report is sent.
 func (n *Node) createPauseDetector(c Config, hooks *rpc.Hooks) {
 	n.pauseDetector = vmpause.New(vmpause.Config{
 		Env:           c.Env,

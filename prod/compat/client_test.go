@@ -58,13 +58,15 @@ type cluster struct {
 	t     *testing.T
 	root  string
 	addrs []map[string]string // for each node, the address of each listener
+	// version is the program version of the nodes that run in this process.
+	version string
 }
 
 func newCluster(t *testing.T, m manifest) *cluster {
 	root, err := os.MkdirTemp("", "compat") // t.TempDir can be too long for the path of a socket
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(root) })
-	c := &cluster{manifest: m, t: t, root: root}
+	c := &cluster{manifest: m, t: t, root: root, version: "test"}
 	for range m.Nodes {
 		a, err := loopback.Reserve(6)
 		check(t, err)

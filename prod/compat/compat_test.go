@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,19 +21,13 @@ import (
 	"granary/sim/testtier"
 )
 
-// TestFixtures starts this build on copies of the data directories of every release.
+// TestFixtures starts this build on copies of the data directories of every release. The older ones have passed through
+// the previous release, but their snapshots have not.
 func TestFixtures(t *testing.T) {
-	archives, err := filepath.Glob("testdata/*/*" + archiveSuffix)
-	check(t, err)
-	for _, archive := range archives {
-		fixture := strings.TrimSuffix(archive, archiveSuffix)
-		if filepath.Base(fixture) == backupFixture {
-			continue
-		}
-		name := strings.TrimPrefix(fixture, "testdata/")
+	for _, name := range listFixtures(t) {
 		t.Run(name+"/serve", func(t *testing.T) {
 			t.Parallel()
-			c := openFixture(t, fixture)
+			c := openRunnableFixture(t, name)
 			c.checkDataDirs()
 			nodes := c.startNodes()
 			c.checkContent(true)
@@ -54,7 +47,7 @@ func TestFixtures(t *testing.T) {
 		t.Run(name+"/restore", func(t *testing.T) {
 			testtier.SkipSlow(t)
 			t.Parallel()
-			c := openFixture(t, fixture)
+			c := openRunnableFixture(t, name)
 			if c.SnapshotOnDisk {
 				check(t, os.RemoveAll(c.dataDir(0)))
 				// Its name depends on the time at which the file was unpacked.
@@ -62,7 +55,8 @@ func TestFixtures(t *testing.T) {
 			}
 			c.runCommand(0, "snapshot restore --last-resort "+c.Snapshot, "")
 			nodes := c.startNodes()
-			// This half of the test runs at the newest feature level, and the other at that of the release.
+			c.checkLevel()
+			// This half of the test runs at the newest feature level, and the other at that of the previous release.
 			c.await(func() error { // fails until the node has heard from all others
 				_, err := c.tryCommand(0, "upgrade finish", "")
 				return err
@@ -74,13 +68,16 @@ func TestFixtures(t *testing.T) {
 	}
 }
 
-func openFixture(t *testing.T, fixture string) *cluster {
+func openFixture(t *testing.T, fixture string) *cluster { return openArchive(t, fixture, fixture) }
+
+// openArchive unpacks an archive that has the content of a fixture's manifest. Both paths lack their suffixes.
+func openArchive(t *testing.T, fixture, archive string) *cluster {
 	var m manifest
 	d := json.NewDecoder(bytes.NewReader(readFile(t, fixture+manifestSuffix)))
 	d.DisallowUnknownFields()
 	check(t, d.Decode(&m))
 	c := newCluster(t, m)
-	unpackArchive(t, fixture+archiveSuffix, c.root)
+	unpackArchive(t, archive+archiveSuffix, c.root)
 	return c
 }
 
@@ -112,7 +109,7 @@ func (c *cluster) startDaemons() (nodes []*daemon.Daemon) {
 		check(c.t, err)
 		d, err := daemon.Start(c.t.Context(), daemon.Options{
 			Config:      loaded.Config,
-			Version:     "test",
+			Version:     c.version,
 			Log:         createLog(c.t),
 			Exit:        func(code int) { c.t.Errorf("node %d exits with %d", i, code) },
 			MapPeerAddr: func(addr string) string { return listeners[addr] },
@@ -127,14 +124,18 @@ func (c *cluster) startDaemons() (nodes []*daemon.Daemon) {
 // startNodes runs the nodes of an existing cluster, and waits until they serve requests.
 func (c *cluster) startNodes() []*daemon.Daemon {
 	nodes := c.startDaemons()
+	c.confirmDate()
+	c.awaitReady()
+	return nodes
+}
+
+func (c *cluster) confirmDate() {
 	for i := range c.Nodes {
 		c.await(func() error { // fails if midnight passes
 			_, err := c.tryCommand(i, "clock confirm "+time.Now().UTC().Format(time.DateOnly), "")
 			return err
 		})
 	}
-	c.awaitReady()
-	return nodes
 }
 
 func (c *cluster) stopNodes(nodes ...*daemon.Daemon) {

@@ -40,6 +40,12 @@
 //   - In backups: the damaged runs in a receipt, the summaries of checkpoints, and resumed verifications. The file
 //     granary.verifying is present, but its signature is valid only at the backup's original location.
 //
+// This build starts only on the directories of the previous release and later ones. TestSkippedUpgrade checks that it
+// refuses the older ones, and that check and salvage read them. Each directory testdata/upgraded/RELEASE holds copies
+// on which version 0.6.0 has finished the upgrade, and TestFixtures serves those. They were written once, by
+//
+//	go test ./prod/compat -run TestUpgradeFixtures -granary BINARY
+//
 // Fixtures never change, and SHA256SUMS pins them. If TestFixtures fails, users' disks would fail in the same way:
 // fix the program. "make fixtures RELEASE=X.Y.Z" adds those of a new release. The test takes its expectations from
 // the manifests, so the generator is free to cover new features.

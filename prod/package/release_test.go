@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/cluster/membership"
 	"granary/prod/internal/cli"
 )
 
@@ -31,6 +32,7 @@ func TestVersionsAgree(t *testing.T) {
 		"README.md":                                   "Version " + v + " ",
 		"SECURITY.md":                                 "release, " + v + ",",
 		"CITATION.cff":                                "\nversion: " + v + "\ndate-released: " + heading[2] + "\n",
+		"prod/package/releases.txt":                   membership.PreviousRelease + " " + membership.PreviousCommit,
 		"prod/package/helm/granary/Chart.yaml":        "\nversion: " + v + "\nappVersion: \"" + v + "\"\n",
 		"prod/package/container/Dockerfile":           "-t granary:" + v + " ",
 		"prod/package/container/compose.yaml":         "image: granary:" + v + "\n",

@@ -233,10 +233,8 @@ func (a *account) changePassword(ctx context.Context, from *invitation) {
 func (a *account) usePasskey(ctx context.Context) {
 	device := securitykey.New(householdParty, a.name, a.latest.token)
 	key := a.addSecret(a.latest, "passkey", func(ctx context.Context, s *bucket.Store) error {
-		challenge, err := s.Identities().Passkeys.StartSignIn()
-		if err == nil {
-			_, err = s.Identities().Passkeys.SignIn(ctx, householdParty, device.Assert(challenge))
-		}
+		challenge := s.Identities().Passkeys.StartSignIn()
+		_, err := s.Identities().Passkeys.SignIn(ctx, householdParty, device.Assert(challenge))
 		return err
 	})
 	var added identity.Passkey
@@ -249,8 +247,8 @@ func (a *account) usePasskey(ctx context.Context) {
 			device.Register(challenge)); err != nil {
 			return err
 		}
-		challenge, err = s.Identities().Passkeys.StartSignIn()
-		return err
+		challenge = s.Identities().Passkeys.StartSignIn()
+		return nil
 	}) != nil {
 		return
 	}

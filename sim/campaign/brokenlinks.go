@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/sim/wire"
 	"granary/sim/world"
 )
@@ -48,9 +47,6 @@ func (sim *simulation) checkBrokenLinks() error {
 		return err
 	}
 
-	if first.Node.Cluster().RequireFeatureLevel(membership.LevelMax) != nil {
-		return nil
-	}
 	stopped := []*world.Machine{third}
 	for _, i := range order[3:] {
 		if m := sim.w.Machines[i]; slices.Contains(sim.plan.Config.Gateways, m.Name) {

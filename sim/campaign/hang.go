@@ -64,7 +64,7 @@ func (p *Plan) drawHangs(stream func(uint64) *rand.Rand) {
 // checkLastingHang makes one disk of a healed cluster hang. Within a minute, every status must name it, and all
 // requests that have an alternative must succeed. The disk must then return without a restart.
 func (sim *simulation) checkLastingHang() error {
-	if sim.plan.Config.Topic != hangTopic || sim.plan.Config.Operators.PreviousLevel {
+	if sim.plan.Config.Topic != hangTopic {
 		return nil
 	}
 	r, c := sim.w.Sched.Rand("lasting hang"), sim.clientConfig()

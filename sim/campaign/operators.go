@@ -30,7 +30,7 @@ const (
 type Operators struct {
 	// SecondDisk gives every machine another disk, which can go offline.
 	SecondDisk bool `json:"seconddisk,omitempty"`
-	// PreviousLevel forms the cluster at the feature level before the newest.
+	// PreviousLevel forms the cluster at the feature level of the previous release.
 	PreviousLevel bool `json:"previouslevel,omitempty"`
 }
 
@@ -39,7 +39,7 @@ func (x Operators) applyTo(o *world.Options) {
 		o.ExtraDisks = max(o.ExtraDisks, 1)
 	}
 	if x.PreviousLevel {
-		o.FeatureLevel = membership.LevelMax - 1
+		o.FeatureLevel = membership.LevelMin
 	}
 }
 

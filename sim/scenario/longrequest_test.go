@@ -217,19 +217,6 @@ func TestCommitAfterBlockListsWereLeftBehind(t *testing.T) {
 	}
 }
 
-// Before the upgrade is finished, the coordinator alone has to make up for the lists that were left behind.
-func TestBlockListsLeftBehindAtPreviousLevel(t *testing.T) {
-	atLevel3 := func(o *world.Options) { o.FeatureLevel = membership.Level3 }
-	err := runMovingCluster(t, 1, atLevel3, func(c *movingCluster) {
-		c.moveAfterNextWrite()
-		c.request("PUT", "k", twoSegments)
-		c.expectContent("k", twoSegments)
-	})
-	if err != nil {
-		t.Error(err)
-	}
-}
-
 // Uploads that are older than any request can be continued, completed and aborted before the new replicas have copied
 // their rows.
 func TestOldUploadsDuringMigration(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/rt"
@@ -185,11 +184,6 @@ func (r *run) runPhases() error {
 
 // createBucket forms the cluster, and creates the bucket and its client.
 func (r *run) createBucket() error {
-	if r.Upgrading {
-		for _, m := range r.w.Machines {
-			m.Program.Level = membership.LevelInitial
-		}
-	}
 	if err := r.w.FormCluster(); err != nil {
 		return err
 	}

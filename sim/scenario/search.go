@@ -227,9 +227,6 @@ func areRequestsOfTwoNodes(pair []enumerate.Step, requests []string) bool {
 func runRandomPlan(r *rand.Rand, replicas int, run enumerate.RunFunc) enumerate.Result {
 	s := Setup{Replicas: replicas, Subject: pick(r, subjects), Monotonic: r.IntN(4) == 0}
 	s.State = pick(r, s.Subject.states())
-	// At the feature level of version 0.1, an even number of replicas cannot always recover from the loss of half, and
-	// a restore can bring back a deleted item; see rule 26 in core/store/table/internal/conditional/DESIGN.md.
-	s.Upgrading = replicas%2 == 1 && r.IntN(4) == 0 && s.Subject != Item
 
 	var actions []string
 	nodes := strings.Split(s.replicaNames()+s.spareName(), "")

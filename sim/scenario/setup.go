@@ -131,8 +131,6 @@ type Setup struct {
 	State    State
 	// Monotonic sets the bucket's consistency level to monotonic.
 	Monotonic bool
-	// Upgrading keeps the cluster at the feature level of version 0.1.
-	Upgrading bool
 	// MoreKeys is the number of further keys in the same state, on which only loads operate.
 	MoreKeys int
 	// Seed determines the schedule, the loads and the noise.
@@ -147,9 +145,6 @@ func (s Setup) String() string {
 	text := fmt.Sprintf("replicas=%d subject=%s state=%s", s.Replicas, s.Subject, s.State)
 	if s.Monotonic {
 		text += " monotonic"
-	}
-	if s.Upgrading {
-		text += " upgrading"
 	}
 	if s.MoreKeys > 0 {
 		text += fmt.Sprint(" more-keys=", s.MoreKeys)
@@ -179,8 +174,6 @@ func parseSetup(text string) (s Setup, err error) {
 			s.Seed, err = seed, errors.Join(err, malformed)
 		case word == "monotonic":
 			s.Monotonic = true
-		case word == "upgrading":
-			s.Upgrading = true
 		default:
 			err = errors.Join(err, fmt.Errorf("unknown setting %q", word))
 		}

@@ -139,15 +139,13 @@ func (w *World) AllKnownInSync() bool {
 // Inviters returns the machines through which m can join the cluster: all others that it can dial or, if there are
 // none, those that can dial it.
 func (w *World) Inviters(m *Machine) []*Machine {
-	hasReversedJoins := w.opts.FeatureLevel == 0 ||
-		w.opts.FeatureLevel >= membership.FeatureLevel(membership.FeatureReversedJoin)
 	var direct, reversed []*Machine
 	for _, o := range w.Machines {
 		switch {
 		case o == m || o.destroyed:
 		case w.opts.Topology.CanDial(m.Name, o.Name):
 			direct = append(direct, o)
-		case hasReversedJoins && w.opts.Topology.CanDial(o.Name, m.Name):
+		case w.opts.Topology.CanDial(o.Name, m.Name):
 			reversed = append(reversed, o)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/sim/fault"
 	"granary/sim/sched"
 )
@@ -61,7 +60,7 @@ func (f *Faults) beginVMPause(e fault.Event, m *Machine) {
 	}
 	p := &vmPause{env: m.Env, began: f.w.Sched.Now()}
 	m.vmPauses, f.vmPauses[e] = append(m.vmPauses, p), p
-	if m.Node.Cluster().RequireFeature(membership.FeaturePauseReports) != nil || f.countFreezes(m) > 1 {
+	if f.countFreezes(m) > 1 {
 		return
 	}
 

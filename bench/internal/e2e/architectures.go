@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -236,4 +237,11 @@ func (c *mixedCluster) stopAndCheck(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// suitsPacks reports whether a path is on ext4 or XFS.
+func suitsPacks(path string) bool {
+	const ext4, xfs = 0xef53, 0x58465342
+	var stat syscall.Statfs_t
+	return syscall.Statfs(path, &stat) == nil && (stat.Type == ext4 || stat.Type == xfs)
 }

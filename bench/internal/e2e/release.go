@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"granary/core/cluster/membership"
 )
 
 // runGit runs git in the working directory, which must be the root of the source tree.
@@ -28,18 +30,13 @@ var sourcePaths = []string{"core", "prod", "go.mod", "go.sum"}
 // releasesFile has a line with the version and the commit of each release, oldest first.
 const releasesFile = "prod/package/releases.txt"
 
-// schemaFile lists every format that the program stores or sends.
-const schemaFile = "sim/tools/internal/lint/schema/schema.txt"
-
 type release struct{ version, commit string }
 
-// releasesToUpgradeFrom returns the oldest release, and also the newest one that lacks formats of this build.
-// This build can write nothing that a later release would refuse, so those are not worth building. With
-// includeAll, it returns every release.
-func releasesToUpgradeFrom(ctx context.Context, includeAll bool) ([]release, error) {
+// findReleases returns the first release, and the one beside which this build can run.
+func findReleases() (first, previous release, err error) {
 	text, err := os.ReadFile(releasesFile)
 	if err != nil {
-		return nil, err
+		return first, previous, err
 	}
 	var all []release
 	for line := range strings.Lines(string(text)) {
@@ -48,30 +45,23 @@ func releasesToUpgradeFrom(ctx context.Context, includeAll bool) ([]release, err
 		case len(fields) == 2:
 			all = append(all, release{fields[0], fields[1]})
 		default:
-			return nil, fmt.Errorf("%s: %q: want VERSION COMMIT", releasesFile, line)
+			return first, previous, fmt.Errorf("%s: %q: want VERSION COMMIT", releasesFile, line)
 		}
 	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("%s lists no release", releasesFile)
+	previous = release{membership.PreviousRelease, membership.PreviousCommit}
+	if !slices.Contains(all, previous) {
+		return first, previous, fmt.Errorf("%s does not list %v", releasesFile, previous)
 	}
-	if includeAll {
-		return all, nil
-	}
+	return all[0], previous, nil
+}
 
-	oldest := all[0]
-	for _, r := range slices.Backward(all[1:]) {
-		if err := checkInHistory(ctx, r.commit); err != nil {
-			return nil, err
-		}
-		changes, err := runGit(ctx, "diff", "--name-only", r.commit, "--", schemaFile)
-		if err != nil {
-			return nil, err
-		}
-		if changes != "" {
-			return []release{oldest, r}, nil
-		}
+// buildRelease returns the binary of a release, which it builds unless this scenario already has.
+func (s *testEnv) buildRelease(ctx context.Context, r release) (binary string, err error) {
+	folder := filepath.Join(s.folder, "release-"+r.version)
+	if binary, err := exec.LookPath(filepath.Join(folder, "granary")); err == nil {
+		return binary, nil
 	}
-	return []release{oldest}, nil
+	return buildCommit(ctx, r.commit, folder)
 }
 
 // checkInHistory checks that every full clone has a commit. After a rebase, only the local repository may have it.

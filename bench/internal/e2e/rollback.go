@@ -32,18 +32,16 @@ type interruptedJobs struct {
 	newDisk string
 }
 
-// runRollbackScenario rolls clusters back to the newest release with other formats: one with granary node restart, and
+// runRollbackScenario rolls clusters back to the previous release: one with granary node restart, and
 // one while long jobs are running.
 func runRollbackScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Restarts and rollbacks")
 	opts := cluster.Options{Folder: filepath.Join(s.folder, "rollback")}
 	var previous release
-	if !s.runStep("the previous release is built", func() error {
-		releases, err := releasesToUpgradeFrom(ctx, false)
-		if err != nil {
+	if !s.runStep("the previous release is built", func() (err error) {
+		if _, previous, err = findReleases(); err != nil {
 			return err
 		}
-		previous = releases[len(releases)-1]
 		opts.Binary, err = buildCommit(ctx, previous.commit, opts.Folder+"-release")
 		return err
 	}) {

@@ -16,10 +16,10 @@ import (
 	"granary/bench/content"
 )
 
-// runUpgradeScenario upgrades clusters from released versions to this build, and then to the next feature level.
+// runUpgradeScenario upgrades a cluster from the previous release to this build, and then to the next feature level.
 func runUpgradeScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Rolling upgrades")
-	var releases []release
+	var first, previous release
 	if !s.runStep("the releases and the next-level binary are found", func() (err error) {
 		if s.nextBinary, err = filepath.Abs(s.nextBinary); err == nil {
 			_, err = os.Stat(s.nextBinary)
@@ -27,32 +27,39 @@ func runUpgradeScenario(ctx context.Context, s *testEnv) {
 		if err != nil {
 			return fmt.Errorf("%w: run make next-level", err)
 		}
-		releases, err = releasesToUpgradeFrom(ctx, s.allReleases)
+		first, previous, err = findReleases()
 		return err
 	}) {
 		return
 	}
 	s.runStep("this build would notice a row of the next level", func() error { return checkUngatedRow(ctx, s) })
-	for _, r := range releases {
-		upgradeFromRelease(ctx, s, r)
+	upgradeFromRelease(ctx, s, previous)
+	if s.firstRelease {
+		upgradeFromFirstRelease(ctx, s, first, previous)
 	}
 }
 
-func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
-	opts := cluster.Options{Folder: filepath.Join(s.folder, "upgrade-"+r.version)}
-	var c populatedCluster
-	if !s.runStep("version "+r.version+" is built", func() (err error) {
-		opts.Binary, err = buildCommit(ctx, r.commit, filepath.Join(s.folder, "release-"+r.version))
+// startRelease builds a release, and starts a cluster with it. If ok is set, the caller must close the cluster.
+func startRelease(ctx context.Context, s *testEnv, r release) (c *populatedCluster, opts cluster.Options, ok bool) {
+	c, opts = &populatedCluster{}, cluster.Options{Folder: filepath.Join(s.folder, "upgrade-"+r.version)}
+	ok = s.runStep("version "+r.version+" is built", func() (err error) {
+		opts.Binary, err = s.buildRelease(ctx, r)
 		return err
-	}) || !s.runStep("it runs on three nodes", func() (err error) {
+	}) && s.runStep("it runs on three nodes", func() (err error) {
 		if c.Cluster, err = cluster.StartThreeNodes(ctx, opts); err != nil {
 			return err
 		}
 		return c.WaitConnected(ctx)
-	}) {
-		if c.Cluster != nil {
-			c.Close()
-		}
+	})
+	if !ok && c.Cluster != nil {
+		c.Close()
+	}
+	return c, opts, ok
+}
+
+func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
+	c, opts, ok := startRelease(ctx, s, r)
+	if !ok {
 		return
 	}
 	defer c.Close()
@@ -63,47 +70,26 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 	first := c.Nodes[0]
 	finish := func() error { _, err := first.RunCommand(ctx, "upgrade", "finish"); return err }
 	exerciseBuckets := func() error { return c.exerciseBuckets(ctx) }
-	household := householdUpgrade{c: &c, folder: opts.Folder}
-	fromLevel1 := func(step func(context.Context) error) func() error {
-		return r.onlyIn(func() error { return step(ctx) }, "0.1.")
-	}
-	fromBlockFiles := func(step func() error) func() error { return r.onlyIn(step, "0.1.", "0.2.") }
 	for _, step := range []struct {
 		name string
-		run  func() error // nil if the step does not apply to the release
+		run  func() error
 	}{
 		{"it stores objects", func() error { return c.writeAndVerify(ctx) }},
-		{"it creates a user and a share link", fromLevel1(household.createOldLink)},
 		{"one node is upgraded to this build under load", install(s.binary, 0)},
 		{"status reports the mixed versions",
 			func() error { return awaitStatusText(ctx, first, "different versions") }},
 		{"buckets can be changed and deleted through both versions", exerciseBuckets},
 		{"the other nodes are upgraded under load", install(s.binary, 1, 2)},
 		{"buckets can be changed and deleted at the old level", exerciseBuckets},
-		{"the features of level 2 are refused", fromLevel1(household.checkGates)},
 		{"all nodes are rolled back under load, and hold nothing new", install(opts.Binary, 0, 1, 2)},
-		{"all nodes are upgraded again", func() error {
-			// The test signs in over the admin socket. Version 0.1 rejects the setting, so only this start has it.
-			const setting = "GRANARY_ADMIN_ALLOW_HTTP_PASSWORDS"
-			for _, n := range c.Nodes {
-				n.Setenv(setting + "=true")
-				defer n.Unsetenv(setting)
-			}
-			return install(s.binary, 0, 1, 2)()
-		}},
+		{"all nodes are upgraded again", install(s.binary, 0, 1, 2)},
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
-		{"no pack has been written", fromBlockFiles(func() error { return c.checkBlockFormats(false) })},
 		{"the upgrade is finished", finish},
 		{"buckets can be changed and deleted at the new level", exerciseBuckets},
 		{"status shows the saving of new compressed blocks", func() error {
 			return errors.Join(c.writeAndVerify(ctx), awaitStatusDetails(ctx, first, "compression saves"))
 		}},
-		{"new blocks are in packs without a restart, and the old ones in files",
-			fromBlockFiles(func() error { return c.checkBlockFormats(true) })},
-		{"the old version refuses a disk with packs",
-			fromBlockFiles(func() error { return c.checkDiskRefused(ctx, opts) })},
-		{"the old link and the features of level 2 work", fromLevel1(household.useFeatures)},
 
 		{"two nodes are upgraded to the next level", install(s.nextBinary, 0, 1)},
 		{"the upgrade cannot be finished yet", func() error { return expectErrorText(finish(), "older: ") }},
@@ -125,20 +111,10 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"the stores are intact, and both older versions refuse them without a change",
 			func() error { return c.checkOldBinariesRefuse(ctx, s.binary, opts.Binary) }},
 	} {
-		if step.run != nil && !s.runStep(step.name, step.run) {
+		if !s.runStep(step.name, step.run) {
 			return
 		}
 	}
-}
-
-// onlyIn returns step if the release's version has one of the prefixes, and nil otherwise.
-func (r release) onlyIn(step func() error, prefixes ...string) func() error {
-	for _, prefix := range prefixes {
-		if strings.HasPrefix(r.version, prefix) {
-			return step
-		}
-	}
-	return nil
 }
 
 // installUnderLoad restarts the nodes with a binary, one after another.

@@ -11,10 +11,9 @@ import (
 	"granary/bench/content"
 )
 
-// exerciseBuckets takes a new bucket through the operations whose rules change at feature levels 3 and 4: changes of
-// its settings, a multipart upload, a conditional write of a tagged null version, and its deletion. Consecutive
-// requests go to different nodes, and each node begins once. Before the upgrade is finished, an older node or a later
-// rollback would notice anything of those levels that was sent or stored too early.
+// exerciseBuckets takes a new bucket through changes of its settings, a multipart upload, a conditional write of a
+// tagged null version, and its deletion. Consecutive requests go to different nodes, and each node begins once. Before
+// the upgrade is finished, an older node or a later rollback would notice anything that was sent or stored too early.
 func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
 	clients, err := allClients(c.Cluster)
 	if err != nil {

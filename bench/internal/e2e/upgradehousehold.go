@@ -20,7 +20,7 @@ import (
 
 const householdPassword = "a password for the test"
 
-// householdUpgrade follows the features of level 2 through an upgrade from level 1.
+// householdUpgrade follows a user and a share link of the first release through the upgrades.
 type householdUpgrade struct {
 	c      *populatedCluster
 	folder string
@@ -49,29 +49,17 @@ func (h *householdUpgrade) createOldLink(ctx context.Context) error {
 	return errors.Join(err, os.WriteFile(filepath.Join(h.folder, "password"), []byte(householdPassword), 0o600))
 }
 
-// gatedCommands returns commands that store something which level 1 lacks.
-func (h *householdUpgrade) gatedCommands() []string {
-	return []string{"user invite anna", "place create user/anna", "user default-quota 1G",
+// laterCommands returns commands that store something which level 1 lacks.
+func (h *householdUpgrade) laterCommands() []string {
+	return []string{"user create ben", "user invite anna", "place create user/anna", "user default-quota 1G",
 		"trust add role/archivist --key user/anna", "share max-lifetime 36400d",
 		"share create stock0/100 --file --expires 1d",
 		"share create stock1 --expires 1d --password-file " + filepath.Join(h.folder, "password")}
 }
 
-// checkGates checks that the new features are refused. It also runs the old commands whose records gain a field at
-// level 2, so that a later rollback would notice if they wrote it too early.
-func (h *householdUpgrade) checkGates(ctx context.Context) error {
-	for _, command := range h.gatedCommands() {
-		if err := expectErrorText(h.runCommands(ctx, command), "feature level 2"); err != nil {
-			return fmt.Errorf("%s: %w", command, err)
-		}
-	}
-	return errors.Join(h.checkOldLink(ctx), h.runCommands(ctx, "user create ben",
-		"share create stock2 --expires 36000d", "bucket block-public stock2 --enable"))
-}
-
 // useFeatures checks that the new features work, and that a password set at one node is valid at the others.
 func (h *householdUpgrade) useFeatures(ctx context.Context) error {
-	if err := errors.Join(h.checkOldLink(ctx), h.runCommands(ctx, h.gatedCommands()...)); err != nil {
+	if err := errors.Join(h.checkOldLink(ctx), h.runCommands(ctx, h.laterCommands()...)); err != nil {
 		return err
 	}
 	var invitation peopleapi.UserInvitation

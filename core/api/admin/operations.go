@@ -484,7 +484,7 @@ var (
 	// AddMyPasskey stores the passkey that a device has created.
 	AddMyPasskey = route.JSON(route.ScopeUser, "POST /v1/my/passkeys",
 		peopleapi.AsPerson((*peopleapi.Handler).AddMyPasskey)).ForMembers()
-	// RemoveMyPasskey removes one of the person's passkeys. From feature level 3, that ends the sessions that began
+	// RemoveMyPasskey removes one of the person's passkeys. That ends the sessions that began
 	// with it.
 	RemoveMyPasskey = route.Resource(route.ScopeUser, "DELETE /v1/my/passkeys/{id}",
 		peopleapi.AsPerson((*peopleapi.Handler).RemoveMyPasskey)).ForMembers()

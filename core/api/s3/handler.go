@@ -25,7 +25,6 @@ import (
 	"granary/core/api/s3/internal/zipdownload"
 	"granary/core/api/sts"
 	"granary/core/api/tracing"
-	"granary/core/cluster/feature"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
@@ -64,8 +63,6 @@ type Config struct {
 	OnClientTime func(time.Time)
 	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
 	Encrypted func() bool
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
 	// SlowDown, which reserves capacity for signed requests.
 	UnsignedMax int64
@@ -173,7 +170,6 @@ func (h *Handler) collectRoutes() []access.Route {
 			Encrypted:  c.Encrypted,
 			BucketsMax: c.BucketsMax,
 			Creating:   h.creating,
-			Features:   c.Features,
 		}).Routes(),
 		(&objects.Handlers{Region: c.Region, Ingester: ingester, Imports: h.imports, Audit: c.Audit}).Routes(),
 		(&multipart.Handlers{Ingester: ingester}).Routes(),

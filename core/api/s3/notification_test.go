@@ -94,14 +94,3 @@ func TestNotificationConfiguration(t *testing.T) {
 		}
 	}
 }
-
-func TestMinIOARNWaitsForUpgrade(t *testing.T) {
-	w := newWorld(t)
-	w.config.Features = nil
-	w.restart()
-	document := "<NotificationConfiguration>" + queueRule(minioARN, "") + "</NotificationConfiguration>"
-	_, body := w.must(400, ask{method: "PUT", target: "/bucket?notification", body: document})
-	if !strings.Contains(body, "upgrade finish") {
-		t.Errorf("the error does not name the remedy: %s", body)
-	}
-}

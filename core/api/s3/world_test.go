@@ -15,7 +15,6 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/api/s3"
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/s3/auth"
@@ -93,7 +92,6 @@ func startWorld(t testing.TB) *world {
 	w.objects = &objectProbe{Objects: s3.AdaptObjectStore(w.host.Node.Objects())}
 	w.buckets = &bucketProbe{Store: w.host.Node.Buckets()}
 	w.config = s3.Config{
-		Features:  feature.All,
 		Env:       w.env,
 		Objects:   w.objects,
 		Buckets:   w.buckets,

@@ -1,8 +1,8 @@
 // Package feature lets any layer ask whether the cluster's feature level enables a behavior, without depending on
 // package membership, which keeps that level.
 //
-// A feature is declared in the lowest package that checks it. Those that several of the lowest packages share are
-// declared here. See "Add a feature level" in CONTRIBUTING.md.
+// A feature is declared in the lowest package that checks it, or here if several of the lowest packages share it. Only
+// a level above membership.LevelMin has features. See "Add a feature level" in CONTRIBUTING.md.
 //
 // This package is part of granary's public API.
 package feature
@@ -13,19 +13,8 @@ import "errors"
 // that enables it.
 type Feature uint16
 
-const (
-	// FullNodes lets migrations end without waiting for the nodes that have run out of space. In return, a former
-	// replica keeps each block until the current replicas have it.
-	FullNodes Feature = 4
-	// JobSchedule saves the times of periodic passes, the state of countdowns, and the progress of an interrupted
-	// scrub across restarts.
-	JobSchedule Feature = 5
-	// ReadErrors lets nodes store their counts of read errors, and report them to each other.
-	ReadErrors Feature = 6
-)
-
-// Gates decides which features are enabled, and returns the reason for one that is not. A node passes the same value,
-// membership.Cluster.RequireFeature, to all of its components. The nil value enables no feature.
+// Gates decides which features are enabled, and returns the reason for one that is not. A node passes
+// membership.Cluster.RequireFeature, to the components that have features. The nil value enables no feature.
 //
 // The function must not block or take a lock, because it is called inside transactions.
 type Gates func(Feature) error
@@ -42,16 +31,3 @@ func (g Gates) Require(f Feature) error {
 
 // Has reports whether a feature is enabled.
 func (g Gates) Has(f Feature) bool { return g.Require(f) == nil }
-
-// All is the Gates that enables every feature, for code that runs outside a cluster.
-func All(Feature) error { return nil }
-
-// Select returns Gates that enable the features for which isEnabled returns true.
-func Select(isEnabled func(Feature) bool) Gates {
-	return func(f Feature) error {
-		if !isEnabled(f) {
-			return errDisabled
-		}
-		return nil
-	}
-}

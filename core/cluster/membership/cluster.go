@@ -147,6 +147,7 @@ type Cluster struct {
 
 // Open loads the cluster document from the store and writes the matching migration guard. The returned
 // Cluster serves lookups immediately; call Start to begin gossip.
+// A document below LevelMin is raised to it, so the caller must have evidence that the cluster has reached that level.
 //
 // Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldVersion.
 func Open(c Config) (*Cluster, error) {
@@ -200,9 +201,7 @@ func Open(c Config) (*Cluster, error) {
 	if err := cl.doc.Level.CheckSupport(c.Program.Level); err != nil {
 		return nil, err
 	}
-	cl.level.Store(uint32(cl.doc.Level))
 	cl.cache = deriveState(cl.doc, encodeDocument(cl.doc), &derivedState{})
-	cl.routing.Store(cl.cache.RoutingState)
 	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
 	cl.introduced = map[rt.NodeID]newMemberCount{}
 	cl.storeReplacements = map[rt.NodeID][]time.Duration{}
@@ -210,6 +209,13 @@ func Open(c Config) (*Cluster, error) {
 	if err := cl.rewriteStaleGuard(guard); err != nil {
 		return nil, err
 	}
+
+	// This follows the guard, because the stored level determines how the next start interprets that.
+	if err := cl.raiseToLevelMin(); err != nil {
+		return nil, err
+	}
+	cl.level.Store(uint32(cl.doc.Level))
+	cl.routing.Store(cl.cache.RoutingState)
 	return cl, nil
 }
 

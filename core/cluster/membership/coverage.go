@@ -63,7 +63,8 @@ func (c StoreCoverage) Covers(p layout.Prefix) bool {
 
 // StoreMembership describes the place of a store in its cluster. A store without a cluster has the zero value.
 type StoreMembership struct {
-	Cluster []byte // the cluster's ID
+	Cluster []byte       // the cluster's ID
+	Level   FeatureLevel // the cluster's feature level, as far as the store knows
 	// HasPeers is set if the cluster has several members, and HasReplicas if it keeps its data on several of them.
 	// Members that were removed or declared lost do not count.
 	HasPeers, HasReplicas bool
@@ -88,7 +89,7 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 	}
 
 	coverage := doc.coverageOf(r, storeID)
-	m := StoreMembership{Cluster: doc.ID, InSync: coverage.InSync(), members: doc.Members}
+	m := StoreMembership{Cluster: doc.ID, Level: doc.Level, InSync: coverage.InSync(), members: doc.Members}
 	members := 0
 	for id := range doc.Members.All() {
 		if coverage.node == (rt.NodeID{}) || coverage.node == id {

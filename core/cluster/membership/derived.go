@@ -20,14 +20,13 @@ type derivedState struct {
 	encrypted bool
 	// changes counts the documents that this process has had.
 	changes uint64
-	level   FeatureLevel
 }
 
 // deriveState computes the replica sets, zones and encryption status that follow from a cluster document. It
 // reuses parts of prev, the derived state of the previous document.
 func deriveState(d document, form encodedDocument, prev *derivedState) *derivedState {
 	v := &derivedState{migration.NewRoutingState(d.Layouts, d.progressOf, prev.RoutingState), form,
-		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted(), prev.changes + 1, d.Level}
+		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted(), prev.changes + 1}
 	v.encrypted = v.encrypted && !slices.ContainsFunc(v.StandIns(), d.isUnencrypted)
 	roles, _ := d.effectiveStaged().DesiredRoles(d.Layout)
 	for _, r := range roles {

@@ -16,11 +16,10 @@ const (
 	// NoUsableDisk means that the node cannot write to its data directory or to any block disk. It implies
 	// DisksFailed.
 	NoUsableDisk
-	// MetadataSlow means that the metadata disk has been unable to keep up with the writes for minutes. It needs
-	// FeatureCongestion.
+	// MetadataSlow means that the metadata disk has been unable to keep up with the writes for minutes.
 	MetadataSlow
 	// NoRoomForRows means that the node has also used up its allowance for the rows of other replicas, and so cannot
-	// catch up with them. Sending it needs feature.FullNodes.
+	// catch up with them.
 	NoRoomForRows
 )
 

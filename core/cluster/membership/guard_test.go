@@ -42,9 +42,10 @@ func TestRestoredStoreIsGuarded(t *testing.T) {
 	}
 	w.boot(m)
 	if now, want := w.guardOf(m), (migration.Guard{
-		Newest:      1,
-		ReadFence:   was.ReadFence,
-		Replacement: true,
+		Newest:          1,
+		ReadFence:       was.ReadFence,
+		Replacement:     true,
+		LacksWriteFence: true,
 	}); now != want {
 		t.Errorf("guard %+v, want %+v", now, want)
 	}

@@ -287,7 +287,7 @@ func (c *Cluster) IsConfirmedBy(peer rt.NodeID) bool {
 // combines a document's derived state with whether the store has passed its rollback check.
 func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
 	g := cache.Guard(c.env.Self(), c.storeID)
-	g.LacksWriteFence = c.lacksWriteFence(g) && cache.level >= FeatureLevel(FeatureWriteFenceRecovery)
+	g.LacksWriteFence = c.lacksWriteFence(g)
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	g.Unverified = c.incarnations.unverified

@@ -367,8 +367,8 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 // lost, the token may have been consumed; in that case, retry with a new token.
 //
 // Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved, ErrKeyInUse,
-// ErrNotReady, ErrInviterUnreachable, ErrInviterAbsent and RPC errors. rpc.ErrIdentity means that the node at the
-// token's address has a different key or does not recognize the token.
+// ErrNotReady, ErrInviterUnreachable, ErrInviterAbsent, ErrUpgradeSkipped and RPC errors. rpc.ErrIdentity means that
+// the node at the token's address has a different key or does not recognize the token.
 func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) error {
 	if err := t.validate(); err != nil {
 		return err

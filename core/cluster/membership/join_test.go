@@ -310,6 +310,7 @@ func (tc *testCluster) visitor(m *machine, as rpc.Identity,
 	addr := host.c.self.Addr
 	env.Go("visit", func() {
 		cfg := rpc.DefaultConfig()
+		cfg.Feature = uint32(LevelMax)
 		cfg.Clock = host.c.clock
 		ep := rpc.New(env, tr, cfg)
 		ep.SetHooks(rpc.Hooks{Route: func(rt.NodeID) (rpc.Route, bool) {

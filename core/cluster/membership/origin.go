@@ -5,13 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 )
-
-// FeatureBackups records which backup a cluster was created from, and the backups that are made of it.
-const FeatureBackups feature.Feature = 4
 
 // Errors about the restore of a backup, for use with errors.Is.
 var (
@@ -65,13 +61,10 @@ func (c *Cluster) CheckRestored() error {
 
 // BootstrapFromBackup is like Bootstrap, but the new cluster is restoring a run, which must not be empty.
 //
-// Errors: ErrRestoring if the node's cluster is an unfinished restore of the same run; ErrOldVersion; those of
+// Errors: ErrRestoring if the node's cluster is an unfinished restore of the same run; those of
 // Bootstrap.
 func (c *Cluster) BootstrapFromBackup(ctx context.Context, params layout.Params, role layout.Role,
 	run, clusters string) error {
-	if err := FeatureLevel(FeatureBackups).CheckSupport(c.program.Level); err != nil {
-		return err
-	}
 	err := c.bootstrap(ctx, params, role, Origin{Run: run, Clusters: clusters})
 	if !errors.Is(err, ErrInCluster) {
 		return err

@@ -6,16 +6,11 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 )
-
-// FeatureLossBound records migration.NodeProgress.LostUpTo. An older node would drop that field, and then reject the
-// signature of the progress.
-const FeatureLossBound feature.Feature = 6
 
 // updateMigrationProgress records in the cluster document that this node has a new store, and that it rejects
 // requests based on the previous layout version once no node needs that version.
@@ -85,7 +80,7 @@ func (c *Cluster) mergeOwnProgress(ctx context.Context, s migration.NodeProgress
 // comes last. A later update could find a newer layout, and would have to exclude that too.
 func (c *Cluster) withLossBound(doc document) document {
 	self := c.env.Self()
-	if doc.Level < FeatureLevel(FeatureLossBound) || !doc.listsStore(self, c.storeID) {
+	if !doc.listsStore(self, c.storeID) {
 		return doc
 	}
 

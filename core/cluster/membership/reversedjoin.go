@@ -10,7 +10,6 @@ import (
 
 	"github.com/zeebo/blake3"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -18,9 +17,6 @@ import (
 
 // In a reversed join, the inviter dials the new node. That connection is only a carrier: inside it, the new node makes
 // the same handshake and the same call as in any other join. See "Reversed joins" in DESIGN.md.
-
-// FeatureReversedJoin lets a member dial the node that it has invited, and store that node's address with the token.
-const FeatureReversedJoin feature.Feature = 6
 
 const (
 	// carrierInterval is the pause between an inviter's attempts to connect to the new node.
@@ -33,15 +29,12 @@ const (
 // NewJoinTokenAt issues a single-use join token for a node that has an open port at addr, but may be unable to dial any
 // member. This node dials addr until the token is used or expires, and resumes that after a restart.
 //
-// Errors: ErrNoCluster, ErrBadMember, ErrUpgradeUnfinished, ErrManyTokens, store errors.
+// Errors: ErrNoCluster, ErrBadMember, ErrManyTokens, store errors.
 func (c *Cluster) NewJoinTokenAt(ctx context.Context, addr string) (JoinToken, error) {
 	if !c.IsInCluster() {
 		return JoinToken{}, ErrNoCluster
 	}
 	if err := (MemberInfo{Addr: addr}).Validate(); err != nil {
-		return JoinToken{}, err
-	}
-	if err := c.RequireFeature(FeatureReversedJoin); err != nil {
 		return JoinToken{}, err
 	}
 

@@ -13,10 +13,9 @@ import (
 	"granary/sim/sched"
 )
 
-// newInvitingCluster returns five machines of the newest feature level, of which the first three form a cluster.
+// newInvitingCluster returns five machines, of which the first three form a cluster.
 func newInvitingCluster(t *testing.T, mutants ...string) *testCluster {
 	w := newTestCluster(t, 48, 5, mutants...)
-	w.restartAtLevel(LevelMax)
 	w.form(3)
 	return w
 }
@@ -220,29 +219,24 @@ func TestReversedJoinWithoutQuorum(t *testing.T) {
 // A member has missed an upgrade and a join, and all the members that it knows are gone.
 func TestConnectToNewMember(t *testing.T) {
 	w := newTestCluster(t, 48, 5)
-	w.restartAtLevel(Level5)
 	w.form(3)
-	w.restartAtLevel(LevelMax)
+	w.restartAtLevel(LevelMax + 1)
 	founder := w.machines[0]
 	absent := w.machines[2]
 	added := w.machines[3]
 	stranger := w.machines[4]
-	w.expectError(ErrUpgradeUnfinished, founder, func(ctx context.Context, c *Cluster) error {
-		_, err := c.NewJoinTokenAt(ctx, added.ep.Addr())
-		return err
-	})
 
 	absent.env.Kill()
 	w.must(founder, func(ctx context.Context, c *Cluster) error {
 		return c.updateDocument(ctx,
-			func(document, hlc.Stamp) (document, error) { return document{Level: LevelMax}, nil })
+			func(document, hlc.Stamp) (document, error) { return document{Level: LevelMax + 1}, nil })
 	})
 	w.join(added, added.role())
 	founder.env.Kill()
 	w.machines[1].env.Kill()
 	w.boot(absent)
 	absent.c.OnChange(func() {
-		if doc := absent.c.doc; doc.isMember(added.env.Self()) && doc.Level != LevelMax {
+		if doc := absent.c.doc; doc.isMember(added.env.Self()) && doc.Level != LevelMax+1 {
 			t.Error("a document was merged before its feature level was recorded")
 		}
 	})

@@ -108,6 +108,7 @@ func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCl
 		t:          t,
 		decided:    map[string][]byte{},
 		rolledBack: func(error) {},
+		level:      LevelMax,
 		s: sched.New(sched.Options{
 			Seed:          seed,
 			Shuffle:       seed%2 == 1,
@@ -165,7 +166,7 @@ func (tc *testCluster) boot(m *machine) {
 		}
 		cfg := rpc.DefaultConfig()
 		cfg.Clock = heard{clock}
-		cfg.Feature = max(cfg.Feature, uint32(tc.level))
+		cfg.Feature = uint32(tc.level)
 		m.c, m.ep = c, rpc.New(env, c.WrapTransport(tr), cfg)
 		m.ep.SetHooks(c.RPCHooks())
 		tr.Admit(c.AllowsConnection)

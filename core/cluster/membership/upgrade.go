@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,9 @@ import (
 	"unicode"
 
 	"granary/core/cluster/feature"
+	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -25,84 +28,31 @@ type FeatureLevel uint16
 // Every change that an older program would refuse or misread gets a new level, and the code that writes or sends it
 // checks a Feature. See "Add a feature level" in CONTRIBUTING.md.
 const (
-	// LevelInitial has the formats of version 0.1.
+	// LevelInitial has the formats of version 0.1. It is also the level of a store that has not joined a cluster yet.
 	LevelInitial FeatureLevel = 1
-	// Level2 adds the formats and rules of every Feature whose value is 2.
+	// Level2 adds the formats of version 0.2.
 	Level2 FeatureLevel = 2
-	// Level3 adds the formats and rules of every Feature whose value is 3.
+	// Level3 adds the formats of version 0.3.
 	Level3 FeatureLevel = 3
-	// Level4 adds the formats and rules of every Feature whose value is 4.
+	// Level4 adds the formats of version 0.4.
 	Level4 FeatureLevel = 4
-	// Level5 adds the formats and rules of every Feature whose value is 5.
+	// Level5 adds the formats of version 0.5.
 	Level5 FeatureLevel = 5
-	// Level6 adds the formats and rules of every Feature whose value is 6.
+	// Level6 adds the formats of version 0.6.
 	Level6 FeatureLevel = 6
 )
 
 // LevelMax is the highest level that this build supports.
 const LevelMax = Level6
 
-// FeaturePauseReports lets nodes track each other's monotonic clocks, and report to a paused virtual machine that it
-// has lost time.
-const FeaturePauseReports feature.Feature = 5
+// LevelMin is the lowest level of a cluster in which this build runs: that of the previous release. Data of all lower
+// levels remains readable.
+const LevelMin = Level6
 
-// Features of replicated tables.
+// The previous release, which raises a cluster to LevelMin.
 const (
-	// FeatureUnsyncedRecovery lets the recovery of a conditional write count replicas that are not in sync. That could
-	// decide a write that version 0.1 has reported as failed.
-	FeatureUnsyncedRecovery feature.Feature = 2
-	// FeaturePurgeMarks lets a ballot carry the row that stands for a purged one, which version 0.1 would miscount.
-	FeaturePurgeMarks feature.Feature = 2
-	// FeatureDiscardLostRows lets a node ask other replicas to discard a row that is beyond repair.
-	FeatureDiscardLostRows feature.Feature = 2
-	// FeatureCongestion lets a node report in its pings that its metadata disk cannot keep up.
-	FeatureCongestion feature.Feature = 2
-)
-
-// FeatureAlertRecipients records the delivery of an alert for each recipient of a destination. An older node would
-// overlook these records, and send the alert again.
-const FeatureAlertRecipients feature.Feature = 5
-
-// FeatureUnmarkedProposals stops marking the proposals of versions as lasting. Versions 0.1 and 0.2 mark theirs, and
-// could let a marked proposal succeed beside an unmarked one.
-const FeatureUnmarkedProposals feature.Feature = 3
-
-// FeatureFormerVersions records in a renamed or restored file of a place which versions it has replaced.
-const FeatureFormerVersions feature.Feature = 3
-
-// FeatureUsageBreakdown counts old versions apart from current objects, which gives a trash its own allowance.
-const FeatureUsageBreakdown feature.Feature = 3
-
-// Features of identities and buckets.
-const (
-	// FeatureBuiltInSignIn stores the invitations and passwords of users.
-	FeatureBuiltInSignIn feature.Feature = 2
-	// FeaturePasskeys stores passkeys, and redeems their challenges at other nodes.
-	FeaturePasskeys feature.Feature = 2
-	// FeatureKeyTrust lets roles trust access keys and users.
-	FeatureKeyTrust feature.Feature = 2
-	// FeatureLinkPasswords protects share links with passwords.
-	FeatureLinkPasswords feature.Feature = 2
-	// FeatureLinkBinding records in a share link which bucket of its name it was created for.
-	FeatureLinkBinding feature.Feature = 2
-	// FeatureFileLinks lets a share link open a single file.
-	FeatureFileLinks feature.Feature = 2
-	// FeatureLinkPolicies lets identity policies name the action that creates share links.
-	FeatureLinkPolicies feature.Feature = 2
-	// FeatureLinkBlocking lets the public access block of a bucket disable share links.
-	FeatureLinkBlocking feature.Feature = 2
-	// FeaturePlaces creates a bucket and its quota in one step.
-	FeaturePlaces feature.Feature = 2
-	// FeatureTrash gives places a trash, and marks the delete markers that renames leave in them.
-	FeatureTrash feature.Feature = 2
-	// FeatureClusterSettings applies the default quota and the maximum lifetime of share links.
-	FeatureClusterSettings feature.Feature = 2
-	// FeatureLongSessions keeps people signed in for weeks, and records the use and the end of single sessions.
-	FeatureLongSessions feature.Feature = 3
-	// FeatureGrantBinding records in a grant which holder of a name it was made for.
-	FeatureGrantBinding feature.Feature = 3
-	// FeatureCreationClaims lets a Paxos register decide among the creations of a user, group or role.
-	FeatureCreationClaims feature.Feature = 3
+	PreviousRelease = "0.6.0"
+	PreviousCommit  = "761aa298a4b704429fa7b162c648fd83f3237b6e"
 )
 
 // BuildInfo is the build of granary that a node runs.
@@ -115,6 +65,7 @@ type BuildInfo struct {
 var (
 	ErrOldVersion = rpc.RegisterError("cluster.old_version",
 		errors.New("this version of granary is too old for the cluster"))
+	ErrUpgradeSkipped    = errors.New("the cluster is too old for this version of granary")
 	ErrUpgradeUnfinished = errors.New("the upgrade of the cluster is not finished")
 	ErrMixedVersions     = errors.New("all nodes must be reachable and run the new version")
 )
@@ -126,6 +77,15 @@ func (l FeatureLevel) CheckSupport(supported FeatureLevel) error {
 	}
 	return fmt.Errorf("%w: it supports feature level %d, and the cluster has %d: install the version with which "+
 		"the upgrade was finished, or a later one", ErrOldVersion, supported, l)
+}
+
+// CheckMinimum returns ErrUpgradeSkipped if a cluster at level l is too old for this build.
+func (l FeatureLevel) CheckMinimum() error {
+	if l >= LevelMin {
+		return nil
+	}
+	return fmt.Errorf("%w: it has feature level %d, and needs %d: first run version %s (commit %.9s) on all nodes, "+
+		"and then granary upgrade finish", ErrUpgradeSkipped, l, LevelMin, PreviousRelease, PreviousCommit)
 }
 
 // FeatureLevel returns the cluster's feature level, or 0 if this node belongs to no cluster. It takes no lock, so
@@ -152,6 +112,11 @@ func (c *Cluster) RequireFeature(f feature.Feature) error {
 // data of that level, so it is processed only if adoptPeerLevel succeeds (invariant 10).
 func (c *Cluster) adoptPeerLevel(from rt.NodeID, announced uint16) error {
 	level := FeatureLevel(announced)
+
+	// A joining node thus refuses a cluster that is too old during the handshake, before it has sent its request.
+	if err := level.CheckMinimum(); err != nil {
+		return err
+	}
 	err := level.CheckSupport(c.program.Level)
 
 	// Only the messages of a join are exchanged with any other peer, and the response carries the level itself.
@@ -172,7 +137,7 @@ func (c *Cluster) adoptPeerLevel(from rt.NodeID, announced uint16) error {
 
 // prepareLevel must succeed before a document with a higher feature level is stored.
 func (c *Cluster) prepareLevel(level FeatureLevel) error {
-	if err := level.CheckSupport(c.program.Level); err != nil {
+	if err := cmp.Or(level.CheckMinimum(), level.CheckSupport(c.program.Level)); err != nil {
 		return err
 	}
 	if c.recordLevel == nil {
@@ -182,6 +147,25 @@ func (c *Cluster) prepareLevel(level FeatureLevel) error {
 		return fmt.Errorf("record feature level %d: %w", level, err)
 	}
 	return nil
+}
+
+// raiseToLevelMin raises a document below LevelMin to that level, while the cluster is being opened. Such a document
+// comes from an old snapshot, or its node was stopped while it finished the upgrade. It cannot wait for a peer to
+// announce the level, because there may be none.
+func (c *Cluster) raiseToLevelMin() error {
+	if len(c.doc.ID) == 0 || c.doc.Level >= LevelMin {
+		return nil
+	}
+	if err := c.prepareLevel(LevelMin); err != nil {
+		return fmt.Errorf("raise the feature level: %w", err)
+	}
+	c.doc.Level = LevelMin
+	c.cache = deriveState(c.doc, encodeDocument(c.doc), c.cache)
+	sealed, err := codec.Seal(kindDocument, 1, c.cache.raw)
+	if err != nil {
+		return err
+	}
+	return c.store.Update(c.env.Background(), func(w kv.Writer) error { w.Put(keyDocument, sealed); return nil })
 }
 
 // recordProgramVersion records the program version that a member sent with its gossip. A version that is too long or

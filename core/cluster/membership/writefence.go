@@ -6,14 +6,10 @@ import (
 	"math"
 	"sync/atomic"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 )
-
-// FeatureWriteFenceRecovery stores migration.Guard.LacksWriteFence.
-const FeatureWriteFenceRecovery feature.Feature = 4
 
 // writeFenceRecovery is the state of a replacement store's search for the layouts that the lost store knew.
 type writeFenceRecovery struct {
@@ -25,7 +21,7 @@ type writeFenceRecovery struct {
 
 // loadWriteFence notes from the stored guard whether the search has ended before this start.
 func (c *Cluster) loadWriteFence(stored migration.Guard) {
-	isRecorded := c.doc.Level >= FeatureLevel(FeatureWriteFenceRecovery) && c.incarnations.inDocument
+	isRecorded := c.doc.Level >= Level4 && c.incarnations.inDocument // older guards lack LacksWriteFence
 	if isRecorded && stored.Replacement && !stored.LacksWriteFence {
 		c.writeFence.validUpTo.Store(stored.Newest)
 	}

@@ -78,13 +78,6 @@ func (c *condition) isNumericTime() bool {
 	return c.key.name == epochTimeKey && c.op != nil && c.op.typ == numberType
 }
 
-// HasNumericTime reports whether the policy applies a numeric operator to aws:EpochTime. p may be nil.
-func (p *Policy) HasNumericTime() bool {
-	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
-		return slices.ContainsFunc(s.conditions, func(c condition) bool { return c.isNumericTime() })
-	})
-}
-
 // valueType is the type of the values of a condition key.
 type valueType uint8
 

@@ -46,13 +46,6 @@ func (p *Policy) AllowsIssuing(r *Request, identity string, ignoreConditions boo
 	})
 }
 
-// NamesOwnAction reports whether a policy names any action with the prefix "granary:".
-func (p *Policy) NamesOwnAction() bool {
-	isOwn := func(pattern string) bool { return strings.HasPrefix(pattern, ownService) }
-	return slices.ContainsFunc(p.statements,
-		func(s statement) bool { return slices.ContainsFunc(s.actions.patterns, isOwn) })
-}
-
 // CheckOwnActions refuses statements about share links that would not have the intended effect. It is only for
 // policies that an operator submits, because those that version 0.1 has stored or backed up must stay valid.
 //

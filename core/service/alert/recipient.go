@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 
-	"granary/core/cluster/membership"
 	"granary/core/rt"
 )
 
@@ -19,7 +18,7 @@ type recipient struct {
 // listRecipients returns the recipients whose deliveries the ledger records separately.
 func (w *Worker) listRecipients(d Destination) (all []recipient) {
 	count := len(w.Sender.SplitRecipients(d.URL))
-	if count == 1 || !w.Features.Has(membership.FeatureAlertRecipients) {
+	if count == 1 {
 		return []recipient{{Destination: d}}
 	}
 	for i := range count {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -31,7 +30,6 @@ type Config struct {
 	KV       kv.Store
 	Files    *bucket.ClusterStore // its replicated files store the destinations
 	Members  Members
-	Features feature.Gates
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group
 	Sender   Sender

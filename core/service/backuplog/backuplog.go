@@ -18,7 +18,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/rt"
@@ -54,9 +53,6 @@ type Run struct {
 	Node string `cbor:"4,keyasint,omitempty"`
 }
 
-// featureRunNodes records Run.Node.
-const featureRunNodes feature.Feature = 6
-
 // history is the content of a file under runsPrefix. Both lists have the newest entry first.
 type history struct {
 	Runs     []Run   `cbor:"1,keyasint"`
@@ -83,15 +79,12 @@ type Destination struct {
 }
 
 // Log is a node's access to the records. It reads the node's own copy, so the caller must have caught up before a
-// change. Changes fail with membership.ErrUpgradeUnfinished or *quorum.Error, and can be repeated.
+// change. Changes fail with *quorum.Error, and can be repeated.
 type Log struct {
 	Env     rt.Env
 	Cluster *membership.Cluster
 	Files   *bucket.ClusterStore
 }
-
-// IsEnabled reports whether the cluster's feature level allows runs to be recorded.
-func (l *Log) IsEnabled() bool { return l.Cluster.RequireFeature(membership.FeatureBackups) == nil }
 
 // RecordHeartbeat records that a run has started, or is still in progress.
 func (l *Log) RecordHeartbeat(ctx context.Context, name string) error {
@@ -103,7 +96,7 @@ func (l *Log) RecordHeartbeat(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return l.writeFile(ctx, attemptPrefix+name, raw)
+	return l.Files.WriteFile(ctx, attemptPrefix+name, raw)
 }
 
 // expectsBackups reports whether the cluster, or one that it has replaced, has completed a backup to any destination.
@@ -126,15 +119,12 @@ func (l *Log) RecordFailure(ctx context.Context, name, reason string) error {
 	if err != nil {
 		return err
 	}
-	return l.writeFile(ctx, attemptPrefix+name, raw)
+	return l.Files.WriteFile(ctx, attemptPrefix+name, raw)
 }
 
 // RecordCompletion records a run that is complete and durable. node is the value of Run.Node.
 func (l *Log) RecordCompletion(ctx context.Context, name, repository, id, node string) error {
-	run := Run{Repository: repository, ID: id, Ended: l.Env.Wall().Unix()}
-	if l.Cluster.RequireFeature(featureRunNodes) == nil {
-		run.Node = node
-	}
+	run := Run{Repository: repository, ID: id, Ended: l.Env.Wall().Unix(), Node: node}
 
 	h, err := l.readHistory(name)
 	if err != nil {
@@ -144,10 +134,10 @@ func (l *Log) RecordCompletion(ctx context.Context, name, repository, id, node s
 	if err != nil {
 		return err
 	}
-	if err := l.writeFile(ctx, runsPrefix+name, raw); err != nil {
+	if err := l.Files.WriteFile(ctx, runsPrefix+name, raw); err != nil {
 		return err
 	}
-	return l.writeFile(ctx, attemptPrefix+name, nil)
+	return l.Files.WriteFile(ctx, attemptPrefix+name, nil)
 }
 
 // Forget removes the records of a destination.
@@ -161,16 +151,13 @@ func (l *Log) Forget(ctx context.Context, name string) error {
 	if !slices.Contains(names, name) {
 		return fmt.Errorf("%.200q: %w", name, ErrNoSuchDestination)
 	}
-	if err := l.writeFile(ctx, attemptPrefix+name, nil); err != nil {
+	if err := l.Files.WriteFile(ctx, attemptPrefix+name, nil); err != nil {
 		return err
 	}
-	if err := l.writeFile(ctx, runsPrefix+name, nil); err != nil {
+	if err := l.Files.WriteFile(ctx, runsPrefix+name, nil); err != nil {
 		return err
 	}
-	if !l.RecordsFindings() {
-		return nil
-	}
-	return l.replaceFile(ctx, findingsPrefix+name, nil)
+	return l.Files.WriteFile(ctx, findingsPrefix+name, nil)
 }
 
 // Destinations returns all destinations, sorted by name.
@@ -229,13 +216,6 @@ func (l *Log) readHistory(name string) (h history, err error) {
 		err = codec.Unmarshal(raw, &h)
 	}
 	return h, err
-}
-
-func (l *Log) writeFile(ctx context.Context, file string, data []byte) error {
-	if err := l.Cluster.RequireFeature(membership.FeatureBackups); err != nil {
-		return err
-	}
-	return l.Files.WriteFile(ctx, file, data)
 }
 
 func (h history) withRun(run Run) history {

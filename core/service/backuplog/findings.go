@@ -6,15 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 )
-
-// featureFindings records the findings of backup commands, failed jobs, and whether the reminder is switched off.
-const featureFindings feature.Feature = 5
-
-// featureRetentionFindings records findings of TopicRetention, which version 0.5 would neither show nor clear.
-const featureRetentionFindings feature.Feature = 6
 
 const (
 	findingsPrefix = "backup/findings/"
@@ -31,7 +24,7 @@ const (
 const (
 	TopicCheck = "check" // a check has failed for another reason than damage
 	TopicPrune = "prune" // a prune has failed
-	// TopicRetention means that the owner has to confirm or state a retention. See FallbackTopic.
+	// TopicRetention means that the owner has to confirm or state a retention.
 	TopicRetention = "retention"
 	TopicDamage    = "damage" // the backup is damaged
 	TopicShrunk    = "shrunk" // most of a bucket has disappeared
@@ -41,18 +34,6 @@ const (
 
 // Topics lists all topics of findings.
 var Topics = []string{TopicCheck, TopicPrune, TopicRetention, TopicDamage, TopicShrunk, TopicNested, TopicLocal}
-
-// FallbackTopic returns the topic under which to report a finding to a cluster that lacks TopicRetention, or "" to omit
-// it. A problem with the retention then counts as a failed prune, which the next successful prune ends.
-func FallbackTopic(topic, text string) string {
-	switch {
-	case topic != TopicRetention:
-		return topic
-	case text == "": // it must not end the finding about a prune that has really failed
-		return ""
-	}
-	return TopicPrune
-}
 
 // Finding is a problem of a backup that a complete run does not necessarily end.
 type Finding struct {
@@ -103,9 +84,6 @@ func (c Condition) withReport(r Report, now time.Time) Condition {
 	return c
 }
 
-// RecordsFindings reports whether the cluster's feature level allows findings and jobs to be recorded.
-func (l *Log) RecordsFindings() bool { return l.Cluster.RequireFeature(featureFindings) == nil }
-
 // RecordFindings applies a report. It ignores a check or a prune of an unknown destination, which may be a copy, the
 // backup of another cluster, or a typing error.
 func (l *Log) RecordFindings(ctx context.Context, name string, r Report) error {
@@ -117,17 +95,6 @@ func (l *Log) RecordFindings(ctx context.Context, name string, r Report) error {
 		return nil
 	}
 
-	if l.Cluster.RequireFeature(featureRetentionFindings) != nil {
-		var findings []Finding
-		for _, f := range r.Findings {
-			f.Topic = FallbackTopic(f.Topic, f.Text)
-			if f.Topic != "" {
-				findings = append(findings, f)
-			}
-		}
-		r.Findings = findings
-	}
-
 	c, err := l.readCondition(name)
 	if err != nil {
 		return err
@@ -136,7 +103,7 @@ func (l *Log) RecordFindings(ctx context.Context, name string, r Report) error {
 	if err != nil {
 		return err
 	}
-	return l.replaceFile(ctx, findingsPrefix+name, raw)
+	return l.Files.WriteFile(ctx, findingsPrefix+name, raw)
 }
 
 func (l *Log) readCondition(name string) (c Condition, err error) {
@@ -176,15 +143,7 @@ func (l *Log) IsReminderOff() bool {
 // setFlag creates or removes a file whose content does not matter.
 func (l *Log) setFlag(ctx context.Context, file string, isSet bool) error {
 	if isSet {
-		return l.replaceFile(ctx, file, []byte{1})
+		return l.Files.WriteFile(ctx, file, []byte{1})
 	}
-	return l.replaceFile(ctx, file, nil)
-}
-
-// replaceFile writes one of the files that need featureFindings, or removes it if data is nil.
-func (l *Log) replaceFile(ctx context.Context, file string, data []byte) error {
-	if err := l.Cluster.RequireFeature(featureFindings); err != nil {
-		return err
-	}
-	return l.Files.WriteFile(ctx, file, data)
+	return l.Files.WriteFile(ctx, file, nil)
 }

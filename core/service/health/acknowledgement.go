@@ -5,15 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
 )
-
-// featureAcknowledgements stores the acknowledgements of warnings. An older node would keep alerting about them.
-const featureAcknowledgements feature.Feature = 6
 
 // acknowledgementPrefix is followed by a kind of warning. That replicated file lists the acknowledged warnings of the
 // kind, so that one write acknowledges them for all nodes.
@@ -36,7 +32,7 @@ func acknowledgementOf(w Warning) acknowledgement {
 
 // Acknowledgements is a node's access to the cluster's acknowledged warnings. It reads the node's own copy, so the
 // caller must have caught up before a change. Of two concurrent changes to one kind, only one takes effect. Changes
-// fail with membership.ErrUpgradeUnfinished or *quorum.Error, and can be repeated.
+// fail with *quorum.Error, and can be repeated.
 type Acknowledgements struct {
 	Cluster *membership.Cluster
 	Files   *bucket.ClusterStore
@@ -45,9 +41,6 @@ type Acknowledgements struct {
 // Apply sets CanAcknowledge and Acknowledged in the warnings of a list, and turns the acknowledged ones into notes. A
 // warning whose acknowledgement cannot be read stays as it is.
 func (a Acknowledgements) Apply(list Warnings) {
-	if a.Cluster.RequireFeature(featureAcknowledgements) != nil {
-		return
-	}
 	for i, w := range list {
 		list[i].CanAcknowledge = w.Spec().AcknowledgedUntil != ""
 		if !list[i].CanAcknowledge {
@@ -64,9 +57,6 @@ func (a Acknowledgements) Apply(list Warnings) {
 // Add acknowledges warnings of one kind. It keeps the earlier acknowledgements of other nodes and subjects, because
 // a node that is offline cannot report its warnings.
 func (a Acknowledgements) Add(ctx context.Context, kind string, list Warnings) error {
-	if err := a.Cluster.RequireFeature(featureAcknowledgements); err != nil {
-		return err
-	}
 	stored, err := a.read(kind)
 	if err != nil {
 		return err
@@ -88,9 +78,6 @@ func (a Acknowledgements) Add(ctx context.Context, kind string, list Warnings) e
 
 // Remove withdraws all acknowledgements of a kind.
 func (a Acknowledgements) Remove(ctx context.Context, kind string) error {
-	if err := a.Cluster.RequireFeature(featureAcknowledgements); err != nil {
-		return err
-	}
 	return a.Files.WriteFile(ctx, acknowledgementPrefix+kind, nil)
 }
 

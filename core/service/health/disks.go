@@ -1,12 +1,6 @@
 package health
 
-import (
-	"granary/core/cluster/feature"
-	"granary/core/rt"
-)
-
-// featureDiskReports lets a node name its failed disks to other nodes.
-const featureDiskReports feature.Feature = 4
+import "granary/core/rt"
 
 // FailedDisk is a block disk or a data directory that its node cannot fully use.
 type FailedDisk struct {
@@ -23,5 +17,5 @@ func (m *Monitor) SetFailedDisks(disks []FailedDisk) {
 	m.failedDisks.Store(&disks)
 }
 
-// FailedDisks returns the failed disks that a node has reported. It reports none below feature level 4.
+// FailedDisks returns the failed disks that a node has reported.
 func (s ClusterSurvey) FailedDisks(node rt.NodeID) []FailedDisk { return s.reports[node].FailedDisks }

@@ -1,12 +1,6 @@
 package health
 
-import (
-	"granary/core/cluster/feature"
-	"granary/core/rt"
-)
-
-// featureDataFaults lets a node report its DataFaults to other nodes.
-const featureDataFaults feature.Feature = 4
+import "granary/core/rt"
 
 // ReadErrorRemedy is the beginning of all advice about read errors.
 const ReadErrorRemedy = "Check the disk's cable and power supply, or the file server of a network share. If the " +
@@ -27,7 +21,7 @@ type DataFaults struct {
 	// DiskReadErrors is set if a disk has failed to read rows or blocks since its last scrub without such an error.
 	DiskReadErrors bool `cbor:"7,keyasint,omitempty"`
 	// RowsAwaitDisk is set if rows can be neither read nor repaired because of read errors. RowsUnreadable is then set
-	// too, because this field and the previous one are sent only from feature level 6.
+	// too.
 	RowsAwaitDisk bool `cbor:"8,keyasint,omitempty"`
 }
 

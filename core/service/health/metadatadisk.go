@@ -1,14 +1,6 @@
 package health
 
-import (
-	"context"
-
-	"granary/core/cluster/feature"
-	"granary/core/rt"
-)
-
-// featureMetadataReports lets a node report its metadata disk, and the size of its rows, to other nodes.
-const featureMetadataReports feature.Feature = 6
+import "context"
 
 // projectionPercentMin is the percentage of its room that the metadata must use before its growth is projected. An
 // almost empty node has little but metadata, whatever it is going to store.
@@ -39,11 +31,6 @@ type MetadataSpace struct {
 	// Percent is Used as a percentage of Used + Free. Other files and the reserve count as used too, as far as they
 	// leave the metadata less than 10 GB.
 	Percent int `json:"percent"`
-}
-
-// mayReportMetadataTo reports whether the feature level allows a report on the metadata for the given node.
-func (m *Monitor) mayReportMetadataTo(node rt.NodeID) bool {
-	return node == m.Env.Self() || m.Cluster.RequireFeature(featureMetadataReports) == nil
 }
 
 func (m *Monitor) measureMetadataDisk(ctx context.Context) MetadataDisk {

@@ -4,19 +4,15 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/store/block/repair"
 )
 
-// featureFetchRates lets a node report how fast it receives the blocks of a migration.
-const featureFetchRates feature.Feature = 6
-
 // measureFetchRate returns nodeReport.FetchRate.
 func (m *Monitor) measureFetchRate() int64 {
 	resync := m.Jobs.Find(repair.ResyncJob)
-	if resync == nil || !m.isMigrating() || m.Cluster.RequireFeature(featureFetchRates) != nil {
+	if resync == nil || !m.isMigrating() {
 		return 0
 	}
 	return int64(resync.State().BytesRate)

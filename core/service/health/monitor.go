@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -246,40 +245,21 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 	}
 }
 
-// featureAssertionReports lets a node report its failed assertions to other nodes.
-const featureAssertionReports feature.Feature = 4
-
-func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
+func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
-	if !m.mayReportMetadataTo(from) {
-		r.MetadataDisk = MetadataDisk{}
-	}
 	r.HasContentRows = r.Blocks == 0 && m.hasContentRows()
 	r.Panics = m.Env.PanicCount()
-	if m.Cluster.RequireFeature(featureAssertionReports) == nil {
-		r.AssertionFailures = m.Env.AssertionFailures()
-	}
-	handsOver := m.Cluster.RequireFeature(feature.FullNodes) == nil
-	if handsOver {
-		r.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
-	}
-	if disks := m.failedDisks.Load(); disks != nil && m.Cluster.RequireFeature(featureDiskReports) == nil {
+	r.AssertionFailures = m.Env.AssertionFailures()
+	r.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
+	if disks := m.failedDisks.Load(); disks != nil {
 		r.FailedDisks = *disks
 	}
-	if m.Cluster.RequireFeature(featureDataFaults) == nil {
-		if r.Faults, err = m.ListDataFaults(); err != nil {
-			return nil, err
-		}
-	}
-	if m.Cluster.RequireFeature(feature.ReadErrors) != nil {
-		r.Faults.DiskReadErrors = false
-		r.Faults.RowsAwaitDisk = false
+	if r.Faults, err = m.ListDataFaults(); err != nil {
+		return nil, err
 	}
 
 	r.Paths, r.SharedKeys = m.indirectPaths(), m.listSharedKeys()
-	if m.Cluster.RequireFeature(featureLinkFailures) == nil {
-		r.PeerFailures = m.listPeerFailures()
-	}
+	r.PeerFailures = m.listPeerFailures()
 	r.FetchRate = m.measureFetchRate()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
 	r.CatchingUp = m.ListCatchingUp()
@@ -310,7 +290,7 @@ func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{})
 		err = cmp.Or(err, failed)
 		if lacks {
 			r.Missing = append(r.Missing, first)
-		} else if unused && handsOver {
+		} else if unused {
 			r.Unused = append(r.Unused, first)
 		}
 		if awaits {

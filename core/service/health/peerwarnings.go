@@ -5,14 +5,10 @@ import (
 	"encoding/json"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
-
-// featurePeerWarnings lets a node ask the others for their warnings.
-const featurePeerWarnings feature.Feature = 6
 
 const (
 	// peerWarningsWait, plus two round trips, is how long after its request a status may still wait for a peer's
@@ -60,13 +56,13 @@ type warningsFetch struct {
 
 // RequestPeerWarnings starts to fetch the warnings of all connected peers, and returns at once. The caller should
 // take its survey next, and then call the returned function. That waits briefly for the missing responses, and returns
-// an entry for each peer that was asked. Below feature level 6, none is.
+// an entry for each peer that was asked.
 //
 // Cost: one round trip to each peer, unless an earlier request to it is still running.
 func (m *Monitor) RequestPeerWarnings() (collect func(context.Context) map[rt.NodeID]PeerWarnings) {
 	var peers []rt.NodeID
 	fetches := map[rt.NodeID]warningsFetch{}
-	if c := m.Cluster.Status(); !c.Removed && m.Cluster.RequireFeature(featurePeerWarnings) == nil {
+	if c := m.Cluster.Status(); !c.Removed {
 		for _, n := range c.Nodes {
 			if n.Connected && !n.Removed && n.ID != m.Env.Self() {
 				peers = append(peers, n.ID)

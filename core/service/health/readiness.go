@@ -6,15 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/layout/outage"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
-
-// featureQuorumComparison lets a node that lacks quorums ask its peers how many they lack.
-const featureQuorumComparison feature.Feature = 6
 
 // ComparisonWindow is how long a peer's answer about its quorums stays valid, and also how long a node's own deficit
 // must have been unchanged before the two are compared. DESIGN.md, "Readiness", explains why these must be equal.
@@ -111,7 +107,7 @@ func (m *Monitor) handleQuorums(context.Context, rt.NodeID, *struct{}) (*quorums
 
 // startQuorumQueries asks each connected peer for its deficit in a task of g, if this node lacks a quorum.
 func (m *Monitor) startQuorumQueries(g *rt.Group) {
-	if !m.mayLackQuorumsOfPeers() || m.Cluster.RequireFeature(featureQuorumComparison) != nil {
+	if !m.mayLackQuorumsOfPeers() {
 		return
 	}
 	for _, peer := range m.connectedMembers() {

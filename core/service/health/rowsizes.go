@@ -46,7 +46,7 @@ type RowSurvey struct {
 	Bytes []uint64
 	// Disks has the metadata disk of each node that could measure it.
 	Disks map[rt.NodeID]MetadataDisk
-	// Unmeasured lists the connected nodes that did not respond, or that the feature level keeps from responding.
+	// Unmeasured lists the connected nodes that did not respond.
 	Unmeasured []rt.NodeID
 }
 
@@ -60,9 +60,6 @@ func (m *Monitor) SurveyRows(ctx context.Context, partitions int) RowSurvey {
 	nodes := m.connectedMembers()
 	responses := make([]*rowSizesResponse, len(nodes))
 	err := rt.Each(ctx, m.Env, "row sizes", reportTasks, len(nodes), func(ctx context.Context, i int) error {
-		if !m.mayReportMetadataTo(nodes[i]) {
-			return nil
-		}
 		resp, err := methodRowSizes.Call(ctx, m.Endpoint, nodes[i], &rowSizesRequest{Partitions: partitions})
 		if err == nil {
 			responses[i] = resp

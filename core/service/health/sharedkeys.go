@@ -3,19 +3,12 @@ package health
 import (
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 )
 
-// featureSharedKeyReports lets a node report the members whose key seems to be used by several machines.
-const featureSharedKeyReports feature.Feature = 5
-
 // listSharedKeys returns that part of this node's report.
 func (m *Monitor) listSharedKeys() []rt.NodeID {
-	if m.Cluster.RequireFeature(featureSharedKeyReports) != nil {
-		return nil
-	}
 	return slices.DeleteFunc(m.Cluster.MemberIDs(), func(id rt.NodeID) bool { return !m.Cluster.IsKeyShared(id) })
 }
 

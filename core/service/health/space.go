@@ -102,11 +102,11 @@ type nodeReport struct {
 	Missing []layout.Prefix `cbor:"6,keyasint,omitempty"`
 	// Recoverable is the subset of Missing with a missing block that another replica may hold.
 	Recoverable []layout.Prefix `cbor:"7,keyasint,omitempty"`
-	// HasContentRows is set if the node has no blocks, but small objects or K2V items. Version 0.4 can ignore it.
+	// HasContentRows is set if the node has no blocks, but small objects or K2V items.
 	HasContentRows bool `cbor:"70,keyasint,omitempty"`
 	// DiskTotal is the total size of the disks in bytes.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
-	// MetadataDisk is zero if it could not be measured, and before featureMetadataReports.
+	// MetadataDisk is zero if it could not be measured.
 	MetadataDisk MetadataDisk `cbor:"9,keyasint,omitzero"`
 	// Paths lists the members to which the node has no direct connection.
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
@@ -137,7 +137,7 @@ type nodeReport struct {
 	// latest survey.
 	Unused []layout.Prefix `cbor:"31,keyasint,omitempty"`
 	// Unconfirmed is set if the node cannot tell which blocks it has; see local.Store.PresenceTrust. Missing and
-	// Recoverable then list all partitions, so version 0.4 can ignore this field.
+	// Recoverable then list all partitions.
 	Unconfirmed bool `cbor:"32,keyasint,omitempty"`
 	// CatchingUp lists the nodes that this one knows to have missed rows during an outage.
 	CatchingUp []rt.NodeID `cbor:"33,keyasint,omitempty"`

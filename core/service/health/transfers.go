@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -18,9 +17,6 @@ import (
 // therefore repeats a small test transfer until one succeeds. The clients' transfers cannot decide the matter, because
 // they may cease or move to other replicas, and a warning would then never begin or never end. A node whose transfers
 // work sends no tests.
-
-// featureLinkFailures lets a node test its transfers, and report the peers with which its work keeps failing.
-const featureLinkFailures feature.Feature = 5
 
 const (
 	// transferTestBytes is the size of a test in each direction. It exceeds a jumbo frame.
@@ -60,7 +56,7 @@ func (s transferState) keepsFailing() bool {
 func (m *Monitor) startTransferTests(g *rt.Group) {
 	for _, id := range m.Cluster.MemberIDs() {
 		failures := m.Endpoint.BulkFailures(id)
-		if failures == 0 || !m.Endpoint.Connected(id) || m.Cluster.RequireFeature(featureLinkFailures) != nil {
+		if failures == 0 || !m.Endpoint.Connected(id) {
 			continue
 		}
 

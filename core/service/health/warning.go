@@ -14,8 +14,7 @@ import (
 const UnreadableRemedy = "Check the log and the metadata disk of this node."
 
 // Warning describes a setting or state that needs an operator's attention. Kind, Subject and Node identify it
-// for as long as it lasts, whereas the other fields may change. Alerts, and versions up to 0.4, have only those three
-// and Text.
+// for as long as it lasts, whereas the other fields may change. Alerts have only those three and Text.
 type Warning struct {
 	// Kind is a stable code, such as "node-offline". docs/reference/warnings.md lists them all.
 	Kind string `json:"kind" cbor:"1,keyasint"`

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -26,9 +25,6 @@ const (
 	reviewInterval = 10 * time.Second
 	reviewPause    = time.Second
 )
-
-// featureStoredEvidence lets a node keep the evidence of a loss across restarts.
-const featureStoredEvidence feature.Feature = 4
 
 var (
 	keyEvidence  = []byte(keyspace.LossEvidence)
@@ -64,8 +60,6 @@ type TrackerConfig struct {
 	Objects   *object.Store
 	Inspector *inspect.Inspector
 	Verifier  *verify.Verifier
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 }
 
 // Tracker keeps the evidence of the losses that no durable repair queue records, until the data is readable again or
@@ -277,7 +271,7 @@ func (t *Tracker) verifyIfNeeded(ctx context.Context) error {
 // saveEvidence stores the evidence if it has changed.
 func (t *Tracker) saveEvidence(ctx context.Context) (err error) {
 	var raw []byte
-	if e := t.copyEvidence(); !e.isEmpty() && t.Features.Has(featureStoredEvidence) {
+	if e := t.copyEvidence(); !e.isEmpty() {
 		raw, err = codec.Seal(kindEvidence, 1, e)
 	}
 	if err != nil {

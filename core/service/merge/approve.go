@@ -19,8 +19,7 @@ type memberState struct {
 	Layouts migration.Layouts `cbor:"1,keyasint"`
 }
 
-// methodInspect has a member complete its rollback check, and returns its layouts. It is sent at any feature level:
-// an older node does not know the method, and so prevents the merge.
+// methodInspect has a member complete its rollback check, and returns its layouts.
 var methodInspect = rpc.NewMethod[struct{}, memberState]("merge.inspect", rpc.Meta)
 
 func (m *Merger) handleInspect(ctx context.Context, from rt.NodeID, _ *struct{}) (*memberState, error) {

@@ -110,8 +110,6 @@ func (m *Merger) callMembers(ctx context.Context, f func(context.Context, rt.Nod
 		switch err, name := f(ctx, id), m.config.Cluster.Describe(id); {
 		case err == nil:
 			return nil
-		case errors.Is(err, rpc.ErrUnknownMethod):
-			return fmt.Errorf("%w: node %s runs an older version of granary: upgrade it", ErrBlocked, name)
 		case !m.config.Cluster.Reaches(id):
 			return fmt.Errorf("%w: node %s is offline: bring it back online or, if it is permanently lost, run "+
 				"granary node accept-loss %s", ErrBlocked, name, id.Short())

@@ -17,7 +17,7 @@
 //
 // # The allowance of a trash
 //
-// Once the replicas count a place's noncurrent versions and delete markers separately, which takes feature level 3,
+// Once the replicas count a place's noncurrent versions and delete markers separately,
 // these count toward an allowance of the same size as the quota, and no longer toward the quota. A write is refused
 //
 //   - while the trash is full, unless it is a rename;

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/store/block/local"
@@ -125,7 +124,7 @@ func (m *Migrator) countMissingBlocks(s partitionToCopy, count blockCounter) (in
 	if s.global {
 		return 0, nil
 	}
-	if m.Blocks.IsOutOfSpace() && m.Cluster.RequireFeature(feature.FullNodes) == nil {
+	if m.Blocks.IsOutOfSpace() {
 		m.Env.Sometimes("a full node migrated without its blocks", m.Cluster.Layouts().Migrating())
 		m.Env.Sometimes("a full node caught up without its blocks", !m.Cluster.Layouts().Migrating())
 		return 0, nil

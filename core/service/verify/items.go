@@ -42,19 +42,12 @@ type inspectItemsResponse struct {
 // methodInspectItems asks a replica to read its copies of K2V items and report which writes they hold.
 var methodInspectItems = rpc.NewMethod[inspectItemsRequest, inspectItemsResponse]("verify.inspect_items", rpc.Bulk)
 
-func (v *Verifier) handleInspectItems(_ context.Context, from rt.NodeID,
+func (v *Verifier) handleInspectItems(_ context.Context, _ rt.NodeID,
 	req *inspectItemsRequest) (*inspectItemsResponse, error) {
 	if len(req.Ranges) > roundObjectsMax {
 		return nil, fmt.Errorf("%d ranges, at most %d: %w", len(req.Ranges), roundObjectsMax, rpc.ErrMalformed)
 	}
 	pages, err := v.Items.Inspect(req.Bucket, req.Ranges)
-	if !v.mayReportReadErrors(from) {
-		for _, page := range pages {
-			for i := range page.Copies {
-				page.Copies[i].ReadFailed = false
-			}
-		}
-	}
 	return &inspectItemsResponse{pages}, err
 }
 

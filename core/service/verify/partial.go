@@ -5,8 +5,7 @@ import (
 	"granary/core/store/object"
 )
 
-// partialObject is the saved state of an object of which only the first blocks have been verified. Version 0.4 ignores
-// it and omits it from the progress that it saves, so the object is then verified from its start.
+// partialObject is the saved state of an object of which only the first blocks have been verified.
 type partialObject struct {
 	ID         object.VersionID `json:"id"`
 	Verified   int              `json:"verified_blocks"`

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -85,7 +84,7 @@ func hasReadError(copies []copyResult) bool {
 // methodInspect asks a replica to read its copies of rows and blocks and report which are intact.
 var methodInspect = rpc.NewMethod[inspectRequest, inspectResponse]("verify.inspect", rpc.Bulk)
 
-func (v *Verifier) handleInspect(ctx context.Context, from rt.NodeID, req *inspectRequest) (*inspectResponse, error) {
+func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectRequest) (*inspectResponse, error) {
 	if len(req.Objects) > roundObjectsMax || len(req.Blocks) > roundBlocksMax {
 		return nil, fmt.Errorf("%d objects and %d blocks, at most %d and %d: %w", len(req.Objects),
 			len(req.Blocks), roundObjectsMax, roundBlocksMax, rpc.ErrMalformed)
@@ -104,17 +103,7 @@ func (v *Verifier) handleInspect(ctx context.Context, from rt.NodeID, req *inspe
 	for _, h := range req.Blocks {
 		resp.Copies = append(resp.Copies, v.inspectBlock(ctx, h))
 	}
-	if !v.mayReportReadErrors(from) {
-		for i := range resp.Copies {
-			resp.Copies[i].ReadFailed = false
-		}
-	}
 	return resp, ctx.Err()
-}
-
-// mayReportReadErrors reports whether a node understands the ReadFailed fields of a response.
-func (v *Verifier) mayReportReadErrors(to rt.NodeID) bool {
-	return to == v.Env.Self() || v.Cluster.RequireFeature(feature.ReadErrors) == nil
 }
 
 // inspectBlock reads this node's copy or fragment of a block.

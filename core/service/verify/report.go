@@ -100,8 +100,7 @@ type NodeFaults struct {
 	Damaged    int64  `json:"damaged"`
 	Missing    int64  `json:"missing"`
 	Unanswered int64  `json:"unanswered"`
-	// ReadErrors counts the copies that the node's disks have failed to read, and that may be intact. Below feature
-	// level 6, they count as unanswered.
+	// ReadErrors counts the copies that the node's disks have failed to read, and that may be intact.
 	ReadErrors int64 `json:"read_errors,omitempty"`
 }
 

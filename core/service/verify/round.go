@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -200,7 +199,7 @@ func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 		case copyMissing, copyReplaced:
 			faults.Missing++
 		default:
-			if c.ReadFailed && vf.Cluster.RequireFeature(feature.ReadErrors) == nil {
+			if c.ReadFailed {
 				faults.ReadErrors++
 			} else {
 				faults.Unanswered++

@@ -100,39 +100,21 @@ func (b *burst) isStored(i int) bool {
 	return b.replica.known(h) && b.replica.whole(h) && b.replica.refers(h) == 1
 }
 
-// Blocks that wait for the same node share a call and a commit, but only at the feature level of batches. That does not
-// delay the last block.
+// Blocks that wait for the same node share a call and a commit.
 func TestWaitingBlocksShareCall(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("batch: sent below its feature level") {
-		run := func(hasOldNodes bool) (batched int, updates int64, took time.Duration) {
-			b := newBurst(t, mutant)
-			b.hasOldNodes = hasOldNodes
-			began := b.Sched.Now()
-			updates = -b.replica.local.Stats().Updates
-			b.start()
-			b.wait()
-			took = b.Sched.Now() - began
-			updates += b.replica.local.Stats().Updates
-			for i, err := range b.errs {
-				if err != nil || !b.isStored(i) {
-					t.Errorf("block %d is not stored: %v", i, err)
-				}
-			}
-			return b.batchedBlocks(), updates, took
+	b := newBurst(t, "")
+	before := b.replica.local.Stats().Updates
+	b.start()
+	b.wait()
+	for i, err := range b.errs {
+		if err != nil || !b.isStored(i) {
+			t.Errorf("block %d is not stored: %v", i, err)
 		}
+	}
 
-		oldBatched, oldUpdates, oldTime := run(true)
-		if (oldBatched > 0) != (mutant != "") {
-			t.Errorf("mutant %q: %d blocks were sent in batches beside old nodes", mutant, oldBatched)
-		}
-		if mutant != "" {
-			continue
-		}
-		batched, updates, took := run(false)
-		if batched != burstBlocks-firstBatched || updates != oldUpdates-int64(batched-1) || took > oldTime {
-			t.Errorf("%d batched blocks and %d transactions in %v; without batches, %d transactions in %v", batched,
-				updates, took, oldUpdates, oldTime)
-		}
+	updates := b.replica.local.Stats().Updates - before
+	if batched := b.batchedBlocks(); batched != burstBlocks-firstBatched || updates != firstBatched+1 {
+		t.Errorf("%d batched blocks and %d transactions", batched, updates)
 	}
 }
 

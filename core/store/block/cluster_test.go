@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -44,10 +43,6 @@ type testCluster struct {
 	gc table.GCConfig
 	// compress enables compression on the nodes that boot from now on.
 	compress bool
-	// pastInitialLevel is set once the cluster's feature level is above the initial one.
-	pastInitialLevel bool
-	// hasOldNodes keeps the cluster below the feature level of batches.
-	hasOldNodes bool
 	// awaitsDisks makes a disk that cannot be opened count as absent rather than broken.
 	awaitsDisks bool
 	// paced enables the pacing of uplinks on the nodes that boot from now on.
@@ -158,9 +153,6 @@ func (tn *testNode) compose() {
 		Jobs:     tn.Jobs,
 		GC:       tn.c.gc,
 	})
-	features := feature.Select(func(f feature.Feature) bool {
-		return tn.c.pastInitialLevel && f != feature.FullNodes && f != feature.ReadErrors
-	})
 	files := local.New(local.Config{
 		Env:              tn.Env,
 		KV:               tn.local,
@@ -173,7 +165,6 @@ func (tn *testNode) compose() {
 		Compress:         tn.c.compress,
 		CodedSizeMin:     codedSizeMin,
 		TrimDelay:        trimDelay,
-		Features:         features,
 		KeepUnreferenced: func() bool { return tn.keepUnreferenced },
 		CheckSpace: func() error {
 			if tn.full {
@@ -192,7 +183,6 @@ func (tn *testNode) compose() {
 		Endpoint: tn.Endpoint,
 		Group:    tn.Group,
 		Spool:    tn.disk.Spool,
-		Features: feature.Select(func(feature.Feature) bool { return !tn.c.hasOldNodes }),
 	})
 	repairs := repair.New(repair.Config{
 		Env:         tn.Env,
@@ -202,7 +192,6 @@ func (tn *testNode) compose() {
 		Endpoint:    tn.Endpoint,
 		Group:       tn.Group,
 		CheckOwners: tn.c.checkOwners,
-		Features:    features,
 	})
 	tn.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: tn.local, tables: tn.rows}
 	if err := tn.store.LoadJobState(); err != nil {

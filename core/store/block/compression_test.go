@@ -32,8 +32,7 @@ func (tn *testNode) wantTotals(when string, used, saved int) {
 	}
 }
 
-// The saving of a block is counted for as long as the block is present. Version 0.1 rejects a record that holds it, so
-// it is recorded only above the initial feature level, and a scrub adds it to older records.
+// The saving of a block is counted for as long as the block is present.
 func TestCompressionSaving(t *testing.T) {
 	const size = 20_000
 	c, blocks := newMixedCluster(t), some(2, size)
@@ -51,12 +50,8 @@ func TestCompressionSaving(t *testing.T) {
 	}
 
 	earlyStored, earlySaved := put(blocks[0])
-	replica.runFullScrub()
-	replica.wantTotals("at the initial level", earlyStored, 0)
-
-	c.pastInitialLevel = true
 	lateStored, lateSaved := put(blocks[1])
-	replica.wantTotals("after the upgrade", earlyStored+lateStored, lateSaved)
+	replica.wantTotals("after the writes", earlyStored+lateStored, earlySaved+lateSaved)
 	replica.runFullScrub()
 	replica.wantTotals("after a scrub", earlyStored+lateStored, earlySaved+lateSaved)
 
@@ -79,7 +74,6 @@ func TestCompressionSaving(t *testing.T) {
 // compressed one. The scrub corrects the size, on which other nodes base their buffers for a repair.
 func TestScrubCorrectsRecordedSize(t *testing.T) {
 	c, data := newMixedCluster(t), some(1, 200_000)[0]
-	c.pastInitialLevel = true
 	h, plain := block.HashOf(data), append(slices.Clone(data), 0)
 	c.nodes[0].must(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, 1) })
 	c.Run(time.Second)

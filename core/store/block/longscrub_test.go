@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/lib/kv"
-	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
@@ -72,7 +70,6 @@ func (tn *testNode) expectRecords(when string, want int, trust local.PresenceTru
 func TestScrubSurvivesLateDisk(t *testing.T) {
 	for _, isWithinGrace := range []bool{true, false} {
 		n, before := newHalfScrubbedNode(t)
-		n.c.pastInitialLevel = !isWithinGrace
 		n.more[0].Dead = true
 		n.restartWithPausedScrub()
 		n.expectRecords("within the grace period", halfScrubbedBlocks, local.PresenceUnconfirmed)
@@ -114,25 +111,6 @@ func TestAbsentDiskIsGivenUpAfterGrace(t *testing.T) {
 	n.expectRecords("within the grace period", halfScrubbedBlocks, local.PresenceUnconfirmed)
 	remainAbsent(time.Minute)
 	n.expectRecords("after the grace period", len(n.disk.Files()), local.PresenceConfirmed)
-}
-
-// Version 0.4 refuses a record with unknown fields, so an interrupted scrub is not stored while it may return.
-func TestInterruptedScrubNeedsFeatureLevel(t *testing.T) {
-	recordSize := map[bool]int{}
-	for _, isAllowed := range []bool{false, true} {
-		n, _ := newHalfScrubbedNode(t)
-		n.c.pastInitialLevel, n.drain = isAllowed, true
-		n.restartWithPausedScrub()
-		n.must(func(_ context.Context, s *testStore) error {
-			return s.kv.View(func(r kv.Reader) error {
-				recordSize[isAllowed] = len(r.Get([]byte(keyspace.BlockScrub)))
-				return nil
-			})
-		})
-	}
-	if recordSize[false] >= recordSize[true] {
-		t.Errorf("the sizes of the record, by whether the level allows it: %v", recordSize)
-	}
 }
 
 func TestOverdueScrub(t *testing.T) {
@@ -260,7 +238,7 @@ func TestBriefAbsenceDuringScrubIsNoAdoption(t *testing.T) {
 // take weeks and be followed by the next one at once.
 func TestDrainIsReportedAfterRestartDuringScrub(t *testing.T) {
 	n, _ := newHalfScrubbedNode(t)
-	n.c.pastInitialLevel, n.drain = true, true
+	n.drain = true
 	n.restartWithPausedScrub()
 	n.expectDrain("before the restart", repair.DrainFinished)
 

@@ -110,44 +110,40 @@ func TestProbeReachesEveryStalledBlock(t *testing.T) {
 	}
 }
 
-// A node that is rebuilt stores each object contiguously, although they were uploaded at the same time. Until the
-// feature level allows that, its queue has only the records that version 0.4 maintains.
+// A node that is rebuilt stores each object contiguously, although they were uploaded at the same time.
 func TestResyncKeepsObjectsTogether(t *testing.T) {
 	const objects, nearby = 4, 16
-	for _, isUpgraded := range []bool{false, true} {
-		c := newTestCluster(t, 2, sched.Options{Seed: 1})
-		c.pastInitialLevel = isUpgraded
-		late, blocks := c.nodes[1], some(400, 30)
-		late.Jobs.Find(repair.ResyncJob).Pause()
-		c.nodes[0].storeLocally(blocks, true, func(i int) block.Ref {
-			return block.Ref{Owner: block.Owner{byte(i % objects)}, Key: fmt.Sprint(i % objects)}
-		})
-		c.Run(time.Minute)
+	c := newTestCluster(t, 2, sched.Options{Seed: 1})
+	late, blocks := c.nodes[1], some(400, 30)
+	late.Jobs.Find(repair.ResyncJob).Pause()
+	c.nodes[0].storeLocally(blocks, true, func(i int) block.Ref {
+		return block.Ref{Owner: block.Owner{byte(i % objects)}, Key: fmt.Sprint(i % objects)}
+	})
+	c.Run(time.Minute)
 
-		position := map[block.Hash]int{}
-		late.disk.OnChange = func(h block.Hash) { position[h] = len(position) }
-		countOrdered := func() int {
-			prefix := []byte(keyspace.BlockRepairOrder)
-			return len(kv.Keys(late.kv.Reader(), prefix, kv.PrefixEnd(prefix)))
-		}
-		late.Jobs.Find(repair.ResyncJob).Resume()
-		c.timeUntil(func() bool { return len(position) > 0 })
-		if n := countOrdered(); (n > 0) != isUpgraded {
-			t.Errorf("upgraded: %v: the order index has %d entries", isUpgraded, n)
-		}
-		c.Run(time.Minute)
-		late.wantMissing(0)
+	position := map[block.Hash]int{}
+	late.disk.OnChange = func(h block.Hash) { position[h] = len(position) }
+	countOrdered := func() int {
+		prefix := []byte(keyspace.BlockRepairOrder)
+		return len(kv.Keys(late.kv.Reader(), prefix, kv.PrefixEnd(prefix)))
+	}
+	late.Jobs.Find(repair.ResyncJob).Resume()
+	c.timeUntil(func() bool { return len(position) > 0 })
+	if countOrdered() == 0 {
+		t.Error("the order index is empty")
+	}
+	c.Run(time.Minute)
+	late.wantMissing(0)
 
-		jumps := 0
-		for i := objects; i < len(blocks); i++ {
-			distance := position[block.HashOf(blocks[i])] - position[block.HashOf(blocks[i-objects])]
-			if max(distance, -distance) > nearby {
-				jumps++
-			}
+	jumps := 0
+	for i := objects; i < len(blocks); i++ {
+		distance := position[block.HashOf(blocks[i])] - position[block.HashOf(blocks[i-objects])]
+		if max(distance, -distance) > nearby {
+			jumps++
 		}
-		if isOrdered := jumps < len(blocks)/10; isOrdered != isUpgraded || countOrdered() > 0 {
-			t.Errorf("upgraded: %v: %d jumps, and %d entries left in the index", isUpgraded, jumps, countOrdered())
-		}
+	}
+	if jumps >= len(blocks)/10 || countOrdered() > 0 {
+		t.Errorf("%d jumps, and %d entries left in the index", jumps, countOrdered())
 	}
 }
 

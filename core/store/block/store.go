@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/aead"
@@ -31,8 +30,6 @@ type Config struct {
 	Spool transfer.SpoolFileFactory
 	// SpoolCipher encrypts those files.
 	SpoolCipher aead.Cipher
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 }
 
 // Store coordinates the writes of blocks and references with their replicas. It is safe for concurrent use.
@@ -76,7 +73,6 @@ func New(c Config) *Store {
 		Group:       c.Group,
 		Spool:       c.Spool,
 		SpoolCipher: c.SpoolCipher,
-		Features:    c.Features,
 	})
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
-	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 )
@@ -122,7 +120,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, s.identities.Backup.RestoreKey(ctx, entry.Key, entry.Row)
 	}
 
-	row, err := s.loadSavedRow(entry)
+	row, err := loadSavedRow(entry)
 	if err != nil {
 		return nil, err
 	}
@@ -148,11 +146,10 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	// The incarnation holds what is fixed when a bucket is created, such as its owner. Creation normally
 	// grants the owner access, and the saved grants follow in a second step. An interruption in between must
 	// not leave the owner with a permission that had been revoked, so the bucket is then created without that
-	// grant. Nodes can store such an incarnation only from the feature level of FeatureBackups.
+	// grant.
 	incarnation := row.Incarnation.Value
 	grant, _ := row.Grants.Get(incarnation.Owner)
-	isRevoked := incarnation.NoOwnerGrant || incarnation.ownerPermissions()&^grant.Value != 0
-	incarnation.NoOwnerGrant = isRevoked && s.features.Has(membership.FeatureBackups)
+	incarnation.NoOwnerGrant = incarnation.NoOwnerGrant || incarnation.ownerPermissions()&^grant.Value != 0
 
 	// The bucket keeps its creation time, by which the restored share links recognize it. ErrBucketOwned
 	// means that it exists with this owner, as after an earlier call, so the settings are still applied.
@@ -188,18 +185,9 @@ func (e BackupEntry) DecodeBucket() (Bucket, error) {
 	return b, err
 }
 
-// loadSavedRow decodes the entry of a bucket, and checks that the cluster's feature level supports it.
-func (s *Store) loadSavedRow(entry BackupEntry) (bucketRow, error) {
+// loadSavedRow decodes the entry of a bucket.
+func loadSavedRow(entry BackupEntry) (bucketRow, error) {
 	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
-	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
-		err = s.features.Require(membership.FeaturePlaces)
-	}
-	if block := row.PublicAccessBlock.Value; err == nil && block != nil && block.BlockShareLinks {
-		err = s.features.Require(membership.FeatureLinkBlocking)
-	}
-	if err == nil {
-		err = s.identities.CheckPolicyLevel(policy.ParseOrDenyAll(entry.Bucket, row.Policy.Value))
-	}
 	saved, _ := row.toBucket(entry.Bucket, nil)
 	row.Quota.Value = saved.Quota // a place may have it only in its incarnation
 	return row, err
@@ -238,13 +226,10 @@ func (s *Store) applySavedRow(ctx context.Context, b Bucket, row bucketRow) (err
 // Recreate creates a deleted bucket from its entry, with only the settings that neither grant access nor delete or send
 // data. It gets a new creation time, so that old share links do not open it.
 //
-// Errors: ErrRetentionTooLong; membership.ErrUpgradeUnfinished; those of Create and codec.Load. After a
+// Errors: ErrRetentionTooLong; those of Create and codec.Load. After a
 // *quorum.Error, an empty bucket may exist that lacks settings.
 func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
-	if err := s.features.Require(membership.FeatureBackups); err != nil {
-		return err
-	}
-	saved, err := s.loadSavedRow(entry)
+	saved, err := loadSavedRow(entry)
 	if lock := saved.ObjectLock.Value; err == nil && lock != nil {
 		err = s.checkRetentionDays(&Bucket{}, lock.retentionDays())
 	}

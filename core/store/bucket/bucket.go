@@ -94,7 +94,7 @@ type Bucket struct {
 	// Policy is the bucket policy, which allows or denies access in addition to Grants, or nil.
 	Policy *policy.Policy
 	// PolicyBindings keeps Policy from allowing anything to later holders of its principals' names. It is empty for a
-	// policy that was written without identity.FeaturePrincipalBinding, and must not be modified.
+	// policy that was written below feature level 4, and must not be modified.
 	PolicyBindings []identity.Binding
 	// PublicAccessBlock is the S3 Block Public Access configuration, or nil.
 	PublicAccessBlock *policy.PublicAccessBlock

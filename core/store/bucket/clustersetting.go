@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 )
 
@@ -25,11 +24,8 @@ func (s *ClusterStore) readClusterSetting(name string, fallback int64) (value in
 	return value, err
 }
 
-// writeClusterSetting replaces a setting. It requires feature level 2, because older nodes would ignore it.
+// writeClusterSetting replaces a setting.
 func (s *ClusterStore) writeClusterSetting(ctx context.Context, name string, value int64) error {
-	if err := s.features.Require(membership.FeatureClusterSettings); err != nil {
-		return err
-	}
 	raw, err := codec.Marshal(value)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
@@ -23,7 +22,6 @@ type ClusterStore struct {
 	registers *paxos.Registers
 	clock     *hlc.Clock
 	group     *rt.Group
-	features  feature.Gates
 
 	editQueues editQueues
 }
@@ -40,7 +38,6 @@ func newClusterStore(c Config, client *global.Client) *ClusterStore {
 		registers:  c.Registers,
 		clock:      c.Clock,
 		group:      c.Group,
-		features:   c.Features,
 		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}},
 	}
 }

@@ -1,11 +1,6 @@
 package bucket
 
-import (
-	"context"
-	"errors"
-
-	"granary/core/cluster/membership"
-)
+import "context"
 
 const (
 	// initialDefaultQuota is the default quota in bytes until an operator sets another.
@@ -15,17 +10,13 @@ const (
 )
 
 // DefaultQuota returns the quota of new users and places in bytes, according to this node's copy. Zero means none.
-// There is none before feature level 2, so that a user's quota does not depend on which node created the user.
 func (s *ClusterStore) DefaultQuota() (int64, error) {
-	if errors.Is(s.features.Require(membership.FeatureClusterSettings), membership.ErrUpgradeUnfinished) {
-		return 0, nil
-	}
 	return s.readClusterSetting(defaultQuotaFile, initialDefaultQuota)
 }
 
 // SetDefaultQuota replaces the default quota. Existing users and places keep theirs. Cost: two round trips.
 //
-// Errors: ErrInvalidQuota, membership.ErrUpgradeUnfinished; *quorum.Error.
+// Errors: ErrInvalidQuota; *quorum.Error.
 func (s *ClusterStore) SetDefaultQuota(ctx context.Context, bytes int64) error {
 	if err := (Quota{Bytes: bytes}).validate(); err != nil {
 		return err

@@ -16,7 +16,7 @@ func (s *ClusterStore) MaxLinkSeconds() (int64, error) {
 
 // SetMaxLinkSeconds limits the lifetime of all share links, including existing ones. Zero removes the limit.
 //
-// Errors: membership.ErrUpgradeUnfinished; *quorum.Error.
+// Errors: *quorum.Error.
 func (s *ClusterStore) SetMaxLinkSeconds(ctx context.Context, seconds int64) error {
 	return s.writeClusterSetting(ctx, linkLifetimeFile, seconds)
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
@@ -48,13 +47,10 @@ func defaultPlaceName(owner identity.KeyID, reservations []Reservation) string {
 // bucket. If name is empty, it is derived from the owner's name. Cost of a new place: as SetVersioning.
 //
 // Errors: ErrInvalidPlace, ErrInvalidName, ErrBucketExists, identity.ErrNoSuchKey,
-// membership.ErrUpgradeUnfinished; *quorum.Error, after which the call can be repeated.
+// *quorum.Error, after which the call can be repeated.
 func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.KeyID, quotaBytes int64) (Bucket, error) {
 	if owner.Kind() != identity.KindUser && owner.Kind() != identity.KindGroup {
 		return Bucket{}, fmt.Errorf("%w: the owner is %.80q; want user/NAME or group/NAME", ErrInvalidPlace, owner)
-	}
-	if err := s.features.Require(max(membership.FeaturePlaces, membership.FeatureTrash)); err != nil {
-		return Bucket{}, err
 	}
 	k, err := s.identities.Key(ctx, owner)
 	if err != nil {
@@ -111,12 +107,9 @@ func (s *Store) Places(owner identity.KeyID) ([]Bucket, error) {
 // A place with a trash is versioned, its noncurrent versions expire as lifecycle.Rules.WithTrash describes, and Decide
 // refuses everything that would remove them sooner. Disabling the trash keeps versioning and all versions.
 //
-// Errors: ErrInvalidPlace; lifecycle.ErrInvalid if a rule expires noncurrent versions; membership.ErrUpgradeUnfinished;
+// Errors: ErrInvalidPlace; lifecycle.ErrInvalid if a rule expires noncurrent versions;
 // those of SetVersioning, after which the call can be repeated.
 func (s *Store) SetTrash(ctx context.Context, b Bucket, enabled bool) (Bucket, error) {
-	if err := s.features.Require(membership.FeatureTrash); err != nil {
-		return b, err
-	}
 	if !b.Place {
 		return b, fmt.Errorf("%w: bucket %q is not a place, so it cannot have a trash", ErrInvalidPlace, b.Name)
 	}

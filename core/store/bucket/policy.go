@@ -48,9 +48,6 @@ func (s *Store) checkPolicy(ctx context.Context, b *Bucket, p *policy.Policy) er
 	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
 	}
-	if err := s.identities.CheckPolicyLevel(p); err != nil {
-		return err
-	}
 
 	// The name of each user first misses as the ID of an access key. An unknown name ends the loop.
 	ctx = limit.WithTrust(ctx)

@@ -33,7 +33,7 @@ type bucketIncarnation struct {
 	Trash bool `cbor:"6,keyasint,omitempty"`
 	// OwnerEnd is the grantEntry.KeyEnd of the grant that Owner gets with the bucket.
 	OwnerEnd uint64 `cbor:"7,keyasint,omitempty"`
-	// NoOwnerGrant is set if a restore has created the bucket without that grant. It requires FeatureBackups.
+	// NoOwnerGrant is set if a restore has created the bucket without that grant.
 	NoOwnerGrant bool `cbor:"8,keyasint,omitempty"`
 }
 

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -33,8 +31,6 @@ type Config struct {
 	Group     *rt.Group // the node's task group
 	// Identities holds the access keys, users and groups that grants and policies refer to.
 	Identities *identity.Store
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// Reservations protect the buckets of applications. All nodes must have the same reservations.
 	Reservations []Reservation
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
@@ -55,7 +51,6 @@ type Store struct {
 	group        *rt.Group
 	identities   *identity.Store
 	cluster      *ClusterStore
-	features     feature.Gates
 	reservations []Reservation
 	deletion     []DeletionStep
 	finishWrites func(context.Context, BucketID, *table.Barrier) error
@@ -78,7 +73,6 @@ func New(c Config) *Store {
 		clock:        c.Clock,
 		group:        c.Group,
 		identities:   c.Identities,
-		features:     c.Features,
 		reservations: c.Reservations,
 		deletion:     c.DeletionSteps,
 		finishWrites: c.FinishConditionalWrites,
@@ -199,8 +193,7 @@ func (s *Store) CreateWithObjectLock(ctx context.Context, name string, owner ide
 }
 
 // createBucket implements Create. with holds ObjectLock, and an incarnation with the owner and, for a restored bucket,
-// the creation time. If its PlaceBytes is not 0, the bucket is a place with that quota and possibly a trash, and the
-// caller must have checked the feature level.
+// the creation time. If its PlaceBytes is not 0, the bucket is a place with that quota and possibly a trash.
 func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) (Bucket, error) {
 	owner := with.Incarnation.Owner
 	if err := CheckName(name); err != nil {
@@ -446,7 +439,7 @@ func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consis
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
 	if block != nil {
-		block.BlockShareLinks = block.RestrictPublicBuckets && s.features.Has(membership.FeatureLinkBlocking)
+		block.BlockShareLinks = block.RestrictPublicBuckets
 	}
 	return blockSetting.set(ctx, s, b, block)
 }

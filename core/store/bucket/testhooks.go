@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"granary/core/lib/codec"
+	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
@@ -91,4 +92,9 @@ func DecideVersioningForTest(ctx context.Context, s *Store, b Bucket, v Versioni
 		return err
 	}
 	return global.Write(ctx, s.global, s.rows.writeLocks, string(b.ID[:]), n.toWriteLockRow(b.Name))
+}
+
+// BlockAllButLinksForTest stores a public access block as feature level 1 did, which does not apply to share links.
+func BlockAllButLinksForTest(ctx context.Context, s *Store, b Bucket) error {
+	return blockSetting.set(ctx, s, b, &policy.PublicAccessBlock{RestrictPublicBuckets: true})
 }

@@ -3,16 +3,14 @@ package identity
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
 	"granary/core/s3/policy"
 )
 
 // sessionSource names the access key that assumed a role. The session's secret derives from that of the role, so
-// the holder of the key can neither forge nor change these fields. It needs membership.FeatureKeyTrust.
+// the holder of the key can neither forge nor change these fields.
 type sessionSource struct {
 	Key       KeyID     `cbor:"1,keyasint"`
 	Reference reference `cbor:"2,keyasint,omitzero"`
@@ -51,9 +49,6 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 	error) {
 	if !c.IsPermanentKey() {
 		return Credentials{}, refusal("only a permanent access key can assume a role")
-	}
-	if err := s.features.Require(membership.FeatureKeyTrust); err != nil {
-		return Credentials{}, refusal("access keys cannot assume roles yet: %v", err)
 	}
 	if err := c.checkAssuming(r, id, false); err != nil {
 		return Credentials{}, err
@@ -144,9 +139,6 @@ func (r *resolver) checkSource(c *Caller) error {
 
 // bindKeyRule returns a new trust rule for the current incarnation of an access key or user.
 func (s *Store) bindKeyRule(ctx context.Context, id KeyID) (*TrustRule, error) {
-	if err := s.features.Require(membership.FeatureKeyTrust); err != nil {
-		return nil, fmt.Errorf("trust rule for a key or user: %w", err)
-	}
 	row, err := s.keys.readQuorumKey(ctx, id)
 	switch {
 	case err != nil:

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -326,9 +325,6 @@ func (b *Backup) restoreSignIn(ctx context.Context, id KeyID, record signInRecor
 func (b *Backup) restoreCredential(ctx context.Context, id KeyID, saved credential) error {
 	if !saved.hasPassword() {
 		return nil
-	}
-	if err := b.store.features.Require(membership.FeatureBuiltInSignIn); err != nil {
-		return fmt.Errorf("the password of %s: %w", id, err)
 	}
 	row, stamp, err := b.store.keys.readKeyForChange(ctx, id)
 	if err != nil {

@@ -4,12 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-
-	"granary/core/cluster/feature"
 )
-
-// FeaturePrincipalBinding binds bucket policies and the grant of a bucket's owner to incarnations of their principals.
-const FeaturePrincipalBinding feature.Feature = 4
 
 // Binding ties a principal of a bucket policy to the rows that had its name when the policy was written.
 type Binding struct {
@@ -63,11 +58,11 @@ func (s *Store) readHolders(name string) ([2]namedRow, error) {
 	return [2]namedRow{{KeyID(name), own}, {UserID(name), user}}, errors.Join(errOwn, errUser)
 }
 
-// BindPrincipals binds names to their latest holders. It returns nil without FeaturePrincipalBinding.
+// BindPrincipals binds names to their latest holders.
 //
 // Errors and cost: those of table.Tables.CatchUp.
 func (s *Store) BindPrincipals(ctx context.Context, names []string) (bindings []Binding, err error) {
-	if len(names) == 0 || !s.features.Has(FeaturePrincipalBinding) {
+	if len(names) == 0 {
 		return nil, nil
 	}
 	if err := s.tables.CatchUp(ctx); err != nil { // this replaces two quorum reads for each name
@@ -83,13 +78,10 @@ func (s *Store) BindPrincipals(ctx context.Context, names []string) (bindings []
 	return bindings, nil
 }
 
-// BindOwner returns the Lifetime.End for the owner of a new bucket, or zero without FeaturePrincipalBinding.
+// BindOwner returns the Lifetime.End for the owner of a new bucket.
 //
 // Errors: *quorum.Error. Cost: no round trip if the row is live in this node's copy, which has authorized the request.
 func (s *Store) BindOwner(ctx context.Context, id KeyID) (uint64, error) {
-	if !s.features.Has(FeaturePrincipalBinding) {
-		return 0, nil
-	}
 	row, err := s.keys.readLocalKey(id, 0)
 	if err == nil && !row.State.Value.Live {
 		row, err = s.keys.readQuorumKey(ctx, id)

@@ -104,7 +104,7 @@ func (s *Store) CallerFor(ctx context.Context, id KeyID, sessionPolicy string) (
 	var session *Session
 	if sessionPolicy != "" {
 		session = &Session{Key: id, Use: UseS3}
-		if session.Policy, err = s.compactSessionPolicy(sessionPolicy); err != nil {
+		if session.Policy, err = compactSessionPolicy(sessionPolicy); err != nil {
 			return nil, err
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
 	"granary/core/store/table/replica"
 )
@@ -34,7 +33,7 @@ type Lifetime struct {
 	// does not exist or is never collected.
 	Born hlc.Stamp
 	// End is the generation that the row has once this incarnation is deleted. It is zero, and is never reached, if the
-	// row has never existed or the cluster lacks membership.FeatureGrantBinding.
+	// row has never existed.
 	End uint64
 }
 
@@ -43,11 +42,7 @@ type Lifetime struct {
 // Errors: *quorum.Error.
 func (s *Store) LifetimeOf(ctx context.Context, id KeyID) (Lifetime, error) {
 	row, err := s.keys.readQuorumRow(ctx, id)
-	l := Lifetime{Born: row.Born}
-	if s.features.Has(membership.FeatureGrantBinding) {
-		l.End = row.end()
-	}
-	return l, err
+	return Lifetime{Born: row.Born, End: row.end()}, err
 }
 
 // end returns the Lifetime.End of the row's latest incarnation.

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -20,7 +18,7 @@ import (
 // The lifetimes of console sessions. See DESIGN.md.
 const (
 	// SessionLifetime is how long after the sign-in a session has the scope of its user's groups. It is also the whole
-	// lifetime of a session from single sign-on, and of any that began before membership.FeatureLongSessions.
+	// lifetime of a session from single sign-on, and of any that began below feature level 3.
 	SessionLifetime = 12 * time.Hour
 	// SessionIdleMax is how long a session from a password or passkey lasts after its last recorded use.
 	SessionIdleMax = 30 * 24 * time.Hour
@@ -38,7 +36,7 @@ const (
 )
 
 // sessionSignIn names the sign-in from which a console session and its S3 credentials descend. Only nodes know the
-// secret of a user, so a client can neither change nor remove it. It needs membership.FeatureLongSessions.
+// secret of a user, so a client can neither change nor remove it.
 type sessionSignIn struct {
 	ID signInID `cbor:"1,keyasint"`
 	At int64    `cbor:"2,keyasint"` // Unix seconds
@@ -80,7 +78,6 @@ type ConsoleSessions struct {
 	store *Store // issues and verifies the tokens
 	// useRecords limits the attempts to record the use of each session. Its unit is a second.
 	useRecords *limit.Limiter
-	features   feature.Gates
 }
 
 // Open returns a console session for a person who has just signed in through this node. name becomes Session.Name.
@@ -90,9 +87,6 @@ type ConsoleSessions struct {
 func (cs *ConsoleSessions) Open(login Login, name string) (Credentials, error) {
 	now := cs.env.Wall()
 	session := Session{Use: UseConsole, Expires: now.Add(SessionLifetime), Rule: login.Rule, Name: name}
-	if !cs.features.Has(membership.FeatureLongSessions) {
-		return cs.store.IssueSession(login.User, session)
-	}
 
 	row, err := cs.keys.readLocalKey(login.User.ID, 0)
 	if err != nil {
@@ -165,9 +159,6 @@ func (cs *ConsoleSessions) Authenticate(ctx context.Context, bearer string) (*Ca
 
 // recordUse extends the life of a session. A failure is only logged, so that a full disk locks nobody out.
 func (cs *ConsoleSessions) recordUse(ctx context.Context, c *Caller, now time.Time) {
-	if !cs.features.Has(membership.FeatureLongSessions) {
-		return
-	}
 	// A page sends many requests at once, and each would repeat the write.
 	if _, ok := cs.useRecords.Reserve(string(c.Session.ID()), int(useRetryInterval/time.Second), 0); !ok {
 		return
@@ -183,12 +174,12 @@ func (cs *ConsoleSessions) recordUse(ctx context.Context, c *Caller, now time.Ti
 }
 
 // End signs out the session of a caller from Authenticate. Every node refuses it and its S3 credentials within
-// table.LeaseDuration. Without membership.FeatureLongSessions, and for a session that began without it, all sessions
-// of the user end, because they cannot be told apart.
+// table.LeaseDuration. For a session that began below feature level 3, all sessions of the user end, because they
+// cannot be told apart.
 //
 // Errors: those of RotateKey.
 func (cs *ConsoleSessions) End(ctx context.Context, c *Caller) error {
-	if c.Session.signIn == nil || !cs.features.Has(membership.FeatureLongSessions) {
+	if c.Session.signIn == nil {
 		_, err := cs.store.RotateKey(ctx, c.ID(), 0)
 		return err
 	}

@@ -8,8 +8,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/password"
@@ -98,11 +96,10 @@ type Login struct {
 // Passwords signs users in with their passwords, and changes them. A user gets the first one through Invitations. It
 // is safe for concurrent use.
 type Passwords struct {
-	env      rt.Env
-	tables   *table.Tables
-	keys     *keyTable
-	hasher   *password.Hasher
-	features feature.Gates
+	env    rt.Env
+	tables *table.Tables
+	keys   *keyTable
+	hasher *password.Hasher
 }
 
 // SignIn verifies the password of the named user. An unknown user, one without a password and a wrong password cause
@@ -218,9 +215,6 @@ func (p *Passwords) hashNewPassword(ctx context.Context, id KeyID, secret string
 // changeCredential applies change to the caller's credential, and returns the row that it has written.
 func (p *Passwords) changeCredential(ctx context.Context, c *Caller,
 	change func(*credential, hlc.Stamp) error) (keyRow, error) {
-	if err := p.features.Require(membership.FeatureBuiltInSignIn); err != nil {
-		return keyRow{}, err
-	}
 	row, stamp, err := p.keys.readKeyForChange(ctx, c.ID())
 	if err != nil {
 		return keyRow{}, err

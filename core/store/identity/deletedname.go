@@ -62,9 +62,7 @@ func (s *Store) prepareCreation(ctx context.Context, k Key, row *keyRow) error {
 	if err != nil {
 		return err
 	}
-	if s.features.Has(FeaturePrincipalBinding) {
-		row.NamesakeGeneration = namesake.Generation
-	}
+	row.NamesakeGeneration = namesake.Generation
 	if !row.isTombstone() && !namesake.isTombstone() {
 		return nil
 	}

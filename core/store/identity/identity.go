@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -181,8 +180,8 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 // UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Name, Expires, Policy,
 // Groups, Trust, Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields,
 // groups and rules that changed or are named get a new timestamp, so an update never undoes a concurrent
-// revocation of another. With membership.FeatureLongSessions, disabling or enabling a user also does what
-// EndSessions does. So does removing the single sign-on of a user who has a password.
+// revocation of another. Disabling or enabling a user also does what EndSessions does. So does removing the single
+// sign-on of a user who has a password.
 //
 // Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
 func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error, named ...Field) (Key, error) {
@@ -233,8 +232,8 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 		s.keys.endSessionsIn(&k, &row, stamp)
 	}
 
-	// Enabling ends the sessions too, because the user may have been disabled before the feature was available.
-	if k.Kind() == KindUser && k.Disabled != old.Disabled && s.features.Has(membership.FeatureLongSessions) {
+	// Enabling ends the sessions too, because the user may have been disabled below feature level 3.
+	if k.Kind() == KindUser && k.Disabled != old.Disabled {
 		s.keys.endSessionsIn(&k, &row, stamp)
 	}
 	updated, err := s.keys.writeKey(ctx, k, row, stamp)
@@ -288,17 +287,6 @@ func setIfChanged[T comparable](r *crdt.LWW[T], stamp hlc.Stamp, value T) {
 
 // applyAttributes returns row with the policy, scope, status, groups and trust rules of k.
 func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hlc.Stamp) (keyRow, error) {
-	if k.Limit != "" {
-		if err := s.CheckPolicyLevel(s.policies.LoadIdentity(k.Limit)); err != nil {
-			return row, err
-		}
-	}
-	if k.Policy != "" && k.Policy != row.Policy.Value {
-		if err := s.checkNewPolicy(k.Policy); err != nil {
-			return row, err
-		}
-	}
-
 	setIfChanged(&row.Policy, stamp, k.Policy)
 	setIfChanged(&row.Scope, stamp, k.Scope)
 	setIfChanged(&row.Disabled, stamp, k.Disabled)

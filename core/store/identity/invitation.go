@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
@@ -57,7 +55,6 @@ type Invitations struct {
 	keys      *keyTable
 	passwords *Passwords
 	store     *Store // changes trust rules, and refuses invitations after a rollback
-	features  feature.Gates
 }
 
 // InviteOptions are the arguments of Invitations.Create.
@@ -73,11 +70,8 @@ type InviteOptions struct {
 // Create returns a token with which a person can set the password of a user, once. The same write removes the user's
 // credential and previous invitation, and ends the user's sessions as EndSessions does.
 //
-// Errors: ErrNoSuchKey, ErrInvalidKey, ErrDenied, ErrHasProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
+// Errors: ErrNoSuchKey, ErrInvalidKey, ErrDenied, ErrHasProvider; *quorum.Error.
 func (inv *Invitations) Create(ctx context.Context, id KeyID, o InviteOptions) (token string, err error) {
-	if err := inv.features.Require(membership.FeatureBuiltInSignIn); err != nil {
-		return "", fmt.Errorf("invite %.80s: %w", id, err)
-	}
 	if id.Kind() != KindUser {
 		return "", invalidError("only a user can be invited")
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/table"
 )
 
@@ -42,11 +41,8 @@ func (s *Store) confirmCaller(ctx context.Context, c *Caller) error {
 // Other nodes may honor those sessions for table.LeaseDuration, so it waits that long, and then also deletes
 // whatever they have created.
 //
-// Errors: membership.ErrUpgradeUnfinished; *quorum.Error and context errors, after which the call should be repeated.
+// Errors: *quorum.Error and context errors, after which the call should be repeated.
 func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
-	if err := s.features.Require(membership.FeatureBuiltInSignIn); err != nil {
-		return err
-	}
 	row, err := s.keys.readQuorumKey(ctx, id)
 	if err != nil {
 		return err

@@ -312,11 +312,7 @@ func NewSecret(env rt.Env) string { return base64.RawURLEncoding.EncodeToString(
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	var createdMin int64 // a link must not seem older than its bucket, even if this node's clock is behind
 	if k.Share != nil {
-		share, err := s.shareToStore(*k.Share)
-		if err != nil {
-			return k, err
-		}
-		createdMin, k.Share = k.Share.BucketCreated, share
+		createdMin = k.Share.BucketCreated
 	}
 
 	generated := k.ID == ""

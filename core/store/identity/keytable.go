@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/internal/global"
@@ -19,12 +18,11 @@ import (
 // keyTable reads and writes the rows of the table of access keys, which also holds share links, users, groups and
 // roles. It is the layer below Store and the sign-in methods, and checks no permissions.
 type keyTable struct {
-	env      rt.Env
-	tables   *table.Tables
-	global   *global.Client
-	table    replica.Table[keyRow]
-	cache    *global.RowCache[keyRow]
-	features feature.Gates
+	env    rt.Env
+	tables *table.Tables
+	global *global.Client
+	table  replica.Table[keyRow]
+	cache  *global.RowCache[keyRow]
 }
 
 // readCachedRow reads a row from this node's copy. Unlike readLocalKey, it does not recognize a collected row.

@@ -3,8 +3,6 @@ package identity
 import (
 	"context"
 	"fmt"
-
-	"granary/core/cluster/membership"
 )
 
 // operatorClaim begins the value that operators propose for the register of a name.
@@ -21,14 +19,6 @@ func nameRegister(id KeyID, generation uint64) string {
 	return generationPrefix + fmt.Sprintf("%d/%s", generation, id)
 }
 
-// needsClaim reports whether the creation of a generation of a row must win its register.
-func (s *Store) needsClaim(id KeyID, generation uint64) bool {
-	if !s.features.Has(membership.FeatureCreationClaims) {
-		return id.Kind() == KindUser && generation == 0
-	}
-	return id.Kind() != KindAccessKey
-}
-
 // claimName proposes a claimant for a generation of a row, and reports whether it has won.
 func (s *Store) claimName(ctx context.Context, id KeyID, generation uint64, claimant string) (bool, error) {
 	winner, err := s.registers.Decide(ctx, nameRegister(id, generation), []byte(claimant))
@@ -39,15 +29,10 @@ func (s *Store) claimName(ctx context.Context, id KeyID, generation uint64, clai
 // creations that both wrote it would add up their permissions. The claim is a hash of the settings, which lets the same
 // command finish an interrupted creation.
 func (s *Store) claimForOperator(ctx context.Context, k Key, generation uint64) error {
-	if !s.needsClaim(k.ID, generation) {
+	if k.ID.Kind() == KindAccessKey {
 		return nil
 	}
-	claimant := operatorClaim
-	if s.features.Has(membership.FeatureCreationClaims) {
-		claimant += k.hashSettings()
-	}
-
-	won, err := s.claimName(ctx, k.ID, generation, claimant)
+	won, err := s.claimName(ctx, k.ID, generation, operatorClaim+k.hashSettings())
 	if err == nil && !won {
 		err = fmt.Errorf("%s: %w: a sign-in or a creation with other settings has taken the name; delete the %s to "+
 			"release it", k.ID, ErrIdentityExists, k.Kind())
@@ -67,7 +52,7 @@ func (k Key) hashSettings() string {
 
 // isNameClaimed reports whether a creation or a sign-in has won a generation of a row, and may still write it.
 func (s *Store) isNameClaimed(ctx context.Context, id KeyID, generation uint64) (bool, error) {
-	if !s.needsClaim(id, generation) {
+	if id.Kind() == KindAccessKey {
 		return false, nil
 	}
 	claimant, err := s.registers.Read(ctx, nameRegister(id, generation))

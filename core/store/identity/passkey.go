@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +10,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/passkey"
@@ -112,7 +109,6 @@ type Passkeys struct {
 	keys       *keyTable
 	passwords  *Passwords
 	challenges *passkey.Challenges
-	features   feature.Gates
 }
 
 // List returns the passkeys of a person who is signed in, oldest first.
@@ -123,16 +119,13 @@ func (ps *Passkeys) List(ctx context.Context, c *Caller) ([]Passkey, error) {
 	return row.Credential.listPasskeys(), err
 }
 
-// CheckEnabled returns membership.ErrUpgradeUnfinished while the cluster's feature level excludes passkeys.
-func (ps *Passkeys) CheckEnabled() error { return ps.features.Require(membership.FeaturePasskeys) }
-
 // StartRegistration returns the challenge with which a person who has just passed Passwords.Confirm can add one
 // passkey, in the same session. Its user handle must be the user's name. The limits are checked here as well as in
 // Add, so that the device does not keep a passkey that the cluster then refuses.
 //
-// Errors: ErrInvalidKey for the name, ErrTooMany, membership.ErrUpgradeUnfinished.
+// Errors: ErrInvalidKey for the name, ErrTooMany.
 func (ps *Passkeys) StartRegistration(c *Caller, name string) ([]byte, error) {
-	if err := cmp.Or(ps.CheckEnabled(), c.rows[0].Credential.checkNewPasskey(name)); err != nil {
+	if err := c.rows[0].Credential.checkNewPasskey(name); err != nil {
 		return nil, err
 	}
 	return ps.challenges.Issue(registrationPurpose(c)), nil
@@ -143,9 +136,6 @@ func (ps *Passkeys) StartRegistration(c *Caller, name string) ([]byte, error) {
 // Errors: those of StartRegistration and passkey.Challenges.Redeem; passkey.ErrInvalid, ErrDenied; *quorum.Error.
 func (ps *Passkeys) Add(ctx context.Context, c *Caller, p passkey.RelyingParty, name string,
 	r passkey.Registration) (added Passkey, err error) {
-	if err := ps.CheckEnabled(); err != nil {
-		return added, err
-	}
 	created, err := p.VerifyRegistration(r)
 	if err != nil {
 		return added, err
@@ -170,10 +160,10 @@ func (ps *Passkeys) Add(ctx context.Context, c *Caller, p passkey.RelyingParty, 
 }
 
 // Remove removes one of the caller's passkeys. Once it has succeeded, no node accepts the passkey. The sessions that
-// began with it end within table.LeaseDuration, unless they predate membership.FeatureLongSessions. It is
+// began with it end within table.LeaseDuration, unless they predate feature level 3. It is
 // idempotent.
 //
-// Errors: ErrNoSuchPasskey, ErrDenied, membership.ErrUpgradeUnfinished; *quorum.Error.
+// Errors: ErrNoSuchPasskey, ErrDenied; *quorum.Error.
 func (ps *Passkeys) Remove(ctx context.Context, c *Caller, id string) error {
 	_, err := ps.passwords.changeCredential(ctx, c, func(cred *credential, _ hlc.Stamp) error {
 		if _, ok := cred.Passkeys.Get(crdt.StringKey(id)); !ok {
@@ -186,24 +176,14 @@ func (ps *Passkeys) Remove(ctx context.Context, c *Caller, id string) error {
 }
 
 // StartSignIn returns a challenge for SignIn. It stores nothing and sends no message.
-//
-// Errors: membership.ErrUpgradeUnfinished.
-func (ps *Passkeys) StartSignIn() ([]byte, error) {
-	if err := ps.CheckEnabled(); err != nil {
-		return nil, err
-	}
-	return ps.challenges.Issue(signInPurpose), nil
-}
+func (ps *Passkeys) StartSignIn() []byte { return ps.challenges.Issue(signInPurpose) }
 
 // SignIn completes a sign-in that was started at any node. Of all calls with one challenge, at all nodes, at most
 // one succeeds. An assertion without a valid signature is refused from this node's copy.
 //
-// Errors: ErrNoSuchPasskey, passkey.ErrInvalid, ErrDenied, membership.ErrUpgradeUnfinished; those of
+// Errors: ErrNoSuchPasskey, passkey.ErrInvalid, ErrDenied; those of
 // passkey.Challenges.Redeem; *quorum.Error.
 func (ps *Passkeys) SignIn(ctx context.Context, p passkey.RelyingParty, a passkey.Assertion) (Login, error) {
-	if err := ps.CheckEnabled(); err != nil {
-		return Login{}, err
-	}
 	row, err := ps.verifyAssertion(ctx, p, a)
 	if err != nil {
 		return Login{}, err

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"net/url"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -110,11 +109,10 @@ func isIssuerURL(issuer string) bool {
 
 // Providers stores the OpenID Connect providers that the cluster trusts. It is safe for concurrent use.
 type Providers struct {
-	tables   *table.Tables
-	global   *global.Client
-	table    replica.Table[providerRow]
-	cache    *global.RowCache[providerRow]
-	features feature.Gates
+	tables *table.Tables
+	global *global.Client
+	table  replica.Table[providerRow]
+	cache  *global.RowCache[providerRow]
 }
 
 // Put adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
@@ -136,11 +134,9 @@ func (ps *Providers) Put(ctx context.Context, p Provider) error {
 		return err
 	}
 
-	if ps.features.Has(FeatureReservedStamps) { // see reserveStamp
-		row.Reserved = stamp
-		if err := global.Write(ctx, ps.global, ps.table, p.Issuer, row); err != nil {
-			return err
-		}
+	row.Reserved = stamp // see reserveStamp
+	if err := global.Write(ctx, ps.global, ps.table, p.Issuer, row); err != nil {
+		return err
 	}
 	return global.Write(ctx, ps.global, ps.table, p.Issuer,
 		providerRow{State: crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})

@@ -4,12 +4,8 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 )
-
-// FeatureReservedStamps stores the timestamp of a change of an identity at a quorum before the change itself.
-const FeatureReservedStamps feature.Feature = 4
 
 // reserveStamp makes every later change of a row choose a timestamp above stamp. Without it, a change that reaches only
 // a node whose clock is ahead could surface later, and undo a revocation that was acknowledged in between.
@@ -17,9 +13,6 @@ const FeatureReservedStamps feature.Feature = 4
 // row must be as it was read, without the change. Before the first creation of an ID, it is the zero row, and is then
 // stored as neither a live row nor a tombstone. Cost: one round trip.
 func (t *keyTable) reserveStamp(ctx context.Context, id KeyID, row keyRow, stamp hlc.Stamp) error {
-	if !t.features.Has(FeatureReservedStamps) {
-		return nil
-	}
 	row.Reserved = stamp.Add(time.Millisecond) // SignedOut has only the milliseconds of a timestamp
 	return t.writeRow(ctx, id, row)
 }

@@ -2,7 +2,6 @@ package identity
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -149,7 +148,7 @@ func (s *Session) suits(kind Kind) bool {
 // Errors: policy.ErrMalformed, ErrSessionPolicyTooLarge, ErrInvalidSession.
 func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 	var err error
-	if session.Policy, err = s.compactSessionPolicy(session.Policy); err != nil {
+	if session.Policy, err = compactSessionPolicy(session.Policy); err != nil {
 		return Credentials{}, err
 	}
 	if !session.suits(k.Kind()) || k.Secret == "" {
@@ -186,7 +185,7 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 }
 
 // compactSessionPolicy validates a session policy, and removes its white space.
-func (s *Store) compactSessionPolicy(document string) (string, error) {
+func compactSessionPolicy(document string) (string, error) {
 	if document == "" {
 		return "", nil
 	}
@@ -202,7 +201,7 @@ func (s *Store) compactSessionPolicy(document string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return document, cmp.Or(p.CheckConditionKeys(nil), s.CheckPolicyLevel(p))
+	return document, p.CheckConditionKeys(nil)
 }
 
 // parseSession decodes a token that has not been verified yet. It does not parse the session policy.

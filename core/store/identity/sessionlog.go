@@ -20,8 +20,7 @@ const signInRandomBits = 30
 func firstSignInID(t time.Time) signInID { return signInID(max(t.Unix(), 0)) << signInRandomBits }
 
 // sessionLog records what has happened to the console sessions of a user since they began. A session has no entry
-// until it is signed out or its use is recorded, so a sign-in writes nothing. It needs
-// membership.FeatureLongSessions.
+// until it is signed out or its use is recorded, so a sign-in writes nothing.
 type sessionLog struct {
 	// Floor ends all sessions with a lower ID. An entry is dropped only by raising Floor above it, so garbage
 	// collection cannot revive a session, whatever the clocks show.

@@ -7,7 +7,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/password"
 	"granary/core/lib/weakpassword"
 	"granary/core/s3/policy"
@@ -27,14 +26,13 @@ type Share struct {
 	Upload bool `cbor:"3,keyasint,omitempty"`
 	// FileBytesMax limits the size of each uploaded file. Zero means no limit.
 	FileBytesMax int64 `cbor:"4,keyasint,omitempty"`
-	// Password is the hash of the password that guests must enter, or empty. It needs
-	// membership.FeatureLinkPasswords.
+	// Password is the hash of the password that guests must enter, or empty.
 	Password password.Hash `cbor:"5,keyasint,omitempty"`
 	// BucketCreated is the creation time of the bucket in Unix milliseconds. It distinguishes the buckets that have
-	// had one name and, unlike a bucket's ID, survives the restore of a backup. It is stored only with
-	// membership.FeatureLinkBinding, and is zero otherwise.
+	// had one name and, unlike a bucket's ID, survives the restore of a backup. It is zero in a link that was created
+	// at feature level 1.
 	BucketCreated int64 `cbor:"6,keyasint,omitempty"`
-	// File makes Prefix the key of the only object that the link can read. It needs membership.FeatureFileLinks.
+	// File makes Prefix the key of the only object that the link can read.
 	File bool `cbor:"7,keyasint,omitempty"`
 }
 
@@ -45,22 +43,6 @@ func (k Key) OpensBucket(created time.Time) bool {
 		return created.UnixMilli() == k.Share.BucketCreated
 	}
 	return !created.After(k.Created)
-}
-
-// shareToStore returns a Share as the cluster's feature level allows it to be stored.
-//
-// Errors: membership.ErrUpgradeUnfinished.
-func (s *Store) shareToStore(share Share) (*Share, error) {
-	if err := s.features.Require(membership.FeatureLinkPasswords); err != nil && share.Password != "" {
-		return nil, fmt.Errorf("share link with a password: %w", err)
-	}
-	if err := s.features.Require(membership.FeatureFileLinks); err != nil && share.File {
-		return nil, fmt.Errorf("share link to a single file: %w", err)
-	}
-	if !s.features.Has(membership.FeatureLinkBinding) {
-		share.BucketCreated = 0
-	}
-	return &share, nil
 }
 
 // LinksTo returns the share links in this node's copy that name a bucket, sorted by ID. Some may be for an earlier

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -77,14 +76,12 @@ func RegisterTables(r *replica.Registry) *Tables {
 
 // Config holds the dependencies of a Store. All fields are required.
 type Config struct {
-	Env       rt.Env // its wall clock determines the expiry of keys and tokens
-	Tables    *table.Tables
-	Rows      *Tables
-	Registers *paxos.Registers
-	Clock     *hlc.Clock
-	Passwords *password.Hasher
-	// Features decides which behaviors the cluster's feature level enables.
-	Features   feature.Gates
+	Env        rt.Env // its wall clock determines the expiry of keys and tokens
+	Tables     *table.Tables
+	Rows       *Tables
+	Registers  *paxos.Registers
+	Clock      *hlc.Clock
+	Passwords  *password.Hasher
 	Challenges *passkey.Challenges
 	// DefaultQuota returns the quota in bytes of a user whom a sign-in creates, or 0 for none.
 	DefaultQuota func() (int64, error)
@@ -122,7 +119,6 @@ type Store struct {
 	policies  *global.PolicyCache
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
 
-	features          feature.Gates
 	linkLifetime      func() (time.Duration, error)
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
@@ -137,19 +133,17 @@ type Store struct {
 func New(c Config) *Store {
 	client := global.NewClient(c.Env, c.Tables, c.Clock)
 	keys := &keyTable{
-		env:      c.Env,
-		tables:   c.Tables,
-		global:   client,
-		table:    c.Rows.keys,
-		cache:    global.NewRowCache[keyRow](c.Env),
-		features: c.Features,
+		env:    c.Env,
+		tables: c.Tables,
+		global: client,
+		table:  c.Rows.keys,
+		cache:  global.NewRowCache[keyRow](c.Env),
 	}
 	providers := &Providers{
-		tables:   c.Tables,
-		global:   client,
-		table:    c.Rows.providers,
-		cache:    global.NewRowCache[providerRow](c.Env),
-		features: c.Features,
+		tables: c.Tables,
+		global: client,
+		table:  c.Rows.providers,
+		cache:  global.NewRowCache[providerRow](c.Env),
 	}
 	s := &Store{
 		Providers:         providers,
@@ -161,7 +155,6 @@ func New(c Config) *Store {
 		keys:              keys,
 		policies:          global.NewPolicyCache(c.Env),
 		limits:            global.NewPolicyCache(c.Env),
-		features:          c.Features,
 		linkLifetime:      c.LinkLifetime,
 		checkBucketName:   c.CheckBucketName,
 		removeFromBuckets: c.RemoveFromBuckets,
@@ -186,18 +179,16 @@ func New(c Config) *Store {
 // createSignInMethods creates the parts of s through which people sign in.
 func (s *Store) createSignInMethods(c Config) {
 	s.Passwords = &Passwords{
-		env:      c.Env,
-		tables:   c.Tables,
-		keys:     s.keys,
-		hasher:   c.Passwords,
-		features: c.Features,
+		env:    c.Env,
+		tables: c.Tables,
+		keys:   s.keys,
+		hasher: c.Passwords,
 	}
 	s.Passkeys = &Passkeys{
 		tables:     c.Tables,
 		keys:       s.keys,
 		passwords:  s.Passwords,
 		challenges: c.Challenges,
-		features:   c.Features,
 	}
 	s.Invitations = &Invitations{
 		env:       c.Env,
@@ -206,7 +197,6 @@ func (s *Store) createSignInMethods(c Config) {
 		keys:      s.keys,
 		passwords: s.Passwords,
 		store:     s,
-		features:  c.Features,
 	}
 	s.SingleSignOn = &SingleSignOn{
 		env:          c.Env,
@@ -221,6 +211,5 @@ func (s *Store) createSignInMethods(c Config) {
 		keys:       s.keys,
 		store:      s,
 		useRecords: limit.NewLimiter(c.Env, 1, useRetryInterval),
-		features:   c.Features,
 	}
 }

@@ -55,6 +55,16 @@ func DeleteLocallyForTest(ctx context.Context, s *Store, id KeyID) error {
 	return errors.Join(errRead, err, s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{encoded}))
 }
 
+// UnbindLinkForTest stores a share link as feature level 1 did, without the creation time of its bucket.
+func UnbindLinkForTest(ctx context.Context, s *Store, id KeyID) error {
+	row, stamp, err := s.keys.readKeyForChange(ctx, id)
+	if err != nil {
+		return err
+	}
+	row.State.Stamp, row.State.Value.Share.BucketCreated = stamp, 0
+	return s.keys.writeRow(ctx, id, row)
+}
+
 // ConfirmBirthForTest asks this node to confirm a range tombstone for one birth.
 func ConfirmBirthForTest(ctx context.Context, s *Store, born hlc.Stamp) error {
 	ranges := []replica.BirthRange{{First: born, Last: born}}

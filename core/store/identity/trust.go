@@ -30,7 +30,7 @@ type TrustRule struct {
 	// Claims holds the required value of each claim. A value that ends in * requires only that prefix.
 	Claims map[string]string `cbor:"2,keyasint"`
 
-	// Key is an access key, or a user with all their access keys. It needs membership.FeatureKeyTrust.
+	// Key is an access key, or a user with all their access keys.
 	Key KeyID `cbor:"3,keyasint,omitempty"`
 	// Reference is the incarnation of Key that is trusted. The store sets it.
 	Reference reference `cbor:"4,keyasint,omitzero"`

@@ -93,7 +93,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 		Check:      t.checkCondition,
 		Build:      t.buildRows,
 		Probe:      []replica.Row{probe},
-		UseReserve: w.UseReserve && s.features.Has(featureUseReserve),
+		UseReserve: w.UseReserve,
 	})
 	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err

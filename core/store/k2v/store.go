@@ -8,7 +8,6 @@ import (
 
 	"github.com/zeebo/blake3"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
@@ -35,8 +34,6 @@ type Config struct {
 	ThrottleScrub func(context.Context, job.Work) error
 	// ListBuckets returns the IDs of all buckets.
 	ListBuckets func(context.Context) ([]bucket.BucketID, error)
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// CheckContentFits returns an error that wraps replica.ErrFull if a value should not be sent to the replicas of a
 	// partition key, because too many of them are full.
 	CheckContentFits func(pk []byte) error
@@ -61,7 +58,6 @@ type Store struct {
 	subscriptions *subscriptions
 	journal       *changeJournal
 
-	features         feature.Gates
 	checkContentFits func(pk []byte) error
 	throttleScrub    func(context.Context, job.Work) error
 	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
@@ -85,7 +81,6 @@ func New(c Config) *Store {
 		actor:            actorOf(c.Env.Self(), c.StoreID),
 		throttleScrub:    c.ThrottleScrub,
 		listBuckets:      c.ListBuckets,
-		features:         c.Features,
 		checkContentFits: c.CheckContentFits,
 	}
 	s.valueMax = cmp.Or(s.valueMax, ValueMax)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -32,33 +31,22 @@ type Write struct {
 	FromBackup bool
 }
 
-// featureFromBackup lets a coordinator pass Write.FromBackup on to the replicas.
-const featureFromBackup feature.Feature = 4
-
-// featureUseReserve lets a coordinator pass Write.UseReserve on to the replicas.
-const featureUseReserve feature.Feature = 4
-
-// featureRetried lets a coordinator mark the writes that it repeats. The replicas store that mark in the items.
-const featureRetried feature.Feature = 6
-
 // writeItemsRequest asks a replica to write a set of values that all have the same replicas.
 type writeItemsRequest struct {
 	Writes []wireWrite `cbor:"1,keyasint"`
 }
 
 type wireWrite struct {
-	Bucket  bucket.BucketID `cbor:"1,keyasint"`
-	PK      string          `cbor:"2,keyasint"`
-	SK      string          `cbor:"3,keyasint"`
-	Seen    crdt.Context    `cbor:"4,keyasint,omitempty"`
-	ID      crdt.WriteID    `cbor:"5,keyasint"`
-	Deleted bool            `cbor:"6,keyasint,omitempty"`
-	Bytes   []byte          `cbor:"7,keyasint,omitempty"`
-	// UseReserve needs featureUseReserve.
-	UseReserve bool `cbor:"8,keyasint,omitempty"`
-	// FromBackup needs featureFromBackup.
-	FromBackup bool `cbor:"9,keyasint,omitempty"`
-	// Retried is set if an earlier attempt may have stored the value. It needs featureRetried.
+	Bucket     bucket.BucketID `cbor:"1,keyasint"`
+	PK         string          `cbor:"2,keyasint"`
+	SK         string          `cbor:"3,keyasint"`
+	Seen       crdt.Context    `cbor:"4,keyasint,omitempty"`
+	ID         crdt.WriteID    `cbor:"5,keyasint"`
+	Deleted    bool            `cbor:"6,keyasint,omitempty"`
+	Bytes      []byte          `cbor:"7,keyasint,omitempty"`
+	UseReserve bool            `cbor:"8,keyasint,omitempty"`
+	FromBackup bool            `cbor:"9,keyasint,omitempty"`
+	// Retried is set if an earlier attempt may have stored the value.
 	Retried bool `cbor:"10,keyasint,omitempty"`
 }
 
@@ -137,8 +125,8 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 			ID:         crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))),
 			Deleted:    w.Value.Deleted,
 			Bytes:      w.Value.Bytes,
-			UseReserve: w.UseReserve && s.features.Has(featureUseReserve),
-			FromBackup: w.FromBackup && s.features.Has(featureFromBackup),
+			UseReserve: w.UseReserve,
+			FromBackup: w.FromBackup,
 		}
 	}
 
@@ -264,7 +252,7 @@ func (s *Store) admitValue(w Write) error {
 		return nil
 	}
 	full := s.checkContentFits(itemPK(w.Bucket, w.PK))
-	if full == nil || !w.UseReserve || !s.features.Has(featureUseReserve) {
+	if full == nil || !w.UseReserve {
 		return full
 	}
 	return s.tables.Store.ChargeCoordinatedValue(replica.RowCharge(len(w.SK), len(w.PK)+len(w.Value.Bytes)), full)
@@ -323,7 +311,7 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 	for i, node := range nodes {
 		// An earlier replica may return with its copy long after the value was superseded. The mark makes the
 		// item keep the write's ID for that case.
-		if missed.Unknown && s.features.Has(featureRetried) {
+		if missed.Unknown {
 			req = g.buildRequest(true)
 		}
 

@@ -54,9 +54,6 @@ func (s *Store) confirmBlockLists(ctx context.Context, b bucket.BucketID, k Key,
 	if hasOnlyFirstSegment {
 		return nil // that segment travels with the row
 	}
-	if !s.features.Has(replica.FeatureRequiredDependents) {
-		return nil // replicas would not check the lists
-	}
 
 	// This write has no rows of its own. It succeeds once each replica of a write quorum has all of the
 	// lists.

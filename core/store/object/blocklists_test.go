@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -92,12 +91,11 @@ func TestPutWithoutQuorumForBlockLists(t *testing.T) {
 	a.expectContent("k", []byte("previous"))
 }
 
-// Version 0.3 could leave each replica without another segment of a block list, and their digests were then equal.
+// Version 0.3 could leave each replica without another segment of a block list. Their digests must differ.
 func TestRepairCombinesDifferentSegments(t *testing.T) {
 	const blockSize = 16 << 10
 	for _, mutant := range sched.MutantsToTest("table: incomplete rows have equal digests") {
 		c := newClusterOf(t, 1, blockSize, flat(), table.GCConfig{}, mutant)
-		c.level = membership.Level3
 		for _, n := range c.nodes {
 			n.store.rows.SegmentBlocks = 1
 		}
@@ -115,14 +113,12 @@ func TestRepairCombinesDifferentSegments(t *testing.T) {
 				return nil
 			})
 		}
-		for _, c.level = range []membership.FeatureLevel{membership.Level3, membership.Level4} {
-			for _, n := range c.nodes {
-				n.must(func(ctx context.Context, _ *Store) error { // as the row scrub does
-					key := replica.NewReader(nil, pk).KeyOf(replica.Object, []byte("k"))
-					_, _, err := n.tables.Store.CorrectDependentMismatches(ctx, [][]byte{key})
-					return err
-				})
-			}
+		for _, n := range c.nodes {
+			n.must(func(ctx context.Context, _ *Store) error { // as the row scrub does
+				key := replica.NewReader(nil, pk).KeyOf(replica.Object, []byte("k"))
+				_, _, err := n.tables.Store.CorrectDependentMismatches(ctx, [][]byte{key})
+				return err
+			})
 		}
 
 		for _, n := range c.nodes {

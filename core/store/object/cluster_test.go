@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
@@ -48,8 +46,7 @@ type testCluster struct {
 	gc             table.GCConfig
 	orphanPageRefs int
 	cost           storeCost
-	settings       bucket.Bucket           // returned by every lookup of a bucket
-	level          membership.FeatureLevel // of the object store
+	settings       bucket.Bucket // returned by every lookup of a bucket
 	faults         []*requestFault
 	// seekTime, if not zero, is added to a commit for each record, and makes the nodes report congestion.
 	seekTime time.Duration
@@ -103,7 +100,6 @@ func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topolo
 	c := &testCluster{
 		blockSize: blockSize,
 		gc:        gc,
-		level:     membership.LevelMax,
 		Cluster:   testcluster.New(t, topo, roundTrip, testcluster.SchedOptions(seed, mutants...), o),
 	}
 	for _, h := range c.Hosts {
@@ -128,13 +124,10 @@ func (n *testNode) compose() {
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
 	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{
-		Env:      n.Env,
-		Store:    n.local,
-		Clock:    n.Clock,
-		Topology: topology,
-		Features: feature.Select(func(f feature.Feature) bool {
-			return f >= membership.FeatureUsageBreakdown && membership.FeatureLevel(f) <= n.c.level
-		}),
+		Env:         n.Env,
+		Store:       n.local,
+		Clock:       n.Clock,
+		Topology:    topology,
 		Quorum:      n.Quorum,
 		Endpoint:    n.Endpoint,
 		Registry:    reg,
@@ -164,7 +157,6 @@ func (n *testNode) compose() {
 		Endpoint: n.Endpoint,
 		Group:    n.Group,
 		Spool:    n.disk.Spool,
-		Features: feature.All,
 	})
 	n.reclaimer = reclaim.New(reclaim.Config{
 		Env:      n.Env,
@@ -189,7 +181,6 @@ func (n *testNode) compose() {
 		Jobs:         n.Jobs,
 		BlockSize:    n.c.blockSize,
 		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil },
-		Features:     feature.Select(func(f feature.Feature) bool { return membership.FeatureLevel(f) <= n.c.level }),
 	})
 	n.changeFeed = changefeed.New(changefeed.Config{
 		Env:      n.Env,

@@ -148,14 +148,15 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	}
 
 	// Without versioning, a write that is replaced at once need not leave a trace. A version, however, must
-	// remain in its key's history, so we need to know whether a write quorum has stored its rows. markLasting
-	// keeps the proposal compatible with older nodes during an upgrade.
+	// remain in its key's history, so we need to know whether a write quorum has stored its rows.
 	var head replica.Head
 	stored := true
 	if v.Versioning == bucket.Unversioned {
 		head, err = s.tables.WriteIf(ctx, write)
 	} else {
-		s.markLasting(&write)
+		if s.alterVersionWrite != nil {
+			s.alterVersionWrite(&write)
+		}
 		head, stored, err = s.tables.WriteVersionIf(ctx, write)
 	}
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/store/bucket"
@@ -39,11 +38,6 @@ func TestConditionalRecovery(t *testing.T) {
 			mutant: "conditional: a coordinator recovers its refused proposal",
 			play:   playRefusedVersioningState,
 		},
-		{
-			name:   "deleted bucket",
-			mutant: "conditional: a refused proposal is acknowledged",
-			play:   playRecoveryInLockedBucket,
-		},
 		{name: "write after enabling", mutant: unvalidated, play: playWriteAfterEnabling},
 		{name: "write after deletion", mutant: unvalidated, play: playWriteAfterDeletion},
 		{
@@ -60,19 +54,23 @@ func TestConditionalRecovery(t *testing.T) {
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
-				c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
-				for _, n := range c.nodes { // opens the connections, and leaves the bucket empty
-					n.removes("other", "")
-				}
-				c.Run(5 * time.Second)
-
-				broken := tc.play(&versionCluster{testCluster: c, a: c.nodes[0], b: c.nodes[1], c: c.nodes[2]})
+				broken := tc.play(newEmptyVersionCluster(t, mutant))
 				if (broken != nil) != (mutant != "") {
 					t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)
 				}
 			})
 		}
 	}
+}
+
+// newEmptyVersionCluster returns three connected nodes whose bucket is unversioned and empty.
+func newEmptyVersionCluster(t *testing.T, mutants ...string) *versionCluster {
+	c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutants...)
+	for _, n := range c.nodes { // opens the connections
+		n.removes("other", "")
+	}
+	c.Run(5 * time.Second)
+	return &versionCluster{testCluster: c, a: c.nodes[0], b: c.nodes[1], c: c.nodes[2]}
 }
 
 // expectVersion returns an error unless a node reads the given content under a version ID of the key "k".
@@ -366,10 +364,22 @@ func (c *versionCluster) findEmptyWithoutA(lock *table.Barrier) {
 	})
 }
 
-// Below feature level 4, a deletion passes the promises on b and c. Meanwhile a accepts the proposal, which b refuses
-// and c misses, and which a then recovers.
+// A refused proposal is not acknowledged even if a deletion overlooks its promises, which takes another mutant.
+func TestRecoveryInLockedBucket(t *testing.T) {
+	if !sched.MutantsBuilt {
+		t.Skip("only for make mutants")
+	}
+	for _, mutant := range []string{"", "conditional: a refused proposal is acknowledged"} {
+		c := newEmptyVersionCluster(t, mutant, "conditional: a barrier ignores promises")
+		if broken := playRecoveryInLockedBucket(c); (broken != nil) != (mutant != "") {
+			t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)
+		}
+	}
+}
+
+// A deletion passes the promises on b and c. Meanwhile a accepts the proposal, which b refuses and c misses, and which
+// a then recovers.
 func playRecoveryInLockedBucket(c *versionCluster) error {
-	c.level = membership.Level3
 	c.inject(requestFault{from: c.a, to: "c", method: paxosMethod, first: 3, last: 3})
 	resume := c.holdAccept()
 	c.writeOnSlowPath(Condition{Absent: true})

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/kv"
@@ -159,7 +158,7 @@ func playFailureAfterResponse(c *versionCluster) error {
 // The decision reaches only c, after c has lost its store and received a plain write. c records the
 // ballot in that newer row, and anti-entropy then makes the others drop their proposals, even lasting ones.
 func playLearnAtReplacement(c *versionCluster) error {
-	c.level = membership.Level2
+	c.setLasting(true)
 	c.inject(requestFault{from: c.a, to: "ab", method: paxosMethod, first: 2, last: 2})
 	deliver := c.inject(requestFault{from: c.a, to: "c", method: paxosMethod, first: 2, last: 2, holds: true})
 	c.create()

@@ -197,6 +197,6 @@ func (u Uploads) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		return PartInfo{}, err
 	}
 	defer r.Close()
-	opts.copied = u.s.features.Has(featureCopiedParts)
+	opts.copied = true
 	return u.PutPart(ctx, b, k, id, n, end-src.Start, src.Body(io.Reader(r)), opts)
 }

@@ -4,41 +4,15 @@ import (
 	"context"
 	"encoding/base64"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // This file supports the lasting proposals of versions 0.1 and 0.2, which acknowledge a conditional write before any
 // replica has stored its version row. Such a proposal can still be pending when the feature level rises, so readers
 // look for one at every level.
 // Source: ../table/internal/conditional/DESIGN.md, "Lasting proposals".
-
-// markLasting makes the proposals of a write that creates a version lasting, for as long as other nodes may do so.
-func (s *Store) markLasting(write *table.ConditionalWrite) {
-	if s.features.Has(membership.FeatureUnmarkedProposals) {
-		return
-	}
-
-	build := write.Build
-	write.Lasting = true
-	write.Build = func(h replica.Head) ([]replica.Row, error) {
-		rows, err := build(h)
-		if err != nil {
-			return nil, err
-		}
-		last := &rows[len(rows)-1]
-		object, err := s.rows.Objects.Decode(last.Value)
-		if err != nil {
-			return nil, err
-		}
-		object.Lasted = h.Position()
-		*last, err = s.rows.Objects.EncodeRow(last.Sort, object)
-		return rows, err
-	}
-}
 
 // mayBeInLastingProposal reports whether a version that a read has not found may exist in a lasting proposal for its
 // object row. name is the version ID, which is longer for a conditional write, and found the state of the version row.

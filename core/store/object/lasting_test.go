@@ -5,17 +5,44 @@ import (
 	"fmt"
 	"testing"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
+// setLasting selects whether the nodes make the proposals of versions lasting, as they did below feature level 3.
+func (c *testCluster) setLasting(isLasting bool) {
+	for _, n := range c.nodes {
+		n.store.alterVersionWrite = nil
+		if isLasting {
+			n.store.alterVersionWrite = n.store.markLasting
+		}
+	}
+}
+
+func (s *Store) markLasting(write *table.ConditionalWrite) {
+	build := write.Build
+	write.Lasting = true
+	write.Build = func(h replica.Head) ([]replica.Row, error) {
+		rows, err := build(h)
+		if err != nil {
+			return nil, err
+		}
+		last := &rows[len(rows)-1]
+		object, err := s.rows.Objects.Decode(last.Value)
+		if err != nil {
+			return nil, err
+		}
+		object.Lasted = h.Position()
+		*last, err = s.rows.Objects.EncodeRow(last.Sort, object)
+		return rows, err
+	}
+}
+
 // Versions 0.1 and 0.2 acknowledge a write as soon as all replicas have accepted its lasting proposal. Its version can
 // be read, listed and changed, even after a plain write has replaced the object and the feature level has risen.
 func TestLastingProposalKeepsItsVersion(t *testing.T) {
-	const unmarked = "conditional: proposals are not lasting before the upgrade"
 	expect := func(got, want string) error {
 		if got != want {
 			return fmt.Errorf("got %q, want %q", got, want)
@@ -30,8 +57,7 @@ func TestLastingProposalKeepsItsVersion(t *testing.T) {
 	}{
 		{name: "read", mutant: "conditional: a read by ID ignores lasting proposals", check: (*testNode).checkVersion},
 		{
-			name:   "list",
-			mutant: unmarked,
+			name: "list",
 			check: func(b *testNode, _ string) error {
 				return expect(b.versions(listing), "k:6* k:5")
 			},
@@ -48,23 +74,20 @@ func TestLastingProposalKeepsItsVersion(t *testing.T) {
 			},
 		},
 		{
-			name:   "tag",
-			mutant: unmarked,
+			name: "tag",
 			check: func(b *testNode, version string) error {
 				return b.do(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "k", version, "a=b") })
 			},
 		},
 		{
-			name:   "restore",
-			mutant: unmarked,
+			name: "restore",
 			check: func(b *testNode, _ string) error {
 				b.removes("k", b.head("").VersionName)
 				return b.checkVersion("")
 			},
 		},
 		{
-			name:   "replace",
-			mutant: unmarked,
+			name: "replace",
 			check: func(b *testNode, version string) error {
 				b.must(func(ctx context.Context, s *Store) error {
 					exists := WriteOptions{Condition: Condition{ETag: "*"}}
@@ -78,10 +101,10 @@ func TestLastingProposalKeepsItsVersion(t *testing.T) {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
 				c := newVersionCluster(t, 3, mutant)
-				c.level = membership.Level2
+				c.setLasting(true)
 				version := c.createAndStop(c.loseDecisions("abc"))
 
-				c.level = membership.Level3
+				c.setLasting(false)
 				c.b.writes("k", "second")
 				if broken := tc.check(c.b, version); (broken != nil) != (mutant != "") {
 					t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)
@@ -110,7 +133,7 @@ func TestProposalsAreNotLastingAfterUpgrade(t *testing.T) {
 // attempt only if both replicas have the row by then, and not just the one that has learned the decision.
 func TestResolvedVersionIsOnWriteQuorum(t *testing.T) {
 	c := newVersionCluster(t, 2, "")
-	c.level = membership.Level2
+	c.setLasting(true)
 	c.createAndStop(c.loseDecisions("b"))
 	c.isolate(c.a)
 

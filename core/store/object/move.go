@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -106,7 +105,7 @@ func (c Copier) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	if renames {
 		// The source version will be removed, so the copy keeps the record from which a restore finds its old
 		// key.
-		w.former = c.formerVersionsOfCopy(m.From, source.version)
+		w.former = source.version.FormerVersionsOfCopy(m.From)
 	}
 	info, err := c.copyByReference(ctx, w, source, copied)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
@@ -137,15 +136,6 @@ func (c Copier) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		// The copy exists, so the error must not claim that the move had no effect.
 		return Info{}, quorum.WrapPartialFailure("move of object "+model.QuoteKey(m.From), err)
 	}
-}
-
-// formerVersionsOfCopy returns the record that a copy keeps of version v of key k, which is about to be dropped. It
-// returns nil until the feature level allows such records.
-func (c Copier) formerVersionsOfCopy(k Key, v model.Version) []model.FormerVersion {
-	if !c.s.features.Has(membership.FeatureFormerVersions) {
-		return nil
-	}
-	return v.FormerVersionsOfCopy(k)
 }
 
 // dropCopiedVersion removes a noncurrent version of which the caller has just stored a copy in the same place. A
@@ -186,7 +176,7 @@ func (c Copier) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, versio
 	}
 
 	w := newObjectWrite(b, k, WriteOptions{Condition: condition, Cause: model.CauseCopy})
-	w.former = c.formerVersionsOfCopy(k, source.version)
+	w.former = source.version.FormerVersionsOfCopy(k)
 	_, err = c.copyByReference(ctx, w, source, source.version)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrConflict)

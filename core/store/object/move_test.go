@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/sim/testtier"
@@ -56,46 +55,38 @@ func TestMoveMultipartObject(t *testing.T) {
 	c.nodes[1].must(o.readInto(parts))
 }
 
-// A rename and a restoration record the version that they remove, if the feature level allows it. A copy does not
-// inherit the record.
+// A rename and a restoration record the version that they remove. A copy does not inherit the record.
 func TestFormerVersions(t *testing.T) {
-	for _, level := range []membership.FeatureLevel{membership.Level2, membership.Level3} {
-		c := newTestCluster(t, 1, block.SizeMax)
-		c.level = level
-		c.setVersioning(bucket.Versioned)
-		b, n := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned, Trash: true}, c.nodes[0]
-		original := n.writes("a", "content")
-		var renamed Info
-		n.must(func(ctx context.Context, s *Store) (err error) {
-			keepHeaders := func(source Info) ([]Header, error) { return source.Headers, nil }
-			renamed, err = s.Copier().Move(ctx, b, MoveRequest{FromBucket: b, From: "a", To: "b", Prepare: keepHeaders})
-			return err
-		})
-		n.writes("b", "junk")
+	c := newTestCluster(t, 1, block.SizeMax)
+	c.setVersioning(bucket.Versioned)
+	b, n := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned, Trash: true}, c.nodes[0]
+	original := n.writes("a", "content")
+	var renamed Info
+	n.must(func(ctx context.Context, s *Store) (err error) {
+		keepHeaders := func(source Info) ([]Header, error) { return source.Headers, nil }
+		renamed, err = s.Copier().Move(ctx, b, MoveRequest{FromBucket: b, From: "a", To: "b", Prepare: keepHeaders})
+		return err
+	})
+	n.writes("b", "junk")
 
-		var got []string
-		n.must(func(ctx context.Context, s *Store) error {
-			if err := s.Copier().MoveToFront(ctx, b, "b", renamed.VersionName, true); err != nil {
-				return err
-			}
-			source := CopySource{Bucket: b.ID, Key: "b", Check: func(Info) error { return nil }}
-			if _, err := s.Copier().Copy(ctx, b, "c", source, nil, WriteOptions{}); err != nil {
-				return err
-			}
-			page, err := s.Lister().ListVersions(ctx, b.ID, VersionsQuery{Max: PageMax})
-			for _, v := range page.Versions {
-				for _, former := range v.Former {
-					got = append(got, fmt.Sprint(v.Key, " was ", former.Key, " ", former.Name))
-				}
-			}
+	var got []string
+	n.must(func(ctx context.Context, s *Store) error {
+		if err := s.Copier().MoveToFront(ctx, b, "b", renamed.VersionName, true); err != nil {
 			return err
-		})
-		var want []string
-		if level == membership.Level3 {
-			want = []string{"b was a " + original, "b was b " + renamed.VersionName}
 		}
-		if !slices.Equal(got, want) {
-			t.Errorf("level %d: got %q, want %q", level, got, want)
+		source := CopySource{Bucket: b.ID, Key: "b", Check: func(Info) error { return nil }}
+		if _, err := s.Copier().Copy(ctx, b, "c", source, nil, WriteOptions{}); err != nil {
+			return err
 		}
+		page, err := s.Lister().ListVersions(ctx, b.ID, VersionsQuery{Max: PageMax})
+		for _, v := range page.Versions {
+			for _, former := range v.Former {
+				got = append(got, fmt.Sprint(v.Key, " was ", former.Key, " ", former.Name))
+			}
+		}
+		return err
+	})
+	if want := []string{"b was a " + original, "b was b " + renamed.VersionName}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
@@ -179,6 +178,14 @@ func TestPartUploadedTwice(t *testing.T) {
 	c.checkBuffersReleased()
 }
 
+// withUncheckedCommits adds to a mutant the one without which a commit would supply or miss the block lists itself.
+func withUncheckedCommits(mutant string) []string {
+	if mutant == "" {
+		return nil
+	}
+	return []string{mutant, "object: a commit does not check its block lists"}
+}
+
 // TestCompletionOfUnacknowledgedPart: the upload of a part fails after one replica has stored it. The client finds the
 // part with ListParts and completes the upload. The object survives the loss of that replica.
 func TestCompletionOfUnacknowledgedPart(t *testing.T) {
@@ -186,10 +193,7 @@ func TestCompletionOfUnacknowledgedPart(t *testing.T) {
 		"multipart: a part is written back without its block list") {
 		var problems []string
 		for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
-			c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
-			if mutant != "" {
-				c.level = membership.Level3 // from level 4, the commit also supplies missing block lists
-			}
+			c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, withUncheckedCommits(mutant)...)
 			u := c.upload("k")
 			a := c.nodes[0]
 			options := table.ReadOptions{Consistency: level}

@@ -40,7 +40,7 @@ type nullVersionScan struct {
 
 // advance scans the next pages, and saves its position in the transaction that flags their rows.
 func (n *nullVersionScan) advance(ctx context.Context) error {
-	if n.done || !n.s.rows.OrdersByWrite() {
+	if n.done {
 		return nil
 	}
 	tables := []replica.Table[model.ObjectRow]{n.s.rows.Objects, n.s.rows.Versions}

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
@@ -22,11 +22,10 @@ import (
 
 var suspendedBucket = &bucket.Bucket{ID: testBucket, Versioning: bucket.Suspended}
 
-// newSuspendedCluster returns a cluster at a feature level whose bucket has suspended versioning. No job runs yet.
-func newSuspendedCluster(t *testing.T, level membership.FeatureLevel, mutant string) *testCluster {
+// newSuspendedCluster returns a cluster whose bucket has suspended versioning. No job runs yet.
+func newSuspendedCluster(t *testing.T, mutant string) *testCluster {
 	t.Helper()
 	c := newClusterOf(t, 70, 0, flat(), quick(), mutant)
-	c.level = level
 	c.setVersioning(bucket.Suspended)
 	return c
 }
@@ -70,16 +69,47 @@ func (c *testCluster) raceWithEdit(k Key, data string, delay time.Duration, edit
 	c.Run(time.Second)
 }
 
-// loseToEdit repeats raceWithEdit at feature level 2 until the edit has displaced the write from the version row.
-func (c *testCluster) loseToEdit(k Key, data string, edit func(context.Context, *Store) error) {
+// loseToEdit leaves the rows of a key as a race could below feature level 3: the object row has a conditional write of
+// data, but an edit of the previous null version has displaced that write from the version row. between runs after the
+// write.
+func (c *testCluster) loseToEdit(k Key, data string, isDeletion bool, between func()) {
 	c.T.Helper()
-	for delay := time.Duration(0); delay < 3*roundTrip; delay += roundTrip / 8 {
-		c.raceWithEdit(k, data, delay, edit)
-		if c.nodes[0].version(k, "") == data && c.nodes[0].version(k, NullVersion) != data {
-			return
-		}
+	a := c.nodes[0]
+	pk, sort := model.PartitionKeyOf(testBucket), model.NullSortKey(k)
+	a.writes(k, "older")
+	c.Run(time.Second)
+	var edited model.ObjectRow
+	a.update(func(open func([]byte) *replica.Tx) (err error) {
+		edited, _, err = a.store.rows.Versions.Get(&open(pk).Reader, sort)
+		return err
+	})
+
+	c.setLasting(true)
+	a.must(replacing(k, data))
+	c.setLasting(false)
+	edited.Winner.Amended = edited.Winner.Head().Next(a.now(), VersionID{9})
+	if isDeletion {
+		edited.Winner.State = model.StateRemoved
 	}
-	c.T.Fatalf("no edit of %s has displaced the write", k)
+	between()
+	c.Run(time.Second)
+	for _, n := range c.nodes {
+		n.update(func(open func([]byte) *replica.Tx) error {
+			tx, rows := open(pk), n.store.rows
+			row, err := rows.Versions.EncodeRow(sort, edited)
+			if err != nil {
+				return err
+			}
+			key := tx.KeyOf(replica.Version, sort)
+			err = rows.Versions.ReplaceUnreadable(tx, key, bytes.Clone(tx.Records().Get(key)), row.Value, nil)
+			if err == nil && !isDeletion {
+				payload := model.ContentSortKey([]byte(k), edited.Winner.BlockOwners()[0], 0)
+				err = rows.Contents.Merge(tx, payload, model.ContentRow{Data: []byte("older")})
+			}
+			rows.Objects.SetFlag(tx, []byte(k), false) // the earlier version saw no reason for a repair
+			return err
+		})
+	}
 }
 
 // compareNullVersion describes the reads of a key and of its null version that do not return want.
@@ -115,10 +145,10 @@ func (c *testCluster) advancePurgeMark() {
 }
 
 // TestEditOfOldNullVersion: a conditional write replaces a null version that was tagged when it was already older than
-// the purge mark. That needs no feature level.
+// the purge mark.
 func TestEditOfOldNullVersion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: an amendment follows the purge mark") {
-		c := newSuspendedCluster(t, membership.Level2, mutant)
+		c := newSuspendedCluster(t, mutant)
 		c.startAll()
 		a := c.nodes[0]
 		a.writes("k", "older")
@@ -133,7 +163,7 @@ func TestEditOfOldNullVersion(t *testing.T) {
 // by version ID agree afterwards, and the next version does not discard the write.
 func TestEditRacesWithNullVersion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: an amendment outranks a later write") {
-		c := newSuspendedCluster(t, membership.Level3, mutant)
+		c := newSuspendedCluster(t, mutant)
 		a := c.nodes[0]
 		var problems []string
 		var kept []Key
@@ -175,7 +205,7 @@ func TestProposalOnNewerNullVersion(t *testing.T) {
 
 	for _, mutant := range sched.MutantsToTest("versions: amendments of different writes are compared") {
 		var problems []string
-		newSuspendedCluster(t, membership.Level3, mutant).nodes[0].must(func(ctx context.Context, s *Store) error {
+		newSuspendedCluster(t, mutant).nodes[0].must(func(ctx context.Context, s *Store) error {
 			stale, err1 := nullRow(s, first, first.Next(30, VersionID{3}))
 			proposal := &replica.Proposal{Head: second.Next(40, VersionID{4})}
 			proposed, err2 := nullRow(s, second, proposal.Head)
@@ -219,33 +249,28 @@ func (n *testNode) suspects(keys ...Key) (found []Key) {
 	return found
 }
 
-// TestUpgradeRepairsNullVersions: the races of feature level 2 are repaired at level 3 if the object row still holds
+// TestUpgradeRepairsNullVersions: the races of feature level 2 are repaired if the object row still holds
 // the write, and are reported if a later version has discarded it.
 func TestUpgradeRepairsNullVersions(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: null versions are not scanned") {
-		c := newSuspendedCluster(t, membership.Level2, mutant)
-		c.startAll()
+		c := newSuspendedCluster(t, mutant)
 		a, large := c.nodes[0], string(content(1, 2*InlineMax))
-		c.loseToEdit("tagged", "new", taggingNull("tagged"))
-		c.loseToEdit("large", large, taggingNull("large"))
-		c.loseToEdit("deleted", "new", removing("deleted", NullVersion))
-		c.loseToEdit("lost", "new", taggingNull("lost"))
 		a.writes("sound", "older")
-		c.advancePurgeMark()
-
-		c.setVersioning(bucket.Versioned)
-		a.writes("lost", "next")
+		c.loseToEdit("tagged", "new", false, func() {})
+		c.loseToEdit("large", large, false, func() {})
+		c.loseToEdit("deleted", "new", true, func() {})
+		c.loseToEdit("lost", "new", false, func() {
+			c.setVersioning(bucket.Versioned)
+			a.writes("lost", "next")
+		})
 		a.must(replacing("sound", "next"))
 		a.must(taggingNull("sound"))
-		c.Run(time.Minute)
-		a.expect("tagged", "", "new", NullVersion, "older")
-		a.expect("large", "", large, NullVersion, "older")
-		a.expect("deleted", "", "new", NullVersion, "-")
+		c.Run(time.Second)
 		if got, want := len(c.mismatchedObjectRows()), 3*len(c.nodes); got != want {
 			t.Errorf("%d object rows differ from their newest version before the upgrade, want %d", got, want)
 		}
 
-		c.level = membership.Level3
+		c.startAll()
 		c.Run(time.Minute)
 		problems := slices.Concat(c.mismatchedObjectRows(), a.compareNullVersion("tagged", "new"),
 			a.compareNullVersion("large", large), a.compareNullVersion("deleted", "new"))
@@ -298,7 +323,7 @@ func TestNullVersionWithoutObjectRow(t *testing.T) {
 			{before: "older", want: "new", edit: taggingNull("k")},
 			{before: "older", want: "-", edit: removing("k", NullVersion)},
 		} {
-			c := newSuspendedCluster(t, membership.Level3, mutant)
+			c := newSuspendedCluster(t, mutant)
 			a := c.nodes[0]
 			if test.before != "" {
 				a.writes("k", test.before)
@@ -321,7 +346,7 @@ func TestNullVersionWithoutObjectRow(t *testing.T) {
 // object whose deletion has been purged. It gets no object row, and a client can delete it.
 func TestOldNullVersionDoesNotResurrectObject(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: a purged null version gets an object row") {
-		c := newSuspendedCluster(t, membership.Level3, mutant)
+		c := newSuspendedCluster(t, mutant)
 		c.startAll()
 		a := c.nodes[0]
 		old := model.Version{ID: VersionID{9}, Stamp: a.now()}
@@ -342,7 +367,7 @@ func TestOldNullVersionDoesNotResurrectObject(t *testing.T) {
 // version job runs before the copy is complete. The object stays deleted.
 func TestCopyDoesNotResurrectObject(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: a copying replica trusts its purge mark") {
-		c := newSuspendedCluster(t, membership.Level3, mutant)
+		c := newSuspendedCluster(t, mutant)
 		c.startAll()
 		a, replaced := c.nodes[0], c.nodes[2]
 		old := model.Version{ID: VersionID{9}, Stamp: a.now()}
@@ -425,7 +450,7 @@ func TestLateClearPendingDoesNotResurrectVersion(t *testing.T) {
 // recovers the tags, reads them and deletes the version. The first request must not report that it found no version.
 func TestOutcomeOfAmendmentOfDeletedNullVersion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("conditional: a replaced value rules out its amendment") {
-		c := newSuspendedCluster(t, membership.Level3, mutant)
+		c := newSuspendedCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
 		a.writes("k", "data")
 		c.Run(time.Second)

@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -69,9 +68,6 @@ type PartOptions struct {
 
 	copied bool // see model.PartRow.Copied
 }
-
-// featureCopiedParts marks the parts that were copied, so that bucket replication recognizes a multipart copy.
-const featureCopiedParts feature.Feature = 4
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.
 type objectWrite struct {

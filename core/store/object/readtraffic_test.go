@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -151,12 +150,6 @@ func TestReadTraffic(t *testing.T) {
 			},
 		},
 		{name: "gateway", copies: 2, roundTrips: 1, prepare: (*trafficTest).makeGateway},
-		{
-			name:       "before the upgrade",
-			copies:     2,
-			roundTrips: 1,
-			prepare:    func(c *trafficTest) { c.testCluster.level = membership.Level5 },
-		},
 
 		{name: "HEAD, monotonic", isHead: true, monotonic: true, roundTrips: 1},
 		{

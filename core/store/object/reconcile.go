@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/store/bucket"
@@ -156,9 +155,6 @@ func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, 
 	return s.replaceObjectRow(ctx, b, k, current, row)
 }
 
-// featureSourceBallots allows model.Version.SourceHasBallot.
-const featureSourceBallots feature.Feature = 4
-
 // chooseSuccessor is newestVersion for a caller that is about to make the result current. It preempts any deletion that
 // has found that version noncurrent, and would otherwise take effect after the restoration.
 //
@@ -182,7 +178,7 @@ func (s *Store) chooseSuccessor(ctx context.Context, b bucket.BucketID, k Key, a
 		if hasChanged {
 			continue // the version has been amended or deleted since it was read
 		}
-		next.SourceHasBallot = s.features.Has(featureSourceBallots)
+		next.SourceHasBallot = true
 		return next, err
 	}
 }

@@ -8,8 +8,6 @@ import (
 	"io"
 	"slices"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -24,9 +22,6 @@ import (
 //     Another such write replaces it, even if it is not current.
 //   - A restored version is a new write, with a new version ID. In the mode RestoreExact, its field Original
 //     records the position (Order) that it had in the saved history. Later versions have higher positions.
-
-// featureOriginalWrites allows model.Version.Original.
-const featureOriginalWrites feature.Feature = 4
 
 // ErrNotRestorable means that a version cannot be restored into a bucket in the requested mode.
 var ErrNotRestorable = errors.New("the version cannot be restored")
@@ -85,7 +80,7 @@ func (p *RestorePlan) requireState(current model.Version) {
 
 // PlanRestore decides how to restore v, and changes nothing.
 //
-// Errors: ErrNotRestorable, ErrBadKey, membership.ErrUpgradeUnfinished, *quorum.Error.
+// Errors: ErrNotRestorable, ErrBadKey, *quorum.Error.
 // Cost: 1 or 2 round trips. Except in RestoreExact, it reads all of a current object that has the ETag of v.
 func (r Restorer) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedVersion, mode RestoreMode) (
 	p *RestorePlan, err error) {
@@ -113,8 +108,6 @@ func (r Restorer) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *Res
 	// now.
 	isNull := v.Version == NullVersion
 	switch {
-	case !r.s.features.Has(featureOriginalWrites):
-		return "", fmt.Errorf("restore a history: %w", membership.ErrUpgradeUnfinished)
 	case b.Versioning == bucket.Unversioned && (!isNull || v.Marker):
 		return "", fmt.Errorf("%w: bucket %s has no versioning", ErrNotRestorable, b.Name)
 	case b.ObjectLock == nil && v.Lock != (LockState{}):

@@ -9,7 +9,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -55,8 +54,6 @@ type Config struct {
 	Jobs     *job.Registry
 	// LookUpBucket returns a bucket's current settings without a round trip, or bucket.ErrNoSuchBucket.
 	LookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
 	// PartSizeMin is the minimum size in bytes of every part but the last. Zero means that of S3, PartSizeMin.
@@ -102,7 +99,6 @@ type sharedState struct {
 	versions      *versionRepairJob
 
 	lookUpBucket     func(ctx context.Context, name string) (bucket.Bucket, error)
-	features         feature.Gates
 	checkUploadFits  func(ctx context.Context, size int64, coded bool) error
 	checkRowFits     func(pk []byte) error
 	checkContentFits func(pk []byte) error // may be nil
@@ -112,6 +108,8 @@ type sharedState struct {
 	readMax     time.Duration // the longest time for which garbage collection spares the blocks of a read
 
 	onSuspectedLoss func(SuspectedLoss) // may be nil
+	// alterVersionWrite is nil except in tests, where it leaves behind the lasting proposals of earlier versions.
+	alterVersionWrite func(*table.ConditionalWrite)
 }
 
 // copiesMax is the number of copies that may stream content through a node concurrently. A copy holds read
@@ -130,7 +128,6 @@ func New(c Config) *Store {
 		group:        c.Group,
 		topology:     c.Topology,
 		lookUpBucket: c.LookUpBucket,
-		features:     c.Features,
 		copies:       limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention:    retentionClock{clock: c.Clock, topology: c.Topology},
 		fetcher:      &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
@@ -154,7 +151,6 @@ func New(c Config) *Store {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
 	s.rows.ReadClocks = s.retention.readClocks
-	s.rows.Features = c.Features
 
 	server := model.NewQueryServer(c.Rows, c.Tables.Store)
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
@@ -80,7 +79,6 @@ var stories = []story{
 	},
 	{name: "part uploaded twice", mutant: "reclaim: references keyed by upload", tell: partTwice},
 	{name: "coordinator that slept", mutant: "gc: a request that began too early is committed", tell: sleeper},
-	{name: "completion that slept", mutant: "gc: a forgotten upload goes on", tell: lateCompletion},
 	{name: "upload of a lost store", mutant: "gc: only the newest stamp of a row counts", tell: lostUpload},
 	{name: "replaced version", mutant: "versions: what only a version names is garbage", tell: versionReplaced},
 	{
@@ -362,13 +360,15 @@ func sleeper(c *testCluster) error {
 	return nil
 }
 
-// lateCompletion: of two completions of an upload one sleeps, until the object has been deleted and its
-// blocks are gone, and nobody remembers the upload. Then it goes on.
-func lateCompletion(c *testCluster) error {
-	if sched.MutantsBuilt {
-		c.level = membership.Level3 // from level 4, the missing block lists stop the completion too
+// TestLateCompletion: of two completions of an upload one sleeps, until the object has been deleted and its blocks are
+// gone, and nobody remembers the upload. Then it goes on.
+func TestLateCompletion(t *testing.T) {
+	for _, m := range sched.MutantsToTest("gc: a forgotten upload goes on") {
+		c := newClusterOf(t, 31, 16*kib, flat(), quick(), withUncheckedCommits(m)...)
+		if err := sleepInCompletion(c, false); (err != nil) != (m != "") {
+			t.Errorf("mutant %q: lost: %v", m, err)
+		}
 	}
-	return sleepInCompletion(c, false)
 }
 
 // The same story for a completion that sleeps after its speculative read.

@@ -343,13 +343,11 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write comm
 	}
 
 	// Block lists that are too long for the commit are written as late as possible, because nothing repairs
-	// or migrates them until a row refers to them. If the replicas are too old to check that they still have
-	// the lists, guardBlockLists writes them once more after the commit.
+	// or migrates them until a row refers to them.
 	with, err := uw.storeBlockLists(ctx)
 	if err != nil {
 		return err
 	}
-	write = uw.guardBlockLists(ctx, write)
 	ready := uw.doneFuture(uw.s.env, uw.s.group, timing.From(ctx).Begin(timing.Blocks))
 
 	var unknown error // error of a speculative commit that may have been merged

@@ -29,7 +29,7 @@ type Usage struct {
 
 // TrashUsage is the storage used by a bucket's noncurrent versions and delete markers, which form the trash of a place.
 type TrashUsage struct {
-	// Known is false below feature level 3, and afterwards until a replica has recounted the bucket. The other fields
+	// Known is false until a replica has counted the bucket's breakdown. The other fields
 	// are then zero.
 	Known bool
 	// Bytes is the size and the metadata of their version rows. It may be off by a few bytes for each current

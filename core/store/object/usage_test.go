@@ -7,9 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
-	"granary/sim/sched"
 )
 
 // expectUsage demands that all nodes give the same usage of the test bucket, from the replicas and from their own
@@ -115,55 +113,45 @@ func (c *testCluster) trashUsage() (trash TrashUsage) {
 	return trash
 }
 
-// The rows of feature level 2 are recounted at level 3, and not earlier. A bucket without old versions then has an
-// empty trash, however its objects became current.
-func TestTrashUsageAfterUpgrade(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("usage: the breakdown ignores the feature level") {
-		c := newClusterOf(t, 1, 0, flat(), quick(), mutant)
-		c.level = membership.Level2
-		c.startAll()
-		a := c.nodes[0]
-		a.writes("unversioned", "kept")
-		a.writes("converted", "old")
-		c.setVersioning(bucket.Suspended)
-		a.writes("suspended", "kept")
-		c.setVersioning(bucket.Versioned)
-		a.writes("converted", "new")
-		a.writes("zero\x00byte", "kept")
-		old := a.writes("conditional", "old")
-		a.must(replacing("conditional", "new"))
-		a.writes("deleted", string(content(1, 10_000)))
-		marker := a.removes("deleted", "").Version
-		if got := c.trashUsage(); got.Known != (mutant != "") {
-			t.Errorf("mutant %q: at level 2, the trash is %+v", mutant, got)
-		}
+// A bucket without old versions has an empty trash, however its objects became current.
+func TestTrashUsageWithoutOldVersions(t *testing.T) {
+	c := newClusterOf(t, 1, 0, flat(), quick())
+	c.startAll()
+	a := c.nodes[0]
+	a.writes("unversioned", "kept")
+	a.writes("converted", "old")
+	c.setVersioning(bucket.Suspended)
+	a.writes("suspended", "kept")
+	c.setVersioning(bucket.Versioned)
+	a.writes("converted", "new")
+	a.writes("zero\x00byte", "kept")
+	old := a.writes("conditional", "old")
+	a.must(replacing("conditional", "new"))
+	a.writes("deleted", string(content(1, 10_000)))
+	marker := a.removes("deleted", "").Version
+	if got := c.trashUsage(); got.Bytes < 10_000 || got.MarkerCopies == 0 {
+		t.Errorf("with old versions, the trash is %+v", got)
+	}
+	a.removes("converted", NullVersion)
+	a.removes("conditional", old)
+	a.removes("deleted", marker)
+	if got := c.trashUsage(); got != (TrashUsage{Known: true}) {
+		t.Errorf("without old versions, the trash is %+v", got)
+	}
 
-		c.level = membership.Level3
-		if got := c.trashUsage(); got.Bytes < 10_000 || got.MarkerCopies == 0 {
-			t.Errorf("at level 3, the trash is %+v", got)
+	// The trash is never negative, so only a trash that is not empty shows an overestimate of the current objects.
+	marker = a.removes("absent", "").Version
+	got := c.trashUsage().Bytes
+	a.must(func(_ context.Context, s *Store) error {
+		recount, err := s.Inventory()
+		if want := recount.trash[testBucket].Bytes; got != want {
+			t.Errorf("the trash has %d bytes, want exactly %d", got, want)
 		}
-		a.removes("converted", NullVersion)
-		a.removes("conditional", old)
-		c.level = membership.Level4 // see model.Version.SourceHasBallot
-		a.removes("deleted", marker)
-		if got := c.trashUsage(); got != (TrashUsage{Known: true}) {
-			t.Errorf("without old versions, the trash is %+v", got)
-		}
-
-		// The trash is never negative, so only a trash that is not empty shows an overestimate of the current objects.
-		marker = a.removes("absent", "").Version
-		got := c.trashUsage().Bytes
-		a.must(func(_ context.Context, s *Store) error {
-			recount, err := s.Inventory()
-			if want := recount.trash[testBucket].Bytes; got != want {
-				t.Errorf("the trash has %d bytes, want exactly %d", got, want)
-			}
-			return err
-		})
-		a.removes("absent", marker)
-		a.must(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "converted", "", "a=b") })
-		if got := c.trashUsage(); got.Bytes != 0 {
-			t.Errorf("tags have added %d bytes to the trash", got.Bytes)
-		}
+		return err
+	})
+	a.removes("absent", marker)
+	a.must(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "converted", "", "a=b") })
+	if got := c.trashUsage(); got.Bytes != 0 {
+		t.Errorf("tags have added %d bytes to the trash", got.Bytes)
 	}
 }

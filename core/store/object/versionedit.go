@@ -197,7 +197,7 @@ func (ed versionEditor) prepareObjectRowForEdit(ctx context.Context, e *versionE
 		return err
 	case e.onlyCurrent && (!now.Exists() || now.RowVersionID() != e.name):
 		return model.ErrStateChanged
-	case !now.MissedWriteOf(found.Version), found.Versioning != bucket.Versioned && !ed.s.rows.OrdersByWrite():
+	case !now.MissedWriteOf(found.Version):
 		return nil
 	}
 

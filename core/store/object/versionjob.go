@@ -103,7 +103,7 @@ func (j *versionRepairJob) runPass(ctx context.Context) error {
 	for _, q := range j.queues {
 		err = errors.Join(err, q.loadNextPage())
 	}
-	return errors.Join(err, scanErr, j.s.tables.ExtendBreakdown(ctx, breakdownBatches))
+	return errors.Join(err, scanErr, j.s.tables.Store.ExtendBreakdown(ctx, breakdownBatches))
 }
 
 // repairFlaggedRows repairs the rows of the current pages that their coordinators have not finished in the meantime.

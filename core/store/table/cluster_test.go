@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
@@ -32,8 +31,6 @@ type testCluster struct {
 	// views, if not nil, returns the views instead of view. learn, if not nil, is called to fetch newer ones.
 	views func(layout.Prefix) (migration.View, error)
 	learn func()
-	// upgraded is whether the feature level excludes version 0.1.
-	upgraded bool
 }
 
 type testNode struct {
@@ -142,7 +139,6 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 			Jobs:            n.Jobs,
 			CheckSpace:      func() error { return n.full },
 			GC:              collect,
-			Features:        feature.Select(func(feature.Feature) bool { return c.upgraded }),
 			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited },
 		})
 		n.tables.RegisterFetch("row", fetchOneRow(n.marks))

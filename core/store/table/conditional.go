@@ -34,7 +34,8 @@ type ConditionalWrite struct {
 	// Build returns the rows to write, given the version (head) assigned to the new state. The row that Row
 	// identifies must come last.
 	Build func(replica.Head) ([]replica.Row, error)
-	// Lasting sets replica.Proposal.Lasting. The row must then record its position; see replica.VoteHooks.Lasted.
+	// Lasting sets replica.Proposal.Lasting. The row must then record its position; see replica.VoteHooks.Lasted. Only
+	// tests set it, to leave behind the proposals that earlier versions have stored.
 	Lasting bool
 	// Probe holds rows that replicas refuse whenever the bucket's state makes them refuse the rows of Build. They are
 	// validated before there is a proposal, and never stored. Without a probe, a write that only one outdated replica
@@ -231,7 +232,6 @@ func (t *Tables) newCoordinator(r conditional.Replicas) *conditional.Coordinator
 		Topology:      t.topology,
 		Quorum:        t.quorum,
 		ExpectedDelay: t.expectedDelay,
-		Features:      t.features,
 	})
 }
 

@@ -23,8 +23,8 @@ const (
 )
 
 // StoredDependents describes the dependents of a written row that were stored by earlier writes. Those may have reached
-// other quorums, or the replicas of an earlier layout. With FeatureRequiredDependents, a replica counts toward the
-// write only if it has all the dependents, and the coordinator sends it those that it lacks.
+// other quorums, or the replicas of an earlier layout. A replica counts toward the write only if it has all the
+// dependents, and the coordinator sends it those that it lacks.
 //
 // Source: DESIGN.md, "Dependents that precede their row".
 type StoredDependents struct {
@@ -67,15 +67,6 @@ func (t *Tables) batchesOfDependents(dependents []replica.Row) iter.Seq[[]replic
 			yield(dependents[start:])
 		}
 	}
-}
-
-// requirementOf returns the form of dependents that is sent to replicas, or nil if there is none or they may not
-// support it.
-func (t *Tables) requirementOf(dependents *StoredDependents) *replica.RequiredDependents {
-	if dependents == nil || !t.features.Has(replica.FeatureRequiredDependents) {
-		return nil
-	}
-	return &dependents.RequiredDependents
 }
 
 // sendMissingDependents stores on one replica the dependents that it has reported as missing. header supplies the
@@ -138,7 +129,7 @@ func (t *Tables) resendWithDependents(ctx context.Context, to rt.NodeID, req *wr
 
 // coordinatorFor returns the coordinator that runs a conditional write.
 func (t *Tables) coordinatorFor(c ConditionalWrite) *conditional.Coordinator {
-	if t.requirementOf(c.Dependents) == nil {
+	if c.Dependents == nil {
 		return t.coordinator
 	}
 	return t.newCoordinator(replicasWithDependents{rowReplicas{t}, c})

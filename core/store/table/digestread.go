@@ -9,7 +9,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/zeebo/blake3"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
@@ -20,9 +19,6 @@ import (
 // This file keeps replicas from sending rows that the coordinator has already. It changes only how a reply is
 // transmitted: the read sees the same replies as without it.
 // Source: DESIGN.md, "Digest reads".
-
-// FeatureDigestReads lets a read carry the digest of the coordinator's own rows. Older replicas would reject it.
-const FeatureDigestReads feature.Feature = 6
 
 // ownReplyWait is how long a digest read waits for the coordinator's replica before it asks the others without a
 // digest. It is ample for the page cache or an SSD, and bounds the delay that a slow or stalled disk can add.

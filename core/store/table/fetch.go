@@ -42,8 +42,7 @@ type fetchRequest struct {
 	// no proposal is needed.
 	Table replica.TableID `cbor:"5,keyasint,omitempty"`
 	Sort  []byte          `cbor:"6,keyasint,omitempty"`
-	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see digestReply. It is
-	// set only with FeatureDigestReads.
+	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see digestReply.
 	KnownDigest []byte `cbor:"7,keyasint,omitempty"`
 }
 
@@ -267,7 +266,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 		f.hedgeDelay = t.topology.HedgeDelay(nodes)
 	}
 	asksSelfAndPeers := first == 0 && len(nodes) > 1 && nodes[0] == t.env.Self()
-	isDigestRead := opts.withDependents && asksSelfAndPeers && t.features.Has(FeatureDigestReads)
+	isDigestRead := opts.withDependents && asksSelfAndPeers
 	if isDigestRead {
 		first = 1
 	}

@@ -240,7 +240,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 	// A write that was promised a ballot before the barrier may have its proposal on a replica that lacks the barrier.
 	resolve := t.coordinator.Resolve
 	if after != nil && schema.Voted() {
-		resolve, req.Promises = t.coordinator.ResolveAndClose, t.features.Has(featureListedPromises)
+		resolve, req.Promises = t.coordinator.ResolveAndClose, true
 	}
 
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }

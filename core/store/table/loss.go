@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
@@ -52,7 +51,7 @@ func (t *Tables) handleDiscardRow(ctx context.Context, _ rt.NodeID, req *discard
 
 // DiscardLostRow has the replicas of a row discard it if it is beyond repair, and its table lets clients replace it.
 // This serves deletions by a conditional write, which cannot replace a row without reading it. Any other row is left
-// alone. Without membership.FeatureDiscardLostRows, it does nothing unless this node is the only replica.
+// alone.
 //
 // Errors: the first error of a replica.
 func (t *Tables) DiscardLostRow(ctx context.Context, row replica.RowQuery) error {
@@ -61,9 +60,6 @@ func (t *Tables) DiscardLostRow(ctx context.Context, row replica.RowQuery) error
 		return err
 	}
 	nodes := view.Targets()
-	if !t.features.Has(membership.FeatureDiscardLostRows) && !slices.Equal(nodes, []rt.NodeID{t.env.Self()}) {
-		return nil
-	}
 	ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	req := &discardRowRequest{Key: rowkey.Append(nil, layout.PrefixOf(row.PK), byte(row.Table), row.PK, row.Sort)}

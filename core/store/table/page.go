@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -46,12 +45,9 @@ type pageRequest struct {
 	Bytes   int             `cbor:"6,keyasint,omitempty"` // size limit of the response; 0 means pageBytesMax
 	Queries []pageQuery     `cbor:"4,keyasint"`
 	Plan    migration.Plan  `cbor:"5,keyasint,omitzero"`
-	// Promises makes a row count as pending even if it has a promise and no proposal; see featureListedPromises.
+	// Promises makes a row count as pending even if it has a promise and no proposal, for a listing behind a Barrier.
 	Promises bool `cbor:"7,keyasint,omitempty"`
 }
-
-// featureListedPromises lets a listing behind a Barrier ask for the promises of conditional writes.
-const featureListedPromises feature.Feature = 4
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
 // set, rows whose sort keys are equal up to the first delimiter after PrefixLen bytes form a group, and the

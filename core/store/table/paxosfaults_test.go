@@ -50,7 +50,6 @@ func newPaxosCluster(t *testing.T, mutant string) *paxosCluster {
 	c.a = c.nodes[0]
 	c.b = c.nodes[1]
 	c.c = c.nodes[2]
-	c.upgraded = true
 	c.openConnections()
 	for _, n := range c.nodes {
 		n.tables.coordinator = n.tables.newCoordinator(faultyReplicas{rowReplicas{n.tables}, c, n})

@@ -115,10 +115,3 @@ func playPurgedValueMeetsBallot(c *paxosCluster) error {
 	row, mark := c.closeBallotOfPurgedItem()
 	return brokenIf(!row.Join(item{Written: mark}).isDeleted(), "the purged value has returned")
 }
-
-// Version 0.1 miscounts an item that has a history but no partition key.
-func playBallotBeforeUpgrade(c *paxosCluster) error {
-	c.upgraded = false
-	row, _ := c.closeBallotOfPurgedItem()
-	return brokenIf(row != item{Decided: row.Decided}, "a replica of version 0.1 would have received %+v", row)
-}

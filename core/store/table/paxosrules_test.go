@@ -55,10 +55,8 @@ func TestConditionalRules(t *testing.T) {
 		{play: playRefusalByOneReplica, mutants: []string{"revert: a refusal hides an unknown outcome"}},
 		{play: playPreemptedReader, mutants: []string{"conditional: readers do not back off"}},
 		{play: playRejectionByReplacement, mutants: []string{"conditional: a fast proposal is abandoned early"}},
-		{play: playRecoveryBeforeUpgrade, mutants: []string{"conditional: replacements count before the upgrade"}},
 		{play: playProposalInOldImage, mutants: []string{"conditional: a purged proposal is recovered"}},
 		{play: playPurgedValueMeetsBallot, mutants: []string{"revert: a ballot forgets the purge mark"}},
-		{play: playBallotBeforeUpgrade, mutants: []string{"conditional: a ballot has a purge mark before the upgrade"}},
 		{play: playItemWithMissedValue, mutants: []string{"conditional: fast proposals of unvoted rows"}},
 		{
 			play: playWriteDuringMigration,
@@ -504,16 +502,6 @@ func playRejectionByReplacement(c *paxosCluster) error {
 		c.T.Errorf("the holder is %d, so the recovery did not decide the proposal", holder)
 	}
 	return brokenIf(write.failed(), "the write returned %v, but took effect", write.err)
-}
-
-// As above, but the coordinator has version 0.1, which reports the write as failed.
-func playRecoveryBeforeUpgrade(c *paxosCluster) error {
-	c.upgraded = false
-	c.useTwoReplicas()
-	c.acceptInPhase(replica.FastAccept, 1, c.a)
-
-	_ = c.resolve(c.a) // it has no quorum
-	return brokenIf(c.read(c.a, Eventual).Holder != 0, "a failed write took effect")
 }
 
 // A store that is not in sync holds a proposal whose row has been deleted and purged since.

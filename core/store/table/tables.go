@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -60,8 +59,6 @@ type Config struct {
 	ComplianceClock func() time.Duration
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -94,8 +91,6 @@ type Tables struct {
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
 	throttle        *Throttle
-
-	features feature.Gates
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -144,7 +139,6 @@ func New(c Config) *Tables {
 		ComplianceClock:  c.ComplianceClock,
 		OnUnreadable:     unreadable.Add,
 		CheckRepairSpace: c.CheckRepairSpace,
-		Features:         c.Features,
 		IsAnyCongested:   throttle.isAnyCongested,
 	})
 	repairer := repair.New(repair.Config{
@@ -157,7 +151,6 @@ func New(c Config) *Tables {
 		Jobs:          c.Jobs,
 		Group:         c.Group,
 		IsConfirmedBy: c.IsConfirmedBy,
-		Features:      c.Features,
 	})
 	t := &Tables{
 		Store:           rows,
@@ -179,7 +172,7 @@ func New(c Config) *Tables {
 	}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.throttle = throttle
-	t.putClocks, t.features = c.PutClocks, c.Features
+	t.putClocks = c.PutClocks
 
 	t.uncountedStore = c.UncountedStore
 	if t.uncountedStore == nil {

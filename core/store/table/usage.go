@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/kv"
@@ -46,7 +45,7 @@ func (t *Tables) handleUsage(ctx context.Context, _ rt.NodeID, req *usageRequest
 	// One batch completes the breakdown of a new or small store, which then need not wait for the background job. If it
 	// fails, the response only lacks the breakdown, and that job reports the error.
 	if slices.ContainsFunc(req.Spans, func(s UsageSpan) bool { return s.Table == replica.Object }) {
-		_ = t.ExtendBreakdown(ctx, 1)
+		_ = t.Store.ExtendBreakdown(ctx, 1)
 	}
 
 	// The caller takes the maximum over the replicas. If this one still lacked a deletion that its node has just
@@ -65,14 +64,6 @@ func (t *Tables) handleUsage(ctx context.Context, _ rt.NodeID, req *usageRequest
 		return nil
 	})
 	return resp, err
-}
-
-// ExtendBreakdown calls replica.Store.ExtendBreakdown if the feature level allows it.
-func (t *Tables) ExtendBreakdown(ctx context.Context, batches int) error {
-	if !t.features.Has(membership.FeatureUsageBreakdown) {
-		return nil
-	}
-	return t.Store.ExtendBreakdown(ctx, batches)
 }
 
 // Usage returns the item count and byte size that the rows of each span account for. If the replicas differ,

@@ -85,7 +85,7 @@ type writeRequest struct {
 	Began hlc.Stamp `cbor:"7,keyasint,omitempty"`
 	// VoteAgain makes the replica ignore its earlier vote on the same rows; see replica.Batch.VoteAgain.
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
-	// Dependents must be present on the replica. It needs FeatureRequiredDependents.
+	// Dependents must be present on the replica.
 	Dependents *replica.RequiredDependents `cbor:"9,keyasint,omitempty"`
 	// WasNewest is replica.Batch.WasNewest. A coordinator sends it only to itself, so it needs no feature level.
 	WasNewest []bool `cbor:"10,keyasint,omitempty"`
@@ -339,7 +339,9 @@ func (t *Tables) prepareWriteAttempt(ctx context.Context, w Write, pending []int
 	if req, err = w.buildRequest(pending, stamp); err == nil {
 		req.StampFloor = floor
 		req.Plan = view.Plan()
-		req.Dependents = t.requirementOf(w.Dependents)
+		if w.Dependents != nil {
+			req.Dependents = &w.Dependents.RequiredDependents
+		}
 	}
 	return view, stamp, req, err
 }

@@ -156,9 +156,6 @@ func (c *creation) beginRun(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if config.Cluster == "" {
-		return errors.New("the node runs an earlier version of granary: upgrade and restart it")
-	}
 	c.clusterID = config.Cluster
 
 	runs, err := c.repo.Runs(ctx)

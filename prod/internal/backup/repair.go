@@ -8,7 +8,6 @@ import (
 	"iter"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
@@ -27,8 +26,6 @@ type bucketRestore struct {
 	bucket   *BucketReport
 	selector Selector
 	mode     contents.Mode
-
-	isNodeTooOld atomic.Bool // the node cannot repair versions
 
 	unreadableMu sync.Mutex
 	unreadable   []contents.Entry // waiting for repairBatch
@@ -59,10 +56,6 @@ func (b *bucketRestore) restoreObjects(ctx context.Context) error {
 	})
 	if err = b.tolerateDamage(b.bucket.Name, err); err != nil {
 		return err
-	}
-	if b.isNodeTooOld.Load() {
-		b.Result.Notes.Addf("the older versions in %s were not checked or repaired, because the node runs an earlier "+
-			"version of granary", b.bucket.Name)
 	}
 	return b.repairBatch(ctx, b.takeUnreadable(1))
 }
@@ -126,7 +119,7 @@ func (b *bucketRestore) listSelected(ctx context.Context) iter.Seq2[*contents.En
 // version on top of it.
 func (b *bucketRestore) restorePair(ctx context.Context, p versionPair) error {
 	hasListedContent := p.listed != nil && !p.listed.Marker && p.listed.Size > 0
-	if hasListedContent && !b.isNodeTooOld.Load() {
+	if hasListedContent {
 		isDone, err := b.checkListed(ctx, *p.listed, p.saved)
 		if isDone {
 			return b.skipFailureOf(ctx, *p.listed, err)
@@ -159,9 +152,6 @@ func (b *bucketRestore) checkListed(ctx context.Context, e contents.Entry, saved
 	isReadable, err := b.target.IsReadable(ctx, query)
 	b.Progress.Entries.Add(1)
 	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		b.isNodeTooOld.Store(true)
-		return false, nil
 	case isBeyondRepair(err):
 		return false, nil
 	case err != nil:

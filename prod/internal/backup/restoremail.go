@@ -81,17 +81,13 @@ func (r *Restore) RepairMail(ctx context.Context, cluster Cluster) error {
 			bucket:  r.Report.Buckets[i],
 		}
 		err := forEach(ctx, b.target.List(ctx, ""), func(ctx context.Context, e contents.Entry) error {
-			if e.Marker || !mail.OwnsObject(e.Key) || b.isNodeTooOld.Load() {
+			if e.Marker || !mail.OwnsObject(e.Key) {
 				return nil
 			}
 			return b.skipFailureOf(ctx, e, b.repairMailObject(ctx, archive, e))
 		})
 		if err != nil {
 			r.Result.Failures.Addf("the mail in %s was not checked completely: %v", current.Name, err)
-		}
-		if b.isNodeTooOld.Load() {
-			r.Result.Notes.Addf("mail was not checked or repaired, because the node runs an earlier version of granary")
-			break
 		}
 	}
 	return ctx.Err()
@@ -102,9 +98,6 @@ func (b *bucketRestore) repairMailObject(ctx context.Context, archive mail.Archi
 	isReadable, err := b.target.IsReadable(ctx, e)
 	b.Progress.Entries.Add(1)
 	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		b.isNodeTooOld.Store(true)
-		return nil
 	case isReadable, errors.Is(err, contents.ErrGone):
 		return nil
 	case err != nil:

@@ -36,7 +36,7 @@ const (
 "uptime_seconds":3725.5},"s3":{"endpoint":"http://127.0.0.1:3900","region":"us-east-1"},
 "storage":{"metadata_bytes":1234567,
 "disk_total_bytes":500000000000,"disk_free_bytes":400000000000,
-"encrypted":true},"stored":{"buckets":2,"objects":1200,"bytes":3400000000,"uploads":1,"upload_bytes":5000000},
+"encrypted":true,"cipher":"AES-256-GCM"},"stored":{"buckets":2,"objects":1200,"bytes":3400000000,"uploads":1,"upload_bytes":5000000},
 "cluster":{"id":"00112233445566",
 "founder":"aaaabbbbcccc",
 "replicas":3,"min_zones":0,"partitions":256,"layout_version":2,"usable_bytes":1500000000000,
@@ -51,7 +51,7 @@ const (
 "partitions":0}],
 "erasure_coding":{"code":"2+1","durability":"any zone may be lost","trim_blocks":3,"trim_bytes":3000000,
 "trim_waiting":"waiting for beta"},
-"warnings":[{"kind":"example","text":"something burns"}]}`
+"warnings":[{"kind":"example","title":"something burns","cause":"It is hot.","remedy":"Put it out."}]}`
 	aloneJSON = `{"version":"v1","dev":true,"ready":true,"node":{"id":"aaaabbbbcccc","name":"alpha",
 "uptime_seconds":1},
 "s3":{"endpoint":"http://127.0.0.1:3900","region":"us-east-1"},"storage":{"metadata_bytes":0,

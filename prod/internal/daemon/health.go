@@ -58,7 +58,7 @@ func (d *Daemon) registerHealthGauges() {
 func (d *Daemon) lastBackupTime() (ended float64) {
 	log := d.node.BackupLog()
 	all, err := log.Destinations()
-	if err != nil || !log.IsEnabled() {
+	if err != nil {
 		return math.NaN()
 	}
 	for _, destination := range all {

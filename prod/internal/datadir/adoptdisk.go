@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/lib/aead"
 	"granary/prod/internal/datadir/fscheck"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/encryption"
 	"granary/prod/internal/sched"
 )
 
@@ -157,7 +157,7 @@ func (in *Inspection) adoptConfiguredDisk(i int) error {
 	}
 
 	// The format of a lost DISK file is unknown. The new one gets that which this machine would have needed.
-	opts.ChooseCipher = func() aead.Cipher { return chooseCipherAt(in.format.Level) }
+	opts.ChooseCipher = encryption.FastestCipher
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	id, err := diskfs.Adopt(env, opts)

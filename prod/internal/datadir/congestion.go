@@ -25,8 +25,5 @@ func (st *Storage) checkCongestion() (list health.Warnings, state membership.Dis
 		Cause:  "Writes have to wait or fail with SlowDown, or this replica falls behind.",
 		Remedy: remedy + ". See docs/reference/sizing.md.",
 	})
-	if st.node.Cluster().RequireFeature(membership.FeatureCongestion) == nil {
-		state = membership.MetadataSlow
-	}
-	return list, state
+	return list, membership.MetadataSlow
 }

@@ -16,6 +16,7 @@ import (
 	"granary/core/store/block/local"
 	"granary/core/store/block/transfer"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/encryption"
 	"granary/prod/internal/sched"
 )
 
@@ -194,8 +195,8 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		s.opts.Evict = in.diskEviction
 		s.opts.MustExist = s.isNew() && in.mustDirExist(s.opts.Root)
 		if !readOnly {
-			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
-			s.opts.ChooseCipher = user.chooseCipher
+			s.opts.UsePacks, s.opts.IsHeld = true, user.hold.isActive
+			s.opts.ChooseCipher = encryption.FastestCipher
 			s.opts.MetadataQuota, s.opts.IsMemoryScarce = user.ballast.Quota, user.isMemoryScarce
 			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}

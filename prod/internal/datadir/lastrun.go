@@ -14,8 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/rt"
@@ -52,9 +50,6 @@ const onlySourceLine = "only-source\n"
 
 // mountLineFormat is the format of an entry of lastRun.mounts. These lines end the file.
 const mountLineFormat = "mount %q %q\n"
-
-// featureMountPoints records lastRun.mounts.
-const featureMountPoints = feature.Feature(membership.Level6)
 
 func (r lastRun) isInCluster() bool { return len(r.cluster) > 0 }
 
@@ -234,9 +229,6 @@ func (st *Storage) watchStore() error {
 func (st *Storage) listMountPoints() map[string]string {
 	mounts := map[string]string{}
 	maps.Copy(mounts, st.dir.lastRun.mounts)
-	if st.node.Cluster().RequireFeature(featureMountPoints) != nil {
-		return mounts
-	}
 	for _, m := range st.disk.MemberDisks() {
 		if disk := fileDisk(m); disk != nil && disk.MountPoint() != "" {
 			mounts[absolutePath(m.Name)] = disk.MountPoint()

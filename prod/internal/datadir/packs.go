@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/cluster/feature"
-	"granary/core/cluster/membership"
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -19,20 +17,11 @@ import (
 	"granary/prod/internal/diskfs"
 )
 
-// featurePacks stores blocks in packs, which version 0.2 cannot read.
-const featurePacks = feature.Feature(membership.Level3)
-
 // packMaintenanceInterval bounds the writes that a start has to scan after a crash, and the rate of compaction.
 const packMaintenanceInterval = 2 * time.Second
 
 // packCompactionRetryDelay follows a failed compaction, each of which may end a pack.
 const packCompactionRetryDelay = 10 * time.Minute
-
-// mayWritePacks implements diskfs.Options.UsePacks.
-func (st *Storage) mayWritePacks() bool {
-	cluster := st.cluster.Load()
-	return cluster != nil && cluster.RequireFeature(featurePacks) == nil
-}
 
 // packCompactionSpec has no speed limit, because each disk already compacts only one small batch per
 // packMaintenanceInterval.

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"syscall"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/node"
@@ -52,6 +53,7 @@ const (
 	codeNotDataDir       refusal.Code = "not-a-data-dir"
 	codePermission       refusal.Code = "permission-denied"
 	codeRowsMissing      refusal.Code = "rows-missing"
+	codeUpgradeSkipped   refusal.Code = "upgrade-skipped"
 	codeUpgradeSnapshot  refusal.Code = "upgrade-snapshot-failed"
 	codeWrongKind        refusal.Code = "wrong-kind"
 )
@@ -72,6 +74,7 @@ func classifyProblem(err error) refusal.Code {
 	}{
 		{ErrInUse, codeInUse}, {diskfs.ErrInUse, codeInUse}, {ErrWrongOwner, codePermission},
 		{ErrNotDataDir, codeNotDataDir}, {ErrWrongDataDirKind, codeWrongKind},
+		{membership.ErrUpgradeSkipped, codeUpgradeSkipped},
 		{ErrWrongEncryptionKey, codeEncryptionKey}, {encryption.ErrKeyFile, codeEncryptionKey},
 		{errDataDirMissing, codeDataDirMissing}, {errMetadataLost, codeMetadataLost},
 		{errAnotherNode, codeAnotherNode}, {errNodeKeyLost, codeNodeKeyLost},
@@ -157,6 +160,9 @@ func explainError(ctx context.Context, opts Options, err error) error {
 	case codeEncryptionKey:
 		return refusal.New(code, err, "Check the configuration and the key file. If one of them or the file "+
 			dataKeyName+" is lost or damaged, copy it back from a backup.")
+	case codeUpgradeSkipped:
+		return refusal.New(code, err, "See docs/how-to/upgrade.md. If the other nodes have finished that upgrade "+
+			"without this one, reset it, "+sameFlags+", and let it join again:", "granary node reset")
 	case codeFormat:
 		return refusal.New(code, err, "If no other version has used this directory, its "+formatName+" file is "+
 			"damaged. Delete that file, and the node rebuilds it from the metadata store.")

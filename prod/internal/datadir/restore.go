@@ -78,9 +78,9 @@ type RestoreResult struct {
 //
 // The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
-// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing, ErrReplicated;
-// ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files, and otherwise
-// ErrSnapshotIncomplete; context and file system errors.
+// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing, ErrReplicated,
+// membership.ErrUpgradeSkipped; ErrSnapshotDamaged if granary check would reject the snapshot for more than its value
+// files, and otherwise ErrSnapshotIncomplete; context and file system errors.
 func (in *Inspection) RestoreSnapshot(ctx context.Context, name string, opts RestoreOptions) (result RestoreResult,
 	err error) {
 	defer func() {
@@ -165,6 +165,9 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	if !in.isOwnStore(summary) {
 		return result, fmt.Errorf("%w: nothing was changed; if this machine is meant to become that node, copy its %s "+
 			"here first", ErrForeignSnapshot, keyName)
+	}
+	if err := in.checkUpgradeFinished(summary); err != nil {
+		return result, err
 	}
 	if in.wouldForgetPeers(summary) {
 		return result, fmt.Errorf("%w, so this node would serve old data on its own: nothing was changed; run granary "+

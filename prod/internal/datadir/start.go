@@ -117,7 +117,7 @@ func (in *Inspection) checkStartWith(opts StartOptions) error {
 		return refusal.New(provision.CodeRefused, fmt.Errorf("%s cannot create a store: %w", config.InitVariable, err),
 			"Give granary a new, empty volume. It has changed nothing in this one.")
 	}
-	if err := in.checkStart(true); err != nil {
+	if err := cmp.Or(in.checkUpgradeFinished(in.store), in.checkStart(true)); err != nil {
 		return err
 	}
 	if in.kind != "" || !opts.Init.Requested {
@@ -143,7 +143,7 @@ func (in *Inspection) CheckNextStart(ctx context.Context) error {
 		return nil // the disks of a new node may not be prepared yet
 	}
 	// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
-	err := in.checkStart(false)
+	err := cmp.Or(in.predictUpgradeSkipped(), in.checkStart(false))
 	if err == nil {
 		err = in.checkUpgradeSnapshot()
 	}

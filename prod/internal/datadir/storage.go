@@ -63,7 +63,6 @@ type Storage struct {
 	nodeFiles   map[string]string
 	savedFormat formatfile.File
 
-	cluster           atomic.Pointer[membership.Cluster] // set by Attach
 	snapshotFailure   lastError
 	compactionError   lastError
 	linkedGarbage     atomic.Int64 // the last result of yieldToCompaction
@@ -161,7 +160,7 @@ func (st *Storage) openMetadataStore() error {
 	opts.LogAdvanced, opts.MakeRoom = st.NoteChange, st.ballast.Quota.NoteError
 	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
 	opts.CloseTimeout, opts.StartupGrace = lastCheckpointTimeout, startupGrace
-	opts.ChooseCipher, opts.OnForeignLog = st.chooseCipher, st.holdAtStart
+	opts.ChooseCipher, opts.OnForeignLog = encryption.FastestCipher, st.holdAtStart
 	store, err := bolt.Open(st.env, path, opts)
 	if err != nil {
 		return err
@@ -183,14 +182,15 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.IsCongested = st.kv.IsCongested
 	c.LastKVProgress = st.kv.LastProgress
 	c.Disk, c.Spool = st.disk, st.disk.Spool
-	c.SpoolCipher = encryption.FastestCipher() // no other process reads a spool file, so it needs no feature level
+	c.SpoolCipher = encryption.FastestCipher()
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
 	metadataDisk := newSampler(st.env, st.measureMetadataDisk)
 	c.MeasureMetadataDisk = func(ctx context.Context) health.MetadataDisk { return sampleOf(ctx, metadataDisk) }
 	c.DataDirWatchdog = st.samplers.dataDirWatchdog
 	c.KeepUnreferenced = st.hold.isActive
 	c.MetadataFaults = st.metadataFaults.Load
-	c.Program, c.RecordLevel = st.programInfo(), st.dir.raiseLevel
+	c.Program = st.programInfo()
+	c.RecordLevel, c.RecordedLevel = st.dir.raiseLevel, st.dir.format.Level
 }
 
 // Attach checks the records in the store of a node that is open, and begins to watch that store. It must precede the
@@ -198,7 +198,6 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 func (st *Storage) Attach(ctx context.Context, n *node.Node) error {
 	st.node = n
 	st.verification = n.Jobs().NewJob(verificationSpec)
-	st.cluster.Store(n.Cluster())
 	st.ignoredSecret.Store(provision.FindIgnoredSecret(st.start.Init, n.Identities()))
 	for _, w := range st.ignoredSecret.Load().Warnings() {
 		st.log.Warn(w.Text)
@@ -272,7 +271,7 @@ func (st *Storage) SaveDevCredentials(text string) error {
 func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership.DiskState {
 	f.Encrypted, f.MetadataExceedsMemory = st.IsEncrypted(), st.kv.ExceedsMemory()
 	if f.Encrypted {
-		f.Cipher = st.chooseCipher().String()
+		f.Cipher = encryption.FastestCipher().String()
 	}
 	f.MetadataBytes, f.MetadataFaults = st.kv.Stats().SizeBytes, st.countMetadataFaults()
 	if err := sampleOf(ctx, st.samplers.metadataFull); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
+	"granary/core/node"
 	"granary/core/rt"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/datadir/internal/freespace"
@@ -26,6 +27,29 @@ const startHeadroom = 4 << 20
 
 func (st *Storage) programInfo() membership.BuildInfo {
 	return membership.BuildInfo{Version: st.opts.Version, Level: membership.LevelMax}
+}
+
+// checkUpgradeFinished returns membership.ErrUpgradeSkipped if a store, which may be nil, belongs to a cluster that is
+// too old for this version. The level in the FORMAT file counts too, because the store may be an old snapshot.
+func (in *Inspection) checkUpgradeFinished(store *node.StoreSummary) error {
+	if store == nil {
+		return nil
+	}
+	return max(in.format.Level, store.Level).CheckMinimum()
+}
+
+// predictUpgradeSkipped is checkUpgradeFinished for a store that may be in use. A node that was reset keeps the level
+// and the traces of its former cluster, so a directory that this version has last used passes.
+func (in *Inspection) predictUpgradeSkipped() error {
+	if in.formatErr != nil || !in.hasCluster() || in.wasLastUsedByThisVersion() {
+		return nil
+	}
+	return in.format.Level.CheckMinimum()
+}
+
+func (in *Inspection) wasLastUsedByThisVersion() bool {
+	last, _ := os.ReadFile(in.filePath(versionName))
+	return string(last) == in.opts.versionText()
 }
 
 // snapshotBeforeUpgrade takes a snapshot if a different version last used the data directory. It runs before
@@ -123,8 +147,7 @@ func refuseUpgrade(cause error) error {
 // which can exceed that of the snapshot by the unused end of the file.
 func (in *Inspection) checkUpgradeSnapshot() error {
 	c, store := in.opts.Config, in.filePath(metadataName)
-	last, _ := os.ReadFile(in.filePath(versionName))
-	if string(last) == in.opts.versionText() || c.Metadata.Snapshots == 0 || !hasAnyEntry(in.path, metadataName) {
+	if in.wasLastUsedByThisVersion() || c.Metadata.Snapshots == 0 || !hasAnyEntry(in.path, metadataName) {
 		return nil
 	}
 

@@ -31,7 +31,7 @@ func benchHash(n int) (h block.Hash) {
 
 func benchmark(b *testing.B, size, tasks int, write bool) {
 	m := newMachine(b)
-	m.opts.NoSync, m.opts.UsePacks = !write, func() bool { return true }
+	m.opts.NoSync, m.opts.UsePacks = !write, true
 	_, d, stop := m.open()
 	defer stop()
 	ctx := context.Background()

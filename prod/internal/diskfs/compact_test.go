@@ -21,7 +21,7 @@ func TestCompactionBorrowsFromReserve(t *testing.T) {
 	}{{7, true, true}, {5, true, false}, {5, false, true}, {3, false, false}} {
 		m := newMachine(t)
 		m.opts.NoSync = true
-		on := m.usePacks(true)
+		m.usePacks(true)
 		_, d, stop := m.open()
 		ctx := t.Context()
 		kept := block.Hash{1}
@@ -32,7 +32,7 @@ func TestCompactionBorrowsFromReserve(t *testing.T) {
 		mustSucceed(t, err)
 
 		// Unlike the file system's free space, that of a quota does not depend on other programs.
-		*on = false
+		d.opts.UsePacks = false
 		d.quota.isReached = true
 		d.quota.granted = QuotaReserve / 8 * c.freeEighths
 		d.opts.Reserve = QuotaReserve

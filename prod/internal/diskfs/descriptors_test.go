@@ -21,7 +21,7 @@ func TestLackOfDescriptors(t *testing.T) {
 			Reserve:     -1,
 			NoSync:      true,
 			packSizeMax: 1 << 20,
-			UsePacks:    func() bool { return usePacks },
+			UsePacks:    usePacks,
 		})
 		if err != nil || limitErr != nil {
 			t.Fatal(err, limitErr)

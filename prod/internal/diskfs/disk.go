@@ -60,8 +60,8 @@ type Options struct {
 	// Encryption, if not nil, encrypts the content of blocks, but not their hashes. A disk must always be
 	// opened with the key that it was created with.
 	Encryption *encryption.Key
-	// ChooseCipher, if not nil, returns the cipher for the next block of an encrypted disk. The default is AES-GCM, the
-	// only one that version 0.5 can read. A disk may have blocks of both ciphers, and reading needs no setting.
+	// ChooseCipher, if not nil, returns the cipher for the next block of an encrypted disk. The default is AES-GCM. A
+	// disk may have blocks of both ciphers, and reading needs no setting.
 	ChooseCipher func() aead.Cipher
 	// WrappedKey, if not nil, is Encryption wrapped with the current master key. Open stores it in the DISK file,
 	// so that the master key alone suffices to read the disk. See Disk.WrappedKeyError.
@@ -70,9 +70,8 @@ type Options struct {
 	// must not wait for operations on the disk. The disk must then be opened anew (rule 4). The cause is
 	// local.ErrDiskAbsent if the drive is gone.
 	Failed func(error)
-	// UsePacks, if not nil, reports whether blocks may be written to packs, which version 0.2 cannot read. It is
-	// called for each write, and has no effect on a file system that does not suit packs.
-	UsePacks func() bool
+	// UsePacks writes blocks to packs. It has no effect on a file system that does not suit them.
+	UsePacks bool
 	// IsHeld, if not nil, keeps the records of removed and replaced blocks from being erased while it returns true.
 	IsHeld func() bool
 	// IsMemoryScarce, if not nil, keeps all but the most recently used blocks out of the page cache while it returns

@@ -114,7 +114,7 @@ func (d *Disk) hasRecordOf(dir durable.Dir, h block.Hash, data []byte) bool {
 	})
 }
 
-func (d *Disk) writesPacks() bool { return d.suitsPacks && d.opts.UsePacks != nil && d.opts.UsePacks() }
+func (d *Disk) writesPacks() bool { return d.suitsPacks && d.opts.UsePacks }
 
 // writeRecords appends blocks to a pack, and returns an error or nil for each.
 func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {

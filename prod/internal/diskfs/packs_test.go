@@ -23,10 +23,9 @@ import (
 	"granary/sim/testtier"
 )
 
-// usePacks makes the disk write tiny packs while the result points to true.
-func (m *machine) usePacks(on bool) *bool {
-	m.opts.UsePacks, m.opts.packSizeMax = func() bool { return on }, 6*pack.PageSize
-	return &on
+// usePacks selects whether the disk writes packs, which are then tiny.
+func (m *machine) usePacks(on bool) {
+	m.opts.UsePacks, m.opts.packSizeMax = on, 6*pack.PageSize
 }
 
 func mustSucceed(t *testing.T, errs ...error) {
@@ -45,7 +44,7 @@ func hasPackFormat(root string) bool {
 func TestFilesAndRecords(t *testing.T) {
 	m := newMachine(t)
 	m.opts.NoSync = true
-	on := m.usePacks(false)
+	m.usePacks(false)
 	_, d, stop := m.open()
 	defer stop()
 	ctx := t.Context()
@@ -72,7 +71,7 @@ func TestFilesAndRecords(t *testing.T) {
 		t.Error("the disk has changed its format too early")
 	}
 
-	*on = true
+	d.opts.UsePacks = true
 	mustSucceed(t, d.Write(ctx, read, []byte("record")), d.Write(ctx, unread, []byte("record")), probe.Check())
 	expect(read, "record", 1)
 	expect(unread, "record", 2)
@@ -81,7 +80,7 @@ func TestFilesAndRecords(t *testing.T) {
 		t.Error("the disk has kept its format")
 	}
 
-	*on = false // as on another file system
+	d.opts.UsePacks = false // as on another file system
 	mustSucceed(t, d.Write(ctx, read, []byte("again")), d.Remove(ctx, unread))
 	expect(read, "again", 1)
 	expect(unread, "", 0)
@@ -322,7 +321,7 @@ func TestPowerCutsAfterPackIsRestored(t *testing.T) {
 func TestPowerCutsInUpgradeToPacks(t *testing.T) {
 	m, h := newMachine(t), block.Hash{1}
 	m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
-	on := m.usePacks(false)
+	m.usePacks(false)
 	env, d, stop := m.open()
 	defer env.Stop(time.Minute)
 	mustSucceed(t, d.Write(t.Context(), h, []byte("file")))
@@ -341,7 +340,7 @@ func TestPowerCutsInUpgradeToPacks(t *testing.T) {
 			return nil
 		})
 	}
-	*on = true
+	d.opts.UsePacks = true
 	promise(err, "file", "record")
 	promise(d.Write(t.Context(), h, []byte("record")), "record", "")
 	mustSucceed(t, d.Remove(t.Context(), h))

@@ -14,7 +14,6 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
-	"granary/core/cluster/membership"
 	"granary/core/service/alert"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -241,17 +240,16 @@ func TestAlertsSurviveFailedDeliveries(t *testing.T) {
 }
 
 // The other recipients of a destination get an alert while one is refused, and that one gets it once it is accepted.
-// The destination dates from before an upgrade, which repeats no alert.
 func TestRefusedRecipientDoesNotAffectOthers(t *testing.T) {
 	testtier.SkipSlow(t)
 	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := world.DefaultOptions(1, topology)
-	o.PingInterval, o.FeatureLevel = 1500*time.Millisecond, membership.Level4
+	o.PingInterval = 1500 * time.Millisecond
 	w, _ := withBucket(t, o, "")
 	c := &alertChecker{t: t, w: w}
 	received := map[string]int{}
-	refused := "b"
+	refused := ""
 	w.LostDisks = map[string][]nodeinfo.DiskFault{}
 	w.ReceiveAlert = func(_ context.Context, _ *world.Machine, url string, m alert.Message) error {
 		if url == refused {
@@ -273,16 +271,7 @@ func TestRefusedRecipientDoesNotAffectOthers(t *testing.T) {
 
 	c.call(0, "PUT", "/v1/alerts/team", `{"url":"a,b,c"}`)
 	c.setDiskLost(w.Machines[1], true)
-	w.mustRun(t, time.Minute)
-	if received["a"] == 0 || received["c"] == 0 {
-		t.Fatalf("before the upgrade: received %v", received)
-	}
-	refused = ""
-	w.mustRun(t, time.Minute)
-	if err := w.finishUpgrade(); err != nil {
-		t.Fatal(err)
-	}
-	expect(time.Minute, nil)
+	expect(2*time.Minute, map[string]int{"a": 1, "b": 1, "c": 1})
 
 	refused = "b"
 	c.setDiskLost(w.Machines[1], false)

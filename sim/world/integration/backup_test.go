@@ -420,11 +420,9 @@ func TestBackupLog(t *testing.T) {
 	}
 }
 
-// Runs are recorded from feature level 4 on, for each repository, and are known to all nodes until they are forgotten.
+// Runs are recorded for each repository, and are known to all nodes until they are forgotten.
 func TestBackupDestinations(t *testing.T) {
-	o := threeSites(1)
-	o.FeatureLevel = membership.Level3
-	w, c := withBucket(t, o)
+	w, c := withBucket(t, threeSites(1))
 	report := func(repository, run string) {
 		c.post("/v1/backup/runs", backupapi.RunReport{
 			Destination: "/disk",
@@ -444,9 +442,7 @@ func TestBackupDestinations(t *testing.T) {
 			t.Errorf("the last runs are %q, want %q", got, want)
 		}
 	}
-	report("odd", "1")
 	expectRuns()
-	c.post("/v1/upgrade/finish", nil, "")
 	report("even", "2")
 	expectRuns("2")
 	report("odd", "3")

@@ -8,7 +8,6 @@ import (
 
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/statusapi"
-	"granary/core/cluster/membership"
 )
 
 // disableBackupReminder is for tests that store data, and expect only the warnings that they provoke.
@@ -67,9 +66,7 @@ func TestBackupReminder(t *testing.T) {
 }
 
 func TestBackupFindings(t *testing.T) {
-	o := threeSites(1)
-	o.FeatureLevel = membership.Level4
-	w, c := withBucket(t, o)
+	w, c := withBucket(t, threeSites(1))
 	report := func(destination, repository, topic, text string) {
 		c.post("/v1/backup/findings", backupapi.FindingsReport{
 			Destination: destination,
@@ -84,11 +81,8 @@ func TestBackupFindings(t *testing.T) {
 		c.post("/v1/backup/jobs", backupapi.JobReport{Name: "nightly", Failed: true}, "")
 	}
 
-	// Nothing new is stored while the cluster can still be rolled back.
 	c.reportBackupRun(backupapi.RunCompleted, "odd")
-	failEverything()
 	c.expectBackupWarnings()
-	c.post("/v1/upgrade/finish", nil, "")
 
 	// Neither a complete run, nor the health of another disk, nor a restart ends a problem.
 	failEverything()

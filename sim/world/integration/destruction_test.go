@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/store/block"
@@ -186,8 +185,9 @@ func TestDestructionAfterInterruptedDrop(t *testing.T) {
 func TestDestructionOnReturningDisk(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: an offline disk has no blocks") {
 		o := optionsWithSpare(1)
-		o.ExtraDisks, o.FeatureLevel = 1, membership.Level3 // from level 4, the handover keeps the files anyway
-		w, c := withBucket(t, o, mutant)
+		o.ExtraDisks = 1
+		noHandover := ifMutant(mutant, "space: a former replica removes blocks unasked") // that keeps the files anyway
+		w, c := withBucket(t, o, mutant, noHandover)
 		var held heldVersions
 		watcher, m := w.WatchDestruction(held.list), w.Machines[0]
 		for i := range 6 {

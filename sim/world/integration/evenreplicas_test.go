@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/world"
@@ -151,27 +150,4 @@ func TestRefusedCreationHasNoEffectWhileHalfOfReplicasSync(t *testing.T) {
 			t.Errorf("%d replicas: status %d before the sync, and %d after it", replicas, first, last)
 		}
 	}
-}
-
-// Version 0.1 does take such rejections as definite, so replacements must not count before the upgrade is finished.
-func TestReplacementsHelpRecoveryOnlyAfterUpgrade(t *testing.T) {
-	w := newUnjoinedMachines(t, 1, 4, membership.BuildInfo{Version: "0.1.0", Level: membership.LevelInitial})
-	w.OptionsForTest().Replicas = 4
-	c := &client{t: t, w: w}
-	c.ok(w.FormCluster())
-	var err error
-	c.key, err = w.MakeBucket("photos")
-	c.ok(err)
-	c.replaceStores(w.Machines[:2])
-	c.from(3).startCreation("/photos/a", "x")
-	w.mustRun(t, time.Minute)
-	if w.Machines[0].InSync() {
-		t.Fatal("the write was recovered at the first feature level")
-	}
-	for _, m := range w.Machines {
-		w.restartWith(t, m, membership.BuildInfo{Version: "new", Level: membership.LevelMax})
-	}
-	c.ok(w.finishUpgrade())
-	w.mustRun(t, time.Minute)
-	c.expect(200, "PUT", "/photos/b", nil)
 }

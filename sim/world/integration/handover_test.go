@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"granary/core/api/admin/statusapi"
-	"granary/core/cluster/membership"
 	"granary/core/lib/kv/memkv"
 	"granary/core/store/table"
 	"granary/netsim"
@@ -242,28 +241,12 @@ func TestRemovalAtEndOfMigration(t *testing.T) {
 	c, from, to := moveToFullNode(t, func(o *world.Options) {
 		o.Topology.Nodes = append(o.Topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 		o.Gateways = append(o.Gateways, "a2")
-		o.FeatureLevel = membership.Level3 // holds the migration back until the rows are copied
 	})
-	c.w.mustRun(t, time.Minute)
 	to.Node.Jobs().Find("rebalance").Pause()
-	answerOf[any](c, "POST", "/v1/upgrade/finish", "")
-	c.w.mustRun(t, 10*time.Second)
+	c.w.mustRun(t, time.Minute)
 	c.ok(c.w.Net.Model().Isolate("a2"))
 	to.Node.Jobs().Find("rebalance").Resume()
 	c.expectRemoval(409, from)
-}
-
-// Version 0.3 removes blocks without asking, so a migration must wait for them until the upgrade is finished.
-func TestFullNodeHoldsUpMigrationAtPreviousLevel(t *testing.T) {
-	c, _, _ := moveToFullNode(t, func(o *world.Options) { o.FeatureLevel = membership.Level3 })
-	c.w.mustRun(t, 5*time.Minute)
-	status := answerOf[statusapi.Status](c, "GET", "/v1/status", "")
-	if status.Cluster.Migration == nil || !strings.Contains(status.Warnings.String(), "upgrade finish` first") {
-		t.Fatalf("migration %+v; warnings:\n%v", status.Cluster.Migration, status.Warnings)
-	}
-	answerOf[any](c, "POST", "/v1/upgrade/finish", "")
-	c.w.mustSettle(t, 1)
-	c.expectHandoverObjects()
 }
 
 // withReplicaLackingRows returns three replicas and the gateway a2. The bucket "other" has two large objects.

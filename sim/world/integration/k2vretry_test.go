@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/rt"
 	"granary/netsim"
@@ -22,28 +21,19 @@ import (
 func TestRetriedValueStaysDeleted(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, mutant := range sched.MutantsToTest("k2v: a retry is not marked") {
-		if returned := retriedValueReturns(t, membership.Level6, mutant); returned != (mutant != "") {
+		if returned := retriedValueReturns(t, mutant); returned != (mutant != "") {
 			t.Errorf("mutant %q: the value has returned: %v", mutant, returned)
 		}
 	}
 }
 
-// Version 0.5 does not know the mark of a retry, so none may be stored below feature level 6.
-func TestRetryIsNotMarkedAtPreviousLevel(t *testing.T) {
-	testtier.SkipSlow(t)
-	if !retriedValueReturns(t, membership.Level5, "") {
-		t.Error("the item has kept the ID of the retried write")
-	}
-}
-
 // retriedValueReturns runs the history of TestRetriedValueStaysDeleted, and reports whether the item then has a value.
-func retriedValueReturns(t *testing.T, level membership.FeatureLevel, mutant string) (returned bool) {
+func retriedValueReturns(t *testing.T, mutant string) (returned bool) {
 	var w *testWorld
 	var victim *world.Machine
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("four", 4, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
 	o.Gateways = []string{"d1"}
-	o.FeatureLevel = level
 	o.Intercept = func(ctx context.Context, from rt.NodeID, _ *world.Machine, method string,
 		handle func(context.Context) error) error {
 		if method == "k2v.merge" && victim == nil {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/node"
 	"granary/core/s3/lifecycle"
@@ -179,8 +178,7 @@ func TestUnconfirmedImageRevivesNothing(t *testing.T) {
 	}
 }
 
-// After a merge, nothing expires and nothing is replicated until the operator confirms. All of that works at the first
-// feature level, without raising it.
+// After a merge, nothing expires and nothing is replicated until the operator confirms.
 func TestMergePausesExpirationAndReplication(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("merge: nothing is paused") {
 		o := threeSites(1)
@@ -191,12 +189,6 @@ func TestMergePausesExpirationAndReplication(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(w.Close)
-		setLevel := func(level membership.FeatureLevel) {
-			for _, m := range w.Machines {
-				m.Program.Level = level
-			}
-		}
-		setLevel(membership.LevelInitial)
 		c := &client{t: t, w: w}
 		c.ok(w.FormCluster())
 		c.key, err = w.MakeBucket("photos")
@@ -224,7 +216,6 @@ func TestMergePausesExpirationAndReplication(t *testing.T) {
 		}))
 		w.mustRun(t, time.Second)
 
-		setLevel(membership.LevelMax)
 		c.restoreSnapshots(w.backupAll()...)
 		requests = 0
 		c.mergeReplicas()
@@ -239,8 +230,8 @@ func TestMergePausesExpirationAndReplication(t *testing.T) {
 		answerOf[route.EmptyResponse](c, "POST", "/v1/merge/confirm", "")
 		w.mustRun(t, 3*time.Minute)
 		c.expect(404, "HEAD", "/photos/old", nil)
-		if level := w.Machines[0].Node.Cluster().FeatureLevel(); requests == 0 || level != membership.LevelInitial {
-			t.Errorf("%d requests to the destination after the confirmation; feature level %d", requests, level)
+		if requests == 0 {
+			t.Error("no request has reached the destination after the confirmation")
 		}
 	}
 }

@@ -162,10 +162,9 @@ func TestGrowthWaitsForRoomForMetadata(t *testing.T) {
 	c.ok(w.pollUntil(2*time.Minute, hasGrown))
 }
 
-// While a rollback is possible, a node measures only itself, and the plan says so. K2V items count like small objects.
-func TestMetadataReportsWaitForFeatureLevel(t *testing.T) {
+// K2V items count like small objects.
+func TestMetadataReportsCountItems(t *testing.T) {
 	o := withMetadataDisks(equalSites(4), 64<<20, "a1", "b1")
-	o.FeatureLevel = 5
 	o.Gateways = []string{"d1"}
 	w, c := withBucket(t, o)
 	w.mustRun(t, 5*time.Second)
@@ -174,13 +173,13 @@ func TestMetadataReportsWaitForFeatureLevel(t *testing.T) {
 		return err
 	})
 	w.mustRun(t, 5*time.Second)
-	if nodes := c.usageReport().Nodes; nodes[0].MetadataDisk == nil || nodes[1].MetadataDisk != nil {
+	if nodes := c.usageReport().Nodes; nodes[0].MetadataDisk == nil || nodes[1].MetadataDisk == nil {
 		t.Errorf("the metadata disks are %v and %v", nodes[0].MetadataDisk, nodes[1].MetadataDisk)
 	}
 
 	c.ok(w.stage(w.Machines[0], w.Machines[3], 1<<40))
 	plan := answerOf[layoutapi.Plan](c, "GET", "/v1/layout/plan", "")
-	if plan.Usable.Stored < smallObjectSize || !strings.Contains(fmt.Sprint(plan.Warnings), "metadata_unmeasured") {
+	if plan.Usable.Stored < smallObjectSize {
 		t.Errorf("%d bytes are stored; warnings: %v", plan.Usable.Stored, plan.Warnings)
 	}
 }

@@ -99,9 +99,10 @@ func TestOfflineDiskStep(t *testing.T) {
 }
 
 func TestCommandSteps(t *testing.T) {
-	o := optionsWithSpare(1)
-	o.FeatureLevel = membership.LevelMax - 1
-	w, c := withBucket(t, o)
+	w, c := withBucket(t, optionsWithSpare(1))
+	for _, m := range w.Machines {
+		w.restartWith(t, m, newProgram)
+	}
 	m := w.Machines[1]
 	expect := func(when string, level membership.FeatureLevel, expedited, paused bool) {
 		t.Helper()
@@ -111,13 +112,13 @@ func TestCommandSteps(t *testing.T) {
 			t.Errorf("%s: the level, expedited GC and paused repair are %s, want %s", when, got, want)
 		}
 	}
-	expect("at first", membership.LevelMax-1, false, false)
+	expect("at first", oldProgram.Level, false, false)
 
 	f := c.injectLines("0s pause-repair "+m.Name+" for good", "1s kill "+m.Name+" for 1s",
 		"1.5s finish-upgrade * for 1s", "1.5s gc-now * for 1s")
 	w.mustRun(t, 10*time.Second)
-	expect("after a restart", membership.LevelMax, true, true)
+	expect("after a restart", newProgram.Level, true, true)
 
 	c.healAndSettle(f)
-	expect("after healing", membership.LevelMax, true, false)
+	expect("after healing", newProgram.Level, true, false)
 }

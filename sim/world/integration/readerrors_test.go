@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"granary/core/api/admin/statusapi"
-	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/core/service/health"
 	"granary/core/service/loss"
@@ -175,13 +174,8 @@ func TestDiscardDespiteReadErrors(t *testing.T) {
 // Writes that split a Merkle range hash the rows around them. The digests are corrected when those rows return, even
 // if the node is stopped at that time.
 func TestDigestsRecoverFromReadErrors(t *testing.T) {
-	for _, tt := range []struct {
-		level    membership.FeatureLevel
-		restarts bool
-	}{{membership.LevelMax, false}, {membership.LevelMax, true}, {membership.Level5, true}} {
-		o := optionsWithReplicas(1)
-		o.FeatureLevel = tt.level
-		w, c := withBucket(t, o)
+	for _, restarts := range []bool{false, true} {
+		w, c := withBucket(t, optionsWithReplicas(1))
 		m := w.Machines[0]
 		c.insertItems("p/", "unread")
 		c.failRowReads(w.Machines, replica.K2VItem, "unread")
@@ -204,7 +198,7 @@ func TestDigestsRecoverFromReadErrors(t *testing.T) {
 		if err == nil {
 			t.Fatal("no write has split the range")
 		}
-		if tt.restarts {
+		if restarts {
 			c.crashAndBoot(m)
 		}
 		c.expectRecovery()
@@ -266,31 +260,4 @@ func TestHandoverOutlastsReadErrors(t *testing.T) {
 		c.expectRemoval(200, from)
 		c.from(1).expectHandoverObjects()
 	}
-}
-
-// Below feature level 6, a node protects its rows too, but tells the others nothing that version 0.5 would reject.
-func TestReadErrorsAtPreviousLevel(t *testing.T) {
-	o := threeSites(1)
-	o.FeatureLevel = membership.Level5
-	w, c := withBucket(t, o)
-	c.putVersion("content", "1")
-	c.store("block", padding)
-	c.insertItems("p/", "item")
-	c.failRowReads(w.Machines, replica.Content, "content")
-	c.failRowReads(w.Machines, replica.K2VItem, "item")
-	w.failBlockReads()
-
-	c.expectFailure("DiskReadError", "GET", "/photos/content")
-	if n := c.verify(`{"full":true}`).Nodes[0]; n.ReadErrors > 0 {
-		t.Errorf("the stored report has %+v", n)
-	}
-	if sum := c.discardLost(); sum.Discarded > 0 {
-		t.Errorf("the discard: %+v", sum)
-	}
-	w.restoreReads()
-	c.crashAndBoot(w.Machines[0])
-	if kinds := c.warningKinds(); slices.Contains(kinds, "disk-read-errors") {
-		t.Errorf("read errors were stored or reported: %q", kinds)
-	}
-	c.expectRecovery()
 }

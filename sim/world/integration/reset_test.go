@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/sim/sched"
 	"granary/sim/world"
@@ -59,24 +58,19 @@ func TestSecondLoss(t *testing.T) {
 	for _, test := range []struct {
 		name                    string
 		resetBefore, resetAfter bool // whether the straggler is reset before or after the layout change
-		level                   membership.FeatureLevel
-		upgrades, needsMerge    bool
+		needsMerge              bool
 		mutant                  string
 	}{
 		{name: "never reset"},
 		{name: "reset before", resetBefore: true},
 		{name: "reset before and after", resetBefore: true, resetAfter: true, needsMerge: true},
-		{name: "reset before an upgrade", resetBefore: true, level: membership.Level5, upgrades: true},
-		{name: "unfinished upgrade", resetBefore: true, level: membership.Level5, needsMerge: true},
 		{name: "mutant", resetBefore: true, mutant: "migration: a rebuilt store is never trusted", needsMerge: true},
 	} {
 		if !sched.MutantRunsInThisBuild(test.mutant) {
 			continue
 		}
 		t.Run(test.name, func(t *testing.T) {
-			o := threeSites(1)
-			o.FeatureLevel = test.level
-			w, c := withBucket(t, o, test.mutant)
+			w, c := withBucket(t, threeSites(1), test.mutant)
 			intact := w.Machines[0]
 			failing := w.Machines[1]
 			straggler := w.Machines[2]
@@ -84,15 +78,6 @@ func TestSecondLoss(t *testing.T) {
 			if test.resetBefore {
 				c.ok(c.resetAndJoin(straggler, intact))
 				c.ok(w.pollUntil(time.Minute, w.AllKnownInSync))
-			}
-			if test.upgrades {
-				for _, m := range w.Machines {
-					w.Kill(m)
-					m.Program.Level = membership.LevelMax
-					c.bootAndWait(m)
-					w.mustRun(t, 5*time.Second)
-				}
-				c.ok(w.finishUpgrade())
 			}
 
 			w.Kill(straggler)

@@ -156,8 +156,8 @@ func restoreIntoNewCluster(c *client) *client {
 }
 
 func TestLinkEndsWithItsBucket(t *testing.T) {
-	for _, level := range []membership.FeatureLevel{membership.LevelInitial, membership.LevelMax} {
-		w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Level: level})
+	for _, isFromLevelOne := range []bool{true, false} {
+		w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Level: membership.LevelMax})
 		c := &client{t: t, w: w}
 		c.ok(w.FormCluster())
 
@@ -169,11 +169,16 @@ func TestLinkEndsWithItsBucket(t *testing.T) {
 		c.ok(err)
 		c.key = key
 		guest, inbox := newLinkGuest(c, ""), newLinkGuest(c, `,"upload":true`)
+		if isFromLevelOne {
+			c.ok(w.manage(w.Machines[0], func(ctx context.Context, s *bucket.Store) error {
+				return identity.UnbindLinkForTest(ctx, s.Identities(), identity.KeyID(guest.link.ID))
+			}))
+		}
 		signedBefore := []*http.Request{guest.signGet("list", ""), guest.signGet("download", "a"),
 			guest.signGet("zip", ""), inbox.sign(200, "upload", "b").uploadRequest(nil)}
 		guest.expectStatus(200, guest.signGet("list", ""))
-		if stored := guest.readRow().Share; (stored.BucketCreated == 0) != (level == membership.LevelInitial) {
-			t.Errorf("level %d: the link is stored as %+v", level, stored)
+		if stored := guest.readRow().Share; (stored.BucketCreated == 0) != isFromLevelOne {
+			t.Errorf("from level 1: %t: the link is stored as %+v", isFromLevelOne, stored)
 		}
 
 		c.expect(204, "DELETE", "/photos", nil)
@@ -187,7 +192,7 @@ func TestLinkEndsWithItsBucket(t *testing.T) {
 		later.expectStatus(200, later.signGet("download", "a"))
 		for _, link := range answerOf[[]peopleapi.ShareLink](c, "GET", "/v1/share-links", "") {
 			if link.BucketDeleted != (link.ID != later.link.ID) {
-				t.Errorf("level %d: the list has %+v", level, link)
+				t.Errorf("from level 1: %t: the list has %+v", isFromLevelOne, link)
 			}
 		}
 
@@ -293,12 +298,8 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 	guest.sign(403, "list", "")
 }
 
-func TestLinkCreationAtLevelOne(t *testing.T) {
-	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Version: "old", Level: membership.Level2 - 1})
-	c := &client{t: t, w: w}
-	c.ok(w.FormCluster())
-	_, err := w.MakeBucket("photos")
-	c.ok(err)
+func TestLinkCreationChecksFolderAndPassword(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
 	expectRefusal := func(fields, want string) {
 		t.Helper()
 		status, text := sendAdminRequest(t, w, 0, "POST", "/v1/share-links", tripLinkRequest(fields), nil)
@@ -309,14 +310,12 @@ func TestLinkCreationAtLevelOne(t *testing.T) {
 
 	expectRefusal(`,"check_folder":true`, "no_such_folder")
 	expectRefusal(`,"upload":true,"check_folder":true`, "no_such_folder")
-	newLinkGuest(c, "") // clients of version 0.1 can still share an empty folder
+	newLinkGuest(c, "") // without the check, an empty folder can be shared
 	inbox := newLinkGuest(c, `,"upload":true`)
 	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
 	newLinkGuest(c, `,"check_folder":true`).sign(200, "list", "")
-	expectRefusal(`,"file":true,"prefix":"trip/a"`, "upgrade")
 	expectRefusal(`,"password":"short"`, "at least 8")
 	expectRefusal(`,"password":"12345678"`, "easy to guess")
-	expectRefusal(`,"password":"open sesame"`, "upgrade")
 }
 
 func TestGuestUploadKeepsDate(t *testing.T) {

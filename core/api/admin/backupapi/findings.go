@@ -38,19 +38,6 @@ type FindingsReport struct {
 	CheckPassed bool `json:"check_passed,omitempty"`
 }
 
-// WithoutRetentionTopic returns the report in the form that a node of version 0.5 accepts.
-func (r FindingsReport) WithoutRetentionTopic() FindingsReport {
-	all := r.Findings
-	r.Findings = nil
-	for _, f := range all {
-		f.Topic = backuplog.FallbackTopic(f.Topic, f.Text)
-		if f.Topic != "" {
-			r.Findings = append(r.Findings, f)
-		}
-	}
-	return r
-}
-
 // JobReport is the outcome of a scheduled job that makes backups, such as a systemd unit.
 type JobReport struct {
 	Name   string `json:"name"`
@@ -106,9 +93,6 @@ func (h *Handler) RecordBackupFindings(r route.Request, in FindingsReport) (RunR
 		report.Findings = append(report.Findings,
 			backuplog.Finding{Topic: f.Topic, Repository: in.Repository, Text: shortenToLine(f.Text)})
 	}
-	if !h.Log.RecordsFindings() {
-		return RunReceipt{}, nil
-	}
 	return RunReceipt{Recorded: true}, h.Log.RecordFindings(r.Ctx, in.Destination, report)
 }
 
@@ -123,7 +107,7 @@ func describeFindings(d backuplog.Destination, repository string) (list []status
 
 // RecordBackupJob serves POST /v1/backup/jobs.
 func (h *Handler) RecordBackupJob(r route.Request, in JobReport) (RunReceipt, error) {
-	if err := checkName("name", in.Name); err != nil || !h.Log.RecordsFindings() {
+	if err := checkName("name", in.Name); err != nil {
 		return RunReceipt{}, err
 	}
 	return RunReceipt{Recorded: true}, h.Log.RecordJob(r.Ctx, in.Name, in.Failed)

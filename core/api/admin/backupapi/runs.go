@@ -35,13 +35,13 @@ type RunReport struct {
 
 // RunReceipt is the response to the report of a backup command.
 type RunReceipt struct {
-	// Recorded is false below feature level 4, or for findings and jobs below level 5.
+	// Recorded is always true.
 	Recorded bool `json:"recorded"`
 }
 
 // Destinations lists the destinations of backups.
 type Destinations struct {
-	// Recorded is false below feature level 4.
+	// Recorded is always true.
 	Recorded     bool                          `json:"recorded"`
 	Destinations []statusapi.BackupDestination `json:"destinations"`
 }
@@ -53,13 +53,11 @@ type ForgetRequest struct {
 
 // RecordBackupRun serves POST /v1/backup/runs.
 func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, error) {
-	name, receipt := in.Destination, RunReceipt{Recorded: h.Log.IsEnabled()}
+	name, receipt := in.Destination, RunReceipt{Recorded: true}
 	if err := checkName("destination", name); err != nil {
 		return receipt, err
 	}
 	switch {
-	case !receipt.Recorded:
-		return receipt, nil
 	case in.Event == RunStarted:
 		return receipt, h.Log.RecordHeartbeat(r.Ctx, name)
 	case in.Event == RunFailed:
@@ -83,7 +81,7 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 	if err := h.Buckets.CatchUp(r.Ctx); err != nil {
 		return Destinations{}, err
 	}
-	out := Destinations{Recorded: h.Log.IsEnabled(), Destinations: []statusapi.BackupDestination{}}
+	out := Destinations{Recorded: true, Destinations: []statusapi.BackupDestination{}}
 	all, err := h.Log.Destinations()
 	for _, d := range all {
 		e := statusapi.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}

@@ -10,7 +10,6 @@ import (
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
-	"granary/core/cluster/membership"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -117,9 +116,7 @@ func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult
 	if err != nil {
 		return RestoreResult{}, err
 	}
-	if err := h.Buckets.Recreate(r.Ctx, in.toStoreEntry()); errors.Is(err, membership.ErrUpgradeUnfinished) {
-		return RestoreResult{}, fmt.Errorf("the bucket is missing (granary bucket create also makes it): %w", err)
-	} else if err != nil {
+	if err := h.Buckets.Recreate(r.Ctx, in.toStoreEntry()); err != nil {
 		return RestoreResult{}, err
 	}
 	if denials != nil { // after a failure the bucket is empty, and InspectRestoreTarget reports what it lacks

@@ -92,7 +92,7 @@ type Usage struct {
 	// this value.
 	ChargedBytes int64 `json:"charged_bytes"`
 	// TrashBytes is the size of a place's old versions and delete markers, with their metadata. It is present if the
-	// trash has an allowance of its own, which is as large as the quota and needs feature level 3.
+	// trash has an allowance of its own, which is as large as the quota.
 	TrashBytes *int64 `json:"trash_bytes,omitempty"`
 }
 

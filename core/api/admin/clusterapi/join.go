@@ -195,7 +195,7 @@ func (h *Handler) checkOwnPort(r route.Request, by rt.NodeID) *statusapi.PortChe
 // InviteNodeRequest is a request for a join token.
 type InviteNodeRequest struct {
 	// At is the new node's host and port. If it is set, the responding node connects to the new one, which then need
-	// not be able to reach any member. That requires feature level 6.
+	// not be able to reach any member.
 	At string `json:"at,omitempty"`
 }
 

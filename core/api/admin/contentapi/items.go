@@ -12,7 +12,6 @@ import (
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/cluster/feature"
 	"granary/core/rt"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
@@ -20,9 +19,6 @@ import (
 	"granary/core/store/object"
 	"granary/core/store/table/replica"
 )
-
-// featureFlushIndex allows peer.ActionFlushIndex.
-const featureFlushIndex feature.Feature = 4
 
 const (
 	// ItemsMax is the maximum number of items that one request restores.
@@ -111,11 +107,7 @@ func (h *Handler) ExportItems(r route.Request, q ItemsQuery) (out ItemsPage, err
 // flushIndex asks the members to add their newest partition keys to the index now, and not within a second. It ignores
 // failures, because one replica of each partition key is enough, and a degraded cluster needs its backup most.
 func (h *Handler) flushIndex(ctx context.Context) {
-	if h.Cluster.RequireFeature(featureFlushIndex) == nil {
-		_, _, _ = peer.AskAll[peer.NodeRef](ctx, h.Peers, peer.Request{Action: peer.ActionFlushIndex})
-	} else {
-		_ = h.Items.FlushIndex(ctx)
-	}
+	_, _, _ = peer.AskAll[peer.NodeRef](ctx, h.Peers, peer.Request{Action: peer.ActionFlushIndex})
 }
 
 // RestoreItemsQuery says where and how to restore K2V items.

@@ -53,7 +53,7 @@ const (
 
 	ActionRunLifecycle Action = "run-lifecycle" // Request.Job is the name of a bucket
 
-	ActionFlushIndex Action = "flush-k2v-index" // needs feature level 4
+	ActionFlushIndex Action = "flush-k2v-index"
 )
 
 // Request asks a node for a report on itself, or for an action that only it can perform.

@@ -419,11 +419,6 @@ func (h *Handler) changeTrustRules(k *identity.Key, in IdentityChange, providers
 
 		at := slices.IndexFunc(k.Trust, func(t identity.TrustRule) bool { return t.ID() == rule.ID() })
 		switch removes := i < len(in.RemoveTrust); {
-		case removes && given.Provider == "" && given.Key == "":
-			// This is how a client of version 0.1 sees a rule for a key, and its apply command tries to remove it.
-			return route.BadRequest(
-				"the trust rule to remove names neither a provider nor a key: if %s trusts a key or "+
-					"user, use a version of granary after 0.1", k.ID)
 		case removes && at < 0:
 			return route.BadRequest("%s has no trust rule for this key, or with this provider and exactly these claims",
 				k.ID)

@@ -79,7 +79,7 @@ func (h *Handler) relyingParty(r route.Request) (passkey.RelyingParty, error) {
 
 // passkeyURL returns the origin at which this node accepts passkeys, or "" if there is none.
 func (h *Handler) passkeyURL(r route.Request) string {
-	if p, err := h.relyingParty(r); err == nil && h.Accounts.Passkeys.CheckEnabled() == nil {
+	if p, err := h.relyingParty(r); err == nil {
 		return p.Origin
 	}
 	return ""
@@ -91,8 +91,7 @@ func (h *Handler) StartPasskeyLogin(r route.Request, _ route.NoBody) (PasskeyCha
 	if err != nil {
 		return PasskeyChallenge{}, err
 	}
-	challenge, err := h.Accounts.Passkeys.StartSignIn()
-	return passkeyChallengeOf(p, challenge), err
+	return passkeyChallengeOf(p, h.Accounts.Passkeys.StartSignIn()), nil
 }
 
 // FinishPasskeyLogin serves POST /v1/login/passkey.

@@ -48,7 +48,7 @@ type ScrubDisk struct {
 	Adopted int64  `json:"adopted"` // unknown files that were needed, and recorded as present
 	Moved   int64  `json:"moved"`   // blocks moved to another disk
 	Failed  string `json:"failed,omitempty"`
-	// ReadErrors counts the blocks that the disk has failed to read. Below feature level 6, they count as corrupt.
+	// ReadErrors counts the blocks that the disk has failed to read.
 	ReadErrors int64 `json:"read_errors,omitempty"`
 }
 

@@ -30,8 +30,7 @@ func RequireCatchUp(operations ...AnyOperation) {
 // ExemptOperatorFromCatchUp is like ExemptFromCatchUp, but only for requests from the node's own operator.
 func ExemptOperatorFromCatchUp(o AnyOperation) { o.describe().ExemptsOperator = true }
 
-// CatchUpHeader, with the value "true", makes a node catch up before a read. It is not a query parameter, because
-// nodes before version 0.4.0 would reject that.
+// CatchUpHeader, with the value "true", makes a node catch up before a read.
 const CatchUpHeader = "X-Granary-Catch-Up"
 
 // AfterCatchUp returns a read that includes every acknowledged change of buckets and identities, or fails. A client

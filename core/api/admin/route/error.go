@@ -108,6 +108,7 @@ var errorKinds = []struct {
 		"correct the cause, or copy the data directories and repeat with --skip-snapshot"},
 	{membership.ErrMixedVersions, http.StatusConflict, "mixed_versions", "see granary status"},
 	{membership.ErrOldVersion, http.StatusConflict, "old_version", ""},
+	{membership.ErrUpgradeSkipped, http.StatusConflict, "upgrade_skipped", ""},
 	{membership.ErrUpgradeUnfinished, http.StatusConflict, "upgrade_unfinished",
 		"upgrade all nodes, then run granary upgrade finish"},
 	{membership.ErrFounder, http.StatusConflict, "node_is_founder", ""},

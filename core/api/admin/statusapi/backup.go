@@ -76,9 +76,6 @@ func formatRunEnd(r backuplog.Run) string {
 }
 
 func (h *Handler) summarizeBackups() *BackupSummary {
-	if !h.Backups.IsEnabled() {
-		return &BackupSummary{Text: "not recorded until the upgrade is finished"}
-	}
 	all, err := h.Backups.Destinations()
 	if err != nil {
 		return &BackupSummary{Text: "unknown: " + err.Error()}
@@ -131,7 +128,7 @@ func summarizeDestination(d backuplog.Destination) *BackupSummary {
 // without any record of runs, so it has this warning until its backups have resumed.
 func (h *Handler) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
 	getSurvey surveyFunc) (list health.Warnings) {
-	canBackUp := hasCurrentLayout(f, c) && h.Backups.IsEnabled() && !h.Cluster.Origin().IsRestoring()
+	canBackUp := hasCurrentLayout(f, c) && !h.Cluster.Origin().IsRestoring()
 	if !canBackUp || h.Backups.IsReminderOff() {
 		return nil
 	}

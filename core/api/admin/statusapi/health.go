@@ -40,7 +40,7 @@ type Health struct {
 	State string `json:"state"` // healthy, degraded, offline or starting
 	// Verdict is the word to show to people. It equals State, with three exceptions. It is full if only a lack of
 	// space makes requests fail. Unless requests fail for another reason, it is data-lost if some data cannot be read,
-	// or data-unavailable if that data may be on a node or disk that is out of service. Versions up to 0.4 lack it.
+	// or data-unavailable if that data may be on a node or disk that is out of service.
 	Verdict string `json:"verdict,omitempty"`
 	// Reasons lists the faults, the most serious first. It is absent in a healthy cluster.
 	Reasons []string `json:"reasons,omitempty"`

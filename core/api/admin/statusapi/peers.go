@@ -78,7 +78,7 @@ func isSuperseded(inferred health.Warning, sent health.PeerWarnings) bool {
 }
 
 // inferPeerWarnings derives the most important warnings of another node from its pings and its report. Only nodes
-// before feature level 6, and those that are slow to respond, depend on this. Do not add new kinds here.
+// that are slow to respond, depend on this. Do not add new kinds here.
 func inferPeerWarnings(c membership.Status, n membership.NodeStatus, survey health.ClusterSurvey) health.Warnings {
 	if !n.Connected {
 		return nil

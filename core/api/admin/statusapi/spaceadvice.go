@@ -9,7 +9,6 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
-	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -88,7 +87,7 @@ func (n fullNode) buildWarning() health.Warning {
 }
 
 // hasFullMetadataDisk reports whether the node refuses data although it has room for blocks. Unlike a
-// measurement, this also covers a lack of inodes, and peers before feature level 6.
+// measurement, this also covers a lack of inodes.
 func (n fullNode) hasFullMetadataDisk() bool {
 	return n.disks&membership.DisksFull != 0 && n.DiskFree > min(block.SizeMax, n.Used/10)
 }
@@ -336,9 +335,6 @@ func (n fullNode) zonesToExtend() (zones []string) {
 
 // caveats returns the sentences that follow the remedies.
 func (n fullNode) caveats() (text string) {
-	if n.cluster.Level < membership.FeatureLevel(feature.FullNodes) {
-		text += "\nRun `granary upgrade finish` first. Until then, a full node holds up every layout change."
-	}
 	if n.cluster.Change != nil {
 		text += "\nUntil the running migration has finished, no other layout can be applied, and deleting large " +
 			"objects frees no space."

@@ -14,7 +14,7 @@ type StatusQuery struct {
 	// check.
 	Brief bool `query:"brief" json:"-"`
 	// Probe is for requests that are repeated every few seconds, such as readiness probes. The other nodes are not
-	// asked for their warnings, so only the most important of those appear. Versions up to 0.5 reject it.
+	// asked for their warnings, so only the most important of those appear.
 	Probe bool `query:"probe" json:"-"`
 }
 
@@ -62,8 +62,8 @@ type Status struct {
 	PortCheck *PortCheck `json:"port_check,omitempty"`
 	// AlertDestinations names the destinations of alerts. It is absent if they are unknown.
 	AlertDestinations []string `json:"alert_destinations,omitzero"`
-	// Warnings describes settings and states that put data or its confidentiality at risk, the worst first. From
-	// feature level 6, it includes the warnings of all connected nodes.
+	// Warnings describes settings and states that put data or its confidentiality at risk, the worst first. It
+	// includes the warnings of all connected nodes.
 	Warnings health.Warnings `json:"warnings"`
 }
 

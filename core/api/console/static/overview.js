@@ -148,15 +148,14 @@ function warningList(warnings) {
   return h("ul.warnings", groups.map(group => warningItem(group[0], moreButton(group))));
 }
 
-// Behind a load balancer, the status may come from a node of version 0.4, whose warnings have only a text.
-function warningItem({ title, cause, remedy, severity, text, kind, node_name, can_acknowledge }, action) {
+function warningItem({ title, cause, remedy, severity, kind, node_name, can_acknowledge }, action) {
   const acknowledgement = () =>
     hasScope("admin")
       ? button("This is deliberate…", () => changeAcknowledgement(kind, "PUT"), "link")
       : formatAdvice(`If this is deliberate, run \`granary status --acknowledge ${kind}\`.`);
   return h(
     "li",
-    badge(severity === "critical" ? "bad" : "warn", capitalize(title ?? text)),
+    badge(severity === "critical" ? "bad" : "warn", capitalize(title)),
     cause && h("div.cause", formatAdvice(cause)),
     remedy && formatAdvice(remedy, h("strong", node_name ? `What to do on ${node_name}: ` : "What to do: ")),
     can_acknowledge && acknowledgement(),

@@ -189,7 +189,7 @@ function publicAccessBlock(b) {
   return setting(
     "Block Public Access",
     active.includes("RestrictPublicBuckets") && !b.blocks_share_links
-      ? "Share links still work. To block them, save this setting again once the upgrade is finished."
+      ? "Share links still work. To block them, save this setting again."
       : "Guards against accidental publication.",
     active.length === names.length ? "On" : items(active.map(name => [blockOptions[name]]), "Off"),
     action("Edit", edit),

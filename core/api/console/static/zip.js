@@ -38,7 +38,5 @@ async function checkDownload(client, { method, url }, names) {
     const message = client.describeError(request.responseXML);
     throw new Error(message ?? `The download failed with status ${request.status}.`);
   }
-  // Version 0.1 takes the request for a listing.
-  if (request.responseXML) throw new Error("This server cannot make ZIP files until it has been upgraded.");
   return JSON.parse(request.responseText);
 }

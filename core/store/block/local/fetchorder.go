@@ -41,12 +41,8 @@ func parseFetchOrderKey(r kv.Reader, key []byte) (h Hash, isCurrent bool) {
 	return h, bytes.Equal(key, fetchOrderKey(rank, r.Get(repairRankKey(rank, h)), h))
 }
 
-// putFetchOrder adds a block that has just got a fetchable rank to the order index, if the feature level allows it.
+// putFetchOrder adds a block that has just got a fetchable rank to the order index.
 func (ix *Index) putFetchOrder(tx *replica.Tx, h Hash, rank Rank) {
-	if !ix.features.Has(featureRepairState) {
-		return
-	}
-
 	// Any order is correct, so the zero values do if the references or the layout cannot be read.
 	view, _ := ix.Placement.topology.View(layout.PrefixOf(h[:]))
 	order := fetchOrder(view.Step, refRow{})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/cluster/feature"
 	"granary/core/store/table/replica"
 )
 
@@ -258,7 +257,3 @@ func ignoreReadOnly(err error) error {
 
 // OnReadError is like Store.OnCorruptFile, for the files that a disk fails to read.
 func (fs *FileScrubber) OnReadError(f func(context.Context, MemberDisk) error) { fs.s.onReadError = f }
-
-// MayRecordReadErrors reports whether the cluster's feature level lets the scrub store its counts of read errors, which
-// version 0.5 would reject.
-func (fs *FileScrubber) MayRecordReadErrors() bool { return fs.s.features.Has(feature.ReadErrors) }

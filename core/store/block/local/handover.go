@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/store/table/replica"
@@ -25,10 +24,6 @@ const (
 
 // Known implements codec.Enum.
 func (s HandoverState) Known() bool { return s <= HandoverUnreferenced }
-
-// HandsOverBlocks reports whether the cluster's feature level lets a migration end before the new replicas have their
-// blocks. A former replica must then ask them before it removes one.
-func (s *Store) HandsOverBlocks() bool { return s.features.Has(feature.FullNodes) }
 
 // HandoverStates returns this node's state of each block, as a member of the replica set that the plan with the same
 // index reads. The caller may delete the only other copy, so HandoverDone requires evidence that the disks work.
@@ -83,9 +78,6 @@ func (s *Store) readHandoverState(h Hash, plan migration.Plan) HandoverState {
 
 // mustHandOver reports whether a block belongs to other nodes, which may need this node's file.
 func (s *Store) mustHandOver(h Hash) bool {
-	if !s.HandsOverBlocks() {
-		return false
-	}
 	view, err := s.Index.Placement.topology.View(layout.PrefixOf(h[:]))
 	return err == nil && !slices.Contains(view.ReadSet().Nodes, s.env.Self())
 }

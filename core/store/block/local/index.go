@@ -5,20 +5,12 @@ import (
 	"errors"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
-
-// featureRepairState indexes the block repair queue by object, and saves the position of the review of a node's blocks
-// after a layout change.
-const featureRepairState feature.Feature = 5
-
-// featureCompressionSaving adds the saving to the presence record of a compressed block.
-const featureCompressionSaving feature.Feature = 2
 
 // Index is a node's record of its blocks in the metadata store: the presence records, the references, and the three
 // queues of work that follow from them. It never accesses a file, and is safe for concurrent use.
@@ -35,7 +27,6 @@ type Index struct {
 	rows   *RefTable
 
 	used, saved byteTotal // the sums of presence.size and presence.saved
-	features    feature.Gates
 }
 
 func newIndex(c Config) *Index {
@@ -47,13 +38,11 @@ func newIndex(c Config) *Index {
 		tables:    c.Tables,
 		rows:      c.Rows,
 		Placement: placement,
-		features:  c.Features,
 		Repairs: &RepairQueue{
 			QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair),
 			tables:       c.Tables,
 			placement:    placement,
 			checkSpace:   c.CheckSpace,
-			features:     c.Features,
 		},
 		Deletions: &DeleteQueue{
 			QueueBacklog: newBacklog(c, c.Jobs.Removal, keyDelete),

@@ -1,7 +1,6 @@
 package local
 
 import (
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 )
@@ -26,13 +25,12 @@ func (q *RepairQueue) countsAsMissing(key, record []byte) bool {
 // transit, and excludes blocks that every other replica has confirmed it lacks. Most of the latter are left by
 // uploads that ended before a second replica had the block.
 //
-// If former replicas hand over their blocks, it also excludes those that no reachable node has and no object uses. A
-// full cluster refuses many uploads halfway, and each would otherwise hold up the replacement of a dead node.
+// Because former replicas hand over their blocks, it also excludes those that no reachable node has and no object uses.
+// A full cluster refuses many uploads halfway, and each would otherwise hold up the replacement of a dead node.
 func (q *RepairQueue) CountRecoverable(first, last layout.Prefix) (n int64, err error) {
 	lo, hi := repairRange(first, last)
-	skipsUnused := q.features.Has(feature.FullNodes)
 	return countKeys(q.kv, lo, hi, func(_, record []byte) bool {
-		if skipsUnused && repairCause(record[1]) == reasonUnused {
+		if repairCause(record[1]) == reasonUnused {
 			return false
 		}
 		return Rank(record[0]) != RankConfirmedMissing && Rank(record[0]) != RankMarkedLost
@@ -43,10 +41,6 @@ func (q *RepairQueue) CountRecoverable(first, last layout.Prefix) (n int64, err 
 // missing, but 0 proves nothing, because the counts in memory follow the commits with a short delay.
 func (q *RepairQueue) EstimateRecoverable(first, last layout.Prefix) (int64, error) {
 	found, err := q.hasEntry(classPending, first, last, nil)
-	if !found && err == nil && !q.features.Has(feature.FullNodes) {
-		mayArrive := func(_, record []byte) bool { return Rank(record[0]) != RankConfirmedMissing }
-		found, err = q.hasEntry(classUnused, first, last, mayArrive)
-	}
 	if !found {
 		return 0, err
 	}

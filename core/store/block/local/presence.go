@@ -30,9 +30,7 @@ const (
 // presenceOf returns the record for a verified file.
 func (ix *Index) presenceOf(stored []byte) presence {
 	p := presence{Holding: HoldingOf(stored), size: int64(len(stored))}
-	if ix.features.Has(featureCompressionSaving) {
-		p.saved = compressionSaving(stored)
-	}
+	p.saved = compressionSaving(stored)
 	return p
 }
 

@@ -21,7 +21,7 @@ const (
 	// defaultRemoveDelay is the default for Config.RemoveDelay.
 	defaultRemoveDelay = 10 * time.Minute
 	// postponedDue takes the place of the due time in the key of a postponed removal. A block thus has only one such
-	// entry, although every scrub queues it again, and retries need not rewrite it. To version 0.4 it is overdue.
+	// entry, although every scrub queues it again, and retries need not rewrite it.
 	postponedDue = 0
 )
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -20,7 +19,6 @@ type RepairQueue struct {
 	tables     *replica.Store
 	placement  *Placement
 	checkSpace func() error
-	features   feature.Gates
 	// incoming holds the time until which an absent block is expected to arrive. It is guarded by the backlog's
 	// lock, and is kept in memory only, so that a restart suppresses no repair.
 	incoming RecentBlocks[time.Duration]

@@ -47,7 +47,7 @@ type reviewPosition struct {
 // ReviewHoldings updates the repair and trim queues after a layout change, which may have assigned other
 // fragments to this node, and verifies the blocks that will have fewer replicas. It also forgets which blocks were
 // confirmed missing, because writes under the previous layout may have completed since. A node must complete it once
-// for each layout version before it relies on CountRecoverable. From feature level 5, it resumes after an
+// for each layout version before it relies on CountRecoverable. It resumes after an
 // error or a restart.
 //
 // Errors: errors of the disk, the metadata store, Review.Throttle and the context.
@@ -107,9 +107,6 @@ func (ix *Index) loadReviewPosition(review Review) (reviewPosition, error) {
 }
 
 func (ix *Index) saveReviewPosition(ctx context.Context, position reviewPosition) error {
-	if !ix.features.Has(featureRepairState) {
-		return nil
-	}
 	raw, err := codec.Seal(kindReview, 1, position)
 	if err != nil {
 		return err

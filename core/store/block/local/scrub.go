@@ -57,7 +57,7 @@ type ScrubResult struct {
 	Moved   int64  `cbor:"9,keyasint"` // blocks moved to their home disk
 	// Failed is the error that prevented the disk from being checked completely, if any.
 	Failed string `cbor:"10,keyasint,omitempty"`
-	// ReadErrors is the part of Bad that the disk has failed to read. It is 0 below feature level 6.
+	// ReadErrors is the part of Bad that the disk has failed to read.
 	ReadErrors int64 `cbor:"11,keyasint,omitempty"`
 }
 
@@ -326,10 +326,9 @@ func (fs *FileScrubber) repairDamaged(ctx context.Context, diskIndex int, h Hash
 }
 
 func (fs *FileScrubber) countBadFile(diskIndex int, state fileState) {
-	countsAsReadError := state == fileReadFailed && fs.MayRecordReadErrors()
 	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) {
 		r.Bad++
-		if countsAsReadError {
+		if state == fileReadFailed {
 			r.ReadErrors++
 		}
 	})
@@ -434,7 +433,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int,
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
 		} else {
 			mayBeNeeded := handsOver
-			if !mayBeNeeded && mayBeIntact && s.HandsOverBlocks() {
+			if !mayBeNeeded && mayBeIntact {
 				// A node that is still copying its rows may not have received the reference yet.
 				mayBeNeeded = !migration.InSync(s.env, w)
 			}

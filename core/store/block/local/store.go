@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -34,8 +33,6 @@ type Config struct {
 	CodedSizeMin int
 	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
@@ -61,7 +58,6 @@ type Store struct {
 	rows             *RefTable
 	disk             Disk
 	checkSpace       func() error
-	features         feature.Gates
 	checking         *BufferPool   // stored blocks being verified
 	backgroundWrites *rt.Semaphore // see backgroundWritesMax
 	scrubbing        *BufferPool   // ScrubChecksMax buffers for each disk, so that a scrub takes none from writes
@@ -116,7 +112,6 @@ func New(c Config) *Store {
 		rows:             c.Rows,
 		disk:             c.Disk,
 		checkSpace:       c.CheckSpace,
-		features:         c.Features,
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(),

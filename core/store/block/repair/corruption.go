@@ -15,7 +15,7 @@ type CorruptDisk struct {
 	Blocks int64  `cbor:"3,keyasint"` // corrupt ones; may be too low after a restart
 	// Recent is set if a block was found since the latest scrub began.
 	Recent bool `cbor:"4,keyasint,omitempty"`
-	// ReadErrors counts the blocks that the disk has failed to read. Below feature level 6, a restart resets it.
+	// ReadErrors counts the blocks that the disk has failed to read.
 	ReadErrors int64 `cbor:"5,keyasint,omitempty"`
 }
 
@@ -62,17 +62,6 @@ func (j *scrubJob) recordBadFile(ctx context.Context, member local.MemberDisk,
 		return nil
 	}
 	return j.saveState(ctx)
-}
-
-// omitReadErrors returns the records in the form that version 0.5 can read.
-func omitReadErrors(disks []CorruptDisk) (corrupt []CorruptDisk) {
-	for _, d := range disks {
-		if d.Blocks > 0 {
-			d.ReadErrors = 0
-			corrupt = append(corrupt, d)
-		}
-	}
-	return corrupt
 }
 
 // ageCorruption is called when a pass that verifies content begins.

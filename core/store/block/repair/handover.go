@@ -51,11 +51,7 @@ func (s *Service) handleHandover(ctx context.Context, _ rt.NodeID, req *handover
 // If this node is itself a replica of a block, its own references decide. The result then has the plan for
 // local.Store.Remove at the block's index.
 func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEntry) ([]*migration.Plan, error) {
-	// Below feature level 4, a migration waits for the blocks, and other nodes may not know this request.
 	own := make([]*migration.Plan, len(page))
-	if !s.local.HandsOverBlocks() {
-		return own, nil
-	}
 
 	// Find out who decides about each block, and collect one request for each other node. The read set consists
 	// of the replicas that currently serve the block's partition.
@@ -121,9 +117,6 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 //
 // Errors: any error from the metadata store.
 func (s *Service) FindKeptBlocks(ctx context.Context) error {
-	if !s.local.HandsOverBlocks() {
-		return nil
-	}
 	j, now := s.scrub, s.env.Wall().UnixMilli()
 	j.lock.Lock()
 	j.state.DisksInUse = nil     // every disk counts as new

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -78,8 +77,7 @@ type scrubState struct {
 	Seen int64 `cbor:"6,keyasint"`
 	// Corrupt lists the disks with corruption since their last clean pass.
 	Corrupt []CorruptDisk `cbor:"7,keyasint,omitempty"`
-	// Interrupted is the pass that continues after the current names-only pass, if any. It is stored only from feature
-	// level 5.
+	// Interrupted is the pass that continues after the current names-only pass, if any.
 	Interrupted *interruptedPass `cbor:"8,keyasint,omitempty"`
 }
 
@@ -93,7 +91,6 @@ type scrubJob struct {
 	job   *job.Job
 
 	startedAt time.Duration // on the Env.Now clock
-	features  feature.Gates
 
 	lock      rt.Locker
 	state     scrubState
@@ -197,17 +194,8 @@ func (j *scrubJob) loadState() error {
 
 // saveState persists the scrub state.
 func (j *scrubJob) saveState(ctx context.Context) error {
-	mayStoreInterrupted := j.features.Has(feature.JobSchedule)
-	mayStoreReadErrors := j.files.MayRecordReadErrors()
 	j.lock.Lock()
-	state := j.state
-	if !mayStoreInterrupted {
-		state.Interrupted = nil
-	}
-	if !mayStoreReadErrors {
-		state.Corrupt = omitReadErrors(state.Corrupt)
-	}
-	raw, err := codec.Seal(kindScrub, 1, state)
+	raw, err := codec.Seal(kindScrub, 1, j.state)
 	j.lock.Unlock()
 	if err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 )
 
 // scrubCursor is the stored form of a scrub's position on one disk. It never passes a file that has not been checked.
-// Pack and Offset are zero unless the disk has packs, which require feature level 3.
+// Pack and Offset are zero unless the disk has packs.
 type scrubCursor struct {
 	// Shard is local.Shards once the disk is finished. Version 0.2 skips the shards below it, but needs only After.
 	Shard  int        `cbor:"1,keyasint"`

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -31,8 +30,6 @@ type Config struct {
 	CheckMetadataSpace func() error
 	// HasFailedDisk reports whether a member is known to have a failed or hung disk. It must not block.
 	HasFailedDisk func(rt.NodeID) bool
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 }
 
 // Service runs the background jobs of a node's block store, and lists and marks lost blocks. It is safe for
@@ -109,7 +106,6 @@ func New(c Config) *Service {
 		lock:      c.Env.NewLock(),
 		drains:    map[string]drainCheck{},
 		startedAt: c.Env.Now(),
-		features:  c.Features,
 	}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
 	store.OnCorruptFile(r.scrub.recordCorruption)

@@ -40,8 +40,7 @@ type PresenceResponse struct {
 	Layout uint64 `cbor:"6,keyasint,omitempty"`
 	// Sizes has local.BlockState.Size for each requested hash.
 	Sizes []uint32 `cbor:"7,keyasint,omitempty"`
-	// Unconfirmed is set if the files in Have may be gone; see local.PresenceUnconfirmed. Version 0.4 ignores it, which
-	// is safe: it deletes nothing without Digests, and keeps waiting for a block that it fails to fetch.
+	// Unconfirmed is set if the files in Have may be gone; see local.PresenceUnconfirmed.
 	Unconfirmed bool `cbor:"8,keyasint,omitempty"`
 	// Adopting is local.Store.IsAdopting. It affects only how the caller describes the blocks that it cannot find.
 	Adopting bool `cbor:"9,keyasint,omitempty"`

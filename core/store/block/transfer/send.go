@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/link"
@@ -30,8 +29,6 @@ type Sender struct {
 	group    *rt.Group
 	links    *Links
 	transit  *transitTracker
-
-	features feature.Gates
 }
 
 // IsSendingTo reports whether this node is sending a block to a replica, which may be the node itself.
@@ -56,7 +53,7 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		isRemote = false
 	}
 	needsOwnCall := isRemote || mayStripe || len(req.Forward) > 0
-	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !needsOwnCall && s.features.Has(featureBlockBatches)}
+	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !needsOwnCall}
 	if b.mayShareCall {
 		b.cork = cork
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -13,9 +12,6 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
-
-// featureBlockBatches lets a node send several blocks to a replica in one call.
-const featureBlockBatches feature.Feature = 6
 
 const (
 	// writingMax and readingMax are the numbers of buffers for the uploads and downloads that a node
@@ -67,8 +63,6 @@ type Config struct {
 	Spool SpoolFileFactory
 	// SpoolCipher encrypts those files.
 	SpoolCipher aead.Cipher
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 }
 
 // Transport holds the components that move the blocks of one node. All of them are safe for concurrent use.
@@ -94,7 +88,6 @@ func New(c Config) *Transport {
 		group:    c.Group,
 		links:    links,
 		transit:  transit,
-		features: c.Features,
 	}
 	fetcher := &Fetcher{
 		env:        c.Env,

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -26,16 +25,13 @@ func blockHome(ctx context.Context, s *bucket.Store) error {
 }
 
 // A link of 100 years, in a bucket that blocks public access, of an owner who is denied everything except reading,
-// works until an operator sets a limit or a block after the upgrade.
+// works until an operator sets a limit, or saves the block again. Version 0.1 has stored the link and the block.
 func TestUpgradeEndsNoLink(t *testing.T) {
 	w, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("town", 3, 1, netsim.Path{}, netsim.Path{})))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	for _, m := range w.Machines {
-		m.Program.Level = membership.LevelInitial
-	}
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
@@ -45,8 +41,8 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 			ID:     anna,
 			Policy: policyOf(`"Effect":"Deny","NotAction":["s3:Get*","s3:List*"],"Resource":"*"`),
 		})
-		_, err := s.Create(ctx, "home", anna)
-		return errors.Join(errUser, err, blockHome(ctx, s))
+		b, err := s.Create(ctx, "home", anna)
+		return errors.Join(errUser, err, bucket.BlockAllButLinksForTest(ctx, s, b))
 	})
 	link := o.addCenturyLink()
 	const allowed, denied = true, false
@@ -70,46 +66,19 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 		}
 		return resp.Body.String()
 	}
-	useNewFeatures := func(status int) {
-		t.Helper()
-		call("PUT", "share-limits", `{"max_lifetime_seconds":0}`, status)
-		call("POST", "identities", `{"id":"role/r","add_trust":[{"key":"user/anna"}]}`, status)
-		call("POST", "identities", `{"id":"group/g","policy":`+
-			`"{\"Statement\":{\"Effect\":\"Deny\",\"Action\":\"granary:*\"}}"}`, status)
-	}
 	const century = `{"bucket":"home","valid_seconds":3153600000}`
 
-	for _, m := range w.Machines {
-		w.Kill(m)
-		o.run(time.Second)
-		m.Program.Level = membership.Level2
-		w.BootIfDown(m)
-		o.run(10 * time.Second)
-	}
-	useNewFeatures(http.StatusConflict)
-	call("POST", "share-links", century, http.StatusOK)
-	call("POST", "upgrade/finish", "", http.StatusOK)
 	expectLink(allowed)
-	o.must(0, func(_ context.Context, s *bucket.Store) error {
-		raw, err := s.Cluster().LocalFile("share-links/max-lifetime")
-		if raw != nil {
-			t.Error("the upgrade has stored a limit")
-		}
-		return err
-	})
 	call("POST", "share-links", century, http.StatusOK)
 
 	// A limit refuses new links that exceed it, and ends an existing link once that is older than the limit.
 	call("PUT", "share-limits", `{"max_lifetime_seconds":3600}`, http.StatusOK)
 	expectLink(allowed)
 	call("POST", "share-links", century, http.StatusBadRequest)
+	o.run(10 * time.Second)
 	call("PUT", "share-limits", `{"max_lifetime_seconds":10}`, http.StatusOK)
 	expectLink(denied)
-	useNewFeatures(http.StatusOK)
-	const oldApply = `{"remove_trust":[{"provider":"","claims":{}}]}`
-	if got := call("POST", "identities/role%2Fr", oldApply, http.StatusBadRequest); !strings.Contains(got, "0.1") {
-		t.Errorf("a client of version 0.1 is told %s", got)
-	}
+	call("PUT", "share-limits", `{"max_lifetime_seconds":0}`, http.StatusOK)
 	expectLink(allowed)
 	o.must(0, blockHome)
 	expectLink(denied)

@@ -7,14 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
-	"granary/netsim"
 	"granary/sim/sched"
-	"granary/sim/world"
 )
 
 func (tc *testCluster) expectPlace(i int, name string, owner identity.KeyID, size int64, want error) (b bucket.Bucket) {
@@ -136,7 +133,7 @@ func TestInterruptedPlaceCreation(t *testing.T) {
 	}
 }
 
-func TestPlaceBackupAndFeatureLevel(t *testing.T) {
+func TestPlaceBackup(t *testing.T) {
 	w := newTestCluster(t, 0)
 	w.must(0, createAnna)
 	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.Cluster().SetDefaultQuota(ctx, 9) })
@@ -165,31 +162,4 @@ func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 		}
 		return nil
 	})
-
-	old, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("town", 3, 1, netsim.Path{}, netsim.Path{})))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer old.Close()
-	for _, m := range old.Machines {
-		m.Program.Level = membership.LevelInitial
-	}
-	if err := old.FormCluster(); err != nil {
-		t.Fatal(err)
-	}
-	w = &testCluster{t: t, World: old}
-	w.must(0, func(ctx context.Context, s *bucket.Store) error {
-		for _, entry := range saved {
-			_, err := s.RestoreEntry(ctx, entry)
-			if errors.Is(err, membership.ErrUpgradeUnfinished) != (entry.Key == "") {
-				t.Errorf("restoring %+v at level 1: %v", entry, err)
-			}
-		}
-		size, err := s.Cluster().DefaultQuota()
-		if size != 0 {
-			t.Errorf("the default quota at level 1 is %d", size)
-		}
-		return err
-	})
-	w.expectPlace(0, "anna", anna, 5, membership.ErrUpgradeUnfinished)
 }

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/testtier"
@@ -42,7 +41,7 @@ func (a accountTest) setDisabled(disabled bool) {
 	a.expect(nil)(a.UpdateIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Disabled = disabled; return nil }))
 }
 
-// Sessions from before the end of an upgrade follow the old rules, and gain nothing from the new ones.
+// Sessions from below feature level 3 follow the old rules, and gain nothing from the new ones.
 func TestSessionsAcrossUpgrade(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, after := range []struct {
@@ -53,24 +52,23 @@ func TestSessionsAcrossUpgrade(t *testing.T) {
 	}{
 		{"expiry", identity.SessionLifetime, func(accountTest, string) {}, identity.ErrSessionExpired},
 		{"sign-out", 0, accountTest.signOut, identity.ErrInvalidSession},
-		{"enabling", 0, func(a accountTest, _ string) { a.setDisabled(false) }, identity.ErrInvalidSession},
 	} {
 		o := world.DefaultOptions(1, netsim.UniformTopology("town", 1, 1, netsim.Path{}, netsim.Path{}))
-		o.Replicas, o.FeatureLevel = 1, membership.Level2 // the level before long sessions
+		o.Replicas = 1
 		tc := formTestCluster(t, o)
 		var old string
 		tc.withAccount(0, func(a accountTest) {
 			a.create(identity.Key{ID: invitee})
-			first := a.openConsole(a.Invitations.Accept(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
-			a.signOut(a.openConsole(a.signIn(goodPassword)))
-			a.expectSession(identity.ErrInvalidSession, first)
-
-			old = a.openConsole(a.signIn(goodPassword))
-			a.setDisabled(true)
-			a.setDisabled(false)
+			login, err := a.Invitations.Accept(a.ctx, a.invite(identity.InviteOptions{}), goodPassword)
+			a.expect(nil)(nil, err)
+			session, err := a.IssueSession(login.User, identity.Session{
+				Use:     identity.UseConsole,
+				Expires: tc.Env.Wall().Add(identity.SessionLifetime),
+				Rule:    login.Rule,
+			})
+			a.expect(nil)(nil, err)
+			old = session.Bearer()
 			a.expectSession(nil, old)
-			a.setDisabled(after.name == "enabling")
-			a.expect(nil)(tc.Machines[0].Node.Cluster().FinishUpgrade(a.ctx))
 		})
 		if err := tc.SkipTime(after.skip); err != nil {
 			t.Fatal(err)
@@ -135,8 +133,7 @@ func TestRemovedPasskeyEndsItsSessions(t *testing.T) {
 	f := newPasskeyFixture(t)
 	f.must(0, func(ctx context.Context, s *identity.Store) error {
 		a := accountTest{s, t, ctx, f.Machines[0].Env}
-		challenge, err := s.Passkeys.StartSignIn()
-		a.expect(nil)(nil, err)
+		challenge := s.Passkeys.StartSignIn()
 		phone := a.openConsole(s.Passkeys.SignIn(ctx, homeParty, f.phone.Assert(challenge)))
 		laptop := a.openConsole(a.signIn("a long password"))
 		a.expectSession(nil, phone, laptop)

@@ -8,13 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/password"
 	"granary/core/store/identity"
 	"granary/core/store/table"
-	"granary/netsim"
 	"granary/sim/sched"
-	"granary/sim/world"
 )
 
 const (
@@ -276,7 +273,7 @@ func TestRevokeIssuedEndsChainsOfTokens(t *testing.T) {
 	})
 }
 
-func TestPasswordBackupAndFeatureLevel(t *testing.T) {
+func TestPasswordBackup(t *testing.T) {
 	var saved []identity.BackupEntry
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee})
@@ -289,23 +286,5 @@ func TestPasswordBackupAndFeatureLevel(t *testing.T) {
 			t.Error("the restored account has lost the scope of its inviter")
 		}
 		a.enroll(identity.InviteOptions{})
-	})
-
-	old, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("town", 3, 1, netsim.Path{}, netsim.Path{})))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer old.Close()
-	for _, m := range old.Machines {
-		m.Program.Level = membership.LevelInitial
-	}
-	if err := old.FormCluster(); err != nil {
-		t.Fatal(err)
-	}
-	(&testCluster{t, old}).withAccount(0, func(a accountTest) {
-		a.expect(membership.ErrUpgradeUnfinished)(nil, a.Backup.RestoreKey(a.ctx, invitee, saved[0].Row))
-		a.expect(membership.ErrUpgradeUnfinished)(a.Invitations.Create(a.ctx, invitee, identity.InviteOptions{}))
-		a.expect(membership.ErrUpgradeUnfinished)(nil, a.RevokeIssued(a.ctx, invitee))
-		a.expect(password.ErrWrong)(a.signIn(goodPassword))
 	})
 }

@@ -9,13 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/passkey"
 	"granary/core/store/identity"
-	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/securitykey"
-	"granary/sim/world"
 )
 
 const passkeyOwner identity.KeyID = "user/anna"
@@ -109,9 +106,9 @@ func (f *passkeyFixture) removeOldest() {
 }
 
 func (f *passkeyFixture) startSignIn(node int) (challenge []byte) {
-	f.must(node, func(_ context.Context, s *identity.Store) (err error) {
-		challenge, err = s.Passkeys.StartSignIn()
-		return err
+	f.must(node, func(_ context.Context, s *identity.Store) error {
+		challenge = s.Passkeys.StartSignIn()
+		return nil
 	})
 	return challenge
 }
@@ -275,21 +272,4 @@ func TestPasskeysFollowTheirUser(t *testing.T) {
 	step("a restored user", nil, func(ctx context.Context, s *identity.Store) error {
 		return s.Backup.RestoreKey(ctx, passkeyOwner, backup[0].Row)
 	})
-}
-
-func TestPasskeysNeedTheFeatureLevel(t *testing.T) {
-	w, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("town", 3, 1, netsim.Path{}, netsim.Path{})))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(w.Close)
-	for _, m := range w.Machines {
-		m.Program.Level = membership.Level2 - 1
-	}
-	f := passkeyFixture{testCluster: &testCluster{t, w}}
-	f.expectError("the cluster", w.FormCluster(), nil)
-	_, err = w.Machines[0].Node.Identities().Passkeys.StartSignIn()
-	for _, err := range []error{err, f.addPasskey(passkey.Registration{}), f.sendAssertion(passkey.Assertion{}, 0)[0]} {
-		f.expectError("before the upgrade", err, membership.ErrUpgradeUnfinished)
-	}
 }

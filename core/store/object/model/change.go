@@ -238,7 +238,7 @@ func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	for _, consumer := range consumers.Split() {
 		row := c
 		isDatedDeletion := c.Kind == VersionDeleted && now.Modified != 0
-		if consumer == bucket.Replicator && isDatedDeletion && t.Features.Has(featureDatedDeletions) {
+		if consumer == bucket.Replicator && isDatedDeletion {
 			row.Size = now.Size
 			row.ETag = now.ETag
 			row.Modified = now.Modified

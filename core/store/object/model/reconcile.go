@@ -72,8 +72,6 @@ func (t *Tables) CanRestoreObjectRow(reader *replica.Reader, now, v Version) (bo
 		return false, nil
 	case v.Versioning == bucket.Versioned:
 		return true, nil
-	case !t.OrdersByWrite():
-		return false, nil
 	case now.State != 0:
 		return true, nil
 	}
@@ -124,10 +122,10 @@ func (t *Tables) IsObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 }
 
 // isAheadOfNullRow reports whether object row state now is a null version that ensureVersionRow would store in place of
-// null. Only a merge before OrdersByWrite can have left the rows in this state.
+// null. Only a merge below feature level 3 can have left the rows in this state.
 func (t *Tables) isAheadOfNullRow(now, null Version) bool {
 	return now.Versioning == bucket.Suspended && now.IsListable() && now.SourceAmended == 0 && !null.LockChanged &&
-		null.writtenHead().Compare(now.writtenHead()) < 0 && t.OrdersByWrite()
+		null.writtenHead().Compare(now.writtenHead()) < 0
 }
 
 // RestoreNullVersion stores the null version that the local object row holds in its version row, if that has an older

@@ -20,7 +20,7 @@ func (v Version) writtenHead() replica.Head {
 // The row of a null version holds one write after another. Writes are decided on the object row and amendments on the
 // version row, so the head of an amendment can be compared only with other states of the same write.
 func (t *Tables) compareStates(a, b Version) int {
-	if order := a.writtenHead().Compare(b.writtenHead()); order != 0 && t.OrdersByWrite() {
+	if order := a.writtenHead().Compare(b.writtenHead()); order != 0 {
 		return order
 	}
 	return a.Head().Compare(b.Head())
@@ -56,7 +56,7 @@ func (o ObjectRow) amendedNullVersion() replica.Head {
 const raceMax = time.Minute
 
 // MayHaveLostNullVersion reports whether a key's null version appears to have displaced a later conditional write, as
-// was possible before OrdersByWrite. It reports nothing until then.
+// was possible below feature level 3.
 //
 // The object row remembers the last conditional write that created a version before then. That write is suspect if
 // only an amendment outranks it, and it has no row of its own. But it may also have been another version, which a
@@ -66,7 +66,7 @@ func (t *Tables) MayHaveLostNullVersion(reader *replica.Reader, k Key) (bool, er
 	if err != nil {
 		return false, err
 	}
-	if null.amendedNullVersion() == (replica.Head{}) || !t.OrdersByWrite() {
+	if null.amendedNullVersion() == (replica.Head{}) {
 		return false, nil
 	}
 	object, _, err := t.Objects.Get(reader, []byte(k))

@@ -6,7 +6,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -30,11 +29,10 @@ func genNullRow(t *rapid.T) ObjectRow {
 	return ObjectRow{Winner: v}
 }
 
-// TestJoinVersions: the join is a lattice at each feature level, and finally picks the same write as the object row.
+// TestJoinVersions: the join is a lattice, and picks the same write as the object row.
 func TestJoinVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		upgraded := rapid.Bool().Draw(t, "upgraded")
-		join := (&Tables{Features: feature.Select(func(feature.Feature) bool { return upgraded })}).JoinVersions
+		join := (&Tables{}).JoinVersions
 		a := genNullRow(t)
 		b := genNullRow(t)
 		c := genNullRow(t)
@@ -46,11 +44,8 @@ func TestJoinVersions(t *testing.T) {
 			return
 		}
 
-		// Older programs compare the heads of the amendments.
 		x, y := a, b
-		if upgraded {
-			x.Winner.Amended, y.Winner.Amended = replica.Head{}, replica.Head{}
-		}
+		x.Winner.Amended, y.Winner.Amended = replica.Head{}, replica.Head{}
 		if got, want := join(a, b).Winner.ID, x.Join(y).Winner.ID; got != want {
 			t.Fatalf("version %v wins, want %v", got, want)
 		}

@@ -59,7 +59,7 @@ func (v View) HasBreakdown(end []byte) bool {
 }
 
 // ExtendBreakdown adds the breakdown of the next rows of a table to the digests, and reports whether it has reached the
-// end of the store. The rows of other tables must have no breakdown. Versions 0.1 and 0.2 cannot read the result.
+// end of the store. The rows of other tables must have no breakdown.
 //
 // Cost: about budget rows and digests, rounded up to whole ranges.
 func (t Tree) ExtendBreakdown(table uint8, budget int) (done bool) {

@@ -208,7 +208,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 const buildRows = 4096
 
 // Build creates the Merkle tree of a store if the tree is missing or incomplete. There must be no concurrent
-// writes. The new tree has no breakdown, because the feature level is not known yet.
+// writes. The new tree has no breakdown; see ExtendBreakdown.
 //
 // Cost: a full scan of the rows, once in the lifetime of a store.
 func Build(ctx context.Context, store kv.Store, hash RowHashFunc) error {

@@ -298,7 +298,6 @@ type rowResponse struct {
 	// in the Merkle tree.
 	Range merkle.Fingerprint `cbor:"2,keyasint,omitzero"`
 	// Pending is set if the replica has accepted a conditional write of the row, and has not learned its outcome.
-	// Versions 0.1 and 0.2 never set it.
 	Pending bool `cbor:"3,keyasint,omitempty"`
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -91,27 +90,8 @@ func (h *readErrorHistory) endPass() (hasRecovered bool) {
 // what was derived from the rows meanwhile, and must not block. Call OnReadsRecovered before the node starts.
 func (r *Repairer) OnReadsRecovered(f func()) { r.onReadsRecovered = f }
 
-func (rs *rowScrubber) mayStoreCount() bool { return rs.features.Has(feature.ReadErrors) }
-
-// mustResumeAtFirstRow reports whether there have been read errors whose count cannot be stored yet. The stored state
-// then asks for a scan of all rows after a restart, which version 0.5 understands too.
-func (rs *rowScrubber) mustResumeAtFirstRow() bool {
-	current, _ := rs.r.unreadable.readErrors.current()
-	return current.Rows > 0 && !rs.mayStoreCount()
-}
-
-// withReadErrors returns state with as much of the read errors as the feature level allows.
-func (rs *rowScrubber) withReadErrors(state scrubState) scrubState {
-	if rs.mustResumeAtFirstRow() {
-		state.Resume = []byte{rowkey.First}
-	} else if rs.mayStoreCount() {
-		state.ReadErrors, _ = rs.r.unreadable.readErrors.current()
-	}
-	return state
-}
-
-// inferReadErrors is the inverse of withReadErrors. If rows were unreadable but none was corrupt, the cause must have
-// been a read error.
+// inferReadErrors returns the stored read errors. Below feature level 6, a node stored no count, and asked for a scan
+// of all rows instead. If none was corrupt, the cause must have been a read error.
 func (s scrubState) inferReadErrors() readErrorState {
 	if s.ReadErrors.Rows == 0 && s.Corrupt == 0 && bytes.Equal(s.Resume, []byte{rowkey.First}) {
 		return readErrorState{Rows: 1, Recent: true}

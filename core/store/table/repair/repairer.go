@@ -3,7 +3,6 @@ package repair
 import (
 	"sync/atomic"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -44,8 +43,6 @@ type Config struct {
 	Group      *rt.Group // the node's task group
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 }
 
 // Repairer runs anti-entropy, row repair and the row scrub for one node.
@@ -84,7 +81,6 @@ func New(c Config) *Repairer {
 		limits:        newSyncLimits(c.Env),
 	}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
-	r.scrub.features = c.Features
 	c.Unreadable.onFound = r.scrub.job.Wake
 	rpc.Handle(c.Endpoint, methodCompare, r.handleCompare)
 	rpc.Handle(c.Endpoint, methodPull, r.handlePull)

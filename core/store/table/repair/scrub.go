@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -62,7 +61,7 @@ type scrubState struct {
 	// the result of earlier passes, which stands until this one is complete.
 	Corrupt       int64 `cbor:"4,keyasint,omitempty"`
 	CorruptBefore int64 `cbor:"5,keyasint,omitempty"`
-	// ReadErrors is set by saveState, from feature level 6. These rows are not included in Corrupt.
+	// ReadErrors is set by saveState. These rows are not included in Corrupt.
 	ReadErrors readErrorState `cbor:"6,keyasint,omitzero"`
 }
 
@@ -72,8 +71,6 @@ type rowScrubber struct {
 	job       *job.Job
 	lock      rt.Locker
 	requested bool // a pass was requested outside the schedule
-
-	features feature.Gates
 
 	// The remaining fields are used only by the scrub's worker task.
 	started       bool // the stored state has been loaded since the process started
@@ -133,8 +130,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 		return 0, err
 	}
 
-	wanted := rs.withReadErrors(state)
-	if (wanted.ReadErrors.Recent && !state.ReadErrors.Recent) || !bytes.Equal(wanted.Resume, state.Resume) {
+	if current, _ := readErrors.current(); current.Recent && !state.ReadErrors.Recent {
 		return 0, rs.saveState(ctx, state)
 	}
 
@@ -154,7 +150,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 		})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
 		return 0, rs.saveState(ctx, scrubState{Began: now})
-	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty() && !rs.mustResumeAtFirstRow():
+	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty():
 		state.Resume = nil
 		return 0, rs.saveState(ctx, state)
 	case len(state.Next) == 0:
@@ -376,7 +372,8 @@ func (rs *rowScrubber) loadState() (state scrubState, damage, err error) {
 }
 
 func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {
-	raw, err := codec.Seal(kindScrub, 1, rs.withReadErrors(state))
+	state.ReadErrors, _ = rs.r.unreadable.readErrors.current()
+	raw, err := codec.Seal(kindScrub, 1, state)
 	if err != nil {
 		return err
 	}

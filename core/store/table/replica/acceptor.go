@@ -42,7 +42,7 @@ type Proposal struct {
 	// Source: Fast Paxos (Lamport, 2006), with all replicas as the fast quorum.
 	Fast bool `cbor:"4,keyasint,omitempty"`
 	// Lasting is set if the rows that precede the voted row in Rows remain valid after a plain write has
-	// replaced the voted row. It is set only below feature level 3; see lasting.go.
+	// replaced the voted row. It was set only below feature level 3; see lasting.go.
 	Lasting bool `cbor:"5,keyasint,omitempty"`
 }
 

@@ -16,7 +16,7 @@ import (
 // that lack different dependents then have different digests, so anti-entropy combines their dependents. s may be nil.
 func (t *typedTable[T]) recordCompleteness(s *Store, r *Reader, at Address, rec *storedRow, whole bool) {
 	rec.Incomplete, rec.PresentDependents = !whole, nil
-	if whole || s == nil || !s.features.Has(FeatureRequiredDependents) {
+	if whole || s == nil {
 		return
 	}
 

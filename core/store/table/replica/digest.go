@@ -148,7 +148,7 @@ func (s *Store) LocalUsage(r *Reader, id TableID, start, end []byte) merkle.Usag
 const breakdownBatchRows = 1024
 
 // ExtendBreakdown adds the merkle.Breakdown of further object rows to the digests, in at most the given number of
-// transactions. It costs nothing once all rows have theirs. The cluster must have membership.FeatureUsageBreakdown.
+// transactions. It costs nothing once all rows have theirs.
 func (s *Store) ExtendBreakdown(ctx context.Context, batches int) error {
 	for ; batches > 0 && !s.hasBreakdown.Load(); batches-- {
 		done, budget := false, s.env.BatchLimit("table: rows per breakdown batch", breakdownBatchRows)

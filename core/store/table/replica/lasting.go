@@ -8,7 +8,7 @@ import (
 	"granary/core/lib/kv"
 )
 
-// This file supports lasting proposals, which only clusters below feature level 3 make. A stored one must be honored at
+// This file supports lasting proposals, which only clusters below feature level 3 made. A stored one must be honored at
 // any level, because versions 0.1 and 0.2 acknowledge it before its additional rows are in any table.
 // Source: ../internal/conditional/DESIGN.md, "Lasting proposals".
 

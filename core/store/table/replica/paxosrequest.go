@@ -44,7 +44,7 @@ type PaxosRequest struct {
 	Phase  Phase    `cbor:"1,keyasint"`
 	Row    RowQuery `cbor:"2,keyasint"`
 	Ballot Ballot   `cbor:"3,keyasint"`
-	// Proposal is optional in Prepare, where it has only rows to validate, which versions 0.1 to 0.3 ignore. In Learn
+	// Proposal is optional in Prepare, where it has only rows to validate. In Learn
 	// it may omit the rows for replicas that have them.
 	Proposal *Proposal `cbor:"4,keyasint,omitempty"`
 	// Recovery is set when a previously accepted proposal is proposed again. The proposal may already be
@@ -54,9 +54,9 @@ type PaxosRequest struct {
 	// StampFloor is the highest timestamp that the coordinator's ballot had to exceed.
 	StampFloor hlc.Stamp      `cbor:"7,keyasint,omitempty"`
 	Plan       migration.Plan `cbor:"8,keyasint,omitzero"`
-	// Dependents must be present on the replica. It is set only from feature level 4.
+	// Dependents must be present on the replica.
 	Dependents *RequiredDependents `cbor:"9,keyasint,omitempty"`
-	// UseReserve is the argument of Tx.UseReserve. It is set only from feature level 4.
+	// UseReserve is the argument of Tx.UseReserve.
 	UseReserve bool `cbor:"10,keyasint,omitempty"`
 }
 

@@ -15,7 +15,7 @@ type FetchResponse struct {
 	Msg  string `cbor:"5,keyasint,omitempty"`
 
 	// NewerLayout is set in the response to a read whose plan lacks the replica's newest layout. The rows are complete,
-	// but may include writes that have yet to reach the new replicas. Versions 0.1 and 0.2 never set it.
+	// but may include writes that have yet to reach the new replicas.
 	NewerLayout bool `cbor:"6,keyasint,omitempty"`
 
 	// MissingDependents replaces all other fields if the replica lacks some of PaxosRequest.Dependents.

@@ -6,17 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
 )
-
-// FeatureRequiredDependents lets a write name dependents that a replica must have, and makes the digest of an
-// incomplete row depend on which of its dependents are present.
-const FeatureRequiredDependents feature.Feature = 4
 
 // StoreConfig holds the dependencies and settings of a Store.
 type StoreConfig struct {
@@ -41,8 +36,6 @@ type StoreConfig struct {
 	// what is known about the row's other replicas, and must not block.
 	// cause matches codec.ErrCorrupt or codec.ErrReadFailed.
 	OnUnreadable func(key []byte, cause error) Loss
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// IsAnyCongested reports whether the metadata disk of this node or of a connected one cannot keep up. It must not
 	// block. Nil means never.
 	IsAnyCongested func() bool
@@ -68,7 +61,6 @@ type Store struct {
 	sliceTurn      *rt.Mutex // see updateInTurn
 
 	onUnreadable     func(key []byte, cause error) Loss
-	features         feature.Gates
 	firstUnsupported atomic.Pointer[error]
 	hasBreakdown     atomic.Bool // ExtendBreakdown has reached the end of the store
 }
@@ -115,7 +107,6 @@ func NewStore(c StoreConfig) *Store {
 		closed:          newClosedStampSummary(c.Env, c.Clock, c.MinAge),
 		complianceClock: c.ComplianceClock,
 		purgeDelay:      c.PurgeDelay,
-		features:        c.Features,
 		isAnyCongested:  c.IsAnyCongested,
 		sliceTurn:       rt.NewMutex(c.Env),
 	}

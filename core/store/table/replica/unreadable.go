@@ -17,8 +17,7 @@ var errUnreadable = errors.New("unreadable row")
 // An error travels under the first registered code that it matches, so the more specific one comes first.
 var (
 	// ErrReadFailed means that a replica's disk has returned an error instead of a row, which may be intact. It also
-	// matches ErrUnreadable. Version 0.5 does not know its code, and so takes that replica for one that has not
-	// answered, which keeps it from giving the row up too.
+	// matches ErrUnreadable.
 	ErrReadFailed = errcode.Register("table.read_failed", fmt.Errorf("%w that may be intact", errUnreadable))
 	// ErrLost means that every replica has been asked for a row, and none can read it. It also matches ErrUnreadable.
 	ErrLost = errcode.Register("table.lost", fmt.Errorf("%w without an intact replica", errUnreadable))

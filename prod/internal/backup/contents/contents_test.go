@@ -18,7 +18,6 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
-	"granary/core/cluster/membership"
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
 	"granary/core/store/k2v"
@@ -40,7 +39,7 @@ func (c *cluster) saveObject(content string) savedVersion {
 }
 
 func TestRestoreIntoRunningCluster(t *testing.T) {
-	c := newCluster(t, 1, func(o *world.Options) { o.FeatureLevel = membership.Level3 })
+	c := newCluster(t, 1)
 	saved := c.saveObject("saved")
 	saved.Version.Headers = append(saved.Version.Headers,
 		contents.Header{Name: object.HeaderACL, Value: object.ACLPublicRead})
@@ -375,9 +374,7 @@ func TestReplaceRepairsContent(t *testing.T) {
 
 func TestListingsContinueAfterLostRows(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
-		c := newCluster(t, nodes, func(o *world.Options) {
-			o.Sched.TinyLimits, o.FeatureLevel = nodes > 1, membership.Level3
-		})
+		c := newCluster(t, nodes, func(o *world.Options) { o.Sched.TinyLimits = nodes > 1 })
 		b := c.bucket("photos")
 		c.s3("PUT /photos", "")
 		for _, key := range []string{"a", "b-plain", "b-plain%00", "c-null"} {

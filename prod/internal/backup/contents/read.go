@@ -115,8 +115,7 @@ func (r *versionReader) Close() error {
 
 // Items returns the K2V items that have a value, ordered by partition key and sort key. An error ends the sequence.
 //
-// The nodes first bring the index of partition keys up to date. Below feature level 4 only the responding node does, so
-// a partition key that is a second old may be missing.
+// The nodes first bring the index of partition keys up to date.
 func (b Bucket) Items(ctx context.Context) iter.Seq2[Item, error] {
 	return paginate(func(cursor string) ([]Item, string, error) {
 		var page contentapi.ItemsPage

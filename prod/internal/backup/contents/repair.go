@@ -2,20 +2,17 @@ package contents
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/contentapi"
-	"granary/core/api/admin/route"
 )
 
 // IsReadable has the cluster read a listed write, and reports whether all of its content is there. If e.ID is empty,
 // the write must be the current version of its key.
 //
-// Errors: ErrGone, ErrEncrypted, ErrNoSuchBucket; ErrLost if the version's metadata is lost; errors.ErrUnsupported if
-// the node runs version 0.5 or earlier.
+// Errors: ErrGone, ErrEncrypted, ErrNoSuchBucket; ErrLost if the version's metadata is lost.
 func (b Bucket) IsReadable(ctx context.Context, e Entry) (bool, error) {
 	q := b.newRepairQuery(e)
 	q.DryRun = true
@@ -24,11 +21,6 @@ func (b Bucket) IsReadable(ctx context.Context, e Entry) (bool, error) {
 		result, err = admin.RepairVersion.Upload(ctx, b.Client, q, http.NoBody)
 		return err
 	})
-
-	refusal, isRefused := errors.AsType[*route.Error](err)
-	if isRefused && refusal.Status == http.StatusNotFound && errorsByCode[refusal.Code] == nil {
-		return false, finalError{err, errors.ErrUnsupported}
-	}
 	return result.Readable, err
 }
 

@@ -17,7 +17,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"granary/core/cluster/membership"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 	"granary/prod/internal/backup/contents"
@@ -142,16 +141,12 @@ func compareBucket(t *testing.T, from, to *cluster, name string, saved backup) {
 	expectEqual(t, "the backup of the copy of "+name, saved, copied)
 }
 
-// The source is at the previous feature level in half of the runs, and the number of nodes changes.
+// The number of nodes changes between the source and the target.
 func TestRoundTripOfGeneratedStates(t *testing.T) {
 	versions, items := 0, 0
 	for seed := range uint64(testtier.Repetitions(2, 40)) {
 		tiny := func(o *world.Options) { o.Sched.Seed, o.Sched.TinyLimits = seed, true }
-		from := newCluster(t, 1+2*int(seed%2), tiny, func(o *world.Options) {
-			if seed%2 == 0 {
-				o.FeatureLevel = membership.Level3
-			}
-		})
+		from := newCluster(t, 1+2*int(seed%2), tiny)
 		steps := generator.Draw(rand.New(rand.NewPCG(seed, 0)),
 			generator.Options{Steps: 400, Sequential: true, BlockSize: blockSize, PartSizeMin: blockSize / 2})
 		steps = slices.DeleteFunc(steps, func(s generator.Step) bool {

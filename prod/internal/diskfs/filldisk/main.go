@@ -41,7 +41,7 @@ func run(args []string) error {
 		return err
 	}
 
-	opts := diskfs.Options{Root: args[0], NoSync: true, UsePacks: func() bool { return true }}
+	opts := diskfs.Options{Root: args[0], NoSync: true, UsePacks: true}
 	disk, err := diskfs.Open(sched.New(rt.NodeID{}, sched.Options{}), opts)
 	if err != nil {
 		return err

@@ -38,13 +38,14 @@ fetch_minio() {
 		minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 }
 
-# build_first_release prepares the build context of the 0.1.0 image, from that release's commit.
-build_first_release() {
-	[ ! -e "$cache/0.1.0/granary-amd64" ] || return 0
-	mkdir -p "$work/source" "$cache/0.1.0"
-	git -C "$repo" archive "$(awk '$1 == "0.1.0" { print $2 }' "$repo/prod/package/releases.txt")" | tar -xC "$work/source"
-	cp "$work/source/prod/package/container/Dockerfile" "$cache/0.1.0"
-	CGO_ENABLED=0 go build -C "$work/source" -trimpath -o "$cache/0.1.0/granary-amd64" ./prod/cmd/granary
+# build_release prepares the build context of a release's image, from its commit.
+build_release() {
+	[ ! -e "$cache/$1/granary-amd64" ] || return 0
+	mkdir -p "$work/source-$1" "$cache/$1"
+	git -C "$repo" archive "$(awk -v version="$1" '$1 == version { print $2 }' "$repo/prod/package/releases.txt")" |
+		tar -xC "$work/source-$1"
+	cp "$work/source-$1/prod/package/container/Dockerfile" "$cache/$1"
+	CGO_ENABLED=0 go build -C "$work/source-$1" -trimpath -o "$cache/$1/granary-amd64" ./prod/cmd/granary
 }
 
 if [ "${1:-}" != inside ]; then
@@ -60,7 +61,7 @@ if [ "${1:-}" != inside ]; then
 	trap 'remove_cgroups; rm -rf "$work"' EXIT
 	fetch_tools
 	if is_selected 'minio_*'; then fetch_minio; fi
-	if is_selected upgrade; then build_first_release; fi
+	if is_selected upgrade; then build_release 0.1.0; build_release 0.6.0; fi
 	if is_selected https; then
 		go build -C "$repo" -o "$cache/pebble" github.com/letsencrypt/pebble/v2/cmd/pebble # Let's Encrypt's test authority
 	fi

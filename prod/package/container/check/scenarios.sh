@@ -207,6 +207,7 @@ scenario_upgrade() {
 	local node=(docker compose exec -T granary) s3=127.0.0.1:3900 volume=$work/docker/volumes/upgrade_data/_data
 	local first_release=(granary:first-release 'GRANARY_ADMIN_LISTEN: auto')
 	docker build --quiet -t granary:first-release "$cache/0.1.0"
+	docker build --quiet -t granary:previous-release "$cache/0.6.0"
 	enter_project upgrade
 	run_version "${first_release[@]}"
 	await "${node[@]}" granary status
@@ -220,11 +221,13 @@ scenario_upgrade() {
 	expect_failure 'user: "0:0"' docker compose run --rm granary
 	[ -z "$(find "$volume" ! -user root)" ] || fail "the owner of the volume has changed"
 
-	echo "-- upgrade, rollback, and upgrade for good"
+	echo "-- upgrade through the previous release, rollback, and upgrade for good"
+	run_version granary:previous-release
+	"${node[@]}" granary upgrade finish
 	run_version "$image"
 	has_object $s3 before
 	put_object $s3 upgraded
-	run_version "${first_release[@]}"
+	run_version granary:previous-release
 	await has_object $s3 upgraded
 	put_object $s3 rolled-back
 	run_version "$image"

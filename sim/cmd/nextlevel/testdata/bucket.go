@@ -6,12 +6,16 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 )
 
 // LevelNext adds the origin to bucket rows, and moves the bucket index to NextIndexPrefix.
 const LevelNext = membership.LevelMax + 1
+
+// featureNext stores the new field, and migrates the index.
+const featureNext = feature.Feature(LevelNext)
 
 // NextOrigin is the value of the new field, for which tests search the stores.
 const NextOrigin = "created at the next level"
@@ -57,7 +61,8 @@ func IndexMigrationState(r kv.Reader) (started, finished bool) {
 
 // StartNextLevel starts the task that migrates the index once the upgrade is finished.
 func (s *Store) StartNextLevel(cluster *membership.Cluster, store kv.Store) {
-	s.nextLevelEnabled = func() bool { return cluster.RequireFeatureLevel(LevelNext) == nil }
+	features := feature.Gates(cluster.RequireFeature)
+	s.nextLevelEnabled = func() bool { return features.Has(featureNext) }
 	s.group.Go("migrate bucket index", func(ctx context.Context) error {
 		logged := false
 		for s.env.Sleep(ctx, migrationInterval) == nil {

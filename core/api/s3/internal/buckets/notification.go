@@ -12,7 +12,6 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
-	"granary/core/cluster/feature"
 	"granary/core/store/bucket"
 )
 
@@ -29,10 +28,6 @@ var destinationKinds = [...]destinationKind{
 
 // minioARNPrefix begins MinIO's name for a webhook, arn:minio:sqs:REGION:NAME:webhook.
 const minioARNPrefix = "arn:minio:"
-
-// featureMinIOARNs allows rules with such ARNs. Earlier versions omit them from the configuration that they return, so
-// a client that edits it would delete them.
-const featureMinIOARNs feature.Feature = 6
 
 // mcDefaultEvents are the events that "mc event add" selects if it is given none. The last one stands for reads, for
 // which granary has no events. It is left out of such a rule, but refused wherever a client has chosen it.
@@ -83,10 +78,6 @@ func (h *Handlers) putNotification(w *response.Writer, r *request.Request, a *ac
 func (h *Handlers) checkDestinations(r *request.Request, rules []bucket.NotificationRule) error {
 	var checked, missing []string
 	for _, n := range rules {
-		if strings.HasPrefix(n.ARN, minioARNPrefix) && !h.Features.Has(featureMinIOARNs) {
-			return s3err.InvalidArgument("Queue", s3err.Sanitize(n.ARN), "MinIO's ARNs are not available until an "+
-				"operator runs granary upgrade finish: use arn:aws:sqs:::"+n.Webhook+" instead.")
-		}
 		if slices.Contains(checked, n.Webhook) {
 			continue
 		}

@@ -5,7 +5,6 @@ import (
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/operation"
-	"granary/core/cluster/feature"
 	"granary/core/lib/limit"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -68,8 +67,6 @@ type Handlers struct {
 	WebsiteURL string
 	// Encrypted reports whether all storage nodes encrypt data at rest.
 	Encrypted func() bool
-	// Features decides which behaviors the cluster's feature level enables.
-	Features feature.Gates
 	// BucketsMax is the maximum number of buckets that an access key may own; 0 means no limit.
 	BucketsMax int
 	// Creating counts each access key's CreateBucket requests in flight. Its capacity must be unlimited.

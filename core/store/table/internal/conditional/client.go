@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -201,10 +200,10 @@ func (c *client) closeBallotAtQuorum(ctx context.Context, view migration.View, b
 }
 
 // absentRows returns the row in which replicas store a ballot if the read found no row, or nil if the zero row will do.
-// Only a quorum can tell that a row was purged, and not lost by one replica. Version 0.1 would miscount the new row.
+// Only a quorum can tell that a row was purged, and not lost by one replica.
 func (c *client) absentRows(read Read) []replica.Row {
 	schema, err := c.Registry.Schema(c.row.Table)
-	if err != nil || read.Row() != nil || !c.Features.Has(membership.FeaturePurgeMarks) {
+	if err != nil || read.Row() != nil {
 		return nil
 	}
 

@@ -3,7 +3,6 @@ package conditional
 import (
 	"context"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -79,8 +78,6 @@ type Config struct {
 	Topology      Topology
 	Quorum        *quorum.RoundRunner
 	ExpectedDelay quorum.ExpectedDelay
-	// Features decides which rules the cluster's feature level enables; see DESIGN.md, "Version 0.1".
-	Features feature.Gates
 }
 
 // Coordinator runs the conditional writes of one node. It keeps no state between calls, and is safe for concurrent use.

@@ -7,7 +7,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// This file supports lasting proposals, which only clusters below feature level 3 make.
+// This file supports lasting proposals, which only clusters below feature level 3 made.
 // Source: DESIGN.md, "Lasting proposals".
 
 // rulesOutLastingProposal reports whether a recovery must leave out p, a lasting proposal that a plain write has

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -64,9 +63,7 @@ func (c *Coordinator) resolveRows(ctx context.Context, rows []replica.RowQuery, 
 
 			client := c.newClient(rows[i], "row with a pending conditional write")
 			client.closesAtQuorum = closes
-
-			// Counting replicas that are not in sync could decide a write that version 0.1 has reported as failed.
-			client.countsUnsynced = c.config.Features.Has(membership.FeatureUnsyncedRecovery)
+			client.countsUnsynced = true
 			return client.retryPreempted(ctx, func() error {
 				read, err := client.resolvePending(ctx)
 				if err == nil {

@@ -224,10 +224,3 @@ func (a *App) LoadDevStore(endpointEnv string) (dev daemon.DevCredentials, s sta
 	}
 	return dev, s, err
 }
-
-// IsBadRequest reports whether a node has rejected the input of a request, as an older one does with what it does not
-// know yet.
-func IsBadRequest(err error) bool {
-	e, ok := errors.AsType[*route.Error](err)
-	return ok && e.Status == http.StatusBadRequest
-}

@@ -110,22 +110,15 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 		err = c.explainNoBackup(a, err)
 	}
 
-	var receipt backupapi.RunReceipt
-	recordErr := admin.RecordBackupRun.Call(context.WithoutCancel(a.Ctx), server, record, &receipt)
+	recordErr := admin.RecordBackupRun.Call(context.WithoutCancel(a.Ctx), server, record, &backupapi.RunReceipt{})
 	if err == nil && recordErr != nil {
 		printWarning(a, "the status will not show this run: "+recordErr.Error())
-	} else if err == nil && !receipt.Recorded {
-		printWarning(a, "the status shows backups only after granary upgrade finish")
 	}
 	return record, err
 }
 
 func describeSource(a *app.App) (source backupapi.BackupSource, err error) {
 	err = app.Call(a, admin.GetBackupSource, nil, &source)
-	if isOlderNode(err) {
-		printWarning(a, "the node runs an earlier version, which cannot tell whether the destination is local")
-		return source, nil
-	}
 	return source, err
 }
 
@@ -137,7 +130,7 @@ func (c createCmd) explainNoBackup(a *app.App, cause error) error {
 	isKnown := slices.ContainsFunc(recorded.Destinations, func(d statusapi.BackupDestination) bool {
 		return d.Destination == recordName(c.Location)
 	})
-	if err != nil || !recorded.Recorded || isKnown || c.source.Restored {
+	if err != nil || isKnown || c.source.Restored {
 		return fmt.Errorf("%w. Make sure that the location is right, and that the backup is available there", cause)
 	}
 	return fmt.Errorf("%w. For the first run, add --new", cause)

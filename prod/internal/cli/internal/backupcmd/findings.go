@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,8 +17,6 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 )
-
-const needsUpgrade = "the status shows this problem only after granary upgrade finish"
 
 // unrecordedDamage is the finding of a command that could not note the damaged packs at the destination. Runs and
 // prunes take those packs for intact, so they recognize this text and leave it to a check to replace it. Version 0.5
@@ -112,24 +109,7 @@ func (f *findings) sendReport(a *app.App) error {
 	if len(f.Findings) == 0 {
 		return nil
 	}
-	server, err := a.NewAdminClient()
-	if err != nil {
-		return err
-	}
-	var receipt backupapi.RunReceipt
-	ctx := context.WithoutCancel(a.Ctx)
-	err = admin.RecordBackupFindings.Call(ctx, server, f.FindingsReport, &receipt)
-	if app.IsBadRequest(err) { // the package has been upgraded, but the node still runs version 0.5
-		err = admin.RecordBackupFindings.Call(ctx, server, f.WithoutRetentionTopic(), &receipt)
-	}
-	if err != nil && !isOlderNode(err) {
-		return err
-	}
-	isProblem := func(found statusapi.BackupFinding) bool { return found.Text != "" }
-	if !receipt.Recorded && slices.ContainsFunc(f.Findings, isProblem) {
-		printWarning(a, needsUpgrade)
-	}
-	return nil
+	return callDespiteSignal(a, admin.RecordBackupFindings, f.FindingsReport, &backupapi.RunReceipt{})
 }
 
 // trySendReport is sendReport for the commands that also work without a cluster.
@@ -146,12 +126,6 @@ func callDespiteSignal[In, Out any](a *app.App, op route.Operation[In, Out], in 
 		return err
 	}
 	return op.Call(context.WithoutCancel(a.Ctx), server, in, out)
-}
-
-// isOlderNode reports whether a call has failed because the node does not have the operation yet.
-func isOlderNode(err error) bool {
-	e, ok := errors.AsType[*route.Error](err)
-	return ok && e.Status == http.StatusNotFound
 }
 
 // joinNumbers formats the numbers of runs as --release takes them.

@@ -210,13 +210,8 @@ func (c createCmd) formatFlags() (flags []string) {
 // reportJob records the outcome of a scheduled job, even after a signal.
 func reportJob(a *app.App, name string, hasFailed bool) (receipt backupapi.RunReceipt, err error) {
 	report := backupapi.JobReport{Name: name, Failed: hasFailed}
-	if err := callDespiteSignal(a, admin.RecordBackupJob, report, &receipt); err != nil && !isOlderNode(err) {
-		return receipt, err
-	}
-	if hasFailed && !receipt.Recorded {
-		printWarning(a, needsUpgrade)
-	}
-	return receipt, nil
+	err = callDespiteSignal(a, admin.RecordBackupJob, report, &receipt)
+	return receipt, err
 }
 
 func tryReportJob(a *app.App, name string, hasFailed bool) {

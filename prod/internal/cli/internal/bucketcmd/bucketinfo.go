@@ -183,7 +183,7 @@ func hasOtherPublicStatements(b bucketapi.Bucket) bool {
 func describePublicAccessBlock(b bucketapi.Bucket) []string {
 	block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
 	links := lineIf(block.RestrictPublicBuckets && !b.BlocksShareLinks,
-		"share links still work: to block them, set the block again after granary upgrade finish")
+		"share links still work: to block them, set the block again")
 	if *block == FullPublicAccessBlock(true) {
 		return append([]string{"all public access is blocked"}, links...)
 	}

@@ -16,7 +16,6 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
-	"granary/core/cluster/membership"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
@@ -199,15 +198,6 @@ type mailPurgeCmd struct {
 func (c mailPurgeCmd) Run(a *app.App) error {
 	if !c.Yes {
 		return app.UsageError(errors.New("after this, the user's deleted mail cannot be restored: confirm with --yes"))
-	}
-
-	// Older mail servers do not check for a purge when they copy or restore a message.
-	var status statusapi.Status
-	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: true}, &status); err != nil {
-		return err
-	}
-	if status.Cluster != nil && status.Cluster.FeatureLevel < uint32(membership.Level4) {
-		return errors.New("purging needs feature level 4: upgrade all nodes, then run granary upgrade finish")
 	}
 
 	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {

@@ -1,7 +1,6 @@
 package peoplecmd
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -61,16 +60,7 @@ func (c shareCreateCmd) Run(a *app.App) (err error) {
 	}
 
 	var l peopleapi.ShareLink
-	err = app.Call(a, admin.CreateShareLink, in, &l)
-	if err != nil && strings.Contains(err.Error(), `unknown field "file"`) {
-		return errors.New("this node runs version 0.1, which cannot share a single file: finish the upgrade first")
-	}
-	if err != nil && strings.Contains(err.Error(), `unknown field "check_folder"`) {
-		// A node runs version 0.1 until its restart, even if this program has already been upgraded.
-		in.CheckFolder = false
-		err = app.Call(a, admin.CreateShareLink, in, &l)
-	}
-	if err != nil {
+	if err := app.Call(a, admin.CreateShareLink, in, &l); err != nil {
 		return err
 	}
 	return a.PrintResult(l, func() {

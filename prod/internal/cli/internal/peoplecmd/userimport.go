@@ -391,11 +391,7 @@ func (d *importDestination) checkNameReuse(k identity.Key) error {
 		return nil
 	}
 	var reuse accessapi.NameReuse
-	err := app.Call(d.app, admin.GetNameReuse.For(string(k.ID)), nil, &reuse)
-	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_path" {
-		return nil // a node of version 0.5 or earlier checks this only when it creates the entry
-	}
-	if err != nil {
+	if err := app.Call(d.app, admin.GetNameReuse.For(string(k.ID)), nil, &reuse); err != nil {
 		return err
 	}
 	if !reuse.Deleted {

@@ -43,9 +43,6 @@ func (status Status) Run(a *app.App) error {
 	// for its warnings.
 	var s statusapi.Status
 	err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: status.Ready, Probe: status.Ready}, &s)
-	if status.Ready && app.IsBadRequest(err) { // the node runs version 0.5 or earlier
-		err = app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: true}, &s)
-	}
 	if err != nil {
 		return err
 	}
@@ -169,10 +166,7 @@ func printDetails(a *app.App, s statusapi.Status) {
 
 	encrypted := ""
 	if s.Storage.Encrypted {
-		encrypted = ", encrypted"
-	}
-	if s.Storage.Cipher != "" { // a server of version 0.5 does not report it
-		encrypted += " with " + s.Storage.Cipher
+		encrypted = ", encrypted with " + s.Storage.Cipher
 	}
 	a.Printf("storage  metadata %s, disk %s free of %s%s\n", display.Size(s.Storage.MetadataBytes),
 		display.Size(s.Storage.DiskFree), display.Size(s.Storage.DiskTotal), encrypted)

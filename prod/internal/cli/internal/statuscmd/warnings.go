@@ -1,7 +1,6 @@
 package statuscmd
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -47,11 +46,7 @@ func printNotes(a *app.App, list health.Warnings) {
 
 func printWarning(a *app.App, w health.Warning, marker, remedyLabel string) {
 	printWrapped(a, func() {
-		// A node of version 0.4 or earlier sends only the text.
-		a.Printf("%3s %s\n", marker, cmp.Or(w.Title, w.Text))
-		if w.Title == "" {
-			return
-		}
+		a.Printf("%3s %s\n", marker, w.Title)
 		for paragraph := range strings.SplitSeq(a.PrefixSudo(w.Cause+"\n"+remedyLabel+w.Remedy), "\n") {
 			a.Printf("    %s\n", paragraph)
 		}
