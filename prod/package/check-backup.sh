@@ -146,6 +146,7 @@ backup_to_s3() {
 backup_of_old_installation() {
 	boot cellar 10.9.0.10
 	cp bin/granary-0.4.0.deb "$work/cellar/root/root/old.deb"
+	cp bin/granary-0.6.0.deb "$work/cellar/root/root/previous.deb"
 	on cellar "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
 	on cellar "$backup_tools"'
 		add_photo; new_disk; chown granary /mnt/backup
@@ -153,10 +154,17 @@ backup_of_old_installation() {
 		unlock as_node env -C / granary backup create /mnt/backup/granary --new
 		systemctl enable --now granary-backup.timer
 
+		echo "-- the package refuses to skip 0.6.0, or its granary upgrade finish"
+		refuse apt-get install -qq ./granary_*.deb
+		granary version | grep -F 0.4.0
+		switch_to ./previous.deb
+		refuse apt-get install -qq ./granary_*.deb
+		granary upgrade finish
+
 		switch_to ./granary_*.deb
 		has_retention 30 0
 		node_reads_passphrase
-		switch_to ./old.deb
+		switch_to ./previous.deb
 		switch_to ./granary_*.deb
 
 		echo "-- the separation refuses a directory that the node may need"
@@ -167,22 +175,22 @@ backup_of_old_installation() {
 
 		'"$(block 'Separate the backup from the node' 1 backup-security)"'
 		check_separation
-		switch_to ./old.deb; check_separation
+		switch_to ./previous.deb; check_separation
 		switch_to ./granary_*.deb
 		unlock granary backup check /mnt/backup/granary'
 }
 
-# backup_across_upgrade upgrades a machine with the timer of 0.5.0, shuts it down during a run, and rolls it back.
+# backup_across_upgrade upgrades a machine with the timer of 0.6.0, shuts it down during a run, and rolls it back.
 backup_across_upgrade() {
 	boot porch 10.9.0.11
-	cp bin/granary-0.5.0.deb "$work/porch/root/root/old.deb"
+	cp bin/granary-0.6.0.deb "$work/porch/root/root/old.deb"
 	on porch "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
 	on porch "$backup_tools add_photo; new_disk; configure /mnt/backup/granary GRANARY_BACKUP_KEEP=4"
 	on porch "$backup_tools$(steps how-to/backup 'Back up every night')"
 	on porch "$backup_tools"'
 		run_timer 2
 
-		echo "-- the upgraded job stores the retention, even before the node is restarted"
+		echo "-- the upgraded job keeps the retention, even before the node is restarted"
 		apt-get install -qq ./granary_*.deb
 		run_timer 3; has_retention 4 12
 		check_separation
@@ -190,7 +198,7 @@ backup_across_upgrade() {
 		echo "-- a shorter retention waits for its confirmation"
 		sed -i s/KEEP=4/KEEP=3/ /etc/granary/backup.env
 		systemctl start granary-backup
-		warns backup-prune-failed # version 0.5.0 would not know backup-retention after a rollback
+		warns backup-retention
 		{ granary status --json || true; } | grep "stored retention .* still applies"
 		has_runs 2 3 4 5
 		unlock granary backup retention /mnt/backup/granary --keep 3
@@ -213,7 +221,7 @@ backup_across_upgrade() {
 		run_timer 6; has_runs 4 5 6
 		check_separation
 
-		echo "-- version 0.5.0 continues the backup, and leaves its retention alone"
+		echo "-- version 0.6.0 continues the backup, and leaves its retention alone"
 		switch_to ./old.deb
 		run_timer 9
 		check_separation; has_runs 8 9 10
@@ -222,7 +230,7 @@ backup_across_upgrade() {
 		sed -i /KEEP=/d /etc/granary/backup.env
 		switch_to ./granary_*.deb; has_retention 3 12; has_runs 9 10 11
 
-		echo "-- after the upgrade is finished, a shorter retention has its own warning, which the confirmation ends"
+		echo "-- the confirmation of a shorter retention ends its warning"
 		granary upgrade finish
 		echo GRANARY_BACKUP_KEEP=2 >>/etc/granary/backup.env
 		systemctl reset-failed; systemctl start granary-backup
@@ -232,7 +240,7 @@ backup_across_upgrade() {
 }
 
 backup() {
-	echo "== Backup across an upgrade from 0.5.0, a shutdown and a rollback"
+	echo "== Backup across an upgrade from 0.6.0, a shutdown and a rollback"
 	backup_across_upgrade
 	echo "== Backup to a disk"
 	backup_to_disk
