@@ -20,14 +20,11 @@ import (
 	"granary/bench/internal/erasure"
 	"granary/bench/internal/harness"
 	"granary/bench/internal/hostile"
-	"granary/bench/internal/identity"
-	"granary/bench/internal/importer"
 	"granary/bench/internal/k2v"
 	"granary/bench/internal/load"
 	"granary/bench/internal/model"
 	"granary/bench/internal/race"
 	"granary/bench/internal/record"
-	"granary/bench/internal/zip"
 	"granary/bench/s3lat"
 )
 
@@ -38,17 +35,12 @@ var commands = []harness.Command{
 	{Name: "e2e", Main: e2e.Main, Summary: "run the end-to-end tests with real S3 and mail clients"},
 	{Name: "erasure", Main: erasure.Main, Summary: "compare the costs of the erasure code 2+1 and of three copies"},
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
-	{Name: "identity", Main: identity.Main, Summary: "measure the CPU time of 10,000 users and temporary credentials"},
-	{Name: "import", Main: importer.Main, Summary: "test an import from granary or Garage that is killed twice"},
-	{Name: "slow-line", Main: importer.SlowLineMain, Summary: "measure replication, import and backup at 2 Mbit/s"},
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},
 	{Name: "load", Main: load.Main, Summary: "measure S3 throughput, latency, CPU time and memory"},
 	{Name: "model", Main: model.Main, Summary: "compare three nodes with the reference model"},
 	{Name: "race", Main: race.Main, Summary: "run three nodes under load with the race detector"},
 	{Name: "record", Main: record.Main, Summary: "proxy an S3 client and print its requests for replay in tests"},
 	{Name: "s3lat", Main: s3lat.Main, Summary: "measure the request latency of any S3 endpoint"},
-	{Name: "slow", Main: hostile.SlowMain, Summary: "measure what 1,000 slow clients cost ten fast ones"},
-	{Name: "zip", Main: zip.Main, Summary: "measure the memory and the revocation of a ZIP download of 5 GiB"},
 }
 
 func main() {

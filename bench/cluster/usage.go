@@ -57,22 +57,6 @@ func procStatusBytes(status []byte, name string) (int64, error) {
 	return 0, fmt.Errorf("no %s", name)
 }
 
-// UsageWithChildren sums the CPU time and memory of a process and its running children.
-func UsageWithChildren(pid int) (ResourceUsage, error) {
-	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
-	if err != nil {
-		return ResourceUsage{}, err
-	}
-	sum, err := processUsage(pid)
-	for word := range strings.FieldsSeq(string(children)) {
-		child, _ := strconv.Atoi(word)
-		if u, err := processUsage(child); err == nil { // on error, the child has exited in the meantime
-			sum = ResourceUsage{sum.CPU + u.CPU, sum.PeakRSS + u.PeakRSS, sum.RSS + u.RSS, sum.Anon + u.Anon}
-		}
-	}
-	return sum, err
-}
-
 // DirectoryBytes returns the disk space allocated below dir. A file with several hard links counts once.
 func DirectoryBytes(dir string) (total int64, err error) {
 	seen := map[uint64]bool{}

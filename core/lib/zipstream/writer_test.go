@@ -12,7 +12,7 @@ import (
 )
 
 // TestArchives reads archives on both sides of the ZIP64 limits with archive/zip. The content of a large entry
-// is a hole in a sparse file. "bench zip" checks real content with other readers.
+// is a hole in a sparse file.
 func TestArchives(t *testing.T) {
 	must := func(err error) {
 		t.Helper()

@@ -165,10 +165,10 @@ func (c backupCluster) describeRest() (text string) {
 }
 
 // TestBackupOfWholeCluster backs up three nodes with every kind of data, destroys them, and restores them to three
-// nodes and to one. "bench backup" runs it with an S3 destination in BACKUP_TEST_DESTINATION.
+// nodes and to one.
 func TestBackupOfWholeCluster(t *testing.T) {
 	t.Parallel()
-	dest := cmp.Or(os.Getenv("BACKUP_TEST_DESTINATION"), t.TempDir())
+	dest := t.TempDir()
 	create := "backup create --exclude-sse-c --allow-shrink busy " + dest
 	c := startBackupCluster(t, 3, "granary init")
 	c.run(0, "", "key create main --create-buckets --enable-object-lock --set-dates")

@@ -134,8 +134,7 @@ func (c garageCase) expectWebsite(path string, status int) string {
 	return string(content)
 }
 
-// TestImportFromGarage moves all of a Garage to a new cluster, and resolves what the receipts name. "bench import
-// -garage" does the same with a real Garage.
+// TestImportFromGarage moves all of a Garage to a new cluster, and resolves what the receipts name.
 func TestImportFromGarage(t *testing.T) {
 	c := startGarageCase(t)
 	g := c.garage

@@ -1,11 +1,9 @@
-// Package client implements the minimal IMAP and LMTP clients needed to benchmark and compare servers. It
-// does not parse responses, so it takes little CPU time from a server on the same machine and exposes the
-// exact bytes received.
+// Package client implements the minimal IMAP client needed to compare servers. It does not parse responses, so it
+// exposes the exact bytes received.
 package client
 
 import (
 	"bufio"
-	"compress/flate"
 	"errors"
 	"fmt"
 	"io"
@@ -24,8 +22,7 @@ var ErrRefused = errors.New("refused")
 // IMAP is an authenticated IMAP session. It is not safe for concurrent use.
 type IMAP struct {
 	net.Conn
-	in      *bufio.Reader
-	deflate *flate.Writer // nil unless COMPRESS is active
+	in *bufio.Reader
 }
 
 // Login reads the greeting and logs in. It closes the connection if it fails.
@@ -65,46 +62,13 @@ func (c *IMAP) Append(mailbox string, message []byte) error {
 	return err
 }
 
-// StartIdle sends IDLE and waits for the server's continuation request.
-func (c *IMAP) StartIdle() error {
-	if err := c.sendLine("t IDLE"); err != nil {
-		return err
-	}
-	_, last, err := c.ReadUntil(func(line string) bool { return line[0] != '*' })
-	if err == nil && last[0] != '+' {
-		err = fmt.Errorf("IDLE: %w: %s", ErrRefused, strings.TrimSpace(last))
-	}
-	return err
-}
-
-// EndIdle sends DONE and waits for the IDLE command to complete.
-func (c *IMAP) EndIdle() error {
-	_, err := c.exchange("DONE")
-	return err
-}
-
-// EnableCompression turns on COMPRESS=DEFLATE.
-func (c *IMAP) EnableCompression() (err error) {
-	if _, err := c.Do("COMPRESS DEFLATE"); err != nil {
-		return err
-	}
-	c.in = bufio.NewReader(flate.NewReader(c.in))
-	c.deflate, err = flate.NewWriter(c.Conn, flate.HuffmanOnly)
-	return err
-}
-
-// sendLine resets the connection's deadline and sends a line terminated by CRLF, compressed if COMPRESS is
-// active.
+// sendLine resets the connection's deadline and sends a line terminated by CRLF.
 func (c *IMAP) sendLine(line string) error {
 	if err := c.SetDeadline(time.Now().Add(commandTimeout)); err != nil {
 		return err
 	}
-	if c.deflate == nil {
-		_, err := io.WriteString(c.Conn, line+"\r\n")
-		return err
-	}
-	_, err := io.WriteString(c.deflate, line+"\r\n")
-	return errors.Join(err, c.deflate.Flush())
+	_, err := io.WriteString(c.Conn, line+"\r\n")
+	return err
 }
 
 // ReadUntil reads responses until one matches. It returns the preceding responses and the matching response.
