@@ -12,10 +12,16 @@ var ErrQueueClosed = errors.New("rt: queue closed")
 
 // Queue is a bounded FIFO queue for passing values between tasks.
 type Queue[T any] struct {
+	state queueState
+	items []T // the last state.length items are queued
+}
+
+// queueState is the part of a Queue that does not depend on the type of its items. Code belongs here if possible,
+// because the methods of a generic type are compiled again for each instance, in each package that can reach it.
+type queueState struct {
 	env      Env
 	lock     Locker
-	items    []T // items[head:] are queued
-	head     int
+	length   int
 	capacity int
 	closed   bool
 	getters  waitList
@@ -27,20 +33,91 @@ func NewQueue[T any](env Env, capacity int) *Queue[T] {
 	if capacity <= 0 {
 		Break("queue capacity %d is not positive", capacity)
 	}
-	return &Queue[T]{env: env, lock: env.NewLock(), capacity: capacity}
+	return &Queue[T]{state: queueState{env: env, lock: env.NewLock(), capacity: capacity}}
 }
 
 // Put appends v, blocking while the queue is full. If it returns ctx's error or ErrQueueClosed, v was not
 // queued.
 func (q *Queue[T]) Put(ctx context.Context, v T) error {
+	return q.state.awaitRoom(ctx, func() { pushItem(q, v) })
+}
+
+// TryPut appends v unless the queue is full or closed, and reports whether it did.
+func (q *Queue[T]) TryPut(v T) bool {
+	s := &q.state
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if s.closed || s.length >= s.capacity {
+		return false
+	}
+	pushItem(q, v)
+	return true
+}
+
+// Get removes and returns the oldest item, blocking while the queue is empty.
+func (q *Queue[T]) Get(ctx context.Context) (v T, err error) {
+	err = q.state.awaitItem(ctx, func() { v = popItem(q) })
+	return v, err
+}
+
+// GetFor is like Get, but returns ErrTimeout after d.
+func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (v T, err error) {
+	err = q.state.awaitItemFor(ctx, d, func() { v = popItem(q) })
+	return v, err
+}
+
+// TryGet removes and returns the oldest item without blocking. It reports false if the queue is empty.
+func (q *Queue[T]) TryGet() (v T, ok bool) {
+	q.state.lock.Lock()
+	defer q.state.lock.Unlock()
+	if q.state.length == 0 {
+		return v, false
+	}
+	return popItem(q), true
+}
+
+// Len returns the number of queued items.
+func (q *Queue[T]) Len() int { return q.state.countItems() }
+
+// Close makes later Puts fail. Items that are already queued can still be received. Close is idempotent.
+func (q *Queue[T]) Close() { q.state.close() }
+
+// pushItem appends an item. The caller must hold the lock.
+func pushItem[T any](q *Queue[T], v T) {
+	if head := len(q.items) - q.state.length; head > len(q.items)/2 && head > 16 {
+		n := copy(q.items, q.items[head:])
+		clear(q.items[n:])
+		q.items = q.items[:n]
+	}
+	q.items = append(q.items, v)
+	q.state.length++
+	q.state.getters.wakeOne()
+}
+
+// popItem removes the oldest item. The caller must hold the lock.
+func popItem[T any](q *Queue[T]) T {
+	var zero T
+	head := len(q.items) - q.state.length
+	v := q.items[head]
+	q.items[head] = zero
+	q.state.length--
+	if q.state.length == 0 {
+		q.items = q.items[:0]
+	}
+	q.state.putters.wakeOne()
+	return v
+}
+
+// awaitRoom calls push under the lock, once the queue is not full.
+func (q *queueState) awaitRoom(ctx context.Context, push func()) error {
 	for {
 		q.lock.Lock()
 		if q.closed {
 			q.lock.Unlock()
 			return ErrQueueClosed
 		}
-		if q.len() < q.capacity {
-			q.push(v)
+		if q.length < q.capacity {
+			push()
 			q.lock.Unlock()
 			return nil
 		}
@@ -52,37 +129,26 @@ func (q *Queue[T]) Put(ctx context.Context, v T) error {
 	}
 }
 
-// TryPut appends v unless the queue is full or closed, and reports whether it did.
-func (q *Queue[T]) TryPut(v T) bool {
-	q.lock.Lock()
-	defer q.lock.Unlock()
-	if q.closed || q.len() >= q.capacity {
-		return false
-	}
-	q.push(v)
-	return true
-}
-
-// Get removes and returns the oldest item, blocking while the queue is empty.
-func (q *Queue[T]) Get(ctx context.Context) (T, error) {
+// awaitItem calls pop under the lock, once the queue is not empty.
+func (q *queueState) awaitItem(ctx context.Context, pop func()) error {
 	for {
-		v, node, err := q.popOrEnqueueGetter()
+		node, err := q.popOrEnqueueGetter(pop)
 		if err != nil || node == nil {
-			return v, err
+			return err
 		}
 		if err := q.getters.awaitGrant(ctx, q.lock, node, q.wakeNextGetter); err != nil {
-			return v, err
+			return err
 		}
 	}
 }
 
-// GetFor is like Get, but returns ErrTimeout after d.
-func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (T, error) {
+// awaitItemFor is like awaitItem, but returns ErrTimeout after d.
+func (q *queueState) awaitItemFor(ctx context.Context, d time.Duration, pop func()) error {
 	end := AddDurations(q.env.Now(), d)
 	for {
-		v, node, err := q.popOrEnqueueGetter()
+		node, err := q.popOrEnqueueGetter(pop)
 		if err != nil || node == nil {
-			return v, err
+			return err
 		}
 		if err := node.waiter.ParkFor(ctx, end-q.env.Now()); err != nil {
 			q.lock.Lock()
@@ -92,31 +158,18 @@ func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (T, error) {
 				q.getters.remove(node)
 			}
 			q.lock.Unlock()
-			return v, err
+			return err
 		}
 	}
 }
 
-// TryGet removes and returns the oldest item without blocking. It reports false if the queue is empty.
-func (q *Queue[T]) TryGet() (T, bool) {
+func (q *queueState) countItems() int {
 	q.lock.Lock()
 	defer q.lock.Unlock()
-	if q.len() == 0 {
-		var zero T
-		return zero, false
-	}
-	return q.pop(), true
+	return q.length
 }
 
-// Len returns the number of queued items.
-func (q *Queue[T]) Len() int {
-	q.lock.Lock()
-	defer q.lock.Unlock()
-	return q.len()
-}
-
-// Close makes later Puts fail. Items that are already queued can still be received. Close is idempotent.
-func (q *Queue[T]) Close() {
+func (q *queueState) close() {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	q.closed = true
@@ -124,54 +177,31 @@ func (q *Queue[T]) Close() {
 	q.putters.wakeAll()
 }
 
-// popOrEnqueueGetter removes the oldest item. If the queue is empty, it returns ErrQueueClosed if the queue
+// popOrEnqueueGetter calls pop under the lock. If the queue is empty, it instead returns ErrQueueClosed if the queue
 // is closed, and otherwise a new entry in the getters' wait list.
-func (q *Queue[T]) popOrEnqueueGetter() (v T, node *waitNode, err error) {
+func (q *queueState) popOrEnqueueGetter(pop func()) (*waitNode, error) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	switch {
-	case q.len() > 0:
-		return q.pop(), nil, nil
+	case q.length > 0:
+		pop()
+		return nil, nil
 	case q.closed:
-		return v, nil, ErrQueueClosed
+		return nil, ErrQueueClosed
 	}
-	return v, q.getters.push(q.env, 0), nil
-}
-
-func (q *Queue[T]) len() int { return len(q.items) - q.head }
-
-func (q *Queue[T]) push(v T) {
-	if q.head > len(q.items)/2 && q.head > 16 {
-		n := copy(q.items, q.items[q.head:])
-		clear(q.items[n:])
-		q.items, q.head = q.items[:n], 0
-	}
-	q.items = append(q.items, v)
-	q.getters.wakeOne()
-}
-
-func (q *Queue[T]) pop() T {
-	var zero T
-	v := q.items[q.head]
-	q.items[q.head] = zero
-	q.head++
-	if q.head == len(q.items) {
-		q.items, q.head = q.items[:0], 0
-	}
-	q.putters.wakeOne()
-	return v
+	return q.getters.push(q.env, 0), nil
 }
 
 // wakeNextGetter forwards a wake-up that a cancelled getter did not use.
-func (q *Queue[T]) wakeNextGetter() {
-	if q.len() > 0 {
+func (q *queueState) wakeNextGetter() {
+	if q.length > 0 {
 		q.getters.wakeOne()
 	}
 }
 
 // wakeNextPutter forwards a wake-up that a cancelled putter did not use.
-func (q *Queue[T]) wakeNextPutter() {
-	if q.len() < q.capacity {
+func (q *queueState) wakeNextPutter() {
+	if q.length < q.capacity {
 		q.putters.wakeOne()
 	}
 }

@@ -82,8 +82,11 @@ type Round[R any] struct {
 	err     error // returned by Err
 	replies *rt.Queue[Reply[R]]
 	state   *roundState
+	waits   roundWaits
+}
 
-	// These fields attribute a request's waits to replicas; see recordWait.
+// roundWaits attributes a request's waits to the replicas of a Round.
+type roundWaits struct {
 	answered  uint64        // bit i is set if the reply of nodes[i] was consumed; later nodes are not tracked
 	firstWait time.Duration // start of the first wait, on the clock of the request's timing.Record
 	waited    bool          // firstWait is set
@@ -141,14 +144,14 @@ func (r *Round[R]) CallNext() bool {
 			return err
 		})
 		r.replies.TryPut(Reply[R]{Node: node, Value: v, Err: err})
-		r.finishCall()
+		s.finishCall(r.engine, r.cancel)
 		return nil
 	})
 	return true
 }
 
-func (r *Round[R]) finishCall() {
-	s := r.state
+// finishCall ends the accounting of a call, and calls cancel after the last one of a detached round.
+func (s *roundState) finishCall(engine *RoundRunner, cancel context.CancelFunc) {
 	s.lock.Lock()
 	s.running--
 	last := s.running == 0
@@ -156,9 +159,9 @@ func (r *Round[R]) finishCall() {
 	bytes := s.bytes
 	s.lock.Unlock()
 	if detached {
-		r.engine.releaseBackground(1, bytes)
+		engine.releaseBackground(1, bytes)
 		if last {
-			r.cancel()
+			cancel()
 		}
 	}
 }
@@ -186,7 +189,7 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 		reply, err = r.replies.Get(ctx)
 	}
 	if record != nil {
-		r.recordWait(record, since, reply.Node, err == nil)
+		r.waits.recordWait(record, since, r.nodes[:r.started], reply.Node, err == nil)
 	}
 	if err == nil && !BeforeDeadline(r.engine.env, ctx) {
 		r.replies.TryPut(reply)
@@ -200,16 +203,17 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 
 // recordWait charges a wait that began at since to the replica whose reply ended it. If no reply arrived, it
 // charges the first replica that has yet to answer: that is the one which a hedged request bypasses.
-func (r *Round[R]) recordWait(record *timing.Record, since time.Duration, node rt.NodeID, replied bool) {
-	if !r.waited {
-		r.waited, r.firstWait = true, since
+func (w *roundWaits) recordWait(record *timing.Record, since time.Duration, called []rt.NodeID, node rt.NodeID,
+	replied bool) {
+	if !w.waited {
+		w.waited, w.firstWait = true, since
 	}
 	if replied {
-		r.answered |= 1 << uint(slices.Index(r.nodes, node))
+		w.answered |= 1 << uint(slices.Index(called, node))
 	} else {
-		node = r.nodes[min(bits.TrailingZeros64(^r.answered), r.started-1)]
+		node = called[min(bits.TrailingZeros64(^w.answered), len(called)-1)]
 	}
-	record.AddReplicaWait(node, r.firstWait, since)
+	record.AddReplicaWait(node, w.firstWait, since)
 }
 
 // Close cancels the outstanding calls.

@@ -41,16 +41,16 @@ type LWW[T any] struct {
 // Join returns the later of r and o. It panics with rt.Broken if it must break a tie between different values
 // and either cannot be encoded.
 func (r LWW[T]) Join(o LWW[T]) LWW[T] {
-	switch {
-	case r.Stamp > o.Stamp:
-		return r
-	case r.Stamp < o.Stamp:
-		return o
-	}
-	if reflect.DeepEqual(r, o) || bytes.Compare(mustEncode(r), mustEncode(o)) >= 0 {
+	if r.Stamp > o.Stamp || (r.Stamp == o.Stamp && winsTie(r, o)) {
 		return r
 	}
 	return o
+}
+
+// winsTie reports whether register a prevails over register b, which has the same timestamp. It is not generic, so that
+// it is compiled only once.
+func winsTie(a, b any) bool {
+	return reflect.DeepEqual(a, b) || bytes.Compare(mustEncode(a), mustEncode(b)) >= 0
 }
 
 // Set returns r joined with a write of value at stamp. The write is certain to win only if stamp exceeds

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"slices"
+	"sort"
 
 	"granary/core/lib/codec"
 )
@@ -49,15 +49,16 @@ func (m Map[K, V]) IsZero() bool { return len(m.entries) == 0 }
 
 // Get returns the value for key. If the key is absent, it returns the zero value and false.
 func (m Map[K, V]) Get(key K) (value V, ok bool) {
-	i, ok := m.searchKey(key)
+	i, ok := searchKey(m.entries, key)
 	if !ok {
 		return value, false
 	}
 	return m.entries[i].Value, true
 }
 
-func (m Map[K, V]) searchKey(key K) (int, bool) {
-	return slices.BinarySearchFunc(m.entries, key, func(e entry[K, V], k K) int { return e.Key.Compare(k) })
+// searchKey is not a method, because each package that can reach a Map compiles all of its methods and their wrappers.
+func searchKey[K Key[K], V any](entries []entry[K, V], key K) (int, bool) {
+	return sort.Find(len(entries), func(i int) int { return key.Compare(entries[i].Key) })
 }
 
 // All iterates over keys and values in key order.
@@ -73,9 +74,9 @@ func (m Map[K, V]) All() iter.Seq2[K, V] {
 
 // JoinKey returns a copy of m in which value is joined into the value of key.
 func (m Map[K, V]) JoinKey(key K, value V) Map[K, V] {
-	i, ok := m.searchKey(key)
+	i, ok := searchKey(m.entries, key)
 	if ok {
-		out := slices.Clone(m.entries)
+		out := append([]entry[K, V](nil), m.entries...)
 		out[i].Value = out[i].Value.Join(value)
 		return Map[K, V]{out}
 	}
