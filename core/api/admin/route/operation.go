@@ -48,8 +48,11 @@ type Description struct {
 	MediaType string
 
 	handlerType reflect.Type // the receiver of the method that serves the operation
-	serve       func(router *Router, handler any, w http.ResponseWriter, r *http.Request)
 }
+
+// serveFuncs holds the function that serves each declared operation. It is not a field of Description, because every
+// client would then reach the types of the whole server through Router, and compile their generic methods again.
+var serveFuncs = map[*Description]func(router *Router, handler any, w http.ResponseWriter, r *http.Request){}
 
 // Pattern returns the method and path in the syntax of http.ServeMux.
 func (d *Description) Pattern() string { return strings.TrimSpace(d.Method + " " + d.Path) }
@@ -135,7 +138,7 @@ func Raw[Out, H, In any](scope Scope, pattern, mediaType string,
 	}
 
 	d.handlerType = reflect.TypeFor[H]()
-	d.serve = func(router *Router, handler any, w http.ResponseWriter, r *http.Request) {
+	serveFuncs[d] = func(router *Router, handler any, w http.ResponseWriter, r *http.Request) {
 		var in In
 		err := d.decodeQuery(r.URL.RawQuery, &in)
 		if err == nil {
@@ -198,21 +201,28 @@ type EmptyResponse struct{}
 // in the audit log, and encodes the result.
 func bindJSON[H, In, Out any](d *Description, handle func(H, Request, In) (Out, error)) {
 	d.handlerType = reflect.TypeFor[H]()
-	d.serve = func(router *Router, handler any, w http.ResponseWriter, r *http.Request) {
+	serveFuncs[d] = func(router *Router, handler any, w http.ResponseWriter, r *http.Request) {
 		var in In
 		var out Out
-		err := rt.Guard(router.env, "admin request", func() (err error) {
-			if err := cmp.Or(d.decodeBody(r, &in), d.decodeQuery(r.URL.RawQuery, &in)); err != nil {
-				return err
-			}
-			ctx, cancel := router.env.WithTimeout(r.Context(), requestTimeout)
-			defer cancel()
-			if err := router.catchUp(ctx, d, r, in); err != nil {
-				return err
-			}
-			out, err = handle(handler.(H), Request{ctx, r}, in)
+		err := router.runJSONOperation(d, r, &in, func(request Request) (err error) {
+			out, err = handle(handler.(H), request, in)
 			return err
 		})
 		router.finishOperation(w, handler, Outcome{HTTP: r, In: in, Out: out, Err: err})
 	}
+}
+
+// runJSONOperation is the part of bindJSON that is compiled only once. in points to the input, which it decodes.
+func (router *Router) runJSONOperation(d *Description, r *http.Request, in any, handle func(Request) error) error {
+	return rt.Guard(router.env, "admin request", func() error {
+		if err := cmp.Or(d.decodeBody(r, in), d.decodeQuery(r.URL.RawQuery, in)); err != nil {
+			return err
+		}
+		ctx, cancel := router.env.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		if err := router.catchUp(ctx, d, r, reflect.ValueOf(in).Elem().Interface()); err != nil {
+			return err
+		}
+		return handle(Request{ctx, r})
+	})
 }

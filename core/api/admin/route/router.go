@@ -50,7 +50,7 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 			if isForOperators := d.Scope >= ScopeRead && d.Scope <= ScopeAdmin; isForOperators {
 				r = r.WithContext(limit.WithTrust(r.Context()))
 			}
-			d.serve(router, handlers[i], w, r)
+			serveFuncs[d](router, handlers[i], w, r)
 		})
 	}
 
