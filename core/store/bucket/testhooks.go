@@ -40,7 +40,7 @@ func DropRowForTest(ctx context.Context, s *Store, name string) error {
 	return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(replica.GlobalPK())
 		key := tx.KeyOf(replica.Bucket, []byte(name))
-		return s.rows.buckets.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
+		return s.rows.buckets.Schema().ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
 	})
 }
 

@@ -86,7 +86,7 @@ func listObjects[V any](ctx context.Context, l Lister, decode func([]byte) (V, e
 	defer cancel()
 	var repaired [][]byte // by the previous attempt, in ascending order
 	for {
-		res, err := table.ListRowsAs(ctx, l.s.tables, l.s.rows.Objects, q, l.s.options, decode)
+		res, err := table.ListRowsAs(ctx, l.s.tables, l.s.rows.Objects.Schema(), q, l.s.options, decode)
 		if err != nil || len(res.Diverged) == 0 || l.s.options.Consistency != table.Monotonic {
 			return res, err
 		}

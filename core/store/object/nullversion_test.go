@@ -101,7 +101,7 @@ func (c *testCluster) loseToEdit(k Key, data string, isDeletion bool, between fu
 				return err
 			}
 			key := tx.KeyOf(replica.Version, sort)
-			err = rows.Versions.ReplaceUnreadable(tx, key, bytes.Clone(tx.Records().Get(key)), row.Value, nil)
+			err = rows.Versions.Schema().ReplaceUnreadable(tx, key, bytes.Clone(tx.Records().Get(key)), row.Value, nil)
 			if err == nil && !isDeletion {
 				payload := model.ContentSortKey([]byte(k), edited.Winner.BlockOwners()[0], 0)
 				err = rows.Contents.Merge(tx, payload, model.ContentRow{Data: []byte("older")})

@@ -113,7 +113,7 @@ func (r *ListResult[T]) TruncateAtDiverged() bool {
 // thousands of dead rows, or if its rows exceed 512 KiB.
 func ListRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest,
 	opts ReadOptions) (ListResult[T], error) {
-	return listRows(ctx, t, tab, q, opts, false, tab.Decode)
+	return listRows(ctx, t, tab.Schema(), q, opts, false, tab.Decode)
 }
 
 // ListRowsAs is like ListRows, but decodes rows with the given function, for callers that need only some fields.
@@ -132,7 +132,7 @@ func ListRowsAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q Lis
 func ScanRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest,
 	opts ReadOptions) (ListResult[T], error) {
 	q.Delimiter = nil
-	return listRows(ctx, t, tab, q, opts, true, tab.Decode)
+	return listRows(ctx, t, tab.Schema(), q, opts, true, tab.Decode)
 }
 
 func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, opts ReadOptions, all bool,

@@ -142,7 +142,7 @@ func listOnePage(t testing.TB, tab replica.Table[mark], stores []*fixedStore, l 
 					req.Queries[j].DeadLimit = choose(hasty, 1, 2, req.Queries[j].DeadLimit)
 				}
 			}
-			resp, err := scanLocalPage(context.Background(), stores[i].View, tab, req, max)
+			resp, err := scanLocalPage(context.Background(), stores[i].View, tab.Schema(), req, max)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -280,7 +280,7 @@ func (c *listingCase) pages(t testing.TB, pick func() []int) (items []string, ro
 	}
 	q := c.q
 	for {
-		l := newListMerger(c.tab, q, false, c.dead)
+		l := newListMerger(c.tab.Schema(), q, false, c.dead)
 		page := listOnePage(t, c.tab, stores, l, c.max, pick, c.hasty)
 		got := formatPage(page)
 		if len(got) > c.q.Max || (page.More && len(got) < c.q.Max && c.hasty == nil) {
@@ -528,7 +528,7 @@ func TestScanShowsAll(t *testing.T) {
 	a := marks{"x": {Stamp: 1}, "y": {Stamp: 2, Dead: true}, "z": {Stamp: 1}}
 	b := marks{"x": {Stamp: 1}, "y": {Stamp: 1}}
 	stores := []*fixedStore{a.store(t, tab), b.store(t, tab)}
-	l := newListMerger(tab, ListRequest{End: []byte("zz")}, true, runRowsDefault)
+	l := newListMerger(tab.Schema(), ListRequest{End: []byte("zz")}, true, runRowsDefault)
 	page := listOnePage(t, tab, stores, l, pageLimits{1 << 20, 1000}, pickAllReplicas(2), nil)
 	if got, want := formatPage(page), []string{"x=1", "y=2", "z=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

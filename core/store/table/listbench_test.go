@@ -103,18 +103,18 @@ func BenchmarkPage(b *testing.B) {
 			def.Summary = summary
 		}
 		tab := replica.Register(&replica.Registry{}, def)
-		l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)
+		l := newListMerger(tab.Schema(), ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)
 		asks := l.nextQueries()
 		req := &pageRequest{Table: 201, PK: markPK, Queries: asks}
 		limits := pageLimits{pageBytesMax, pageRowsPerTx}
-		resp, err := scanLocalPage(ctx, h.View, tab, req, limits)
+		resp, err := scanLocalPage(ctx, h.View, tab.Schema(), req, limits)
 		if err != nil {
 			b.Fatal(err)
 		}
 		b.Run("scan/"+kind, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := scanLocalPage(ctx, h.View, tab, req, limits); err != nil {
+				if _, err := scanLocalPage(ctx, h.View, tab.Schema(), req, limits); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -126,7 +126,7 @@ func BenchmarkPage(b *testing.B) {
 		b.Run("merge", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)
+				l := newListMerger(tab.Schema(), ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)
 				l.nextQueries()
 				var answers [][]replicaPage
 				for range 2 {
@@ -159,9 +159,10 @@ func BenchmarkFoldedPage(b *testing.B) {
 	req := &pageRequest{Table: 200, PK: markPK}
 	b.ReportAllocs()
 	for b.Loop() {
-		l := newListMerger(tab, ListRequest{Delimiter: []byte("/")}, false, runRowsDefault)
+		l := newListMerger(tab.Schema(), ListRequest{Delimiter: []byte("/")}, false, runRowsDefault)
 		req.Queries = l.nextQueries()
-		resp, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{pageBytesMax, pageRowsPerTx})
+		resp, err := scanLocalPage(context.Background(), h.View, tab.Schema(),
+			req, pageLimits{pageBytesMax, pageRowsPerTx})
 		if err != nil {
 			b.Fatal(err)
 		}

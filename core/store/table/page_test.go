@@ -74,7 +74,7 @@ func TestDamagedRowFailsThePage(t *testing.T) {
 	h.values[1][5] ^= 1
 	asks := []pageQuery{{LiveLimit: 10, DeadLimit: 10}}
 	req := &pageRequest{PK: markPK, Queries: asks}
-	_, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{1000, 1000})
+	_, err := scanLocalPage(context.Background(), h.View, tab.Schema(), req, pageLimits{1000, 1000})
 	if !errors.Is(err, codec.ErrCorrupt) {
 		t.Fatalf("%v, want ErrCorrupt", err)
 	}
@@ -138,7 +138,7 @@ func TestPageBytesAreBounded(t *testing.T) {
 				req.Queries[i].Start = []byte("001")
 			}
 		}
-		resp, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{limit, 10})
+		resp, err := scanLocalPage(context.Background(), h.View, tab.Schema(), req, pageLimits{limit, 10})
 		if err != nil {
 			t.Fatal(err)
 		}

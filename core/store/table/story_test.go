@@ -165,7 +165,7 @@ var commands = []struct {
 			cells := s.nodes[0].cells
 			key := keyOf(cells, "k")
 			s.transact(s.node(a[0]), func(tx *replica.Tx) error {
-				return cells.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
+				return cells.Schema().ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
 			})
 		},
 	},

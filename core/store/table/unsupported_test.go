@@ -104,7 +104,7 @@ func TestUnsupportedRowIsNotAbsent(t *testing.T) {
 	}
 	c.do(n, func(ctx context.Context) {
 		_, read := n.get(ctx, ReadAfterWrite)
-		_, list := ListRowsAs(ctx, n.tables, n.cells, ListRequest{PK: markPK}, ReadOptions{},
+		_, list := ListRowsAs(ctx, n.tables, n.cells.Schema(), ListRequest{PK: markPK}, ReadOptions{},
 			func(row []byte) (uint64, error) { return replica.PickUint(row, 2), nil })
 		if !errors.Is(read, replica.ErrUnsupportedRow) || !errors.Is(list, replica.ErrUnsupportedRow) {
 			t.Errorf("read: %v; listing: %v", read, list)

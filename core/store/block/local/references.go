@@ -138,7 +138,7 @@ func (ix *Index) ReleaseRefs(ctx context.Context, owners []Owner, hashes []Hash,
 		// The deletion would have won against any content of the damaged row.
 		key, _ := replica.UnreadableRow(err)
 		if bytes.Equal(key, tx.KeyOf(replica.BlockRef, row.Sort)) && ix.tables.IsBeyondRepair(err) {
-			return ix.rows.refs.ReplaceUnreadable(tx, key, bytes.Clone(tx.Records().Get(key)), row.Value, nil)
+			return ix.rows.refs.Schema().ReplaceUnreadable(tx, key, bytes.Clone(tx.Records().Get(key)), row.Value, nil)
 		}
 		return err
 	})

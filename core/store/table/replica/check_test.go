@@ -33,7 +33,7 @@ func TestCheckFindsInvalidVotes(t *testing.T) {
 		}
 		key := NewReader(w, pk).KeyOf(id, []byte("k"))
 		w.Put(key, stored)
-		tree := merkle.Tree{Writer: w, Hash: tab.digestOf}
+		tree := merkle.Tree{Writer: w, Hash: tab.Schema().digestOf}
 		tree.UpdateRow(key, merkle.Digest{}, merkle.DigestOfRow(key, r.Row, false))
 		var faults []string
 		rows := Check(w, registry, func(format string, args ...any) {

@@ -118,10 +118,10 @@ func (tx *Tx) applyRangeTombstone(sort []byte) error {
 	for _, b := range redundant {
 		// A damaged record need not wait for its repair, since it has no content.
 		table, key := tx.registry.rangeTombstones, tx.KeyOf(RangeTombstone, b.sortKey())
-		if _, err := table.Unseal(tx.w.Get(key)); errors.Is(err, ErrUnsupportedRow) {
+		if _, err := table.Schema().Unseal(tx.w.Get(key)); errors.Is(err, ErrUnsupportedRow) {
 			return WrapUnreadable(key, err)
 		}
-		table.removeRow(tx, key, tx.w.Get(key))
+		table.Schema().removeRow(tx, key, tx.w.Get(key))
 	}
 
 	// An unreadable row fails the merge, as it would fail that of its own tombstone.

@@ -8,7 +8,9 @@ import "granary/core/lib/kv"
 // methods of a generic struct again, for each row type, in every package that can reach the struct through the
 // fields of an imported type. Behind an interface, they are compiled only where the table is registered.
 type Table[T any] interface {
-	Schema
+	// Schema returns the methods that do not depend on T. They are not embedded, because each package that can reach
+	// a Table compiles a wrapper for each of its methods.
+	Schema() Schema
 
 	// ID returns the table's ID.
 	ID() TableID
@@ -101,3 +103,5 @@ type Table[T any] interface {
 	// tree as it is, so RebuildDigests must follow.
 	InsertKV(w kv.Writer, pk, sort []byte, v T) error
 }
+
+func (t *typedTable[T]) Schema() Schema { return t }
