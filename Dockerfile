@@ -9,7 +9,7 @@ ARG BUILDER_IMAGE=golang:1.26
 FROM ${BUILDER_IMAGE} AS builder
 WORKDIR /source
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -o /granary ./prod/cmd/granary
+RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /granary ./prod/cmd/granary
 
 # The image has no mkdir, so this stage supplies an empty directory.
 FROM scratch AS skeleton

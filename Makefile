@@ -2,9 +2,9 @@
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
-# Debug information slows the compiler, and only debuggers need it; DEBUG=1 keeps it. The flag is part of the build
-# cache's keys, so all targets get it, and share their compiled packages. Releases set their own GOFLAGS.
-export GOFLAGS := $(if $(DEBUG),,-gcflags=all=-dwarf=false) $(shell $(GO) env GOFLAGS)
+# No target sets compiler flags, so all share their compiled packages with each other and with a plain go command.
+# Only debuggers need the symbol table and DWARF; DEBUG=1 keeps them. Stack traces and profiles work without them.
+STRIP := $(if $(DEBUG),,-s -w)
 SEEDS ?= 1000
 COVER_SEEDS ?= 200
 MAIL_SEEDS ?= 100
@@ -20,7 +20,7 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 VERSION = $(shell prod/package/version.sh)
 NEXT_VERSION = $(firstword $(subst +, ,$(VERSION)))+next
 # These take a version, and return the flags for go build and for PACKAGE.
-link_flags = -ldflags '-X granary/prod/internal/cli.version=$1 -X granary/prod/internal/cli.commit=$(shell git rev-parse HEAD 2>/dev/null)'
+link_flags = -ldflags '$(STRIP) -X granary/prod/internal/cli.version=$1 -X granary/prod/internal/cli.commit=$(shell git rev-parse HEAD 2>/dev/null)'
 package_flags = -version $1 -time $(or $(SOURCE_DATE_EPOCH),$(shell git log -1 --format=%ct))
 STAMP = $(call link_flags,$(VERSION))
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
