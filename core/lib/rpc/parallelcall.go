@@ -121,6 +121,9 @@ func (c *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg
 			if err := c.ep.responseError(c.info, c.peer, st); err != nil {
 				return err
 			}
+			if err := st.c.awaitDownlinkForMessage(ctx, len(st.msg)); err != nil {
+				return c.abortWithError(err)
+			}
 			if enough, err := take(i, st.msg); enough || err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"slices"
+	"time"
 
 	"granary/core/rt"
 )
@@ -64,12 +65,16 @@ func (ep *Endpoint) PathFrom(id rt.NodeID) (path Path, ok bool) {
 	return c.path(), true
 }
 
+// newestInbound returns the newest accepted Meta connection of a peer, or nil. Such a connection stays open for a while
+// after it has fallen silent, but is then no longer a way to reach the peer.
 func (ep *Endpoint) newestInbound(id rt.NodeID) *conn {
+	now := ep.env.Now()
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	if p := ep.peers[id]; p != nil {
 		for _, c := range slices.Backward(p.inbound) {
-			if !c.unusable.Load() {
+			silence := now - time.Duration(c.lastRead.Load())
+			if !c.unusable.Load() && silence < p.stretchTimeout(ep.cfg.SilenceMax) {
 				return c
 			}
 		}

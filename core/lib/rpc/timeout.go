@@ -39,7 +39,7 @@ func (p *peer) stretchTimeout(base time.Duration) time.Duration {
 }
 
 // stretchTimeout adapts a timeout of the connection to its path. An accepted Meta connection always gets the longest:
-// its end would tell this node nothing, but would make a living peer report this node as offline.
+// its end would make a living peer report this node as offline.
 func (c *conn) stretchTimeout(base time.Duration) time.Duration {
 	if c.class == Meta && !c.dialled {
 		return link.TimeoutFactorMax * base

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/pace"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/wire"
@@ -195,6 +196,25 @@ func TestCatchUpOnLossyLink(t *testing.T) {
 	start := l.Sched.Now()
 	l.must(l.Sched.RunUntil(time.Hour, hasFetched(size/mib)))
 	l.wantRate("catching up", megabits(size-mib, l.Sched.Now()-start), 20)
+}
+
+// A download limit also applies to blocks that arrive in stripes.
+func TestDownloadLimitAppliesToStripes(t *testing.T) {
+	limit, err := pace.ParseTimetable("10", time.UTC, func(string) (int64, error) { return 10e6 / 8, nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := newLinkTrial(t, homesWith(50e6, 20*time.Millisecond))
+	l.upload(goodHome, 12*mib)
+	l.Crash(l.Machines[gateway])
+	l.OptionsForTest().DownloadLimit = limit
+	l.Boot(l.Machines[gateway])
+	l.must(l.Sched.Run(10 * time.Second))
+
+	before := l.Sched.Counter("block_stripes_total")
+	if rate := l.download(12 * mib); rate > 11 || l.Sched.Counter("block_stripes_total") == before {
+		t.Errorf("the download has %.1f Mbit/s, want at most 10, in stripes", rate)
+	}
 }
 
 // A download is not much slower with a slow third replica than with none. Each good home has 50 Mbit/s.

@@ -18,6 +18,9 @@ const (
 	// stripedBytesMax is the maximum number of block bytes in flight from a fast source at which the next fetch is
 	// still striped. A busy link needs no help with slow start, and whole blocks cost less processor time.
 	stripedBytesMax = 7 << 19
+	// stripedRepairsMax is the number of blocks that repairs fetch from one source in stripes. They may wait there for
+	// minutes, and must leave most of the calls on parallel connections to the clients.
+	stripedRepairsMax = 4
 	// A block of largeBlockMin bytes waits up to dialRoundTrips for the first parallel connections. Their slow start is
 	// shorter than that of a single connection by about the time of their handshakes.
 	largeBlockMin  = local.SizeMax / 2
@@ -70,6 +73,35 @@ func (l *Links) connsForFetch(c *fetchCall) int {
 		}
 	}
 	return estimate.ConnsFor(rate, most)
+}
+
+// admitStripedRepair waits for the turn of a repair to use stripes. It returns the units of source.stripedRepairs
+// that the caller must release, or 0 if the block should travel in one piece. The first block of a source takes all of
+// them, so that the others start with its rate.
+func (l *Links) admitStripedRepair(ctx context.Context, c *fetchCall) (units int64) {
+	turns, rate := c.source.stripedRepairs, l.recentRate(c)
+	if rate >= slowRate {
+		if turns.TryAcquire(1) {
+			return 1
+		}
+		return 0
+	}
+
+	// Without a limit, the fetches from a source that hangs would time out one after another.
+	ctx, cancel := l.env.WithTimeout(ctx, getTimeout)
+	defer cancel()
+	units = 1
+	if rate == 0 {
+		units = stripedRepairsMax
+	}
+	if turns.Acquire(ctx, units) != nil {
+		return 0
+	}
+	if units > 1 && l.recentRate(c) != 0 {
+		turns.Release(units - 1)
+		return 1
+	}
+	return units
 }
 
 // awaitConns reports whether a block should travel in stripes over up to want connections, and opens the missing ones

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -166,19 +167,19 @@ func (f *Fetcher) receiveWhole(ctx context.Context, req *getRequest, call *fetch
 		return nil, err
 	}
 	defer body.Close()
-	return readAllBounded(dst, progressReader{body, call})
+	return readAllBounded(dst, byteCountingReader{body, &call.source.received})
 }
 
-// progressReader counts the bytes that it reads as the progress of a fetch.
-type progressReader struct {
+// byteCountingReader adds the number of bytes read to a shared counter.
+type byteCountingReader struct {
 	io.Reader
-	call *fetchCall
+	n *atomic.Int64
 }
 
 // Read implements io.Reader.
-func (r progressReader) Read(b []byte) (int, error) {
+func (r byteCountingReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
-	r.call.addProgress(n)
+	r.n.Add(int64(n))
 	return n, err
 }
 

@@ -189,41 +189,35 @@ func (f *Fetcher) orderForRepair(replicas []rt.NodeID) []rt.NodeID {
 }
 
 // fetchStored fetches the stored form of a block from a node, which the caller must verify. It has no deadline, since
-// background traffic may be very slow, but fails if no byte arrives during one getTimeout.
+// background traffic may be very slow, but fails if no repair receives a byte from the node during one getTimeout.
+// The stripes of one block may wait for longer, behind those of the others.
 func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
 	buf *local.Buffer) (stored []byte, err error) {
 	call := &fetchCall{from: from, isRepair: true}
 	f.links.watchFetch(call)
 	defer f.links.unwatchFetch(call)
 	sizeMax := min(cap(buf.Scratch()), storedSizeMax)
-	mayStripe := sizeMax > smallBlockMax && suitsStripes(f.endpoint.Estimate(from))
-
-	// The first block from a source measures its rate, and the others wait for that; see connsForFetch.
-	if mayStripe && f.links.recentRate(call) == 0 {
-		if err := call.source.firstRepair.Lock(ctx); err != nil {
-			return nil, err
-		}
-		if f.links.recentRate(call) == 0 {
-			defer call.source.firstRepair.Unlock()
-		} else {
-			call.source.firstRepair.Unlock()
-		}
+	var turn int64
+	if sizeMax > smallBlockMax && suitsStripes(f.endpoint.Estimate(from)) {
+		turn = f.links.admitStripedRepair(ctx, call)
+		defer call.source.stripedRepairs.Release(turn)
 	}
 
-	isBusy := f.links.beginFetch(call, sizeMax)
+	f.links.beginFetch(call, sizeMax)
 	defer func() { f.links.endFetch(call, len(stored)) }()
 	ctx, cancel := f.env.WithCancel(ctx)
 	defer cancel()
 	f.group.Go("watch a fetch", func(context.Context) error {
-		for seen := int64(0); f.env.Sleep(ctx, getTimeout) == nil && call.received.Load() > seen; {
-			seen = call.received.Load()
+		received := &call.source.received
+		for seen := received.Load(); f.env.Sleep(ctx, getTimeout) == nil && received.Load() > seen; {
+			seen = received.Load()
 		}
 		cancel()
 		return nil
 	})
 
 	// Only the single call tells a replica that its copy is missing or corrupt, so it also follows those results.
-	if conns := f.links.connsForFetch(call); mayStripe && !isBusy && f.links.awaitConns(ctx, from, sizeMax, conns) {
+	if conns := f.links.connsForFetch(call); turn > 0 && f.links.awaitConns(ctx, from, sizeMax, conns) {
 		stored, err = f.receiveStripes(ctx, h, call, conns, buf.Scratch())
 		if err == nil && f.local.Codec.VerifyStored(ctx, stored, h) == nil {
 			return stored, nil

@@ -18,19 +18,13 @@ type fetchCall struct {
 	isRepair  bool
 	buf       *local.Buffer // receives a copy; set before the call starts
 	source    *sourceStats
-	bytesSeen int64        // source.received at the last progress check
-	received  atomic.Int64 // the bytes of this fetch
+	bytesSeen int64 // source.received at the last progress check
 
 	// These fields are guarded by Links.lock.
 	isWatched      bool // the fetch counts in source.inFlight
 	sizeMax        int  // 0 until the fetch has begun, and the following fields are valid
 	transfer       link.Transfer
 	receivedBefore int64 // source.received when the fetch began
-}
-
-func (c *fetchCall) addProgress(bytes int) {
-	c.received.Add(int64(bytes))
-	c.source.received.Add(int64(bytes))
 }
 
 // watchFetch prepares the progress checks of a fetch that is about to start. The fetch counts as load at once, because
@@ -100,18 +94,17 @@ type sourceKey struct {
 // sourceStats holds the transfer statistics of a node from which this node reads blocks. It is guarded by
 // Links.lock.
 type sourceStats struct {
-	inFlight int // blocks
-	meter    link.Meter
-	received atomic.Int64 // block bytes received over all calls; accessed without the lock
-	// firstRepair is held by the repair that measures the source, while its rate is unknown.
-	firstRepair *rt.Mutex
+	inFlight       int // blocks
+	meter          link.Meter
+	received       atomic.Int64  // block bytes received over all calls; accessed without the lock
+	stripedRepairs *rt.Semaphore // see admitStripedRepair
 }
 
 // sourceStatsFor returns the statistics of a node, creating them if necessary. The caller must hold l.lock.
 func (l *Links) sourceStatsFor(key sourceKey) *sourceStats {
 	r := l.sources[key]
 	if r == nil {
-		r = &sourceStats{firstRepair: rt.NewMutex(l.env)}
+		r = &sourceStats{stripedRepairs: rt.NewSemaphore(l.env, stripedRepairsMax)}
 		l.sources[key] = r
 	}
 	return r

@@ -252,7 +252,7 @@ func TestFetchStalls(t *testing.T) {
 			links.beginFetch(call, 1e6)
 			defer links.endFetch(call, delivered)
 			h.Env.Sleep(h.Env.Background(), took)
-			call.addProgress(progress)
+			call.source.received.Add(int64(progress))
 			return links.isStalled(call, others)
 		}
 		meterOf := func(id rt.NodeID) *link.Meter { return &links.sources[sourceKey{node: id}].meter }

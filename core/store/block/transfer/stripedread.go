@@ -169,7 +169,7 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, call *fetchC
 				off, resp.Size, len(resp.Data), local.ErrCorrupt)
 		}
 		copy(dst[off:cap(dst)], resp.Data)
-		call.addProgress(len(resp.Data))
+		call.source.received.Add(int64(len(resp.Data)))
 		return false, nil
 	}
 	err := methodReadStripe.CallParallel(ctx, f.endpoint, call.from, func() int { return conns }, reqs, take)
