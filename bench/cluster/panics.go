@@ -6,6 +6,8 @@ import (
 	"io"
 	"math"
 	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 
 	"granary/sim/paniclog"
@@ -39,11 +41,21 @@ func OpenLog(path string) (*os.File, error) {
 
 // CheckPanics returns an error if any process that this program has started has logged a panic. Every program that
 // starts nodes calls it before it reports success.
-func CheckPanics() error {
+func CheckPanics() error { return checkLogs("") }
+
+// CheckPanicsIn is like CheckPanics, but only for the logs below a directory, which may have been removed.
+func CheckPanicsIn(dir string) error {
+	return checkLogs(filepath.Clean(dir) + string(filepath.Separator))
+}
+
+func checkLogs(pathPrefix string) error {
 	logs.Lock()
 	defer logs.Unlock()
 	var errs []error
 	for _, f := range logs.files {
+		if !strings.HasPrefix(f.Name(), pathPrefix) {
+			continue
+		}
 		output, err := io.ReadAll(io.NewSectionReader(f, 0, math.MaxInt64))
 		if err = errors.Join(err, paniclog.Check(string(output))); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f.Name(), err))

@@ -24,3 +24,19 @@ func TestPanicIsFoundAfterItsLogIsRemoved(t *testing.T) {
 		}
 	}
 }
+
+func TestPanicIsFoundOnlyInItsDirectory(t *testing.T) {
+	t.Cleanup(func() { logs.files = nil })
+	dir := t.TempDir()
+	p, err := startLogged(exec.Command("echo", "level=ERROR msg=panic value=bug"), filepath.Join(dir, "node.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-p.done
+	if CheckPanicsIn(dir) == nil {
+		t.Error("the panic was not found")
+	}
+	if err := CheckPanicsIn(dir[:len(dir)-1]); err != nil {
+		t.Errorf("another directory: %v", err)
+	}
+}

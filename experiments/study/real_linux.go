@@ -74,7 +74,7 @@ type processes struct {
 func (s *study) runProcesses(ctx context.Context, v *variant, seed uint64) (r *run, err error) {
 	p := &processes{variant: v, ctx: ctx, start: time.Now()}
 	err = cluster.WithTempFolder(false, func(folder string) (err error) {
-		defer func() { err = errors.Join(err, p.close()) }()
+		defer func() { err = errors.Join(err, p.close(), cluster.CheckPanicsIn(folder)) }()
 		if err := p.startNetwork(s.Programs["wan"], folder, seed); err != nil {
 			return fmt.Errorf("start the network: %w", err)
 		}
@@ -92,7 +92,7 @@ func (s *study) runProcesses(ctx context.Context, v *variant, seed uint64) (r *r
 		r.Lateness = stats.Errors.Quantile(990)
 		return err
 	})
-	return r, errors.Join(err, cluster.CheckPanics())
+	return r, err
 }
 
 // startNetwork starts the emulator with the TCP settings of an untuned Linux host.
