@@ -57,14 +57,14 @@ func (w *workload) runPlan(r *run) error {
 		r.Faults = append(r.Faults, period{e.At, e.At + cmp.Or(e.For, w.Duration.Duration-e.At), label})
 	}
 
-	finishFaults := w.startFaults(faults)
+	checkFaults := w.startFaults(faults)
 	for _, at := range slices.Sorted(maps.Keys(changes)) {
 		if !w.sleepUntil(at) {
-			return errors.Join(w.ctx.Err(), finishFaults())
+			return errors.Join(w.ctx.Err(), checkFaults())
 		}
 		start := w.elapsed() // later than at if an earlier migration was still in progress
 		if err := w.changeLayout(changes[at]); err != nil {
-			return errors.Join(fmt.Errorf("change the layout at %v: %w", at, err), finishFaults())
+			return errors.Join(fmt.Errorf("change the layout at %v: %w", at, err), checkFaults())
 		}
 		isRunning := true
 		for isRunning && !w.isLayoutStable() {
@@ -76,7 +76,7 @@ func (w *workload) runPlan(r *run) error {
 		r.IsMigrating = !isRunning
 	}
 	w.sleepUntil(w.Duration.Duration)
-	return finishFaults()
+	return checkFaults()
 }
 
 // hasSequence reports whether any group of clients has a count.

@@ -68,6 +68,8 @@ type processes struct {
 	cluster  *cluster.Cluster
 	clients  []*http.Client          // by node
 	echoes   map[string]*net.UDPConn // the sockets that answer pings, by node name
+	// stopFaults stops the timer of the faults, and returns its error. It is nil until the plan has started.
+	stopFaults func() error
 }
 
 // runProcesses performs one run on a new network and cluster.
@@ -163,6 +165,9 @@ func (p *processes) startCluster(binary, folder string) (err error) {
 }
 
 func (p *processes) close() (err error) {
+	if p.stopFaults != nil {
+		err = p.stopFaults()
+	}
 	for _, client := range p.clients {
 		client.CloseIdleConnections()
 	}
@@ -170,7 +175,7 @@ func (p *processes) close() (err error) {
 		echo.Close()
 	}
 	if p.cluster != nil {
-		err = p.cluster.Close()
+		err = errors.Join(err, p.cluster.Close())
 	}
 	if p.emulator != nil {
 		if shutdownErr := p.emulator.Shutdown(); !errors.Is(shutdownErr, wan.ErrNotRunning) {
@@ -228,7 +233,8 @@ func (p *processes) sendHTTP(node int, method, path, query string, value []byte)
 	return content, nil
 }
 
-func (p *processes) startFaults(plan []fault.Event) (finish func() error) {
+// startFaults leaves its errors to close, because the plan continues until then.
+func (p *processes) startFaults(plan []fault.Event) (check func() error) {
 	var times []time.Duration
 	for _, e := range plan {
 		times = append(times, e.At, e.At+e.For)
@@ -246,11 +252,12 @@ func (p *processes) startFaults(plan []fault.Event) (finish func() error) {
 			}
 		}
 	})
-	return func() error {
+	p.stopFaults = func() error {
 		cancel()
 		wait()
 		return err
 	}
+	return func() error { return nil }
 }
 
 // faultState is the set of the effects of all active faults. It is recomputed whenever a fault begins or ends, so that

@@ -1,15 +1,19 @@
 package study
 
 import (
+	"errors"
+	"io/fs"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"granary/bench/cluster"
 	"granary/netsim/wan"
 	"granary/sim/fault"
 	"granary/sim/testtier"
@@ -35,6 +39,26 @@ func TestOverlappingRealFaults(t *testing.T) {
 			t.Errorf("after %d s (-want +got):\n%s", second, diff)
 		}
 	}
+}
+
+// A fault that outlasts the measured period still ends, so that pending requests can succeed.
+func TestRealFaultEndsAfterMeasuredPeriod(t *testing.T) {
+	v := mustLoad(t, `topology = "homes"
+		duration = "2s"
+		faults = ["1s kill a1 for 2s"]
+		clients = [{ rate = 1, mix = { put = 100 } }]`, Options{Real: true}).variants[0]
+	synctest.Test(t, func(t *testing.T) {
+		nodes := []*cluster.Node{{LogFile: filepath.Join(t.TempDir(), "missing", "a1.log")}}
+		p := &processes{variant: v, ctx: t.Context(), start: time.Now(), cluster: &cluster.Cluster{Nodes: nodes}}
+		w := &workload{target: p, variant: v, ctx: t.Context()}
+		if err := w.runPlan(&run{}); err != nil {
+			t.Fatal(err)
+		}
+		p.sleep(2 * time.Second)
+		if err := p.close(); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("got %v, want the failed attempt to restart the node", err)
+		}
+	})
 }
 
 // prepareRealOptions builds the binaries for real processes, or skips the test if it cannot run them.

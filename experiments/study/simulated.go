@@ -178,7 +178,7 @@ func (s *simulation) ping(from, to string) error {
 	return nil
 }
 
-func (s *simulation) startFaults(plan []fault.Event) (finish func() error) {
+func (s *simulation) startFaults(plan []fault.Event) (check func() error) {
 	var injector *fault.Injector
 	if s.world != nil {
 		injector = s.world.InjectFaults(plan).Injector

@@ -36,8 +36,9 @@ type target interface {
 	send(node int, operation, key string, value []byte) ([]byte, error)
 	// ping sends a datagram from one node to another and back. It fails if that takes longer than pingTimeout.
 	ping(from, to string) error
-	// startFaults starts a plan without layout changes. After finish, no further fault begins.
-	startFaults(plan []fault.Event) (finish func() error)
+	// startFaults starts a plan without layout changes. The plan continues until the end of the run, so a fault can
+	// end while the last requests are pending. check fails if a fault was skipped.
+	startFaults(plan []fault.Event) (check func() error)
 	// changeLayout stages the capacities of the events and applies them, through the first node.
 	changeLayout(changes []fault.Event) error
 	// isLayoutStable reports whether the first node is up, and knows of no migration in progress.
