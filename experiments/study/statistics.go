@@ -108,10 +108,13 @@ type metric struct {
 	value func(*run, *sample) float64 // NaN if the run has no value
 	// perMille is set for a percentile.
 	perMille int
+	// needsAllRuns is set if the runs without a value are the slowest ones, so that the mean of the others is too low.
+	needsAllRuns bool
 }
 
 func percentileMetric(name string, perMille int) metric {
-	return metric{name, func(_ *run, s *sample) float64 { return s.percentile(perMille) }, perMille}
+	value := func(_ *run, s *sample) float64 { return s.percentile(perMille) }
+	return metric{name: name, value: value, perMille: perMille}
 }
 
 func (s *sample) percentOf(count int) float64 { return 100 * float64(count) / float64(s.requests) }
@@ -135,7 +138,7 @@ var metrics = []metric{
 	{name: "zone_mb", value: func(r *run, _ *sample) float64 { return float64(r.ZoneBytes) / 1e6 }},
 	{name: "uplink_mb", value: func(_ *run, s *sample) float64 { return float64(s.uplinkBytes) / 1e6 }},
 	{name: "stored_mb", value: func(r *run, _ *sample) float64 { return r.storedMegabytes() }},
-	{name: "catch_up_s", value: func(r *run, _ *sample) float64 { return r.catchUpSeconds() }},
+	{name: "catch_up_s", value: func(r *run, _ *sample) float64 { return r.catchUpSeconds() }, needsAllRuns: true},
 }
 
 // storedMegabytes returns the size of all nodes' blocks, or NaN if it was not measured.
@@ -171,7 +174,7 @@ func (m metric) estimate(runs []*run, samples []*sample) (mean, low, high float6
 	}
 	hasTooFewSamples := m.perMille > 0 && (isThin || tail < 1000*tailSamplesMin)
 	switch nan := math.NaN(); {
-	case len(values) == 0 || hasTooFewSamples:
+	case len(values) == 0 || hasTooFewSamples || (m.needsAllRuns && len(values) < len(runs)):
 		return nan, nan, nan
 	case len(values) == 1:
 		return values[0], nan, nan

@@ -310,6 +310,14 @@ func TestEstimate(t *testing.T) {
 	}
 }
 
+func TestUnfinishedCatchUpHasNoMean(t *testing.T) {
+	m := metrics[slices.IndexFunc(metrics, func(m metric) bool { return m.name == "catch_up_s" })]
+	runs := []*run{{CatchUp: &catchUp{IsComplete: true}}, {CatchUp: &catchUp{}}}
+	if mean, _, _ := m.estimate(runs, []*sample{{}, {}}); !math.IsNaN(mean) {
+		t.Errorf("the mean is %v, although a run has not caught up", mean)
+	}
+}
+
 func TestReadsThatWentBack(t *testing.T) {
 	var h check.History
 	begin := func(kind check.OpKind, value check.ValueID) int {
