@@ -164,15 +164,15 @@ const tailSamplesMin = 10
 // distribution. The interval is NaN for a single run, and all three are NaN for a percentile with too few samples.
 func (m metric) estimate(runs []*run, samples []*sample) (mean, low, high float64) {
 	var values []float64
-	tail, isThin := 0, false // the tail is in thousandths of a request
+	tail, isThin := 0, false
 	for i, s := range samples {
 		if value := m.value(runs[i], s); !math.IsNaN(value) {
 			values = append(values, value)
 		}
-		above := len(s.latencies) * (1000 - m.perMille)
-		tail, isThin = tail+above, isThin || above < 1000
+		above := len(s.latencies) * (1000 - m.perMille) / 1000
+		tail, isThin = tail+above, isThin || above == 0
 	}
-	hasTooFewSamples := m.perMille > 0 && (isThin || tail < 1000*tailSamplesMin)
+	hasTooFewSamples := m.perMille > 0 && (isThin || tail < tailSamplesMin)
 	switch nan := math.NaN(); {
 	case len(values) == 0 || hasTooFewSamples || (m.needsAllRuns && len(values) < len(runs)):
 		return nan, nan, nan

@@ -301,6 +301,7 @@ func TestEstimate(t *testing.T) {
 		{[]*sample{uniform(500, 1), uniform(500, 1.01), uniform(500, 1.02)}, "499.950 487.654 512.246"},
 		{[]*sample{uniform(1000, 1)}, "990.000  "},
 		{[]*sample{uniform(999, 1)}, "  "},
+		{[]*sample{uniform(550, 1), uniform(450, 1)}, "  "}, // five and four requests lie above
 		{[]*sample{uniform(2000, 1), uniform(99, 1)}, "  "},
 	} {
 		mean, low, high := percentileMetric("", 990).estimate(make([]*run, len(c.samples)), c.samples)
