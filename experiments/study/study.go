@@ -40,7 +40,8 @@ type Options struct {
 	// Out is the directory of the results. The default for NAME.toml is NAME.results, next to it.
 	Out string
 	// Stores are further types of systems for the simulator, by name. If Systems is empty, a store that the file does
-	// not list runs in addition to the file's systems.
+	// not list runs in addition to the file's systems. The runs of these stores are never saved or reused, because a
+	// function may have other settings in the next call.
 	Stores map[string]testbed.OpenFunc
 	// Systems, if not empty, replaces the file's list. Each is the name of a system in the file, or else a type, which
 	// runs with its default settings.
@@ -108,7 +109,7 @@ func Check(file string, o Options) error {
 // summary.csv. Simulations run in parallel, and the same program writes the same CSV files for the same study.
 //
 // Each finished run is saved in o.Out at once. A later call reuses it, unless its settings, its input files or the
-// programs have changed.
+// programs have changed. The runs of o.Stores are always repeated.
 //
 // Errors: if the file has mistakes, nothing runs, and the error lists them with their lines. If runs fail or ctx ends,
 // Run writes and returns the results of the finished runs, together with the error.
@@ -263,8 +264,9 @@ func (s *study) runJobs(ctx context.Context, jobs []*job) error {
 // runJob loads the saved result of a job, or else performs the run and saves it. A file that was cut short does not
 // decode, so its run is repeated.
 func (s *study) runJob(ctx context.Context, j *job) (status string, err error) {
-	r := &run{seed: j.seed}
-	if data, err := os.ReadFile(j.path); err == nil && gob.NewDecoder(bytes.NewReader(data)).Decode(r) == nil {
+	r, isReusable := &run{seed: j.seed}, s.Stores[j.variants[0].System.Type] == nil
+	data, err := os.ReadFile(j.path)
+	if isReusable && err == nil && gob.NewDecoder(bytes.NewReader(data)).Decode(r) == nil {
 		j.result = r
 		return "saved earlier", nil
 	}
@@ -280,7 +282,9 @@ func (s *study) runJob(ctx context.Context, j *job) (status string, err error) {
 		return "", err
 	}
 	r.seed, j.result = j.seed, r
-	var data bytes.Buffer
-	err = errors.Join(gob.NewEncoder(&data).Encode(r), os.WriteFile(j.path, data.Bytes(), 0o666))
+	if isReusable {
+		var encoded bytes.Buffer
+		err = errors.Join(gob.NewEncoder(&encoded).Encode(r), os.WriteFile(j.path, encoded.Bytes(), 0o666))
+	}
 	return fmt.Sprintf("%.1f s", time.Since(start).Seconds()), err
 }

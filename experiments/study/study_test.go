@@ -252,9 +252,10 @@ type cancelingWriter struct{ cancel func() }
 func (w cancelingWriter) Write(p []byte) (int, error) { w.cancel(); return len(p), nil }
 
 func TestInterruptedStudyKeepsItsRuns(t *testing.T) {
-	file := writeStudy(t, localStudy+`clients = [{ at = ["a1"], rate = 1, mix = { put = 100 } }]`)
+	quorumStudy := strings.Replace(localStudy, "local", "quorum", 1)
+	file := writeStudy(t, quorumStudy+`clients = [{ at = ["a1"], rate = 1, mix = { put = 100 } }]`)
 	ctx, cancel := context.WithCancel(t.Context())
-	o := Options{Out: t.TempDir(), Stores: localStores, Seeds: 3, Progress: cancelingWriter{cancel}}
+	o := Options{Out: t.TempDir(), Seeds: 3, Progress: cancelingWriter{cancel}}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // one run at a time
 	summary, err := Run(ctx, file, o)
 	if !errors.Is(err, context.Canceled) || summary[0]["runs"] != "1" {
@@ -278,9 +279,14 @@ func TestInterruptedStudyKeepsItsRuns(t *testing.T) {
 	if results(o.Out).readText(t, "summary.csv") != mustRun(t, file, o).readText(t, "summary.csv") {
 		t.Error("the resumed study differs from an uninterrupted one")
 	}
-	file = writeStudy(t, localStudy+`clients = [{ at = ["a1"], rate = 2, mix = { put = 100 } }]`)
+	file = writeStudy(t, quorumStudy+`clients = [{ at = ["a1"], rate = 2, mix = { put = 100 } }]`)
 	if n := countSaved(); n != 0 {
 		t.Errorf("a changed study reused %d runs", n)
+	}
+	o.Stores = localStores
+	countSaved()
+	if n := countSaved(); n != 3 {
+		t.Errorf("with a custom store, the study reused %d runs, want only the 3 of the quorum store", n)
 	}
 }
 
