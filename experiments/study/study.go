@@ -156,7 +156,8 @@ func Run(ctx context.Context, file string, o Options) (Table, error) {
 	}
 	if lateness > latenessMax {
 		page.Warnings = append(page.Warnings, fmt.Sprintf("The machine was too busy for an accurate emulation: in "+
-			"one run, 1 %% of the packets were at least %v late. Measure again on an idle machine.", lateness))
+			"one run, 1 %% of the packets were at least %v late. Delete %s, and measure again on an idle machine.",
+			lateness, filepath.Join(o.Out, "runs")))
 	}
 	summary, err := s.writeResults(page)
 	return summary, errors.Join(runErr, err)
@@ -195,9 +196,13 @@ func (s *study) planJobs() (jobs []*job, err error) {
 		digests[name] = sha256.Sum256(data)
 	}
 
+	sharing := 1
+	if s.Real {
+		sharing = max(s.Parallel, 1)
+	}
 	byPath := map[string]*job{}
 	for _, v := range s.variants {
-		id, err := v.identify(digests[""], digests["wan"], digests[v.System.Program])
+		id, err := v.identify(sharing, digests[""], digests["wan"], digests[v.System.Program])
 		if err != nil {
 			return nil, err
 		}
@@ -214,10 +219,10 @@ func (s *study) planJobs() (jobs []*job, err error) {
 	return jobs, nil
 }
 
-// identify returns a digest of everything that determines the runs of a variant: its exported fields, and the digests
-// of the programs.
-func (v *variant) identify(programs ...[32]byte) (string, error) {
-	text, err := json.Marshal([]any{v, programs})
+// identify returns a digest of everything that determines the runs of a variant: its exported fields, the number of
+// real clusters that share the machine, and the digests of the programs.
+func (v *variant) identify(sharing int, programs ...[32]byte) (string, error) {
+	text, err := json.Marshal([]any{v, sharing, programs})
 	return fmt.Sprintf("%.12x", sha256.Sum256(text)), err
 }
 

@@ -290,6 +290,26 @@ func TestInterruptedStudyKeepsItsRuns(t *testing.T) {
 	}
 }
 
+// Real clusters that share a machine affect each other, and simulations do not.
+func TestParallelIdentifiesOnlyRealRuns(t *testing.T) {
+	program := writeStudy(t, "") // any file will do
+	pathOf := func(isReal bool, parallel int) string {
+		s := mustLoad(t, validStudy, Options{Programs: map[string]string{"wan": program, granary: program}})
+		s.Real, s.Parallel = isReal, parallel
+		jobs, err := s.planJobs()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return jobs[0].path
+	}
+	if pathOf(true, 3) == pathOf(true, 1) {
+		t.Error("a cluster that has the machine to itself reuses the runs of clusters that shared it")
+	}
+	if pathOf(true, 0) != pathOf(true, 1) || pathOf(false, 3) != pathOf(false, 1) {
+		t.Error("equivalent runs are not reused")
+	}
+}
+
 func TestEstimate(t *testing.T) {
 	// uniform returns n latencies from step to n times step.
 	uniform := func(n int, step float64) *sample {
