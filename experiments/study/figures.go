@@ -36,7 +36,8 @@ func (s *study) planFigures(tables map[string]Table) []plots.Figure {
 // without a sweep, by system.
 func (f *figureSet) addSweepFigures() {
 	where, title := Row{"phase": wholeRun}, ""
-	if len(f.tables["summary.csv"].Where(Row{"phase": during})) >= len(f.variants) {
+	rows := f.tables["summary.csv"].Where(f.kind)
+	if len(rows.Where(Row{"phase": during})) == len(rows.Where(where)) { // otherwise a variant would be missing
 		where, title = Row{"phase": during}, " during the faults"
 	}
 	x := plots.XAxis{Axis: plots.Axis{Label: "system"}, Category: "{system}"}
@@ -83,11 +84,6 @@ func (f *figureSet) addTimeFigures() {
 	columns := f.listVariantColumns()
 	figure := plots.Figure{Data: "timeline.csv", Kind: plots.Lines}
 	figure.X = plots.XAxis{Axis: plots.Axis{Label: "start of the request", Unit: "s"}, Column: "start_s"}
-	if i := slices.IndexFunc(f.variants, func(v *variant) bool { return len(v.runs) > 0 }); i >= 0 {
-		for _, p := range f.variants[i].runs[0].Faults {
-			figure.Marks = append(figure.Marks, plots.Mark{From: p.From.Seconds(), To: p.To.Seconds(), Label: p.Label})
-		}
-	}
 
 	// A linear axis would flatten latencies that differ by orders of magnitude.
 	latency := plots.Axis{Label: "latency", Unit: "ms"}
@@ -156,6 +152,9 @@ func (f *figureSet) add(name string, figure plots.Figure, columns []string, like
 	figure.Width = 640
 	for i, series := range groups {
 		figure.File, figure.Series = name+".svg", series
+		if figure.Data == "timeline.csv" {
+			figure.Marks = f.markFaults(series)
+		}
 		if len(groups) > 1 {
 			figure.File = fmt.Sprintf("%s-%d.svg", name, i+1)
 		}
@@ -163,4 +162,39 @@ func (f *figureSet) add(name string, figure plots.Figure, columns []string, like
 			f.figures = append(f.figures, figure)
 		}
 	}
+}
+
+// markFaults marks the faults in the first run of each series. The label of a fault that only some series have names
+// the values that distinguish them.
+func (f *figureSet) markFaults(all []plots.Series) (marks []plots.Mark) {
+	columns := f.listVariantColumns()
+	var shown Table
+	var periods []period
+	affected := map[period]Table{}
+	for _, v := range f.variants {
+		row := newTable([][]string{columns, append([]string{v.System.Name}, v.values...)})[0]
+		maps.Copy(row, f.kind)
+		if !slices.ContainsFunc(all, func(s plots.Series) bool { return maps.Equal(s.Where, row) }) {
+			continue
+		}
+		shown = append(shown, row)
+		for _, p := range v.runs[0].Faults {
+			if affected[p] == nil {
+				periods = append(periods, p)
+			}
+			affected[p] = append(affected[p], row)
+		}
+	}
+
+	for _, p := range periods {
+		mark := plots.Mark{From: p.From.Seconds(), To: p.To.Seconds(), Label: p.Label}
+		for _, column := range columns {
+			value := Row{column: affected[p][0][column]}
+			if len(affected[p].Where(value)) == len(affected[p]) && len(shown.Where(value)) < len(shown) {
+				mark.Label += ", " + strings.TrimPrefix(column+" "+value[column], "system ")
+			}
+		}
+		marks = append(marks, mark)
+	}
+	return marks
 }

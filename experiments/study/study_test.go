@@ -172,6 +172,21 @@ local,1,t,b1,get,t/old,0,after,4.000000,10.100,,true,false
 	}
 }
 
+func TestFiguresOfSweptFaults(t *testing.T) {
+	r := mustRun(t, writeStudy(t, localStudy+`faults = "$plan"
+		clients = [{ name = "c", at = ["a1"], rate = 10, mix = { put = 50, get = 50 }, keys = 1 }]
+		sweep.plan = [[], ["1s crash b1 for 8s"], ["1s pause c1 for 8s"]]`), Options{Stores: localStores})
+	overTime := r.readText(t, "c-put-time.svg")
+	for _, label := range []string{"crash b1, plan 1s crash", "pause c1, plan 1s pause"} {
+		if !strings.Contains(overTime, label) {
+			t.Errorf("the figure over time has no mark %q", label)
+		}
+	}
+	if strings.Contains(r.readText(t, "c-put-p50.svg"), "during") {
+		t.Error("the comparison covers only the faults, which one variant does not have")
+	}
+}
+
 func TestWrongContentFailsTheChecks(t *testing.T) {
 	corrupt := func(n *testbed.Node) (testbed.Store, error) {
 		return &localStore{Node: n, values: map[string][]byte{}, corrupts: true}, nil
