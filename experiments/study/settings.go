@@ -244,6 +244,10 @@ func (s *study) checkSystem(v *variant, path string) bool {
 		isSet := s.lines[path+"."+key] > 0
 		s.require(!isSet || slices.Contains(allowed, key), path+"."+key, "%s has no setting %s", sys.Type, key)
 	}
+	for key, value := range map[string]int{"replicas": sys.Replicas, "r": sys.R, "w": sys.W} {
+		isSet := s.lines[path+"."+key] > 0
+		s.require(!isSet || value != 0, path+"."+key, "%s must be at least 1; omit it for the default", key)
+	}
 	isS3 := sys.Type == granary || sys.Type == garage || sys.Type == minio
 	s.require(!s.Real || isS3, path, "%s runs only in the simulator; choose others with -systems", sys.Type)
 	s.require(s.Real || !isS3 || sys.Type == granary, path,
