@@ -1,6 +1,7 @@
 package study
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"iter"
@@ -120,12 +121,16 @@ type study struct {
 	variants  []*variant // ordered by the values of the variables, and then by system
 }
 
+// byteOrderMark begins the UTF-8 files that spreadsheets and some editors write.
+var byteOrderMark = []byte("\ufeff")
+
 // load reads a study file, and checks every variant that o selects. The error lists all problems with their lines.
 func load(file string, o Options) (s *study, err error) {
 	s = &study{document: &document{name: file}, Options: o}
 	if s.text, err = os.ReadFile(file); err != nil {
 		return nil, err
 	}
+	s.text = bytes.TrimPrefix(s.text, byteOrderMark)
 	if s.dir, err = filepath.Abs(filepath.Dir(file)); err != nil {
 		return nil, err
 	}

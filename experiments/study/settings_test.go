@@ -235,3 +235,11 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+func TestByteOrderMarksAreIgnored(t *testing.T) {
+	trace := [2]string{"t.csv", "\ufeff" + traceHeader + "\r\n1,,get,k,\r\n"}
+	file := writeStudy(t, "\ufeff"+localStudy+`clients = [{ trace = "t.csv" }]`, trace)
+	if err := Check(file, Options{Stores: localStores}); err != nil {
+		t.Error(err)
+	}
+}
