@@ -218,6 +218,9 @@ func (g *clientGroup) readTrace(v *variant, path string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", g.Trace, err)
 	}
+	if len(records) == 0 {
+		return fmt.Errorf("%s has no requests", g.Trace)
+	}
 
 	isKnownKey, previous := map[string]bool{}, time.Duration(0)
 	for i, fields := range records {

@@ -159,6 +159,7 @@ func (d *document) readSweep(table map[string]any) (variables []variable) {
 			labels[formatValue(v)] = true
 		}
 		d.require(len(values) > 0 && len(labels) == len(values), path, "%s must be a list of different values", name)
+		d.require(!containsTable(values), path, "a value must not be a table; use a variable for each of its settings")
 		d.require(variableName.MatchString(name), path, "the name %q may have only a to z, digits and _", name)
 		d.require(!isColumnName(name), path, "%q is a column of the results; choose another name", name)
 		variables = append(variables, variable{name, values})
@@ -167,6 +168,12 @@ func (d *document) readSweep(table map[string]any) (variables []variable) {
 		return d.lines["sweep."+a.name] - d.lines["sweep."+b.name]
 	})
 	return variables
+}
+
+func containsTable(value any) bool {
+	_, isTable := value.(map[string]any)
+	list, _ := value.([]any)
+	return isTable || slices.ContainsFunc(list, containsTable)
 }
 
 // formatValue returns the value of a variable as it appears inside strings, and in the results.

@@ -68,6 +68,7 @@ func TestMistakesHaveLines(t *testing.T) {
 	traces := [][2]string{
 		{"late.csv", traceHeader + "\n1,,get,k,\n10,,get,k,\n"},
 		{"list.csv", traceHeader + "\n1,,list,k,\n"},
+		{"empty.csv", traceHeader + "\n"},
 		{"bare.csv", "1,,get,k,\n"},
 	}
 	for _, c := range []struct {
@@ -105,6 +106,8 @@ func TestMistakesHaveLines(t *testing.T) {
 		{generator, `trace = "late.csv"`, ":15: late.csv:3: start_s must ascend", false},
 		{generator, `trace = "list.csv"`, `:15: list.csv:2: the operation "list"`, false},
 		{generator, `trace = "bare.csv"`, ":15: bare.csv:1: a trace must begin", false},
+		{generator, `trace = "empty.csv"`, ":15: empty.csv has no requests", false},
+		{"[1, 2.5]", "[{ put = 100 }]", ":24: a value must not be a table", false},
 		{"partition b", "partition b1", ":5: fault 2s partition b1 for 1s: the target must be a zone", false},
 		{"partition b", "flood b", `:5: fault "2s flood b for 1s": there is no kind`, false},
 		{"partition b", "aimed partition b", ":5: \"2s aimed partition b for 1s\" is available only in", false},
