@@ -242,10 +242,16 @@ func (n *Node) CheckReady(ctx context.Context) error {
 	return err
 }
 
+// pollStatus returns the node's status without the usage of the buckets, which would cost further round trips.
+func (n *Node) pollStatus(ctx context.Context) (status statusapi.Status, err error) {
+	err = admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), statusapi.StatusQuery{Brief: true}, &status)
+	return status, err
+}
+
 // checkConnected returns nil if the node is connected to all other nodes.
 func (n *Node) checkConnected(ctx context.Context) error {
-	var status statusapi.Status
-	if err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), statusapi.StatusQuery{}, &status); err != nil {
+	status, err := n.pollStatus(ctx)
+	if err != nil {
 		return err
 	}
 	for _, other := range status.Nodes {
@@ -258,8 +264,7 @@ func (n *Node) checkConnected(ctx context.Context) error {
 
 // CheckLayoutStable returns nil if the node reports no layout migration in progress.
 func (n *Node) CheckLayoutStable(ctx context.Context) error {
-	var status statusapi.Status
-	err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), statusapi.StatusQuery{}, &status)
+	status, err := n.pollStatus(ctx)
 	if err == nil && status.Cluster != nil && status.Cluster.Migration != nil {
 		err = fmt.Errorf("the layout is not stable at %s: %+v", n.Name, *status.Cluster.Migration)
 	}
@@ -281,8 +286,9 @@ type adminSocket struct {
 	timeout time.Duration
 }
 
-// pollTimeout limits the requests with which the state of a node is polled.
-const pollTimeout = 2 * time.Second
+// pollTimeout limits the requests with which the state of a node is polled. For its status, a node asks its
+// peers, and a round trip through a congested uplink takes seconds.
+const pollTimeout = 15 * time.Second
 
 // AdminClient returns a client of the node's admin API that has all rights. timeout limits each request.
 func (n *Node) AdminClient(timeout time.Duration) route.Client { return adminSocket{n, timeout} }
