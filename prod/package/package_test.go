@@ -67,17 +67,23 @@ func TestPreinstRefusesSkippedUpgrade(t *testing.T) {
 		t.Skip(err)
 	}
 	const defaultDir = "/var/lib/granary"
+	const first, later = "0.1.0, feature level 1\n", "99.0.0, feature level 99\n"
+	previous := fmt.Sprintf("%s, feature level %d\n", membership.PreviousRelease, membership.LevelMin)
 	for _, c := range []struct {
 		name, args, dir string
 		level           membership.FeatureLevel // 0 if there is no data directory
+		lastStart       string                  // the content of VERSION
 		hasJoined       bool
 		isRefused       bool
 	}{
 		{name: "never started", args: "upgrade 0.5.0", dir: defaultDir},
-		{name: "not joined", args: "upgrade 0.6.0", dir: defaultDir, level: 1},
+		{name: "not joined", args: "upgrade 0.6.0", dir: defaultDir, level: 1, lastStart: previous},
+		{name: "reset", args: "upgrade 99.0.0", dir: defaultDir, level: 5, lastStart: later, hasJoined: true},
 		{name: "finished", args: "upgrade 0.6.0", dir: defaultDir, level: membership.LevelMin, hasJoined: true},
 		{name: "after a removal", args: "install 0.5.0", dir: defaultDir, level: 5, hasJoined: true},
-		{name: "first release", args: "upgrade 0.1.0", dir: defaultDir, level: 1, isRefused: true},
+		{name: "first release", args: "upgrade 0.1.0", dir: defaultDir, level: 1, lastStart: first, isRefused: true},
+		{name: "not restarted", args: "upgrade 0.6.0", dir: defaultDir, level: 1, lastStart: first, isRefused: true},
+		{name: "restarted", args: "upgrade 0.6.0", dir: defaultDir, level: 5, lastStart: previous, isRefused: true},
 		{name: "level 1", args: "upgrade 0.6.0", dir: defaultDir, level: 1, hasJoined: true, isRefused: true},
 		{name: "unfinished", args: "upgrade 0.6.0", dir: "/srv/a b", level: membership.LevelMin - 1, isRefused: true},
 	} {
@@ -87,6 +93,9 @@ func TestPreinstRefusesSkippedUpgrade(t *testing.T) {
 		if c.level > 0 {
 			format := fmt.Appendf(nil, "granary data folder\nformat 11\nkind node\nlevel %d\n", c.level)
 			tree[c.dir[1:]+"/FORMAT"] = &fstest.MapFile{Data: format}
+		}
+		if c.lastStart != "" {
+			tree[c.dir[1:]+"/VERSION"] = &fstest.MapFile{Data: []byte(c.lastStart)}
 		}
 		if c.hasJoined {
 			tree[c.dir[1:]+"/LASTRUN"] = &fstest.MapFile{}
