@@ -30,6 +30,7 @@ func TestTutorial(t *testing.T) {
 	testtier.SkipSlow(t)
 	page, example := docs.readText(t, "tutorial/run-a-study.md"), results("examples").readText(t, "loss.toml")
 	figure := regexp.MustCompile("(?s)```toml\n(\\[\\[figure.*?)```").FindStringSubmatch(page)[1]
+	commit := findCommit() // before -update modifies the checkout
 	var progress strings.Builder
 	r := mustRun(t, writeStudy(t, example+figure), Options{Progress: &progress})
 
@@ -40,7 +41,7 @@ func TestTutorial(t *testing.T) {
 	golden.Check(t, filepath.Join(string(docs), "tutorial/run-a-study.svg"), r.readText(t, "paper.svg"))
 
 	report := r.readText(t, "report.html")
-	for _, want := range []string{"s.toml", "seeds 1 to 5", findCommit(), "home-get-p99.svg", "home-get-time-1.svg",
+	for _, want := range []string{"s.toml", "seeds 1 to 5", commit, "home-get-p99.svg", "home-get-time-1.svg",
 		"home-get-distribution-2.svg"} {
 		if !strings.Contains(report, want) {
 			t.Errorf("the report lacks %q", want)
