@@ -476,7 +476,7 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 	}
 	c.Run(time.Minute)
 	rare := map[block.Hash]bool{}
-	for _, b := range blocks[:40] { // two replicas forget them
+	for _, b := range blocks[260:] { // two replicas forget the blocks that would otherwise come last
 		h := block.HashOf(b)
 		rare[h] = true
 		for _, n := range c.nodes[1:3] {

@@ -178,9 +178,12 @@ func TestPartUploadedTwice(t *testing.T) {
 	c.checkBuffersReleased()
 }
 
+// withControl adds the case without a mutant, which shows that the one of withUncheckedCommits is not enough.
+func withControl(mutants []string) []string { return slices.Compact(append(mutants, "")) }
+
 // withUncheckedCommits adds to a mutant the one without which a commit would supply or miss the block lists itself.
 func withUncheckedCommits(mutant string) []string {
-	if mutant == "" {
+	if !sched.MutantsBuilt {
 		return nil
 	}
 	return []string{mutant, "object: a commit does not check its block lists"}
@@ -189,8 +192,8 @@ func withUncheckedCommits(mutant string) []string {
 // TestCompletionOfUnacknowledgedPart: the upload of a part fails after one replica has stored it. The client finds the
 // part with ListParts and completes the upload. The object survives the loss of that replica.
 func TestCompletionOfUnacknowledgedPart(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("multipart: a block list stays on one replica",
-		"multipart: a part is written back without its block list") {
+	for _, mutant := range withControl(sched.MutantsToTest("multipart: a block list stays on one replica",
+		"multipart: a part is written back without its block list")) {
 		var problems []string
 		for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
 			c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, withUncheckedCommits(mutant)...)

@@ -23,9 +23,9 @@ import (
 var suspendedBucket = &bucket.Bucket{ID: testBucket, Versioning: bucket.Suspended}
 
 // newSuspendedCluster returns a cluster whose bucket has suspended versioning. No job runs yet.
-func newSuspendedCluster(t *testing.T, mutant string) *testCluster {
+func newSuspendedCluster(t *testing.T, mutants ...string) *testCluster {
 	t.Helper()
-	c := newClusterOf(t, 70, 0, flat(), quick(), mutant)
+	c := newClusterOf(t, 70, 0, flat(), quick(), mutants...)
 	c.setVersioning(bucket.Suspended)
 	return c
 }
@@ -147,8 +147,10 @@ func (c *testCluster) advancePurgeMark() {
 // TestEditOfOldNullVersion: a conditional write replaces a null version that was tagged when it was already older than
 // the purge mark.
 func TestEditOfOldNullVersion(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("versions: an amendment follows the purge mark") {
-		c := newSuspendedCluster(t, mutant)
+	// Ordering the version row by its writes would hide the mutant, so a second one disables that.
+	orderByHead := sched.MutantsToTest("versions: an amendment outranks a later write")[0]
+	for _, mutant := range withControl(sched.MutantsToTest("versions: an amendment follows the purge mark")) {
+		c := newSuspendedCluster(t, mutant, orderByHead)
 		c.startAll()
 		a := c.nodes[0]
 		a.writes("k", "older")

@@ -363,7 +363,7 @@ func sleeper(c *testCluster) error {
 // TestLateCompletion: of two completions of an upload one sleeps, until the object has been deleted and its blocks are
 // gone, and nobody remembers the upload. Then it goes on.
 func TestLateCompletion(t *testing.T) {
-	for _, m := range sched.MutantsToTest("gc: a forgotten upload goes on") {
+	for _, m := range withControl(sched.MutantsToTest("gc: a forgotten upload goes on")) {
 		c := newClusterOf(t, 31, 16*kib, flat(), quick(), withUncheckedCommits(m)...)
 		if err := sleepInCompletion(c, false); (err != nil) != (m != "") {
 			t.Errorf("mutant %q: lost: %v", m, err)

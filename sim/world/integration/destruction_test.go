@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/md5"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -183,10 +184,10 @@ func TestDestructionAfterInterruptedDrop(t *testing.T) {
 // The only replica is drained while one of its disks is offline. The files on that disk still count, so nothing is
 // destroyed unless the node removes them after the disk has returned.
 func TestDestructionOnReturningDisk(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("migration: an offline disk has no blocks") {
+	noHandover := sched.MutantsToTest("space: a former replica removes blocks unasked")[0] // that would keep the files
+	for _, mutant := range slices.Compact(append(sched.MutantsToTest("migration: an offline disk has no blocks"), "")) {
 		o := optionsWithSpare(1)
 		o.ExtraDisks = 1
-		noHandover := ifMutant(mutant, "space: a former replica removes blocks unasked") // that keeps the files anyway
 		w, c := withBucket(t, o, mutant, noHandover)
 		var held heldVersions
 		watcher, m := w.WatchDestruction(held.list), w.Machines[0]
