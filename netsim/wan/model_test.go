@@ -43,11 +43,12 @@ func BenchmarkModelAgainstLinux(b *testing.B) {
 
 // timeRealTransfer returns the time to connect from a1 to b1 and deliver the bytes, between untuned hosts.
 func timeRealTransfer(b *testing.B, topo netsim.Topology, bytes int, seed uint64) time.Duration {
-	n := up(b, topo, Options{Seed: seed, Queue: time.Minute, Congestion: "cubic", Sysctl: map[string]string{
+	untuned := map[string]string{
 		"net.ipv4.tcp_congestion_control": "reno",
 		"net.ipv4.tcp_wmem":               "4096 16384 4194304",
 		"net.ipv4.tcp_rmem":               "4096 131072 6291456",
-	}})
+	}
+	n := up(b, topo, Options{Seed: seed, Queue: time.Minute, Congestion: "cubic", Sysctl: untuned})
 	defer n.Close()
 	start := time.Now()
 	if _, err := transfer(n, make([]byte, bytes)); err != nil {
