@@ -112,7 +112,7 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 // later scan.
 func hasItemChanged(err error) bool {
 	changes := []error{model.ErrStateChanged, model.ErrNoSuchKey, model.ErrNoSuchUpload, table.ErrConflict,
-		model.ErrLocked, model.ErrNoSuchVersion,
+		table.ErrOverwritten, model.ErrLocked, model.ErrNoSuchVersion,
 		model.ErrDeleteMarker, bucket.ErrWriteLocked}
 	return slices.ContainsFunc(changes, func(change error) bool { return errors.Is(err, change) })
 }
