@@ -207,6 +207,7 @@ func TestDownloadLimitAppliesToStripes(t *testing.T) {
 	l := newLinkTrial(t, homesWith(50e6, 20*time.Millisecond))
 	l.upload(goodHome, 12*mib)
 	l.Crash(l.Machines[gateway])
+	l.must(l.Sched.Run(time.Second))
 	l.OptionsForTest().DownloadLimit = limit
 	l.Boot(l.Machines[gateway])
 	l.must(l.Sched.Run(10 * time.Second))

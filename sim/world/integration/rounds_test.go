@@ -223,7 +223,8 @@ func TestConditionalRoundTripBudgets(t *testing.T) {
 	put(412, 1, "lock", small, "If-None-Match", "*")
 	put(404, 1, "other", small, "If-Match", etag)
 	etag = put(200, 2, "lock", content(9), "If-Match", etag)
-	put(200, 3, "big", big, "If-None-Match", "*") // its blocks, the decision, and its rows
+	// Its blocks, the decision, and its rows. As in a plain PUT, not all blocks are sent to the same zone first.
+	put(200, 3.08, "big", big, "If-None-Match", "*")
 	c.must(200, 1, "GET", "/bucket/lock", nil)
 	c.must(204, 2, "DELETE", "/bucket/lock", nil, "If-Match", etag)
 }
