@@ -24,6 +24,8 @@ const (
 	flatTime = 1500 * time.Millisecond
 	// saturatedTime is how long data must back up in TCP, at a steady rate, for the link to count as saturated.
 	saturatedTime = time.Second
+	// shortQueueDelay is the mean delay from which a link without pacing counts as full.
+	shortQueueDelay = 3 * time.Millisecond
 )
 
 // policy holds the parameters that differ between foreground and background traffic.
@@ -77,7 +79,8 @@ type Controller struct {
 	baseShift time.Duration
 
 	updatedAt time.Duration
-	smoothed  int64 // Sample.Delivered, averaged over a second
+	smoothed  int64         // Sample.Delivered, averaged over a second
+	meanDelay time.Duration // Sample.Delay, averaged likewise while not engaged
 	// How long each condition has held without interruption.
 	queuedFor, emptyFor, contestedFor time.Duration
 
@@ -96,6 +99,10 @@ func (c *Controller) Rate() int64 { return c.rate }
 
 // InTrial reports whether pacing is suspended in order to find out what plain TCP achieves beside another sender.
 func (c *Controller) InTrial() bool { return c.engaged && c.rate == 0 }
+
+// HasShortQueue reports whether the traffic keeps a queue filled that is too short to start pacing. Such a link drops
+// the excess.
+func (c *Controller) HasShortQueue() bool { return !c.engaged && c.meanDelay >= shortQueueDelay }
 
 // Capacity returns the estimated rate of the link if it was recently saturated, and 0 otherwise.
 func (c *Controller) Capacity(now time.Duration) int64 {
@@ -143,6 +150,7 @@ func (c *Controller) Update(s Sample) {
 	s.Delay = max(s.Delay-c.baseShift-s.Jitter, 0)
 	switch {
 	case !c.engaged:
+		c.meanDelay += time.Duration(scale(int64(min(s.Delay, engageDelay)-c.meanDelay), elapsed, time.Second))
 		c.detectSaturation(s)
 		c.detectQueue(s, elapsed)
 	case s.Now < c.trialEnd:

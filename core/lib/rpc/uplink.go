@@ -248,6 +248,8 @@ type UplinkStatus struct {
 	Capacity int64
 	// Competing is true while the node sends without pacing, to obtain its share beside another sender.
 	Competing bool
+	// ShortQueue is true if the last transfer has filled a queue that is too short for pacing.
+	ShortQueue bool
 	// QueueDelay is the current delay in the uplink's queue. It is measured only during transfers.
 	QueueDelay time.Duration
 	// UploadLimit and DownloadLimit are the limits now in force, or 0.
@@ -261,7 +263,7 @@ func (ep *Endpoint) Uplink() UplinkStatus {
 	u, now := ep.uplink, ep.env.Now()
 	s := UplinkStatus{UploadLimit: u.upload.Rate(), DownloadLimit: u.download.Rate()}
 	u.lock.Lock()
-	s.Capacity = u.controller.Capacity(now)
+	s.Capacity, s.ShortQueue = u.controller.Capacity(now), u.controller.HasShortQueue()
 	if now-u.sample.Now < time.Second {
 		s.QueueDelay, s.Competing = u.sample.Delay, u.controller.InTrial()
 	}

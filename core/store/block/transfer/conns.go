@@ -41,16 +41,20 @@ func (l *Links) connsForSend(to rt.NodeID, size int) int {
 	estimate := l.endpoint.Estimate(to)
 	_, measured := l.uplink.limits()
 	rate, most := cmp.Or(estimate.SendLimit, uploadHeadroom*measured), stripeCount(size)
+	uplink, conns := l.endpoint.Uplink(), estimate.ConnsFor(rate, most)
 	switch {
-	case l.endpoint.Uplink().Competing:
+	case uplink.Competing:
 		return min(most, link.CompetingConns)
 	case rate == 0 && size >= largeBlockMin:
 		// The initial windows of all connections would hold a whole block, which takes seconds on a slow uplink. They
 		// are opened for the next one.
 		l.endpoint.EnsureParallelConns(to, most)
 		return link.ConnsMin
+	case uplink.ShortQueue && uplink.Bottleneck && conns >= link.ConnsMin:
+		// The link is full, so the margin for finding a higher rate would only cause losses.
+		return max(conns*2/3, link.ConnsMin-1)
 	}
-	return estimate.ConnsFor(rate, most)
+	return conns
 }
 
 // connsForFetch is like connsForSend, for a fetch.

@@ -138,7 +138,7 @@ func (l *Links) orderForRead(replicas []rt.NodeID) []rt.NodeID {
 		fastest = max(fastest, rates[id])
 	}
 
-	for id, rate := range rates { //det:ok each entry is changed by itself
+	for id, rate := range rates {
 		cost[id] *= time.Duration(min(max(fastest/rate/2, 1), slowdownMax))
 	}
 	slices.SortStableFunc(nodes, func(a, b rt.NodeID) int { return cmp.Compare(cost[a], cost[b]) })
