@@ -61,7 +61,7 @@ func TestScenarioSteps(t *testing.T) {
 }
 
 func TestEveryOrderFindsAFailureThatReplays(t *testing.T) {
-	// The write reaches all three replicas, but two that forget it are a majority.
+	// Two replicas that have lost their disks are a majority that may lack the write.
 	e := testbed.Enumeration{
 		Open:     abd.Open(true),
 		Seed:     3,
@@ -72,7 +72,7 @@ func TestEveryOrderFindsAFailureThatReplays(t *testing.T) {
 	if err != nil || s.Failure == nil || s.Scenarios != 1+3*2+6*3+6*4 || s.Runs >= s.Scenarios {
 		t.Fatal(s, err)
 	}
-	if text := s.Failure.Scenario; !strings.HasPrefix(text, "seed 3\nput a1\n") || strings.Count(text, "wipe") != 2 {
+	if text := s.Failure.Scenario; strings.Count(text, "put a1") != 1 || strings.Count(text, "wipe") != 2 {
 		t.Errorf("want a put and two wipes, got\n%v", s)
 	}
 

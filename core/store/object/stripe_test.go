@@ -18,10 +18,11 @@ func newWarmCluster(t *testing.T, seed uint64) *testCluster {
 	return c
 }
 
+// open stores three blocks: one opens the connections, one the parallel connections, and one measures the link.
 func (c *testCluster) open() {
-	for i := range byte(2) {
+	for i := range byte(3) {
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
-			_, err := put(ctx, s, "first", content(1+i, 1<<20))
+			_, err := put(ctx, s, "first", content(200+i, 1<<20))
 			return err
 		})
 		c.Run(10 * time.Second)
@@ -49,8 +50,8 @@ func TestRemoteBlocksAreStriped(t *testing.T) {
 	}
 }
 
-// When many blocks are sent concurrently, few are split into pieces, and all arrive.
-func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
+// On a long link without a limit, the blocks that exceed the send window travel in one piece, and all arrive.
+func TestBlocksBeyondSendWindowAreNotStriped(t *testing.T) {
 	for seed := range uint64(4) {
 		c := newWarmCluster(t, seed)
 		data := content(9, 24<<20)
@@ -59,9 +60,8 @@ func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		if sent := c.Sched.Counter("block_stripes_total") - before; sent < 2*79 || sent > 2*79*24/2 {
-			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of some of 24 blocks, and "+
-				"of less than half", seed, sent)
+		if sent := c.Sched.Counter("block_stripes_total") - before; sent < 2*79*8 || sent > 2*79*20 {
+			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 8 to 20 blocks", seed, sent)
 		}
 		c.checkBuffersReleased()
 		c.nodes[0].crash()
@@ -127,8 +127,8 @@ func TestQuorumCopyIsSentFirst(t *testing.T) {
 	}
 	c.checkBuffersReleased()
 	for _, n := range c.nodes {
-		if blocks := n.disk.Files(); len(blocks) != 3 {
-			t.Errorf("%s has %d blocks, want 3", n.Name, len(blocks))
+		if blocks := n.disk.Files(); len(blocks) != 4 {
+			t.Errorf("%s has %d blocks, want 4", n.Name, len(blocks))
 		}
 	}
 }

@@ -197,6 +197,10 @@ func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
 	f.links.watchFetch(call)
 	defer f.links.unwatchFetch(call)
 	sizeMax := min(cap(buf.Scratch()), storedSizeMax)
+	if sizeMax < 2*smallBlockMax {
+		sizeMax = smallBlockMax // the smallest buffers have some slack, and are used for blocks of any smaller size
+	}
+
 	var turn int64
 	if sizeMax > smallBlockMax && suitsStripes(f.endpoint.Estimate(from)) {
 		turn = f.links.admitStripedRepair(ctx, call)

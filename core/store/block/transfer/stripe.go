@@ -51,14 +51,13 @@ func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
 	}
 	reqs[0].Ref, reqs[0].Forward = &req.Ref, req.Forward
 
+	s.env.Count("block_stripes_total", float64(len(reqs)))
+	s.env.Sometimes("block sent in pieces", true)
+
 	conns := func() int { return s.links.connsForSend(to, len(raw)) }
 	// The receiver responds once, for the whole block.
 	err = methodWriteStripe.CallParallel(ctx, s.endpoint, to, conns, reqs,
 		func(_ int, r *PutResponse) (enough bool, err error) { resp = *r; return true, nil })
-	if err == nil {
-		s.env.Count("block_stripes_total", float64(len(reqs)))
-		s.env.Sometimes("block sent in pieces", true)
-	}
 	return resp, err
 }
 
