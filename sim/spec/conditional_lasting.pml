@@ -24,7 +24,7 @@
 
 /* rule LASTING_STAYS_PENDING: A plain write does not resolve a lasting proposal.
  * function: core/store/table/replica.PaxosState.PlainWriteOvertook
- * mutant: conditional: proposals are not lasting before the upgrade
+ * mutant: conditional: a plain write resolves a lasting proposal
  */
 #ifndef LASTING_STAYS_PENDING
 #define LASTING_STAYS_PENDING 1

@@ -65,6 +65,7 @@ func TestConditionalRules(t *testing.T) {
 		},
 		{play: playReadDuringMigration, mutants: []string{"conditional: one layout proves a decision"}},
 		{play: playReadOfOvertakenLasting, mutants: []string{"conditional: a read leaves a lasting proposal pending"}},
+		{play: playSuccessorOfLasting, mutants: []string{"conditional: a plain write resolves a lasting proposal"}},
 		{play: playRepairBeforeRecovery, mutants: []string{"table: a row repair ignores pending writes"}},
 		{play: playRepairOfLasting, mutants: []string{"conditional: repair drops the lasting rows"}},
 		{play: playSuccessorOfLasting, mutants: []string{"conditional: a successor drops the lasting rows"}},
