@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"granary/core/lib/pace"
+	"granary/core/rt"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/wire"
@@ -273,6 +274,20 @@ func TestUploadGetsItsShare(t *testing.T) {
 	if l.wantRate("the second upload", rate, 4.5); rate > 10 {
 		t.Error("want at most half of the 20 Mbit/s")
 	}
+}
+
+// A node's first blocks take minutes beside another upload on DSL, which is longer than their timeout on a good link.
+func TestFirstBlocksOnSharedDSL(t *testing.T) {
+	l := newLinkTrial(t, mustPreset(t, "dslshared"))
+	l.must(l.Do(time.Hour, func(ctx context.Context) error {
+		return rt.Each(ctx, l.Env, "upload", 3, 3, func(_ context.Context, i int) error {
+			resp, _, err := l.s3.Fetch(testedHome, world.RandomUpload(fmt.Sprint("/photos/", i), mib))
+			if err == nil && resp.Status != http.StatusOK {
+				err = fmt.Errorf("upload %d: status %d", i, resp.Status)
+			}
+			return err
+		})
+	}))
 }
 
 // The connections that loss requires must not hurt other traffic where the link itself drops packets or queues them.

@@ -67,12 +67,14 @@ func (l *Links) Classify(nodes []rt.NodeID) []LinkClass {
 	return classes
 }
 
-// transferTimeout extends a timeout by the time that size bytes may take on the slowest link to one of the nodes.
+// transferTimeout extends a timeout by the time that size bytes may take on the slowest link to one of the nodes. A
+// node's first transfers do not know the rate yet, but a long round trip already shows that the link is full.
 func (l *Links) transferTimeout(nodes []rt.NodeID, base time.Duration, size int64) time.Duration {
 	timeout := base
 	for _, id := range nodes {
 		if size > smallBlockMax && id != l.env.Self() {
-			timeout = max(timeout, l.endpoint.Estimate(id).ExtendTimeout(base, size))
+			extended := l.endpoint.Estimate(id).ExtendTimeout(base, size)
+			timeout = max(timeout, extended, l.endpoint.StretchTimeout(base, id))
 		}
 	}
 	return timeout
