@@ -36,11 +36,6 @@ func (a accountTest) signOut(bearer string) {
 	a.expect(nil)(nil, err)
 }
 
-func (a accountTest) setDisabled(disabled bool) {
-	a.t.Helper()
-	a.expect(nil)(a.UpdateIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Disabled = disabled; return nil }))
-}
-
 // Sessions from below feature level 3 follow the old rules, and gain nothing from the new ones.
 func TestSessionsAcrossUpgrade(t *testing.T) {
 	testtier.SkipSlow(t)
