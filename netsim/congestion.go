@@ -17,7 +17,7 @@ const (
 	hystartRiseMin, hystartRiseMax = 4 * time.Millisecond, 16 * time.Millisecond
 )
 
-// congestionPhase tells whether a sender is repairing a loss, and how it detected that loss.
+// congestionPhase is the loss recovery state of a sender.
 type congestionPhase uint8
 
 const (

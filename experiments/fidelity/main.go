@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"granary/bench/report"
 	"granary/experiments/study"
@@ -32,7 +33,7 @@ func main() {
 	flag.IntVar(&o.Seeds, "seeds", 0, "`number` of seeds, instead of the studies' own")
 	flag.IntVar(&o.Parallel, "parallel", 0, "`number` of a study's runs at a time")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, *bin, *only, o); err != nil {
 		fmt.Fprintln(os.Stderr, "fidelity:", err)

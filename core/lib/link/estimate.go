@@ -61,7 +61,7 @@ func (e Estimate) Limit() int64 { return LowerLimit(e.SendLimit, e.ReceiveLimit)
 // Settings of ConnsFor.
 const (
 	// connBytes is the data per round trip that one TCP connection is expected to carry. At 2 % random loss, it carries
-	// half as much again. On a link that drops packets because it is full, such windows cause a loss of about 4 %.
+	// half as much again. On a link that drops packets because it is full, such windows cause a loss of 4 to 8 %.
 	//
 	// Source: Mathis et al., "The macroscopic behavior of the TCP congestion avoidance algorithm", 1997.
 	connBytes = 6500

@@ -220,7 +220,8 @@ func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
 		return nil
 	})
 
-	// Only the single call tells a replica that its copy is missing or corrupt, so it also follows those results.
+	// A replica checks its own copy only for a resync request in one piece. If the stripes show that the copy is
+	// missing or corrupt, that request follows, so that the replica finds out and repairs it.
 	if conns := f.links.connsForFetch(call); turn > 0 && f.links.awaitConns(ctx, from, sizeMax, conns) {
 		stored, err = f.receiveStripes(ctx, h, call, conns, buf.Scratch())
 		if err == nil && f.local.Codec.VerifyStored(ctx, stored, h) == nil {

@@ -58,8 +58,8 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		b.cork = cork
 	}
 
-	// The window also bounds the calls for stripes. On a link that is both long and very fast, it would limit the rate,
-	// so further blocks pass it in one piece.
+	// Striped blocks wait for the window too, which bounds the number of their calls. On a link that is both long and
+	// very fast, the window would limit the rate, so further blocks bypass it and travel in one piece.
 	var shared *batch
 	overflows := mayStripe && target.isWindowLimited.Load() && window.bytesInFlight() >= sendWindowBytes-storedSizeMax
 	if overflows {
