@@ -11,11 +11,16 @@ const (
 	memory = 10 * time.Minute
 	// rateMin is the lowest rate to which pacing slows a sender.
 	rateMin = 32 << 10
+	// floorPercent is the share of the capacity that the traffic keeps against other senders until a trial. It is low,
+	// so that the queue drains if it is the node's own, on a link that has become slower.
+	floorPercent = 10
 
 	// drainInterval is the interval at which the queue is emptied, so that the base delay can be measured.
 	drainInterval = 15 * time.Second
 	// A trial without pacing lasts until the rate has not risen for trialTime. It starts after another sender's queue
-	// has held the rate down for contestedTime, and at least trialInterval after the previous one.
+	// has held the rate down for contestedTime, and at least trialInterval after the previous one, or half of that if
+	// the queue has never been short since. Twice the queueing delay is added to contestedTime, for the node's own data
+	// to leave the queue and for that to be reported.
 	trialTime     = 3 * time.Second
 	contestedTime = 2 * time.Second
 	trialInterval = 30 * time.Second
@@ -24,8 +29,8 @@ const (
 	flatTime = 1500 * time.Millisecond
 	// saturatedTime is how long data must back up in TCP, at a steady rate, for the link to count as saturated.
 	saturatedTime = time.Second
-	// shortQueueDelay is the mean delay from which a link without pacing counts as full.
-	shortQueueDelay = 3 * time.Millisecond
+	// shortQueueDelay is the mean delay from which a queue counts as kept full by TCP; see trackShortQueue.
+	shortQueueDelay = 800 * time.Microsecond
 )
 
 // policy holds the parameters that differ between foreground and background traffic.
@@ -34,13 +39,11 @@ type policy struct {
 	// slower of two senders the higher target, so that their rates converge.
 	delay       time.Duration
 	queuedBytes int64
-	// floorPercent is the share of the capacity that the traffic keeps against other senders.
-	floorPercent int64
 }
 
 var (
-	foregroundPolicy = policy{delay: 12 * time.Millisecond, queuedBytes: 16 << 10, floorPercent: 45}
-	backgroundPolicy = policy{delay: 8 * time.Millisecond, queuedBytes: 4 << 10, floorPercent: 10}
+	foregroundPolicy = policy{delay: 12 * time.Millisecond, queuedBytes: 16 << 10}
+	backgroundPolicy = policy{delay: 8 * time.Millisecond, queuedBytes: 4 << 10}
 )
 
 // Sample is one observation of the uplink.
@@ -73,14 +76,15 @@ type Controller struct {
 	confirmedAt               time.Duration
 	// verified is set once the rate has held the queue at its target, which shows that capacity is right.
 	verified bool
-	// share is 80 % of the rate that plain TCP achieved in the last trial, or 0 if the queue has been short since.
+	// share is 90 % of the rate that plain TCP achieved in the last trial, or 0 if the queue has been short since.
 	share int64
 	// baseShift is the part of the measured delay that was found to be a longer path.
 	baseShift time.Duration
 
 	updatedAt time.Duration
 	smoothed  int64         // Sample.Delivered, averaged over a second
-	meanDelay time.Duration // Sample.Delay, averaged likewise while not engaged
+	lastDelay time.Duration // the previous Sample.Delay
+	meanDelay time.Duration // the delay in a short queue, averaged likewise
 	// How long each condition has held without interruption.
 	queuedFor, emptyFor, contestedFor time.Duration
 
@@ -100,9 +104,9 @@ func (c *Controller) Rate() int64 { return c.rate }
 // InTrial reports whether pacing is suspended in order to find out what plain TCP achieves beside another sender.
 func (c *Controller) InTrial() bool { return c.engaged && c.rate == 0 }
 
-// HasShortQueue reports whether the traffic keeps a queue filled that is too short to start pacing. Such a link drops
+// HasShortQueue reports whether the traffic keeps a queue filled that is too short for pacing. Such a link drops
 // the excess.
-func (c *Controller) HasShortQueue() bool { return !c.engaged && c.meanDelay >= shortQueueDelay }
+func (c *Controller) HasShortQueue() bool { return c.meanDelay >= shortQueueDelay }
 
 // Capacity returns the estimated rate of the link if it was recently saturated, and 0 otherwise.
 func (c *Controller) Capacity(now time.Duration) int64 {
@@ -118,7 +122,8 @@ func (c *Controller) Resume(now time.Duration) {
 		c.release()
 	}
 	if c.engaged && now-c.updatedAt > contestedTime {
-		c.steady, c.share = c.capacity*9/10, 0
+		// A rate above the capacity stays, because short transfers can find a faster link only together.
+		c.steady, c.share = max(c.steady, c.capacity*9/10), 0
 		c.rate = c.steady
 		c.trialEnd = min(c.trialEnd, c.updatedAt)
 		c.drainEnd = now
@@ -146,11 +151,11 @@ func (c *Controller) Update(s Sample) {
 	}
 
 	c.smoothed += scale(s.Delivered-c.smoothed, elapsed, time.Second)
+	c.trackShortQueue(s, elapsed)
 	c.baseShift = min(c.baseShift, s.Delay)
 	s.Delay = max(s.Delay-c.baseShift-s.Jitter, 0)
 	switch {
 	case !c.engaged:
-		c.meanDelay += time.Duration(scale(int64(min(s.Delay, engageDelay)-c.meanDelay), elapsed, time.Second))
 		c.detectSaturation(s)
 		c.detectQueue(s, elapsed)
 	case s.Now < c.trialEnd:
@@ -163,6 +168,21 @@ func (c *Controller) Update(s Sample) {
 	default:
 		c.steer(s, elapsed)
 	}
+}
+
+// trackShortQueue averages the delay of a queue that TCP fills without being held back by the rate. It also runs while
+// pacing is engaged, because a few retransmitted probes can start that on a link whose queue never reaches the target.
+//
+// TCP keeps filling and emptying such a queue, whereas a longer path adds a constant delay. A sample therefore counts
+// only up to a multiple of its change.
+func (c *Controller) trackShortQueue(s Sample, elapsed time.Duration) {
+	var delay time.Duration
+	if s.Backlogged && !s.Limited && s.Delay-s.Jitter < engageDelay {
+		change := (s.Delay - c.lastDelay).Abs() - s.Jitter
+		delay = max(min(s.Delay-s.Jitter, 8*change), 0)
+	}
+	c.lastDelay = s.Delay
+	c.meanDelay += time.Duration(scale(int64(delay-c.meanDelay), elapsed, time.Second))
 }
 
 // detectQueue engages pacing if the queue has been long for some time.
@@ -212,16 +232,12 @@ func (c *Controller) isLongerPath(s Sample) bool {
 	return s.Now-c.flat.since >= flatTime && s.Delay > c.target(s) && c.flat.delivered-c.smoothed > c.capacity/4
 }
 
-func policyOf(s Sample) policy {
-	if s.Foreground {
-		return foregroundPolicy
-	}
-	return backgroundPolicy
-}
-
 // target returns the queueing delay to aim for.
 func (c *Controller) target(s Sample) time.Duration {
-	p := policyOf(s)
+	p := backgroundPolicy
+	if s.Foreground {
+		p = foregroundPolicy
+	}
 	return p.delay + min(time.Duration(p.queuedBytes*int64(time.Second)/c.steady), 2*p.delay)
 }
 
@@ -229,7 +245,7 @@ func (c *Controller) target(s Sample) time.Duration {
 // percent adds 10 ms of delay per second on any link, so relative changes need no tuning to the link's speed.
 func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	if c.rate == 0 { // a trial has ended
-		c.share = c.steady * 8 / 10
+		c.share = c.steady * 9 / 10
 		c.verified = true
 	}
 	target := c.target(s)
@@ -264,9 +280,9 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	// queue is also drained regularly, so that the base delay can be measured.
 	displaced := c.smoothed < max(c.capacity*6/10, floor*3/2)
 	c.contestedFor = extendIf(displaced && s.Delay > target+engageDelay/2, c.contestedFor, elapsed)
+	isNewContest := c.contestedFor >= contestedTime+2*s.Delay && (c.trialEnd == 0 || s.Now > c.trialEnd+trialInterval)
 	switch {
-	case c.contestedFor >= contestedTime && (s.Foreground || !c.verified) &&
-		(c.trialEnd == 0 || s.Now > c.trialEnd+trialInterval):
+	case (isNewContest || c.contestedFor >= trialInterval/2) && (s.Foreground || !c.verified):
 		c.rate, c.steady = 0, max(c.smoothed, rateMin)
 		c.trialEnd = s.Now + trialTime
 		c.contestedFor = 0
@@ -279,7 +295,7 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 
 // floor returns the rate that the traffic keeps, however long another sender makes the queue.
 func (c *Controller) floor(s Sample) int64 {
-	floor := c.capacity * policyOf(s).floorPercent / 100
+	floor := c.capacity * floorPercent / 100
 	if c.share != 0 && (s.Foreground || c.share < floor) {
 		floor = c.share
 	}

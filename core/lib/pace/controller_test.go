@@ -1,7 +1,9 @@
 package pace_test
 
 import (
+	"cmp"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,5 +53,62 @@ func TestRateStaysAboveMinimum(t *testing.T) {
 		if rate := feedRandomSamples(seed, 10*time.Second); rate < 32<<10 {
 			t.Errorf("seed %d: the lowest rate is %d bytes per second", seed, rate)
 		}
+	}
+}
+
+// TestShortQueueDiffersFromLongerPath checks that a step in the path's delay, as on Starlink, is not taken for a full
+// link. An upload would then use too few connections for the link's losses.
+func TestShortQueueDiffersFromLongerPath(t *testing.T) {
+	sawtooth := []time.Duration{0, 4 * ms, 9 * ms, 15 * ms, 6 * ms}
+	for _, test := range []struct {
+		name   string
+		delays []time.Duration // repeated for five seconds
+		want   bool
+	}{
+		{"empty queue", []time.Duration{0}, false},
+		{"longer path", []time.Duration{20 * ms}, false},
+		{"queue of 15 ms", sawtooth, true},
+		{"queue of 15 ms after late probes", append(slices.Repeat([]time.Duration{300 * ms}, 8),
+			slices.Repeat(sawtooth, 40)...), true},
+	} {
+		var c pace.Controller
+		c.Resume(0)
+		for i := range 200 {
+			now, delay := time.Duration(i)*25*ms, test.delays[i%len(test.delays)]
+			c.Update(pace.Sample{Now: now, Delay: delay, RTT: 24 * ms, Delivered: 1 << 20, Backlogged: true})
+		}
+		if got := c.HasShortQueue(); got != test.want {
+			t.Errorf("%s: HasShortQueue() = %v", test.name, got)
+		}
+	}
+}
+
+// TestOwnQueueDrainsWhenLinkFades checks that the Controller backs off far enough when a mobile link falls from 8 to
+// 2 Mbit/s.
+func TestOwnQueueDrainsWhenLinkFades(t *testing.T) {
+	const step = 25 * ms
+	var c pace.Controller
+	var queued int64 // bytes
+	var delay time.Duration
+	c.Resume(0)
+	for now := step; now <= 12*time.Second; now += step {
+		link := int64(1_000_000)
+		if now > 10*time.Second {
+			link /= 4
+		}
+		sent := cmp.Or(c.Rate(), 2*link)
+		queued = max(0, queued+(sent-link)*int64(step)/int64(time.Second))
+		delay = time.Duration(queued * int64(time.Second) / link)
+
+		delivered := link
+		if queued == 0 {
+			delivered = sent
+		}
+		c.Update(pace.Sample{
+			Now: now, Delay: delay, RTT: 50 * ms, Delivered: delivered, Foreground: true, Limited: true,
+		})
+	}
+	if delay > 200*ms {
+		t.Errorf("two seconds after the fade, the queue holds %v", delay)
 	}
 }
