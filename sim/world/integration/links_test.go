@@ -180,6 +180,29 @@ func TestLossyLinkStillUsesStripes(t *testing.T) {
 	}
 }
 
+// Single blocks refute a capacity that is too low, although none of them lasts long enough for the pacer to measure it.
+func TestSingleBlocksCorrectLowCapacity(t *testing.T) {
+	l := newLinkTrial(t, mustPreset(t, "lossy"))
+	l.must(l.Net.Model().SetZoneRates("a", 4e6, 250e6))
+	l.upload(testedHome, 4*mib)
+	l.must(l.Net.Model().SetZoneRates("a", 100e6, 250e6))
+
+	var rates []float64
+	for range 16 {
+		l.must(l.Sched.Run(3 * time.Second))
+		rates = append(rates, l.upload(testedHome, mib))
+	}
+	l.wantRate("the median of the last PUTs", slices.Sorted(slices.Values(rates[9:]))[3], 12)
+}
+
+// The send window holds just one round trip of this link, so the link must never wait for a whole window to be stored.
+func TestUploadFillsLongLink(t *testing.T) {
+	far := netsim.Path{Delay: 150 * time.Millisecond, Bandwidth: 200e6}
+	l := newLinkTrial(t, netsim.UniformTopology("far", 4, 1, far, netsim.Path{}))
+	l.upload(testedHome, 32*mib)
+	l.wantRate("the second upload", l.upload(testedHome, 64*mib), 120)
+}
+
 // A node that was down fetches its blocks over many connections. Four would get 8 Mbit/s.
 func TestCatchUpOnLossyLink(t *testing.T) {
 	const size = 32 * mib

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -28,6 +27,8 @@ const (
 	// The rate of whole blocks includes slow starts and disk syncs, so the link may be faster by these factors. That of
 	// a repair is closer to the truth, because a repair keeps many blocks in flight.
 	uploadHeadroom, repairHeadroom = 4, 2
+	// singleBlockHeadroom is the same for a block that travels alone, and spends half of its time on the last losses.
+	singleBlockHeadroom = 2
 )
 
 // suitsStripes reports whether stripes can help on a path. On a short one, slow start costs little, but loss may still
@@ -40,7 +41,12 @@ func suitsStripes(e link.Estimate) bool {
 func (l *Links) connsForSend(to rt.NodeID, size int) int {
 	estimate := l.endpoint.Estimate(to)
 	_, measured := l.uplink.limits()
-	rate, most := cmp.Or(estimate.SendLimit, uploadHeadroom*measured), stripeCount(size)
+	rate, most := uploadHeadroom*measured, stripeCount(size)
+	if estimate.SendLimit != 0 {
+		// Single blocks end too soon to raise the pacer's estimate, which may be that of too few connections.
+		rate = max(estimate.SendLimit, singleBlockHeadroom*l.uplink.singleBlockRate())
+	}
+
 	uplink, conns := l.endpoint.Uplink(), estimate.ConnsFor(rate, most)
 	switch {
 	case uplink.Competing:
@@ -50,9 +56,13 @@ func (l *Links) connsForSend(to rt.NodeID, size int) int {
 		// are opened for the next one.
 		l.endpoint.EnsureParallelConns(to, most)
 		return link.ConnsMin
-	case uplink.ShortQueue && uplink.Bottleneck && conns >= link.ConnsMin:
-		// The link is full, so the margin for finding a higher rate would only cause losses.
-		return max(conns*2/3, link.ConnsMin-1)
+	case uplink.ShortQueue && uplink.Bottleneck:
+		// The link is full, so the margin for finding a higher rate would only cause losses. Where a few connections
+		// suffice, the shared ones that carry whole blocks cause the fewest.
+		if conns <= 2*link.ConnsMin {
+			return 1
+		}
+		return conns * 2 / 3
 	}
 	return conns
 }

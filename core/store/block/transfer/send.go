@@ -58,13 +58,9 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		b.cork = cork
 	}
 
-	// Striped blocks wait for the window too, which bounds the number of their calls. On a link that is both long and
-	// very fast, the window would limit the rate, so further blocks bypass it and travel in one piece.
-	var shared *batch
-	overflows := mayStripe && target.isWindowLimited.Load() && window.bytesInFlight() >= sendWindowBytes-storedSizeMax
-	if overflows {
-		window.overdraw(b)
-	} else if shared, err = window.acquire(ctx, b); err != nil {
+	// Striped blocks wait for the window too, which bounds the number of their calls.
+	shared, err := window.acquire(ctx, b)
+	if err != nil {
 		return resp, err
 	}
 	defer window.release(b)
@@ -82,12 +78,11 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		s.env.Sometimes("a block of an interrupted batch was sent by itself", true)
 	}
 
-	if mayStripe && !overflows && s.links.awaitConns(ctx, to, len(raw), s.links.connsForSend(to, len(raw))) {
-		start, wasBusy := s.env.Now(), window.bytesInFlight() > sendWindowBytes*3/4
-		resp, err := s.sendStripes(ctx, to, req, raw)
-		if wasBusy {
-			target.isWindowLimited.Store(err == nil && s.env.Now()-start < 2*estimate.RTT.Least)
+	if mayStripe && s.links.awaitConns(ctx, to, len(raw), s.links.connsForSend(to, len(raw))) {
+		if window.bytesInFlight() > sendWindowBytes/2 {
+			s.links.stagger(ctx, target, estimate.RTT.Least/windowBlocks)
 		}
+		resp, err := s.sendStripes(ctx, to, req, raw)
 		if s.links.isFinal(ctx, to, err) {
 			return resp, err
 		}

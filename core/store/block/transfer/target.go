@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"context"
 	"math"
 	"sync/atomic"
 	"time"
@@ -51,9 +52,8 @@ const forwarderAvoidTime = 5 * time.Minute
 type sendTarget struct {
 	// window counts the block bytes in flight to the node.
 	window *sendWindow
-	// isWindowLimited is set if a block took less than two round trips although the window was almost full. The link
-	// could then carry more. It needs no lock.
-	isWindowLimited atomic.Bool
+	// nextStart is the earliest time at which stagger lets the next block start.
+	nextStart time.Duration
 	// bypassUntil is the time until which uploads prefer other forwarders.
 	bypassUntil time.Duration
 	// avoidUntil is the time until which no write of fragments relies on the node.
@@ -74,6 +74,19 @@ func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
 		l.targets[id] = &sendTarget{window: newSendWindow(l.env, limit)}
 	}
 	return l.targets[id]
+}
+
+// stagger waits until interval has passed since the start of the previous block, or until ctx is done. Striped blocks
+// that start together also end together, which would leave a long link idle for a round trip.
+func (l *Links) stagger(ctx context.Context, t *sendTarget, interval time.Duration) {
+	now := l.env.Now()
+	l.lock.Lock()
+	start := max(now, t.nextStart)
+	t.nextStart = start + interval
+	l.lock.Unlock()
+	if start > now {
+		_ = l.env.Sleep(ctx, start-now) // the transfer will notice the context
+	}
 }
 
 // avoidAsForwarder notes that a write had to reach its quorum without the replica that was chosen first.

@@ -91,6 +91,18 @@ func (w *uplinkWindow) limits() (window, rate int64) {
 	return max(windowMin, rate*(windowTime+windowRounds*w.rtt).Milliseconds()/1000), rate
 }
 
+// singleBlockRate returns the rate at which blocks have reached their quorums in the last minute. It returns 0 if there
+// were none, or if more than one block is in flight.
+func (w *uplinkWindow) singleBlockRate() int64 {
+	now := w.env.Now()
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	if w.meter.InFlight() > storedSizeMax {
+		return 0
+	}
+	return w.meter.RecentRate(now)
+}
+
 // bindingLimit returns the rate that restricts the uplink, or 0. It ignores a high configured limit that uploads at
 // the measured rate would not reach even if they sent several copies of each block.
 func bindingLimit(uplink rpc.UplinkStatus, measured int64) int64 {

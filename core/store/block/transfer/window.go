@@ -13,7 +13,8 @@ const (
 	BatchMax = 4
 	// sendWindowBytes is the maximum number of block bytes in flight to a node. Any more would only queue in that
 	// node's memory or on the link. It holds two batches, so that one can travel while the other is stored.
-	sendWindowBytes = 2 * BatchMax * storedSizeMax
+	sendWindowBytes = windowBlocks * storedSizeMax
+	windowBlocks    = 2 * BatchMax
 	// storedSizeMax is the size of the largest copy or fragment.
 	storedSizeMax = local.SizeMax + local.TrailerLen
 )
@@ -95,13 +96,6 @@ func (w *sendWindow) acquire(ctx context.Context, b *outgoingBlock) (*batch, err
 
 	// The block was admitted just as the wait failed. Its batch counts on it, and will notice the context.
 	return b.admitted.Get(rt.Forever)
-}
-
-// overdraw counts b as in flight without waiting. The caller must call release.
-func (w *sendWindow) overdraw(b *outgoingBlock) {
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	w.inFlight += b.size()
 }
 
 func (w *sendWindow) release(b *outgoingBlock) {
