@@ -395,7 +395,7 @@ uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO
 .PHONY: links
 links: ## Measure transfers on bad links; BEFORE=FILE and GARAGE=FILE add comparisons, and ONLY selects studies (needs root)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/cmd/study
-	@set -e; for name in $(or $(ONLY),small download uploads catch-up controls dsl); do \
+	@set -e; for name in $(or $(ONLY),small download uploads catch-up controls dsl fast idle); do \
 		systems=granary; grep -q '"garage"' experiments/links/$$name.toml && systems+=,$(if $(GARAGE),garage); \
 		$(HIGH_PRIORITY) $(BIN)/study -real -out $(BIN)/studies/links/$$name -systems $$systems \
 			-granary $(BIN)/granary -wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' \
