@@ -76,6 +76,10 @@ func (c *call) getSessionToken() (any, error) {
 	}{Credentials: issued.Credentials}, err
 }
 
+// minioPlaceholderARN is the RoleArn that MinIO's documentation gives for the SDKs that require one, and that
+// applications have copied from there. It names no role.
+const minioPlaceholderARN = "arn:xxx:xxx:xxx:xxxx"
+
 // assumeRole handles AssumeRole, which gives an access key temporary credentials with the rights of a role, or with
 // its own. ExternalId, Tags, TransitiveTagKeys and SourceIdentity are ignored, because no condition can read them.
 func (c *call) assumeRole() (any, error) {
@@ -85,7 +89,7 @@ func (c *call) assumeRole() (any, error) {
 	}
 
 	name := identity.SelfRole
-	if arn := c.params.Get("RoleArn"); arn != "" {
+	if arn := c.params.Get("RoleArn"); arn != "" && arn != minioPlaceholderARN {
 		_, name, _ = strings.Cut(arn, ":role/")
 	}
 	if identity.CheckIdentityName(name) != nil {

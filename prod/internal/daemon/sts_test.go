@@ -98,23 +98,33 @@ func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
 				AccessKey:    c.AccessKeyID,
 				SecretKey:    c.SecretAccessKey,
 				SessionToken: c.SessionToken,
-				RoleARN:      "arn:aws:iam::000000000000:" + role,
+				RoleARN:      role,
 			},
 		}
 		return sts.RetrieveWithCredContext(nil)
 	}
 	permanent := credentials.Value{AccessKeyID: string(key.ID), SecretAccessKey: key.Secret}
-	for role, reason := range map[string]string{"role/deploy": "no policy of", "user/u1": "must have the form"} {
+	const account = "arn:aws:iam::000000000000:"
+	for role, reason := range map[string]string{
+		account + "role/deploy":       "no policy of",
+		account + "user/u1":           "must have the form",
+		"arn:xxx:xxx:xxx:deploy":      "must have the form",
+		"arn:xxx:xxx:xxx:role/deploy": "no policy of",
+	} {
 		if _, err := assume(permanent, role); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%s: %v", role, err)
 		}
 	}
-	session, err := assume(permanent, "role/self")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := assume(session, "role/self"); err == nil || !strings.Contains(err.Error(), "permanent access key") {
-		t.Errorf("signed by a session: %v", err)
+
+	// MinIO's placeholder counts as no role.
+	for _, role := range []string{account + "role/self", "arn:xxx:xxx:xxx:xxxx"} {
+		session, err := assume(permanent, role)
+		if err != nil {
+			t.Fatalf("%s: %v", role, err)
+		}
+		if _, err := assume(session, role); err == nil || !strings.Contains(err.Error(), "permanent access key") {
+			t.Errorf("%s, signed by a session: %v", role, err)
+		}
 	}
 }
 
