@@ -3,6 +3,7 @@ package s3_test
 import (
 	"encoding/xml"
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -99,6 +100,37 @@ func TestStorageClass(t *testing.T) {
 	if _, body := w.must(200, ask{method: "GET", target: "/bucket?uploads"}); !strings.Contains(body,
 		"<StorageClass>ONEZONE_IA<") {
 		t.Error(body)
+	}
+}
+
+// An empty storage class counts as none wherever it is sent, but an empty option that guards data does not.
+func TestEmptyStorageClass(t *testing.T) {
+	w := newWorld(t)
+	const empty = "X-Amz-Storage-Class: "
+	w.must(200, ask{method: "PUT", target: "/bucket/a", headers: []string{empty}})
+	w.must(200, ask{method: "POST", target: "/bucket/u?uploads", headers: []string{empty}})
+	w.must(200, ask{method: "PUT", target: "/bucket/b", headers: []string{empty, "X-Amz-Copy-Source: bucket/a"}})
+	w.must(200, w.presigned("PUT", "/bucket/c", url.Values{"x-amz-storage-class": {""}}, "x"))
+	if resp := w.serve(w.form(formAsk{fields: []string{"key=up/a", "x-amz-storage-class="}})); resp.StatusCode != 204 {
+		t.Errorf("form: status %d: %s", resp.StatusCode, text(resp))
+	}
+	if _, list := w.must(200, ask{method: "GET", target: "/bucket"}); strings.Count(list, ">STANDARD<") != 4 {
+		t.Errorf("want four objects of the class STANDARD: %s", list)
+	}
+
+	// It is no change that would justify copying an object to itself.
+	w.refused(400, "InvalidRequest",
+		ask{method: "PUT", target: "/bucket/a", headers: []string{empty, "X-Amz-Copy-Source: bucket/a"}})
+
+	for _, strict := range []ask{
+		{method: "PUT", target: "/bucket/a", headers: []string{"If-Match: "}},
+		{method: "PUT", target: "/bucket/a", headers: []string{"If-None-Match: "}},
+		{method: "PUT", target: "/bucket/a", headers: []string{"X-Amz-Expected-Bucket-Owner: "}},
+		{method: "DELETE", target: "/bucket/a?versionId="},
+	} {
+		if resp := w.do(strict); resp.StatusCode < 400 {
+			t.Errorf("%+v: status %d", strict, resp.StatusCode)
+		}
 	}
 }
 

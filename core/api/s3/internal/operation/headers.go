@@ -299,7 +299,7 @@ var HeaderRules = []Rule{
 		Values:   lifecycle.StorageClasses(),
 		Code:     "InvalidStorageClass",
 		Note: "all but STANDARD are erasure-coded if the layout has a code, and are readable without a restore; " +
-			"a bucket's default class replaces STANDARD",
+			"a bucket's default class replaces STANDARD; an empty value counts as none",
 	},
 	{
 		Name:     "x-amz-server-side-encryption-customer-algorithm",

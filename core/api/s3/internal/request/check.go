@@ -2,12 +2,14 @@ package request
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"granary/core/api/s3/internal/operation"
 	"granary/core/api/s3/internal/s3err"
+	"granary/core/store/object"
 )
 
 // CheckHeadersAndParams validates all headers and query parameters against operation.HeaderRules and
@@ -19,9 +21,21 @@ func (r *Request) CheckHeadersAndParams() error {
 	return r.checkParams()
 }
 
+// dropEmptyStorageClass makes an empty storage class count as none, as in Amazon S3. SDKs send one if the application
+// sets the option to the empty string. An empty condition, expected owner or version ID is not dropped, because the
+// request would then lose a safeguard.
+func (r *Request) dropEmptyStorageClass() {
+	if slices.Equal(r.Headers[object.HeaderClass], []string{""}) {
+		r.Headers = maps.Clone(r.Headers) // the signature covers the headers as they were sent
+		delete(r.Headers, object.HeaderClass)
+	}
+}
+
 // checkHeaders validates the size of the headers and checks them against operation.HeaderRules. If several are
-// rejected, it reports the first by name.
+// rejected, it reports the first by name. It also removes an empty storage class from r.Headers.
 func (r *Request) checkHeaders() error {
+	r.dropEmptyStorageClass()
+
 	total, firstRejected := 0, ""
 	for name, values := range r.Headers { //det:ok a sum, and the least name in any order
 		total += len(name)
