@@ -257,7 +257,7 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 	f.server = "MinIO"
 	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["anna"]},` +
 		`"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
-	c.expectImport(0, "needs CORS rules.*named users are left out", "--apply-rules")
+	c.expectImport(0, "needs CORS rules.*leading slash.*named users are left out", "--apply-rules")
 	c.expectSetting("policy", "")
 	ineffective := f.settings
 	f.update(func() { f.server = "nginx" })

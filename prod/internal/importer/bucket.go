@@ -209,6 +209,10 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 	}
 
 	i.summarizeTally(m)
+	if m.isMinIO() { // no comparison can find such keys, because MinIO has stored them without the slash
+		m.report.addNote("MinIO ignores a leading slash in a key, and granary does not: an application that " +
+			"asks for /media/a.png must ask for media/a.png here")
+	}
 	err := i.checkKeyCount(ctx, m)
 	if err == nil && m.versions {
 		err = i.importVersioning(ctx, m)
