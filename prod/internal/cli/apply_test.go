@@ -31,6 +31,22 @@ func TestApply(t *testing.T) {
 	}
 }
 
+// With --wait, granary apply can be started before the node.
+func TestApplyWaitsForNode(t *testing.T) {
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{"f": "[keys.app]\n"})
+	early := startGranary(t, dir, "apply", "--yes", "-f", "f", "--wait", "5m")
+	if code, text := startGranary(t, dir, "apply", "--yes", "-f", "f", "--wait", "1s").awaitExit(); code == 0 ||
+		!strings.Contains(text, "the node is not ready after 1s") {
+		t.Errorf("without a node: exit %d: %s", code, text)
+	}
+
+	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	if code, text := early.awaitExit(); code != 0 || !strings.Contains(text, "Changes applied.") {
+		t.Errorf("exit %d: %s", code, text)
+	}
+}
+
 // TestApplyWebsite checks that a website declared in the manifest is publicly readable.
 func TestApplyWebsite(t *testing.T) {
 	dir := t.TempDir()

@@ -181,6 +181,35 @@ func Call[In, Out any](a *App, op route.Operation[In, Out], in In, out *Out) err
 	return op.Call(a.Ctx, c, in, out)
 }
 
+// AwaitReady waits until a node is running and ready, and is not restoring a backup. If the limit passes first, it
+// returns the last reason. With a limit of zero, it does nothing.
+func (a *App) AwaitReady(server *Client, limit time.Duration) error {
+	if limit <= 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(a.Ctx, limit)
+	defer cancel()
+
+	reason := errors.New("it has not answered")
+	for ctx.Err() == nil {
+		var s statusapi.Status
+		err := admin.GetStatus.Call(ctx, server, statusapi.StatusQuery{Brief: true}, &s)
+		switch {
+		case ctx.Err() != nil: // the previous reason says more than this timeout
+		case err != nil:
+			reason = err
+		case !s.Ready:
+			reason = errors.New(s.NotReadyReason)
+		case s.Restore != nil:
+			reason = errors.New("a backup is being restored")
+		default:
+			return nil
+		}
+		a.SleepPollInterval()
+	}
+	return fmt.Errorf("the node is not ready after %v: %w", limit, reason)
+}
+
 // CallAndPrint runs an operation and prints the result: as JSON if --json is set, and with printText otherwise.
 func CallAndPrint[In, Out any](a *App, op route.Operation[In, Out], in In, printText func(Out)) error {
 	var out Out

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -30,6 +31,8 @@ import (
 type Apply struct {
 	File string `short:"f" required:"" placeholder:"FILE" help:"TOML file of keys, buckets, settings and permissions."`
 	Yes  bool   `help:"Apply the changes instead of only listing them."`
+
+	Wait time.Duration `placeholder:"DURATION" help:"Wait this long for the node to become ready."`
 }
 
 // applyManifest is the TOML file of granary apply. It declares access keys, identities, shared webhooks, buckets, their
@@ -48,6 +51,13 @@ const maxManifestSize = 1 << 20
 
 // Run lists the changes needed to match the manifest, and applies them if --yes is set.
 func (apply Apply) Run(a *app.App) error {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	if err := a.AwaitReady(server, apply.Wait); err != nil {
+		return err
+	}
 	p, err := planFile(a, apply.File)
 	if err != nil {
 		return err

@@ -82,7 +82,7 @@ func (c runCmd) saveAndPrune(a *app.App) error {
 	if !app.IsTerminal(a.In) { // Ctrl-C must still end a prompt for the passphrase
 		c.Create.signals.install(a)
 	}
-	awaitReady(a, newAdminCluster(a, server), c.Wait)
+	_ = a.AwaitReady(server, c.Wait) // the run reports the node's state
 	if err := c.readEnvironment(a, c.Create.Destination); err != nil {
 		return err
 	}
@@ -104,15 +104,6 @@ func (c runCmd) saveAndPrune(a *app.App) error {
 		result.Prune = captureJSON(a, func() { pruneErr = c.pruneAfterRun(a, server, record) })
 	}
 	return errors.Join(saveErr, pruneErr, a.PrintResult(result, func() {}))
-}
-
-// awaitReady returns when the node is ready or the time is up. It leaves it to the run to report the node's state.
-func awaitReady(a *app.App, cluster adminCluster, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(a.Ctx, limit)
-	defer cancel()
-	for ctx.Err() == nil && cluster.CheckReady(ctx) != nil {
-		a.SleepPollInterval()
-	}
 }
 
 // captureJSON calls step. With --json, it returns the step's output instead of printing it.
