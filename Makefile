@@ -452,7 +452,7 @@ check-containers: $(BIN)/browser/node_modules ## Follow the container guide with
 	@$(MAKE) --no-print-directory package ARCHS=amd64
 	prod/package/container/check/run.sh
 
-check-chart: ## Lint the Helm chart, and form a local cluster with its settings (needs helm)
+check-chart: ## Lint the Helm chart, form a local cluster with its settings, and run its job (needs helm)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	prod/package/helm/check.sh $(BIN)/granary
 

@@ -168,7 +168,7 @@ start_control_plane() {
 
 	local options=(--kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0)
 	local loops=statefulset,persistentvolume-binder,endpointslice,serviceaccount,disruption,nodelifecycle
-	start_daemon kube-controller-manager "${options[@]}" --controllers $loops,pvc-protection,pv-protection
+	start_daemon kube-controller-manager "${options[@]}" --controllers $loops,pvc-protection,pv-protection,job,garbagecollector
 	start_daemon kube-scheduler "${options[@]}"
 }
 

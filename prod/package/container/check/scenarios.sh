@@ -274,6 +274,21 @@ are_pods_running() {
 	done
 }
 
+# check_apply_job upgrades the release with a file for granary apply, and then again without any change.
+check_apply_job() {
+	local section='Declare keys and buckets in Kubernetes' edit="s|=buckets.toml|=$work/buckets.toml|"
+	echo "-- the chart applies a file"
+	block "$section" toml >"$work/buckets.toml"
+	follow "$section" "$edit"
+	grep -q 'create bucket chunks' "$work/printed" || fail "the job has not created the bucket"
+	s3 "$(pod_address granary-2):3900/chunks/a" --user "loki:$secret" -T "$work/object"
+
+	kubectl exec granary-0 -- granary bucket lifecycle chunks --expire 60d
+	follow "$section" "$edit; /create secret/d"
+	grep -q 'Changes applied' "$work/printed" && ! grep -q 'create bucket' "$work/printed" ||
+		fail "the second job has not restored the rule"
+}
+
 scenario_kubernetes() {
 	local i volume
 	cd "$repo"
@@ -289,11 +304,15 @@ scenario_kubernetes() {
 	helm uninstall zoned
 
 	echo "-- three pods, which share the only machine"
+	echo '[keys.installed]' >"$work/installed.toml"
 	follow 'Kubernetes' "s/REPOSITORY/${image%:*}/; /port-forward/d
-		s/TAG/${image#*:} --set topologyKey=,persistence.size=1Gi \&\& await are_pods_running/"
+		s|TAG|& --set-file apply.file=$work/installed.toml --set topologyKey=,persistence.size=1Gi|
+		s/TAG\(.*\)/${image#*:}\1 \&\& await are_pods_running/"
 	! grep 'everything stops' "$work/printed" || fail "a new cluster reported no fault tolerance"
 	await are_pods_running --ready
 	curl -sS --fail-with-body "http://$(pod_address granary-1):3903/readyz"
+	kubectl wait --for=condition=Complete --timeout=5m job -l app.kubernetes.io/name=granary-apply
+	expect installed kubectl exec granary-2 -- granary key list
 	create_key_and_bucket "$(pod_address granary-1):3900" kubectl exec -i granary-1 --
 	put_object "$(pod_address granary-1):3900" first
 
@@ -304,6 +323,8 @@ scenario_kubernetes() {
 	await are_pods_running --ready
 	expect 'restricted the node key' kubectl logs granary-0
 	has_object "$(pod_address granary-0):3900" first
+
+	check_apply_job
 
 	follow 'Kubernetes' '/ console$/!d'
 	block 'Kubernetes' | grep port-forward | bash >"$work/logs/port-forward.log" 2>&1 &

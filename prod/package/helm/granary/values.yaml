@@ -34,6 +34,17 @@ admin:
 # Further settings by their names in granary.toml, such as "s3.region: eu-west-1". Write lists with commas.
 settings: {}
 
+# Keys, users, buckets and their settings, which a job applies at every installation and upgrade.
+apply:
+  # The content of a file for granary apply, for example from --set-file apply.file=granary.toml. It is stored in a
+  # ConfigMap, so write secret_env instead of secret.
+  file: ""
+  # The contents of the files that it names, such as policies, by their names.
+  extraFiles: {}
+  # An existing Secret in the release's namespace. Its keys are the variables that secret_env can name.
+  secretName: ""
+  resources: {}
+
 # Additions to the container and the pod, for example for secrets and key files.
 extraEnv: []
 extraVolumes: []

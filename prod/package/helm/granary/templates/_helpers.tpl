@@ -6,3 +6,13 @@
 app.kubernetes.io/name: granary
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
+
+{{- /* These differ from granary.labels, or the services and the disruption budget would select the job's pods. */}}
+{{- define "granary.applyLabels" -}}
+app.kubernetes.io/name: granary-apply
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "granary.image" -}}
+{{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- end }}

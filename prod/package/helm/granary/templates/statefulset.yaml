@@ -45,7 +45,7 @@ spec:
       volumes: {{ toJson .Values.extraVolumes }}
       containers:
         - name: granary
-          image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "granary.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           env:
             - {name: GRANARY_NODE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -1,0 +1,76 @@
+{{- $apply := .Values.apply }}
+{{- if $apply.file }}
+{{- if hasKey $apply.extraFiles "apply.toml" }}
+{{- fail "apply.extraFiles must not contain apply.toml, which is the name of apply.file" }}
+{{- end }}
+{{- $name := include "granary.name" . }}
+{{- /*
+A job cannot be changed, so each revision gets a new one. The values are part of its name because helm template always
+renders revision 1. It is no hook, since helm install would then wait for a cluster that is formed only afterwards.
+*/}}
+{{- $hash := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
+{{- $job := printf "%s-apply-%s" ($name | trunc 48 | trimSuffix "-") $hash }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $job }}
+  labels: {{- include "granary.applyLabels" . | nindent 4 }}
+data:
+  apply.toml: {{ toJson $apply.file }}
+  {{- range $file, $content := $apply.extraFiles }}
+  {{ toJson $file }}: {{ toJson $content }}
+  {{- end }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $job }}
+  labels: {{- include "granary.applyLabels" . | nindent 4 }}
+spec:
+  # Each attempt is a new pod that waits only briefly, because a waiting pod would keep the volume on its machine if
+  # the first node had to move. All attempts together last about an hour.
+  backoffLimit: 10
+  template:
+    metadata:
+      labels: {{- include "granary.applyLabels" . | nindent 8 }}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      # The job uses the admin socket in the volume of the first node, and so needs neither a token nor TLS. A socket
+      # works only on the same machine.
+      affinity:
+        podAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {statefulset.kubernetes.io/pod-name: {{ $name }}-0}
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      tolerations: {{ toJson .Values.tolerations }}
+      volumes:
+        - {name: data, persistentVolumeClaim: {claimName: data-{{ $name }}-0, readOnly: true}}
+        - {name: files, configMap: {name: {{ $job }}}}
+      containers:
+        - name: apply
+          image: {{ include "granary.image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [apply, --file, /apply/apply.toml, --yes, --wait, 3m]
+          {{- with $apply.secretName }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
+          resources: {{ toJson $apply.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data, readOnly: true}
+            - {name: files, mountPath: /apply, readOnly: true}
+{{- else if or $apply.secretName $apply.extraFiles }}
+{{- fail "apply.secretName and apply.extraFiles need apply.file" }}
+{{- end }}
