@@ -44,6 +44,7 @@ compare_stores() {
 	before=$(other_services)
 	replace_entry "$2"
 	minio_block 'Declare users, webhooks and bucket settings' toml >granary-init.toml
+	minio_block 'Declare users, webhooks and bucket settings' json >readwrite.json
 	(($(wc -l <<<"$2") <= 15)) || fail "granary's entry has more than 15 lines"
 	[ "$(other_services)" = "$before" ] || fail "more than the storage service has changed"
 
@@ -66,6 +67,12 @@ scenario_minio_ci() {
 	bash -ec "$(minio_block 'Change a CI job' yaml | sed '1,/run: |/d')"
 	s3 127.0.0.1:9000/test/a --user minioadmin:minioadmin -T "$work/object"
 	docker rm --force --volumes minio
+}
+
+# The library's own container for cleaning up would need a registry, and it would look for the Docker host at the gateway.
+scenario_minio_testcontainers() {
+	minio_block 'Use testcontainers' python |
+		TESTCONTAINERS_RYUK_DISABLED=true TESTCONTAINERS_CONNECTION_MODE=docker_host "$cache/python/bin/python" -
 }
 
 # follow_move NUMBER runs a block of commands from the section on existing data.

@@ -3,8 +3,8 @@
 # registry. Run it with make check-containers, which builds bin/release first. ONLY=NAME selects some of the scenarios
 # below, separated by commas. source_build takes the longest, because it compiles everything.
 #
-# It needs root, Debian 12 on amd64 with cgroup v1, micromamba and Chromium. The engine and Kubernetes are unpacked in
-# bin/containers, and run in namespaces that end with this script, so nothing is installed or left running.
+# It needs root, Debian 12 on amd64 with cgroup v1, micromamba, Python with venv and Chromium. The engine and Kubernetes
+# are unpacked in bin/containers, and run in namespaces that end with this script, so nothing is installed or left running.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
 repo=$(realpath "$here/../../../..")
@@ -12,7 +12,7 @@ cache=$repo/bin/containers
 source "$here/sandbox.sh"
 
 scenarios=(one_node https secret_file volume_owners upgrade three_nodes source_build
-	minio_{uploads,logs,warehouse,events,ci,move} kubernetes)
+	minio_{uploads,logs,warehouse,events,ci,testcontainers,move} kubernetes)
 [ -z "${ONLY:-}" ] || IFS=, read -ra scenarios <<<"$ONLY"
 
 # is_selected PATTERN reports whether a scenario with a matching name will run.
@@ -38,6 +38,11 @@ fetch_minio() {
 		minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 }
 
+fetch_testcontainers() {
+	[ -e "$cache/python/bin/pip" ] || python3 -m venv "$cache/python"
+	"$cache/python/bin/pip" install --quiet 'testcontainers[minio]==4.15.0'
+}
+
 # build_release prepares the build context of a release's image, from its commit.
 build_release() {
 	[ ! -e "$cache/$1/granary-amd64" ] || return 0
@@ -61,6 +66,7 @@ if [ "${1:-}" != inside ]; then
 	trap 'remove_cgroups; rm -rf "$work"' EXIT
 	fetch_tools
 	if is_selected 'minio_*'; then fetch_minio; fi
+	if is_selected minio_testcontainers; then fetch_testcontainers; fi
 	if is_selected upgrade; then build_release 0.1.0; build_release 0.6.0; fi
 	if is_selected https; then
 		go build -C "$repo" -o "$cache/pebble" github.com/letsencrypt/pebble/v2/cmd/pebble # Let's Encrypt's test authority

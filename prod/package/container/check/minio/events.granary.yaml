@@ -7,4 +7,4 @@
       GRANARY_INIT_APPLY_FILE: /init.toml
       GRANARY_S3_LISTEN: 0.0.0.0:9000
       GRANARY_S3_ALLOW_HTTP: "true"
-    volumes: ["storage:/data", "./granary-init.toml:/init.toml:ro"]
+    volumes: ["storage:/data", "./granary-init.toml:/init.toml:ro", "./readwrite.json:/readwrite.json:ro"]

@@ -1,5 +1,5 @@
 # A pipeline with a webhook, and a script in MinIO's own container that waits with "mc alias set" and creates a bucket and
-# a user. Another container waits with curl. granary's file for apply comes from docs/how-to/replace-minio.md.
+# two users. Another container waits with curl. granary's file for apply comes from docs/how-to/replace-minio.md.
 services:
   minio:
     image: minio/minio
@@ -17,6 +17,8 @@ services:
         mc ilm rule add --expire-days 7 local/reports
         mc admin user add local reporter reportsecret
         mc admin policy attach local readonly --user reporter
+        mc admin user add local etl etlsecret
+        mc admin policy attach local readwrite --user etl
         touch /tmp/ready
         wait
     healthcheck:
@@ -64,6 +66,14 @@ services:
         KEY=reporter SECRET=reportsecret
         expect 'the content' signed http://minio:9000/reports/a
         expect AccessDenied signed -T /tmp/file http://minio:9000/reports/b
+        KEY=etl SECRET=etlsecret
+        . /client.sh
+        check_round_trip http://minio:9000/inbox/etl
+        for round in 1 2; do
+          mc mb store/scratch
+          check_round_trip http://minio:9000/scratch/a
+          mc rb --force store/scratch
+        done
 
 volumes:
   storage:
