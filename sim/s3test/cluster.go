@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http/httptest"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,6 +29,9 @@ const (
 	AnyNode = -1
 )
 
+// calmNode stands for AnyNode without faults.
+const calmNode = -2
+
 // Cluster is a simulated cluster. Its methods are safe for concurrent use, but only inside the bubble in which it was
 // started, or outside all bubbles if it was started there.
 //
@@ -46,24 +47,24 @@ type Cluster struct {
 	driver  *driver
 	clients atomic.Int64 // the number of transports
 
-	mu       sync.Mutex
-	servers  map[int]*httptest.Server // by node
-	isClosed bool
+	isClosed atomic.Bool
 }
 
 // simulation is the state of a cluster. Once the driver has started, only its calls may use the fields, apart from
-// options, which never change, history and isMatching.
+// options, which never change, history, listeners and isMatching.
 type simulation struct {
 	*world.World
-	options Options
-	history *history
-	random  *rand.Rand
+	options   Options
+	history   *history
+	listeners *listeners
+	random    *rand.Rand
 
 	probabilities      Faults
 	nodes              []nodeFaults
 	randomFault        *sched.Timer  // begins or ends the random fault of a node; nil if there is none
 	earliestRecoveryAt time.Duration // until then, a past fault may affect nodes that look ready
 
+	trial      *trial       // the step of a sweep that is running; nil if there is none
 	armed      []armedFault // oldest first
 	isMatching atomic.Bool  // the simulation is waiting for the match function of an armed fault
 	matchErr   error        // the first panic of such a function
@@ -111,11 +112,7 @@ func Start(o Options) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3test: start the nodes: %w", err)
 	}
-	c := &Cluster{
-		Seed:    o.Seed,
-		sim:     s,
-		servers: map[int]*httptest.Server{},
-	}
+	c := &Cluster{Seed: o.Seed, sim: s}
 	if err := c.form(formingTime); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("s3test: form the cluster: %w", err)
@@ -123,13 +120,14 @@ func Start(o Options) (*Cluster, error) {
 	time.Sleep(s.Sched.Now() - time.Since(epoch)) // in case it took longer
 
 	s.history = &history{origin: s.Sched.Now()}
-	c.driver = startDriver(s.World, epoch)
+	c.driver = startDriver(s.World, epoch, s.mustFollowClock)
 	return c, nil
 }
 
 func newSimulation(o Options, epoch time.Time) (s *simulation, err error) {
 	s = &simulation{
 		options:       o,
+		listeners:     &listeners{byNode: map[int]*listener{}, isCrashed: make([]bool, o.Nodes)},
 		probabilities: o.Faults,
 		nodes:         make([]nodeFaults, o.Nodes),
 	}
@@ -150,6 +148,10 @@ func newSimulation(o Options, epoch time.Time) (s *simulation, err error) {
 	s.random = s.Sched.Rand("s3test")
 	return s, nil
 }
+
+// mustFollowClock reports whether the simulation must advance even without requests. A random crash has to open and
+// close the loopback addresses on time, and no request could arrive to end it while they refuse connections.
+func (s *simulation) mustFollowClock() bool { return s.randomFault != nil && !s.listeners.isEmpty() }
 
 func (s *simulation) checkFreeSpace(m *world.Machine) error {
 	if s.nodes[slices.Index(s.Machines, m)].isFull {
@@ -177,23 +179,16 @@ func (c *Cluster) form(until time.Duration) error {
 
 // Close stops the cluster and its listeners. Open and later requests fail, and later faults have no effect.
 //
-// Errors: a node has panicked or violated an assertion, which is a bug in granary; a match function has panicked; or a
-// scripted fault has matched no request, so that the test did not test what it was meant to. Only the first call
-// reports them.
+// Errors: a node has panicked or violated an assertion, which is a bug in granary; a match function has panicked; an
+// address could not listen again after a crash; or a scripted fault has matched no request, so that the test did not
+// test what it was meant to. Only the first call reports them.
 func (c *Cluster) Close() error {
-	c.mu.Lock()
-	wasClosed := c.isClosed
-	c.isClosed = true
-	c.mu.Unlock()
-	if wasClosed {
+	if c.isClosed.Swap(true) {
 		return nil
 	}
 
 	err := c.driver.stop()
-	for _, server := range c.servers {
-		server.Config.Close() // does not wait for stalled clients
-		server.Close()
-	}
+	err = errors.Join(err, c.sim.listeners.close())
 	for _, fault := range c.sim.armed {
 		err = errors.Join(err, fmt.Errorf("s3test: %s was called, but no request has matched it", fault.kind))
 	}

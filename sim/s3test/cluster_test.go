@@ -309,7 +309,7 @@ func TestRequestBodies(t *testing.T) {
 
 func TestURL(t *testing.T) {
 	c := New(t, Options{Delay: time.Millisecond})
-	client := testClient{c, c.URL(AnyNode), &http.Transport{DisableKeepAlives: true}}
+	client := connectByURL(c, c.URL(AnyNode))
 	c.LoseNextResponse(nil)
 	wantText(t, client.send("PUT", "k", "abcd", "X-Amz-Meta-My-Key", "v"), "no response")
 	c.BreakNextDownload(nil)

@@ -2,8 +2,9 @@
 //
 // The nodes run granary's production code, including K2V, garbage collection and lifecycle rules, on a simulated
 // network and on disks in memory. An unmodified SDK reaches them through [Cluster.Transport] or at [Cluster.URL].
-// [Run] repeats a test with many seeds, and [New] starts a single cluster. docs/tutorial/test-under-faults.md is a
-// tutorial, and sim/cmd/s3test is a command for programs in other languages.
+// [Sweep] disturbs each request of a program in turn, [Run] repeats a test under the random faults of many seeds, and
+// [New] starts a single cluster. docs/tutorial/test-under-faults.md is a tutorial, and sim/cmd/s3test is a command for
+// programs in other languages.
 //
 // # Time
 //

@@ -43,7 +43,8 @@ type driver struct {
 
 	// These belong to the driver's goroutine.
 	world        *world.World
-	running      int // calls that have started and not returned
+	mustFollow   func() bool // reports whether the world must advance although no call is running
+	running      int         // calls that have started and not returned
 	lastReturnAt time.Duration
 }
 
@@ -55,13 +56,14 @@ type call struct {
 	done    chan struct{}
 }
 
-func startDriver(w *world.World, epoch time.Time) *driver {
+func startDriver(w *world.World, epoch time.Time, mustFollow func() bool) *driver {
 	d := &driver{
-		epoch:    epoch,
-		wake:     make(chan struct{}, 1),
-		stopping: make(chan struct{}),
-		stopped:  make(chan struct{}),
-		world:    w,
+		epoch:      epoch,
+		wake:       make(chan struct{}, 1),
+		stopping:   make(chan struct{}),
+		stopped:    make(chan struct{}),
+		world:      w,
+		mustFollow: mustFollow,
 	}
 	go func() {
 		defer close(d.stopped)
@@ -114,7 +116,7 @@ func (d *driver) do(ctx context.Context, sortKey string, f func()) error {
 	}
 }
 
-// followClock runs the simulation until it is stopped or fails. It sets no timer while there is no call, so that a
+// followClock runs the simulation until it is stopped or fails. It sets no timer while it is not active, so that a
 // bubble still detects deadlocks, and an idle period can be skipped once its length is known.
 func (d *driver) followClock() error {
 	timer := time.NewTimer(0)
@@ -128,7 +130,7 @@ func (d *driver) followClock() error {
 			d.advanceTo(c.at + time.Nanosecond)
 			d.startCall(c)
 		}
-		if d.running > 0 {
+		if d.isActive() {
 			d.advanceTo(now)
 		}
 		d.isWorking.Store(false)
@@ -139,7 +141,7 @@ func (d *driver) followClock() error {
 		switch next, hasEvent := d.world.Sched.NextEventAt(); {
 		case hasMore:
 			timer.Reset(time.Nanosecond)
-		case d.running > 0 && hasEvent:
+		case d.isActive() && hasEvent:
 			timer.Reset(next - d.now())
 		default:
 			timer.Stop()
@@ -152,6 +154,8 @@ func (d *driver) followClock() error {
 		}
 	}
 }
+
+func (d *driver) isActive() bool { return d.running > 0 || d.mustFollow() }
 
 // takeCallsBefore leaves the calls of the present instant in the queue. A bubble's clock advances only when all its
 // goroutines are blocked, so a nanosecond later their set is complete, and can be put into a reproducible order.

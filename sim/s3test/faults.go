@@ -92,15 +92,44 @@ func (c *Cluster) SetFaults(f Faults) {
 // A nil match accepts any request. Otherwise, match gets a copy of the request without its body, in another goroutine,
 // and must neither block nor use the cluster. Each call causes one fault. [Cluster.Close] fails if it has not occurred,
 // or if match has panicked.
-func (c *Cluster) LoseNextResponse(match func(*http.Request) bool) { c.arm(lostResponse, match) }
+func (c *Cluster) LoseNextResponse(match func(*http.Request) bool) {
+	c.LoseNextResponseWith(ConnectionReset, match)
+}
+
+// Loss is a way in which the response to a successful write is lost. Clients tell them apart: for example, Rust's
+// object_store repeats a conditional write after the second and the third, but not after the first.
+type Loss int
+
+const (
+	// ConnectionReset fails the request with ECONNRESET, as when the server's machine has restarted.
+	ConnectionReset Loss = iota
+	// ConnectionClosed ends the connection in an orderly way, with [io.EOF], as when the server's process has exited.
+	ConnectionClosed
+	// ServiceUnavailable answers with status 503, as a proxy does that has lost its own connection to the server.
+	ServiceUnavailable
+
+	lossCount = iota
+)
+
+// LoseNextResponseWith is like [Cluster.LoseNextResponse], but loses the response in the given way.
+func (c *Cluster) LoseNextResponseWith(loss Loss, match func(*http.Request) bool) {
+	if loss < 0 || loss >= lossCount {
+		panic(fmt.Sprintf("s3test: %d is not a Loss", loss))
+	}
+	c.arm(armedFault{lostResponse, loss, match})
+}
 
 // BreakNextDownload ends the body of the next successful GET request halfway, with [io.ErrUnexpectedEOF]. Listings
 // count too, but empty bodies do not. [Cluster.LoseNextResponse] describes match.
-func (c *Cluster) BreakNextDownload(match func(*http.Request) bool) { c.arm(brokenDownload, match) }
+func (c *Cluster) BreakNextDownload(match func(*http.Request) bool) {
+	c.arm(armedFault{kind: brokenDownload, match: match})
+}
 
 // ThrottleNextRequest answers the next request with 503 SlowDown instead of executing it. [Cluster.LoseNextResponse]
 // describes match.
-func (c *Cluster) ThrottleNextRequest(match func(*http.Request) bool) { c.arm(slowDown, match) }
+func (c *Cluster) ThrottleNextRequest(match func(*http.Request) bool) {
+	c.arm(armedFault{kind: slowDown, match: match})
+}
 
 // control runs f in the simulation. That fails only if the cluster has stopped, for which Close gives the reason.
 func (c *Cluster) control(sortKey string, f func()) { c.driver.do(context.Background(), sortKey, f) }
@@ -125,22 +154,33 @@ const (
 // armedFault is a scripted fault that waits for its request.
 type armedFault struct {
 	kind  requestFault
+	loss  Loss // for lostResponse
 	match func(*http.Request) bool
 }
 
-func (c *Cluster) arm(kind requestFault, match func(*http.Request) bool) {
-	c.control(string(kind), func() { c.sim.armed = append(c.sim.armed, armedFault{kind, match}) })
+func (c *Cluster) arm(fault armedFault) {
+	c.control(string(fault.kind), func() { c.sim.armed = append(c.sim.armed, fault) })
 }
 
-// takeFault reports whether r suffers a fault of the given kind, either by script or with the given probability.
-func (s *simulation) takeFault(kind requestFault, probability float64, r *request) bool {
+// takeFault reports whether r suffers a fault of the given kind: in the step of a sweep, by script, or with the given
+// probability. For a lost response, it also returns the way of the loss.
+func (s *simulation) takeFault(kind requestFault, probability float64, r *request) (Loss, bool) {
+	if r.isCalm {
+		return 0, false
+	}
+	if r.trial != nil && r.trial == s.trial && r.trial.takeFault(kind, r) {
+		return r.trial.step.fault.loss, true
+	}
 	for i, fault := range s.armed {
 		if fault.kind == kind && (fault.match == nil || s.callMatch(fault, r)) {
 			s.armed = slices.Delete(s.armed, i, i+1)
-			return true
+			return fault.loss, true
 		}
 	}
-	return s.random.Float64() < probability
+	if s.random.Float64() < probability {
+		return Loss(s.random.IntN(lossCount)), true
+	}
+	return 0, false
 }
 
 // callMatch runs the application's match function in a goroutine of its own. A panic or t.Fatal then cannot unwind the
@@ -180,6 +220,7 @@ func (s *simulation) crashNode(node int) {
 	if !s.nodes[node].isCrashed {
 		s.record("FAULT: node %d crashes", node)
 		s.nodes[node].isCrashed = true
+		s.listeners.setCrashed(node, true)
 		s.Crash(s.Machines[node])
 		s.Machines[node].SetPaused(true) // or a boot could still finish in this instant, and mark the node as running
 	}
@@ -188,6 +229,7 @@ func (s *simulation) crashNode(node int) {
 func (s *simulation) bootNode(node int) {
 	s.record("node %d restarts", node)
 	s.nodes[node].isCrashed = false
+	s.listeners.setCrashed(node, false)
 	s.BootIfDown(s.Machines[node])
 	s.postponeRecovery(reconnectTime)
 }

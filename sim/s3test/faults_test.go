@@ -98,6 +98,19 @@ func TestRequestFaults(t *testing.T) {
 	})
 }
 
+func TestCalmTransport(t *testing.T) {
+	Run(t, Options{Nodes: 1, Faults: Faults{1, 1, 1, 1, 1, 1, 1}}, 1, func(t *testing.T, c *Cluster) {
+		calm := testClient{c, "http://" + Host, c.CalmTransport()}
+		connect(c, 0).send("GET", "k", "")
+		time.Sleep(50 * time.Millisecond) // the random crash has begun
+		wantText(t, calm.send("PUT", "k", "abcd"), "status 200")
+		wantText(t, calm.send("GET", "k", ""), "status 200 [abcd] <nil>")
+		if crashes := strings.Count(c.History(), "crashes"); crashes != 1 {
+			t.Errorf("there were %d crashes", crashes)
+		}
+	})
+}
+
 func TestIgnoreInvocationID(t *testing.T) {
 	for ignore, want := range map[bool]string{false: "status 200", true: "status 412"} {
 		Run(t, Options{IgnoreInvocationID: ignore}, 1, func(t *testing.T, c *Cluster) {
@@ -200,6 +213,6 @@ func TestRandomFaults(t *testing.T) {
 		}
 		all += first
 	}
-	wantText(t, all, "crashes", "restarts", "a partition", "for each sync", "is full", "response lost",
-		"download broken", "throttled")
+	wantText(t, all, "crashes", "restarts", "a partition", "for each sync", "is full", "download broken",
+		"throttled", "lost (connection reset)", "lost (connection closed)", "lost (503 instead)")
 }

@@ -49,7 +49,7 @@ type Faults struct {
 	SlowDisk  float64 // by 50 to 500 ms; see [Cluster.SlowDisk]
 	FullDisk  float64 // see [Cluster.FillDisk]
 
-	LostResponse   float64 // only for successful writes; see [Cluster.LoseNextResponse]
+	LostResponse   float64 // only for successful writes, with each [Loss] equally often
 	BrokenDownload float64 // only for successful GET requests; see [Cluster.BreakNextDownload]
 	SlowDown       float64 // see [Cluster.ThrottleNextRequest]
 }

@@ -36,14 +36,15 @@ func Run(t *testing.T, o Options, seeds int, f func(t *testing.T, c *Cluster)) {
 		t.Fatal("s3test: Run creates its own synctest bubbles; call it outside this one, or use New")
 	}
 	for range seeds {
-		if !t.Run(fmt.Sprint("seed=", o.Seed), func(t *testing.T) { runSeed(t, o, f) }) {
+		if !t.Run(fmt.Sprint("seed=", o.Seed), func(t *testing.T) { runInBubble(t, o, "seed", f) }) {
 			return
 		}
 		o.Seed++
 	}
 }
 
-func runSeed(t *testing.T, o Options, f func(*testing.T, *Cluster)) {
+// runInBubble calls f with a new bubble and cluster. unit is the name of such a run in messages.
+func runInBubble(t *testing.T, o Options, unit string, f func(*testing.T, *Cluster)) {
 	isSeeded := seedCryptoRand(t, o.Seed)
 	var watchdog watchdog
 
@@ -65,7 +66,7 @@ func runSeed(t *testing.T, o Options, f func(*testing.T, *Cluster)) {
 
 	if c := watchdog.cluster.Load(); c != nil && t.Failed() {
 		c.logHistory(t)
-		fmt.Fprintf(t.Output(), "s3test: to repeat this seed, run: %s\n", repeatCommand(t.Name()))
+		fmt.Fprintf(t.Output(), "s3test: to repeat this %s, run: %s\n", unit, repeatCommand(t.Name()))
 		if !isSeeded {
 			fmt.Fprintln(t.Output(), "s3test: crypto/rand is not seeded in a parallel test, so the run may differ")
 		}

@@ -116,6 +116,22 @@ var failures = []struct {
 	{"options", func(t *testing.T) { New(t, Options{Nodes: -1}) }, []string{"Nodes is -1"}},
 	{"seeds", func(t *testing.T) { Run(t, Options{}, 0, nil) }, []string{"the number of seeds is 0"}},
 
+	{"sweep-error", func(t *testing.T) { Sweep(t, Options{Nodes: 1}, putWithAttempts(1)) },
+		[]string{"step 1 of 4, reset:1, PUT /bucket/k", "the program has failed: no response", "FAULT: response lost",
+			`to repeat this step, run: go test -run '^TestFailures$/^sweep-error$/^step=reset:1$'`}},
+	{"sweep-baseline", func(t *testing.T) {
+		p := putWithAttempts(0)
+		p.Check = func(*testing.T, *Cluster, error) {}
+		Sweep(t, Options{Nodes: 1}, p)
+	}, []string{"running without a fault", "the program has failed"}},
+	{"sweep-timeout", func(t *testing.T) {
+		p := putWithAttempts(2)
+		p.Timeout = 5 * time.Second
+		Sweep(t, Options{Nodes: 1}, p)
+	}, []string{"step=reset:1", "has not finished within 5s"}},
+	{"sweep-faults", func(t *testing.T) { Sweep(t, Options{Faults: DefaultFaults()}, putWithAttempts(1)) },
+		[]string{"a sweep has no random faults"}},
+
 	{"granary", withCluster(func(_ *testing.T, c *Cluster) {
 		c.control("", func() { c.sim.Sched.Fail(errors.New("broken invariant")) })
 	}), []string{"granary itself has failed with seed 0", "broken invariant"}},
@@ -142,7 +158,7 @@ func TestFailures(t *testing.T) {
 			output, err := child.CombinedOutput()
 			wantText(t, err, "exit status 1")
 			wantText(t, string(output), failure.want...)
-			for _, unwanted := range []string{"seed=2", "sim/sched", "DATA RACE"} {
+			for _, unwanted := range []string{"seed=2", "step=close", "sim/sched", "DATA RACE"} {
 				if strings.Contains(string(output), unwanted) {
 					t.Errorf("the output contains %q:\n%s", unwanted, output)
 				}

@@ -29,6 +29,9 @@ var (
 type request struct {
 	*http.Request // without its body
 	body          []byte
+
+	isCalm bool   // the request is exempt from faults
+	trial  *trial // the step of a sweep during which it has arrived; nil if there is none, or if it is calm
 }
 
 // response is a node's response, as far as it reaches the client.
@@ -42,39 +45,75 @@ type response struct {
 
 // serve executes a request in a task of the simulation, injects its faults, and records it in the history.
 func (s *simulation) serve(from *client, r *request) (*response, error) {
-	node := from.node
+	node, name := from.node, "client"
+	if node == calmNode {
+		node, name = AnyNode, "calm client"
+		r.isCalm = true
+		s.endRandomFault()
+		s.awaitRecovery()
+	} else {
+		r.trial = s.trial
+	}
 	if node == AnyNode {
 		node = s.pickNode()
 	}
-	e := s.record("client %d, node %d: %s", from.id, node, r.describe())
+	e := s.record("%s %d, node %d: %s", name, from.id, node, r.describe())
 	s.history.setOutcome(e, "no response yet")
-	s.drawNodeFault(node)
+	if !r.isCalm {
+		s.drawNodeFault(node)
+	}
+	if r.trial != nil && r.isWrite() {
+		r.trial.openWrites++
+		defer func() { r.trial.openWrites-- }()
+	}
 
-	fault := ""
-	isThrottled := !s.Machines[node].Down() && s.takeFault(slowDown, s.probabilities.SlowDown, r)
+	isThrottled := false
+	if !s.Machines[node].Down() {
+		_, isThrottled = s.takeFault(slowDown, s.probabilities.SlowDown, r)
+	}
 	resp, err := s.exchange(node, r, isThrottled)
 	elapsed := (s.Sched.Now() - e.at).Round(time.Millisecond)
 	if err != nil {
 		s.history.setOutcome(e, fmt.Sprintf("%v (%v)", err, elapsed))
 		return nil, err
 	}
-	outcome := resp.describe()
 
-	succeeded := resp.status < http.StatusMultipleChoices
-	isDownload := r.Method == http.MethodGet && len(resp.body) > 0
+	outcome := fmt.Sprintf("%s (%v)", resp.describe(), elapsed)
+	fault := ""
 	switch {
 	case isThrottled:
-		fault = ", FAULT: throttled"
-	case succeeded && r.isWrite() && s.takeFault(lostResponse, s.probabilities.LostResponse, r):
-		fault = ", FAULT: response lost"
-		resp, err = nil, errReset
-	case succeeded && isDownload && s.takeFault(brokenDownload, s.probabilities.BrokenDownload, r):
-		resp.body = resp.body[:len(resp.body)/2]
-		resp.isTruncated = true
-		fault = fmt.Sprintf(", FAULT: download broken after %d bytes", len(resp.body))
+		fault = "throttled"
+	case resp.status < http.StatusMultipleChoices:
+		resp, fault, err = s.disturbResponse(r, resp)
 	}
-	s.history.setOutcome(e, fmt.Sprintf("%s (%v)%s", outcome, elapsed, fault))
+	if fault != "" {
+		outcome += ", FAULT: " + fault
+	}
+	s.history.setOutcome(e, outcome)
 	return resp, err
+}
+
+// disturbResponse returns what the client gets of a successful response, and a description of the fault, if any.
+func (s *simulation) disturbResponse(r *request, resp *response) (received *response, fault string, err error) {
+	if r.isWrite() {
+		switch loss, isLost := s.takeFault(lostResponse, s.probabilities.LostResponse, r); {
+		case !isLost:
+		case loss == ConnectionReset:
+			return nil, "response lost (connection reset)", errReset
+		case loss == ConnectionClosed:
+			return nil, "response lost (connection closed)", io.EOF
+		default:
+			return newUnavailableResponse(r), "response lost (503 instead)", nil
+		}
+	}
+	if r.Method == http.MethodGet && len(resp.body) > 0 {
+		if _, isBroken := s.takeFault(brokenDownload, s.probabilities.BrokenDownload, r); isBroken {
+			resp.body = resp.body[:len(resp.body)/2]
+			resp.isTruncated = true
+			fault = fmt.Sprintf("download broken after %d bytes", len(resp.body))
+		}
+	}
+	return resp, fault, nil
 }
 
 // pickNode returns a random node that is ready, or any node if none is.
@@ -179,24 +218,43 @@ func isK2V(r *http.Request) bool {
 		strings.HasSuffix(r.URL.Query().Get("X-Amz-Credential"), scope)
 }
 
-func sendSlowDown(w http.ResponseWriter, r *http.Request) {
-	contentType, format := "application/xml", "<Error><Code>%s</Code><Message>%s</Message></Error>"
+// formatError returns an error document of the API that r addresses.
+func formatError(r *http.Request, code, message string) (contentType string, body []byte) {
 	if isK2V(r) {
-		contentType, format = "application/json", `{"code":%q,"message":%q}`
+		return "application/json", fmt.Appendf(nil, `{"code":%q,"message":%q}`, code, message)
 	}
+	return "application/xml", fmt.Appendf(nil, "<Error><Code>%s</Code><Message>%s</Message></Error>", code, message)
+}
+
+func sendSlowDown(w http.ResponseWriter, r *http.Request) {
+	contentType, body := formatError(r, "SlowDown", "Please reduce your request rate.")
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(http.StatusServiceUnavailable)
-	fmt.Fprintf(w, format, "SlowDown", "Please reduce your request rate.")
+	w.Write(body)
+}
+
+func newUnavailableResponse(r *request) *response {
+	contentType, body := formatError(r.Request, "ServiceUnavailable", "Service is unable to handle request.")
+	return &response{
+		status: http.StatusServiceUnavailable,
+		header: http.Header{"Content-Type": {contentType}, "Content-Length": {fmt.Sprint(len(body))}},
+		length: int64(len(body)),
+		body:   body,
+	}
+}
+
+// hostBucket returns "/BUCKET" if the request names its bucket in the host, and otherwise "".
+func (r *request) hostBucket() string {
+	host, _, _ := strings.Cut(r.Host, ":")
+	if bucket, ok := strings.CutSuffix(host, "."+Host); ok {
+		return "/" + bucket
+	}
+	return ""
 }
 
 // describe returns the parts of a request that appear in the history.
 func (r *request) describe() string {
-	text := r.Method + " "
-	host, _, _ := strings.Cut(r.Host, ":")
-	if bucket, ok := strings.CutSuffix(host, "."+Host); ok {
-		text += "/" + bucket
-	}
-	text += r.URL.RequestURI()
+	text := r.Method + " " + r.hostBucket() + r.URL.RequestURI()
 	for _, name := range []string{"If-Match", "If-None-Match"} {
 		if etag := r.Header.Get(name); etag != "" {
 			text += " " + name + " " + shortenETag(etag)

@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"maps"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -21,45 +20,54 @@ import (
 //
 // The history numbers the clients from 1, in the order of these calls. Simultaneous requests are ordered by client, so
 // for an exact replay, create a transport for each goroutine before you start it.
-func (c *Cluster) Transport(node int) http.RoundTripper { return c.newClient(node) }
+func (c *Cluster) Transport(node int) http.RoundTripper {
+	c.checkEndpoint(node)
+	return c.newClient(node)
+}
 
 // URL returns the address of a node or of [AnyNode], in the form http://127.0.0.1:PORT. The first call for a node
-// starts to listen there. The address serves S3 and K2V like [Cluster.Transport], except that a crashed node closes
-// connections instead of refusing them.
+// starts to listen there. The address serves S3 and K2V like [Cluster.Transport]. It refuses connections while its node
+// is crashed, or while all nodes are in the case of AnyNode, and resets the open ones when they are next used.
 //
 // It panics in a bubble, whose clock a real socket would stop, after [Cluster.Close], and if it cannot listen.
 func (c *Cluster) URL(node int) string {
+	c.checkEndpoint(node)
+	return c.listen(node)
+}
+
+// CalmTransport is like Transport(AnyNode), for the set-up and the final check of a test. Its requests cause and suffer
+// no faults, and a sweep does not count them. Each first ends the random fault of a node, if there is one, and waits
+// for the recovery. Scripted faults of nodes remain.
+func (c *Cluster) CalmTransport() http.RoundTripper { return c.newClient(calmNode) }
+
+// CalmURL is the loopback address of a [Cluster.CalmTransport]. It panics like [Cluster.URL].
+func (c *Cluster) CalmURL() string { return c.listen(calmNode) }
+
+func (c *Cluster) checkEndpoint(node int) {
+	if node != AnyNode {
+		c.checkNode(node)
+	}
+}
+
+func (c *Cluster) listen(node int) string {
 	if currentBubble() != "" {
 		panic("s3test: URL cannot be used in a synctest bubble; use Transport, or call New outside a bubble")
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.isClosed {
-		panic(errClosed)
+	address, err := c.sim.listeners.open(node, func() http.Handler { return c.newClient(node) })
+	if err != nil {
+		panic(err)
 	}
-	if c.servers[node] == nil {
-		server := &httptest.Server{Config: &http.Server{Handler: c.newClient(node)}}
-		var err error
-		if server.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			panic(fmt.Errorf("s3test: %w", err))
-		}
-		server.Start()
-		c.servers[node] = server
-	}
-	return c.servers[node].URL
+	return "http://" + address
 }
 
 // client passes the requests of a transport or a listener to the simulation.
 type client struct {
 	cluster *Cluster
 	id      int64
-	node    int
+	node    int // may also be AnyNode or calmNode
 }
 
 func (c *Cluster) newClient(node int) *client {
-	if node != AnyNode {
-		c.checkNode(node)
-	}
 	return &client{cluster: c, id: c.clients.Add(1), node: node}
 }
 
@@ -86,7 +94,8 @@ func (c *client) RoundTrip(r *http.Request) (*http.Response, error) {
 func (c *client) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	resp, err := c.send(r)
 	if err != nil {
-		panic(http.ErrAbortHandler)
+		breakConnection(w, errors.Is(err, io.EOF))
+		return
 	}
 	maps.Copy(w.Header(), resp.header)
 	w.WriteHeader(resp.status)

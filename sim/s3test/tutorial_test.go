@@ -15,9 +15,9 @@ const tutorialPath = "../../docs/tutorial/test-under-faults.md"
 
 var (
 	// listing matches a comment that names a file, and the code block that follows it.
-	listing = regexp.MustCompile("(?s)(<!-- file: (\\S+) -->\n```go\n).*?```\n")
-	// scriptedFailure matches the output of the tutorial's second test.
-	scriptedFailure = regexp.MustCompile(`(?s)--- FAIL: TestLostResponse .*?seed=0\$'`)
+	listing = regexp.MustCompile("(?s)(<!-- file: (\\S+) -->\n```\\w+\n).*?```\n")
+	// sweepFailure matches the output of the tutorial's first test.
+	sweepFailure = regexp.MustCompile(`(?s)--- FAIL: TestSweep .*?step=reset:1\$'`)
 	// timing matches the parts of that output which any change to a protocol may affect.
 	timing = regexp.MustCompile(`\d+\.\d+|\d+ms`)
 )
@@ -35,8 +35,8 @@ func TestTutorialListings(t *testing.T) {
 	}))
 }
 
-// TestTutorial runs the tutorial's tests before the fix, and ten of their seeds after it. check.sh runs 500, in another
-// module.
+// TestTutorial runs the tutorial's tests before the fix, and the whole sweep and ten seeds after it. check.sh runs
+// 500, in another module.
 func TestTutorial(t *testing.T) {
 	testtier.SkipSlow(t)
 	goTest := func(flags ...string) (string, error) {
@@ -46,8 +46,8 @@ func TestTutorial(t *testing.T) {
 	}
 
 	output, _ := goTest()
-	wantText(t, output, "is booked twice", "[rent rent]")
-	got, shown := scriptedFailure.FindString(output), scriptedFailure.FindString(readFile(t, tutorialPath))
+	wantText(t, output, "[food rent rent]", "is booked twice", "[rent rent]")
+	got, shown := sweepFailure.FindString(output), sweepFailure.FindString(readFile(t, tutorialPath))
 	if timing.ReplaceAllString(got, "") != timing.ReplaceAllString(shown, "") {
 		t.Errorf("the tutorial must show this output:\n%s", got)
 	}
@@ -55,7 +55,7 @@ func TestTutorial(t *testing.T) {
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
 	const fix = `{"Replace": {"testdata/ledger/ledger.go": "testdata/fixed/ledger.go"}}`
 	must(t, os.WriteFile(overlay, []byte(fix), 0o600))
-	if output, err := goTest("-overlay", overlay, "-run", "/^seed=.$"); err != nil {
+	if output, err := goTest("-overlay", overlay, "-run", "/^(seed=.|step=.*)$"); err != nil {
 		t.Errorf("the fixed program: %v\n%s", err, output)
 	}
 }

@@ -71,6 +71,8 @@ func allChecks(version string) []check {
 			makeCheck("s3test/benchmark", "check-s3test ONLY=benchmark", "minio", "unshare", "ip"),
 			makeCheck("s3test/restic", "check-s3test ONLY=restic", "restic"),
 			makeCheck("s3test/delta", "check-s3test ONLY=delta", "python3"),
+			makeCheck("s3test/tensorstore", "check-s3test ONLY=tensorstore", "python3"),
+			makeCheck("s3test/s5cmd", "check-s3test ONLY=s5cmd", "micromamba"),
 			makeCheck("s3test/race", "check-s3test ONLY=race", "gcc"),
 		)
 	}

@@ -1,6 +1,7 @@
-// Command s3test runs a program against a simulated S3 cluster with random faults, and returns its exit code.
+// Command s3test runs a program against a simulated S3 cluster with faults, either random or for each request in turn.
 //
 //	s3test -seed 1 -- pytest
+//	s3test -sweep -check ./verify.sh -- ./job.sh
 //
 // The cluster listens only on loopback, and runs in real time, so a seed does not replay a run. "s3test -h" lists the
 // flags and the program's environment, and docs/tutorial/test-under-faults.md has examples.
@@ -27,6 +28,7 @@ import (
 
 // The exit codes of the command itself, which are those of env and timeout.
 const (
+	exitTimeout   = 124 // only the check of a sweep sees it
 	exitFailure   = 125
 	exitCannotRun = 126
 	exitNotFound  = 127
@@ -38,15 +40,33 @@ Runs a program against a simulated S3 cluster with random faults. The cluster li
 loopback, and keeps its data in memory until the program exits. It runs in real time, so a seed
 does not replay a run.
 
+With -sweep, it runs the program once without faults, and then on a new cluster for each request
+and each fault that fits it, until a step fails. The steps are, in this order:
+
+  reset:N    the Nth write takes effect, and its connection is reset
+  close:N    the Nth write takes effect, and its connection is closed
+  503:N      the Nth write takes effect, and is answered with status 503
+  break:N    the Nth download ends halfway
+  refuse:N   the Nth request and all its repetitions get 503 SlowDown
+
+A step fails if the command of -check fails, which gets the program's exit code in
+S3TEST_EXIT_CODE. Without -check, that exit code decides, except in a refusal. A program that
+reaches the time limit is killed. That fails the step too, except in a refusal, where the check
+gets the code 124. The commands of a run share an empty directory, S3TEST_TMPDIR. They have no
+input, and their output is shown only if the step fails.
+
 The program gets AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
 AWS_DEFAULT_REGION and AWS_ALLOW_HTTP, and the name of an empty bucket in S3TEST_BUCKET.
+S3TEST_CALM_URL is an address without faults, and is the AWS_ENDPOINT_URL of -setup and -check.
 Variables that select other endpoints or credentials, such as AWS_PROFILE, are removed, and
 127.0.0.1 is added to no_proxy and NO_PROXY.
 
 SIGTERM and SIGHUP are passed on to the program. SIGINT is not, because Ctrl-C already reaches it.
+In a sweep, all three kill the program.
 
 The exit code is that of the program, or 128 plus the signal that ended it. It is 125 if s3test
-itself fails, 126 if the program cannot be run, and 127 if it is not found.
+itself fails, 126 if the program cannot be run, and 127 if it is not found. A sweep exits with 0
+if no step has failed, and with 1 if one has.
 
 Flags:
 `
@@ -58,6 +78,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	options := s3test.Options{Faults: s3test.DefaultFaults()}
 	flags := newFlagSet(&options, stderr)
 	historyPath := flags.String("history", "", "write all requests and faults to this `file` when the program exits")
+	sweep := newSweep(flags, stderr)
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return 0
@@ -70,6 +91,13 @@ func run(args []string, stdout, stderr io.Writer) int {
 		// The package would silently replace a zero with its own default.
 		fmt.Fprintln(stderr, "s3test: -nodes, -delay and -lifecycle-day must be greater than 0")
 		return exitFailure
+	}
+	if err := sweep.checkFlags(); err != nil {
+		fmt.Fprintln(stderr, err)
+		return exitFailure
+	}
+	if sweep.isSelected() {
+		return sweep.run(options, *historyPath)
 	}
 
 	program := exec.Command(flags.Arg(0), flags.Args()[1:]...)
@@ -209,6 +237,7 @@ func programEnvironment(c *s3test.Cluster) []string {
 		"AWS_DEFAULT_REGION="+s3test.Region,
 		"AWS_ALLOW_HTTP=true",
 		"S3TEST_BUCKET="+s3test.Bucket,
+		"S3TEST_CALM_URL="+c.CalmURL(),
 		// Programs differ in which spelling they prefer, so a new variable must not hide the hosts of the other.
 		"no_proxy="+withLoopback(cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY"))),
 		"NO_PROXY="+withLoopback(cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))),
@@ -223,21 +252,35 @@ func withLoopback(hosts string) string {
 	return strings.TrimPrefix(hosts+",127.0.0.1", ",")
 }
 
-// runProgram outlives the signals that end the program, which may need the cluster while it shuts down.
-func runProgram(program *exec.Cmd) (exitCode int, err error) {
+// notifySignals returns a channel for the signals that end a program. The caller must pass it to signal.Stop.
+func notifySignals() chan os.Signal {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // under nohup, the program must ignore it too
 		signal.Notify(signals, syscall.SIGHUP)
 	}
-	defer close(signals)
-	defer signal.Stop(signals)
+	return signals
+}
 
+// startProgram returns the command's exit code along with an error.
+func startProgram(program *exec.Cmd) (exitCode int, err error) {
 	switch err := program.Start(); {
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
 		return exitNotFound, err
 	case err != nil:
 		return exitCannotRun, err
+	}
+	return 0, nil
+}
+
+// runProgram outlives the signals that end the program, which may need the cluster while it shuts down.
+func runProgram(program *exec.Cmd) (exitCode int, err error) {
+	signals := notifySignals()
+	defer close(signals)
+	defer signal.Stop(signals)
+
+	if exitCode, err := startProgram(program); err != nil {
+		return exitCode, err
 	}
 	go func() {
 		for s := range signals {
@@ -247,7 +290,11 @@ func runProgram(program *exec.Cmd) (exitCode int, err error) {
 			}
 		}
 	}()
+	return awaitProgram(program)
+}
 
+// awaitProgram returns the exit code of a program as a shell would report it.
+func awaitProgram(program *exec.Cmd) (exitCode int, err error) {
 	if err := program.Wait(); program.ProcessState == nil {
 		return exitFailure, err
 	}

@@ -35,6 +35,12 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"-faults", "crash=often", "true"}, exitFailure, "must be a number"},
 		{[]string{"-faults", "crash=2", "true"}, exitFailure, "between 0 and 1"},
 		{[]string{"-history", "no/such/file", "true"}, exitFailure, "write the history"},
+		{[]string{"-check", "true", "true"}, exitFailure, "add -sweep"},
+		{[]string{"-sweep", "-check", "", "true"}, exitFailure, "-check is empty"},
+		{[]string{"-sweep", "-faults", "crash", "true"}, exitFailure, "remove -faults"},
+		{[]string{"-sweep", "-timeout", "0", "true"}, exitFailure, "greater than 0"},
+		{[]string{"-step", "fire:1", "true"}, exitFailure, "is not a step"},
+		{[]string{"-sweep", "no-such-program"}, exitNotFound, "not found"},
 	} {
 		var output strings.Builder
 		code := run(test.args, &output, &output)

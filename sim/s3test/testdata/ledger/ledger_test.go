@@ -9,14 +9,6 @@ import (
 	"granary/sim/s3test"
 )
 
-func connect(t *testing.T, c *s3test.Cluster) *Store {
-	s, err := Open(s3test.Host, s3test.Bucket, c.AccessKey, c.SecretKey, c.Transport(s3test.AnyNode))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
 func TestLedger(t *testing.T) {
 	options := s3test.Options{Faults: s3test.DefaultFaults(), IgnoreInvocationID: true}
 	s3test.Run(t, options, 50, func(t *testing.T, c *s3test.Cluster) {
