@@ -40,10 +40,12 @@ const (
 	Level5 FeatureLevel = 5
 	// Level6 adds the formats of version 0.6.
 	Level6 FeatureLevel = 6
+	// Level7 adds the formats and rules of every Feature whose value is 7. It is not released yet.
+	Level7 FeatureLevel = 7
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = Level6
+const LevelMax = Level7
 
 // LevelMin is the lowest level of a cluster in which this build runs: that of the previous release. Data of all lower
 // levels remains readable.
