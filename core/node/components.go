@@ -304,6 +304,7 @@ func (n *Node) createBucketStore(rows *tableSet) {
 		Identities:              n.identities,
 		Clock:                   n.clock,
 		Group:                   n.group,
+		Features:                n.cluster.RequireFeature,
 		Reservations:            []bucket.Reservation{mailReservation},
 		DeletionSteps:           deletionSteps,
 		FinishConditionalWrites: finishWrites,

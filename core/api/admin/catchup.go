@@ -7,6 +7,8 @@ import "granary/core/api/admin/route"
 func init() {
 	// A stale backup would restore revoked access. Lists stay local, because a recovery needs them without a quorum.
 	route.RequireCatchUp(CreateBackup)
+	// A stale plan could omit a replication that passes the deletions on.
+	route.RequireCatchUp(PlanPurge)
 
 	// Commands that form or recover a cluster, and the operator's way into the console of a node that is cut off.
 	route.ExemptFromCatchUp(InitCluster, JoinCluster, ConnectNode, AcceptNodeLoss, MergeReplicas,

@@ -157,6 +157,13 @@ var (
 	GetBucket = route.Resource(route.ScopeRead, "GET /v1/buckets/{name}", (*bucketapi.Handler).GetBucket)
 	// DeleteBucket deletes an empty bucket.
 	DeleteBucket = route.Resource(route.ScopeKeys, "DELETE /v1/buckets/{name}", (*bucketapi.Handler).DeleteBucket)
+	// PlanPurge returns what a purge of a bucket would delete. It changes nothing.
+	PlanPurge = route.Resource(route.ScopeAdmin, "GET /v1/buckets/{name}/purge", (*contentapi.Handler).PlanPurge)
+	// PurgeBucket permanently deletes one page of a bucket's unlocked contents, or the emptied bucket.
+	PurgeBucket = route.Resource(route.ScopeAdmin, "POST /v1/buckets/{name}/purge", (*contentapi.Handler).PurgeBucket)
+	// TransferBucket gives a bucket to another owner, and revokes the grant of the former one.
+	TransferBucket = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/owner",
+		(*bucketapi.Handler).TransferBucket)
 	// SetCORS replaces a bucket's CORS rules.
 	SetCORS = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/cors", (*bucketapi.Handler).SetCORS)
 	// PutCORSRule adds a CORS rule, or replaces the one with the same origins.

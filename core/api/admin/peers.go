@@ -20,7 +20,12 @@ func (s *subjects) servePeer(ctx context.Context, req *peer.Request) (out any, e
 		if len(f.Disks) == 0 {
 			f.Disks = []nodeinfo.Disk{{Total: f.DiskTotal, Free: f.DiskFree, Error: f.DiskError}}
 		}
-		out = monitorapi.NodeDetails{NodeRef: self, UptimeSeconds: f.Uptime.Seconds(), Disks: f.Disks}
+		out = monitorapi.NodeDetails{
+			NodeRef:       self,
+			UptimeSeconds: f.Uptime.Seconds(),
+			Disks:         f.Disks,
+			GarbageBytes:  new(s.status.GarbageBytes()),
+		}
 	case peer.ActionJobs:
 		out = monitorapi.NodeJobs{NodeRef: self, Jobs: s.monitor.LocalJobs()}
 	case peer.ActionTraffic:

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/quota"
 	"granary/core/store/object"
 	"granary/core/store/table/merkle"
@@ -45,6 +46,27 @@ func TestUsage(t *testing.T) {
 	w.must("GET", "/v1/buckets/photos", "", &b)
 	if s := w.status().Stored; b.Usage != nil || b.UsageError == "" || s.Usage != nil || s.Error == "" {
 		t.Errorf("%+v, %+v", b, s)
+	}
+}
+
+// The report tells current objects, old versions and garbage apart. Even a gateway counts the garbage exactly once.
+func TestUsageReportDividesStoredData(t *testing.T) {
+	o := options(2, "here@paris", "there@lyon", "yonder@lille")
+	o.Gateways = []string{"here"}
+	w := startNodes(t, o).form()
+	w.must("PUT", s3Path("/photos/a"), strings.Repeat("x", 400_000), nil)
+	w.write("-a")
+	w.must("PUT", versioningPath, `{"enabled":true}`, nil)
+	w.must("PUT", s3Path("/photos/b"), strings.Repeat("x", 200_000), nil)
+	w.must("PUT", s3Path("/photos/b"), strings.Repeat("x", 100_000), nil)
+	w.wait(time.Minute)
+
+	var report statusapi.UsageReport
+	text := w.must("GET", "/v1/usage", "", &report)
+	for _, e := range []statusapi.UsageEntry{report.Buckets[0], report.Keys[0]} {
+		if e.CurrentBytes()/10_000 != 10 || e.OldVersionBytes/10_000 != 20 || report.GarbageBytes != 400_000 {
+			t.Errorf("got %s", text)
+		}
 	}
 }
 

@@ -38,8 +38,8 @@ func TestGrowth(t *testing.T) {
 // A node's free space is limited by a disk that is smaller than its capacity or is filled by other programs.
 func TestSmallDisk(t *testing.T) {
 	for name, c := range map[string]struct {
-		used, diskFree, diskTotal int64
-		want                      SpaceUsage
+		used, diskFree, diskTotal, diskReserved int64
+		want                                    SpaceUsage
 	}{
 		"a small disk": {used: 90, diskFree: 10, diskTotal: 100, want: SpaceUsage{Free: 10, Percent: 90}},
 		"others fill the disk": {
@@ -55,6 +55,20 @@ func TestSmallDisk(t *testing.T) {
 			diskTotal: 9000,
 			want:      SpaceUsage{Free: 250, Other: 750, Percent: 75},
 		},
+		"only the reserve is taken": {
+			used:         100,
+			diskFree:     300,
+			diskTotal:    1100,
+			diskReserved: 700,
+			want:         SpaceUsage{Free: 300, Reserved: 600, Percent: 25},
+		},
+		"others take a part": {
+			used:         100,
+			diskFree:     100,
+			diskTotal:    1100,
+			diskReserved: 700,
+			want:         SpaceUsage{Free: 100, Other: 200, Reserved: 600, Percent: 75},
+		},
 		"others leave enough": {
 			used:      100,
 			diskFree:  2000,
@@ -66,6 +80,7 @@ func TestSmallDisk(t *testing.T) {
 		c.want.Used = c.used
 		c.want.DiskFree = c.diskFree
 		r := nodeReport{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
+		r.DiskReserved = c.diskReserved
 		if got := r.spaceUsage(1000); got != c.want || got.plus(got).Percent != got.Percent {
 			t.Errorf("%s: %+v, want %+v; a zone of two: %+v", name, got, c.want, got.plus(got))
 		}

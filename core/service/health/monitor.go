@@ -239,6 +239,7 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 		Metadata:     m.metadata.Load(),
 		DiskFree:     disk.Free,
 		DiskTotal:    disk.Total,
+		DiskReserved: disk.Reserved,
 		Growth:       m.growth.Load(),
 		Counted:      m.counted.Load() && err == nil,
 		MetadataDisk: m.measureMetadataDisk(ctx),

@@ -52,8 +52,10 @@ type SpaceUsage struct {
 	// Free is the remaining capacity, or the free disk space if that is less. If the metadata disk is filling up
 	// first, it is the amount that fits until then, given the present share of metadata.
 	Free int64 `json:"free_bytes"`
-	// Other is the part of the capacity taken by unrelated files and by the disks' reserve.
+	// Other is the part of the capacity taken by unrelated files. For a node of version 0.6, it includes Reserved.
 	Other int64 `json:"other_bytes,omitempty"`
+	// Reserved is the part of the capacity that the file systems and the node keep free. It is neither used nor free.
+	Reserved int64 `json:"reserved_bytes,omitempty"`
 	// Percent is Used + Other as a percentage of Used + Other + Free. For a node with a MetadataDisk, it is the
 	// higher of that disk's percentage and the one that the node would have without it.
 	Percent int `json:"percent"`
@@ -106,6 +108,8 @@ type nodeReport struct {
 	HasContentRows bool `cbor:"70,keyasint,omitempty"`
 	// DiskTotal is the total size of the disks in bytes.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
+	// DiskReserved is local.DiskUsage.Reserved.
+	DiskReserved int64 `cbor:"71,keyasint,omitempty"`
 	// MetadataDisk is zero if it could not be measured.
 	MetadataDisk MetadataDisk `cbor:"9,keyasint,omitzero"`
 	// Paths lists the members to which the node has no direct connection.
@@ -155,12 +159,14 @@ type nodeReport struct {
 func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 	used := r.Blocks + r.Metadata
 	free := max(0, min(capacity-used, r.DiskFree))
-	other := max(0, min(capacity, r.DiskTotal)-used-free)
+	unavailable := max(0, min(capacity, r.DiskTotal)-used-free)
+	other := min(unavailable, max(0, r.DiskTotal-r.DiskReserved-r.DiskFree-used))
 	usage := SpaceUsage{
 		Capacity:     capacity,
 		Used:         used,
 		Free:         free,
 		Other:        other,
+		Reserved:     unavailable - other,
 		Unknown:      !r.Counted,
 		Metadata:     r.Metadata,
 		DiskFree:     r.DiskFree,
@@ -176,6 +182,7 @@ func (u SpaceUsage) plus(o SpaceUsage) SpaceUsage {
 		Used:     u.Used + o.Used,
 		Free:     u.Free + o.Free,
 		Other:    u.Other + o.Other,
+		Reserved: u.Reserved + o.Reserved,
 		growth:   u.growth + o.growth,
 		Unknown:  u.Unknown || o.Unknown,
 	}.withPercentAndForecast()

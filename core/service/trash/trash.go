@@ -1,4 +1,5 @@
-// Package trash lists, restores and empties the trash of a place.
+// Package trash lists, restores and empties the trash of a place. An operator's purge treats the old versions of any
+// bucket as such a trash.
 //
 // The trash has no storage of its own: it consists of the bucket's noncurrent versions. Package bucket refuses the
 // requests that would remove them, package lifecycle expires them, and package object keeps renames out of the trash.
@@ -254,18 +255,7 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 
 	// Someone may have restored a file since the listing, so each removal applies only if its version is still
 	// noncurrent.
-	for i, result := range t.Objects.Remove(ctx, t.Bucket, removals) {
-		switch {
-		case result.Err == nil:
-			out.Files += countFile(due[i])
-			out.Bytes += due[i].Size
-		case errors.Is(result.Err, object.ErrLocked):
-			out.Kept++
-		case !errors.Is(result.Err, model.ErrStateChanged): // otherwise it has just been restored
-			err = cmp.Or(err, result.Err)
-		}
-	}
-	if err != nil {
+	if err := t.removeFiles(ctx, due, removals, &out); err != nil {
 		return out, err
 	}
 
@@ -274,6 +264,46 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 	keys = slices.Compact(keys)
 	return out, rt.Each(ctx, t.Env, "remove delete marker", concurrency, len(keys),
 		func(ctx context.Context, i int) error { return t.removeLoneMarker(ctx, keys[i]) })
+}
+
+// DeleteCurrent permanently deletes those current files on one page that were written no later than before. It is meant
+// for a bucket that is about to be deleted, and must follow Empty, because older versions would become current.
+//
+// Errors: the same as Empty.
+func (t Trash) DeleteCurrent(ctx context.Context, before time.Time, from string) (Emptied, error) {
+	all, next, err := t.scanPage(ctx, "", from, t.Env.BatchLimit("trash: versions per purge", emptyPageSize))
+	if err != nil {
+		return Emptied{}, err
+	}
+
+	due := slices.DeleteFunc(all, func(f File) bool { return !f.Latest || f.Marker || f.Written.After(before) })
+	removals := make([]object.RemoveRequest, len(due))
+	for i, f := range due {
+		removals[i].Key = f.Key
+		if t.Bucket.Versioning != bucket.Unversioned {
+			removals[i].Version = f.Version
+		}
+	}
+	out := Emptied{Next: next}
+	err = t.removeFiles(ctx, due, removals, &out)
+	return out, err
+}
+
+// removeFiles performs one removal for each file, and adds the outcomes to out.
+func (t Trash) removeFiles(ctx context.Context, files []File, removals []object.RemoveRequest,
+	out *Emptied) (err error) {
+	for i, result := range t.Objects.Remove(ctx, t.Bucket, removals) {
+		switch {
+		case result.Err == nil:
+			out.Files += countFile(files[i])
+			out.Bytes += files[i].Size
+		case errors.Is(result.Err, object.ErrLocked):
+			out.Kept++
+		case !errors.Is(result.Err, model.ErrStateChanged): // otherwise it has just been restored
+			err = cmp.Or(err, result.Err)
+		}
+	}
+	return err
 }
 
 // Delete permanently deletes one file in the trash, and the key's delete marker if that then hides nothing. The result

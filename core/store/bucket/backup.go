@@ -70,6 +70,10 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	})
 
 	for i := 0; i < len(rows) && err == nil; i++ {
+		// The restored bucket is created by its present owner, which every version can do.
+		rows[i].Incarnation.Value.Owner = rows[i].owner()
+		ownerSetting.assign(&rows[i], 0, "")
+
 		entry := BackupEntry{Bucket: names[i]}
 		entry.Row, err = codec.Seal(kindBucket, 1, s.withoutObsoleteAccess(names[i], rows[i]))
 		all = append(all, entry)

@@ -126,6 +126,8 @@ type bucketRow struct {
 	Trash crdt.LWW[bool] `cbor:"24,keyasint,omitzero"`
 	// PolicyBindings is written together with Policy, and is void once Policy has a later timestamp.
 	PolicyBindings crdt.LWW[[]identity.Binding] `cbor:"25,keyasint,omitzero"`
+	// Owner overrides bucketIncarnation.Owner once the bucket has been transferred.
+	Owner crdt.LWW[identity.KeyID] `cbor:"26,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -154,6 +156,8 @@ func (b bucketRow) MaxStamp() hlc.Stamp {
 	return newest
 }
 
+func (b *bucketRow) owner() identity.KeyID { return cmp.Or(b.Owner.Value, b.Incarnation.Value.Owner) }
+
 func (b *bucketRow) hasTrash() bool {
 	hasInitialTrash := b.Trash.Stamp == 0 && b.Incarnation.Value.Trash
 	return b.Trash.Value || hasInitialTrash
@@ -177,7 +181,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	out := Bucket{
 		ID:                BucketID(incarnation.ID),
 		Name:              name,
-		Owner:             incarnation.Owner,
+		Owner:             b.owner(),
 		Created:           time.UnixMilli(incarnation.Created).UTC(),
 		CORS:              b.CORS.Value,
 		Consistency:       b.Consistency.Value,

@@ -49,6 +49,9 @@ var (
 	replicationSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
 	sourceSetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })
 
+	// A backup records the present owner as the bucket's creator.
+	ownerSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[identity.KeyID] { return &r.Owner })
+
 	// A restored policy is bound to the identities of the new cluster.
 	policyBindingsSetting = nonRestoredSetting(
 		func(r *bucketRow) *crdt.LWW[[]identity.Binding] { return &r.PolicyBindings })

@@ -13,6 +13,7 @@ import (
 func TestEverySettingIsDeclared(t *testing.T) {
 	const stamp = hlc.Stamp(7)
 	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Trash": true, "PolicyBindings": true}
+	notCopied["Owner"] = true // a backup has it in the incarnation
 	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{
 		Stamp: 1,
 		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -21,7 +22,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Config holds the dependencies of a Store. All fields except Reservations are required.
+// Config holds the dependencies of a Store. All fields except Features and Reservations are required.
 type Config struct {
 	Env       rt.Env
 	Tables    *table.Tables
@@ -29,6 +30,7 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
+	Features  feature.Gates
 	// Identities holds the access keys, users and groups that grants and policies refer to.
 	Identities *identity.Store
 	// Reservations protect the buckets of applications. All nodes must have the same reservations.
@@ -49,6 +51,7 @@ type Store struct {
 	registers    *paxos.Registers
 	clock        *hlc.Clock
 	group        *rt.Group
+	features     feature.Gates
 	identities   *identity.Store
 	cluster      *ClusterStore
 	reservations []Reservation
@@ -72,6 +75,7 @@ func New(c Config) *Store {
 		registers:    c.Registers,
 		clock:        c.Clock,
 		group:        c.Group,
+		features:     c.Features,
 		identities:   c.Identities,
 		reservations: c.Reservations,
 		deletion:     c.DeletionSteps,
@@ -225,10 +229,8 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 		switch live := now.Incarnation.Live; {
 		case now.isBucket(BucketID(id)):
 			return now, nil // an interrupted attempt succeeded
-		case live && now.Incarnation.Owner == owner:
-			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketOwned)
 		case live:
-			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
+			return now, ErrBucketExists
 		case !ready: // the name has become free in the meantime
 			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errLockChanged)
 		case now.Stamp != announced:
@@ -255,12 +257,33 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 		}
 	}
 
+	if errors.Is(err, ErrBucketExists) {
+		return s.explainTakenName(name, n, owner)
+	}
 	if err == nil && with.ObjectLock {
 		// Versions 0.1 and 0.2 do not derive object lock from the record, so they need the row.
 		_, err = s.publishWriteRules(ctx, name, n)
 	}
 	b, _ := s.toBucket(n.toBucketRow(), name)
 	return b, err
+}
+
+// explainTakenName returns the existing bucket of a name, and the error for an attempt of owner to create it. The
+// name's record has only the creator, so it also takes the row to tell the owner.
+func (s *Store) explainTakenName(name string, n nameRecord, owner identity.KeyID) (Bucket, error) {
+	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
+	if err != nil {
+		return Bucket{}, err
+	}
+	existing := n.toBucketRow()
+	if row.Incarnation.Stamp == n.Stamp {
+		existing.Owner = row.Owner
+	}
+	b, _ := s.toBucket(existing, name)
+	if b.Owner == owner {
+		return b, fmt.Errorf("bucket %q: %w", name, ErrBucketOwned)
+	}
+	return b, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
 }
 
 // errUnannouncedDeletion means that a name cannot be reused yet, because some node may still resolve it to the deleted

@@ -175,7 +175,8 @@ func TestStatusAdvice(t *testing.T) {
 	f.followed = append(f.followed, "granary disk add PATH") // TestChores runs it
 	f.run("granary group create family; granary place create group/family")
 	f.follow("granary place trash empty family --yes")
-	f.followed = append(f.followed, "granary mail purge ADDRESS --yes") // TestMailOnFullDisk runs it
+	f.followed = append(f.followed, "granary bucket delete-old-versions BUCKET") // TestPurgeCommands runs it
+	f.followed = append(f.followed, "granary mail purge ADDRESS --yes")          // TestMailOnFullDisk runs it
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
 		// TestMergeAfterAllNodesWereRestored runs these.
 		return strings.Contains(command, "merge") || strings.Contains(command, "confirm-recovery")

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"net/http"
 	"strings"
 	"testing"
 )
@@ -58,4 +59,35 @@ func TestTrashCommands(t *testing.T) {
 	s.run(0, `Deleted 1 file \(3 B\)`, "place trash empty family --yes")
 	s.server.awaitOutput(`trash emptied.*bucket=family.*by=operator.*files=1`) // although there is no audit log
 	s.run(0, "", "bucket delete family")
+}
+
+// TestPurgeCommands frees the space of a versioned bucket, gives it away, and deletes it, on a real node.
+func TestPurgeCommands(t *testing.T) {
+	s := startTestStore(t)
+	s.run(0, "", "bucket create videos --owner anna")
+	s.run(0, "", "bucket versioning videos --enable")
+	s.run(0, "", "bucket create copy --owner anna")
+	anna := s.client("videos")
+	for _, size := range []int{2_000_000, 1_000_000} {
+		content := strings.NewReader(strings.Repeat("x", size))
+		if _, err := anna.Put(t.Context(), "film", http.Header{}, content, content.Size()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.run(0, `(?s)1.0 MB of current objects, 2.0 MB of old versions, and 0 B.*videos +1 +1.0 MB +2.0 MB`, "usage")
+
+	s.run(1, `(?s)old versions \(2.0 MB\).*confirm with --yes`, "bucket delete-old-versions videos")
+	s.run(0, `deleted 1 old version \(2.0 MB\)`, "bucket delete-old-versions videos --yes")
+
+	s.run(0, "", "key create ben")
+	s.run(0, "now belongs to ben", "bucket transfer videos --owner ben")
+	s.run(0, `videos +ben`, "bucket list")
+
+	s.in = anna.Secret + "\n"
+	s.run(0, "", "bucket replicate videos "+anna.Endpoint+" --bucket copy --deletions --key "+anna.Key)
+	s.run(1, "--with-contents", "bucket delete videos --yes")
+	s.run(1, `(?s)its 1 object and.*REPLICATION passes these deletions on to \S+/copy.*confirm with --yes`,
+		"bucket delete videos --with-contents")
+	s.run(0, `deleted bucket videos with its contents \(1.0 MB\)`, "bucket delete videos --with-contents --yes")
+	s.run(1, "no such bucket", "bucket info videos")
 }

@@ -15,6 +15,7 @@ import (
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
 	"granary/core/store/block/transfer"
+	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/sched"
@@ -30,6 +31,8 @@ type blockDisks struct {
 	snapshotter atomic.Pointer[diskSnapshotter]
 	// expendable and evictable measure the space that deleting either kind of snapshot would free.
 	expendable, evictable *stall.Sampler[int64]
+	// ballast measures the ballast file. Like expendable, it requires snapshots.
+	ballast *stall.Sampler[int64]
 }
 
 // newSampler returns a sampler for a measurement whose delay cannot be blamed on one particular disk.
@@ -52,6 +55,7 @@ func (b *blockDisks) attachProbes(env *sched.Env, grace time.Duration) {
 		s.attachWatchdog(b.Watchdog(s.opts.ID.String()))
 	}
 	b.expendable = newSampler(env, func() int64 { return b.snapshots.expendableBytes() })
+	b.ballast = newSampler(env, func() int64 { return freespace.BallastSize(b.snapshots.dataDir) })
 	b.evictable = newSampler(env, func() int64 { return b.snapshotter.Load().evictableBytes() })
 }
 
@@ -136,6 +140,7 @@ func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
 	if b.snapshots != nil {
 		bytes, _ := b.expendable.Get(ctx) // 0 if it is unknown
 		usage.Free += bytes
+		usage.Reserved += sampleOf(ctx, b.ballast)
 	}
 	usage.Free += b.diskSnapshotBytes(ctx)
 	return usage, nil

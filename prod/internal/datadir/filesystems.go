@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -61,9 +60,7 @@ func (st *Storage) measureFileSystems() (list []nodeinfo.FileSystem) {
 		}
 		list[index].HoldsBlocks = i > 0
 	}
-	if ballast, err := os.Stat(st.dir.filePath(freespace.BallastName)); err == nil {
-		list[0].Used -= ballast.Size()
-	}
+	list[0].Used -= freespace.BallastSize(st.dir.path)
 	return list
 }
 

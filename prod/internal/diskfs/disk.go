@@ -488,12 +488,16 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 	if err := d.checkSameRoot(byPath); err != nil {
 		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", err)
 	}
-	total, free, err := d.usableSpace()
-	if err != nil {
+	total, free, spaceErr := d.usableSpace()
+	stats, statErr := statFileSystem(d.opts.Root)
+	if err := cmp.Or(spaceErr, statErr); err != nil {
 		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", wrapDiskError(err))
 	}
 	if d.CheckInodes() != nil {
 		free = 0
 	}
-	return block.DiskUsage{Total: total, Free: free, ReadOnly: d.refreshReadOnly()}, nil
+
+	// Bfree includes the blocks that the file system keeps for root, which are 5 % of an ext4 disk.
+	reserved := max(0, int64(stats.Bfree)*blockUnit(stats)-free)
+	return block.DiskUsage{Total: total, Free: free, Reserved: reserved, ReadOnly: d.refreshReadOnly()}, nil
 }

@@ -347,7 +347,7 @@ func TestReserve(t *testing.T) {
 	m.opts.Reserve = free / 2
 	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
 		u, err := d.Usage(ctx)
-		if err != nil || u.Free < free/4 || u.Free > free*3/4 {
+		if err != nil || u.Free < free/4 || u.Free > free*3/4 || u.Reserved < free/4 {
 			t.Errorf("usage %+v, error %v with half of %d in reserve", u, err, free)
 		}
 	})

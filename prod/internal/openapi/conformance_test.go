@@ -341,6 +341,7 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/places {"owner":"group/family"}
 		POST /v1/buckets/family/trash/restore {"files":[{"key":"a","version":"null"}]}
 		POST /v1/buckets/family/trash/empty {"before":"2026-01-01T00:00:00Z"}
+		PUT /v1/buckets/photos/owner {"owner":"guest"}
 		POST /v1/nodes
 		POST /v1/verify
 		POST /v1/scrub

@@ -18,6 +18,9 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 		e.Bucket = in.Name
 		e.Grantee = cmp.Or(b.Owner, in.Owner)
 		e.Permissions = "read,write,owner"
+	case TransferBucketRequest:
+		e.Grantee = cmp.Or(b.Owner, in.Owner)
+		e.Permissions = "read,write,owner"
 	case Grant:
 		id, _ := h.Access.ResolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
 		e.Grantee = cmp.Or(string(id), in.Key)

@@ -104,6 +104,20 @@ func (h *Handler) DeleteBucket(r route.Request, _ route.NoBody) (route.EmptyResp
 	return route.EmptyResponse{}, h.Buckets.Delete(r.Ctx, b)
 }
 
+// TransferBucket serves PUT /v1/buckets/{name}/owner.
+func (h *Handler) TransferBucket(r route.Request, in TransferBucketRequest) (Bucket, error) {
+	if in.Owner == "" {
+		return Bucket{}, route.BadRequest("no owner specified")
+	}
+	name := r.HTTP.PathValue("name")
+	owner, err := h.Access.ChooseOwner(r.Ctx, name, in.Owner)
+	if err != nil {
+		return Bucket{}, err
+	}
+	b, err := h.Buckets.Transfer(r.Ctx, name, owner)
+	return h.bucketOf(b), err
+}
+
 // SetCORS serves PUT /v1/buckets/{name}/cors.
 func (h *Handler) SetCORS(r route.Request, in CORS) (Bucket, error) {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))

@@ -125,3 +125,8 @@ type CreateBucketRequest struct {
 	// Owner is the ID or name of the owning access key. It may be empty if exactly one key exists.
 	Owner string `json:"owner,omitempty"`
 }
+
+// TransferBucketRequest is a request to give a bucket to another owner.
+type TransferBucketRequest struct {
+	Owner string `json:"owner"` // the ID or name of an access key, or user/NAME
+}

@@ -25,6 +25,8 @@ func UsageOf(u quota.Usage) *Usage {
 		ItemBytes:     u.Items.Bytes,
 		MetadataBytes: u.Metadata + u.Items.Metadata,
 		ChargedBytes:  u.ChargedBytes(),
+
+		OldVersionBytes: u.Trash.Bytes,
 	}
 }
 
@@ -94,6 +96,9 @@ type Usage struct {
 	// TrashBytes is the size of a place's old versions and delete markers, with their metadata. It is present if the
 	// trash has an allowance of its own, which is as large as the quota.
 	TrashBytes *int64 `json:"trash_bytes,omitempty"`
+	// OldVersionBytes is the part of Bytes and MetadataBytes that noncurrent versions and delete markers take. It is
+	// absent from the totals of several buckets.
+	OldVersionBytes int64 `json:"old_version_bytes,omitempty"`
 }
 
 // Quota limits the bytes and objects in a bucket. 0 means no limit.

@@ -16,6 +16,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/service/quota"
+	"granary/core/service/trash"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
@@ -97,7 +98,7 @@ func convertError(err error) error {
 			Message: "the object is encrypted with SSE-C, and cannot be backed up",
 		}
 	case isAny(err, object.ErrBadKey, object.ErrBadVersion, object.ErrInvalidRange, object.ErrTooLarge,
-		object.ErrNotRestorable, k2v.ErrInvalid, io.ErrUnexpectedEOF):
+		object.ErrNotRestorable, k2v.ErrInvalid, trash.ErrBadCursor, io.ErrUnexpectedEOF):
 		return route.BadRequest("%v", err)
 	}
 	return err

@@ -81,15 +81,7 @@ func (h *Handler) ExportItems(r route.Request, q ItemsQuery) (out ItemsPage, err
 	if err != nil {
 		return out, err
 	}
-	var from k2v.ExportPosition
-	if from.PK, from.SK, err = decodeCursor(q.Cursor); err != nil {
-		return out, err
-	}
-	if q.Cursor == "" {
-		h.flushIndex(r.Ctx)
-	}
-
-	page, next, err := h.Items.Export(r.Ctx, b.ID, from)
+	page, next, err := h.readItemsPage(r.Ctx, b.ID, q.Cursor)
 	for _, partition := range page {
 		for _, item := range partition.Items {
 			out.Items = append(out.Items, Item{PK: partition.PK, SK: item.SortKey, Values: sortedValues(item)})
@@ -98,10 +90,26 @@ func (h *Handler) ExportItems(r route.Request, q ItemsQuery) (out ItemsPage, err
 			out.Items = append(out.Items, Item{PK: partition.PK, SK: partition.Lost, Lost: true})
 		}
 	}
-	if next.PK != "" {
-		out.Next = encodeCursor(next.PK, next.SK)
-	}
+	out.Next = next
 	return out, convertError(err)
+}
+
+// readItemsPage returns the items at a cursor, and the cursor of the next page or "".
+func (h *Handler) readItemsPage(ctx context.Context, b bucket.BucketID, cursor string) (page []k2v.ExportedPartition,
+	next string, err error) {
+	var from k2v.ExportPosition
+	if from.PK, from.SK, err = decodeCursor(cursor); err != nil {
+		return nil, "", err
+	}
+	if cursor == "" {
+		h.flushIndex(ctx)
+	}
+
+	page, end, err := h.Items.Export(ctx, b, from)
+	if end.PK != "" {
+		next = encodeCursor(end.PK, end.SK)
+	}
+	return page, next, err
 }
 
 // flushIndex asks the members to add their newest partition keys to the index now, and not within a second. It ignores

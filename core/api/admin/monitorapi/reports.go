@@ -13,6 +13,9 @@ type NodeDetails struct {
 	UptimeSeconds float64 `json:"uptime_seconds"`
 	// Disks lists the data disks. The entry of a node with a single disk has only the sizes and the error.
 	Disks []nodeinfo.Disk `json:"disks"`
+	// GarbageBytes is the size of the overwritten and deleted objects that have not been reclaimed yet, in the buckets
+	// that the node stores. It is absent for a node of version 0.6.
+	GarbageBytes *int64 `json:"garbage_bytes,omitempty"`
 }
 
 // NodeJobs lists the background jobs of one node.

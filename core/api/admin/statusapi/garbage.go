@@ -1,12 +1,15 @@
 package statusapi
 
 import (
+	"context"
 	"fmt"
 	"time"
 
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
+	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/peer"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
 	"granary/core/service/warning"
@@ -35,6 +38,23 @@ func (h *Handler) recentGarbage() int64 {
 		return s.bytes
 	}
 	return h.measureGarbage()
+}
+
+// estimateClusterGarbage returns the size of the garbage in all buckets. Each replica of a bucket counts it, so the sum
+// of the nodes that respond is divided by the number of replicas that they hold between them.
+func (h *Handler) estimateClusterGarbage(ctx context.Context) (int64, error) {
+	reports, _, err := peer.AskAll[monitorapi.NodeDetails](ctx, h.BucketInfo.Peers,
+		peer.Request{Action: peer.ActionDetails})
+	c := h.Cluster.Status()
+	var sum, replicas float64
+	for _, report := range reports {
+		n, err := members.Find(c, report.ID)
+		if err == nil && n.Partitions > 0 && report.GarbageBytes != nil {
+			sum += float64(*report.GarbageBytes)
+			replicas += float64(n.Partitions) / float64(c.Layout.Params.Partitions)
+		}
+	}
+	return int64(sum / max(1, replicas)), err
 }
 
 // garbageWarnings returns a warning if this node cannot free space. An offline replica is reported without waiting

@@ -38,7 +38,7 @@ func (h *Handler) reclaimWarnings(ctx context.Context, f nodeinfo.Process, c mem
 			Subject: "versions",
 			Title:   "deleted objects in versioned buckets keep their space",
 			Cause:   "Deleting an object only hides its versions.",
-			Remedy:  "In versioned buckets, delete the old versions too, by version ID or with a lifecycle rule.",
+			Remedy:  "In versioned buckets, also run `granary bucket delete-old-versions BUCKET`.",
 		})
 	}
 	if hasTrash {

@@ -21,6 +21,10 @@ import (
 // UsageReport is the response of GET /v1/usage: the space used by nodes, zones, buckets and access keys.
 type UsageReport struct {
 	*health.ClusterSpace
+	// GarbageBytes estimates the size of the overwritten and deleted objects that await garbage collection, before
+	// replication and compression.
+	GarbageBytes int64 `json:"garbage_bytes"`
+
 	Buckets []UsageEntry `json:"buckets"` // largest first
 	// Keys lists the access keys, each with the total usage of the buckets that it owns, largest first.
 	Keys     []UsageEntry    `json:"keys"`
@@ -35,6 +39,9 @@ type UsageEntry struct {
 	Bytes   int64  `json:"bytes"` // as charged to quotas; see Usage.ChargedBytes
 	// TrashBytes is the size of a trash that has an allowance of its own, and is not included in Bytes.
 	TrashBytes int64 `json:"trash_bytes,omitempty"`
+	// OldVersionBytes is the size of the noncurrent versions and delete markers, with their metadata. It equals
+	// TrashBytes if that is present, and is otherwise a part of Bytes.
+	OldVersionBytes int64 `json:"old_version_bytes"`
 	bucketapi.Quota
 	// FreeBytes is how much more can be stored: the minimum of the remaining quota, the owner's remaining
 	// quota and the cluster's free space. It is 0 while the trash of a place is full.
@@ -88,6 +95,9 @@ func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, er
 		return out, err
 	}
 	out.ClusterSpace = s.Space()
+	if out.GarbageBytes, err = h.estimateClusterGarbage(r.Ctx); err != nil {
+		return out, err
+	}
 	out.Warnings = health.Warnings{}
 	for _, n := range out.Nodes {
 		var process *nodeinfo.Process
@@ -160,15 +170,20 @@ func (h *Handler) bucketUsages(ctx context.Context, buckets []bucket.Bucket) ([]
 			if u.TrashBytes != nil {
 				list[i].TrashBytes = *u.TrashBytes
 			}
+			list[i].OldVersionBytes = u.OldVersionBytes
 		}
 		return nil
 	})
 }
 
+// CurrentBytes returns the size of everything but the old versions.
+func (e UsageEntry) CurrentBytes() int64 { return e.Bytes - max(0, e.OldVersionBytes-e.TrashBytes) }
+
 // addUsage returns e with the objects and bytes of o added.
 func (e UsageEntry) addUsage(o UsageEntry) UsageEntry {
 	e.Objects = e.Objects + o.Objects
 	e.Bytes = e.Bytes + o.Bytes
+	e.OldVersionBytes += o.OldVersionBytes
 	e.Error = cmp.Or(e.Error, o.Error)
 	return e
 }

@@ -144,7 +144,7 @@ func (n *fullNode) measureFileSystems(process *nodeinfo.Process) {
 }
 
 // measureOtherFiles estimates the space that the files of other programs take on the disks that are filling up, and
-// returns the space that granary takes there for comparison. Without fileSystems, the estimate includes the reserve.
+// returns the space that granary takes there for comparison.
 func (n fullNode) measureOtherFiles() (other, own int64) {
 	other, own = n.Other, n.Used
 	if n.IsLimitedByMetadata {

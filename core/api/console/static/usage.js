@@ -85,9 +85,13 @@ const usageBar = (name, f) =>
   );
 
 const rankings = usage => [
+  usage.garbage_bytes > 0 && h("small", `${formatSize(usage.garbage_bytes)} of deleted data awaits collection.`),
   ranking("buckets", usage.buckets, b => path`#bucket?name=${b.name}`),
   ranking("keys", usage.keys, k => path`#key?id=${k.id}`),
 ];
+
+// listSizes returns the current, old and available bytes. A trash with an allowance is not a part of bytes.
+const listSizes = s => [s.trash_bytes ? s.bytes : s.bytes - s.old_version_bytes, s.old_version_bytes, s.free_bytes];
 
 function ranking(kind, list, toURL) {
   const unknown = list.filter(s => s.error).length;
@@ -95,14 +99,14 @@ function ranking(kind, list, toURL) {
     "Largest " + kind,
     unknown && h("small", `${formatNumber(unknown)} could not be counted.`),
     table(
-      ["Name", "Objects", "Size", "Available"],
+      ["Name", "Objects", "Current", "Old versions", "Available"],
       list
         .slice(0, rankingSize)
         .map(s => [
           link(toURL(s), displayName(s)),
           ...(s.error
-            ? ["unknown", "", ""]
-            : [formatNumber(s.objects), formatSize(s.bytes), formatSize(s.free_bytes)]),
+            ? ["unknown", "", "", ""]
+            : [formatNumber(s.objects), ...listSizes(s).map(n => formatSize(n))]),
         ]),
       `No ${kind} yet.`,
     ),

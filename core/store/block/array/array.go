@@ -337,7 +337,10 @@ func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {
 		}
 		a.recordResult(m, event, u.ReadOnly)
 		if m.Weight > 0 { // a weight of 0 means that the disk is being drained
-			*sum = block.DiskUsage{Total: sum.Total + u.Total, Free: sum.Free + u.Free, ReadOnly: u.ReadOnly}
+			sum.Total += u.Total
+			sum.Free += u.Free
+			sum.Reserved += u.Reserved
+			sum.ReadOnly = u.ReadOnly
 		}
 		return nil
 	})

@@ -143,6 +143,8 @@ func lastHashOf(shard byte) Hash {
 type DiskUsage struct {
 	Total int64
 	Free  int64 // space available to Write, excluding any reserve
+	// Reserved is the space that is not available to Write, although neither data nor other programs take it.
+	Reserved int64
 	// ReadOnly is nil, or the ErrDiskReadOnly that Write would return.
 	ReadOnly error
 }

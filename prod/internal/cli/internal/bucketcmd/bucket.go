@@ -37,13 +37,18 @@ func (c bucketCreateCmd) Run(a *app.App) error {
 	})
 }
 
-type bucketDeleteCmd struct {
-	Name string `arg:"" help:"Bucket name. The bucket must be empty."`
+type bucketTransferCmd struct {
+	Name  string `arg:"" help:"Bucket name."`
+	Owner string `required:"" placeholder:"KEY" help:"Access key or user/NAME that gets the bucket and its usage."`
 }
 
-// Run deletes a bucket.
-func (c bucketDeleteCmd) Run(a *app.App) error {
-	return app.CallAndPrintSuccess(a, admin.DeleteBucket.For(c.Name), nil, "deleted bucket %s\n", c.Name)
+// Run gives a bucket to another owner.
+func (c bucketTransferCmd) Run(a *app.App) error {
+	in := bucketapi.TransferBucketRequest{Owner: c.Owner}
+	return app.CallAndPrint(a, admin.TransferBucket.For(c.Name), in, func(b bucketapi.Bucket) {
+		a.Printf("bucket %s now belongs to %s, and the former owner has lost its grant\nCheck the remaining access "+
+			"with granary bucket info %[1]s\n", b.Name, accesscmd.FormatKey(b.OwnerName, b.Owner))
+	})
 }
 
 type bucketInfoCmd struct {

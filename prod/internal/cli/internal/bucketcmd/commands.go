@@ -4,7 +4,8 @@ package bucketcmd
 type Bucket struct {
 	List        bucketListCmd        `cmd:"" help:"List buckets."`
 	Create      bucketCreateCmd      `cmd:"" help:"Create a bucket."`
-	Delete      bucketDeleteCmd      `cmd:"" help:"Delete an empty bucket."`
+	Delete      bucketDeleteCmd      `cmd:"" help:"Delete a bucket."`
+	Transfer    bucketTransferCmd    `cmd:"" help:"Give a bucket to another owner."`
 	Info        bucketInfoCmd        `cmd:"" help:"Show a bucket's settings, usage and permissions."`
 	Allow       bucketAllowCmd       `cmd:"" help:"Grant an access key permissions on a bucket."`
 	Deny        bucketDenyCmd        `cmd:"" help:"Revoke an access key's permissions on a bucket."`
@@ -28,6 +29,8 @@ type Bucket struct {
 
 	StorageClass bucketClassCmd        `cmd:"" help:"Show or set the storage class of new objects."`
 	OfflineReads bucketOfflineReadsCmd `cmd:"" help:"Show or set whether a node that is cut off serves reads."`
+
+	DeleteOldVersions bucketOldVersionsCmd `cmd:"" help:"Permanently delete a bucket's old versions now."`
 }
 
 // Webhook holds the subcommands of granary webhook.

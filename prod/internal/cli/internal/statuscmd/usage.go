@@ -21,7 +21,8 @@ type Usage struct {
 func (u Usage) Run(a *app.App) error {
 	return app.CallAndPrint(a, admin.GetUsage, nil, func(f statusapi.UsageReport) {
 		printFreeSpace(a, f.ClusterSpace)
-		t := a.NewTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
+		printStoredData(a, f)
+		t := a.NewTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "RESERVE", "FREE", "FULL", "DAYS LEFT")
 		for _, zone := range f.Zones {
 			addUsageRow(t, zone.Zone, "(all)", zone.SpaceUsage)
 			for _, n := range f.Nodes {
@@ -65,18 +66,33 @@ func printFreeSpace(a *app.App, s *health.ClusterSpace) {
 	}
 }
 
+// printStoredData prints the three kinds of data that take space, before replication and compression.
+func printStoredData(a *app.App, report statusapi.UsageReport) {
+	var current, old int64
+	atLeast := ""
+	for _, b := range report.Buckets {
+		current += b.CurrentBytes()
+		old += b.OldVersionBytes
+		if b.Error != "" {
+			atLeast = "at least "
+		}
+	}
+	a.Printf("stored: %s%s of current objects, %s of old versions, and %s of deleted data that awaits collection\n",
+		atLeast, display.Size(current), display.Size(old), display.Size(report.GarbageBytes))
+}
+
 // addUsageRow adds the space usage of a zone or a node to the table.
 func addUsageRow(t *app.Table, zone, node string, f health.SpaceUsage) {
 	if f.Unknown {
-		t.AddRow(zone, node, display.Size(f.Capacity), "unknown", "", "", "", "")
+		t.AddRow(zone, node, display.Size(f.Capacity), "unknown", "", "", "", "", "")
 		return
 	}
 	days := ""
 	if f.DaysLeft > 0 {
 		days = fmt.Sprint(f.DaysLeft)
 	}
-	t.AddRow(zone, node, display.Size(f.Capacity), display.Size(f.Used), display.Size(f.Other), display.Size(f.Free),
-		fmt.Sprintf("%d %%", f.Percent), days)
+	t.AddRow(zone, node, display.Size(f.Capacity), display.Size(f.Used), display.Size(f.Other),
+		display.Size(f.Reserved), display.Size(f.Free), fmt.Sprintf("%d %%", f.Percent), days)
 }
 
 // printMetadataDisks prints a table of the nodes that have a separate metadata disk, if there are any.
@@ -96,20 +112,20 @@ func printMetadataDisks(a *app.App, nodes []health.NodeSpace) {
 
 // printUsageTable prints the space usage of buckets or access keys. Without --all it prints only the largest.
 func (u Usage) printUsageTable(a *app.App, head string, list []statusapi.UsageEntry) {
-	t, shown := a.NewTable("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
+	t, shown := a.NewTable("\n"+head, "OBJECTS", "CURRENT", "OLD VERSIONS", "QUOTA", "AVAILABLE"), len(list)
 	if !u.All {
 		shown = min(shown, maxBucketsShown)
 	}
 	for _, s := range list[:shown] {
 		name, quota := cmp.Or(s.Name, s.ID), display.Quota(s.Quota)
-		size := display.Size(s.Bytes)
+		old := display.Size(s.OldVersionBytes)
 		if s.TrashBytes > 0 {
-			size += " + " + display.Size(s.TrashBytes) + " in the trash"
+			old += " in the trash"
 		}
 		if s.Error != "" {
-			t.AddRow(name, "", "unknown", quota, "")
+			t.AddRow(name, "", "unknown", "", quota, "")
 		} else {
-			t.AddRow(name, s.Objects, size, quota, display.Size(s.FreeBytes))
+			t.AddRow(name, s.Objects, display.Size(s.CurrentBytes()), old, quota, display.Size(s.FreeBytes))
 		}
 	}
 	t.W.Flush()

@@ -55,14 +55,20 @@ func NewBallast(dir string, log *telemetry.Log) *Ballast {
 	return b
 }
 
+// BallastSize returns the size of the ballast in a data directory, or 0 if it has none.
+func BallastSize(dir string) int64 {
+	info, err := os.Stat(filepath.Join(dir, BallastName))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
 // measure returns the current and the full size of the file, and the free space that statfs reports. The last two are
 // zero if statfs fails, which the node's status reports.
 func (b *Ballast) measure() (held, full, free int64) {
-	if info, err := os.Stat(filepath.Join(b.dir, BallastName)); err == nil {
-		held = info.Size()
-	}
 	total, free, _ := b.space()
-	return held, min(BallastMax, total/8), free
+	return BallastSize(b.dir), min(BallastMax, total/8), free
 }
 
 // resize replaces the file, since only a deletion is sure to need no space.
