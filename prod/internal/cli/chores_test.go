@@ -93,6 +93,48 @@ func TestChores(t *testing.T) {
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
 }
 
+// TestDeparture takes three nodes down to one. The first to leave is already off.
+func TestDeparture(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startNode("alpha", "granary init --zone paris --zones 3")
+	s.startNode("beta", "granary join TOKEN --zone lyon")
+	s.startNode("gamma", "granary join TOKEN --zone lille")
+	s.awaitSettled()
+	s.run(withBuckets("photos") + "head -c 3000000 /dev/urandom >files/film\n" + withObjects)
+	s.find(`(?s)TWO replicas remain.*Now it survives the loss of any zone.*confirm with --yes`,
+		"! granary node remove gamma")
+
+	s.stopNode("gamma")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.find("node gamma is offline.*nothing was changed", "! granary node remove beta --yes")
+	s.run("granary layout show >shown; ! grep staged shown")
+
+	// The command applies nothing that somebody else has staged, and continues from its own staged changes.
+	s.run("granary layout assign beta --capacity 1G")
+	s.find("other changes that were staged earlier", "! granary node remove gamma --yes")
+	s.run("granary layout assign beta --capacity 2G")
+	for range 2 {
+		s.find(`(?s)removed node gamma.*still holds your data and the secrets`, "granary node remove gamma --yes")
+	}
+	s.find("intact: every verified object has 2 replicas", "granary verify --full --wait")
+
+	s.at = "beta"
+	s.find("such as alpha; nothing was changed", "! granary node remove beta --yes")
+	s.at = "alpha"
+	s.stopNode("beta")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.find("cannot change the cluster alone", "! granary node remove beta --yes")
+	s.startNode("beta", "granary server")
+	s.awaitSettled()
+	s.find(`(?s)ONE replica remains.*removed node beta`, "granary node remove beta --yes")
+	s.stopNode("beta")
+	s.awaitSettled()
+	s.find("only storage node", "! granary node remove alpha --yes")
+	s.run("echo new >files/new\n" + withObjects)
+	s.find("intact: every verified object has 1 replica", "granary verify --full --wait")
+}
+
 // The new node takes over the data even if the old one has been removed since the invitation.
 func TestReplacementOfRemovedNode(t *testing.T) {
 	t.Parallel()

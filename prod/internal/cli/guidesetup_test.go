@@ -172,7 +172,7 @@ var guides = map[string]guide{
 		before: hooks{
 			"--replace lille": func(s *sandbox) {
 				loseNode(s, "gamma")
-				defines("--replace lille", "--replace gamma --yes", "remove lyon", "remove beta")(s)
+				defines("--replace lille", "--replace gamma --yes", "remove lyon", "remove beta --yes")(s)
 			},
 			"join TOKEN": func(s *sandbox) {
 				s.define("join TOKEN", "join "+s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes"))
@@ -182,13 +182,12 @@ var guides = map[string]guide{
 				s.find(`node3 +lille`, "granary node list")
 				s.define("join TOKEN", "join TOKEN")
 			},
-			"layout remove lyon": (*sandbox).awaitSettled,
-			"node remove lyon":   (*sandbox).awaitSettled,
+			"node remove lyon": (*sandbox).awaitSettled,
 		},
 	},
 	"replace-open-node": replaceOpenNodeGuide,
 	"disk-space": {
-		setup:  withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",
+		setup:  withBuckets("videos") + "granary import files videos",
 		before: hooks{"layout assign": defines("2T", "3G")},
 	},
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},

@@ -25,17 +25,15 @@ var replaceOpenNodeGuide = guide{
 			s.at = "gamma"
 			s.define("ID", s.nodes["node3"].awaitOutput(`granary node connect (\w+) `)[1])
 		},
-		"layout remove": func(s *sandbox) {
-			s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == statusapi.Degraded })
-		},
 		"node remove": func(s *sandbox) {
-			s.awaitStatus(func(status statusapi.Status) bool { return status.Cluster.Migration == nil })
+			s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == statusapi.Degraded })
 		},
 	},
 	check: func(s *sandbox) {
 		s.at = "node3"
 		s.awaitSettled()
-		s.runLines("echo new > files/new\n" + withObjects + "granary verify --full --wait")
+		s.runLines("echo new > files/new\n" + withObjects)
+		s.find("has 3 replicas", "granary verify --full --wait") // the new node has kept their number up
 	},
 }
 
@@ -55,6 +53,6 @@ func loseOnlyOpenNode(s *sandbox) {
 	if !strings.Contains(text, "granary node invite --at") || strings.Contains(text, "granary init") {
 		s.t.Errorf("the failed join gives the wrong advice:\n%s", text)
 	}
-	defines("paris.example.org", address, "dbv7tnwo", "alpha",
+	defines("paris.example.org", address, "dbv7tnwo", "alpha --yes",
 		"granary join", "GRANARY_PEERS_ADVERTISE="+address+" granary join")(s)
 }

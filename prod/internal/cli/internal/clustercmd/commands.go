@@ -6,7 +6,7 @@ import "granary/prod/internal/cli/internal/repaircmd"
 type Node struct {
 	List       nodeListCmd         `cmd:"" help:"List the nodes of the cluster."`
 	Invite     nodeInviteCmd       `cmd:"" help:"Issue a one-time join token for a new node."`
-	Remove     nodeRemoveCmd       `cmd:"" help:"Permanently remove a node from the cluster."`
+	Remove     nodeRemoveCmd       `cmd:"" help:"Move a node's data to the others, and remove it for good."`
 	OKToStop   nodeOKToStopCmd     `cmd:"" help:"Check whether a node or zone can be stopped safely."`
 	Restart    nodeRestartCmd      `cmd:"" help:"Safely restart this node, or all nodes in turn."`
 	Connect    nodeConnectCmd      `cmd:"" help:"Give this node the new address of another node."`

@@ -7,6 +7,7 @@ import (
 	"granary/core/api/admin/clusterapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/servercmd"
 	"granary/prod/internal/cli/internal/statuscmd"
 )
 
@@ -20,6 +21,7 @@ func (nodeListCmd) Run(a *app.App) error {
 type nodeRemoveCmd struct {
 	Node string `arg:"" help:"Node name, ID or ID prefix."`
 	Now  bool   `help:"Evict a stolen node immediately, even if it stores data or is still running."`
+	Yes  bool   `help:"Confirm the plan for a node that stores data."`
 }
 
 // Run removes a node from the cluster.
@@ -27,8 +29,7 @@ func (c nodeRemoveCmd) Run(a *app.App) error {
 	if c.Now {
 		return c.evictNode(a)
 	}
-	return app.CallAndPrintSuccess(a, admin.RemoveNode.For(c.Node), nil,
-		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n", c.Node)
+	return servercmd.RemoveNode(a, c.Node, c.Yes)
 }
 
 // evictNode removes a stolen node immediately, without waiting for its data to migrate.

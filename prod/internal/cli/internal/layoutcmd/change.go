@@ -17,6 +17,8 @@ type Change struct {
 	Stage func() error
 	// Nodes has the IDs of the nodes whose roles it changes.
 	Nodes []string
+	// Params, if not nil, are the parameters that it stages.
+	Params *layoutapi.Params
 	// Confirm has the codes of the plan's warnings that the operator has accepted.
 	Confirm []string
 	// WaitAdvice, if not empty, follows the notice about an earlier migration. It begins with a line break.
@@ -78,7 +80,8 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 // findConcern returns the reason why a plan needs the operator's confirmation, or "".
 func (c Change) findConcern(staged layoutapi.Layout, p layoutapi.Plan) string {
 	isForeign := func(change layoutapi.RoleChange) bool { return !slices.Contains(c.Nodes, change.Node) }
-	if staged.StagedParams != nil || slices.ContainsFunc(staged.Staged, isForeign) {
+	hasForeignParams := staged.StagedParams != nil && (c.Params == nil || *c.Params != *staged.StagedParams)
+	if hasForeignParams || slices.ContainsFunc(staged.Staged, isForeign) {
 		return "it includes other changes that were staged earlier"
 	}
 	isUnconfirmed := func(n plan.Notice) bool { return n.Confirm && !slices.Contains(c.Confirm, string(n.Code)) }

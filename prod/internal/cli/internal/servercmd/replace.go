@@ -101,7 +101,7 @@ func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
 
 	// Any storage node can complete a replacement, so this one need not be the successor.
 	a.PrintfUnlessJSON("Node %s has been replaced, and is no longer a member. If that machine made the nightly "+
-		"backup, or clients used its address, move those to another node.\n", name)
+		"backup, or clients used its address, move those to another node.\n%s", name, wipeAdvice)
 	return nil
 }
 
@@ -153,18 +153,19 @@ func checkEnoughNodesRemain(a *app.App, server *app.Client, old statusapi.Node) 
 		return err
 	}
 
-	remaining := 0
-	for _, n := range s.Nodes {
-		if n.ID != old.ID && !n.Removed && capacityAfterStaging(n) > 0 {
-			remaining++
-		}
-	}
-	if s.Cluster == nil || remaining >= s.Cluster.Replicas {
+	if s.Cluster == nil || len(listRemainingNodes(s.Nodes, old)) >= s.Cluster.Replicas {
 		return nil
 	}
 	return fmt.Errorf("this node already stores data, and without %s the cluster would have too few nodes for its %d "+
 		"replicas; nothing was changed.\nTo replace that node with a new machine, run:\n  granary node invite "+
 		"--replace %s%s", old.Name, s.Cluster.Replicas, display.ShortID(old.ID), a.FormatDataDirFlag())
+}
+
+// listRemainingNodes returns the nodes other than old that store data once the staged changes are applied.
+func listRemainingNodes(nodes []statusapi.Node, old statusapi.Node) []statusapi.Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n statusapi.Node) bool {
+		return n.ID == old.ID || n.Removed || capacityAfterStaging(n) == 0
+	})
 }
 
 // capacityAfterStaging returns the capacity that a node has once the staged changes are applied.
@@ -209,13 +210,7 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 		return err
 	}
 
-	lossAdvice := ""
-	if live.Replicas == 2 && !old.Connected && !old.Lost && !old.Removed {
-		lossAdvice = fmt.Sprintf("\nWith two replicas, the copying cannot end while the old node might return. If it "+
-			"is gone for good, run this in another terminal:\n  granary node accept-loss %s --yes%s",
-			display.ShortID(old.ID), a.FormatDataDirFlag())
-	}
-
+	lossAdvice := adviseOnDeadReplica(a, live, old)
 	if !isHandoverApplied(live, self, old.ID) {
 		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm, WaitAdvice: lossAdvice}
 		change.Stage = func() error { return stageHandover(a, server, self, old.ID, repeat) }
@@ -235,6 +230,17 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 	return removeWhenUnneeded(a, server, old.ID)
 }
 
+// adviseOnDeadReplica returns the advice for a migration that would wait for the old node forever, or "". It begins
+// with a line break.
+func adviseOnDeadReplica(a *app.App, live layoutapi.Layout, old statusapi.Node) string {
+	if live.Replicas != 2 || old.Connected || old.Lost || old.Removed {
+		return ""
+	}
+	return fmt.Sprintf("\nWith two replicas, the copying cannot end while the old node might return. If it "+
+		"is gone for good, run this in another terminal:\n  granary node accept-loss %s --yes%s",
+		display.ShortID(old.ID), a.FormatDataDirFlag())
+}
+
 // stageHandover stages the removal of the old node's role, if that is still necessary. It reads the state
 // again, because it follows a wait for an earlier migration. Meanwhile, somebody may have reverted the
 // successor's role, or have accepted the loss of the old node, which also stages the removal.
@@ -246,7 +252,16 @@ func stageHandover(a *app.App, server *app.Client, self, oldID, repeat string) e
 	if err := checkHasCapacity(a, successor, repeat); err != nil {
 		return err
 	}
+	return stageRoleRemoval(a, server, oldID)
+}
 
+// isRemovalStaged reports whether the staged changes take away the role of a node.
+func isRemovalStaged(live layoutapi.Layout, id string) bool {
+	return slices.ContainsFunc(live.Staged, func(c layoutapi.RoleChange) bool { return c.Node == id && c.To == nil })
+}
+
+// stageRoleRemoval stages the removal of a node's role, unless that has been done.
+func stageRoleRemoval(a *app.App, server *app.Client, oldID string) error {
 	old, err := FindNode(a, server, oldID)
 	if err != nil {
 		return err
@@ -255,9 +270,7 @@ func stageHandover(a *app.App, server *app.Client, self, oldID, repeat string) e
 	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
 		return err
 	}
-	isRemovalStaged := slices.ContainsFunc(live.Staged,
-		func(c layoutapi.RoleChange) bool { return c.Node == oldID && c.To == nil })
-	if isRemovalStaged || old.Removed || !hasRole(live, oldID) {
+	if isRemovalStaged(live, oldID) || old.Removed || !hasRole(live, oldID) {
 		return nil
 	}
 	return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: oldID}, nil)
@@ -305,7 +318,7 @@ func removeWhenUnneeded(a *app.App, server *app.Client, id string) error {
 	const quietAttempts = 30 // the reports of the nodes lag behind the end of a migration
 	for attempt := 1; ; attempt++ {
 		err := admin.RemoveNode.For(id).Call(a.Ctx, server, nil, nil)
-		if refused, ok := errors.AsType[*route.Error](err); !ok || refused.Code != "node_has_data" {
+		if !isStillNeeded(err) {
 			return err
 		}
 		if attempt == quietAttempts {
@@ -313,6 +326,12 @@ func removeWhenUnneeded(a *app.App, server *app.Client, id string) error {
 		}
 		a.SleepPollInterval()
 	}
+}
+
+// isStillNeeded reports whether err is the refusal to remove a node that stores data.
+func isStillNeeded(err error) bool {
+	refused, ok := errors.AsType[*route.Error](err)
+	return ok && refused.Code == "node_has_data"
 }
 
 // findPredecessor returns an offline storage node that this node may have been meant to replace: one with its name, or

@@ -1,0 +1,193 @@
+package servercmd
+
+import (
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/core/layout"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/layoutcmd"
+)
+
+// wipeAdvice ends the output of a command that has removed a node.
+const wipeAdvice = "That machine still holds your data and the secrets of your access keys. Stop granary there,\n" +
+	"and delete its data directory and block directories. Deleted files can be recovered, so erase a disk that\n" +
+	"changes hands, for example with shred. Otherwise rotate all keys: see docs/how-to/security-incidents.md\n"
+
+// RemoveNode moves a node's data to the other nodes, and removes it from the cluster. It shows its plan and asks,
+// unless the node is not needed any more. Each step is derived from the state of the cluster, so a repetition continues
+// where an interrupted call has stopped.
+func RemoveNode(a *app.App, nameOrID string, isConfirmed bool) error {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	err = admin.RemoveNode.For(nameOrID).Call(a.Ctx, server, nil, nil)
+	if isStillNeeded(err) {
+		d := departure{a: a, server: server}
+		err = d.run(nameOrID, isConfirmed, err)
+	}
+	if err != nil {
+		return err
+	}
+	return a.PrintResult(route.EmptyResponse{}, func() {
+		a.Printf("removed node %s; it can rejoin only with an empty data directory\n%s", nameOrID, wipeAdvice)
+	})
+}
+
+// departure is the removal of a node that the cluster still needs.
+type departure struct {
+	a      *app.App
+	server *app.Client
+	old    statusapi.Node
+	live   layoutapi.Layout
+}
+
+// run plans, confirms and performs the departure. refusal is the reason why the node could not be removed at once.
+func (d *departure) run(nameOrID string, isConfirmed bool, refusal error) (err error) {
+	if d.old, err = FindNode(d.a, d.server, nameOrID); err != nil {
+		return err
+	}
+	if err := admin.GetLayout.Call(d.a.Ctx, d.server, nil, &d.live); err != nil {
+		return err
+	}
+
+	var change layoutcmd.Change
+	step := fmt.Sprintf("Wait until the cluster no longer needs it. At present, %v", refusal)
+	if hasRole(d.live, d.old.ID) {
+		if change, step, err = d.planLayoutChange(); err != nil {
+			return err
+		}
+	}
+	state := display.Choose(d.old.Connected, "which must keep running until the last step", "which is offline")
+	heading := fmt.Sprintf("To remove node %s (%s), %s, this command will:", d.old.Name, display.ShortID(d.old.ID),
+		state)
+	steps := []string{step, "Remove the node from the cluster, for good. If it was stolen, use --now instead."}
+	if err := d.a.ConfirmPlan(isConfirmed, heading, steps); err != nil {
+		return err
+	}
+
+	change.WaitAdvice = adviseOnDeadReplica(d.a, d.live, d.old)
+	if change.Stage != nil {
+		if err := change.Apply(d.a, d.server); err != nil {
+			return err
+		}
+	}
+	notice := "The other nodes are taking over the data. If you interrupt this command, that continues; repeat the " +
+		"command to complete the removal."
+	if err := layoutcmd.AwaitMigration(d.a, d.server, notice+change.WaitAdvice); err != nil {
+		return err
+	}
+	return removeWhenUnneeded(d.a, d.server, d.old.ID)
+}
+
+// planLayoutChange returns the change that takes the node out of the layout, and its description. It stages nothing.
+func (d *departure) planLayoutChange() (change layoutcmd.Change, step string, err error) {
+	var nodes []statusapi.Node
+	if err := admin.ListNodes.Call(d.a.Ctx, d.server, nil, &nodes); err != nil {
+		return change, "", err
+	}
+
+	// A node that has joined but has no data yet counts too, so that its arrival prevents a loss of replicas.
+	remaining := listRemainingNodes(nodes, d.old)
+	params := fitParams(d.live.Params, remaining)
+	if err := d.checkRemainingNodes(remaining, params); err != nil {
+		return change, "", err
+	}
+
+	request := layoutapi.SimulateRequest{Staged: true}
+	if !isRemovalStaged(d.live, d.old.ID) && !d.old.Removed {
+		request.Remove = []string{d.old.ID}
+	}
+	if params != d.live.Params {
+		request.Replicas, request.MinZones = &params.Replicas, &params.MinZones
+		request.MinRegions = &params.MinRegions
+	}
+	var simulation layoutapi.LayoutSimulation
+	if err := admin.SimulateLayout.Call(d.a.Ctx, d.server, request, &simulation); err != nil {
+		return change, "", fmt.Errorf("%w\nNothing was changed. See also granary layout params", err)
+	}
+
+	change = layoutcmd.Change{Nodes: []string{d.old.ID}, Params: &params}
+	change.Stage = func() error {
+		if err := stageRoleRemoval(d.a, d.server, d.old.ID); err != nil {
+			return err
+		}
+		if params == d.live.Params {
+			return nil
+		}
+		return admin.StageParams.Call(d.a.Ctx, d.server, request.StageParamsRequest, nil)
+	}
+
+	step = "Let the other nodes take over its data, while clients go on working." + describeProtection(d.live, params)
+	for _, n := range remaining {
+		if !hasRole(d.live, n.ID) {
+			step += "\nNode " + n.Name + ", which has joined, gets its share."
+			change.Nodes = append(change.Nodes, n.ID)
+		}
+	}
+	for _, warning := range simulation.Report.Warnings {
+		if warning.Confirm {
+			step += "\nWarning: " + warning.Text + "."
+			change.Confirm = append(change.Confirm, string(warning.Code))
+		}
+	}
+	return change, step, nil
+}
+
+// fitParams returns the parameters of a layout, lowered as far as a set of storage nodes cannot satisfy them.
+func fitParams(p layoutapi.Params, nodes []statusapi.Node) layoutapi.Params {
+	zones, regions := map[string]bool{}, map[string]bool{}
+	for _, n := range nodes {
+		zones[n.Zone], regions[layout.ZoneName(n.Zone).Region()] = true, true
+	}
+	p.Replicas = min(p.Replicas, len(nodes))
+	p.MinZones = min(p.MinZones, len(zones))
+	p.MinRegions = min(p.MinRegions, len(regions))
+	return p
+}
+
+// checkRemainingNodes returns an error if the departure could not finish, or would stop a working cluster.
+func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layoutapi.Params) error {
+	offline := slices.IndexFunc(remaining, func(n statusapi.Node) bool { return !n.Connected })
+	isAbsent := !d.old.Connected && !d.old.Lost && !d.old.Removed
+	switch {
+	case len(remaining) == 0:
+		return fmt.Errorf("node %s is the only storage node, so no other can take over its data; nothing was changed",
+			d.old.Name)
+	case !slices.ContainsFunc(remaining, func(n statusapi.Node) bool { return n.Self }):
+		return fmt.Errorf("only a storage node that stays can remove another, so run this command on one of those, "+
+			"such as %s; nothing was changed", remaining[0].Name)
+	case isAbsent && d.live.Replicas == 1:
+		return fmt.Errorf("node %s is offline, and has the only replica of its data: bring it back, or see "+
+			"docs/how-to/last-resorts.md", d.old.Name)
+	case isAbsent && len(remaining) == 1:
+		return fmt.Errorf("node %s is offline, and the other node cannot change the cluster alone; nothing was "+
+			"changed.\nBring it back or, if it is gone for good, see granary status", d.old.Name)
+	case offline >= 0 && params.Replicas < d.live.Replicas:
+		return fmt.Errorf("node %s is offline, and a cluster with fewer replicas could not do without it; nothing was "+
+			"changed.\nBring it back or, if it is gone for good, remove it first", remaining[offline].Name)
+	}
+	return nil
+}
+
+// describeProtection returns the lines of a plan about the consequences of the new number of replicas, or "".
+func describeProtection(live layoutapi.Layout, next layoutapi.Params) string {
+	const alternative = "\nTo keep the replicas, replace the node instead: see granary node invite --replace."
+	switch {
+	case live.Replicas == 1:
+		return "\nThe only copy of that data MOVES, so make a backup first."
+	case next.Replicas == live.Replicas:
+		return ""
+	case next.Replicas == 1:
+		return "\nONE replica remains: if a disk fails, only a backup has its data." + alternative
+	case next.Replicas == 2:
+		return "\nTWO replicas remain: either node has all data, but writes fail while one is off." + alternative
+	}
+	return alternative
+}
