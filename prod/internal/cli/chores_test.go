@@ -39,14 +39,20 @@ func TestChores(t *testing.T) {
 	s.run("mv second dead")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Storage.Disks[1].Error != "" })
 	s.find(`(?s)/second .* offline\n.*granary disk replace \S+/second`, "granary disk list")
-	s.find("stop it, and repeat this command", "! "+replace)
-	s.stopNode("alpha")
 	s.run("cp -a beta/blocks second")
 	s.find("has blocks, so it is not a new one", "! "+replace)
-	s.run("rm -r second; " + replace + "; " + replace)
-	s.startNode("alpha", "granary server")
+	s.find(`(?s)Restart the node.*capacity is now 2.5 GB.*copying its blocks back`,
+		"rm -r second; "+replace+" --capacity 2500M")
 	s.awaitSettled()
 	s.find("second is in use", replace)
+
+	s.stopNode("alpha")
+	s.find("start the node, and repeat this command", "rm -r second; "+replace+"; "+replace)
+	s.startNode("alpha", "granary server")
+	s.awaitSettled()
+	s.find("second is in use", replace+"; test ! -e second/REPLACEMENT")
+	s.find("there is no node in",
+		"mkdir new; ! granary disk replace new/blocks --allow-unmounted --yes -d new; rmdir new")
 
 	s.stopNode("gamma")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
@@ -90,6 +96,22 @@ func TestChores(t *testing.T) {
 	s.awaitStatus(func(status statusapi.Status) bool {
 		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Removed })
 	})
+	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
+}
+
+// A node whose only block disk has failed restarts with the new one.
+func TestReplacementOfOnlyBlockDisk(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.run("mkdir disk")
+	s.startNode("alpha", "granary init --zone paris --set data.block_dir="+s.dir+"/disk")
+	s.startNode("beta", "granary join TOKEN --zone lyon")
+	s.startNode("gamma", "granary join TOKEN --zone lille")
+	s.awaitSettled()
+	s.run(withBuckets("photos") + "head -c 99999 /dev/urandom >files/film\n" + withObjects + "mv disk dead")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.find("copying its blocks back", "granary disk replace disk --allow-unmounted --yes")
+	s.awaitSettled()
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
 }
 

@@ -14,6 +14,7 @@ import (
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/sched"
+	"granary/prod/internal/telemetry"
 )
 
 // ErrUnsuitableCopy means that a new node cannot use the copy of another node's block disk.
@@ -21,6 +22,10 @@ var ErrUnsuitableCopy = errors.New("this disk cannot fill a new node")
 
 // ErrNotMounted means that a block directory has lost its own file system, and is now on the one around it.
 var ErrNotMounted = errors.New("no file system is mounted")
+
+// AllowUnmountedMarker is the entry of a diskfs.ReplacementMarker that stands for the argument allowUnmounted of
+// AdoptDisk.
+const AllowUnmountedMarker = "allow-unmounted"
 
 // AdoptDisk makes a configured block directory a disk of the stopped node, whatever the disk's DISK file and the data
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
@@ -43,6 +48,34 @@ func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 		}
 	}
 	return in.adoptConfiguredDisk(i)
+}
+
+// isMarkedReplacement reports whether a block directory has no blocks, and a marker from granary disk replace.
+func isMarkedReplacement(root string) bool {
+	if isHungDir(root) || !hasAnyEntry(root, diskfs.ReplacementMarker) {
+		return false
+	}
+	hasBlocks, err := diskfs.HasBlocks(root)
+	return !hasBlocks && err == nil
+}
+
+// adoptMarkedDisks adopts the disks that granary disk replace has marked, and renews the inspection. A disk that cannot
+// be adopted stays offline. The marker is removed last, so the next start completes an interrupted adoption.
+func (in *Inspection) adoptMarkedDisks(ctx context.Context, log *telemetry.Log) error {
+	for _, root := range listBlockDirs(in.opts.Config.Data) {
+		if !isMarkedReplacement(root) {
+			continue
+		}
+		marker := filepath.Join(root, diskfs.ReplacementMarker)
+		if err := in.AdoptDisk(root, hasAnyEntry(marker, AllowUnmountedMarker)); err != nil {
+			log.Warn("failed to adopt the replacement of a disk", "path", root, "err", err)
+			continue
+		}
+		if err := errors.Join(os.RemoveAll(marker), in.lockAndInspect(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkStillMounted returns ErrNotMounted if a block directory is now on a file system that encloses its recorded mount

@@ -284,6 +284,9 @@ func IsDevDataDir(data string) bool {
 	return err == nil && kind == formatfile.KindDev
 }
 
+// HoldsNode reports whether a directory has the FORMAT file, the key or the metadata of a node, intact or not.
+func HoldsNode(data string) bool { return hasAnyEntry(data, formatName, keyName, metadataName) }
+
 // ConvertDevDataDir permanently converts the data directory of a running --dev store into a cluster node's.
 func ConvertDevDataDir(data string) error {
 	return formatfile.Update(data, func(f *formatfile.File) { f.Kind = formatfile.KindNode })

@@ -66,6 +66,9 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 	}
 	ballast := freespace.NewBallast(in.path, opts.Log)
 	ballast.ReleaseIfDiskFull()
+	if err := in.adoptMarkedDisks(ctx, opts.Log); err != nil {
+		return nil, err
+	}
 	if err := errors.Join(in.initialize(opts.kind(), opts.Init.Requested), in.rebuildFiles()); err != nil {
 		return nil, err
 	}
@@ -172,7 +175,7 @@ func (in *Inspection) checkStart(mayBeLate bool) error {
 			err = errors.Join(err, cause, checkWritableDir(s.opts.Root))
 		}
 		part := local.MemberDisk{Name: s.opts.Root}
-		if cause != nil {
+		if cause != nil && !isMarkedReplacement(s.opts.Root) {
 			part.DiskHealth = local.UnopenedDisk(cause, 0)
 		}
 		parts = append(parts, part)

@@ -15,6 +15,10 @@ import (
 	"granary/prod/internal/pack"
 )
 
+// ReplacementMarker is a directory that marks an empty disk as the replacement of the one that was at its path. Since
+// it is on the new disk, a bare mount point is never mistaken for that.
+const ReplacementMarker = "REPLACEMENT"
+
 // Adopt makes opts.Root a disk that Open accepts with the returned ID. opts.ID is the disk that was expected there,
 // or zero. No block is changed, and Adopt can be repeated after a crash.
 //

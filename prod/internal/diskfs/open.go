@@ -196,7 +196,7 @@ func IsIgnorable(name string) bool {
 // checkNoUnrelatedFiles rejects a directory without a DISK file, unless it contains only files from an interrupted
 // Open.
 func (d *Disk) checkNoUnrelatedFiles() error {
-	ours := map[string]bool{"blocks": true, "tmp": true, lockName: true}
+	ours := map[string]bool{"blocks": true, "tmp": true, lockName: true, ReplacementMarker: true}
 	entries, err := os.ReadDir(d.opts.Root)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

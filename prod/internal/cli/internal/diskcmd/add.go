@@ -295,7 +295,7 @@ func (c *chore) planRestart(path string) (isPlanned bool, err error) {
 
 // startService starts or restarts the service, and checks that it uses the disk at path.
 func (c *chore) startService(path string) error {
-	if err := c.node.Service.Control(c.a.Ctx, "restart"); err != nil {
+	if err := c.node.Service.Restart(c.a.Ctx); err != nil {
 		return err
 	}
 	return c.checkDiskInUse(path)

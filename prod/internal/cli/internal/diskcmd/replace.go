@@ -1,7 +1,6 @@
 package diskcmd
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/datadir"
 	"granary/prod/internal/diskfs"
 )
 
@@ -18,11 +18,18 @@ type replaceCmd struct {
 	choreFlags
 }
 
+const lostDataDirAdvice = "If the disk of the data directory has failed, run granary status on another node, and " +
+	"replace this node as that advises. For a single node, see \"Lost data directory\" in docs/how-to/recover.md"
+
 // Run makes the node use an empty disk at the path of a failed one.
 func (cmd replaceCmd) Run(a *app.App) error {
 	c, err := newChore(a, cmd.choreFlags)
 	if err != nil {
 		return err
+	}
+	if c.running == nil && !datadir.HoldsNode(c.node.Data.Dir) {
+		return fmt.Errorf("there is no node in %s; nothing was changed.\nIf it is elsewhere, mount its disk, or "+
+			"select it with --data.\n%s", c.node.Data.Dir, lostDataDirAdvice)
 	}
 	path, err := c.findConfiguredDir(cmd.Path)
 	if err != nil {
@@ -34,13 +41,18 @@ func (cmd replaceCmd) Run(a *app.App) error {
 		"see \"Drain a disk\" in docs/how-to/disks.md. This command will:"
 	disk := findDisk(c.running, path)
 	needsReplacement := disk == nil || disk.State.HasFailed()
+	willRun := true
 	if needsReplacement {
 		heading = "To replace the disk " + path + ", this command will:"
-		if err := c.planAdoption(path, disk); err != nil {
+		if err := c.checkEmptyDisk(path, disk); err != nil {
+			return err
+		}
+		c.addStep(func() error { return c.markReplacement(path) }, "Mark the empty disk, so that the node uses it "+
+			"from its next start, and gives up the blocks of the old one.\n%s", describeLoss(c.status.Cluster))
+		if willRun, err = c.planRestart(path); err != nil {
 			return err
 		}
 	}
-	willRun := c.running != nil || c.node.Service != nil
 	adoptionSteps := len(c.steps)
 	if willRun {
 		c.planFittingCapacity()
@@ -56,8 +68,8 @@ func (cmd replaceCmd) Run(a *app.App) error {
 	return a.PrintResult(map[string]any{"path": path, "in_use": willRun}, func() {
 		c.remindOfFstab(path)
 		if !willRun {
-			a.Printf("%s is a block disk of this node. Next: start the node, which then checks which blocks it "+
-				"lacks.\n", path)
+			a.Printf("%s is ready. Next: %s the node, and repeat this command to adjust its capacity.\n", path,
+				display.Choose(c.running != nil, "restart", "start"))
 		} else if needsReplacement {
 			c.printRefillAdvice(path)
 		} else {
@@ -73,9 +85,8 @@ func (c *chore) findConfiguredDir(argument string) (string, error) {
 		return "", err
 	}
 	if dataDir, _ := filepath.Abs(c.node.Data.Dir); path == dataDir {
-		return "", fmt.Errorf("%s is the data directory, without which the node cannot run. If its disk has failed, "+
-			"run granary status on another node, and replace this node as that advises. For a single node, see "+
-			"\"Lost data directory\" in docs/how-to/recover.md", path)
+		return "", fmt.Errorf("%s is the data directory, without which the node cannot run. %s", path,
+			lostDataDirAdvice)
 	}
 
 	// Root creates this directory, so it is never taken from a configuration that the node might have written.
@@ -92,36 +103,17 @@ func (c *chore) findConfiguredDir(argument string) (string, error) {
 		"one, and name that directory", path, strings.Join(paths, ", "))
 }
 
-// planAdoption plans the steps that end with the node using the empty disk at path. disk is nil if the node is stopped.
-func (c *chore) planAdoption(path string, disk *statusapi.BlockDisk) error {
-	if err := c.checkEmptyDisk(path, disk); err != nil {
-		return err
+// markReplacement creates the block directory at path, with the marker that makes the next start adopt it.
+func (c *chore) markReplacement(path string) error {
+	marker := filepath.Join(path, diskfs.ReplacementMarker)
+	dirs := []string{path, marker}
+	if c.AllowUnmounted {
+		dirs = append(dirs, filepath.Join(marker, datadir.AllowUnmountedMarker))
 	}
-	service := c.node.Service
-	if c.running != nil && service == nil {
-		return errors.New("the node is running, and no service can stop it: check with granary node ok-to-stop that " +
-			"the cluster can do without it, stop it, and repeat this command")
-	}
-
-	c.addStep(func() error { return c.node.CreateDir(path) }, "Create that directory for the node's user.")
-	if c.running != nil {
-		isSafe, err := c.checkInterruption()
-		if err != nil {
+	for _, dir := range dirs {
+		if err := c.node.CreateDir(dir); err != nil {
 			return err
 		}
-		stop := func() error {
-			if err := c.reserveStop(); err != nil {
-				return err
-			}
-			return service.Control(c.a.Ctx, "stop")
-		}
-		c.addStep(stop, "Stop the node. %s", describeInterruption(isSafe))
-	}
-
-	c.addStep(func() error { return c.adopt(path) }, "Give up the blocks of the old disk, and use the empty one.\n%s",
-		describeLoss(c.status.Cluster))
-	if service != nil {
-		c.addStep(func() error { return c.startService(path) }, "Start the node.")
 	}
 	return nil
 }
@@ -163,28 +155,6 @@ func (c *chore) checkEmptyDisk(path string, disk *statusapi.BlockDisk) error {
 			"  granary disk adopt %s", path, mountAdvice, display.ShellQuoteIfNeeded(path))
 	}
 	return nil
-}
-
-// adopt has the node's user make the directory a block disk. If that fails, a node that was stopped for it is started
-// again.
-func (c *chore) adopt(path string) error {
-	service := c.node.Service
-	if c.running == nil && service != nil {
-		// A service that fails to start keeps trying, and would lock the data directory.
-		if err := service.Control(c.a.Ctx, "stop"); err != nil {
-			return err
-		}
-	}
-
-	args := []string{"disk", "adopt", path, "--yes"}
-	if c.AllowUnmounted {
-		args = append(args, "--allow-unmounted")
-	}
-	err := c.node.RunCommand(args...)
-	if err != nil && c.running != nil {
-		return errors.Join(err, service.Control(c.a.Ctx, "start"))
-	}
-	return err
 }
 
 // planFittingCapacity plans the step that keeps the node from being promised more than a smaller disk can hold. The

@@ -51,14 +51,12 @@ func (s Service) IsActive() bool {
 	return slices.Contains(s["ActiveState"], "active") || slices.Contains(s["ActiveState"], "activating")
 }
 
-// Control runs systemctl with a verb such as stop or restart. A start returns when the node answers commands.
-func (s Service) Control(ctx context.Context, verb string) error {
-	if verb == "start" || verb == "restart" {
-		// systemd refuses a unit that has started often in a short time, even on request. This resets its count. If it
-		// fails, the start either works regardless or reports the cause.
-		_, _ = runSystemctl(ctx, "reset-failed")
-	}
-	if _, err := runSystemctl(ctx, verb); err != nil {
+// Restart starts or restarts the service, and returns when the node answers commands.
+func (s Service) Restart(ctx context.Context) error {
+	// systemd refuses a unit that has started often in a short time, even on request. This resets its count. If it
+	// fails, the start either works regardless or reports the cause.
+	_, _ = runSystemctl(ctx, "reset-failed")
+	if _, err := runSystemctl(ctx, "restart"); err != nil {
 		return fmt.Errorf("%w\nFor the node's own message, run: sudo journalctl -u granary -n 30", err)
 	}
 	return nil

@@ -60,13 +60,11 @@ func TestStartResetsStartLimit(t *testing.T) {
 	}
 	t.Setenv("PATH", dir)
 
-	for _, verb := range []string{"stop", "start", "restart"} {
-		if err := (Service{}).Control(t.Context(), verb); err != nil {
-			t.Fatal(err)
-		}
+	if err := (Service{}).Restart(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 	got, err := os.ReadFile(filepath.Join(dir, "systemctl.log"))
-	if want := "stop\nreset-failed\nstart\nreset-failed\nrestart\n"; string(got) != want || err != nil {
+	if want := "reset-failed\nrestart\n"; string(got) != want || err != nil {
 		t.Errorf("got %q and %v, want %q", got, err, want)
 	}
 }
