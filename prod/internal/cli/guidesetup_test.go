@@ -186,6 +186,25 @@ var guides = map[string]guide{
 		},
 	},
 	"replace-open-node": replaceOpenNodeGuide,
+	"when-things-change": {
+		start: (*sandbox).startCluster,
+		setup: withBuckets("photos") + withObjects + "granary key create ben; granary key create laptop",
+		before: hooks{
+			"node remove": defines("remove lyon", "remove beta --yes", "assign lille", "assign gamma",
+				"--with-contents", "--with-contents --yes"),
+			"granary import": func(s *sandbox) {
+				vars := s.clientSettings("ben")
+				defines("http://127.0.0.1:3900", vars["AWS_ENDPOINT_URL"], "KEY", vars["AWS_ACCESS_KEY_ID"])(s)
+				s.secret = vars["AWS_SECRET_ACCESS_KEY"]
+			},
+			"bucket replicate": func(s *sandbox) {
+				s.startSingleNode("remote")
+				s.run(withBuckets("pictures"))
+				defineRemoteStore(s, "me")
+				s.at = "alpha"
+			},
+		},
+	},
 	"disk-space": {
 		setup:  withBuckets("videos") + "granary import files videos",
 		before: hooks{"layout assign": defines("2T", "3G")},
