@@ -18,9 +18,7 @@ const (
 	// drainInterval is the interval at which the queue is emptied, so that the base delay can be measured.
 	drainInterval = 15 * time.Second
 	// A trial without pacing lasts until the rate has not risen for trialTime. It starts after another sender's queue
-	// has held the rate down for contestedTime, and at least trialInterval after the previous one, or half of that if
-	// the queue has never been short since. Twice the queueing delay is added to contestedTime, for the node's own data
-	// to leave the queue and for that to be reported.
+	// has held the rate down for contestedTime, and usually at least trialInterval after the previous one.
 	trialTime     = 3 * time.Second
 	contestedTime = 2 * time.Second
 	trialInterval = 30 * time.Second
@@ -83,8 +81,9 @@ type Controller struct {
 
 	updatedAt time.Duration
 	smoothed  int64         // Sample.Delivered, averaged over a second
+	meanDelay time.Duration // the delay in a short queue, averaged over a second
 	lastDelay time.Duration // the previous Sample.Delay
-	meanDelay time.Duration // the delay in a short queue, averaged likewise
+	peakDelay time.Duration // the highest lasting delay since contestedFor was 0
 	// How long each condition has held without interruption.
 	queuedFor, emptyFor, contestedFor time.Duration
 
@@ -216,8 +215,9 @@ func (c *Controller) detectSaturation(s Sample) {
 // continueTrial extends a trial for as long as the rate keeps rising. TCP needs many round trips to obtain its share,
 // and a full queue makes each of them long.
 func (c *Controller) continueTrial(s Sample) {
-	if c.smoothed > c.steady*9/8 {
-		c.steady, c.trialEnd = c.smoothed, s.Now+trialTime
+	// The average alone would still include a rate from before the link became slower.
+	if achieved := min(c.smoothed, s.Delivered); achieved > c.steady*9/8 {
+		c.steady, c.trialEnd = achieved, s.Now+trialTime
 		c.capacity = max(c.capacity, c.steady)
 		c.capacityAtQueue = c.capacity
 	}
@@ -278,12 +278,9 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 
 	// Backing off cannot shorten another sender's queue, so a long contest starts a trial without pacing. The
 	// queue is also drained regularly, so that the base delay can be measured.
-	displaced := c.smoothed < max(c.capacity*6/10, floor*3/2)
-	c.contestedFor = extendIf(displaced && s.Delay > target+engageDelay/2, c.contestedFor, elapsed)
-	isNewContest := c.contestedFor >= contestedTime+2*s.Delay && (c.trialEnd == 0 || s.Now > c.trialEnd+trialInterval)
 	switch {
-	case (isNewContest || c.contestedFor >= trialInterval/2) && (s.Foreground || !c.verified):
-		c.rate, c.steady = 0, max(c.smoothed, rateMin)
+	case c.trackContest(s, target, elapsed) && (s.Foreground || !c.verified):
+		c.rate, c.steady = 0, rateMin
 		c.trialEnd = s.Now + trialTime
 		c.contestedFor = 0
 	case s.Now < c.drainEnd:
@@ -291,6 +288,27 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	case s.Now > c.drainEnd+drainInterval && s.Delay < 2*target:
 		c.drainEnd = s.Now + 2*s.Delay + 50*time.Millisecond
 	}
+}
+
+// trackContest reports whether another sender's queue has held the rate down for long enough to start a trial.
+func (c *Controller) trackContest(s Sample, target, elapsed time.Duration) (needsTrial bool) {
+	isDisplaced := c.smoothed < max(c.capacity*6/10, c.floor(s)*3/2)
+	c.contestedFor = extendIf(isDisplaced && s.Delay > target+engageDelay/2, c.contestedFor, elapsed)
+
+	// A queue that backing off has halved is probably the node's own. The peak rises slowly, so that a retransmitted
+	// probe hardly counts.
+	if c.contestedFor == 0 {
+		c.peakDelay = 0
+	}
+	c.peakDelay += time.Duration(scale(int64(max(s.Delay-c.peakDelay, 0)), elapsed, time.Second))
+	if s.Delay < c.peakDelay/2 {
+		return false
+	}
+
+	// The node's own data needs one queueing delay to leave, and the report of that needs another.
+	isNew := c.contestedFor >= contestedTime+2*s.Delay && (c.trialEnd == 0 || s.Now > c.trialEnd+trialInterval)
+	// A queue that has stood since the last trial is another sender's, so the next trial need not wait as long.
+	return isNew || c.contestedFor >= trialInterval/2
 }
 
 // floor returns the rate that the traffic keeps, however long another sender makes the queue.

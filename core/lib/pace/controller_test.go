@@ -83,32 +83,34 @@ func TestShortQueueDiffersFromLongerPath(t *testing.T) {
 	}
 }
 
-// TestOwnQueueDrainsWhenLinkFades checks that the Controller backs off far enough when a mobile link falls from 8 to
-// 2 Mbit/s.
+// TestOwnQueueDrainsWhenLinkFades checks that the Controller does not keep competing with itself when a mobile link
+// falls from 8 Mbit/s to a fraction of that. That may cause one trial, whose queue of two seconds must drain.
 func TestOwnQueueDrainsWhenLinkFades(t *testing.T) {
 	const step = 25 * ms
-	var c pace.Controller
-	var queued int64 // bytes
-	var delay time.Duration
-	c.Resume(0)
-	for now := step; now <= 12*time.Second; now += step {
-		link := int64(1_000_000)
-		if now > 10*time.Second {
-			link /= 4
-		}
-		sent := cmp.Or(c.Rate(), 2*link)
-		queued = max(0, queued+(sent-link)*int64(step)/int64(time.Second))
-		delay = time.Duration(queued * int64(time.Second) / link)
+	for _, divisor := range []int64{4, 8, 12} {
+		var c pace.Controller
+		var queued int64 // bytes
+		trials := 0
+		c.Resume(0)
+		for now := step; now < 2*time.Minute; now += step {
+			link := int64(1_000_000)
+			if now > 10*time.Second {
+				link /= divisor
+			}
+			sent := cmp.Or(c.Rate(), 2*link)
+			queued = min(max(0, queued+(sent-link)*int64(step)/int64(time.Second)), 2*link)
+			s := pace.Sample{Now: now, RTT: 50 * ms, Delivered: link, Foreground: true, Limited: true}
+			if s.Delay = time.Duration(queued * int64(time.Second) / link); queued == 0 {
+				s.Delivered = sent
+			}
 
-		delivered := link
-		if queued == 0 {
-			delivered = sent
+			wasInTrial := c.InTrial()
+			if c.Update(s); c.InTrial() && !wasInTrial {
+				trials++
+			}
+			if trials > 1 || (now > time.Minute && s.Delay > 100*ms) {
+				t.Fatalf("1/%d of the rate: %d trials and a queue of %v at %v", divisor, trials, s.Delay, now)
+			}
 		}
-		c.Update(pace.Sample{
-			Now: now, Delay: delay, RTT: 50 * ms, Delivered: delivered, Foreground: true, Limited: true,
-		})
-	}
-	if delay > 200*ms {
-		t.Errorf("two seconds after the fade, the queue holds %v", delay)
 	}
 }
