@@ -203,6 +203,22 @@ func TestUploadFillsLongLink(t *testing.T) {
 	l.wantRate("the second upload", l.upload(testedHome, 64*mib), 120)
 }
 
+// Small blocks can fill the send window in each round trip too, although there are many more of them.
+func TestSmallBlocksFillLongLink(t *testing.T) {
+	const count, size = 240, 128 << 10
+	l := newLinkTrial(t, netsim.UniformTopology("far", 4, 1, netsim.Path{Delay: 150 * time.Millisecond}, netsim.Path{}))
+	l.upload(testedHome, 64*mib)
+
+	start := l.Sched.Now()
+	l.must(l.Do(time.Hour, func(ctx context.Context) error {
+		return rt.Each(ctx, l.Env, "upload", 60, count, func(_ context.Context, i int) error {
+			_, _, err := l.s3.Fetch(testedHome, world.RandomUpload(fmt.Sprint("/photos/small", i), size))
+			return err
+		})
+	}))
+	l.wantRate("the uploads together", megabits(count*size, l.Sched.Now()-start), 60)
+}
+
 // A node that was down fetches its blocks over many connections. Four would get 8 Mbit/s.
 func TestCatchUpOnLossyLink(t *testing.T) {
 	const size = 32 * mib

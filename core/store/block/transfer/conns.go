@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -27,7 +28,7 @@ const (
 	// The rate of whole blocks includes slow starts and disk syncs, so the link may be faster by these factors. That of
 	// a repair is closer to the truth, because a repair keeps many blocks in flight.
 	uploadHeadroom, repairHeadroom = 4, 2
-	// singleBlockHeadroom is the same for a block that travels alone, and spends half of its time on the last losses.
+	// singleBlockHeadroom is that factor for a block that travels alone, which spends half of its time on the last losses.
 	singleBlockHeadroom = 2
 )
 
@@ -41,10 +42,11 @@ func suitsStripes(e link.Estimate) bool {
 func (l *Links) connsForSend(to rt.NodeID, size int) int {
 	estimate := l.endpoint.Estimate(to)
 	_, measured := l.uplink.limits()
-	rate, most := uploadHeadroom*measured, stripeCount(size)
-	if estimate.SendLimit != 0 {
-		// Single blocks end too soon to raise the pacer's estimate, which may be that of too few connections.
-		rate = max(estimate.SendLimit, singleBlockHeadroom*l.uplink.singleBlockRate())
+	rate, most := cmp.Or(estimate.SendLimit, uploadHeadroom*measured), stripeCount(size)
+	if estimate.SendLimit != 0 && estimate.ConnsFor(rate, most) > 1 {
+		// Single blocks end too soon to raise the pacer's estimate, which may be that of too few connections. That
+		// cannot explain a rate for which one connection suffices even with loss.
+		rate = max(rate, singleBlockHeadroom*l.uplink.singleBlockRate())
 	}
 
 	uplink, conns := l.endpoint.Uplink(), estimate.ConnsFor(rate, most)
@@ -59,10 +61,10 @@ func (l *Links) connsForSend(to rt.NodeID, size int) int {
 	case uplink.ShortQueue && uplink.Bottleneck:
 		// The link is full, so the margin for finding a higher rate would only cause losses. Where a few connections
 		// suffice, the shared ones that carry whole blocks cause the fewest.
-		if conns <= 2*link.ConnsMin {
+		if estimate.ConnsFor(rate, stripeCount(local.SizeMax)) <= 2*link.ConnsMin {
 			return 1
 		}
-		return conns * 2 / 3
+		return max(conns*2/3, min(conns, link.ConnsMin))
 	}
 	return conns
 }

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"errors"
+	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
@@ -80,7 +81,7 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 
 	if mayStripe && s.links.awaitConns(ctx, to, len(raw), s.links.connsForSend(to, len(raw))) {
 		if window.bytesInFlight() > sendWindowBytes/2 {
-			s.links.stagger(ctx, target, estimate.RTT.Least/windowBlocks)
+			s.links.stagger(ctx, target, estimate.RTT.Least*time.Duration(len(raw))/sendWindowBytes)
 		}
 		resp, err := s.sendStripes(ctx, to, req, raw)
 		if s.links.isFinal(ctx, to, err) {

@@ -76,7 +76,7 @@ func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
 	return l.targets[id]
 }
 
-// stagger waits until interval has passed since the start of the previous block, or until ctx is done. Striped blocks
+// stagger waits for a block's turn, or until ctx is done, and makes the next block start interval later. Striped blocks
 // that start together also end together, which would leave a long link idle for a round trip.
 func (l *Links) stagger(ctx context.Context, t *sendTarget, interval time.Duration) {
 	now := l.env.Now()

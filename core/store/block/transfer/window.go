@@ -13,8 +13,7 @@ const (
 	BatchMax = 4
 	// sendWindowBytes is the maximum number of block bytes in flight to a node. Any more would only queue in that
 	// node's memory or on the link. It holds two batches, so that one can travel while the other is stored.
-	sendWindowBytes = windowBlocks * storedSizeMax
-	windowBlocks    = 2 * BatchMax
+	sendWindowBytes = 2 * BatchMax * storedSizeMax
 	// storedSizeMax is the size of the largest copy or fragment.
 	storedSizeMax = local.SizeMax + local.TrailerLen
 )
