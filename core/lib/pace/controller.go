@@ -175,13 +175,18 @@ func (c *Controller) Update(s Sample) {
 // TCP keeps filling and emptying such a queue, whereas a longer path adds a constant delay. A sample therefore counts
 // only up to a multiple of its change.
 func (c *Controller) trackShortQueue(s Sample, elapsed time.Duration) {
-	var delay time.Duration
-	if s.Backlogged && !s.Limited && s.Delay-s.Jitter < engageDelay {
-		change := (s.Delay - c.lastDelay).Abs() - s.Jitter
-		delay = max(min(s.Delay-s.Jitter, 8*change), 0)
-	}
+	delay, change := s.Delay-s.Jitter, (s.Delay-c.lastDelay).Abs()-s.Jitter
 	c.lastDelay = s.Delay
-	c.meanDelay += time.Duration(scale(int64(delay-c.meanDelay), elapsed, time.Second))
+
+	// While the senders pause or wait for the rate, a low delay is no evidence against a short queue.
+	isFilledByTCP := s.Backlogged && !s.Limited
+	if !isFilledByTCP && delay < foregroundPolicy.delay {
+		return
+	}
+	if !isFilledByTCP || delay >= engageDelay {
+		delay = 0
+	}
+	c.meanDelay += time.Duration(scale(int64(max(min(delay, 8*change), 0)-c.meanDelay), elapsed, time.Second))
 }
 
 // detectQueue engages pacing if the queue has been long for some time.

@@ -114,3 +114,32 @@ func TestOwnQueueDrainsWhenLinkFades(t *testing.T) {
 		}
 	}
 }
+
+// TestShortQueueOutlastsPauses checks that only evidence against a short queue ends that finding. If it faded between
+// blocks, each of them would start on too many connections.
+func TestShortQueueOutlastsPauses(t *testing.T) {
+	for _, test := range []struct {
+		name string
+		then pace.Sample // repeated for five seconds
+		want bool
+	}{
+		{"a pause", pace.Sample{}, true},
+		{"the rate holds the senders back", pace.Sample{Delay: 2 * ms, Limited: true, Backlogged: true}, true},
+		{"loss holds the senders back", pace.Sample{Backlogged: true}, false},
+		{"the queue reaches the target", pace.Sample{Delay: 25 * ms, Limited: true}, false},
+	} {
+		var c pace.Controller
+		c.Resume(0)
+		for i := range 400 {
+			s := test.then
+			if i < 200 {
+				s = pace.Sample{Delay: time.Duration(i%4) * 5 * ms, Backlogged: true}
+			}
+			s.Now = time.Duration(i) * 25 * ms
+			c.Update(s)
+		}
+		if got := c.HasShortQueue(); got != test.want {
+			t.Errorf("%s: HasShortQueue() = %v", test.name, got)
+		}
+	}
+}
