@@ -28,7 +28,8 @@ const (
 	// The rate of whole blocks includes slow starts and disk syncs, so the link may be faster by these factors. That of
 	// a repair is closer to the truth, because a repair keeps many blocks in flight.
 	uploadHeadroom, repairHeadroom = 4, 2
-	// singleBlockHeadroom is that factor for a block that travels alone, which spends half of its time on the last losses.
+	// singleBlockHeadroom is that factor for a block that travels alone, which spends half of its time on the
+	// last losses.
 	singleBlockHeadroom = 2
 )
 
