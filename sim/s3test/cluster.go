@@ -63,6 +63,7 @@ type simulation struct {
 	nodes              []nodeFaults
 	randomFault        *sched.Timer  // begins or ends the random fault of a node; nil if there is none
 	earliestRecoveryAt time.Duration // until then, a past fault may affect nodes that look ready
+	calmRequests       int           // that have arrived, and have not been answered
 
 	trial      *trial       // the step of a sweep that is running; nil if there is none
 	armed      []armedFault // oldest first

@@ -111,6 +111,22 @@ func TestCalmTransport(t *testing.T) {
 	})
 }
 
+// The requests of another client must not crash a node under a calm request.
+func TestCalmTransportBesideOtherClient(t *testing.T) {
+	Run(t, Options{Nodes: 1, Faults: Faults{Crash: 1}}, 1, func(t *testing.T, c *Cluster) {
+		calm, other := testClient{c, "http://" + Host, c.CalmTransport()}, connect(c, 0)
+		for range 5 {
+			var requests sync.WaitGroup
+			requests.Go(func() { other.send("GET", "k", "") })
+			wantText(t, calm.send("PUT", "k", "x"), "status 200")
+			requests.Wait()
+		}
+
+		other.send("PUT", "k", "y")
+		wantText(t, c.History(), "crashes")
+	})
+}
+
 func TestIgnoreInvocationID(t *testing.T) {
 	for ignore, want := range map[bool]string{false: "status 200", true: "status 412"} {
 		Run(t, Options{IgnoreInvocationID: ignore}, 1, func(t *testing.T, c *Cluster) {

@@ -49,6 +49,8 @@ func (s *simulation) serve(from *client, r *request) (*response, error) {
 	if node == calmNode {
 		node, name = AnyNode, "calm client"
 		r.isCalm = true
+		s.calmRequests++
+		defer func() { s.calmRequests-- }()
 		s.endRandomFault()
 		s.awaitRecovery()
 	} else {
@@ -59,7 +61,7 @@ func (s *simulation) serve(from *client, r *request) (*response, error) {
 	}
 	e := s.record("%s %d, node %d: %s", name, from.id, node, r.describe())
 	s.history.setOutcome(e, "no response yet")
-	if !r.isCalm {
+	if s.calmRequests == 0 { // the fault would hit them too, whichever request has caused it
 		s.drawNodeFault(node)
 	}
 	if r.trial != nil && r.isWrite() {

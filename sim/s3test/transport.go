@@ -37,7 +37,7 @@ func (c *Cluster) URL(node int) string {
 
 // CalmTransport is like Transport(AnyNode), for the set-up and the final check of a test. Its requests cause and suffer
 // no faults, and a sweep does not count them. Each first ends the random fault of a node, if there is one, and waits
-// for the recovery. Scripted faults of nodes remain.
+// for the recovery. No other begins until it has been answered. Scripted faults of nodes remain.
 func (c *Cluster) CalmTransport() http.RoundTripper { return c.newClient(calmNode) }
 
 // CalmURL is the loopback address of a [Cluster.CalmTransport]. It panics like [Cluster.URL].
