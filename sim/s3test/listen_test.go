@@ -63,12 +63,21 @@ func TestCrashedNodeRefusesConnections(t *testing.T) {
 
 // While the only address refuses connections, no request can advance the simulation to the end of the crash.
 func TestRandomCrashEndsWithoutRequests(t *testing.T) {
-	c := New(t, Options{Nodes: 1, Faults: Faults{Crash: 1}})
-	connectByURL(c, c.URL(AnyNode)).send("PUT", "k", "x")
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(c.History(), "node 0 restarts"); {
-		if time.Now().After(deadline) {
-			t.Fatal("the node has not restarted")
+	for name, crash := range map[string]func(*Cluster){
+		"address before the crash": func(c *Cluster) { connectByURL(c, c.URL(AnyNode)).send("PUT", "k", "x") },
+		"address after the crash": func(c *Cluster) {
+			connect(c, AnyNode).send("PUT", "k", "x")
+			time.Sleep(10 * time.Millisecond) // the driver is idle
+			c.URL(AnyNode)
+		},
+	} {
+		c := New(t, Options{Nodes: 1, Faults: Faults{Crash: 1}})
+		crash(c)
+		for deadline := time.Now().Add(time.Minute); !strings.Contains(c.History(), "node 0 restarts"); {
+			if time.Now().After(deadline) {
+				t.Fatalf("%s: the node has not restarted", name)
+			}
+			time.Sleep(10 * time.Millisecond)
 		}
-		time.Sleep(10 * time.Millisecond)
 	}
 }

@@ -57,6 +57,7 @@ func (c *Cluster) listen(node int) string {
 	if err != nil {
 		panic(err)
 	}
+	c.control("listen", func() {}) // wakes the driver, which must end a random crash that has already begun
 	return "http://" + address
 }
 
