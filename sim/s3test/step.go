@@ -116,9 +116,21 @@ func (t *trial) takeFault(kind requestFault, r *request) bool {
 		return isSelected
 	}
 	if isSelected {
-		t.refused = r.describe()
+		t.refused = r.describeUnsigned()
 	}
-	return r.describe() == t.refused
+	return r.describeUnsigned() == t.refused
+}
+
+// describeUnsigned identifies a request and its repetitions. It omits the parameters of a presigned URL that change if
+// the client signs each attempt anew.
+func (r *request) describeUnsigned() string {
+	query := r.URL.Query()
+	for _, name := range []string{"X-Amz-Credential", "X-Amz-Date", "X-Amz-Signature", "Expires", "Signature"} {
+		query.Del(name)
+	}
+	unsigned := request{Request: r.Clone(r.Context())}
+	unsigned.URL.RawQuery = query.Encode()
+	return unsigned.describe()
 }
 
 // outline identifies a request across runs. It omits the values that the cluster or the time determine, such as upload

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/minio/minio-go/v7/pkg/signer"
 )
 
 // Each request gets each fault that fits it, once, while the set-up and the check get none.
@@ -91,6 +94,34 @@ func putWithAttempts(attempts int) Program {
 func TestSweepToleratesRefusals(t *testing.T) {
 	Sweep(t, Options{Nodes: 1}, putWithAttempts(2))
 	Sweep(t, Options{Nodes: 1}, putWithAttempts(1e9))
+}
+
+// Some clients sign each attempt in its query, so that a repetition has another URL.
+func TestRefusalCoversRepetitionsWithNewSignatures(t *testing.T) {
+	Run(t, Options{Nodes: 1}, 1, func(t *testing.T, c *Cluster) {
+		client := connect(c, 0)
+		step, err := ParseStep("refuse:1")
+		must(t, err)
+		presigners := []func(http.Request) *http.Request{
+			func(r http.Request) *http.Request {
+				return signer.PreSignV4(r, c.AccessKey, c.SecretKey, "", Region, 60)
+			},
+			func(r http.Request) *http.Request { return signer.PreSignV2(r, c.AccessKey, c.SecretKey, 60, false) },
+		}
+		for _, presign := range presigners {
+			var statuses []int
+			c.RunStep(step, func() {
+				for _, target := range []string{"k?versionId=null", "k?versionId=null", "k"} {
+					r, _ := http.NewRequest("GET", client.endpoint+"/"+Bucket+"/"+target, nil)
+					resp, err := client.transport.RoundTrip(presign(*r))
+					must(t, err)
+					statuses = append(statuses, resp.StatusCode)
+					time.Sleep(2 * time.Second)
+				}
+			})
+			wantText(t, statuses, "[503 503 404]")
+		}
+	})
 }
 
 func TestSweepLeavesErrorsToCheck(t *testing.T) {
