@@ -110,7 +110,8 @@ func (p Program) runStep(t *testing.T, c *Cluster, step Step, traces chan<- *Tra
 // run gets a line to show as progress. It calls [Cluster.RunStep] on a new cluster, and returns the trace, or nil if it
 // has skipped the step, and whether the step has passed.
 //
-// Errors: the program has sent no request, so that there is nothing to test. A failed step is not an error.
+// Errors: nothing was tested, because the program has sent no request, or has ended before the request of every step
+// that was run. A failed step is not an error.
 func SweepSteps(log io.Writer, maxSteps int, run func(step Step, progress string) (trace *Trace, passed bool)) error {
 	baseline, passed := run(Step{}, "s3test: running without a fault")
 	if baseline == nil || !passed {
@@ -159,5 +160,9 @@ func SweepSteps(log io.Writer, maxSteps int, run func(step Step, progress string
 		summary += fmt.Sprintf("; the requests differed in %d, so some may not have been disturbed", different)
 	}
 	fmt.Fprintln(log, summary)
+	if disturbed == 0 && unreached > 0 {
+		return errors.New("s3test: no step has disturbed a request; check that the program keeps no state between " +
+			"runs, such as a cache or a file")
+	}
 	return nil
 }

@@ -77,6 +77,8 @@ func TestSweepVerdicts(t *testing.T) {
 		{retried, []string{"-step", "503:1"}, 0, "step 503:1 has passed"},
 		{retried, []string{"-step", "reset:9"}, exitFailure, "nothing was disturbed"},
 		{"AWS_ENDPOINT_URL=$S3TEST_CALM_URL $S3 PUT k x", nil, exitFailure, "has sent no request"},
+		{"! mkdir " + filepath.Join(t.TempDir(), "done") + " || $S3 PUT k x", nil, exitFailure,
+			"4 never got their request.*no step has disturbed a request"},
 		{"$S3 PUT $$ x; true", []string{"-max-steps", "1"}, 0, "the requests differ between runs"},
 		{retried, []string{"-setup", "echo why; exit 6"}, exitFailure, "why\n.*-setup exited with 6"},
 		{"kill -TERM $PPID; sleep 60", nil, 143, "the sweep was stopped"},
