@@ -16,6 +16,10 @@ helm template granary "$chart" -f "$tmp/values.yaml" >"$tmp/rendered.yaml"
 ! grep -q 'kind: Job' "$tmp/rendered.yaml" || { echo "there is a job without a file"; exit 1; }
 if helm template granary "$chart" --set apply.secretName=s >/dev/null 2>&1; then echo "a Secret was ignored"; exit 1; fi
 
+# helm upgrade --reuse-values omits the defaults that the installed release did not have.
+helm template granary "$chart" --set apply=null >/dev/null
+helm template granary "$chart" --set apply.file=x,apply.extraFiles=null,apply.secretName=null,apply.resources=null >/dev/null
+
 cat >"$tmp/first.toml" <<'END'
 [users.app]
 policy = "all.json"

@@ -1,6 +1,7 @@
-{{- $apply := .Values.apply }}
+{{- /* After helm upgrade --reuse-values from an older chart, any of these values can be missing. */}}
+{{- $apply := .Values.apply | default dict }}
 {{- if $apply.file }}
-{{- if hasKey $apply.extraFiles "apply.toml" }}
+{{- if hasKey ($apply.extraFiles | default dict) "apply.toml" }}
 {{- fail "apply.extraFiles must not contain apply.toml, which is the name of apply.file" }}
 {{- end }}
 {{- $name := include "granary.name" . }}
