@@ -193,7 +193,7 @@ func (a *App) AwaitReady(server *Client, limit time.Duration) error {
 	reason := errors.New("it has not answered")
 	for ctx.Err() == nil {
 		var s statusapi.Status
-		err := admin.GetStatus.Call(ctx, server, statusapi.StatusQuery{Brief: true}, &s)
+		err := admin.GetStatus.Call(ctx, server, statusapi.StatusQuery{Brief: true, Probe: true}, &s)
 		switch {
 		case ctx.Err() != nil: // the previous reason says more than this timeout
 		case err != nil:
