@@ -145,6 +145,7 @@ func (n *Node) adminComponents() admin.Components {
 	}
 	return admin.Components{
 		Env:          n.Env(),
+		Clock:        n.clock,
 		Cluster:      n.cluster,
 		Tables:       n.tables,
 		Blocks:       n.repair,

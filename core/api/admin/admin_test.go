@@ -725,8 +725,8 @@ func FuzzBodies(f *testing.F) {
 func TestMissingComponents(t *testing.T) {
 	n := startNodes(t, twoNodes()).Machines[0].Node
 	for want, create := range map[string]func(){
-		"Components lacks Cluster, Tables,": func() { admin.New(admin.Components{Env: n.Env()}, admin.Config{}) },
-		"Config lacks ProcessInfo, Ready":   func() { n.Admin(admin.Config{}) },
+		"Components lacks Clock, Cluster,": func() { admin.New(admin.Components{Env: n.Env()}, admin.Config{}) },
+		"Config lacks ProcessInfo, Ready":  func() { n.Admin(admin.Config{}) },
 	} {
 		if broken, _ := recovered(create).(rt.Broken); !strings.Contains(broken.What, want) {
 			t.Errorf("got %q, want a panic with %q", broken.What, want)

@@ -17,6 +17,7 @@ import (
 	"granary/core/api/tracing"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/nat"
+	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/oidc"
 	"granary/core/lib/password"
@@ -45,6 +46,7 @@ import (
 // Components holds the parts of a node that the API works on. All are required.
 type Components struct {
 	Env        rt.Env // its wall clock determines when keys and tokens expire
+	Clock      *hlc.Clock
 	Cluster    *membership.Cluster
 	Tables     *table.Tables
 	Blocks     *repair.Service

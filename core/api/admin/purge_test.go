@@ -13,6 +13,7 @@ import (
 
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/contentapi"
+	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/sim/world"
@@ -268,4 +269,18 @@ func TestPurgePlanNamesReplication(t *testing.T) {
 			t.Errorf("%+v: got %+v", test, plan)
 		}
 	}
+}
+
+// After a restart, or beside a fast clock, timestamps are ahead of the wall clock, and many share one millisecond.
+func TestPurgeWithTimestampsAhead(t *testing.T) {
+	w := newCluster(t)
+	w.must("PUT", versioningPath, `{"enabled":true}`, nil)
+	for _, m := range w.Machines {
+		m.Node.Clock().MergeBounded(hlc.At(m.Env.Wall().Add(30 * time.Second)))
+	}
+	w.write("early early late")
+	plan := w.planPurge()
+	w.write("late")
+	w.purge(plan, contentapi.PurgeOldVersions, contentapi.PurgeObjects)
+	w.expectVersions("late late")
 }

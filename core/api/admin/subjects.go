@@ -142,6 +142,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 	s.trash = &trashapi.Handler{Env: n.Env, Buckets: n.Buckets, Objects: n.Objects, Auth: auth}
 	s.content = &contentapi.Handler{
 		Env:     n.Env,
+		Clock:   n.Clock,
 		Cluster: n.Cluster,
 		Buckets: n.Buckets,
 		Objects: n.Objects,

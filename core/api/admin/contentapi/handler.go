@@ -14,6 +14,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/service/quota"
 	"granary/core/service/trash"
@@ -27,6 +28,7 @@ import (
 // for concurrent use.
 type Handler struct {
 	Env     rt.Env
+	Clock   *hlc.Clock
 	Cluster *membership.Cluster
 	Buckets *bucket.Store
 	Objects *object.Store

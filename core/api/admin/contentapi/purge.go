@@ -80,7 +80,16 @@ func (h *Handler) PlanPurge(r route.Request, _ route.NoBody) (PurgePlan, error) 
 	if err != nil {
 		return PurgePlan{}, err
 	}
-	plan := PurgePlan{PurgeTarget: PurgeTarget{b.ID.String(), h.Env.Wall()}, ObjectLock: b.ObjectLock != nil}
+
+	// Versions are dated by their timestamps, which are ahead of the wall clock after a restart, or beside a fast
+	// clock. Many then share a millisecond, so the plan ends the present one to separate the later writes.
+	h.Clock.MergeBounded(h.Clock.Last().Add(time.Millisecond))
+	now, err := h.Clock.Now(r.Ctx)
+	if err != nil {
+		return PurgePlan{}, err
+	}
+	target := PurgeTarget{BucketID: b.ID.String(), Before: now.Add(-time.Millisecond).Time()}
+	plan := PurgePlan{PurgeTarget: target, ObjectLock: b.ObjectLock != nil}
 	usage, err := h.Usage.FetchUsage(r.Ctx, b.ID)
 	if err != nil {
 		return PurgePlan{}, err

@@ -45,7 +45,7 @@ var errorKinds = []struct {
 	{bucket.ErrBucketExists, http.StatusConflict, "bucket_exists", "choose another name"},
 	{bucket.ErrBucketOwned, http.StatusConflict, "bucket_exists", ""},
 	{bucket.ErrBucketNotEmpty, http.StatusConflict, "bucket_not_empty",
-		"delete its objects first, or add --with-contents to granary bucket delete"},
+		"to delete its present contents too, run granary bucket delete BUCKET --with-contents"},
 	{bucket.ErrNotTransferable, http.StatusConflict, "not_transferable", ""},
 	{bucket.ErrInvalidName, http.StatusBadRequest, "invalid_bucket_name", ""},
 	{policy.ErrMalformed, http.StatusBadRequest, "malformed_policy", ""},
