@@ -127,6 +127,8 @@ func TestDeparture(t *testing.T) {
 	s.find(`(?s)TWO replicas remain.*Now it survives the loss of any zone.*confirm with --yes`,
 		"! granary node remove gamma")
 
+	s.find(`"code":"node_has_data"`, "! granary node remove gamma --json")
+
 	s.stopNode("gamma")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
 	s.find("node gamma is offline.*nothing was changed", "! granary node remove beta --yes")
@@ -155,6 +157,9 @@ func TestDeparture(t *testing.T) {
 	s.find("only storage node", "! granary node remove alpha --yes")
 	s.run("echo new >files/new\n" + withObjects)
 	s.find("intact: every verified object has 1 replica", "granary verify --full --wait")
+
+	// No minimum of one zone is left, which would let the cluster grow back with all replicas in one home.
+	s.find(`"min_zones": 0`, "granary layout show --json")
 }
 
 // The new node takes over the data even if the old one has been removed since the invitation.

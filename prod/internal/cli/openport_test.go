@@ -39,10 +39,16 @@ var replaceOpenNodeGuide = guide{
 
 const inviteAtCommand = "granary node invite --at paris.example.org"
 
-// loseOnlyOpenNode kills alpha, and checks the advice of an ordinary join, which must fail.
+// loseOnlyOpenNode checks that alpha cannot leave, and kills it. It then checks the advice of an ordinary join, which
+// must fail.
 func loseOnlyOpenNode(s *sandbox) {
-	s.nodes["alpha"].signal(syscall.SIGKILL)
 	s.at = "beta"
+	s.awaitStatus(func(status statusapi.Status) bool {
+		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Relay != "" && n.NoOpenPort })
+	})
+	s.find("alpha has the only open port", "! granary node remove alpha --yes")
+
+	s.nodes["alpha"].signal(syscall.SIGKILL)
 	s.awaitStatus(func(status statusapi.Status) bool {
 		return !slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Connected && !n.Self })
 	})

@@ -1,6 +1,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -17,7 +18,8 @@ import (
 // wipeAdvice ends the output of a command that has removed a node.
 const wipeAdvice = "That machine still holds your data and the secrets of your access keys. Stop granary there,\n" +
 	"and delete its data directory and block directories. Deleted files can be recovered, so erase a disk that\n" +
-	"changes hands, for example with shred. Otherwise rotate all keys: see docs/how-to/security-incidents.md\n"
+	"changes hands, for example with shred. Otherwise rotate all keys: see docs/how-to/security-incidents.md\n" +
+	"If the cluster has lost data, keep those disks instead: granary salvage may get it back from them.\n"
 
 // RemoveNode moves a node's data to the other nodes, and removes it from the cluster. It shows its plan and asks,
 // unless the node is not needed any more. Each step is derived from the state of the cluster, so a repetition continues
@@ -28,9 +30,11 @@ func RemoveNode(a *app.App, nameOrID string, isConfirmed bool) error {
 		return err
 	}
 	err = admin.RemoveNode.For(nameOrID).Call(a.Ctx, server, nil, nil)
-	if isStillNeeded(err) {
+
+	// A script that polls with --json relies on the code of the refusal, and would not be shown the plan.
+	if isStillNeeded(err) && (isConfirmed || !a.JSON) {
 		d := departure{a: a, server: server}
-		err = d.run(nameOrID, isConfirmed, err)
+		err = d.run(nameOrID, isConfirmed)
 	}
 	if err != nil {
 		return err
@@ -48,8 +52,8 @@ type departure struct {
 	live   layoutapi.Layout
 }
 
-// run plans, confirms and performs the departure. refusal is the reason why the node could not be removed at once.
-func (d *departure) run(nameOrID string, isConfirmed bool, refusal error) (err error) {
+// run plans, confirms and performs the departure.
+func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 	if d.old, err = FindNode(d.a, d.server, nameOrID); err != nil {
 		return err
 	}
@@ -58,11 +62,13 @@ func (d *departure) run(nameOrID string, isConfirmed bool, refusal error) (err e
 	}
 
 	var change layoutcmd.Change
-	step := fmt.Sprintf("Wait until the cluster no longer needs it. At present, %v", refusal)
+	step := "Wait until the other nodes have all of its data."
 	if hasRole(d.live, d.old.ID) {
 		if change, step, err = d.planLayoutChange(); err != nil {
 			return err
 		}
+		// Once the change is applied, the live layout no longer has the number of replicas that the migration reads.
+		change.WaitAdvice = adviseOnDeadReplica(d.a, d.live, d.old)
 	}
 	state := display.Choose(d.old.Connected, "which must keep running until the last step", "which is offline")
 	heading := fmt.Sprintf("To remove node %s (%s), %s, this command will:", d.old.Name, display.ShortID(d.old.ID),
@@ -72,14 +78,13 @@ func (d *departure) run(nameOrID string, isConfirmed bool, refusal error) (err e
 		return err
 	}
 
-	change.WaitAdvice = adviseOnDeadReplica(d.a, d.live, d.old)
 	if change.Stage != nil {
 		if err := change.Apply(d.a, d.server); err != nil {
 			return err
 		}
 	}
 	notice := "The other nodes are taking over the data. If you interrupt this command, that continues; repeat the " +
-		"command to complete the removal."
+		"command to complete the removal. If it makes no progress, see granary status"
 	if err := layoutcmd.AwaitMigration(d.a, d.server, notice+change.WaitAdvice); err != nil {
 		return err
 	}
@@ -96,7 +101,7 @@ func (d *departure) planLayoutChange() (change layoutcmd.Change, step string, er
 	// A node that has joined but has no data yet counts too, so that its arrival prevents a loss of replicas.
 	remaining := listRemainingNodes(nodes, d.old)
 	params := fitParams(d.live.Params, remaining)
-	if err := d.checkRemainingNodes(remaining, params); err != nil {
+	if err := cmp.Or(d.checkRemainingNodes(remaining, params), d.checkRelay(nodes)); err != nil {
 		return change, "", err
 	}
 
@@ -147,7 +152,11 @@ func fitParams(p layoutapi.Params, nodes []statusapi.Node) layoutapi.Params {
 		zones[n.Zone], regions[layout.ZoneName(n.Zone).Region()] = true, true
 	}
 	p.Replicas = min(p.Replicas, len(nodes))
-	p.MinZones = min(p.MinZones, len(zones))
+	if p.MinZones > len(zones) {
+		// Zero means as many as possible. A lower minimum would stay in force when the cluster grows again, and let
+		// all replicas share a zone.
+		p.MinZones = 0
+	}
 	p.MinRegions = min(p.MinRegions, len(regions))
 	return p
 }
@@ -176,6 +185,17 @@ func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layou
 	return nil
 }
 
+// checkRelay returns an error if this node reaches another through the one that leaves, and none could relay instead.
+func (d *departure) checkRelay(nodes []statusapi.Node) error {
+	isRelayed := func(n statusapi.Node) bool { return n.Relay == cmp.Or(d.old.Name, display.ShortID(d.old.ID)) }
+	canRelay := func(n statusapi.Node) bool { return n.Connected && !n.NoOpenPort && !n.Self && n.ID != d.old.ID }
+	if !slices.ContainsFunc(nodes, isRelayed) || slices.ContainsFunc(nodes, canRelay) {
+		return nil
+	}
+	return fmt.Errorf("node %s has the only open port, so the others could not reach each other without it; nothing "+
+		"was changed.\nOpen the peer port of one of them first: see docs/how-to/run-at-home.md", d.old.Name)
+}
+
 // describeProtection returns the lines of a plan about the consequences of the new number of replicas, or "".
 func describeProtection(live layoutapi.Layout, next layoutapi.Params) string {
 	const alternative = "\nTo keep the replicas, replace the node instead: see granary node invite --replace."
@@ -189,5 +209,5 @@ func describeProtection(live layoutapi.Layout, next layoutapi.Params) string {
 	case next.Replicas == 2:
 		return "\nTWO replicas remain: either node has all data, but writes fail while one is off." + alternative
 	}
-	return alternative
+	return fmt.Sprintf("\n%d replicas remain.%s", next.Replicas, alternative)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
@@ -71,7 +72,7 @@ func newFakeNode(self int) *fakeNode {
 
 // Write receives the output of the command.
 func (f *fakeNode) Write(p []byte) (int, error) {
-	if strings.HasPrefix(string(p), "Waiting") {
+	if text := string(p); strings.HasPrefix(text, "Waiting") || strings.HasPrefix(text, "The other nodes are") {
 		if f.onWait == nil {
 			f.interrupt()
 		} else {
@@ -94,9 +95,14 @@ func (f *fakeNode) respond(r *http.Request) (response any, ok bool) {
 		f.onLayoutRead()
 		live := layoutapi.Layout{Roles: []layoutapi.Role{{Node: inviterID.String()}, {Node: f.nodes[oldIndex].ID}}}
 		live.Replicas, live.Staged = 2, f.staged
+		if f.nodes[oldIndex].Draining {
+			live.Roles = live.Roles[:1]
+		}
 		return live, true
 	case "GET /v1/layout/plan":
 		return layoutapi.Plan{Unchanged: true}, true
+	case "DELETE /v1/nodes/old":
+		return route.ToError(membership.ErrHasData), true
 	case "DELETE /v1/nodes/" + f.nodes[oldIndex].ID:
 		f.nodes[oldIndex].Removed = true
 		return nil, true
@@ -120,7 +126,9 @@ func (f *fakeNode) status() (s statusapi.Status) {
 }
 
 // run runs granary join on the node.
-func (f *fakeNode) run(t *testing.T, j Join) error {
+func (f *fakeNode) run(t *testing.T, j Join) error { return f.runCommand(t, j.Run) }
+
+func (f *fakeNode) runCommand(t *testing.T, command func(*app.App) error) error {
 	dir := t.TempDir()
 	var listener net.Listener
 	err := adminsock.WithShortPath(filepath.Join(dir, adminsock.Name), func(path string) (err error) {
@@ -136,6 +144,9 @@ func (f *fakeNode) run(t *testing.T, j Join) error {
 			t.Errorf("unexpected request: %s %s", r.Method, r.URL)
 			w.WriteHeader(http.StatusBadRequest)
 		}
+		if refusal, isRefusal := response.(*route.Error); isRefusal {
+			w.WriteHeader(refusal.Status)
+		}
 		json.NewEncoder(w).Encode(response)
 	})}
 	go server.Serve(listener)
@@ -144,7 +155,7 @@ func (f *fakeNode) run(t *testing.T, j Join) error {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	f.interrupt = cancel
-	return j.Run(&app.App{
+	return command(&app.App{
 		Ctx:         ctx,
 		Invocation:  app.Invocation{In: strings.NewReader(""), Out: f, Err: f},
 		GlobalFlags: app.GlobalFlags{Data: dir},

@@ -1,0 +1,28 @@
+package servercmd
+
+import (
+	"strings"
+	"testing"
+
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/cli/internal/app"
+)
+
+// While three replicas become two, the migration does not need the offline node, whose role is already gone.
+func TestRepeatedDepartureAdvisesNothingNeedless(t *testing.T) {
+	f := newFakeNode(0)
+	f.nodes[oldIndex].Draining = true
+	f.migration = &statusapi.MigrationProgress{Parts: 1}
+	f.onWait = func() { f.migration = nil }
+	err := f.runCommand(t, func(a *app.App) error { return RemoveNode(a, "old", true) })
+
+	output := f.output.String()
+	if err != nil || !strings.Contains(output, "taking over the data") || !f.nodes[oldIndex].Removed {
+		t.Fatalf("got %v after:\n%s", err, output)
+	}
+	for _, command := range []string{"accept-loss", "layout remove"} {
+		if strings.Contains(output, command) {
+			t.Errorf("the output advises %s:\n%s", command, output)
+		}
+	}
+}
