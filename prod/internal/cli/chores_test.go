@@ -115,6 +115,14 @@ func TestReplacementOfOnlyBlockDisk(t *testing.T) {
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
 }
 
+func TestDiskAddThroughLinkToDataDir(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startSingleNode("oak")
+	s.find("second is configured", "ln -s oak link; granary disk add second --allow-unmounted --yes -d link")
+	s.find(`/oak/blocks.*/second`, "cat oak/granary.toml")
+}
+
 // TestDeparture takes three nodes down to one. The first to leave is already off.
 func TestDeparture(t *testing.T) {
 	t.Parallel()

@@ -105,6 +105,9 @@ func newChore(a *app.App, flags choreFlags) (*chore, error) {
 		return nil, err
 	}
 	c.running = &list
+	if err := c.resolveDataDirLink(); err != nil {
+		return nil, err
+	}
 	if err := admin.GetStatus.Call(a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &c.status); err != nil {
 		return nil, err
 	}
@@ -112,6 +115,21 @@ func newChore(a *app.App, flags choreFlags) (*chore, error) {
 		c.node.Service = nil // somebody has started the node by hand
 	}
 	return c, nil
+}
+
+// resolveDataDirLink gives the default block directory its real path, if this command and the running node reach the
+// data directory by different ones. That path may be written to the configuration, which must not depend on a link
+// that only the operator uses.
+func (c *chore) resolveDataDirLink() error {
+	data, used := c.node.Data, &c.running.Disks[0].Path
+	isDefault := len(data.Disks) == 0 && data.BlockDir == "" && *used == filepath.Join(c.running.DataDir, "blocks")
+	if !isDefault || c.isConfigured(*used) {
+		return nil
+	}
+	dir, err := filepath.EvalSymlinks(filepath.Dir(c.configured[0].Path))
+	*used = filepath.Join(dir, "blocks")
+	c.configured[0].Path = *used
+	return err
 }
 
 func (c *chore) listDisks() (list statusapi.DiskList, err error) {
