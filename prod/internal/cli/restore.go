@@ -30,8 +30,8 @@ var restoreGuide = []struct {
 
 // restoreGuideEnd follows the commands of restoreGuide.
 const restoreGuideEnd = `Here, photos is the bucket and 2026/cat.jpg is the file. With the Debian
-package, put sudo before each command. Unless /etc/granary/backup.env has the
-backup's destination, which "granary status" shows, name that first:
+package, put sudo before each command. To read another backup than the nightly
+job's, or than the one that "granary status" shows, name it first:
 granary backup list /mnt/backup/granary photos/2026/cat.jpg
 
 After the loss of the whole cluster, see --from in "granary help init".

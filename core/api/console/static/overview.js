@@ -43,7 +43,7 @@ export default async function () {
     h(
       "div.answers",
       summaryCard("Storage", spaceSummary(s, stored), command`granary usage`, link("#usage", "Details")),
-      summaryCard("Backup", backupSummary(s), command`granary backup create DEST`),
+      summaryCard("Backup", backupSummary(s), command`granary backup run DEST`),
       summaryCard(
         "Data integrity",
         integritySummary(s),

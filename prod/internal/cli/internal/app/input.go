@@ -19,10 +19,11 @@ func (a *App) ReadPassphrase(isNew bool) (string, error) {
 	if word := a.Getenv(PassphraseEnv); word != "" {
 		return word, nil
 	}
-	if isNew {
-		return a.readNewSecret("passphrase")
+	word, err := a.ReadPassword("", "passphrase", isNew)
+	if err != nil && !IsTerminal(a.In) {
+		err = fmt.Errorf("%w\nWithout a terminal, set %s", err, PassphraseEnv)
 	}
-	return a.readSecretLine("passphrase")
+	return word, err
 }
 
 // readNewSecret reads a new secret like readSecretLine, but asks for it twice on a terminal to catch typos.

@@ -42,6 +42,9 @@ type Destination struct {
 	Rate     string `placeholder:"SIZE" help:"Bytes per second to or from the destination, such as 20M."`
 
 	secrets *secrets // nil unless the command opens the backup more than once
+	// mayAskCluster lets the backup that the status shows be the default. Only commands that read it set this, because
+	// a node must not choose where data is sent or deleted.
+	mayAskCluster bool
 }
 
 // secrets holds the secrets that have opened a backup, because standard input cannot be read twice.

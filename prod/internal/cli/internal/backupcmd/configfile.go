@@ -49,7 +49,7 @@ func (c configFileCmd) Run(a *app.App) error {
 	counts := countEntries(b.Entries)
 	return a.PrintResult(counts, func() {
 		a.Printf("%s contains %v, including secrets and settings.\n"+
-			"Left out: objects, K2V items and mail. To back up everything: granary backup create DEST\n"+
+			"Left out: objects, K2V items and mail. To back up everything: granary backup run DEST\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
 			c.File, counts, display.ShellQuoteIfNeeded(c.File))
 	})

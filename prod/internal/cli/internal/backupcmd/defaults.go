@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -80,10 +82,18 @@ func (d Destination) lookUpCredentials(a *app.App) (key, secret string) {
 }
 
 // findDefaultLocation returns the destination of a command that names none, or a usage error.
-func findDefaultLocation(a *app.App) (string, error) {
+func (d Destination) findDefaultLocation(a *app.App) (string, error) {
 	env, err := readJobEnv()
 	if location := cmp.Or(a.Getenv(destinationVariable), env[destinationVariable]); location != "" {
 		return location, nil
+	}
+
+	var s statusapi.Status
+	if d.mayAskCluster && app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: true}, &s) == nil {
+		isWithinReach := s.Backup != nil && (s.Backup.Node == "" || s.Backup.Node == s.Node.Name)
+		if isWithinReach && s.Backup.Destination != "" {
+			return s.Backup.Destination, nil
+		}
 	}
 
 	const missing = "the destination is missing: pass a directory or a URL"
@@ -106,7 +116,7 @@ func (d *Destination) resolveLocation(a *app.App) (err error) {
 	if slices.Contains(a.Args, "") { // probably an unset variable in a script that means another backup
 		return app.UsageError(errors.New("the destination is empty: pass a directory or a URL"))
 	}
-	if d.Location, err = findDefaultLocation(a); err != nil {
+	if d.Location, err = d.findDefaultLocation(a); err != nil {
 		return err
 	}
 	fmt.Fprintf(a.Err, "Using the backup in %s.\n", app.EscapeTerminalLine(recordName(d.Location)))
@@ -116,9 +126,10 @@ func (d *Destination) resolveLocation(a *app.App) (err error) {
 // resolveLocationAndPath is resolveLocation for the arguments [DEST] [PATH]. The parser takes a single argument for the
 // destination. It becomes the path if there is a default destination, and it does not look like one itself.
 func (d *Destination) resolveLocationAndPath(a *app.App, path *backup.Selector) error {
-	_, err := findDefaultLocation(a)
 	hasOneArgument := d.Location != "" && path.Bucket == ""
 	mayBePath := hasOneArgument && !looksLikeDestination(d.Location)
+	d.mayAskCluster = mayBePath || d.Location == ""
+	_, err := d.findDefaultLocation(a)
 	if _, statErr := os.Stat(d.Location); err != nil && mayBePath && errors.Is(statErr, fs.ErrNotExist) {
 		// The user has probably named a file, and forgotten the destination or sudo.
 		return fmt.Errorf("%s is not a backup, and if it is a path in one, %w.\nThe destination, which `granary "+

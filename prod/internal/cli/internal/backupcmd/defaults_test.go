@@ -1,13 +1,16 @@
 package backupcmd
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -91,6 +94,34 @@ func TestPathWithoutAnyDestination(t *testing.T) {
 	err := d.resolveLocationAndPath(useJobEnv(t, ""), new(backup.Selector))
 	if !app.IsUsageError(err) || !strings.Contains(err.Error(), "list DESTINATION photos/2026/cat.jpg") {
 		t.Errorf("got %v, want advice to name the destination", err)
+	}
+}
+
+// A command that reads uses the backup that the status shows, if it is within reach. One that writes never does.
+func TestRecordedDestination(t *testing.T) {
+	for node, want := range map[string]string{"": "/recorded", "oak": "/recorded", "elm": "photos/2026"} {
+		a := useJobEnv(t, "")
+		a.AdminHandler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			json.NewEncoder(w).Encode(statusapi.Status{
+				Node:   statusapi.LocalNode{Name: "oak"},
+				Backup: &statusapi.BackupSummary{Destination: "/recorded", Node: node},
+			})
+		})
+		d := Destination{Location: "photos/2026"}
+		err := d.resolveLocationAndPath(a, new(backup.Selector))
+		if d.Location != want || (err != nil) != (node == "elm") {
+			t.Errorf("a backup on the node %q: got %s and %v, want %s", node, d.Location, err, want)
+		}
+		if err := new(Destination).resolveLocation(a); !app.IsUsageError(err) {
+			t.Errorf("a command that writes: %v", err)
+		}
+	}
+}
+
+func TestMissingPassphraseNamesVariable(t *testing.T) {
+	_, err := Destination{Location: t.TempDir()}.openRepository(useJobEnv(t, ""), createNew)
+	if !app.IsUsageError(err) || !strings.Contains(err.Error(), app.PassphraseEnv) {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -53,7 +53,7 @@ type listCmd struct {
 	Versions bool   `help:"Include older versions and the trash."`
 }
 
-// Run lists the runs of a backup, or the files of a run. It does not contact the cluster.
+// Run lists the runs of a backup, or the files of a run. It also works without a cluster.
 func (c listCmd) Run(a *app.App) error {
 	if err := c.resolveLocationAndPath(a, &c.Path); err != nil {
 		return err
