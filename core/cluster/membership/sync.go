@@ -57,7 +57,7 @@ type nodeCallResult struct {
 // Errors: ErrNotReady.
 func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results *rt.Queue[nodeCallResult]) error {
 	var good, bad []rt.NodeID
-	var fails []error
+	var silent []string
 	for len(good)+len(bad) < len(set.Nodes) {
 		var h nodeCallResult
 		var ended error
@@ -77,10 +77,12 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results
 			continue
 		}
 
-		bad, fails = append(bad, h.node), append(fails, h.err)
+		c.env.Debug("a voter has not answered", "node", h.node.Short(), "err", h.err)
+		bad, silent = append(bad, h.node), append(silent, c.Describe(h.node))
 		failed := containedIn(bad)
 		if left := func(id rt.NodeID) bool { return !failed(id) }; !set.HasWriteQuorum(left) {
-			return fmt.Errorf("%w: %s: %w", ErrNotReady, describeQuorumShortfall(set, left), errors.Join(fails...))
+			return fmt.Errorf("%w: %s. No answer came from %s: switch on the nodes that are only off, and try again",
+				ErrNotReady, describeQuorumShortfall(set, left), strings.Join(silent, " and "))
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/core/store/table/replica"
 	"granary/sim/machine"
@@ -90,8 +91,18 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		if !hasWarning(t, w, 0, warning+" "+b.Name) {
 			t.Errorf("rolled back: %v; no warning while %s is away", rolledBack, b.Name)
 		}
+
+		// Nobody is told to bring back a node that is being replaced.
+		c.ok(w.stage(late, b, -1))
+		w.mustRun(t, 15*time.Second)
+		if hasWarning(t, w, 0, warning) {
+			t.Errorf("rolled back: %v; the warning names a node that is leaving", rolledBack)
+		}
 		w.Boot(b)
 		w.mustRun(t, 15*time.Second)
+		c.ok(w.operateOnLayout(late, func(ctx context.Context, cl *membership.Cluster) error {
+			return cl.StageRevert(ctx, 0)
+		}))
 		if detected := w.Sched.RareStateCounts()["a store was set back"] > 0; detected != rolledBack {
 			t.Errorf("rolled back: %v; detected: %v", rolledBack, detected)
 		}

@@ -135,6 +135,12 @@ func TestMissingZonesAreNamed(t *testing.T) {
 	if !errors.Is(err, membership.ErrNotReady) || !strings.Contains(err.Error(), zones) {
 		t.Errorf("apply: %v", err)
 	}
+	for _, offline := range []int{1, 3} {
+		text := fmt.Sprint(err)
+		if !strings.Contains(text, w.Machines[offline].Name) || strings.Contains(text, "dial") {
+			t.Errorf("apply should name the offline nodes, without the errors of their connections: %v", err)
+		}
+	}
 }
 
 // splitCluster cuts a cluster of 2 + 1 + 1 nodes in two, through the zone with two nodes. Both sides try to create a

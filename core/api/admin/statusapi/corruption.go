@@ -73,8 +73,10 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 	}
 
 	// Connected peers confirm within one round trip that this node's store was not rolled back, so only
-	// disconnected peers are reported.
-	unconfirmed := members.NamesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
+	// disconnected peers are reported. One that is leaving the layout is usually dead, and cannot be brought back.
+	unconfirmed := members.NamesWhere(c, func(n membership.NodeStatus) bool {
+		return n.Unconfirmed && !n.Connected && n.Capacity > 0
+	})
 	if len(unconfirmed) > 0 {
 		list.Add(health.Warning{
 			Kind: warning.StoreUnconfirmed,
@@ -82,7 +84,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 				strings.Join(unconfirmed, ", ")),
 			Cause: "That matters only if its data directory was replaced with an older copy, because it may " +
 				"then serve stale data.",
-			Remedy: "Bring the offline nodes back online.",
+			Remedy: "Bring the offline nodes back online. For a dead one, this ends when it has been replaced.",
 		})
 	}
 	return list
