@@ -72,6 +72,11 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 		return err
 	}
 
+	// kong lists flags that have a group after those that have none.
+	for _, f := range root.Flags {
+		f.Group = &kong.Group{Key: "global", Title: "Global flags:"}
+	}
+	options.FlagsLast = true
 	if err := kong.DefaultHelpPrinter(options, ctx); err != nil {
 		return err
 	}
