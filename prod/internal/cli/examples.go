@@ -21,7 +21,8 @@ var examples = map[string][]example{
 	},
 	"init": {
 		{"Create a store on a single machine", "init --replicas 1 --zone home"},
-		{"Create the first of three nodes in three zones", "init --zones 3 --zone paris"},
+		{"Create the first of three nodes in three zones",
+			"init --zones 3 --zone paris --advertise paris.example.org"},
 		{"Rebuild a lost single node from its backup", "init --from /mnt/backup/granary --zone home --replicas 1"},
 	},
 	"join":         {{"Join with the token that init or node invite has printed", "join TOKEN --zone lyon"}},

@@ -62,6 +62,9 @@ type Peers struct {
 	DownloadLimit string
 }
 
+// HasAddress reports whether an address has been chosen. Otherwise the node listens only on loopback.
+func (p Peers) HasAddress() bool { return p.Listen != "" || p.Advertise != "" }
+
 // S3 configures the S3 endpoint and its client limits.
 type S3 struct {
 	Listen         string

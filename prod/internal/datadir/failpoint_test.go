@@ -226,7 +226,7 @@ func TestNoCommandWritesBeforeInspection(t *testing.T) {
 	expectNoWrites("a directory that needs repairs",
 		"salvage "+data+" --key-file "+opts.Config.Encryption.KeyFile+" --to "+filepath.Join(root, "salvaged"))
 	mustSucceed(t, os.RemoveAll(data))
-	expectNoWrites("a lost directory", "init --zone a")
+	expectNoWrites("a lost directory", "init --replicas 1 --zone a")
 	mustSucceed(t, os.RemoveAll(disk), os.Mkdir(data, 0o755))
-	expectNoWrites("a new directory", "init --zone a")
+	expectNoWrites("a new directory", "init --replicas 1 --zone a")
 }

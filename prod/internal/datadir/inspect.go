@@ -81,6 +81,17 @@ func Inspect(ctx context.Context, opts Options) (*Inspection, error) {
 	return in, explainError(ctx, opts, err)
 }
 
+// HoldsMember reports whether a directory has the intact store of a stopped node that belongs to a cluster. It is
+// false if the inspection fails, which a start explains better.
+func HoldsMember(ctx context.Context, opts Options) bool {
+	in, err := inspect(ctx, opts)
+	if err != nil {
+		return false
+	}
+	defer in.Close()
+	return in.problem == nil && in.store != nil
+}
+
 // inspect is Inspect without the remedies.
 func inspect(ctx context.Context, opts Options) (*Inspection, error) {
 	// The files come first, so that no lock file is created in a directory that is somebody else's.

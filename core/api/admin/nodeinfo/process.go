@@ -46,6 +46,8 @@ type Process struct {
 
 	PeersListen    string
 	PeersAdvertise string
+	// LacksPeersAddress is set if the configuration has no address for other nodes.
+	LacksPeersAddress bool
 
 	MetadataFsync bool
 	BlocksFsync   bool

@@ -92,8 +92,7 @@ var errorKinds = []struct {
 	{membership.ErrNoCluster, http.StatusConflict, "no_cluster",
 		"create a cluster with granary init, or join one with granary join"},
 	{membership.ErrInCluster, http.StatusConflict, "already_in_cluster",
-		"it needs neither init nor join again. If that cluster was created by mistake, stop the node, run `granary " +
-			"node reset`, start it, and repeat this command"},
+		"to enter another cluster, use an empty data directory, or see granary help node reset"},
 	{membership.ErrRestoring, http.StatusConflict, "restore_in_progress", "see granary status"},
 	{membership.ErrNotRestoring, http.StatusConflict, "not_restoring", "see granary status"},
 	{backuplog.ErrNoSuchDestination, http.StatusNotFound, "no_such_backup_destination", "see granary status"},

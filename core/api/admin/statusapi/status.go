@@ -40,6 +40,8 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 			UptimeSeconds: f.Uptime.Seconds(),
 			PeersListen:   f.PeersListen,
 			PeersAddress:  f.PeersAdvertise,
+
+			PeersAddressIsDefault: f.LacksPeersAddress,
 		},
 		Web: f.Web,
 		S3:  S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},

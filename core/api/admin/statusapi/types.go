@@ -116,6 +116,8 @@ type LocalNode struct {
 	UptimeSeconds float64 `json:"uptime_seconds"`
 	PeersListen   string  `json:"peers_listen,omitempty"`
 	PeersAddress  string  `json:"peers_address,omitempty"`
+	// PeersAddressIsDefault is set if that address is on loopback only because none has been configured.
+	PeersAddressIsDefault bool `json:"peers_address_is_default,omitempty"`
 }
 
 // S3Endpoint describes the node's S3 endpoint.

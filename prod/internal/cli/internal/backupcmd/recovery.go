@@ -136,9 +136,9 @@ func (r *Recovery) CheckNode(s statusapi.Status) error {
 				describeRun(run), run.Number)
 		}
 	}
-	return errors.New("this node already belongs to a cluster, and --from only creates new ones: get files back with " +
-		"granary backup restore. If that cluster was created by mistake, stop the node, run `granary node reset`, " +
-		"start it, and repeat this command")
+	return errors.New("this node already belongs to a cluster, and --from only creates new ones. If it is stopped, " +
+		"start its service, or granary server.\nGet files back with granary backup restore. For another cluster, use " +
+		"an empty data directory, or see granary help node reset")
 }
 
 // Restore fills the new cluster, whose node has the status s, and opens it to clients.

@@ -18,6 +18,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
@@ -93,6 +94,13 @@ type Init struct {
 	app.ConfigFlags
 }
 
+// foregroundHelp is the detailed help of init and join.
+const foregroundHelp = "Unless the node is running already, as the package's service is, this command becomes the " +
+	"node, and runs until it is stopped. From then on, start the node with granary server."
+
+// Help implements kong.HelpProvider.
+func (Init) Help() string { return foregroundHelp }
+
 // Run creates a cluster with this machine as its first node, or converts the --dev store in the data
 // directory into one. If no server is running there, the command starts the node and runs until it is
 // stopped.
@@ -121,12 +129,15 @@ func (i Init) Run(a *app.App, line *kong.Context) error {
 				"code later with granary layout params --code"))
 	}
 	i.Replicas = coded.Replicas
+	if i.From != "" && !isDevStore {
+		isReplicas := func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "replicas" }
+		return i.restoreCluster(a, loaded, slices.ContainsFunc(line.Path, isReplicas))
+	}
+	if err := checkEntry(a, loaded, entryPlan{needsOthers: i.Replicas > 1 || i.Gateway}); err != nil {
+		return err
+	}
 	if isDevStore {
 		return i.convertDevStore(a, loaded)
-	}
-	if i.From != "" {
-		isReplicas := func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "replicas" }
-		return i.restoreCluster(a, loaded.Config, slices.ContainsFunc(line.Path, isReplicas))
 	}
 
 	if err := i.checkMinZones(i.Replicas); err != nil {
@@ -189,6 +200,44 @@ func WarnIfLoopback(a *app.App, address string) {
 	}
 }
 
+// entryPlan describes what an init or a join is about to do.
+type entryPlan struct {
+	needsOthers bool // the new cluster cannot start until other machines have connected to this one
+	mayResume   bool // on a member, the command may have work left from an earlier attempt
+}
+
+// checkEntry refuses a repeated command, and a new cluster that no other machine could join. It starts no node, which
+// would create files, or announce the name and the address in this command's flags to its cluster.
+func checkEntry(a *app.App, loaded *config.Loaded, p entryPlan) error {
+	var s statusapi.Status
+	dir := loaded.Config.Data.Dir
+	isRunning := admin.GetStatus.Call(a.Ctx, app.NewSocketClient(dir), statusapi.StatusQuery{Brief: true}, &s) == nil
+	isMember, hasAddress := s.Cluster != nil, !s.Node.PeersAddressIsDefault
+	if !isRunning {
+		isMember, hasAddress = datadir.HoldsMember(a.Ctx, a.DataDirOptions(loaded.Config)), loaded.Peers.HasAddress()
+	}
+	isMember = isMember && !datadir.IsDevDataDir(dir)
+
+	mayLackSettings := !isRunning && loaded.File == "" // enterCluster saves them
+	switch {
+	case isMember && !p.mayResume && !mayLackSettings:
+		return errAlreadyMember(a, isRunning)
+	case !isMember && p.needsOthers && !hasAddress:
+		return app.UsageError(fmt.Errorf("this cluster needs further machines, but none could reach this node at its "+
+			"default address 127.0.0.1; nothing was changed.\nTo correct that, %s.\nFor a store on this machine "+
+			"alone, give --replicas 1", display.Choose(isRunning, advertiseHint, "add --advertise HOST")))
+	}
+	return nil
+}
+
+// errAlreadyMember says how to go on with a node that has its cluster.
+func errAlreadyMember(a *app.App, isRunning bool) error {
+	e := route.ToError(fmt.Errorf("%w; nothing was changed", membership.ErrInCluster))
+	e.Hint = fmt.Sprintf("%s its service or, without the package, run:\n  %s server%s\n%s", display.Choose(isRunning,
+		"It is running. After a stop, start", "Start"), a.ProgramName(), a.FormatDataDirFlag(), e.Hint)
+	return e
+}
+
 // initOrJoinCluster runs action, which creates or joins a cluster, against the server in the data directory. If no
 // server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
 // creating a cluster.
@@ -244,7 +293,7 @@ func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, ac
 		return app.UsageError(errors.New("missing --zone: specify this node's failure domain, such as a site, " +
 			"home or rack"))
 	}
-	if token != nil && loaded.Config.Peers == (config.Peers{}) {
+	if token != nil && !loaded.Config.Peers.HasAddress() {
 		s.Advertise = chooseAdvertiseAddr(a, *token)
 		if s.Advertise != nil {
 			if loaded, err = a.LoadConfig(s); err != nil {
@@ -262,6 +311,10 @@ func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, ac
 		return err
 	}
 	status, err = action(server, roleOfferFromConfig(loaded.Config))
+	if refused, ok := errors.AsType[*route.Error](err); ok && refused.Code == "already_in_cluster" {
+		// The first attempt may have ended before it saved the settings, without which the node would start wrongly.
+		err = cmp.Or(saveConfig(a, loaded), errAlreadyMember(a, false))
+	}
 	isMember := err == nil
 	if isMember && followUp == nil {
 		err = printNextStep(a, status)

@@ -30,6 +30,9 @@ type Join struct {
 	isPlanConfirmed bool // by the operator who issued the token
 }
 
+// Help implements kong.HelpProvider.
+func (Join) Help() string { return foregroundHelp }
+
 // Run adds this machine to the cluster that issued the join token. If no server is running in the data
 // directory, the command starts the node and runs until it is stopped.
 func (j Join) Run(a *app.App) error {
@@ -80,6 +83,9 @@ func (j Join) Run(a *app.App) error {
 	j.isPlanConfirmed = j.Replace == ""
 	j.Replace = cmp.Or(j.Replace, replacement.Node)
 	if j.Replace == "" {
+		if err := checkEntry(a, loaded, entryPlan{}); err != nil {
+			return err
+		}
 		return initOrJoinCluster(a, j.ConfigFlags, &token, action)
 	}
 	if j.Gateway {

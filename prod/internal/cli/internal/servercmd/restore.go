@@ -1,6 +1,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"errors"
 
 	"granary/core/api/admin"
@@ -15,7 +16,7 @@ import (
 )
 
 // restoreCluster creates a cluster from a backup, or resumes that. hasReplicas reports whether --replicas was given.
-func (i Init) restoreCluster(a *app.App, c config.Config, hasReplicas bool) error {
+func (i Init) restoreCluster(a *app.App, loaded *config.Loaded, hasReplicas bool) error {
 	recovery, err := backupcmd.OpenRecovery(a, i.From, i.RecoveryFlags)
 	if err != nil {
 		return err
@@ -24,16 +25,13 @@ func (i Init) restoreCluster(a *app.App, c config.Config, hasReplicas bool) erro
 
 	// The questions precede the start of a node, which would decide whether its data directory is encrypted.
 	var s statusapi.Status
-	err = admin.GetStatus.Call(a.Ctx, app.NewSocketClient(c.Data.Dir), statusapi.StatusQuery{}, &s)
+	err = admin.GetStatus.Call(a.Ctx, app.NewSocketClient(loaded.Data.Dir), statusapi.StatusQuery{}, &s)
 	if errors.Is(err, app.ErrNoServer) {
-		s.Storage.Encrypted = c.Encryption.KeyFile != ""
+		s.Storage.Encrypted = loaded.Encryption.KeyFile != ""
 	} else if err != nil {
 		return err
 	}
 	if err := recovery.CheckNode(s); err != nil {
-		return err
-	}
-	if err := recovery.ConfirmRisks(a, s.Storage.Encrypted); err != nil {
 		return err
 	}
 
@@ -41,7 +39,11 @@ func (i Init) restoreCluster(a *app.App, c config.Config, hasReplicas bool) erro
 	if hasReplicas && i.Replicas != params.Replicas {
 		params = layoutapi.Params{Replicas: i.Replicas, Partitions: params.Partitions, Tolerance: params.Tolerance}
 	}
-	if err := i.checkMinZones(params.Replicas); err != nil {
+	entry := entryPlan{needsOthers: params.Replicas > 1 || i.Gateway, mayResume: true}
+	if err := cmp.Or(i.checkMinZones(params.Replicas), checkEntry(a, loaded, entry)); err != nil {
+		return err
+	}
+	if err := recovery.ConfirmRisks(a, s.Storage.Encrypted); err != nil {
 		return err
 	}
 	if i.MinZones != 0 {
