@@ -160,17 +160,20 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 	return h.GetLayout(r, nil)
 }
 
-// ApplyTo returns p with the parameters that are set in the request replaced.
+// ApplyTo returns p with the parameters that are set in the request replaced. The minimums of zones and regions fall
+// with the number of replicas, unless the request sets them.
 //
 // Errors: the erasure code is invalid, or does not match the number of replicas.
 func (r StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
+	p, err := WithCode(p, r.Code, r.Replicas)
+	p.MinZones, p.MinRegions = min(p.MinZones, p.Replicas), min(p.MinRegions, p.Replicas)
 	for _, f := range []struct{ from, to *int }{{r.MinZones, &p.MinZones},
 		{r.MinRegions, &p.MinRegions}, {r.Partitions, &p.Partitions}, {r.Tolerance, &p.Tolerance}} {
 		if f.from != nil {
 			*f.to = *f.from
 		}
 	}
-	return WithCode(p, r.Code, r.Replicas)
+	return p, err
 }
 
 // StageRevert serves POST /v1/layout/revert.

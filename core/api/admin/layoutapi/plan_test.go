@@ -53,3 +53,22 @@ func twoNodes() membership.Status {
 		{ID: other, Member: membership.MemberInfo{Name: "there"}, Connected: true},
 	}}
 }
+
+// Fewer replicas lower the minimums that they could not satisfy, but never one that the request sets.
+func TestMinimumsFollowReplicas(t *testing.T) {
+	for _, tc := range []struct {
+		request        StageParamsRequest
+		zones, regions int
+	}{
+		{StageParamsRequest{Replicas: new(5)}, 4, 2},
+		{StageParamsRequest{Replicas: new(2)}, 2, 2},
+		{StageParamsRequest{Replicas: new(1)}, 1, 1},
+		{StageParamsRequest{Code: new("2+1")}, 3, 2},
+		{StageParamsRequest{Replicas: new(2), MinZones: new(3)}, 3, 2},
+	} {
+		got, err := tc.request.ApplyTo(layout.Params{Replicas: 4, MinZones: 4, MinRegions: 2})
+		if err != nil || got.MinZones != tc.zones || got.MinRegions != tc.regions {
+			t.Errorf("got %+v, %v, want %d zones and %d regions", got, err, tc.zones, tc.regions)
+		}
+	}
+}
