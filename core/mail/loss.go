@@ -156,7 +156,7 @@ func (b *bucketClient) checkSupersedes(ctx context.Context, newer, older *archiv
 		}
 		if lost {
 			return fmt.Errorf("the account is %w: it has lost the K2V item %s %s, so no snapshot was deleted: restore "+
-				"the user with --at %s, or accept the loss with granary mail promote --yes", ErrDamaged, e.PK, e.SK,
+				"the user with --at %s, or accept the loss with granary mail promote", ErrDamaged, e.PK, e.SK,
 				at.Format(time.RFC3339Nano))
 		}
 	}

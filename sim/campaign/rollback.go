@@ -303,7 +303,7 @@ func (rr *rollbackRun) followAdvice(ctx context.Context) (approved bool, err err
 			return false, errors.Join(errors.New("the status names no remedy that works"), refusal)
 		}
 		m := pick(rr.random, rr.w.Machines)
-		if !strings.Contains(rr.warningOn(ctx, m, "replicas-deadlocked"), "granary node merge-replicas --yes") {
+		if !strings.Contains(rr.warningOn(ctx, m, "replicas-deadlocked"), "granary node merge-replicas") {
 			continue
 		}
 		if rr.Tolerated {

@@ -160,6 +160,11 @@ func (t *trial) runCommand(ctx context.Context, m *machine, args ...string) (str
 	out, err := m.RunCommand(ctx, args...)
 	t.logf("%s$ granary %s\n%s%v", m.Name, strings.Join(args, " "), out, err)
 
+	// The operator has no terminal, and confirms every step that was advised.
+	if err != nil && strings.Contains(err.Error(), "with --yes") && !slices.Contains(args, "--yes") {
+		return t.runCommand(ctx, m, append(args, "--yes")...)
+	}
+
 	// A block disk that has been deleted together with its file system needs a replacement before it can be adopted.
 	if err != nil && strings.Contains(err.Error(), "--allow-unmounted") && !exists(args[2]) {
 		t.logf("%s gets an empty disk at %s", m.Name, args[2])
@@ -204,9 +209,6 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 			err = t.runSalvage(ctx, m, args)
 		default:
 			_, err = t.runCommand(ctx, m, args...)
-			if err != nil && strings.Contains(err.Error(), "repeat with --yes to restore") {
-				_, err = t.runCommand(ctx, m, append(args, "--yes")...) // there is no other copy of the value files
-			}
 		}
 		if err != nil {
 			return err
@@ -406,7 +408,7 @@ func (t *trial) cleanUpLoss(ctx context.Context, a advice) error {
 			return fmt.Errorf("delete the lost object %s: %w", lost.Key, err)
 		}
 	}
-	for _, name := range []string{"lost discard --yes", "lost mark"} {
+	for _, name := range []string{"lost discard", "lost mark"} {
 		if args := findCommand(a.text, name); args != nil {
 			if _, err := t.runCommand(ctx, m, args...); err != nil {
 				return err

@@ -98,7 +98,7 @@ func (m *Migrator) checkBlocksArrived() error {
 		return fmt.Errorf("%d blocks have not been copied yet", missing)
 	case len(offline) > 0:
 		return fmt.Errorf("%d blocks have not been copied yet, and %d may be only on %s: bring the node back online "+
-			"or, if it is permanently lost, run granary node accept-loss NODE --yes", missing, n,
+			"or, if it is permanently lost, run granary node accept-loss NODE", missing, n,
 			strings.Join(offline, " or "))
 	default:
 		return fmt.Errorf("%d blocks have not been copied yet, and no node can supply %d of them: if granary status "+

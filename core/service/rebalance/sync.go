@@ -116,8 +116,7 @@ func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.
 
 	if unheard := m.Cluster.UnheardMembers(); len(unheard) > 0 {
 		return fmt.Errorf("this store was restored, and %s may know a newer layout: bring the node online or, if it "+
-			"is permanently lost, run granary node accept-loss %s --yes", m.Cluster.Describe(unheard[0]),
-			unheard[0].Short())
+			"is permanently lost, run granary node accept-loss %s", m.Cluster.Describe(unheard[0]), unheard[0].Short())
 	}
 	if len(sourceNodesOf(m.partitionsToCopy(), m.Env.Self())) > 0 { // an answer has arrived since the caller looked
 		return fmt.Errorf("the data has moved to other nodes: %w", membership.ErrChanged)

@@ -124,9 +124,16 @@ func (f *adviceFollower) awaitAdvice(kind string) []string {
 	return suggestedCommands(status.Warnings[i].Text)
 }
 
+// askingCommand matches the advised commands that ask for confirmation, which --yes gives in place of a terminal.
+var askingCommand = regexp.MustCompile(`^granary (disk adopt|lost discard|place trash empty|snapshot release|` +
+	`node (accept-loss|invite --replace|merge-replicas|remove))`)
+
 func (f *adviceFollower) follow(commands ...string) {
 	f.t.Helper()
 	for _, command := range commands {
+		if askingCommand.MatchString(command) {
+			command += " --yes"
+		}
 		f.run(f.fill(command))
 	}
 	f.followed = append(f.followed, commands...)
@@ -151,7 +158,6 @@ func TestStatusAdvice(t *testing.T) {
 	f.stopNode("gamma")
 	advice := f.awaitAdvice("node-offline")
 	f.startNode("new", "granary join TOKEN --zone lille --name gamma")
-	f.define("invite --replace", "invite --yes --replace") // there is no terminal
 	f.follow(advice...)
 	f.awaitSettled()
 	f.follow(f.awaitAdvice("duplicate-name")...)
@@ -174,9 +180,9 @@ func TestStatusAdvice(t *testing.T) {
 	f.followed = append(f.followed, "granary backup check DEST", "granary backup prune DEST --release RUN")
 	f.followed = append(f.followed, "granary disk add PATH") // TestChores runs it
 	f.run("granary group create family; granary place create group/family")
-	f.follow("granary place trash empty family --yes")
+	f.follow("granary place trash empty family")
 	f.followed = append(f.followed, "granary bucket delete-old-versions BUCKET") // TestPurgeCommands runs it
-	f.followed = append(f.followed, "granary mail purge ADDRESS --yes")          // TestMailOnFullDisk runs it
+	f.followed = append(f.followed, "granary mail purge ADDRESS")                // TestMailOnFullDisk runs it
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
 		// TestMergeAfterAllNodesWereRestored runs these.
 		return strings.Contains(command, "merge") || strings.Contains(command, "confirm-recovery")
@@ -198,7 +204,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow(advice[1:]...)
 	f.stopNode("alpha")
 	f.run("rm alpha/blocks/DISK; ! granary check")
-	f.follow("granary disk adopt alpha/blocks --yes", "granary check")
+	f.follow("granary disk adopt alpha/blocks", "granary check")
 	f.define("granary salvage", "granary salvage alpha --to rescued")
 	f.follow("granary salvage")
 

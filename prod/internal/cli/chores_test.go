@@ -197,7 +197,9 @@ func TestReplacementWithoutQuorum(t *testing.T) {
 	s.stopNode("beta")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
 	s.run(invite + " >told")
-	s.find("node invite --replace", s.find(`granary node accept-loss \w+ --yes`, "cat told"))
+	accept := s.find(`granary node accept-loss \w+`, "cat told")
+	s.find("(?s)may be undone.*confirm with --yes", "! "+accept)
+	s.find("node invite --replace", accept+" --yes")
 	s.startNode("new", "granary join "+s.find(`granary-join-\S+`, "cat told"))
 	s.nodes["new"].awaitOutput("has been replaced")
 }

@@ -190,7 +190,7 @@ func TestMailOnFullDisk(t *testing.T) {
 	check(c.Expunge().Collect())
 	check(nil, c.Delete("Archive").Wait())
 	for _, step := range [][2]string{
-		{"status", "granary mail purge ADDRESS --yes"},
+		{"status", "granary mail purge ADDRESS`"},
 		{"mail purge demo@localhost", "confirm with --yes"},
 		{"mail purge demo@localhost --yes", "Purged 1 deleted message"},
 	} {

@@ -50,7 +50,7 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	start("beta")
 	advice := f.awaitAdvice("replicas-deadlocked")
 	f.find("legal holds.*confirmation is required", "! granary node merge-replicas")
-	f.find("gamma .* is offline", "! "+advice[0])
+	f.find("gamma .* is offline", "! "+advice[0]+" --yes")
 	start("gamma")
 	f.awaitStatus(func(s statusapi.Status) bool {
 		return !slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return !n.Connected || !n.Syncing })

@@ -140,8 +140,12 @@ func fillVariable(word string, v *kong.Value) string {
 	return "1"
 }
 
+// mayBeAdvisedWithYes lists the commands that ask for confirmation although they cannot lose data.
+var mayBeAdvisedWithYes = []string{"gc"}
+
 // TestCommandsInMessages parses every granary command in the errors, warnings, logs and output of the program and in
-// its console. One that the reader is told to run, or that is quoted with arguments, must have all that it needs.
+// its console. One that the reader is told to run, or that is quoted with arguments, must have all that it needs, but
+// not the confirmation of a step that can lose data.
 func TestCommandsInMessages(t *testing.T) {
 	testtier.SkipSlow(t)
 	results := map[string]error{}
@@ -167,6 +171,9 @@ func TestCommandsInMessages(t *testing.T) {
 			}
 
 			command := strings.Join(args, " ")
+			if slices.Contains(args, "--yes") && !slices.Contains(mayBeAdvisedWithYes, args[0]) {
+				t.Errorf("%s: %q would skip the warning of that command", position, m[0])
+			}
 			if _, isParsed := results[command]; !isParsed {
 				parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
 				_, results[command] = parser.Parse(args)

@@ -299,7 +299,7 @@ func (st *Storage) holdWarnings() (list health.Warnings) {
 			Title: "this node keeps its snapshots and frees no blocks",
 			Cause: "It does so after damage or a recovery, because they may hold data that you still need.",
 			Remedy: "Check that no data is missing (see docs/how-to/last-resorts.md). Then run `granary snapshot " +
-				"release --yes` on this node.",
+				"release` on this node.",
 		})
 	}
 	return list

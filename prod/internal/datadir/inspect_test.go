@@ -332,7 +332,7 @@ func TestAdviceForReplica(t *testing.T) {
 	mustSucceed(t, d.watchStore(), d.StopWithShortTimeout(), os.Remove(d.dir.filePath(metadataName)))
 	advice := expectRefusal(t, d.opts, codeMetadataLost)
 	restore := regexp.MustCompile(`If they are damaged too, .*restore (\S+) --last-resort`).FindStringSubmatch(advice)
-	if !strings.Contains(advice, "  granary node reset --yes\n  granary join TOKEN") || restore == nil ||
+	if !strings.Contains(advice, "  granary node reset\n  granary join TOKEN") || restore == nil ||
 		strings.Contains(advice, "No other node") || strings.Contains(advice, "granary init") {
 		t.Fatalf("advice: %s", advice)
 	}

@@ -191,9 +191,9 @@ func adviseAdoption(c config.Data) (steps []string) {
 		id, _ := diskfs.ReadDiskID(root)
 		isKnown := id != diskfs.ID{} && slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == id })
 		if hasAnyEntry(root, blocksName) && (!isKnown || record.err() != nil) {
-			steps = append(steps, "granary disk adopt "+quoteForShell(root)+" --yes")
+			steps = append(steps, "granary disk adopt "+quoteForShell(root))
 		} else if isKnown {
-			recorded = append(recorded, "granary disk adopt "+quoteForShell(root)+" --yes")
+			recorded = append(recorded, "granary disk adopt "+quoteForShell(root))
 		}
 	}
 
@@ -457,7 +457,7 @@ func (a *advisor) adviseRestore(name string) []string {
 func (a *advisor) adviseReset(opening string) []string {
 	return []string{
 		opening + " this node an empty metadata store, " + sameFlags + ". Its blocks and the present files are kept:",
-		"granary node reset --yes",
+		"granary node reset",
 		"granary join TOKEN" + a.formatZoneFlag(),
 		"If the node is a service, start it before you join. Run granary node invite on another node for the token. " +
 			"If " + keyName + " is lost, this machine joins as a new node, and join says how it replaces " +

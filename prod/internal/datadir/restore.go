@@ -171,7 +171,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	}
 	if in.wouldForgetPeers(summary) {
 		return result, fmt.Errorf("%w, so this node would serve old data on its own: nothing was changed; run granary "+
-			"node reset --yes and granary join TOKEN instead; if all other nodes are permanently lost, delete %s and "+
+			"node reset and granary join TOKEN instead; if all other nodes are permanently lost, delete %s and "+
 			"repeat the restore with --last-resort", ErrSnapshotPredatesPeers, in.filePath(lastRunName))
 	}
 
@@ -179,7 +179,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	if !opts.LastResort && in.findRedundancy(in.peekAtStore(in.filePath(metadataName)), summary).hasReplicas {
 		return result, fmt.Errorf("%w, so nothing was restored.\n"+
 			"If granary status on another node shows that the other replicas are intact, the usual way is a reset, "+
-			"which loses nothing: run granary node reset --yes, and then granary join TOKEN.\n"+
+			"which loses nothing: run granary node reset, and then granary join TOKEN.\n"+
 			"If they are damaged too, read docs/how-to/last-resorts.md, and repeat this command with --last-resort",
 			ErrReplicated)
 	}

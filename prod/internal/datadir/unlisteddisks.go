@@ -62,7 +62,7 @@ func (in *Inspection) refuseUnlistedDisks(unlisted []unlistedDisk) error {
 	for _, d := range unlisted {
 		if d.hasBlocks {
 			paths = append(paths, d.path)
-			steps = append(steps, "granary disk forget "+quoteForShell(d.path)+" --yes")
+			steps = append(steps, "granary disk forget "+quoteForShell(d.path))
 		}
 	}
 	if len(paths) == 0 {
@@ -98,7 +98,7 @@ func (p diskPlan) checkNewDisks() error {
 		return refusal.New(codeDiskUnlisted, fmt.Errorf("%s would become a new disk, but this node's disk %s is in "+
 			"none of the directories of data.disks, and it is unknown where it belongs", p.configured[i].path,
 			absent.id), "Mount that disk, and list its directory, which may be the former data.block_dir. Only to go "+
-			"on without its blocks, run this, "+sameFlags+":", "granary disk forget "+absent.id.String()+" --yes")
+			"on without its blocks, run this, "+sameFlags+":", "granary disk forget "+absent.id.String())
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (in *Inspection) checkSingleDiskIsConfigured() error {
 	}
 	return refusal.New(codeDiskUnlisted, fmt.Errorf("the block directory is now %s, but the blocks of this node are "+
 		"in %s", configured, old.path), "Correct data.block_dir, or list both directories in data.disks. Only to go "+
-		"on without these blocks, run this, "+sameFlags+":", "granary disk adopt "+quoteForShell(configured)+" --yes")
+		"on without these blocks, run this, "+sameFlags+":", "granary disk adopt "+quoteForShell(configured))
 }
 
 // ForgetDisk removes a disk that data.disks leaves out from the records of the stopped node, which then starts without

@@ -178,7 +178,7 @@ func (h *Handler) MarkBlocksLost(r route.Request, in MarkLostRequest) (MarkLostR
 	if !in.Yes {
 		e := route.BadRequest(
 			"objects that reference these %d blocks would become unreadable: confirmation is required", len(list))
-		e.Hint = "granary lost blocks lists the affected objects"
+		e.Hint = "granary lost blocks lists the affected objects; to give them up, repeat with --yes"
 		return out, e
 	}
 	op := lockapi.Operation{Text: fmt.Sprintf("mark %d blocks as lost", len(list)), Arguments: in.Blocks}

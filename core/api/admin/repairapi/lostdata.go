@@ -42,7 +42,8 @@ func (h *Handler) DiscardLostRows(r route.Request, in DiscardLostRequest) (resul
 		e := route.BadRequest(
 			"this node's lost rows would be given up for good, with any object locks in them, and bucket " +
 				"replication may then delete their objects at its destination: confirmation is required")
-		e.Hint = "granary lost list shows what is lost; first copy back any damaged file that a snapshot has"
+		e.Hint = "granary lost list shows what is lost; first copy back any damaged file that a snapshot has, " +
+			"and then repeat with --yes"
 		return result, e
 	}
 

@@ -51,7 +51,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 				"damaged, copy them back from a snapshot if you can. Otherwise stop the node and recover the " +
 				"objects from its snapshots with `granary salvage`, or restore them from a backup.\nIf the data " +
 				"cannot be recovered, overwrite or delete it, or give it up for good with " +
-				"`granary lost discard --yes`.",
+				"`granary lost discard`.",
 		})
 	}
 	if err := h.Tables.Store.UnsupportedRowError(); err != nil {

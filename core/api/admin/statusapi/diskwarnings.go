@@ -43,7 +43,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
 				Remedy: fmt.Sprintf("Check its cable or file server, its path and permissions, and mount it. The node "+
 					"then uses it without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run "+
-					"`granary disk adopt %s --yes`, and start it again.", diskReplacementRemedy(c, d.Path),
+					"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(c, d.Path),
 					phrase.QuoteForShell(d.Path)),
 			})
 		case nodeinfo.DiskBroken:

@@ -57,8 +57,7 @@ func (h *Handler) reclaimWarnings(ctx context.Context, f nodeinfo.Process, c mem
 			Title:   "deleted mail keeps its space",
 			Cause: fmt.Sprintf("Expunged mail is kept for %s, and then until its user logs in.",
 				formatRetention(time.Duration(f.Mail.KeepDeletedSeconds)*time.Second)),
-			Remedy: "To remove deleted mail now, run `granary mail purge ADDRESS --yes` with the user's " +
-				"password.",
+			Remedy: "To remove deleted mail now, run `granary mail purge ADDRESS` with the user's password.",
 		})
 	}
 	gc := h.Tables.GC()
@@ -84,10 +83,10 @@ func (h *Handler) trashRemedy(ctx context.Context, buckets []bucket.Bucket) stri
 
 	largest := slices.MaxFunc(usages, func(a, b UsageEntry) int { return cmp.Compare(a.TrashBytes, b.TrashBytes) })
 	if largest.TrashBytes == 0 {
-		return "If you delete files in a place, also run `granary place trash empty PLACE --yes`."
+		return "If you delete files in a place, also run `granary place trash empty PLACE`."
 	}
-	return fmt.Sprintf("The largest trash holds %s. To delete its files for good, run `granary place trash empty %s "+
-		"--yes`.", phrase.Size(largest.TrashBytes), largest.Name)
+	return fmt.Sprintf("The largest trash holds %s. To delete its files for good, run `granary place trash empty %s`.",
+		phrase.Size(largest.TrashBytes), largest.Name)
 }
 
 // formatRetention rounds a period up to hours or days.

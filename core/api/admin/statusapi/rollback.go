@@ -39,7 +39,7 @@ func (h *Handler) rollbackWarnings(ctx context.Context, c membership.Status) (li
 			Kind:  warning.ReplicasDeadlocked,
 			Title: "requests fail until the replicas are merged",
 			Cause: "Too many nodes were rolled back or emptied for any of them to catch up from the others.",
-			Remedy: fmt.Sprintf("Start all nodes, then run `granary node merge-replicas --yes`, which keeps all "+
+			Remedy: fmt.Sprintf("Start all nodes, then run `granary node merge-replicas`, which keeps all "+
 				"data that any node still has, although %s may be lost%s.", MergeLosses, CodedMergeCaveat(c)),
 		})
 	case c.Deadlocked:

@@ -300,8 +300,8 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 	return list
 }
 
-// lossCaveat follows the advice to accept a loss, whose --yes skips the warning of the command itself. It ends the
-// same sentence, so that an alert that is shortened has either both or neither.
+// lossCaveat follows the advice to accept a loss. It ends the same sentence, so that an alert that is shortened has
+// either both or neither.
 const lossCaveat = ", but recent writes, deletions and revocations may then be undone."
 
 // underReplicationRemedy returns advice on how to restore missing replicas.
@@ -313,8 +313,8 @@ func underReplicationRemedy(c membership.Status) string {
 	}
 	switch {
 	case c.Undecided != "": // without a quorum no new layout can replace them
-		return "Bring the offline nodes back online. If that is impossible, `granary node accept-loss NODE " +
-			"--yes` lets the cluster continue without a node and the data that only it held" + lossCaveat
+		return "Bring the offline nodes back online. If that is impossible, `granary node accept-loss NODE` " +
+			"lets the cluster continue without a node and the data that only it held" + lossCaveat
 	case slices.ContainsFunc(c.Nodes, down):
 		return "Bring the offline nodes back online. To replace a permanently lost node, run " +
 			"`granary node invite --replace NODE`."
@@ -341,7 +341,7 @@ func stalledSyncRemedy(c membership.Status) string {
 		return ""
 	}
 	return fmt.Sprintf("\nIf they make no progress, bring %s back online. If that is impossible, `granary node "+
-		"accept-loss NODE --yes` lets them finish without a node and the data that only it held",
+		"accept-loss NODE` lets them finish without a node and the data that only it held",
 		phrase.JoinNames(offline)) + lossCaveat
 }
 
@@ -366,15 +366,15 @@ func newAddressRemedy(c membership.Status, n membership.NodeStatus) string {
 // because the replacement may have taken its name by the time they are run.
 func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided != "" { // without a quorum no new layout can replace it
-		return fmt.Sprintf("If it is permanently lost, `granary node accept-loss %s --yes` lets the cluster "+
+		return fmt.Sprintf("If it is permanently lost, `granary node accept-loss %s` lets the cluster "+
 			"continue without it and the data that only it held", n.ID.Short()) + lossCaveat
 	}
 	remedy := fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with `granary node "+
 		"invite --replace %s`. If enough other nodes have joined to take over its data, run `granary layout remove "+
 		"%[1]s` and `granary layout apply` instead.", n.ID.Short())
 	if c.Change != nil { // the migration waits for the node if it may have the last copy of a block
-		remedy += fmt.Sprintf("\nIf the current migration makes no progress, `granary node accept-loss %s "+
-			"--yes` lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
+		remedy += fmt.Sprintf("\nIf the current migration makes no progress, `granary node accept-loss %s` "+
+			"lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
 	}
 	return remedy
 }

@@ -45,7 +45,7 @@ func TestWarnings(t *testing.T) {
 			"node invite --replace aiaaaaaa`": func() {
 			c.Nodes[1].Connected = false
 		},
-		"If it is permanently lost, `granary node accept-loss aiaaaaaa --yes": func() {
+		"If it is permanently lost, `granary node accept-loss aiaaaaaa`": func() {
 			c.Nodes[1].Connected, c.Undecided = false, undecided
 		},
 		"Too few nodes are online: 2 of 3 zones":    func() { c.Undecided = undecided },

@@ -100,7 +100,7 @@ func warnIfNoQuorum(a *app.App, nodes []statusapi.Node, old string) {
 		return
 	}
 	a.Printf("If the old node is gone for good, FIRST run this here. Recent writes, deletions and revocations may be "+
-		"undone.\n\n  granary node accept-loss %s --yes%s\n\n", old, a.FormatDataDirFlag())
+		"undone.\n\n  granary node accept-loss %s%s\n\n", old, a.FormatDataDirFlag())
 }
 
 // hasQuorum reports whether enough of the storage nodes in a list are online to make a decision for the cluster.

@@ -1,10 +1,13 @@
 package clustercmd
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/servercmd"
@@ -55,9 +58,22 @@ type nodeAcceptLossCmd struct {
 	Yes  bool   `help:"Confirm the loss. Recent writes, deletions and revocations may be undone."`
 }
 
-// Run declares a node's data permanently lost.
+// Run declares a node's data permanently lost. Without --yes, the node refuses with the consequences, which become the
+// question.
 func (c nodeAcceptLossCmd) Run(a *app.App) error {
-	return app.CallAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), clusterapi.AcceptLossRequest{Yes: c.Yes},
+	err := c.acceptLoss(a, c.Yes)
+	refusal, isRefused := errors.AsType[*route.Error](err)
+	if c.Yes || !isRefused || refusal.Code != "bad_request" {
+		return err
+	}
+	if !a.AskToContinue(strings.TrimSuffix(refusal.Error(), ".")) {
+		return fmt.Errorf("%w\nNothing was changed: confirm with --yes", err)
+	}
+	return c.acceptLoss(a, true)
+}
+
+func (c nodeAcceptLossCmd) acceptLoss(a *app.App, isConfirmed bool) error {
+	return app.CallAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), clusterapi.AcceptLossRequest{Yes: isConfirmed},
 		"node %s is marked as lost and is excluded from quorums\n"+
 			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
 			"Lifecycle rules and bucket replication are paused until you run granary node confirm-recovery\n"+

@@ -237,7 +237,7 @@ func adviseOnDeadReplica(a *app.App, live layoutapi.Layout, old statusapi.Node) 
 		return ""
 	}
 	return fmt.Sprintf("\nWith two replicas, the copying cannot end while the old node might return. If it "+
-		"is gone for good, run this in another terminal:\n  granary node accept-loss %s --yes%s",
+		"is gone for good, run this in another terminal:\n  granary node accept-loss %s%s",
 		display.ShortID(old.ID), a.FormatDataDirFlag())
 }
 

@@ -181,7 +181,7 @@ func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
 		err := f.run(t, Join{Replace: "old", Yes: true})
 
 		output := f.output.String()
-		remedy := "granary node accept-loss " + rt.NodeID{2}.Short() + " --yes --data "
+		remedy := "granary node accept-loss " + rt.NodeID{2}.Short() + " --data "
 		if !strings.Contains(output, "Waiting") || strings.Contains(output, remedy) == isOnline {
 			t.Errorf("old node online: %v: got %v after:\n%s", isOnline, err, output)
 		}
