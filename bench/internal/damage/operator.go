@@ -53,7 +53,7 @@ var warningCommands = map[string][]string{
 	"merge-unconfirmed":    {"node confirm-recovery"},
 	"recovery-unconfirmed": {"node confirm-recovery"},
 	"recovery-hold":        {"snapshot release"},
-	"node-offline":         {"layout remove", "layout apply"},
+	"node-offline":         {"node remove"},
 	"duplicate-name":       {"node remove"},
 }
 

@@ -234,8 +234,9 @@ var (
 		Summary:  "A node has left the layout, but may hold blocks that others lack.",
 	})
 	NodeLost = declare("node-lost", Spec{
-		Severity: Normal,
-		Summary:  "A node is marked lost, but is still a member.",
+		Severity:  Normal,
+		Summary:   "A node is marked lost, but is still a member; or it has been removed, but not replaced.",
+		SymptomOf: []Relation{symptomOf(Anywhere, Title, NodeOffline)},
 	})
 	GatewayOffline = declare("gateway-offline", Spec{
 		Severity: Normal,

@@ -158,9 +158,10 @@ func TestStatusAdvice(t *testing.T) {
 	f.stopNode("gamma")
 	advice := f.awaitAdvice("node-offline")
 	f.startNode("new", "granary join TOKEN --zone lille --name gamma")
+	removal := f.awaitAdvice("duplicate-name")
 	f.follow(advice...)
 	f.awaitSettled()
-	f.follow(f.awaitAdvice("duplicate-name")...)
+	f.follow(removal...)
 	f.awaitStatus(func(s statusapi.Status) bool { return !strings.Contains(s.Warnings.String(), "gamma") })
 
 	f.follow("granary layout assign beta --capacity 2G")
@@ -178,7 +179,8 @@ func TestStatusAdvice(t *testing.T) {
 		"granary backup retention DEST --keep 1 --keep-monthly 0")
 	// TestBackupProblemsReachStatus runs these.
 	f.followed = append(f.followed, "granary backup check DEST", "granary backup prune DEST --release RUN")
-	f.followed = append(f.followed, "granary disk add PATH") // TestChores runs it
+	f.followed = append(f.followed, "granary disk add PATH")      // TestChores runs it
+	f.followed = append(f.followed, "granary layout remove NODE") // TestMoveToFullNode runs it
 	f.run("granary group create family; granary place create group/family")
 	f.follow("granary place trash empty family")
 	f.followed = append(f.followed, "granary bucket delete-old-versions BUCKET") // TestPurgeCommands runs it
@@ -201,7 +203,9 @@ func TestStatusAdvice(t *testing.T) {
 	f.define("ADDRESS", freePort(t))
 	f.find("cannot connect to node", "! "+f.fill(advice[0])) // the recovery guide's test has a node to connect to
 	f.followed = append(f.followed, advice[0])
-	f.follow(advice[1:]...)
+	f.find("this alone does not help", "! granary node accept-loss beta")
+	f.follow("granary node accept-loss beta")
+	f.follow(f.awaitAdvice("node-offline")[1:]...)
 	f.stopNode("alpha")
 	f.run("rm alpha/blocks/DISK; ! granary check")
 	f.follow("granary disk adopt alpha/blocks", "granary check")

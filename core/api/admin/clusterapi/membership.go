@@ -112,11 +112,7 @@ func (h *Handler) AcceptNodeLoss(r route.Request, in AcceptLossRequest) (route.E
 	if !in.Yes {
 		e := route.BadRequest("data held only by node %s would be lost permanently, and recent writes, deletions and "+
 			"revocations may be undone: confirmation is required", members.DisplayName(n))
-		e.Hint = "losing one node of three does not require this: to replace it, run granary node invite " +
-			"--replace " + n.ID.Short()
-		if remedy := statusapi.RefusalRemedy(h.Cluster.Status()); remedy != "" {
-			e.Hint = remedy
-		}
+		e.Hint = statusapi.DescribeLossBenefit(h.Cluster.Status(), n.ID)
 		return route.EmptyResponse{}, e
 	}
 	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("accept the loss of node %s", n),

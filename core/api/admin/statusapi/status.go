@@ -199,7 +199,7 @@ func (h *Handler) areBlockReadsFailing(ctx context.Context, f nodeinfo.Process, 
 
 func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node {
 	var list []Node
-	failingLinks := linksBySuspect(c)
+	failingLinks, awaited := linksBySuspect(c), findAwaitedNodes(c)
 	for _, n := range c.Nodes {
 		list = append(list, Node{
 			ID:               n.ID.String(),
@@ -230,6 +230,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 		if !n.Connected {
 			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)
 			list[len(list)-1].ConnectionError = connectionError(n)
+			list[len(list)-1].LossRestoresQuorum = awaited.isOnly(n.ID)
 		}
 	}
 	return list

@@ -232,6 +232,9 @@ type Node struct {
 	// marked lost.
 	Syncing bool `json:"syncing,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
+	// LossRestoresQuorum is set if the node is offline, and the only one for which a quorum is waiting. It cannot be
+	// replaced before its loss has been accepted.
+	LossRestoresQuorum bool `json:"loss_restores_quorum,omitempty"`
 	// Starts is the number of times that the node has started, as last seen by the responding node.
 	Starts uint64 `json:"starts,omitempty"`
 	// Disks is the state of the node's disks: full, failed, both, or empty if they are healthy.

@@ -1,7 +1,6 @@
 package statusapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
@@ -180,6 +180,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 		return n.Member.Encrypted && !n.Removed && !n.Lost && (n.Capacity > 0 || n.Partitions > 0)
 	})
 	zones, starting := map[string]bool{}, len(connectingNodes(f, c)) > 0
+	awaited := findAwaitedNodes(c)
 	for _, n := range c.Nodes {
 		if n.KeyShared && !n.Removed {
 			list.Add(health.Warning{
@@ -206,25 +207,25 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 				Remedy: "Enable encryption on that node, as docs/how-to/encryption-at-rest.md describes.",
 			})
 		}
-		if !starting && !n.Connected && !n.Lost {
+		if !starting && isOffline(n) {
 			list.Add(health.Warning{
 				Kind:    warning.NodeOffline,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
 				Cause:   offlineReason(n),
-				Remedy:  offlineRemedy(c, n),
+				Remedy:  offlineRemedy(c, n, awaited),
 			})
 		}
 	}
 	if !starting {
-		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c),
-			offlineGatewayWarnings(c), linkQualityWarnings(c))
+		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c),
+			underReplicationWarnings(c, awaited), offlineGatewayWarnings(c), linkQualityWarnings(c))
 		if c.Undecided != "" {
 			list.Add(health.Warning{
 				Kind:   warning.NoQuorum,
 				Title:  "buckets, access keys and the layout cannot be changed",
 				Cause:  fmt.Sprintf("Too few nodes are online: %s.", c.Undecided),
-				Remedy: cmp.Or(RefusalRemedy(c), "Bring the offline nodes back online."),
+				Remedy: underReplicationRemedy(c, awaited),
 			})
 		}
 	}
@@ -240,7 +241,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	// with new nodes waiting for the switch to three replicas, applying the staged roles would only spread
 	// the single replica
 	joined := c.Growth != nil && c.Growth.Missing < 2
-	if !joined && (len(c.Pending) > 0 || c.PendingParams) {
+	if !joined && hasDeliberateChanges(c) {
 		list.Add(health.Warning{
 			Kind:   warning.LayoutStaged,
 			Title:  "layout changes are staged but not applied",
@@ -251,9 +252,18 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	return list
 }
 
+// hasDeliberateChanges reports whether anything is staged besides the removal of lost nodes. That cannot be discarded,
+// often cannot be applied by itself, and has a warning of its own.
+func hasDeliberateChanges(c membership.Status) bool {
+	return c.PendingParams || slices.ContainsFunc(c.Pending, func(change layout.RoleChange) bool {
+		isLost := func(n membership.NodeStatus) bool { return n.ID == change.Node && n.Lost }
+		return !slices.ContainsFunc(c.Nodes, isLost)
+	})
+}
+
 // underReplicationWarnings returns warnings about partitions with at most one complete replica, and about nodes
 // that are lost or still syncing.
-func underReplicationWarnings(c membership.Status) (list health.Warnings) {
+func underReplicationWarnings(c membership.Status, awaited awaitedNodes) (list health.Warnings) {
 	total := 0
 	for _, n := range c.Copies {
 		total += n
@@ -272,20 +282,15 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 			Title: fmt.Sprintf("%d of %d partitions %s %s that is complete and reachable", n, total,
 				phrase.Agree(int64(n), "has", "have"), have),
 			Cause:  "Their other replicas are offline, lost or still syncing.",
-			Remedy: underReplicationRemedy(c),
+			Remedy: underReplicationRemedy(c, awaited),
 		})
 	}
 
 	for _, n := range c.Nodes {
-		if n.Lost && !n.Removed {
-			list.Add(health.Warning{
-				Kind:    warning.NodeLost,
-				Subject: n.ID.String(),
-				Title:   fmt.Sprintf("node %s is marked lost", members.DisplayName(n)),
-				Cause:   "Its loss has been accepted, but it is still a member of the cluster.",
-				Remedy: fmt.Sprintf("Once no layout uses the node, remove it with `granary node remove %s`.",
-					n.ID.Short()),
-			})
+		// After a migration, the cluster replaces a removed node by itself if it can.
+		awaitsReplacement := n.Removed && n.Partitions > 0 && c.Change == nil
+		if (n.Lost && !n.Removed) || awaitsReplacement {
+			list.Add(lostNodeWarning(n))
 		}
 		if c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number {
 			list.Add(health.Warning{
@@ -300,54 +305,64 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 	return list
 }
 
-// lossCaveat follows the advice to accept a loss. It ends the same sentence, so that an alert that is shortened has
-// either both or neither.
-const lossCaveat = ", but recent writes, deletions and revocations may then be undone."
-
-// underReplicationRemedy returns advice on how to restore missing replicas.
-func underReplicationRemedy(c membership.Status) string {
-	down := func(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Connected && !n.Lost }
-	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
-	if remedy := RefusalRemedy(c); remedy != "" {
-		return remedy
+// lostNodeWarning returns the warning about a member that is marked lost, or a removed one that still has partitions.
+func lostNodeWarning(n membership.NodeStatus) health.Warning {
+	w := health.Warning{
+		Kind:    warning.NodeLost,
+		Subject: n.ID.String(),
+		Title:   fmt.Sprintf("node %s is marked lost", members.DisplayName(n)),
+		Cause:   "Its loss has been accepted, but it is still a member of the cluster.",
+		Remedy:  fmt.Sprintf("Run `granary node remove %s`.", n.ID.Short()),
 	}
+	if n.Removed {
+		w.Title = fmt.Sprintf("node %s has been removed, but not replaced", members.DisplayName(n))
+		w.Cause = "Its replicas are missing until the layout assigns them to other nodes."
+	}
+	if n.Partitions > 0 {
+		w.Remedy = fmt.Sprintf("First let all new machines join, if you have any, with `granary node invite`. Then "+
+			"run `granary node remove %s`, which shows how the other nodes take over.", n.ID.Short())
+	}
+	return w
+}
+
+// underReplicationRemedy returns advice on how to restore missing replicas or a missing quorum.
+func underReplicationRemedy(c membership.Status, awaited awaitedNodes) string {
+	down := func(n membership.NodeStatus) bool { return n.Partitions > 0 && isOffline(n) }
+	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
 	switch {
-	case c.Undecided != "": // without a quorum no new layout can replace them
-		return "Bring the offline nodes back online. If that is impossible, `granary node accept-loss NODE` " +
-			"lets the cluster continue without a node and the data that only it held" + lossCaveat
+	case RefusalRemedy(c) != "":
+		return RefusalRemedy(c)
+	case len(awaited) > 0:
+		return "Bring the offline nodes back online. " + awaited.lossRemedy()
 	case slices.ContainsFunc(c.Nodes, down):
 		return "Bring the offline nodes back online. To replace a permanently lost node, run " +
 			"`granary node invite --replace NODE`."
 	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
 		return "Add replacements for the nodes that are marked lost, then run `granary layout apply`."
-	}
-	if c.Deadlocked {
+	case c.Deadlocked:
 		return "They stay unavailable until the replicas have been merged."
 	}
-	return "Wait while the syncing nodes create more replicas. To see the progress, run `granary job list` on " +
-		"those nodes." + stalledSyncRemedy(c)
+	return "Wait while the syncing nodes create more replicas. To see the progress, or what they are waiting for, " +
+		"run `granary job list` on those nodes."
 }
 
-// stalledSyncRemedy returns advice on the offline members, if there are any. A syncing node may need one that has no
-// partitions: as a replica of the previous layout, or because it may know a newer layout than a restored store.
-func stalledSyncRemedy(c membership.Status) string {
-	var offline []string
-	for _, n := range c.Nodes {
-		if !n.Connected && !n.Lost {
-			offline = append(offline, members.DisplayName(n))
-		}
+// offlineRemedy returns the advice for an offline storage node. The commands use its ID, because a replacement may have
+// taken its name by the time they are run.
+func offlineRemedy(c membership.Status, n membership.NodeStatus, awaited awaitedNodes) string {
+	if remedy := RefusalRemedy(c); remedy != "" {
+		return remedy
 	}
-	if len(offline) == 0 {
-		return ""
+	remedy := "Bring it back online.\n" + newAddressRemedy(c, n)
+	if awaited.contains(n.ID) { // no replacement could finish
+		return remedy + awaited.lossRemedy()
 	}
-	return fmt.Sprintf("\nIf they make no progress, bring %s back online. If that is impossible, `granary node "+
-		"accept-loss NODE` lets them finish without a node and the data that only it held",
-		phrase.JoinNames(offline)) + lossCaveat
-}
-
-// offlineRemedy returns the advice for an offline storage node.
-func offlineRemedy(c membership.Status, n membership.NodeStatus) string {
-	return cmp.Or(RefusalRemedy(c), "Bring it back online.\n"+newAddressRemedy(c, n)+replacementRemedy(c, n))
+	remedy += fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with `granary node "+
+		"invite --replace %s`. To let the other nodes take over instead, run `granary node remove %[1]s`.",
+		n.ID.Short())
+	if c.Change != nil { // only the job knows whether this node may have the last copy of a block
+		remedy += "\nIf the migration makes no progress, `granary job list` on the syncing nodes shows why."
+	}
+	return remedy
 }
 
 // newAddressRemedy returns the advice for an offline node that may only have moved, or have lost its relay. A node with
@@ -360,23 +375,6 @@ func newAddressRemedy(c membership.Status, n membership.NodeStatus) string {
 		"If the only node with an open port is gone, the others may only be cut off from each other: see "+
 		"docs/how-to/replace-open-node.md before you accept any loss.\n",
 		n.Member.Addr, n.ID.Short())
-}
-
-// replacementRemedy returns advice on how to replace a node that will not come back. The commands use its ID,
-// because the replacement may have taken its name by the time they are run.
-func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
-	if c.Undecided != "" { // without a quorum no new layout can replace it
-		return fmt.Sprintf("If it is permanently lost, `granary node accept-loss %s` lets the cluster "+
-			"continue without it and the data that only it held", n.ID.Short()) + lossCaveat
-	}
-	remedy := fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with `granary node "+
-		"invite --replace %s`. If enough other nodes have joined to take over its data, run `granary layout remove "+
-		"%[1]s` and `granary layout apply` instead.", n.ID.Short())
-	if c.Change != nil { // the migration waits for the node if it may have the last copy of a block
-		remedy += fmt.Sprintf("\nIf the current migration makes no progress, `granary node accept-loss %s` "+
-			"lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
-	}
-	return remedy
 }
 
 // OwnWarnings returns the warnings that rest on this node's own observation, for the status of another node, which

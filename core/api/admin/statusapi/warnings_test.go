@@ -30,14 +30,9 @@ func TestWarnings(t *testing.T) {
 		"To replace a permanently lost node, run `granary node invite --replace": func() {
 			c.Copies, c.Nodes[1].Connected = []int{0, 8}, false
 		},
-		"If that is impossible, `granary node accept-loss": func() {
+		"back online. If lyon-2 is permanently lost, `granary node accept-loss aiaaaaaa`": func() {
 			c.Copies = []int{0, 8}
-			c.Nodes[1].Connected = false
-			c.Undecided = undecided
-		},
-		"If they make no progress, bring lyon-2 back online. If that is impossible, `granary node accept-loss": func() {
-			c.Copies = []int{0, 8}
-			c.Nodes[1].Connected = false
+			changeNode(&c, 1, down)
 			c.Nodes[1].Partitions = 0 // it is being drained
 		},
 		"Add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
@@ -45,9 +40,7 @@ func TestWarnings(t *testing.T) {
 			"node invite --replace aiaaaaaa`": func() {
 			c.Nodes[1].Connected = false
 		},
-		"If it is permanently lost, `granary node accept-loss aiaaaaaa`": func() {
-			c.Nodes[1].Connected, c.Undecided = false, undecided
-		},
+		"lyon-2 has been removed, but not replaced": func() { c.Nodes[1].Lost, c.Nodes[1].Removed = true, true },
 		"Too few nodes are online: 2 of 3 zones":    func() { c.Undecided = undecided },
 		"lyon-2 is full. The node rejects new data": func() { c.Nodes[1].Disks = membership.DisksFull },
 		"lyon-2 failed or is read-only":             func() { c.Nodes[1].Disks = membership.DisksFailed },
@@ -94,7 +87,7 @@ func TestRefusedNodeIsNotAdvisedToAcceptLoss(t *testing.T) {
 		c := clusterOf(t, 3, "paris", "lyon", "lille")
 		c.Copies = []int{0, 8}
 		for i, err := range tc.errs {
-			c.Nodes[i+1].Connected, c.Nodes[i+1].ConnectionError = err == nil, err
+			changeNode(&c, i+1, func(n *membership.NodeStatus) { n.Connected, n.ConnectionError = err == nil, err })
 		}
 		hasQuorum := tc.errs[0] == nil
 		if !hasQuorum {
@@ -105,6 +98,39 @@ func TestRefusedNodeIsNotAdvisedToAcceptLoss(t *testing.T) {
 		if strings.Contains(got, "probably been removed") != tc.isRemoved ||
 			strings.Contains(got, "accept-loss") != (!hasQuorum && !tc.isRemoved) {
 			t.Errorf("%s: got %s", tc.name, got)
+		}
+	}
+}
+
+// The loss of a node is advised only together with that of all others which the quorums lack, and its replacement only
+// if that could finish.
+func TestLossIsAdvisedOnlyIfItHelps(t *testing.T) {
+	const (
+		replace = "`granary node invite --replace aiaaaaaa`"
+		alone   = "`granary node accept-loss aiaaaaaa` lets the cluster continue"
+		both    = "Only if each of b-2 and c-3 is permanently lost"
+	)
+	for _, tc := range []struct {
+		replicas, nodes, offline int
+		want                     string
+	}{
+		{replicas: 3, nodes: 3, offline: 1, want: replace},
+		{replicas: 3, nodes: 3, offline: 2, want: both},
+		{replicas: 3, nodes: 5, offline: 2, want: both}, // the voters have a quorum, but some partitions do not
+		{replicas: 5, nodes: 5, offline: 2, want: replace},
+		{replicas: 2, nodes: 2, offline: 1, want: alone},
+		{replicas: 2, nodes: 3, offline: 1, want: alone},
+		{replicas: 1, nodes: 3, offline: 1, want: alone},
+	} {
+		c := clusterOf(t, tc.replicas, []string{"a", "b", "c", "d", "e"}[:tc.nodes]...)
+		for i := range tc.offline {
+			changeNode(&c, i+1, down)
+		}
+		got := layoutWarnings(healthyProcess, c).String()
+		for _, advice := range []string{replace, alone, both} {
+			if strings.Contains(got, advice) != (advice == tc.want) {
+				t.Errorf("%+v: %s", tc, got)
+			}
 		}
 	}
 }

@@ -4,14 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
-	"granary/core/layout"
-	"granary/core/lib/rpc"
-	"granary/core/rt"
+	"granary/core/service/warning"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/servercmd"
@@ -60,10 +57,6 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 		// The token is valid even if this call fails, which only costs the further advice.
 		var nodes []statusapi.Node
 		_ = admin.ListNodes.Call(a.Ctx, server, nil, &nodes)
-		if c.Replace != "" && request.At == "" { // a join with --at needs no quorum
-			warnIfNoQuorum(a, nodes, replacement.Node)
-		}
-
 		isEncrypted := slices.ContainsFunc(nodes, func(n statusapi.Node) bool { return n.Encrypted && !n.Removed })
 		if c.Replace != "" || isEncrypted {
 			printInstallation(a, isEncrypted)
@@ -79,43 +72,14 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 	})
 }
 
-// warnIfNoQuorum prints the prerequisite of the join if too few nodes are online to admit a new one. old is the short
-// ID of the node that is replaced. This is no reason to refuse the token, with which that node itself could rejoin.
-func warnIfNoQuorum(a *app.App, nodes []statusapi.Node, old string) {
-	if len(nodes) == 0 || hasQuorum(nodes) {
-		return
+// warnIfNoQuorum prints the prerequisite of a replacement if too few nodes are online. This is no reason to refuse the
+// token, with which the old node itself could rejoin.
+func warnIfNoQuorum(a *app.App, s statusapi.Status, old statusapi.Node) {
+	if old.LossRestoresQuorum {
+		a.Printf("%s\n\n", a.PrefixSudo(servercmd.AdviseOnLoss(a, old)))
+	} else if s.Warnings.HasKind(warning.NoQuorum) {
+		a.Printf("Too few nodes are online to admit a new machine, so FIRST see granary status\n\n")
 	}
-
-	a.Printf("Too few nodes are online to admit a new machine, so its join would fail at present.\n")
-	isRefusing := func(n statusapi.Node) bool {
-		return !n.Lost && strings.Contains(n.ConnectionError, rpc.ErrNotAdmitted.Error())
-	}
-	if slices.ContainsFunc(nodes, isRefusing) {
-		a.Printf("This node has probably been removed or replaced, because others refuse it: see granary status\n\n")
-		return
-	}
-	isGone := func(n statusapi.Node) bool { return display.ShortID(n.ID) == old && !n.Connected }
-	if !hasQuorum(slices.DeleteFunc(slices.Clone(nodes), isGone)) {
-		a.Printf("FIRST bring the offline nodes back: see granary status\n\n")
-		return
-	}
-	a.Printf("If the old node is gone for good, FIRST run this here. Recent writes, deletions and revocations may be "+
-		"undone.\n\n  granary node accept-loss %s%s\n\n", old, a.FormatDataDirFlag())
-}
-
-// hasQuorum reports whether enough of the storage nodes in a list are online to make a decision for the cluster.
-func hasQuorum(nodes []statusapi.Node) bool {
-	var voters []layout.Role
-	isOnline := map[rt.NodeID]bool{}
-	for _, n := range nodes {
-		id, ok := rt.ParseNodeID(n.ID)
-		if !ok || n.Capacity == 0 || n.Lost || n.Removed {
-			continue
-		}
-		voters = append(voters, layout.Role{Node: id, Zone: layout.ZoneName(n.Zone)})
-		isOnline[id] = n.Self || n.Connected
-	}
-	return layout.Voters(0, voters).HasWriteQuorum(func(id rt.NodeID) bool { return isOnline[id] })
 }
 
 // keySetup has the commands of docs/how-to/encryption-at-rest.md in a form that can be pasted. They never overwrite a
@@ -160,7 +124,7 @@ func (c nodeInviteCmd) planReplacement(a *app.App, server *app.Client) (r server
 	switch {
 	case s.Cluster == nil || s.Cluster.Layout == 0:
 		return r, errors.New("the cluster has no layout yet, so there is no data to take over: omit --replace")
-	case old.Removed:
+	case old.Removed && old.Partitions == 0:
 		return r, fmt.Errorf("node %s has already been removed: omit --replace", id)
 	case old.Partitions == 0 && !old.Draining:
 		return r, fmt.Errorf("node %s stores no data: omit --replace, and remove it with granary node remove %s", id,
@@ -179,5 +143,8 @@ func (c nodeInviteCmd) planReplacement(a *app.App, server *app.Client) (r server
 	join := fmt.Sprintf("Join the cluster in the zone %s. If it stands elsewhere, add --zone to its command.", old.Zone)
 	steps := servercmd.ListReplacementSteps(old, s.Cluster.Replicas)
 	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, steps...))
+	if err == nil && c.At == "" && !a.JSON { // a join with --at needs no quorum
+		warnIfNoQuorum(a, s, old)
+	}
 	return servercmd.Replacement{Node: id, Zone: old.Zone}, err
 }

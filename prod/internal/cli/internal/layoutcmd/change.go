@@ -21,8 +21,6 @@ type Change struct {
 	Params *layoutapi.Params
 	// Confirm has the codes of the plan's warnings that the operator has accepted.
 	Confirm []string
-	// WaitAdvice, if not empty, follows the notice about an earlier migration. It begins with a line break.
-	WaitAdvice string
 }
 
 // Apply waits for a running migration to end, and then stages and applies the change. The operator must confirm the
@@ -30,7 +28,7 @@ type Change struct {
 // staged.
 func (c Change) Apply(a *app.App, server *app.Client) error {
 	notice := "Waiting for the previous change of the layout to finish. If it makes no progress, see granary status"
-	if err := AwaitMigration(a, server, notice+c.WaitAdvice); err != nil {
+	if err := AwaitMigration(a, server, notice); err != nil {
 		return err
 	}
 	if err := c.Stage(); err != nil {

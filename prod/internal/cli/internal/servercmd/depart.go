@@ -67,8 +67,6 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 		if change, step, err = d.planLayoutChange(); err != nil {
 			return err
 		}
-		// Once the change is applied, the live layout no longer has the number of replicas that the migration reads.
-		change.WaitAdvice = adviseOnDeadReplica(d.a, d.live, d.old)
 	}
 	state := display.Choose(d.old.Connected, "which must keep running until the last step", "which is offline")
 	heading := fmt.Sprintf("To remove node %s (%s), %s, this command will:", d.old.Name, display.ShortID(d.old.ID),
@@ -85,7 +83,7 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 	}
 	notice := "The other nodes are taking over the data. If you interrupt this command, that continues; repeat the " +
 		"command to complete the removal. If it makes no progress, see granary status"
-	if err := layoutcmd.AwaitMigration(d.a, d.server, notice+change.WaitAdvice); err != nil {
+	if err := layoutcmd.AwaitMigration(d.a, d.server, notice); err != nil {
 		return err
 	}
 	return removeWhenUnneeded(d.a, d.server, d.old.ID)
@@ -119,6 +117,11 @@ func (d *departure) planLayoutChange() (change layoutcmd.Change, step string, er
 	}
 
 	change = layoutcmd.Change{Nodes: []string{d.old.ID}, Params: &params}
+	for _, n := range nodes {
+		if n.Lost { // their removal is always staged
+			change.Nodes = append(change.Nodes, n.ID)
+		}
+	}
 	change.Stage = func() error {
 		if err := stageRoleRemoval(d.a, d.server, d.old.ID); err != nil {
 			return err
@@ -164,7 +167,6 @@ func fitParams(p layoutapi.Params, nodes []statusapi.Node) layoutapi.Params {
 // checkRemainingNodes returns an error if the departure could not finish, or would stop a working cluster.
 func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layoutapi.Params) error {
 	offline := slices.IndexFunc(remaining, func(n statusapi.Node) bool { return !n.Connected })
-	isAbsent := !d.old.Connected && !d.old.Lost && !d.old.Removed
 	switch {
 	case len(remaining) == 0:
 		return fmt.Errorf("node %s is the only storage node, so no other can take over its data; nothing was changed",
@@ -172,12 +174,11 @@ func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layou
 	case !slices.ContainsFunc(remaining, func(n statusapi.Node) bool { return n.Self }):
 		return fmt.Errorf("only a storage node that stays can remove another, so run this command on one of those, "+
 			"such as %s; nothing was changed", remaining[0].Name)
-	case isAbsent && d.live.Replicas == 1:
+	case !d.old.Connected && !d.old.Lost && d.live.Replicas == 1:
 		return fmt.Errorf("node %s is offline, and has the only replica of its data: bring it back, or see "+
 			"docs/how-to/last-resorts.md", d.old.Name)
-	case isAbsent && len(remaining) == 1:
-		return fmt.Errorf("node %s is offline, and the other node cannot change the cluster alone; nothing was "+
-			"changed.\nBring it back or, if it is gone for good, see granary status", d.old.Name)
+	case d.old.LossRestoresQuorum:
+		return fmt.Errorf("node %s is offline; nothing was changed.\n%s", d.old.Name, AdviseOnLoss(d.a, d.old))
 	case offline >= 0 && params.Replicas < d.live.Replicas:
 		return fmt.Errorf("node %s is offline, and a cluster with fewer replicas could not do without it; nothing was "+
 			"changed.\nBring it back or, if it is gone for good, remove it first", remaining[offline].Name)

@@ -210,9 +210,17 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 		return err
 	}
 
-	lossAdvice := adviseOnDeadReplica(a, live, old)
+	// Before this node had its connections, the cluster seemed to be waiting for other nodes too.
+	old, err := FindNode(a, server, old.ID)
+	if err != nil {
+		return err
+	}
+	if old.LossRestoresQuorum {
+		a.PrintfUnlessJSON("%s\n", a.PrefixSudo(AdviseOnLoss(a, old)))
+	}
+
 	if !isHandoverApplied(live, self, old.ID) {
-		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm, WaitAdvice: lossAdvice}
+		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
 		change.Stage = func() error { return stageHandover(a, server, self, old.ID, repeat) }
 		if err := change.Apply(a, server); err != nil {
 			return err
@@ -221,7 +229,7 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 
 	notice := "This node is copying its data from the others, while clients go on working. If you interrupt this " +
 		"command, the copying continues. To complete the replacement then, run:\n  " + repeat
-	if err := layoutcmd.AwaitMigration(a, server, notice+lossAdvice); err != nil {
+	if err := layoutcmd.AwaitMigration(a, server, notice); err != nil {
 		return err
 	}
 	if old.Removed {
@@ -230,14 +238,10 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 	return removeWhenUnneeded(a, server, old.ID)
 }
 
-// adviseOnDeadReplica returns the advice for a migration that would wait for the old node forever, or "". It begins
-// with a line break.
-func adviseOnDeadReplica(a *app.App, live layoutapi.Layout, old statusapi.Node) string {
-	if live.Replicas != 2 || old.Connected || old.Lost || old.Removed {
-		return ""
-	}
-	return fmt.Sprintf("\nWith two replicas, the copying cannot end while the old node might return. If it "+
-		"is gone for good, run this in another terminal:\n  granary node accept-loss %s%s",
+// AdviseOnLoss returns the step that must precede the replacement or the removal of a node with LossRestoresQuorum.
+func AdviseOnLoss(a *app.App, old statusapi.Node) string {
+	return fmt.Sprintf("The cluster cannot go on without node %s while it might return. If it is gone for good, "+
+		"FIRST run this, in another terminal if necessary:\n  granary node accept-loss %s%s", old.Name,
 		display.ShortID(old.ID), a.FormatDataDirFlag())
 }
 

@@ -176,7 +176,7 @@ func TestSuccessorIsCheckedAgain(t *testing.T) {
 func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
 	for _, isOnline := range []bool{false, true} {
 		f := newFakeNode(successorIndex)
-		f.nodes[oldIndex].Connected = isOnline
+		f.nodes[oldIndex].Connected, f.nodes[oldIndex].LossRestoresQuorum = isOnline, !isOnline
 		f.migration = &statusapi.MigrationProgress{Parts: 1}
 		err := f.run(t, Join{Replace: "old", Yes: true})
 
