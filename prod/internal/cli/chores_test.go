@@ -123,6 +123,20 @@ func TestDiskAddThroughLinkToDataDir(t *testing.T) {
 	s.find(`/oak/blocks.*/second`, "cat oak/granary.toml")
 }
 
+// A full node gets its disk while another node is off, because writes are failing already.
+func TestDiskIsAddedDuringOutage(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startCluster()
+	s.stopNode("alpha")
+	s.startNode("alpha", "granary server --set data.reserve=1000T")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == statusapi.Degraded })
+	s.stopNode("gamma")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.FaultTolerance.ReadsWork })
+	s.run("! granary node ok-to-stop --dry-run 2>told; grep 'gamma is online' told; ! grep 'alpha has' told")
+	s.find("is configured. Next: restart the node", "granary disk add second --allow-unmounted --yes")
+}
+
 // TestDeparture takes three nodes down to one. The first to leave is already off.
 func TestDeparture(t *testing.T) {
 	t.Parallel()

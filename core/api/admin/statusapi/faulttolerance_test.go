@@ -217,6 +217,7 @@ func TestStopCheck(t *testing.T) {
 		{zones: three[:1], change: same, want: StopCheck{Impact: "everything"}},
 	} {
 		c := clusterOf(t, len(tt.zones), tt.zones...)
+		changeNode(&c, 0, full) // nobody is told to wait for the node that stops
 		changeNode(&c, len(tt.zones)-1, tt.change)
 		tt.want.Nodes = []string{"paris-1"}
 		if d := cmp.Diff(tt.want, h.EvaluateStop(route.Request{}, c, []rt.NodeID{c.Nodes[0].ID})); d != "" {

@@ -80,26 +80,23 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 	}
 
 	var list []string
-	wait := func(names []string, one, more string) {
+	wait := func(isObstacle func(membership.NodeStatus) bool, one, more string) {
+		// The state of a node that stops is irrelevant, and the stop may be meant to correct it.
+		names := members.NamesWhere(c, func(n membership.NodeStatus) bool {
+			return members.IsStorageNode(n) && !stopping(n.ID) && isObstacle(n)
+		})
 		if len(names) == 1 {
 			list = append(list, names[0]+one)
 		} else if len(names) > 1 {
 			list = append(list, phrase.JoinNames(names)+more)
 		}
 	}
-	wait(members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return members.IsStorageNode(n) && !n.Connected && !stopping(n.ID)
-	}), " is online", " are online")
-	wait(members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return members.IsStorageNode(n) &&
-			n.Synced < c.Layout.Number
-	}), " has finished syncing", " have finished syncing")
-	wait(members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return members.IsStorageNode(n) && n.Disks.Full()
-	}), " has free disk space", " have free disk space")
-	wait(members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return members.IsStorageNode(n) && n.Disks&membership.NoUsableDisk != 0
-	}), " has a working disk", " have working disks")
+	wait(isOffline, " is online", " are online")
+	wait(func(n membership.NodeStatus) bool { return n.Synced < c.Layout.Number },
+		" has finished syncing", " have finished syncing")
+	wait(func(n membership.NodeStatus) bool { return n.Disks.Full() }, " has free disk space", " have free disk space")
+	wait(func(n membership.NodeStatus) bool { return n.Disks&membership.NoUsableDisk != 0 },
+		" has a working disk", " have working disks")
 
 	lacks := func(n outage.PartitionQuorums) bool { return len(n.Complete)+len(n.Partial) > 0 }
 	if slices.ContainsFunc(c.Needs.Partitions, lacks) {

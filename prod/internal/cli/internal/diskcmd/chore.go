@@ -55,6 +55,9 @@ type chore struct {
 	capacity   uint64              // from the flag, or 0
 	steps      []step
 	stepsDone  int
+
+	// acceptsFailures is set if the node may restart although requests then fail.
+	acceptsFailures bool
 }
 
 // step is a line of the plan, and the function that carries it out.
@@ -111,6 +114,9 @@ func newChore(a *app.App, flags choreFlags) (*chore, error) {
 	if err := admin.GetStatus.Call(a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &c.status); err != nil {
 		return nil, err
 	}
+
+	// Waiting would not keep requests working. If several nodes are full, they would even wait for each other.
+	c.acceptsFailures = c.status.FaultTolerance != nil && c.status.FaultTolerance.Stopped
 	if !c.node.Service.IsActive() {
 		c.node.Service = nil // somebody has started the node by hand
 	}
@@ -227,8 +233,8 @@ func sharesSpace(a, b string) bool {
 	return first.Dev == second.Dev || (pool != "" && pool == diskfs.FindFileSystem(b).Pool)
 }
 
-// checkInterruption returns an error if the node must not stop at present. If it is merely one that can never stop
-// without failing requests, it sets isSafe to false.
+// checkInterruption returns an error if the node must not stop at present. It sets isSafe to false if the node
+// can never stop without failing requests, or if their failure is accepted.
 func (c *chore) checkInterruption() (isSafe bool, err error) { return c.askToStop(admin.CheckStop) }
 
 // reserveStop keeps other nodes from stopping at the same time. The operator may have taken long to answer, so it also
@@ -239,18 +245,24 @@ func (c *chore) reserveStop() error {
 }
 
 func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, statusapi.StopCheck]) (isSafe bool, err error) {
-	if c.status.Cluster == nil {
+	if c.status.Cluster == nil || c.acceptsFailures {
 		return false, nil
 	}
 	s, err := clustercmd.AwaitSafeToStop(c.a, op, clusterapi.StopCheckQuery{}, time.Now().Add(safeStopWait))
 	if err != nil {
 		return false, err
 	}
-	if !s.OKToStop && s.Until != "" {
-		return false, fmt.Errorf("the node has to restart, which is %s.\nTo go on regardless, stop the node yourself, "+
-			"and repeat this command", clustercmd.UnsafeStopReason(s))
+	if s.OKToStop || s.Until == "" {
+		return s.OKToStop, nil
 	}
-	return s.OKToStop, nil
+
+	// The operator may know that the wait would never end, as for a dead node.
+	concern := "the node has to restart, which is " + clustercmd.UnsafeStopReason(s)
+	if !c.a.AskToContinue(concern + ", or go on regardless") {
+		return false, fmt.Errorf("%s.\nTo go on regardless, stop the node yourself, and repeat this command", concern)
+	}
+	c.acceptsFailures = true
+	return false, nil
 }
 
 // describeInterruption returns the sentence of a plan about the effect of a restart.
