@@ -43,10 +43,10 @@ func connectionError(n membership.NodeStatus) string {
 	return strings.ReplaceAll(n.ConnectionError.Error(), "\n", ": ")
 }
 
-// offlineReason returns the cause of the warning about an offline member.
-func offlineReason(n membership.NodeStatus) string {
-	if text := connectionError(n); text != "" {
-		return fmt.Sprintf("The last connection error was %q.", text)
+// OfflineReason returns the cause of the warning about an offline member, given its Node.ConnectionError.
+func OfflineReason(connectionError string) string {
+	if connectionError != "" {
+		return fmt.Sprintf("The last connection error was %q.", connectionError)
 	}
 	return "This node has no connection to it."
 }
@@ -97,8 +97,8 @@ func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
 			Kind:    warning.GatewayOffline,
 			Subject: n.ID.String(),
 			Title:   fmt.Sprintf("%s %s%s is offline", noun, members.DisplayName(n), zone),
-			Cause: offlineReason(n) + " It has no partitions, but its clients are not served, and rolling restarts " +
-				"and upgrades wait for it.",
+			Cause: OfflineReason(connectionError(n)) + " It has no partitions, but its clients are not served, and " +
+				"rolling restarts and upgrades wait for it.",
 			Remedy: "Bring it back online.\nIf it is no longer needed, run " + removal + ".",
 		})
 	}

@@ -212,7 +212,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 				Kind:    warning.NodeOffline,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
-				Cause:   offlineReason(n),
+				Cause:   OfflineReason(connectionError(n)),
 				Remedy:  offlineRemedy(c, n, awaited),
 			})
 		}

@@ -19,7 +19,7 @@ import (
 
 // Status is the command granary status.
 type Status struct {
-	Details bool `help:"Also show partitions, versions, disks, links and all notes in full."`
+	Details bool `help:"Also show partitions, versions, disks, links, connection errors and all advice."`
 	Ready   bool `xor:"mode" help:"Exit with an error unless S3 is ready, for readiness probes."`
 
 	Acknowledge   string `xor:"mode" placeholder:"CODE" help:"Accept a warning about a deliberate choice."`
@@ -91,6 +91,14 @@ func IsSingleNode(s statusapi.Status) bool {
 }
 
 func printStatus(a *app.App, s statusapi.Status, withDetails bool) {
+	if !withDetails {
+		omitConnectionErrors(&s)
+	}
+	if !withDetails && countFaults(s) > 1 && slices.ContainsFunc(s.Warnings, needsAction) {
+		printBriefStatus(a, s)
+		return
+	}
+
 	printWrapped(a, func() { printHealth(a, s.Health) })
 	if PrintWarnings(a, s.Warnings) {
 		a.Printf("\n")

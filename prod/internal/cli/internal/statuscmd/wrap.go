@@ -23,14 +23,20 @@ var (
 // printWrapped wraps the output of printText to the width of the terminal. Other output keeps its long lines, so that
 // it can be searched.
 func printWrapped(a *app.App, printText func()) {
-	var text strings.Builder
-	out, width := a.Out, app.TerminalWidth(a.Out)
+	io.WriteString(a.Out, captureWrapped(a, app.TerminalWidth(a.Out), printText))
+}
+
+// captureWrapped returns the output of printText, wrapped to a width.
+func captureWrapped(a *app.App, width int, printText func()) string {
+	var text, wrapped strings.Builder
+	out := a.Out
 	a.Out = &text
 	printText()
 	a.Out = out
 	for line := range strings.Lines(text.String()) {
-		io.WriteString(out, wrapLine(strings.TrimSuffix(line, "\n"), width)+"\n")
+		wrapped.WriteString(wrapLine(strings.TrimSuffix(line, "\n"), width) + "\n")
 	}
+	return wrapped.String()
 }
 
 // wrapLine breaks a line between words, and aligns the new lines with its text. A width of 0 means no limit.
