@@ -199,6 +199,9 @@ func TestStatusAdvice(t *testing.T) {
 	f.stopNode("beta")
 	f.stopNode("new")
 	f.awaitAdvice("no-quorum")
+	if text := f.run("granary status"); countScreenLines(text) > 25 || connectionError.MatchString(text) {
+		t.Errorf("the status is too long, or has a connection error:\n%s", text)
+	}
 	advice = f.awaitAdvice("node-offline")
 	f.define("ADDRESS", freePort(t))
 	f.find("cannot connect to node", "! "+f.fill(advice[0])) // the recovery guide's test has a node to connect to
