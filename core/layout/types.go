@@ -128,6 +128,16 @@ type Params struct {
 // DefaultParams returns the defaults: 256 partitions, each with three replicas in as many zones as possible.
 func DefaultParams() Params { return Params{Replicas: 3, Partitions: 256} }
 
+// FitMinZones returns the value of Params.MinZones for replicas that can span only a number of zones. A minimum that
+// cannot hold, or cannot fail, becomes zero instead of that number, which would stay in force when the cluster grows
+// and let replicas share a zone.
+func FitMinZones(minZones, possible int) int {
+	if minZones > possible || possible == 1 {
+		return 0
+	}
+	return minZones
+}
+
 // Validate checks p and reports all problems at once.
 //
 // Errors: ErrParams.

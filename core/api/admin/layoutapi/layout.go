@@ -166,7 +166,8 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 // Errors: the erasure code is invalid, or does not match the number of replicas.
 func (r StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
 	p, err := WithCode(p, r.Code, r.Replicas)
-	p.MinZones, p.MinRegions = min(p.MinZones, p.Replicas), min(p.MinRegions, p.Replicas)
+	p.MinZones = layout.FitMinZones(p.MinZones, p.Replicas)
+	p.MinRegions = min(p.MinRegions, p.Replicas) // zero would not spread the replicas over regions at all
 	for _, f := range []struct{ from, to *int }{{r.MinZones, &p.MinZones},
 		{r.MinRegions, &p.MinRegions}, {r.Partitions, &p.Partitions}, {r.Tolerance, &p.Tolerance}} {
 		if f.from != nil {

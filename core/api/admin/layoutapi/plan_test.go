@@ -54,16 +54,17 @@ func twoNodes() membership.Status {
 	}}
 }
 
-// Fewer replicas lower the minimums that they could not satisfy, but never one that the request sets.
+// Fewer replicas lower the minimums that they could not satisfy, but never one that the request sets. The minimum of
+// zones becomes "as many as possible", so that the replicas are spread again when the cluster grows.
 func TestMinimumsFollowReplicas(t *testing.T) {
 	for _, tc := range []struct {
 		request        StageParamsRequest
 		zones, regions int
 	}{
 		{StageParamsRequest{Replicas: new(5)}, 4, 2},
-		{StageParamsRequest{Replicas: new(2)}, 2, 2},
-		{StageParamsRequest{Replicas: new(1)}, 1, 1},
-		{StageParamsRequest{Code: new("2+1")}, 3, 2},
+		{StageParamsRequest{Replicas: new(2)}, 0, 2},
+		{StageParamsRequest{Replicas: new(1)}, 0, 1},
+		{StageParamsRequest{Code: new("2+1")}, 0, 2},
 		{StageParamsRequest{Replicas: new(2), MinZones: new(3)}, 3, 2},
 	} {
 		got, err := tc.request.ApplyTo(layout.Params{Replicas: 4, MinZones: 4, MinRegions: 2})

@@ -155,11 +155,7 @@ func fitParams(p layoutapi.Params, nodes []statusapi.Node) layoutapi.Params {
 		zones[n.Zone], regions[layout.ZoneName(n.Zone).Region()] = true, true
 	}
 	p.Replicas = min(p.Replicas, len(nodes))
-	if p.MinZones > len(zones) {
-		// Zero means as many as possible. A lower minimum would stay in force when the cluster grows again, and let
-		// all replicas share a zone.
-		p.MinZones = 0
-	}
+	p.MinZones = layout.FitMinZones(p.MinZones, min(p.Replicas, len(zones)))
 	p.MinRegions = min(p.MinRegions, len(regions))
 	return p
 }

@@ -563,14 +563,11 @@ func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
 	switch {
 	case zones < 0:
 		return 0, app.UsageError(fmt.Errorf("--zones %d: must be at least 1", zones))
-	case i.Replicas == 1:
-		// A minimum of one zone would stay in force when the cluster grows, and let all replicas share a zone.
-		return 0, nil
 	case zones >= i.Replicas:
-		return i.Replicas, nil
+		i.MinZones = i.Replicas
 	case zones == 1 || zones == 2:
 		fmt.Fprintf(a.Err, "With %s, a zone outage can make the cluster unavailable; surviving one requires three "+
 			"zones. You can add zones later.\n", display.Count(zones, "zone"))
 	}
-	return i.MinZones, nil // 0 also spreads replicas over zones that are added later
+	return layout.FitMinZones(i.MinZones, i.Replicas), nil // 0 also spreads replicas over zones that are added later
 }
