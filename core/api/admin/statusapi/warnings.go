@@ -290,7 +290,7 @@ func underReplicationWarnings(c membership.Status, awaited awaitedNodes) (list h
 		// After a migration, the cluster replaces a removed node by itself if it can.
 		awaitsReplacement := n.Removed && n.Partitions > 0 && c.Change == nil
 		if (n.Lost && !n.Removed) || awaitsReplacement {
-			list.Add(lostNodeWarning(n))
+			list.Add(lostNodeWarning(c, n))
 		}
 		if c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number {
 			list.Add(health.Warning{
@@ -306,7 +306,7 @@ func underReplicationWarnings(c membership.Status, awaited awaitedNodes) (list h
 }
 
 // lostNodeWarning returns the warning about a member that is marked lost, or a removed one that still has partitions.
-func lostNodeWarning(n membership.NodeStatus) health.Warning {
+func lostNodeWarning(c membership.Status, n membership.NodeStatus) health.Warning {
 	w := health.Warning{
 		Kind:    warning.NodeLost,
 		Subject: n.ID.String(),
@@ -319,8 +319,12 @@ func lostNodeWarning(n membership.NodeStatus) health.Warning {
 		w.Cause = "Its replicas are missing until the layout assigns them to other nodes."
 	}
 	if n.Partitions > 0 {
-		w.Remedy = fmt.Sprintf("First let all new machines join, if you have any, with `granary node invite`. Then "+
-			"run `granary node remove %s`, which shows how the other nodes take over.", n.ID.Short())
+		joins := "let a new machine join for each lost node,"
+		if canOthersTakeOver(c, n.ID) {
+			joins = "let all new machines join, if you have any,"
+		}
+		w.Remedy = fmt.Sprintf("First %s with `granary node invite`. Then run `granary node remove %s` on a storage "+
+			"node, which shows how the other nodes take over.", joins, n.ID.Short())
 	}
 	return w
 }
@@ -357,12 +361,25 @@ func offlineRemedy(c membership.Status, n membership.NodeStatus, awaited awaited
 		return remedy + awaited.lossRemedy()
 	}
 	remedy += fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with `granary node "+
-		"invite --replace %s`. To let the other nodes take over instead, run `granary node remove %[1]s`.",
-		n.ID.Short())
+		"invite --replace %s`.", n.ID.Short())
+	if canOthersTakeOver(c, n.ID) {
+		remedy += fmt.Sprintf(" To let the other nodes take over instead, run `granary node remove %s` on a storage "+
+			"node.", n.ID.Short())
+	}
 	if c.Change != nil { // only the job knows whether this node may have the last copy of a block
 		remedy += "\nIf the migration makes no progress, `granary job list` on the syncing nodes shows why."
 	}
 	return remedy
+}
+
+// canOthersTakeOver reports whether granary node remove needs no new machine in place of a node. It lowers the number
+// of replicas only if no erasure code depends on that, and all remaining nodes are online.
+func canOthersTakeOver(c membership.Status, id rt.NodeID) bool {
+	remaining := slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool {
+		return n.ID == id || n.Capacity == 0 || n.Lost || n.Removed
+	})
+	canLowerReplicas := !c.Layout.Params.HasCode() && !slices.ContainsFunc(remaining, isOffline)
+	return len(remaining) >= c.Layout.Params.Replicas || canLowerReplicas
 }
 
 // newAddressRemedy returns the advice for an offline node that may only have moved, or have lost its relay. A node with

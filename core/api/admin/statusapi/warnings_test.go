@@ -135,6 +135,35 @@ func TestLossIsAdvisedOnlyIfItHelps(t *testing.T) {
 	}
 }
 
+// The removal of a node without a new machine is advised only where granary node remove accepts it.
+func TestRemovalIsAdvisedOnlyIfAccepted(t *testing.T) {
+	for _, tc := range []struct {
+		replicas, dataFragments, nodes, offline int
+		isAdvised                               bool
+	}{
+		{replicas: 3, nodes: 3, offline: 1, isAdvised: true},
+		{replicas: 3, dataFragments: 2, nodes: 3, offline: 1},
+		{replicas: 3, dataFragments: 2, nodes: 4, offline: 1, isAdvised: true},
+		{replicas: 5, nodes: 5, offline: 2},
+		{replicas: 5, nodes: 6, offline: 2, isAdvised: true},
+	} {
+		c := clusterOf(t, tc.replicas, []string{"a", "b", "c", "d", "e", "f"}[:tc.nodes]...)
+		for i := range tc.offline {
+			changeNode(&c, i+1, down)
+		}
+		c.Layout.Params.Data = tc.dataFragments
+		got := layoutWarnings(healthyProcess, c).String()
+		if strings.Contains(got, "`granary node remove aiaaaaaa` on a storage node") != tc.isAdvised {
+			t.Errorf("%+v: %s", tc, got)
+		}
+
+		c.Nodes[1].Lost = true
+		if got := lostNodeWarning(c, c.Nodes[1]).Remedy; strings.Contains(got, "if you have any") != tc.isAdvised {
+			t.Errorf("%+v, after the loss was accepted: %s", tc, got)
+		}
+	}
+}
+
 // Only a node that stores data, or is about to, makes the lack of encryption on the others a warning.
 func TestEncryptionWarningIgnoresFormerNodes(t *testing.T) {
 	for name, n := range map[string]membership.NodeStatus{

@@ -177,7 +177,7 @@ func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layou
 		return fmt.Errorf("node %s is offline; nothing was changed.\n%s", d.old.Name, AdviseOnLoss(d.a, d.old))
 	case offline >= 0 && params.Replicas < d.live.Replicas:
 		return fmt.Errorf("node %s is offline, and a cluster with fewer replicas could not do without it; nothing was "+
-			"changed.\nBring it back or, if it is gone for good, remove it first", remaining[offline].Name)
+			"changed.\nBring it back or, if it is gone for good, see granary status", remaining[offline].Name)
 	}
 	return nil
 }
