@@ -71,6 +71,8 @@ type StoreMembership struct {
 	InSync                bool // see StoreCoverage.InSync
 	// IsOnlySource is set while a migration copies data of which this store was the only replica.
 	IsOnlySource bool
+	// IsRestoring is set if the cluster was created from a backup, and the restore has not finished.
+	IsRestoring bool
 
 	owners  []rt.NodeID // the member that has announced the store, or else all members
 	members memberMap
@@ -101,6 +103,7 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 	}
 
 	storing := len(doc.rollbackWitnesses(rt.NodeID{})) // no node has the zero ID, so none is left out
+	m.IsRestoring = doc.Origin.IsRestoring()
 	m.HasPeers = members > 1
 	m.HasReplicas = m.HasPeers && (doc.Layout == nil || (doc.Layout.Params.Replicas > 1 && storing > 1))
 	m.IsOnlySource = doc.Migrating() && slices.ContainsFunc(m.owners, doc.Before.IsStorageNode) &&

@@ -1,10 +1,16 @@
 package cli
 
 import (
+	"io"
 	"maps"
+	"net"
+	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"granary/prod/internal/datadir/adminsock"
 )
 
 // A repeated init or join says how to run the node. It does not start it, which would announce the command's flags.
@@ -32,10 +38,62 @@ func TestRepeatedInitAndJoin(t *testing.T) {
 		t.Errorf("the files have changed from\n%s\nto\n%s", before, after)
 	}
 
+	// The node usually runs with a configuration file elsewhere.
+	s.run("mv beta/granary.toml elsewhere.toml")
+	before = s.run(listFiles)
+	s.find("nothing was changed\nStart"+advice, "! granary join "+token+" -d beta --zone lyon")
+	if after := s.run(listFiles); after != before {
+		t.Errorf("without a configuration file, the files have changed from\n%s\nto\n%s", before, after)
+	}
+
 	// The first attempt has ended after the node had joined, but before its settings were saved.
-	s.find(advice, "rm beta/granary.toml; ! granary join "+token+" -d beta --zone lyon --s3-listen 127.0.0.1:0 "+
-		"--advertise "+freePort(t))
-	s.find("lyon", "cat beta/granary.toml")
+	s.find(`were saved in \S*beta/granary.toml\nStart`+advice,
+		"! granary join "+token+" -d beta --zone lyon --advertise "+freePort(t))
+	s.find("lyon", "cat beta/granary.toml; rm beta/granary.toml")
+	if after := s.run(listFiles); after != before {
+		t.Errorf("saving the settings has changed the other files from\n%s\nto\n%s", before, after)
+	}
+}
+
+// On a stopped node, an unfinished restore resumes, and a finished one is refused without a start of the node.
+func TestRepeatedRestore(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startSingleNode("oak")
+	s.run("granary backup save-settings saved")
+	const restore = "granary init --from saved --replicas 2 --zone paris --yes"
+	s.at = "elm"
+	s.startNode("elm", restore)
+	s.stopNode("elm")
+	s.startNode("elm", restore)
+	s.nodes["elm"].awaitOutput("Resuming the restore")
+	s.run("granary layout params --replicas 1 --min-zones 0")
+	s.nodes["elm"].awaitOutput("This process is the node")
+	s.stopNode("elm")
+
+	const listFiles = "find elm -type f ! -name LOCK | sort | xargs cksum"
+	before := s.run(listFiles)
+	s.find("nothing was changed\nStart", "! "+restore+" --name other")
+	if after := s.run(listFiles); after != before {
+		t.Errorf("the files have changed from\n%s\nto\n%s", before, after)
+	}
+}
+
+// A node that cannot be asked, as without sudo, is not taken for a stopped one.
+func TestInitReportsFailedStatus(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	listener, err := net.Listen("unix", filepath.Join(s.dir, adminsock.Name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		io.WriteString(w, `{"code":"forbidden","message":"not your node"}`)
+	})}
+	go server.Serve(listener)
+	defer server.Close()
+	s.find("not your node", "! granary init --zone paris -d .")
 }
 
 func TestInitRefusesUnreachableCluster(t *testing.T) {

@@ -81,15 +81,18 @@ func Inspect(ctx context.Context, opts Options) (*Inspection, error) {
 	return in, explainError(ctx, opts, err)
 }
 
-// HoldsMember reports whether a directory has the intact store of a stopped node that belongs to a cluster. It is
-// false if the inspection fails, which a start explains better.
-func HoldsMember(ctx context.Context, opts Options) bool {
+// FindMember returns the summary of the intact store of a stopped node that belongs to a cluster, or else nil. It is
+// also nil if the inspection fails, which a start explains better.
+func FindMember(ctx context.Context, opts Options) *node.StoreSummary {
 	in, err := inspect(ctx, opts)
 	if err != nil {
-		return false
+		return nil
 	}
 	defer in.Close()
-	return in.problem == nil && in.store != nil
+	if in.problem != nil {
+		return nil
+	}
+	return in.store
 }
 
 // inspect is Inspect without the remedies.

@@ -67,7 +67,8 @@ func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 			return s, errors.Join(err, admin.StageRevert.Call(a.Ctx, server, layoutapi.RevertRequest{}, nil))
 		}
 
-		err = errors.Join(saveConfig(a, loaded), datadir.ConvertDevDataDir(loaded.Config.Data.Dir),
+		_, err = saveConfig(a, loaded)
+		err = errors.Join(err, datadir.ConvertDevDataDir(loaded.Config.Data.Dir),
 			admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s))
 		if err != nil {
 			return s, err
@@ -203,7 +204,7 @@ func WarnIfLoopback(a *app.App, address string) {
 // entryPlan describes what an init or a join is about to do.
 type entryPlan struct {
 	needsOthers bool // the new cluster cannot start until other machines have connected to this one
-	mayResume   bool // on a member, the command may have work left from an earlier attempt
+	isRestore   bool // it resumes an unfinished restore; Recovery.CheckNode decides that for a running node
 }
 
 // checkEntry refuses a repeated command, and a new cluster that no other machine could join. It starts no node, which
@@ -211,17 +212,25 @@ type entryPlan struct {
 func checkEntry(a *app.App, loaded *config.Loaded, p entryPlan) error {
 	var s statusapi.Status
 	dir := loaded.Config.Data.Dir
-	isRunning := admin.GetStatus.Call(a.Ctx, app.NewSocketClient(dir), statusapi.StatusQuery{Brief: true}, &s) == nil
-	isMember, hasAddress := s.Cluster != nil, !s.Node.PeersAddressIsDefault
-	if !isRunning {
-		isMember, hasAddress = datadir.HoldsMember(a.Ctx, a.DataDirOptions(loaded.Config)), loaded.Peers.HasAddress()
+	err := admin.GetStatus.Call(a.Ctx, app.NewSocketClient(dir), statusapi.StatusQuery{Brief: true}, &s)
+	isRunning := err == nil
+	if !isRunning && !errors.Is(err, app.ErrNoServer) {
+		return err
 	}
-	isMember = isMember && !datadir.IsDevDataDir(dir)
 
-	mayLackSettings := !isRunning && loaded.File == "" // enterCluster saves them
+	isDevStore := datadir.IsDevDataDir(dir) // it is yet to enter a real cluster
+	hasAddress := !s.Node.PeersAddressIsDefault
+	if !isRunning {
+		hasAddress = loaded.Peers.HasAddress()
+		if store := datadir.FindMember(a.Ctx, a.DataDirOptions(loaded.Config)); store != nil && !isDevStore {
+			return checkStoppedMember(a, loaded, store.StoreMembership, p)
+		}
+	}
+
+	isMember := s.Cluster != nil && !isDevStore
 	switch {
-	case isMember && !p.mayResume && !mayLackSettings:
-		return errAlreadyMember(a, isRunning)
+	case isMember && !p.isRestore:
+		return errAlreadyMember(a, true, nothingChanged)
 	case !isMember && p.needsOthers && !hasAddress:
 		return app.UsageError(fmt.Errorf("this cluster needs further machines, but none could reach this node at its "+
 			"default address 127.0.0.1; nothing was changed.\nTo correct that, %s.\nFor a store on this machine "+
@@ -230,9 +239,31 @@ func checkEntry(a *app.App, loaded *config.Loaded, p entryPlan) error {
 	return nil
 }
 
-// errAlreadyMember says how to go on with a node that has its cluster.
-func errAlreadyMember(a *app.App, isRunning bool) error {
-	e := route.ToError(fmt.Errorf("%w; nothing was changed", membership.ErrInCluster))
+// checkStoppedMember refuses an init or a join on a stopped member, unless it resumes a restore.
+func checkStoppedMember(a *app.App, loaded *config.Loaded, m membership.StoreMembership, p entryPlan) error {
+	if p.isRestore && m.IsRestoring {
+		return nil
+	}
+
+	// The first attempt may have ended before it saved its settings. A missing file alone does not show that, since the
+	// node may have its settings from elsewhere. The command must also have those that the node needs.
+	hasNeededSettings := loaded.Node.Zone != "" && (loaded.Peers.HasAddress() || !m.HasPeers)
+	if !hasNeededSettings {
+		return errAlreadyMember(a, false, nothingChanged)
+	}
+	path, err := saveConfig(a, loaded)
+	if err != nil {
+		return err
+	}
+	return errAlreadyMember(a, false, display.Choose(path == "", nothingChanged,
+		"it had no configuration file, so the settings of this command were saved in "+path))
+}
+
+const nothingChanged = "nothing was changed"
+
+// errAlreadyMember says what the command has done, and how to go on with a node that has its cluster.
+func errAlreadyMember(a *app.App, isRunning bool, outcome string) error {
+	e := route.ToError(fmt.Errorf("%w; %s", membership.ErrInCluster, outcome))
 	e.Hint = fmt.Sprintf("%s its service or, without the package, run:\n  %s server%s\n%s", display.Choose(isRunning,
 		"It is running. After a stop, start", "Start"), a.ProgramName(), a.FormatDataDirFlag(), e.Hint)
 	return e
@@ -312,8 +343,7 @@ func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, ac
 	}
 	status, err = action(server, roleOfferFromConfig(loaded.Config))
 	if refused, ok := errors.AsType[*route.Error](err); ok && refused.Code == "already_in_cluster" {
-		// The first attempt may have ended before it saved the settings, without which the node would start wrongly.
-		err = cmp.Or(saveConfig(a, loaded), errAlreadyMember(a, false))
+		err = errAlreadyMember(a, false, nothingChanged)
 	}
 	isMember := err == nil
 	if isMember && followUp == nil {
@@ -378,8 +408,8 @@ func roleOfferFromConfig(c config.Config) clusterapi.InitialRole {
 }
 
 // saveConfig writes the non-default settings to the data directory, unless a configuration file already
-// exists.
-func saveConfig(a *app.App, loaded *config.Loaded) error {
+// exists. It returns the path of the new file, or "" if it has written none.
+func saveConfig(a *app.App, loaded *config.Loaded) (string, error) {
 	omit := []string{"data.dir"}
 	// A container gets its variables at every start, and has no editor. A saved copy would keep a setting such as
 	// admin.allow_http in force after its variable has been removed.
@@ -393,21 +423,21 @@ func saveConfig(a *app.App, loaded *config.Loaded) error {
 
 	text := loaded.OverridesTOML(omit...)
 	if loaded.File != "" || text == "" {
-		return nil
+		return "", nil
 	}
 	path := filepath.Join(loaded.Config.Data.Dir, config.FileName)
 	text = "# Written when the node joined its cluster. For all settings, run: granary config example\n\n" + text
 	if _, err := os.Lstat(path); err == nil {
-		return nil
+		return "", nil
 	}
 	if err := durable.WriteFile(path, []byte(text), func(string) error { return nil }); err != nil {
-		return fmt.Errorf("save the configuration: %w", err)
+		return "", fmt.Errorf("save the configuration: %w", err)
 	}
 	// If only data.dir names the directory, the next process does not find the file and still needs the flags.
 	found, _ := filepath.Abs(a.ConfigFile())
 	saved, _ := filepath.Abs(path)
 	a.ConfigSaved.Store(found == saved)
-	return nil
+	return path, nil
 }
 
 // awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then

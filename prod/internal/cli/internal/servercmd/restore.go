@@ -39,7 +39,7 @@ func (i Init) restoreCluster(a *app.App, loaded *config.Loaded, hasReplicas bool
 	if hasReplicas && i.Replicas != params.Replicas {
 		params = layoutapi.Params{Replicas: i.Replicas, Partitions: params.Partitions, Tolerance: params.Tolerance}
 	}
-	entry := entryPlan{needsOthers: params.Replicas > 1 || i.Gateway, mayResume: true}
+	entry := entryPlan{needsOthers: params.Replicas > 1 || i.Gateway, isRestore: true}
 	if err := cmp.Or(i.checkMinZones(params.Replicas), checkEntry(a, loaded, entry)); err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func TestFlagsCountAsSavedOnlyIfTheFileIsFound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := saveConfig(a, loaded); err != nil {
+		if _, err := saveConfig(a, loaded); err != nil {
 			t.Fatal(err)
 		}
 		if got := a.ConfigSaved.Load(); got != dataFlag {
@@ -43,7 +43,7 @@ func TestVariablesOfContainerAreNotSaved(t *testing.T) {
 			Flags: []config.FlagSetting{{Key: "node.zone", Value: "paris", Flag: "--zone"}},
 		})
 		if err == nil {
-			err = saveConfig(a, loaded)
+			_, err = saveConfig(a, loaded)
 		}
 		if err != nil {
 			t.Fatal(err)

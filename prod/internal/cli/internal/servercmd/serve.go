@@ -129,13 +129,16 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 		Signals:            a.Signals,
 		Tuning:             a.Tuning,
 		ConfigText:         configText(loaded),
-		Joined:             func() error { return saveConfig(a, loaded) },
 		CheckRestart:       next.checkRestart,
 		ReplaceProcess:     next.replaceAfterSleep,
 		PauseLimitResetsAt: wakeup.PauseLimitResetsAt(a),
 	}
 	opts.InitManifest = applycmd.InitialManifest{File: loaded.Init.ApplyFile, Env: a.Env}
 	opts.Sockets = next.sockets
+	opts.Joined = func() error {
+		_, err := saveConfig(a, loaded)
+		return err
+	}
 	return wakeup.AwaitNetwork(a, isAddressMissing, func() (*daemon.Daemon, error) { return daemon.Start(a.Ctx, opts) })
 }
 
