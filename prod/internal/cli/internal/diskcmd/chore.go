@@ -56,7 +56,7 @@ type chore struct {
 	steps      []step
 	stepsDone  int
 
-	// acceptsFailures is set if the node may restart although requests then fail.
+	// acceptsFailures is set if the operator has agreed to a restart during which requests fail.
 	acceptsFailures bool
 }
 
@@ -114,9 +114,6 @@ func newChore(a *app.App, flags choreFlags) (*chore, error) {
 	if err := admin.GetStatus.Call(a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &c.status); err != nil {
 		return nil, err
 	}
-
-	// Waiting would not keep requests working. If several nodes are full, they would even wait for each other.
-	c.acceptsFailures = c.status.FaultTolerance != nil && c.status.FaultTolerance.Stopped
 	if !c.node.Service.IsActive() {
 		c.node.Service = nil // somebody has started the node by hand
 	}
@@ -248,6 +245,14 @@ func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, statusap
 	if c.status.Cluster == nil || c.acceptsFailures {
 		return false, nil
 	}
+	var now statusapi.Status
+	if err := admin.GetStatus.Call(c.a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &now); err != nil {
+		return false, err
+	}
+	if isPartOfOutage(now) {
+		return false, nil
+	}
+
 	s, err := clustercmd.AwaitSafeToStop(c.a, op, clusterapi.StopCheckQuery{}, time.Now().Add(safeStopWait))
 	if err != nil {
 		return false, err
@@ -263,6 +268,13 @@ func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, statusap
 	}
 	c.acceptsFailures = true
 	return false, nil
+}
+
+// isPartOfOutage reports whether requests are failing, and this node is full or has a failed disk. Waiting would then
+// only delay the repair. If several nodes are full, they would even wait for each other.
+func isPartOfOutage(s statusapi.Status) bool {
+	needsDisk := func(n statusapi.Node) bool { return n.Self && (n.Full || n.Disks != "") }
+	return s.FaultTolerance != nil && s.FaultTolerance.Stopped && slices.ContainsFunc(s.Nodes, needsDisk)
 }
 
 // describeInterruption returns the sentence of a plan about the effect of a restart.
