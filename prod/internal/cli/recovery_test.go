@@ -329,8 +329,9 @@ var lastResortsGuide = guide{
 			loseNode(s, "beta")
 			loseNode(s, "gamma")
 			s.run("granary node accept-loss beta --yes")
-			s.define("accept-loss lille", "accept-loss gamma")
+			s.define("accept-loss lille", "accept-loss gamma --yes")
 		},
+		"lost discard": defines("discard --versions", "discard --versions", "discard", "discard --yes"),
 		"layout plan": func(s *sandbox) {
 			awaitPause(s)
 			s.startNode("delta", "granary join TOKEN --zone lyon")

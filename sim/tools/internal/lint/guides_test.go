@@ -31,3 +31,23 @@ func TestGuidesDescribeTheCurrentVersion(t *testing.T) {
 		}
 	}
 }
+
+// confirmedLoss matches a command that gives up data, with the flag that skips its warning.
+var confirmedLoss = regexp.MustCompile("granary (node accept-loss|lost (discard|mark)|disk (adopt|forget))[^`\n]*--yes")
+
+// TestGuidesKeepWarningsOfLoss lets a reader who pastes such a command see its consequences first.
+func TestGuidesKeepWarningsOfLoss(t *testing.T) {
+	guides, err := filepath.Glob(filepath.Join(rootOf(t), "docs/how-to/*.md"))
+	if err != nil || len(guides) == 0 {
+		t.Fatalf("%d guides, %v", len(guides), err)
+	}
+	for _, guide := range guides {
+		text, err := os.ReadFile(guide)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, command := range confirmedLoss.FindAll(text, -1) {
+			t.Errorf("%s has %q: leave out --yes", filepath.Base(guide), command)
+		}
+	}
+}
