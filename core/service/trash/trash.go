@@ -268,6 +268,8 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 
 // DeleteCurrent permanently deletes those current files on one page that were written no later than before. It is meant
 // for a bucket that is about to be deleted, and must follow Empty, because older versions would become current.
+// A file without a version ID is also deleted if it is overwritten after the listing. A conditional deletion would
+// prevent that, but costs several round trips for each file instead of one for the page.
 //
 // Errors: the same as Empty.
 func (t Trash) DeleteCurrent(ctx context.Context, before time.Time, from string) (Emptied, error) {

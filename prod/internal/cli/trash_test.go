@@ -86,8 +86,8 @@ func TestPurgeCommands(t *testing.T) {
 	s.in = anna.Secret + "\n"
 	s.run(0, "", "bucket replicate videos "+anna.Endpoint+" --bucket copy --deletions --key "+anna.Key)
 	s.run(1, "--with-contents", "bucket delete videos --yes")
-	s.run(1, `(?s)its 1 object and.*REPLICATION passes these deletions on to \S+/copy.*confirm with --yes`,
-		"bucket delete videos --with-contents")
+	s.run(1, `(?s)its 1 object and.*REPLICATION passes these deletions on to \S+/copy.*`+
+		`from now on may be deleted too.*confirm with --yes`, "bucket delete videos --with-contents")
 	s.run(0, `deleted bucket videos with its contents \(1.0 MB\)`, "bucket delete videos --with-contents --yes")
 	s.run(1, "no such bucket", "bucket info videos")
 }

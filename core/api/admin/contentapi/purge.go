@@ -19,7 +19,8 @@ import (
 type PurgeTarget struct {
 	// BucketID must match, so that a purge never reaches a later bucket of the same name.
 	BucketID string `json:"bucket_id"`
-	// Before spares the objects that were written later, and the versions that became noncurrent later.
+	// Before spares the objects that were written later, and the versions that became noncurrent later. It does not
+	// spare K2V items, or an object without a version ID that is overwritten while its page is being deleted.
 	Before time.Time `json:"before"`
 }
 

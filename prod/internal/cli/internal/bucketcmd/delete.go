@@ -68,7 +68,8 @@ func describeDeletion(plan contentapi.PurgePlan) []string {
 	return []string{
 		objects + warnOfReplication(plan.ObjectsReplicatedTo),
 		items + warnOfReplication(plan.ItemsReplicatedTo),
-		"Abort its unfinished uploads, and delete the bucket with its settings.",
+		"Abort its unfinished uploads, and delete the bucket with its settings.\nStop its clients first: objects and " +
+			"K2V items that they write from now on may be deleted too.",
 	}
 }
 
@@ -103,9 +104,8 @@ func purgeBucket(a *app.App, name string, isConfirmed bool, describe func(conten
 		for more := true; more; more = request.From != "" {
 			var page contentapi.PurgeResult
 			if err := app.Call(a, admin.PurgeBucket.For(name), request, &page); err != nil {
-				return total, fmt.Errorf("%w\nThe command has stopped after deleting at least %s. It keeps the "+
-					"objects that were written since its plan. Repeat it for a new plan", err,
-					display.Size(total.Bytes))
+				return total, fmt.Errorf("%w\nThe command has stopped after deleting at least %s, perhaps because "+
+					"a client is still writing. Repeat it for a new plan", err, display.Size(total.Bytes))
 			}
 			total.Deleted += page.Deleted
 			total.Bytes += page.Bytes
