@@ -134,12 +134,7 @@ func (c nodeInviteCmd) planReplacement(a *app.App, server *app.Client) (r server
 			"docs/how-to/last-resorts.md", id)
 	}
 
-	state := "which is offline"
-	if old.Connected {
-		state = "which must keep running until the last step"
-	}
-	heading := fmt.Sprintf("The machine that uses this token will replace node %s (%s), %s. It will:", old.Name, id,
-		state)
+	heading := "The machine that uses this token will replace " + servercmd.DescribeLeavingNode(old) + ". It will:"
 	join := fmt.Sprintf("Join the cluster in the zone %s. If it stands elsewhere, add --zone to its command.", old.Zone)
 	steps := servercmd.ListReplacementSteps(old, s.Cluster.Replicas)
 	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, steps...))

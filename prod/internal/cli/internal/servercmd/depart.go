@@ -68,9 +68,7 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 			return err
 		}
 	}
-	state := display.Choose(d.old.Connected, "which must keep running until the last step", "which is offline")
-	heading := fmt.Sprintf("To remove node %s (%s), %s, this command will:", d.old.Name, display.ShortID(d.old.ID),
-		state)
+	heading := "To remove " + DescribeLeavingNode(d.old) + ", this command will:"
 	steps := []string{step, "Remove the node from the cluster, for good. If it was stolen, use --now instead."}
 	if err := d.a.ConfirmPlan(isConfirmed, heading, steps); err != nil {
 		return err
@@ -87,6 +85,12 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 		return err
 	}
 	return removeWhenUnneeded(d.a, d.server, d.old.ID)
+}
+
+// DescribeLeavingNode names a node in the plan of its removal or replacement.
+func DescribeLeavingNode(n statusapi.Node) string {
+	state := display.Choose(n.Connected, "must keep running until the last step", "is offline")
+	return fmt.Sprintf("node %s (%s), which %s", n.Name, display.ShortID(n.ID), state)
 }
 
 // planLayoutChange returns the change that takes the node out of the layout, and its description. It stages nothing.
