@@ -231,7 +231,7 @@ async function checkAccessControl(page, granary) {
   await expectText(page, "of 1.5 GB");
   await press(page, "Delete bucket");
   await press(page, "Delete");
-  await expectText(page, "delete its objects and uploads first");
+  await expectText(page, "granary bucket delete BUCKET --with-contents");
   await press(page, "Cancel");
   await press(page, "Grant access");
   await page.getByRole("combobox").selectOption(JSON.parse(granary("key", "info", "anna", "--json")).id);
