@@ -241,7 +241,8 @@ func TestMoveToFullNode(t *testing.T) {
 	f.startNode("beta", "granary join TOKEN --zone paris --set=data.reserve="+strconv.FormatInt(space.Free*3/2, 10))
 	f.run("granary layout remove alpha; granary layout apply --yes")
 	f.awaitAdvice("node-still-needed")
-	f.find("may hold blocks", "! granary node remove alpha")
+	f.find("(?s)may hold blocks.*nothing was changed", "! granary node remove alpha")
+	f.find("may hold blocks that their new replicas still lack", "! granary node remove alpha --json")
 	f.run("granary verify --full --wait")
 
 	f.run("granary layout revert --to 1; granary layout apply --yes")

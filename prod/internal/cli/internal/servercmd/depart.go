@@ -62,7 +62,7 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 	}
 
 	var change layoutcmd.Change
-	step := "Wait until the other nodes have all of its data."
+	step := "Wait until the other nodes have all of its data.\nIt may hold blocks that they lack: see granary status"
 	if hasRole(d.live, d.old.ID) {
 		if change, step, err = d.planLayoutChange(); err != nil {
 			return err
