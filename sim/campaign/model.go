@@ -31,7 +31,7 @@ const (
 // modelRareStates lists the rare states that the fixed seeds of the model topic must reach.
 var modelRareStates = []string{"a newer layout interrupted a drop", "an offline disk returned",
 	"an operator expedited garbage collection", "an operator finished an upgrade", "an operator reverted a layout",
-	"a snapshot was restored", "rows had read errors"}
+	"a snapshot was restored", "rows had read errors", "a streamed copy referred to a block of its source"}
 
 // drawModel fills in a plan in which generated requests meet faults and the steps of operators.
 func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
@@ -52,6 +52,7 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	if p.Config.hasLongRequests() {
 		o = generator.Options{Steps: 80, LongRequests: longRequestCount}
 	}
+	o.MultipartMoves = 3
 	p.drawSteps(r, o)
 	p.drawStalledUpload(r)
 }

@@ -59,6 +59,7 @@ var mutants = []mutant{
 	{"k2v: token ignored", 20, Options{Focus: modelTopic}, []check.ViolationKind{checker.Disagrees}, ""},
 	{"object: a commit carries several block lists", 200, Options{Focus: modelTopic},
 		[]check.ViolationKind{check.Exposed}, ""},
+	{"object: a part copy adds no references", 20, Options{Focus: modelTopic}, nil, ""},
 	{"k2v: a retry is not marked", 12, Options{Focus: retriesTopic}, []check.ViolationKind{check.ItemSuperseded}, ""},
 	{"rpc: timeouts ignore the round trip", 200, Options{Focus: linksTopic},
 		[]check.ViolationKind{check.FailedOnLivingLink}, ""},

@@ -37,7 +37,7 @@ type AdmittedBlock struct {
 	hash      Hash
 	buf       *Buffer
 	ref       Ref
-	duplicate bool           // the bucket already holds the block
+	duplicate bool           // the replicas probably have the block
 	slot      *transfer.Slot // nil if the block does not count against the uplink's window
 	cork      *transfer.Cork // may be nil
 }
@@ -59,6 +59,13 @@ func (u *Upload) Admit(ctx context.Context, h Hash, buf *Buffer, ref Ref) (*Admi
 		}
 	}
 	return b, b.acquireSlot(ctx)
+}
+
+// AdmitDuplicate is like Admit for a block that the replicas should have already, so it does not wait. Put then sends
+// only the reference, and the content as well if too few replicas can verify their copies. The time that this takes
+// reveals whether they have the block, so the client must be entitled to know that.
+func (u *Upload) AdmitDuplicate(h Hash, buf *Buffer, ref Ref) *AdmittedBlock {
+	return &AdmittedBlock{upload: u, hash: h, buf: buf, ref: ref, duplicate: true}
 }
 
 // acquireSlot waits for space in the uplink's window, unless the block is small or has no remote replica.
@@ -129,17 +136,17 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 	return s.writeToReplicas(ctx, &c)
 }
 
-// putReference tries to store only the reference of a block that the bucket already holds. done is false if
-// too few replicas verified their copies, so that the block must be sent after all.
+// putReference tries to store only the reference of a duplicate block. done is false if too few replicas verified
+// their copies, so that the block must be sent after all.
 func (b *AdmittedBlock) putReference(ctx context.Context, c replicatedWrite) (done bool, err error) {
 	s := b.upload.s
 	c.HasFallback = true
 	if err = s.writeToReplicas(ctx, &c); err == nil {
-		s.env.Sometimes("a block that the bucket holds was not sent", true)
+		s.env.Sometimes("a duplicate block was not sent", true)
 		s.env.Count("block_deduplicated_bytes_total", float64(len(b.buf.Data)))
 	}
 	done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted)
-	s.env.Sometimes("a block that the bucket holds was sent again", !done)
+	s.env.Sometimes("a duplicate block was sent again", !done)
 	return done, err
 }
 

@@ -25,7 +25,8 @@ var errFetchAborted = errors.New("block fetch ended without a result")
 type pendingBlock struct {
 	fetcher  *blockFetcher
 	future   *rt.Future[*block.Buffer]
-	reserved bool // read-ahead memory is reserved for the block; see transfer.ClientBuffers
+	hash     block.Hash // valid once await has succeeded
+	reserved bool       // read-ahead memory is reserved for the block; see transfer.ClientBuffers
 }
 
 // startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
@@ -40,6 +41,7 @@ func (f *blockFetcher) startBlockFetch(ctx context.Context, size int64, opts tra
 			p.future.Set(nil, err)
 			return nil
 		}
+		p.hash = h
 		p.future.Set(f.readBlock(ctx, h, size, opts))
 		return nil
 	})

@@ -23,7 +23,7 @@ type Copier struct{ s *Store }
 func (s *Store) Copier() Copier { return Copier{s} }
 
 // Copy stores the source object under key k. A non-nil headers replaces the source's headers. Unless src.Body
-// is set, blocks are not copied: the new object adds references to them.
+// is set, blocks are not read: the new object adds references to them. With src.Body, it works like CopyPart.
 //
 // Errors: as Get for the source and as Put for the destination, and any error from src.Check.
 // Cost: 2 round trips for up to copyInFlightMax blocks, and one more for each further copyInFlightMax.
@@ -63,6 +63,7 @@ func (c Copier) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	}
 
 	if src.Body != nil {
+		w.source = o.trackBlocks()
 		r, err := o.Open(ctx, 0, o.version.Size)
 		if err != nil {
 			return Info{}, err
@@ -161,8 +162,30 @@ func (uw *uploadWriter) referToPart(ctx context.Context, source *Object, p model
 	return nil
 }
 
-// CopyPart uploads part n from an existing object or a byte range of it. The content streams through this
-// node.
+// sourceBlocks describes the blocks that a streamed copy has read from its source so far. The zero value has none. It
+// is not safe for concurrent use.
+type sourceBlocks struct {
+	hashes map[block.Hash]bool
+	coded  bool // the source's references are coded
+}
+
+// trackBlocks returns a set to which the object's readers add each block before they deliver it. It must precede Open.
+func (o *Object) trackBlocks() sourceBlocks {
+	o.blocksRead = map[block.Hash]bool{}
+	return sourceBlocks{hashes: o.blocksRead, coded: o.version.Coded}
+}
+
+// canShare reports whether the source alone makes the replicas hold block h in the form that ref needs. The success of
+// a bare reference then reveals nothing about other objects (DESIGN.md, invariant 15).
+func (s sourceBlocks) canShare(h block.Hash, ref block.Ref) bool {
+	// A standard reference needs copies. The replicas of a coded source have those only if another object needs them.
+	hasSuitableForm := !s.coded || ref.Coded
+	return s.hashes[h] && hasSuitableForm
+}
+
+// CopyPart uploads part n from an existing object or a byte range of it. The content streams through this node, which
+// computes its ETag and checksums. For a block that is identical to one of the source, the replicas are sent only a
+// reference.
 //
 // Errors: as Get for the source and as PutPart for the destination; ErrInvalidRange; any error from
 // src.Check.
@@ -192,6 +215,7 @@ func (u Uploads) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		return PartInfo{}, fmt.Errorf("bytes %d to %d of %d: %w", src.Start, end, o.version.Size, ErrInvalidRange)
 	}
 
+	opts.source = o.trackBlocks()
 	r, err := o.Open(ctx, src.Start, end-src.Start)
 	if err != nil {
 		return PartInfo{}, err

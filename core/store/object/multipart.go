@@ -177,7 +177,7 @@ func (u Uploads) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	if err != nil {
 		return PartInfo{}, err
 	}
-	w.scopeSize = size
+	w.scopeSize, w.source = size, opts.source
 	defer w.cancelUnlessCommitted()
 
 	// Look up the upload while the body is stored, which hides that round trip.

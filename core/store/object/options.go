@@ -49,6 +49,8 @@ type WriteOptions struct {
 	// IsReserved, if not nil, reports whether PutAtFreeKey must treat a key other than the last as taken. It is called
 	// only after the whole body has been accepted.
 	IsReserved func(Key) bool
+
+	source sourceBlocks // set by a copy that streams its content
 }
 
 // UploadOptions are the parameters of a multipart upload.
@@ -66,7 +68,8 @@ type PartOptions struct {
 	// Deduplicate is as in WriteOptions.
 	Deduplicate bool
 
-	copied bool // see model.PartRow.Copied
+	copied bool         // see model.PartRow.Copied
+	source sourceBlocks // set by CopyPart
 }
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.

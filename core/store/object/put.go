@@ -150,6 +150,7 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v model.Version, f
 		first.Release()
 		return Info{}, err
 	}
+	g.source = w.source
 	defer g.cancelUnlessCommitted()
 
 	// Blocks are sent before the body's checksums are verified. That is safe because they stay invisible

@@ -287,6 +287,10 @@ func (r *blockReader) loadNextBlock() error {
 			len(content), head.to, block.ErrCorrupt)
 	}
 
+	if r.o.blocksRead != nil {
+		r.o.blocksRead[head.block.hash] = true
+	}
+
 	var memoryLow bool
 	r.current, memoryLow = r.o.s.blocks.Buffers.NewDownloadReader(buf, content[head.from:head.to])
 	r.window = min(r.window*2, readAheadMax)

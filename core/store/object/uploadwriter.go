@@ -138,9 +138,10 @@ type uploadWriter struct {
 	upload        *block.Upload
 	cork          *uploadCork
 	ref           block.Ref
-	key           *ssec.Key // SSE-C key for the blocks; nil for no encryption
-	scopeSize     int64     // content size in the blocks' CipherScope
-	blockCapacity int64     // plaintext bytes per block
+	source        sourceBlocks // zero unless the body is copied from another object
+	key           *ssec.Key    // SSE-C key for the blocks; nil for no encryption
+	scopeSize     int64        // content size in the blocks' CipherScope
+	blockCapacity int64        // plaintext bytes per block
 	size          int64
 	began         hlc.Stamp
 	blockList     []block.Hash  // the blocks of the body so far, in order
@@ -289,7 +290,7 @@ func (uw *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error
 		len(uw.blockList), buf.Data)
 	h := block.HashOf(buf.Data)
 	uw.s.env.Charge(rt.BLAKE3, len(buf.Data))
-	admitted, err := uw.upload.Admit(ctx, h, buf, uw.ref)
+	admitted, err := uw.admitBlock(ctx, h, buf, uw.ref)
 	if err != nil {
 		uw.slots.Release(1)
 		buf.Release()
@@ -306,6 +307,16 @@ func (uw *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error
 	uw.blockList = append(uw.blockList, h)
 	uw.appendHash(uw.ref.Owner, h)
 	return nil
+}
+
+// admitBlock waits until a block may be sent. A block of a copy's source needs only a reference.
+func (uw *uploadWriter) admitBlock(ctx context.Context, h block.Hash, buf *block.Buffer,
+	ref block.Ref) (*block.AdmittedBlock, error) {
+	if uw.source.canShare(h, ref) {
+		uw.s.env.Sometimes("a streamed copy referred to a block of its source", true)
+		return uw.upload.AdmitDuplicate(h, buf, ref), nil
+	}
+	return uw.upload.Admit(ctx, h, buf, ref)
 }
 
 // addReference starts to add a reference to a block that is already stored, and appends it to the owner's list.

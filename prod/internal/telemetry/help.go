@@ -13,7 +13,7 @@ var helpTexts = map[string]string{
 	"block_coded_fallbacks_total":         "Number of blocks sent as copies after their fragments missed the quorum.",
 	"block_coded_writes_total":            "Number of blocks that this node sent as erasure-coded fragments.",
 	"block_corrupt_total":                 "Number of blocks found not to match their hash.",
-	"block_deduplicated_bytes_total":      "Uploaded bytes that were not sent because the bucket already held them.",
+	"block_deduplicated_bytes_total":      "Bytes not sent because the bucket or a copy's source already held them.",
 	"block_duplicates_total":              "Number of blocks that this node received although it had them.",
 	"block_forward_backlog_bytes":         "Size of the copies that this node has yet to forward, in bytes.",
 	"block_forward_backlog_seconds":       "Estimated time to forward the backlog of copies; 0 if unknown.",

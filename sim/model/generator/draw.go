@@ -27,6 +27,8 @@ type Options struct {
 	PartSizeMin int
 	// LongRequests is the number of slow requests for large objects. They run concurrently, and in addition to Steps.
 	LongRequests int
+	// MultipartMoves is the number of large objects that are moved with UploadPartCopy, also in addition to Steps.
+	MultipartMoves int
 }
 
 // Draw returns a list of steps. It is a pure function of the random source and the options.
@@ -62,6 +64,9 @@ func Draw(r *rand.Rand, o Options) []Step {
 	}
 	for i := range o.LongRequests {
 		g.drawLongRequest(lanes+i, pick(g, buckets...))
+	}
+	for i := range o.MultipartMoves {
+		g.drawMultipartMove(lanes+o.LongRequests+i, pick(g, buckets...))
 	}
 	return g.steps
 }

@@ -106,3 +106,28 @@ func restoreLarge(l *lane) {
 	put(l)
 	l.emit(Step{Kind: model.RestoreFromTrash, Key: l.key(), Version: 2})
 }
+
+// drawMultipartMove adds a lane that moves a large object as the AWS CLI does, at any time in the span. The new object
+// shares the blocks of its source, which is often deleted while the part is being copied.
+func (g *generator) drawMultipartMove(index int, b *bucket) {
+	l := &lane{
+		generator: g,
+		index:     index,
+		bucket:    b,
+		folder:    fmt.Sprint("parts", index),
+		oneKey:    true,
+		retries:   g.oneIn(4),
+	}
+	source, target := l.keys()
+	l.emit(Step{Kind: model.PutObject, Key: source, Size: l.drawLargeSize(), Pause: l.drawStall() / 2})
+	l.emit(Step{Kind: model.CreateUpload, Key: target, Pause: l.drawStall() / 2})
+	l.emit(Step{Kind: model.UploadPartCopy, Key: target, Upload: 1, Part: 1, Source: source})
+
+	// In a versioned bucket, only a deletion by ID frees the blocks.
+	deleteSource := func(l *lane) { l.emit(Step{Kind: model.DeleteObject, Key: source, Version: l.IntN(2)}) }
+	if l.oneIn(2) {
+		l.race(deleteSource)
+	}
+	l.emit(Step{Kind: model.CompleteUpload, Key: target, Upload: 1, Part: 1})
+	deleteSource(l)
+}
