@@ -34,7 +34,7 @@ func (s *Store) requireBlockLists(b bucket.BucketID, k Key, v model.Version, c c
 		if row, ok := c.storedAhead[string(sort)]; ok {
 			return row, nil
 		}
-		segment, err := s.atLevel(table.ReadAfterWrite).readContentRow(ctx, b, k, sort, true)
+		segment, err := s.atLevel(table.ReadAfterWrite).readContentRow(ctx, b, k, sort)
 		if err != nil {
 			return replica.Row{}, err
 		}
@@ -128,7 +128,7 @@ func (s *Store) forEachBlock(ctx context.Context, b bucket.BucketID, k Key, v mo
 	if !v.HasBlocks() {
 		return nil
 	}
-	lists := &Object{s: s, ctx: ctx, bucket: b, key: k, version: v, nearestLists: true}
+	lists := &Object{s: s, ctx: ctx, bucket: b, key: k, version: v}
 	for _, p := range v.PartList() {
 		blockSize := v.BlockSizeOf(p)
 		for i := range model.BlockCount(p.Size, blockSize) {

@@ -161,3 +161,49 @@ func TestReadOfProposalWithoutBlockLists(t *testing.T) {
 		}
 	}
 }
+
+// A read takes one round trip for any number of parts, and one more for a list that the nearest replica lacks. That
+// replica's lists do not make a deleted object readable.
+func TestBlockListsComeFromNearestReplica(t *testing.T) {
+	c := &trafficTest{testCluster: newTestCluster(t, 1, 4*kib)}
+	c.a, c.b = c.nodes[0], c.nodes[1]
+	c.b.store.partSizeMin = 1
+	withoutA := func(write func(context.Context, *Store) error) {
+		reconnect := c.inject(requestFault{from: c.b, to: "a", method: writeMethod})
+		c.b.must(write)
+		c.Run(time.Second)
+		reconnect()
+	}
+
+	for missed := range 2 {
+		u := c.upload("k")
+		c.data = nil
+		var refs []PartRef
+		addPart := func(ctx context.Context, s *Store) error {
+			data := content(byte(len(refs)), 4*kib)
+			ref, err := u.part(ctx, s, len(refs)+1, data)
+			refs, c.data = append(refs, ref), append(c.data, data...)
+			return err
+		}
+		for range 12 - missed {
+			c.b.must(addPart)
+		}
+		complete := func(ctx context.Context, s *Store) error { _, err := u.complete(ctx, s, refs...); return err }
+		if missed > 0 {
+			withoutA(addPart)
+			withoutA(complete) // a completion would supply the missing list
+		} else {
+			c.b.must(complete)
+		}
+
+		took, _, err := c.measureRead(c.get)
+		if trips := int(took / roundTrip); err != nil || trips != 1+missed {
+			t.Errorf("with %d lists missing: %d round trips, want %d; error: %v", missed, trips, 1+missed, err)
+		}
+
+		withoutA(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "k") })
+		if err := c.a.do(c.get); !errors.Is(err, ErrNoSuchKey) {
+			t.Errorf("after a deletion that the nearest replica has missed: %v, want %v", err, ErrNoSuchKey)
+		}
+	}
+}

@@ -183,7 +183,7 @@ func proposeCopyWithAllLists(ctx context.Context, s *Store, from, to Key) error 
 
 	var with commitContent
 	for _, p := range source.version.Parts {
-		list, err := s.readContentRow(ctx, testBucket, from, model.ContentSortKey([]byte(from), p.Owner, 0), true)
+		list, err := s.readContentRow(ctx, testBucket, from, model.ContentSortKey([]byte(from), p.Owner, 0))
 		if err != nil {
 			return err
 		}

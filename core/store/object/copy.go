@@ -121,7 +121,7 @@ func (c Copier) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 	}
 	defer g.cancelUnlessCommitted()
 
-	g.slots, o.nearestLists = rt.NewSemaphore(c.s.env, int64(c.s.copyWindow())), true
+	g.slots = rt.NewSemaphore(c.s.env, int64(c.s.copyWindow()))
 	v.Parts = nil
 	v.Began = g.began
 	v.StampHistory = &model.AttemptStamps{}

@@ -51,9 +51,6 @@ type Object struct {
 	prefetch *prefetchedBlock
 	// blocksRead, if not nil, collects the hashes of the blocks that are delivered; see trackBlocks.
 	blocksRead map[block.Hash]bool
-	// nearestLists makes block lists come from the nearest replica if it has them. A copy sets it, because it
-	// has no content to transfer while it waits for the list of each part.
-	nearestLists bool
 }
 
 // Info returns the object's metadata.

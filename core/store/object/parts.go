@@ -141,7 +141,7 @@ func (u Uploads) replicateBlockLists(ctx context.Context, b bucket.BucketID, k K
 	err = rt.Each(ctx, u.s.env, "save block list", inFlightMax, len(attempts), func(ctx context.Context, i int) error {
 		a := attempts[i]
 		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / u.s.rows.SegmentBlocks}
-		row, err := u.s.readContentRow(ctx, b, k, model.ContentSortKey([]byte(k), last.Owner, last.Number), true)
+		row, err := u.s.readContentRow(ctx, b, k, model.ContentSortKey([]byte(k), last.Owner, last.Number))
 		if err != nil {
 			return err
 		}

@@ -61,27 +61,24 @@ func (o *Object) addCacheEntry(id model.SegmentID) *rt.Future[[]byte] {
 	return f
 }
 
-// readBlockListSegment reads a block list segment. A segment is written only once, so any replica's copy is
-// correct.
+// readBlockListSegment reads a block list segment, and reports the object if no replica has it.
 func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id model.SegmentID) ([]byte, error) {
 	sort := model.ContentSortKey([]byte(o.key), id.Owner, id.Number)
-	row, err := s.readContentRow(ctx, o.bucket, o.key, sort, o.nearestLists)
+	row, err := s.readContentRow(ctx, o.bucket, o.key, sort)
 	o.reportIfLost(err)
 	return row.Hashes, err
 }
 
-// readContentRow reads a content row of key k from any replica that has it. With nearestFirst, it asks a quorum only if
-// the nearest replica lacks the row.
-func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, sort []byte,
-	nearestFirst bool) (model.ContentRow, error) {
+// readContentRow reads a content row of key k from any replica that has it. Such a row is written only once, so every
+// copy is correct, and the other replicas are asked only if the nearest one lacks it. Finding the row does not show
+// that its version still exists: the caller must have learned that from the version's own row.
+func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, sort []byte) (model.ContentRow, error) {
 	pk, subject := model.PartitionKeyOf(b), "block list of object "+model.QuoteKey(k)
-	if nearestFirst {
-		f, err := s.tables.Fetch(ctx, model.QuerySegment, pk, sort, subject, s.atLevel(table.Eventual).options)
-		if err == nil {
-			defer f.Close()
-			if row, ok, _ := table.DecodeRow(f, s.rows.Contents, sort); ok {
-				return row, nil
-			}
+	nearest, err := s.tables.Fetch(ctx, model.QuerySegment, pk, sort, subject, s.atLevel(table.Eventual).options)
+	if err == nil {
+		defer nearest.Close()
+		if row, ok, _ := table.DecodeRow(nearest, s.rows.Contents, sort); ok {
+			return row, nil
 		}
 	}
 

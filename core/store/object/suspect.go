@@ -105,7 +105,7 @@ func (c LostContent) findSuspectedVersion(ctx context.Context,
 func (c LostContent) isAnyContentRowLost(ctx context.Context, l SuspectedLoss, v model.Version) (bool, error) {
 	for _, segment := range c.listContentRows(v) {
 		sort := model.ContentSortKey([]byte(l.Key), segment.Owner, segment.Number)
-		if _, err := c.s.readContentRow(ctx, l.Bucket, l.Key, sort, true); isContentRowLost(err) {
+		if _, err := c.s.readContentRow(ctx, l.Bucket, l.Key, sort); isContentRowLost(err) {
 			return true, nil
 		} else if err != nil {
 			return false, err

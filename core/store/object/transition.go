@@ -72,7 +72,7 @@ func (l Lifecycle) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Ke
 
 // markBlocksCoded marks all block references of a version as coded, one block list segment at a time.
 func (l Lifecycle) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
-	lists := &Object{s: l.s, bucket: b, key: k, version: v, nearestLists: true}
+	lists := &Object{s: l.s, bucket: b, key: k, version: v}
 	for _, p := range v.PartList() {
 		blocks := model.BlockCount(p.Size, v.BlockSizeOf(p))
 		for first := 0; first < blocks; first += l.s.rows.SegmentBlocks {
