@@ -228,13 +228,29 @@ func (a *Account) dropSummaries() {
 }
 
 // ReadMessage writes n bytes of a message to w, starting at offset, in writes of up to 256 KiB. The range is
-// truncated at the end of the message.
+// truncated at the end of the message. It reads from a quorum, so success shows that the message is still stored.
 //
 // Errors: ErrNoMessage, ErrDamaged, and any error from w.
 func (a *Account) ReadMessage(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
+	return a.readMessageWith(ctx, a.bucket.getObjectRange, s, offset, n, w)
+}
+
+// ReadListedMessage is like ReadMessage for a message that the caller's view of a mailbox lists. It prefers the nearest
+// replica, which may not know yet that the message has been deleted.
+//
+// Cost: no round trip to another zone, unless that replica lacks the message.
+func (a *Account) ReadListedMessage(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
+	return a.readMessageWith(ctx, a.bucket.getImmutableRange, s, offset, n, w)
+}
+
+// objectRangeGetter returns n bytes of an S3 object, starting at offset.
+type objectRangeGetter func(ctx context.Context, key string, offset, n int64) ([]byte, error)
+
+func (a *Account) readMessageWith(ctx context.Context, getRange objectRangeGetter, s *Summary, offset, n int64,
+	w io.Writer) error {
 	name := rawPrefix + s.blob.String()
 	return a.decryptMessage(s, offset, n, w, func(from, to int64) ([]byte, error) {
-		raw, err := a.bucket.getObjectRange(ctx, name, from, to-from)
+		raw, err := getRange(ctx, name, from, to-from)
 		if s3client.IsNotFound(err) {
 			return nil, fmt.Errorf("%w: %s", ErrNoMessage, name)
 		}

@@ -275,6 +275,18 @@ func (b *bucketClient) getObjectRange(ctx context.Context, key string, offset, n
 	})
 }
 
+// getImmutableRange is like getObjectRange for an object that is written only once. It reads from the nearest replica,
+// and from a quorum if that fails for any reason. Success does not show that the object still exists.
+func (b *bucketClient) getImmutableRange(ctx context.Context, key string, offset, n int64) ([]byte, error) {
+	reader := *b
+	reader.s3.Consistency = "eventual"
+	if content, err := reader.getObjectRange(ctx, key, offset, n); err == nil {
+		return content, nil
+	}
+	reader.s3.Consistency = "read-after-write"
+	return reader.getObjectRange(ctx, key, offset, n)
+}
+
 // eachObjectOlderThan calls f concurrently for each object under prefix that was last modified before the given time.
 func (b *bucketClient) eachObjectOlderThan(ctx context.Context, prefix string, before time.Time,
 	f func(ctx context.Context, key string) error) error {

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/mail/imap"
 	"granary/core/rt/outbound"
+	s3client "granary/core/s3/client"
 	"granary/sim/world"
 )
 
@@ -51,8 +52,8 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 			{command: "UIDBATCHES 512 2:3", want: `(TAG "t") 512:1` + "\r\n", most: 0},
 			{command: "FETCH 1:64 (ENVELOPE BODYSTRUCTURE BODY.PEEK[HEADER] PREVIEW)", want: `"s64"`, most: 0},
 			{command: "SEARCH RETURN (COUNT) SUBJECT s64", want: "COUNT 16", most: 0},
-			{command: "FETCH 1:64 BODY.PEEK[]", want: "body 64.", most: 2},
-			{command: fetches + "CAPABILITY", want: "(UID 64 BODY[TEXT] {10}\r\nbody 64.", most: 2},
+			{command: "FETCH 1:64 BODY.PEEK[]", want: "body 64.", most: 0},
+			{command: fetches + "CAPABILITY", want: "(UID 64 BODY[TEXT] {10}\r\nbody 64.", most: 0},
 			{
 				command: `SEARCH 1:64 BODY "body 64."`,
 				want:    "SEARCH 64\r\n",
@@ -258,11 +259,52 @@ func TestFetchHoldsFewSummaries(t *testing.T) {
 	})
 }
 
+// Many clients wait for each body before they ask for the next. The count includes the login.
+func TestRoundTripsOfSingleFetches(t *testing.T) {
+	const messages, tripsMax = 50, 5
+	c := newCluster(t)
+	c.do(t, func(ctx context.Context) {
+		appended := ""
+		for i := range messages {
+			appended += " " + literal(fmt.Sprintf("Subject: s\r\n\r\nbody %d.\r\n", i+1))
+		}
+		wantEnd(t, c.login(ctx, 0).ask("APPEND INBOX"+appended), "t OK")
+
+		began := c.Env.Now()
+		b := c.login(ctx, 1)
+		b.ask("SELECT INBOX")
+		for uid := 1; uid <= messages; uid++ {
+			got := b.ask(fmt.Sprintf("UID FETCH %d BODY.PEEK[]", uid))
+			if !strings.Contains(got, fmt.Sprintf("body %d.", uid)) {
+				t.Errorf("UID %d: %q", uid, got)
+			}
+		}
+		trips := (c.Env.Now() - began + roundTrip/2) / roundTrip
+		t.Logf("%d round trips", trips)
+		if trips > tripsMax {
+			t.Errorf("%d round trips, want at most %d", trips, tripsMax)
+		}
+	})
+}
+
+// quorumReader makes the read of a body take a round trip, as it does if the nearest replica lacks it.
+type quorumReader struct{ outbound.Client }
+
+func (q quorumReader) Do(r *http.Request) (*http.Response, error) {
+	if r.Header.Get(s3client.HeaderConsistency) == "eventual" {
+		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+	}
+	return q.Client.Do(r)
+}
+
 // One user's searches must not starve another user's. Latency is measured in simulated time.
 func TestSearchMemoryIsFairBetweenUsers(t *testing.T) {
 	c := newCluster(t)
-	c.servers[0].SearchOneAtATime()
 	c.do(t, func(ctx context.Context) {
+		config := c.MailConfig(c.Env, 0, c.Key)
+		config.S3.HTTP = quorumReader{config.S3.HTTP}
+		c.servers[0] = imap.New(c.Env, c.StartMailServer(c.Env, config), imap.Options{})
+		c.servers[0].SearchOneAtATime()
 		if _, err := c.Stores[0].AddUser(ctx, "bob@example.org", "password of bob", 0); err != nil {
 			t.Error(err)
 		}

@@ -69,7 +69,7 @@ func (c *messageContent) bufferedBytes(e byteRange) ([]byte, bool) {
 // readMessageRange reads a byte range of a message into memory.
 func (s *session) readMessageRange(ctx context.Context, summary *mail.Summary, e byteRange) ([]byte, error) {
 	b := bytes.NewBuffer(make([]byte, 0, e.n))
-	err := s.account.ReadMessage(ctx, summary, e.offset, e.n, b)
+	err := s.account.ReadListedMessage(ctx, summary, e.offset, e.n, b)
 	return b.Bytes(), err
 }
 

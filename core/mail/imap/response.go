@@ -152,7 +152,7 @@ func (w writerFunc) Write(p []byte) (int, error) { return len(p), w(p) }
 // arrive. After that, a read error cannot be reported in the protocol and closes the connection.
 func (r *fetchResponse) streamSection(name string, summary *mail.Summary, e byteRange) error {
 	sent := int64(0)
-	err := r.account.ReadMessage(r.ctx, summary, e.offset, e.n, writerFunc(func(p []byte) error {
+	err := r.account.ReadListedMessage(r.ctx, summary, e.offset, e.n, writerFunc(func(p []byte) error {
 		if sent == 0 && len(p) > 0 {
 			r.beginItem(name).writeLine("{%d}", e.n)
 		}

@@ -46,6 +46,9 @@ type Bucket struct {
 	// NoReadThrough asks a granary endpoint to serve only its own data, without reading through to the source
 	// of an import.
 	NoReadThrough bool
+	// Consistency is the consistency level that a granary endpoint is asked for. If it is empty, the bucket's level
+	// applies.
+	Consistency string
 	// RefuseDotSegments fails requests for keys with a "." or ".." segment with ErrDotSegment. Set it when
 	// the keys are untrusted, because a store or proxy that normalizes paths could resolve them outside the
 	// bucket.
@@ -64,6 +67,9 @@ func hasDotSegment(key string) bool {
 
 // HeaderReadThrough is the request header that implements Bucket.NoReadThrough, with the value "off".
 const HeaderReadThrough = "X-Granary-Read-Through"
+
+// HeaderConsistency is the request header that selects the consistency level of one request.
+const HeaderConsistency = "X-Granary-Consistency"
 
 // HeaderModified is the header with which a granary endpoint accepts an explicit modification date, in HTTP
 // format. Responses have it for the objects and delete markers that were written that way.
@@ -199,6 +205,9 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 	}
 	if b.NoReadThrough {
 		r.Header.Set(HeaderReadThrough, "off")
+	}
+	if b.Consistency != "" {
+		r.Header.Set(HeaderConsistency, b.Consistency)
 	}
 	r.ContentLength = q.size
 	if q.size == 0 {

@@ -269,7 +269,7 @@ func (s *session) verifyContent(list []mail.Message, fresh bool) error {
 	for i, m := range list {
 		var got bytes.Buffer
 		if err = mail.ErrNoMessage; summaries[i] != nil {
-			err = s.account.ReadMessage(s.ctx, summaries[i], 0, int64(m.Size), &got)
+			err = s.account.ReadListedMessage(s.ctx, summaries[i], 0, int64(m.Size), &got)
 		}
 		switch {
 		case err == nil && !bytes.Equal(got.Bytes(), messageContent(int(m.Size))):

@@ -14,6 +14,7 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/rt"
+	s3client "granary/core/s3/client"
 	"granary/core/s3/cors"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
@@ -177,9 +178,6 @@ func (a *Authorization) findBucket() (bucket.Bucket, error) {
 	return b, err
 }
 
-// headerConsistency selects the consistency level of one request. The default is the bucket's level.
-const headerConsistency = "X-Granary-Consistency"
-
 // setConsistency sets the consistency level of the request. Writes are upgraded from eventual to
 // read-after-write, so that they never depend on a stale read.
 func (a *Authorization) setConsistency() error {
@@ -188,10 +186,11 @@ func (a *Authorization) setConsistency() error {
 		return a.checkOfflineOperation()
 	}
 	level := a.Bucket.Consistency
-	if values := r.Headers[headerConsistency]; len(values) > 0 {
+	if values := r.Headers[s3client.HeaderConsistency]; len(values) > 0 {
 		var err error
 		if level, err = table.ParseConsistency(values[0]); err != nil {
-			return s3err.InvalidArgument(headerConsistency, s3err.Sanitize(values[0]), s3err.Sentence(err.Error()))
+			return s3err.InvalidArgument(s3client.HeaderConsistency, s3err.Sanitize(values[0]),
+				s3err.Sentence(err.Error()))
 		}
 	}
 	if level == table.Eventual && r.Op.Writes() {
@@ -212,7 +211,7 @@ var (
 func (a *Authorization) checkOfflineOperation() error {
 	r := a.request
 	var reason string
-	switch level := r.Headers[headerConsistency]; {
+	switch level := r.Headers[s3client.HeaderConsistency]; {
 	case len(level) > 0 && level[0] != table.Eventual.String():
 		reason = "cannot provide the requested consistency level"
 	case opsOfflineListing.Has(r.Op) && !a.Bucket.OfflineReads.Listings:
