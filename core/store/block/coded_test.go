@@ -1,6 +1,7 @@
 package block_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -499,9 +500,16 @@ func TestRangesOfCodedBlockAreFetchedOnce(t *testing.T) {
 		c.mustWrite(codedRef(1))
 		for i := range 2 {
 			began := c.Sched.Now()
-			err := c.read(0, transfer.ReadOptions{Coded: true, Partial: true})
+			c.nodes[0].must(func(ctx context.Context, s *testStore) error {
+				buf, err := s.Fetcher.ReadCached(ctx, c.hash, int64(len(c.data)), transfer.ReadOptions{Coded: true})
+				if err == nil {
+					c.check(bytes.Equal(buf.Data, c.data), "read %d returned other content", i)
+					buf.Release()
+				}
+				return err
+			})
 			took := c.Sched.Now() - began
-			c.check(err == nil && took >= roundTrip == (i == 0), "read %d took %v: %v", i, took, err)
+			c.check(took >= roundTrip == (i == 0), "read %d took %v", i, took)
 		}
 	})
 }

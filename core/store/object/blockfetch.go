@@ -8,6 +8,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"
+	"granary/core/store/object/model"
 )
 
 // blockFetcher reads the blocks of objects in the background.
@@ -29,9 +30,24 @@ type pendingBlock struct {
 	reserved bool       // read-ahead memory is reserved for the block; see transfer.ClientBuffers
 }
 
-// startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
-// block's hash.
-func (f *blockFetcher) startBlockFetch(ctx context.Context, size int64, opts transfer.ReadOptions,
+// blockRead describes the fetch of one block of a version.
+type blockRead struct {
+	size    int64 // of the stored content, which includes the overhead of SSE-C
+	coded   bool
+	partial bool // the reader needs only a part of the block
+}
+
+// newBlockRead describes the fetch of the block at position at, for a reader that needs the next n bytes of v.
+func newBlockRead(v *model.Version, at model.BlockPosition, n int64) blockRead {
+	return blockRead{
+		size:    at.BlockLen() + v.CipherOverhead(),
+		coded:   v.Coded,
+		partial: at.Offset > 0 || n < at.BlockLen(),
+	}
+}
+
+// startBlockFetch starts to fetch a block in the background. The hash function resolves the block's hash.
+func (f *blockFetcher) startBlockFetch(ctx context.Context, read blockRead,
 	hash func(context.Context) (block.Hash, error)) *pendingBlock {
 	p := &pendingBlock{fetcher: f, future: rt.NewFuture[*block.Buffer](f.env)}
 	f.group.Go("fetch block", func(context.Context) error {
@@ -42,7 +58,7 @@ func (f *blockFetcher) startBlockFetch(ctx context.Context, size int64, opts tra
 			return nil
 		}
 		p.hash = h
-		p.future.Set(f.readBlock(ctx, h, size, opts))
+		p.future.Set(f.readBlock(ctx, h, read))
 		return nil
 	})
 	return p
@@ -50,10 +66,13 @@ func (f *blockFetcher) startBlockFetch(ctx context.Context, size int64, opts tra
 
 // readBlock reads a block. It fails with block.ErrLost if the block exists nowhere, so that the client is not told to
 // retry.
-func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, size int64,
-	opts transfer.ReadOptions) (*block.Buffer,
-	error) {
-	buf, err := f.blocks.Fetcher.Read(ctx, h, size, opts)
+func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, read blockRead) (*block.Buffer, error) {
+	// Whole blocks bypass the cache. They would displace those of ranges, and checks must reach the replicas.
+	fetch := f.blocks.Fetcher.Read
+	if read.partial {
+		fetch = f.blocks.Fetcher.ReadCached
+	}
+	buf, err := fetch(ctx, h, read.size, transfer.ReadOptions{Coded: read.coded})
 	missing := errors.Is(err, block.ErrNotFound) || errors.Is(err, block.ErrCorrupt) ||
 		errors.Is(err, block.ErrTooFewFragments)
 	if missing && f.isBlockLost != nil && f.isBlockLost(ctx, h) {

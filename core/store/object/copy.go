@@ -200,7 +200,7 @@ func (u Uploads) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		Offset:  src.Start,
 		SSEC:    src.SSEC,
 		Version: src.Version,
-		Ranged:  src.End > 0,
+		Length:  max(0, src.End-src.Start),
 	})
 	if err != nil {
 		return PartInfo{}, err

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
-	"granary/core/store/block/transfer"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
@@ -383,8 +383,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 		return nil
 	}
 
-	read := transfer.ReadOptions{Coded: v.Coded, Partial: opts.Ranged}
-	future := s.fetcher.startBlockFetch(ctx, at.BlockLen()+v.CipherOverhead(), read,
+	future := s.fetcher.startBlockFetch(ctx, newBlockRead(&v, at, cmp.Or(opts.Length, v.Size)),
 		func(context.Context) (block.Hash, error) { return h, nil })
 	return &prefetchedBlock{owner: at.Owner, block: at.Block, future: future}
 }

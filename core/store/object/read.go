@@ -244,8 +244,7 @@ func (r *blockReader) fetchBlock(at model.BlockPosition) *pendingBlock {
 		}
 		g.release()
 	}
-	opts := transfer.ReadOptions{Coded: r.o.version.Coded, Partial: at.Offset > 0 || r.end-r.next < at.BlockLen()}
-	return r.o.s.fetcher.startBlockFetch(r.ctx, at.BlockLen()+r.o.version.CipherOverhead(), opts, r.o.hashResolver(at))
+	return r.o.s.fetcher.startBlockFetch(r.ctx, newBlockRead(&r.o.version, at, r.end-r.next), r.o.hashResolver(at))
 }
 
 // nextBlock waits for the next block. Errors are sticky.
@@ -273,6 +272,9 @@ func (r *blockReader) loadNextBlock() error {
 	}
 
 	r.ahead = r.ahead[1:]
+	if r.o.version.EncryptedSums != nil {
+		buf.MakeWritable() // the cache must keep the ciphertext, and decryption works in place
+	}
 	content, err := r.o.decryptBlock(head.at, buf.Data)
 	if err != nil {
 		buf.Release()

@@ -60,7 +60,7 @@ func BenchmarkRangeOfManyParts(b *testing.B) {
 	for part := 0; b.Loop(); part = (part + 997) % PartMax {
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
 			from := int64(part) * partSize
-			object, err := s.Get(ctx, testBucket, u.k, GetOptions{Offset: from, Ranged: true})
+			object, err := s.Get(ctx, testBucket, u.k, GetOptions{Offset: from, Length: 10})
 			if err != nil {
 				return err
 			}

@@ -63,8 +63,8 @@ type GetOptions struct {
 	Offset int64     // first byte to read; negative counts from the end; ObjectMax if no content will be read
 	Part   int       // part number to read, or 0 to use Offset
 	SSEC   *ssec.Key // SSE-C key; nil for an unencrypted object
-	// Ranged is set if the caller reads a byte range, which may cover only a part of the first block.
-	Ranged bool
+	// Length is the number of bytes to read, or 0 for all that follow the first.
+	Length int64
 	// Version is the version ID to read, or empty for the current version.
 	Version string
 }

@@ -70,6 +70,7 @@ type Buffer struct {
 	pool   *BufferPool
 	client limit.Client
 	refs   atomic.Int32
+	shared *SharedContent // if not nil, it replaces mem, and Data is read-only
 
 	isAbandoned atomic.Bool
 }
@@ -269,10 +270,13 @@ func (p *BufferPool) newBuffer(c limit.Client) *Buffer {
 
 func (p *BufferPool) release(b *Buffer) {
 	p.lock.Lock()
-	if !b.isAbandoned.Load() {
+	if b.shared != nil {
+		b.shared.Release()
+	} else if !b.isAbandoned.Load() {
 		p.free.put(b.mem[:cap(b.mem)])
 	}
 	b.Data, b.mem = nil, nil
+	b.shared = nil
 	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *stragglingWrite) bool { return l.buffer == b })
 	p.lock.Unlock()
 	p.limit.Release(b.client, 1)

@@ -35,9 +35,7 @@ type Fetcher struct {
 	reading    *local.BufferPool // downloads that this node coordinates
 	gathering  *local.BufferPool // fragments being fetched
 	assembling *rt.Semaphore     // fragments that downloads are fetching
-
-	lock       rt.Locker
-	rangeCache []cachedBlock // oldest first; guarded by lock
+	ranges     *rangeCache
 }
 
 // readCopy reads a block from one replica, as described at Read. It returns ErrFragment as soon as a replica sends a

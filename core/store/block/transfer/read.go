@@ -3,31 +3,16 @@ package transfer
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/store/block/local"
 )
 
-const (
-	// rangeCacheMax is the number of partly read, erasure-coded blocks that a node keeps in memory.
-	rangeCacheMax = 16
-)
-
 // ReadOptions holds hints for reading a block. Wrong hints cost only time.
 type ReadOptions struct {
 	// Coded is set if the block is probably stored as fragments, so that several replicas are asked at once.
 	Coded bool
-	// Partial is set if the caller uses only a part of the block. A block that had to be decoded is then kept in
-	// memory, so that consecutive ranges fetch it once.
-	Partial bool
-}
-
-// cachedBlock is the verified, immutable content of a block.
-type cachedBlock struct {
-	hash    local.Hash
-	content []byte
 }
 
 // Read fetches and verifies a block, asking first the replica expected to be fastest. It tries the next
@@ -56,17 +41,35 @@ func (f *Fetcher) Read(ctx context.Context, h local.Hash, size int64, opts ReadO
 	if err != nil {
 		return nil, err
 	}
-	if content := f.cachedContent(h); content != nil {
-		buf.Data = append(buf.Data, content...)
-		return buf, nil
-	}
 	if err := f.readFragments(ctx, view, h, size, buf); err != nil {
 		buf.Release()
 		return nil, err
 	}
-	if opts.Partial {
-		f.cacheContent(h, buf.Data)
+	return buf, nil
+}
+
+// ReadCached is like Read for a caller that needs only a part of the block, and may soon ask for the next one. The
+// block is kept in memory for a while, so success does not show that any replica still has it. The caller must not
+// modify the content before it has called MakeWritable.
+func (f *Fetcher) ReadCached(ctx context.Context, h local.Hash, size int64, opts ReadOptions) (*local.Buffer, error) {
+	// A cached block takes a buffer too, since the pool bounds the evicted blocks that slow clients can hold on to.
+	if f.ranges.contains(h) {
+		buf, err := f.reading.Acquire(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if f.ranges.lendBlock(h, buf) {
+			f.env.Sometimes("a range was served from memory", true)
+			return buf, nil
+		}
+		buf.Release() // the block was evicted during the wait
 	}
+
+	buf, err := f.Read(ctx, h, size, opts)
+	if err != nil {
+		return nil, err
+	}
+	f.ranges.addBlock(h, buf)
 	return buf, nil
 }
 
@@ -121,24 +124,4 @@ func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h loca
 		_, _ = a.correctWrongFragments(ctx) // the content is verified, so the read succeeds regardless
 	}
 	return nil
-}
-
-func (f *Fetcher) cachedContent(h local.Hash) []byte {
-	f.lock.Lock()
-	defer f.lock.Unlock()
-	if i := slices.IndexFunc(f.rangeCache, func(b cachedBlock) bool { return b.hash == h }); i >= 0 {
-		return f.rangeCache[i].content
-	}
-	return nil
-}
-
-// cacheContent keeps a copy of a block's content, in place of the oldest one.
-func (f *Fetcher) cacheContent(h local.Hash, content []byte) {
-	b := cachedBlock{h, slices.Clone(content)}
-	f.lock.Lock()
-	defer f.lock.Unlock()
-	if len(f.rangeCache) == rangeCacheMax {
-		f.rangeCache = slices.Delete(f.rangeCache, 0, 1)
-	}
-	f.rangeCache = append(f.rangeCache, b)
 }

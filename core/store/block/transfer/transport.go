@@ -100,7 +100,7 @@ func New(c Config) *Transport {
 		reading:    buffers.reading,
 		gathering:  memory.NewPool("gathering", gatheringMax),
 		assembling: rt.NewSemaphore(c.Env, assemblingMax),
-		lock:       c.Env.NewLock(),
+		ranges:     &rangeCache{env: c.Env, group: c.Group, lock: c.Env.NewLock()},
 	}
 	fwd := &Forwarder{s: sender, buffers: memory.NewPool("forwarding", forwardTasks), lock: c.Env.NewLock()}
 

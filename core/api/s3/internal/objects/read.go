@@ -197,9 +197,12 @@ func sendObjectResponseHeader(w *response.Writer, r *request.Request, a *access.
 // start. The store takes the part for a number of the upload, as do replicas of earlier versions. It is only a hint, so
 // reading from an upload with gaps costs another round trip.
 func objectGetOptions(r *request.Request, s request.Range) object.GetOptions {
-	o := object.GetOptions{Offset: s.First, Part: s.Part, SSEC: r.SSEC, Version: r.Version, Ranged: s.Ranged}
+	o := object.GetOptions{Offset: s.First, Part: s.Part, SSEC: r.SSEC, Version: r.Version}
 	if s.First == request.MaxOffset {
 		o.Offset = 0
+	}
+	if hasEnd := s.Ranged && s.Last >= 0 && s.Last != request.MaxOffset; hasEnd {
+		o.Length = s.Last - s.First + 1
 	}
 	return o
 }
