@@ -92,8 +92,10 @@ func (b *clusterBenchmark) measureAll(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := b.measureList(ctx); err != nil {
-		return err
+	for _, measure := range []func(context.Context) error{b.measureRanges, b.measureMove, b.measureList} {
+		if err := measure(ctx); err != nil {
+			return err
+		}
 	}
 	if !b.isSelected(b.name+" memory") || b.workloadsOnly {
 		return nil
