@@ -93,6 +93,7 @@ func TestRoundTripTable(t *testing.T) {
 	r := &roundTripTable{client: c}
 	r.measureObjects()
 	r.measureMultipart()
+	r.measureManyParts()
 	r.measureVersions()
 	r.measureItems()
 	r.measureConditionalWrites()
@@ -154,6 +155,36 @@ func (r *roundTripTable) measureMultipart() {
 	r.idle()
 	r.measureS3("CopyObject of an object with several parts", "PUT /bucket/copy3", nil,
 		"X-Amz-Copy-Source", "/bucket/parts")
+}
+
+// measureManyParts adds the rows of an object that consists of copied parts to the section on multipart uploads.
+func (r *roundTripTable) measureManyParts() {
+	const parts, partSize = 12, 5 << 20
+	source := []string{"X-Amz-Copy-Source", "/bucket/parts", "X-Amz-Copy-Source-Range",
+		fmt.Sprint("bytes=0-", partSize-1)}
+	upload := "/bucket/many?uploadId=" + elementText(r.do("POST", "/bucket/many?uploads", nil), "UploadId")
+	r.idle()
+	etag := elementText(r.measureS3("UploadPartCopy of 5 MiB", "PUT "+upload+"&partNumber=1", nil, source...), "ETag")
+	list := ""
+	for number := 1; number <= parts; number++ {
+		if number > 1 {
+			r.putWith(fmt.Sprint(upload, "&partNumber=", number), nil, source...)
+		}
+		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", number, etag)
+	}
+	r.expect(200, "POST", upload, []byte("<CompleteMultipartUpload>"+list+"</CompleteMultipartUpload>"))
+	r.idle()
+
+	measureDownload := func(label string, first, size int) {
+		start := r.w.Sched.Now()
+		a := r.do("GET", "/bucket/many", nil, "Range", fmt.Sprintf("bytes=%d-%d", first, first+size-1))
+		if a.Body.Len() != size {
+			r.t.Fatalf("%s: status %d with %d bytes, want %d", label, a.Code, a.Body.Len(), size)
+		}
+		r.addRow(label+", until the last byte", r.w.Sched.Now()-start)
+	}
+	measureDownload("GetObject of 12 parts", 0, parts*partSize)
+	measureDownload("GetObject of a range across two parts", partSize-4096, 8192)
 }
 
 func (r *roundTripTable) measureVersions() {
