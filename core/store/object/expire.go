@@ -75,11 +75,10 @@ func (l Lifecycle) ListVersionRange(ctx context.Context, b bucket.BucketID, k Ke
 		End:     append(oldest.SortKey(k), 0),
 	}
 	if newest != (model.VersionOrder{}) { // the listing then begins after the row of the null version
-		null, f, err := l.s.readRowState(ctx, b, k, NullVersion, model.FetchObjectArgs{})
+		null, err := l.s.readMetadata(ctx, b, k, NullVersion)
 		if err != nil {
 			return nil, err
 		}
-		f.Close()
 		if null.IsListable() {
 			all = append(all, null)
 		}

@@ -395,11 +395,10 @@ func (b *prefetchedBlock) release() { b.future.release() }
 //
 // Errors: ErrBadVersion; *quorum.Error. Cost: 1 round trip.
 func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, id string) (at time.Time, err error) {
-	v, f, err := s.readRowState(ctx, b, k, id, model.FetchObjectArgs{})
+	v, err := s.readMetadata(ctx, b, k, id)
 	if err != nil {
 		return at, err
 	}
-	f.Close()
 	if v.State == model.StateRemoved {
 		at = v.Head().Stamp.Time()
 	}

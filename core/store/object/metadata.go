@@ -31,10 +31,7 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
 	// quorum read.
-	guess, f, err := s.atLevel(table.Eventual).readRowState(ctx, b, k, "", model.FetchObjectArgs{})
-	if err == nil {
-		f.Close()
-	}
+	guess, err := s.atLevel(table.Eventual).readMetadata(ctx, b, k, "")
 
 	for {
 		e := s.editor().startVersionEdit(ctx, b, k, guess.RowVersionID())

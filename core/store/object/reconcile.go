@@ -39,11 +39,7 @@ func (s *Store) inParallel(ctx context.Context, steps ...func(context.Context) e
 
 // readCurrentVersion reads an object row monotonically, so that a write quorum holds the returned state.
 func (s *Store) readCurrentVersion(ctx context.Context, b bucket.BucketID, k Key) (model.Version, error) {
-	v, f, err := s.atLevel(table.Monotonic).readRowState(ctx, b, k, "", model.FetchObjectArgs{})
-	if err == nil {
-		f.Close()
-	}
-	return v, err
+	return s.atLevel(table.Monotonic).readMetadata(ctx, b, k, "")
 }
 
 // readVersion reads a version row at a quorum. It returns the zero versionWithContent if the row does not exist.

@@ -41,10 +41,9 @@ func (s *Store) IsWriteSettled(ctx context.Context, b bucket.BucketID, k Key, ve
 		return order >= 0, nil
 	}
 
-	v, f, err := s.atLevel(table.Monotonic).readRowState(ctx, b, k, version, model.FetchObjectArgs{})
+	v, err := s.atLevel(table.Monotonic).readMetadata(ctx, b, k, version)
 	if err != nil {
 		return false, err
 	}
-	f.Close()
 	return v.State != 0 && !current.MissedWriteOf(v) && !current.HidesNewerVersion(v), nil
 }

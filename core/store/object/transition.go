@@ -35,11 +35,10 @@ func (l Lifecycle) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Ke
 	if name == "" && b.Versioning != bucket.Unversioned {
 		name = NullVersion
 	}
-	v, f, err := l.s.readRowState(ctx, b.ID, k, name, model.FetchObjectArgs{})
+	v, err := l.s.readMetadata(ctx, b.ID, k, name)
 	if err != nil {
 		return err
 	}
-	f.Close()
 	if !v.Exists() || v.Head() != due.Head {
 		return model.ErrStateChanged
 	}

@@ -98,11 +98,10 @@ func (ed versionEditor) checkNoncurrent(ctx context.Context, e *versionEdit, v m
 	}
 
 	// The object row was read earlier, and also lags behind an interrupted deletion of the version that it names.
-	row, f, err := ed.s.readRowState(ctx, e.bucket, e.key, current.RowVersionID(), model.FetchObjectArgs{})
+	row, err := ed.s.readMetadata(ctx, e.bucket, e.key, current.RowVersionID())
 	if err != nil {
 		return err
 	}
-	f.Close()
 	if row.State != 0 && !row.IsListable() {
 		return model.ErrStateChanged
 	}
