@@ -94,6 +94,7 @@ func (n *Node) createTables(c Config, registry *replica.Registry) {
 		CheckRepairSpace: n.checkRepairSpace,
 		IsConfirmedBy:    n.cluster.IsConfirmedBy,
 		IsCongested:      c.IsCongested,
+		Features:         n.cluster.RequireFeature,
 	})
 }
 

@@ -67,6 +67,7 @@ var RareStates = []string{
 	"a range read skipped dead rows by digest",
 	"a truncated page was empty",
 	"replicas disagreed on a run of dead rows",
+	"a replica confirmed the coordinator's page",
 	"a replica confirmed the coordinator's rows",
 	"lost store waits before it syncs",
 	"monotonic read met a newer write",

@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/zeebo/blake3"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
 	"granary/core/rt"
@@ -109,4 +112,111 @@ func digestReply(table replica.TableID, rows []replica.Row) []byte {
 	}
 	sum := blake3.Sum256(summary)
 	return sum[:]
+}
+
+// featurePageDigests lets the requests of listings and range reads carry a digest.
+const featurePageDigests feature.Feature = 7
+
+// rowFields points to the fields in which a response has the rows of one range. The runs belong to them, because there
+// is one between any two live rows that have a dead row between them.
+type rowFields[E any] struct {
+	Rows *[]E       `cbor:"1,keyasint"`
+	Runs *[]deadRun `cbor:"2,keyasint"`
+}
+
+// pagedResponse is the response to a listing or a range read.
+type pagedResponse[E any] interface {
+	// locateRows returns the fields of each range, and the flag that records their omission.
+	locateRows() (rows []rowFields[E], omitted *bool)
+}
+
+func (r *pageResponse) locateRows() (rows []rowFields[byte], omitted *bool) {
+	for i := range r.Answers {
+		rows = append(rows, rowFields[byte]{&r.Answers[i].Rows, &r.Answers[i].Runs})
+	}
+	return rows, &r.MatchesDigest
+}
+
+func (r *rangesResponse) locateRows() (rows []rowFields[replica.Row], omitted *bool) {
+	for i := range r.Pages {
+		rows = append(rows, rowFields[replica.Row]{&r.Pages[i].Rows, &r.Pages[i].Runs})
+	}
+	return rows, &r.MatchesDigest
+}
+
+// digestPage returns a cryptographic hash of the rows of all ranges, or nil if they cannot be encoded.
+func digestPage[E any](rows []rowFields[E]) []byte {
+	encoded, err := codec.Marshal(rows)
+	if err != nil {
+		return nil
+	}
+	sum := blake3.Sum256(encoded)
+	return sum[:]
+}
+
+// omitKnownPage is like omitKnownRows for a listing or a range read.
+func omitKnownPage[E any](resp pagedResponse[E], knownDigest []byte) {
+	fields, omitted := resp.locateRows()
+	if len(knownDigest) > 0 && bytes.Equal(digestPage(fields), knownDigest) {
+		for _, f := range fields {
+			*f.Rows, *f.Runs = nil, nil
+		}
+		*omitted = true
+	}
+}
+
+// knownPage holds the rows of the nearest replica. It is zero if that replica has failed or is late.
+type knownPage[E any] struct {
+	rows   []rowFields[E]
+	digest []byte
+}
+
+// startDigestRound is like quorum.StartRound, for nodes that are sorted by distance. If all are called at once, and the
+// nearest is much closer than the others, their calls briefly wait for its reply, and pass the digest of that to call.
+// The rows of the replies must not be modified, because they may be shared.
+func startDigestRound[R pagedResponse[E], E any](t *Tables, nodes []rt.NodeID, first int,
+	call func(ctx context.Context, to rt.NodeID, knownDigest []byte) (R, error)) *quorum.Round[R] {
+	distance := func(node rt.NodeID) time.Duration { return t.endpoint.Estimate(node).RTT.Least }
+	hasNearReplica := len(nodes) > 1 && (nodes[0] == t.env.Self() || distance(nodes[0]) < distance(nodes[1])/8)
+	usesDigest := first == 0 && hasNearReplica && t.features.Has(featurePageDigests)
+	nearest := rt.NewFuture[knownPage[E]](t.env)
+
+	callWithDigest := func(ctx context.Context, to rt.NodeID) (R, error) {
+		var known knownPage[E]
+		if usesDigest && to != nodes[0] {
+			// A page takes longer to read than a row, and is worth a longer wait the farther it would have to travel.
+			waiting, cancel := t.env.WithTimeout(ctx, max(ownReplyWait, distance(to)/4))
+			known, _ = nearest.Get(waiting)
+			cancel()
+		}
+		resp, err := call(ctx, to, known.digest)
+		if err == nil {
+			err = restoreOmittedRows(t.env, resp, known.rows)
+		}
+		if usesDigest && to == nodes[0] {
+			if err == nil {
+				known.rows, _ = resp.locateRows()
+				known.digest = digestPage(known.rows)
+			}
+			nearest.Set(known, nil)
+		}
+		return resp, err
+	}
+	return quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout, callWithDigest)
+}
+
+// restoreOmittedRows puts the known rows into a response that lacks its own because they are equal.
+func restoreOmittedRows[E any](env rt.Env, resp pagedResponse[E], known []rowFields[E]) error {
+	fields, omitted := resp.locateRows()
+	if !*omitted {
+		return nil
+	}
+	if len(fields) != len(known) {
+		return fmt.Errorf("rows of %d ranges omitted, but %d known: %w", len(fields), len(known), rpc.ErrMalformed)
+	}
+	env.Sometimes("a replica confirmed the coordinator's page", true)
+	for i, f := range fields {
+		*f.Rows, *f.Runs = *known[i].Rows, *known[i].Runs
+	}
+	return nil
 }

@@ -2,8 +2,10 @@ package table
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 
+	"granary/core/lib/rpc"
 	"granary/core/store/table/replica"
 )
 
@@ -42,5 +44,37 @@ func TestDigestOfReply(t *testing.T) {
 				t.Errorf("the digest ignores the %s in row %d", name, i)
 			}
 		}
+	}
+}
+
+// The digest of a page covers every row, and the range to which it belongs.
+func TestDigestOfPage(t *testing.T) {
+	a, b := replica.Row{Sort: []byte("a"), Value: []byte("1")}, replica.Row{Sort: []byte("b"), Value: []byte("1")}
+	seen := map[string]int{}
+	for i, pages := range [][]rangeRows{
+		{{}},
+		{{Rows: []replica.Row{a}}},
+		{{Rows: []replica.Row{a}, Runs: []deadRun{{After: a.Sort}}}},
+		{{Rows: []replica.Row{a}, Runs: []deadRun{{After: a.Sort, Digest: [32]byte{1}}}}},
+		{{Rows: []replica.Row{b}}},
+		{{Rows: []replica.Row{{Sort: []byte("a"), Value: []byte("2")}}}},
+		{{Rows: []replica.Row{a, b}}},
+		{{Rows: []replica.Row{a, b}}, {}},
+		{{Rows: []replica.Row{a}}, {Rows: []replica.Row{b}}},
+	} {
+		rows, _ := (&rangesResponse{Pages: pages}).locateRows()
+		digest := string(digestPage(rows))
+		if other, ok := seen[digest]; ok {
+			t.Errorf("the responses %d and %d have the same digest", other, i)
+		}
+		seen[digest] = i
+	}
+}
+
+// A replica that omits rows which the coordinator does not have counts as failed, and never as empty.
+func TestOmittedRowsMustBeKnown(t *testing.T) {
+	resp := &rangesResponse{Pages: []rangeRows{{Whole: true}}, MatchesDigest: true}
+	if err := restoreOmittedRows(nil, resp, nil); !errors.Is(err, rpc.ErrMalformed) {
+		t.Errorf("%v, want ErrMalformed", err)
 	}
 }

@@ -303,15 +303,17 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		set.Write = set.Read
 	}
 
-	round := quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
-		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
+	round := startDigestRound(t, nodes, first,
+		func(ctx context.Context, to rt.NodeID, knownDigest []byte) (*pageResponse, error) {
 			if opts.Offline {
 				return t.listLocalPage(ctx, &req, true)
 			}
 			if err := after.Await(ctx, to); err != nil {
 				return nil, err
 			}
-			return methodListPage.Call(ctx, t.endpoint, to, &req)
+			asked := req
+			asked.KnownDigest = knownDigest
+			return methodListPage.Call(ctx, t.endpoint, to, &asked)
 		})
 
 	tally, size := quorum.NewReadTally(set), 0

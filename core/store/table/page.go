@@ -47,6 +47,8 @@ type pageRequest struct {
 	Plan    migration.Plan  `cbor:"5,keyasint,omitzero"`
 	// Promises makes a row count as pending even if it has a promise and no proposal, for a listing behind a Barrier.
 	Promises bool `cbor:"7,keyasint,omitempty"`
+	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see startDigestRound.
+	KnownDigest []byte `cbor:"8,keyasint,omitempty"`
 }
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
@@ -70,6 +72,8 @@ type pageResponse struct {
 	// Pending lists the rows whose pending conditional writes affect the requested ranges. If it is longer than
 	// conditional.PendingLimit, it may be incomplete.
 	Pending []replica.RowQuery `cbor:"3,keyasint,omitempty"`
+	// MatchesDigest is set if the answers lack their Rows and Runs, because these have the request's KnownDigest.
+	MatchesDigest bool `cbor:"4,keyasint,omitempty"`
 }
 
 // pageAnswer holds a replica's rows for one pageQuery, in order. Whole is set if the range was examined to
@@ -131,6 +135,7 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 		return nil, err
 	}
 	resp.Purged, resp.Pending = purged, open
+	omitKnownPage(resp, req.KnownDigest)
 	return resp, nil
 }
 

@@ -62,6 +62,8 @@ type rangesRequest struct {
 	// Bytes limits the total size of the rows in the response. A single larger row is still sent.
 	Bytes int            `cbor:"2,keyasint"`
 	Plan  migration.Plan `cbor:"3,keyasint,omitzero"`
+	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see startDigestRound.
+	KnownDigest []byte `cbor:"4,keyasint,omitempty"`
 }
 
 type rangeRequest struct {
@@ -80,6 +82,8 @@ func (r *rangeRequest) size() int { return len(r.PK) + len(r.Start) + len(r.End)
 // one.
 type rangesResponse struct {
 	Pages []rangeRows `cbor:"1,keyasint,omitempty"`
+	// MatchesDigest is set if the pages lack their Rows and Runs, because these have the request's KnownDigest.
+	MatchesDigest bool `cbor:"2,keyasint,omitempty"`
 }
 
 type rangeRows struct {
@@ -141,6 +145,7 @@ func (t *Tables) readLocalRanges(req *rangesRequest) (*rangesResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+	omitKnownPage(resp, req.KnownDigest)
 	return resp, nil
 }
 
@@ -413,9 +418,11 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 		hedgeDelay = nearestHedgeDelay
 	}
 
-	round := quorum.StartRound(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,
-		func(ctx context.Context, to rt.NodeID) (*rangesResponse, error) {
-			return methodRanges.Call(ctx, t.endpoint, to, &a.req)
+	round := startDigestRound(t, t.topology.Nearest(set.Nodes), first,
+		func(ctx context.Context, to rt.NodeID, knownDigest []byte) (*rangesResponse, error) {
+			asked := a.req
+			asked.KnownDigest = knownDigest
+			return methodRanges.Call(ctx, t.endpoint, to, &asked)
 		})
 	defer round.Close()
 
@@ -495,9 +502,10 @@ func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q Ra
 	err error) {
 	out.Rest, out.Last = q, c.edge
 	defer f.Close()
+	isBeyondCut := func(r replica.Row) bool { return c.cut && c.sortsAfter(r.Sort, c.edge) }
 	for i := range f.replies {
 		v := f.replies[i].Value
-		v.Rows = slices.DeleteFunc(v.Rows, func(r replica.Row) bool { return c.cut && c.sortsAfter(r.Sort, c.edge) })
+		v.Rows = slices.DeleteFunc(slices.Clone(v.Rows), isBeyondCut) // the replies may share their rows
 		if err := f.joinAll(v.Rows); err != nil {
 			return out, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -59,6 +60,8 @@ type Config struct {
 	ComplianceClock func() time.Duration
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
+	// Features reports which messages the other nodes understand.
+	Features feature.Gates
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -88,6 +91,7 @@ type Tables struct {
 	lease           *globalLease
 	coordinator     *conditional.Coordinator
 	recovery        *conditional.RecoveryJob
+	features        feature.Gates
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
 	throttle        *Throttle
@@ -168,6 +172,7 @@ func New(c Config) *Tables {
 		pruners:         map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax),
 		gc:              c.GC,
+		features:        c.Features,
 		scan:            c.Scan.withDefaults(),
 	}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)

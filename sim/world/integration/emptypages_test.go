@@ -224,6 +224,33 @@ func TestDigestsDoNotReviveDeletedKeys(t *testing.T) {
 	}
 }
 
+// TestPageDigestsDoNotHideNewerRows lists at a replica that has as many rows as the others, but in older states.
+func TestPageDigestsDoNotHideNewerRows(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("listing: any digest matches") {
+		_, c := withBucket(t, threeNodes(netsim.Path{Delay: time.Millisecond}), mutant)
+		c.expect(200, "PUT", "/photos/k", []byte("old"))
+		c.loadRows(loadItems, false, "deleted", "kept")
+		c.missWrites(func() {
+			c.expect(200, "PUT", "/photos/k", []byte("newer"))
+			c.withItemStore(func(ctx context.Context, s *k2v.Store, b bucket.BucketID) error {
+				_, err := s.DeleteBatch(ctx, b, []k2v.Search{{PK: "pk", KeyRange: k2v.KeyRange{End: "kept"}}})
+				return err
+			})
+		})
+
+		stale := c.from(2)
+		for _, query := range []string{"list-type=2", "versions"} {
+			size := elementText(stale.expect(200, "GET", "/photos?"+query, nil), "Size")
+			if (size != "5") != (mutant != "") {
+				t.Errorf("mutant %q: %s lists an object of %s bytes", mutant, query, size)
+			}
+		}
+		if items, _ := stale.followK2VPages(k2vclient.Search{PK: "pk"}); (len(items) != 1) != (mutant != "") {
+			t.Errorf("mutant %q: listed the items %q", mutant, items)
+		}
+	}
+}
+
 // TestListingAdvancesOnSlowLinks uses the limits of production. A replica lacks more tombstones than its link can
 // carry within the timeout of a read, so digests do not help.
 func TestListingAdvancesOnSlowLinks(t *testing.T) {
