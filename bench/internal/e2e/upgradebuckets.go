@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/tags"
@@ -12,8 +13,9 @@ import (
 )
 
 // exerciseBuckets takes a new bucket through changes of its settings, a multipart upload, a conditional write of a
-// tagged null version, and its deletion. Consecutive requests go to different nodes, and each node begins once. Before
-// the upgrade is finished, an older node or a later rollback would notice anything that was sent or stored too early.
+// tagged null version, listings, and its deletion. Consecutive requests go to different nodes, and each node begins
+// once. Before the upgrade is finished, an older node or a later rollback would notice anything that was sent or stored
+// too early.
 func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
 	clients, err := allClients(c.Cluster)
 	if err != nil {
@@ -30,9 +32,15 @@ func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
 			return err
 		}
 		_, err := n.RunCommand(ctx, "bucket", "public", bucket, "--prefix", "web/")
-		err = errors.Join(err, next().EnableVersioning(ctx, bucket), next().SuspendVersioning(ctx, bucket))
+		old := content.Content{ID: 3, Size: 10}
+		_, putErr := next().PutObject(ctx, bucket, "unversioned", old.Reader(), old.Size, "", "",
+			minio.PutObjectOptions{})
+		err = errors.Join(err, putErr, next().EnableVersioning(ctx, bucket), next().SuspendVersioning(ctx, bucket))
 		if err == nil {
 			err = replaceNullVersion(ctx, next, bucket)
+		}
+		for range clients {
+			err = errors.Join(err, expectListed(ctx, next(), bucket, "key", "unversioned"))
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", bucket, err)
@@ -42,9 +50,28 @@ func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
 		if minio.ToErrorResponse(err).Code != "BucketNotEmpty" {
 			return fmt.Errorf("deletion of %s with an object: %v, want BucketNotEmpty", bucket, err)
 		}
-		err = next().RemoveObject(ctx, bucket, "key", minio.RemoveObjectOptions{VersionID: "null"})
+		null := minio.RemoveObjectOptions{VersionID: "null"}
+		err = errors.Join(next().RemoveObject(ctx, bucket, "key", null),
+			next().RemoveObject(ctx, bucket, "unversioned", null))
 		if err = errors.Join(err, next().RemoveBucket(ctx, bucket)); err != nil {
 			return fmt.Errorf("deletion of %s: %w", bucket, err)
+		}
+	}
+	return nil
+}
+
+// expectListed checks that the listings of a bucket's objects and of its versions both consist of the given keys.
+func expectListed(ctx context.Context, client *minio.Core, bucket string, want ...string) error {
+	for _, withVersions := range []bool{false, true} {
+		var keys []string
+		for o := range client.Client.ListObjects(ctx, bucket, minio.ListObjectsOptions{WithVersions: withVersions}) {
+			if o.Err != nil {
+				return o.Err
+			}
+			keys = append(keys, o.Key)
+		}
+		if !slices.Equal(keys, want) {
+			return fmt.Errorf("the listing (with versions: %v) has %q, want %q", withVersions, keys, want)
 		}
 	}
 	return nil

@@ -50,7 +50,8 @@ func (s *Store) Export(ctx context.Context, b bucket.BucketID, from ExportPositi
 	if errors.Is(err, replica.ErrLost) {
 		q := &searches[0]
 		var lost []byte
-		if lost, err = table.FindLostRow(ctx, s.tables, s.rows.items, itemPK(b, q.PK), []byte(q.Start)); err != nil {
+		items := table.ListRequest{PK: itemPK(b, q.PK)}
+		if lost, err = table.FindLostRow(ctx, s.tables, s.rows.items, items, []byte(q.Start)); err != nil {
 			return nil, next, err
 		}
 		q.End = string(lost)

@@ -38,7 +38,7 @@ func (l Lister) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	}
 
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
-	res, err := listObjects(ctx, l, encoded, table.ListRequest{
+	res, err := listRows(ctx, l, l.s.rows.Objects, encoded, table.ListRequest{
 		Subject:   "objects",
 		PK:        model.PartitionKeyOf(b),
 		Prefix:    []byte(q.Prefix),
@@ -78,16 +78,18 @@ func (l Lister) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	return page, nil
 }
 
-// listObjects reads a page of object rows. Concurrent writes can keep replicas diverging during a monotonic
-// listing, so from the second attempt on, the page may be cut short before the first diverged key.
-func listObjects[V any](ctx context.Context, l Lister, decode func([]byte) (V, error), q table.ListRequest) (
-	table.ListResult[V], error) {
+// listRows reads a page of object rows, or of version rows. A monotonic listing writes back the object rows in it, but
+// no version rows. Concurrent writes can keep replicas diverging, so from the second attempt on, the page may be cut
+// short before the first diverged key.
+func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.ObjectRow], decode func([]byte) (V, error),
+	q table.ListRequest) (table.ListResult[V], error) {
+	writesBack := l.s.options.Consistency == table.Monotonic && (tab.ID() == replica.Object || q.WithOriginals)
 	ctx, cancel := l.s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
 	defer cancel()
 	var repaired [][]byte // by the previous attempt, in ascending order
 	for {
-		res, err := table.ListRowsAs(ctx, l.s.tables, l.s.rows.Objects.Schema(), q, l.s.options, decode)
-		if err != nil || len(res.Diverged) == 0 || l.s.options.Consistency != table.Monotonic {
+		res, err := table.ListRowsAs(ctx, l.s.tables, tab.Schema(), q, l.s.options, decode)
+		if err != nil || len(res.Diverged) == 0 || !writesBack {
 			return res, err
 		}
 		if repaired != nil && res.TruncateAtDiverged() {
@@ -99,7 +101,7 @@ func listObjects[V any](ctx context.Context, l Lister, decode func([]byte) (V, e
 		if n, _ := slices.BinarySearchFunc(repaired, res.Diverged[0], bytes.Compare); n > 0 && q.Budget.Exhausted() {
 			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1])}, nil
 		}
-		if repaired, err = l.writeBackWithinBudget(ctx, model.BucketOf(q.PK), res.Diverged, q.Budget); err != nil {
+		if repaired, err = l.writeBackWithinBudget(ctx, q, res.Diverged); err != nil {
 			return res, err
 		}
 	}
@@ -109,11 +111,11 @@ func listObjects[V any](ctx context.Context, l Lister, decode func([]byte) (V, e
 const writeBackBatch = 64
 
 // writeBackWithinBudget writes back the leading keys, at least one batch of them, and returns these keys.
-func (l Lister) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, keys [][]byte,
-	budget *table.ScanBudget) (written [][]byte, err error) {
+func (l Lister) writeBackWithinBudget(ctx context.Context, q table.ListRequest, keys [][]byte) (written [][]byte,
+	err error) {
 	for batch := range slices.Chunk(keys, l.s.env.BatchLimit("listing: rows per write-back", writeBackBatch)) {
-		completed, err := budget.RunRound(ctx, written != nil, func(ctx context.Context) error {
-			return l.writeBackKeys(ctx, b, batch)
+		completed, err := q.Budget.RunRound(ctx, written != nil, func(ctx context.Context) error {
+			return l.writeBackKeys(ctx, q, batch)
 		})
 		if !completed {
 			return written, err
@@ -123,11 +125,16 @@ func (l Lister) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, ke
 	return written, nil
 }
 
-// writeBackKeys reads the keys concurrently and monotonically, which brings their rows to a write quorum.
-func (l Lister) writeBackKeys(ctx context.Context, b bucket.BucketID, keys [][]byte) error {
+// writeBackKeys reads the objects at sort keys of the listing q concurrently and monotonically, which brings their rows
+// to a write quorum.
+func (l Lister) writeBackKeys(ctx context.Context, q table.ListRequest, keys [][]byte) error {
 	return rt.Each(ctx, l.s.env, "hold listed object", len(keys), len(keys),
 		func(ctx context.Context, i int) error {
-			_, err := l.s.Head(ctx, b, Key(keys[i]), "")
+			k := Key(keys[i])
+			if q.WithOriginals {
+				k = model.ObjectKeyOf(keys[i])
+			}
+			_, err := l.s.Head(ctx, model.BucketOf(q.PK), k, "")
 			if errors.Is(err, ErrNoSuchKey) {
 				return nil
 			}

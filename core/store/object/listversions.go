@@ -147,8 +147,8 @@ func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 // ListVersions returns one page of a bucket's versions and delete markers.
 //
 // Errors: ErrBadVersion for an invalid version marker; *quorum.Error.
-// Cost: 2 round trips if the replicas have converged, and one more if the page begins between two versions of
-// a key.
+// Cost: 1 round trip if the replicas have converged, or 2 if the listing is monotonic or the cluster is below feature
+// level 7.
 func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery) (VersionsPage, error) {
 	if q.Max == 0 {
 		return VersionsPage{}, nil
@@ -157,9 +157,9 @@ func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
 	}
 
-	// A delete marker is a dead object row but a live version row. Scanning the objects up to the next live one
-	// would therefore repeat the same long scan for every page of markers. The scan starts with one round instead,
-	// and grows only while the versions that it covers are dead too.
+	// The object rows may have to be scanned separately. A delete marker is a dead object row but a live version row,
+	// so scanning them up to the next live one would repeat the same long scan for every page of markers. That scan
+	// starts with one round instead, and grows only while the versions that it covers are dead too.
 	budget := l.s.tables.NewScanBudget()
 	var page VersionsPage
 	for rounds := 1; ; rounds *= 2 {
@@ -193,18 +193,10 @@ func (l Lister) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q Ve
 	}
 }
 
-// scanVersions returns the versions of the keys that a scan of the object rows covers in the given number of
-// rounds.
+// scanVersions returns a page of versions, which may be empty. rounds limits a separate scan of the object rows.
 func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
 	rounds int) (VersionsPage, error) {
-	start, err := l.findVersionsStart(ctx, b, q)
-	if err != nil {
-		return VersionsPage{}, err
-	}
-
-	// List unversioned objects first: if one is overwritten meanwhile, it becomes a version and appears in
-	// the second listing.
-	unversioned, end, err := l.listUnversioned(ctx, b, q, budget, rounds)
+	from, withinKey, err := q.resumePoint()
 	if err != nil {
 		return VersionsPage{}, err
 	}
@@ -213,24 +205,53 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		PK:        model.PartitionKeyOf(b),
 		Prefix:    model.EscapePrefix(q.Prefix),
 		Delimiter: model.EscapePrefix(q.Delimiter),
-		From:      start.from,
+		From:      from,
 		Budget:    budget,
 		// One extra, since a null version is stored first but may belong on another page.
-		Max: q.Max + 1,
+		Max:           q.Max + 1,
+		WithOriginals: l.s.tables.CanListOriginals(),
 	}
 	if q.ExactKey {
 		req.Prefix = model.EscapeKey(Key(q.Prefix))
 	}
+
+	// If the replicas do not include the unversioned objects, those are listed first. One that is overwritten
+	// meanwhile becomes a version, and appears in the second listing. A monotonic listing always needs this scan,
+	// because it writes back the current version of each key.
+	var unversioned []listedVersion
+	var end *versionsEnd
+	if !req.WithOriginals || l.s.options.Consistency == table.Monotonic {
+		if unversioned, end, err = l.listUnversioned(ctx, b, q, budget, rounds); err != nil {
+			return VersionsPage{}, err
+		}
+	}
 	if end != nil {
 		req.End = end.sortKeyLimit()
 	}
-	stored, storedEnd, err := l.listStoredVersions(ctx, b, req, q.ReportLost)
+
+	var start versionsStart
+	var stored []listedVersion
+	var storedEnd *versionsEnd
+	list := func(ctx context.Context, from table.ListPosition) (err error) {
+		req.From = from
+		stored, storedEnd, err = l.listStoredVersions(ctx, b, req, q.ReportLost)
+		return err
+	}
+	if withinKey {
+		start, err = l.listWithinKey(ctx, b, q, from, list)
+	} else {
+		err = list(ctx, from)
+	}
 	if err != nil {
 		return VersionsPage{}, err
 	}
 
-	all := slices.Concat(start.null, stored, unversioned)
-	if q.ExactKey && q.KeyMarker == "" && len(all) == 1 && all[0].State == model.StateMarker {
+	all := slices.Concat(start.null, stored)
+	if !req.WithOriginals {
+		all = append(all, unversioned...)
+	}
+	isLoneMarker := q.ExactKey && q.KeyMarker == "" && len(all) == 1 && all[0].State == model.StateMarker
+	if isLoneMarker && !req.WithOriginals {
 		if all, err = l.addHiddenNullVersion(ctx, b, all[0]); err != nil {
 			return VersionsPage{}, err
 		}
@@ -245,15 +266,14 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 }
 
 // addHiddenNullVersion returns a delete marker that seems to be its key's only version, and the null version if there
-// is one. Both listings miss an object that predates versioning if no replica of their quorum has converted it yet, and
+// is one. Separate listings miss an object that predates versioning if no replica of their quorum has converted it, and
 // a caller that removed the marker would then bring that object back.
 func (l Lister) addHiddenNullVersion(ctx context.Context, b bucket.BucketID, marker listedVersion) ([]listedVersion,
 	error) {
-	null, f, err := l.s.readRowState(ctx, b, Key(marker.key), NullVersion, model.FetchObjectArgs{})
+	null, err := l.s.readMetadata(ctx, b, Key(marker.key), NullVersion)
 	if err != nil {
 		return nil, err
 	}
-	f.Close()
 	if !null.Exists() || null.NewerThan(marker.Version) {
 		return []listedVersion{marker}, nil
 	}
@@ -306,34 +326,62 @@ type versionsStart struct {
 	current string
 }
 
-// findVersionsStart returns the beginning of the page that follows the query's markers, whether or not the
-// version that they name still exists.
-func (l Lister) findVersionsStart(ctx context.Context, b bucket.BucketID, q VersionsQuery) (start versionsStart,
-	err error) {
+// resumePoint returns the position that follows the query's markers, whether or not the version that they name still
+// exists. If withinKey is set, the page may continue the versions of the marker key; see listWithinKey.
+func (q VersionsQuery) resumePoint() (from table.ListPosition, withinKey bool, err error) {
 	after, inFolder := parseMarker(q.KeyMarker, q.Prefix, q.Delimiter)
-	k := Key(after)
 	var sort []byte
 	if q.VersionMarker != "" {
-		if sort, err = model.VersionSortKey(k, strings.TrimSuffix(q.VersionMarker, noLatestSuffix)); err != nil {
-			return start, err
+		sort, err = model.VersionSortKey(Key(after), strings.TrimSuffix(q.VersionMarker, noLatestSuffix))
+		if err != nil {
+			return from, false, err
 		}
 	}
 	if sort == nil || inFolder || !strings.HasPrefix(q.KeyMarker, q.Prefix) {
-		start.from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
+		from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
+		return from, false, err
+	}
+	// Inside a common prefix, the marker has a suffix, and versions are not listed individually.
+	return table.AfterKey(sort), after == q.KeyMarker, nil
+}
+
+// listWithinKey calls list with the position at which a page continues the versions of the marker key, whose row
+// precedes from. The listing runs concurrently with the reads of findVersionsStart.
+//
+// Only the position of the marker "null" depends on those reads. The nearest replica predicts it, and the listing is
+// repeated if the quorum disagrees.
+func (l Lister) listWithinKey(ctx context.Context, b bucket.BucketID, q VersionsQuery, from table.ListPosition,
+	list func(context.Context, table.ListPosition) error) (start versionsStart, err error) {
+	marker, _ := from.After()
+	if q.VersionMarker == NullVersion {
+		if guess, err := l.s.atLevel(table.Eventual).Lister().findVersionsStart(ctx, b, q, marker); err == nil {
+			from = guess.from
+		}
+	}
+	err = l.s.inParallel(ctx, func(ctx context.Context) (err error) {
+		start, err = l.findVersionsStart(ctx, b, q, marker)
+		return err
+	}, func(ctx context.Context) error { return list(ctx, from) })
+	if err != nil {
 		return start, err
 	}
-
-	if after != q.KeyMarker { // inside a common prefix, whose versions are not listed individually
-		return versionsStart{from: table.AfterKey(sort)}, nil
+	if !bytes.Equal(start.from.Encode(), from.Encode()) {
+		return start, list(ctx, start.from)
 	}
+	return start, nil
+}
+
+// findVersionsStart returns the beginning of the page that follows the version at a sort key of the marker key.
+func (l Lister) findVersionsStart(ctx context.Context, b bucket.BucketID, q VersionsQuery, sort []byte) (
+	start versionsStart, err error) {
+	k := Key(q.KeyMarker)
 	var null, current model.Version
 	read := func(name string, into *model.Version) func(context.Context) error {
 		return func(ctx context.Context) error {
-			v, f, err := l.s.readRowState(ctx, b, k, name, model.FetchObjectArgs{})
+			v, err := l.s.readMetadata(ctx, b, k, name)
 			if err != nil {
 				return err
 			}
-			f.Close()
 			*into = v
 			if v.Pending {
 				return l.s.reconcileForRead(ctx, b, k, v)
@@ -362,8 +410,8 @@ func (l Lister) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 	return start, nil
 }
 
-// listStoredVersions lists the versions that have their own version rows. The result is complete up to end,
-// or entirely if end is nil.
+// listStoredVersions lists the versions that have their own version rows, and with req.WithOriginals also the objects
+// that predate versioning. The result is complete up to end, or entirely if end is nil.
 func (l Lister) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest, reportLost bool) (
 	all []listedVersion, end *versionsEnd, err error) {
 	res, err := l.listDespiteLoss(ctx, l.s.rows.Versions, req, reportLost,
@@ -385,6 +433,9 @@ func (l Lister) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 			continue
 		}
 		v := item.Value.Winner
+		if v.Versioning == bucket.Unversioned {
+			v = v.AsNullVersion()
+		}
 		all = append(all, listedVersion{key: string(model.ObjectKeyOf(item.Sort)), order: v.OrderKey(), Version: v})
 	}
 	if !res.More {
@@ -416,7 +467,7 @@ func (l Lister) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 // reveals them.
 func (l Lister) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
 	table.ListResult[model.ObjectRow], error) {
-	res, err := table.ListRows(ctx, l.s.tables, l.s.rows.Versions, q, l.s.options)
+	res, err := listRows(ctx, l, l.s.rows.Versions, l.s.rows.Versions.Decode, q)
 	var keys []Key
 	deleted := map[Key][]model.VersionOrder{}
 	for _, sort := range res.Unfinished {
@@ -458,7 +509,9 @@ func (l Lister) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 	}
 
 	res, err := l.listDespiteLoss(ctx, l.s.rows.Objects, req, q.ReportLost,
-		func(req table.ListRequest) (rowPage, error) { return listObjects(ctx, l, l.s.rows.Objects.Decode, req) })
+		func(req table.ListRequest) (rowPage, error) {
+			return listRows(ctx, l, l.s.rows.Objects, l.s.rows.Objects.Decode, req)
+		})
 	for _, item := range res.Items {
 		v := item.Value.Winner
 		if item.Prefix {

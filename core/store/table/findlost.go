@@ -10,27 +10,28 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// FindLostRow returns the sort key of the first lost row at or after start, or nil if there is none. The error of a
-// replica does not carry that key, so it is found bit by bit, from the ranges that can be read.
+// FindLostRow returns the sort key of the first lost row at or after start, or nil if there is none. It uses only q.PK
+// and q.WithOriginals, and returns a lost original's place in the listing. The error of a replica does not carry that
+// key, so it is found bit by bit, from the ranges that can be read.
 //
 // Errors: *quorum.Error. Cost: a read of the rows before it, and 10 round trips for each byte of the key.
-func FindLostRow[T any](ctx context.Context, t *Tables, tab replica.Table[T], pk, start []byte) (sort []byte,
+func FindLostRow[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest, start []byte) (sort []byte,
 	err error) {
+	scan := ListRequest{Subject: "rows before a lost one", PK: q.PK, WithOriginals: q.WithOriginals, RoundsMax: 1}
 	isLostBefore := func(end []byte) bool {
-		q := RangeRequest{Subject: "rows before a lost one", PK: pk, Start: start, End: end}
 		for err == nil && (end == nil || bytes.Compare(start, end) < 0) {
-			pages, failure := ReadRanges(ctx, t, tab, []RangeRequest{q})
+			scan.From, scan.End = ListPosition{atKey, start}, end
+			page, failure := ScanRows(ctx, t, tab, scan, ReadOptions{})
 			switch {
 			case errors.Is(failure, replica.ErrLost):
 				return true
 			case failure != nil:
 				err = failure
-			case pages[0].Whole:
+			case !page.More:
 				start = end
 				return false
 			default:
-				q = pages[0].Rest
-				start = q.Start
+				start, _ = page.Next.startKey()
 			}
 		}
 		return false
@@ -64,7 +65,7 @@ func ListUpToLostRow[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 	if bytes.Compare(start, q.Prefix) < 0 {
 		start = q.Prefix
 	}
-	lost, err := FindLostRow(ctx, t, tab, q.PK, start)
+	lost, err := FindLostRow(ctx, t, tab, q, start)
 	if err != nil {
 		return page, err
 	}

@@ -40,8 +40,8 @@ type ListRequest struct {
 	// value, or zero for the beginning. If an AfterKey position lies inside a group, the rest of the group
 	// still yields the common prefix.
 	From ListPosition
-	// Max limits the number of items, counting both rows and common prefixes. Zero and values above ListMax
-	// mean ListMax.
+	// Max limits the number of items, counting both rows and common prefixes. It may be ListMax+1, for a caller that
+	// needs to see the item after a full page. Zero and higher values mean ListMax.
 	Max int
 	// Budget truncates the page when it is exhausted, even if the page has no items yet. Without a budget, the
 	// listing continues until the page is full or the range ends, however long that takes.
@@ -50,6 +50,8 @@ type ListRequest struct {
 	RoundsMax int
 	// After, if not nil, restricts the read quorum to replicas that have stored the barrier's rows.
 	After *Barrier
+	// WithOriginals includes the table's replica.Originals. It requires Tables.CanListOriginals.
+	WithOriginals bool
 }
 
 // ListItem is an entry of a listing: a row, or the common prefix of a group of rows.
@@ -71,7 +73,8 @@ type ListResult[T any] struct {
 	// Rounds is the number of quorum round trips that the page took.
 	Rounds int
 	// Diverged lists up to a few hundred sort keys in the page's range, live or not, for which the replicas
-	// returned different rows, in ascending order. Fetching such a row repairs it.
+	// returned different rows, in ascending order. Fetching such a row repairs it. With ListRequest.WithOriginals, it
+	// lists only the rows whose join is an original.
 	Diverged [][]byte
 	// Unfinished lists the sort keys of the examined dead rows that the table's Unfinished hook selects.
 	Unfinished [][]byte
@@ -140,13 +143,18 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	if err := opts.check(q.Subject); err != nil {
 		return ListResult[T]{}, err
 	}
+	if q.WithOriginals && !t.CanListOriginals() {
+		return ListResult[T]{}, fmt.Errorf("list %s: %w", q.Subject, t.features.Require(featureListedOriginals))
+	}
 	id, _, _ := tab.Describe()
 	l := newListMerger(tab, q, all, t.scan.RunRows)
+	l.originals = originalsOf(tab, q.WithOriginals)
 	l.queriesMax = t.env.BatchLimit("listing: ranges per request", l.queriesMax)
 	l.divergedMax = t.env.BatchLimit("listing: diverged rows per page", l.divergedMax)
 
 	for queries := l.nextQueries(); queries != nil; queries = l.nextQueries() {
 		req := &pageRequest{Table: id, PK: q.PK, All: all, Queries: queries, Bytes: RoundBytes(l.rounds)}
+		req.WithOriginals = q.WithOriginals
 		var answers [][]replicaPage
 		completed, err := q.Budget.RunRound(ctx, l.rounds > 0, func(ctx context.Context) (err error) {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
@@ -196,7 +204,7 @@ func newListMerger(s replica.ListSchema, q ListRequest, all bool, runRows int) *
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
 	}
-	if l.max <= 0 || l.max > ListMax {
+	if l.max <= 0 || l.max > ListMax+1 {
 		l.max = ListMax
 	}
 	l.startAfter(q.From)

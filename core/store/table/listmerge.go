@@ -42,7 +42,8 @@ type listMerger struct {
 	delim     []byte
 	all       bool
 	max       int
-	runRows   int // see ScanLimits
+	runRows   int                // see ScanLimits
+	originals *replica.Originals // nil unless the listing includes them
 	// queriesMax and divergedMax are the values in effect of pageQueriesMax and divergedRowsMax.
 	queriesMax, divergedMax int
 
@@ -331,7 +332,8 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 
 	// Replicas purge tombstones independently, and a row with the zero head holds no write. Repairing either
 	// would not change what any reader sees.
-	if (differ || have < len(heads)) && !l.schema.BelowPurgeMark(row, purged) && !l.schema.HasZeroHead(row) {
+	isReported := (differ || have < len(heads)) && (l.originals == nil || l.originals.IsOriginal(row))
+	if isReported && !l.schema.BelowPurgeMark(row, purged) && !l.schema.HasZeroHead(row) {
 		l.recordDiverged(k)
 	}
 	if !live && l.schema.IsUnfinished(row) {

@@ -19,6 +19,7 @@ const (
 	fromStart   positionKind = 0
 	afterKey    positionKind = 1
 	afterPrefix positionKind = 2
+	atKey       positionKind = 3 // before the row at a key; no page ends there, so it is never encoded
 )
 
 // AfterKey returns the listing position after the row at sort.
@@ -37,6 +38,8 @@ func (p ListPosition) After() (key []byte, prefix bool) { return p.key, p.kind =
 // startKey returns the lowest sort key after p. ok is false if there is no such key.
 func (p ListPosition) startKey() (start []byte, ok bool) {
 	switch p.kind {
+	case atKey:
+		return p.key, true
 	case afterKey:
 		return append(append(make([]byte, 0, len(p.key)+1), p.key...), 0), true
 	case afterPrefix:

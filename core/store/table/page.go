@@ -49,6 +49,8 @@ type pageRequest struct {
 	Promises bool `cbor:"7,keyasint,omitempty"`
 	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see startDigestRound.
 	KnownDigest []byte `cbor:"8,keyasint,omitempty"`
+	// WithOriginals is ListRequest.WithOriginals.
+	WithOriginals bool `cbor:"9,keyasint,omitempty"`
 }
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
@@ -154,6 +156,12 @@ func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Queries {
 			rows, err := find(r, req.Table, req.PK, ask.Start, ask.End, limit+1)
+			if o := originalsOf(s, req.WithOriginals); err == nil && o != nil {
+				var originals []replica.RowQuery
+				id, start, end := originalRange(o, ask.Start, ask.End)
+				originals, err = find(r, id, req.PK, start, end, limit+1)
+				rows = append(rows, originals...)
+			}
 			if err != nil {
 				return err
 			}
@@ -193,6 +201,7 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 		}
 
 		scan := newPageScan(s, req.PK, ask, req.All, pageLimits{left / (len(req.Queries) - i), max.rowsPerTx})
+		scan.originals = originalsOf(s, req.WithOriginals)
 		for !scan.done {
 			if err := ctx.Err(); err != nil {
 				return nil, err
@@ -212,6 +221,8 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 // pageScan scans the range of one pageQuery in a series of short transactions.
 type pageScan struct {
 	schema     replica.Schema
+	originals  *replica.Originals // nil unless the listing includes them
+	pk         []byte
 	query      pageQuery
 	all        bool
 	limits     pageLimits
@@ -233,7 +244,7 @@ func newPageScan(s replica.Schema, pk []byte, ask pageQuery, all bool, max pageL
 	id, _, pkLen := s.Describe()
 	ask.LiveLimit = clampLimit(ask.LiveLimit, ListMax+1)
 	ask.DeadLimit = clampLimit(ask.DeadLimit, pageDeadLimit)
-	p := &pageScan{schema: s, query: ask, all: all, limits: max, sortOffset: rowkey.GroupLen + pkLen}
+	p := &pageScan{schema: s, pk: pk, query: ask, all: all, limits: max, sortOffset: rowkey.GroupLen + pkLen}
 	p.runs.policy = ask.Runs
 	p.from, p.to = replica.NewReader(nil, pk).KeyBounds(id, ask.Start, ask.End)
 	return p
@@ -246,7 +257,11 @@ func (p *pageScan) scanNext(r kv.Reader) error {
 	visit := p.visitRow
 	for p.seen = 0; !p.done && p.seen < p.limits.rowsPerTx; {
 		p.next = p.next[:0]
-		r.Ascend(p.from, p.to, visit)
+		if p.originals != nil {
+			p.ascendWithOriginals(r)
+		} else {
+			r.Ascend(p.from, p.to, visit)
+		}
 		if p.err != nil {
 			return p.err
 		}
@@ -258,13 +273,12 @@ func (p *pageScan) scanNext(r kv.Reader) error {
 	return nil
 }
 
-// visitRow adds a row to the answer, and reports whether the iteration should continue with the following
+// visitRow adds a stored row to the answer, and reports whether the iteration should continue with the following
 // row.
 func (p *pageScan) visitRow(k, stored []byte) bool {
 	p.seen++
-	sort := k[p.sortOffset:]
 	if !p.all {
-		if to := p.schema.SkipTarget(sort); to != nil {
+		if to := p.schema.SkipTarget(k[p.sortOffset:]); to != nil {
 			return p.skipTo(k, to)
 		}
 	}
@@ -275,19 +289,24 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 		p.err = replica.WrapUnreadable(k, p.err)
 		return false
 	}
+	return p.addRow(k, p.row, live)
+}
 
+// addRow is like visitRow for a row that has been projected.
+func (p *pageScan) addRow(k, row []byte, live bool) bool {
+	sort := k[p.sortOffset:]
 	live = live || p.all
 	// The first row is always accepted, however large, so that every page makes progress.
-	if n := len(p.answer.Rows) + p.runs.size; n > 0 && n+len(sort)+len(p.row)+packOverheadMax > p.limits.bytes {
+	if n := len(p.answer.Rows) + p.runs.size; n > 0 && n+len(sort)+len(row)+packOverheadMax > p.limits.bytes {
 		p.done = true
 		return false
 	}
 
-	if p.runs.absorbRow(p.answer.End, sort, p.row, !live && !p.schema.IsUnfinished(p.row)) {
+	if p.runs.absorbRow(p.answer.End, sort, row, !live && !p.schema.IsUnfinished(row)) {
 		return p.markExamined(sort, false) && p.continueAfter(k)
 	}
 
-	p.answer.Rows = packRow(p.answer.Rows, sort, p.row, live)
+	p.answer.Rows = packRow(p.answer.Rows, sort, row, live)
 	p.answer.Count++
 	if p.answer.Count == pageSampleRows {
 		p.preallocate()

@@ -67,15 +67,12 @@ func TestEveryReadKeepsItsLevel(t *testing.T) {
 	w.mustRun(t, time.Second)
 	for _, target := range []string{"/k", "/k?partNumber=1", "/k?tagging", "/k?acl", "/k?uploadId=" + upload, "",
 		"?versions", "?uploads"} {
-		status, rounds := 200, 1.0
-		switch target {
-		case "/k?partNumber=1":
+		status := 200
+		if target == "/k?partNumber=1" {
 			status = 206
-		case "?versions":
-			rounds = 2
 		}
 		c.must(status, 0, "GET", "/bucket"+target, nil, "X-Granary-Consistency", "eventual")
-		c.must(status, rounds, "GET", "/bucket"+target, nil)
+		c.must(status, 1, "GET", "/bucket"+target, nil)
 	}
 }
 

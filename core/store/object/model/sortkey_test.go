@@ -99,6 +99,20 @@ func FuzzSplitUpload(f *testing.F) {
 	})
 }
 
+// TestFirstKeyWithNullVersionFrom: a bound on version rows selects the same keys as its image among the object rows.
+func TestFirstKeyWithNullVersionFrom(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		bytesOf := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 1, 'a', 0xff}), 0, 4)
+		stem := bytesOf.Draw(t, "stem")
+		key := slices.Concat(stem, bytesOf.Draw(t, "end of key"))
+		bound := slices.Concat(EscapePrefix(string(stem)), bytesOf.Draw(t, "end of bound"))
+		first := firstKeyWithNullVersionFrom(bound)
+		if first == nil || (bytes.Compare(key, first) >= 0) != (bytes.Compare(NullSortKey(Key(key)), bound) >= 0) {
+			t.Fatalf("the first key is %x", first)
+		}
+	})
+}
+
 var sortKeyLetters = rapid.StringOfN(rapid.SampledFrom([]rune{0, 'a', 'b', '/', 0x10ffff}), 0, 5, -1)
 
 // TestOrderOfVersions: ids, and the sort keys of rows, have the order of the writes.

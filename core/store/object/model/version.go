@@ -184,6 +184,12 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 				return pickState(row) == StateRemoved &&
 					replica.PickAt(row, fieldObjectWinner, fieldVersionPending) != nil
 			},
+			Originals: &replica.Originals{
+				Table:         t.Objects.Schema(),
+				IsOriginal:    isUnversionedWrite,
+				ConvertedSort: func(key []byte) []byte { return NullSortKey(Key(key)) },
+				FirstSortFrom: firstKeyWithNullVersionFrom,
+			},
 		},
 		DependentHooks: replica.DependentHooks[ObjectRow]{
 			Dependents: func(reader *replica.Reader, at replica.Address, o ObjectRow,
@@ -292,6 +298,25 @@ func originalOfVersionRow(sort []byte) (replica.TableID, []byte) {
 		return 0, nil
 	}
 	return replica.Object, []byte(ObjectKeyOf(sort))
+}
+
+// isUnversionedWrite reports whether an encoded object row holds an object or a tombstone that would become the null
+// version. A row without a state holds only a ballot.
+func isUnversionedWrite(row []byte) bool {
+	return pickState(row) != 0 && pickVersioning(row) == bucket.Unversioned
+}
+
+// firstKeyWithNullVersionFrom returns the lowest object key whose NullSortKey is at least bound.
+func firstKeyWithNullVersionFrom(bound []byte) []byte {
+	n := 0 // the length of the leading part that is an escaped prefix
+	for n < len(bound) && (bound[n] != 0 || bytes.HasPrefix(bound[n:], []byte{0, 0xff})) {
+		n++
+	}
+	key := []byte(UnescapePrefix(bound[:n]))
+	if bytes.Compare(NullSortKey(Key(key)), bound) < 0 {
+		return append(key, 0)
+	}
+	return key
 }
 
 // retireVersion handles the replacement of loser by winner in an object row. It keeps loser as a noncurrent

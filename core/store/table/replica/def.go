@@ -93,6 +93,24 @@ type ListHooks[T any] struct {
 	// otherwise the greater sort key at which they continue. It does not depend on values, so all replicas
 	// skip the same rows.
 	Skip func(sort []byte) []byte
+	// Originals, if not nil, lets a listing include the rows of another table that have yet to be converted into rows
+	// of this one; see GCHooks.ConvertedFrom. It cannot be combined with Skip.
+	Originals *Originals
+}
+
+// Originals describes the rows of another table that may be converted into rows of a table. A listing shows an original
+// unconverted, under the sort key that the conversion would give it. Join and Live must therefore treat its projection
+// like that of the converted row.
+type Originals struct {
+	// Table holds the originals, among other rows. It has the same partition keys, and supports conditional writes.
+	Table Schema
+	// IsOriginal reports whether a projected row of Table is an original.
+	IsOriginal func(row []byte) bool
+	// ConvertedSort returns the sort key that an original gets by its conversion. It must preserve the order.
+	ConvertedSort func(original []byte) []byte
+	// FirstSortFrom returns the lowest sort key of Table whose ConvertedSort is at least bound, which may be any
+	// bytes. The result is never nil.
+	FirstSortFrom func(bound []byte) []byte
 }
 
 // DependentHooks tie a row to its dependents: rows of Derived tables with the same partition key, such as the content

@@ -60,6 +60,9 @@ func (t *typedTable[T]) SkipTarget(sort []byte) []byte {
 	return t.def.Skip(sort)
 }
 
+// Originals returns the table's ListHooks.Originals, which may be nil.
+func (t *typedTable[T]) Originals() *Originals { return t.def.Originals }
+
 // rowInRecord extracts the row from an encoded record without decoding the record. The row is field 1, which
 // the deterministic encoding puts first in a map of up to three fields. ok is false if the record has any
 // other layout.

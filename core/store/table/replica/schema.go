@@ -100,6 +100,7 @@ type Schema interface {
 	// ProjectForListing appends the listing projection of a stored row to dst.
 	ProjectForListing(dst, stored []byte) (row []byte, live bool, err error)
 	SkipTarget(sort []byte) []byte
+	Originals() *Originals
 	// ReplaceUnreadable stores value in place of an unreadable row, or removes the row if value is nil.
 	// lost is the complete row that the Merkle tree still counts under the key, or nil if that is unknown.
 	ReplaceUnreadable(tx *Tx, key, stored, value, lost []byte) error

@@ -1,0 +1,110 @@
+package object
+
+import (
+	"context"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+// TestVersionListingsOfLaggingReplicas lets a random replica miss each write, before and after versioning is enabled.
+// Every quorum must list what separate listings of the objects and the versions find in a cluster that missed nothing.
+func TestVersionListingsOfLaggingReplicas(t *testing.T) {
+	keys := []Key{"a", "a\x00", "a\x00/b", "a/", "a/1", "a/2", "b", "c/1", "c/2", "d"}
+	play := func(seed uint64, isLagging bool) *testCluster {
+		c := newTestCluster(t, seed, 0)
+		c.atPreviousLevel = !isLagging
+		r := rand.New(rand.NewPCG(seed, 0))
+		for _, state := range []bucket.Versioning{bucket.Unversioned, bucket.Versioned, bucket.Suspended} {
+			if state != bucket.Unversioned {
+				c.setVersioning(state)
+			}
+			for range 12 - 3*int(state) {
+				at := r.IntN(3)
+				k, size := keys[r.IntN(len(keys))], r.IntN(4)
+				lagging, reconnect := c.nodes[(at+1+r.IntN(2))%3], func() {}
+				if isLagging {
+					reconnect = c.inject(requestFault{from: c.nodes[at], to: lagging.Name[:1], method: writeMethod})
+				}
+				if size == 0 {
+					c.nodes[at].removes(k, "")
+				} else {
+					c.nodes[at].writes(k, strings.Repeat("x", size))
+				}
+				c.Run(time.Second)
+				reconnect()
+			}
+		}
+		return c
+	}
+
+	for seed := range uint64(4) {
+		reference, c := play(seed, false).nodes[0], play(seed, true)
+		for _, q := range []VersionsQuery{
+			{Max: PageMax}, {Max: 1}, {Max: 2}, {Max: 3, Delimiter: "/"}, {Max: 1, Delimiter: "\x00"},
+			{Max: 2, Prefix: "a\x00"}, {Max: 2, Prefix: "a", ExactKey: true}, {Max: PageMax, KeyMarker: "a"},
+		} {
+			want := reference.versions(q)
+			for i, n := range c.nodes {
+				reconnect := c.inject(requestFault{from: n, to: c.nodes[(i+1)%3].Name[:1], method: "table.list"})
+				if got := n.versions(q); got != want {
+					t.Errorf("seed %d, node %s, %+v:\n got %q\nwant %q", seed, n.Name, q, got, want)
+				}
+				reconnect()
+			}
+		}
+	}
+}
+
+// A conditional write of an unversioned object may be decided while it is only a proposal for the object row.
+func TestVersionListingFinishesWriteOfObject(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("conditional: listings ignore pending originals") {
+		c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		a.writes("other", "x") // opens the connections
+		c.Run(5 * time.Second)
+		c.inject(requestFault{from: a, to: "abc", method: paxosMethod, first: 2})
+		c.inject(requestFault{from: a, to: "abc", method: writeMethod})
+		_ = a.do(func(ctx context.Context, s *Store) error { // the outcome is unknown
+			ifAbsent := WriteOptions{Condition: Condition{Absent: true}}
+			_, err := putWith(ctx, s, plainBucket, "k", []byte("first"), ifAbsent)
+			return err
+		})
+		expectDetected(t, mutant, problemsOf(b.checkVersions("k:50* other:10*")))
+	}
+}
+
+// A monotonic listing of versions shows an object that only one replica has. Later reads must not miss it, even if the
+// write arrives between the listing's two scans.
+func TestMonotonicVersionListingWritesBack(t *testing.T) {
+	for _, arrival := range []time.Duration{0, roundTrip / 2} {
+		c := &trafficTest{testCluster: newTestCluster(t, 1, 0)}
+		a := c.nodes[0]
+		c.a = a
+		a.writes("other", "x")
+		c.Run(time.Second)
+
+		var page VersionsPage
+		var err error
+		a.Env.Go("list", func() {
+			lister := a.store.atLevel(table.Monotonic).Lister()
+			page, err = lister.ListVersions(a.Env.Background(), testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
+		})
+		c.Run(arrival)
+		c.overwriteAt(a)
+		c.Run(5 * time.Second)
+		if err != nil || len(page.Versions) != 1 {
+			t.Fatalf("arrival after %v: listed %v, %v", arrival, page.Versions, err)
+		}
+
+		a.crash()
+		if err := c.nodes[1].checkVersions("k:10* other:10*"); err != nil {
+			t.Errorf("arrival after %v: %v", arrival, err)
+		}
+	}
+}
