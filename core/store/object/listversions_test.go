@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -107,4 +108,37 @@ func TestMonotonicVersionListingWritesBack(t *testing.T) {
 			t.Errorf("arrival after %v: %v", arrival, err)
 		}
 	}
+}
+
+// A request that needs several waves deletes the versions of a key from the oldest to the newest, so that a reader
+// never finds one of them current again.
+func TestWavesRestoreNoDeletedVersion(t *testing.T) {
+	t.Run("current version with an ID", func(t *testing.T) { testWaveOrder(t, bucket.Versioned) })
+	t.Run("current null version", func(t *testing.T) { testWaveOrder(t, bucket.Suspended) })
+}
+
+// testWaveOrder deletes all but the oldest version of a key, whose newest version is written in the state last.
+func testWaveOrder(t *testing.T, last bucket.Versioning) {
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a, b := c.nodes[0], c.nodes[1]
+	a.writes("k", "kept")
+	var removals []RemoveRequest
+	var newest string
+	for i := range 40 {
+		if i == 39 {
+			c.setVersioning(last)
+		}
+		newest = fmt.Sprintf("%0*d", InlineMax, i)
+		removals = append([]RemoveRequest{{Key: "k", Version: a.writes("k", newest)}}, removals...)
+	}
+
+	var results []RemoveResult
+	a.Env.Go("delete", func() { results = a.store.Remove(a.Env.Background(), versionedBucket, removals) })
+	for results == nil {
+		if got := b.version("k", ""); got != newest && got != "kept" {
+			t.Fatalf("a read returned the version %s", strings.TrimLeft(got, "0"))
+		}
+	}
+	b.lists("k:4*")
 }

@@ -62,7 +62,7 @@ type RemoveResult struct {
 	Err    error
 }
 
-// versionDeletesMax is the number of versions deleted concurrently.
+// versionDeletesMax is the number of versions deleted concurrently, except in the wide waves of removeVersions.
 const versionDeletesMax = 64
 
 // Remove deletes up to DeleteMax objects and versions of a bucket. Objects without a condition are deleted
@@ -72,7 +72,7 @@ const versionDeletesMax = 64
 //
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
-// Cost of a version: 3 rounds; up to 7 if it is the current version.
+// Cost of a version, or of a wave of versions: 3 rounds; up to 7 with a current version.
 func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest) []RemoveResult {
 	results := make([]RemoveResult, len(removals))
 	var objects, versions []int
@@ -150,12 +150,10 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 	return slices.DeleteFunc(indexes, func(i int) bool { return results[i].Err != nil })
 }
 
-// removeVersions permanently deletes the versions that removals names at the given indexes, and stores the
-// outcomes at the same indexes of results. If a key's current version is among them, its newest remaining
-// version becomes current after all deletions are decided.
-func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
-	results []RemoveResult) {
-	pacer := s.tables.Throttle().PacerFor(1, func(int) []byte { return model.PartitionKeyOf(b) })
+// removeVersionWave is removeVersions for one wave, of which up to width versions are deleted concurrently. If a key's
+// current version is among them, its newest remaining version becomes current after all deletions are decided.
+func (s *Store) removeVersionWave(ctx context.Context, pacer replica.Pacer, width int, b bucket.BucketID,
+	removals []RemoveRequest, indexes []int, results []RemoveResult) {
 	edits := make([]*versionEdit, len(removals))
 
 	// The edits of a key share one read of its object row. They start concurrently, hence the lock.
@@ -177,8 +175,8 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	}
 
 	// All deletions are decided before any object row changes. A refusal, for example because of a lock, then
-	// leaves the object as it was, and no version is made current that this same request is about to delete.
-	_ = pacer.Each(ctx, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
+	// leaves the object as it was, and no version is made current that this same wave is about to delete.
+	_ = pacer.Each(ctx, "delete version", width, len(indexes), func(ctx context.Context, n int) error {
 		i := indexes[n]
 		edits[i], results[i] = s.removeVersion(ctx, startEdit(removals[i]), removals[i])
 		return nil
@@ -200,7 +198,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	// Reads by key use only the object row, so it must be correct before a deletion is acknowledged. One
 	// reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
-	_ = pacer.Each(ctx, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
+	_ = pacer.Each(ctx, "restore version", width, len(keys), func(ctx context.Context, n int) error {
 		var decided []*versionEdit
 		for _, i := range pending[keys[n]] {
 			decided = append(decided, edits[i])

@@ -36,6 +36,7 @@ import (
 // Topology is the view of the cluster that the object store needs: replica placement and the compliance clock.
 type Topology interface {
 	View(layout.Prefix) (migration.View, error)
+	SameZone(rt.NodeID) bool
 	// RetentionTime reads the compliance clock. RetentionEnd predicts its value at a given date.
 	RetentionTime() time.Duration
 	RetentionEnd(time.Time) (time.Duration, error)
@@ -93,6 +94,7 @@ type sharedState struct {
 	topology Topology
 
 	copies        *limit.Semaphore
+	wideDeletion  *rt.Semaphore // held by the one request that deletes versions in wide waves
 	retention     retentionClock
 	fetcher       *blockFetcher
 	failedUploads *failedUploadReleaser
@@ -151,6 +153,7 @@ func New(c Config) *Store {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
 	s.rows.ReadClocks = s.retention.readClocks
+	s.wideDeletion = rt.NewSemaphore(c.Env, 1)
 
 	server := model.NewQueryServer(c.Rows, c.Tables.Store)
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)

@@ -11,6 +11,7 @@ import (
 	k2vclient "granary/core/api/k2v/client"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/netsim"
 	"granary/sim/world"
@@ -176,5 +177,51 @@ func TestTrafficOfListings(t *testing.T) {
 				return found
 			})
 		})
+	}
+}
+
+// A request deletes many versions in few round trips on a fast link, and without timeouts on a slow one, whatever
+// content has to travel with them.
+func TestDeletionOfManyVersions(t *testing.T) {
+	const slow = 2e6
+	for _, tc := range []struct {
+		name          string
+		uplink        netsim.BitRate
+		size, keys    int
+		largeKeys     int // further keys, whose versions have the largest inline content
+		restores      bool
+		roundTripsMax float64
+	}{
+		{name: "1,000 of 1 byte", size: 1, keys: 1000, roundTripsMax: 25},
+		{name: "1,000 of 1 byte at 2 Mbit/s", uplink: slow, size: 1, keys: 1000},
+		{name: "300 of 1 byte and 50 of 32 KiB at 2 Mbit/s", uplink: slow, size: 1, keys: 300, largeKeys: 50},
+		{name: "100 above versions of 8 KiB at 2 Mbit/s", uplink: slow, size: 8 << 10, keys: 100, restores: true},
+		{name: "30 above versions of 32 KiB at 2 Mbit/s", uplink: slow, largeKeys: 30, restores: true},
+	} {
+		w, c := withBucket(t, distantZones(tc.uplink))
+		c.ok(w.SetVersioning("photos", bucket.Versioned))
+		keys := photoKeys(tc.keys + tc.largeKeys)
+		versions := c.putObjects(keys[:tc.keys], tc.size, 20)
+		versions = append(versions, c.putObjects(keys[tc.keys:], object.InlineMax, 4)...)
+		remaining := 0
+		if tc.restores {
+			versions, remaining = c.putObjects(keys, 1, 20), len(keys)
+		}
+
+		var failures []error
+		cost := c.measureCost(func() { failures = c.deleteVersions(keys, versions) })
+		t.Logf("%s: %.1f round trips, %d bytes, %d failed", tc.name, cost.roundTrips(), cost.bytes, len(failures))
+		if len(failures) > 0 {
+			t.Errorf("%s: %v", tc.name, failures[0])
+			continue
+		}
+		if tc.roundTripsMax > 0 && cost.roundTrips() > tc.roundTripsMax {
+			t.Errorf("%s: want at most %g round trips", tc.name, tc.roundTripsMax)
+		}
+		for _, query := range []string{"list-type=2", "versions"} {
+			if names, _ := c.followPages(query); len(names) != remaining {
+				t.Errorf("%s: %s lists %d keys, want %d", tc.name, query, len(names), remaining)
+			}
+		}
 	}
 }

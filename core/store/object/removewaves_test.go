@@ -1,0 +1,44 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
+)
+
+// A request whose peers are silent waits for the timeouts of one wave, not for those of each.
+func TestWavesEndWithoutQuorum(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	var removals []RemoveRequest
+	for i := range 30 {
+		k := Key(fmt.Sprint(i))
+		removals = append(removals, RemoveRequest{Key: k, Version: a.writes(k, strings.Repeat("x", InlineMax))})
+	}
+	c.Run(time.Second)
+	c.inject(requestFault{from: a, to: "bc", holds: true})
+
+	var results []RemoveResult
+	began := c.Sched.Now()
+	a.Do(func(ctx context.Context) { results = a.store.Remove(ctx, versionedBucket, removals) })
+	if took := c.Sched.Now() - began; took > 2*replica.WriteTimeout {
+		t.Errorf("the request took %v", took)
+	}
+	for i, r := range results {
+		if r.Err == nil || r.Version != removals[i].Version {
+			t.Errorf("version %d: %+v, want its ID and an error", i, r)
+		}
+	}
+	err := results[len(results)-1].Err
+	if !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, quorum.ErrUnknown) {
+		t.Errorf("the last version was not attempted: %v, want a definite ErrUnavailable", err)
+	}
+}
