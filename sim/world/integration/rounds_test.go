@@ -141,6 +141,12 @@ func flatWorld(t *testing.T, seed uint64) (*testWorld, *client) {
 	t.Helper()
 	o := world.DefaultOptions(seed, presetTopology(t, "3dc-100ms-flat"))
 	o.Net.TCP.InitialWindow, o.Net.TCP.KeepWindow = 1<<16, true // count protocol round trips without TCP slow start
+	return warmWorld(t, o)
+}
+
+// warmWorld returns a formed world whose connections are open, and a client that may create buckets.
+func warmWorld(t *testing.T, o world.Options) (*testWorld, *client) {
+	t.Helper()
 	w, err := newFormedCluster(t, o)
 	if err != nil {
 		t.Fatal(err)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	k2v "granary/core/api/k2v/client"
 	"granary/core/lib/golden"
+	"granary/core/store/bucket"
 )
 
 const roundTripsIntro = `# Round trips
@@ -20,9 +22,15 @@ Between distant zones, the latency of a request is mostly the number of sequenti
 time. This page is the source of every round-trip count in the documentation. A test measures the counts in the
 simulator, and fails if they differ from this page.
 
-The cluster has three replicas in three zones that are 100 ms apart, without jitter or bandwidth limits. The client is
-in the zone of its coordinator, connections are already open, and requests do not compete for a key. Each figure is the
-time until the response header, divided by 100 ms. Small objects have 1 KiB and large objects 3 MiB.
+The cluster has three nodes in three zones that are 100 ms apart, without jitter or bandwidth limits. Each node has a
+replica. The client is in the zone of its coordinator, connections are already open, and requests do not compete for a
+key. Round trips are the time until the response header, divided by 100 ms. Small objects have 1 KiB and large objects
+3 MiB, which does not compress.
+
+The bytes are all that the zones send to each other, from the start of the request until half a second after the
+response. They include the messages that the request does not wait for, the headers of packets, and 1 to 2 KB of pings,
+but not the overhead of TLS. The test tolerates a difference of 2 KB or a tenth. Reads cost this little because the
+other replicas only confirm that they have the same rows as the coordinator. If they do not, they send theirs.
 
 See [Consistency](consistency.md) for the guarantees of these requests, and
 [experiments/latency](../../experiments/latency/README.md) for measurements with jitter, TCP slow start and real
@@ -32,26 +40,45 @@ processes.
 // largeContent returns 3 MiB whose blocks differ from each other and from those of other seeds, so that none is
 // deduplicated.
 func largeContent(seed byte) []byte {
-	data := content(3 << 20)
-	for i := range 3 {
-		copy(data[i<<20:], []byte{seed, byte(i), 0xff})
-	}
-	return data
+	return uniqueContent(fmt.Sprint("large", seed), 3<<20)
 }
 
 // roundTripTable measures requests and formats the results as Markdown tables.
 type roundTripTable struct {
 	*client
 	text strings.Builder
+	// unread is the committed page from the current section on.
+	unread string
+}
+
+const roundTripsPage = "../../../docs/reference/round-trips.md"
+
+// beginMeasurement lets the background work of earlier requests end, and counts the traffic from then on.
+func (r *roundTripTable) beginMeasurement() {
+	r.idle()
+	r.w.Net.Model().ResetTraffic()
 }
 
 func (r *roundTripTable) addSection(title string) {
-	fmt.Fprintf(&r.text, "\n## %s\n\n| Request | Round trips |\n|---|---|\n", title)
+	fmt.Fprintf(&r.text, "\n## %s\n\n| Request | Round trips | KB between zones |\n|---|---|---|\n", title)
+	_, r.unread, _ = strings.Cut(r.unread, "\n## "+title+"\n")
 }
 
+// addRow records the request that has just ended, with the traffic since beginMeasurement or the previous row.
 func (r *roundTripTable) addRow(label string, latency time.Duration) {
-	fmt.Fprintf(&r.text, "| %s | %g |\n", label, math.Round(10*float64(latency)/float64(roundTrip))/10)
-	r.idle()
+	r.w.mustRun(r.t, 5*roundTrip)
+	kilobytes := math.Ceil(float64(r.sumZoneTraffic()) / 1000)
+
+	// The phase of the pings depends on everything that came before, and should not change the page.
+	var roundTrips, documented float64
+	_, row, _ := strings.Cut(r.unread, "\n| "+label+" |")
+	_, err := fmt.Sscanf(row, " %g | %g |", &roundTrips, &documented)
+	if err == nil && math.Abs(kilobytes-documented) <= max(2, documented/10) {
+		kilobytes = documented
+	}
+
+	fmt.Fprintf(&r.text, "| %s | %g | %g |\n", label, math.Round(10*float64(latency)/float64(roundTrip))/10, kilobytes)
+	r.beginMeasurement()
 }
 
 // idle lets background writes finish, so that they do not affect the next measurement.
@@ -65,6 +92,7 @@ func (r *roundTripTable) idle() {
 func (r *roundTripTable) measureS3(label, request string, body []byte, header ...string) *answer {
 	r.t.Helper()
 	method, target, _ := strings.Cut(request, " ")
+	r.beginMeasurement()
 	a := r.do(method, target, body, header...)
 	if a.Code/100 != 2 {
 		r.t.Fatalf("%s: status %d: %s", label, a.Code, a.Body)
@@ -76,6 +104,7 @@ func (r *roundTripTable) measureS3(label, request string, body []byte, header ..
 func (r *roundTripTable) measureK2V(label string, request func(ctx context.Context) error) {
 	r.t.Helper()
 	var latency time.Duration
+	r.beginMeasurement()
 	err := r.w.Do(time.Minute, func(ctx context.Context) error {
 		start := r.w.Sched.Now()
 		defer func() { latency = r.w.Sched.Now() - start }()
@@ -87,17 +116,22 @@ func (r *roundTripTable) measureK2V(label string, request func(ctx context.Conte
 	r.addRow(label, latency)
 }
 
-// TestRoundTripTable compares docs/reference/round-trips.md with the measured round trips of each request.
+// TestRoundTripTable compares docs/reference/round-trips.md with the measured round trips and traffic of each request.
 func TestRoundTripTable(t *testing.T) {
-	_, c := flatWorld(t, 1)
-	r := &roundTripTable{client: c}
+	o := distantZones(0)
+	o.PauseAntiEntropy = true // its sessions would add to whichever request they coincide with
+	_, c := warmWorld(t, o)
+	page, err := os.ReadFile(roundTripsPage)
+	c.ok(err)
+	r := &roundTripTable{client: c, unread: string(page)}
 	r.measureObjects()
 	r.measureMultipart()
 	r.measureManyParts()
 	r.measureVersions()
 	r.measureItems()
+	r.measureBulkRequests()
 	r.measureConditionalWrites()
-	golden.Check(t, "../../../docs/reference/round-trips.md", roundTripsIntro+r.text.String())
+	golden.Check(t, roundTripsPage, roundTripsIntro+r.text.String())
 }
 
 func (r *roundTripTable) measureObjects() {
@@ -237,6 +271,48 @@ func (r *roundTripTable) measureItems() {
 		_, err := c.DeleteBatch(ctx, []k2v.DeleteRange{{PK: "pk"}})
 		return err
 	})
+}
+
+func (r *roundTripTable) measureBulkRequests() {
+	r.addSection("Requests for 1,000 keys")
+	r.do("PUT", "/photos", nil)
+	r.idle()
+	keys := photoKeys(1000)
+	deleteAll := func(label string, versionOf func(i int) string) {
+		body := []byte("<Delete><Quiet>true</Quiet>")
+		for i, k := range keys {
+			body = fmt.Appendf(body, "<Object><Key>%s</Key>%s</Object>", k, versionOf(i))
+		}
+		r.beginMeasurement()
+		start := r.w.Sched.Now()
+		a := r.sendWithMD5("POST", "/photos?delete", string(body)+"</Delete>")
+		if a.Code != 200 || strings.Contains(a.Body.String(), "<Error>") {
+			r.t.Fatalf("%s: status %d: %.300s", label, a.Code, a.Body)
+		}
+		r.addRow(label+", until the last byte", r.w.Sched.Now()-start)
+	}
+
+	r.putObjects(keys, 1, 100)
+	r.measureS3("ListObjectsV2", "GET /photos?list-type=2", nil)
+	r.measureS3("ListObjectVersions, without versioning", "GET /photos?versions", nil)
+	deleteAll("DeleteObjects", func(int) string { return "" })
+
+	// The tombstones of these deletions lie between the versions.
+	r.ok(r.w.SetVersioning("photos", bucket.Versioned))
+	versions := r.putObjects(keys, 1, 100)
+	r.measureS3("ListObjectVersions", "GET /photos?versions", nil)
+	r.measureS3("ListObjectVersions, a later page",
+		"GET /photos?versions&key-marker="+keys[0]+"&version-id-marker="+versions[0], nil)
+	r.measureS3("ListObjectVersions at the `monotonic` level", "GET /photos?versions", nil,
+		"X-Granary-Consistency", "monotonic")
+	deleteAll("DeleteObjects by version ID, current versions of 1 byte",
+		func(i int) string { return "<VersionId>" + versions[i] + "</VersionId>" })
+
+	r.loadRows(loadItems, false, keys...)
+	r.beginMeasurement()
+	start := r.w.Sched.Now()
+	r.readK2VPage(k2v.Search{PK: "pk"})
+	r.addRow("ReadBatch", r.w.Sched.Now()-start)
 }
 
 // measureConditionalWrites must run last, because it stops the nodes of one zone.
