@@ -501,7 +501,8 @@ func TestRangesOfCodedBlockAreFetchedOnce(t *testing.T) {
 		for i := range 2 {
 			began := c.Sched.Now()
 			c.nodes[0].must(func(ctx context.Context, s *testStore) error {
-				buf, err := s.Fetcher.ReadCached(ctx, c.hash, int64(len(c.data)), transfer.ReadOptions{Coded: true})
+				key := transfer.CacheKey{Hash: c.hash}
+				buf, err := s.Fetcher.ReadCached(ctx, key, int64(len(c.data)), transfer.ReadOptions{Coded: true})
 				if err == nil {
 					c.check(bytes.Equal(buf.Data, c.data), "read %d returned other content", i)
 					buf.Release()

@@ -8,6 +8,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"
+	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 )
 
@@ -32,14 +33,16 @@ type pendingBlock struct {
 
 // blockRead describes the fetch of one block of a version.
 type blockRead struct {
+	bucket  bucket.BucketID
 	size    int64 // of the stored content, which includes the overhead of SSE-C
 	coded   bool
 	partial bool // the reader needs only a part of the block
 }
 
 // newBlockRead describes the fetch of the block at position at, for a reader that needs the next n bytes of v.
-func newBlockRead(v *model.Version, at model.BlockPosition, n int64) blockRead {
+func newBlockRead(b bucket.BucketID, v *model.Version, at model.BlockPosition, n int64) blockRead {
 	return blockRead{
+		bucket:  b,
 		size:    at.BlockLen() + v.CipherOverhead(),
 		coded:   v.Coded,
 		partial: at.Offset > 0 || n < at.BlockLen(),
@@ -66,13 +69,14 @@ func (f *blockFetcher) startBlockFetch(ctx context.Context, read blockRead,
 
 // readBlock reads a block. It fails with block.ErrLost if the block exists nowhere, so that the client is not told to
 // retry.
-func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, read blockRead) (*block.Buffer, error) {
+func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, read blockRead) (buf *block.Buffer, err error) {
 	// Whole blocks bypass the cache. They would displace those of ranges, and checks must reach the replicas.
-	fetch := f.blocks.Fetcher.Read
+	opts := transfer.ReadOptions{Coded: read.coded}
 	if read.partial {
-		fetch = f.blocks.Fetcher.ReadCached
+		buf, err = f.blocks.Fetcher.ReadCached(ctx, transfer.CacheKey{Bucket: read.bucket, Hash: h}, read.size, opts)
+	} else {
+		buf, err = f.blocks.Fetcher.Read(ctx, h, read.size, opts)
 	}
-	buf, err := fetch(ctx, h, read.size, transfer.ReadOptions{Coded: read.coded})
 	missing := errors.Is(err, block.ErrNotFound) || errors.Is(err, block.ErrCorrupt) ||
 		errors.Is(err, block.ErrTooFewFragments)
 	if missing && f.isBlockLost != nil && f.isBlockLost(ctx, h) {

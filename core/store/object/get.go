@@ -383,7 +383,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 		return nil
 	}
 
-	future := s.fetcher.startBlockFetch(ctx, newBlockRead(&v, at, cmp.Or(opts.Length, v.Size)),
+	future := s.fetcher.startBlockFetch(ctx, newBlockRead(b, &v, at, cmp.Or(opts.Length, v.Size)),
 		func(context.Context) (block.Hash, error) { return h, nil })
 	return &prefetchedBlock{owner: at.Owner, block: at.Block, future: future}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/s3/ssec"
+	"granary/core/store/bucket"
 	"granary/sim/sched"
 )
 
@@ -167,4 +168,30 @@ func TestRangeCacheIsBounded(t *testing.T) {
 		}
 	}
 	c.checkBuffersReleased()
+}
+
+// A hit is faster than a read, so it would tell the owner of one bucket what has just been read from another.
+func TestBucketsShareNoCachedBlock(t *testing.T) {
+	c := newRangeTest(t, 1, false, nil)
+	other := &bucket.Bucket{ID: bucket.BucketID{8}}
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, other, "k", c.data, WriteOptions{})
+		return err
+	})
+	c.Run(time.Second)
+	c.mustRead(0, 10)
+	c.breakDisks()
+	c.mustRead(10, 10)
+
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		o, err := s.Get(ctx, other.ID, "k", GetOptions{Length: 10})
+		if err != nil {
+			return err
+		}
+		defer o.Close()
+		if _, err := readRange(ctx, o, 0, 10); err == nil {
+			t.Error("the range came from the cached block of another bucket")
+		}
+		return nil
+	})
 }

@@ -244,7 +244,8 @@ func (r *blockReader) fetchBlock(at model.BlockPosition) *pendingBlock {
 		}
 		g.release()
 	}
-	return r.o.s.fetcher.startBlockFetch(r.ctx, newBlockRead(&r.o.version, at, r.end-r.next), r.o.hashResolver(at))
+	read := newBlockRead(r.o.bucket, &r.o.version, at, r.end-r.next)
+	return r.o.s.fetcher.startBlockFetch(r.ctx, read, r.o.hashResolver(at))
 }
 
 // nextBlock waits for the next block. Errors are sticky.

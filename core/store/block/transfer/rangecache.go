@@ -28,27 +28,34 @@ type rangeCache struct {
 	blocks []cachedBlock // least recently used first; guarded by lock
 }
 
+// CacheKey identifies a block in the range cache. Buckets do not share entries, because the speed of a read would
+// otherwise tell one tenant that another has just read the same content.
+type CacheKey struct {
+	Bucket [16]byte
+	Hash   local.Hash
+}
+
 type cachedBlock struct {
-	hash    local.Hash
+	key     CacheKey
 	content *local.SharedContent
 }
 
 // findLocked returns the index of a block in c.blocks, or -1.
-func (c *rangeCache) findLocked(h local.Hash) int {
-	return slices.IndexFunc(c.blocks, func(b cachedBlock) bool { return b.hash == h })
+func (c *rangeCache) findLocked(key CacheKey) int {
+	return slices.IndexFunc(c.blocks, func(b cachedBlock) bool { return b.key == key })
 }
 
-func (c *rangeCache) contains(h local.Hash) bool {
+func (c *rangeCache) contains(key CacheKey) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return c.findLocked(h) >= 0
+	return c.findLocked(key) >= 0
 }
 
 // lendBlock makes a block the read-only content of the new buffer dst. It returns false if the block is not cached.
-func (c *rangeCache) lendBlock(h local.Hash, dst *local.Buffer) bool {
+func (c *rangeCache) lendBlock(key CacheKey, dst *local.Buffer) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	i := c.findLocked(h)
+	i := c.findLocked(key)
 	if i < 0 {
 		return false
 	}
@@ -59,12 +66,12 @@ func (c *rangeCache) lendBlock(h local.Hash, dst *local.Buffer) bool {
 }
 
 // addBlock keeps the verified content of buf, which becomes read-only, in place of the least recently used block.
-func (c *rangeCache) addBlock(h local.Hash, buf *local.Buffer) {
+func (c *rangeCache) addBlock(key CacheKey, buf *local.Buffer) {
 	limit := c.env.BatchLimit("block: cached blocks", rangeCacheMax)
 	c.lock.Lock()
 	wasEmpty := len(c.blocks) == 0
-	if c.findLocked(h) < 0 { // a concurrent read may have added it
-		c.blocks = append(c.blocks, cachedBlock{h, buf.Share()})
+	if c.findLocked(key) < 0 { // a concurrent read may have added it
+		c.blocks = append(c.blocks, cachedBlock{key, buf.Share()})
 	}
 	c.shrinkLocked(limit)
 	c.lock.Unlock()

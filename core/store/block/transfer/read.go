@@ -51,25 +51,25 @@ func (f *Fetcher) Read(ctx context.Context, h local.Hash, size int64, opts ReadO
 // ReadCached is like Read for a caller that needs only a part of the block, and may soon ask for the next one. The
 // block is kept in memory for a while, so success does not show that any replica still has it. The caller must not
 // modify the content before it has called MakeWritable.
-func (f *Fetcher) ReadCached(ctx context.Context, h local.Hash, size int64, opts ReadOptions) (*local.Buffer, error) {
+func (f *Fetcher) ReadCached(ctx context.Context, key CacheKey, size int64, opts ReadOptions) (*local.Buffer, error) {
 	// A cached block takes a buffer too, since the pool bounds the evicted blocks that slow clients can hold on to.
-	if f.ranges.contains(h) {
+	if f.ranges.contains(key) {
 		buf, err := f.reading.Acquire(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if f.ranges.lendBlock(h, buf) {
+		if f.ranges.lendBlock(key, buf) {
 			f.env.Sometimes("a range was served from memory", true)
 			return buf, nil
 		}
 		buf.Release() // the block was evicted during the wait
 	}
 
-	buf, err := f.Read(ctx, h, size, opts)
+	buf, err := f.Read(ctx, key.Hash, size, opts)
 	if err != nil {
 		return nil, err
 	}
-	f.ranges.addBlock(h, buf)
+	f.ranges.addBlock(key, buf)
 	return buf, nil
 }
 
