@@ -99,7 +99,7 @@ func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.Obje
 		// A replica may have missed more deletions than one request can write back. No item precedes the first
 		// diverged key, so the repaired keys before it are dead on a write quorum, and an empty page can end there.
 		if n, _ := slices.BinarySearchFunc(repaired, res.Diverged[0], bytes.Compare); n > 0 && q.Budget.Exhausted() {
-			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1])}, nil
+			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1]), Unfinished: res.Unfinished}, nil
 		}
 		if repaired, err = l.writeBackWithinBudget(ctx, q, res.Diverged); err != nil {
 			return res, err

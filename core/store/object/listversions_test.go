@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/sim/sched"
 )
@@ -108,6 +109,43 @@ func TestMonotonicVersionListingWritesBack(t *testing.T) {
 			t.Errorf("arrival after %v: %v", arrival, err)
 		}
 	}
+}
+
+// A page that ends among the rows that it has written back is empty, but still reveals the deletions before its end.
+func TestEmptyMonotonicPageFinishesDeletions(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	a, b := c.nodes[0], c.nodes[1]
+	var missed []RemoveRequest
+	for i := range 2 * writeBackBatch {
+		missed = append(missed, RemoveRequest{Key: Key(fmt.Sprint("missed", i))})
+		b.writes(missed[i].Key, "x")
+	}
+	c.Run(time.Second)
+	reconnect := c.inject(requestFault{from: b, to: "a", method: writeMethod})
+	b.Do(func(ctx context.Context) { b.store.Remove(ctx, plainBucket, missed) })
+	c.Run(time.Minute)
+	reconnect()
+
+	c.setVersioning(bucket.Versioned)
+	r := RemoveRequest{Key: "deleted", Version: b.writes("deleted", "x")}
+	b.must(func(ctx context.Context, s *Store) error { // only the first step of a deletion
+		_, result := s.removeVersion(ctx, s.editor().startVersionEdit(ctx, testBucket, r.Key, r.Version), r)
+		return result.Err
+	})
+	budget := a.tables.NewScanBudget()
+	for !budget.Exhausted() {
+		c.Run(time.Second)
+	}
+
+	a.must(func(ctx context.Context, s *Store) error {
+		q := table.ListRequest{PK: model.PartitionKeyOf(testBucket), Budget: budget, WithOriginals: true}
+		page, err := s.atLevel(table.Monotonic).Lister().listVersionRows(ctx, testBucket, q)
+		if len(page.Items) > 0 || !page.More {
+			t.Errorf("%d items, more: %v; want an empty, truncated page", len(page.Items), page.More)
+		}
+		return err
+	})
+	a.expectAbsent(r.Key)
 }
 
 // A request that needs several waves deletes the versions of a key from the oldest to the newest, so that a reader
