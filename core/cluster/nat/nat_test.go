@@ -8,6 +8,7 @@ import (
 
 	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
+	"granary/netsim"
 	"granary/sim/testtier"
 )
 
@@ -189,6 +190,19 @@ func TestCallbacksAndTunnelsAreBounded(t *testing.T) {
 	if n := open.nat.peers[closed.id].tunnels; n != tunnelsMax {
 		t.Errorf("%d tunnels, want %d", n, tunnelsMax)
 	}
+}
+
+func TestCheckPortBehindFullQueue(t *testing.T) {
+	c := newCluster(t, 1, "oo", 1)
+	h := c.hosts[1]
+	c.must(c.net.Model().Degrade(h.zone, netsim.AnyNode, netsim.Degradation{Delay: 2 * time.Second}))
+	h.crash() // like a node that joins, it then has neither a connection nor a measurement
+	h.boot()
+	h.do(func(ctx context.Context) {
+		if got, err := h.nat.CheckPort(ctx, c.hosts[0].id); err != nil || got.Failure != "" {
+			t.Errorf("%+v, %v, want an open port", got, err)
+		}
+	})
 }
 
 func TestCheckPort(t *testing.T) {
