@@ -238,6 +238,28 @@ func TestCatchUpOnLossyLink(t *testing.T) {
 	l.wantRate("catching up", megabits(size-mib, l.Sched.Now()-start), 20)
 }
 
+// A node that restarts while it catches up resumes before it has measured a round trip.
+func TestCatchUpAfterRestart(t *testing.T) {
+	const size = 48 * mib
+	l := newLinkTrial(t, mustPreset(t, "starlink"))
+	home := l.Machines[testedHome]
+	l.Crash(home)
+	l.must(l.Sched.Run(10 * time.Second))
+	l.upload(goodHome, size)
+	l.must(l.Sched.Run(30 * time.Second))
+
+	fetched := func() float64 { return l.Sched.Counter("block_resync_total") }
+	l.Boot(home)
+	l.must(l.Sched.RunUntil(time.Hour, func() bool { return fetched() >= 4 }))
+	l.Kill(home)
+	l.must(l.Sched.Run(time.Minute))
+
+	l.Boot(home)
+	start, before := l.Sched.Now(), fetched()
+	l.must(l.Sched.RunUntil(time.Hour, func() bool { return fetched() >= before+32 }))
+	l.wantRate("catching up", megabits(32*mib, l.Sched.Now()-start), 15)
+}
+
 // A download limit also applies to blocks that arrive in stripes.
 func TestDownloadLimitAppliesToStripes(t *testing.T) {
 	limit, err := pace.ParseTimetable("10", time.UTC, func(string) (int64, error) { return 10e6 / 8, nil })

@@ -201,8 +201,9 @@ func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
 		sizeMax = smallBlockMax // the smallest buffers have some slack, and are used for blocks of any smaller size
 	}
 
+	// Just after a start, the round trip is unknown. Without a turn, all fetches would then begin in one piece.
 	var turn int64
-	if sizeMax > smallBlockMax && suitsStripes(f.endpoint.Estimate(from)) {
+	if e := f.endpoint.Estimate(from); sizeMax > smallBlockMax && (suitsStripes(e) || !e.RTT.IsKnown()) {
 		turn = f.links.admitStripedRepair(ctx, call)
 		defer call.source.stripedRepairs.Release(turn)
 	}
