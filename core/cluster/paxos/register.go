@@ -23,7 +23,7 @@ import (
 // values that it has accepted. In the accept phase, it stores the new value, which is then decided. A failed
 // attempt may leave its value on a few voters, where any later proposer can find and complete it.
 
-// changeTimeout bounds a change whose context has no deadline.
+// changeTimeout bounds a change whose context has no deadline. It is stretched on a slow link.
 const changeTimeout = 10 * time.Second
 
 // conflictBackoff is the mean delay before a change is retried.
@@ -111,7 +111,7 @@ func New(c Config) *Registers {
 // Round trips: 2, plus 2 for each concurrent change of the same register.
 func (r *Registers) Change(ctx context.Context, key string,
 	f func(current []byte) ([]byte, error)) (decided []byte, err error) {
-	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := r.endpoint.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	return (&proposal{Registers: r, key: key}).run(ctx, f)
 }
@@ -126,7 +126,7 @@ func (r *Registers) Read(ctx context.Context, key string) ([]byte, error) {
 
 // readAndPromise is like Read, and also ensures that a quorum of each live set has promised at least the given ballot.
 func (r *Registers) readAndPromise(ctx context.Context, key string, least ballot) ([]byte, error) {
-	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := r.endpoint.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	c := &proposal{Registers: r, key: key, idempotent: true, round: least.Round, promisedMin: least}
 	newest, decided, err := c.prepare(ctx, ballot{})

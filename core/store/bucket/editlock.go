@@ -187,7 +187,7 @@ func (l *editLock) stampAfter(ctx context.Context, head hlc.Stamp) (hlc.Stamp, e
 
 // release frees the lock. It returns nil if this holder still had the lock, even if it then failed to free it.
 func (l *editLock) release(ctx context.Context) error {
-	ctx, cancel := l.s.env.WithTimeout(ctx, editLockTimeout)
+	ctx, cancel := l.s.env.WithTimeout(ctx, editLockWaitMax)
 	defer cancel()
 	held := false
 	err := l.changeRegister(ctx, func(now clusterLockState, _ []byte) (clusterLockState, error) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/warning"
 	"granary/netsim"
@@ -147,6 +149,25 @@ func TestNodeStartsBehindFullQueue(t *testing.T) {
 		h.watchConnections()
 		h.checkRequests(10)
 	})
+}
+
+// A change of a grant takes a dozen round trips, each of which lasts over two seconds, plus any retransmission.
+func TestGrantsChangeBehindFullQueue(t *testing.T) {
+	h := newSlowHome(t, 1, "dslshared", false)
+	h.shareUplink()
+	h.must(h.Net.Model().Degrade("a", netsim.AnyNode, netsim.Degradation{Loss: 20_000}))
+	h.must(h.Net.Model().Degrade(netsim.AnyNode, "a", netsim.Degradation{Loss: 20_000, Delay: 500 * time.Millisecond}))
+	h.must(h.Sched.Run(time.Minute))
+	for range 10 {
+		for _, change := range []route.ResourceOperation[bucketapi.Grant, bucketapi.Bucket]{
+			admin.RevokePermissions, admin.GrantPermissions,
+		} {
+			h.must(h.Do(time.Hour, func(ctx context.Context) error {
+				grant := bucketapi.Grant{Key: "of the world", Read: true}
+				return change.For("photos").Call(ctx, h.AdminClient(h.home()), grant, nil)
+			}))
+		}
+	}
 }
 
 func TestDeadNodeIsNoticedInTime(t *testing.T) {

@@ -218,7 +218,7 @@ func (router *Router) runJSONOperation(d *Description, r *http.Request, in any, 
 		if err := cmp.Or(d.decodeBody(r, in), d.decodeQuery(r.URL.RawQuery, in)); err != nil {
 			return err
 		}
-		ctx, cancel := router.env.WithTimeout(r.Context(), requestTimeout)
+		ctx, cancel := router.env.WithTimeout(r.Context(), router.auth.timeoutOf(r))
 		defer cancel()
 		if err := router.catchUp(ctx, d, r, reflect.ValueOf(in).Elem().Interface()); err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/lib/link"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 )
@@ -148,7 +149,11 @@ func (c *Client) Send(r *http.Request) (*http.Response, error) {
 		r.Header.Set("Authorization", "Bearer "+c.Token)
 	}
 
-	resp, err := c.HTTP.Do(r)
+	client := *c.HTTP
+	if r.Method != http.MethodGet { // the server stretches the timeout of a change on a slow link
+		client.Timeout *= link.TimeoutFactorMax
+	}
+	resp, err := client.Do(r)
 	if err == nil {
 		return resp, nil
 	}
