@@ -50,8 +50,8 @@ func TestRemoteBlocksAreStriped(t *testing.T) {
 	}
 }
 
-// On a long link without a limit, the blocks that exceed the send window travel in one piece, and all arrive.
-func TestBlocksBeyondSendWindowAreNotStriped(t *testing.T) {
+// On a long link without a limit, the blocks that exceed the send window wait for it and are striped too. All arrive.
+func TestBlocksBeyondSendWindowAreStriped(t *testing.T) {
 	for seed := range uint64(4) {
 		c := newWarmCluster(t, seed)
 		data := content(9, 24<<20)
@@ -60,8 +60,8 @@ func TestBlocksBeyondSendWindowAreNotStriped(t *testing.T) {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		if sent := c.Sched.Counter("block_stripes_total") - before; sent < 2*79*8 || sent > 2*79*20 {
-			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 8 to 20 blocks", seed, sent)
+		if sent := c.Sched.Counter("block_stripes_total") - before; sent <= 2*79*20 || sent > 2*79*24 {
+			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 21 to 24 blocks", seed, sent)
 		}
 		c.checkBuffersReleased()
 		c.nodes[0].crash()
