@@ -241,10 +241,10 @@ async function checkAccessControl(page, granary) {
   assert.equal(allowed(), 2);
   await checkScreen(page, "key");
   await press(page, "Rotate");
-  await press(page, "Rotate");
+  await press(page.getByRole("dialog"), "Rotate");
   await press(page, "Close");
   await press(page, "Revoke");
-  await press(page, "Revoke");
+  await press(page.getByRole("dialog"), "Revoke");
   await expectText(page, "New key");
   assert.equal(allowed(), 1);
   await visitPage(page, "Nodes");
