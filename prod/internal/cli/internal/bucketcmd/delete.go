@@ -5,6 +5,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/contentapi"
+	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 )
@@ -104,8 +105,8 @@ func purgeBucket(a *app.App, name string, isConfirmed bool, describe func(conten
 		for more := true; more; more = request.From != "" {
 			var page contentapi.PurgeResult
 			if err := app.Call(a, admin.PurgeBucket.For(name), request, &page); err != nil {
-				return total, fmt.Errorf("%w\nThe command has stopped after deleting at least %s, perhaps because "+
-					"a client is still writing. Repeat it for a new plan", err, display.Size(total.Bytes))
+				return total, fmt.Errorf("%w\nThe command has stopped after deleting at least %s. %s", err,
+					display.Size(total.Bytes), adviseOnFailedPurge(err))
 			}
 			total.Deleted += page.Deleted
 			total.Bytes += page.Bytes
@@ -114,4 +115,16 @@ func purgeBucket(a *app.App, name string, isConfirmed bool, describe func(conten
 		}
 	}
 	return total, nil
+}
+
+// adviseOnFailedPurge returns the next step after an error. A repetition must not be advised if it would reach a new
+// bucket of the same name.
+func adviseOnFailedPurge(err error) string {
+	switch route.ToError(err).Code {
+	case "no_such_bucket":
+		return "The bucket has been deleted meanwhile. A new one of its name was not touched"
+	case "bucket_not_empty":
+		return "Stop the clients that are still writing, and repeat it for a new plan"
+	}
+	return "Repeat it for a new plan"
 }
