@@ -170,7 +170,7 @@ func TestDeparture(t *testing.T) {
 	s.at = "alpha"
 	s.stopNode("beta")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
-	s.find("(?s)nothing was changed.*node accept-loss", "! granary node remove beta --yes")
+	s.find("(?s)nothing was changed.*Bring it back.*node accept-loss", "! granary node remove beta --yes")
 	s.startNode("beta", "granary server")
 	s.awaitSettled()
 	s.find(`(?s)ONE replica remains.*removed node beta`, "granary node remove beta --yes")

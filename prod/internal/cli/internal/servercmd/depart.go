@@ -178,7 +178,8 @@ func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layou
 		return fmt.Errorf("node %s is offline, and has the only replica of its data: bring it back, or see "+
 			"docs/how-to/last-resorts.md", d.old.Name)
 	case d.old.LossRestoresQuorum:
-		return fmt.Errorf("node %s is offline; nothing was changed.\n%s", d.old.Name, AdviseOnLoss(d.a, d.old))
+		return fmt.Errorf("node %s is offline; nothing was changed.\nBring it back, and repeat this command.\n%s",
+			d.old.Name, AdviseOnLoss(d.a, d.old))
 	case offline >= 0 && params.Replicas < d.live.Replicas:
 		return fmt.Errorf("node %s is offline, and a cluster with fewer replicas could not do without it; nothing was "+
 			"changed.\nBring it back or, if it is gone for good, see granary status", remaining[offline].Name)
