@@ -53,8 +53,9 @@ A step fails if the command of -check fails, which gets the program's exit code 
 S3TEST_EXIT_CODE. Without -check, that exit code decides, except in a refusal. A program that
 reaches the time limit is killed. That fails the step too, except in a refusal, where the check
 gets the code 124. The commands of a run share an empty directory, S3TEST_TMPDIR. They have no
-input, and their output is shown only if the step fails. The processes that a command leaves
-behind are killed when it exits.
+input and no terminal, and their output is shown only if the step fails. The processes that a
+command leaves behind are killed when it exits, unless they have started a session of their own,
+as daemons do. Outside Linux, only those in the command's process group are killed.
 
 The program gets AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
 AWS_DEFAULT_REGION and AWS_ALLOW_HTTP, and the name of an empty bucket in S3TEST_BUCKET.

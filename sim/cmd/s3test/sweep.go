@@ -11,9 +11,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"granary/sim/s3test"
 )
@@ -284,7 +287,7 @@ func (r *stepRun) runCommand(args []string, variables ...string) (exit, error) {
 	command := exec.Command(args[0], args[1:]...)
 	command.Env = slices.Concat(r.env, variables)
 	command.Stdout, command.Stderr = r.output, r.output
-	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if code, err := startProgram(command); err != nil {
 		return exit{}, abort{code, fmt.Errorf("s3test: %w", err)}
 	}
@@ -297,8 +300,7 @@ func (r *stepRun) runCommand(args []string, variables ...string) (exit, error) {
 		code, err = awaitProgram(command)
 	}()
 	defer func() {
-		syscall.Kill(-command.Process.Pid, syscall.SIGKILL) // fails if no process is left
-		command.Process.Kill()                              // in case it has moved to another group
+		killSession(command.Process.Pid)
 		<-exited
 	}()
 
@@ -309,6 +311,21 @@ func (r *stepRun) runCommand(args []string, variables ...string) (exit, error) {
 		return exit{exitTimeout, r.timeout}, nil
 	case s := <-r.signals:
 		return exit{}, abort{128 + int(s.(syscall.Signal)), fmt.Errorf("s3test: the sweep was stopped: %v", s)}
+	}
+}
+
+// killSession kills the process groups of a session. Programs such as timeout, and shells with job control, create
+// groups of their own. Without /proc, only the leader's group is found.
+func killSession(leader int) {
+	syscall.Kill(-leader, syscall.SIGKILL) // fails if no process is left
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		pid, nameErr := strconv.Atoi(entry.Name())
+		group, groupErr := unix.Getpgid(pid)
+		session, sessionErr := unix.Getsid(pid)
+		if errors.Join(nameErr, groupErr, sessionErr) == nil && session == leader {
+			syscall.Kill(-group, syscall.SIGKILL)
+		}
 	}
 }
 

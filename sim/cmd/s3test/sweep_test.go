@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -119,17 +120,26 @@ func TestSweepPrintsCommandThatRepeatsFailure(t *testing.T) {
 
 // The pipe ends only when no process of the program holds it open.
 func TestSweepKillsLeftoverProcesses(t *testing.T) {
-	pipe := filepath.Join(t.TempDir(), "pipe")
-	if err := exec.Command("mkfifo", pipe).Run(); err != nil {
-		t.Fatal(err)
+	const background = "(sleep 30; echo survived) &"
+	scripts := []string{background}
+	if runtime.GOOS == "linux" {
+		scripts = append(scripts, "bash -c 'set -m; "+background+"'") // in a process group of its own
 	}
-	received := make(chan []byte)
-	go func() {
-		data, _ := os.ReadFile(pipe)
-		received <- data
-	}()
-	runSweep(t, "exec >"+pipe+"; (sleep 30; echo survived) &", "-step", "none")
-	if data := <-received; len(data) > 0 {
-		t.Errorf("a process has %s", data)
+	for _, script := range scripts {
+		pipe := filepath.Join(t.TempDir(), "pipe")
+		if err := exec.Command("mkfifo", pipe).Run(); err != nil {
+			t.Fatal(err)
+		}
+		received := make(chan []byte)
+		go func() {
+			data, _ := os.ReadFile(pipe)
+			received <- data
+		}()
+		if code, output := runSweep(t, "exec >"+pipe+"; "+script, "-step", "none"); code != 0 {
+			t.Errorf("%s: exit code %d:\n%s", script, code, output)
+		}
+		if data := <-received; len(data) > 0 {
+			t.Errorf("%s: a process has %s", script, data)
+		}
 	}
 }
