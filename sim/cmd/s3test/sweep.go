@@ -121,15 +121,17 @@ func (s *sweep) runNamedStep() (passed bool, err error) {
 		return false, fmt.Errorf("s3test: %w", err)
 	}
 	trace, passed, err := s.runStep(step)
-	if !passed {
+	if err != nil {
 		return false, err
 	}
-	if !trace.IsReached() {
+	if !trace.IsReached() { // a failure is then not the step's, and must not look like its repetition
 		return false, fmt.Errorf("s3test: the program has ended before the request of step %v, so nothing was "+
 			"disturbed; run -sweep to see its steps", step)
 	}
-	fmt.Fprintf(s.log, "s3test: step %v has passed\n", step)
-	return true, nil
+	if passed {
+		fmt.Fprintf(s.log, "s3test: step %v has passed\n", step)
+	}
+	return passed, nil
 }
 
 // runStep runs the set-up, the program and the check on a new cluster, and reports a failure to the log. After an

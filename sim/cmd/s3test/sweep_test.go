@@ -77,6 +77,7 @@ func TestSweepVerdicts(t *testing.T) {
 		{"$S3 PUT k x", []string{"-step", "close:1"}, 1, "EOF.*connection closed"},
 		{retried, []string{"-step", "503:1"}, 0, "step 503:1 has passed"},
 		{retried, []string{"-step", "reset:9"}, exitFailure, "nothing was disturbed"},
+		{"exit 5", []string{"-step", "reset:1"}, exitFailure, "exited with 5.*nothing was disturbed"},
 		{"AWS_ENDPOINT_URL=$S3TEST_CALM_URL $S3 PUT k x", nil, exitFailure, "has sent no request"},
 		{"! mkdir " + filepath.Join(t.TempDir(), "done") + " || $S3 PUT k x", nil, exitFailure,
 			"4 never got their request.*no step has disturbed a request"},
@@ -85,7 +86,8 @@ func TestSweepVerdicts(t *testing.T) {
 		{"kill -TERM $PPID; sleep 60", nil, 143, "the sweep was stopped"},
 
 		// The time limit is a failure, except under a refusal.
-		{"sleep 60", []string{"-step", "reset:1", "-timeout", "10ms", "-check", "true"}, 1, "-timeout of 10ms"},
+		{"$S3 PUT k x; sleep 60", []string{"-step", "reset:1", "-timeout", "5s", "-check", "true"}, 1,
+			"reset:1 has failed: .* -timeout of 5s"},
 		{"$S3 PUT k x; sleep 60",
 			[]string{"-step", "refuse:1", "-timeout", "5s", "-check", "[ $S3TEST_EXIT_CODE = 124 ]"},
 			0, "no failure while a request is refused.*has passed"},
