@@ -16,6 +16,11 @@ helm template granary "$chart" -f "$tmp/values.yaml" >"$tmp/rendered.yaml"
 ! grep -q 'kind: Job' "$tmp/rendered.yaml" || { echo "there is a job without a file"; exit 1; }
 if helm template granary "$chart" --set apply.secretName=s >/dev/null 2>&1; then echo "a Secret was ignored"; exit 1; fi
 
+# A ConfigMap holds only text. Without a backslash, the dot in a file's name makes a map.
+for values in apply.file.keys=x apply.file=x,apply.extraFiles.all.json=x; do
+	if helm template granary "$chart" --set "$values" >/dev/null 2>&1; then echo "$values was accepted"; exit 1; fi
+done
+
 # helm upgrade --reuse-values omits the defaults that the installed release did not have.
 helm template granary "$chart" --set apply=null >/dev/null
 helm template granary "$chart" --set apply.file=x,apply.extraFiles=null,apply.secretName=null,apply.resources=null >/dev/null

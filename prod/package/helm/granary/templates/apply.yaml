@@ -17,8 +17,10 @@ metadata:
   name: {{ $job }}
   labels: {{- include "granary.applyLabels" . | nindent 4 }}
 data:
-  apply.toml: {{ toJson $apply.file }}
-  {{- range $file, $content := $apply.extraFiles }}
+  {{- range $file, $content := merge (dict "apply.toml" $apply.file) ($apply.extraFiles | default dict) }}
+  {{- if not (kindIs "string" $content) }}
+  {{- fail (printf "apply: the content of %s must be text; in the name of a file in --set-file, write a dot as \\." $file) }}
+  {{- end }}
   {{ toJson $file }}: {{ toJson $content }}
   {{- end }}
 ---
