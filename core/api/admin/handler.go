@@ -25,18 +25,18 @@ func New(n Components, c Config) *Handler {
 	}
 	requireFields(&c)
 
-	auth := &route.Authenticator{
-		Identities:     n.Keys,
-		Sessions:       route.NewSessions(n.Env),
-		AwaitLease:     n.Buckets.AwaitLease,
-		CatchUp:        n.Buckets.CatchUp,
-		CheckRestored:  n.Cluster.CheckRestored,
-		StretchTimeout: n.Peers.StretchTimeout,
-		Origins:        []string{c.Console.URL, c.Console.Members},
-	}
-
 	// The subjects send requests to the members, and also serve them.
 	peers := &peer.Client{Env: n.Env, Endpoint: n.Peers, Members: n.Cluster.Status}
+	auth := &route.Authenticator{
+		Identities:    n.Keys,
+		Sessions:      route.NewSessions(n.Env),
+		AwaitLease:    n.Buckets.AwaitLease,
+		CatchUp:       n.Buckets.CatchUp,
+		CheckRestored: n.Cluster.CheckRestored,
+		Origins:       []string{c.Console.URL, c.Console.Members},
+
+		WithStretchedTimeout: peers.WithTimeout,
+	}
 	s := newSubjects(n, c, auth, peers)
 	peers.Local = s.servePeer
 

@@ -322,7 +322,7 @@ func TestSilentAndMalformedTunnelsAreClosed(t *testing.T) {
 		closed.do(func(ctx context.Context) {
 			began := closed.env.Now()
 			if isServed(closed.openTunnel(ctx, open, head), nil) ||
-				closed.env.Now()-began > headerTimeout+2*sweepInterval {
+				closed.env.Now()-began > setupTimeoutMax+2*sweepInterval {
 				t.Errorf("%+v was served, or closed only after %v", head, closed.env.Now()-began)
 			}
 		})

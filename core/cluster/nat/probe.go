@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -111,7 +110,7 @@ var methodDialBack = rpc.NewMethod[struct{}, PortCheck]("nat.dial_back", rpc.Met
 // Errors: RPC errors, which mean that the result is unknown.
 func (t *Transport) CheckPort(ctx context.Context, by rt.NodeID) (PortCheck, error) {
 	// A node that has just joined has not measured the path yet, and may have to connect first.
-	ctx, cancel := t.env.WithTimeout(ctx, link.TimeoutFactorMax*setupTimeout)
+	ctx, cancel := t.env.WithTimeout(ctx, setupTimeoutMax)
 	defer cancel()
 	check, err := methodDialBack.Call(ctx, t.endpoint, by, &struct{}{})
 	if err != nil {

@@ -18,9 +18,9 @@ const (
 	tunnelsMax = 1024
 	// setupTimeout limits a tunnel's dial, and the wait for a callback. It is stretched on a slow path.
 	setupTimeout = 5 * time.Second
-	// headerTimeout limits the time until a tunnel's header and any inner handshake are complete. It suits the slowest
-	// path, because neither end of a relayed stream can measure both of its legs.
-	headerTimeout = link.TimeoutFactorMax * setupTimeout
+	// setupTimeoutMax replaces it where the path cannot be measured. It limits the time until a tunnel's header and any
+	// inner handshake are complete, because neither end of a relayed stream can measure both of its legs.
+	setupTimeoutMax = link.TimeoutFactorMax * setupTimeout
 )
 
 var (
@@ -80,7 +80,7 @@ type tunnel struct {
 // registerTunnel starts tracking a new connection of class Tunnel. It closes the connection instead if the peer
 // is not a member, which excludes the keys of join tokens, or has too many tunnels.
 func (t *Transport) registerTunnel(raw rpc.Conn) (*tunnel, error) {
-	tun := &tunnel{Conn: raw, t: t, deadline: t.env.Now() + headerTimeout}
+	tun := &tunnel{Conn: raw, t: t, deadline: t.env.Now() + setupTimeoutMax}
 	t.lock.Lock()
 	// Membership is checked under the lock, so that a concurrent removal either is seen here or finds the tunnel.
 	err := t.checkTunnelAllowed(raw.Peer())

@@ -104,11 +104,6 @@ func NewEndpoint(endpoint *rpc.Endpoint) *Endpoint {
 	return e
 }
 
-// StretchTimeout adapts a timeout to the slowest link; see rpc.Endpoint.StretchTimeout.
-func (e *Endpoint) StretchTimeout(base time.Duration, peers ...rt.NodeID) time.Duration {
-	return e.rpc.StretchTimeout(base, peers...)
-}
-
 // Client sends requests to the members of the cluster, including this node.
 type Client struct {
 	Env      rt.Env

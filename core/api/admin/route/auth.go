@@ -10,9 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
-	"granary/core/rt"
 	"granary/core/store/identity"
 )
 
@@ -30,19 +28,8 @@ type Authenticator struct {
 	CatchUp func(context.Context) error
 	// CheckRestored fails while the cluster is being restored from a backup.
 	CheckRestored func() error
-	// StretchTimeout adapts a timeout to the slowest link between this node and the others.
-	StretchTimeout func(time.Duration, ...rt.NodeID) time.Duration
-}
-
-// timeoutOf returns the time for which an authorized request may run. A change takes a dozen round trips, so it gets
-// longer on a slow link. That does not apply if it has a token, because the timeout is also the time for which it can
-// outlast the token's revocation.
-func (a *Authenticator) timeoutOf(r *http.Request) time.Duration {
-	_, isGuarded := r.Context().Value(tokenContextKey{}).(identity.AdminToken)
-	if isGuarded || r.Method == http.MethodGet {
-		return requestTimeout
-	}
-	return a.StretchTimeout(requestTimeout)
+	// WithStretchedTimeout allows for the slowest link to another node. Only requests without a token use it.
+	WithStretchedTimeout TimeoutFunc
 }
 
 // ReauthorizeOnRead wraps a body so that reads fail with an *Error once the request's token is no longer valid.

@@ -194,6 +194,9 @@ const (
 	requestTimeout = 30 * time.Second
 )
 
+// TimeoutFunc derives a context with a timeout, like context.WithTimeout.
+type TimeoutFunc func(context.Context, time.Duration) (context.Context, context.CancelFunc)
+
 // EmptyResponse is the response of operations that return no data.
 type EmptyResponse struct{}
 
@@ -218,7 +221,14 @@ func (router *Router) runJSONOperation(d *Description, r *http.Request, in any, 
 		if err := cmp.Or(d.decodeBody(r, in), d.decodeQuery(r.URL.RawQuery, in)); err != nil {
 			return err
 		}
-		ctx, cancel := router.env.WithTimeout(r.Context(), router.auth.timeoutOf(r))
+
+		// A change takes a dozen round trips, so it gets longer on a slow link. That does not apply if it has a token,
+		// because the timeout is also the time for which it can outlast the token's revocation.
+		withTimeout := router.env.WithTimeout
+		if isLocalChange := r.Context().Value(tokenContextKey{}) == nil && r.Method != http.MethodGet; isLocalChange {
+			withTimeout = router.auth.WithStretchedTimeout
+		}
+		ctx, cancel := withTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		if err := router.catchUp(ctx, d, r, reflect.ValueOf(in).Elem().Interface()); err != nil {
 			return err
