@@ -30,10 +30,11 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 	}
 
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
-	// quorum read.
-	guess, err := s.atLevel(table.Eventual).readMetadata(ctx, b, k, "")
+	// quorum read. If that fails, the guess is empty, and the loop reads a quorum.
+	guess, _ := s.atLevel(table.Eventual).readMetadata(ctx, b, k, "")
 
 	for {
+		var err error
 		e := s.editor().startVersionEdit(ctx, b, k, guess.RowVersionID())
 		e.onlyCurrent = true
 		switch {
