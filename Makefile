@@ -65,7 +65,7 @@ build latency test test-long mutants next-level race race-sample sim sim-fixed s
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
 GO_TEST := $(GO) test -vet=off -timeout 40m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-TEST_PACKAGES := ./sim/world/integration ./prod/internal/cli ./prod/internal/datadir ./sim/campaign ./...
+TEST_PACKAGES := ./sim/world/integration ./prod/internal/cli ./prod/internal/storage/datadir ./sim/campaign ./...
 QUICK_PACKAGES := ./sim/consistency ./core/... ./prod/...
 
 # A slow test runs only if -run selects it; see sim/testtier.
@@ -230,10 +230,10 @@ NO_RACE := $(NO_RACE)|Chores|ReplacementOfRemovedNode|ReplacementWithoutQuorum
 
 # The sample omits the slow tests, and these packages, which account for most of the time. The three nodes under load
 # run much of datadir, but only "make race" checks the backup.
-NO_RACE_SAMPLE := /prod/(compat|internal/(backup(/.*)?|cli|datadir|openapi))$$
+NO_RACE_SAMPLE := /prod/(compat|internal/(backup(/.*)?|cli|storage/datadir|daemon/openapi))$$
 
 .PHONY: race-sample
-race: RACE_TESTS = -run . ./prod/internal/cli ./prod/internal/datadir ./prod/...
+race: RACE_TESTS = -run . ./prod/internal/cli ./prod/internal/storage/datadir ./prod/...
 race: ## Run the race detector on the tests of prod and on three nodes under load
 race-sample: RACE_TESTS = $$($(GO) list ./prod/... | grep -Ev '$(NO_RACE_SAMPLE)')
 race-sample: ## Run the race detector on most quick tests of prod and on three nodes under load
@@ -247,7 +247,7 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 test-failpoints: ## Test crashes between the durable steps of the real stores
-	$(GO) test -tags failpoints -run . ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/datadir
+	$(GO) test -tags failpoints -run . ./prod/internal/storage/bolt ./prod/internal/storage/diskfs ./prod/internal/network/tcp ./prod/internal/storage/datadir
 
 crash: ## Kill real processes, cut their power and fail their disks N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
@@ -329,7 +329,7 @@ bench-scale: ## Measure costs as a store grows; BEFORE=FILE and GARAGE=FILE add 
 		$(BIN)/plots bench/results/scale && exit $$status
 
 bench-harddisk: ## Measure on an emulated hard disk; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./prod/internal/diskfs/filldisk ./prod/internal/datadir/fillstore ./bench
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./prod/internal/storage/diskfs/filldisk ./prod/internal/storage/datadir/fillstore ./bench
 	unshare --mount $(BIN)/bench harddisk -granary $(BIN)/granary -filldisk $(BIN)/filldisk -before '$(BEFORE)' \
 		-fillstore $(BIN)/fillstore -garage '$(GARAGE)' -minio '$(MINIO)' $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 

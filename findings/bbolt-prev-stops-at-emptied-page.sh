@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # bbolt documents that Cursor.Prev returns a nil key at the beginning of the bucket. In a write transaction, it also does
 # so at a page whose keys the transaction has deleted, even with a new cursor. A backward scan then ends early, while a
-# forward scan is complete. prod/internal/bolt/cursor.go works around this.
+# forward scan is complete. prod/internal/storage/bolt/cursor.go works around this.
 #
 # Seen with bbolt v1.5.0: of 20 keys, a forward scan finds 20 and a backward scan 10.
 # Exits 0 while that is so. Needs Go.

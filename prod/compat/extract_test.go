@@ -14,8 +14,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"granary/core/store/block"
-	"granary/prod/internal/durable"
-	"granary/prod/internal/pack"
+	"granary/prod/internal/storage/pack"
+	"granary/prod/internal/system/durable"
 	"granary/sim/testtier"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"granary/core/lib/erasure"
 	"granary/core/lib/kv/keyspace"
-	"granary/prod/internal/diskfs"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/storage/diskfs"
+	"granary/prod/internal/system/encryption"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"granary/prod/internal/pack"
+	"granary/prod/internal/storage/pack"
 )
 
 // This file defines the content of new fixtures that needs feature level 3.

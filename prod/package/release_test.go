@@ -113,18 +113,18 @@ func TestOnlyRecordedSourcesAreARelease(t *testing.T) {
 // TestSetHome moves the project twice, with one real file for each way in which the module path is used.
 func TestSetHome(t *testing.T) {
 	wants := map[string]string{
-		"go.mod":                                 "module MODULE\n",
-		"Makefile":                               "-X MODULE/prod/internal/cli.version=",
-		"README.md":                              "(https://MODULE/files)",
-		"CITATION.cff":                           "repository-artifact: https://MODULE/files\n",
-		"docs/how-to/install.md":                 "(https://MODULE/files)",
-		"docs/research.md":                       "-require MODULE@v0.0.0 -replace MODULE=../granary",
-		"core/lib/crdt/testdata/encodings.txt":   "[MODULE/core/rt.NodeID,MODULE/core/",
-		"core/lib/rpc/frame.go":                  `= "granary"`, // the protocol's magic must not change
-		"prod/internal/cli/version.go":           `"MODULE/prod/internal/datadir"`,
-		"prod/internal/openapi/comments_test.go": `module = "MODULE"`,
-		"prod/package/helm/granary/Chart.yaml":   "home: https://MODULE/files\n",
-		"sim/tools/internal/lint/tree.go":        `Module = "MODULE"`,
+		"go.mod":                               "module MODULE\n",
+		"Makefile":                             "-X MODULE/prod/internal/cli.version=",
+		"README.md":                            "(https://MODULE/files)",
+		"CITATION.cff":                         "repository-artifact: https://MODULE/files\n",
+		"docs/how-to/install.md":               "(https://MODULE/files)",
+		"docs/research.md":                     "-require MODULE@v0.0.0 -replace MODULE=../granary",
+		"core/lib/crdt/testdata/encodings.txt": "[MODULE/core/rt.NodeID,MODULE/core/",
+		"core/lib/rpc/frame.go":                `= "granary"`, // the protocol's magic must not change
+		"prod/internal/cli/version.go":         `"MODULE/prod/internal/storage/datadir"`,
+		"prod/internal/daemon/openapi/comments_test.go": `module = "MODULE"`,
+		"prod/package/helm/granary/Chart.yaml":          "home: https://MODULE/files\n",
+		"sim/tools/internal/lint/tree.go":               `Module = "MODULE"`,
 	}
 	paths := []string{"prod/package/set-home.sh", "sim/tools/internal/lint/testdata/src"}
 	for path := range wants {

@@ -10,7 +10,7 @@ import (
 
 // A handshake over a carrier is modelled by two flights with the sizes of TLS. Each starts with the sender's
 // key and one byte: the class from the dialer, and the admission verdict from the acceptor. Keys are taken on
-// trust and nothing is encrypted, so the tests of prod/internal/tcp cover forgery and eavesdropping.
+// trust and nothing is encrypted, so the tests of prod/internal/network/tcp cover forgery and eavesdropping.
 
 // carriedConn is a connection that runs inside another one.
 type carriedConn struct {

@@ -7,7 +7,7 @@
 // report no errors.
 //
 // Killing a process does not discard its unsynced writes. [CheckPowerCuts] does, by stopping the file system
-// too. A journal makes many missing syncs harmless even then, so prod/internal/powercut tests each in a model.
+// too. A journal makes many missing syncs harmless even then, so prod/internal/system/powercut tests each in a model.
 //
 // [CheckDiskErrors] runs a single node on a drive that fails reads or writes for a while, and then works again.
 //

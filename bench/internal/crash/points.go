@@ -18,7 +18,7 @@ import (
 // Failpoint is a failpoint between two durable steps in granary. A binary built with failpoints can kill itself
 // there.
 type Failpoint struct {
-	Package string // package name, relative to granary/prod/internal
+	Package string // the name of a package under prod/internal
 	Name    string
 	Pass    int // the node dies the Pass-th time it reaches the failpoint, counting from 1
 }

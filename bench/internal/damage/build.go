@@ -35,7 +35,7 @@ var constantEdits = []struct{ dir, pattern, value string }{
 	},
 	{dir: "core/store/object/reclaim", pattern: `(\bOrphanStartDelay += ).*`, value: "time.Second"},
 	{dir: "prod/internal/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
-	{dir: "prod/internal/diskfs", pattern: `(\breturn )d\.writesPacks\(\)`, value: "h[31]%2 == 0"},
+	{dir: "prod/internal/storage/diskfs", pattern: `(\breturn )d\.writesPacks\(\)`, value: "h[31]%2 == 0"},
 }
 
 // isPacked reports whether the test binary stores a content of one block in a pack.

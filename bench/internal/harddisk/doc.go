@@ -17,8 +17,8 @@
 //	start    the time and the memory that the blocks of an aged disk add to a start
 //
 // The last five use an aged disk, which has the directory or index entries of a million blocks, as a terabyte of data
-// would. The program prod/internal/diskfs/filldisk writes them for a build that has packs. Version 0.2 gets empty
-// block files, and the other stores get nothing. The metadata store has no records of these blocks, so the
+// would. The program prod/internal/storage/diskfs/filldisk writes them for a build that has packs. Version 0.2 gets
+// empty block files, and the other stores get nothing. The metadata store has no records of these blocks, so the
 // scenario cold is the one that shows the cost of large metadata. The other scenarios run while churn waits for its
 // garbage collection.
 //
@@ -31,9 +31,10 @@
 //	restart    starts with 1 TB, after a clean stop, a kill and a reboot
 //	terabytes  10 TB with 2 GB of memory: starts, the status, and clients during a snapshot and a mass deletion
 //
-// The last five use stores from prod/internal/datadir/fillstore, and need the memory controller of Linux's control
-// groups. -scale changes their size. Most of their blocks have no content, so the scrub is paused, and reading an old
-// object costs its seeks but not its transfer. The file system of -folder must allow sparse files of 13 TB.
+// The last five use stores from prod/internal/storage/datadir/fillstore, and need the memory controller of Linux's
+// control groups. -scale changes their size. Most of their blocks have no content, so the scrub is paused, and reading
+// an old object costs its seeks but not its transfer. The file system of -folder must allow sparse files of
+// 13 TB.
 //
 // An empty -granary leaves out the current build. To repeat one measurement quickly, use flags such as
 // "-only large -turns 1 -stores DIR -out=".

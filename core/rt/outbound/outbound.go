@@ -11,8 +11,8 @@ import (
 	"net/url"
 )
 
-// Client sends HTTP requests. It is implemented by prod/internal/outbound in production and by sim/outside in the
-// simulator. It is safe for concurrent use.
+// Client sends HTTP requests. It is implemented by prod/internal/network/outbound in production and by sim/outside
+// in the simulator. It is safe for concurrent use.
 type Client interface {
 	// Do sends a request and returns the response as soon as its header has arrived. The caller must close
 	// the response body, and sets the timeout through the request's context. Redirects are returned like any

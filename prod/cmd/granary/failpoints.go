@@ -13,7 +13,7 @@ import (
 
 	pingcap "github.com/pingcap/failpoint"
 
-	"granary/prod/internal/failpoint"
+	"granary/prod/internal/system/failpoint"
 )
 
 // In a build with failpoints, a control file can make the program kill itself. The file's path is

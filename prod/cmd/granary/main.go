@@ -9,7 +9,7 @@ import (
 	_ "golang.org/x/crypto/x509roots/fallback"
 
 	"granary/prod/internal/cli"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/storage/datadir"
 )
 
 // tuning selects the defaults, except in a build for tests; see damage.go.

@@ -15,7 +15,7 @@ import (
 	k2v "granary/core/api/k2v/client"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 // extrasFolder receives everything but the current objects. No bucket can have this name.

@@ -14,7 +14,7 @@ import (
 
 	k2v "granary/core/api/k2v/client"
 	"granary/prod/internal/backup/contents"
-	"granary/prod/internal/powercut"
+	"granary/prod/internal/system/powercut"
 	"granary/sim/testtier"
 )
 

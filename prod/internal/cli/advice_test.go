@@ -19,7 +19,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
-	"granary/prod/internal/diskfs"
+	"granary/prod/internal/storage/diskfs"
 )
 
 var commandTree = sync.OnceValue(func() *kong.Node {

@@ -14,7 +14,7 @@ import (
 
 	"granary/core/lib/golden"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/system/encryption"
 	"granary/sim/testtier"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/internal/salvage"
+	"granary/prod/internal/storage/salvage"
 	"granary/sim/model"
 	"granary/sim/model/driver"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/prod/internal/diskfs"
+	"granary/prod/internal/storage/diskfs"
 )
 
 // makeDirOnOtherDevice returns a temporary directory that is not on the file system of dir, or skips the test.

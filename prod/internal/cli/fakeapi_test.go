@@ -139,7 +139,7 @@ var applyResponses = map[string]string{
 }
 
 // exampleRolesFile is a roles file that describes an example cluster.
-const exampleRolesFile = "../clusterfile/testdata/talk.toml"
+const exampleRolesFile = "../config/clusterfile/testdata/talk.toml"
 
 // lostPages is a list of lost data with an empty page in the middle.
 var lostPages = map[string]string{

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/prod/internal/datadir/adminsock"
+	"granary/prod/internal/storage/datadir/adminsock"
 )
 
 // A repeated init or join says how to run the node. It does not start it, which would announce the command's flags.

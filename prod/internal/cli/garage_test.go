@@ -19,7 +19,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // garageCase is a move from a fakeGarage to a new cluster.

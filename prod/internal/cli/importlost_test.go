@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/diskfs"
-	"granary/prod/internal/pack"
+	"granary/prod/internal/storage/diskfs"
+	"granary/prod/internal/storage/pack"
 )
 
 // listBlocks returns the blocks of the --dev store below dir.

@@ -12,7 +12,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/storage/datadir"
 )
 
 // Exit codes.

@@ -4,7 +4,7 @@ import (
 	"io"
 
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/openapi"
+	"granary/prod/internal/daemon/openapi"
 )
 
 type openAPICmd struct{}

@@ -24,7 +24,7 @@ import (
 	"granary/core/service/warning"
 	"granary/core/store/identity"
 	"granary/netsim"
-	"granary/prod/internal/datadir/adminsock"
+	"granary/prod/internal/storage/datadir/adminsock"
 	"granary/sim/disk"
 	"granary/sim/testtier"
 	"granary/sim/wire"

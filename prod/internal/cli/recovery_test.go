@@ -11,7 +11,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // The recovery guides run on a store that replicates three buckets to the node "remote": photos is versioned and has a

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // imitateSuspensionOnSignal lets SIGUSR1 stand for an hour in which the machine was suspended.

@@ -18,7 +18,7 @@ import (
 // TestUserImport imports a real export of MinIO. An existing user must not receive the keys of MinIO's namesake.
 func TestUserImport(t *testing.T) {
 	testtier.SkipSlow(t)
-	export, err := filepath.Abs("../minioiam/testdata/export.zip")
+	export, err := filepath.Abs("../importer/minioiam/testdata/export.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/storage/datadir"
 )
 
 // Release is the number of the latest release. See docs/internals/releasing.md.

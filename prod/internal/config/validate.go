@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/s3/auth"
-	"granary/prod/internal/failpoint"
+	"granary/prod/internal/system/failpoint"
 )
 
 // Valid ranges of the settings.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/system/encryption"
 )
 
 // cpuMicros is the CPU time that this process has used.

@@ -17,8 +17,8 @@ import (
 	"granary/core/service/health"
 	"granary/core/store/block"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/diskfs"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/storage/diskfs"
 )
 
 // textOfSize returns compressible content in which no two blocks are equal.

@@ -20,7 +20,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/store/bucket"
 	"granary/prod/internal/config"
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/inbound"
 )
 
 // startConsole starts a --dev store with a console. get reads from its admin API.

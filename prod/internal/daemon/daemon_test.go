@@ -24,7 +24,7 @@ import (
 	"granary/core/store/identity"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/edge"
-	"granary/prod/internal/datadir/adminsock"
+	"granary/prod/internal/storage/datadir/adminsock"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )

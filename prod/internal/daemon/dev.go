@@ -16,9 +16,9 @@ import (
 	"granary/core/node"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/datadir/provision"
-	"granary/prod/internal/refusal"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/storage/datadir/provision"
+	"granary/prod/internal/storage/refusal"
 )
 
 // DevBucket is the bucket created in a new --dev store.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/inbound"
 )
 
 // headerLines returns so many lines of a header.

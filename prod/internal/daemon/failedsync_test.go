@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"testing"
 
-	"granary/prod/internal/durable"
-	"granary/prod/internal/refusal"
+	"granary/prod/internal/storage/refusal"
+	"granary/prod/internal/system/durable"
 )
 
 // A supervisor must not restart a node whose sync has failed, and neither must a restart that an operator requested.

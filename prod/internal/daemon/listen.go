@@ -18,14 +18,14 @@ import (
 	"syscall"
 
 	"granary/core/api/admin/nodeinfo"
-	"granary/prod/internal/acme"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/certfile"
 	"granary/prod/internal/daemon/internal/edge"
-	"granary/prod/internal/datadir/adminsock"
-	"granary/prod/internal/fdlimit"
-	"granary/prod/internal/handover"
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/acme"
+	"granary/prod/internal/network/handover"
+	"granary/prod/internal/network/inbound"
+	"granary/prod/internal/storage/datadir/adminsock"
+	"granary/prod/internal/system/fdlimit"
 	"granary/prod/internal/telemetry"
 )
 

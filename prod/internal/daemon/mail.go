@@ -16,8 +16,8 @@ import (
 	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/internal/config"
-	"granary/prod/internal/inbound"
 	"granary/prod/internal/mail"
+	"granary/prod/internal/network/inbound"
 )
 
 // listenMail opens the mail listeners. They do not support the PROXY protocol: a mail server speaks first, so

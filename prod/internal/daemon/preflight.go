@@ -11,10 +11,10 @@ import (
 	"strconv"
 	"syscall"
 
-	"granary/prod/internal/acme"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/certfile"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/network/acme"
+	"granary/prod/internal/storage/datadir"
 	"granary/prod/internal/telemetry"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/config"
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/inbound"
 )
 
 // These times govern a requested restart. docs/how-to/restart-nodes.md states them for operators.

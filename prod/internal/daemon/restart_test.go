@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/internal/handover"
+	"granary/prod/internal/network/handover"
 )
 
 // TestRestartKeepsServing checks that a restarting node reports that it is not ready, but serves new requests while it

@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"granary/prod/internal/daemon/internal/gctune"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/system/durable"
 )
 
 // ErrRestart means that the node stopped because an operator requested a restart.

@@ -3,7 +3,7 @@ package daemon
 import (
 	"time"
 
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 // cleanStopTimeout limits the wait for the record of a clean stop after sleep. Writing it normally touches only

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 // A restart after sleep vouches for the page cache only if every sync is known to have succeeded.

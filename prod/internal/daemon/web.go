@@ -13,9 +13,9 @@ import (
 
 	"granary/core/api/web"
 	"granary/core/lib/limit"
-	"granary/prod/internal/acme"
 	"granary/prod/internal/config"
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/acme"
+	"granary/prod/internal/network/inbound"
 )
 
 // webListener names the website listeners in error messages and certificate lookups.

@@ -16,7 +16,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/s3/website"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // TestRedirectToHTTPS checks that a plain HTTP request for any host is redirected to the same page at the TLS

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/otherstore"
+	"granary/prod/internal/storage/otherstore"
 )
 
 // ErrVersionedSource means that a source's old versions cannot be imported while clients use the destination

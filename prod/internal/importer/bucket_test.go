@@ -8,7 +8,7 @@ import (
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // Versioning is enabled once per run even if it seems to be enabled. A key that may not do so can still import.

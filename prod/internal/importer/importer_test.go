@@ -14,7 +14,7 @@ import (
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // listKeys lists keys, some of them several times.

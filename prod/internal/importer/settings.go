@@ -12,7 +12,7 @@ import (
 
 	s3client "granary/core/s3/client"
 	"granary/core/s3/policy"
-	"granary/prod/internal/minioiam"
+	"granary/prod/internal/importer/minioiam"
 )
 
 // settingStage is the point of an import at which a bucket setting is applied.

@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 // DirArchive is a mail.Archive in the directory with this path.

@@ -8,7 +8,7 @@ import (
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // TestS3ArchiveNeedsProofOfAbsence checks that a file counts as missing only if the store itself says so.

@@ -11,7 +11,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"granary/core/lib/limit"
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/inbound"
 )
 
 // newLMTP returns the LMTP server (RFC 2033). It accepts lines of any length, because a rejection would

@@ -15,7 +15,7 @@ import (
 	"granary/core/lib/password"
 	"granary/core/mail"
 	"granary/core/rt"
-	"granary/prod/internal/inbound"
+	"granary/prod/internal/network/inbound"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // TestVault checks that unwrapping a key requires the right root key and info, and that keys derived from

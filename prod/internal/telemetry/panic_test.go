@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"granary/core/rt"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 	"granary/sim/paniclog"
 )
 

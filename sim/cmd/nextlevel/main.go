@@ -31,8 +31,9 @@ var addedFiles = map[string]string{
 var edits = []struct{ files, pattern, replacement string }{
 	// LevelMax is raised where it is used, because changing its package would recompile nearly all others.
 	{"core/node/*.go", `membership\.LevelMax`, "($0 + 1)"},
-	{"prod/internal/*/*.go", `membership\.LevelMax`, "($0 + 1)"},
-	{"prod/internal/*/internal/*/*.go", `membership\.LevelMax`, "($0 + 1)"},
+	{"prod/internal/cli/*.go", `membership\.LevelMax`, "($0 + 1)"},
+	{"prod/internal/storage/datadir/*.go", `membership\.LevelMax`, "($0 + 1)"},
+	{"prod/internal/storage/datadir/internal/*/*.go", `membership\.LevelMax`, "($0 + 1)"},
 	{"core/node/node.go", `func \(n \*Node\) Start\(\) {`, "$0 n.buckets.StartNextLevel(n.cluster, n.kv);"},
 	{"core/store/bucket/store.go", `type Store struct {`, "$0 nextLevelEnabled func() bool;"},
 

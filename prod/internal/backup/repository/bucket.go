@@ -17,8 +17,8 @@ import (
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/outbound"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/outbound"
+	"granary/prod/internal/system/sched"
 )
 
 // bucket is the backend for an S3 endpoint.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/kopia/kopia/repo/blob"
 
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 const tempPrefix = ".granary-tmp-"

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/internal/durable"
-	"granary/prod/internal/powercut"
+	"granary/prod/internal/system/durable"
+	"granary/prod/internal/system/powercut"
 	"granary/sim/testtier"
 )
 

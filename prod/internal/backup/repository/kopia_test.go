@@ -18,7 +18,7 @@ import (
 	"github.com/kopia/kopia/repo/blob"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"granary/prod/internal/powercut"
+	"granary/prod/internal/system/powercut"
 	"granary/sim/testtier"
 )
 

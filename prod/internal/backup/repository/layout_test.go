@@ -9,7 +9,7 @@ import (
 
 	"github.com/kopia/kopia/repo/blob"
 
-	"granary/prod/internal/powercut"
+	"granary/prod/internal/system/powercut"
 )
 
 // TestCarriedCopies opens and continues copies of a bucket in several layouts.

@@ -11,7 +11,7 @@ import (
 	"github.com/kopia/kopia/repo/content"
 
 	s3client "granary/core/s3/client"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 const (

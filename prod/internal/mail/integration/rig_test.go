@@ -27,9 +27,9 @@ import (
 	"granary/core/store/identity"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/inbound"
 	"granary/prod/internal/mail"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/inbound"
+	"granary/prod/internal/system/sched"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )

@@ -14,8 +14,8 @@ import (
 // shownParts are the top-level directories whose packages docs/internals/architecture.md lists, in order.
 var shownParts = []string{"core", "prod", "sim"}
 
-// PackageTable returns a Markdown table of the packages, excluding subpackages, with the first clause of each
-// package comment. Packages in core are ordered by rank, lowest first.
+// PackageTable returns a Markdown table of the packages, excluding subpackages without a rank of their own, with the
+// first clause of each package comment. Packages in core and prod/internal are ordered by rank, lowest first.
 func (ir *ImportRules) PackageTable(files []*File) string {
 	docs := map[string]string{} // by directory
 	for _, f := range files {
@@ -30,13 +30,14 @@ func (ir *ImportRules) PackageTable(files []*File) string {
 	for dir := range docs {
 		_, inside := docs[path.Dir(dir)]
 		_, private := docs[strings.TrimSuffix(path.Dir(dir), "/internal")]
-		if !inside && !private {
+		hasOwnRank := dir == prodTree+"/"+ir.prodAncestor(dir)
+		if (!inside && !private) || hasOwnRank {
 			packages = append(packages, dir)
 		}
 	}
 	slices.SortFunc(packages, func(a, b string) int {
 		return cmp.Or(cmp.Compare(topLevelDirIndex(a), topLevelDirIndex(b)), cmp.Compare(ir.rankOf(a), ir.rankOf(b)),
-			cmp.Compare(a, b))
+			cmp.Compare(ir.prodRankOf(a), ir.prodRankOf(b)), cmp.Compare(a, b))
 	})
 	text := "| package | what it does |\n|---|---|\n"
 	for _, dir := range packages {

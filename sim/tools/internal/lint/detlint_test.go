@@ -65,7 +65,7 @@ func TestChecked(t *testing.T) {
 		"granary/netsim/cmd/wan":                 false,
 		"granary/sim/cmd/sim":                    false,
 		"granary/sim/tools/internal/lint":        false,
-		"granary/prod/internal/tcp":              false,
+		"granary/prod/internal/network/tcp":      false,
 		"granary/corex":                          false,
 		"fmt":                                    false,
 		"granary/core/rt [granary/core/rt.test]": true,

@@ -14,6 +14,7 @@ var latticeText string
 type ImportRules struct {
 	layers     []importRule // indexed by layer; cols[0] is the directory under core
 	ranks      []importRule // indexed by rank; cols[0] lists the packages
+	prod       []importRule // indexed by rank; cols[0] lists the packages under prod/internal
 	children   []importRule // columns: parent, subpackage
 	parts      []importRule // columns: importer, allowed imports, additional imports for tests
 	only       []importRule // columns: package, allowed importers
@@ -44,6 +45,7 @@ func ParseImportRules(text string) (*ImportRules, error) {
 	}{
 		"layers":      {&l.layers, 2},
 		"ranks":       {&l.ranks, 2},
+		"prod":        {&l.prod, 2},
 		"children":    {&l.children, 3},
 		"parts":       {&l.parts, 4},
 		"only":        {&l.only, 3},
@@ -101,6 +103,9 @@ func (ir *ImportRules) CheckPackage(p Package) []string {
 	if isUnder(p.Path, "core") && ir.rankOf(p.Path) < 0 {
 		return []string{p.Path + ": has no rank; give it one in [ranks], with the reason"}
 	}
+	if isUnder(p.Path, prodTree) && ir.prodRankOf(p.Path) < 0 {
+		return []string{p.Path + ": has no rank; give it one in [prod], with the reason"}
+	}
 	check(p.Imports, false)
 	check(p.TestImports, true)
 	return problems
@@ -142,7 +147,45 @@ func (ir *ImportRules) checkImport(from, imp string, test bool) string {
 	if isUnder(from, "core") && isUnder(to, "core") {
 		return ir.checkCoreImportOrder(from, to, test)
 	}
+	if isUnder(from, prodTree) && isUnder(to, prodTree) && !test {
+		return ir.checkProdImportOrder(from, to)
+	}
 	return ""
+}
+
+// prodTree is the directory whose packages the section [prod] of lattice.txt orders.
+const prodTree = "prod/internal"
+
+// checkProdImportOrder returns the reason why one package under prodTree must not import another, or "" if it may.
+func (ir *ImportRules) checkProdImportOrder(from, to string) string {
+	rankFrom, rankTo := ir.prodRankOf(from), ir.prodRankOf(to)
+	switch {
+	case rankTo < 0:
+		return "it has no rank in [prod]"
+	case rankTo < rankFrom, ir.prodAncestor(from) == ir.prodAncestor(to):
+		return ""
+	}
+	return fmt.Sprintf("a package imports lower rows of [prod] only, and %s stands in row %d (%s), %s in row %d (%s)",
+		from, rankFrom+1, ir.prod[rankFrom].reason, to, rankTo+1, ir.prod[rankTo].reason)
+}
+
+// prodRankOf returns a package's position in the section [prod], lowest first, or -1 if no row covers it.
+func (ir *ImportRules) prodRankOf(p string) int {
+	ancestor := ir.prodAncestor(p)
+	return slices.IndexFunc(ir.prod, func(r importRule) bool { return slices.Contains(r.cols[0], ancestor) })
+}
+
+// prodAncestor returns the longest name in [prod] that covers p, or "" if none does.
+func (ir *ImportRules) prodAncestor(p string) string {
+	longest := ""
+	for _, r := range ir.prod {
+		for _, name := range r.cols[0] {
+			if isUnder(p, prodTree+"/"+name) && len(name) > len(longest) {
+				longest = name
+			}
+		}
+	}
+	return longest
 }
 
 // checkCoreImportOrder returns the reason why one core package must not import another, or "" if it may. A

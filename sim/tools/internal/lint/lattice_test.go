@@ -59,6 +59,21 @@ func TestLattice(t *testing.T) {
 	}
 }
 
+// The folders of prod/internal are layers only as long as the rows of each stay together.
+func TestProdFoldersAreLayers(t *testing.T) {
+	var folders []string
+	for _, row := range granaryLattice(t).prod {
+		for _, name := range row.cols[0] {
+			folder, _, _ := strings.Cut(name, "/")
+			folders = append(folders, folder)
+		}
+	}
+	folders = slices.Compact(folders)
+	if distinct := slices.Compact(slices.Sorted(slices.Values(folders))); len(distinct) != len(folders) {
+		t.Errorf("a folder's rows in [prod] are not together: %v", folders)
+	}
+}
+
 // The lattice restricts only direct imports, but a node's own blocks must not depend on rpc indirectly either.
 func TestLocalBlocksDoNotDependOnRPC(t *testing.T) {
 	imports := map[string][]string{}
@@ -115,14 +130,14 @@ func TestLatticeRejectsImports(t *testing.T) {
 		{from: "core/store/table", imp: "granary/netsim", test: true, wantReason: ""},
 		{from: "core/store/table", imp: "granary/sim/sched", wantReason: "which world"},
 		{from: "core/store/table", imp: "granary/sim/sched", test: true, wantReason: ""},
-		{from: "core/store/table", imp: "granary/prod/internal/sched", test: true, wantReason: "which world"},
+		{from: "core/store/table", imp: "granary/prod/internal/system/sched", test: true, wantReason: "which world"},
 		{from: "core/lib/kv/kvtest", imp: "granary/sim/sched", wantReason: "which world"},
 		{from: "core/node", imp: "granary/core/node", test: true, wantReason: ""},
 		{from: "netsim", imp: "granary/core/rt", wantReason: "usable without the product"},
 		{from: "netsim", imp: "granary/netsim/wan", wantReason: "real time"},
 		{from: "sim/world", imp: "granary/core/node", wantReason: ""},
 		{from: "sim/internal/workload", imp: "granary/core/node", wantReason: "only sim/world"},
-		{from: "sim/world", imp: "granary/prod/internal/sched", wantReason: "real time and real sockets"},
+		{from: "sim/world", imp: "granary/prod/internal/system/sched", wantReason: "real time and real sockets"},
 		{from: "sim/check", imp: "granary/core/store/object", wantReason: ""},
 		{from: "sim/check", imp: "granary/core/store/table", wantReason: "value types"},
 		{from: "sim/check", imp: "granary/sim/world", wantReason: "value types"},
@@ -133,8 +148,16 @@ func TestLatticeRejectsImports(t *testing.T) {
 		{from: "sim/disk", imp: "granary/core/store/block/disktest", wantReason: "conformance suite"},
 		{from: "prod/internal/daemon", imp: "granary/core/node", wantReason: ""},
 		{from: "prod/internal/cli", imp: "granary/core/node", wantReason: "only sim/world"},
-		{from: "prod/internal/tcp", imp: "granary/sim/net", wantReason: "must not contain the simulator"},
+		{from: "prod/internal/network/tcp", imp: "granary/sim/net", wantReason: "must not contain the simulator"},
 		{from: "bench/internal/load", imp: "granary/prod/internal/daemon", wantReason: "starts the binary"},
+		{from: "prod/internal/daemon", imp: "granary/prod/internal/storage/datadir", wantReason: ""},
+		{from: "prod/internal/daemon", imp: "granary/prod/internal/daemon/internal/edge", wantReason: ""},
+		{from: "prod/internal/daemon/openapi", imp: "granary/prod/internal/daemon", wantReason: "lower rows"},
+		{from: "prod/internal/daemon/openapi", imp: "granary/prod/internal/daemon", test: true, wantReason: ""},
+		{from: "prod/internal/network/tcp", imp: "granary/prod/internal/storage/wal", wantReason: "lower rows"},
+		{from: "prod/internal/storage/bolt", imp: "granary/prod/internal/storage/pack", wantReason: "lower rows"},
+		{from: "prod/internal/cli", imp: "granary/prod/internal/storage/unheard", wantReason: "no rank"},
+		{from: "prod/internal/unheard", imp: "os", wantReason: "no rank"},
 		{from: "bench", imp: "granary/bench/internal/console", wantReason: ""},
 		{
 			from:       "bench/internal/load",
@@ -150,7 +173,7 @@ func TestLatticeRejectsImports(t *testing.T) {
 		{from: "core/lib/kv", imp: "testing", wantReason: "add it to the allow-list"},
 		{from: "core/s3/auth", imp: "crypto/x509", wantReason: "add it to the allow-list"},
 		{from: "core/s3/auth", imp: "crypto/hmac", wantReason: ""},
-		{from: "prod/internal/tcp", imp: "crypto/x509", wantReason: ""},
+		{from: "prod/internal/network/tcp", imp: "crypto/x509", wantReason: ""},
 		{from: "core/rt", imp: "C", wantReason: "cgo"},
 		{from: "core/store/block", imp: "github.com/klauspost/compress/zstd", wantReason: ""},
 		{from: "core/store/block", imp: "github.com/klauspost/compress/s2", wantReason: "[third-party]"},

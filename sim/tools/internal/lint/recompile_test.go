@@ -15,7 +15,7 @@ import (
 // external tests import it.
 func TestNoForcedRecompilation(t *testing.T) {
 	// These tests examine the private state of a running daemon's storage, so they cannot leave their package.
-	allowed := map[string][]string{"prod/internal/datadir": {"prod/internal/daemon"}}
+	allowed := map[string][]string{"prod/internal/storage/datadir": {"prod/internal/daemon"}}
 	if diff := cmp.Diff(allowed, findRecompilations(listOf(t, rootOf(t)))); diff != "" {
 		t.Errorf("tests force other packages to be compiled again (-allowed +found):\n%s\nMove the external "+
 			"tests to the subdirectory integration, or make the in-package tests external.", diff)

@@ -24,7 +24,7 @@ const stableNamesFile = "testdata/stable-names.txt"
 // other golden files, the list can only grow: -update adds new names, but keeps failing for one that is gone.
 func TestStableNames(t *testing.T) {
 	root, names := rootOf(t), nameSet{}
-	names.addAdminAPI(t, readText(t, root+"/prod/internal/openapi/openapi.json"))
+	names.addAdminAPI(t, readText(t, root+"/prod/internal/daemon/openapi/openapi.json"))
 	metrics := documentedMetrics(readText(t, root+"/docs/reference/metrics.md"))
 	for name, labels := range metrics {
 		names.add("metric", name)

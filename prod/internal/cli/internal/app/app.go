@@ -19,8 +19,8 @@ import (
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/refusal"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/storage/refusal"
 )
 
 // Invocation holds the process state that a command runs with: arguments, environment and standard streams.

@@ -17,8 +17,8 @@ import (
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/outbound"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/outbound"
+	"granary/prod/internal/system/sched"
 )
 
 // NewS3Client returns an S3 client for a bucket. It uses the endpoint and access key in the variables that granary

@@ -14,7 +14,7 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/datadir/provision"
+	"granary/prod/internal/storage/datadir/provision"
 )
 
 // InitialManifest implements provision.Manifest: it applies a file while granary server creates a store.

@@ -20,8 +20,8 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/datadir/provision"
-	"granary/prod/internal/powercut"
+	"granary/prod/internal/storage/datadir/provision"
+	"granary/prod/internal/system/powercut"
 	"granary/sim/testtier"
 )
 

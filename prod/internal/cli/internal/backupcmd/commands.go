@@ -15,7 +15,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/system/encryption"
 )
 
 // Backup groups the backup commands.

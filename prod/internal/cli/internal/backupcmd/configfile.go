@@ -11,8 +11,8 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/durable"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/system/durable"
+	"granary/prod/internal/system/encryption"
 )
 
 type configFileCmd struct {

@@ -9,8 +9,8 @@ import (
 
 	"granary/core/api/admin/backupapi"
 	"granary/prod/internal/backup/repository"
-	"granary/prod/internal/diskfs"
-	"granary/prod/internal/outbound"
+	"granary/prod/internal/network/outbound"
+	"granary/prod/internal/storage/diskfs"
 )
 
 // probeTimeout limits the request that identifies an S3 endpoint.

@@ -22,7 +22,7 @@ import (
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 // The files that a recovery leaves in the data directory, for the owner. The node never reads them.

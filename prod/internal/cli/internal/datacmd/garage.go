@@ -12,7 +12,7 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/importer"
-	prodoutbound "granary/prod/internal/outbound"
+	prodoutbound "granary/prod/internal/network/outbound"
 )
 
 // garageAdminPort is the port of the admin API in Garage's documentation, which puts K2V on the next one.

@@ -17,7 +17,7 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
 	"granary/prod/internal/importer"
-	prodoutbound "granary/prod/internal/outbound"
+	prodoutbound "granary/prod/internal/network/outbound"
 )
 
 // Import is the command granary import.

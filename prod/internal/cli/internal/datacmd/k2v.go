@@ -16,7 +16,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // K2V groups the commands that read and write K2V items.

@@ -10,7 +10,7 @@ import (
 	k2v "granary/core/api/k2v/client"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/system/durable"
 )
 
 type k2vExportCmd struct {

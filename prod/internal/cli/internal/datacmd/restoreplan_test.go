@@ -15,7 +15,7 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/core/store/object/model"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 	"granary/sim/testtier"
 )
 

@@ -17,9 +17,9 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/diskfs"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/storage/diskfs"
+	"granary/prod/internal/system/durable"
 )
 
 type addCmd struct {

@@ -22,8 +22,8 @@ import (
 	"granary/prod/internal/cli/internal/layoutcmd"
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir/fscheck"
-	"granary/prod/internal/diskfs"
+	"granary/prod/internal/storage/datadir/fscheck"
+	"granary/prod/internal/storage/diskfs"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/diskfs"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/storage/diskfs"
 )
 
 type replaceCmd struct {

@@ -10,8 +10,8 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/clusterfile"
 	"granary/prod/internal/config"
+	"granary/prod/internal/config/clusterfile"
 )
 
 type layoutCapacityCmd struct {

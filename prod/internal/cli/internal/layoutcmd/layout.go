@@ -10,8 +10,8 @@ import (
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/clusterfile"
 	"granary/prod/internal/config"
+	"granary/prod/internal/config/clusterfile"
 )
 
 type layoutShowCmd struct{}

@@ -13,8 +13,8 @@ import (
 	"granary/core/layout/plan"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/clusterfile"
 	"granary/prod/internal/config"
+	"granary/prod/internal/config/clusterfile"
 )
 
 // bandwidthFlag holds the network bandwidth to assume for nodes that have no measurement.

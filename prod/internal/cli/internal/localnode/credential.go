@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/system/encryption"
 )
 
 // credentialsDir is the directory in which the service finds its credentials, while it runs.

@@ -11,8 +11,8 @@ import (
 
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/system/encryption"
 )
 
 // Node is the node on this machine. It may be running or stopped, and need not exist yet.

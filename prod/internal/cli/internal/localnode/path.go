@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"granary/prod/internal/diskfs"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/storage/diskfs"
+	"granary/prod/internal/system/durable"
 )
 
 // linksMax is the number of symbolic links that a path may pass through, as in Linux.

@@ -22,7 +22,7 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/daemon"
 	mailserver "granary/prod/internal/mail"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 // Mail groups the mail commands. They run a mail store in the CLI process, whose S3 and K2V requests are

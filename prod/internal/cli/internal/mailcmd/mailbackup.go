@@ -14,8 +14,8 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
 	mailserver "granary/prod/internal/mail"
-	"granary/prod/internal/outbound"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/outbound"
+	"granary/prod/internal/system/sched"
 )
 
 // mailBackupCmd groups the commands for accounts in a user's own bucket, and for backups from before granary backup

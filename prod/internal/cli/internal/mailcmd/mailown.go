@@ -18,8 +18,8 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
 	mailserver "granary/prod/internal/mail"
-	"granary/prod/internal/outbound"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/outbound"
+	"granary/prod/internal/system/sched"
 )
 
 // mailBucketFlags holds the flags with which a mail command uses one user's bucket and an access key from the

@@ -15,9 +15,9 @@ import (
 	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/inbound"
 	mailserver "granary/prod/internal/mail"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/inbound"
+	"granary/prod/internal/system/sched"
 	"granary/prod/internal/telemetry"
 )
 

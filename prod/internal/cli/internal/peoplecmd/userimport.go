@@ -19,7 +19,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/minioiam"
+	"granary/prod/internal/importer/minioiam"
 )
 
 type userImportCmd struct {

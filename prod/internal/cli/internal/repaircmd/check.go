@@ -7,7 +7,7 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/storage/datadir"
 )
 
 // Check is the command granary check.

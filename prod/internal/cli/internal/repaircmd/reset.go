@@ -5,7 +5,7 @@ import (
 
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/localnode"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/storage/datadir"
 )
 
 // NodeReset is the command granary node reset.

@@ -10,7 +10,7 @@ import (
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/storage/datadir"
 )
 
 type snapshotCreateCmd struct{}

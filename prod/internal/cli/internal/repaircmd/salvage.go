@@ -11,8 +11,8 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/salvage"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/storage/salvage"
 )
 
 // Salvage is the command granary salvage.

@@ -9,7 +9,7 @@ import (
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/system/encryption"
 )
 
 // Config holds the subcommands of granary config.

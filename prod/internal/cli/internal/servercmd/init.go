@@ -30,8 +30,8 @@ import (
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/internal/config"
-	"granary/prod/internal/datadir"
-	"granary/prod/internal/durable"
+	"granary/prod/internal/storage/datadir"
+	"granary/prod/internal/system/durable"
 )
 
 // convertDevStore turns a --dev store into the first node of a cluster, keeping its data.

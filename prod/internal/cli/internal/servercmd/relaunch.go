@@ -18,7 +18,7 @@ import (
 	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/handover"
+	"granary/prod/internal/network/handover"
 )
 
 // restartCheckTimeout limits each command that the installed program runs before a restart.

@@ -17,7 +17,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/datadir/adminsock"
+	"granary/prod/internal/storage/datadir/adminsock"
 )
 
 // A token that was cut off must not pass for one with another zone or node.

@@ -16,7 +16,7 @@ import (
 	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/refusal"
+	"granary/prod/internal/storage/refusal"
 )
 
 // Server is the command granary server.

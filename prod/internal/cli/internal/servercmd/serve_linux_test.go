@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/refusal"
+	"granary/prod/internal/storage/refusal"
 )
 
 func TestUnreadableConfigIsNotCalledInvalid(t *testing.T) {

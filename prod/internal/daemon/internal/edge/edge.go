@@ -8,8 +8,8 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/lib/limit"
-	"granary/prod/internal/inbound"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/network/inbound"
+	"granary/prod/internal/system/sched"
 )
 
 // Handler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation

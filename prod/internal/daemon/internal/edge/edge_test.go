@@ -16,7 +16,7 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/rt"
-	"granary/prod/internal/sched"
+	"granary/prod/internal/system/sched"
 )
 
 type remoteConn struct{ net.Conn }

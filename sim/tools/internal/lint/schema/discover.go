@@ -90,7 +90,7 @@ func (d *discovery) inspectNode(f *sourceFile, n ast.Node) (descend bool) {
 		d.addPathLiteral(expression{f, n})
 	case *ast.CallExpr:
 		callee := d.sourceName(typeutil.Callee(f.Info, n))
-		if callee == "rt.Env.Rand" || callee == "rt.JitterOnTick" || callee == "prod/internal/failpoint.Pass" {
+		if callee == "rt.Env.Rand" || callee == "rt.JitterOnTick" || callee == "prod/internal/system/failpoint.Pass" {
 			return false // their labels look like key prefixes
 		}
 		d.addRegistration(f, n, callee)

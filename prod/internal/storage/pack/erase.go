@@ -1,0 +1,463 @@
+package pack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"granary/core/store/block"
+	"granary/prod/internal/system/durable"
+)
+
+// A pack is a file to which blocks are appended as records, each with an authenticated header. The table in
+// memory lists the records by key, which is a fingerprint that different blocks can share. The index is a file
+// from which Open loads the table.
+//
+// A record is live until its block is removed or replaced, which retires it: its state becomes dead. Dead
+// records and torn (incomplete) ones are garbage. Erasing garbage punches a hole in its place, and the record
+// stays in the table, in the state erased, until that hole has been synced. A quarantined record has failed its
+// checksum, and is kept outside the table in case it is the last copy of its block.
+//
+// During a recovery hold, which follows damage or a restore, nothing is erased, because the node may be wrong
+// about which blocks it needs. A stamp in the index lets Open skip the scan of an unchanged pack. A suspect
+// pack gets none.
+
+const (
+	// phaseTimeMax ends each phase of Maintain. A node watches the whole call as one operation of the disk, which
+	// would seem to hang if the call grew with the backlog.
+	phaseTimeMax = time.Second
+	// unsyncedPacksMax is the number of packs whose holes Remove and Write leave for Maintain to sync. Deferred
+	// erasures may add as many again. This bounds the syncs of Close, and the scans of Open after a crash.
+	unsyncedPacksMax = 64
+	// queueGarbage selects no further pack once it has examined this many packs, or selected packs with this many
+	// records.
+	eraseQueuePacksMax, eraseQueueRecordsMax = 256, 256 << 10
+)
+
+// runPhase calls work until it returns false, and reports whether the time ran out first. It makes at least one call.
+func (s *Store) runPhase(work func() (more bool)) (isUnfinished bool) {
+	for began := time.Now(); work(); {
+		if time.Since(began) > s.opts.phaseTimeMax {
+			return true
+		}
+	}
+	return false
+}
+
+// erasure is a record whose hole may not be durable yet.
+type erasure struct {
+	record
+	hash *block.Hash // nil if the header could not be verified
+}
+
+// Remove makes a block invisible, and erases its records if it may. Maintain erases the others later.
+func (s *Store) Remove(dir durable.Dir, h block.Hash) error {
+	defer s.lockBlocks(h)()
+	return s.removeRecords(dir, h, s.lookUp(h))
+}
+
+// removeRecords retires those of the candidates that belong to block h, and tries to erase them. It also ends
+// the block's quarantine. The caller must have locked the block.
+//
+// The candidates must be ordered oldest first. The newest live record is the block's content, so in any other
+// order a concurrent read, or an error halfway, would bring back older content.
+func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record) error {
+	for _, r := range candidates {
+		if r.state != live {
+			continue
+		}
+
+		// Only the header tells which block a record belongs to. If it is missing, damaged or inaccessible,
+		// there is no evidence that the bytes may be destroyed, so the record is only dropped from the table.
+		// An error would let one bad pack hold up all removals. Other errors, such as a lack of descriptors,
+		// may be temporary, and are returned so that the removal is repeated.
+		f, err := s.openRecord(dir, r, os.O_RDONLY)
+		switch {
+		case mayHaveBadSector(err):
+			s.abandon(h, r)
+			continue
+		case isUnverifiable(err), errors.Is(err, fs.ErrPermission):
+			s.forget(&h, r)
+			continue
+		case err != nil:
+			return err
+		}
+		f.Close()
+
+		// Retiring hides the record, and completes the removal for the caller. The erasure may follow later.
+		if f.head.hash == h && s.retire(h, r) {
+			r.state = dead
+			_ = s.erase(dir, r) // Maintain tries again, and reports the error
+			s.limitUnsyncedPacks(dir, s.packOf(r))
+		}
+	}
+
+	// The block has been removed or has a new record, so its damaged copies are no longer worth keeping.
+	s.releaseQuarantined(h)
+	return nil
+}
+
+// limitUnsyncedPacks syncs the holes of a pack if too many other packs are waiting for that. Removals thus slow down
+// to the rate at which the disk can make them durable.
+func (s *Store) limitUnsyncedPacks(dir durable.Dir, p *pack) {
+	s.mu.Lock()
+	isOverLimit := slices.Index(s.unsynced, p) >= s.opts.unsyncedPacksMax
+	s.mu.Unlock()
+	if isOverLimit {
+		_ = s.commitPackErasures(dir, p) // Maintain tries again, and reports the error
+	}
+}
+
+// isErasableLocked reports whether a record is garbage that no older garbage of its block precedes. Otherwise a crash
+// could leave only the older record, which would then count as the block's content.
+func (s *Store) isErasableLocked(r record) bool {
+	if r.state != torn && r.state != dead {
+		return false
+	}
+	for _, other := range s.table.lookUp(r.key) {
+		if other.state != live {
+			return other == r
+		}
+	}
+	return false
+}
+
+// erase punches a hole in place of a torn or dead record. It returns nil if that has to wait for older garbage,
+// for the end of a hold, or for the removal of a hard link; Maintain then tries again. No other function
+// destroys a record.
+func (s *Store) erase(dir durable.Dir, r record) error {
+	s.mu.Lock()
+	p := s.packs[r.slot]
+	isErasable := s.isErasableLocked(r)
+	s.mu.Unlock()
+	if !isErasable || s.opts.IsHeld() {
+		return nil
+	}
+
+	// The pack holds other blocks too, and another program may have changed it. The header is therefore
+	// verified again, through the descriptor that will punch the hole. A torn record may lack its last pages,
+	// so only the first one is required.
+	f, err := s.openPack(dir, record{slot: r.slot, page: r.page, pages: 1}, os.O_RDWR)
+	if err == nil {
+		defer f.Close()
+		err = s.readHeader(&f, r)
+	}
+
+	done := erasure{record: r}
+	switch {
+	case isUnverifiable(err): // nothing is punched, but an earlier hole may still need its sync
+	case err != nil:
+		return err
+	case s.noteLinks(p, f.stat):
+		// The other link may be somebody's backup, which would get the hole too.
+		return nil
+	default:
+		if err := s.punchRecord(f, r); err != nil {
+			return err
+		}
+		done.hash = &f.head.hash
+	}
+
+	// The record stays in the table until its hole is durable, and so keeps newer garbage of its block from
+	// being erased first. The lock was released for the I/O, so a concurrent call may have recorded the erasure
+	// already.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now, ok := s.table.get(r); ok && now == r {
+		done.state = erased
+		s.putLocked(done.record)
+		s.addErasuresLocked(p, done)
+		if mayHaveBadSector(err) {
+			p.addUnerased(r)
+		}
+	}
+	return nil
+}
+
+// punchRecord destroys the bytes of a record, whose header has been read through f.
+func (s *Store) punchRecord(f recordFile, r record) error {
+	isGarbage := r.state == torn || r.state == dead
+	matchesHeader := f.page == r.page && f.head.pages() == r.pages && s.table.keyOf(f.head.hash) == r.key
+	err := cmp.Or(
+		s.assert(isGarbage, "only a torn or dead record is erased"),
+		s.assert(matchesHeader, "a hole covers exactly the record whose header was verified"),
+		s.assert(f.stat.Nlink <= 1, "no hole is punched in a pack with other hard links"),
+	)
+	if err != nil {
+		return err
+	}
+	return step("punch", func() error { return eraseRange(f, offsetOf(r.page), offsetOf(r.end())) })
+}
+
+func (s *Store) addErasuresLocked(p *pack, erasures ...erasure) {
+	if len(p.erasures) == 0 {
+		s.unsynced = append(s.unsynced, p)
+	}
+	p.erasures = append(p.erasures, erasures...)
+}
+
+func (s *Store) listUnsynced() []*pack {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.unsynced)
+}
+
+// noteLinks records and reports whether a pack has other hard links.
+func (s *Store) noteLinks(p *pack, stat unix.Stat_t) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.isLinked = stat.Nlink > 1
+	return p.isLinked
+}
+
+// eraseRange punches a hole. It writes zeros instead on a file system that has no holes, or no space to split an
+// extent.
+func eraseRange(f recordFile, from, to int64) error {
+	err := punchHole(f.File, from, to-from)
+	if !errors.Is(err, errors.ErrUnsupported) && !durable.IsOutOfSpace(err) {
+		return err
+	}
+
+	// The header goes last, so that an interrupted erasure can be repeated.
+	for at := to - PageSize; at >= from; at -= PageSize {
+		if _, err := f.WriteAt(zeroPage[:max(0, min(PageSize, f.stat.Size-at))], at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// LinkedGarbage returns the size of the records that cannot be erased because their packs have other hard links.
+func (s *Store) LinkedGarbage() (size int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.packs {
+		if p.isLinked {
+			size += p.garbage
+		}
+	}
+	return size
+}
+
+// Maintain does a bounded amount of deferred work, and reports whether more may be waiting: it erases garbage, syncs
+// the holes, deletes empty packs and saves the index. It should be called every few seconds, and does not access an
+// idle disk.
+func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err error) {
+	s.maintainMu.Lock()
+	defer s.maintainMu.Unlock()
+	eraseErr := s.eraseDeferred(ctx, dir)
+	hadErasures := len(s.listUnsynced()) > 0
+	moreSyncs, err := s.commitErasures(dir)
+	if err != nil {
+		return false, err
+	}
+	moreRemovals, removeErr := s.removeEmptyPacks(ctx, dir)
+	s.saveIndex(dir)
+
+	// The erasure of a record can allow that of a newer one. A rewrite of the index can wait for the next tick.
+	hasGarbage := len(s.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
+	moreErasures := len(s.eraseQueue) > 0 || (hadErasures && hasGarbage)
+	return moreErasures || moreSyncs || moreRemovals, errors.Join(eraseErr, removeErr)
+}
+
+// NeedsMaintenance reports whether Maintain or RetryScans has work to do. It needs no I/O.
+func (s *Store) NeedsMaintenance() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.packs {
+		if p.garbage > 0 || p.scanErr != nil || p.needsRemoval() || p.needsStamp() {
+			return true
+		}
+	}
+	return len(s.unsynced) > 0 || len(s.unsaved) > 0 || s.indexIsStale || s.rewrite != nil
+}
+
+func (p *pack) needsRemoval() bool {
+	return p.records+p.quarantined == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
+}
+
+func (p *pack) needsStamp() bool { return p.isChanged && !p.isSuspect && p.scanErr == nil }
+
+// Close syncs the holes and saves the index, so that the next Open scans nothing. It erases nothing, because a node
+// that has failed to start may not have begun its recovery hold. Without Close, the store is left as after a crash.
+//
+// Cost: about 128 syncs at most. A rewrite of the index is abandoned if it has more than 128 MiB left to read.
+func (s *Store) Close(dir durable.Dir) error {
+	s.maintainMu.Lock()
+	defer s.maintainMu.Unlock()
+	defer s.abandonRewrite(dir)
+	for _, p := range s.listUnsynced() {
+		if err := s.commitPackErasures(dir, p); err != nil {
+			return err
+		}
+	}
+	if err := s.failureErr(); err != nil {
+		return err
+	}
+	s.saveIndex(dir)
+
+	// If the old index is stale or cannot be appended to, only the new one can remember the deferred removals.
+	for s.rewrite != nil && s.rewrite.remainingBytes() <= s.opts.rewriteAtCloseMax {
+		s.saveIndex(dir)
+	}
+	return nil
+}
+
+// eraseDeferred erases some garbage in the order of the disk, and returns the first error.
+func (s *Store) eraseDeferred(ctx context.Context, dir durable.Dir) (first error) {
+	if s.opts.IsHeld() {
+		s.eraseQueue = nil
+		return nil
+	}
+	if len(s.eraseQueue) == 0 {
+		s.queueGarbage(dir)
+	}
+
+	s.runPhase(func() bool {
+		if len(s.eraseQueue) == 0 || ctx.Err() != nil || len(s.listUnsynced()) >= 2*s.opts.unsyncedPacksMax {
+			return false
+		}
+		r := s.eraseQueue[0]
+		s.eraseQueue = s.eraseQueue[1:]
+		if err := s.erase(dir, r); err != nil { // one bad pack must not hold up the others
+			s.eraseQueue = slices.DeleteFunc(s.eraseQueue, func(other record) bool { return other.slot == r.slot })
+			first = cmp.Or(first, err)
+		}
+		return true
+	})
+	return first
+}
+
+// queueGarbage fills s.eraseQueue from the next packs that have garbage. That takes a pass over the table, so the queue
+// is long enough for many calls of Maintain. The packs take turns, because some may never lose their garbage.
+func (s *Store) queueGarbage(dir durable.Dir) {
+	packs := s.selectPacks(func(p *pack) bool { return p.garbage > 0 })
+	next := max(0, slices.IndexFunc(packs, func(p *pack) bool { return p.slot >= s.eraseFrom }))
+	packs = slices.Concat(packs[next:], packs[:next])
+
+	isSelected, records := map[uint32]bool{}, 0
+	for i, p := range packs {
+		if i == eraseQueuePacksMax || records >= eraseQueueRecordsMax {
+			break
+		}
+		s.eraseFrom = p.slot + 1
+		if stat, _ := dir.Stat(p.path); !s.noteLinks(p, stat) { // erase deals with a missing file
+			isSelected[p.slot] = true
+			s.mu.Lock()
+			records += p.records
+			s.mu.Unlock()
+		}
+	}
+
+	s.eraseQueue = nil
+	if len(isSelected) > 0 {
+		s.eraseQueue = s.selectRecords(func(r record) bool {
+			return r.state != live && isSelected[r.slot] && s.isErasableLocked(r)
+		})
+		slices.SortFunc(s.eraseQueue, comparePositions)
+	}
+}
+
+// commitErasures calls commitPackErasures for the packs that have waited longest, and reports whether any are left.
+func (s *Store) commitErasures(dir durable.Dir) (more bool, err error) {
+	if packs := s.listUnsynced(); len(packs) > 0 {
+		more = s.runPhase(func() bool {
+			err = s.commitPackErasures(dir, packs[0])
+			packs = packs[1:]
+			return err == nil && len(packs) > 0
+		})
+	}
+	return more, cmp.Or(err, s.failureErr())
+}
+
+// commitPackErasures makes the holes of a pack durable, and drops their records from the table.
+func (s *Store) commitPackErasures(dir durable.Dir, p *pack) (err error) {
+	s.mu.Lock()
+	batch := p.erasures
+	p.erasures = nil
+	s.unsynced = slices.DeleteFunc(s.unsynced, func(other *pack) bool { return other == p })
+	s.mu.Unlock()
+
+	if len(batch) > 0 && !s.opts.NoSync {
+		err = s.syncHoles(dir, p)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		s.addErasuresLocked(p, batch...)
+		return err
+	}
+	for _, e := range batch {
+		s.deleteLocked(e.record)
+		if e.hash != nil {
+			s.logLocked(*e.hash, e.record)
+		} else {
+			p.isSuspect = true // so that the next Open drops the entry
+		}
+	}
+	return nil
+}
+
+func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
+	f, err := dir.Open(p.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if isUnverifiable(err) { // one pack must not hold up all erasures
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		p.isSuspect = true
+		return nil
+	} else if err != nil {
+		return hideSecret(err)
+	}
+	defer f.Close()
+	return s.runPackSync(p, func() error { return durable.SyncData(f) })
+}
+
+// removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.
+func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more bool, first error) {
+	packs := s.selectPacks((*pack).needsRemoval)
+	more = s.runPhase(func() bool {
+		if len(packs) == 0 || ctx.Err() != nil {
+			return false
+		}
+		p := packs[0]
+		packs = packs[1:]
+
+		hasData, err := holdsData(dir, p.path)
+		if err == nil && !hasData {
+			err = s.removePack(dir, p)
+		}
+		first = cmp.Or(first, err)
+
+		// Without a stamp, the next Open scans whatever remains.
+		s.mu.Lock()
+		s.indexIsStale = s.indexIsStale || (hasData && p.stamp != 0)
+		p.isSettled = true
+		p.isSuspect = true
+		p.stamp = 0
+		s.mu.Unlock()
+		return true
+	})
+	return more, first
+}
+
+// removePack deletes the file of an empty pack.
+func (s *Store) removePack(dir durable.Dir, p *pack) error {
+	// Zeros alone are not enough: a record that is about to be appended would be acknowledged in a deleted file.
+	s.mu.Lock()
+	hasRecords := p.records != 0 || p.quarantined != 0 || p.liveBytes != 0 || p.garbage != 0
+	mayGetRecords := p.isActive || p.appends != 0 || p.file != nil
+	s.mu.Unlock()
+	if err := s.assert(!hasRecords && !mayGetRecords, "only a pack that is out of use is deleted"); err != nil {
+		return err
+	}
+	return step("remove", func() error { return dir.Remove(p.path) })
+}

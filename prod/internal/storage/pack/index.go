@@ -1,0 +1,359 @@
+package pack
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"granary/core/store/block"
+	"granary/prod/internal/system/durable"
+)
+
+// The index is a log of entries, each of which is valid on its own:
+//
+//	hash(32) | be64 pack ID | be32 page | be32 pages | be32 kind | be32 CRC-32C of the preceding bytes
+//
+// The kind is the new state of a record, where erased means that the record is gone, or kindStamp.
+const (
+	indexName = "INDEX"
+	entrySize = 56
+	kindStamp = 4 // the hash begins with the result of computeStamp
+
+	// smallWriteMax is how much may be added to the index at a time without regard to free space, in bytes.
+	smallWriteMax = 1 << 20
+	// indexExtentSize is the unit in which space is reserved for an index that is at least this large, in bytes.
+	indexExtentSize = 2 << 20
+	// indexReadAhead is how much of the index is requested at a time, in bytes.
+	indexReadAhead = 8 << 20
+	// slackMax is the number of obsolete entries that never justify a rewrite.
+	slackMax = 4096
+)
+
+type indexEntry struct {
+	hash              block.Hash
+	packID            uint64
+	page, pages, kind uint32
+}
+
+func (e indexEntry) appendTo(raw []byte) []byte {
+	start := len(raw)
+	raw = binary.BigEndian.AppendUint64(append(raw, e.hash[:]...), e.packID)
+	raw = binary.BigEndian.AppendUint32(raw, e.page)
+	raw = binary.BigEndian.AppendUint32(raw, e.pages)
+	raw = binary.BigEndian.AppendUint32(raw, e.kind)
+	return binary.BigEndian.AppendUint32(raw, crc32.Checksum(raw[start:], castagnoli))
+}
+
+// parseEntry decodes entrySize bytes.
+func parseEntry(raw []byte) (e indexEntry, ok bool) {
+	e = indexEntry{block.Hash(raw), binary.BigEndian.Uint64(raw[32:]), binary.BigEndian.Uint32(raw[40:]),
+		binary.BigEndian.Uint32(raw[44:]), binary.BigEndian.Uint32(raw[48:])}
+	isRecord := e.kind <= uint32(erased) && e.page < pagesMax && e.pages > 0 && e.pages < 1<<18
+	isIntact := binary.BigEndian.Uint32(raw[52:]) == crc32.Checksum(raw[:52], castagnoli)
+	return e, (isRecord || e.kind == kindStamp) && isIntact
+}
+
+// computeStamp summarizes a pack's file together with the digest of its records. If Open arrives at the stamp that the
+// index has, then no entry of the pack is missing or damaged, and the file has not changed since.
+func computeStamp(stat unix.Stat_t, digest uint64) uint64 {
+	for _, field := range []uint64{uint64(stat.Ino), uint64(stat.Size), uint64(stat.Mtim.Nano())} {
+		digest = mix(digest ^ field)
+	}
+	return digest
+}
+
+// expireStamps gives a pack a modification time that it has never had, so that no existing index has a valid stamp for
+// it. The time has a random part, because a power cut can undo an earlier change.
+func expireStamps(f *os.File) error {
+	const resolutionMax = 2 * time.Second // of FAT
+	stat, err := statFile(f)
+	if err != nil {
+		return err
+	}
+	later := stat.Mtim.Nano() + int64(resolutionMax+rand.N(time.Second))
+	return unix.Futimes(int(f.Fd()), []unix.Timeval{unix.NsecToTimeval(stat.Atim.Nano()), unix.NsecToTimeval(later)})
+}
+
+func (p *pack) stampEntry() indexEntry {
+	e := indexEntry{packID: p.id, kind: kindStamp}
+	binary.BigEndian.PutUint64(e.hash[:], p.stamp)
+	return e
+}
+
+func (s *Store) indexPath() string { return filepath.Join(s.opts.Dir, indexName) }
+
+func (s *Store) logLocked(h block.Hash, r record) {
+	s.unsaved = indexEntry{h, s.packs[r.slot].id, r.page, r.pages, uint32(r.state)}.appendTo(s.unsaved)
+}
+
+func (s *Store) unsavedSize() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.unsaved)
+}
+
+func (s *Store) recordOf(p *pack, e indexEntry) record {
+	return record{key: s.table.keyOf(e.hash), slot: p.slot, page: e.page, pages: e.pages, state: state(e.kind)}
+}
+
+// noteEntry widens the part of the index file that has the live records of a pack.
+func (p *pack) noteEntry(e indexEntry, offset int64) {
+	if e.kind != uint32(live) {
+		return
+	}
+	if p.indexTo == 0 || offset < p.indexFrom {
+		p.indexFrom = offset
+	}
+	p.indexTo = max(p.indexTo, offset+entrySize)
+}
+
+// readIndex passes the entries between two offsets of the index file to visit, many at a time, and returns the size of
+// the file. It skips whatever it cannot read.
+func (s *Store) readIndex(dir durable.Dir, from, to int64, visit func(entries []byte, offset int64)) int64 {
+	f, err := dir.Open(s.indexPath())
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	stat, _ := statFile(f)
+	to = min(to, stat.Size)
+	chunk := make([]byte, max(0, min(to-from, 4096*entrySize)))
+	for requested := from; from < to; from += int64(len(chunk)) {
+		// On a busy hard disk, each of the kernel's own small requests would wait for several seeks.
+		if requested < min(to, from+indexReadAhead) {
+			prefetch(f, requested, min(indexReadAhead, to-requested))
+			requested += indexReadAhead
+		}
+		n, _ := f.ReadAt(chunk[:min(int64(len(chunk)), to-from)], from)
+		visit(chunk[:n-n%entrySize], from)
+	}
+	if s.opts.Cache.isActive() {
+		dropCache(f, 0, 0)
+	}
+	return stat.Size
+}
+
+// forEachEntryLocked calls visit for the valid entries that concern an existing pack.
+func (s *Store) forEachEntryLocked(entries []byte, offset int64, visit func(p *pack, e indexEntry, offset int64)) {
+	for at := 0; at < len(entries); at += entrySize {
+		e, ok := parseEntry(entries[at:])
+		if p := s.byID[e.packID]; ok && p != nil {
+			visit(p, e, offset+int64(at))
+		}
+	}
+}
+
+// loadIndex replays the index. It runs before the store is shared.
+//
+// Inserting each entry at its place in a large table would miss the CPU's cache many times. The entries are therefore
+// only appended to their buckets at first, and then replayed one bucket at a time.
+func (s *Store) loadIndex(dir durable.Dir) {
+	s.indexSize = s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, offset int64) {
+		s.opts.OnProgress()
+		s.forEachEntryLocked(entries, offset, func(p *pack, e indexEntry, offset int64) {
+			if e.kind == kindStamp {
+				p.stamp = binary.BigEndian.Uint64(e.hash[:])
+				return
+			}
+			r := s.recordOf(p, e)
+			s.table.buckets[r.key>>32] = append(s.table.buckets[r.key>>32], r.compress())
+			p.noteEntry(e, offset)
+		})
+	})
+
+	var order []uint64
+	var scratch []packedRecord
+	for bucket := range s.table.buckets {
+		log := s.table.buckets[bucket]
+		if len(log) == 0 {
+			continue
+		}
+
+		// Sort by key, but keep the entries of each key in the order of the index.
+		order = order[:0]
+		for i, entry := range log {
+			order = append(order, uint64(entry.tag)<<32|uint64(i))
+		}
+		slices.Sort(order)
+
+		scratch = slices.Grow(scratch, len(log))
+		s.table.buckets[bucket] = scratch
+		for _, item := range order {
+			s.replayEntry(log[uint32(item)].expand(bucket))
+		}
+		s.table.buckets[bucket] = append([]packedRecord(nil), s.table.buckets[bucket]...)
+		s.opts.OnProgress()
+	}
+}
+
+func (s *Store) replayEntry(r record) {
+	switch {
+	case r.state == erased:
+		s.deleteLocked(r)
+	case s.table.appendIfLast(r):
+		s.packs[r.slot].account(r, 1)
+	default:
+		s.putLocked(r)
+	}
+}
+
+// saveIndex stamps the packs that have changed, writes the unsaved entries, and performs one step of a rewrite if that
+// is needed. A failure only makes the next Open slower.
+func (s *Store) saveIndex(dir durable.Dir) {
+	for _, p := range s.selectPacks((*pack).needsStamp) {
+		s.stampPack(dir, p)
+	}
+	s.mu.Lock()
+	needed := s.countNeededEntriesLocked() * entrySize
+	isStale := s.indexIsStale
+	isSaved := len(s.unsaved) == 0
+	s.mu.Unlock()
+	if isSaved && !isStale && s.rewrite == nil {
+		return
+	}
+
+	// Another link belongs to a backup, whose index must not learn of later removals.
+	stat, _ := dir.Stat(s.indexPath())
+	isBloated := s.indexSize > 2*needed+slackMax*entrySize
+	canAppend := stat.Nlink <= 1 && s.indexErr == nil
+	needsRewrite := isStale || isBloated || !canAppend
+	err := step("index", func() error {
+		if s.rewrite == nil && needsRewrite && s.opts.HasRoom(needed) {
+			s.beginRewrite(stat.Size)
+		}
+		if s.rewrite == nil {
+			return s.appendIndex(dir)
+		}
+
+		isDone, err := s.continueRewrite(dir)
+		switch {
+		case err != nil:
+			s.abandonRewrite(dir)
+			return err
+		case isDone:
+			return nil
+		case canAppend:
+			return s.appendIndex(dir) // a crash or a stop may come before the end of the rewrite
+		}
+		return s.indexErr
+	})
+	if err != nil && s.indexErr == nil {
+		s.opts.Warn("cannot save the index of the packs, so the next start may be slow", "err", err)
+	}
+	s.indexErr = err
+}
+
+// countNeededEntriesLocked estimates the number of entries that a rewrite keeps.
+func (s *Store) countNeededEntriesLocked() int64 {
+	count := s.table.len + len(s.packs)
+	for _, p := range s.packs {
+		count += 2 * len(p.unerased) // a live and a dead entry
+	}
+	return int64(count)
+}
+
+// stampPack logs a stamp, provided that the file's size and time go with the records in the table.
+func (s *Store) stampPack(dir durable.Dir, p *pack) {
+	s.mu.Lock()
+	digest := p.digest
+	next := p.next
+	isIdle := p.appends == 0
+	hasGarbage := p.garbage > 0
+	s.mu.Unlock()
+
+	// A deferred removal leaves no trace in the pack, so an index from before it would stay valid beside this one.
+	// No sync is needed: if the new time is lost, so is the stamp.
+	if hasGarbage {
+		f, err := dir.Open(p.path)
+		if err != nil {
+			return
+		}
+		if errors.Join(expireStamps(f), f.Close()) != nil {
+			return
+		}
+	}
+	stat, err := dir.Stat(p.path)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isQuiet := isIdle && p.appends == 0 && p.next == next && p.digest == digest && !p.isSuspect
+	isQuiet = isQuiet && s.failureErr() == nil // or else the file has a record that the table lacks
+	if err == nil && isQuiet && uint64(stat.Ino) == p.inode && stat.Size == p.size {
+		p.stamp, p.isChanged = computeStamp(stat, digest), false
+		s.unsaved = p.stampEntry().appendTo(s.unsaved)
+	}
+}
+
+// appendIndex adds the unsaved entries to the index file.
+func (s *Store) appendIndex(dir durable.Dir) error {
+	s.mu.Lock()
+	entries := s.unsaved
+	s.mu.Unlock()
+	if len(entries) == 0 {
+		return nil
+	}
+	if len(entries) > smallWriteMax && !s.opts.HasRoom(int64(len(entries))) {
+		return unix.ENOSPC
+	}
+
+	f, err := dir.OpenFile(s.indexPath(), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	stat, err := statFile(f)
+	if err != nil {
+		return err
+	} else if stat.Nlink > 1 {
+		return errors.New("the index has other hard links, and there is no room for a copy")
+	}
+	offset := stat.Size - stat.Size%entrySize
+
+	// Small appends between those to the packs would scatter the index, and a start would need a seek for every few
+	// pages of it.
+	end := offset + int64(len(entries))
+	if end/indexExtentSize > offset/indexExtentSize && s.opts.HasRoom(indexExtentSize) {
+		preallocate(f, end-end%indexExtentSize, indexExtentSize)
+	}
+	if _, err := f.WriteAt(entries, offset); err != nil {
+		return err
+	}
+	s.indexSize = end
+	if s.rewrite != nil {
+		s.rewrite.appended = append(s.rewrite.appended, entries...)
+	}
+
+	s.mu.Lock()
+	s.forEachEntryLocked(entries, offset, (*pack).noteEntry)
+	s.unsaved = append([]byte(nil), s.unsaved[len(entries):]...)
+	s.mu.Unlock()
+	return s.syncIndex(f)
+}
+
+// syncIndex bounds the scan after a power failure. Its own failure does not endanger any record.
+func (s *Store) syncIndex(f *os.File) error {
+	if s.opts.NoSync {
+		return nil
+	}
+	return durable.SyncData(f)
+}
+
+func (s *Store) isEntryCurrentLocked(p *pack, e indexEntry) bool {
+	if e.kind == kindStamp {
+		return e == p.stampEntry()
+	}
+	if _, ok := p.unerased[e.page]; ok {
+		return true // all entries of the page, because the last one may name another block with the same key
+	}
+	r := s.recordOf(p, e)
+	now, ok := s.table.get(r)
+	return ok && now == r
+}

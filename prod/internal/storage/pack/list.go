@@ -1,0 +1,319 @@
+package pack
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"slices"
+	"time"
+
+	"granary/core/store/block"
+	"granary/prod/internal/system/durable"
+)
+
+const (
+	// walkPageMax is the number of records in a page of Walk.
+	walkPageMax = 32 << 10
+	// listGroupShards is the number of shards for which List reads the index at a time.
+	listGroupShards = 16
+	// searchStatTTL is how long OmitStored relies on the size of a pack.
+	searchStatTTL = time.Minute
+)
+
+// List returns the hashes that begin with the byte shard, in no particular order, and perhaps repeatedly.
+//
+// Cost: a sequential read of the index, which also serves the first calls for up to 15 following shards.
+func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
+	return s.listRecords(dir, s.selectLive(shard), shard)
+}
+
+// CheckListing returns a read error that may have kept a block out of listed, the result of List for a shard.
+func (s *Store) CheckListing(dir durable.Dir, shard byte, listed []block.Hash) error {
+	if err := s.ScanError(dir); durable.IsReadError(err) {
+		return err
+	}
+
+	// List omits a record if it can read neither its index entry nor its header.
+	isListed := make(map[key]bool, len(listed))
+	for _, h := range listed {
+		isListed[s.table.keyOf(h)] = true
+	}
+	for _, r := range s.selectLive(shard) {
+		if isListed[r.key] {
+			continue
+		}
+		if f, err := s.openRecord(dir, r, os.O_RDONLY); err == nil {
+			f.Close()
+		} else if durable.IsReadError(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) selectLive(shard byte) []record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.table.appendShard(nil, int(shard), func(r record) bool { return r.state == live })
+}
+
+// OmitStored returns those of the given blocks of a shard that have no record, and perhaps some that compaction moves
+// meanwhile. Like MayHave, it compares only keys. The records of a pack that could not be opened do not count.
+//
+// Calls for ascending shards count as one search, which checks the size of each pack only once a minute, unless
+// another operation finds the pack deleted or truncated.
+func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) (rest []block.Hash) {
+	s.mu.Lock()
+	if shard <= s.searchedShard || time.Since(s.searchBegan) > searchStatTTL {
+		s.search, s.searchBegan = s.search+1, time.Now()
+	}
+	s.searchedShard = shard
+	s.mu.Unlock()
+
+	isStored := func(r record) bool { return r.state == live && s.isWithinFile(dir, r) }
+	for _, h := range hashes {
+		if !slices.ContainsFunc(s.lookUp(h), isStored) {
+			rest = append(rest, h)
+		}
+	}
+	return rest
+}
+
+// isWithinFile reports whether the pack of a record has been scanned, and is long enough to contain the record.
+func (s *Store) isWithinFile(dir durable.Dir, r record) bool {
+	s.mu.Lock()
+	p := s.packs[r.slot]
+	search := s.search
+	expected := p.size
+	isScanned := p.scanErr == nil || p.unread != nil
+	isComplete := p.lacking == 0 && p.completeIn == search
+	s.mu.Unlock()
+	if !isScanned || isComplete {
+		return isScanned
+	}
+
+	size := measurePack(dir, p)
+	if size >= expected {
+		s.mu.Lock()
+		p.completeIn = search
+		s.mu.Unlock()
+	}
+	return !isCutOff(r, size)
+}
+
+// measurePack returns the size of a pack's file, which is 0 if it is missing, and unlimited after any other error.
+func measurePack(dir durable.Dir, p *pack) int64 {
+	stat, err := dir.Stat(p.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return math.MaxInt64 // Read reports the error
+	}
+	return stat.Size
+}
+
+// readShardEntries passes the index entries of a shard to search, which reports whether it has found all that it needs.
+//
+// Callers list the shards in order, so the entries of the next shards are kept until they are used. They can be
+// incomplete by then, but not wrong, because a place in a pack never gets another hash.
+func (s *Store) readShardEntries(dir durable.Dir, shard byte, search func(entries []byte) bool) {
+	s.mu.Lock()
+	kept := s.listAhead[shard]
+	delete(s.listAhead, shard)
+	s.mu.Unlock()
+	if search(kept) {
+		return
+	}
+
+	group := map[byte][]byte{}
+	s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, _ int64) {
+		for entry := range slices.Chunk(entries, entrySize) {
+			if other := entry[0]; other >= shard && int(other-shard) < listGroupShards {
+				group[other] = append(group[other], entry...)
+			}
+		}
+	})
+	search(group[shard])
+	delete(group, shard)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.listAhead = group
+}
+
+// listRecords returns the hashes of records that were live, even if compaction has moved them since.
+func (s *Store) listRecords(dir durable.Dir, records []record, shard byte) (hashes []block.Hash) {
+	for len(records) > 0 {
+		found := s.identify(dir, slices.Clone(records), math.MaxInt64, func(search func([]byte) bool) {
+			s.readShardEntries(dir, shard, search)
+		})
+		for _, at := range found {
+			hashes = append(hashes, at.Hash)
+		}
+		if len(found) == len(records) {
+			break
+		}
+		records = s.findSuccessors(records)
+	}
+	return hashes
+}
+
+// findSuccessors returns the live records that may have replaced some of the given ones.
+func (s *Store) findSuccessors(records []record) (successors []record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range records {
+		if now, ok := s.table.get(r); ok && now == r {
+			continue
+		}
+		for _, other := range s.table.lookUp(r.key) {
+			if other.state == live && other.position() > r.position() {
+				successors = append(successors, other)
+			}
+		}
+	}
+	return successors
+}
+
+// Position is the place of a record in a walk. It stays valid when the store is reopened.
+type Position struct {
+	Pack   uint64 // never zero
+	Offset int64
+	Hash   block.Hash
+}
+
+// Walk returns some records that follow a position, or none at the end. It begins at the zero Position, and visits the
+// packs from the newest to the oldest, so that writes cannot prolong it. It can therefore miss a record that
+// compaction verifies and moves meanwhile.
+func (s *Store) Walk(dir durable.Dir, after Position) []Position {
+	packs := s.selectPacks(func(p *pack) bool { return p.records > 0 && (after.Pack == 0 || p.rank() <= after.Pack) })
+	for len(packs) > 0 {
+		count, from, to := s.groupForWalk(packs)
+		oldest, newest := packs[len(packs)-count], packs[len(packs)-1]
+		packs = packs[:len(packs)-count]
+
+		isResumed := newest.rank() == after.Pack
+		records := s.selectRecords(func(r record) bool {
+			return oldest.slot <= r.slot && r.slot <= newest.slot && r.state == live &&
+				!(isResumed && r.slot == newest.slot && offsetOf(r.page) <= after.Offset)
+		})
+		slices.SortFunc(records, func(a, b record) int {
+			return cmp.Or(cmp.Compare(b.slot, a.slot), cmp.Compare(a.page, b.page))
+		})
+		for page := range slices.Chunk(records, s.opts.walkPageMax) {
+			if found := s.identifyInRange(dir, page, from, to); len(found) > 0 {
+				return found
+			}
+		}
+	}
+	return nil
+}
+
+// groupForWalk returns how many of the last packs it takes to fill a page of Walk, and the part of the index file that
+// has their records. A page for each pack would cost a pass over the table for each.
+func (s *Store) groupForWalk(packs []*pack) (count int, from, to int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from = math.MaxInt64
+	for records := 0; count < len(packs) && records < s.opts.walkPageMax; count++ {
+		p := packs[len(packs)-1-count]
+		records += p.records
+		if p.indexTo > 0 {
+			from, to = min(from, p.indexFrom), max(to, p.indexTo)
+		}
+	}
+	return count, from, to
+}
+
+// identifyInRange is identify for records whose entries lie between two offsets of the index. It takes a bounded time.
+func (s *Store) identifyInRange(dir durable.Dir, records []record, from, to int64) []Position {
+	return s.identify(dir, records, s.opts.phaseTimeMax, func(search func([]byte) bool) {
+		s.readIndex(dir, from, to, func(entries []byte, _ int64) { search(entries) })
+	})
+}
+
+// identify returns the positions and hashes of live records, in their order, without those that have disappeared. The
+// table has no hashes, so they come from the entries that readEntries passes to search or, failing that, from the
+// headers. Once it has read headers for headerTimeMax, it returns only the records so far, but at least one.
+func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.Duration,
+	readEntries func(search func(entries []byte) (isComplete bool))) []Position {
+	records = s.omitCutOff(dir, records)
+	if len(records) == 0 {
+		return nil
+	}
+	type place struct {
+		packID uint64
+		page   uint32
+	}
+	wanted, found := make(map[place]int, len(records)), make([]Position, len(records))
+	s.mu.Lock()
+	packs, unsaved := s.packs, s.unsaved // taken first, because entries move from there to the file
+	s.mu.Unlock()
+	for i, r := range records {
+		wanted[place{packs[r.slot].id, r.page}] = i
+	}
+
+	search := func(entries []byte) bool {
+		for ; len(entries) > 0; entries = entries[entrySize:] {
+			e, ok := parseEntry(entries)
+			i, isWanted := wanted[place{e.packID, e.page}]
+			if ok && isWanted && e.kind == uint32(live) && s.table.keyOf(e.hash) == records[i].key {
+				found[i] = Position{packs[records[i].slot].rank(), offsetOf(e.page), e.hash}
+				delete(wanted, place{e.packID, e.page})
+			}
+		}
+		return len(wanted) == 0
+	}
+	search(unsaved)
+	readEntries(search)
+
+	began := time.Now()
+	for i, r := range records {
+		if found[i].Pack != 0 {
+			continue
+		}
+		if h, ok := s.restoreEntry(dir, r); ok {
+			found[i] = Position{packs[r.slot].rank(), offsetOf(r.page), h}
+			if time.Since(began) > headerTimeMax {
+				found = found[:i+1]
+				break
+			}
+		}
+	}
+	return slices.DeleteFunc(found, func(at Position) bool { return at.Pack == 0 })
+}
+
+// omitCutOff drops the records whose packs have been deleted or truncated. They stay in the table, in case the files
+// are put back.
+func (s *Store) omitCutOff(dir durable.Dir, records []record) []record {
+	sizes := map[uint32]int64{}
+	return slices.DeleteFunc(records, func(r record) bool {
+		size, ok := sizes[r.slot]
+		if !ok {
+			size = measurePack(dir, s.packOf(r))
+			sizes[r.slot] = size
+		}
+		return isCutOff(r, size)
+	})
+}
+
+// restoreEntry reads the hash of a live record that the index has lost, and logs it again.
+func (s *Store) restoreEntry(dir durable.Dir, r record) (h block.Hash, ok bool) {
+	f, err := s.openRecord(dir, r, os.O_RDONLY)
+	if (err == errBlank || err == errDamaged) && uint64(f.stat.Ino) == s.packOf(r).inode {
+		s.forget(nil, r)
+	}
+	if err != nil {
+		return h, false
+	}
+	f.Close()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now, ok := s.table.get(r); !ok || now != r {
+		return h, false
+	}
+	s.logLocked(f.head.hash, r)
+	s.packs[r.slot].isChanged = true // its stamp may be lost too
+	return f.head.hash, true
+}

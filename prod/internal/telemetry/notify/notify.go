@@ -1,0 +1,293 @@
+// Package notify delivers alerts to ntfy, mail servers, Matrix and webhooks.
+//
+// The first three use Shoutrrr and its URL syntax. Webhooks use the outbound HTTP client instead, because their
+// body lists the alerts as JSON, and because a redirect must count as a failure.
+package notify
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
+	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+
+	"granary/core/service/alert"
+	"granary/prod/internal/network/outbound"
+)
+
+const (
+	// requestTimeout limits an HTTP request.
+	requestTimeout = 15 * time.Second
+	// callsMax limits the unfinished calls per URL. Shoutrrr's calls cannot be cancelled, so they may outlive Send.
+	callsMax = 4
+	// errorTextMax limits the characters of an error, which may quote a server's response.
+	errorTextMax = 300
+)
+
+// Sender implements alert.Sender. Create it with NewSender.
+type Sender struct {
+	client *http.Client
+
+	mu    sync.Mutex
+	calls map[string]int // unfinished calls, by URL
+}
+
+// NewSender returns a Sender. Its HTTP requests honor HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+func NewSender() *Sender {
+	client := outbound.NewHTTPClient()
+	client.Timeout = requestTimeout
+	return &Sender{client: client, calls: map[string]int{}}
+}
+
+// sendFunc sends a message to one destination.
+type sendFunc func(context.Context, alert.Message) error
+
+// Describe implements alert.Sender. It returns the scheme and the host.
+func (s *Sender) Describe(rawURL string) (string, error) {
+	u, err := parseURL(rawURL)
+	if err != nil {
+		return "", err
+	}
+	if err := guard(func() error { _, err := s.open(*u); return err }); err != nil {
+		return "", redact(err, u)
+	}
+	return u.Scheme + "://" + u.Host, nil
+}
+
+// recipientOptions lists, by scheme, the options in which Shoutrrr accepts a list of recipients.
+var recipientOptions = map[string][]string{smtp.Scheme: {"to", "toaddresses"}, matrix.Scheme: {"rooms", "room"}}
+
+// SplitRecipients implements alert.Sender. Shoutrrr must be given one recipient at a time: it reports a single result
+// for all of them, and it does not reset the SMTP transaction after a refusal, which fails the addresses that follow.
+func (s *Sender) SplitRecipients(rawURL string) (urls []string) {
+	u, err := parseURL(rawURL)
+	if err != nil {
+		return []string{rawURL} // Send reports the error
+	}
+
+	var recipients []string
+	query, options := u.Query(), recipientOptions[u.Scheme]
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if slices.Contains(options, strings.ToLower(name)) {
+			recipients = append(recipients, strings.Split(strings.Join(query[name], ","), ",")...)
+			query.Del(name)
+		}
+	}
+	for _, recipient := range recipients {
+		if recipient != "" {
+			query.Set(options[0], recipient)
+			u.RawQuery = query.Encode()
+			urls = append(urls, u.String())
+		}
+	}
+	if len(urls) == 0 {
+		return []string{rawURL}
+	}
+	return urls
+}
+
+// Send implements alert.Sender.
+func (s *Sender) Send(ctx context.Context, rawURL string, m alert.Message) error {
+	u, err := parseURL(rawURL)
+	if err != nil {
+		return err
+	}
+	if s.countCalls(rawURL, 1) > callsMax {
+		s.countCalls(rawURL, -1)
+		return fmt.Errorf("%s has not finished %d earlier deliveries", u.Host, callsMax)
+	}
+
+	done := make(chan error, 1)
+	go func() {
+		err := guard(func() error {
+			send, err := s.open(*u)
+			if err != nil {
+				return err
+			}
+			return send(ctx, m)
+		})
+		s.countCalls(rawURL, -1)
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		return redact(err, u)
+	case <-ctx.Done():
+		return fmt.Errorf("%s did not respond: %w", u.Host, ctx.Err())
+	}
+}
+
+// countCalls adds delta to the unfinished calls of a URL, and returns their number.
+func (s *Sender) countCalls(rawURL string, delta int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := s.calls[rawURL] + delta
+	s.calls[rawURL] = n
+	if n == 0 {
+		delete(s.calls, rawURL)
+	}
+	return n
+}
+
+// guard turns a panic into an error, so that a library's fault does not stop the node.
+func guard(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("internal error: %v", p)
+		}
+	}()
+	return f()
+}
+
+// parseURL parses a destination's URL. Its errors do not quote the URL.
+func parseURL(rawURL string) (*url.URL, error) {
+	u, err := url.Parse(rawURL)
+	if err == nil {
+		_, err = url.ParseQuery(u.RawQuery)
+	}
+	switch {
+	case err != nil || u.Hostname() == "":
+		return nil, errors.New("want a URL such as ntfy://HOST/TOPIC, with special characters percent-encoded")
+	case strings.Contains(rawURL, "#"):
+		return nil, errors.New("write # as %23 in the URL")
+	}
+	return u, nil
+}
+
+// open validates a URL and returns the function that sends to it. It contacts no server.
+func (s *Sender) open(u url.URL) (sendFunc, error) {
+	switch u.Scheme {
+	case "http", "https":
+		return func(ctx context.Context, m alert.Message) error { return s.post(ctx, u.String(), m) }, nil
+	case ntfy.Scheme:
+		service := &ntfy.Service{}
+		if err := service.Initialize(&u, nil); err != nil {
+			return nil, err
+		}
+		if !service.Config.DisableTLSVerification {
+			service.SetHTTPClient(s.client)
+		}
+		return sendWithTitle(service, service.Config.Title), nil
+	case smtp.Scheme:
+		return openSMTP(u)
+	case matrix.Scheme:
+		return openMatrix(u)
+	}
+	return nil, errors.New("the URL must start with ntfy://, smtp://, matrix://, https:// or http://")
+}
+
+// sendWithTitle returns the sendFunc of a service whose messages have titles. A title in the URL becomes a prefix,
+// by which operators tell clusters apart.
+func sendWithTitle(service types.Sender, prefix string) sendFunc {
+	return func(_ context.Context, m alert.Message) error {
+		return service.Send(m.Text, &types.Params{types.TitleKey: strings.TrimSpace(prefix + " " + m.Title)})
+	}
+}
+
+func openSMTP(u url.URL) (sendFunc, error) {
+	service := &smtp.Service{}
+	if err := service.Initialize(&u, nil); err != nil {
+		return nil, err
+	}
+	send := sendWithTitle(service, service.Config.Subject)
+	_, domain, _ := strings.Cut(service.Config.FromAddress, "@")
+
+	return func(ctx context.Context, m alert.Message) error {
+		// Some providers reject mail without a Message-ID (RFC 5322 §3.6.4). Shoutrrr adds none and has no option for
+		// header fields, but it writes the subject verbatim, so the field can follow that.
+		m.Title += fmt.Sprintf("\r\nMessage-ID: <%s@%s>", rand.Text(), cmp.Or(domain, "localhost"))
+		return send(ctx, m)
+	}, nil
+}
+
+func openMatrix(u url.URL) (sendFunc, error) {
+	// With a user name, every message would log in and leave a new session behind.
+	if token, _ := u.User.Password(); token == "" || u.User.Username() != "" {
+		return nil, errors.New("want an access token and no user name: matrix://:TOKEN@HOST/?rooms=ROOM")
+	}
+	service := &matrix.Service{}
+	if err := service.Initialize(&u, nil); err != nil {
+		return nil, err
+	}
+	if len(service.Config.Rooms) == 0 { // a message to no room would count as delivered
+		return nil, errors.New("want a room: matrix://:TOKEN@HOST/?rooms=ROOM")
+	}
+	return func(_ context.Context, m alert.Message) error {
+		return service.Send(strings.TrimSpace(service.Config.Title+" "+m.Title)+"\n\n"+m.Text, nil)
+	}, nil
+}
+
+// post sends a message to a webhook. Credentials in the URL become basic authentication.
+func (s *Sender) post(ctx context.Context, target string, m alert.Message) error {
+	body, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+
+	r.Header.Set("Content-Type", "application/json")
+	resp, err := s.client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+
+	if resp.StatusCode/100 != 2 {
+		return fmt.Errorf("the webhook responded with status %d", resp.StatusCode)
+	}
+	return nil
+}
+
+// redact returns an error with the text of err, on one line and without the credentials, path and query values of
+// u. The result does not wrap err. redact returns nil if err is nil.
+func redact(err error, u *url.URL) error {
+	if err == nil {
+		return nil
+	}
+	if request := (*url.Error)(nil); errors.As(err, &request) {
+		err = request.Err
+	}
+
+	parts := append(strings.Split(u.Path, "/"), u.User.Username())
+	for _, values := range u.Query() {
+		parts = append(parts, values...)
+	}
+
+	// Shorter parts, such as "v1" or "no", keep no secret, and would match unrelated words.
+	parts = slices.DeleteFunc(parts, func(p string) bool { return len(p) < 4 })
+	if password, _ := u.User.Password(); password != "" {
+		parts = append(parts, password)
+	}
+
+	slices.SortFunc(parts, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	var pairs []string
+	for _, p := range parts {
+		quoted := fmt.Sprintf("%q", p)
+		for _, form := range []string{p, url.QueryEscape(p), url.PathEscape(p), quoted[1 : len(quoted)-1]} {
+			pairs = append(pairs, form, "***")
+		}
+	}
+
+	text := strings.NewReplacer(pairs...).Replace(err.Error())
+	text = strings.Map(func(r rune) rune { return max(r, ' ') }, text)
+	return fmt.Errorf("%.*s", errorTextMax, text)
+}
