@@ -1,4 +1,4 @@
-package profiling
+package daemon
 
 import (
 	"net/http"
@@ -11,9 +11,9 @@ import (
 // 1 % of the CPU time of a small GET. The runtime requires that the rate is set once, as early as possible.
 func init() { runtime.MemProfileRate = 8 << 20 }
 
-// WithProfiles serves Go's runtime profiles at /debug/pprof/, and passes other requests to next. It is for the
+// withProfiles serves Go's runtime profiles at /debug/pprof/, and passes other requests to next. It is for the
 // admin socket only: profiles reveal the node's internals, and collecting them slows the node down.
-func WithProfiles(next http.Handler) http.Handler {
+func withProfiles(next http.Handler) http.Handler {
 	const prefix = "/debug/pprof/"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch name, ok := strings.CutPrefix(r.URL.Path, prefix); {

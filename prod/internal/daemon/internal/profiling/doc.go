@@ -1,2 +1,0 @@
-// Package profiling serves Go's runtime profiles on the admin socket.
-package profiling
