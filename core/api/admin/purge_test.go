@@ -264,9 +264,20 @@ func TestPurgePlanNamesReplication(t *testing.T) {
 			Deletions:   test.deletions,
 			K2VEndpoint: test.k2v,
 		})
+		earlier := w.planPurge()
 		w.must("PUT", "/v1/buckets/photos/replication", string(body), nil)
-		if plan := w.planPurge(); plan.ObjectsReplicatedTo != test.objectsTo || plan.ItemsReplicatedTo != test.itemsTo {
+		plan := w.planPurge()
+		if plan.ObjectsReplicatedTo != test.objectsTo || plan.ItemsReplicatedTo != test.itemsTo {
 			t.Errorf("%+v: got %+v", test, plan)
+		}
+
+		// The operator has confirmed only the destinations that the plan named.
+		_, failure := w.purge(earlier, contentapi.PurgeObjects)
+		if isNew := test.objectsTo+test.itemsTo != ""; strings.Contains(failure, "did not name") != isNew {
+			t.Errorf("%+v: a purge with an earlier plan got %q", test, failure)
+		}
+		if _, failure := w.purge(plan, contentapi.PurgeObjects); failure != "" {
+			t.Errorf("%+v: a purge with the current plan got %q", test, failure)
 		}
 	}
 }

@@ -15,13 +15,18 @@ import (
 	"granary/core/store/object"
 )
 
-// PurgeTarget binds a purge to the bucket and the time that its plan has described.
+// PurgeTarget binds a purge to the bucket, the time and the replication that its plan has described.
 type PurgeTarget struct {
 	// BucketID must match, so that a purge never reaches a later bucket of the same name.
 	BucketID string `json:"bucket_id"`
 	// Before spares the objects that were written later, and the versions that became noncurrent later. It does not
 	// spare K2V items, or an object without a version ID that is overwritten while its page is being deleted.
 	Before time.Time `json:"before"`
+	// ObjectsReplicatedTo and ItemsReplicatedTo are the destinations to which replication passes on the deletions of
+	// objects and of K2V items. Each is absent if there is none. A purge is refused if its deletions would now
+	// reach another destination.
+	ObjectsReplicatedTo string `json:"objects_replicated_to,omitempty"`
+	ItemsReplicatedTo   string `json:"items_replicated_to,omitempty"`
 }
 
 // PurgePlan describes the contents of a bucket, and the consequences of deleting them.
@@ -29,10 +34,6 @@ type PurgePlan struct {
 	PurgeTarget
 	Usage      bucketapi.Usage `json:"usage"`
 	ObjectLock bool            `json:"object_lock,omitempty"` // versions may be locked
-	// ObjectsReplicatedTo and ItemsReplicatedTo are the destinations to which replication passes on the deletions of
-	// objects and of K2V items. Each is absent if there is none.
-	ObjectsReplicatedTo string `json:"objects_replicated_to,omitempty"`
-	ItemsReplicatedTo   string `json:"items_replicated_to,omitempty"`
 }
 
 // The steps that delete a bucket with its contents, in their order.
@@ -96,17 +97,22 @@ func (h *Handler) PlanPurge(r route.Request, _ route.NoBody) (PurgePlan, error) 
 		return PurgePlan{}, err
 	}
 	plan.Usage = *bucketapi.UsageOf(usage)
+	plan.ObjectsReplicatedTo, plan.ItemsReplicatedTo = destinationsOfDeletions(b)
+	return plan, nil
+}
 
-	// Replication that is paused after a restore is named too, because it catches up when it is set again.
+// destinationsOfDeletions returns where replication passes on the deletions of a bucket's objects and of its K2V items,
+// or "" for nowhere. Replication that is paused after a restore counts, because it catches up when it is set again.
+func destinationsOfDeletions(b *bucket.Bucket) (objects, items string) {
 	if to := b.Replication; to != nil {
 		if to.Deletions {
-			plan.ObjectsReplicatedTo = to.String()
+			objects = to.String()
 		}
 		if to.K2VEndpoint != "" {
-			plan.ItemsReplicatedTo = to.K2VEndpoint + "/" + to.Bucket
+			items = to.K2VEndpoint + "/" + to.Bucket
 		}
 	}
-	return plan, nil
+	return objects, items
 }
 
 // PurgeBucket serves POST /v1/buckets/{name}/purge.
@@ -117,6 +123,11 @@ func (h *Handler) PurgeBucket(r route.Request, in PurgeRequest) (PurgeResult, er
 	b, err := h.findPurgeableBucket(r, in.BucketID)
 	if err != nil {
 		return PurgeResult{}, err
+	}
+	objects, items := destinationsOfDeletions(b)
+	if (objects != "" && objects != in.ObjectsReplicatedTo) || (items != "" && items != in.ItemsReplicatedTo) {
+		return PurgeResult{}, route.BadRequest("replication of bucket %s now passes deletions on to a destination "+
+			"that the plan did not name: start again, and read the new plan", b.Name)
 	}
 
 	var done trash.Emptied
