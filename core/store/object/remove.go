@@ -67,8 +67,8 @@ const versionDeletesMax = 64
 
 // Remove deletes up to DeleteMax objects and versions of a bucket. Objects without a condition are deleted
 // together in 1 round, even if listed twice; those with a condition, one after another. If the bucket keeps
-// versions, each deletion of an object creates a delete marker. A missing object or version is not an error,
-// except that a full store refuses its marker with replica.ErrFull.
+// versions, each deletion of an object creates a delete marker. A version that is listed twice is deleted once. A
+// missing object or version is not an error, except that a full store refuses its marker with replica.ErrFull.
 //
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
@@ -99,9 +99,34 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 		s.writeDeletions(ctx, b, removals, objects, results)
 	}
 
-	s.removeVersions(ctx, b.ID, removals, versions, results)
-	s.removeLostVersions(ctx, b, removals, versions, results)
+	s.removeDistinctVersions(ctx, b, removals, versions, results)
 	return results
+}
+
+// removeDistinctVersions deletes each of the selected versions once, and gives its outcome to all removals that name
+// it. Their conditional writes would otherwise compete for the row, and leave the outcome of some unknown.
+func (s *Store) removeDistinctVersions(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest, indexes []int,
+	results []RemoveResult) {
+	type target struct {
+		key     Key
+		version string
+		bypass  bool
+	}
+	targetOf := func(i int) target { return target{removals[i].Key, removals[i].Version, removals[i].Bypass} }
+
+	first := map[target]int{}
+	var distinct []int
+	for _, i := range indexes {
+		if _, isRepeated := first[targetOf(i)]; !isRepeated {
+			first[targetOf(i)] = i
+			distinct = append(distinct, i)
+		}
+	}
+	s.removeVersions(ctx, b.ID, removals, distinct, results)
+	s.removeLostVersions(ctx, b, removals, distinct, results)
+	for _, i := range indexes {
+		results[i] = results[first[targetOf(i)]]
+	}
 }
 
 // selectNeededDeletions returns those of the selected objects that need a tombstone. If that cannot be determined,

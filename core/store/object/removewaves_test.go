@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,4 +42,32 @@ func TestWavesEndWithoutQuorum(t *testing.T) {
 	if !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, quorum.ErrUnknown) {
 		t.Errorf("the last version was not attempted: %v, want a definite ErrUnavailable", err)
 	}
+}
+
+// The repetitions of a version in one request do not compete for its row.
+func TestRepeatedVersionIsDeletedOnce(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	a.writes("k", "kept")
+	deleteNewVersion := func(repetitions int) time.Duration {
+		r := RemoveRequest{Key: "k", Version: a.writes("k", "deleted")}
+		c.Run(time.Second)
+		var results []RemoveResult
+		began := c.Sched.Now()
+		a.Do(func(ctx context.Context) {
+			results = a.store.Remove(ctx, versionedBucket, slices.Repeat([]RemoveRequest{r}, repetitions))
+		})
+		for i, result := range results {
+			if result != (RemoveResult{Version: r.Version}) {
+				t.Errorf("repetition %d of %d: %+v", i, repetitions, result)
+			}
+		}
+		return c.Sched.Now() - began
+	}
+
+	if once, repeated := deleteNewVersion(1), deleteNewVersion(20); repeated > once+roundTrip/2 {
+		t.Errorf("the request took %v, but %v without repetitions", repeated, once)
+	}
+	a.lists("k:4*")
 }
