@@ -18,7 +18,7 @@ import (
 )
 
 // This file uses nothing that version 0.6.0 lacks, so that its tests can measure that version too. See
-// bench/results/listings.md.
+// bench/results/tasks.md.
 
 // distantZones returns the options of three nodes in three zones that are roundTrip apart. An uplink of 0 is unlimited.
 func distantZones(uplink netsim.BitRate) world.Options {
@@ -163,13 +163,14 @@ func TestTrafficOfListings(t *testing.T) {
 				}
 			}
 			expectCost("ListObjectsV2", len(keys), 0, follow("list-type=2"))
-			expectCost("ListObjectVersions", len(keys), 0, follow("versions"))
 
 			// A replica that has missed the overwrite of a null version predicts the wrong position for that marker.
 			repetitions := 0
 			if coordinator == "stale" {
 				repetitions = 1
 			}
+			laterPages := len(keys)/pageRows - 1
+			expectCost("ListObjectVersions", len(keys), laterPages*repetitions, follow("versions"))
 			expectCost("ListObjectVersions after a marker", pageRows-1, repetitions,
 				follow("versions&version-id-marker=null&key-marker="+keys[len(keys)-pageRows]))
 			expectCost("ReadBatch", pageRows, 0, func() []string {

@@ -210,6 +210,7 @@ func (r *roundTripTable) measureManyParts() {
 	r.idle()
 
 	measureDownload := func(label string, first, size int) {
+		r.beginMeasurement()
 		start := r.w.Sched.Now()
 		a := r.do("GET", "/bucket/many", nil, "Range", fmt.Sprintf("bytes=%d-%d", first, first+size-1))
 		if a.Body.Len() != size {
