@@ -90,16 +90,6 @@ func (p *pack) stampEntry() indexEntry {
 
 func (s *Store) indexPath() string { return filepath.Join(s.opts.Dir, indexName) }
 
-func (s *Store) logLocked(h block.Hash, r record) {
-	s.unsaved = indexEntry{h, s.packs[r.slot].id, r.page, r.pages, uint32(r.state)}.appendTo(s.unsaved)
-}
-
-func (s *Store) unsavedSize() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.unsaved)
-}
-
 func (s *Store) recordOf(p *pack, e indexEntry) record {
 	return record{key: s.table.keyOf(e.hash), slot: p.slot, page: e.page, pages: e.pages, state: state(e.kind)}
 }

@@ -53,12 +53,6 @@ func (s *Store) CheckListing(dir durable.Dir, shard byte, listed []block.Hash) e
 	return nil
 }
 
-func (s *Store) selectLive(shard byte) []record {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.table.appendShard(nil, int(shard), func(r record) bool { return r.state == live })
-}
-
 // OmitStored returns those of the given blocks of a shard that have no record, and perhaps some that compaction moves
 // meanwhile. Like MayHave, it compares only keys. The records of a pack that could not be opened do not count.
 //

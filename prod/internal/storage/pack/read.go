@@ -68,23 +68,6 @@ func (s *Store) openPack(dir durable.Dir, r record, flag int) (f recordFile, err
 	return f, err
 }
 
-func (s *Store) expectedSize(p *pack) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return p.size
-}
-
-// noteSize records a loss if a pack has shrunk. Because of appends, expected must have been read before actual.
-func (s *Store) noteSize(p *pack, actual, expected int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	lacking := max(0, expected-actual)
-	if lacking > p.lacking && p.liveBytes > 0 {
-		s.hasLoss.Store(true)
-	}
-	p.lacking = lacking
-}
-
 // TakeLoss reports whether a pack with live records has been found deleted or truncated since the last call. Each loss
 // is reported once, and OmitStored identifies its blocks. It needs no I/O.
 func (s *Store) TakeLoss() bool { return s.hasLoss.Swap(false) }
