@@ -13,10 +13,10 @@ import (
 // block must still have its content after a crash.
 func TestAssertionsPreventDestruction(t *testing.T) {
 	punch := func(f *fixture, verified, punched record) error {
-		file, err := f.openRecord(byPath, verified, os.O_RDWR)
+		file, err := f.catalog.openRecord(byPath, verified, os.O_RDWR)
 		f.must(err)
 		defer file.Close()
-		return f.punchRecord(file, punched)
+		return f.eraser.punchRecord(file, punched)
 	}
 	asDead := func(r record) record {
 		r.state = dead
@@ -31,20 +31,22 @@ func TestAssertionsPreventDestruction(t *testing.T) {
 	}{{
 		name: "write without a sync",
 		bug: func(f *fixture, _ record) error {
-			return f.finishWrite(byPath, f.beginWrite(byPath, testHash(0), []byte("new")))
+			return f.appender.finishWrite(byPath, f.appender.beginWrite(byPath, testHash(0), []byte("new")))
 		},
 		wantRule: "a record is durable before it replaces another",
 	}, {
-		name:     "compaction obeys NoSync",
-		opts:     Options{NoSync: true},
-		bug:      func(f *fixture, r record) error { return f.finishWrite(byPath, f.appendCopy(byPath, r)) },
+		name: "compaction obeys NoSync",
+		opts: Options{NoSync: true},
+		bug: func(f *fixture, r record) error {
+			return f.appender.finishWrite(byPath, f.compactor.appendCopy(byPath, r))
+		},
 		wantRule: "a record is durable before it replaces another",
 	}, {
 		name: "compaction does not lock the block",
 		bug: func(f *fixture, r record) error {
-			w := f.appendCopy(byPath, r)
+			w := f.compactor.appendCopy(byPath, r)
 			f.write(testHash(0), f.read(testHash(0)))
-			return f.finishWrite(byPath, w)
+			return f.appender.finishWrite(byPath, w)
 		},
 		wantRule: "compaction brings back no removed or replaced record",
 	}, {
@@ -62,7 +64,7 @@ func TestAssertionsPreventDestruction(t *testing.T) {
 	}, {
 		name: "hole in a linked pack",
 		bug: func(f *fixture, r record) error {
-			f.must(os.Link(f.packOf(r).path, f.opts.Dir+".link"))
+			f.must(os.Link(f.catalog.packOf(r).path, f.opts.Dir+".link"))
 			return punch(f, r, asDead(r))
 		},
 		wantRule: "no hole is punched in a pack with other hard links",
@@ -70,14 +72,14 @@ func TestAssertionsPreventDestruction(t *testing.T) {
 		name: "deletion of a pack with a record",
 		bug: func(f *fixture, r record) error {
 			f.restart() // the pack is no longer the active one
-			return f.removePack(byPath, f.packOf(r))
+			return f.eraser.removePack(byPath, f.catalog.packOf(r))
 		},
 		wantRule: "only a pack that is out of use is deleted",
 	}, {
 		name: "deletion of the empty active pack",
 		bug: func(f *fixture, _ record) error {
-			f.must(f.startPack(byPath))
-			return f.removePack(byPath, f.active)
+			f.must(f.appender.startPack(byPath))
+			return f.eraser.removePack(byPath, f.appender.active)
 		},
 		wantRule: "only a pack that is out of use is deleted",
 	}} {
@@ -92,7 +94,7 @@ func TestAssertionsPreventDestruction(t *testing.T) {
 			f := newFixture(t, c.opts)
 			blocks := f.fill(1)
 
-			err := c.bug(f, f.lookUp(testHash(0))[0])
+			err := c.bug(f, f.catalog.lookUp(testHash(0))[0])
 			if !errors.Is(err, rt.ErrAssertion) || !slices.Equal(broken, []string{c.wantRule}) {
 				t.Errorf("got the error %v and the broken rules %q, want %q", err, broken, c.wantRule)
 			}

@@ -76,23 +76,23 @@ func TestIndexRewriteInSteps(t *testing.T) {
 		})
 		blocks := f.fill(20)
 		f.maintain()
-		f.indexIsStale = true
+		f.catalog.indexIsStale = true
 		for n := range steps {
 			f.must(f.Remove(byPath, testHash(n))) // from the second step on, its entry has been copied
 			delete(blocks, testHash(n))
 			blocks[testHash(100+n)] = testContent(n, 100)
 			f.write(testHash(100+n), blocks[testHash(100+n)])
 			_, err := f.Maintain(t.Context(), byPath)
-			f.must(err, f.indexErr)
+			f.must(err, f.index.saveErr)
 			f.expect(blocks)
 		}
-		isDone = f.rewrite == nil
+		isDone = f.index.rewrite == nil
 		if isDone && steps < 5 {
 			t.Errorf("the rewrite took only %d steps", steps)
 		}
 
 		f.restart()
-		if _, err := os.Stat(f.tempIndexPath()); err == nil || f.NeedsMaintenance() {
+		if _, err := os.Stat(f.index.tempPath()); err == nil || f.NeedsMaintenance() {
 			t.Errorf("a stop after %d steps has left a temporary file, or a pack to scan", steps)
 		}
 		f.expect(blocks)
@@ -110,7 +110,7 @@ func TestSearchChecksEachPackOnce(t *testing.T) {
 
 	isMissing(0)
 	f.must(os.Rename(path, path+".away"))
-	if began := f.searchBegan; isMissing(1) && f.searchBegan.Equal(began) {
+	if began := f.lister.searchBegan; isMissing(1) && f.lister.searchBegan.Equal(began) {
 		t.Error("the pack was checked twice in one search")
 	}
 	if !isMissing(0) {
@@ -138,11 +138,11 @@ func TestListReadsIndexForSeveralShards(t *testing.T) {
 	f.maintain()
 
 	// A hash that has to be read from its header is logged again.
-	f.must(os.Rename(f.indexPath(), f.indexPath()+".away"))
+	f.must(os.Rename(f.index.path(), f.index.path()+".away"))
 	unchanged := f.List(byPath, 1)
-	f.must(os.Rename(f.indexPath()+".away", f.indexPath()))
-	if grown := f.List(byPath, 2); len(unchanged) != 2 || len(grown) != 2 || f.unsavedSize() > 0 {
-		t.Errorf("listed %.4v and %.4v, and read %d headers", unchanged, grown, f.unsavedSize()/entrySize)
+	f.must(os.Rename(f.index.path()+".away", f.index.path()))
+	if grown := f.List(byPath, 2); len(unchanged) != 2 || len(grown) != 2 || f.catalog.unsavedSize() > 0 {
+		t.Errorf("listed %.4v and %.4v, and read %d headers", unchanged, grown, f.catalog.unsavedSize()/entrySize)
 	}
 }
 
@@ -151,14 +151,14 @@ func TestCrashDuringIndexRewrite(t *testing.T) {
 	f := newFixture(t, Options{NoSync: true, rewriteStepSize: 4 * entrySize})
 	blocks := f.fill(20)
 	f.maintain()
-	f.indexIsStale = true
+	f.catalog.indexIsStale = true
 	_, err := f.Maintain(t.Context(), byPath)
-	_, statErr := os.Stat(f.tempIndexPath())
+	_, statErr := os.Stat(f.index.tempPath())
 	f.must(err, statErr)
 
 	f.crash()
 	f.expect(blocks)
-	if _, err := os.Stat(f.tempIndexPath()); err == nil {
+	if _, err := os.Stat(f.index.tempPath()); err == nil {
 		t.Error("the incomplete index is still there")
 	}
 }

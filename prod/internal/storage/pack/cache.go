@@ -64,7 +64,7 @@ func (c *CacheLimiter) addRange(r fileRange) (evicted []fileRange) {
 	return evicted
 }
 
-// noteUse passes a record to Options.Cache.
-func (s *Store) noteUse(dir durable.Dir, r record) {
-	s.opts.Cache.NoteUse(dir, s.packOf(r).path, offsetOf(r.page), offsetOf(r.pages))
+// noteRecord is NoteUse for a record of pack p.
+func (c *CacheLimiter) noteRecord(dir durable.Dir, p *pack, r record) {
+	c.NoteUse(dir, p.path, offsetOf(r.page), offsetOf(r.pages))
 }

@@ -42,8 +42,23 @@ var (
 	errSuperseded = errors.New("the block may have a newer record")
 )
 
+// compactor selects sparse packs, and moves their live records to the active one.
+type compactor struct {
+	opts     *Options
+	catalog  *catalog
+	lister   *lister // identifies damaged records
+	appender *appender
+	keyLocks *keyLocks
+
+	// Store.maintainMu guards these.
+	queue   []record        // the rest of the pack that is being compacted
+	damaged map[record]bool // the records that are not read again
+}
+
 // NeedsCompaction reports whether Compact may have work to do. It needs no I/O.
-func (s *Store) NeedsCompaction() bool { return s.pickSparsestPack() != nil && !s.opts.IsHeld() }
+func (s *Store) NeedsCompaction() bool {
+	return s.compactor.pickSparsestPack() != nil && !s.opts.IsHeld()
+}
 
 // CompactionBacklog returns the number of bytes that Compact has yet to move, which is 0 during a hold. It needs no
 // I/O.
@@ -51,20 +66,24 @@ func (s *Store) CompactionBacklog() (bytes int64) {
 	if s.opts.IsHeld() {
 		return 0
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.listCompactableLocked(false) {
+	return s.compactor.measureBacklog()
+}
+
+func (c *compactor) measureBacklog() (bytes int64) {
+	c.catalog.mu.Lock()
+	defer c.catalog.mu.Unlock()
+	for _, p := range c.listCompactableLocked(false) {
 		bytes += max(0, p.liveBytes-p.unmovableBytes)
 	}
 	return bytes
 }
 
 // pickSparsestPack returns the pack with the smallest share of live records among those that are worth compacting.
-func (s *Store) pickSparsestPack() (best *pack) {
+func (c *compactor) pickSparsestPack() (best *pack) {
 	isForced := failpoint.Pass("pack/force-compaction") != nil // the stores of the crash tests are small and young
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.listCompactableLocked(isForced) {
+	c.catalog.mu.Lock()
+	defer c.catalog.mu.Unlock()
+	for _, p := range c.listCompactableLocked(isForced) {
 		isBusy := p.appends > 0
 		if !isBusy && (best == nil || p.liveShare() < best.liveShare()) {
 			best = p
@@ -74,8 +93,8 @@ func (s *Store) pickSparsestPack() (best *pack) {
 }
 
 // listCompactableLocked returns the packs that are worth compacting. With isForced, they need not be sparse.
-func (s *Store) listCompactableLocked(isForced bool) (found []*pack) {
-	for _, p := range s.packs {
+func (c *compactor) listCompactableLocked(isForced bool) (found []*pack) {
+	for _, p := range c.catalog.packs {
 		hasMovableRecords := p.liveBytes > 0 && p.liveBytes != p.unmovableBytes
 		hasWork := p.isActive || hasMovableRecords
 		switch {
@@ -83,7 +102,7 @@ func (s *Store) listCompactableLocked(isForced bool) (found []*pack) {
 			found = nil
 		case !hasWork:
 		case p.isLinked && p.garbage > 0: // other hard links prevent erasures, so moving records would free nothing
-		case !isForced && !s.isSparseLocked(p):
+		case !isForced && !c.isSparseLocked(p):
 		default:
 			found = append(found, p)
 		}
@@ -94,13 +113,13 @@ func (s *Store) listCompactableLocked(isForced bool) (found []*pack) {
 func (p *pack) liveShare() float64 { return float64(p.liveBytes) / float64(max(1, p.size)) }
 
 // isSparseLocked reports whether enough of a pack is dead to justify copying the rest.
-func (s *Store) isSparseLocked(p *pack) bool {
-	tolerated, negligible := p.size/2, s.opts.SizeMax/256
-	if s.opts.HolesKeepSpace {
+func (c *compactor) isSparseLocked(p *pack) bool {
+	tolerated, negligible := p.size/2, c.opts.SizeMax/256
+	if c.opts.HolesKeepSpace {
 		tolerated = p.size / 8
 	}
 	if p.isActive {
-		negligible = s.opts.SizeMax / 16
+		negligible = c.opts.SizeMax / 16
 	}
 	return p.size-p.liveBytes > max(tolerated, negligible)
 }
@@ -111,55 +130,52 @@ func (s *Store) isSparseLocked(p *pack) bool {
 func (s *Store) Compact(ctx context.Context, dir durable.Dir, hasRoom func(size int64) bool) error {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	if s.opts.IsHeld() {
+	return s.compactor.moveBatch(ctx, dir, hasRoom)
+}
+
+// moveBatch moves the next records of the queue, which it fills first if it is empty.
+func (c *compactor) moveBatch(ctx context.Context, dir durable.Dir, hasRoom func(int64) bool) error {
+	if c.opts.IsHeld() {
 		return nil
 	}
-	if len(s.moveQueue) == 0 {
-		s.queueSparsestPack()
+	if len(c.queue) == 0 {
+		c.queueSparsestPack()
 	}
 
 	// All copies are appended first, so that they share a sync. That ignores Options.NoSync, which puts recent writes
 	// at risk, but not old ones.
-	copies, err := s.appendCopies(ctx, dir, hasRoom)
+	copies, err := c.appendCopies(ctx, dir, hasRoom)
 	for _, w := range copies {
 		_ = failpoint.Pass("pack/move-appended")
-		w.err = s.awaitDurable(w)
+		w.err = c.appender.awaitDurable(w)
 		_ = failpoint.Pass("pack/move-synced")
-		err = cmp.Or(err, s.finishWrite(dir, w))
+		err = cmp.Or(err, c.appender.finishWrite(dir, w))
 		_ = failpoint.Pass("pack/move-finished")
-		s.keyLocks.unlock(w.key)
+		c.keyLocks.unlock(w.key)
 	}
 	return err
 }
 
-// queueSparsestPack fills s.moveQueue, and ends the appends to that pack.
-func (s *Store) queueSparsestPack() {
-	p := s.pickSparsestPack()
+// queueSparsestPack fills c.queue, and ends the appends to that pack.
+func (c *compactor) queueSparsestPack() {
+	p := c.pickSparsestPack()
 	if p == nil {
 		return
 	}
-	s.appendTurn <- struct{}{}
-	s.mu.Lock()
-	if s.active == p {
-		s.active, p.isActive = nil, false
-	}
-	p.unmovableBytes = 0
-	s.mu.Unlock()
-	<-s.appendTurn
-
-	s.moveQueue = s.selectRecords(func(r record) bool { return r.slot == p.slot && r.state == live })
-	slices.SortFunc(s.moveQueue, comparePositions)
+	c.appender.yieldToCompaction(p)
+	c.queue = c.catalog.selectRecords(func(r record) bool { return r.slot == p.slot && r.state == live })
+	slices.SortFunc(c.queue, comparePositions)
 }
 
-// appendCopies appends the next records of s.moveQueue to the active pack. Even after an error, the caller must finish
+// appendCopies appends the next records of c.queue to the active pack. Even after an error, the caller must finish
 // the returned writes and unlock their keys.
-func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
+func (c *compactor) appendCopies(ctx context.Context, dir durable.Dir,
 	hasRoom func(int64) bool) (copies []pendingWrite, err error) {
 	// The batch is small, because writes and removals of its blocks wait until all of it has been synced. A
 	// record leaves the queue only when its turn has come, so the next call continues where this one ends.
 	began := time.Now()
-	for count, size := 0, int64(0); len(s.moveQueue) > 0 && count < compactRecordsMax && size < compactBytesMax; {
-		r := s.moveQueue[0]
+	for count, size := 0, int64(0); len(c.queue) > 0 && count < compactRecordsMax && size < compactBytesMax; {
+		r := c.queue[0]
 		if ctx.Err() != nil || time.Since(began) > compactTimeMax || !hasRoom(offsetOf(r.pages)) {
 			break
 		}
@@ -167,14 +183,14 @@ func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 		// The key stays locked until the copy is visible. The copy could otherwise undo a removal or a write
 		// that came in between. Waiting for the lock could deadlock, since an earlier copy of this batch may
 		// have the same key.
-		if !s.keyLocks.tryLock(r.key) {
+		if !c.keyLocks.tryLock(r.key) {
 			break
 		}
-		s.moveQueue = s.moveQueue[1:]
+		c.queue = c.queue[1:]
 
 		var w pendingWrite
-		if s.isCurrent(r) { // or else the block has been removed or replaced since it was queued
-			w = s.appendCopy(dir, r)
+		if c.catalog.isCurrent(r) { // or else the block has been removed or replaced since it was queued
+			w = c.appendCopy(dir, r)
 			count++
 			size += offsetOf(r.pages)
 		}
@@ -182,7 +198,7 @@ func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 		// A copy that has got a place in a pack is returned even if it has failed, so that finishWrite erases
 		// it.
 		if w.pack == nil {
-			s.keyLocks.unlock(r.key)
+			c.keyLocks.unlock(r.key)
 		} else {
 			copies = append(copies, w)
 		}
@@ -194,54 +210,53 @@ func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 }
 
 // appendCopy begins to write a record again, or counts it as unmovable. The caller must have locked its key.
-func (s *Store) appendCopy(dir durable.Dir, r record) pendingWrite {
-	h, content, err := s.readMovable(dir, r)
+func (c *compactor) appendCopy(dir durable.Dir, r record) pendingWrite {
+	h, content, err := c.readMovable(dir, r)
 	if err == nil {
-		w := s.beginWrite(dir, h, content)
+		w := c.appender.beginWrite(dir, h, content)
 		w.original = &r
 		return w
 	}
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) {
 		return pendingWrite{err: err} // the record is not at fault
 	}
-	if isUnverifiable(err) && err != errAbsent && !s.damaged[r] {
-		s.reportDamage(dir, r)
+	if isUnverifiable(err) && err != errAbsent && !c.damaged[r] {
+		c.reportDamage(dir, r)
 	}
 
-	s.mu.Lock()
-	p := s.packs[r.slot]
+	c.catalog.mu.Lock()
+	p := c.catalog.packs[r.slot]
 	isFirst := p.unmovableBytes == 0
 	p.unmovableBytes += offsetOf(r.pages)
-	s.mu.Unlock()
+	c.catalog.mu.Unlock()
 	if isFirst {
-		s.opts.Warn("compaction cannot move a record, so its pack is kept", "pack", maskSecret(p.path), "err", err)
+		c.opts.Warn("compaction cannot move a record, so its pack is kept", "pack", maskSecret(p.path), "err", err)
 	}
 	return pendingWrite{}
 }
 
 // reportDamage asks for the repair of a record's block. The index has its hash even if the header is damaged.
-func (s *Store) reportDamage(dir durable.Dir, r record) {
-	s.damaged[r] = true
-	_, from, to := s.groupForWalk([]*pack{s.packOf(r)})
-	for _, at := range s.identifyInRange(dir, []record{r}, from, to) {
-		s.opts.OnDamage(at.Hash)
+func (c *compactor) reportDamage(dir durable.Dir, r record) {
+	c.damaged[r] = true
+	for _, at := range c.lister.identifyRecord(dir, r) {
+		c.opts.OnDamage(at.Hash)
 	}
 }
 
 // readMovable returns the verified content of a record, provided that it is its block's newest, and can be erased.
-func (s *Store) readMovable(dir durable.Dir, r record) (h block.Hash, content []byte, err error) {
-	if s.damaged[r] { // a drive can take half a minute for each attempt
+func (c *compactor) readMovable(dir durable.Dir, r record) (h block.Hash, content []byte, err error) {
+	if c.damaged[r] { // a drive can take half a minute for each attempt
 		return h, nil, errDamaged
 	}
-	f, err := s.openRecord(dir, r, os.O_RDWR)
+	f, err := c.catalog.openRecord(dir, r, os.O_RDWR)
 	if err != nil {
 		return h, nil, err
 	}
 	defer f.Close()
-	if s.noteLinks(s.packOf(r), f.stat) {
+	if c.catalog.noteLinks(c.catalog.packOf(r), f.stat) {
 		return h, nil, errLinked
 	}
-	if s.mayBeSuperseded(dir, f.head.hash, r) {
+	if c.mayBeSuperseded(dir, f.head.hash, r) {
 		return h, nil, errSuperseded
 	}
 
@@ -257,12 +272,12 @@ func (s *Store) readMovable(dir durable.Dir, r record) (h block.Hash, content []
 
 // mayBeSuperseded reports whether a live record after r belongs to block h, or cannot be identified. A replaced record
 // stays live if it could not be opened at the time, and its copy would undo the replacement.
-func (s *Store) mayBeSuperseded(dir durable.Dir, h block.Hash, r record) bool {
-	return slices.ContainsFunc(s.lookUp(h), func(other record) bool {
+func (c *compactor) mayBeSuperseded(dir durable.Dir, h block.Hash, r record) bool {
+	return slices.ContainsFunc(c.catalog.lookUp(h), func(other record) bool {
 		if other.state != live || other.position() <= r.position() {
 			return false
 		}
-		f, err := s.openRecord(dir, other, os.O_RDONLY)
+		f, err := c.catalog.openRecord(dir, other, os.O_RDONLY)
 		if err != nil {
 			return true
 		}

@@ -126,9 +126,9 @@ func TestCompactionStepIsBounded(t *testing.T) {
 		stop := durable.Intercept(func(durable.Op, func() error) error { syncs++; return nil })
 		err := f.Compact(t.Context(), byPath, anyRoom)
 		stop()
-		if f.packs[0].liveBytes != offsetOf(header{size: uint32(size)}.pages()) || syncs != 2 || err != nil {
+		if f.catalog.packs[0].liveBytes != offsetOf(header{size: uint32(size)}.pages()) || syncs != 2 || err != nil {
 			t.Errorf("%d bytes remain after %d syncs (%v); want one record, and syncs of the directory and the pack",
-				f.packs[0].liveBytes, syncs, err)
+				f.catalog.packs[0].liveBytes, syncs, err)
 		}
 	}
 }
@@ -177,7 +177,7 @@ func TestCompactionKeepsDamagedRecord(t *testing.T) {
 		if !bytes.Contains(raw, blocks[h][8:]) || bytes.Contains(raw, testContent(2, 16)) {
 			t.Errorf("damaged %s: want that record in the old pack, and no other", part)
 		}
-		f.packs[0].unmovableBytes = 0 // causes another attempt
+		f.catalog.packs[0].unmovableBytes = 0 // causes another attempt
 		f.compact()
 		if !slices.Equal(reported, []block.Hash{h}) {
 			t.Errorf("damaged %s: reported %.4v", part, reported)
@@ -218,7 +218,7 @@ func TestChangesDuringCompaction(t *testing.T) {
 		var changes sync.WaitGroup
 		var removeErr, writeErr error
 		change := sync.OnceFunc(func() {
-			if _, isLocked := f.keyLocks.held.Load(f.table.keyOf(testHash(0))); isLocked != isCopied {
+			if _, isLocked := f.keyLocks.held.Load(f.catalog.keyOf(testHash(0))); isLocked != isCopied {
 				t.Errorf("copied: %t, but locked: %t", isCopied, isLocked)
 			}
 			changes.Go(func() { removeErr = f.Remove(byPath, testHash(0)) })
@@ -226,7 +226,7 @@ func TestChangesDuringCompaction(t *testing.T) {
 		})
 		f.Store.opts.RunSync = func(sync func() error) error { change(); return sync() }
 		if !isCopied {
-			f.queueSparsestPack()
+			f.compactor.queueSparsestPack()
 			f.isHeld = true // so that the dead records stay readable
 			change()
 			changes.Wait()
@@ -237,7 +237,7 @@ func TestChangesDuringCompaction(t *testing.T) {
 		f.must(removeErr, writeErr)
 		f.compact()
 		f.expect(blocks)
-		f.must(os.Remove(f.indexPath()))
+		f.must(os.Remove(f.index.path()))
 		f.crash()
 		f.expect(blocks)
 	}
@@ -247,7 +247,7 @@ func TestChangesLockTheirBlock(t *testing.T) {
 	f, _, _ := newSparseFixture(t, Options{})
 	h, locked := testHash(0), 0
 	f.Store.opts.IsHeld = func() bool { // each change asks this before it erases
-		if _, ok := f.keyLocks.held.Load(f.table.keyOf(h)); ok {
+		if _, ok := f.keyLocks.held.Load(f.catalog.keyOf(h)); ok {
 			locked++
 		}
 		return false
@@ -275,7 +275,7 @@ func TestCompactionSkipsSupersededRecord(t *testing.T) {
 func TestReadAndListDuringCompaction(t *testing.T) {
 	f, blocks, path := newSparseFixture(t, Options{})
 	h, compact := testHash(1), sync.OnceFunc(f.compact)
-	records := f.lookUp(h)
+	records := f.catalog.lookUp(h)
 	var got []byte
 	f.must(f.Read(t.Context(), byPath, h, func(r io.Reader, _ int64) (err error) {
 		compact()
@@ -283,7 +283,8 @@ func TestReadAndListDuringCompaction(t *testing.T) {
 		return err
 	}))
 	f.expectPack(path, false)
-	if listed := f.listRecords(byPath, records, h[0]); !bytes.Equal(got, blocks[h]) || !slices.Contains(listed, h) {
+	listed := f.lister.listRecords(byPath, records, h[0])
+	if !bytes.Equal(got, blocks[h]) || !slices.Contains(listed, h) {
 		t.Errorf("read %.20q, and listed %.4v", got, listed)
 	}
 }
@@ -314,7 +315,7 @@ func TestPowerCutsInCompaction(t *testing.T) {
 				return f.Compact(t.Context(), byPath, func(int64) bool { calls++; return calls == 1 })
 			}
 			f.must(moveOne())
-			r.Kill(f.active.path, func() { moveOne() })
+			r.Kill(f.appender.active.path, func() { moveOne() })
 			f.crash()
 			f.maintain()
 			f.compact()

@@ -38,10 +38,24 @@ const (
 	eraseQueuePacksMax, eraseQueueRecordsMax = 256, 256 << 10
 )
 
+// eraser retires records, punches and syncs their holes, and deletes empty packs.
+type eraser struct {
+	opts    *Options
+	catalog *catalog
+	syncer  *syncer
+
+	// catalog.mu guards unsynced, which has the packs with erasures in the order of their first ones.
+	unsynced []*pack
+
+	// Store.maintainMu guards these.
+	queue    []record // the rest of the garbage that queueGarbage has selected
+	nextSlot uint32   // at which queueGarbage continues
+}
+
 // runPhase calls work until it returns false, and reports whether the time ran out first. It makes at least one call.
-func (s *Store) runPhase(work func() (more bool)) (isUnfinished bool) {
+func (e *eraser) runPhase(work func() (more bool)) (isUnfinished bool) {
 	for began := time.Now(); work(); {
-		if time.Since(began) > s.opts.phaseTimeMax {
+		if time.Since(began) > e.opts.phaseTimeMax {
 			return true
 		}
 	}
@@ -57,7 +71,7 @@ type erasure struct {
 // Remove makes a block invisible, and erases its records if it may. Maintain erases the others later.
 func (s *Store) Remove(dir durable.Dir, h block.Hash) error {
 	defer s.lockBlocks(h)()
-	return s.removeRecords(dir, h, s.lookUp(h))
+	return s.eraser.removeRecords(dir, h, s.catalog.lookUp(h))
 }
 
 // removeRecords retires those of the candidates that belong to block h, and tries to erase them. It also ends
@@ -65,7 +79,7 @@ func (s *Store) Remove(dir durable.Dir, h block.Hash) error {
 //
 // The candidates must be ordered oldest first. The newest live record is the block's content, so in any other
 // order a concurrent read, or an error halfway, would bring back older content.
-func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record) error {
+func (e *eraser) removeRecords(dir durable.Dir, h block.Hash, candidates []record) error {
 	for _, r := range candidates {
 		if r.state != live {
 			continue
@@ -75,13 +89,13 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 		// there is no evidence that the bytes may be destroyed, so the record is only dropped from the table.
 		// An error would let one bad pack hold up all removals. Other errors, such as a lack of descriptors,
 		// may be temporary, and are returned so that the removal is repeated.
-		f, err := s.openRecord(dir, r, os.O_RDONLY)
+		f, err := e.catalog.openRecord(dir, r, os.O_RDONLY)
 		switch {
 		case mayHaveBadSector(err):
-			s.abandon(h, r)
+			e.catalog.abandon(h, r)
 			continue
 		case isUnverifiable(err), errors.Is(err, fs.ErrPermission):
-			s.forget(&h, r)
+			e.catalog.forget(&h, r)
 			continue
 		case err != nil:
 			return err
@@ -89,36 +103,36 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 		f.Close()
 
 		// Retiring hides the record, and completes the removal for the caller. The erasure may follow later.
-		if f.head.hash == h && s.retire(h, r) {
+		if f.head.hash == h && e.catalog.retire(h, r) {
 			r.state = dead
-			_ = s.erase(dir, r) // Maintain tries again, and reports the error
-			s.limitUnsyncedPacks(dir, s.packOf(r))
+			_ = e.erase(dir, r) // Maintain tries again, and reports the error
+			e.limitUnsyncedPacks(dir, e.catalog.packOf(r))
 		}
 	}
 
 	// The block has been removed or has a new record, so its damaged copies are no longer worth keeping.
-	s.releaseQuarantined(h)
+	e.catalog.releaseQuarantined(h)
 	return nil
 }
 
 // limitUnsyncedPacks syncs the holes of a pack if too many other packs are waiting for that. Removals thus slow down
 // to the rate at which the disk can make them durable.
-func (s *Store) limitUnsyncedPacks(dir durable.Dir, p *pack) {
-	s.mu.Lock()
-	isOverLimit := slices.Index(s.unsynced, p) >= s.opts.unsyncedPacksMax
-	s.mu.Unlock()
+func (e *eraser) limitUnsyncedPacks(dir durable.Dir, p *pack) {
+	e.catalog.mu.Lock()
+	isOverLimit := slices.Index(e.unsynced, p) >= e.opts.unsyncedPacksMax
+	e.catalog.mu.Unlock()
 	if isOverLimit {
-		_ = s.commitPackErasures(dir, p) // Maintain tries again, and reports the error
+		_ = e.commitPackErasures(dir, p) // Maintain tries again, and reports the error
 	}
 }
 
 // isErasableLocked reports whether a record is garbage that no older garbage of its block precedes. Otherwise a crash
 // could leave only the older record, which would then count as the block's content.
-func (s *Store) isErasableLocked(r record) bool {
+func (e *eraser) isErasableLocked(r record) bool {
 	if r.state != torn && r.state != dead {
 		return false
 	}
-	for _, other := range s.table.lookUp(r.key) {
+	for _, other := range e.catalog.table.lookUp(r.key) {
 		if other.state != live {
 			return other == r
 		}
@@ -129,22 +143,22 @@ func (s *Store) isErasableLocked(r record) bool {
 // erase punches a hole in place of a torn or dead record. It returns nil if that has to wait for older garbage,
 // for the end of a hold, or for the removal of a hard link; Maintain then tries again. No other function
 // destroys a record.
-func (s *Store) erase(dir durable.Dir, r record) error {
-	s.mu.Lock()
-	p := s.packs[r.slot]
-	isErasable := s.isErasableLocked(r)
-	s.mu.Unlock()
-	if !isErasable || s.opts.IsHeld() {
+func (e *eraser) erase(dir durable.Dir, r record) error {
+	e.catalog.mu.Lock()
+	p := e.catalog.packs[r.slot]
+	isErasable := e.isErasableLocked(r)
+	e.catalog.mu.Unlock()
+	if !isErasable || e.opts.IsHeld() {
 		return nil
 	}
 
 	// The pack holds other blocks too, and another program may have changed it. The header is therefore
 	// verified again, through the descriptor that will punch the hole. A torn record may lack its last pages,
 	// so only the first one is required.
-	f, err := s.openPack(dir, record{slot: r.slot, page: r.page, pages: 1}, os.O_RDWR)
+	f, err := e.catalog.openPack(dir, record{slot: r.slot, page: r.page, pages: 1}, os.O_RDWR)
 	if err == nil {
 		defer f.Close()
-		err = s.readHeader(&f, r)
+		err = e.catalog.readHeader(&f, r)
 	}
 
 	done := erasure{record: r}
@@ -152,11 +166,11 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 	case isUnverifiable(err): // nothing is punched, but an earlier hole may still need its sync
 	case err != nil:
 		return err
-	case s.noteLinks(p, f.stat):
+	case e.catalog.noteLinks(p, f.stat):
 		// The other link may be somebody's backup, which would get the hole too.
 		return nil
 	default:
-		if err := s.punchRecord(f, r); err != nil {
+		if err := e.punchRecord(f, r); err != nil {
 			return err
 		}
 		done.hash = &f.head.hash
@@ -165,12 +179,12 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 	// The record stays in the table until its hole is durable, and so keeps newer garbage of its block from
 	// being erased first. The lock was released for the I/O, so a concurrent call may have recorded the erasure
 	// already.
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if now, ok := s.table.get(r); ok && now == r {
+	e.catalog.mu.Lock()
+	defer e.catalog.mu.Unlock()
+	if now, ok := e.catalog.table.get(r); ok && now == r {
 		done.state = erased
-		s.putLocked(done.record)
-		s.addErasuresLocked(p, done)
+		e.catalog.putLocked(done.record)
+		e.addErasuresLocked(p, done)
 		if mayHaveBadSector(err) {
 			p.addUnerased(r)
 		}
@@ -179,13 +193,13 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 }
 
 // punchRecord destroys the bytes of a record, whose header has been read through f.
-func (s *Store) punchRecord(f recordFile, r record) error {
+func (e *eraser) punchRecord(f recordFile, r record) error {
 	isGarbage := r.state == torn || r.state == dead
-	matchesHeader := f.page == r.page && f.head.pages() == r.pages && s.table.keyOf(f.head.hash) == r.key
+	matchesHeader := f.page == r.page && f.head.pages() == r.pages && e.catalog.keyOf(f.head.hash) == r.key
 	err := cmp.Or(
-		s.assert(isGarbage, "only a torn or dead record is erased"),
-		s.assert(matchesHeader, "a hole covers exactly the record whose header was verified"),
-		s.assert(f.stat.Nlink <= 1, "no hole is punched in a pack with other hard links"),
+		e.opts.assert(isGarbage, "only a torn or dead record is erased"),
+		e.opts.assert(matchesHeader, "a hole covers exactly the record whose header was verified"),
+		e.opts.assert(f.stat.Nlink <= 1, "no hole is punched in a pack with other hard links"),
 	)
 	if err != nil {
 		return err
@@ -193,17 +207,19 @@ func (s *Store) punchRecord(f recordFile, r record) error {
 	return step("punch", func() error { return eraseRange(f, offsetOf(r.page), offsetOf(r.end())) })
 }
 
-func (s *Store) addErasuresLocked(p *pack, erasures ...erasure) {
+func (e *eraser) addErasuresLocked(p *pack, erasures ...erasure) {
 	if len(p.erasures) == 0 {
-		s.unsynced = append(s.unsynced, p)
+		e.unsynced = append(e.unsynced, p)
 	}
 	p.erasures = append(p.erasures, erasures...)
 }
 
-func (s *Store) listUnsynced() []*pack {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.unsynced)
+func (e *eraser) hasUnsyncedLocked() bool { return len(e.unsynced) > 0 }
+
+func (e *eraser) listUnsynced() []*pack {
+	e.catalog.mu.Lock()
+	defer e.catalog.mu.Unlock()
+	return slices.Clone(e.unsynced)
 }
 
 // eraseRange punches a hole. It writes zeros instead on a file system that has no holes, or no space to split an
@@ -224,35 +240,26 @@ func eraseRange(f recordFile, from, to int64) error {
 }
 
 // LinkedGarbage returns the size of the records that cannot be erased because their packs have other hard links.
-func (s *Store) LinkedGarbage() (size int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.packs {
-		if p.isLinked {
-			size += p.garbage
-		}
-	}
-	return size
-}
+func (s *Store) LinkedGarbage() (size int64) { return s.catalog.measureLinkedGarbage() }
 
 // eraseDeferred erases some garbage in the order of the disk, and returns the first error.
-func (s *Store) eraseDeferred(ctx context.Context, dir durable.Dir) (first error) {
-	if s.opts.IsHeld() {
-		s.eraseQueue = nil
+func (e *eraser) eraseDeferred(ctx context.Context, dir durable.Dir) (first error) {
+	if e.opts.IsHeld() {
+		e.queue = nil
 		return nil
 	}
-	if len(s.eraseQueue) == 0 {
-		s.queueGarbage(dir)
+	if len(e.queue) == 0 {
+		e.queueGarbage(dir)
 	}
 
-	s.runPhase(func() bool {
-		if len(s.eraseQueue) == 0 || ctx.Err() != nil || len(s.listUnsynced()) >= 2*s.opts.unsyncedPacksMax {
+	e.runPhase(func() bool {
+		if len(e.queue) == 0 || ctx.Err() != nil || len(e.listUnsynced()) >= 2*e.opts.unsyncedPacksMax {
 			return false
 		}
-		r := s.eraseQueue[0]
-		s.eraseQueue = s.eraseQueue[1:]
-		if err := s.erase(dir, r); err != nil { // one bad pack must not hold up the others
-			s.eraseQueue = slices.DeleteFunc(s.eraseQueue, func(other record) bool { return other.slot == r.slot })
+		r := e.queue[0]
+		e.queue = e.queue[1:]
+		if err := e.erase(dir, r); err != nil { // one bad pack must not hold up the others
+			e.queue = slices.DeleteFunc(e.queue, func(other record) bool { return other.slot == r.slot })
 			first = cmp.Or(first, err)
 		}
 		return true
@@ -260,11 +267,13 @@ func (s *Store) eraseDeferred(ctx context.Context, dir durable.Dir) (first error
 	return first
 }
 
-// queueGarbage fills s.eraseQueue from the next packs that have garbage. That takes a pass over the table, so the queue
+func (e *eraser) hasQueuedGarbage() bool { return len(e.queue) > 0 }
+
+// queueGarbage fills e.queue from the next packs that have garbage. That takes a pass over the table, so the queue
 // is long enough for many calls of Maintain. The packs take turns, because some may never lose their garbage.
-func (s *Store) queueGarbage(dir durable.Dir) {
-	packs := s.selectPacks(func(p *pack) bool { return p.garbage > 0 })
-	next := max(0, slices.IndexFunc(packs, func(p *pack) bool { return p.slot >= s.eraseFrom }))
+func (e *eraser) queueGarbage(dir durable.Dir) {
+	packs := e.catalog.selectPacks(func(p *pack) bool { return p.garbage > 0 })
+	next := max(0, slices.IndexFunc(packs, func(p *pack) bool { return p.slot >= e.nextSlot }))
 	packs = slices.Concat(packs[next:], packs[:next])
 
 	isSelected, records := map[uint32]bool{}, 0
@@ -272,58 +281,58 @@ func (s *Store) queueGarbage(dir durable.Dir) {
 		if i == eraseQueuePacksMax || records >= eraseQueueRecordsMax {
 			break
 		}
-		s.eraseFrom = p.slot + 1
-		if stat, _ := dir.Stat(p.path); !s.noteLinks(p, stat) { // erase deals with a missing file
+		e.nextSlot = p.slot + 1
+		if stat, _ := dir.Stat(p.path); !e.catalog.noteLinks(p, stat) { // erase deals with a missing file
 			isSelected[p.slot] = true
-			s.mu.Lock()
+			e.catalog.mu.Lock()
 			records += p.records
-			s.mu.Unlock()
+			e.catalog.mu.Unlock()
 		}
 	}
 
-	s.eraseQueue = nil
+	e.queue = nil
 	if len(isSelected) > 0 {
-		s.eraseQueue = s.selectRecords(func(r record) bool {
-			return r.state != live && isSelected[r.slot] && s.isErasableLocked(r)
+		e.queue = e.catalog.selectRecords(func(r record) bool {
+			return r.state != live && isSelected[r.slot] && e.isErasableLocked(r)
 		})
-		slices.SortFunc(s.eraseQueue, comparePositions)
+		slices.SortFunc(e.queue, comparePositions)
 	}
 }
 
 // commitErasures calls commitPackErasures for the packs that have waited longest, and reports whether any are left.
-func (s *Store) commitErasures(dir durable.Dir) (more bool, err error) {
-	if packs := s.listUnsynced(); len(packs) > 0 {
-		more = s.runPhase(func() bool {
-			err = s.commitPackErasures(dir, packs[0])
+func (e *eraser) commitErasures(dir durable.Dir) (more bool, err error) {
+	if packs := e.listUnsynced(); len(packs) > 0 {
+		more = e.runPhase(func() bool {
+			err = e.commitPackErasures(dir, packs[0])
 			packs = packs[1:]
 			return err == nil && len(packs) > 0
 		})
 	}
-	return more, cmp.Or(err, s.failureErr())
+	return more, cmp.Or(err, e.syncer.failureErr())
 }
 
 // commitPackErasures makes the holes of a pack durable, and drops their records from the table.
-func (s *Store) commitPackErasures(dir durable.Dir, p *pack) (err error) {
-	s.mu.Lock()
+func (e *eraser) commitPackErasures(dir durable.Dir, p *pack) (err error) {
+	e.catalog.mu.Lock()
 	batch := p.erasures
 	p.erasures = nil
-	s.unsynced = slices.DeleteFunc(s.unsynced, func(other *pack) bool { return other == p })
-	s.mu.Unlock()
+	e.unsynced = slices.DeleteFunc(e.unsynced, func(other *pack) bool { return other == p })
+	e.catalog.mu.Unlock()
 
-	if len(batch) > 0 && !s.opts.NoSync {
-		err = s.syncHoles(dir, p)
+	if len(batch) > 0 && !e.opts.NoSync {
+		err = e.syncHoles(dir, p)
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	e.catalog.mu.Lock()
+	defer e.catalog.mu.Unlock()
 	if err != nil {
-		s.addErasuresLocked(p, batch...)
+		e.addErasuresLocked(p, batch...)
 		return err
 	}
-	for _, e := range batch {
-		s.deleteLocked(e.record)
-		if e.hash != nil {
-			s.logLocked(*e.hash, e.record)
+	for _, done := range batch {
+		e.catalog.deleteLocked(done.record)
+		if done.hash != nil {
+			e.catalog.logLocked(*done.hash, done.record)
 		} else {
 			p.isSuspect = true // so that the next Open drops the entry
 		}
@@ -331,26 +340,26 @@ func (s *Store) commitPackErasures(dir durable.Dir, p *pack) (err error) {
 	return nil
 }
 
-func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
+func (e *eraser) syncHoles(dir durable.Dir, p *pack) error {
 	f, err := dir.Open(p.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if isUnverifiable(err) { // one pack must not hold up all erasures
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		e.catalog.mu.Lock()
+		defer e.catalog.mu.Unlock()
 		p.isSuspect = true
 		return nil
 	} else if err != nil {
 		return hideSecret(err)
 	}
 	defer f.Close()
-	return s.runPackSync(p, func() error { return durable.SyncData(f) })
+	return e.syncer.runPackSync(p, func() error { return durable.SyncData(f) })
 }
 
 // removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.
-func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more bool, first error) {
-	packs := s.selectPacks((*pack).needsRemoval)
-	more = s.runPhase(func() bool {
+func (e *eraser) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more bool, first error) {
+	packs := e.catalog.selectPacks((*pack).needsRemoval)
+	more = e.runPhase(func() bool {
 		if len(packs) == 0 || ctx.Err() != nil {
 			return false
 		}
@@ -359,30 +368,30 @@ func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more boo
 
 		hasData, err := holdsData(dir, p.path)
 		if err == nil && !hasData {
-			err = s.removePack(dir, p)
+			err = e.removePack(dir, p)
 		}
 		first = cmp.Or(first, err)
 
 		// Without a stamp, the next Open scans whatever remains.
-		s.mu.Lock()
-		s.indexIsStale = s.indexIsStale || (hasData && p.stamp != 0)
+		e.catalog.mu.Lock()
+		e.catalog.indexIsStale = e.catalog.indexIsStale || (hasData && p.stamp != 0)
 		p.isSettled = true
 		p.isSuspect = true
 		p.stamp = 0
-		s.mu.Unlock()
+		e.catalog.mu.Unlock()
 		return true
 	})
 	return more, first
 }
 
 // removePack deletes the file of an empty pack.
-func (s *Store) removePack(dir durable.Dir, p *pack) error {
+func (e *eraser) removePack(dir durable.Dir, p *pack) error {
 	// Zeros alone are not enough: a record that is about to be appended would be acknowledged in a deleted file.
-	s.mu.Lock()
+	e.catalog.mu.Lock()
 	hasRecords := p.records != 0 || p.quarantined != 0 || p.liveBytes != 0 || p.garbage != 0
 	mayGetRecords := p.isActive || p.appends != 0 || p.file != nil
-	s.mu.Unlock()
-	if err := s.assert(!hasRecords && !mayGetRecords, "only a pack that is out of use is deleted"); err != nil {
+	e.catalog.mu.Unlock()
+	if err := e.opts.assert(!hasRecords && !mayGetRecords, "only a pack that is out of use is deleted"); err != nil {
 		return err
 	}
 	return step("remove", func() error { return dir.Remove(p.path) })

@@ -88,10 +88,22 @@ func (p *pack) stampEntry() indexEntry {
 	return e
 }
 
-func (s *Store) indexPath() string { return filepath.Join(s.opts.Dir, indexName) }
+// indexFile loads the catalog from the index, saves its changes there, and rewrites the file when necessary.
+type indexFile struct {
+	opts    *Options
+	catalog *catalog
+	syncer  *syncer
 
-func (s *Store) recordOf(p *pack, e indexEntry) record {
-	return record{key: s.table.keyOf(e.hash), slot: p.slot, page: e.page, pages: e.pages, state: state(e.kind)}
+	// Store.maintainMu guards these, and all writes to the file. readEntries needs no lock.
+	size    int64         // in bytes, as far as known
+	saveErr error         // the result of the last attempt to write the file
+	rewrite *indexRewrite // nil unless one is in progress; changes also need catalog.mu
+}
+
+func (x *indexFile) path() string { return filepath.Join(x.opts.Dir, indexName) }
+
+func (c *catalog) recordOf(p *pack, e indexEntry) record {
+	return record{key: c.keyOf(e.hash), slot: p.slot, page: e.page, pages: e.pages, state: state(e.kind)}
 }
 
 // noteEntry widens the part of the index file that has the live records of a pack.
@@ -105,10 +117,10 @@ func (p *pack) noteEntry(e indexEntry, offset int64) {
 	p.indexTo = max(p.indexTo, offset+entrySize)
 }
 
-// readIndex passes the entries between two offsets of the index file to visit, many at a time, and returns the size of
-// the file. It skips whatever it cannot read.
-func (s *Store) readIndex(dir durable.Dir, from, to int64, visit func(entries []byte, offset int64)) int64 {
-	f, err := dir.Open(s.indexPath())
+// readEntries passes the entries between two offsets of the index file to visit, many at a time, and returns the size
+// of the file. It skips whatever it cannot read.
+func (x *indexFile) readEntries(dir durable.Dir, from, to int64, visit func(entries []byte, offset int64)) int64 {
+	f, err := dir.Open(x.path())
 	if err != nil {
 		return 0
 	}
@@ -125,44 +137,44 @@ func (s *Store) readIndex(dir durable.Dir, from, to int64, visit func(entries []
 		n, _ := f.ReadAt(chunk[:min(int64(len(chunk)), to-from)], from)
 		visit(chunk[:n-n%entrySize], from)
 	}
-	if s.opts.Cache.isActive() {
+	if x.opts.Cache.isActive() {
 		dropCache(f, 0, 0)
 	}
 	return stat.Size
 }
 
 // forEachEntryLocked calls visit for the valid entries that concern an existing pack.
-func (s *Store) forEachEntryLocked(entries []byte, offset int64, visit func(p *pack, e indexEntry, offset int64)) {
+func (c *catalog) forEachEntryLocked(entries []byte, offset int64, visit func(p *pack, e indexEntry, offset int64)) {
 	for at := 0; at < len(entries); at += entrySize {
 		e, ok := parseEntry(entries[at:])
-		if p := s.byID[e.packID]; ok && p != nil {
+		if p := c.byID[e.packID]; ok && p != nil {
 			visit(p, e, offset+int64(at))
 		}
 	}
 }
 
-// loadIndex replays the index. It runs before the store is shared.
+// loadTable replays the index. It runs before the store is shared.
 //
 // Inserting each entry at its place in a large table would miss the CPU's cache many times. The entries are therefore
 // only appended to their buckets at first, and then replayed one bucket at a time.
-func (s *Store) loadIndex(dir durable.Dir) {
-	s.indexSize = s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, offset int64) {
-		s.opts.OnProgress()
-		s.forEachEntryLocked(entries, offset, func(p *pack, e indexEntry, offset int64) {
+func (x *indexFile) loadTable(dir durable.Dir) {
+	x.size = x.readEntries(dir, 0, math.MaxInt64, func(entries []byte, offset int64) {
+		x.opts.OnProgress()
+		x.catalog.forEachEntryLocked(entries, offset, func(p *pack, e indexEntry, offset int64) {
 			if e.kind == kindStamp {
 				p.stamp = binary.BigEndian.Uint64(e.hash[:])
 				return
 			}
-			r := s.recordOf(p, e)
-			s.table.buckets[r.key>>32] = append(s.table.buckets[r.key>>32], r.compress())
+			r := x.catalog.recordOf(p, e)
+			x.catalog.table.buckets[r.key>>32] = append(x.catalog.table.buckets[r.key>>32], r.compress())
 			p.noteEntry(e, offset)
 		})
 	})
 
 	var order []uint64
 	var scratch []packedRecord
-	for bucket := range s.table.buckets {
-		log := s.table.buckets[bucket]
+	for bucket := range x.catalog.table.buckets {
+		log := x.catalog.table.buckets[bucket]
 		if len(log) == 0 {
 			continue
 		}
@@ -175,89 +187,94 @@ func (s *Store) loadIndex(dir durable.Dir) {
 		slices.Sort(order)
 
 		scratch = slices.Grow(scratch, len(log))
-		s.table.buckets[bucket] = scratch
+		x.catalog.table.buckets[bucket] = scratch
 		for _, item := range order {
-			s.replayEntry(log[uint32(item)].expand(bucket))
+			x.catalog.replayEntry(log[uint32(item)].expand(bucket))
 		}
-		s.table.buckets[bucket] = append([]packedRecord(nil), s.table.buckets[bucket]...)
-		s.opts.OnProgress()
+		x.catalog.table.buckets[bucket] = append([]packedRecord(nil), x.catalog.table.buckets[bucket]...)
+		x.opts.OnProgress()
 	}
 }
 
-func (s *Store) replayEntry(r record) {
+func (c *catalog) replayEntry(r record) {
 	switch {
 	case r.state == erased:
-		s.deleteLocked(r)
-	case s.table.appendIfLast(r):
-		s.packs[r.slot].account(r, 1)
+		c.deleteLocked(r)
+	case c.table.appendIfLast(r):
+		c.packs[r.slot].account(r, 1)
 	default:
-		s.putLocked(r)
+		c.putLocked(r)
 	}
 }
 
-// saveIndex stamps the packs that have changed, writes the unsaved entries, and performs one step of a rewrite if that
+// needsSaveLocked reports whether the file lags behind the table, or is being rewritten.
+func (x *indexFile) needsSaveLocked() bool {
+	return len(x.catalog.unsaved) > 0 || x.catalog.indexIsStale || x.rewrite != nil
+}
+
+// save stamps the packs that have changed, writes the unsaved entries, and performs one step of a rewrite if that
 // is needed. A failure only makes the next Open slower.
-func (s *Store) saveIndex(dir durable.Dir) {
-	for _, p := range s.selectPacks((*pack).needsStamp) {
-		s.stampPack(dir, p)
+func (x *indexFile) save(dir durable.Dir) {
+	for _, p := range x.catalog.selectPacks((*pack).needsStamp) {
+		x.stampPack(dir, p)
 	}
-	s.mu.Lock()
-	needed := s.countNeededEntriesLocked() * entrySize
-	isStale := s.indexIsStale
-	isSaved := len(s.unsaved) == 0
-	s.mu.Unlock()
-	if isSaved && !isStale && s.rewrite == nil {
+	x.catalog.mu.Lock()
+	needed := x.catalog.countNeededEntriesLocked() * entrySize
+	isStale := x.catalog.indexIsStale
+	isSaved := len(x.catalog.unsaved) == 0
+	x.catalog.mu.Unlock()
+	if isSaved && !isStale && x.rewrite == nil {
 		return
 	}
 
 	// Another link belongs to a backup, whose index must not learn of later removals.
-	stat, _ := dir.Stat(s.indexPath())
-	isBloated := s.indexSize > 2*needed+slackMax*entrySize
-	canAppend := stat.Nlink <= 1 && s.indexErr == nil
+	stat, _ := dir.Stat(x.path())
+	isBloated := x.size > 2*needed+slackMax*entrySize
+	canAppend := stat.Nlink <= 1 && x.saveErr == nil
 	needsRewrite := isStale || isBloated || !canAppend
 	err := step("index", func() error {
-		if s.rewrite == nil && needsRewrite && s.opts.HasRoom(needed) {
-			s.beginRewrite(stat.Size)
+		if x.rewrite == nil && needsRewrite && x.opts.HasRoom(needed) {
+			x.beginRewrite(stat.Size)
 		}
-		if s.rewrite == nil {
-			return s.appendIndex(dir)
+		if x.rewrite == nil {
+			return x.appendUnsaved(dir)
 		}
 
-		isDone, err := s.continueRewrite(dir)
+		isDone, err := x.continueRewrite(dir)
 		switch {
 		case err != nil:
-			s.abandonRewrite(dir)
+			x.abandonRewrite(dir)
 			return err
 		case isDone:
 			return nil
 		case canAppend:
-			return s.appendIndex(dir) // a crash or a stop may come before the end of the rewrite
+			return x.appendUnsaved(dir) // a crash or a stop may come before the end of the rewrite
 		}
-		return s.indexErr
+		return x.saveErr
 	})
-	if err != nil && s.indexErr == nil {
-		s.opts.Warn("cannot save the index of the packs, so the next start may be slow", "err", err)
+	if err != nil && x.saveErr == nil {
+		x.opts.Warn("cannot save the index of the packs, so the next start may be slow", "err", err)
 	}
-	s.indexErr = err
+	x.saveErr = err
 }
 
 // countNeededEntriesLocked estimates the number of entries that a rewrite keeps.
-func (s *Store) countNeededEntriesLocked() int64 {
-	count := s.table.len + len(s.packs)
-	for _, p := range s.packs {
+func (c *catalog) countNeededEntriesLocked() int64 {
+	count := c.table.len + len(c.packs)
+	for _, p := range c.packs {
 		count += 2 * len(p.unerased) // a live and a dead entry
 	}
 	return int64(count)
 }
 
 // stampPack logs a stamp, provided that the file's size and time go with the records in the table.
-func (s *Store) stampPack(dir durable.Dir, p *pack) {
-	s.mu.Lock()
+func (x *indexFile) stampPack(dir durable.Dir, p *pack) {
+	x.catalog.mu.Lock()
 	digest := p.digest
 	next := p.next
 	isIdle := p.appends == 0
 	hasGarbage := p.garbage > 0
-	s.mu.Unlock()
+	x.catalog.mu.Unlock()
 
 	// A deferred removal leaves no trace in the pack, so an index from before it would stay valid beside this one.
 	// No sync is needed: if the new time is lost, so is the stamp.
@@ -272,29 +289,29 @@ func (s *Store) stampPack(dir durable.Dir, p *pack) {
 	}
 	stat, err := dir.Stat(p.path)
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	x.catalog.mu.Lock()
+	defer x.catalog.mu.Unlock()
 	isQuiet := isIdle && p.appends == 0 && p.next == next && p.digest == digest && !p.isSuspect
-	isQuiet = isQuiet && s.failureErr() == nil // or else the file has a record that the table lacks
+	isQuiet = isQuiet && x.syncer.failureErr() == nil // or else the file has a record that the table lacks
 	if err == nil && isQuiet && uint64(stat.Ino) == p.inode && stat.Size == p.size {
 		p.stamp, p.isChanged = computeStamp(stat, digest), false
-		s.unsaved = p.stampEntry().appendTo(s.unsaved)
+		x.catalog.unsaved = p.stampEntry().appendTo(x.catalog.unsaved)
 	}
 }
 
-// appendIndex adds the unsaved entries to the index file.
-func (s *Store) appendIndex(dir durable.Dir) error {
-	s.mu.Lock()
-	entries := s.unsaved
-	s.mu.Unlock()
+// appendUnsaved adds the unsaved entries to the index file.
+func (x *indexFile) appendUnsaved(dir durable.Dir) error {
+	x.catalog.mu.Lock()
+	entries := x.catalog.unsaved
+	x.catalog.mu.Unlock()
 	if len(entries) == 0 {
 		return nil
 	}
-	if len(entries) > smallWriteMax && !s.opts.HasRoom(int64(len(entries))) {
+	if len(entries) > smallWriteMax && !x.opts.HasRoom(int64(len(entries))) {
 		return unix.ENOSPC
 	}
 
-	f, err := dir.OpenFile(s.indexPath(), os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := dir.OpenFile(x.path(), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
@@ -310,40 +327,40 @@ func (s *Store) appendIndex(dir durable.Dir) error {
 	// Small appends between those to the packs would scatter the index, and a start would need a seek for every few
 	// pages of it.
 	end := offset + int64(len(entries))
-	if end/indexExtentSize > offset/indexExtentSize && s.opts.HasRoom(indexExtentSize) {
+	if end/indexExtentSize > offset/indexExtentSize && x.opts.HasRoom(indexExtentSize) {
 		preallocate(f, end-end%indexExtentSize, indexExtentSize)
 	}
 	if _, err := f.WriteAt(entries, offset); err != nil {
 		return err
 	}
-	s.indexSize = end
-	if s.rewrite != nil {
-		s.rewrite.appended = append(s.rewrite.appended, entries...)
+	x.size = end
+	if x.rewrite != nil {
+		x.rewrite.appended = append(x.rewrite.appended, entries...)
 	}
 
-	s.mu.Lock()
-	s.forEachEntryLocked(entries, offset, (*pack).noteEntry)
-	s.unsaved = append([]byte(nil), s.unsaved[len(entries):]...)
-	s.mu.Unlock()
-	return s.syncIndex(f)
+	x.catalog.mu.Lock()
+	x.catalog.forEachEntryLocked(entries, offset, (*pack).noteEntry)
+	x.catalog.unsaved = append([]byte(nil), x.catalog.unsaved[len(entries):]...)
+	x.catalog.mu.Unlock()
+	return x.syncFile(f)
 }
 
-// syncIndex bounds the scan after a power failure. Its own failure does not endanger any record.
-func (s *Store) syncIndex(f *os.File) error {
-	if s.opts.NoSync {
+// syncFile bounds the scan after a power failure. Its own failure does not endanger any record.
+func (x *indexFile) syncFile(f *os.File) error {
+	if x.opts.NoSync {
 		return nil
 	}
 	return durable.SyncData(f)
 }
 
-func (s *Store) isEntryCurrentLocked(p *pack, e indexEntry) bool {
+func (c *catalog) isEntryCurrentLocked(p *pack, e indexEntry) bool {
 	if e.kind == kindStamp {
 		return e == p.stampEntry()
 	}
 	if _, ok := p.unerased[e.page]; ok {
 		return true // all entries of the page, because the last one may name another block with the same key
 	}
-	r := s.recordOf(p, e)
-	now, ok := s.table.get(r)
+	r := c.recordOf(p, e)
+	now, ok := c.table.get(r)
 	return ok && now == r
 }

@@ -20,16 +20,16 @@ func TestOpenScansOnlyChangedPacks(t *testing.T) {
 	defer durable.Intercept(func(durable.Op, func() error) error { scans.Add(1); return nil })()
 	f.crash()
 	f.expect(blocks)
-	if scans.Load() != 0 || f.unsavedSize() != 0 {
-		t.Errorf("%d scans and %d bytes of new entries after a restart", scans.Load(), f.unsavedSize())
+	if scans.Load() != 0 || f.catalog.unsavedSize() != 0 {
+		t.Errorf("%d scans and %d bytes of new entries after a restart", scans.Load(), f.catalog.unsavedSize())
 	}
 
 	f.must(f.Remove(byPath, testHash(5)))
 	delete(blocks, testHash(5))
 	f.crash()
 	f.expect(blocks)
-	if scans.Load() != 1 || f.unsavedSize() != 0 {
-		t.Errorf("%d scans and %d bytes of new entries after a crash", scans.Load(), f.unsavedSize())
+	if scans.Load() != 1 || f.catalog.unsavedSize() != 0 {
+		t.Errorf("%d scans and %d bytes of new entries after a crash", scans.Load(), f.catalog.unsavedSize())
 	}
 }
 
@@ -66,7 +66,7 @@ func TestRemovalDoesNotCoverRestoredRecord(t *testing.T) {
 	f.must(f.Remove(byPath, h), f.Close(byPath), os.WriteFile(path, backup, 0o600))
 	f.isHeld = false
 	f.crash()
-	f.must(f.eraseDeferred(t.Context(), byPath))
+	f.must(f.eraser.eraseDeferred(t.Context(), byPath))
 	f.crash() // before the index has learned anything
 	f.maintain()
 	f.expect(blocks)
@@ -80,19 +80,19 @@ func TestOldIndexDoesNotRepeatRemoval(t *testing.T) {
 			f := newFixture(t, Options{})
 			blocks := f.fill(1)
 			f.maintain()
-			earlier, err := os.ReadFile(f.indexPath())
+			earlier, err := os.ReadFile(f.index.path())
 			f.must(err)
 
 			f.isHeld = true
-			f.must(f.Remove(byPath, testHash(0)), f.Close(byPath), os.Rename(f.indexPath(), f.opts.Dir+".old"))
+			f.must(f.Remove(byPath, testHash(0)), f.Close(byPath), os.Rename(f.index.path(), f.opts.Dir+".old"))
 			f.isHeld = false
 			if name == "rolled back" {
-				f.must(os.WriteFile(f.indexPath(), earlier, 0o600))
+				f.must(os.WriteFile(f.index.path(), earlier, 0o600))
 			}
 			f.crash()
 			f.expect(blocks)
 
-			f.must(os.Rename(f.opts.Dir+".old", f.indexPath()))
+			f.must(os.Rename(f.opts.Dir+".old", f.index.path()))
 			f.crash()
 			f.maintain()
 			f.expect(blocks)
@@ -105,7 +105,7 @@ func TestDamageDoesNotRewriteIndex(t *testing.T) {
 	f := newFixture(t, Options{})
 	blocks := f.fill(3)
 	f.maintain()
-	index, err := os.Open(f.indexPath())
+	index, err := os.Open(f.index.path())
 	f.must(err)
 	defer index.Close()
 
@@ -138,7 +138,7 @@ func TestAbsentGarbageIsForgotten(t *testing.T) {
 		f.isHeld = false
 		f.must(destroy(f.packPaths()[0]), f.Remove(byPath, testHash(1)))
 		f.maintain()
-		if p := f.packs[0]; p.records != 0 || len(p.unerased) != 0 {
+		if p := f.catalog.packs[0]; p.records != 0 || len(p.unerased) != 0 {
 			t.Errorf("%s: %d records and %d unerased ones remain", name, p.records, len(p.unerased))
 		}
 	}
@@ -150,12 +150,12 @@ func TestUnerasedGarbageDoesNotRewriteIndex(t *testing.T) {
 	f.fill(1)
 	for n := 1; n <= slackMax; n++ {
 		h := testHash(n)
-		r := record{key: f.table.keyOf(h), page: uint32(100 + n), pages: 1}
-		f.add(h, r)
-		f.abandon(h, r)
+		r := record{key: f.catalog.keyOf(h), page: uint32(100 + n), pages: 1}
+		f.catalog.add(h, r)
+		f.catalog.abandon(h, r)
 	}
 	f.maintain()
-	index, err := os.Open(f.indexPath())
+	index, err := os.Open(f.index.path())
 	f.must(err)
 	defer index.Close()
 
@@ -176,7 +176,7 @@ func TestIndexStaysSmall(t *testing.T) {
 			f.maintain()
 		}
 	}
-	if info, err := os.Stat(f.indexPath()); err != nil || info.Size() > (slackMax+100)*entrySize {
+	if info, err := os.Stat(f.index.path()); err != nil || info.Size() > (slackMax+100)*entrySize {
 		t.Errorf("the index is %+v, %v", info, err)
 	}
 }

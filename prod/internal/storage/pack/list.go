@@ -22,11 +22,24 @@ const (
 	searchStatTTL = time.Minute
 )
 
+// lister enumerates the stored blocks. The table has only their keys, so it finds the hashes in the index.
+type lister struct {
+	opts    *Options
+	catalog *catalog
+	index   *indexFile
+
+	// catalog.mu guards these.
+	listAhead     map[byte][]byte // index entries by shard; see readShardEntries
+	search        int             // counts the searches of OmitStored
+	searchBegan   time.Time
+	searchedShard byte
+}
+
 // List returns the hashes that begin with the byte shard, in no particular order, and perhaps repeatedly.
 //
 // Cost: a sequential read of the index, which also serves the first calls for up to 15 following shards.
 func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
-	return s.listRecords(dir, s.selectLive(shard), shard)
+	return s.lister.listRecords(dir, s.catalog.selectLive(shard), shard)
 }
 
 // CheckListing returns a read error that may have kept a block out of listed, the result of List for a shard.
@@ -38,13 +51,13 @@ func (s *Store) CheckListing(dir durable.Dir, shard byte, listed []block.Hash) e
 	// List omits a record if it can read neither its index entry nor its header.
 	isListed := make(map[key]bool, len(listed))
 	for _, h := range listed {
-		isListed[s.table.keyOf(h)] = true
+		isListed[s.catalog.keyOf(h)] = true
 	}
-	for _, r := range s.selectLive(shard) {
+	for _, r := range s.catalog.selectLive(shard) {
 		if isListed[r.key] {
 			continue
 		}
-		if f, err := s.openRecord(dir, r, os.O_RDONLY); err == nil {
+		if f, err := s.catalog.openRecord(dir, r, os.O_RDONLY); err == nil {
 			f.Close()
 		} else if durable.IsReadError(err) {
 			return err
@@ -59,40 +72,44 @@ func (s *Store) CheckListing(dir durable.Dir, shard byte, listed []block.Hash) e
 // Calls for ascending shards count as one search, which checks the size of each pack only once a minute, unless
 // another operation finds the pack deleted or truncated.
 func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) (rest []block.Hash) {
-	s.mu.Lock()
-	if shard <= s.searchedShard || time.Since(s.searchBegan) > searchStatTTL {
-		s.search, s.searchBegan = s.search+1, time.Now()
-	}
-	s.searchedShard = shard
-	s.mu.Unlock()
-
-	isStored := func(r record) bool { return r.state == live && s.isWithinFile(dir, r) }
+	s.lister.advanceSearch(shard)
+	isStored := func(r record) bool { return r.state == live && s.lister.isWithinFile(dir, r) }
 	for _, h := range hashes {
-		if !slices.ContainsFunc(s.lookUp(h), isStored) {
+		if !slices.ContainsFunc(s.catalog.lookUp(h), isStored) {
 			rest = append(rest, h)
 		}
 	}
 	return rest
 }
 
+// advanceSearch continues the current search with a shard, or begins a new one.
+func (l *lister) advanceSearch(shard byte) {
+	l.catalog.mu.Lock()
+	if shard <= l.searchedShard || time.Since(l.searchBegan) > searchStatTTL {
+		l.search, l.searchBegan = l.search+1, time.Now()
+	}
+	l.searchedShard = shard
+	l.catalog.mu.Unlock()
+}
+
 // isWithinFile reports whether the pack of a record has been scanned, and is long enough to contain the record.
-func (s *Store) isWithinFile(dir durable.Dir, r record) bool {
-	s.mu.Lock()
-	p := s.packs[r.slot]
-	search := s.search
+func (l *lister) isWithinFile(dir durable.Dir, r record) bool {
+	l.catalog.mu.Lock()
+	p := l.catalog.packs[r.slot]
+	search := l.search
 	expected := p.size
 	isScanned := p.scanErr == nil || p.unread != nil
 	isComplete := p.lacking == 0 && p.completeIn == search
-	s.mu.Unlock()
+	l.catalog.mu.Unlock()
 	if !isScanned || isComplete {
 		return isScanned
 	}
 
 	size := measurePack(dir, p)
 	if size >= expected {
-		s.mu.Lock()
+		l.catalog.mu.Lock()
 		p.completeIn = search
-		s.mu.Unlock()
+		l.catalog.mu.Unlock()
 	}
 	return !isCutOff(r, size)
 }
@@ -110,17 +127,17 @@ func measurePack(dir durable.Dir, p *pack) int64 {
 //
 // Callers list the shards in order, so the entries of the next shards are kept until they are used. They can be
 // incomplete by then, but not wrong, because a place in a pack never gets another hash.
-func (s *Store) readShardEntries(dir durable.Dir, shard byte, search func(entries []byte) bool) {
-	s.mu.Lock()
-	kept := s.listAhead[shard]
-	delete(s.listAhead, shard)
-	s.mu.Unlock()
+func (l *lister) readShardEntries(dir durable.Dir, shard byte, search func(entries []byte) bool) {
+	l.catalog.mu.Lock()
+	kept := l.listAhead[shard]
+	delete(l.listAhead, shard)
+	l.catalog.mu.Unlock()
 	if search(kept) {
 		return
 	}
 
 	group := map[byte][]byte{}
-	s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, _ int64) {
+	l.index.readEntries(dir, 0, math.MaxInt64, func(entries []byte, _ int64) {
 		for entry := range slices.Chunk(entries, entrySize) {
 			if other := entry[0]; other >= shard && int(other-shard) < listGroupShards {
 				group[other] = append(group[other], entry...)
@@ -130,16 +147,16 @@ func (s *Store) readShardEntries(dir durable.Dir, shard byte, search func(entrie
 	search(group[shard])
 	delete(group, shard)
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.listAhead = group
+	l.catalog.mu.Lock()
+	defer l.catalog.mu.Unlock()
+	l.listAhead = group
 }
 
 // listRecords returns the hashes of records that were live, even if compaction has moved them since.
-func (s *Store) listRecords(dir durable.Dir, records []record, shard byte) (hashes []block.Hash) {
+func (l *lister) listRecords(dir durable.Dir, records []record, shard byte) (hashes []block.Hash) {
 	for len(records) > 0 {
-		found := s.identify(dir, slices.Clone(records), math.MaxInt64, func(search func([]byte) bool) {
-			s.readShardEntries(dir, shard, search)
+		found := l.identify(dir, slices.Clone(records), math.MaxInt64, func(search func([]byte) bool) {
+			l.readShardEntries(dir, shard, search)
 		})
 		for _, at := range found {
 			hashes = append(hashes, at.Hash)
@@ -147,20 +164,20 @@ func (s *Store) listRecords(dir durable.Dir, records []record, shard byte) (hash
 		if len(found) == len(records) {
 			break
 		}
-		records = s.findSuccessors(records)
+		records = l.catalog.findSuccessors(records)
 	}
 	return hashes
 }
 
 // findSuccessors returns the live records that may have replaced some of the given ones.
-func (s *Store) findSuccessors(records []record) (successors []record) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *catalog) findSuccessors(records []record) (successors []record) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, r := range records {
-		if now, ok := s.table.get(r); ok && now == r {
+		if now, ok := c.table.get(r); ok && now == r {
 			continue
 		}
-		for _, other := range s.table.lookUp(r.key) {
+		for _, other := range c.table.lookUp(r.key) {
 			if other.state == live && other.position() > r.position() {
 				successors = append(successors, other)
 			}
@@ -180,22 +197,28 @@ type Position struct {
 // packs from the newest to the oldest, so that writes cannot prolong it. It can therefore miss a record that
 // compaction verifies and moves meanwhile.
 func (s *Store) Walk(dir durable.Dir, after Position) []Position {
-	packs := s.selectPacks(func(p *pack) bool { return p.records > 0 && (after.Pack == 0 || p.rank() <= after.Pack) })
+	return s.lister.walkPage(dir, after)
+}
+
+func (l *lister) walkPage(dir durable.Dir, after Position) []Position {
+	packs := l.catalog.selectPacks(func(p *pack) bool {
+		return p.records > 0 && (after.Pack == 0 || p.rank() <= after.Pack)
+	})
 	for len(packs) > 0 {
-		count, from, to := s.groupForWalk(packs)
+		count, from, to := l.groupForWalk(packs)
 		oldest, newest := packs[len(packs)-count], packs[len(packs)-1]
 		packs = packs[:len(packs)-count]
 
 		isResumed := newest.rank() == after.Pack
-		records := s.selectRecords(func(r record) bool {
+		records := l.catalog.selectRecords(func(r record) bool {
 			return oldest.slot <= r.slot && r.slot <= newest.slot && r.state == live &&
 				!(isResumed && r.slot == newest.slot && offsetOf(r.page) <= after.Offset)
 		})
 		slices.SortFunc(records, func(a, b record) int {
 			return cmp.Or(cmp.Compare(b.slot, a.slot), cmp.Compare(a.page, b.page))
 		})
-		for page := range slices.Chunk(records, s.opts.walkPageMax) {
-			if found := s.identifyInRange(dir, page, from, to); len(found) > 0 {
+		for page := range slices.Chunk(records, l.opts.walkPageMax) {
+			if found := l.identifyInRange(dir, page, from, to); len(found) > 0 {
 				return found
 			}
 		}
@@ -205,11 +228,11 @@ func (s *Store) Walk(dir durable.Dir, after Position) []Position {
 
 // groupForWalk returns how many of the last packs it takes to fill a page of Walk, and the part of the index file that
 // has their records. A page for each pack would cost a pass over the table for each.
-func (s *Store) groupForWalk(packs []*pack) (count int, from, to int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (l *lister) groupForWalk(packs []*pack) (count int, from, to int64) {
+	l.catalog.mu.Lock()
+	defer l.catalog.mu.Unlock()
 	from = math.MaxInt64
-	for records := 0; count < len(packs) && records < s.opts.walkPageMax; count++ {
+	for records := 0; count < len(packs) && records < l.opts.walkPageMax; count++ {
 		p := packs[len(packs)-1-count]
 		records += p.records
 		if p.indexTo > 0 {
@@ -219,19 +242,25 @@ func (s *Store) groupForWalk(packs []*pack) (count int, from, to int64) {
 	return count, from, to
 }
 
+// identifyRecord is identify for a single record.
+func (l *lister) identifyRecord(dir durable.Dir, r record) []Position {
+	_, from, to := l.groupForWalk([]*pack{l.catalog.packOf(r)})
+	return l.identifyInRange(dir, []record{r}, from, to)
+}
+
 // identifyInRange is identify for records whose entries lie between two offsets of the index. It takes a bounded time.
-func (s *Store) identifyInRange(dir durable.Dir, records []record, from, to int64) []Position {
-	return s.identify(dir, records, s.opts.phaseTimeMax, func(search func([]byte) bool) {
-		s.readIndex(dir, from, to, func(entries []byte, _ int64) { search(entries) })
+func (l *lister) identifyInRange(dir durable.Dir, records []record, from, to int64) []Position {
+	return l.identify(dir, records, l.opts.phaseTimeMax, func(search func([]byte) bool) {
+		l.index.readEntries(dir, from, to, func(entries []byte, _ int64) { search(entries) })
 	})
 }
 
 // identify returns the positions and hashes of live records, in their order, without those that have disappeared. The
 // table has no hashes, so they come from the entries that readEntries passes to search or, failing that, from the
 // headers. Once it has read headers for headerTimeMax, it returns only the records so far, but at least one.
-func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.Duration,
+func (l *lister) identify(dir durable.Dir, records []record, headerTimeMax time.Duration,
 	readEntries func(search func(entries []byte) (isComplete bool))) []Position {
-	records = s.omitCutOff(dir, records)
+	records = l.omitCutOff(dir, records)
 	if len(records) == 0 {
 		return nil
 	}
@@ -240,9 +269,9 @@ func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.D
 		page   uint32
 	}
 	wanted, found := make(map[place]int, len(records)), make([]Position, len(records))
-	s.mu.Lock()
-	packs, unsaved := s.packs, s.unsaved // taken first, because entries move from there to the file
-	s.mu.Unlock()
+	l.catalog.mu.Lock()
+	packs, unsaved := l.catalog.packs, l.catalog.unsaved // taken first, because entries move from there to the file
+	l.catalog.mu.Unlock()
 	for i, r := range records {
 		wanted[place{packs[r.slot].id, r.page}] = i
 	}
@@ -251,7 +280,7 @@ func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.D
 		for ; len(entries) > 0; entries = entries[entrySize:] {
 			e, ok := parseEntry(entries)
 			i, isWanted := wanted[place{e.packID, e.page}]
-			if ok && isWanted && e.kind == uint32(live) && s.table.keyOf(e.hash) == records[i].key {
+			if ok && isWanted && e.kind == uint32(live) && l.catalog.keyOf(e.hash) == records[i].key {
 				found[i] = Position{packs[records[i].slot].rank(), offsetOf(e.page), e.hash}
 				delete(wanted, place{e.packID, e.page})
 			}
@@ -266,7 +295,7 @@ func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.D
 		if found[i].Pack != 0 {
 			continue
 		}
-		if h, ok := s.restoreEntry(dir, r); ok {
+		if h, ok := l.restoreEntry(dir, r); ok {
 			found[i] = Position{packs[r.slot].rank(), offsetOf(r.page), h}
 			if time.Since(began) > headerTimeMax {
 				found = found[:i+1]
@@ -279,12 +308,12 @@ func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.D
 
 // omitCutOff drops the records whose packs have been deleted or truncated. They stay in the table, in case the files
 // are put back.
-func (s *Store) omitCutOff(dir durable.Dir, records []record) []record {
+func (l *lister) omitCutOff(dir durable.Dir, records []record) []record {
 	sizes := map[uint32]int64{}
 	return slices.DeleteFunc(records, func(r record) bool {
 		size, ok := sizes[r.slot]
 		if !ok {
-			size = measurePack(dir, s.packOf(r))
+			size = measurePack(dir, l.catalog.packOf(r))
 			sizes[r.slot] = size
 		}
 		return isCutOff(r, size)
@@ -292,22 +321,22 @@ func (s *Store) omitCutOff(dir durable.Dir, records []record) []record {
 }
 
 // restoreEntry reads the hash of a live record that the index has lost, and logs it again.
-func (s *Store) restoreEntry(dir durable.Dir, r record) (h block.Hash, ok bool) {
-	f, err := s.openRecord(dir, r, os.O_RDONLY)
-	if (err == errBlank || err == errDamaged) && uint64(f.stat.Ino) == s.packOf(r).inode {
-		s.forget(nil, r)
+func (l *lister) restoreEntry(dir durable.Dir, r record) (h block.Hash, ok bool) {
+	f, err := l.catalog.openRecord(dir, r, os.O_RDONLY)
+	if (err == errBlank || err == errDamaged) && uint64(f.stat.Ino) == l.catalog.packOf(r).inode {
+		l.catalog.forget(nil, r)
 	}
 	if err != nil {
 		return h, false
 	}
 	f.Close()
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if now, ok := s.table.get(r); !ok || now != r {
+	l.catalog.mu.Lock()
+	defer l.catalog.mu.Unlock()
+	if now, ok := l.catalog.table.get(r); !ok || now != r {
 		return h, false
 	}
-	s.logLocked(f.head.hash, r)
-	s.packs[r.slot].isChanged = true // its stamp may be lost too
+	l.catalog.logLocked(f.head.hash, r)
+	l.catalog.packs[r.slot].isChanged = true // its stamp may be lost too
 	return f.head.hash, true
 }

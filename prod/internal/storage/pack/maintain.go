@@ -13,38 +13,32 @@ import (
 func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err error) {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	eraseErr := s.eraseDeferred(ctx, dir)
-	hadErasures := len(s.listUnsynced()) > 0
-	moreSyncs, err := s.commitErasures(dir)
+	eraseErr := s.eraser.eraseDeferred(ctx, dir)
+	hadErasures := len(s.eraser.listUnsynced()) > 0
+	moreSyncs, err := s.eraser.commitErasures(dir)
 	if err != nil {
 		return false, err
 	}
-	moreRemovals, removeErr := s.removeEmptyPacks(ctx, dir)
-	s.saveIndex(dir)
+	moreRemovals, removeErr := s.eraser.removeEmptyPacks(ctx, dir)
+	s.index.save(dir)
 
 	// The erasure of a record can allow that of a newer one. A rewrite of the index can wait for the next tick.
-	hasGarbage := len(s.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
-	moreErasures := len(s.eraseQueue) > 0 || (hadErasures && hasGarbage)
+	hasGarbage := len(s.catalog.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
+	moreErasures := s.eraser.hasQueuedGarbage() || (hadErasures && hasGarbage)
 	return moreErasures || moreSyncs || moreRemovals, errors.Join(eraseErr, removeErr)
 }
 
 // NeedsMaintenance reports whether Maintain or RetryScans has work to do. It needs no I/O.
 func (s *Store) NeedsMaintenance() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.packs {
+	s.catalog.mu.Lock()
+	defer s.catalog.mu.Unlock()
+	for _, p := range s.catalog.packs {
 		if p.garbage > 0 || p.scanErr != nil || p.needsRemoval() || p.needsStamp() {
 			return true
 		}
 	}
-	return len(s.unsynced) > 0 || len(s.unsaved) > 0 || s.indexIsStale || s.rewrite != nil
+	return s.eraser.hasUnsyncedLocked() || s.index.needsSaveLocked()
 }
-
-func (p *pack) needsRemoval() bool {
-	return p.records+p.quarantined == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
-}
-
-func (p *pack) needsStamp() bool { return p.isChanged && !p.isSuspect && p.scanErr == nil }
 
 // Close syncs the holes and saves the index, so that the next Open scans nothing. It erases nothing, because a node
 // that has failed to start may not have begun its recovery hold. Without Close, the store is left as after a crash.
@@ -53,20 +47,18 @@ func (p *pack) needsStamp() bool { return p.isChanged && !p.isSuspect && p.scanE
 func (s *Store) Close(dir durable.Dir) error {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	defer s.abandonRewrite(dir)
-	for _, p := range s.listUnsynced() {
-		if err := s.commitPackErasures(dir, p); err != nil {
+	defer s.index.abandonRewrite(dir)
+	for _, p := range s.eraser.listUnsynced() {
+		if err := s.eraser.commitPackErasures(dir, p); err != nil {
 			return err
 		}
 	}
-	if err := s.failureErr(); err != nil {
+	if err := s.syncer.failureErr(); err != nil {
 		return err
 	}
-	s.saveIndex(dir)
+	s.index.save(dir)
 
 	// If the old index is stale or cannot be appended to, only the new one can remember the deferred removals.
-	for s.rewrite != nil && s.rewrite.remainingBytes() <= s.opts.rewriteAtCloseMax {
-		s.saveIndex(dir)
-	}
+	s.index.finishShortRewrite(dir)
 	return nil
 }

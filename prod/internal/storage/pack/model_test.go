@@ -78,13 +78,13 @@ func (m *modelTest) runStep(version int) {
 		m.must(m.Compact(m.t.Context(), byPath, anyRoom))
 	case n < 75:
 		m.maintain()
-		raw, _ := os.ReadFile(m.indexPath())
+		raw, _ := os.ReadFile(m.index.path())
 		m.indexes = append(m.indexes, raw)
 	case n < 79:
 		m.isHeld = !m.isHeld
 	case n < 82:
 		m.must(os.RemoveAll(m.links), os.Mkdir(m.links, 0o700))
-		for _, path := range append(m.packPaths(), m.indexPath()) {
+		for _, path := range append(m.packPaths(), m.index.path()) {
 			if m.random.IntN(3) == 0 {
 				os.Link(path, filepath.Join(m.links, filepath.Base(path)))
 			}
@@ -106,7 +106,7 @@ func (m *modelTest) runStep(version int) {
 }
 
 func (m *modelTest) damageIndex() {
-	raw, _ := os.ReadFile(m.indexPath())
+	raw, _ := os.ReadFile(m.index.path())
 	switch at := m.random.IntN(len(raw) + 1); m.random.IntN(4) {
 	case 0:
 		raw = raw[:at]
@@ -119,5 +119,5 @@ func (m *modelTest) damageIndex() {
 			raw = m.indexes[m.random.IntN(len(m.indexes))]
 		}
 	}
-	os.WriteFile(m.indexPath(), raw, 0o600)
+	os.WriteFile(m.index.path(), raw, 0o600)
 }

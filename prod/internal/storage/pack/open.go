@@ -3,7 +3,6 @@ package pack
 import (
 	"cmp"
 	"errors"
-	"hash/maphash"
 	"io"
 	"io/fs"
 	"os"
@@ -18,15 +17,7 @@ import (
 //
 // Cost: reading the index, of 56 to 112 bytes per record, and a stat of each pack. Without an index, a seek per record.
 func Open(dir durable.Dir, opts Options) (*Store, error) {
-	s := &Store{
-		opts:       opts.withDefaults(),
-		byID:       map[uint64]*pack{},
-		appendTurn: make(chan struct{}, 1),
-		batchTurn:  make(chan struct{}, 1),
-	}
-	s.quarantined = map[block.Hash][]record{}
-	s.damaged = map[record]bool{}
-	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
+	s := newStore(opts)
 	packs, err := listPacks(dir, opts.Dir)
 	if err != nil {
 		return s, err
@@ -35,13 +26,13 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 		return s, nil
 	}
 	for _, p := range packs {
-		s.addPack(p)
-		s.lastNumber = p.number
+		s.catalog.addPack(p)
+		s.appender.lastNumber = p.number
 	}
-	s.loadIndex(dir)
+	s.index.loadTable(dir)
 	if !opts.ReadOnly {
 		// The remains of an interrupted rewrite could occupy the space without which no other rewrite begins.
-		_ = dir.Remove(s.tempIndexPath())
+		_ = dir.Remove(s.index.tempPath())
 	}
 
 	var changed []*pack
@@ -59,11 +50,11 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 			changed = append(changed, p)
 		}
 	}
-	if len(changed) > 1 && s.table.len == 0 {
+	if len(changed) > 1 && s.catalog.table.len == 0 {
 		s.opts.Warn("the index of the packs is missing, and rebuilding it may take long", "at", opts.Dir,
 			"packs", len(changed))
 	}
-	return s, s.reconcilePacks(dir, changed)
+	return s, s.scanner.reconcilePacks(dir, changed)
 }
 
 func (o Options) withDefaults() Options {

@@ -14,42 +14,42 @@ import (
 // neither the table nor the index, and its pack gets no stamp, so that each Open finds it again.
 
 // quarantineLocked quarantines a record of block h that is not in the table.
-func (s *Store) quarantineLocked(h block.Hash, r record) {
-	if slices.Contains(s.quarantined[h], r) { // the pack is being scanned again
+func (c *catalog) quarantineLocked(h block.Hash, r record) {
+	if slices.Contains(c.quarantined[h], r) { // the pack is being scanned again
 		return
 	}
-	s.quarantined[h] = append(s.quarantined[h], r)
-	s.packs[r.slot].quarantined++
-	s.packs[r.slot].isSuspect = true
+	c.quarantined[h] = append(c.quarantined[h], r)
+	c.packs[r.slot].quarantined++
+	c.packs[r.slot].isSuspect = true
 }
 
 // quarantineLive quarantines a record of block h if it is still live.
-func (s *Store) quarantineLive(h block.Hash, r record) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if r.state == live && s.forgetLocked(&h, r) {
-		s.quarantineLocked(h, r)
+func (c *catalog) quarantineLive(h block.Hash, r record) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.state == live && c.forgetLocked(&h, r) {
+		c.quarantineLocked(h, r)
 	}
 }
 
 // releaseQuarantined leaves the quarantined records of a block to Maintain, which erases them.
-func (s *Store) releaseQuarantined(h block.Hash) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, r := range s.quarantined[h] {
+func (c *catalog) releaseQuarantined(h block.Hash) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.quarantined[h] {
 		r.state = torn
-		s.putLocked(r)
-		s.logLocked(h, r)
-		s.packs[r.slot].quarantined--
+		c.putLocked(r)
+		c.logLocked(h, r)
+		c.packs[r.slot].quarantined--
 	}
-	delete(s.quarantined, h)
+	delete(c.quarantined, h)
 }
 
 // releaseRedundant releases the quarantined records of the blocks that also have an intact one.
-func (s *Store) releaseRedundant(dir durable.Dir) {
-	for _, h := range s.ListQuarantined() {
+func (s *scanner) releaseRedundant(dir durable.Dir) {
+	for _, h := range s.catalog.listQuarantined() {
 		isIntact := func(r record) bool {
-			f, err := s.openRecord(dir, r, os.O_RDONLY)
+			f, err := s.catalog.openRecord(dir, r, os.O_RDONLY)
 			if err != nil {
 				return false
 			}
@@ -57,23 +57,27 @@ func (s *Store) releaseRedundant(dir durable.Dir) {
 			intact, _ := f.matchesChecksum()
 			return intact && r.state == live && f.head.hash == h
 		}
-		if slices.ContainsFunc(s.lookUp(h), isIntact) {
-			s.releaseQuarantined(h)
+		if slices.ContainsFunc(s.catalog.lookUp(h), isIntact) {
+			s.catalog.releaseQuarantined(h)
 		}
 	}
 }
 
 // IsQuarantined reports whether a block has an incomplete or damaged record that Read, List and Walk ignore. It is
 // kept until the block is written or removed.
-func (s *Store) IsQuarantined(h block.Hash) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.quarantined[h]) > 0
+func (s *Store) IsQuarantined(h block.Hash) bool { return s.catalog.isQuarantined(h) }
+
+func (c *catalog) isQuarantined(h block.Hash) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.quarantined[h]) > 0
 }
 
 // ListQuarantined returns the blocks for which IsQuarantined is true, in no particular order.
-func (s *Store) ListQuarantined() []block.Hash {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.quarantined))
+func (s *Store) ListQuarantined() []block.Hash { return s.catalog.listQuarantined() }
+
+func (c *catalog) listQuarantined() []block.Hash {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Keys(c.quarantined))
 }

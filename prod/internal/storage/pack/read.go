@@ -41,23 +41,23 @@ func statFile(f *os.File) (stat unix.Stat_t, err error) {
 // openPack opens the pack of a record.
 //
 // Errors: errAbsent.
-func (s *Store) openPack(dir durable.Dir, r record, flag int) (f recordFile, err error) {
+func (c *catalog) openPack(dir durable.Dir, r record, flag int) (f recordFile, err error) {
 	f.page = r.page
-	p := s.packOf(r)
-	if err := s.recentInodeError(p); err != nil {
+	p := c.packOf(r)
+	if err := c.recentInodeError(p); err != nil {
 		return f, err
 	}
-	expected := s.expectedSize(p)
+	expected := c.expectedSize(p)
 	f.File, err = dir.OpenFile(p.path, flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.noteSize(p, 0, expected)
+		c.noteSize(p, 0, expected)
 		return f, errAbsent
 	} else if err != nil {
 		return f, hideSecret(err)
 	}
 	f.stat, err = statFile(f.File)
 	if err == nil {
-		s.noteSize(p, f.stat.Size, expected)
+		c.noteSize(p, f.stat.Size, expected)
 	}
 	if err == nil && isCutOff(r, f.stat.Size) {
 		err = errAbsent
@@ -70,14 +70,14 @@ func (s *Store) openPack(dir durable.Dir, r record, flag int) (f recordFile, err
 
 // TakeLoss reports whether a pack with live records has been found deleted or truncated since the last call. Each loss
 // is reported once, and OmitStored identifies its blocks. It needs no I/O.
-func (s *Store) TakeLoss() bool { return s.hasLoss.Swap(false) }
+func (s *Store) TakeLoss() bool { return s.catalog.hasLoss.Swap(false) }
 
 func isCutOff(r record, fileSize int64) bool { return fileSize <= offsetOf(r.end()-1) }
 
 // readHeader sets f.head to the header of a record.
 //
 // Errors: errBlank, errDamaged.
-func (s *Store) readHeader(f *recordFile, r record) error {
+func (c *catalog) readHeader(f *recordFile, r record) error {
 	var raw [HeaderSize]byte
 	if _, err := f.ReadAt(raw[:], offsetOf(r.page)); err == io.EOF {
 		return errDamaged
@@ -87,8 +87,8 @@ func (s *Store) readHeader(f *recordFile, r record) error {
 	if isZero(raw[:]) {
 		return errBlank
 	}
-	head, ok := parseHeader(raw[:], s.packOf(r).name, r.page)
-	if !ok || head.pages() != r.pages || s.table.keyOf(head.hash) != r.key {
+	head, ok := parseHeader(raw[:], c.packOf(r).name, r.page)
+	if !ok || head.pages() != r.pages || c.keyOf(head.hash) != r.key {
 		return errDamaged
 	}
 	f.head = head
@@ -96,12 +96,12 @@ func (s *Store) readHeader(f *recordFile, r record) error {
 }
 
 // openRecord is openPack followed by readHeader.
-func (s *Store) openRecord(dir durable.Dir, r record, flag int) (recordFile, error) {
-	f, err := s.openPack(dir, r, flag)
+func (c *catalog) openRecord(dir durable.Dir, r record, flag int) (recordFile, error) {
+	f, err := c.openPack(dir, r, flag)
 	if err != nil {
 		return f, err
 	}
-	if err = s.readHeader(&f, r); err != nil {
+	if err = c.readHeader(&f, r); err != nil {
 		f.Close()
 	}
 	return f, err
@@ -147,15 +147,15 @@ func (f recordFile) isPartlyErased() bool {
 // Errors: block.ErrNotFound, and those of the context.
 func (s *Store) Read(ctx context.Context, dir durable.Dir, h block.Hash,
 	consume func(content io.Reader, size int64) error) error {
-	for candidates := s.lookUp(h); len(candidates) > 0; {
+	for candidates := s.catalog.lookUp(h); len(candidates) > 0; {
 		r := candidates[len(candidates)-1]
 		candidates = candidates[:len(candidates)-1]
 		if r.state != live {
 			continue
 		}
 		switch err := s.readRecord(ctx, dir, h, r, consume); {
-		case !s.isCurrent(r): // it may have been erased during the read
-			candidates = s.lookUp(h)
+		case !s.catalog.isCurrent(r): // it may have been erased during the read
+			candidates = s.catalog.lookUp(h)
 		case err == errDamaged:
 			return consume(strings.NewReader(""), 0)
 		case err != errAbsent:
@@ -168,11 +168,11 @@ func (s *Store) Read(ctx context.Context, dir durable.Dir, h block.Hash,
 // readRecord returns errAbsent if the record does not exist or belongs to another block.
 func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r record,
 	consume func(io.Reader, int64) error) error {
-	f, err := s.openPack(dir, r, os.O_RDONLY)
+	f, err := s.catalog.openPack(dir, r, os.O_RDONLY)
 	if err != nil {
 		return err
 	}
-	defer s.noteUse(dir, r)
+	defer s.opts.Cache.noteRecord(dir, s.catalog.packOf(r), r)
 	defer f.Close()
 
 	// Prefetch, so that the header and the content arrive together. For a cached record that would only cost CPU time.
@@ -192,11 +192,11 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 	}
 
 	// If the disk has been unmounted, the file may be an old copy of the pack, which proves nothing.
-	isOriginal := uint64(f.stat.Ino) == s.packOf(r).inode
-	switch err := s.readHeader(&f, r); {
+	isOriginal := uint64(f.stat.Ino) == s.catalog.packOf(r).inode
+	switch err := s.catalog.readHeader(&f, r); {
 	case err == errBlank:
 		if isOriginal {
-			s.forget(&h, r)
+			s.catalog.forget(&h, r)
 		}
 		return errAbsent
 	case err != nil:
@@ -207,7 +207,7 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 		return errDamaged
 	case f.isPartlyErased():
 		if isOriginal {
-			s.quarantineLive(h, r)
+			s.catalog.quarantineLive(h, r)
 		}
 		return errAbsent
 	}
@@ -217,41 +217,43 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 // HasContent reports whether a block has a record whose content satisfies matches, and that no other can supersede.
 // Writing that content again would change nothing, because every visible record is durable.
 func (s *Store) HasContent(dir durable.Dir, h block.Hash, matches func(content io.Reader, size int64) bool) bool {
-	records := s.lookUp(h)
+	records := s.catalog.lookUp(h)
 	if len(records) == 0 {
 		return false
 	}
 	r := records[len(records)-1]
-	unscanned := s.selectPacks(func(p *pack) bool { return p.scanErr != nil && p.slot >= r.slot })
+	unscanned := s.catalog.selectPacks(func(p *pack) bool { return p.scanErr != nil && p.slot >= r.slot })
 	if r.state != live || len(unscanned) > 0 {
 		return false
 	}
 
-	f, err := s.openRecord(dir, r, os.O_RDONLY)
+	f, err := s.catalog.openRecord(dir, r, os.O_RDONLY)
 	if err != nil {
 		return false
 	}
-	defer s.noteUse(dir, r)
+	defer s.opts.Cache.noteRecord(dir, s.catalog.packOf(r), r)
 	defer f.Close()
-	return f.head.hash == h && matches(f.content(), int64(f.head.size)) && s.isCurrent(r)
+	return f.head.hash == h && matches(f.content(), int64(f.head.size)) && s.catalog.isCurrent(r)
 }
 
 // MayHave reports whether a block may have a record that is visible. It is rarely true by mistake, and needs no I/O.
 func (s *Store) MayHave(h block.Hash) bool {
-	return slices.ContainsFunc(s.lookUp(h), func(r record) bool { return r.state == live })
+	return slices.ContainsFunc(s.catalog.lookUp(h), func(r record) bool { return r.state == live })
 }
 
 // MayRecover is like MayHave, but includes the records that a crash could make visible again.
-func (s *Store) MayRecover(h block.Hash) bool { return len(s.lookUp(h)) > 0 || s.IsQuarantined(h) }
+func (s *Store) MayRecover(h block.Hash) bool {
+	return len(s.catalog.lookUp(h)) > 0 || s.IsQuarantined(h)
+}
 
 // ErasableSize returns the size of a block's content if replacing the block would erase it at once, and otherwise 0.
 func (s *Store) ErasableSize(dir durable.Dir, h block.Hash) int64 {
 	defer s.lockBlocks(h)()
-	for _, r := range s.lookUp(h) {
+	for _, r := range s.catalog.lookUp(h) {
 		if r.state != live || s.opts.IsHeld() {
 			continue
 		}
-		if f, err := s.openRecord(dir, r, os.O_RDONLY); err == nil {
+		if f, err := s.catalog.openRecord(dir, r, os.O_RDONLY); err == nil {
 			f.Close()
 			if f.head.hash == h && f.stat.Nlink == 1 {
 				return int64(f.head.size)
@@ -264,10 +266,10 @@ func (s *Store) ErasableSize(dir durable.Dir, h block.Hash) int64 {
 // CheckReadPermission returns an error while the process may not read the pack of a block, unless h is nil, or a pack
 // that has to be scanned.
 func (s *Store) CheckReadPermission(dir durable.Dir, h *block.Hash) error {
-	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil && !p.hasBadInode() })
+	packs := s.catalog.selectPacks(func(p *pack) bool { return p.scanErr != nil && !p.hasBadInode() })
 	if h != nil {
-		for _, r := range s.lookUp(*h) {
-			packs = append(packs, s.packOf(r))
+		for _, r := range s.catalog.lookUp(*h) {
+			packs = append(packs, s.catalog.packOf(r))
 		}
 	}
 	for _, p := range packs {

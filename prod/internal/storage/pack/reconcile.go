@@ -28,49 +28,56 @@ import (
 // knows that a record is dead. A record that fails its checksum is quarantined: hidden, but kept in case it is
 // the last copy of its block.
 
+// scanner makes the catalog agree with the packs that the index does not describe exactly. All of its state is in
+// those packs. A scan runs before the store is shared, or under Store.maintainMu.
+type scanner struct {
+	opts    *Options
+	catalog *catalog
+	index   *indexFile
+}
+
 // rescanBackoff is the delay between attempts to scan a pack with a bad inode or unread pages.
 var rescanBackoff = rt.Backoff{Min: 2 * time.Second, Max: 10 * time.Minute}
 
 // hasBadInode reports whether damage has prevented the scan of a pack. Each access to such a file may keep the drive
-// in error recovery for seconds. The caller must hold Store.mu.
+// in error recovery for seconds. The caller must hold catalog.mu.
 func (p *pack) hasBadInode() bool { return isUnverifiable(p.scanErr) && p.unread == nil && !p.isGone }
 
-// postponeRescan backs off after an attempt to scan a pack. The caller must hold Store.mu.
+// postponeRescan backs off after an attempt to scan a pack. The caller must hold catalog.mu.
 func (p *pack) postponeRescan() {
 	p.rescanDelay = rescanBackoff.Next(p.rescanDelay)
 	p.rescanAt = time.Now().Add(p.rescanDelay)
-}
-
-// recentInodeError returns the error of a pack with a bad inode, until the next attempt to open it is due.
-func (s *Store) recentInodeError(p *pack) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p.hasBadInode() && time.Now().Before(p.rescanAt) {
-		return p.scanErr
-	}
-	return nil
 }
 
 // RetryScans reconciles the packs that could not be opened or read before, and now can. That may take as long as Open.
 func (s *Store) RetryScans(dir durable.Dir) error {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
+	if err := s.scanner.retryScans(dir); err != nil {
+		// Only a sync can fail, which must be reported as one.
+		return s.syncer.runSync("sync", func() error { return err })
+	}
+	return nil
+}
+
+// retryScans makes the attempts that are due. It fails only if a sync does.
+func (s *scanner) retryScans(dir durable.Dir) error {
 	isDue := func(p *pack) bool { return p.scanErr != nil && !time.Now().Before(p.rescanAt) }
 	hasNewRecords := false
-	for _, p := range s.selectPacks(func(p *pack) bool { return isDue(p) && p.unread != nil }) {
+	for _, p := range s.catalog.selectPacks(func(p *pack) bool { return isDue(p) && p.unread != nil }) {
 		if s.rescanUnreadPages(dir, p) {
 			hasNewRecords = true
 		}
 	}
 
-	packs := s.selectPacks(func(p *pack) bool { return isDue(p) && p.unread == nil })
+	packs := s.catalog.selectPacks(func(p *pack) bool { return isDue(p) && p.unread == nil })
 	packs = slices.DeleteFunc(packs, func(p *pack) bool {
 		f, err := dir.Open(p.path)
 		if err == nil {
 			f.Close()
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		s.catalog.mu.Lock()
+		defer s.catalog.mu.Unlock()
 		p.isGone = errors.Is(err, fs.ErrNotExist)
 		if err != nil && p.hasBadInode() {
 			p.postponeRescan()
@@ -80,16 +87,12 @@ func (s *Store) RetryScans(dir durable.Dir) error {
 	if len(packs) == 0 && !hasNewRecords {
 		return nil
 	}
-	err := s.reconcilePacks(dir, packs)
-	if err != nil {
-		return s.runSync("sync", func() error { return err }) // only a sync can fail, which must be reported as one
-	}
-	return nil
+	return s.reconcilePacks(dir, packs)
 }
 
 // reconcilePacks makes the table agree with some packs, and leaves one live record of each block. It fails only if a
 // sync does.
-func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
+func (s *scanner) reconcilePacks(dir durable.Dir, packs []*pack) error {
 	// Each batch takes a pass over the table, and memory for its records.
 	const batchSize = 256
 	for batch := range slices.Chunk(packs, batchSize) {
@@ -97,15 +100,15 @@ func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
 		for _, p := range batch {
 			known[p.slot] = nil
 		}
-		for _, r := range s.selectRecords(func(r record) bool { _, ok := known[r.slot]; return ok }) {
+		for _, r := range s.catalog.selectRecords(func(r record) bool { _, ok := known[r.slot]; return ok }) {
 			known[r.slot] = append(known[r.slot], r)
 		}
 		for _, p := range batch {
 			if err := s.reconcilePack(dir, p, known[p.slot]); err != nil {
 				return err
 			}
-			if !s.opts.ReadOnly && s.unsavedSize() > smallWriteMax {
-				_ = s.appendIndex(dir) // this only saves memory, and the progress of a long scan
+			if !s.opts.ReadOnly && s.catalog.unsavedSize() > smallWriteMax {
+				_ = s.index.appendUnsaved(dir) // this only saves memory, and the progress of a long scan
 			}
 		}
 	}
@@ -118,7 +121,7 @@ func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
 
 // reconcilePack makes the table agree with the file of a pack. known has the pack's records according to the
 // index. It fails only if a sync does.
-func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
+func (s *scanner) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	var stat unix.Stat_t
 	f, err := dir.Open(p.path)
 	if err == nil {
@@ -127,11 +130,11 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	}
 
 	// Garbage may keep its entries in the index, but not the stamp with which a later Open would trust them.
-	s.mu.Lock()
-	s.indexIsStale = s.indexIsStale || (p.garbage > 0 && p.stamp != 0)
+	s.catalog.mu.Lock()
+	s.catalog.indexIsStale = s.catalog.indexIsStale || (p.garbage > 0 && p.stamp != 0)
 	p.stamp = 0
 	p.isChanged = true
-	s.mu.Unlock()
+	s.catalog.mu.Unlock()
 
 	// An earlier error holds until the records are in the table.
 	scan := scanResult{readErr: hideSecret(err)}
@@ -186,9 +189,9 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	if scan.debris > 0 || scan.readErr != nil || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
 			"pages", scan.debris, "read_error", scan.readErr)
-		s.mu.Lock()
+		s.catalog.mu.Lock()
 		p.isSuspect = true
-		s.mu.Unlock()
+		s.catalog.mu.Unlock()
 	}
 
 	// Garbage with a bad sector can never be erased, and must not leave its pack unscanned for good. A
@@ -205,9 +208,9 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 // omitUnerased returns the unread pages that lie outside the known garbage of a pack. Only those can begin an
 // unknown record, because an offset is never written twice. It reduces p.unerased to the records that have
 // unread pages. The entries of the others make the index stale.
-func (s *Store) omitUnerased(p *pack, unread []span) (rest []span) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *scanner) omitUnerased(p *pack, unread []span) (rest []span) {
+	s.catalog.mu.Lock()
+	defer s.catalog.mu.Unlock()
 	garbage := slices.SortedFunc(maps.Values(p.unerased), comparePositions)
 	count := len(garbage)
 	p.unerased = nil
@@ -223,24 +226,26 @@ func (s *Store) omitUnerased(p *pack, unread []span) (rest []span) {
 			}
 		}
 	}
-	s.indexIsStale = s.indexIsStale || len(p.unerased) < count
+	s.catalog.indexIsStale = s.catalog.indexIsStale || len(p.unerased) < count
 	return rest
 }
 
-func (s *Store) setScanError(p *pack, err error, unread []span) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *scanner) setScanError(p *pack, err error, unread []span) {
+	s.catalog.mu.Lock()
+	defer s.catalog.mu.Unlock()
 	p.scanErr = err
 	p.unread = unread
 }
 
 // ScanError returns an error while a pack that still exists has not been scanned. A block that Read does not find may
 // then be in that pack.
-func (s *Store) ScanError(dir durable.Dir) error {
-	for _, p := range s.selectPacks(func(p *pack) bool { return p.scanErr != nil }) {
-		s.mu.Lock()
+func (s *Store) ScanError(dir durable.Dir) error { return s.scanner.findScanError(dir) }
+
+func (s *scanner) findScanError(dir durable.Dir) error {
+	for _, p := range s.catalog.selectPacks(func(p *pack) bool { return p.scanErr != nil }) {
+		s.catalog.mu.Lock()
 		cause, hasBadInode := p.scanErr, p.hasBadInode()
-		s.mu.Unlock()
+		s.catalog.mu.Unlock()
 		if hasBadInode {
 			return cause // RetryScans notices its deletion
 		}
@@ -253,10 +258,10 @@ func (s *Store) ScanError(dir durable.Dir) error {
 
 // dropUnconfirmed drops the records that a file cannot have, given its data spans and size. It also drops the garbage,
 // because the pack may have been restored since. It returns the rest, sorted.
-func (s *Store) dropUnconfirmed(known []record, spans []span, size int64) (kept []record) {
+func (s *scanner) dropUnconfirmed(known []record, spans []span, size int64) (kept []record) {
 	slices.SortFunc(known, comparePositions)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.catalog.mu.Lock()
+	defer s.catalog.mu.Unlock()
 	for _, r := range known {
 		for len(spans) > 0 && spans[0].to <= r.page {
 			spans = spans[1:]
@@ -266,23 +271,23 @@ func (s *Store) dropUnconfirmed(known []record, spans []span, size int64) (kept 
 			continue
 		}
 		if r.state == torn || r.state == dead {
-			s.packs[r.slot].addUnerased(r) // until omitUnerased has the result of the scan
+			s.catalog.packs[r.slot].addUnerased(r) // until omitUnerased has the result of the scan
 		} else {
-			s.indexIsStale = true
+			s.catalog.indexIsStale = true
 		}
-		s.deleteLocked(r)
+		s.catalog.deleteLocked(r)
 	}
 	return kept
 }
 
 // addFound enters the results of a scan into the table. It verifies the records that a crash may have torn.
-func (s *Store) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
+func (s *scanner) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
 	durablePages := uint32(0)
 	for _, r := range found {
 		durablePages = max(durablePages, r.durable)
 	}
 	for _, at := range found {
-		r := record{key: s.table.keyOf(at.hash), slot: p.slot, page: at.page, pages: at.pages()}
+		r := record{key: s.catalog.keyOf(at.hash), slot: p.slot, page: at.page, pages: at.pages()}
 		if r.page >= durablePages || offsetOf(r.end()) > size {
 			// A record that cannot be read is not known to be torn.
 			intact, err := recordFile{File: f, head: at.header, page: r.page}.matchesChecksum()
@@ -290,33 +295,33 @@ func (s *Store) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
 				s.opts.OnProgress()
 			}
 			if !intact && err == nil {
-				s.mu.Lock()
-				s.quarantineLocked(at.hash, r)
-				s.mu.Unlock()
+				s.catalog.mu.Lock()
+				s.catalog.quarantineLocked(at.hash, r)
+				s.catalog.mu.Unlock()
 				continue
 			}
 		}
-		s.add(at.hash, r)
+		s.catalog.add(at.hash, r)
 	}
 }
 
 // resolveDuplicates retires the live records that a newer record of the same block supersedes. It fails only if a
 // sync does.
-func (s *Store) resolveDuplicates(dir durable.Dir) error {
+func (s *scanner) resolveDuplicates(dir durable.Dir) error {
 	var previous record
-	repeated := s.selectRecords(func(r record) bool {
+	repeated := s.catalog.selectRecords(func(r record) bool {
 		isRepeated := r.key == previous.key && previous.pages > 0 && previous.state == live
 		previous = r
 		return isRepeated
 	})
 	for _, r := range slices.CompactFunc(repeated, func(a, b record) bool { return a.key == b.key }) {
-		s.mu.Lock()
-		candidates := s.table.lookUp(r.key)
-		s.mu.Unlock()
+		s.catalog.mu.Lock()
+		candidates := s.catalog.table.lookUp(r.key)
+		s.catalog.mu.Unlock()
 
 		groups := map[block.Hash][]record{}
 		for _, c := range candidates {
-			if f, err := s.openRecord(dir, c, os.O_RDONLY); err == nil {
+			if f, err := s.catalog.openRecord(dir, c, os.O_RDONLY); err == nil {
 				f.Close()
 				s.opts.OnProgress()
 				groups[f.head.hash] = append(groups[f.head.hash], c)
@@ -334,7 +339,7 @@ func (s *Store) resolveDuplicates(dir durable.Dir) error {
 // retireSuperseded finds the newest intact record of block h, and retires all before it. records is ordered
 // oldest first. A block has several live records if a crash has interrupted its replacement, or if an old pack
 // was restored. It fails only if a sync does.
-func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record) error {
+func (s *scanner) retireSuperseded(dir durable.Dir, h block.Hash, records []record) error {
 	// Only a record that follows a live one has anything to supersede.
 	oldestLive := slices.IndexFunc(records, func(r record) bool { return r.state == live })
 	for i := len(records) - 1; oldestLive >= 0 && i > oldestLive; i-- {
@@ -345,7 +350,7 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 
 		// Retired records are erased, so their successor must first prove to be intact. If it cannot be read,
 		// nothing is known, and all are kept. If it is damaged, the one before it gets its turn.
-		f, err := s.openRecord(dir, newest, os.O_RDONLY)
+		f, err := s.catalog.openRecord(dir, newest, os.O_RDONLY)
 		if err != nil {
 			return nil
 		}
@@ -354,7 +359,7 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 		if err != nil {
 			return nil
 		} else if !intact {
-			s.quarantineLive(h, newest)
+			s.catalog.quarantineLive(h, newest)
 			continue
 		}
 
@@ -368,11 +373,11 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 					return err
 				}
 			}
-			s.changeState(h, newest, dead, live)
+			s.catalog.changeState(h, newest, dead, live)
 		}
 
 		for _, older := range records[:i] {
-			s.retire(h, older)
+			s.catalog.retire(h, older)
 		}
 		break
 	}

@@ -25,12 +25,12 @@ type indexRewrite struct {
 	from, to int64  // the part of the old file that has yet to be read, in bytes
 	unsaved  []byte // the entries that were unsaved at the beginning, and have yet to be read
 
-	// appended has the entries that have moved from Store.unsaved to the old file since the beginning. In the
+	// appended has the entries that have moved from catalog.unsaved to the old file since the beginning. In the
 	// concatenation of the two, the later entries start at the offset laterFrom.
 	appended  []byte
 	laterFrom int
 
-	wasStale bool            // Store.indexIsStale at the beginning
+	wasStale bool            // catalog.indexIsStale at the beginning
 	hasFile  bool            // the new file has been created
 	size     int64           // of the new file, in bytes
 	ranges   map[*pack]*pack // only indexFrom and indexTo of the values are used
@@ -38,80 +38,87 @@ type indexRewrite struct {
 
 func (w *indexRewrite) remainingBytes() int64 { return w.to - w.from + int64(len(w.unsaved)) }
 
-func (s *Store) tempIndexPath() string { return s.indexPath() + ".tmp" }
+func (x *indexFile) tempPath() string { return x.path() + ".tmp" }
 
-func (s *Store) beginRewrite(fileSize int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rewrite = &indexRewrite{
+func (x *indexFile) beginRewrite(fileSize int64) {
+	x.catalog.mu.Lock()
+	defer x.catalog.mu.Unlock()
+	x.rewrite = &indexRewrite{
 		to:        fileSize - fileSize%entrySize,
-		unsaved:   s.unsaved,
-		laterFrom: len(s.unsaved),
-		wasStale:  s.indexIsStale,
+		unsaved:   x.catalog.unsaved,
+		laterFrom: len(x.catalog.unsaved),
+		wasStale:  x.catalog.indexIsStale,
 		ranges:    map[*pack]*pack{},
 	}
-	s.indexIsStale = false
+	x.catalog.indexIsStale = false
 }
 
 // abandonRewrite discards the rewrite in progress, if there is one.
-func (s *Store) abandonRewrite(dir durable.Dir) {
-	if s.rewrite == nil {
+func (x *indexFile) abandonRewrite(dir durable.Dir) {
+	if x.rewrite == nil {
 		return
 	}
-	_ = dir.Remove(s.tempIndexPath()) // or else the next rewrite removes it
+	_ = dir.Remove(x.tempPath()) // or else the next rewrite removes it
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.indexIsStale = s.indexIsStale || s.rewrite.wasStale
-	s.rewrite = nil
+	x.catalog.mu.Lock()
+	defer x.catalog.mu.Unlock()
+	x.catalog.indexIsStale = x.catalog.indexIsStale || x.rewrite.wasStale
+	x.rewrite = nil
+}
+
+// finishShortRewrite completes the rewrite in progress, if there is one with at most rewriteAtCloseMax left to read.
+func (x *indexFile) finishShortRewrite(dir durable.Dir) {
+	for x.rewrite != nil && x.rewrite.remainingBytes() <= x.opts.rewriteAtCloseMax {
+		x.save(dir)
+	}
 }
 
 // continueRewrite performs one step of the rewrite. The last one replaces the index. After an error, the caller must
 // abandon the rewrite.
-func (s *Store) continueRewrite(dir durable.Dir) (isDone bool, err error) {
-	w := s.rewrite
-	fromFile := min(s.opts.rewriteStepSize, w.to-w.from)
-	fromMemory := min(int(s.opts.rewriteStepSize-fromFile), len(w.unsaved))
+func (x *indexFile) continueRewrite(dir durable.Dir) (isDone bool, err error) {
+	w := x.rewrite
+	fromFile := min(x.opts.rewriteStepSize, w.to-w.from)
+	fromMemory := min(int(x.opts.rewriteStepSize-fromFile), len(w.unsaved))
 
 	var kept []byte
-	s.readIndex(dir, w.from, w.from+fromFile, func(entries []byte, _ int64) {
-		kept = s.copyEntries(kept, entries, s.isEntryCurrentLocked)
+	x.readEntries(dir, w.from, w.from+fromFile, func(entries []byte, _ int64) {
+		kept = x.copyEntries(kept, entries, x.catalog.isEntryCurrentLocked)
 	})
-	kept = s.copyEntries(kept, w.unsaved[:fromMemory], s.isEntryCurrentLocked)
+	kept = x.copyEntries(kept, w.unsaved[:fromMemory], x.catalog.isEntryCurrentLocked)
 	w.from, w.unsaved = w.from+fromFile, w.unsaved[fromMemory:]
 	if w.from < w.to || len(w.unsaved) > 0 {
-		return false, s.extendTempIndex(dir, kept)
+		return false, x.extendTempFile(dir, kept)
 	}
 
-	s.mu.Lock()
-	unsaved := s.unsaved
-	s.mu.Unlock()
+	x.catalog.mu.Lock()
+	unsaved := x.catalog.unsaved
+	x.catalog.mu.Unlock()
 	skipped := min(w.laterFrom, len(w.appended))
 	later := slices.Concat(w.appended[skipped:], unsaved[w.laterFrom-skipped:])
-	kept = s.copyEntries(kept, later, func(*pack, indexEntry) bool { return true })
-	if err := s.extendTempIndex(dir, kept); err != nil {
+	kept = x.copyEntries(kept, later, func(*pack, indexEntry) bool { return true })
+	if err := x.extendTempFile(dir, kept); err != nil {
 		return false, err
 	}
-	if err := dir.Rename(s.tempIndexPath(), s.indexPath()); err != nil {
+	if err := dir.Rename(x.tempPath(), x.path()); err != nil {
 		return false, err
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rewrite, s.indexSize = nil, w.size
-	s.unsaved = append([]byte(nil), s.unsaved[len(unsaved):]...)
+	x.catalog.mu.Lock()
+	defer x.catalog.mu.Unlock()
+	x.rewrite, x.size = nil, w.size
+	x.catalog.unsaved = append([]byte(nil), x.catalog.unsaved[len(unsaved):]...)
 	for p, r := range w.ranges {
 		p.indexFrom, p.indexTo = r.indexFrom, r.indexTo
 	}
 	return true, nil
 }
 
-// copyEntries appends entries to the output of the current step if keep, which runs under s.mu, returns true.
-func (s *Store) copyEntries(output, entries []byte, keep func(*pack, indexEntry) bool) []byte {
-	w := s.rewrite
+// copyEntries appends entries to the output of the current step if keep, which runs under x.catalog.mu, returns true.
+func (x *indexFile) copyEntries(output, entries []byte, keep func(*pack, indexEntry) bool) []byte {
+	w := x.rewrite
 	for chunk := range slices.Chunk(entries, 1024*entrySize) {
-		s.mu.Lock()
-		s.forEachEntryLocked(chunk, 0, func(p *pack, e indexEntry, at int64) {
+		x.catalog.mu.Lock()
+		x.catalog.forEachEntryLocked(chunk, 0, func(p *pack, e indexEntry, at int64) {
 			if !keep(p, e) {
 				return
 			}
@@ -121,22 +128,22 @@ func (s *Store) copyEntries(output, entries []byte, keep func(*pack, indexEntry)
 			w.ranges[p].noteEntry(e, w.size+int64(len(output)))
 			output = append(output, chunk[at:at+entrySize]...)
 		})
-		s.mu.Unlock()
+		x.catalog.mu.Unlock()
 	}
 	return output
 }
 
-// extendTempIndex appends the output of a step to the new file. It syncs the file each time, so that no single sync
+// extendTempFile appends the output of a step to the new file. It syncs the file each time, so that no single sync
 // takes long, and closes it, because a file that is open for writing prevents a read-only remount.
-func (s *Store) extendTempIndex(dir durable.Dir, entries []byte) error {
-	w, flag := s.rewrite, os.O_WRONLY
+func (x *indexFile) extendTempFile(dir durable.Dir, entries []byte) error {
+	w, flag := x.rewrite, os.O_WRONLY
 	if !w.hasFile {
-		_ = dir.Remove(s.tempIndexPath()) // it may have other links
+		_ = dir.Remove(x.tempPath()) // it may have other links
 		flag |= os.O_CREATE | os.O_EXCL
-	} else if !s.opts.HasRoom(int64(len(entries))) {
+	} else if !x.opts.HasRoom(int64(len(entries))) {
 		return unix.ENOSPC
 	}
-	f, err := dir.OpenFile(s.tempIndexPath(), flag, 0o600)
+	f, err := dir.OpenFile(x.tempPath(), flag, 0o600)
 	if err != nil {
 		return err
 	}
@@ -154,8 +161,8 @@ func (s *Store) extendTempIndex(dir durable.Dir, entries []byte) error {
 	}
 	w.size += int64(len(entries))
 
-	err = s.syncIndex(f)
-	if s.opts.Cache.isActive() {
+	err = x.syncFile(f)
+	if x.opts.Cache.isActive() {
 		dropCache(f, 0, 0)
 	}
 	return err

@@ -92,16 +92,16 @@ func scanPack(f io.ReaderAt, name string, spans []span, known []record, onProgre
 
 // rescanUnreadPages scans the pages of a pack that an earlier scan could not read, and reports whether it has found
 // records. It leaves the known records alone, since they are in use.
-func (s *Store) rescanUnreadPages(dir durable.Dir, p *pack) (hasFound bool) {
-	s.mu.Lock()
+func (s *scanner) rescanUnreadPages(dir durable.Dir, p *pack) (hasFound bool) {
+	s.catalog.mu.Lock()
 	unread := p.unread
 	p.postponeRescan()
-	s.mu.Unlock()
+	s.catalog.mu.Unlock()
 
 	f, err := dir.Open(p.path)
-	s.mu.Lock()
+	s.catalog.mu.Lock()
 	p.isGone = errors.Is(err, fs.ErrNotExist)
-	s.mu.Unlock()
+	s.catalog.mu.Unlock()
 	if err != nil {
 		return false
 	}

@@ -20,7 +20,7 @@ func TestQuarantine(t *testing.T) {
 	for name, damage := range map[string]func(*fixture, Location){
 		"found by a scan": func(f *fixture, at Location) {
 			f.overwrite(at.Path, at.Offset, []byte("x"))
-			f.must(os.Remove(f.indexPath()))
+			f.must(os.Remove(f.index.path()))
 		},
 		"found by a read": func(f *fixture, at Location) { f.overwrite(at.Path, at.Offset+8000, make([]byte, 2000)) },
 		"truncated":       func(f *fixture, at Location) { f.must(os.Truncate(at.Path, at.Offset+5000)) },
@@ -142,13 +142,13 @@ func TestRescanBacksOff(t *testing.T) {
 	path := f.packPaths()[0]
 	f.must(os.Remove(path), os.Symlink(path, path))
 	f.crash()
-	p := f.packs[0]
+	p := f.catalog.packs[0]
 	p.scanErr, p.rescanDelay = syscall.EIO, time.Hour
 	f.must(f.RetryScans(byPath), os.Remove(path), f.RetryScans(byPath))
 	if f.ScanError(byPath) == nil {
 		t.Error("the pack was accessed during the delay")
 	}
-	if _, err := f.openPack(byPath, record{slot: p.slot}, os.O_RDONLY); err != syscall.EIO {
+	if _, err := f.catalog.openPack(byPath, record{slot: p.slot}, os.O_RDONLY); err != syscall.EIO {
 		t.Errorf("the pack was opened for a record during the delay: %v", err)
 	}
 	p.rescanAt = p.rescanAt.Add(-rescanBackoff.Max)
@@ -159,8 +159,8 @@ func TestRescanBacksOff(t *testing.T) {
 func TestScanReportsProgress(t *testing.T) {
 	f, steps := newFixture(t, Options{}), 0
 	f.fill(20)
-	f.must(os.RemoveAll(f.indexPath()))
-	_, err := Open(byPath, Options{Dir: filepath.Dir(f.indexPath()), ReadOnly: true, OnProgress: func() { steps++ }})
+	f.must(os.RemoveAll(f.index.path()))
+	_, err := Open(byPath, Options{Dir: filepath.Dir(f.index.path()), ReadOnly: true, OnProgress: func() { steps++ }})
 	if err != nil || steps < 20 {
 		t.Errorf("%d steps for 20 records: %v", steps, err)
 	}
@@ -189,7 +189,7 @@ func TestScanOutlastsReadErrors(t *testing.T) {
 	blocks := f.fill(3)
 	hidden, served := testHash(1), testHash(2)
 	badOffset = f.locate(hidden).Offset - HeaderSize
-	f.must(os.RemoveAll(f.indexPath()))
+	f.must(os.RemoveAll(f.index.path()))
 	f.crash()
 
 	for range 2 {
@@ -243,13 +243,13 @@ func TestUnreadableGarbageHidesNothing(t *testing.T) {
 		}
 
 		for range 3 {
-			f.indexIsStale = true
+			f.catalog.indexIsStale = true
 			f.maintain()
 			f.restart()
 			if err := f.ScanError(byPath); err != nil {
 				t.Errorf("%s: the pack counts as unscanned: %v", event, err)
 			}
-			if f.indexIsStale {
+			if f.catalog.indexIsStale {
 				t.Errorf("%s: the start causes a rewrite of the index", event)
 			}
 			f.expect(blocks)
@@ -264,11 +264,11 @@ func TestUnreadableGarbageHidesNothing(t *testing.T) {
 		}
 
 		// The index loses the next record, whose header becomes unreadable too.
-		f.forget(nil, f.lookUp(testHash(2))[0])
-		f.indexIsStale = true
+		f.catalog.forget(nil, f.catalog.lookUp(testHash(2))[0])
+		f.catalog.indexIsStale = true
 		bad = span{3, 7}
 		f.restart()
-		if got := f.packs[0].unread; f.ScanError(byPath) == nil || !slices.Equal(got, []span{{6, 7}}) {
+		if got := f.catalog.packs[0].unread; f.ScanError(byPath) == nil || !slices.Equal(got, []span{{6, 7}}) {
 			t.Errorf("%s: the pages %v count as unread, want only page 6", event, got)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
@@ -65,51 +64,58 @@ type Options struct {
 // Store is a directory of packs. It is safe for concurrent use, but calls of Write and Remove for the same hash must
 // not overlap. Except where noted, its errors are those of the file system.
 type Store struct {
-	opts     Options
+	opts     Options // shared with the parts, and never changed
 	elevator elevator
 	keyLocks keyLocks
-	failure  atomic.Pointer[error] // set by the first failed sync
-	hasLoss  atomic.Bool           // see TakeLoss
 
-	// batchTurn is held while the records of a batch are appended to a hard disk. It is taken before appendTurn.
-	batchTurn chan struct{}
+	// maintainMu is held by Maintain, Compact, RetryScans and Close. It guards the state of their work in index,
+	// eraser and compactor. DESIGN.md has the order of all locks.
+	maintainMu sync.Mutex
 
-	// appendTurn is held while a record is copied to the page cache, and guards the next two fields. Unlike a mutex, it
-	// keeps the order of arrival, in which the blocks of an object will be read.
-	appendTurn chan struct{}
-	active     *pack // receives the next record; nil if that begins a new pack
-	lastNumber uint64
+	// A part refers only to the ones above it, and never to the Store.
+	catalog   *catalog
+	syncer    *syncer
+	index     *indexFile
+	scanner   *scanner
+	lister    *lister
+	eraser    *eraser
+	appender  *appender
+	compactor *compactor
+}
 
-	maintainMu sync.Mutex      // held by Maintain, Compact and Close; guards the index file and the fields up to mu
-	indexSize  int64           // in bytes, as far as known
-	indexErr   error           // the result of the last attempt to write the index
-	moveQueue  []record        // the rest of the pack that is being compacted
-	damaged    map[record]bool // the records that compaction does not read again
-	eraseQueue []record        // the rest of the garbage that queueGarbage has selected
-	eraseFrom  uint32          // the slot at which queueGarbage continues
-	rewrite    *indexRewrite   // nil unless one is in progress; changes also need mu
-
-	mu       sync.Mutex // guards the rest, and is never held during I/O
-	table    table
-	packs    []*pack // by slot; never shrinks
-	byID     map[uint64]*pack
-	unsynced []*pack // the packs that have erasures, in the order of their first ones
-	unsaved  []byte  // the index entries that are not in the file; its bytes are never overwritten
-	// indexIsStale is set when a scan has dropped a record from the table, which cannot be logged without its hash.
-	indexIsStale bool
-	quarantined  map[block.Hash][]record // see quarantine.go
-
-	listAhead     map[byte][]byte // index entries by shard; see readShardEntries
-	search        int             // counts the searches of OmitStored
-	searchBegan   time.Time
-	searchedShard byte
+// newStore returns a store without packs.
+func newStore(opts Options) *Store {
+	s := &Store{opts: opts.withDefaults()}
+	s.catalog = newCatalog(s.opts.keyMask)
+	s.syncer = &syncer{opts: &s.opts, catalog: s.catalog}
+	s.index = &indexFile{opts: &s.opts, catalog: s.catalog, syncer: s.syncer}
+	s.scanner = &scanner{opts: &s.opts, catalog: s.catalog, index: s.index}
+	s.lister = &lister{opts: &s.opts, catalog: s.catalog, index: s.index}
+	s.eraser = &eraser{opts: &s.opts, catalog: s.catalog, syncer: s.syncer}
+	s.appender = &appender{
+		opts:       &s.opts,
+		catalog:    s.catalog,
+		syncer:     s.syncer,
+		eraser:     s.eraser,
+		batchTurn:  make(chan struct{}, 1),
+		appendTurn: make(chan struct{}, 1),
+	}
+	s.compactor = &compactor{
+		opts:     &s.opts,
+		catalog:  s.catalog,
+		lister:   s.lister,
+		appender: s.appender,
+		keyLocks: &s.keyLocks,
+		damaged:  map[record]bool{},
+	}
+	return s
 }
 
 // lockBlocks waits until compaction is moving none of the blocks, and keeps it from doing so.
 func (s *Store) lockBlocks(hashes ...block.Hash) (unlock func()) {
 	keys := make([]key, len(hashes))
 	for i, h := range hashes {
-		keys[i] = s.table.keyOf(h)
+		keys[i] = s.catalog.keyOf(h)
 	}
 
 	// Different blocks can share a key. The order prevents a deadlock with another caller.
@@ -127,8 +133,8 @@ func (s *Store) lockBlocks(hashes ...block.Hash) (unlock func()) {
 
 // assert returns an error that wraps rt.ErrAssertion unless a rule holds. Only a bug may be able to break that rule,
 // and no state of the disk.
-func (s *Store) assert(holds bool, rule string) error {
-	if s.opts.Always(holds, rule) {
+func (o *Options) assert(holds bool, rule string) error {
+	if o.Always(holds, rule) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s", rt.ErrAssertion, rule)

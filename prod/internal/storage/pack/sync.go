@@ -1,11 +1,22 @@
 package pack
 
 import (
+	"sync/atomic"
+
 	"granary/prod/internal/system/durable"
 )
 
+// syncer performs the syncs of the packs and their directory that follow Open, and refuses all of them once one has
+// failed. It needs no lock of its own.
+type syncer struct {
+	opts    *Options
+	catalog *catalog
+
+	failure atomic.Pointer[error] // set by the first failed sync
+}
+
 // runSync performs a sync, unless one has failed.
-func (s *Store) runSync(name string, sync func() error) error {
+func (s *syncer) runSync(name string, sync func() error) error {
 	if err := s.failureErr(); err != nil {
 		return err
 	}
@@ -17,7 +28,7 @@ func (s *Store) runSync(name string, sync func() error) error {
 }
 
 // runPackSync is runSync for the content of a pack. A refusal for lack of space ends only that pack.
-func (s *Store) runPackSync(p *pack, sync func() error) error {
+func (s *syncer) runPackSync(p *pack, sync func() error) error {
 	if err := s.failureErr(); err != nil {
 		return err
 	}
@@ -34,14 +45,14 @@ func (s *Store) runPackSync(p *pack, sync func() error) error {
 		return err
 	}
 	if refusal != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		s.catalog.mu.Lock()
+		defer s.catalog.mu.Unlock()
 		p.syncErr, p.isSuspect = refusal, true
 	}
 	return refusal
 }
 
-func (s *Store) failureErr() error {
+func (s *syncer) failureErr() error {
 	if err := s.failure.Load(); err != nil {
 		return *err
 	}

@@ -31,7 +31,7 @@ const (
 // record describes a record of a pack.
 type record struct {
 	key   key
-	slot  uint32 // index in Store.packs, so that a newer pack has a higher slot
+	slot  uint32 // index in catalog.packs, so that a newer pack has a higher slot
 	page  uint32 // of the header
 	pages uint32
 	state state

@@ -22,7 +22,7 @@ func (s *Store) LocateUnnamed(dir durable.Dir) (all []Location, first error) {
 		return nil, err
 	}
 	isNamed := map[string]bool{}
-	for _, p := range s.selectPacks(func(p *pack) bool { return p.records > 0 }) {
+	for _, p := range s.catalog.selectPacks(func(p *pack) bool { return p.records > 0 }) {
 		isNamed[p.name] = true
 	}
 	for _, name := range names {

@@ -21,6 +21,23 @@ import (
 // of a block is its content. Older ones are retired (marked as dead), and then erased by punching a hole in the
 // file. A record whose write has failed is called torn.
 
+// appender adds records to the active pack, makes them durable, and lets them replace the older ones of their blocks.
+type appender struct {
+	opts    *Options
+	catalog *catalog
+	syncer  *syncer
+	eraser  *eraser
+
+	// batchTurn is held while the records of a batch are appended to a hard disk. It is taken before appendTurn.
+	batchTurn chan struct{}
+
+	// appendTurn is held while a record is copied to the page cache, and guards the next two fields. Unlike a mutex, it
+	// keeps the order of arrival, in which the blocks of an object will be read.
+	appendTurn chan struct{}
+	active     *pack // receives the next record; nil if that begins a new pack
+	lastNumber uint64
+}
+
 // Write appends a record, waits until it is durable, and then erases the older records of the block, as Remove does.
 // It calls release exactly once, as soon as it no longer needs content.
 //
@@ -34,7 +51,7 @@ func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release fun
 func (s *Store) WriteAll(dir durable.Dir, hashes []block.Hash,
 	getContent func(i int) (content []byte, release func())) []error {
 	defer s.lockBlocks(hashes...)()
-	writes := s.beginWrites(dir, hashes, getContent)
+	writes := s.appender.beginWrites(dir, hashes, getContent)
 
 	// The first sync covers all records, unless an append has failed or has started a new pack.
 	errs := make([]error, len(writes))
@@ -44,20 +61,20 @@ func (s *Store) WriteAll(dir durable.Dir, hashes []block.Hash,
 			continue
 		}
 		if !s.opts.NoSync {
-			w.err = s.awaitDurable(w)
+			w.err = s.appender.awaitDurable(w)
 		}
-		errs[i] = s.finishWrite(dir, w)
+		errs[i] = s.appender.finishWrite(dir, w)
 	}
 	return errs
 }
 
 // beginWrites appends the records of a WriteAll.
-func (s *Store) beginWrites(dir durable.Dir, hashes []block.Hash,
+func (a *appender) beginWrites(dir durable.Dir, hashes []block.Hash,
 	getContent func(int) ([]byte, func())) []pendingWrite {
 	// Batches that alternated record by record would shuffle the blocks of an object, and make its reads seek.
-	if s.opts.HardDisk && len(hashes) > 1 {
-		s.batchTurn <- struct{}{}
-		defer func() { <-s.batchTurn }()
+	if a.opts.HardDisk && len(hashes) > 1 {
+		a.batchTurn <- struct{}{}
+		defer func() { <-a.batchTurn }()
 	}
 
 	writes := make([]pendingWrite, len(hashes))
@@ -66,7 +83,7 @@ func (s *Store) beginWrites(dir durable.Dir, hashes []block.Hash,
 		if len(content) > ContentMax {
 			writes[i].err = fmt.Errorf("a record of %d bytes exceeds the maximum of %d", len(content), ContentMax)
 		} else {
-			writes[i] = s.beginWrite(dir, h, content)
+			writes[i] = a.beginWrite(dir, h, content)
 		}
 		release()
 	}
@@ -84,41 +101,41 @@ type pendingWrite struct {
 }
 
 // beginWrite appends a record. The block must stay locked until the write is finished.
-func (s *Store) beginWrite(dir durable.Dir, h block.Hash, content []byte) pendingWrite {
-	p, r, err := s.appendRecord(dir, header{hash: h, size: uint32(len(content))}, content)
+func (a *appender) beginWrite(dir durable.Dir, h block.Hash, content []byte) pendingWrite {
+	p, r, err := a.appendRecord(dir, header{hash: h, size: uint32(len(content))}, content)
 	return pendingWrite{record: r, hash: h, pack: p, err: err}
 }
 
 // awaitDurable syncs a write, unless it has failed or an earlier sync has covered it. It returns the write's error.
-func (s *Store) awaitDurable(w pendingWrite) error {
-	s.mu.Lock()
+func (a *appender) awaitDurable(w pendingWrite) error {
+	a.catalog.mu.Lock()
 	isDurable := w.end() <= w.pack.durable
-	s.mu.Unlock()
+	a.catalog.mu.Unlock()
 	if w.err != nil {
 		return w.err
 	}
 	if isDurable {
 		return nil
 	}
-	return w.pack.syncs.Run(func() error { return s.syncAppends(w.pack) })
+	return w.pack.syncs.Run(func() error { return a.syncAppends(w.pack) })
 }
 
 // finishWrite makes a record replace the older ones of its block, or erases it if its write has failed.
-func (s *Store) finishWrite(dir durable.Dir, w pendingWrite) error {
+func (a *appender) finishWrite(dir durable.Dir, w pendingWrite) error {
 	// A pack with an append in progress is not deleted, which protects the record until the table has it.
-	defer s.endAppend(w.pack)
+	defer a.endAppend(w.pack)
 
 	if w.err == nil {
-		w.err = s.assertMayReplace(w)
+		w.err = a.assertMayReplace(w)
 	}
 	if w.err != nil {
 		// The record may be complete in the file, where a scan after a restart would find it, although the
 		// caller was told that it failed. It is therefore erased, unless the store has stopped after a failed
 		// sync, and could not make the hole durable.
-		if s.failureErr() == nil {
+		if a.syncer.failureErr() == nil {
 			w.state = torn
-			s.add(w.hash, w.record)
-			_ = s.erase(dir, w.record) // or else Maintain does
+			a.catalog.add(w.hash, w.record)
+			_ = a.eraser.erase(dir, w.record) // or else Maintain does
 		}
 		return w.err
 	}
@@ -126,46 +143,46 @@ func (s *Store) finishWrite(dir durable.Dir, w pendingWrite) error {
 	// The older records are looked up first, so that the new one is not among them. It is added before they are
 	// removed, so that a concurrent read always finds one. The newest live record wins, so it only costs space
 	// if an older one cannot be retired, and the write has still succeeded.
-	older := s.lookUp(w.hash)
-	s.add(w.hash, w.record)
-	_ = s.removeRecords(dir, w.hash, older)
-	s.noteUse(dir, w.record) // limits the use of the page cache
+	older := a.catalog.lookUp(w.hash)
+	a.catalog.add(w.hash, w.record)
+	_ = a.eraser.removeRecords(dir, w.hash, older)
+	a.opts.Cache.noteRecord(dir, w.pack, w.record) // limits the use of the page cache
 	return nil
 }
 
 // assertMayReplace checks that a write may become its block's content, which erases the older records.
-func (s *Store) assertMayReplace(w pendingWrite) error {
+func (a *appender) assertMayReplace(w pendingWrite) error {
 	isCopy := w.original != nil
 	isOriginalRetired := false
-	s.mu.Lock()
+	a.catalog.mu.Lock()
 	isSynced := offsetOf(w.end()) <= w.pack.synced
 	if isCopy {
 		// The original may be absent without any bug, since a read drops a record that it finds damaged.
-		now, ok := s.table.get(*w.original)
+		now, ok := a.catalog.table.get(*w.original)
 		isOriginalRetired = ok && now.state != live
 	}
-	s.mu.Unlock()
+	a.catalog.mu.Unlock()
 
-	maySkipSync := s.opts.NoSync && !isCopy
-	if err := s.assert(isSynced || maySkipSync, "a record is durable before it replaces another"); err != nil {
+	maySkipSync := a.opts.NoSync && !isCopy
+	if err := a.opts.assert(isSynced || maySkipSync, "a record is durable before it replaces another"); err != nil {
 		return err
 	}
-	return s.assert(!isOriginalRetired, "compaction brings back no removed or replaced record")
+	return a.opts.assert(!isOriginalRetired, "compaction brings back no removed or replaced record")
 }
 
 // appendRecord copies a record to the page cache. If it returns a pack, even with an error, the record has a place in
 // it, and the caller must call endAppend.
-func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pack, record, error) {
+func (a *appender) appendRecord(dir durable.Dir, head header, content []byte) (*pack, record, error) {
 	// Appends take turns in the order of their arrival, which keeps the blocks of an object in order on the
 	// disk. The turn does not include the sync, so concurrent writes can share one.
-	s.appendTurn <- struct{}{}
-	defer func() { <-s.appendTurn }()
+	a.appendTurn <- struct{}{}
+	defer func() { <-a.appendTurn }()
 
 	// After a failed sync the kernel may have dropped pages, and would report success for the next one.
-	if err := s.failureErr(); err != nil {
+	if err := a.syncer.failureErr(); err != nil {
 		return nil, record{}, err
 	}
-	p, err := s.openActivePack(dir)
+	p, err := a.openActivePack(dir)
 	if err != nil {
 		return nil, record{}, err
 	}
@@ -173,11 +190,11 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 	// The place is used up even if the write fails, because an offset is never written twice. The header notes
 	// how many pages of the pack are durable, so that a scan after a crash has to verify only the records
 	// beyond them.
-	s.mu.Lock()
-	r := record{key: s.table.keyOf(head.hash), slot: p.slot, page: p.next, pages: head.pages()}
+	a.catalog.mu.Lock()
+	r := record{key: a.catalog.keyOf(head.hash), slot: p.slot, page: p.next, pages: head.pages()}
 	p.next = r.end()
 	head.durable = p.durable
-	s.mu.Unlock()
+	a.catalog.mu.Unlock()
 
 	// The padding is written too, or the next append would have to write the last page again.
 	tail := make([]byte, int(offsetOf(r.pages))-HeaderSize-len(content))
@@ -189,14 +206,14 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 	if err != nil {
 		return p, r, err
 	}
-	if s.opts.HardDisk {
+	if a.opts.HardDisk {
 		beginWriteback(p.file, offsetOf(r.page), offsetOf(r.pages))
 	}
 
 	// The next sync declares the pages below p.written durable. That mark must never pass a failed append, or a
 	// scan would accept its torn record without verifying it.
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	a.catalog.mu.Lock()
+	defer a.catalog.mu.Unlock()
 	p.size = offsetOf(r.end())
 	if p.written == r.page {
 		p.written = r.end()
@@ -205,52 +222,53 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 }
 
 // openActivePack calls beginAppend for the active pack, or for a new one if that cannot be appended to. The caller must
-// hold s.appendTurn.
-func (s *Store) openActivePack(dir durable.Dir) (*pack, error) {
-	if s.canAppend(dir) {
+// hold a.appendTurn.
+func (a *appender) openActivePack(dir durable.Dir) (*pack, error) {
+	if a.canAppend(dir) {
 		// The mode does not show that a file has been given to another user, or made immutable.
-		if err := s.beginAppend(dir, s.active); !errors.Is(err, fs.ErrPermission) {
-			return s.active, err
+		if err := a.beginAppend(dir, a.active); !errors.Is(err, fs.ErrPermission) {
+			return a.active, err
 		}
 	}
-	if err := s.startPack(dir); err != nil {
+	if err := a.startPack(dir); err != nil {
 		return nil, err
 	}
-	return s.active, s.beginAppend(dir, s.active)
+	return a.active, a.beginAppend(dir, a.active)
 }
 
 // canAppend reports whether the active pack has room, and has not been deleted, replaced, truncated, linked or
-// write-protected by another program. The caller must hold s.appendTurn.
-func (s *Store) canAppend(dir durable.Dir) bool {
-	p := s.active
+// write-protected by another program. The caller must hold a.appendTurn.
+func (a *appender) canAppend(dir durable.Dir) bool {
+	p := a.active
 	if p == nil {
 		return false
 	}
-	expected := s.expectedSize(p)
+	expected := a.catalog.expectedSize(p)
 	stat, err := dir.Stat(p.path)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		s.noteSize(p, stat.Size, expected)
+		a.catalog.noteSize(p, stat.Size, expected)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	a.catalog.mu.Lock()
+	defer a.catalog.mu.Unlock()
 	return err == nil && uint64(stat.Ino) == p.inode && stat.Nlink == 1 && stat.Size >= p.size &&
-		stat.Mode&0o200 != 0 && offsetOf(p.next) < s.opts.SizeMax && p.syncErr == nil
+		stat.Mode&0o200 != 0 && offsetOf(p.next) < a.opts.SizeMax && p.syncErr == nil
 }
 
-// startPack durably creates an empty pack, and makes it the active one. The caller must hold s.appendTurn.
-func (s *Store) startPack(dir durable.Dir) error {
-	if _, err := dir.Stat(s.opts.Dir); err != nil {
-		if err := dir.Mkdir(s.opts.Dir); err != nil {
+// startPack durably creates an empty pack, and makes it the active one. The caller must hold a.appendTurn.
+func (a *appender) startPack(dir durable.Dir) error {
+	if _, err := dir.Stat(a.opts.Dir); err != nil {
+		if err := dir.Mkdir(a.opts.Dir); err != nil {
 			return err
 		}
-		if err := s.runSync("folder", func() error { return dir.SyncDir(filepath.Dir(s.opts.Dir)) }); err != nil {
+		syncParent := func() error { return dir.SyncDir(filepath.Dir(a.opts.Dir)) }
+		if err := a.syncer.runSync("folder", syncParent); err != nil {
 			return err
 		}
 	}
 
 	var secret [secretSize]byte
 	rand.Read(secret[:])
-	p := newPack(s.opts.Dir, formatName(s.lastNumber+1, secret[:]), s.lastNumber+1)
+	p := newPack(a.opts.Dir, formatName(a.lastNumber+1, secret[:]), a.lastNumber+1)
 	err := step("create", func() error {
 		f, err := dir.OpenFile(p.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
@@ -262,36 +280,48 @@ func (s *Store) startPack(dir durable.Dir) error {
 		return err
 	})
 	if err == nil {
-		err = s.runSync("folder", func() error { return dir.SyncDir(s.opts.Dir) })
+		err = a.syncer.runSync("folder", func() error { return dir.SyncDir(a.opts.Dir) })
 	}
 	if err != nil {
 		return err
 	}
 
 	p.isActive = true
-	s.addPack(p)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.active != nil {
-		s.active.isActive = false
+	a.catalog.addPack(p)
+	a.catalog.mu.Lock()
+	defer a.catalog.mu.Unlock()
+	if a.active != nil {
+		a.active.isActive = false
 	}
-	s.active, s.lastNumber = p, p.number
+	a.active, a.lastNumber = p, p.number
 	return nil
 }
 
-// beginAppend keeps p.file open until endAppend. The caller must hold s.appendTurn.
-func (s *Store) beginAppend(dir durable.Dir, p *pack) error {
-	s.mu.Lock()
+// yieldToCompaction ends the appends to a pack, and lets compaction try all of its records again.
+func (a *appender) yieldToCompaction(p *pack) {
+	a.appendTurn <- struct{}{}
+	a.catalog.mu.Lock()
+	if a.active == p {
+		a.active, p.isActive = nil, false
+	}
+	p.unmovableBytes = 0
+	a.catalog.mu.Unlock()
+	<-a.appendTurn
+}
+
+// beginAppend keeps p.file open until endAppend. The caller must hold a.appendTurn.
+func (a *appender) beginAppend(dir durable.Dir, p *pack) error {
+	a.catalog.mu.Lock()
 	p.appends++
 	isOpen := p.file != nil
-	s.mu.Unlock()
+	a.catalog.mu.Unlock()
 	if isOpen {
 		return nil
 	}
 
 	f, err := dir.OpenFile(p.path, os.O_WRONLY, 0)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	a.catalog.mu.Lock()
+	defer a.catalog.mu.Unlock()
 	p.file = f
 	if err != nil {
 		p.appends--
@@ -300,34 +330,34 @@ func (s *Store) beginAppend(dir durable.Dir, p *pack) error {
 }
 
 // endAppend closes the file of an idle pack, since a file that is open for writing prevents a read-only remount.
-func (s *Store) endAppend(p *pack) {
+func (a *appender) endAppend(p *pack) {
 	var idle *os.File
-	s.mu.Lock()
+	a.catalog.mu.Lock()
 	p.appends--
 	if p.appends == 0 {
 		idle, p.file = p.file, nil
 	}
-	s.mu.Unlock()
+	a.catalog.mu.Unlock()
 	if idle != nil {
 		_ = idle.Close() // the syncs have reported any error
 	}
 }
 
 // syncAppends makes the records that have been appended to a pack durable.
-func (s *Store) syncAppends(p *pack) error {
-	s.mu.Lock()
+func (a *appender) syncAppends(p *pack) error {
+	a.catalog.mu.Lock()
 	written := p.written
 	size := p.size
 	refusal := p.syncErr
-	s.mu.Unlock()
+	a.catalog.mu.Unlock()
 	if refusal != nil {
 		return refusal // the kernel may have dropped these records too, and would now report success
 	}
-	if err := s.runPackSync(p, func() error { return durable.SyncData(p.file) }); err != nil {
+	if err := a.syncer.runPackSync(p, func() error { return durable.SyncData(p.file) }); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	a.catalog.mu.Lock()
+	defer a.catalog.mu.Unlock()
 	p.durable = written
 	p.synced = size
 	return nil

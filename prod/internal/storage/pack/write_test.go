@@ -65,15 +65,16 @@ func TestNothingFollowsFailedSync(t *testing.T) {
 func TestSyncRefusedForSpace(t *testing.T) {
 	f := newFixture(t, Options{})
 	blocks := f.fill(1)
-	ended := f.active
-	f.must(f.beginAppend(byPath, ended)) // a concurrent write
+	ended := f.appender.active
+	f.must(f.appender.beginAppend(byPath, ended)) // a concurrent write
 	stop := durable.Intercept(func(durable.Op, func() error) error { return syscall.EDQUOT })
 	err := f.Write(byPath, testHash(0), []byte("refused"), func() {})
 	stop()
-	if concurrent := f.syncAppends(ended); !errors.Is(err, syscall.EDQUOT) || !errors.Is(concurrent, syscall.EDQUOT) {
+	concurrent := f.appender.syncAppends(ended)
+	if !errors.Is(err, syscall.EDQUOT) || !errors.Is(concurrent, syscall.EDQUOT) {
 		t.Errorf("the pending writes returned %v and %v", err, concurrent)
 	}
-	f.endAppend(ended)
+	f.appender.endAppend(ended)
 
 	blocks[testHash(1)] = []byte("later")
 	f.write(testHash(1), blocks[testHash(1)])
