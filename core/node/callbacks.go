@@ -48,7 +48,7 @@ func (n *Node) removeFromBuckets(ctx context.Context, id identity.KeyID, princip
 
 // hasFailedDisk reports whether a member is known to have a failed or hung disk.
 func (n *Node) hasFailedDisk(id rt.NodeID) bool {
-	return n.cluster.DiskStateOf(id)&membership.DisksFailed != 0
+	return n.cluster.Disks().DiskStateOf(id)&membership.DisksFailed != 0
 }
 
 // RestoreReferences starts a search for block references that this node has lost although other nodes still have their

@@ -81,7 +81,7 @@ func (n *Node) createTables(c Config, registry *replica.Registry) {
 		UncountedStore:   c.KV,
 		Registry:         registry,
 		Clock:            n.clock,
-		ComplianceClock:  n.cluster.ComplianceTime,
+		ComplianceClock:  n.cluster.Clocks().ComplianceTime,
 		PutClocks:        n.putClocksAndSchedule,
 		Topology:         n.cluster,
 		Quorum:           n.quorum,
@@ -92,7 +92,7 @@ func (n *Node) createTables(c Config, registry *replica.Registry) {
 		GC:               c.GC,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: n.checkRepairSpace,
-		IsConfirmedBy:    n.cluster.IsConfirmedBy,
+		IsConfirmedBy:    n.cluster.RollbackDetector().IsConfirmedBy,
 		IsCongested:      c.IsCongested,
 		Features:         n.cluster.RequireFeature,
 	})

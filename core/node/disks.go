@@ -108,7 +108,7 @@ func (n *Node) checkDisksRespond() error {
 	others := 0
 	for _, r := range v.Roles {
 		if r.IsStorageNode() && r.Node != n.env.Self() && n.cluster.Reaches(r.Node) &&
-			n.cluster.DiskStateOf(r.Node)&membership.NoUsableDisk == 0 {
+			n.cluster.Disks().DiskStateOf(r.Node)&membership.NoUsableDisk == 0 {
 			others++
 		}
 	}

@@ -292,7 +292,7 @@ func (n *Node) checkOwnReadiness() error {
 
 	// The node could already serve clients from the other replicas. But a rolling restart stops one of those as soon
 	// as this node is ready, and then needs this node's store for a quorum.
-	if !n.cluster.StoreVerified() {
+	if !n.cluster.RollbackDetector().StoreVerified() {
 		return errors.New("waiting for the other nodes to confirm that this node's data was not rolled back")
 	}
 	return nil

@@ -30,7 +30,7 @@ func (n *Node) loadJobSchedule() {
 // putClocksAndSchedule adds the clocks and the job schedule to a transaction that the node commits every minute
 // anyway, so that they cost an idle node no further sync.
 func (n *Node) putClocksAndSchedule(w kv.Writer) {
-	n.cluster.PutClocks(w)
+	n.cluster.Clocks().PutClocks(w)
 
 	raw, err := n.jobs.EncodeSchedule()
 	if err != nil {

@@ -203,11 +203,11 @@ func (s *simulation) changeLayout(changes []fault.Event) error {
 		for _, e := range changes {
 			m := s.MachineNamed(e.On)
 			role := layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone), Capacity: uint64(e.Amount) << 30}
-			if err := c.StageRole(ctx, role); err != nil {
+			if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 				return err
 			}
 		}
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	})
 }

@@ -120,14 +120,14 @@ func (sim *simulation) connectToHub(ctx context.Context, m, hub *world.Machine) 
 	return sim.w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) (err error) {
 		// Any node that has connected before may already have told m where the hub is.
 		if addr, _ := c.MemberAddr(hub.ID); addr != sim.w.Net.Addr(hub.Name) {
-			if _, err := c.ConnectAt(ctx, hub.ID, sim.w.Net.Addr(m.Name)); err == nil {
+			if _, err := c.Joiner().ConnectAt(ctx, hub.ID, sim.w.Net.Addr(m.Name)); err == nil {
 				if addr, _ = c.MemberAddr(hub.ID); addr != sim.w.Net.Addr(hub.Name) {
 					return errors.New("another node was accepted as the hub")
 				}
 			}
 		}
 		for range connectAttempts {
-			if _, err = c.ConnectAt(ctx, hub.ID, sim.w.Net.Addr(hub.Name)); err == nil {
+			if _, err = c.Joiner().ConnectAt(ctx, hub.ID, sim.w.Net.Addr(hub.Name)); err == nil {
 				break
 			}
 		}

@@ -163,7 +163,8 @@ func (sr *spaceRun) findWaitForSpace() string {
 		if m.Disk.Capacity >= ampleDiskSize && strings.Contains(waitsFor, replica.ErrFull.Error()) {
 			return m.Name + " has room, but waits for a node that has none"
 		}
-		if m.Node.Cluster().DiskStateOf(m.ID).Full() && strings.HasSuffix(waitsFor, "blocks have not been copied yet") {
+		if m.Node.Cluster().Disks().DiskStateOf(m.ID).Full() &&
+			strings.HasSuffix(waitsFor, "blocks have not been copied yet") {
 			return m.Name + " waits for blocks that do not fit"
 		}
 	}

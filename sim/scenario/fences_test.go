@@ -66,10 +66,10 @@ func (s script) do(actions ...string) {
 func (s script) resizeThrough(operator, m *world.Machine, capacity uint64) {
 	s.w.Sched.Fail(s.w.WithCluster(s.ctx, operator, func(ctx context.Context, c *membership.Cluster) error {
 		role := layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone), Capacity: capacity}
-		if err := c.StageRole(ctx, role); err != nil {
+		if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 			return err
 		}
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	}))
 }

@@ -129,11 +129,11 @@ func (c *movingCluster) startMove() {
 	c.Sched.Fail(c.WithCluster(c.ctx, c.Machines[0], func(ctx context.Context, cluster *membership.Cluster) error {
 		for i, m := range c.Machines {
 			role := layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone), Capacity: uint64(i%2) << 40}
-			if err := cluster.StageRole(ctx, role); err != nil {
+			if err := cluster.LayoutChanger().StageRole(ctx, role); err != nil {
 				return err
 			}
 		}
-		_, err := cluster.ApplyStaged(ctx)
+		_, err := cluster.LayoutChanger().ApplyStaged(ctx)
 		return err
 	}))
 }

@@ -47,7 +47,7 @@ func (w *World) ApplyLayoutWith(ctx context.Context, m *Machine) error {
 // the cluster, and retries until it succeeds or ctx is done.
 func (w *World) RemoveMember(ctx context.Context, id rt.NodeID) error {
 	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
-		return c.RemoveEmptyMember(ctx, id)
+		return c.Remover().RemoveEmptyMember(ctx, id)
 	})
 }
 

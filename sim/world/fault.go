@@ -169,7 +169,9 @@ func (m *Machine) Down() bool { return m.Node == nil }
 
 // RollbackChecked reports whether the machine's node is up and has verified that its store was not rolled
 // back. The node serves its data only after that check.
-func (m *Machine) RollbackChecked() bool { return !m.Down() && m.Node.Cluster().Heartbeat().Boot > 0 }
+func (m *Machine) RollbackChecked() bool {
+	return !m.Down() && m.Node.Cluster().RollbackDetector().Heartbeat().Boot > 0
+}
 
 // HoldsLease reports whether the machine's node is up and may use its copy of the buckets and access keys. It then
 // accepts requests, even if its own store does not count towards quorums yet.

@@ -61,7 +61,7 @@ func (w *World) startPublishingDiskState(m *Machine) {
 	env, cluster := m.Env, m.Node.Cluster()
 	env.Go("publish disk state", func() {
 		for env.Sleep(env.Background(), diskStateInterval) == nil {
-			cluster.SetDiskState(env.Self(), w.processInfoOf(m)(env.Background()).DiskState())
+			cluster.Disks().SetDiskState(env.Self(), w.processInfoOf(m)(env.Background()).DiskState())
 		}
 	})
 }

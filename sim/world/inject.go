@@ -76,7 +76,7 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 		f.recordLostStore(m)
 	case fault.LayoutChange:
 		f.runOperatorCommand(e, "stage", func(ctx context.Context, c *membership.Cluster) error {
-			return c.StageRole(ctx, layout.Role{
+			return c.LayoutChanger().StageRole(ctx, layout.Role{
 				Node:     m.ID,
 				Zone:     layout.ZoneName(m.Zone),
 				Capacity: uint64(e.Amount) << 30,
@@ -113,7 +113,7 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 	case fault.LayoutChange:
 		f.runOperatorCommand(e, "apply", func(ctx context.Context, c *membership.Cluster) error {
 			before := c.LayoutNumber()
-			after, err := c.ApplyStaged(ctx)
+			after, err := c.LayoutChanger().ApplyStaged(ctx)
 			f.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
 			return err
 		})
@@ -253,10 +253,12 @@ func (f *Faults) ChangeCode(delay time.Duration, code string) {
 	change := func(ctx context.Context, c *membership.Cluster) error {
 		to, err := layout.DefaultParams().WithCode(code)
 		if err == nil {
-			err = c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = to.Replicas, to.Data })
+			err = c.LayoutChanger().StageParams(ctx, func(p *layout.Params) {
+				p.Replicas, p.Data = to.Replicas, to.Data
+			})
 		}
 		if err == nil {
-			_, err = c.ApplyStaged(ctx)
+			_, err = c.LayoutChanger().ApplyStaged(ctx)
 		}
 		return err
 	}

@@ -37,7 +37,9 @@ func (w *World) Destroy(m *Machine) {
 // DiscardStaged discards the staged layout changes, such as those that could not be applied during a fault. It must be
 // called from a task outside the cluster, and retries until it succeeds or ctx is done.
 func (w *World) DiscardStaged(ctx context.Context) error {
-	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error { return c.StageRevert(ctx, 0) })
+	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
+		return c.LayoutChanger().StageRevert(ctx, 0)
+	})
 }
 
 // Resize applies a layout in which m has the given capacity in bytes. It must be called from a task outside the
@@ -54,9 +56,9 @@ func (w *World) Replace(ctx context.Context, lost, spare *Machine, how LossProce
 	err := w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) (err error) {
 		switch how {
 		case Unassign:
-			err = c.StageRoleRemoval(ctx, lost.ID)
+			err = c.LayoutChanger().StageRoleRemoval(ctx, lost.ID)
 		case RemoveNow:
-			_, err = c.RemoveNow(ctx, lost.ID)
+			_, err = c.Remover().RemoveNow(ctx, lost.ID)
 		case AcceptLoss:
 			err = c.MarkNodeLost(ctx, lost.ID)
 		default:
@@ -101,7 +103,7 @@ func (w *World) ReplaceInPlace(ctx context.Context, m *Machine) error {
 	}
 
 	err := w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
-		if err := c.StageRoleRemoval(ctx, oldID); err != nil {
+		if err := c.LayoutChanger().StageRoleRemoval(ctx, oldID); err != nil {
 			return err
 		}
 		return w.addSpare(ctx, c, m)
@@ -129,7 +131,7 @@ func (w *World) ReplaceInPlace(ctx context.Context, m *Machine) error {
 func (w *World) introduceMember(ctx context.Context, survivor, member *Machine) error {
 	for {
 		err := w.WithCluster(ctx, survivor, func(ctx context.Context, c *membership.Cluster) error {
-			_, err := c.ConnectToNewMember(ctx, member.ID, w.Net.Addr(member.Name))
+			_, err := c.Joiner().ConnectToNewMember(ctx, member.ID, w.Net.Addr(member.Name))
 			return err
 		})
 		if err == nil || w.Env.Sleep(ctx, time.Second) != nil {
@@ -154,11 +156,11 @@ func (w *World) applyCapacity(ctx context.Context, c *membership.Cluster, capaci
 	for _, m := range machines {
 		role := w.InitialRole(m)
 		role.Capacity = capacity
-		if err := c.StageRole(ctx, role); err != nil {
+		if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 			return err
 		}
 	}
-	_, err := c.ApplyStaged(ctx)
+	_, err := c.LayoutChanger().ApplyStaged(ctx)
 	return err
 }
 

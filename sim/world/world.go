@@ -392,9 +392,9 @@ func (w *World) JoinVia(ctx context.Context, m, via *Machine, role layout.Role) 
 	var token membership.JoinToken
 	err := w.RunOn(ctx, via, func(ctx context.Context, n *node.Node) (err error) {
 		if w.opts.Topology.CanDial(m.Name, via.Name) {
-			token, err = n.Cluster().NewJoinToken(ctx)
+			token, err = n.Cluster().Inviter().NewJoinToken(ctx)
 		} else {
-			token, err = n.Cluster().NewJoinTokenAt(ctx, w.Net.Addr(m.Name))
+			token, err = n.Cluster().Inviter().NewJoinTokenAt(ctx, w.Net.Addr(m.Name))
 		}
 		return err
 	})
@@ -402,7 +402,7 @@ func (w *World) JoinVia(ctx context.Context, m, via *Machine, role layout.Role) 
 		return err
 	}
 	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-		return n.Cluster().JoinWith(ctx, token, role)
+		return n.Cluster().Joiner().JoinWith(ctx, token, role)
 	})
 }
 
@@ -532,7 +532,9 @@ func (w *World) FormCluster() error {
 			if err != nil {
 				return err
 			}
-			return c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = params.Replicas, params.Data })
+			return c.LayoutChanger().StageParams(ctx, func(p *layout.Params) {
+				p.Replicas, p.Data = params.Replicas, params.Data
+			})
 		})
 		if err != nil {
 			return err
@@ -541,7 +543,7 @@ func (w *World) FormCluster() error {
 			return err
 		}
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
-			_, err := n.Cluster().ApplyStaged(ctx) // the first layout may lack nodes that joined late
+			_, err := n.Cluster().LayoutChanger().ApplyStaged(ctx) // the first layout may lack nodes that joined late
 			return err
 		})
 	})
@@ -566,9 +568,9 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 	}
 	err := w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) error {
 		if w.opts.RestoredRun != "" {
-			return c.BootstrapFromBackup(ctx, params, role, w.opts.RestoredRun, "")
+			return c.Joiner().BootstrapFromBackup(ctx, params, role, w.opts.RestoredRun, "")
 		}
-		return c.Bootstrap(ctx, params, role)
+		return c.Joiner().Bootstrap(ctx, params, role)
 	})
 	if err != nil || w.opts.FeatureLevel == 0 {
 		return err

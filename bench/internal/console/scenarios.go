@@ -114,9 +114,10 @@ func clusterInMigration() *simCluster {
 	m := c.Machines[0]
 	c.throttleJobs()
 	c.runOnMachine(m, func(ctx context.Context) {
-		fatalOnError(m.Node.Cluster().StageRole(ctx, layout.Role{Node: m.ID, Zone: "paris", Capacity: 200e6}))
-		fatalOnError(m.Node.Cluster().StageRoleRemoval(ctx, c.Machines[3].ID))
-		must(m.Node.Cluster().ApplyStaged(ctx))
+		layouts := m.Node.Cluster().LayoutChanger()
+		fatalOnError(layouts.StageRole(ctx, layout.Role{Node: m.ID, Zone: "paris", Capacity: 200e6}))
+		fatalOnError(layouts.StageRoleRemoval(ctx, c.Machines[3].ID))
+		must(layouts.ApplyStaged(ctx))
 	})
 	fatalOnError(c.Sched.Run(time.Minute))
 	return c

@@ -36,7 +36,7 @@ func TestStatusWarnings(t *testing.T) {
 	w.process.MetadataFsync = false
 	w.process.Disks = []nodeinfo.Disk{{Path: "/mnt/a"}, {Path: "/mnt/b", Error: "is it mounted?"}}
 	w.process.DiskFaults = []nodeinfo.DiskFault{{Path: "/mnt/b", Kind: nodeinfo.DiskAbsent, Cause: "is it mounted?"}}
-	w.Machines[1].Node.Cluster().SetDiskState(w.Machines[1].ID, membership.DisksFull)
+	w.Machines[1].Node.Cluster().Disks().SetDiskState(w.Machines[1].ID, membership.DisksFull)
 	w.wait(10 * time.Second)
 	collector := w.Machines[0].Node.Jobs().NewJob(job.Spec{Name: gc.JobName, Unit: "prefixes"})
 	collector.SetError(errors.New("node-c does not answer"))

@@ -78,7 +78,8 @@ func startWorld(t testing.TB) *world {
 	w.run(func(ctx context.Context) error {
 		params := layout.DefaultParams()
 		params.Replicas, params.Partitions = 1, 1
-		return w.host.Node.Cluster().Bootstrap(ctx, params, layout.Role{Node: m.ID, Zone: "a", Capacity: o.Capacity})
+		role := layout.Role{Node: m.ID, Zone: "a", Capacity: o.Capacity}
+		return w.host.Node.Cluster().Joiner().Bootstrap(ctx, params, role)
 	})
 	w.check(sim.Sched.Run(startTime - sim.Sched.Now()))
 

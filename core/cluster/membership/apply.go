@@ -4,15 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 )
 
-// decideTimeout is the timeout for reaching consensus on a layout version.
-const decideTimeout = 15 * time.Second
+const (
+	// decideTimeout is the timeout for reaching consensus on a layout version.
+	decideTimeout = 15 * time.Second
+	// autoApplyInterval is the minimum interval between automatic attempts to apply a layout, such as one
+	// that replaces the replicas of removed nodes.
+	autoApplyInterval = 30 * time.Second
+)
 
 // Consensus is a consensus service that decides one permanent value per key. It is implemented by
 // *paxos.Registers over the voters of the live layout.
@@ -29,39 +36,46 @@ type Consensus interface {
 		isCertain bool, err error)
 }
 
-// runPeriodicTasks performs the maintenance of each gossip round. It expires join tokens, disconnects removed
-// members, updates this node's migration progress, and completes a layout decision that its proposer
-// abandoned. On the founder, it applies the first layout once enough nodes have joined.
-func (c *Cluster) runPeriodicTasks(ctx context.Context) {
-	if err := c.verifyStoreIfConfirmed(ctx); err != nil && ctx.Err() == nil {
-		c.env.Warn("the store could not be marked as verified", "err", err)
-	}
-	c.expireTokens(ctx)
-	c.disconnectRemoved()
-	if err := c.AnnounceSelf(ctx); err != nil && ctx.Err() == nil {
-		c.env.Warn("this node's address could not be announced", "err", err)
-	}
+// LayoutChanger stages roles and parameters, and has the voters decide on the next layout version. It is safe for
+// concurrent use.
+type LayoutChanger struct {
+	*localNode
+	gossip         *gossiper
+	updateDocument updateFunc
+	agreement      Consensus                                    // nil before Start
+	checkGrowth    func(context.Context, *layout.Version) error // see Config.CheckDataFits
 
-	c.updateMigrationProgress(ctx)
-	c.startWriteFenceRecovery()
-	doc, _ := c.snapshot()
-	c.finishAbandonedLayoutDecision(doc)
-	c.maybeReassignRemovedNodes(doc)
-	c.maybeGrowToThreeReplicas(doc)
-	if len(doc.ID) == 0 || doc.Founder != c.env.Self() || doc.Layout != nil || doc.firstLayoutBlocker() != "" {
+	applyMu *rt.Mutex // held by applyVersion
+
+	// The fields below need no lock, because only the gossip loop accesses them, through applyDueChanges.
+	// undecidedSince is when this node first noticed that a version it accepted is undecided, or 0.
+	undecidedSince time.Duration
+	// nextAutoApply is the earliest time at which this node may next apply a layout automatically.
+	nextAutoApply time.Duration
+}
+
+// applyDueChanges makes the layout changes that need no operator. It completes a decision that its proposer abandoned,
+// reassigns the replicas of removed nodes, and grows a single node to three replicas. On the founder, it applies the
+// first layout once enough nodes have joined.
+func (l *LayoutChanger) applyDueChanges(ctx context.Context) {
+	doc, _ := l.docs.snapshot()
+	l.finishAbandonedLayoutDecision(doc)
+	l.maybeReassignRemovedNodes(doc)
+	l.maybeGrowToThreeReplicas(doc)
+	if len(doc.ID) == 0 || doc.Founder != l.env.Self() || doc.Layout != nil || doc.firstLayoutBlocker() != "" {
 		return
 	}
-	if number, err := c.applyVersion(ctx, nil); err == nil {
-		c.env.Info("first layout applied", "version", number)
+	if number, err := l.applyVersion(ctx, nil); err == nil {
+		l.env.Info("first layout applied", "version", number)
 	} else if ctx.Err() == nil {
-		c.env.Warn("the first layout could not be applied", "err", err)
+		l.env.Warn("the first layout could not be applied", "err", err)
 	}
 }
 
 // NotReadyReason explains to an operator why the node cannot serve requests: the cluster has no layout yet,
 // or this node was removed. It returns an empty string if neither applies.
 func (c *Cluster) NotReadyReason() string {
-	doc, _ := c.snapshot()
+	doc, _ := c.docs.snapshot()
 	if doc.isRemoved(c.env.Self()) {
 		return "this node was removed from its cluster permanently: shut it down; to reuse the machine, run " +
 			"granary join with an empty data directory"
@@ -116,11 +130,11 @@ func pluralize(n int, noun string) string {
 // Errors: ErrNoCluster; ErrNotReady and ErrUnsuitable, with the reason; ErrMigrating; ErrChanged if a
 // different version was chosen; errors from Consensus. After an error with an unknown outcome, the
 // version may already be chosen, or may be chosen later.
-func (c *Cluster) ApplyStaged(ctx context.Context) (number uint64, err error) {
-	if err := c.SyncWithVoters(ctx); err != nil {
+func (l *LayoutChanger) ApplyStaged(ctx context.Context) (number uint64, err error) {
+	if err := l.gossip.syncWithVoters(ctx); err != nil {
 		return 0, err
 	}
-	return c.applyVersion(ctx, nil)
+	return l.applyVersion(ctx, nil)
 }
 
 // ApplyVersion applies a version that was computed in advance, so that an operator could review it. v must be
@@ -129,33 +143,33 @@ func (c *Cluster) ApplyStaged(ctx context.Context) (number uint64, err error) {
 // was computed. Calling SyncWithVoters before computing v makes a rejection unlikely.
 //
 // Errors: ErrChanged if v does not match the current state; otherwise as for ApplyStaged.
-func (c *Cluster) ApplyVersion(ctx context.Context, v *layout.Version) error {
-	if err := c.SyncWithVoters(ctx); err != nil {
+func (l *LayoutChanger) ApplyVersion(ctx context.Context, v *layout.Version) error {
+	if err := l.gossip.syncWithVoters(ctx); err != nil {
 		return err
 	}
-	_, err := c.applyVersion(ctx, v)
+	_, err := l.applyVersion(ctx, v)
 	return err
 }
 
 // applyVersion has the voters decide on the next layout version, installs it and returns its number. If
 // version is nil, it is computed from the staged changes. It fails while a migration is running.
-func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (number uint64, err error) {
-	if doc, _ := c.snapshot(); len(doc.ID) == 0 {
+func (l *LayoutChanger) applyVersion(ctx context.Context, version *layout.Version) (number uint64, err error) {
+	if doc, _ := l.docs.snapshot(); len(doc.ID) == 0 {
 		return 0, ErrNoCluster
 	}
-	if err := c.applyMu.Lock(ctx); err != nil {
+	if err := l.applyMu.Lock(ctx); err != nil {
 		return 0, err
 	}
-	defer c.applyMu.Unlock()
+	defer l.applyMu.Unlock()
 
 	// Read the document again, since another version may have been applied during the wait for the lock.
-	doc, _ := c.snapshot()
+	doc, _ := l.docs.snapshot()
 	switch {
 	case doc.Layout == nil && doc.firstLayoutBlocker() != "":
 		return 0, fmt.Errorf("%w: %s", ErrNotReady, doc.firstLayoutBlocker())
-	case doc.Layout == nil && doc.Founder != c.env.Self():
+	case doc.Layout == nil && doc.Founder != l.env.Self():
 		// Without a layout there are no voters yet, so a single node must choose.
-		return 0, fmt.Errorf("%w: the founder, %s, applies the first layout", ErrNotReady, c.Describe(doc.Founder))
+		return 0, fmt.Errorf("%w: the founder, %s, applies the first layout", ErrNotReady, l.docs.describe(doc.Founder))
 	}
 
 	if version == nil {
@@ -177,8 +191,8 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 
 	// Another node may propose the same version number. The voters choose one, and this node installs the
 	// winner even if it is not its own.
-	c.recomputeAndCompareLayout(version, doc.Layout)
-	chosen, err := c.decideAndInstall(ctx, version)
+	l.recomputeAndCompareLayout(version, doc.Layout)
+	chosen, err := l.decideAndInstall(ctx, version)
 	if err != nil {
 		return 0, err
 	}
@@ -190,36 +204,48 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 
 // decideAndInstall proposes v as the successor of the live version and installs the chosen version in the
 // document. It returns the chosen version, which may differ from v.
-func (c *Cluster) decideAndInstall(ctx context.Context, v *layout.Version) (*layout.Version, error) {
-	chosen, err := c.decideVersion(ctx, v)
+func (l *LayoutChanger) decideAndInstall(ctx context.Context, v *layout.Version) (*layout.Version, error) {
+	chosen, err := l.decideVersion(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	return chosen, c.updateDocument(ctx, func(now document, stamp hlc.Stamp) (document, error) {
+	return chosen, l.updateDocument(ctx, func(now document, stamp hlc.Stamp) (document, error) {
 		return now.layoutDelta(chosen, stamp), nil
 	})
 }
 
 // decideVersion proposes v to the voters of the live layout and returns the version they choose. The founder
 // decides the first layout alone, since there are no voters yet.
-func (c *Cluster) decideVersion(ctx context.Context, v *layout.Version) (*layout.Version, error) {
+func (l *LayoutChanger) decideVersion(ctx context.Context, v *layout.Version) (*layout.Version, error) {
 	if v.Number == 1 {
 		return v, nil
 	}
-	ctx, cancel := c.endpoint.WithTimeout(ctx, decideTimeout)
+	ctx, cancel := l.endpoint.WithTimeout(ctx, decideTimeout)
 	defer cancel()
 	raw, err := v.Seal()
 	if err != nil {
 		return nil, err
 	}
-	decided, err := c.agreement.Decide(ctx, layoutRegisterKey(v.Number), raw)
+	decided, err := l.agreement.Decide(ctx, layoutRegisterKey(v.Number), raw)
 	if err != nil {
-		if c.LayoutNumber() >= v.Number || errors.Is(err, migration.ErrOldLayout) {
+		if l.docs.current().NewestNumber() >= v.Number || errors.Is(err, migration.ErrOldLayout) {
 			return nil, fmt.Errorf("version %d was already chosen by other nodes: %w", v.Number, ErrChanged)
 		}
 		return nil, fmt.Errorf("choose layout version %d: %w", v.Number, err)
 	}
 	return layout.OpenVersion(decided)
+}
+
+// recomputeAndCompareLayout recomputes a peer's layout if it directly follows this node's version. A mismatch
+// indicates a bug in one of the two programs, but the layout is still valid.
+func (l *LayoutChanger) recomputeAndCompareLayout(theirs, ours *layout.Version) {
+	if (ours == nil && theirs.Number != 1) || (ours != nil && theirs.Parent != ours.Hash()) {
+		return
+	}
+	if err := theirs.VerifyByRecomputing(ours); err != nil {
+		l.env.Error("a peer computed a different layout than this node", "err", err)
+		l.env.Always(false, "all nodes compute the same layout")
+	}
 }
 
 // layoutDelta returns the document delta that installs a chosen version. For the first version it also marks
@@ -265,4 +291,60 @@ func (d document) checkSuccessor(v *layout.Version) error {
 		}
 	}
 	return fmt.Errorf("version %d was computed from different staged changes: %w", v.Number, ErrChanged)
+}
+
+// remainingRoles returns the roles of the live layout, excluding lost and removed nodes.
+func (d document) remainingRoles() []layout.Role {
+	return slices.DeleteFunc(slices.Clone(d.Layout.Roles),
+		func(r layout.Role) bool { return d.progressOf(r.Node).Lost })
+}
+
+// layoutUsesRemovedNode reports whether the newest layout assigns partitions to a removed node.
+func (d document) layoutUsesRemovedNode() bool {
+	return d.Layout != nil && slices.ContainsFunc(d.Layout.StorageNodes(), d.isRemoved)
+}
+
+// reassignRemovedNodes applies the live layout without the lost and removed nodes, if it assigns partitions to a
+// removed one. Other staged changes remain staged. It returns the number of the newest version.
+//
+// Errors: ErrUnsuitable if too few nodes remain; otherwise as for ApplyStaged.
+func (l *LayoutChanger) reassignRemovedNodes(ctx context.Context) (uint64, error) {
+	doc := l.docs.current()
+	switch {
+	case !doc.layoutUsesRemovedNode():
+		return doc.NewestNumber(), nil
+	case doc.Migrating():
+		return doc.NewestNumber(), fmt.Errorf("%w: version %d is not retired", ErrMigrating, doc.Before.Number)
+	}
+	v, err := layout.Assign(doc.remainingRoles(), doc.Layout.Params, doc.Layout)
+	if err != nil {
+		return doc.NewestNumber(), fmt.Errorf("%w: %w", ErrUnsuitable, err)
+	}
+	return l.applyVersion(ctx, v)
+}
+
+// maybeReassignRemovedNodes calls reassignRemovedNodes in the background if RemoveNow could not, because a
+// migration was running or the operator's node stopped. Only the first reachable storage node does this.
+func (l *LayoutChanger) maybeReassignRemovedNodes(doc document) {
+	now := l.env.Now()
+	if !doc.layoutUsesRemovedNode() || doc.Migrating() || now < l.nextAutoApply {
+		return
+	}
+
+	first := slices.IndexFunc(doc.Layout.StorageNodes(), func(id rt.NodeID) bool {
+		return !doc.isRemoved(id) && l.isReachable(id)
+	})
+	if first < 0 || doc.Layout.StorageNodes()[first] != l.env.Self() {
+		return
+	}
+
+	l.nextAutoApply = now + autoApplyInterval
+	l.group.Go("replace copies of removed nodes", func(ctx context.Context) error {
+		if number, err := l.reassignRemovedNodes(ctx); err != nil {
+			l.env.Debug("the replicas of removed nodes are not reassigned yet", "err", err)
+		} else {
+			l.env.Info("applied a new layout that reassigns the replicas of removed nodes", "version", number)
+		}
+		return nil
+	})
 }

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
-	"time"
 
-	"granary/core/cluster/membership/internal/timekeeping"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/codec"
@@ -87,62 +84,27 @@ type Config struct {
 
 // Cluster is one node's view of the cluster's members and layout, kept up to date by gossip. It is safe for
 // concurrent use.
+//
+// Cluster answers questions about the cluster document, and commits changes to it. All other state belongs to its
+// parts, none of which refers to the Cluster. A part holds the parts listed before it that it uses, and a function for
+// each operation that it needs from the rest. See "Parts" in DESIGN.md.
 type Cluster struct {
-	env         rt.Env
-	store       kv.Store
-	clock       *hlc.Clock
-	group       *rt.Group
-	identity    rpc.Identity
-	self        MemberInfo
-	storeID     []byte
-	program     BuildInfo
-	checkGrowth func(context.Context, *layout.Version) error
-	endpoint    *rpc.Endpoint
-	transport   rpc.Transport // see WrapTransport
-	agreement   Consensus
-	recordLevel func(FeatureLevel) error
-	timekeeper  *timekeeping.Keeper
-	writeFence  writeFenceRecovery
-	level       atomic.Uint32 // copy of doc.Level
-	// routing is a copy of cache.RoutingState, for callers that take no lock.
-	routing atomic.Pointer[migration.RoutingState]
-	// awaitedInviter is nil unless this node is in the middle of a reversed join.
-	awaitedInviter atomic.Pointer[awaitedInviter]
-
-	joinMu      *rt.Mutex     // held by Bootstrap, JoinWith and ConnectAt
-	applyMu     *rt.Mutex     // held by applyVersion
-	writeMu     *rt.Mutex     // serializes updates of the document
-	broadcasts  *rt.Semaphore // limits concurrent background gossip exchanges
-	gossipWaker rt.Waiter     // wakes runGossip early
-	// undecidedSince is when this node first noticed that a version it accepted is undecided, or 0. Only
-	// runGossip accesses it.
-	undecidedSince time.Duration
-	// nextAutoApply is the earliest time at which this node may next apply a layout automatically. Only
-	// runGossip accesses it.
-	nextAutoApply time.Duration
-
-	lock             rt.Locker // guards the fields below
-	doc              document
-	cache            *derivedState
-	tokens           map[rt.NodeID]issuedToken // outstanding join tokens, by public key
-	routeOverrides   map[rt.NodeID]rpc.Route   // see overrideRoute
-	newerPeer        rt.NodeID                 // a peer that has a newer layout; zero if none is known
-	incarnations     rollbackDetector
-	disks            map[rt.NodeID]DiskState     // only nodes that report a disk problem
-	spaceState       DiskState                   // see SetSpaceState
-	stragglerSince   map[rt.NodeID]time.Duration // when each straggler became unreachable or ran out of room
-	unreachableSince map[rt.NodeID]time.Duration // when each member became unreachable
-	// readsBlockedSince is when stragglers began to block reads, or 0 if they do not.
-	readsBlockedSince time.Duration
-	removals          removalNotices
-	consents          removalConsents
-	contestedStamp    hlc.Stamp // newest timestamp of a peer's claim about this node
-	claims            map[rt.NodeID]unconfirmedClaims
-	storeReplacements map[rt.NodeID][]time.Duration // the latest few, oldest first; see IsKeyShared
-	rejection         documentRejection
-	introduced        map[rt.NodeID]newMemberCount
-	versions          map[rt.NodeID]string // program version of each member
-	onChange          []func()             // called when the document changes
+	*localNode
+	peers      *peerTracker
+	disks      *DiskTracker
+	stragglers *stragglerTracker
+	sharedKeys *sharedKeyDetector
+	clocks     *Clocks
+	rollback   *RollbackDetector
+	gossip     *gossiper
+	layouts    *LayoutChanger
+	writeFence *writeFenceRecovery
+	consents   *removalConsents
+	filter     *gossipFilter
+	remover    *Remover
+	inviter    *Inviter
+	joiner     *Joiner
+	upgrader   *Upgrader
 }
 
 // Open loads the cluster document from the store and writes the matching migration guard. The returned
@@ -151,32 +113,8 @@ type Cluster struct {
 //
 // Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldVersion.
 func Open(c Config) (*Cluster, error) {
-	cl := &Cluster{
-		env:              c.Env,
-		store:            c.Store,
-		clock:            c.Clock,
-		group:            c.Group,
-		identity:         c.Identity,
-		self:             c.Self,
-		storeID:          c.StoreID,
-		program:          c.Program,
-		checkGrowth:      c.CheckDataFits,
-		versions:         map[rt.NodeID]string{},
-		recordLevel:      c.RecordLevel,
-		joinMu:           rt.NewMutex(c.Env),
-		applyMu:          rt.NewMutex(c.Env),
-		writeMu:          rt.NewMutex(c.Env),
-		broadcasts:       rt.NewSemaphore(c.Env, broadcastsMax),
-		gossipWaker:      c.Env.NewWaiter(),
-		lock:             c.Env.NewLock(),
-		tokens:           map[rt.NodeID]issuedToken{},
-		routeOverrides:   map[rt.NodeID]rpc.Route{},
-		stragglerSince:   map[rt.NodeID]time.Duration{},
-		unreachableSince: map[rt.NodeID]time.Duration{},
-		disks:            map[rt.NodeID]DiskState{},
-		incarnations:     newRollbackDetector(c),
-	}
-	cl.timekeeper = cl.newTimekeeper()
+	cl := newCluster(c)
+	docs := cl.docs
 
 	var guard migration.Guard
 	err := c.Store.View(func(r kv.Reader) error {
@@ -186,26 +124,24 @@ func Open(c Config) (*Cluster, error) {
 			if err != nil {
 				return fmt.Errorf("cluster document: %w", err)
 			}
-			cl.doc = doc
+			docs.doc = doc
 		}
 		if err := cl.consents.load(r); err != nil {
 			return err
 		}
-		cl.loadTokens(r)
-		cl.loadClocks(r)
-		return cl.incarnations.load(r, cl.doc, c.Env.Self(), c.StoreID)
+		cl.inviter.loadTokens(r)
+		cl.clocks.loadClocks(r)
+		return cl.rollback.load(r)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := cl.doc.Level.CheckSupport(c.Program.Level); err != nil {
+	if err := docs.doc.Level.CheckSupport(c.Program.Level); err != nil {
 		return nil, err
 	}
-	cl.cache = deriveState(cl.doc, encodeDocument(cl.doc), &derivedState{})
-	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
-	cl.introduced = map[rt.NodeID]newMemberCount{}
-	cl.storeReplacements = map[rt.NodeID][]time.Duration{}
-	cl.loadWriteFence(guard)
+	docs.cache = deriveState(docs.doc, encodeDocument(docs.doc), &derivedState{})
+	cl.remover.skipEarlierRemovals()
+	cl.writeFence.loadWriteFence(guard, cl.rollback.inDocument)
 	if err := cl.rewriteStaleGuard(guard); err != nil {
 		return nil, err
 	}
@@ -214,16 +150,16 @@ func Open(c Config) (*Cluster, error) {
 	if err := cl.raiseToLevelMin(); err != nil {
 		return nil, err
 	}
-	cl.level.Store(uint32(cl.doc.Level))
-	cl.routing.Store(cl.cache.RoutingState)
+	docs.level.Store(uint32(docs.doc.Level))
+	docs.routing.Store(docs.cache.RoutingState)
 	return cl, nil
 }
 
 // rewriteStaleGuard rewrites the store's migration.Guard if it does not match the cluster document. This
 // happens when the store was restored from a backup, which contains the guard of the original store.
 func (c *Cluster) rewriteStaleGuard(stored migration.Guard) error {
-	now := c.guardOf(c.cache)
-	if len(c.doc.ID) == 0 || now == stored {
+	now := c.guardOf(c.docs.cache)
+	if len(c.docs.doc.ID) == 0 || now == stored {
 		return nil
 	}
 	err := c.store.Update(c.env.Background(), func(w kv.Writer) error { now.Put(w); return nil })
@@ -237,236 +173,69 @@ func (c *Cluster) rewriteStaleGuard(stored migration.Guard) error {
 func (c *Cluster) RPCHooks() rpc.Hooks {
 	return rpc.Hooks{
 		Route:    c.routeTo,
-		Permit:   c.permitCall,
+		Permit:   c.inviter.permitCall,
 		Layout:   c.LayoutNumber,
-		OnLayout: c.onNewerLayout,
+		OnLayout: c.gossip.onNewerLayout,
 		Level:    func() uint16 { return uint16(c.FeatureLevel()) },
-		OnLevel:  c.adoptPeerLevel,
+		OnLevel:  c.upgrader.adoptPeerLevel,
 	}
 }
 
 // Start registers the cluster's RPC handlers and starts gossip. agree is used to decide new layout versions.
 func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Consensus) {
-	c.endpoint, c.agreement = endpoint, agree
-	rpc.Handle(endpoint, methodGossip, c.handleGossip)
-	rpc.Handle(endpoint, methodJoin, c.handleJoin)
-	rpc.Handle(endpoint, methodInvite, c.handleInvite)
-	rpc.Handle(endpoint, methodConsent, c.handleRemovalConsent)
-	rpc.Handle(endpoint, methodRemovalRequestLog, c.handleRemovalRequestLog)
-	c.resumeReversedJoins()
-	c.group.Keep("cluster gossip", c.runGossip)
-	c.group.Keep("cluster marks", c.runPersistPeerStoreRecords)
+	c.endpoint, c.layouts.agreement = endpoint, agree
+	rpc.Handle(endpoint, methodGossip, c.gossip.handleGossip)
+	rpc.Handle(endpoint, methodJoin, c.inviter.handleJoin)
+	rpc.Handle(endpoint, methodInvite, c.inviter.handleInvite)
+	rpc.Handle(endpoint, methodConsent, c.consents.handleRemovalConsent)
+	rpc.Handle(endpoint, methodRemovalRequestLog, c.consents.handleRemovalRequestLog)
+	c.inviter.resumeReversedJoins()
+	c.group.Keep("cluster gossip", func(ctx context.Context) error { return c.gossip.run(ctx, c.runPeriodicTasks) })
+	c.group.Keep("cluster marks", c.rollback.runPersistPeerStoreRecords)
+}
+
+// runPeriodicTasks performs the maintenance of all parts at the beginning of each gossip round.
+func (c *Cluster) runPeriodicTasks(ctx context.Context) {
+	if err := c.rollback.verifyStoreIfConfirmed(ctx); err != nil && ctx.Err() == nil {
+		c.env.Warn("the store could not be marked as verified", "err", err)
+	}
+	c.inviter.expireTokens(ctx)
+	c.remover.disconnectRemoved()
+	if err := c.AnnounceSelf(ctx); err != nil && ctx.Err() == nil {
+		c.env.Warn("this node's address could not be announced", "err", err)
+	}
+
+	c.updateMigrationProgress(ctx)
+	c.writeFence.startWriteFenceRecovery()
+	c.layouts.applyDueChanges(ctx)
+
+	c.peers.keepConnected()
+	c.clocks.refreshClockReadings(c.gossip.startGossip)
+	c.rollback.gossipWithPendingWitnesses(c.gossip.startGossip)
 }
 
 // AllowsConnection reports whether a peer may connect, which requires the key of a member or of an unexpired join
 // token. During a reversed join, the new node also admits its inviter's carriers.
 func (c *Cluster) AllowsConnection(peer rt.NodeID) bool {
-	if inviter := c.awaitedInviter.Load(); inviter != nil && peer == inviter.carrierKey {
-		return true
-	}
-	return c.permitCall(peer, methodJoin.Name(), 0)
-}
-
-// permitCall reports whether a peer may call an RPC method. Members may call any method. A join token's key
-// may call only cluster.join, with a request of at most joinBytesMax bytes.
-func (c *Cluster) permitCall(peer rt.NodeID, method string, bytes int64) bool {
-	c.lock.Lock()
-	m, ok := c.doc.Members.Get(peer)
-	token, doc := c.tokens[peer], c.doc
-	c.lock.Unlock()
-	if ok {
-		return !m.Removed
-	}
-	return method == methodJoin.Name() && bytes <= joinBytesMax && token.isValid(doc, c.env.Wall())
+	return c.joiner.isAwaitedCarrier(peer) || c.inviter.permitCall(peer, methodJoin.Name(), 0)
 }
 
 func (c *Cluster) routeTo(peer rt.NodeID) (rpc.Route, bool) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if r, ok := c.routeOverrides[peer]; ok {
+	c.docs.lock.Lock()
+	defer c.docs.lock.Unlock()
+	if r, ok := c.joiner.overriddenRoute(peer); ok {
 		return r, true
 	}
-	m, ok := c.doc.Members.Get(peer)
-	return rpc.Route{Addr: m.Info.Value.Addr}, ok && (!m.Removed || c.removals.inProgress[peer])
+	m, ok := c.docs.doc.Members.Get(peer)
+	return rpc.Route{Addr: m.Info.Value.Addr}, ok && (!m.Removed || c.remover.isNotifying(peer))
 }
 
 // MemberAddr returns the address that a member advertises. ok is false for a removed member, a join token's
 // key and any unknown key.
-func (c *Cluster) MemberAddr(id rt.NodeID) (addr string, ok bool) {
-	m, ok := c.currentDocument().Members.Get(id)
-	return m.Info.Value.Addr, ok && !m.Removed
-}
+func (c *Cluster) MemberAddr(id rt.NodeID) (addr string, ok bool) { return c.docs.memberAddr(id) }
+
+// IsInCluster reports whether the node has founded or joined a cluster.
+func (c *Cluster) IsInCluster() bool { return c.docs.isInCluster() }
 
 // MemberIDs returns the members that have not been removed, including this node, sorted by ID.
-func (c *Cluster) MemberIDs() []rt.NodeID { return c.currentDocument().memberIDs() }
-
-// snapshot returns the current document and the state derived from it.
-func (c *Cluster) snapshot() (document, *derivedState) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return c.doc, c.cache
-}
-
-func (c *Cluster) currentDocument() document {
-	doc, _ := c.snapshot()
-	return doc
-}
-
-// updateDocument merges the delta returned by f into the document, persists the result and broadcasts it to
-// all members. f receives the current document and a timestamp later than any in it. An empty delta has no
-// effect.
-func (c *Cluster) updateDocument(ctx context.Context, f func(document, hlc.Stamp) (document, error)) error {
-	if err := c.writeMu.Lock(ctx); err != nil {
-		return err
-	}
-	defer c.writeMu.Unlock()
-	doc, _ := c.snapshot()
-	delta, err := f(doc, c.stampAfter(doc))
-	if err != nil {
-		return err
-	}
-	changed, err := c.commitDocument(doc.Join(delta))
-	if err != nil {
-		return err
-	}
-	if !changed {
-		return nil
-	}
-	c.broadcastDocument()
-	c.gossipWaker.Unpark()
-	return nil
-}
-
-// stampAfter returns a timestamp for a document update: later than every timestamp in the document, and no
-// earlier than the wall clock. The wall clock is ignored until the node has compared it with a peer's.
-func (c *Cluster) stampAfter(doc document) hlc.Stamp {
-	c.lock.Lock()
-	compared := c.timekeeper.HasReadings() || len(c.otherMembers()) == 0
-	c.lock.Unlock()
-	next := doc.newestStamp() + 1
-	if compared {
-		next = max(next, c.clock.Wall())
-	}
-	return next
-}
-
-// mergeEncodedDocument decodes a peer's document and merges it with mergeDocument.
-func (c *Cluster) mergeEncodedDocument(ctx context.Context, from rt.NodeID, raw []byte) (bool, error) {
-	var theirs document
-	if err := codec.Unmarshal(raw, &theirs); err != nil {
-		c.reportRejectedDocument(from, err)
-		return false, err
-	}
-	return c.mergeDocument(ctx, from, theirs)
-}
-
-// mergeDocument merges the credible entries of a peer's document into this node's, and reports whether the
-// document changed.
-func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs document) (bool, error) {
-	if err := c.writeMu.Lock(ctx); err != nil {
-		return false, err
-	}
-	defer c.writeMu.Unlock()
-
-	doc, _ := c.snapshot()
-	if len(doc.ID) > 0 && len(theirs.ID) > 0 && string(doc.ID) != string(theirs.ID) {
-		return false, fmt.Errorf("peer belongs to cluster %x, this node to %x", theirs.ID, doc.ID)
-	}
-	if theirs.NewerThan(doc.Layouts) { // validate first, since later loops are bounded by its values
-		if err := theirs.Layouts.Validate(); err != nil {
-			return false, fmt.Errorf("from a peer: %w", err)
-		}
-	}
-
-	claimedStable := theirs.Stable // filterGossip removes it
-	c.resendConsentRequests(from, doc, theirs)
-	theirs = c.filterGossip(from, doc, theirs)
-	if theirs.NewerThan(doc.Layouts) {
-		c.recomputeAndCompareLayout(theirs.Layout, doc.Layout)
-	}
-	doc = c.withoutAbandonedStore(doc, from, theirs.progressOf(from))
-	merged := doc.withoutUnsignedFences(theirs).Join(theirs)
-	return c.commitDocument(c.withRestoredFence(merged, claimedStable))
-}
-
-// recomputeAndCompareLayout recomputes a peer's layout if it directly follows this node's version. A mismatch
-// indicates a
-// bug in one of the two programs, but the layout is still valid.
-func (c *Cluster) recomputeAndCompareLayout(theirs, ours *layout.Version) {
-	if (ours == nil && theirs.Number != 1) || (ours != nil && theirs.Parent != ours.Hash()) {
-		return
-	}
-	if err := theirs.VerifyByRecomputing(ours); err != nil {
-		c.env.Error("a peer computed a different layout than this node", "err", err)
-		c.env.Always(false, "all nodes compute the same layout")
-	}
-}
-
-// commitDocument persists a document and makes it current. The caller must hold c.writeMu.
-//
-// The migration guard is updated in the same transaction, so a write planned without the new layout is either
-// stored before any later read or rejected. commitDocument takes no context, because an abandoned transaction
-// could still commit and leave the guard ahead of the in-memory document.
-func (c *Cluster) commitDocument(after document) (changed bool, err error) {
-	before, cache := c.snapshot()
-	after = c.signOwnProgress(before, c.withLossBound(after))
-	form := encodeDocument(after)
-	if form.digest == cache.digest {
-		return false, nil
-	}
-	if after.Level > before.Level {
-		if err := c.prepareLevel(after.Level); err != nil {
-			return false, err
-		}
-	}
-
-	// Retirement is derived from the nodes' progress. Recording it makes it permanent, even if a node later
-	// loses its store and with it that progress.
-	next := deriveState(after, form, cache)
-	if after.Stable < after.NewestNumber() && next.PreviousRetired() {
-		after.Stable = after.NewestNumber()
-		next = deriveState(after, encodeDocument(after), next)
-	}
-
-	sealed, err := codec.Seal(kindDocument, 1, next.raw)
-	if err != nil {
-		return false, err
-	}
-	guard := c.guardOf(next)
-	if c.keepsGeneration(before, after) && !guard.AssertFollows(c.env, c.guardOf(cache)) {
-		return false, rt.ErrAssertion
-	}
-	isFirst := len(before.ID) == 0
-	err = c.store.Update(c.env.Background(), func(w kv.Writer) error {
-		if isFirst {
-			timekeeping.PutDates(w, after.initialDates())
-		}
-		w.Put(keyDocument, sealed)
-		guard.Put(w)
-		return nil
-	})
-	if err != nil {
-		return false, fmt.Errorf("store the cluster document: %w", err)
-	}
-	if isFirst {
-		c.resumeClock(after, after.initialDates(), 0)
-	}
-
-	// Publish the document only now that it is durable. Peers rely on the fences that it announces, so a
-	// crash must not take them back.
-	c.level.Store(uint32(after.Level))
-	c.routing.Store(next.RoutingState)
-	c.lock.Lock()
-	c.doc, c.cache = after, next
-	onChange := c.onChange
-	c.lock.Unlock()
-	for _, f := range onChange {
-		f()
-	}
-	if guard.LacksWriteFence || next.FenceableStep(c.env.Self(), c.isReachable, c.waitsForStragglers) > 0 {
-		c.gossipWaker.Unpark()
-	}
-	c.recordStoreReplacements(before, after)
-	c.disconnectRemoved()
-	return true, nil
-}
+func (c *Cluster) MemberIDs() []rt.NodeID { return c.docs.current().memberIDs() }

@@ -20,7 +20,7 @@ func TestComplianceClock(t *testing.T) {
 	start := w.s.Now()
 	check := func(what string, m *machine, least, most time.Duration) {
 		t.Helper()
-		if got := m.c.ComplianceTime() - start; got < least || got > most {
+		if got := m.c.Clocks().ComplianceTime() - start; got < least || got > most {
 			t.Errorf("%s: %v has run for %v, want %v to %v", what, m, got, least, most)
 		}
 	}
@@ -47,7 +47,7 @@ func TestRetentionClocks(t *testing.T) {
 	a := w.machines[0]
 	date := a.env.Wall().Add(time.Hour)
 	a.env.SetWallOffset(50 * time.Minute)
-	a.c.timekeeper.Load(storedCompliance{reading: a.c.ComplianceTime() + 50*time.Minute})
+	a.c.clocks.timekeeper.Load(storedCompliance{reading: a.c.Clocks().ComplianceTime() + 50*time.Minute})
 	w.run(time.Minute)
 	for _, m := range w.machines {
 		end, err := m.c.RetentionEnd(date)
@@ -79,7 +79,7 @@ func TestRetentionEndAfterDowntime(t *testing.T) {
 	a, c := w.machines[0], w.machines[2]
 	a.env.Kill()
 	for _, m := range w.machines[1:] {
-		m.c.timekeeper.Load(storedCompliance{reading: m.c.ComplianceTime() + 48*time.Hour})
+		m.c.clocks.timekeeper.Load(storedCompliance{reading: m.c.Clocks().ComplianceTime() + 48*time.Hour})
 	}
 	w.run(2 * timekeeping.StoreInterval)
 	c.env.Kill()
@@ -123,7 +123,7 @@ func TestNewMajorityTakesOverClocks(t *testing.T) {
 		w := newTestCluster(t, 1, 3)
 		w.form(1)
 		founder := w.machines[0]
-		founder.c.timekeeper.Load(storedCompliance{reading: age})
+		founder.c.clocks.timekeeper.Load(storedCompliance{reading: age})
 		ahead := founder.c.clock.Wall().Add(age)
 		founder.c.clock.Merge(ahead)
 
@@ -132,7 +132,7 @@ func TestNewMajorityTakesOverClocks(t *testing.T) {
 			if c == w.machines[2].c {
 				_ = c.env.Sleep(ctx, pause)
 			}
-			return c.JoinWith(ctx, tokens[c], founder.role())
+			return c.Joiner().JoinWith(ctx, tokens[c], founder.role())
 		})
 		if err := errors.Join(errs...); err != nil {
 			t.Fatal(err)
@@ -158,7 +158,7 @@ func TestReplacementTakesOverComplianceClock(t *testing.T) {
 		w := newTestCluster(t, 1, nodes)
 		w.form(nodes)
 		for _, m := range w.machines {
-			m.c.timekeeper.Load(storedCompliance{reading: age})
+			m.c.clocks.timekeeper.Load(storedCompliance{reading: age})
 		}
 		w.stay = true
 		emptied := w.machines[1]

@@ -18,30 +18,30 @@ import (
 // does no harm. If the member is already connected, addr is not used.
 //
 // Errors: ErrNotMember, ErrBadMember; those of the transport, such as rpc.ErrIdentity and rpc.ErrUnreachable.
-func (c *Cluster) ConnectAt(ctx context.Context, member rt.NodeID, addr string) (advertised string, err error) {
-	if member == c.env.Self() || !c.currentDocument().isMember(member) {
+func (j *Joiner) ConnectAt(ctx context.Context, member rt.NodeID, addr string) (advertised string, err error) {
+	if member == j.env.Self() || !j.docs.current().isMember(member) {
 		return "", fmt.Errorf("node %s: %w other than this one", member.Short(), ErrNotMember)
 	}
-	return c.gossipAt(ctx, member, addr)
+	return j.gossipAt(ctx, member, addr)
 }
 
 // ConnectToNewMember is like ConnectAt, but the member may have joined while this node was cut off from all others.
 // This node believes the holder of the key as it would believe a member, so the call is as sensitive as an invitation.
 //
 // Errors: ErrNoCluster, ErrRemoved, and those of ConnectAt.
-func (c *Cluster) ConnectToNewMember(ctx context.Context, member rt.NodeID, addr string) (string, error) {
-	switch doc := c.currentDocument(); {
+func (j *Joiner) ConnectToNewMember(ctx context.Context, member rt.NodeID, addr string) (string, error) {
+	switch doc := j.docs.current(); {
 	case len(doc.ID) == 0:
 		return "", ErrNoCluster
 	case doc.isRemoved(member):
 		return "", fmt.Errorf("node %s: %w", member.Short(), ErrRemoved)
 	case doc.isMember(member):
-		return c.ConnectAt(ctx, member, addr)
+		return j.ConnectAt(ctx, member, addr)
 	}
 
-	advertised, err := c.gossipAt(ctx, member, addr)
-	if !c.currentDocument().isMember(member) {
-		c.endpoint.Disconnect(member)
+	advertised, err := j.gossipAt(ctx, member, addr)
+	if !j.docs.current().isMember(member) {
+		j.endpoint.Disconnect(member)
 		return "", cmp.Or(err, fmt.Errorf("node %s: %w; check the clocks of both nodes", member.Short(), ErrNotMember))
 	}
 	return advertised, err
@@ -49,46 +49,52 @@ func (c *Cluster) ConnectToNewMember(ctx context.Context, member rt.NodeID, addr
 
 // isGossipPeer reports whether this node exchanges documents with a peer: a member, or the target of a running
 // ConnectToNewMember.
-func (c *Cluster) isGossipPeer(peer rt.NodeID) bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	route, isOverridden := c.routeOverrides[peer]
-	return c.doc.isMember(peer) || (isOverridden && route.As == nil)
+func (j *Joiner) isGossipPeer(peer rt.NodeID) bool {
+	j.docs.lock.Lock()
+	defer j.docs.lock.Unlock()
+	route, isOverridden := j.routeOverrides[peer]
+	return j.docs.doc.isMember(peer) || (isOverridden && route.As == nil)
 }
 
 // gossipAt exchanges documents with the holder of a key at addr, and returns the address that it advertises.
-func (c *Cluster) gossipAt(ctx context.Context, member rt.NodeID, addr string) (advertised string, err error) {
+func (j *Joiner) gossipAt(ctx context.Context, member rt.NodeID, addr string) (advertised string, err error) {
 	if addr == "" || len(addr) > AddrMax {
 		return "", fmt.Errorf("%w: address %.80q: want 1 to %d bytes", ErrBadMember, addr, AddrMax)
 	}
-	if err := c.joinMu.Lock(ctx); err != nil {
+	if err := j.joinMu.Lock(ctx); err != nil {
 		return "", err
 	}
-	defer c.joinMu.Unlock()
+	defer j.joinMu.Unlock()
 
 	// The member must learn this node's current address from the exchange, or it could not connect back.
-	if err := c.AnnounceSelf(ctx); err != nil {
+	if err := j.announceSelf(ctx); err != nil {
 		return "", err
 	}
-	defer c.overrideRoute(member, rpc.Route{Addr: addr})()
-	if err := c.endpoint.Connect(ctx, member); err != nil {
+	defer j.overrideRoute(member, rpc.Route{Addr: addr})()
+	if err := j.endpoint.Connect(ctx, member); err != nil {
 		return "", err
 	}
-	if err := c.gossipWith(ctx, member, true); err != nil {
+	if err := j.gossip.gossipWith(ctx, member, true); err != nil {
 		return "", err
 	}
-	advertised, _ = c.MemberAddr(member)
+	advertised, _ = j.docs.memberAddr(member)
 	return advertised, nil
 }
 
 // overrideRoute makes this node dial a peer by the given route until restore is called. The caller must hold joinMu.
-func (c *Cluster) overrideRoute(peer rt.NodeID, route rpc.Route) (restore func()) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.routeOverrides[peer] = route
+func (j *Joiner) overrideRoute(peer rt.NodeID, route rpc.Route) (restore func()) {
+	j.docs.lock.Lock()
+	defer j.docs.lock.Unlock()
+	j.routeOverrides[peer] = route
 	return func() {
-		c.lock.Lock()
-		defer c.lock.Unlock()
-		delete(c.routeOverrides, peer)
+		j.docs.lock.Lock()
+		defer j.docs.lock.Unlock()
+		delete(j.routeOverrides, peer)
 	}
+}
+
+// overriddenRoute returns the route that overrideRoute has set for a peer. The caller must hold docs.lock.
+func (j *Joiner) overriddenRoute(peer rt.NodeID) (route rpc.Route, ok bool) {
+	route, ok = j.routeOverrides[peer]
+	return route, ok
 }

@@ -72,16 +72,18 @@ var (
 	methodRemovalRequestLog = rpc.NewMethod[removalRequestLog, removalRequestLog]("cluster.removal_log", rpc.Meta)
 )
 
-// removalConsents records the removal requests that members have made and the consent they were given. It is
-// guarded by Cluster.lock.
+// removalConsents records the removal requests that members have made, and decides whether this node consents to them.
 type removalConsents struct {
+	*localNode
+	gossip *gossiper
+
+	lock rt.Locker // guards the fields below
 	// requests is persisted, because a malicious member could cause the others to restart.
 	requests []removalRequest
 	given    map[[2]rt.NodeID]time.Duration // time of consent, keyed by requester and target node
 }
 
 func (c *removalConsents) load(r kv.Reader) (err error) {
-	c.given = map[[2]rt.NodeID]time.Duration{}
 	if raw := r.Get(keyRequests); raw != nil {
 		c.requests, err = codec.Load[[]removalRequest](raw, kindRequests)
 	}
@@ -98,8 +100,8 @@ func (r removalRequest) hasValidProof() bool {
 }
 
 // newRemovalRequest returns an unsigned request by one member to remove node, with the current time.
-func (c *Cluster) newRemovalRequest(by, node rt.NodeID) removalRequest {
-	doc := c.currentDocument()
+func (c *removalConsents) newRemovalRequest(by, node rt.NodeID) removalRequest {
+	doc := c.docs.current()
 	return removalRequest{
 		Node: node,
 		By:   by,
@@ -110,7 +112,7 @@ func (c *Cluster) newRemovalRequest(by, node rt.NodeID) removalRequest {
 }
 
 // signedRemovalRequest returns this node's signed request to remove node.
-func (c *Cluster) signedRemovalRequest(node rt.NodeID) *removalRequest {
+func (c *removalConsents) signedRemovalRequest(node rt.NodeID) *removalRequest {
 	r := c.newRemovalRequest(c.env.Self(), node)
 	r.Proof = c.signMessage(r.signedBytes())
 	return &r
@@ -121,11 +123,12 @@ func (c *Cluster) signedRemovalRequest(node rt.NodeID) *removalRequest {
 // nodes per hour, so a stolen node cannot remove all the others.
 //
 // Errors: ErrNoVoter, ErrManyRemovals, ErrChanged, ErrSkew.
-func (c *Cluster) handleRemovalConsent(ctx context.Context, from rt.NodeID, req *removalRequest) (*struct{}, error) {
+func (c *removalConsents) handleRemovalConsent(ctx context.Context, from rt.NodeID,
+	req *removalRequest) (*struct{}, error) {
 	if c.newRemovalRequest(from, req.Node).Stores && !req.Stores {
-		c.gossipWith(ctx, from, false) // the requester may already know that a migration has finished
+		c.gossip.gossipWith(ctx, from, false) // the requester may already know that a migration has finished
 	}
-	voters := c.currentDocument().votersExcept(rt.NodeID{}).Nodes
+	voters := c.docs.current().votersExcept(rt.NodeID{}).Nodes
 	switch here := c.newRemovalRequest(from, req.Node); {
 	case !slices.Contains(voters, from) || req.By != from || !req.hasValidProof():
 		return nil, ErrNoVoter
@@ -149,11 +152,11 @@ func (c *Cluster) handleRemovalConsent(ctx context.Context, from rt.NodeID, req 
 
 	now := c.env.Now()
 	c.lock.Lock()
-	maps.DeleteFunc(c.consents.given, func(_ [2]rt.NodeID, at time.Duration) bool {
+	maps.DeleteFunc(c.given, func(_ [2]rt.NodeID, at time.Duration) bool {
 		return now-at >= consentTTL
 	})
 
-	c.consents.given[[2]rt.NodeID{from, req.Node}] = now
+	c.given[[2]rt.NodeID{from, req.Node}] = now
 	c.lock.Unlock()
 	c.env.Warn("a member is being removed", "node", req.Node.Short(), "by", from.Short())
 	return &struct{}{}, nil
@@ -162,9 +165,9 @@ func (c *Cluster) handleRemovalConsent(ctx context.Context, from rt.NodeID, req 
 // resendConsentRequests asks a peer for consent again if its document lacks a removal that this node made
 // within the last hour, which happens if the peer was offline or has restarted. Otherwise two such peers
 // would each wait for the other to confirm the removal.
-func (c *Cluster) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
+func (c *removalConsents) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
 	c.lock.Lock()
-	requests := c.consents.requests
+	requests := c.requests
 	c.lock.Unlock()
 	now := hlc.At(c.clock.Corrected())
 	for _, r := range requests {
@@ -186,17 +189,17 @@ func (c *Cluster) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
 }
 
 // hasConsented reports whether this node has consented, within consentTTL, to member by removing node.
-func (c *Cluster) hasConsented(by, node rt.NodeID) bool {
+func (c *removalConsents) hasConsented(by, node rt.NodeID) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	at, ok := c.consents.given[[2]rt.NodeID{by, node}]
+	at, ok := c.given[[2]rt.NodeID{by, node}]
 	return ok && c.env.Now()-at < consentTTL
 }
 
 // grantRemovalRequest records a removal request and returns true, unless it would exceed the requester's limit. A
 // storage node never grants its own removal.
-func (c *Cluster) grantRemovalRequest(r removalRequest) bool {
-	voters := c.currentDocument().votersExcept(rt.NodeID{}).Nodes
+func (c *removalConsents) grantRemovalRequest(r removalRequest) bool {
+	voters := c.docs.current().votersExcept(rt.NodeID{}).Nodes
 	return c.updateRemovalRequests(r.By, func(known []removalRequest) ([]removalRequest, bool) {
 		known = withRemovalRequest(known, r)
 		storing, total := 0, len(voters)
@@ -231,11 +234,12 @@ func withRemovalRequest(known []removalRequest, r removalRequest) []removalReque
 
 // updateRemovalRequests calls f with a copy of a member's recent removal requests, and replaces them with f's result
 // if f returns true.
-func (c *Cluster) updateRemovalRequests(by rt.NodeID, f func([]removalRequest) ([]removalRequest, bool)) (ok bool) {
+func (c *removalConsents) updateRemovalRequests(by rt.NodeID,
+	f func([]removalRequest) ([]removalRequest, bool)) (ok bool) {
 	var own, others []removalRequest
 	now := hlc.At(c.clock.Corrected())
 	c.lock.Lock()
-	for _, r := range c.consents.requests {
+	for _, r := range c.requests {
 		if recent := now.Sub(r.At).Abs() < removalWindow; recent && r.By == by {
 			own = append(own, r)
 		} else if recent {
@@ -244,7 +248,7 @@ func (c *Cluster) updateRemovalRequests(by rt.NodeID, f func([]removalRequest) (
 	}
 
 	if own, ok = f(own); ok {
-		c.consents.requests = append(others, own...)
+		c.requests = append(others, own...)
 	}
 	c.lock.Unlock()
 
@@ -255,10 +259,10 @@ func (c *Cluster) updateRemovalRequests(by rt.NodeID, f func([]removalRequest) (
 }
 
 // persistRemovalRequests persists the removal requests. A failure is only logged and does not block the removal.
-func (c *Cluster) persistRemovalRequests() {
+func (c *removalConsents) persistRemovalRequests() {
 	err := c.store.Update(c.env.Background(), func(w kv.Writer) error {
 		c.lock.Lock()
-		requests := c.consents.requests
+		requests := c.requests
 		c.lock.Unlock()
 		sealed, err := codec.Seal(kindRequests, 1, requests)
 		if err == nil {
@@ -274,7 +278,7 @@ func (c *Cluster) persistRemovalRequests() {
 // exchangeRemovalRequests exchanges a member's removal requests with the other reachable voters. Without this, a
 // stolen node could evade the limit by asking each voter to remove different nodes. The node to be removed is
 // not contacted.
-func (c *Cluster) exchangeRemovalRequests(ctx context.Context, r *removalRequest, voters []rt.NodeID) {
+func (c *removalConsents) exchangeRemovalRequests(ctx context.Context, r *removalRequest, voters []rt.NodeID) {
 	ctx, cancel := c.endpoint.WithTimeout(ctx, compareTimeout, voters...)
 	defer cancel()
 	ours := c.mergeRemovalRequests(r.By, nil)
@@ -292,9 +296,9 @@ func (c *Cluster) exchangeRemovalRequests(ctx context.Context, r *removalRequest
 
 // handleRemovalRequestLog merges the removal requests that a voter has seen from a member, and responds with all of
 // that member's known requests.
-func (c *Cluster) handleRemovalRequestLog(_ context.Context, _ rt.NodeID,
+func (c *removalConsents) handleRemovalRequestLog(_ context.Context, _ rt.NodeID,
 	req *removalRequestLog) (*removalRequestLog, error) {
-	if !c.currentDocument().isMember(req.By) {
+	if !c.docs.current().isMember(req.By) {
 		return nil, ErrNotMember
 	}
 	return c.mergeRemovalRequests(req.By, req.Requests), nil
@@ -302,7 +306,7 @@ func (c *Cluster) handleRemovalRequestLog(_ context.Context, _ rt.NodeID,
 
 // mergeRemovalRequests records a member's recent, validly signed requests to remove storage nodes, and returns all
 // of that member's known requests.
-func (c *Cluster) mergeRemovalRequests(by rt.NodeID, shown []removalRequest) *removalRequestLog {
+func (c *removalConsents) mergeRemovalRequests(by rt.NodeID, shown []removalRequest) *removalRequestLog {
 	shown = slices.DeleteFunc(shown[:min(len(shown), requestsMax)], func(r removalRequest) bool {
 		return r.By != by || !r.Stores || hlc.At(c.clock.Corrected()).Sub(r.At).Abs() >= removalWindow ||
 			!r.hasValidProof()

@@ -15,20 +15,20 @@ import (
 var ErrOtherDate = errors.New("the clocks show another date")
 
 // loadClocks restores the compliance clock and, on a member of a cluster, the dates of the HLC.
-func (c *Cluster) loadClocks(r kv.Reader) {
+func (c *Clocks) loadClocks(r kv.Reader) {
 	reached := c.timekeeper.Load(r)
-	if len(c.doc.ID) == 0 {
+	if len(c.docs.doc.ID) == 0 {
 		return
 	}
 	d, ok := timekeeping.ReadDates(r)
 	if !ok {
-		newest := max(c.clock.Ceiling(), c.doc.newestStamp())
+		newest := max(c.clock.Ceiling(), c.docs.doc.newestStamp())
 		d = hlc.Dates{Accepted: newest, Confirmed: newest}
 	}
-	c.resumeClock(c.doc, d, reached)
+	c.resumeClock(c.docs.doc, d, reached)
 }
 
-func (c *Cluster) resumeClock(doc document, d hlc.Dates, reached hlc.Stamp) {
+func (c *Clocks) resumeClock(doc document, d hlc.Dates, reached hlc.Stamp) {
 	c.clock.SetComparison(hlc.Comparison{Alone: doc.decidesDateAlone(c.env.Self())})
 	c.clock.Resume(d, reached)
 }
@@ -43,15 +43,12 @@ func (d document) initialDates() hlc.Dates {
 	return dates
 }
 
-// IsInCluster reports whether the node has founded or joined a cluster.
-func (c *Cluster) IsInCluster() bool { return len(c.currentDocument().ID) > 0 }
-
 // ConfirmDate records an operator's statement that today is the given day in UTC, and returns the current time. The
 // other nodes learn of it by gossip. Data that is due by that date then expires.
 //
 // Errors: ErrNoCluster, ErrOtherDate, store errors.
-func (c *Cluster) ConfirmDate(ctx context.Context, day time.Time) (time.Time, error) {
-	if !c.IsInCluster() {
+func (c *Clocks) ConfirmDate(ctx context.Context, day time.Time) (time.Time, error) {
+	if !c.docs.isInCluster() {
 		return time.Time{}, ErrNoCluster
 	}
 	shown, ok := c.clock.Confirm(day)
@@ -62,8 +59,8 @@ func (c *Cluster) ConfirmDate(ctx context.Context, day time.Time) (time.Time, er
 }
 
 // persistDates stores the dates at once. They are also stored periodically, with the compliance clock.
-func (c *Cluster) persistDates(ctx context.Context) error {
-	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
+func (c *Clocks) persistDates(ctx context.Context) error {
+	return c.uncounted.Update(ctx, func(w kv.Writer) error {
 		dates, _ := c.clock.Dates()
 		timekeeping.PutDates(w, dates)
 		return nil
@@ -82,7 +79,7 @@ type DateStatus struct {
 	StampLead time.Duration
 }
 
-func (c *Cluster) dateStatus() DateStatus {
+func (c *Clocks) dateStatus() DateStatus {
 	dates, current := c.clock.Dates()
 	s := DateStatus{
 		Shown:     c.clock.Corrected(),
@@ -91,9 +88,9 @@ func (c *Cluster) dateStatus() DateStatus {
 		Accepted:  dates.Accepted.Time(),
 		StampLead: c.clock.Lead(),
 	}
-	c.lock.Lock()
-	compared := c.timekeeper.HasReadings() || c.doc.decidesDateAlone(c.env.Self())
-	c.lock.Unlock()
+	c.docs.lock.Lock()
+	compared := c.timekeeper.HasReadings() || c.docs.doc.decidesDateAlone(c.env.Self())
+	c.docs.lock.Unlock()
 	s.NeedsConfirmation = compared &&
 		(s.Leaped || (current && dates.Accepted.Sub(dates.Confirmed) > hlc.UnconfirmedMax))
 	return s

@@ -10,13 +10,13 @@ import (
 
 // Routing returns the routing state of the current cluster document.
 func (c *Cluster) Routing() *migration.RoutingState {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	return cache.RoutingState
 }
 
 // StoreIDs returns the ID of the current store of each storage node that is not lost, in all live layouts.
 func (c *Cluster) StoreIDs() (ids [][]byte) {
-	doc := c.currentDocument()
+	doc := c.docs.current()
 	for _, node := range doc.rollbackWitnesses(rt.NodeID{}) {
 		ids = append(ids, doc.progressOf(node).Store)
 	}

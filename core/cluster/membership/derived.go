@@ -1,10 +1,8 @@
 package membership
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -69,38 +67,38 @@ func (d document) isUnencrypted(id rt.NodeID) bool {
 
 // Encrypted reports whether every storage node of the live layouts encrypts data at rest.
 func (c *Cluster) Encrypted() bool {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	return cache.encrypted
 }
 
 // LayoutNumber returns the number of the newest layout version known to this node, or 0 if there is none.
 func (c *Cluster) LayoutNumber() uint64 {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return c.doc.NewestNumber()
+	c.docs.lock.Lock()
+	defer c.docs.lock.Unlock()
+	return c.docs.doc.NewestNumber()
 }
 
 // Layouts returns the live versions of the layout.
-func (c *Cluster) Layouts() migration.Layouts { return c.currentDocument().Layouts }
+func (c *Cluster) Layouts() migration.Layouts { return c.docs.current().Layouts }
 
 // LayoutHistory returns up to migration.PastMax of the most recent layout versions, oldest first.
-func (c *Cluster) LayoutHistory() []migration.PastVersion { return c.currentDocument().History() }
+func (c *Cluster) LayoutHistory() []migration.PastVersion { return c.docs.current().History() }
 
 // PendingMigration returns this node's outstanding migration work for the live layouts. pending is false if
 // there is none.
 func (c *Cluster) PendingMigration() (p migration.PendingWork, pending bool) {
-	doc, cache := c.snapshot()
+	doc, cache := c.docs.snapshot()
 	if !doc.isMember(c.env.Self()) {
 		return p, false
 	}
-	isAway := func(id rt.NodeID) bool { return c.unreachableFor(id, stragglerTimeout) }
+	isAway := func(id rt.NodeID) bool { return c.peers.unreachableFor(id, stragglerTimeout) }
 	return cache.PendingWorkOf(c.env.Self(), c.storeID, isAway)
 }
 
 // DroppableRanges returns the newest layout version number, the hash prefix ranges whose data this node may drop, and
 // the number of partitions in them.
 func (c *Cluster) DroppableRanges() (version uint64, surplus []migration.PrefixRange, partitions int) {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	surplus, partitions = cache.DroppableRanges(c.env.Self())
 	return cache.NewestNumber(), surplus, partitions
 }
@@ -109,7 +107,7 @@ func (c *Cluster) DroppableRanges() (version uint64, surplus []migration.PrefixR
 // because a replica or its store has been lost since. It does not report a newer version, which the store's guard
 // enforces. It takes no lock.
 func (c *Cluster) NeedsRangeAgain(version uint64, r migration.PrefixRange) bool {
-	routing := c.routing.Load()
+	routing := c.docs.routing.Load()
 	return routing.NewestNumber() == version && !routing.CanDropRange(c.env.Self(), r)
 }
 
@@ -117,7 +115,7 @@ func (c *Cluster) NeedsRangeAgain(version uint64, r migration.PrefixRange) bool 
 //
 // Errors: ErrNoLayout, with the reason.
 func (c *Cluster) View(prefix layout.Prefix) (migration.View, error) {
-	doc, cache := c.snapshot()
+	doc, cache := c.docs.snapshot()
 	if doc.Layout == nil {
 		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.NotReadyReason())
 	}
@@ -127,7 +125,7 @@ func (c *Cluster) View(prefix layout.Prefix) (migration.View, error) {
 // IsInSyncReplica reports whether, as far as this node knows, a node is a replica of the partition that contains prefix
 // and holds all of its acknowledged data.
 func (c *Cluster) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	return cache.IsInSyncReplica(id, prefix)
 }
 
@@ -135,14 +133,14 @@ func (c *Cluster) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
 // the first one that is reachable from this node and holds all acknowledged data. Nodes with different views
 // of reachability may pick different replicas.
 func (c *Cluster) FirstInSyncReplica(prefix layout.Prefix) (id rt.NodeID, ok bool) {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	return cache.FirstInSyncReplica(prefix, c.isReachable)
 }
 
 // TopologyEpoch returns a number that grows whenever the cluster document changes, or a peer connects or disconnects.
 // While it stays the same, so do the results of FirstInSyncReplica. It must not be called before Start.
 func (c *Cluster) TopologyEpoch() uint64 {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	return cache.changes + c.endpoint.ConnectionChanges()
 }
 
@@ -150,7 +148,7 @@ func (c *Cluster) TopologyEpoch() uint64 {
 // sets. Before the first layout it does not call f. If the live versions have different partition counts, it
 // uses the larger count.
 func (c *Cluster) EachView(f func(first, last layout.Prefix, v migration.View)) {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	for p := range cache.Partitions {
 		first, last := layout.Partition(p).Range(len(cache.Partitions))
 		f(first, last, cache.Partitions[p])
@@ -162,7 +160,7 @@ func (c *Cluster) EachView(f func(first, last layout.Prefix, v migration.View)) 
 //
 // Errors: ErrNoLayout, with the reason.
 func (c *Cluster) GlobalView() (migration.View, error) {
-	doc, cache := c.snapshot()
+	doc, cache := c.docs.snapshot()
 	if doc.Layout == nil {
 		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.NotReadyReason())
 	}
@@ -172,7 +170,7 @@ func (c *Cluster) GlobalView() (migration.View, error) {
 // DataHolders returns the members that may hold data from any layout version: all members that are neither
 // removed nor lost.
 func (c *Cluster) DataHolders() (ids []rt.NodeID) {
-	doc, _ := c.snapshot()
+	doc, _ := c.docs.snapshot()
 	for id, m := range doc.Members.All() {
 		if !m.Removed && !m.Progress.Lost {
 			ids = append(ids, id)
@@ -181,58 +179,9 @@ func (c *Cluster) DataHolders() (ids []rt.NodeID) {
 	return ids
 }
 
-// unknownRTT is the round-trip time assumed for a node in another zone that has not been measured yet.
-const unknownRTT = 10 * time.Second
-
-// Nearest returns nodes sorted by proximity: this node, then nodes in its zone, then the rest by measured
-// round-trip time, with ties broken by ID. Disconnected nodes come last, because a call to a frozen node
-// hangs and costs a hedge delay.
-func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
-	_, cache := c.snapshot()
-	self := c.env.Self()
-	type ranked struct {
-		id   rt.NodeID
-		rank time.Duration
-	}
-
-	rank := make([]ranked, len(nodes))
-	for i, id := range nodes {
-		rank[i] = ranked{id, c.distanceTo(cache, self, id)}
-	}
-
-	slices.SortFunc(rank, func(a, b ranked) int {
-		if a.rank != b.rank {
-			return cmp.Compare(a.rank, b.rank)
-		}
-		return a.id.Compare(b.id)
-	})
-
-	out := make([]rt.NodeID, len(nodes))
-	for i := range rank {
-		out[i] = rank[i].id
-	}
-	return out
-}
-
-func (c *Cluster) distanceTo(cache *derivedState, self, id rt.NodeID) time.Duration {
-	if id == self {
-		return -1
-	}
-	if !c.isReachable(id) {
-		return 2 * unknownRTT
-	}
-	if cache.sameZone(self, id) {
-		return 0
-	}
-	if rtt := c.endpoint.Estimate(id).RTT; rtt.IsKnown() {
-		return rtt.Mean
-	}
-	return unknownRTT
-}
-
 // SameZone reports whether node is this node or in its zone.
 func (c *Cluster) SameZone(node rt.NodeID) bool {
-	_, cache := c.snapshot()
+	_, cache := c.docs.snapshot()
 	self := c.env.Self()
 	return node == self || cache.sameZone(self, node)
 }
@@ -241,27 +190,4 @@ func (c *Cluster) SameZone(node rt.NodeID) bool {
 func (s *derivedState) sameZone(a, b rt.NodeID) bool {
 	zone, ok := s.zones[a]
 	return ok && zone == s.zones[b]
-}
-
-// The minimum HedgeDelay, and the delay used when a round-trip time is unknown.
-const (
-	hedgeDelayMin     = 20 * time.Millisecond
-	hedgeDelayUnknown = time.Second
-)
-
-// HedgeDelay returns how long to wait for the given nodes before sending a hedged request: the maximum over
-// the nodes of the mean round-trip time plus four deviations.
-func (c *Cluster) HedgeDelay(nodes []rt.NodeID) time.Duration {
-	longest := hedgeDelayMin
-	for _, id := range nodes {
-		if id == c.env.Self() {
-			continue
-		}
-		rtt := c.endpoint.Estimate(id).RTT
-		if !rtt.IsKnown() {
-			return hedgeDelayUnknown
-		}
-		longest = max(longest, rtt.Upper())
-	}
-	return longest
 }

@@ -29,30 +29,39 @@ func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
 // AcceptsWrites reports whether the node can store new data, and so counts toward write quorums.
 func (s DiskState) AcceptsWrites() bool { return !s.Full() && s&NoUsableDisk == 0 }
 
+// DiskTracker holds the disk states of this node and of its peers. It is safe for concurrent use.
+type DiskTracker struct {
+	env rt.Env
+
+	lock       rt.Locker               // guards the fields below
+	states     map[rt.NodeID]DiskState // only nodes that report a disk problem
+	spaceState DiskState               // see SetSpaceState
+}
+
 // SetSpaceState records which of AtCapacity and NoRoomForRows apply to this node.
-func (c *Cluster) SetSpaceState(s DiskState) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.spaceState = s
+func (t *DiskTracker) SetSpaceState(s DiskState) {
+	t.lock.Lock()
+	defer t.lock.Unlock()
+	t.spaceState = s
 }
 
 // SetDiskState records a node's disk state: either this node's, which is then sent with pings, or a peer's.
-func (c *Cluster) SetDiskState(node rt.NodeID, s DiskState) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
+func (t *DiskTracker) SetDiskState(node rt.NodeID, s DiskState) {
+	t.lock.Lock()
+	defer t.lock.Unlock()
 	if s == 0 {
-		delete(c.disks, node)
+		delete(t.states, node)
 		return
 	}
-	c.disks[node] = s
+	t.states[node] = s
 }
 
 // DiskStateOf returns the last known disk state of a node.
-func (c *Cluster) DiskStateOf(node rt.NodeID) DiskState {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if node == c.env.Self() {
-		return c.disks[node] | c.spaceState
+func (t *DiskTracker) DiskStateOf(node rt.NodeID) DiskState {
+	t.lock.Lock()
+	defer t.lock.Unlock()
+	if node == t.env.Self() {
+		return t.states[node] | t.spaceState
 	}
-	return c.disks[node]
+	return t.states[node]
 }

@@ -3,7 +3,8 @@
 // This state is a single CRDT, the cluster document, which contains the members, the staged layout changes,
 // the live layouts and the history of earlier ones. Every node persists the document and reconciles it with a
 // random member every few seconds. A node that changes the document also sends it to all members immediately.
-// The table and block stores use a [Cluster] to look up the replica sets of a partition.
+// The table and block stores use a [Cluster] to look up the replica sets of a partition. Joins, removals,
+// layout changes and upgrades belong to its parts: [Inviter], [Joiner], [Remover], [LayoutChanger] and [Upgrader].
 //
 // The package guarantees the following (DESIGN.md lists the invariants that tests cite):
 //

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -138,6 +139,11 @@ func (d document) memberIDs() []rt.NodeID {
 		}
 	}
 	return ids
+}
+
+// otherMembers returns the members other than self that have not been removed, sorted by ID.
+func (d document) otherMembers(self rt.NodeID) []rt.NodeID {
+	return slices.DeleteFunc(d.memberIDs(), func(id rt.NodeID) bool { return id == self })
 }
 
 // effectiveStaged returns the staged roles and parameters, with the removal of every removed or lost node

@@ -124,7 +124,7 @@ func TestOriginCannotBeForged(t *testing.T) {
 	for _, origin := range []Origin{{}, {Run: "a", Clusters: "a"}} {
 		for _, forged := range []Origin{{Run: "b", Clusters: "a"}, {Run: "a", Clusters: "b"}} {
 			ours := document{ID: []byte("id"), Origin: origin}
-			accepted := new(Cluster).filterGossip(someNode(2), ours, document{Origin: forged})
+			accepted := new(gossipFilter).filterGossip(someNode(2), ours, document{Origin: forged})
 			if got := ours.Join(accepted).Origin; got != origin {
 				t.Errorf("gossip changed the origin from %+v to %+v", origin, got)
 			}

@@ -24,8 +24,8 @@ func beginReplacingFirstNode(t *testing.T, mutant string) *testCluster {
 	w.stay = true
 	w.join(w.machines[3], w.machines[3].role())
 	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
-		staged := c.StageRoleRemoval(ctx, c.env.Self())
-		_, err := c.ApplyStaged(ctx)
+		staged := c.LayoutChanger().StageRoleRemoval(ctx, c.env.Self())
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return errors.Join(staged, err)
 	})
 	w.within(time.Minute, func() bool { return w.agree(4) })
@@ -165,7 +165,7 @@ func TestUnsignedFenceIsDropped(t *testing.T) {
 	restored, member := w.machines[1], w.machines[2]
 	w.restore(restored, restored.image)
 	id := restored.env.Self()
-	w.within(time.Minute, func() bool { return w.agree(4) && member.c.doc.progressOf(id).Generation == 2 })
+	w.within(time.Minute, func() bool { return w.agree(4) && member.c.docs.doc.progressOf(id).Generation == 2 })
 
 	w.must(member, func(ctx context.Context, c *Cluster) error {
 		return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
@@ -174,7 +174,7 @@ func TestUnsignedFenceIsDropped(t *testing.T) {
 			return progressDelta(id, inherited), nil
 		})
 	})
-	w.within(time.Minute, func() bool { return w.agree(4) && member.c.doc.progressOf(id).ReadFenced == 0 })
+	w.within(time.Minute, func() bool { return w.agree(4) && member.c.docs.doc.progressOf(id).ReadFenced == 0 })
 }
 
 // A node has read-fenced the first steps of a migration, and misses its end. It may have dropped those partitions, so
@@ -206,8 +206,8 @@ func TestReadFenceOutlivesItsMigration(t *testing.T) {
 	w.must(operator, func(ctx context.Context, c *Cluster) error {
 		role := operator.role()
 		role.Node, role.Capacity = c.env.Self(), 2*role.Capacity
-		staged := c.StageRole(ctx, role)
-		_, err := c.ApplyStaged(ctx)
+		staged := c.LayoutChanger().StageRole(ctx, role)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return errors.Join(staged, err)
 	})
 	w.run(10 * time.Second)
@@ -225,11 +225,13 @@ func beginDrainingOnlyNode(t *testing.T, role func(*machine) layout.Role) *testC
 	w := newTestCluster(t, 48, 3)
 	w.form(1)
 	w.stay = true
-	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error { return c.StageRoleRemoval(ctx, c.env.Self()) })
+	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
+		return c.LayoutChanger().StageRoleRemoval(ctx, c.env.Self())
+	})
 	w.join(w.machines[1], w.machines[1].role())
 	w.join(w.machines[2], role(w.machines[2]))
 	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	})
 	w.within(time.Minute, func() bool { return w.agree(3) })
@@ -250,7 +252,9 @@ func TestRetirementOutlivesRemovedNodes(t *testing.T) {
 		w.within(time.Minute, func() bool { return !successor.c.Layouts().Migrating() })
 		if isRemoved {
 			id := leaving.env.Self()
-			w.must(successor, func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, id) })
+			w.must(successor, func(ctx context.Context, c *Cluster) error {
+				return c.Remover().RemoveEmptyMember(ctx, id)
+			})
 		}
 		leaving.env.Kill()
 
@@ -309,7 +313,7 @@ func TestReplacementFencesLast(t *testing.T) {
 		replaced.env.Kill()
 		w.boot(added)
 		w.run(time.Minute)
-		if added.c.doc.progressOf(staying.env.Self()).ReadFenced != 2 {
+		if added.c.docs.doc.progressOf(staying.env.Self()).ReadFenced != 2 {
 			t.Fatal("the third replica has no read fence")
 		}
 		if isRetired := !added.c.Layouts().Migrating(); isRetired != (mutant != "") {
@@ -325,16 +329,18 @@ func TestInviterPassesOnNoFirstFence(t *testing.T) {
 		w, _ := beginFencing(t, mutant, false)
 		replaced, inviter := w.machines[1], w.machines[3]
 		id := replaced.env.Self()
-		if inviter.c.doc.progressOf(id).ReadFenced != 2 {
+		if inviter.c.docs.doc.progressOf(id).ReadFenced != 2 {
 			t.Fatal("the first store has no read fence")
 		}
 
 		w.restore(replaced, memkv.NewDiskImage())
 		token := w.token(inviter)
-		replaced.env.Go("join", func() { _ = replaced.c.JoinWith(replaced.env.Background(), token, replaced.role()) })
-		w.within(time.Minute, func() bool { return inviter.c.doc.progressOf(id).Generation == 2 })
+		replaced.env.Go("join", func() {
+			_ = replaced.c.Joiner().JoinWith(replaced.env.Background(), token, replaced.role())
+		})
+		w.within(time.Minute, func() bool { return inviter.c.docs.doc.progressOf(id).Generation == 2 })
 		replaced.env.Kill()
-		if isCounted := inviter.c.doc.progressOf(id).ReadFenced == 2; isCounted != (mutant != "") {
+		if isCounted := inviter.c.docs.doc.progressOf(id).ReadFenced == 2; isCounted != (mutant != "") {
 			t.Errorf("mutant %q: the inviter counts the lost fence: %v", mutant, isCounted)
 		}
 	}
@@ -360,8 +366,8 @@ func TestRejoinThroughOutdatedMember(t *testing.T) {
 	}
 	w.restore(added, memkv.NewDiskImage())
 	w.boot(inviter)
-	w.must(added, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) })
-	if p := inviter.c.doc.progressOf(added.env.Self()); !p.IsReplacement() {
+	w.must(added, func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, added.role()) })
+	if p := inviter.c.docs.doc.progressOf(added.env.Self()); !p.IsReplacement() {
 		t.Errorf("the new store has generation %d, and is no replacement", p.Generation)
 	}
 }
@@ -384,9 +390,9 @@ func TestRejoinThroughIsolatedMember(t *testing.T) {
 		}
 		w.restore(added, memkv.NewDiskImage())
 		w.boot(inviter)
-		join := func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) }
+		join := func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, added.role()) }
 		err := w.on(added, join)
-		isRefused := errors.Is(err, ErrNotReady) && !inviter.c.doc.isMember(added.env.Self())
+		isRefused := errors.Is(err, ErrNotReady) && !inviter.c.docs.doc.isMember(added.env.Self())
 		if isRefused != (mutant == "") {
 			t.Fatalf("mutant %q: a join without a quorum: %v", mutant, err)
 		}
@@ -399,7 +405,7 @@ func TestRejoinThroughIsolatedMember(t *testing.T) {
 		}
 		w.run(30 * time.Second)
 		w.must(added, join)
-		if p := added.c.doc.progressOf(added.env.Self()); !p.IsReplacement() {
+		if p := added.c.docs.doc.progressOf(added.env.Self()); !p.IsReplacement() {
 			t.Errorf("the new store has generation %d, and is no replacement", p.Generation)
 		}
 	}
@@ -414,7 +420,7 @@ func TestJoinBeforeFirstLayoutNeedsFounder(t *testing.T) {
 	w.found(3, 0)
 	w.join(inviter, inviter.role())
 	token := w.token(inviter)
-	join := func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) }
+	join := func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, added.role()) }
 	founder.env.Kill()
 	if err := w.on(added, join); !errors.Is(err, ErrNotReady) {
 		t.Errorf("a join without the founder: %v", err)

@@ -189,10 +189,13 @@ func newLied(t *testing.T, seed uint64) *lied {
 	w.rolledBack = func(why error) { t.Errorf("a lie has a store given up: %v", why) }
 	w.form(3)
 	w.join(w.machines[3], w.machines[3].role())
-	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
+	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
+		return err
+	})
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	w.run(10 * time.Second)
-	doc, cache := w.machines[0].c.snapshot()
+	doc, cache := w.machines[0].c.docs.snapshot()
 	return &lied{
 		testCluster: w,
 		liar:        w.machines[3],
@@ -215,14 +218,14 @@ func (l *lied) check(lie string) {
 	role, tolerance := first.role(), int(l.turn%layout.ToleranceMax)
 	role.Node, role.Capacity = first.env.Self(), 1<<40+l.turn
 	l.must(first, func(ctx context.Context, c *Cluster) error {
-		if err := c.StageRole(ctx, role); err != nil {
+		if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 			return err
 		}
-		return c.StageParams(ctx, func(p *layout.Params) { p.Tolerance = tolerance })
+		return c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Tolerance = tolerance })
 	})
 	err := l.s.RunUntil(20*time.Second, func() bool {
 		for _, m := range l.honest {
-			staged := m.c.doc.effectiveStaged()
+			staged := m.c.docs.doc.effectiveStaged()
 			wish, _ := staged.Roles.Get(role.Node)
 			if wish.Value.Capacity != role.Capacity || staged.Params.Value.Tolerance != tolerance {
 				return false
@@ -242,14 +245,14 @@ func (l *lied) check(lie string) {
 
 // fault says what is wrong with what an honest machine believes; empty if nothing is.
 func (l *lied) fault(m *machine) string {
-	doc, cache := m.c.snapshot()
+	doc, cache := m.c.docs.snapshot()
 	switch is := l.s.Now(); {
 	case doc.Layout.Hash() != l.layout || doc.Migrating():
 		return fmt.Sprintf("layout %d, stable %d", doc.NewestNumber(), doc.Stable)
 	case m.c.clock.Last() > l.now().Add(hlc.SkewMax+time.Second):
 		return fmt.Sprintf("its clock is %v ahead", m.c.clock.Last().Sub(l.now()))
-	case m.c.ComplianceTime() > is:
-		return fmt.Sprintf("the cluster has run for %v, not %v", is, m.c.ComplianceTime())
+	case m.c.Clocks().ComplianceTime() > is:
+		return fmt.Sprintf("the cluster has run for %v, not %v", is, m.c.Clocks().ComplianceTime())
 	case len(cache.raw) > 2*l.size:
 		return fmt.Sprintf("the document has grown from %d to %d bytes", l.size, len(cache.raw))
 	}
@@ -275,7 +278,7 @@ func (l *lied) fault(m *machine) string {
 func (l *lied) end() {
 	l.t.Helper()
 	l.must(l.honest[1], func(ctx context.Context, c *Cluster) error {
-		r, err := c.RemoveNow(ctx, l.liar.env.Self())
+		r, err := c.Remover().RemoveNow(ctx, l.liar.env.Self())
 		if err == nil && r.Delay != nil {
 			err = r.Delay
 		}
@@ -283,7 +286,7 @@ func (l *lied) end() {
 	})
 	l.within(time.Minute, func() bool { return l.agree(3) })
 	for _, m := range l.honest {
-		if doc := m.c.doc; m.c.AllowsConnection(l.liar.env.Self()) || doc.layoutUsesRemovedNode() {
+		if doc := m.c.docs.doc; m.c.AllowsConnection(l.liar.env.Self()) || doc.layoutUsesRemovedNode() {
 			l.t.Errorf("%v: the liar is still there", m)
 		}
 	}
@@ -296,7 +299,7 @@ func TestLiesInTheDocument(t *testing.T) {
 	f := &forger{}
 	f.each(t, reflect.TypeFor[document](), func() []byte {
 		f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
-		return w.honest[0].c.cache.raw
+		return w.honest[0].c.docs.cache.raw
 	}, func(forged []byte) {
 		w.must(w.liar, func(ctx context.Context, c *Cluster) error {
 			for _, m := range w.honest {
@@ -320,7 +323,7 @@ func TestLiesInAnswers(t *testing.T) {
 	for _, m := range w.machines { // as pings would
 		for _, o := range w.machines {
 			w.must(m, func(_ context.Context, c *Cluster) error {
-				c.OnHeartbeat(o.env.Self(), o.c.Heartbeat())
+				c.RollbackDetector().OnHeartbeat(o.env.Self(), o.c.RollbackDetector().Heartbeat())
 				return nil
 			})
 		}
@@ -330,10 +333,10 @@ func TestLiesInAnswers(t *testing.T) {
 		f.each(t, reflect.TypeFor[gossipResponse](), func() []byte {
 			f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
 			raw, err := codec.Marshal(gossipResponse{
-				Doc:        m.c.cache.raw,
+				Doc:        m.c.docs.cache.raw,
 				Wall:       w.now().Time().UnixMilli(),
 				Stamp:      w.now(),
-				LastHeard:  w.liar.c.peerStoreRecordOf(m.env.Self()),
+				LastHeard:  w.liar.c.rollback.peerStoreRecordOf(m.env.Self()),
 				Compliance: w.s.Now(),
 			})
 			if err != nil {
@@ -344,13 +347,13 @@ func TestLiesInAnswers(t *testing.T) {
 			var resp gossipResponse
 			if codec.Unmarshal(forged, &resp) == nil {
 				w.must(m, func(ctx context.Context, c *Cluster) error {
-					_ = c.onGossipResponse(ctx, self, &resp, 0)
+					_ = c.gossip.onGossipResponse(ctx, self, &resp, 0)
 					return nil
 				})
 			}
 		}, w.check)
 		f.each(t, reflect.TypeFor[StoreIncarnation](), func() []byte {
-			raw, err := codec.Marshal(w.liar.c.Heartbeat())
+			raw, err := codec.Marshal(w.liar.c.RollbackDetector().Heartbeat())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -359,8 +362,8 @@ func TestLiesInAnswers(t *testing.T) {
 			var is StoreIncarnation
 			if codec.Unmarshal(forged, &is) == nil {
 				w.must(m, func(context.Context, *Cluster) error {
-					m.c.OnHeartbeat(self, is)
-					m.c.SetDiskState(self, math.MaxUint8)
+					m.c.RollbackDetector().OnHeartbeat(self, is)
+					m.c.Disks().SetDiskState(self, math.MaxUint8)
 					return nil
 				})
 			}
@@ -373,7 +376,7 @@ func TestLiesInAnswers(t *testing.T) {
 // could have admitted in an hour.
 func TestInventedMembers(t *testing.T) {
 	w := newLied(t, 64)
-	doc := w.honest[0].c.currentDocument()
+	doc := w.honest[0].c.docs.current()
 	for i := range 1000 {
 		doc.Members = doc.Members.JoinKey(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{
 			Info: crdt.LWW[MemberInfo]{Stamp: w.now(), Value: MemberInfo{Addr: "192.0.2.1:3901"}}})
@@ -388,7 +391,7 @@ func TestInventedMembers(t *testing.T) {
 			&gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 		return err
 	})
-	if n := len(to.c.currentDocument().memberIDs()) - len(w.machines); n == 0 || n > tokensMax {
+	if n := len(to.c.docs.current().memberIDs()) - len(w.machines); n == 0 || n > tokensMax {
 		t.Errorf("it believes in %d of them, want 1 to %d", n, tokensMax)
 	}
 }
@@ -402,7 +405,7 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 	for _, m := range w.machines[:4] { // it may ask for all before it removes any
 		err := w.on(thief, func(ctx context.Context, c *Cluster) error {
 			_, err := methodConsent.Call(ctx, c.endpoint, w.machines[3].env.Self(),
-				c.signedRemovalRequest(m.env.Self()))
+				c.consents.signedRemovalRequest(m.env.Self()))
 			return err
 		})
 		if err == nil {
@@ -415,18 +418,18 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 	for range 2 { // the second time, those that it removed store nothing any more
 		for _, m := range w.machines[:4] {
 			_ = w.on(thief, func(ctx context.Context, c *Cluster) error {
-				_, err := c.RemoveNow(ctx, m.env.Self())
+				_, err := c.Remover().RemoveNow(ctx, m.env.Self())
 				return err
 			})
 		}
 		w.run(time.Minute)
 	}
-	if n := len(w.machines[3].c.currentDocument().memberIDs()); n != 3 {
+	if n := len(w.machines[3].c.docs.current().memberIDs()); n != 3 {
 		t.Errorf("%d members are left of 5", n)
 	}
 	id := simnet.NodeIDOf(thief.id)
 	w.must(w.machines[3], func(ctx context.Context, c *Cluster) error {
-		_, err := c.RemoveNow(ctx, id)
+		_, err := c.Remover().RemoveNow(ctx, id)
 		return err
 	})
 	for _, m := range w.machines[2:4] {
@@ -438,7 +441,7 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 
 // tell has a liar send its document to a machine, with some nodes as removed.
 func (tc *testCluster) tell(liar, to *machine, removed ...*machine) {
-	doc := liar.c.currentDocument()
+	doc := liar.c.docs.current()
 	for _, m := range removed {
 		doc = doc.Join(document{Members: memberMap{}.JoinKey(m.env.Self(), memberEntry{Removed: true})})
 	}
@@ -469,11 +472,11 @@ func TestStolenNodeAmongThree(t *testing.T) {
 		w.tell(thief, b, a, b)
 		w.run(removalWindow + time.Minute)
 	}
-	if b.c.doc.isRemoved(b.env.Self()) {
+	if b.c.docs.doc.isRemoved(b.env.Self()) {
 		t.Fatal("a node believes the thief that it is removed itself")
 	}
 	w.must(b, func(ctx context.Context, c *Cluster) error {
-		_, err := c.RemoveNow(ctx, thief.env.Self())
+		_, err := c.Remover().RemoveNow(ctx, thief.env.Self())
 		return err
 	})
 }
@@ -491,7 +494,7 @@ func TestStolenNodeSplitsRemovalRequests(t *testing.T) {
 			for _, v := range victims {
 				thief.env.Go("ask", func() {
 					_, _ = methodConsent.Call(thief.env.Background(), thief.c.endpoint, m.env.Self(),
-						thief.c.signedRemovalRequest(v.env.Self()))
+						thief.c.consents.signedRemovalRequest(v.env.Self()))
 				})
 			}
 			if how != "at once" {
@@ -511,7 +514,7 @@ func TestStolenNodeSplitsRemovalRequests(t *testing.T) {
 		for _, m := range honest {
 			w.tell(thief, m, honest...)
 			for _, o := range honest {
-				if m.c.doc.isRemoved(o.env.Self()) {
+				if m.c.docs.doc.isRemoved(o.env.Self()) {
 					gone[o] = true
 				}
 			}
@@ -530,7 +533,7 @@ func TestRemovalLimitCountsDepartingNodes(t *testing.T) {
 	for _, m := range w.machines[1:] {
 		w.join(m, m.role())
 	}
-	apply := func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err }
+	apply := func(ctx context.Context, c *Cluster) error { _, err := c.LayoutChanger().ApplyStaged(ctx); return err }
 	w.within(time.Minute, func() bool { return w.agree(5) })
 	w.must(w.machines[0], apply)
 	w.within(time.Minute, func() bool { return w.agree(5) })
@@ -539,13 +542,13 @@ func TestRemovalLimitCountsDepartingNodes(t *testing.T) {
 	for _, m := range w.machines[:2] {
 		role := m.gateway()
 		role.Node = m.env.Self()
-		w.must(thief, func(ctx context.Context, c *Cluster) error { return c.StageRole(ctx, role) })
+		w.must(thief, func(ctx context.Context, c *Cluster) error { return c.LayoutChanger().StageRole(ctx, role) })
 	}
 	w.must(thief, apply)
 	w.run(time.Second)
 	for _, m := range w.machines[:4] {
 		if w.on(thief, func(ctx context.Context, c *Cluster) error {
-			_, err := c.RemoveNow(ctx, m.env.Self())
+			_, err := c.Remover().RemoveNow(ctx, m.env.Self())
 			return err
 		}) == nil {
 			removed++
@@ -564,7 +567,7 @@ func TestStolenNodeRemovableAfterManyRemovals(t *testing.T) {
 		for i := range tokensMax {
 			for _, m := range w.honest {
 				if _, err := methodConsent.Call(ctx, c.endpoint, m.env.Self(),
-					c.signedRemovalRequest(rt.NodeID{1, byte(i)})); err != nil {
+					c.consents.signedRemovalRequest(rt.NodeID{1, byte(i)})); err != nil {
 					return err
 				}
 			}
@@ -597,7 +600,7 @@ func TestCheckRecordKnowsAllRecords(t *testing.T) {
 // store ID.
 func TestLongStoreID(t *testing.T) {
 	w := newLied(t, 67)
-	before := w.liar.c.currentDocument()
+	before := w.liar.c.docs.current()
 	self, long := w.liar.env.Self(), make([]byte, 100_000)
 	after := before.Join(progressDelta(self, before.progressOf(self).WithStore(long)))
 	w.send(w.liar, w.honest[0], w.liar.c.signOwnProgress(before, after))
@@ -628,7 +631,7 @@ func TestLiesInSeveralFields(t *testing.T) {
 			})
 		},
 	} {
-		doc := w.liar.c.currentDocument()
+		doc := w.liar.c.docs.current()
 		lie(&doc)
 		w.send(w.liar, w.honest[0], doc)
 		w.check(name)
@@ -647,7 +650,7 @@ func TestRestartAfterConsent(t *testing.T) {
 		t.Fatal(err)
 	}
 	asker.env.Go("remove", func() {
-		if _, err := asker.c.RemoveNow(asker.env.Background(), w.liar.env.Self()); err != nil {
+		if _, err := asker.c.Remover().RemoveNow(asker.env.Background(), w.liar.env.Self()); err != nil {
 			t.Error(err)
 		}
 	})
@@ -670,7 +673,7 @@ func TestRemovalReportsClockSkew(t *testing.T) {
 	w.run(2 * timekeeping.ReadingMaxAge)
 	w.machines[1].env.SetWallOffset(2 * requestSkew)
 	err := w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
-		_, err := c.RemoveNow(ctx, w.machines[2].env.Self())
+		_, err := c.Remover().RemoveNow(ctx, w.machines[2].env.Self())
 		return err
 	})
 	if !errors.Is(err, ErrSkew) {
@@ -689,13 +692,13 @@ func TestStolenNodeCannotBlockItsRemoval(t *testing.T) {
 		thief.env.Go("ask", func() {
 			for thief.env.Sleep(thief.env.Background(), time.Millisecond) == nil {
 				_, _ = methodConsent.Call(thief.env.Background(), thief.c.endpoint, m.env.Self(),
-					thief.c.signedRemovalRequest(id))
+					thief.c.consents.signedRemovalRequest(id))
 			}
 		})
 	}
 	w.run(time.Second)
 	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
-		_, err := c.RemoveNow(ctx, id)
+		_, err := c.Remover().RemoveNow(ctx, id)
 		return err
 	})
 	w.run(10 * time.Second)

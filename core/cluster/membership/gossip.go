@@ -72,41 +72,58 @@ func encodeDocument(d document) encodedDocument {
 	return encodedDocument{raw, blake3.Sum256(raw)}
 }
 
+// gossiper exchanges the cluster document with the other members. The exchanges also carry clock readings, last-heard
+// records and program versions.
+type gossiper struct {
+	*localNode
+	peers         *peerTracker
+	clocks        *Clocks
+	rollback      *RollbackDetector
+	merge         func(ctx context.Context, from rt.NodeID, raw []byte) (changed bool, err error)
+	recordVersion func(peer rt.NodeID, version string)
+
+	broadcasts *rt.Semaphore // limits concurrent background gossip exchanges
+	waker      rt.Waiter     // see wake
+
+	// Guarded by docs.lock.
+	newerPeer rt.NodeID // a peer that has a newer layout; zero if none is known
+}
+
 // handleGossip merges the caller's document and responds with this node's document if the two still differ.
-func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse, error) {
-	c.recordProgramVersion(from, req.Version)
+func (g *gossiper) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse, error) {
+	g.recordVersion(from, req.Version)
 	if req.Refused {
-		if err := c.awaitDocumentCommit(ctx); err != nil {
+		if err := g.docs.awaitCommit(ctx); err != nil {
 			return nil, err
 		}
 	}
 
-	if _, cache := c.snapshot(); len(req.Doc) > 0 && cache.digest != req.Digest {
-		changed, err := c.mergeEncodedDocument(ctx, from, req.Doc)
+	if _, cache := g.docs.snapshot(); len(req.Doc) > 0 && cache.digest != req.Digest {
+		changed, err := g.merge(ctx, from, req.Doc)
 		if err != nil {
 			return nil, err
 		}
 		if changed {
-			c.env.Sometimes("cluster document merged", true)
+			g.env.Sometimes("cluster document merged", true)
 		}
 	}
 
 	resp := &gossipResponse{
-		Wall:       c.env.Wall().UnixMilli(),
-		Stamp:      c.clock.Reached(),
-		LastHeard:  c.peerStoreRecordOf(from),
-		Compliance: c.ComplianceTime(),
-		Version:    c.program.Version,
+		Wall:       g.env.Wall().UnixMilli(),
+		Stamp:      g.clock.Reached(),
+		LastHeard:  g.rollback.peerStoreRecordOf(from),
+		Compliance: g.clocks.ComplianceTime(),
+		Version:    g.program.Version,
 	}
 	// While the record describes the same incarnation, only its Seq changes, which is no evidence against that
 	// incarnation. The record and its signatures would be most of the response.
 	if m := resp.LastHeard; m != nil && req.Checked != 0 && m.Nonce == req.Checked {
 		resp.LastHeard = nil
 	}
-	if dates, current := c.clock.Dates(); current {
+	if dates, current := g.clock.Dates(); current {
 		resp.Accepted, resp.Confirmed = dates.Accepted, dates.Confirmed
 	}
-	if _, cache := c.snapshot(); cache.digest != req.Digest {
+	if _, cache := g.docs.snapshot(); cache.digest != req.Digest {
 		resp.Doc = cache.raw
 	}
 	return resp, nil
@@ -114,130 +131,108 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 
 // gossipWith reconciles this node's document with a peer's by push-pull gossip. If full is true, the first
 // message carries the whole document instead of only its digest.
-func (c *Cluster) gossipWith(ctx context.Context, peer rt.NodeID, full bool) error {
-	_, cache := c.snapshot()
-	req := &gossipRequest{Digest: cache.digest, Version: c.program.Version}
+func (g *gossiper) gossipWith(ctx context.Context, peer rt.NodeID, full bool) error {
+	_, cache := g.docs.snapshot()
+	req := &gossipRequest{Digest: cache.digest, Version: g.program.Version}
 	if full {
 		req.Doc = cache.raw
 	}
-	return c.sendGossip(ctx, peer, req)
+	return g.sendGossip(ctx, peer, req)
 }
 
 // sendGossip sends req to a peer and merges the document in its response. If the documents still differ, it
 // sends the merged document back.
-func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
-	ctx, cancel := c.endpoint.WithTimeout(ctx, gossipTimeout, peer)
+func (g *gossiper) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
+	ctx, cancel := g.endpoint.WithTimeout(ctx, gossipTimeout, peer)
 	defer cancel()
-	c.lock.Lock()
-	req.Checked = c.incarnations.checked[peer]
-	c.lock.Unlock()
+	req.Checked = g.rollback.checkedNonce(peer)
 
-	start := c.env.Now()
-	resp, err := methodGossip.Call(ctx, c.endpoint, peer, req)
+	start := g.env.Now()
+	resp, err := methodGossip.Call(ctx, g.endpoint, peer, req)
 	if err != nil {
 		return err
 	}
-	if err := c.onGossipResponse(ctx, peer, resp, c.env.Now()-start); err != nil || len(resp.Doc) == 0 {
+	if err := g.onGossipResponse(ctx, peer, resp, g.env.Now()-start); err != nil || len(resp.Doc) == 0 {
 		return err
 	}
 
-	_, cache := c.snapshot()
+	_, cache := g.docs.snapshot()
 	if cache.digest == blake3.Sum256(resp.Doc) {
 		return nil
 	}
 
-	_, err = methodGossip.Call(ctx, c.endpoint, peer,
-		&gossipRequest{Digest: cache.digest, Doc: cache.raw, Version: c.program.Version})
+	_, err = methodGossip.Call(ctx, g.endpoint, peer,
+		&gossipRequest{Digest: cache.digest, Doc: cache.raw, Version: g.program.Version})
 	return err
 }
 
 // onGossipResponse processes the document, clock readings and last-heard record in a peer's gossip response.
 // rtt is the round-trip time of the call.
-func (c *Cluster) onGossipResponse(ctx context.Context, peer rt.NodeID, resp *gossipResponse, rtt time.Duration) error {
-	c.recordProgramVersion(peer, resp.Version)
-	c.onClockReading(peer, resp, rtt)
+func (g *gossiper) onGossipResponse(ctx context.Context, peer rt.NodeID, resp *gossipResponse,
+	rtt time.Duration) error {
+	g.recordVersion(peer, resp.Version)
+	g.clocks.onClockReading(peer, resp, rtt)
 	if len(resp.Doc) > 0 {
-		if _, err := c.mergeEncodedDocument(ctx, peer, resp.Doc); err != nil {
+		if _, err := g.merge(ctx, peer, resp.Doc); err != nil {
 			return err
 		}
 	}
-	return c.checkForRollback(ctx, peer, resp.LastHeard)
+	return g.rollback.checkForRollback(ctx, peer, resp.LastHeard)
 }
 
-// runGossip periodically gossips with a random member until the node stops.
-func (c *Cluster) runGossip(ctx context.Context) error {
+// run periodically gossips with a random member until the node stops. It calls beginRound before each exchange.
+func (g *gossiper) run(ctx context.Context, beginRound func(context.Context)) error {
 	for {
-		c.runPeriodicTasks(ctx)
-		c.keepConnected()
-		c.refreshClockReadings()
-		c.gossipWithPendingWitnesses()
-		if peer, ok := c.nextGossipPeer(); ok {
-			if err := c.gossipWith(ctx, peer, false); err != nil {
-				c.env.Debug("gossip failed", "peer", c.Describe(peer), "err", err)
+		beginRound(ctx)
+		if peer, ok := g.nextGossipPeer(); ok {
+			if err := g.gossipWith(ctx, peer, false); err != nil {
+				g.env.Debug("gossip failed", "peer", g.docs.describe(peer), "err", err)
 			}
 		}
 
-		err := c.gossipWaker.ParkFor(ctx, rt.JitterOnTick(c.env, "cluster/gossip", gossipInterval))
+		err := g.waker.ParkFor(ctx, rt.JitterOnTick(g.env, "cluster/gossip", gossipInterval))
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}
-		if err == nil && c.env.Sleep(ctx, gossipIntervalMin) != nil {
+		if err == nil && g.env.Sleep(ctx, gossipIntervalMin) != nil {
 			return nil
 		}
 	}
 }
 
-// keepConnected keeps connections to all other members open and records when each became unreachable.
-func (c *Cluster) keepConnected() {
-	doc, _ := c.snapshot()
-	absent := map[rt.NodeID]time.Duration{}
-	for _, id := range doc.memberIDs() {
-		c.endpoint.Preconnect(id)
-		if !c.isReachable(id) {
-			absent[id] = c.env.Now()
-		}
-	}
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	for id := range absent {
-		if since, ok := c.unreachableSince[id]; ok {
-			absent[id] = since
-		}
-	}
-	c.unreachableSince = absent
-}
+// wake starts the next gossip round early.
+func (g *gossiper) wake() { g.waker.Unpark() }
 
 // onNewerLayout records that a peer has a newer layout and wakes the gossip loop to fetch it.
-func (c *Cluster) onNewerLayout(from rt.NodeID, version uint64) {
-	c.lock.Lock()
-	newer := version > c.doc.NewestNumber() && c.doc.isMember(from)
+func (g *gossiper) onNewerLayout(from rt.NodeID, version uint64) {
+	g.docs.lock.Lock()
+	newer := version > g.docs.doc.NewestNumber() && g.docs.doc.isMember(from)
 	if newer {
-		c.newerPeer = from
+		g.newerPeer = from
 	}
-	c.lock.Unlock()
+	g.docs.lock.Unlock()
 	if newer {
-		c.gossipWaker.Unpark()
+		g.wake()
 	}
 }
 
 // nextGossipPeer picks the member for the next gossip exchange: a peer known to have a newer layout, or else a
 // random one.
-func (c *Cluster) nextGossipPeer() (rt.NodeID, bool) {
-	random := c.env.Rand("cluster/gossip")
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	ahead := c.newerPeer
-	c.newerPeer = rt.NodeID{}
-	if c.doc.isMember(ahead) {
+func (g *gossiper) nextGossipPeer() (rt.NodeID, bool) {
+	random := g.env.Rand("cluster/gossip")
+	g.docs.lock.Lock()
+	defer g.docs.lock.Unlock()
+	ahead := g.newerPeer
+	g.newerPeer = rt.NodeID{}
+	if g.docs.doc.isMember(ahead) {
 		return ahead, true
 	}
 
 	// An exchange with a node that is gone takes a whole timeout. After the loss of most members, the survivors
 	// would otherwise rarely talk to each other, and so be late to accept that loss.
-	peers := slices.DeleteFunc(c.otherMembers(), func(id rt.NodeID) bool {
-		m, _ := c.doc.Members.Get(id)
-		_, absent := c.unreachableSince[id]
-		return m.Progress.Lost && absent
+	peers := slices.DeleteFunc(g.docs.doc.otherMembers(g.env.Self()), func(id rt.NodeID) bool {
+		m, _ := g.docs.doc.Members.Get(id)
+		return m.Progress.Lost && g.peers.isAbsent(id)
 	})
 	if len(peers) == 0 {
 		return rt.NodeID{}, false
@@ -245,33 +240,27 @@ func (c *Cluster) nextGossipPeer() (rt.NodeID, bool) {
 	return peers[random.IntN(len(peers))], true
 }
 
-// otherMembers returns all members except this node. The caller must hold c.lock.
-func (c *Cluster) otherMembers() []rt.NodeID {
-	self := c.env.Self()
-	return slices.DeleteFunc(c.doc.memberIDs(), func(id rt.NodeID) bool { return id == self })
-}
-
 // broadcastDocument sends the document to every other member in the background.
-func (c *Cluster) broadcastDocument() {
-	if c.endpoint == nil {
+func (g *gossiper) broadcastDocument() {
+	if g.endpoint == nil {
 		return
 	}
-	c.lock.Lock()
-	peers := c.otherMembers()
-	c.lock.Unlock()
-	c.startGossip(peers, true)
+	g.docs.lock.Lock()
+	peers := g.docs.doc.otherMembers(g.env.Self())
+	g.docs.lock.Unlock()
+	g.startGossip(peers, true)
 }
 
 // startGossip starts a background gossip exchange with each of the peers.
-func (c *Cluster) startGossip(peers []rt.NodeID, full bool) {
+func (g *gossiper) startGossip(peers []rt.NodeID, full bool) {
 	for _, id := range peers {
-		if !c.broadcasts.TryAcquire(1) {
+		if !g.broadcasts.TryAcquire(1) {
 			return
 		}
-		c.group.Go("cluster exchange", func(ctx context.Context) error {
-			defer c.broadcasts.Release(1)
-			if err := c.gossipWith(ctx, id, full); err != nil {
-				c.env.Debug("exchange failed", "peer", c.Describe(id), "err", err)
+		g.group.Go("cluster exchange", func(ctx context.Context) error {
+			defer g.broadcasts.Release(1)
+			if err := g.gossipWith(ctx, id, full); err != nil {
+				g.env.Debug("exchange failed", "peer", g.docs.describe(id), "err", err)
 			}
 			return nil
 		})
@@ -282,27 +271,20 @@ func (c *Cluster) startGossip(peers []rt.NodeID, full bool) {
 // layout. node may be this node. The fetched document is at least as new as the guard that rejected the
 // request.
 func (c *Cluster) FetchDocument(ctx context.Context, node rt.NodeID) error {
-	if node == c.env.Self() {
-		return c.awaitDocumentCommit(ctx)
-	}
-	_, cache := c.snapshot()
-	return c.sendGossip(ctx, node, &gossipRequest{Digest: cache.digest, Version: c.program.Version, Refused: true})
+	return c.gossip.fetchDocument(ctx, node)
 }
 
-// awaitDocumentCommit waits for any document update in progress. An update's guard rejects requests as soon as its
-// transaction commits, but its document becomes current only slightly later.
-func (c *Cluster) awaitDocumentCommit(ctx context.Context) error {
-	if err := c.writeMu.Lock(ctx); err != nil {
-		return err
+// fetchDocument implements Cluster.FetchDocument.
+func (g *gossiper) fetchDocument(ctx context.Context, node rt.NodeID) error {
+	if node == g.env.Self() {
+		return g.docs.awaitCommit(ctx)
 	}
-	c.writeMu.Unlock()
-	return nil
+	_, cache := g.docs.snapshot()
+	return g.sendGossip(ctx, node, &gossipRequest{Digest: cache.digest, Version: g.program.Version, Refused: true})
 }
 
-// OnChange registers f to be called after each change of the cluster document. It must be called before
-// Start.
-func (c *Cluster) OnChange(f func()) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.onChange = append(c.onChange, f)
+// probeNode reports whether a node responds to a call, even if only with an error, and returns the call's error.
+func (g *gossiper) probeNode(ctx context.Context, node rt.NodeID) (responded bool, err error) {
+	err = g.gossipWith(ctx, node, false)
+	return err == nil || errors.Is(err, rpc.ErrRemote), err
 }

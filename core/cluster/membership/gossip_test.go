@@ -37,7 +37,7 @@ func TestConvergence(t *testing.T) {
 			w.must(m, func(ctx context.Context, c *Cluster) error {
 				role := m.role()
 				role.Node, role.Capacity = c.env.Self(), uint64(i+1)<<40
-				return c.StageRole(ctx, role)
+				return c.LayoutChanger().StageRole(ctx, role)
 			})
 		}
 		w.run(30 * time.Second)
@@ -64,16 +64,16 @@ func TestNewerLayoutIsFetched(t *testing.T) {
 	second := w.machines[1]
 	first := simnet.NodeIDOf(w.machines[0].id)
 	w.must(second, func(ctx context.Context, c *Cluster) error {
-		c.onNewerLayout(rt.NodeID{9}, 5) // an unknown node
-		c.onNewerLayout(first, 1)        // a version that it knows
-		if c.newerPeer != (rt.NodeID{}) {
+		c.gossip.onNewerLayout(rt.NodeID{9}, 5) // an unknown node
+		c.gossip.onNewerLayout(first, 1)        // a version that it knows
+		if c.gossip.newerPeer != (rt.NodeID{}) {
 			t.Error("it will ask a node that knows no newer layout")
 		}
-		c.onNewerLayout(first, 2)
-		if peer, ok := c.nextGossipPeer(); !ok || peer != first {
+		c.gossip.onNewerLayout(first, 2)
+		if peer, ok := c.gossip.nextGossipPeer(); !ok || peer != first {
 			t.Errorf("it would ask %v", peer)
 		}
-		if c.newerPeer != (rt.NodeID{}) {
+		if c.gossip.newerPeer != (rt.NodeID{}) {
 			t.Error("it asks the same node again")
 		}
 		return nil
@@ -86,20 +86,20 @@ func TestClustersDoNotMix(t *testing.T) {
 	w.found(1, 0)
 	other := w.machines[1]
 	w.must(other, func(ctx context.Context, c *Cluster) error {
-		return c.Bootstrap(ctx, layout.DefaultParams(), other.role())
+		return c.Joiner().Bootstrap(ctx, layout.DefaultParams(), other.role())
 	})
-	before := other.c.cache.digest
+	before := other.c.docs.cache.digest
 	err := w.on(other, func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.mergeDocument(ctx, w.machines[0].env.Self(), w.machines[0].c.doc)
+			err := c.mergeDocument(ctx, w.machines[0].env.Self(), w.machines[0].c.docs.doc)
 		return err
 	})
 	if err == nil || !strings.Contains(err.Error(), "peer belongs to cluster") ||
-		other.c.cache.digest != before {
+		other.c.docs.cache.digest != before {
 		t.Errorf("got %v", err)
 	}
 	if err := w.on(other, func(ctx context.Context, c *Cluster) error {
-		return c.Bootstrap(ctx, layout.DefaultParams(), other.role())
+		return c.Joiner().Bootstrap(ctx, layout.DefaultParams(), other.role())
 	}); !errors.Is(err, ErrInCluster) {
 		t.Errorf("a second founding: %v", err)
 	}
@@ -128,9 +128,9 @@ func TestAnnounceSelf(t *testing.T) {
 			t.Errorf("%v calls it %s", m, got)
 		}
 	}
-	digest := second.c.cache.digest
+	digest := second.c.docs.cache.digest
 	w.must(second, func(ctx context.Context, c *Cluster) error { return c.AnnounceSelf(ctx) })
-	if second.c.cache.digest != digest {
+	if second.c.docs.cache.digest != digest {
 		t.Error("an update without a difference changes the document")
 	}
 }
@@ -142,7 +142,7 @@ func TestApply(t *testing.T) {
 	w.form(3)
 	apply := func() (number uint64, err error) {
 		err = w.on(w.machines[2], func(ctx context.Context, c *Cluster) (err error) {
-			number, err = c.ApplyStaged(ctx)
+			number, err = c.LayoutChanger().ApplyStaged(ctx)
 			return err
 		})
 		return number, err
@@ -164,7 +164,7 @@ func TestApply(t *testing.T) {
 	w.stay = false
 	w.boot(w.machines[1])
 	for _, m := range w.machines {
-		for _, f := range m.c.onChange {
+		for _, f := range m.c.docs.onChange {
 			f()
 		}
 	}
@@ -188,7 +188,7 @@ func TestConcurrentApplies(t *testing.T) {
 		w.within(time.Minute, func() bool { return w.agree(4) })
 		at := append(w.machines[:4:4], w.machines[0], w.machines[0])
 		for i, err := range w.all(at, func(ctx context.Context, c *Cluster) error {
-			_, err := c.ApplyStaged(ctx)
+			_, err := c.LayoutChanger().ApplyStaged(ctx)
 			return err
 		}) {
 			if err != nil && !errors.Is(err, ErrChanged) && !errors.Is(err, ErrMigrating) {
@@ -209,7 +209,7 @@ func TestBroadcastsAreBounded(t *testing.T) {
 	w.machines[2].env.Kill()
 	m := w.machines[0]
 	w.must(m, func(_ context.Context, c *Cluster) error {
-		c.startGossip(slices.Repeat([]rt.NodeID{w.machines[2].env.Self()}, 2*broadcastsMax), true)
+		c.gossip.startGossip(slices.Repeat([]rt.NodeID{w.machines[2].env.Self()}, 2*broadcastsMax), true)
 		return nil
 	})
 	if n := strings.Count(w.s.DescribeTasks(), m.name+"/cluster exchange"); n != broadcastsMax {
@@ -232,14 +232,15 @@ func TestClockOffset(t *testing.T) {
 		if off := got - offsets[i]; max(off, -off) > 20*time.Millisecond {
 			t.Errorf("%v: offset %v, want %v", m, got, offsets[i])
 		}
-		if m.c.timekeeper.HasWarned() != (i == 1 || i == 2) {
-			t.Errorf("%v: offset %v, warned %v", m, got, m.c.timekeeper.HasWarned())
+		if m.c.clocks.timekeeper.HasWarned() != (i == 1 || i == 2) {
+			t.Errorf("%v: offset %v, warned %v", m, got, m.c.clocks.timekeeper.HasWarned())
 		}
 		m.env.SetWallOffset(0)
 	}
 	w.run(2 * time.Minute)
 	for _, m := range w.machines {
-		if off := m.c.ClockOffset(); max(off, -off) > 20*time.Millisecond || m.c.timekeeper.HasWarned() {
+		off := m.c.Clocks().ClockOffset()
+		if max(off, -off) > 20*time.Millisecond || m.c.clocks.timekeeper.HasWarned() {
 			t.Errorf("%v: offset %v after all clocks were corrected", m, off)
 		}
 	}
@@ -286,7 +287,7 @@ func TestLiarMovesNoClockStepByStep(t *testing.T) {
 		for _, m := range w.machines[:2] {
 			liar.c.clock.Merge(m.c.clock.MergeLimit())
 			w.must(liar, func(ctx context.Context, c *Cluster) error {
-				return c.gossipWith(ctx, m.env.Self(), false)
+				return c.gossip.gossipWith(ctx, m.env.Self(), false)
 			})
 		}
 		w.run(time.Second)
@@ -328,10 +329,10 @@ func TestNearest(t *testing.T) {
 	role := third.role()
 	role.Node, role.Zone = simnet.NodeIDOf(third.id), first.role().Zone
 	w.must(second, func(ctx context.Context, c *Cluster) error {
-		if err := c.StageRole(ctx, role); err != nil {
+		if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 			return err
 		}
-		number, err := c.ApplyStaged(ctx) // the founder need not have heard of the change before
+		number, err := c.LayoutChanger().ApplyStaged(ctx) // the founder need not have heard of the change before
 		if number != 2 {
 			t.Errorf("version %d", number)
 		}
@@ -395,7 +396,7 @@ func TestOneSuccessorIsChosen(t *testing.T) {
 		live := w.machines[0].c.Status().Layout
 		tolerant := func(p *layout.Params) { p.Tolerance = 100 }
 		w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
-			return c.StageParams(ctx, tolerant)
+			return c.LayoutChanger().StageParams(ctx, tolerant)
 		})
 		w.within(time.Minute, func() bool { return w.agree(4) })
 		// one has the staged changes, the other places the live roles again
@@ -418,7 +419,7 @@ func TestOneSuccessorIsChosen(t *testing.T) {
 			if c == live2.c {
 				m = live2
 			}
-			return c.ApplyVersion(ctx, wanted[m])
+			return c.LayoutChanger().ApplyVersion(ctx, wanted[m])
 		})
 		refused := 0
 		for _, err := range errs {
@@ -442,7 +443,7 @@ func TestProposerStopsAfterChoice(t *testing.T) {
 		w.form(3)
 		w.join(w.machines[3], w.machines[3].role())
 		w.within(time.Minute, func() bool { return w.agree(4) })
-		doc := w.machines[0].c.currentDocument()
+		doc := w.machines[0].c.docs.current()
 		v, err := doc.effectiveStaged().NextVersion(doc.Layout)
 		if err != nil {
 			t.Fatal(err)

@@ -24,11 +24,26 @@ const (
 	storeIDMax = 64
 )
 
+// gossipFilter decides which entries of a peer's document this node believes. See "A malicious member" in DESIGN.md.
+type gossipFilter struct {
+	*localNode
+	peers           *peerTracker
+	consents        *removalConsents
+	startGossip     func(peers []rt.NodeID, full bool)
+	acceptedVersion func(document) *layout.Version // see LayoutChanger.acceptedVersion
+
+	lock           rt.Locker // guards the fields below
+	contestedStamp hlc.Stamp // newest timestamp of a peer's claim about this node
+	claims         map[rt.NodeID]unconfirmedClaims
+	introduced     map[rt.NodeID]newMemberCount
+	rejection      documentRejection
+}
+
 // filterGossip returns a peer's document without the entries that this node cannot verify. Filtering entry by
 // entry ensures that a forged entry does not block honest ones. A node without a layout accepts everything
 // except the feature level, because its join token authenticated the admitting member and there is no data to
 // harm yet.
-func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
+func (f *gossipFilter) filterGossip(from rt.NodeID, ours, theirs document) document {
 	if len(ours.ID) > 0 {
 		theirs.Level = ours.Level // a member learns the level only through adoptPeerLevel
 		theirs.Origin = ours.Origin.filterPeerClaim(theirs.Origin)
@@ -37,26 +52,26 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 		return theirs
 	}
 
-	removed, newLayout := c.confirmIrreversibleChanges(from, ours, theirs)
-	latest := max(c.clock.MergeLimit(), ours.newestStamp()+unseenChangesMax)
+	removed, newLayout := f.confirmIrreversibleChanges(from, ours, theirs)
+	latest := max(f.clock.MergeLimit(), ours.newestStamp()+unseenChangesMax)
 	theirs.Members = theirs.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
 		known, ok := ours.Members.Get(id)
 		if ok && reflect.DeepEqual(known, m) {
 			return m, true
 		}
 		m.Removed, m.Info = m.Removed && removed[id], dropFutureWrite(latest, m.Info)
-		if id == c.env.Self() {
-			c.recordClaimAboutSelf(m.Info.Stamp)
+		if id == f.env.Self() {
+			f.recordClaimAboutSelf(m.Info.Stamp)
 		}
 		isHearsay := ok && id != from
-		if m.Info.Value.Validate() != nil || (isHearsay && c.isReachable(id)) {
+		if m.Info.Value.Validate() != nil || (isHearsay && f.isReachable(id)) {
 			m.Info = known.Info // only a reachable node itself may change its address and name
 		}
-		m.Progress = c.filterProgress(id, known.Progress, m.Progress)
+		m.Progress = f.filterProgress(id, known.Progress, m.Progress)
 		if ok {
 			return m, true
 		}
-		return m, m.Info.Stamp > 0 && c.allowNewMemberFrom(from)
+		return m, m.Info.Stamp > 0 && f.allowNewMemberFrom(from)
 	})
 
 	theirs.Staged.Roles = entriesUpTo(latest, theirs.Staged.Roles).FilterMap(
@@ -83,8 +98,8 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 // filterProgress returns the verifiable part of a node's claimed migration progress: progress signed by that
 // node, or the first store of a new node. A claim that the node is lost is accepted once it has been
 // unreachable for lossTimeout.
-func (c *Cluster) filterProgress(id rt.NodeID, known, claimed migration.NodeProgress) migration.NodeProgress {
-	lost := claimed.Lost && (known.Lost || c.unreachableFor(id, lossTimeout))
+func (f *gossipFilter) filterProgress(id rt.NodeID, known, claimed migration.NodeProgress) migration.NodeProgress {
+	lost := claimed.Lost && (known.Lost || f.peers.unreachableFor(id, lossTimeout))
 	claimed.Lost = false
 	first := migration.NodeProgress{Generation: 1, Store: claimed.Store}
 	isNew := known.Generation == 0 && reflect.DeepEqual(claimed, first)
@@ -105,32 +120,31 @@ type newMemberCount struct {
 
 // allowNewMemberFrom counts a new member reported by a peer, and reports whether the peer is within its limit
 // of tokensMax new members per hour.
-func (c *Cluster) allowNewMemberFrom(from rt.NodeID) bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	i, now := c.introduced[from], c.env.Now()
+func (f *gossipFilter) allowNewMemberFrom(from rt.NodeID) bool {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	i, now := f.introduced[from], f.env.Now()
 	if now-i.since >= TokenTTL {
 		i = newMemberCount{since: now}
 	}
 	i.count++
-	c.introduced[from] = i
+	f.introduced[from] = i
 	return i.count <= tokensMax
 }
 
 // recordClaimAboutSelf records the timestamp of a peer's claim about this node's address or name, so that
 // AnnounceSelf overrides it with a later one.
-func (c *Cluster) recordClaimAboutSelf(stamp hlc.Stamp) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.contestedStamp = max(c.contestedStamp, stamp)
+func (f *gossipFilter) recordClaimAboutSelf(stamp hlc.Stamp) {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	f.contestedStamp = max(f.contestedStamp, stamp)
 }
 
-// unreachableFor reports whether a member has been unreachable from this node for at least d.
-func (c *Cluster) unreachableFor(id rt.NodeID, d time.Duration) bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	since, absent := c.unreachableSince[id]
-	return absent && c.env.Now()-since >= d
+// newestClaimAboutSelf returns the newest timestamp that recordClaimAboutSelf has recorded.
+func (f *gossipFilter) newestClaimAboutSelf() hlc.Stamp {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	return f.contestedStamp
 }
 
 // progressMessage returns the message that a node signs to authenticate its migration progress.
@@ -145,30 +159,6 @@ func progressMessage(s migration.NodeProgress) []byte {
 // isProgressSigned reports whether s carries a valid signature of node id.
 func isProgressSigned(id rt.NodeID, s migration.NodeProgress) bool {
 	return ed25519.Verify(id[:], progressMessage(s), s.Proof)
-}
-
-// signMessage signs message with this node's private key.
-func (c *Cluster) signMessage(message []byte) []byte {
-	return ed25519.Sign(ed25519.NewKeyFromSeed(c.identity.Seed[:]), message)
-}
-
-// signOwnProgress returns after with this node's migration progress signed again if it has changed.
-func (c *Cluster) signOwnProgress(before, after document) document {
-	self := c.env.Self()
-	was, _ := before.Members.Get(self)
-	is, ok := after.Members.Get(self)
-	same := is.Progress.Proof != nil && reflect.DeepEqual(was.Progress, is.Progress)
-	if !ok || same || isProgressSigned(self, is.Progress) {
-		return after
-	}
-	is.Progress.Proof = c.signMessage(progressMessage(is.Progress))
-	after.Members = after.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
-		if id == self {
-			m = is
-		}
-		return m, true
-	})
-	return after
 }
 
 // dropFutureWrite returns r, or an empty register if its timestamp is after latest. No honest member writes

@@ -38,45 +38,45 @@ func (d document) growthStatus() *AutoGrowthStatus {
 
 // maybeGrowToThreeReplicas applies a three-replica layout if this node is the only storage node, and enough new storage
 // nodes are staged and reachable.
-func (c *Cluster) maybeGrowToThreeReplicas(doc document) {
-	g, now := doc.growthStatus(), c.env.Now()
-	if g == nil || g.Missing > 0 || g.Plain || doc.Migrating() || !doc.Layout.IsStorageNode(c.env.Self()) ||
-		now < c.nextAutoApply {
+func (l *LayoutChanger) maybeGrowToThreeReplicas(doc document) {
+	g, now := doc.growthStatus(), l.env.Now()
+	if g == nil || g.Missing > 0 || g.Plain || doc.Migrating() || !doc.Layout.IsStorageNode(l.env.Self()) ||
+		now < l.nextAutoApply {
 		return
 	}
 
 	roles, params := doc.effectiveStaged().DesiredRoles(doc.Layout)
-	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.IsStorageNode() && !c.isReachable(r.Node) }) {
+	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.IsStorageNode() && !l.isReachable(r.Node) }) {
 		return
 	}
 
-	c.nextAutoApply, params.Replicas = now+autoApplyInterval, grownReplicas
-	c.group.Go("make three copies", func(ctx context.Context) error {
+	l.nextAutoApply, params.Replicas = now+autoApplyInterval, grownReplicas
+	l.group.Go("make three copies", func(ctx context.Context) error {
 		v, err := layout.Assign(roles, params, doc.Layout)
 		if err == nil {
-			err = c.applyIfDataFits(ctx, v)
+			err = l.applyIfDataFits(ctx, v)
 		}
 		if err != nil && ctx.Err() == nil {
-			c.env.Warn("could not switch to three replicas: the data still has only one", "err", err)
+			l.env.Warn("could not switch to three replicas: the data still has only one", "err", err)
 		}
 		return nil
 	})
 }
 
 // applyIfDataFits applies a version with more replicas, provided that it has capacity for the stored data.
-func (c *Cluster) applyIfDataFits(ctx context.Context, v *layout.Version) error {
-	if c.checkGrowth != nil {
-		if err := c.checkGrowth(ctx, v); err != nil {
+func (l *LayoutChanger) applyIfDataFits(ctx context.Context, v *layout.Version) error {
+	if l.checkGrowth != nil {
+		if err := l.checkGrowth(ctx, v); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
 	}
 
-	if err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas = v.Params.Replicas }); err != nil {
+	if err := l.StageParams(ctx, func(p *layout.Params) { p.Replicas = v.Params.Replicas }); err != nil {
 		return err
 	}
-	_, err := c.applyVersion(ctx, v)
+	_, err := l.applyVersion(ctx, v)
 	if err == nil {
-		c.env.Info("applied a new layout with three replicas", "version", v.Number)
+		l.env.Info("applied a new layout with three replicas", "version", v.Number)
 	}
 	return err
 }

@@ -66,7 +66,7 @@ func TestInSyncWithLiveVersion(t *testing.T) {
 		m := w.machines[0]
 		w.join(w.machines[3], w.machines[3].role())
 		w.must(m, func(ctx context.Context, c *Cluster) error {
-			_, err := c.ApplyStaged(ctx)
+			_, err := c.LayoutChanger().ApplyStaged(ctx)
 			return err
 		})
 		setProgress := func(version uint64) error {
@@ -95,7 +95,7 @@ func TestReadFenceBySteps(t *testing.T) {
 	w.stay = true
 	w.join(w.machines[3], w.machines[3].role())
 	m := w.machines[0]
-	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
+	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.LayoutChanger().ApplyStaged(ctx); return err })
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	for _, m := range w.machines[:3] {
 		w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetRegistersTransferred(ctx, 2) })
@@ -150,7 +150,10 @@ func TestIsolatedNodeSetsNoReadFence(t *testing.T) {
 	w.stay = true
 	w.join(w.machines[3], w.machines[3].role())
 	alone := w.machines[0]
-	w.must(alone, func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
+	w.must(alone, func(ctx context.Context, c *Cluster) error {
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
+		return err
+	})
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	for _, m := range w.machines[:3] {
 		w.must(m, func(ctx context.Context, c *Cluster) error {
@@ -162,7 +165,7 @@ func TestIsolatedNodeSetsNoReadFence(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.run(2 * stragglerTimeout)
-	if s := alone.c.currentDocument().progressOf(alone.env.Self()); s.ReadFenced > 1 || s.ReadFencing.Step > 0 {
+	if s := alone.c.docs.current().progressOf(alone.env.Self()); s.ReadFenced > 1 || s.ReadFencing.Step > 0 {
 		t.Errorf("the isolated node set its read fence: %+v", s)
 	}
 }
@@ -175,7 +178,7 @@ func TestStragglerAfterMigration(t *testing.T) {
 	w.stay = true
 	m, late := w.machines[0], w.machines[3]
 	w.join(late, late.role())
-	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
+	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.LayoutChanger().ApplyStaged(ctx); return err })
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	late.env.Kill()
 	for _, m := range w.machines[:3] {
@@ -234,13 +237,13 @@ func TestStoryAbandonedCommit(t *testing.T) {
 	w.must(first, func(ctx context.Context, c *Cluster) error {
 		role := first.role()
 		role.Node, role.Capacity = c.env.Self(), 2*role.Capacity
-		if err := c.StageRole(ctx, role); err != nil {
+		if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 			return err
 		}
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	})
-	newer, _ := first.c.snapshot()
+	newer, _ := first.c.docs.snapshot()
 	w.commit = time.Second
 	w.must(late, func(ctx context.Context, c *Cluster) error {
 		short, cancel := c.env.WithTimeout(ctx, w.commit/2)

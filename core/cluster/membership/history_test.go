@@ -29,10 +29,10 @@ func TestHistoryIsBounded(t *testing.T) {
 	for n := uint64(2); n <= last; n++ {
 		role.Capacity = n << 40
 		w.must(second, func(ctx context.Context, c *Cluster) error {
-			if err := c.StageRole(ctx, role); err != nil {
+			if err := c.LayoutChanger().StageRole(ctx, role); err != nil {
 				return err
 			}
-			_, err := c.ApplyStaged(ctx)
+			_, err := c.LayoutChanger().ApplyStaged(ctx)
 			return err
 		})
 		w.within(time.Minute, func() bool { return w.agree(3) })
@@ -50,12 +50,14 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 	}
 	oldest := uint64(last - most + 1)
-	w.must(second, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, oldest) })
+	w.must(second, func(ctx context.Context, c *Cluster) error { return c.LayoutChanger().StageRevert(ctx, oldest) })
 	pending := second.c.Status().Pending
 	if len(pending) != 1 || pending[0].Node != role.Node || pending[0].To.Capacity != oldest<<40 {
 		t.Errorf("pending %+v", pending)
 	}
-	err := w.on(second, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, oldest-1) })
+	err := w.on(second, func(ctx context.Context, c *Cluster) error {
+		return c.LayoutChanger().StageRevert(ctx, oldest-1)
+	})
 	if want := fmt.Sprintf("it has %d to %d", oldest, last); !errors.Is(err, migration.ErrNoVersion) ||
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
@@ -68,15 +70,15 @@ func TestRevertSkipsRemovedNodes(t *testing.T) {
 	w.form(3)
 	founder, extra := w.machines[0], w.machines[3]
 	w.join(extra, extra.gateway())
-	apply := func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err }
+	apply := func(ctx context.Context, c *Cluster) error { _, err := c.LayoutChanger().ApplyStaged(ctx); return err }
 	w.must(founder, apply)
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	w.must(founder, func(ctx context.Context, c *Cluster) error {
-		return c.RemoveEmptyMember(ctx, simnet.NodeIDOf(extra.id))
+		return c.Remover().RemoveEmptyMember(ctx, simnet.NodeIDOf(extra.id))
 	})
 	w.must(founder, apply)
 	w.within(time.Minute, func() bool { return w.agree(3) })
-	w.must(founder, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, 2) })
+	w.must(founder, func(ctx context.Context, c *Cluster) error { return c.LayoutChanger().StageRevert(ctx, 2) })
 	if s := founder.c.Status(); s.Layout.Number != 3 || len(s.Pending) != 0 {
 		t.Errorf("version %d, pending %+v", s.Layout.Number, s.Pending)
 	}
@@ -91,7 +93,9 @@ func TestApplyVersion(t *testing.T) {
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	second := w.machines[1]
 	adopt := func(v *layout.Version) error {
-		return w.on(second, func(ctx context.Context, c *Cluster) error { return c.ApplyVersion(ctx, v) })
+		return w.on(second, func(ctx context.Context, c *Cluster) error {
+			return c.LayoutChanger().ApplyVersion(ctx, v)
+		})
 	}
 	live := second.c.Status().Layout
 	again, err := layout.Assign(live.Roles, live.Params, nil)
@@ -125,7 +129,7 @@ func TestApplyVersion(t *testing.T) {
 		t.Errorf("version %d, pending %v: want the staged role to stay", s.Layout.Number, s.Pending)
 	}
 	outsider := newTestCluster(t, 25, 1).machines[0]
-	if err := outsider.c.ApplyVersion(context.Background(), again); !errors.Is(err, ErrNoCluster) {
+	if err := outsider.c.LayoutChanger().ApplyVersion(context.Background(), again); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("without a cluster: %v", err)
 	}
 }
@@ -136,9 +140,9 @@ func TestStagingRefuses(t *testing.T) {
 	alone := w.machines[3]
 	for what, f := range map[string]func(context.Context, *Cluster) error{
 		"parameters": func(ctx context.Context, c *Cluster) error {
-			return c.StageParams(ctx, func(*layout.Params) {})
+			return c.LayoutChanger().StageParams(ctx, func(*layout.Params) {})
 		},
-		"revert": func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, 0) },
+		"revert": func(ctx context.Context, c *Cluster) error { return c.LayoutChanger().StageRevert(ctx, 0) },
 		"sync":   func(ctx context.Context, c *Cluster) error { return c.SyncWithVoters(ctx) },
 	} {
 		if err := w.on(alone, f); !errors.Is(err, ErrNoCluster) {
@@ -147,18 +151,18 @@ func TestStagingRefuses(t *testing.T) {
 	}
 	w.found(3, 0)
 	founder := w.machines[0]
-	err := w.on(founder, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, 0) })
+	err := w.on(founder, func(ctx context.Context, c *Cluster) error { return c.LayoutChanger().StageRevert(ctx, 0) })
 	if !errors.Is(err, ErrNoLayout) {
 		t.Errorf("revert before the first layout: %v", err)
 	}
 	err = w.on(founder, func(ctx context.Context, c *Cluster) error {
-		return c.StageParams(ctx, func(p *layout.Params) { p.Partitions = 100 })
+		return c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Partitions = 100 })
 	})
 	if !errors.Is(err, ErrUnsuitable) || !strings.Contains(err.Error(), "a power of two") {
 		t.Errorf("100 partitions: %v", err)
 	}
 	err = w.on(founder, func(ctx context.Context, c *Cluster) error {
-		return c.StageRoleRemoval(ctx, simnet.NodeIDOf(alone.id))
+		return c.LayoutChanger().StageRoleRemoval(ctx, simnet.NodeIDOf(alone.id))
 	})
 	if !errors.Is(err, ErrNotMember) {
 		t.Errorf("retire of a node that is no member: %v", err)

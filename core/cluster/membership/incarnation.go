@@ -19,46 +19,33 @@ import (
 // ID.
 var ErrRolledBack = errors.New("the store was rolled back: peers have seen a newer state of it")
 
-// rollbackDetector tracks the incarnations of this node's store and of its peers' stores, in order to detect
-// rollbacks.
-type rollbackDetector struct {
-	current      func() StoreIncarnation // this node's incarnation; nil disables detection
-	base         uint64                  // see Config.BaseSeq
-	inDocument   bool                    // whether the document listed this store at startup
-	unverified   bool                    // not yet confirmed by enough witnesses
-	isRolledBack bool                    // a rollback was detected
-	lastReported StoreIncarnation        // incarnation sent in the last ping
-	uncounted    kv.Store
-	onRollback   func(error)
+// RollbackDetector tracks the incarnations of this node's store and of its peers' stores, in order to detect
+// rollbacks. It is safe for concurrent use.
+type RollbackDetector struct {
+	*localNode
+	guardOf      func(*derivedState) migration.Guard
+	persistClock func(context.Context) error // see Clocks.persistComplianceClock
 
-	compared map[rt.NodeID]bool
-	checked  map[rt.NodeID]uint64 // see gossipRequest.Checked
-	peers    map[rt.NodeID]peerStoreRecord
-	dirty    map[rt.NodeID]bool // peers whose records are not yet persisted
-	wake     rt.Waiter          // signaled when a new incarnation must be persisted
-}
+	current    func() StoreIncarnation // this node's incarnation; nil disables detection
+	base       uint64                  // see Config.BaseSeq
+	inDocument bool                    // whether the document listed this store at startup
+	onRollback func(error)
+	wake       rt.Waiter // signaled when a new incarnation must be persisted
 
-func newRollbackDetector(c Config) rollbackDetector {
-	if c.UncountedStore == nil {
-		c.UncountedStore = c.Store
-	}
-	return rollbackDetector{
-		current:    c.Incarnation,
-		base:       c.BaseSeq,
-		uncounted:  c.UncountedStore,
-		onRollback: c.OnRollback,
-		compared:   map[rt.NodeID]bool{},
-		peers:      map[rt.NodeID]peerStoreRecord{},
-		dirty:      map[rt.NodeID]bool{},
-		checked:    map[rt.NodeID]uint64{},
-		wake:       c.Env.NewWaiter(),
-	}
+	// Guarded by docs.lock.
+	unverified   bool             // not yet confirmed by enough witnesses
+	isRolledBack bool             // a rollback was detected
+	lastReported StoreIncarnation // incarnation sent in the last ping
+	compared     map[rt.NodeID]bool
+	checked      map[rt.NodeID]uint64 // see gossipRequest.Checked
+	peers        map[rt.NodeID]peerStoreRecord
+	dirty        map[rt.NodeID]bool // peers whose records are not yet persisted
 }
 
 // load reads the last-heard records and the store's unverified flag.
-func (d *rollbackDetector) load(r kv.Reader, doc document, self rt.NodeID, store []byte) (err error) {
+func (d *RollbackDetector) load(r kv.Reader) (err error) {
 	g, _ := migration.ReadGuard(r)
-	d.unverified, d.inDocument = g.Unverified, bytes.Equal(doc.progressOf(self).Store, store)
+	d.unverified, d.inDocument = g.Unverified, bytes.Equal(d.docs.doc.progressOf(d.env.Self()).Store, d.storeID)
 	r.Ascend(keyLastHeard, append(slices.Clone(keyLastHeard), 0xff), func(k, raw []byte) bool {
 		var m peerStoreRecord
 		if m, err = codec.Load[peerStoreRecord](raw, kindLastHeard); err != nil {
@@ -122,196 +109,215 @@ func (d document) witnessesNeeded(self rt.NodeID) int {
 
 // Heartbeat returns the signed store incarnation to include in this node's pings. It returns the zero value
 // while the store is unverified, so that peers record only states in which the store served requests.
-func (c *Cluster) Heartbeat() (inc StoreIncarnation) {
-	if c.incarnations.current == nil || !c.StoreVerified() {
+func (d *RollbackDetector) Heartbeat() (inc StoreIncarnation) {
+	if d.current == nil || !d.StoreVerified() {
 		return inc
 	}
-	inc = c.incarnations.current()
-	c.lock.Lock()
-	last := c.incarnations.lastReported
-	c.lock.Unlock()
+	inc = d.current()
+	d.docs.lock.Lock()
+	last := d.lastReported
+	d.docs.lock.Unlock()
 	if bytes.Equal(inc.signedBytes(), last.signedBytes()) {
 		return last
 	}
-	inc.Proof = c.signMessage(inc.signedBytes())
-	c.lock.Lock()
-	c.incarnations.lastReported = inc
-	c.lock.Unlock()
+	inc.Proof = d.signMessage(inc.signedBytes())
+	d.docs.lock.Lock()
+	d.lastReported = inc
+	d.docs.lock.Unlock()
 	return inc
 }
 
 // OnHeartbeat records the store incarnation in a member's ping, if its store ID matches the cluster document.
-func (c *Cluster) OnHeartbeat(from rt.NodeID, inc StoreIncarnation) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if inc.Boot == 0 || !c.doc.isMember(from) || !bytes.Equal(c.doc.progressOf(from).Store, inc.Store) {
+func (d *RollbackDetector) OnHeartbeat(from rt.NodeID, inc StoreIncarnation) {
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	if inc.Boot == 0 || !d.docs.doc.isMember(from) || !bytes.Equal(d.docs.doc.progressOf(from).Store, inc.Store) {
 		return
 	}
-	l := &c.incarnations
-	was := l.peers[from]
+	was := d.peers[from]
 	m := was.withReport(inc)
 	if m.Boot == was.Boot && m.Seq == was.Seq && m.Nonce == was.Nonce {
 		return
 	}
-	l.peers[from], l.dirty[from] = m, true
+	d.peers[from], d.dirty[from] = m, true
 	if m.Boot != was.Boot {
-		l.wake.Unpark()
+		d.wake.Unpark()
 	}
 }
 
 // peerStoreRecordOf returns the newest start count and commit count that a peer's store has reported, or nil
 // if it has reported none.
-func (c *Cluster) peerStoreRecordOf(peer rt.NodeID) *peerStoreRecord {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if m, ok := c.incarnations.peers[peer]; ok {
+func (d *RollbackDetector) peerStoreRecordOf(peer rt.NodeID) *peerStoreRecord {
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	if m, ok := d.peers[peer]; ok {
 		return &m
 	}
 	return nil
 }
 
+// bootCount returns the number of times a node's store was started, or 0 if unknown.
+func (d *RollbackDetector) bootCount(id rt.NodeID) uint64 {
+	if id == d.env.Self() && d.current != nil {
+		return d.current().Boot
+	}
+	if heard := d.peerStoreRecordOf(id); heard != nil {
+		return heard.Boot
+	}
+	return 0
+}
+
 // checkForRollback checks this node's store against a peer's last-heard record of it. The store becomes
 // verified once enough witnesses have shown no evidence of a rollback.
-func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerStoreRecord) error {
-	l := &c.incarnations
-	if l.current == nil {
+func (d *RollbackDetector) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerStoreRecord) error {
+	if d.current == nil {
 		return nil
 	}
 
-	inc, doc := l.current(), c.currentDocument()
+	inc, doc := d.current(), d.docs.current()
 	reason := ""
 	if m != nil {
-		if self := c.env.Self(); !m.isSignedBy(self) || !m.Earlier.isSignedBy(self) {
-			c.env.Warn("a member sent a forged record of this node's store and may have been stolen", "member",
-				c.Describe(peer))
+		if self := d.env.Self(); !m.isSignedBy(self) || !m.Earlier.isSignedBy(self) {
+			d.env.Warn("a member sent a forged record of this node's store and may have been stolen", "member",
+				d.docs.describe(peer))
 			return nil
 		}
-		reason = m.rollbackEvidence(inc, l.base)
+		reason = m.rollbackEvidence(inc, d.base)
 	}
 
-	if store := doc.progressOf(c.env.Self()).Store; l.inDocument && !bytes.Equal(store, c.storeID) {
+	if d.isStoreReplaced(doc) {
 		reason = "another store has replaced it"
 	}
 	if reason != "" {
-		return c.reportRollback(c.rollbackError(reason, peer, m))
+		return d.reportRollback(d.rollbackError(reason, peer, m))
 	}
 
-	c.lock.Lock()
-	l.compared[peer] = true
+	d.docs.lock.Lock()
+	d.compared[peer] = true
 	if m != nil && m.Nonce == inc.Nonce {
-		l.checked[peer] = inc.Nonce
+		d.checked[peer] = inc.Nonce
 	}
-	c.lock.Unlock()
-	return c.verifyStoreIfConfirmed(ctx)
+	d.docs.lock.Unlock()
+	return d.verifyStoreIfConfirmed(ctx)
+}
+
+// isStoreReplaced reports whether the document listed this node's store at startup, and doc lists another.
+func (d *RollbackDetector) isStoreReplaced(doc document) bool {
+	return d.inDocument && !bytes.Equal(doc.progressOf(d.env.Self()).Store, d.storeID)
+}
+
+// checkedNonce returns the value of gossipRequest.Checked for a peer.
+func (d *RollbackDetector) checkedNonce(peer rt.NodeID) uint64 {
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	return d.checked[peer]
 }
 
 // verifyStoreIfConfirmed marks an unverified store as verified if enough witnesses have confirmed it. Fewer are needed
 // once nodes are marked as lost, and none on the last node, so this can become true without any response.
-func (c *Cluster) verifyStoreIfConfirmed(ctx context.Context) error {
-	c.lock.Lock()
-	l, doc := &c.incarnations, c.doc
+func (d *RollbackDetector) verifyStoreIfConfirmed(ctx context.Context) error {
+	d.docs.lock.Lock()
+	doc := d.docs.doc
 	n := 0
-	for _, id := range doc.rollbackWitnesses(c.env.Self()) {
-		if l.compared[id] {
+	for _, id := range doc.rollbackWitnesses(d.env.Self()) {
+		if d.compared[id] {
 			n++
 		}
 	}
-	enough := l.unverified && !l.isRolledBack && n >= doc.witnessesNeeded(c.env.Self())
-	c.lock.Unlock()
+	enough := d.unverified && !d.isRolledBack && n >= doc.witnessesNeeded(d.env.Self())
+	d.docs.lock.Unlock()
 	if !enough {
 		return nil
 	}
-	return c.markStoreVerified(ctx)
+	return d.markStoreVerified(ctx)
 }
 
 // reportRollback marks the store as rolled back and calls Config.OnRollback once, so that the node reopens
 // the store with a new ID.
-func (c *Cluster) reportRollback(why error) error {
-	c.lock.Lock()
-	first := !c.incarnations.isRolledBack
-	c.incarnations.isRolledBack, c.incarnations.unverified = true, true
-	c.lock.Unlock()
+func (d *RollbackDetector) reportRollback(why error) error {
+	d.docs.lock.Lock()
+	first := !d.isRolledBack
+	d.isRolledBack, d.unverified = true, true
+	d.docs.lock.Unlock()
 	if first {
-		c.env.Sometimes("a store was set back", true)
-		c.incarnations.onRollback(why)
+		d.env.Sometimes("a store was set back", true)
+		d.onRollback(why)
 	}
 	return why
 }
 
 // markStoreVerified records that enough peers have confirmed that this node's store was not rolled back, so
 // that it serves requests.
-func (c *Cluster) markStoreVerified(ctx context.Context) error {
-	if err := c.writeMu.Lock(ctx); err != nil {
+func (d *RollbackDetector) markStoreVerified(ctx context.Context) error {
+	if err := d.docs.writeMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.writeMu.Unlock()
+	defer d.docs.writeMu.Unlock()
 
 	// Another witness may have confirmed or contradicted the store while this call waited for writeMu.
-	c.lock.Lock()
-	decided := !c.incarnations.unverified || c.incarnations.isRolledBack
-	c.lock.Unlock()
+	d.docs.lock.Lock()
+	decided := !d.unverified || d.isRolledBack
+	d.docs.lock.Unlock()
 	if decided {
 		return nil
 	}
 
-	_, cache := c.snapshot()
-	guard := c.guardOf(cache)
+	_, cache := d.docs.snapshot()
+	guard := d.guardOf(cache)
 	guard.Unverified = false
-	if err := c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil }); err != nil {
+	if err := d.store.Update(d.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil }); err != nil {
 		return err
 	}
 
 	// Requests are checked against the stored guard, so the node may report the store as verified only now. This
 	// order also lets the next gossip round repeat an update that failed.
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.incarnations.unverified = c.incarnations.isRolledBack
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	d.unverified = d.isRolledBack
 	return nil
 }
 
 // StoreVerified reports whether this node's store has passed the rollback check that follows each start. Until then,
 // the store counts towards no quorum.
-func (c *Cluster) StoreVerified() bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return !c.incarnations.unverified
+func (d *RollbackDetector) StoreVerified() bool {
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	return !d.unverified
 }
 
 // IsConfirmedBy reports whether a peer has no evidence that this node's store was rolled back, as far as that peer
 // is a witness. It is false from the node's start until their first gossip exchange.
-func (c *Cluster) IsConfirmedBy(peer rt.NodeID) bool {
-	return !slices.Contains(c.pendingWitnesses(), peer)
-}
-
-// guardOf returns the record against which this node's store checks the layout version of each request. It
-// combines a document's derived state with whether the store has passed its rollback check.
-func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
-	g := cache.Guard(c.env.Self(), c.storeID)
-	g.LacksWriteFence = c.lacksWriteFence(g)
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	g.Unverified = c.incarnations.unverified
-	return g
+func (d *RollbackDetector) IsConfirmedBy(peer rt.NodeID) bool {
+	return !slices.Contains(d.pendingWitnesses(), peer)
 }
 
 // gossipWithPendingWitnesses starts gossip with the storage nodes that have not yet confirmed that this
 // node's store was not rolled back. While the store is unverified it contacts all of them; afterwards, only
 // the connected ones.
-func (c *Cluster) gossipWithPendingWitnesses() {
-	verified := c.StoreVerified()
-	c.startGossip(slices.DeleteFunc(c.pendingWitnesses(),
-		func(id rt.NodeID) bool { return verified && !c.isReachable(id) }), false)
+func (d *RollbackDetector) gossipWithPendingWitnesses(startGossip func(peers []rt.NodeID, full bool)) {
+	verified := d.StoreVerified()
+	startGossip(slices.DeleteFunc(d.pendingWitnesses(),
+		func(id rt.NodeID) bool { return verified && !d.isReachable(id) }), false)
 }
 
 // pendingWitnesses returns the storage nodes that have not confirmed, since this node started, that its store
 // was not rolled back. A store that was not yet in the cluster document at startup cannot have been rolled
 // back, and needs no confirmation.
-func (c *Cluster) pendingWitnesses() []rt.NodeID {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	l := &c.incarnations
-	if !l.unverified && (l.current == nil || !l.inDocument) {
+func (d *RollbackDetector) pendingWitnesses() []rt.NodeID {
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	if !d.unverified && (d.current == nil || !d.inDocument) {
 		return nil
 	}
-	return slices.DeleteFunc(c.doc.rollbackWitnesses(c.env.Self()), func(id rt.NodeID) bool { return l.compared[id] })
+	return slices.DeleteFunc(d.docs.doc.rollbackWitnesses(d.env.Self()),
+		func(id rt.NodeID) bool { return d.compared[id] })
+}
+
+// UnheardMembers returns the other members, except lost ones, whose documents this node has not fetched since it
+// started.
+func (d *RollbackDetector) UnheardMembers() []rt.NodeID {
+	d.docs.lock.Lock()
+	defer d.docs.lock.Unlock()
+	return slices.DeleteFunc(d.docs.doc.otherMembers(d.env.Self()),
+		func(id rt.NodeID) bool { return d.compared[id] || d.docs.doc.progressOf(id).Lost })
 }

@@ -166,8 +166,8 @@ func TestRunningNodeLearnsOfALaterStart(t *testing.T) {
 			w.must(a, func(ctx context.Context, c *Cluster) error {
 				inc := StoreIncarnation{Store: a.store, Boot: boot, Nonce: boot, Seq: 5}
 				inc.Proof = c.signMessage(inc.signedBytes())
-				witness.c.OnHeartbeat(a.env.Self(), inc)
-				_ = c.gossipWith(ctx, witness.env.Self(), false)
+				witness.c.RollbackDetector().OnHeartbeat(a.env.Self(), inc)
+				_ = c.gossip.gossipWith(ctx, witness.env.Self(), false)
 				return nil
 			})
 			if detected != (boot == 2 && mutant == "") {

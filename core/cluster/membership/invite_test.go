@@ -34,12 +34,14 @@ func TestRequestedTokensEndWithTheirRequester(t *testing.T) {
 	w.boot(issuer)
 	w.run(10 * time.Second)
 	w.must(invited, joinWith(tokens[0], invited))
-	w.must(issuer, func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, thief.env.Self()) })
+	w.must(issuer, func(ctx context.Context, c *Cluster) error {
+		return c.Remover().RemoveEmptyMember(ctx, thief.env.Self())
+	})
 	if err := w.on(intruder, joinWith(tokens[1], intruder)); !errors.Is(err, rpc.ErrIdentity) {
 		t.Errorf("a token of the removed member: %v", err)
 	}
 	w.token(issuer)
-	if n := len(issuer.c.tokens); n != 1 {
+	if n := len(issuer.c.inviter.tokens); n != 1 {
 		t.Errorf("%d tokens are outstanding, want only the new one", n)
 	}
 }

@@ -40,7 +40,7 @@ func TestFirstLayout(t *testing.T) {
 		}
 		err := w.on(w.machines[1], func(ctx context.Context, c *Cluster) error {
 			_,
-				err := c.ApplyStaged(ctx)
+				err := c.LayoutChanger().ApplyStaged(ctx)
 			return err
 		})
 		if !errors.Is(err, ErrNotReady) || !strings.Contains(err.Error(), "1 more node needed") {
@@ -86,13 +86,13 @@ func TestMissingZones(t *testing.T) {
 	w.must(w.machines[2], func(ctx context.Context, c *Cluster) error {
 		role := w.machines[2].role()
 		role.Node = c.env.Self()
-		return c.StageRole(ctx, role)
+		return c.LayoutChanger().StageRole(ctx, role)
 	})
 	w.within(10*time.Second, func() bool { return w.machines[0].c.LayoutNumber() == 1 })
 }
 
 func joinWith(token JoinToken, m *machine) func(context.Context, *Cluster) error {
-	return func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, m.role()) }
+	return func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, m.role()) }
 }
 
 func TestRefusedTokens(t *testing.T) {
@@ -130,12 +130,12 @@ func TestRefusedTokens(t *testing.T) {
 	}
 	if err := w.on(third, func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.NewJoinToken(ctx)
+			err := c.Inviter().NewJoinToken(ctx)
 		return err
 	}); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("a token of an outsider: %v", err)
 	}
-	if n := len(first.c.doc.memberIDs()); n != 2 {
+	if n := len(first.c.docs.doc.memberIDs()); n != 2 {
 		t.Errorf("%d members", n)
 	}
 }
@@ -162,8 +162,8 @@ func TestTokensAfterRestart(t *testing.T) {
 	w.run(5 * time.Second)
 	first.env.Kill()
 	w.boot(first)
-	if len(first.c.tokens) != 0 {
-		t.Errorf("%d tokens are left in the store", len(first.c.tokens))
+	if len(first.c.inviter.tokens) != 0 {
+		t.Errorf("%d tokens are left in the store", len(first.c.inviter.tokens))
 	}
 }
 
@@ -189,12 +189,12 @@ func TestJoinRequestSizeLimit(t *testing.T) {
 	w.found(3, 0)
 	first, m := w.machines[0], w.machines[1]
 	token, name := w.token(first), strings.Repeat("a", layout.NameMax)
-	if first.c.permitCall(nodeIDFromSeed(token.Secret), methodJoin.Name(), joinBytesMax+1) {
+	if first.c.inviter.permitCall(nodeIDFromSeed(token.Secret), methodJoin.Name(), joinBytesMax+1) {
 		t.Error("a token may reserve any memory")
 	}
 	m.c.self = MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
 	join := func(ctx context.Context, c *Cluster) error {
-		return c.JoinWith(ctx, token, layout.Role{
+		return c.Joiner().JoinWith(ctx, token, layout.Role{
 			Zone: layout.ZoneName(name),
 			Tags: slices.Repeat([]string{name}, layout.TagsMax),
 		})
@@ -218,7 +218,7 @@ func TestTokensMax(t *testing.T) {
 	refused := 0
 	for _, err := range w.all(many, func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.NewJoinToken(ctx)
+			err := c.Inviter().NewJoinToken(ctx)
 		return err
 	}) {
 		if errors.Is(err, ErrManyTokens) {
@@ -227,8 +227,8 @@ func TestTokensMax(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if refused != 10 || len(first.c.tokens) != tokensMax {
-		t.Errorf("%d refused, %d outstanding", refused, len(first.c.tokens))
+	if refused != 10 || len(first.c.inviter.tokens) != tokensMax {
+		t.Errorf("%d refused, %d outstanding", refused, len(first.c.inviter.tokens))
 	}
 	first.env.SetWallOffset(TokenTTL)
 	w.token(first)
@@ -242,7 +242,7 @@ func TestBadRequestKeepsTheToken(t *testing.T) {
 	role := second.role()
 	role.Zone = ""
 	if err := w.on(second, func(ctx context.Context, c *Cluster) error {
-		return c.JoinWith(ctx, token, role)
+		return c.Joiner().JoinWith(ctx, token, role)
 	}); !errors.Is(err, ErrUnsuitable) {
 		t.Errorf("without a zone: %v", err)
 	}
@@ -258,9 +258,9 @@ func TestConcurrentJoins(t *testing.T) {
 		shared, own := w.token(w.machines[0]), w.token(w.machines[0])
 		errs := w.all(w.machines[1:4], func(ctx context.Context, c *Cluster) error {
 			if c.env.Self() == simnet.NodeIDOf(w.machines[3].id) {
-				return c.JoinWith(ctx, own, w.machines[3].role())
+				return c.Joiner().JoinWith(ctx, own, w.machines[3].role())
 			}
-			return c.JoinWith(ctx, shared, w.machines[1].role())
+			return c.Joiner().JoinWith(ctx, shared, w.machines[1].role())
 		})
 		if errs[2] != nil || (errs[0] == nil) == (errs[1] == nil) {
 			t.Fatalf("seed %d: %v", seed, errs)
@@ -274,7 +274,7 @@ func TestConcurrentJoins(t *testing.T) {
 			t.Errorf("seed %d: the loser gets %v", seed, loser)
 		}
 		w.within(time.Minute, func() bool { return w.machines[0].c.LayoutNumber() == 1 })
-		if n := len(w.machines[0].c.doc.memberIDs()); n != 3 {
+		if n := len(w.machines[0].c.docs.doc.memberIDs()); n != 3 {
 			t.Errorf("seed %d: %d members", seed, n)
 		}
 	}
@@ -289,7 +289,7 @@ func TestTwoJoinsOfOneNode(t *testing.T) {
 	next := 0
 	errs := w.all([]*machine{second, second}, func(ctx context.Context, c *Cluster) error {
 		next++
-		return c.JoinWith(ctx, tokens[next-1], second.role())
+		return c.Joiner().JoinWith(ctx, tokens[next-1], second.role())
 	})
 	if (errs[0] == nil) == (errs[1] == nil) || !errors.Is(errors.Join(errs...), ErrInCluster) {
 		t.Errorf("got %v", errs)
@@ -363,8 +363,8 @@ func TestTokenKeyMayOnlyJoin(t *testing.T) {
 		if _, err := methodJoin.Call(ctx, ep, to, req); !errors.Is(err, ErrTokenRefused) {
 			t.Errorf("without a proof: %v", err)
 		}
-		if !ep.Connected(to) || len(host.c.tokens) != 1 {
-			t.Errorf("connected %v, %d tokens", ep.Connected(to), len(host.c.tokens))
+		if !ep.Connected(to) || len(host.c.inviter.tokens) != 1 {
+			t.Errorf("connected %v, %d tokens", ep.Connected(to), len(host.c.inviter.tokens))
 		}
 		host.env.SetWallOffset(TokenTTL)
 		if _, err := methodJoin.Call(ctx, ep, to, req); !errors.Is(err, rpc.ErrRefused) {
@@ -373,8 +373,8 @@ func TestTokenKeyMayOnlyJoin(t *testing.T) {
 		ep.Close()
 	})
 	w.run(disconnectDelay + 10*time.Second)
-	if n := host.ep.Stats().Connections; n != 0 || len(host.c.tokens) != 0 {
-		t.Errorf("%d connections and %d tokens are left", n, len(host.c.tokens))
+	if n := host.ep.Stats().Connections; n != 0 || len(host.c.inviter.tokens) != 0 {
+		t.Errorf("%d connections and %d tokens are left", n, len(host.c.inviter.tokens))
 	}
 }
 
@@ -389,7 +389,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 		w.within(time.Minute, func() bool { return w.agree(4) })
 		id := simnet.NodeIDOf(gone.id)
 		remove := func(node rt.NodeID) func(context.Context, *Cluster) error {
-			return func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, node) }
+			return func(ctx context.Context, c *Cluster) error { return c.Remover().RemoveEmptyMember(ctx, node) }
 		}
 		if err := w.on(w.machines[1], remove(simnet.NodeIDOf(w.machines[0].id))); !errors.Is(err, ErrHasData) {
 			t.Errorf("removal of a storage node: %v", err)
@@ -404,12 +404,12 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 			if c == gone.c {
 				return c.AnnounceSelf(ctx)
 			}
-			return c.RemoveEmptyMember(ctx, id)
+			return c.Remover().RemoveEmptyMember(ctx, id)
 		})
 		if errors.Join(errs...) != nil {
 			t.Fatal(errs)
 		}
-		w.within(time.Minute, func() bool { return w.agree(3) && w.machines[0].c.doc.isRemoved(id) })
+		w.within(time.Minute, func() bool { return w.agree(3) && w.machines[0].c.docs.doc.isRemoved(id) })
 		w.run(5 * time.Second)
 		if why := gone.c.NotReadyReason(); !gone.c.Status().Removed || !strings.Contains(why, "was removed") {
 			t.Errorf("seed %d: the removed node does not know of it: %q", seed, why)
@@ -421,7 +421,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 		}
 		for _, m := range w.machines[:3] {
 			err := w.on(gone, func(ctx context.Context, c *Cluster) error {
-				return c.gossipWith(ctx, simnet.NodeIDOf(m.id), true)
+				return c.gossip.gossipWith(ctx, simnet.NodeIDOf(m.id), true)
 			})
 			if err == nil {
 				t.Errorf("seed %d: %v answers it", seed, m)
@@ -430,7 +430,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 		stage := func(ctx context.Context, c *Cluster) error {
 			role := gone.role()
 			role.Node = id
-			return c.StageRole(ctx, role)
+			return c.LayoutChanger().StageRole(ctx, role)
 		}
 		if err := w.on(w.machines[2], stage); !errors.Is(err, ErrNotMember) {
 			t.Errorf("a role for it: %v", err)
@@ -456,10 +456,10 @@ func (tc *testCluster) checkNoReturn(id rt.NodeID, gone *machine) {
 	}
 	err := tc.on(tc.machines[0], func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.handleJoin(ctx, key, req)
+			err := c.inviter.handleJoin(ctx, key, req)
 		return err
 	})
-	if !errors.Is(err, ErrRemoved) || len(tc.machines[0].c.tokens) != 1 {
+	if !errors.Is(err, ErrRemoved) || len(tc.machines[0].c.inviter.tokens) != 1 {
 		tc.t.Errorf("a removed key joins again: %v", err)
 	}
 }
@@ -469,7 +469,7 @@ func TestFounderCannotBeRemovedBeforeLayout(t *testing.T) {
 	w.found(2, 0)
 	w.join(w.machines[1], w.machines[1].gateway())
 	err := w.on(w.machines[1], func(ctx context.Context, c *Cluster) error {
-		return c.RemoveEmptyMember(ctx, c.doc.Founder)
+		return c.Remover().RemoveEmptyMember(ctx, c.docs.doc.Founder)
 	})
 	if !errors.Is(err, ErrFounder) {
 		t.Errorf("got %v", err)

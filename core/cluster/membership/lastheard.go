@@ -135,36 +135,36 @@ func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest Store
 // runPersistPeerStoreRecords persists the start and commit counts reported by peers until the node stops: a
 // new start immediately, and new commit counts every lastHeardStoreInterval. It also persists the compliance
 // clock.
-func (c *Cluster) runPersistPeerStoreRecords(ctx context.Context) error {
+func (d *RollbackDetector) runPersistPeerStoreRecords(ctx context.Context) error {
 	for {
-		err := c.incarnations.wake.ParkFor(ctx, rt.UntilTick(c.env, lastHeardStoreInterval))
+		err := d.wake.ParkFor(ctx, rt.UntilTick(d.env, lastHeardStoreInterval))
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}
-		if err := errors.Join(c.persistPeerStoreRecords(ctx), c.persistComplianceClock(ctx)); err != nil &&
+		if err := errors.Join(d.persistPeerStoreRecords(ctx), d.persistClock(ctx)); err != nil &&
 			ctx.Err() == nil {
-			c.env.Warn("last-heard records or the compliance clock could not be stored", "err", err)
+			d.env.Warn("last-heard records or the compliance clock could not be stored", "err", err)
 		}
 	}
 }
 
-func (c *Cluster) persistPeerStoreRecords(ctx context.Context) error {
-	c.lock.Lock()
+func (d *RollbackDetector) persistPeerStoreRecords(ctx context.Context) error {
+	d.docs.lock.Lock()
 	dirty := map[rt.NodeID]peerStoreRecord{}
 	var ids []rt.NodeID
-	for _, id := range c.doc.memberIDs() {
-		if c.incarnations.dirty[id] {
-			ids, dirty[id] = append(ids, id), c.incarnations.peers[id]
+	for _, id := range d.docs.doc.memberIDs() {
+		if d.dirty[id] {
+			ids, dirty[id] = append(ids, id), d.peers[id]
 		}
 	}
 
-	clear(c.incarnations.dirty)
-	c.lock.Unlock()
+	clear(d.dirty)
+	d.docs.lock.Unlock()
 	if len(ids) == 0 {
 		return nil
 	}
 
-	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
+	return d.uncounted.Update(ctx, func(w kv.Writer) error {
 		for _, id := range ids {
 			sealed, err := codec.Seal(kindLastHeard, 1, dirty[id])
 			if err != nil {

@@ -28,7 +28,7 @@ func TestAcceptLossOfRunningNode(t *testing.T) {
 	second.env.Kill()
 	w.within(time.Minute, func() bool { return !first.c.isReachable(id) })
 	w.must(first, accept)
-	if !first.c.cache.Node(id).Lost {
+	if !first.c.docs.cache.Node(id).Lost {
 		t.Error("the node is not marked lost")
 	}
 }
@@ -43,7 +43,7 @@ func TestAcceptLossOnRemovedNode(t *testing.T) {
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	removed.env.Kill()
 	w.must(first, func(ctx context.Context, c *Cluster) error {
-		return c.RemoveEmptyMember(ctx, simnet.NodeIDOf(removed.id))
+		return c.Remover().RemoveEmptyMember(ctx, simnet.NodeIDOf(removed.id))
 	})
 	w.within(time.Minute, func() bool { return w.agree(3) })
 
@@ -66,7 +66,7 @@ func TestAcceptLossAfterNoticeOfRemoval(t *testing.T) {
 	w.form(3)
 	first, removed := w.machines[0], w.machines[2]
 	w.must(first, func(ctx context.Context, c *Cluster) error {
-		_, err := c.RemoveNow(ctx, simnet.NodeIDOf(removed.id))
+		_, err := c.Remover().RemoveNow(ctx, simnet.NodeIDOf(removed.id))
 		return err
 	})
 	w.run(time.Minute)
@@ -88,12 +88,12 @@ func TestGossipSkipsLostNodes(t *testing.T) {
 	for _, m := range w.machines[2:] {
 		id := simnet.NodeIDOf(m.id)
 		m.env.Kill()
-		w.within(time.Minute, func() bool { _, absent := first.c.unreachableSince[id]; return absent })
+		w.within(time.Minute, func() bool { _, absent := first.c.peers.unreachableSince[id]; return absent })
 		w.must(first, func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, id) })
 	}
 	w.must(first, func(_ context.Context, c *Cluster) error {
 		for range 20 {
-			if peer, _ := c.nextGossipPeer(); peer != survivor {
+			if peer, _ := c.gossip.nextGossipPeer(); peer != survivor {
 				return errors.New("a lost node was chosen for gossip")
 			}
 		}
@@ -117,12 +117,14 @@ func TestStandInIsNotRemoved(t *testing.T) {
 	hasMigrated := func() bool { return !survivor.c.Layouts().Migrating() }
 	w.within(time.Minute, hasMigrated)
 
-	remove := func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, drained.env.Self()) }
+	remove := func(ctx context.Context, c *Cluster) error {
+		return c.Remover().RemoveEmptyMember(ctx, drained.env.Self())
+	}
 	if err := w.on(survivor, remove); !errors.Is(err, ErrHasData) {
 		t.Fatalf("removal of a stand-in: %v", err)
 	}
 	w.must(survivor, func(ctx context.Context, c *Cluster) error {
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	})
 	w.within(time.Minute, hasMigrated)
@@ -149,9 +151,9 @@ func (tc *testCluster) declareLost(lost ...*machine) {
 func (tc *testCluster) applyParams(replicas, data int) {
 	tc.t.Helper()
 	tc.must(tc.machines[0], func(ctx context.Context, c *Cluster) error {
-		err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = replicas, data })
+		err := c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = replicas, data })
 		if err == nil {
-			_, err = c.ApplyStaged(ctx)
+			_, err = c.LayoutChanger().ApplyStaged(ctx)
 		}
 		return err
 	})
@@ -173,7 +175,9 @@ func TestHolderOfLastFragmentsIsNotRemoved(t *testing.T) {
 		for i, m := range successors {
 			w.join(m, m.role())
 			id := drained[i].env.Self()
-			w.must(staying, func(ctx context.Context, c *Cluster) error { return c.StageRoleRemoval(ctx, id) })
+			w.must(staying, func(ctx context.Context, c *Cluster) error {
+				return c.LayoutChanger().StageRoleRemoval(ctx, id)
+			})
 			m.env.Kill()
 		}
 		w.applyParams(3, data)
@@ -182,7 +186,7 @@ func TestHolderOfLastFragmentsIsNotRemoved(t *testing.T) {
 
 		remove := func(m *machine) error {
 			return w.on(staying, func(ctx context.Context, c *Cluster) error {
-				return c.RemoveEmptyMember(ctx, m.env.Self())
+				return c.Remover().RemoveEmptyMember(ctx, m.env.Self())
 			})
 		}
 		if err := remove(drained[0]); !errors.Is(err, want) {
@@ -212,7 +216,7 @@ func TestLostNodeGainsNoPartitions(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return c.ApplyVersion(ctx, next)
+		return c.LayoutChanger().ApplyVersion(ctx, next)
 	}
 	w.must(first, rebalance)
 	w.within(time.Minute, func() bool { return w.agree(5) })
@@ -223,7 +227,7 @@ func TestLostNodeGainsNoPartitions(t *testing.T) {
 	}
 	w.run(time.Minute)
 	w.must(first, func(ctx context.Context, c *Cluster) error {
-		removal, err := c.RemoveNow(ctx, stolen.env.Self())
+		removal, err := c.Remover().RemoveNow(ctx, stolen.env.Self())
 		return errors.Join(err, removal.Delay)
 	})
 	if first.c.Layouts().Layout.IsStorageNode(lost.env.Self()) {
@@ -244,7 +248,7 @@ func TestLostNodeCannotRejoin(t *testing.T) {
 		m.image, m.store = memkv.NewDiskImage(), []byte("empty store")
 		w.boot(m)
 		token := w.token(w.machines[0])
-		err := w.on(m, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, m.role()) })
+		err := w.on(m, func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, m.role()) })
 		if !errors.Is(err, want) {
 			t.Errorf("joined with %v, want %v", err, want)
 		}

@@ -12,46 +12,6 @@ import (
 	"granary/core/rt"
 )
 
-// Bootstrap creates a new cluster with this node as its founder, and stages the layout parameters and the
-// node's role.
-//
-// Errors: ErrInCluster, ErrUnsuitable, ErrBadMember.
-func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layout.Role) error {
-	return c.bootstrap(ctx, params, role, Origin{})
-}
-
-func (c *Cluster) bootstrap(ctx context.Context, params layout.Params, role layout.Role, origin Origin) error {
-	if err := c.joinMu.Lock(ctx); err != nil {
-		return err
-	}
-	defer c.joinMu.Unlock()
-
-	self := c.env.Self()
-	role.Node = self
-	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
-		if len(doc.ID) > 0 {
-			return doc, ErrInCluster
-		}
-		if err := c.self.Validate(); err != nil {
-			return doc, err
-		}
-		if err := params.Validate(); err != nil {
-			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
-		}
-		if err := role.Validate(); err != nil {
-			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
-		}
-		return document{
-			ID:      c.env.Secret(16),
-			Founder: self,
-			Level:   c.program.Level,
-			Origin:  origin,
-			Members: memberDelta(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
-			Staged:  layout.StagedChanges{}.WithParams(stamp, params).WithRole(stamp, role),
-		}, nil
-	})
-}
-
 // MarkNodeLost permanently marks a node as lost. Quorums stop waiting for it, the next layout gives it no role,
 // and any data that only it held is lost. If the node returns, no other node uses it.
 //
@@ -62,7 +22,7 @@ func (c *Cluster) bootstrap(ctx context.Context, params layout.Params, role layo
 //
 // Errors: ErrNotMember, ErrReachable, ErrRefused; ErrRemoved if this node knows of its own removal.
 func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {
-	if c.currentDocument().isRemoved(c.env.Self()) {
+	if c.docs.current().isRemoved(c.env.Self()) {
 		return fmt.Errorf("this node cannot declare another one lost: %w", ErrRemoved)
 	}
 	if err := c.checkNotRunning(ctx, node); err != nil {
@@ -89,7 +49,7 @@ func (c *Cluster) checkNotRunning(ctx context.Context, node rt.NodeID) error {
 
 	// A peer that rejects this node has proved its identity first. If this node was removed while it was off, it
 	// would otherwise declare the whole cluster lost, and acknowledge writes on its own.
-	responded, err := c.probeNode(ctx, node)
+	responded, err := c.gossip.probeNode(ctx, node)
 	switch {
 	case responded:
 		return ErrReachable
@@ -102,7 +62,7 @@ func (c *Cluster) checkNotRunning(ctx context.Context, node rt.NodeID) error {
 // DepartedNodes returns the nodes that were marked as lost, even if they were removed later, and the other removed
 // nodes. Both lists are sorted.
 func (c *Cluster) DepartedNodes() (lost, removed []rt.NodeID) {
-	for id, m := range c.currentDocument().Members.All() {
+	for id, m := range c.docs.current().Members.All() {
 		if m.Progress.Lost {
 			lost = append(lost, id)
 		} else if m.Removed {
@@ -112,21 +72,13 @@ func (c *Cluster) DepartedNodes() (lost, removed []rt.NodeID) {
 	return lost, removed
 }
 
-// probeNode reports whether a node responds to a call, even if only with an error, and returns the call's error.
-func (c *Cluster) probeNode(ctx context.Context, node rt.NodeID) (responded bool, err error) {
-	err = c.gossipWith(ctx, node, false)
-	return err == nil || errors.Is(err, rpc.ErrRemote), err
-}
-
 // AnnounceSelf writes this node's Member information to the cluster document if it has changed or a peer has
 // gossiped a different value.
 //
 // Errors: ErrBadMember.
 func (c *Cluster) AnnounceSelf(ctx context.Context) error {
-	doc, _ := c.snapshot()
-	c.lock.Lock()
-	contested := c.contestedStamp
-	c.lock.Unlock()
+	doc, _ := c.docs.snapshot()
+	contested := c.filter.newestClaimAboutSelf()
 	m, ok := doc.Members.Get(c.env.Self())
 	if !ok || m.Removed || (m.Info.Value == c.self && contested <= m.Info.Stamp) {
 		return nil

@@ -49,7 +49,7 @@ func (o Origin) IsRestoring() bool { return o.Run != "" && !o.Finished }
 func (o Origin) IsUnconfirmed() bool { return o.Run != "" && !o.Confirmed }
 
 // Origin returns the origin of the cluster according to this node's document.
-func (c *Cluster) Origin() Origin { return c.currentDocument().Origin }
+func (c *Cluster) Origin() Origin { return c.docs.current().Origin }
 
 // CheckRestored returns ErrRestoring while the cluster is being restored from a backup.
 func (c *Cluster) CheckRestored() error {
@@ -63,15 +63,15 @@ func (c *Cluster) CheckRestored() error {
 //
 // Errors: ErrRestoring if the node's cluster is an unfinished restore of the same run; those of
 // Bootstrap.
-func (c *Cluster) BootstrapFromBackup(ctx context.Context, params layout.Params, role layout.Role,
+func (j *Joiner) BootstrapFromBackup(ctx context.Context, params layout.Params, role layout.Role,
 	run, clusters string) error {
-	err := c.bootstrap(ctx, params, role, Origin{Run: run, Clusters: clusters})
+	err := j.bootstrap(ctx, params, role, Origin{Run: run, Clusters: clusters})
 	if !errors.Is(err, ErrInCluster) {
 		return err
 	}
 
-	_ = c.gossipWithAll(ctx) // the restore may have finished while this node was offline
-	switch o := c.Origin(); {
+	_ = j.gossip.gossipWithAll(ctx) // the restore may have finished while this node was offline
+	switch o := j.docs.current().Origin; {
 	case !o.IsRestoring():
 		return err
 	case o.Run != run:
@@ -111,7 +111,7 @@ func (c *Cluster) advanceOrigin(ctx context.Context, change func(Origin) (Origin
 		return document{Origin: delta}, err
 	})
 	if err == nil {
-		_ = c.gossipWithAll(ctx)
+		_ = c.gossip.gossipWithAll(ctx)
 	}
 	return err
 }

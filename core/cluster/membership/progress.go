@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
+	"reflect"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -16,14 +16,14 @@ import (
 // requests based on the previous layout version once no node needs that version.
 func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 	self := c.env.Self()
-	doc, cache := c.snapshot()
+	doc, cache := c.docs.snapshot()
 	if !doc.isMember(self) {
 		return
 	}
 
-	c.watchStragglers(cache)
+	c.stragglers.watchStragglers(cache)
 	var s migration.NodeProgress
-	switch step := cache.FenceableStep(self, c.isReachable, c.waitsForStragglers); {
+	switch step := cache.FenceableStep(self, c.isReachable, c.stragglers.waitsForStragglers); {
 	case !doc.listsStore(self, c.storeID):
 		// The step applies to the lost store. An empty delta records the new one.
 	case step == layout.LastStep:
@@ -102,9 +102,8 @@ func (c *Cluster) withRestoredFence(doc document, claimedStable uint64) document
 	}
 
 	// A store that another has replaced must not start a new generation, which would hide that from checkForRollback.
-	isReplaced := c.incarnations.inDocument && !bytes.Equal(doc.progressOf(self).Store, c.storeID)
 	own := c.ownProgress(doc)
-	if isReplaced || own.Generation <= 1 {
+	if c.rollback.isStoreReplaced(doc) || own.Generation <= 1 {
 		return doc
 	}
 
@@ -163,28 +162,19 @@ func (c *Cluster) withoutAbandonedStore(doc document, peer rt.NodeID, claimed mi
 	return doc
 }
 
-// UnheardMembers returns the other members, except lost ones, whose documents this node has not fetched since it
-// started.
-func (c *Cluster) UnheardMembers() []rt.NodeID {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return slices.DeleteFunc(c.otherMembers(),
-		func(id rt.NodeID) bool { return c.incarnations.compared[id] || c.doc.progressOf(id).Lost })
-}
-
 // AnnounceStore makes sure that a peer's document lists this node's store. A replacement store calls it before it
 // copies from the peer. Whoever later learns of the peer's read fence then learns of the replacement too, and does
 // not count a fence of the lost store.
 //
 // Errors: ErrChanged if the store is not in the document yet; RPC and store errors.
 func (c *Cluster) AnnounceStore(ctx context.Context, peer rt.NodeID) error {
-	before := c.currentDocument().progressOf(c.env.Self())
-	if err := c.gossipWith(ctx, peer, false); err != nil {
+	before := c.docs.current().progressOf(c.env.Self())
+	if err := c.gossip.gossipWith(ctx, peer, false); err != nil {
 		return fmt.Errorf("announce this node's new store: %w", err)
 	}
 
 	// The peer may know a store of this node with a higher generation, which this one has yet to exceed.
-	after := c.currentDocument().progressOf(c.env.Self())
+	after := c.docs.current().progressOf(c.env.Self())
 	if after.Generation != before.Generation || !bytes.Equal(after.Store, c.storeID) {
 		return fmt.Errorf("the cluster document does not list this node's new store yet: %w", ErrChanged)
 	}
@@ -228,4 +218,23 @@ func (c *Cluster) SetStepsDone(ctx context.Context, version uint64, step int) er
 // decided among the voters of the given version.
 func (c *Cluster) SetRegistersTransferred(ctx context.Context, version uint64) error {
 	return c.mergeOwnProgress(ctx, migration.NodeProgress{RegistersTransferred: version})
+}
+
+// signOwnProgress returns after with this node's migration progress signed again if it has changed.
+func (c *Cluster) signOwnProgress(before, after document) document {
+	self := c.env.Self()
+	was, _ := before.Members.Get(self)
+	is, ok := after.Members.Get(self)
+	same := is.Progress.Proof != nil && reflect.DeepEqual(was.Progress, is.Progress)
+	if !ok || same || isProgressSigned(self, is.Progress) {
+		return after
+	}
+	is.Progress.Proof = c.signMessage(progressMessage(is.Progress))
+	after.Members = after.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
+		if id == self {
+			m = is
+		}
+		return m, true
+	})
+	return after
 }

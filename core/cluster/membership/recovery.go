@@ -22,23 +22,23 @@ func IsLayoutRegister(key string) bool { return strings.HasPrefix(key, "layout/"
 
 // finishAbandonedLayoutDecision completes the decision on the next version in the background, if this voter accepted
 // a proposal long ago and never learned the outcome. If the proposer crashed after the version was chosen, no
-// node would otherwise learn of it until the next ApplyStaged. Only runGossip calls it.
-func (c *Cluster) finishAbandonedLayoutDecision(doc document) {
-	accepted := c.acceptedVersion(doc)
-	switch now := c.env.Now(); {
+// node would otherwise learn of it until the next ApplyStaged. Only the gossip loop calls it.
+func (l *LayoutChanger) finishAbandonedLayoutDecision(doc document) {
+	accepted := l.acceptedVersion(doc)
+	switch now := l.env.Now(); {
 	case accepted == nil:
-		c.undecidedSince = 0
-	case c.undecidedSince == 0:
-		c.undecidedSince = now
-	case now-c.undecidedSince >= abandonedChoiceTimeout:
-		c.undecidedSince = now
-		c.group.Go("cluster finish", func(ctx context.Context) error {
-			version, err := c.decideAndInstall(ctx, accepted)
+		l.undecidedSince = 0
+	case l.undecidedSince == 0:
+		l.undecidedSince = now
+	case now-l.undecidedSince >= abandonedChoiceTimeout:
+		l.undecidedSince = now
+		l.group.Go("cluster finish", func(ctx context.Context) error {
+			version, err := l.decideAndInstall(ctx, accepted)
 			if err != nil {
-				c.env.Debug("a version that this node accepted is not decided yet", "err", err)
+				l.env.Debug("a version that this node accepted is not decided yet", "err", err)
 				return nil
 			}
-			c.env.Info("this node completed a layout decision that its proposer had abandoned", "version",
+			l.env.Info("this node completed a layout decision that its proposer had abandoned", "version",
 				version.Number)
 			return nil
 		})
@@ -47,22 +47,22 @@ func (c *Cluster) finishAbandonedLayoutDecision(doc document) {
 
 // acceptedVersion returns the last proposal for the next version that this node accepted. It returns nil if
 // there is none or a migration is still running.
-func (c *Cluster) acceptedVersion(doc document) *layout.Version {
+func (l *LayoutChanger) acceptedVersion(doc document) *layout.Version {
 	if doc.Layout == nil || doc.Migrating() {
 		return nil
 	}
-	v, err := c.readAcceptedVersion(doc)
+	v, err := l.readAcceptedVersion(doc)
 	if err != nil {
-		c.env.Warn("the layout version that this node accepted cannot be read", "err", err)
+		l.env.Warn("the layout version that this node accepted cannot be read", "err", err)
 	}
 	return v
 }
 
 // readAcceptedVersion returns the last proposal for the next version that this node accepted, or nil.
-func (c *Cluster) readAcceptedVersion(doc document) (*layout.Version, error) {
+func (l *LayoutChanger) readAcceptedVersion(doc document) (*layout.Version, error) {
 	var raw []byte
 	register := layoutRegisterKey(doc.NewestNumber() + 1)
-	err := c.agreement.ScanAccepted(register, func(key string, value []byte) bool {
+	err := l.agreement.ScanAccepted(register, func(key string, value []byte) bool {
 		if key == register {
 			raw = bytes.Clone(value)
 		}

@@ -19,23 +19,23 @@ type documentRejection struct {
 
 // reportRejectedDocument tells the operator that a peer's document could not be decoded. The node keeps running,
 // because a single faulty member must not be able to stop the others.
-func (c *Cluster) reportRejectedDocument(from rt.NodeID, cause error) {
-	err, now := fmt.Errorf("cannot read the cluster document of %s: %w", c.Describe(from), cause), c.env.Now()
-	if c.rejectedDocumentError() == nil {
-		c.env.Error("this node misses changes to the members and the layout", "err", err)
+func (f *gossipFilter) reportRejectedDocument(from rt.NodeID, cause error) {
+	err, now := fmt.Errorf("cannot read the cluster document of %s: %w", f.docs.describe(from), cause), f.env.Now()
+	if f.rejectedDocumentError() == nil {
+		f.env.Error("this node misses changes to the members and the layout", "err", err)
 	}
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.rejection = documentRejection{err, now + rejectionMemory}
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	f.rejection = documentRejection{err, now + rejectionMemory}
 }
 
 // rejectedDocumentError returns the error of a recently rejected document, or nil.
-func (c *Cluster) rejectedDocumentError() error {
-	now := c.env.Now()
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if now >= c.rejection.until {
+func (f *gossipFilter) rejectedDocumentError() error {
+	now := f.env.Now()
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	if now >= f.rejection.until {
 		return nil
 	}
-	return c.rejection.err
+	return f.rejection.err
 }

@@ -19,12 +19,12 @@ func TestDocumentWithUnknownField(t *testing.T) {
 		newer := struct {
 			document
 			Added int `cbor:"99,keyasint"`
-		}{document: c.doc}
+		}{document: c.docs.doc}
 		raw, err := codec.Marshal(newer)
 		if err != nil {
 			return err
 		}
-		_, err = c.handleGossip(ctx, m.env.Self(), &gossipRequest{Doc: raw})
+		_, err = c.gossip.handleGossip(ctx, m.env.Self(), &gossipRequest{Doc: raw})
 		if shown := c.Status().GossipError; !errors.Is(err, want) || !errors.Is(shown, want) {
 			t.Errorf("gossip: %v; status: %v; want %v", err, shown, want)
 		}

@@ -15,31 +15,34 @@ import (
 	"granary/core/rt"
 )
 
-const (
-	// notifyRemovedTimeout is the timeout for notifying a removed member of its removal.
-	notifyRemovedTimeout = time.Second
-	// autoApplyInterval is the minimum interval between automatic attempts to apply a layout, such as one
-	// that replaces the replicas of removed nodes.
-	autoApplyInterval = 30 * time.Second
-)
+// notifyRemovedTimeout is the timeout for notifying a removed member of its removal.
+const notifyRemovedTimeout = time.Second
 
 // ErrNoMajority indicates that too few members consented to a removal.
 var ErrNoMajority = errors.New("a majority of the other storage nodes must agree")
 
-// removalNotices tracks which removed members this node has notified. It is guarded by Cluster.lock.
-type removalNotices struct {
+// Remover removes members, and notifies them of their removal. It is safe for concurrent use.
+type Remover struct {
+	*localNode
+	gossip         *gossiper
+	consents       *removalConsents
+	updateDocument updateFunc
+	reassign       func(context.Context) (uint64, error) // see LayoutChanger.reassignRemovedNodes
+
 	// inProgress holds the removed members that are being notified, and notified holds the ones that need no
-	// further notice.
+	// further notice. Both are guarded by docs.lock.
 	inProgress, notified map[rt.NodeID]bool
 }
 
-func newRemovalNotices(doc document) removalNotices {
-	r := removalNotices{inProgress: map[rt.NodeID]bool{}, notified: map[rt.NodeID]bool{}}
-	for id, m := range doc.Members.All() {
-		r.notified[id] = m.Removed
+// skipEarlierRemovals marks the members that were removed before this start as notified. Only Open calls it.
+func (rm *Remover) skipEarlierRemovals() {
+	for id, m := range rm.docs.doc.Members.All() {
+		rm.notified[id] = m.Removed
 	}
-	return r
 }
+
+// isNotifying reports whether a removed member is being notified. The caller must hold docs.lock.
+func (rm *Remover) isNotifying(id rt.NodeID) bool { return rm.inProgress[id] }
 
 // votersExcept returns the quorum set that decides on the removal of node: the other storage nodes of the
 // newest layout, or all other members before the first layout.
@@ -57,14 +60,14 @@ func (d document) votersExcept(node rt.NodeID) layout.QuorumSet {
 // there is no layout yet.
 //
 // Errors: ErrNotMember, ErrHasData, ErrFounder, ErrNoMajority.
-func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
-	doc := c.currentDocument()
+func (rm *Remover) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
+	doc := rm.docs.current()
 	for _, v := range []*layout.Version{doc.Layout, doc.Before} {
 		if v != nil && doc.IsLive(v.Number) && slices.Contains(v.StorageNodes(), node) {
 			return fmt.Errorf("node %s stores data in layout version %d: %w", node.Short(), v.Number, ErrHasData)
 		}
 	}
-	routing := c.Routing()
+	_, routing := rm.docs.snapshot()
 	if routing.MayHoldLastFragments(node) {
 		return fmt.Errorf("node %s may have fragments of partitions that have too few replicas in sync to decode "+
 			"their blocks: %w", node.Short(), ErrHasData)
@@ -73,7 +76,7 @@ func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
 		return fmt.Errorf("node %s may have the last copy of partitions whose replicas were lost: %w", node.Short(),
 			ErrHasData)
 	}
-	_, err := c.removeMember(ctx, node)
+	_, err := rm.removeMember(ctx, node)
 	return err
 }
 
@@ -94,21 +97,21 @@ type RemovalResult struct {
 // migration the new layout is deferred until the migration ends, but the removal takes effect immediately.
 //
 // Errors: ErrNotMember, ErrFounder, ErrNoMajority. The cluster is unchanged after an error.
-func (c *Cluster) RemoveNow(ctx context.Context, node rt.NodeID) (r RemovalResult, err error) {
-	if node == c.env.Self() {
+func (rm *Remover) RemoveNow(ctx context.Context, node rt.NodeID) (r RemovalResult, err error) {
+	if node == rm.env.Self() {
 		return r, fmt.Errorf("%w other than this one", ErrNotMember)
 	}
-	if r.Unnotified, err = c.removeMember(ctx, node); err != nil {
+	if r.Unnotified, err = rm.removeMember(ctx, node); err != nil {
 		return r, err
 	}
-	r.Layout, r.Delay = c.reassignRemovedNodes(ctx)
+	r.Layout, r.Delay = rm.reassign(ctx)
 	return r, nil
 }
 
 // removeMember removes a member with the consent of a majority, and returns the members that could not be
 // notified.
-func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified []rt.NodeID, err error) {
-	doc := c.currentDocument()
+func (rm *Remover) removeMember(ctx context.Context, node rt.NodeID) (unnotified []rt.NodeID, err error) {
+	doc := rm.docs.current()
 	switch _, ok := doc.Members.Get(node); {
 	case !ok:
 		return nil, fmt.Errorf("node %s: %w", node.Short(), ErrNotMember)
@@ -117,14 +120,14 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 	}
 
 	others := slices.DeleteFunc(doc.memberIDs(), func(id rt.NodeID) bool { return id == node })
-	request := c.signedRemovalRequest(node)
-	agreed, err := c.callAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
-		_, err := methodConsent.Call(ctx, c.endpoint, id, request)
+	request := rm.consents.signedRemovalRequest(node)
+	agreed, err := rm.callAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
+		_, err := methodConsent.Call(ctx, rm.endpoint, id, request)
 		return err
 	})
 
 	if judges := doc.votersExcept(node); !judges.HasWriteQuorum(containedIn(agreed)) {
-		c.env.Warn("too few members consented to a removal", "node", node.Short(), "err", err)
+		rm.env.Warn("too few members consented to a removal", "node", node.Short(), "err", err)
 		for _, kind := range []error{ErrManyRemovals, ErrNoVoter, ErrSkew} {
 			if errors.Is(err, kind) {
 				return nil, fmt.Errorf("node %s was not removed: %w", node.Short(), kind)
@@ -134,146 +137,60 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 			ErrNoMajority, describeQuorumShortfall(judges, containedIn(agreed)))
 	}
 
-	err = c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
+	err = rm.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
 		return document{Members: memberMap{}.JoinKey(node, memberEntry{Removed: true})}, nil
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	notified, _ := c.callAll(ctx, agreed, func(ctx context.Context, id rt.NodeID) error {
-		if id == c.env.Self() {
+	notified, _ := rm.callAll(ctx, agreed, func(ctx context.Context, id rt.NodeID) error {
+		if id == rm.env.Self() {
 			return nil
 		}
-		return c.gossipWith(ctx, id, true)
+		return rm.gossip.gossipWith(ctx, id, true)
 	})
 	return slices.DeleteFunc(others, containedIn(notified)), nil
 }
 
-// callAll calls f concurrently for all nodes. It returns the nodes for which f succeeded, sorted by ID, and
-// the joined errors of the rest.
-func (c *Cluster) callAll(ctx context.Context, nodes []rt.NodeID, f func(context.Context, rt.NodeID) error) (
-	succeeded []rt.NodeID, errs error) {
-	ctx, cancel := c.endpoint.WithTimeout(ctx, gossipTimeout) // a callee may have to ask other members
-	defer cancel()
-	results := rt.NewQueue[nodeCallResult](c.env, max(1, len(nodes)))
-	for _, id := range nodes {
-		c.group.Go("cluster ask", func(context.Context) error {
-			results.TryPut(nodeCallResult{id, f(ctx, id)})
-			return nil
-		})
-	}
-
-	for range nodes {
-		r, err := results.Get(ctx)
-		if err != nil {
-			break
-		}
-		if r.err != nil {
-			errs = errors.Join(errs, r.err)
-			continue
-		}
-		succeeded = append(succeeded, r.node)
-	}
-	slices.SortFunc(succeeded, rt.NodeID.Compare)
-	return succeeded, errs
-}
-
 // disconnectRemoved closes the connections to removed members. It notifies each of them once, because no
 // member will respond to them afterwards.
-func (c *Cluster) disconnectRemoved() {
-	if c.endpoint == nil {
+func (rm *Remover) disconnectRemoved() {
+	if rm.endpoint == nil {
 		return
 	}
-	doc := c.currentDocument()
+	doc := rm.docs.current()
 	for id, m := range doc.Members.All() {
-		if !m.Removed || id == c.env.Self() {
+		if !m.Removed || id == rm.env.Self() {
 			continue
 		}
-		c.lock.Lock()
-		parting, told := c.removals.inProgress[id], c.removals.notified[id]
-		c.removals.inProgress[id], c.removals.notified[id] = parting || !told, true
-		c.lock.Unlock()
+		rm.docs.lock.Lock()
+		parting, told := rm.inProgress[id], rm.notified[id]
+		rm.inProgress[id], rm.notified[id] = parting || !told, true
+		rm.docs.lock.Unlock()
 		if parting {
 			continue
 		}
-		c.endpoint.Disconnect(id)
+		rm.endpoint.Disconnect(id)
 		if !told {
-			c.group.Go("farewell", func(ctx context.Context) error { c.notifyRemoved(ctx, doc.ID, id); return nil })
+			rm.group.Go("farewell", func(ctx context.Context) error { rm.notifyRemoved(ctx, doc.ID, id); return nil })
 		}
 	}
 }
 
 // notifyRemoved sends a removed member, over a new connection, a document that contains only its removal.
-func (c *Cluster) notifyRemoved(ctx context.Context, cluster []byte, id rt.NodeID) {
-	ctx, cancel := c.env.WithTimeout(ctx, notifyRemovedTimeout)
+func (rm *Remover) notifyRemoved(ctx context.Context, cluster []byte, id rt.NodeID) {
+	ctx, cancel := rm.env.WithTimeout(ctx, notifyRemovedTimeout)
 	defer cancel()
 	raw, err := codec.Marshal(document{ID: cluster, Members: memberMap{}.JoinKey(id, memberEntry{Removed: true})})
 	if err == nil {
-		_, err = methodGossip.Call(ctx, c.endpoint, id, &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
+		_, err = methodGossip.Call(ctx, rm.endpoint, id, &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 	}
 	if err != nil {
-		c.env.Debug("a removed node could not be notified", "node", id.Short(), "err", err)
+		rm.env.Debug("a removed node could not be notified", "node", id.Short(), "err", err)
 	}
-	c.lock.Lock()
-	delete(c.removals.inProgress, id)
-	c.lock.Unlock()
-	c.endpoint.Disconnect(id)
-}
-
-// remainingRoles returns the roles of the live layout, excluding lost and removed nodes.
-func (d document) remainingRoles() []layout.Role {
-	return slices.DeleteFunc(slices.Clone(d.Layout.Roles),
-		func(r layout.Role) bool { return d.progressOf(r.Node).Lost })
-}
-
-// layoutUsesRemovedNode reports whether the newest layout assigns partitions to a removed node.
-func (d document) layoutUsesRemovedNode() bool {
-	return d.Layout != nil && slices.ContainsFunc(d.Layout.StorageNodes(), d.isRemoved)
-}
-
-// reassignRemovedNodes applies the live layout without the lost and removed nodes, if it assigns partitions to a
-// removed one. Other staged changes remain staged. It returns the number of the newest version.
-//
-// Errors: ErrUnsuitable if too few nodes remain; otherwise as for ApplyStaged.
-func (c *Cluster) reassignRemovedNodes(ctx context.Context) (uint64, error) {
-	doc := c.currentDocument()
-	switch {
-	case !doc.layoutUsesRemovedNode():
-		return doc.NewestNumber(), nil
-	case doc.Migrating():
-		return doc.NewestNumber(), fmt.Errorf("%w: version %d is not retired", ErrMigrating, doc.Before.Number)
-	}
-	v, err := layout.Assign(doc.remainingRoles(), doc.Layout.Params, doc.Layout)
-	if err != nil {
-		return doc.NewestNumber(), fmt.Errorf("%w: %w", ErrUnsuitable, err)
-	}
-	return c.applyVersion(ctx, v)
-}
-
-// maybeReassignRemovedNodes calls reassignRemovedNodes in the background if RemoveNow could not, because a
-// migration was
-// running or the operator's node stopped. Only the first reachable storage node does this.
-func (c *Cluster) maybeReassignRemovedNodes(doc document) {
-	now := c.env.Now()
-	if !doc.layoutUsesRemovedNode() || doc.Migrating() || now < c.nextAutoApply {
-		return
-	}
-
-	first := slices.IndexFunc(doc.Layout.StorageNodes(), func(id rt.NodeID) bool {
-		return !doc.isRemoved(id) && c.isReachable(id)
-	})
-	if first < 0 || doc.Layout.StorageNodes()[first] != c.env.Self() {
-		return
-	}
-
-	c.nextAutoApply = now + autoApplyInterval
-	c.group.Go("replace copies of removed nodes", func(ctx context.Context) error {
-		if number, err := c.reassignRemovedNodes(ctx); err != nil {
-			c.env.Debug("the replicas of removed nodes are not reassigned yet", "err", err)
-		} else {
-			c.env.Info("applied a new layout that reassigns the replicas of removed nodes", "version", number)
-		}
-		return nil
-	})
+	rm.docs.lock.Lock()
+	delete(rm.inProgress, id)
+	rm.docs.lock.Unlock()
+	rm.endpoint.Disconnect(id)
 }

@@ -74,13 +74,15 @@ func TestAbandonedStoreIsForgotten(t *testing.T) {
 			})
 		})
 		w.run(20 * time.Second)
-		if !inviter.c.doc.listsStore(id, abandoned.Store) || inviter.c.doc.progressOf(id).Generation != tc.generation {
+		doc := inviter.c.docs.doc
+		if !doc.listsStore(id, abandoned.Store) || doc.progressOf(id).Generation != tc.generation {
 			t.Fatalf("%+v: another member has refuted the record", tc)
 		}
 
 		w.boot(m)
 		w.within(time.Minute, func() bool {
-			return w.agree(3) && inviter.c.doc.listsStore(id, m.store) && inviter.c.doc.progressOf(id).Proof != nil
+			doc := inviter.c.docs.doc
+			return w.agree(3) && doc.listsStore(id, m.store) && doc.progressOf(id).Proof != nil
 		})
 	}
 }

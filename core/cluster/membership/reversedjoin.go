@@ -30,28 +30,28 @@ const (
 // member. This node dials addr until the token is used or expires, and resumes that after a restart.
 //
 // Errors: ErrNoCluster, ErrBadMember, ErrManyTokens, store errors.
-func (c *Cluster) NewJoinTokenAt(ctx context.Context, addr string) (JoinToken, error) {
-	if !c.IsInCluster() {
+func (i *Inviter) NewJoinTokenAt(ctx context.Context, addr string) (JoinToken, error) {
+	if !i.docs.isInCluster() {
 		return JoinToken{}, ErrNoCluster
 	}
 	if err := (MemberInfo{Addr: addr}).Validate(); err != nil {
 		return JoinToken{}, err
 	}
 
-	t, err := c.issueJoinToken(ctx, issuedToken{joinerAddr: addr})
+	t, err := i.issueJoinToken(ctx, issuedToken{joinerAddr: addr})
 	if err != nil {
 		return JoinToken{}, err
 	}
-	c.startDiallingJoiner(nodeIDFromSeed(t.Secret))
+	i.startDiallingJoiner(nodeIDFromSeed(t.Secret))
 	return t, nil
 }
 
 // joinerAddrOf returns the address to dial for a token's key, or "" unless that is a valid token for a reversed join.
-func (c *Cluster) joinerAddrOf(key rt.NodeID) string {
-	now := c.env.Wall()
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if token := c.tokens[key]; token.isValid(c.doc, now) {
+func (i *Inviter) joinerAddrOf(key rt.NodeID) string {
+	now := i.env.Wall()
+	i.docs.lock.Lock()
+	defer i.docs.lock.Unlock()
+	if token := i.tokens[key]; token.isValid(i.docs.doc, now) {
 		return token.joinerAddr
 	}
 	return ""
@@ -59,31 +59,31 @@ func (c *Cluster) joinerAddrOf(key rt.NodeID) string {
 
 // resumeReversedJoins dials the nodes that were invited before this node started. It must be called before any other
 // task uses the tokens.
-func (c *Cluster) resumeReversedJoins() {
-	for _, key := range slices.SortedFunc(maps.Keys(c.tokens), rt.NodeID.Compare) {
-		if c.tokens[key].joinerAddr != "" {
-			c.startDiallingJoiner(key)
+func (i *Inviter) resumeReversedJoins() {
+	for _, key := range slices.SortedFunc(maps.Keys(i.tokens), rt.NodeID.Compare) {
+		if i.tokens[key].joinerAddr != "" {
+			i.startDiallingJoiner(key)
 		}
 	}
 }
 
 // startDiallingJoiner offers connections to the holder of a token, in the background, for as long as it is valid. One
 // success is not enough, because a join that is refused leaves the token valid for another attempt.
-func (c *Cluster) startDiallingJoiner(key rt.NodeID) {
-	c.group.Go("dial a joiner", func(ctx context.Context) error {
+func (i *Inviter) startDiallingJoiner(key rt.NodeID) {
+	i.group.Go("dial a joiner", func(ctx context.Context) error {
 		var nextReport time.Duration
-		for c.env.Sleep(ctx, carrierInterval) == nil {
-			addr := c.joinerAddrOf(key)
+		for i.env.Sleep(ctx, carrierInterval) == nil {
+			addr := i.joinerAddrOf(key)
 			if addr == "" {
 				break
 			}
-			if _, isConnected := c.endpoint.PathFrom(key); isConnected {
+			if _, isConnected := i.endpoint.PathFrom(key); isConnected {
 				continue
 			}
 
-			if err := c.dialJoiner(ctx, key, addr); err != nil && c.env.Now() >= nextReport {
-				c.env.Info("waiting for an invited node", "addr", addr, "err", err)
-				nextReport = c.env.Now() + time.Minute
+			if err := i.dialJoiner(ctx, key, addr); err != nil && i.env.Now() >= nextReport {
+				i.env.Info("waiting for an invited node", "addr", addr, "err", err)
+				nextReport = i.env.Now() + time.Minute
 			}
 		}
 		return nil
@@ -91,9 +91,9 @@ func (c *Cluster) startDiallingJoiner(key rt.NodeID) {
 }
 
 // dialJoiner opens a carrier to addr, and serves the connection inside it if that is made with the token's key.
-func (c *Cluster) dialJoiner(ctx context.Context, key rt.NodeID, addr string) error {
+func (i *Inviter) dialJoiner(ctx context.Context, key rt.NodeID, addr string) error {
 	identity := deriveCarrierIdentity(key)
-	carrier, err := c.transport.Dial(ctx, rpc.Target{
+	carrier, err := i.transport.Dial(ctx, rpc.Target{
 		Addr:    addr,
 		AnyPeer: true,
 		Class:   rpc.Tunnel,
@@ -104,7 +104,7 @@ func (c *Cluster) dialJoiner(ctx context.Context, key rt.NodeID, addr string) er
 		return err
 	}
 
-	conn, err := c.handshakeOver(ctx, carrier, c.transport.AcceptOver)
+	conn, err := i.handshakeOver(ctx, carrier, i.transport.AcceptOver)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c *Cluster) dialJoiner(ctx context.Context, key rt.NodeID, addr string) er
 		conn.Close()
 		return fmt.Errorf("%w: the node at %s did not present the token", rpc.ErrIdentity, addr)
 	}
-	c.endpoint.Serve(conn)
+	i.endpoint.Serve(conn)
 	return nil
 }
 
@@ -123,12 +123,12 @@ func deriveCarrierIdentity(tokenKey rt.NodeID) rpc.Identity {
 }
 
 // handshakeOver runs a handshake inside a carrier, and aborts it after a timeout or when ctx is done.
-func (c *Cluster) handshakeOver(ctx context.Context, carrier rpc.Conn,
+func (n *localNode) handshakeOver(ctx context.Context, carrier rpc.Conn,
 	handshake func(rpc.Conn) (rpc.Conn, error)) (rpc.Conn, error) {
-	ctx, cancel := c.env.WithTimeout(ctx, link.TimeoutFactorMax*carrierTimeout)
+	ctx, cancel := n.env.WithTimeout(ctx, link.TimeoutFactorMax*carrierTimeout)
 	defer cancel()
-	result := rt.NewFuture[rpc.Conn](c.env)
-	c.group.Go("join handshake", func(context.Context) error {
+	result := rt.NewFuture[rpc.Conn](n.env)
+	n.group.Go("join handshake", func(context.Context) error {
 		conn, err := handshake(carrier)
 		if !result.Set(conn, err) && err == nil {
 			conn.Close()
@@ -149,16 +149,16 @@ type awaitedInviter struct {
 }
 
 // admitCarriers makes this node accept the carriers of a token until stop is called. The caller must hold joinMu.
-func (c *Cluster) admitCarriers(t JoinToken) (stop func()) {
+func (j *Joiner) admitCarriers(t JoinToken) (stop func()) {
 	identity := deriveCarrierIdentity(nodeIDFromSeed(t.Secret))
 	inviter := &awaitedInviter{
 		carrierKey: nodeIDFromSeed(identity.Seed[:]),
-		carriers:   rt.NewQueue[rpc.Conn](c.env, 1),
+		carriers:   rt.NewQueue[rpc.Conn](j.env, 1),
 	}
-	c.awaitedInviter.Store(inviter)
+	j.awaitedInviter.Store(inviter)
 
 	return func() {
-		c.awaitedInviter.Store(nil)
+		j.awaitedInviter.Store(nil)
 		inviter.carriers.Close()
 		if unused, ok := inviter.carriers.TryGet(); ok {
 			unused.Close()
@@ -166,13 +166,19 @@ func (c *Cluster) admitCarriers(t JoinToken) (stop func()) {
 	}
 }
 
+// isAwaitedCarrier reports whether peer is the key of the carriers that admitCarriers has admitted.
+func (j *Joiner) isAwaitedCarrier(peer rt.NodeID) bool {
+	inviter := j.awaitedInviter.Load()
+	return inviter != nil && peer == inviter.carrierKey
+}
+
 // awaitInviter waits until a connection to the inviter has been made inside one of its carriers. Each attempt ends with
 // a carrier or with the endpoint's dial timeout, so the loop needs no pause.
 //
 // Errors: ErrInviterAbsent, and those of a handshake that was refused.
-func (c *Cluster) awaitInviter(ctx context.Context, t JoinToken) error {
+func (j *Joiner) awaitInviter(ctx context.Context, t JoinToken) error {
 	for ctx.Err() == nil {
-		err := c.endpoint.Connect(ctx, t.Node)
+		err := j.endpoint.Connect(ctx, t.Node)
 		if !isUnanswered(err) {
 			return err
 		}
@@ -191,13 +197,13 @@ func isUnanswered(err error) bool {
 // WrapTransport returns a transport that behaves like direct, and also carries reversed joins. The endpoint that is
 // passed to Start must be built on it.
 func (c *Cluster) WrapTransport(direct rpc.Transport) rpc.Transport {
-	c.transport = direct
-	return joinTransport{Transport: direct, cluster: c}
+	c.inviter.transport = direct
+	return joinTransport{Transport: direct, joiner: c.joiner}
 }
 
 type joinTransport struct {
 	rpc.Transport
-	cluster *Cluster
+	joiner *Joiner
 }
 
 // Accept implements rpc.Transport. It keeps carriers for Dial.
@@ -207,7 +213,7 @@ func (t joinTransport) Accept(ctx context.Context) (rpc.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		inviter := t.cluster.awaitedInviter.Load()
+		inviter := t.joiner.awaitedInviter.Load()
 		if inviter == nil || conn.Peer() != inviter.carrierKey {
 			return conn, nil
 		}
@@ -219,7 +225,7 @@ func (t joinTransport) Accept(ctx context.Context) (rpc.Conn, error) {
 
 // Dial implements rpc.Transport. During a reversed join, it makes the token's connection inside the next carrier.
 func (t joinTransport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
-	inviter := t.cluster.awaitedInviter.Load()
+	inviter := t.joiner.awaitedInviter.Load()
 	if inviter == nil || to.As == nil {
 		return t.Transport.Dial(ctx, to)
 	}
@@ -228,7 +234,7 @@ func (t joinTransport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", rpc.ErrUnreachable, err)
 	}
-	return t.cluster.handshakeOver(ctx, carrier, func(carrier rpc.Conn) (rpc.Conn, error) {
+	return t.joiner.handshakeOver(ctx, carrier, func(carrier rpc.Conn) (rpc.Conn, error) {
 		return t.DialOver(carrier, to)
 	})
 }

@@ -37,7 +37,7 @@ func (tc *testCluster) powerCycle(m *machine) {
 func (tc *testCluster) tokenAt(inviter, joiner *machine) (token JoinToken) {
 	tc.t.Helper()
 	tc.must(inviter, func(ctx context.Context, c *Cluster) (err error) {
-		token, err = c.NewJoinTokenAt(ctx, joiner.ep.Addr())
+		token, err = c.Inviter().NewJoinTokenAt(ctx, joiner.ep.Addr())
 		return err
 	})
 	token.Addr = "nowhere"
@@ -53,7 +53,7 @@ func (tc *testCluster) expectError(want error, m *machine, f func(context.Contex
 
 func connectTo(m *machine) func(context.Context, *Cluster) error {
 	return func(ctx context.Context, c *Cluster) error {
-		_, err := c.ConnectToNewMember(ctx, m.env.Self(), m.ep.Addr())
+		_, err := c.Joiner().ConnectToNewMember(ctx, m.env.Self(), m.ep.Addr())
 		return err
 	}
 }
@@ -71,7 +71,7 @@ func TestReversedJoinUsesItsTokenOnce(t *testing.T) {
 	w.expectError(ErrInviterAbsent, joiner, joinWith(otherSecret, joiner))
 
 	w.must(joiner, joinWith(token, joiner))
-	if p := joiner.c.doc.progressOf(joiner.env.Self()); p.Generation != 1 {
+	if p := joiner.c.docs.doc.progressOf(joiner.env.Self()); p.Generation != 1 {
 		t.Errorf("a quorum knew no earlier store, but the generation is %d", p.Generation)
 	}
 
@@ -96,7 +96,7 @@ func TestCancelledReversedJoinKeepsItsToken(t *testing.T) {
 			_ = c.env.Sleep(ctx, carrierInterval+voterRetryDelay/2)
 			cancel()
 		})
-		return c.JoinWith(ctx, token, joiner.role())
+		return c.Joiner().JoinWith(ctx, token, joiner.role())
 	})
 	w.run(time.Minute)
 	w.must(joiner, joinWith(token, joiner))
@@ -105,7 +105,7 @@ func TestCancelledReversedJoinKeepsItsToken(t *testing.T) {
 func TestTokenWithLongestAddressPassesCheck(t *testing.T) {
 	w := newInvitingCluster(t)
 	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
-		token, err := c.NewJoinTokenAt(ctx, strings.Repeat("a", AddrMax))
+		token, err := c.Inviter().NewJoinTokenAt(ctx, strings.Repeat("a", AddrMax))
 		if err != nil {
 			return err
 		}
@@ -125,14 +125,14 @@ func TestStrangerAtTheInvitedAddress(t *testing.T) {
 
 		isServed := false
 		w.must(joiner, func(ctx context.Context, c *Cluster) error {
-			defer c.admitCarriers(token)()
+			defer c.joiner.admitCarriers(token)()
 			for _, as := range []*rpc.Identity{nil, &joiner.id, {Seed: [32]byte(other.Secret)}} {
-				conn, err := c.awaitedInviter.Load().carriers.Get(ctx)
+				conn, err := c.joiner.awaitedInviter.Load().carriers.Get(ctx)
 				if err != nil {
 					return err
 				}
 				if as != nil {
-					conn, err = c.transport.DialOver(conn, rpc.Target{Peer: token.Node, As: as})
+					conn, err = c.inviter.transport.DialOver(conn, rpc.Target{Peer: token.Node, As: as})
 				}
 				if err == nil {
 					n, _ := conn.Read(make([]byte, 1)) // an endpoint begins with its hello
@@ -157,7 +157,9 @@ func TestInterruptedReversedJoin(t *testing.T) {
 			w.commit = 10 * time.Millisecond
 			inviter, joiner := w.machines[0], w.machines[3]
 			token := w.tokenAt(inviter, joiner)
-			joiner.env.Go("join", func() { _ = joiner.c.JoinWith(joiner.env.Background(), token, joiner.role()) })
+			joiner.env.Go("join", func() {
+				_ = joiner.c.Joiner().JoinWith(joiner.env.Background(), token, joiner.role())
+			})
 			w.run(carrierInterval + delay)
 			w.powerCycle(w.machines[victim])
 
@@ -165,7 +167,7 @@ func TestInterruptedReversedJoin(t *testing.T) {
 			if errors.Is(err, ErrInCluster) {
 				continue
 			}
-			needsNewToken := err != nil && len(inviter.c.tokens) == 0
+			needsNewToken := err != nil && len(inviter.c.inviter.tokens) == 0
 			outcomes[needsNewToken]++
 			if needsNewToken {
 				err = w.on(joiner, joinWith(w.tokenAt(inviter, joiner), joiner))
@@ -199,7 +201,7 @@ func TestReversedJoinWithoutQuorum(t *testing.T) {
 		w.boot(inviter)
 
 		w.must(added, joinWith(w.tokenAt(inviter, added), added))
-		if p := added.c.doc.progressOf(added.env.Self()); p.IsReplacement() != (mutant == "") {
+		if p := added.c.docs.doc.progressOf(added.env.Self()); p.IsReplacement() != (mutant == "") {
 			t.Errorf("mutant %q: the new store has generation %d", mutant, p.Generation)
 		}
 		if mutant != "" {
@@ -210,7 +212,7 @@ func TestReversedJoinWithoutQuorum(t *testing.T) {
 			w.boot(m)
 		}
 		w.within(time.Minute, func() bool { return w.agree(4) })
-		if !others[0].c.doc.listsStore(added.env.Self(), added.store) {
+		if !others[0].c.docs.doc.listsStore(added.env.Self(), added.store) {
 			t.Error("the members that knew the first store have not accepted the new one")
 		}
 	}
@@ -236,7 +238,7 @@ func TestConnectToNewMember(t *testing.T) {
 	w.machines[1].env.Kill()
 	w.boot(absent)
 	absent.c.OnChange(func() {
-		if doc := absent.c.doc; doc.isMember(added.env.Self()) && doc.Level != LevelMax+1 {
+		if doc := absent.c.docs.doc; doc.isMember(added.env.Self()) && doc.Level != LevelMax+1 {
 			t.Error("a document was merged before its feature level was recorded")
 		}
 	})

@@ -27,19 +27,27 @@ const (
 //
 // An open connection is not enough, because it may be left over from before the machine was reset. The response cannot
 // come from the joining machine, which admits no peers yet. Store IDs are of no help, because clones share those too.
-func (c *Cluster) checkKeyIsFree(ctx context.Context, id rt.NodeID) error {
-	if !c.isReachable(id) {
+func (i *Inviter) checkKeyIsFree(ctx context.Context, id rt.NodeID) error {
+	if !i.isReachable(id) {
 		return nil
 	}
-	if responded, _ := c.probeNode(ctx, id); !responded {
+	if responded, _ := i.gossip.probeNode(ctx, id); !responded {
 		return nil
 	}
-	addr, _ := c.MemberAddr(id)
-	return fmt.Errorf("%w: %s at %s", ErrKeyInUse, c.Describe(id), addr)
+	addr, _ := i.docs.memberAddr(id)
+	return fmt.Errorf("%w: %s at %s", ErrKeyInUse, i.docs.describe(id), addr)
+}
+
+// sharedKeyDetector counts how often the store of each member is replaced.
+type sharedKeyDetector struct {
+	*localNode
+
+	lock              rt.Locker                     // guards storeReplacements
+	storeReplacements map[rt.NodeID][]time.Duration // the latest few, oldest first
 }
 
 // recordStoreReplacements records the members whose store differs between two successive documents.
-func (c *Cluster) recordStoreReplacements(before, after document) {
+func (d *sharedKeyDetector) recordStoreReplacements(before, after document) {
 	for id, m := range after.Members.All() {
 		old := before.progressOf(id)
 		isSame := old.Generation == m.Progress.Generation && bytes.Equal(old.Store, m.Progress.Store)
@@ -47,24 +55,27 @@ func (c *Cluster) recordStoreReplacements(before, after document) {
 			continue
 		}
 
-		now, wasShared := c.env.Now(), c.IsKeyShared(id)
-		c.lock.Lock()
-		times := append(c.storeReplacements[id], now)
-		c.storeReplacements[id] = slices.Delete(times, 0, max(0, len(times)-sharedKeyReplacements))
-		c.lock.Unlock()
-		if !wasShared && c.IsKeyShared(id) {
-			c.env.Warn("several machines seem to be running with the key of one node", "node", c.Describe(id))
+		now, wasShared := d.env.Now(), d.isKeyShared(id)
+		d.lock.Lock()
+		times := append(d.storeReplacements[id], now)
+		d.storeReplacements[id] = slices.Delete(times, 0, max(0, len(times)-sharedKeyReplacements))
+		d.lock.Unlock()
+		if !wasShared && d.isKeyShared(id) {
+			d.env.Warn("several machines seem to be running with the key of one node", "node", d.docs.describe(id))
 		}
 	}
 }
 
 // IsKeyShared reports whether this node has recently seen a member's store being replaced so often that several
 // machines must be running with its key.
-func (c *Cluster) IsKeyShared(id rt.NodeID) bool {
-	now := c.env.Now()
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	times := c.storeReplacements[id]
+func (c *Cluster) IsKeyShared(id rt.NodeID) bool { return c.sharedKeys.isKeyShared(id) }
+
+// isKeyShared implements Cluster.IsKeyShared.
+func (d *sharedKeyDetector) isKeyShared(id rt.NodeID) bool {
+	now := d.env.Now()
+	d.lock.Lock()
+	defer d.lock.Unlock()
+	times := d.storeReplacements[id]
 	return len(times) == sharedKeyReplacements && now-times[0] < sharedKeyWindow
 }
 
@@ -74,11 +85,11 @@ func (c *Cluster) IsKeyShared(id rt.NodeID) bool {
 // A restored store is normally exposed before it is verified. If a verified one is superseded, another machine has
 // probably started with this node's key. That is not certain, because the peer may be the only witness of a rollback
 // and have been offline until now.
-func (c *Cluster) rollbackError(reason string, peer rt.NodeID, record *peerStoreRecord) error {
-	err := fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, c.Describe(peer))
-	hasLaterStart := record != nil && record.Boot > c.incarnations.current().Boot
-	isReplaced := !bytes.Equal(c.currentDocument().progressOf(c.env.Self()).Store, c.storeID)
-	if c.StoreVerified() && (hasLaterStart || isReplaced) {
+func (d *RollbackDetector) rollbackError(reason string, peer rt.NodeID, record *peerStoreRecord) error {
+	err := fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, d.docs.describe(peer))
+	hasLaterStart := record != nil && record.Boot > d.current().Boot
+	isReplaced := !bytes.Equal(d.docs.current().progressOf(d.env.Self()).Store, d.storeID)
+	if d.StoreVerified() && (hasLaterStart || isReplaced) {
 		return fmt.Errorf("%w; this node was already in service, so a second machine is probably running with its "+
 			"key: look for a cloned or restored machine with the same node.key, and stop the copy first", err)
 	}

@@ -19,7 +19,7 @@ func TestCloneCannotJoinWhileTheOriginalIsOnline(t *testing.T) {
 	w := newTestCluster(t, 1, 4)
 	w.form(3)
 	clone, token := w.machines[3], w.token(w.machines[0])
-	join := func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, clone.role()) }
+	join := func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, clone.role()) }
 	for _, original := range w.machines[:3] {
 		clone.store = original.store
 		w.bootAsClone(clone, original)
@@ -69,10 +69,10 @@ func TestLaterStartNamesASecondMachine(t *testing.T) {
 		w.rolledBack = func(err error) { reported = err }
 		w.form(3)
 		_ = w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
-			c.incarnations.unverified = !isVerified
+			c.rollback.unverified = !isVerified
 			later := StoreIncarnation{Store: c.storeID, Boot: 2, Nonce: 2, Seq: 5}
 			later.Proof = c.signMessage(later.signedBytes())
-			return c.checkForRollback(ctx, w.machines[1].env.Self(), &peerStoreRecord{StoreIncarnation: later})
+			return c.rollback.checkForRollback(ctx, w.machines[1].env.Self(), &peerStoreRecord{StoreIncarnation: later})
 		})
 		if !errors.Is(reported, ErrRolledBack) || strings.Contains(reported.Error(), "second machine") != isVerified {
 			t.Errorf("verified %v: %v", isVerified, reported)

@@ -12,8 +12,8 @@ import (
 // StageRole stages a node's role for the next layout.
 //
 // Errors: ErrNotMember, ErrLost, ErrUnsuitable.
-func (c *Cluster) StageRole(ctx context.Context, role layout.Role) error {
-	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+func (l *LayoutChanger) StageRole(ctx context.Context, role layout.Role) error {
+	return l.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if !doc.isMember(role.Node) {
 			return doc, fmt.Errorf("node %s: %w", role.Node.Short(), ErrNotMember)
 		}
@@ -32,8 +32,8 @@ func (c *Cluster) StageRole(ctx context.Context, role layout.Role) error {
 // any staged changes, and modifies them in place.
 //
 // Errors: ErrNoCluster, ErrUnsuitable.
-func (c *Cluster) StageParams(ctx context.Context, change func(*layout.Params)) error {
-	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+func (l *LayoutChanger) StageParams(ctx context.Context, change func(*layout.Params)) error {
+	return l.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if len(doc.ID) == 0 {
 			return doc, ErrNoCluster
 		}
@@ -49,8 +49,8 @@ func (c *Cluster) StageParams(ctx context.Context, change func(*layout.Params)) 
 // StageRoleRemoval stages the removal of a node's role. The node remains a member.
 //
 // Errors: ErrNotMember if the node is not a member or has no role.
-func (c *Cluster) StageRoleRemoval(ctx context.Context, node rt.NodeID) error {
-	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+func (l *LayoutChanger) StageRoleRemoval(ctx context.Context, node rt.NodeID) error {
+	return l.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		roles, _ := doc.effectiveStaged().DesiredRoles(doc.Layout)
 		for _, r := range roles {
 			if r.Node == node {
@@ -65,8 +65,8 @@ func (c *Cluster) StageRoleRemoval(ctx context.Context, node rt.NodeID) error {
 // version, which discards all staged changes. Removed nodes get no role.
 //
 // Errors: ErrNoCluster, ErrNoLayout, migration.ErrNoVersion.
-func (c *Cluster) StageRevert(ctx context.Context, number uint64) error {
-	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+func (l *LayoutChanger) StageRevert(ctx context.Context, number uint64) error {
+	return l.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		switch {
 		case len(doc.ID) == 0:
 			return doc, ErrNoCluster

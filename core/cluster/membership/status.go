@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -14,21 +13,11 @@ import (
 )
 
 // Describe returns a node's name and zone for use in messages.
-func (c *Cluster) Describe(id rt.NodeID) string {
-	doc, cache := c.snapshot()
-	name := id.Short()
-	if m, ok := doc.Members.Get(id); ok && m.Info.Value.Name != "" {
-		name = m.Info.Value.Name
-	}
-	if zone := cache.zones[id]; zone != "" {
-		return fmt.Sprintf("%s (zone %s)", name, zone)
-	}
-	return name
-}
+func (c *Cluster) Describe(id rt.NodeID) string { return c.docs.describe(id) }
 
 // Zone returns a node's zone, even if the node is only in the previous layout.
 func (c *Cluster) Zone(id rt.NodeID) layout.ZoneName {
-	doc, cache := c.snapshot()
+	doc, cache := c.docs.snapshot()
 	if cache.zones[id] == "" && doc.Before != nil {
 		was, _ := doc.Before.Role(id)
 		return was.Zone
@@ -38,17 +27,6 @@ func (c *Cluster) Zone(id rt.NodeID) layout.ZoneName {
 
 // Reaches reports whether id is this node or is connected to it.
 func (c *Cluster) Reaches(id rt.NodeID) bool { return c.isReachable(id) }
-
-// bootCount returns the number of times a node's store was started, or 0 if unknown.
-func (c *Cluster) bootCount(id rt.NodeID) uint64 {
-	if id == c.env.Self() && c.incarnations.current != nil {
-		return c.incarnations.current().Boot
-	}
-	if heard := c.peerStoreRecordOf(id); heard != nil {
-		return heard.Boot
-	}
-	return 0
-}
 
 // Status is a snapshot of the cluster from one node's point of view, for display to operators.
 type Status struct {
@@ -157,17 +135,17 @@ type NodeStatus struct {
 
 // Status returns a snapshot of the cluster from this node's point of view.
 func (c *Cluster) Status() Status {
-	doc, cache := c.snapshot()
+	doc, cache := c.docs.snapshot()
 	s := Status{
 		ID:          doc.ID,
 		Founder:     doc.Founder,
 		Layout:      doc.Layout,
 		Missing:     c.NotReadyReason(),
-		ClockOffset: c.ClockOffset(),
-		Date:        c.dateStatus(),
+		ClockOffset: c.clocks.ClockOffset(),
+		Date:        c.clocks.dateStatus(),
 		Removed:     doc.isRemoved(c.env.Self()),
 	}
-	s.GossipError = c.rejectedDocumentError()
+	s.GossipError = c.filter.rejectedDocumentError()
 	s.Level = doc.Level
 	s.Growth = doc.growthStatus()
 	s.Uplink = c.endpoint.Uplink()
@@ -180,7 +158,7 @@ func (c *Cluster) Status() Status {
 	s.Undecided = c.describeMissingVoters(cache)
 	s.Deadlocked = cache.HasDeadlock()
 	s.Needs = cache.QuorumRequirements(c.isReachable,
-		func(id rt.NodeID) bool { return c.DiskStateOf(id).AcceptsWrites() })
+		func(id rt.NodeID) bool { return c.disks.DiskStateOf(id).AcceptsWrites() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
 	staged := doc.effectiveStaged()
 	roles, params := staged.DesiredRoles(doc.Layout)
@@ -196,7 +174,7 @@ func (c *Cluster) Status() Status {
 		}
 	}
 
-	unconfirmed := c.pendingWitnesses()
+	unconfirmed := c.rollback.pendingWitnesses()
 	for id, m := range doc.Members.All() {
 		n := NodeStatus{
 			ID:                   id,
@@ -212,8 +190,8 @@ func (c *Cluster) Status() Status {
 			ReadFenced:           m.Progress.ReadFenced,
 		}
 		n.Connected = c.isReachable(id)
-		n.Disks = c.DiskStateOf(id)
-		n.Starts = c.bootCount(id)
+		n.Disks = c.disks.DiskStateOf(id)
+		n.Starts = c.rollback.bootCount(id)
 		n.ConnectionError = c.endpoint.ConnectionError(id)
 		n.KeyShared = c.IsKeyShared(id)
 		n.Path, _ = c.endpoint.PathTo(id)
@@ -223,7 +201,7 @@ func (c *Cluster) Status() Status {
 		n.IsLinkLossy = estimate.Class == link.Remote && estimate.RTT.IsLossy()
 		n.Bandwidth = uint64(estimate.SaturatedRate)
 		n.Link = c.endpoint.Link(id)
-		n.Program, n.Unconfirmed = c.buildInfoOf(id), slices.Contains(unconfirmed, id)
+		n.Program, n.Unconfirmed = c.upgrader.buildInfoOf(id), slices.Contains(unconfirmed, id)
 		s.Nodes = append(s.Nodes, n)
 	}
 	return s

@@ -90,31 +90,31 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 		other := s.machine(args[0])
 		role := other.role()
 		role.Node, role.Capacity = simnet.NodeIDOf(other.id), number(1)<<40
-		return "", m.c.StageRole(ctx, role)
+		return "", m.c.LayoutChanger().StageRole(ctx, role)
 	case "retire":
-		return "", m.c.StageRoleRemoval(ctx, simnet.NodeIDOf(s.machine(args[0]).id))
+		return "", m.c.LayoutChanger().StageRoleRemoval(ctx, simnet.NodeIDOf(s.machine(args[0]).id))
 	case "params":
 		zones, _ := strconv.Atoi(strings.TrimPrefix(args[0], "min_zones="))
-		return "", m.c.StageParams(ctx, func(p *layout.Params) { p.MinZones = zones })
+		return "", m.c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.MinZones = zones })
 	case "revert":
-		return "", m.c.StageRevert(ctx, number(0))
+		return "", m.c.LayoutChanger().StageRevert(ctx, number(0))
 	case "plan":
 		return s.plan(ctx, m)
 	case "adopt":
 		if s.plans[m.name] == nil {
 			return "nothing to apply\n", nil
 		}
-		return "", m.c.ApplyVersion(ctx, s.plans[m.name])
+		return "", m.c.LayoutChanger().ApplyVersion(ctx, s.plans[m.name])
 	case "pending":
 		status := m.c.Status()
 		return s.changes(status.Pending, status.PendingParams, status.Params), nil
 	case "remove":
-		return "", m.c.RemoveEmptyMember(ctx, simnet.NodeIDOf(s.machine(args[0]).id))
+		return "", m.c.Remover().RemoveEmptyMember(ctx, simnet.NodeIDOf(s.machine(args[0]).id))
 	case "remove-now":
 		return s.removeNow(ctx, m, simnet.NodeIDOf(s.machine(args[0]).id))
 	case "members":
 		var names []string
-		for _, id := range m.c.doc.memberIDs() {
+		for _, id := range m.c.docs.doc.memberIDs() {
 			names = append(names, s.name(id))
 		}
 		slices.Sort(names)
@@ -132,15 +132,15 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 func (s *story) settled() bool {
 	first := s.machines[0].c
 	for _, m := range s.machines {
-		if !m.env.Dead() && first.doc.isMember(m.env.Self()) && m.c.cache.digest != first.cache.digest {
+		if !m.env.Dead() && first.docs.doc.isMember(m.env.Self()) && m.c.docs.cache.digest != first.docs.cache.digest {
 			return false
 		}
 	}
-	return (first.doc.Stable == first.doc.NewestNumber() && !first.doc.layoutUsesRemovedNode()) || s.stay
+	return (first.docs.doc.Stable == first.docs.doc.NewestNumber() && !first.docs.doc.layoutUsesRemovedNode()) || s.stay
 }
 
 func (s *story) removeNow(ctx context.Context, m *machine, node rt.NodeID) (string, error) {
-	r, err := m.c.RemoveNow(ctx, node)
+	r, err := m.c.Remover().RemoveNow(ctx, node)
 	if err != nil {
 		return "", err
 	}

@@ -16,53 +16,52 @@ import (
 //
 // Errors: ErrNoCluster; ErrNotReady if too few voters respond.
 func (c *Cluster) SyncWithVoters(ctx context.Context) error {
-	doc, cache := c.snapshot()
-	self := c.env.Self()
+	return c.gossip.syncWithVoters(ctx)
+}
+
+// syncWithVoters implements Cluster.SyncWithVoters.
+func (g *gossiper) syncWithVoters(ctx context.Context) error {
+	doc, cache := g.docs.snapshot()
+	self := g.env.Self()
 	switch {
 	case len(doc.ID) == 0:
 		return ErrNoCluster
 	case doc.Layout == nil && doc.Founder == self:
 		return nil
 	case doc.Layout == nil:
-		if err := c.gossipWith(ctx, doc.Founder, true); err != nil {
-			return fmt.Errorf("contact %s, the founder of the cluster: %w", c.Describe(doc.Founder), err)
+		if err := g.gossipWith(ctx, doc.Founder, true); err != nil {
+			return fmt.Errorf("contact %s, the founder of the cluster: %w", g.docs.describe(doc.Founder), err)
 		}
 		return nil
 	}
 
 	set := cache.Global.Live[len(cache.Global.Live)-1]
-	results := rt.NewQueue[nodeCallResult](c.env, len(set.Nodes))
+	results := rt.NewQueue[nodeCallResult](g.env, len(set.Nodes))
 	for _, id := range set.Nodes {
-		c.group.Go("cluster sync", func(context.Context) error {
+		g.group.Go("cluster sync", func(context.Context) error {
 			var err error
 			if id != self {
-				err = c.gossipWith(ctx, id, true)
+				err = g.gossipWith(ctx, id, true)
 			}
 			results.TryPut(nodeCallResult{id, err})
 			return nil
 		})
 	}
-	return c.awaitQuorum(ctx, set, results)
-}
-
-// nodeCallResult is the outcome of a call to one node.
-type nodeCallResult struct {
-	node rt.NodeID
-	err  error
+	return g.awaitQuorum(ctx, set, results)
 }
 
 // awaitQuorum waits until a write quorum of set has responded, and then until the remaining nodes respond or
 // the hedge delay expires.
 //
 // Errors: ErrNotReady.
-func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results *rt.Queue[nodeCallResult]) error {
+func (g *gossiper) awaitQuorum(ctx context.Context, set layout.QuorumSet, results *rt.Queue[nodeCallResult]) error {
 	var good, bad []rt.NodeID
 	var silent []string
 	for len(good)+len(bad) < len(set.Nodes) {
 		var h nodeCallResult
 		var ended error
 		if enough := set.HasWriteQuorum(containedIn(good)); enough {
-			h, ended = results.GetFor(ctx, c.HedgeDelay(set.Nodes))
+			h, ended = results.GetFor(ctx, g.peers.hedgeDelay(set.Nodes))
 		} else {
 			h, ended = results.Get(ctx)
 		}
@@ -77,8 +76,8 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results
 			continue
 		}
 
-		c.env.Debug("a voter has not answered", "node", h.node.Short(), "err", h.err)
-		bad, silent = append(bad, h.node), append(silent, c.Describe(h.node))
+		g.env.Debug("a voter has not answered", "node", h.node.Short(), "err", h.err)
+		bad, silent = append(bad, h.node), append(silent, g.docs.describe(h.node))
 		failed := containedIn(bad)
 		if left := func(id rt.NodeID) bool { return !failed(id) }; !set.HasWriteQuorum(left) {
 			return fmt.Errorf("%w: %s. No answer came from %s: switch on the nodes that are only off, and try again",
@@ -86,6 +85,13 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results
 		}
 	}
 	return nil
+}
+
+// gossipWithAll exchanges documents with all active members.
+func (g *gossiper) gossipWithAll(ctx context.Context) error {
+	all := g.docs.current().activeMembers()
+	answered, _ := g.callAll(ctx, all, g.fetchDocument)
+	return upgradeBlockedError(g.docs, "no answer", slices.DeleteFunc(all, containedIn(answered)))
 }
 
 // containedIn returns a predicate that reports whether a node is in list.

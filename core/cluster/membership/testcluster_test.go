@@ -239,13 +239,13 @@ func (tc *testCluster) found(replicas, zones int) {
 	params := layout.DefaultParams()
 	params.Replicas, params.MinZones = replicas, zones
 	m := tc.machines[0]
-	tc.must(m, func(ctx context.Context, c *Cluster) error { return c.Bootstrap(ctx, params, m.role()) })
+	tc.must(m, func(ctx context.Context, c *Cluster) error { return c.Joiner().Bootstrap(ctx, params, m.role()) })
 }
 
 func (tc *testCluster) token(m *machine) (token JoinToken) {
 	tc.t.Helper()
 	tc.must(m, func(ctx context.Context, c *Cluster) (err error) {
-		token, err = c.NewJoinToken(ctx)
+		token, err = c.Inviter().NewJoinToken(ctx)
 		return err
 	})
 	return token
@@ -255,7 +255,7 @@ func (tc *testCluster) token(m *machine) (token JoinToken) {
 func (tc *testCluster) join(m *machine, role layout.Role) {
 	tc.t.Helper()
 	token := tc.token(tc.machines[0])
-	tc.must(m, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, role) })
+	tc.must(m, func(ctx context.Context, c *Cluster) error { return c.Joiner().JoinWith(ctx, token, role) })
 }
 
 // form makes a cluster of n machines with n replicas, and waits for the layout.
@@ -270,11 +270,11 @@ func (tc *testCluster) form(n int) {
 
 // agree reports whether the first n machines have the same document, and no migration is going on.
 func (tc *testCluster) agree(n int) bool {
-	if doc := tc.machines[0].c.doc; doc.Stable < doc.NewestNumber() && !tc.stay {
+	if doc := tc.machines[0].c.docs.doc; doc.Stable < doc.NewestNumber() && !tc.stay {
 		return false
 	}
 	for _, m := range tc.machines[:n] {
-		if m.c.cache.digest != tc.machines[0].c.cache.digest {
+		if m.c.docs.cache.digest != tc.machines[0].c.docs.cache.digest {
 			return false
 		}
 	}

@@ -92,7 +92,7 @@ func (l FeatureLevel) CheckMinimum() error {
 
 // FeatureLevel returns the cluster's feature level, or 0 if this node belongs to no cluster. It takes no lock, so
 // it may be called inside a transaction.
-func (c *Cluster) FeatureLevel() FeatureLevel { return FeatureLevel(c.level.Load()) }
+func (c *Cluster) FeatureLevel() FeatureLevel { return c.docs.featureLevel() }
 
 // RequireFeatureLevel returns an error if the cluster's feature level is below level. Once it has succeeded, the
 // formats of that level may be stored and sent.
@@ -110,42 +110,55 @@ func (c *Cluster) RequireFeature(f feature.Feature) error {
 	return c.RequireFeatureLevel(FeatureLevel(f))
 }
 
+// Upgrader tracks which programs the members run, and raises the cluster's feature level. It is safe for concurrent
+// use.
+type Upgrader struct {
+	*localNode
+	gossip         *gossiper
+	updateDocument updateFunc
+	isGossipPeer   func(rt.NodeID) bool     // see Joiner.isGossipPeer
+	recordLevel    func(FeatureLevel) error // see Config.RecordLevel
+
+	lock     rt.Locker            // guards versions
+	versions map[rt.NodeID]string // program version of each member
+}
+
 // adoptPeerLevel durably raises this node's feature level to the one in a peer's message. The message may contain
 // data of that level, so it is processed only if adoptPeerLevel succeeds (invariant 10).
-func (c *Cluster) adoptPeerLevel(from rt.NodeID, announced uint16) error {
+func (u *Upgrader) adoptPeerLevel(from rt.NodeID, announced uint16) error {
 	level := FeatureLevel(announced)
 
 	// A joining node thus refuses a cluster that is too old during the handshake, before it has sent its request.
 	if err := level.CheckMinimum(); err != nil {
 		return err
 	}
-	err := level.CheckSupport(c.program.Level)
+	err := level.CheckSupport(u.program.Level)
 
 	// Only the messages of a join are exchanged with any other peer, and the response carries the level itself.
-	if err == nil && c.isGossipPeer(from) {
-		err = c.updateDocument(c.env.Background(), func(doc document, _ hlc.Stamp) (document, error) {
+	if err == nil && u.isGossipPeer(from) {
+		err = u.updateDocument(u.env.Background(), func(doc document, _ hlc.Stamp) (document, error) {
 			// One member's word must not lock out the nodes that are still serving with an older program. An
 			// unreachable node does not count, because it may have been upgraded since this node heard from it.
-			older := slices.DeleteFunc(c.membersBelowLevel(doc, level),
-				func(id rt.NodeID) bool { return !c.isReachable(id) })
-			return document{Level: level}, c.upgradeBlockedError("older", older)
+			older := slices.DeleteFunc(u.membersBelowLevel(doc, level),
+				func(id rt.NodeID) bool { return !u.isReachable(id) })
+			return document{Level: level}, upgradeBlockedError(u.docs, "older", older)
 		})
 	}
 	if err != nil {
-		c.env.Warn("refused a peer that uses a higher feature level", "peer", c.Describe(from), "err", err)
+		u.env.Warn("refused a peer that uses a higher feature level", "peer", u.docs.describe(from), "err", err)
 	}
 	return err
 }
 
 // prepareLevel must succeed before a document with a higher feature level is stored.
-func (c *Cluster) prepareLevel(level FeatureLevel) error {
-	if err := cmp.Or(level.CheckMinimum(), level.CheckSupport(c.program.Level)); err != nil {
+func (u *Upgrader) prepareLevel(level FeatureLevel) error {
+	if err := cmp.Or(level.CheckMinimum(), level.CheckSupport(u.program.Level)); err != nil {
 		return err
 	}
-	if c.recordLevel == nil {
+	if u.recordLevel == nil {
 		return nil
 	}
-	if err := c.recordLevel(level); err != nil {
+	if err := u.recordLevel(level); err != nil {
 		return fmt.Errorf("record feature level %d: %w", level, err)
 	}
 	return nil
@@ -155,15 +168,15 @@ func (c *Cluster) prepareLevel(level FeatureLevel) error {
 // comes from an old snapshot, or its node was stopped while it finished the upgrade. It cannot wait for a peer to
 // announce the level, because there may be none.
 func (c *Cluster) raiseToLevelMin() error {
-	if len(c.doc.ID) == 0 || c.doc.Level >= LevelMin {
+	if len(c.docs.doc.ID) == 0 || c.docs.doc.Level >= LevelMin {
 		return nil
 	}
-	if err := c.prepareLevel(LevelMin); err != nil {
+	if err := c.upgrader.prepareLevel(LevelMin); err != nil {
 		return fmt.Errorf("raise the feature level: %w", err)
 	}
-	c.doc.Level = LevelMin
-	c.cache = deriveState(c.doc, encodeDocument(c.doc), c.cache)
-	sealed, err := codec.Seal(kindDocument, 1, c.cache.raw)
+	c.docs.doc.Level = LevelMin
+	c.docs.cache = deriveState(c.docs.doc, encodeDocument(c.docs.doc), c.docs.cache)
+	sealed, err := codec.Seal(kindDocument, 1, c.docs.cache.raw)
 	if err != nil {
 		return err
 	}
@@ -172,28 +185,28 @@ func (c *Cluster) raiseToLevelMin() error {
 
 // recordProgramVersion records the program version that a member sent with its gossip. A version that is too long or
 // not printable is recorded as unknown.
-func (c *Cluster) recordProgramVersion(id rt.NodeID, version string) {
+func (u *Upgrader) recordProgramVersion(id rt.NodeID, version string) {
 	if len(version) > NameMax || strings.ContainsFunc(version, unicode.IsControl) {
 		version = ""
 	}
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.versions[id] = version
+	u.lock.Lock()
+	defer u.lock.Unlock()
+	u.versions[id] = version
 }
 
 // buildInfoOf returns the build that a node last reported, or nil if this node has not heard from it since
 // starting.
-func (c *Cluster) buildInfoOf(id rt.NodeID) *BuildInfo {
-	if id == c.env.Self() {
-		return &c.program
+func (u *Upgrader) buildInfoOf(id rt.NodeID) *BuildInfo {
+	if id == u.env.Self() {
+		return &u.program
 	}
-	level, ok := c.endpoint.FeatureLevel(id)
+	level, ok := u.endpoint.FeatureLevel(id)
 	if !ok {
 		return nil
 	}
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return &BuildInfo{Version: c.versions[id], Level: FeatureLevel(min(level, math.MaxUint16))}
+	u.lock.Lock()
+	defer u.lock.Unlock()
+	return &BuildInfo{Version: u.versions[id], Level: FeatureLevel(min(level, math.MaxUint16))}
 }
 
 // activeMembers returns the members that are not marked as lost.
@@ -202,18 +215,18 @@ func (d document) activeMembers() []rt.NodeID {
 }
 
 // membersBelowLevel returns the active members that are known not to support level.
-func (c *Cluster) membersBelowLevel(doc document, level FeatureLevel) []rt.NodeID {
+func (u *Upgrader) membersBelowLevel(doc document, level FeatureLevel) []rt.NodeID {
 	return slices.DeleteFunc(doc.activeMembers(), func(id rt.NodeID) bool {
-		p := c.buildInfoOf(id)
+		p := u.buildInfoOf(id)
 		return p == nil || p.Level >= level
 	})
 }
 
 // highestLevel returns the highest level that any active member is known to support, this node included.
-func (c *Cluster) highestLevel(doc document) FeatureLevel {
-	highest := c.program.Level
+func (u *Upgrader) highestLevel(doc document) FeatureLevel {
+	highest := u.program.Level
 	for _, id := range doc.activeMembers() {
-		if p := c.buildInfoOf(id); p != nil {
+		if p := u.buildInfoOf(id); p != nil {
 			highest = max(highest, p.Level)
 		}
 	}
@@ -225,41 +238,34 @@ func (c *Cluster) highestLevel(doc document) FeatureLevel {
 // connect to the cluster. It is idempotent.
 //
 // Errors: ErrNoCluster; ErrMixedVersions, naming the nodes, also if this node is the one that is older.
-func (c *Cluster) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {
-	if len(c.currentDocument().ID) == 0 {
+func (u *Upgrader) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {
+	if len(u.docs.current().ID) == 0 {
 		return 0, ErrNoCluster
 	}
-	if err := c.gossipWithAll(ctx); err != nil {
+	if err := u.gossip.gossipWithAll(ctx); err != nil {
 		return 0, err
 	}
-	err := c.updateDocument(ctx, func(doc document, _ hlc.Stamp) (document, error) {
-		return document{Level: c.program.Level}, c.upgradeBlockedError("older",
-			c.membersBelowLevel(doc, c.highestLevel(doc)))
+	err := u.updateDocument(ctx, func(doc document, _ hlc.Stamp) (document, error) {
+		return document{Level: u.program.Level}, upgradeBlockedError(u.docs, "older",
+			u.membersBelowLevel(doc, u.highestLevel(doc)))
 	})
 	if err != nil {
 		return 0, err
 	}
-	if err := c.gossipWithAll(ctx); err != nil {
+	if err := u.gossip.gossipWithAll(ctx); err != nil {
 		return 0, fmt.Errorf("the feature level is raised, but some nodes have not been notified yet: %w", err)
 	}
-	return c.program.Level, nil
-}
-
-// gossipWithAll exchanges documents with all active members.
-func (c *Cluster) gossipWithAll(ctx context.Context) error {
-	all := c.currentDocument().activeMembers()
-	answered, _ := c.callAll(ctx, all, c.FetchDocument)
-	return c.upgradeBlockedError("no answer", slices.DeleteFunc(all, containedIn(answered)))
+	return u.program.Level, nil
 }
 
 // upgradeBlockedError returns an error that names the nodes blocking an upgrade, or nil if there are none.
-func (c *Cluster) upgradeBlockedError(reason string, nodes []rt.NodeID) error {
+func upgradeBlockedError(docs *documentReplica, reason string, nodes []rt.NodeID) error {
 	if len(nodes) == 0 {
 		return nil
 	}
 	var names []string
 	for _, id := range nodes {
-		names = append(names, c.Describe(id))
+		names = append(names, docs.describe(id))
 	}
 	return fmt.Errorf("%w; %s: %s", ErrMixedVersions, reason, strings.Join(names, ", "))
 }

@@ -19,9 +19,9 @@ type unconfirmedClaims struct {
 // witnessQuorum returns the quorum set whose majority this node trusts about the removal of node, or about a
 // layout if node is zero. It consists of the voters other than this node and the ones unreachable for
 // lossTimeout. If that leaves none, it consists of all voters.
-func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet {
+func (f *gossipFilter) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet {
 	return ours.votersExcept(node).WithoutLostNodes(func(id rt.NodeID) bool {
-		return id == c.env.Self() || c.unreachableFor(id, lossTimeout)
+		return id == f.env.Self() || f.peers.unreachableFor(id, lossTimeout)
 	})
 }
 
@@ -36,7 +36,7 @@ func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet 
 //     peer is lying. A voter that has no other voter left to ask believes the peer.
 //
 // If a claim is unconfirmed, this node immediately gossips with the other voters.
-func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool,
+func (f *gossipFilter) confirmIrreversibleChanges(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool,
 	newLayout bool) {
 	claims := unconfirmedClaims{removed: map[rt.NodeID]bool{}}
 	if theirs.NewerThan(ours.Layouts) {
@@ -45,34 +45,34 @@ func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs docume
 	removed = map[rt.NodeID]bool{}
 	for id, m := range theirs.Members.All() {
 		if m.Removed {
-			removed[id] = ours.isRemoved(id) || c.hasConsented(from, id)
+			removed[id] = ours.isRemoved(id) || f.consents.hasConsented(from, id)
 			claims.removed[id] = !removed[id]
 		}
 	}
-	c.lock.Lock()
-	before := c.claims[from]
-	c.claims[from] = claims
-	all := maps.Clone(c.claims)
-	c.lock.Unlock()
+	f.lock.Lock()
+	before := f.claims[from]
+	f.claims[from] = claims
+	all := maps.Clone(f.claims)
+	f.lock.Unlock()
 
 	unconfirmed := false
 	for id := range theirs.Members.All() {
 		if claims.removed[id] {
-			removed[id] = c.isRemovalConfirmed(ours, id, all)
+			removed[id] = f.isRemovalConfirmed(ours, id, all)
 			if !removed[id] && !before.removed[id] {
 				unconfirmed = true
 			}
 		}
 	}
 	newLayout = claims.number > 0 &&
-		(c.isSafeSuccessor(ours, theirs.Layout, claims.layout) || c.isLayoutConfirmed(ours, from, all))
+		(f.isSafeSuccessor(ours, theirs.Layout, claims.layout) || f.isLayoutConfirmed(ours, from, all))
 	if claims.number > 0 && !newLayout && before.layout != claims.layout {
 		unconfirmed = true
 	}
 	if unconfirmed {
-		others := slices.DeleteFunc(slices.Clone(c.witnessQuorum(ours, rt.NodeID{}).Nodes),
+		others := slices.DeleteFunc(slices.Clone(f.witnessQuorum(ours, rt.NodeID{}).Nodes),
 			containedIn([]rt.NodeID{from}))
-		c.startGossip(others, false)
+		f.startGossip(others, false)
 	}
 	return removed, newLayout
 }
@@ -82,9 +82,9 @@ func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs docume
 //
 // A liar gains nothing from the exception. It could as well forge a successor that adds itself to the voters, and would
 // then be the only witness.
-func (c *Cluster) isLayoutConfirmed(ours document, from rt.NodeID, all map[rt.NodeID]unconfirmedClaims) bool {
-	quorum, claimed := c.witnessQuorum(ours, rt.NodeID{}), all[from]
-	isOnlyVoterLeft := slices.Contains(quorum.Nodes, c.env.Self()) && !slices.Contains(quorum.Nodes, from)
+func (f *gossipFilter) isLayoutConfirmed(ours document, from rt.NodeID, all map[rt.NodeID]unconfirmedClaims) bool {
+	quorum, claimed := f.witnessQuorum(ours, rt.NodeID{}), all[from]
+	isOnlyVoterLeft := slices.Contains(quorum.Nodes, f.env.Self()) && !slices.Contains(quorum.Nodes, from)
 	if isOnlyVoterLeft && !ours.progressOf(from).Lost {
 		return true
 	}
@@ -96,28 +96,28 @@ func (c *Cluster) isLayoutConfirmed(ours document, from rt.NodeID, all map[rt.No
 // isRemovalConfirmed reports whether a majority of the witnesses claims that node was removed. Because this
 // node is excluded, a single member can be a majority; its claim about a storage node is then subject to the
 // same limit as a request for consent.
-func (c *Cluster) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.NodeID]unconfirmedClaims) bool {
-	quorum := c.witnessQuorum(ours, node)
+func (f *gossipFilter) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.NodeID]unconfirmedClaims) bool {
+	quorum := f.witnessQuorum(ours, node)
 	witnesses := slices.DeleteFunc(slices.Clone(quorum.Nodes), func(id rt.NodeID) bool {
 		return !all[id].removed[node]
 	})
 	if len(witnesses) == 0 || !quorum.HasWriteQuorum(containedIn(witnesses)) {
 		return false
 	}
-	r := c.newRemovalRequest(witnesses[0], node)
-	return len(witnesses) > 1 || !r.Stores || c.grantRemovalRequest(r)
+	r := f.consents.newRemovalRequest(witnesses[0], node)
+	return len(witnesses) > 1 || !r.Stores || f.consents.grantRemovalRequest(r)
 }
 
 // isSafeSuccessor reports whether v directly follows the current version and either retains a majority of the
 // voters or was accepted by this node as a voter. A forged layout alone therefore cannot hand the cluster to
 // other nodes, unless all voters are lost.
-func (c *Cluster) isSafeSuccessor(ours document, v *layout.Version, hash layout.Hash) bool {
+func (f *gossipFilter) isSafeSuccessor(ours document, v *layout.Version, hash layout.Hash) bool {
 	if v.Number != ours.NewestNumber()+1 || v.Parent != ours.Layout.Hash() {
 		return false
 	}
 	if voters := ours.votersExcept(rt.NodeID{}); len(voters.Nodes) == 0 || voters.HasWriteQuorum(v.IsStorageNode) {
 		return true
 	}
-	accepted := c.acceptedVersion(ours)
+	accepted := f.acceptedVersion(ours)
 	return accepted != nil && accepted.Hash() == hash
 }

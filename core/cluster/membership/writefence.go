@@ -13,36 +13,41 @@ import (
 
 // writeFenceRecovery is the state of a replacement store's search for the layouts that the lost store knew.
 type writeFenceRecovery struct {
+	*localNode
+	layouts *LayoutChanger
+	guardOf func(*derivedState) migration.Guard
+
 	// validUpTo is the newest layout version under which the search need not be repeated. It changes only while
-	// Cluster.writeMu is held.
+	// docs.writeMu is held.
 	validUpTo atomic.Uint64
 	isRunning atomic.Bool
 }
 
-// loadWriteFence notes from the stored guard whether the search has ended before this start.
-func (c *Cluster) loadWriteFence(stored migration.Guard) {
-	isRecorded := c.doc.Level >= Level4 && c.incarnations.inDocument // older guards lack LacksWriteFence
+// loadWriteFence notes from the stored guard whether the search has ended before this start. inDocument reports
+// whether the document lists this node's store.
+func (r *writeFenceRecovery) loadWriteFence(stored migration.Guard, inDocument bool) {
+	isRecorded := r.docs.doc.Level >= Level4 && inDocument // older guards lack LacksWriteFence
 	if isRecorded && stored.Replacement && !stored.LacksWriteFence {
-		c.writeFence.validUpTo.Store(stored.Newest)
+		r.validUpTo.Store(stored.Newest)
 	}
 }
 
 // lacksWriteFence reports whether a store with the given guard still needs LearnChosenLayout.
-func (c *Cluster) lacksWriteFence(g migration.Guard) bool {
-	return g.Replacement && c.writeFence.validUpTo.Load() < g.Newest
+func (r *writeFenceRecovery) lacksWriteFence(g migration.Guard) bool {
+	return g.Replacement && r.validUpTo.Load() < g.Newest
 }
 
 // startWriteFenceRecovery runs LearnChosenLayout in the background if it is needed. A replacement store thus admits
 // writes long before it has copied its data, and also if it has nothing to copy.
-func (c *Cluster) startWriteFenceRecovery() {
-	_, cache := c.snapshot()
-	if !c.lacksWriteFence(c.guardOf(cache)) || !c.writeFence.isRunning.CompareAndSwap(false, true) {
+func (r *writeFenceRecovery) startWriteFenceRecovery() {
+	_, cache := r.docs.snapshot()
+	if !r.lacksWriteFence(r.guardOf(cache)) || !r.isRunning.CompareAndSwap(false, true) {
 		return
 	}
-	c.group.Go("cluster write fence", func(ctx context.Context) error {
-		defer c.writeFence.isRunning.Store(false)
-		if err := c.LearnChosenLayout(ctx); err != nil {
-			c.env.Debug("the layout of this node's new store is not confirmed yet", "err", err)
+	r.group.Go("cluster write fence", func(ctx context.Context) error {
+		defer r.isRunning.Store(false)
+		if err := r.learnChosenLayout(ctx); err != nil {
+			r.env.Debug("the layout of this node's new store is not confirmed yet", "err", err)
 		}
 		return nil
 	})
@@ -54,21 +59,26 @@ func (c *Cluster) startWriteFenceRecovery() {
 // Errors: ErrChanged; errors from Consensus and the store.
 // Round trips: usually 1, and none after a success.
 func (c *Cluster) LearnChosenLayout(ctx context.Context) error {
+	return c.writeFence.learnChosenLayout(ctx)
+}
+
+// learnChosenLayout implements Cluster.LearnChosenLayout.
+func (r *writeFenceRecovery) learnChosenLayout(ctx context.Context) error {
 	for {
-		_, cache := c.snapshot()
-		if !c.lacksWriteFence(c.guardOf(cache)) {
+		_, cache := r.docs.snapshot()
+		if !r.lacksWriteFence(r.guardOf(cache)) {
 			return nil
 		}
 
-		proposal, isCertain, err := c.pollNextLayout(ctx, cache.Global)
+		proposal, isCertain, err := r.layouts.pollNextLayout(ctx, cache.Global)
 		switch {
 		case err != nil:
 		case proposal != nil:
-			err = c.completeProposal(ctx, proposal, cache.NewestNumber())
+			err = r.layouts.completeProposal(ctx, proposal, cache.NewestNumber())
 		case isCertain:
-			err = c.confirmWriteFence(ctx, math.MaxUint64)
+			err = r.confirmWriteFence(ctx, math.MaxUint64)
 		default: // the voters of a newer version may know more
-			err = c.confirmWriteFence(ctx, cache.NewestNumber())
+			err = r.confirmWriteFence(ctx, cache.NewestNumber())
 		}
 		if err != nil {
 			return err
@@ -78,14 +88,14 @@ func (c *Cluster) LearnChosenLayout(ctx context.Context) error {
 
 // pollNextLayout asks the other voters for a proposal for the successor of the newest version. Either live set will do:
 // if a read quorum of the older one answers, the migration has not ended, and so no successor was chosen.
-func (c *Cluster) pollNextLayout(ctx context.Context, view migration.View) (proposal []byte, isCertain bool,
+func (l *LayoutChanger) pollNextLayout(ctx context.Context, view migration.View) (proposal []byte, isCertain bool,
 	failures error) {
 	for _, set := range view.Live {
-		if set.Version < view.Layout && len(set.Nodes) == 1 && set.Nodes[0] == c.env.Self() {
+		if set.Version < view.Layout && len(set.Nodes) == 1 && set.Nodes[0] == l.env.Self() {
 			continue
 		}
 		plan := migration.Plan{Newest: view.Layout, Anchor: set.Version, Step: view.Step}
-		proposal, isCertain, err := c.agreement.PollVoters(ctx, layoutRegisterKey(view.Layout+1), set, plan)
+		proposal, isCertain, err := l.agreement.PollVoters(ctx, layoutRegisterKey(view.Layout+1), set, plan)
 		if err == nil {
 			return proposal, isCertain, nil
 		}
@@ -95,7 +105,7 @@ func (c *Cluster) pollNextLayout(ctx context.Context, view migration.View) (prop
 }
 
 // completeProposal decides and installs the successor of the version newest, for which a voter has accepted proposal.
-func (c *Cluster) completeProposal(ctx context.Context, proposal []byte, newest uint64) error {
+func (l *LayoutChanger) completeProposal(ctx context.Context, proposal []byte, newest uint64) error {
 	version, err := layout.OpenVersion(proposal)
 	if err != nil {
 		return err
@@ -103,28 +113,28 @@ func (c *Cluster) completeProposal(ctx context.Context, proposal []byte, newest 
 	if version.Number != newest+1 {
 		return ErrUnsuitable
 	}
-	_, err = c.decideAndInstall(ctx, version)
-	if err == nil && c.LayoutNumber() == newest {
+	_, err = l.decideAndInstall(ctx, version)
+	if err == nil && l.docs.current().NewestNumber() == newest {
 		return ErrChanged
 	}
 	return err
 }
 
 // confirmWriteFence lets the store admit writes while its newest version is at most upTo.
-func (c *Cluster) confirmWriteFence(ctx context.Context, upTo uint64) error {
-	if err := c.writeMu.Lock(ctx); err != nil {
+func (r *writeFenceRecovery) confirmWriteFence(ctx context.Context, upTo uint64) error {
+	if err := r.docs.writeMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.writeMu.Unlock()
+	defer r.docs.writeMu.Unlock()
 
-	_, cache := c.snapshot()
-	if guard := c.guardOf(cache); guard.LacksWriteFence && guard.Newest <= upTo {
+	_, cache := r.docs.snapshot()
+	if guard := r.guardOf(cache); guard.LacksWriteFence && guard.Newest <= upTo {
 		guard.LacksWriteFence = false
-		err := c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
+		err := r.store.Update(r.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
 		if err != nil {
 			return err
 		}
 	}
-	c.writeFence.validUpTo.Store(max(upTo, c.writeFence.validUpTo.Load()))
+	r.validUpTo.Store(max(upTo, r.validUpTo.Load()))
 	return nil
 }

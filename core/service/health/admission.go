@@ -102,7 +102,7 @@ func (m *Monitor) CheckRowFits(pk []byte) error {
 	set := view.ReadSet()
 	var full []string
 	for _, node := range set.Nodes {
-		if m.Cluster.DiskStateOf(node).Full() {
+		if m.Cluster.Disks().DiskStateOf(node).Full() {
 			full = append(full, m.Cluster.Describe(node))
 		}
 	}
@@ -121,7 +121,7 @@ func (m *Monitor) CheckContentFits(pk []byte) error {
 		return nil
 	}
 	view, err := m.Cluster.View(layout.PrefixOf(pk))
-	hasSpace := func(node rt.NodeID) bool { return !m.Cluster.DiskStateOf(node).Full() }
+	hasSpace := func(node rt.NodeID) bool { return !m.Cluster.Disks().DiskStateOf(node).Full() }
 	if err == nil && slices.ContainsFunc(view.ReadSet().Nodes, hasSpace) {
 		return full
 	}

@@ -176,7 +176,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context, g *rt.Group) error {
 		stats, layouts := m.KV.Stats(), m.Cluster.Layouts()
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limiter.updateLimit(layouts))
-		m.Cluster.SetSpaceState(m.spaceState())
+		m.Cluster.Disks().SetSpaceState(m.spaceState())
 		m.measureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)
 		m.startTransferTests(g)

@@ -145,7 +145,7 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 // retired for them.
 func (m *Migrator) partitionsToCopy() (all []partitionToCopy) {
 	routing, members := m.Cluster.Routing(), m.Cluster.DataHolders()
-	skipsCopies := m.Cluster.DiskStateOf(m.Env.Self())&membership.NoRoomForRows != 0 && !m.pending.Lost &&
+	skipsCopies := m.Cluster.Disks().DiskStateOf(m.Env.Self())&membership.NoRoomForRows != 0 && !m.pending.Lost &&
 		m.pending.Version == routing.NewestNumber()
 	add := func(p partition, v migration.View, transfer layout.Transfer) {
 		s, ok := m.pending.SyncTargetFor(m.Env.Self(), v)

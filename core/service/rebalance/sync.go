@@ -114,7 +114,7 @@ func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.
 		return m.markSynced(ctx, pending.Version)
 	}
 
-	if unheard := m.Cluster.UnheardMembers(); len(unheard) > 0 {
+	if unheard := m.Cluster.RollbackDetector().UnheardMembers(); len(unheard) > 0 {
 		return fmt.Errorf("this store was restored, and %s may know a newer layout: bring the node online or, if it "+
 			"is permanently lost, run granary node accept-loss %s", m.Cluster.Describe(unheard[0]), unheard[0].Short())
 	}

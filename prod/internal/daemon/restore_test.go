@@ -26,7 +26,8 @@ func TestMailDuringRestore(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
 	defer cancel()
 	params.Replicas = 1
-	err := d.node.Cluster().BootstrapFromBackup(ctx, params, layout.Role{Zone: "a", Capacity: 1 << 40}, "run", "")
+	role := layout.Role{Zone: "a", Capacity: 1 << 40}
+	err := d.node.Cluster().Joiner().BootstrapFromBackup(ctx, params, role, "run", "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -235,7 +235,7 @@ func TestRollbackOnlyWhenDetectable(t *testing.T) {
 			t.Parallel()
 			w := formed(t)
 			a := w.Machines[0]
-			before := a.Node.Cluster().Heartbeat().Store
+			before := a.Node.Cluster().RollbackDetector().Heartbeat().Store
 			var plan []fault.Event
 			for _, line := range append([]string{"0s set-back a1 for 3s"}, tt.with...) {
 				e, err := fault.Parse(line)
@@ -260,7 +260,8 @@ func TestRollbackOnlyWhenDetectable(t *testing.T) {
 			if !a.RollbackChecked() || !a.InSync() {
 				t.Fatal("the machine does not work")
 			}
-			if other := !bytes.Equal(a.Node.Cluster().Heartbeat().Store, before); other != tt.happens {
+			after := a.Node.Cluster().RollbackDetector().Heartbeat().Store
+			if other := !bytes.Equal(after, before); other != tt.happens {
 				t.Errorf("it has another store: %v", other)
 			}
 		})

@@ -108,7 +108,7 @@ func (s *simulation) runClients(ctx context.Context) error {
 }
 
 func issueJoinToken(ctx context.Context, c *membership.Cluster) error {
-	_, err := c.NewJoinToken(ctx)
+	_, err := c.Inviter().NewJoinToken(ctx)
 	return err
 }
 

@@ -214,7 +214,7 @@ func (s *simulation) replaceNode() error {
 	m.ID = net.NodeIDOf(m.Identity)
 	s.w.Boot(m)
 	remove := func(ctx context.Context, c *membership.Cluster) error {
-		_, err := c.RemoveNow(ctx, old)
+		_, err := c.Remover().RemoveNow(ctx, old)
 		return err
 	}
 	err := s.w.Do(stepTimeout, func(ctx context.Context) error {

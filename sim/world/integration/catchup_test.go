@@ -134,7 +134,7 @@ func TestReplacementLearnsChosenLayout(t *testing.T) {
 
 		w.Env.Go("apply", func() {
 			_ = w.WithCluster(w.Env.Background(), lost, func(ctx context.Context, c *membership.Cluster) error {
-				_, err := c.ApplyStaged(ctx)
+				_, err := c.LayoutChanger().ApplyStaged(ctx)
 				return err
 			})
 		})

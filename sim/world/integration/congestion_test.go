@@ -274,7 +274,7 @@ func TestOneCongestedReplicaDelaysNothing(t *testing.T) {
 			p.Warnings.Add(health.Warning{Kind: warning.MetadataDiskSlow, Title: "the metadata disk is the bottleneck"})
 		}
 	}
-	slow.Node.Cluster().SetDiskState(slow.Node.Env().Self(), membership.MetadataSlow)
+	slow.Node.Cluster().Disks().SetDiskState(slow.Node.Env().Self(), membership.MetadataSlow)
 	w.mustRun(t, 3*time.Second)
 	for _, query := range []string{"", "&probe"} {
 		if s, _ := c.timeStatus(query); !s.Warnings.HasKind(warning.MetadataDiskSlow) {

@@ -101,7 +101,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		w.Boot(b)
 		w.mustRun(t, 15*time.Second)
 		c.ok(w.operateOnLayout(late, func(ctx context.Context, cl *membership.Cluster) error {
-			return cl.StageRevert(ctx, 0)
+			return cl.LayoutChanger().StageRevert(ctx, 0)
 		}))
 		if detected := w.Sched.RareStateCounts()["a store was set back"] > 0; detected != rolledBack {
 			t.Errorf("rolled back: %v; detected: %v", rolledBack, detected)

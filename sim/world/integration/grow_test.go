@@ -76,7 +76,7 @@ func newSingleNode(t *testing.T, seed uint64, mutants ...string) (*testWorld, *b
 	params.Replicas = 1
 	w.runAsClient(t, func(ctx context.Context) error {
 		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
-			return c.Bootstrap(ctx, params, w.InitialRole(first))
+			return c.Joiner().Bootstrap(ctx, params, w.InitialRole(first))
 		})
 	})
 	w.mustRun(t, 5*time.Second)
@@ -141,7 +141,7 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 	w.mustRun(t, time.Second)
 	w.runAsClient(t, func(ctx context.Context) error {
 		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
-			return c.Bootstrap(ctx, params, w.InitialRole(first))
+			return c.Joiner().Bootstrap(ctx, params, w.InitialRole(first))
 		})
 	})
 	for _, m := range w.Machines[1:] {

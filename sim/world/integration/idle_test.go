@@ -234,7 +234,7 @@ func TestIdleNodeKeepsItsClocksInACrash(t *testing.T) {
 			stamp, err = m.Node.Clock().Now(ctx)
 			return err
 		}))
-		compliance, age := m.Node.Cluster().ComplianceTime(), m.Node.Tables().LeaseAge()
+		compliance, age := m.Node.Cluster().Clocks().ComplianceTime(), m.Node.Tables().LeaseAge()
 		w.Crash(m)
 		w.mustRun(t, time.Millisecond)
 		w.Boot(m)
@@ -244,7 +244,7 @@ func TestIdleNodeKeepsItsClocksInACrash(t *testing.T) {
 			t.Errorf("after %v: issued %v, but the durable ceiling is %v", idle, stamp, ceiling)
 		}
 		// Catching up after the previous crash may have added a few seconds that are not yet persisted.
-		if lost := compliance - m.Node.Cluster().ComplianceTime(); lost < 0 || lost > 70*time.Second {
+		if lost := compliance - m.Node.Cluster().Clocks().ComplianceTime(); lost < 0 || lost > 70*time.Second {
 			t.Errorf("after %v: the compliance clock lost %v", idle, lost)
 		}
 		// Within a minute of a start, the record is the one that was written before the first lease.

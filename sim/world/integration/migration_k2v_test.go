@@ -183,7 +183,7 @@ func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 			w.Env.Go("apply", func() {
 				if err := w.WithCluster(w.Env.Background(), operator, func(ctx context.Context,
 					c *membership.Cluster) error {
-					_, err := c.ApplyStaged(ctx)
+					_, err := c.LayoutChanger().ApplyStaged(ctx)
 					return err
 				}); err != nil {
 					t.Error(err)

@@ -55,9 +55,9 @@ func (w *testWorld) operateOnLayout(m *world.Machine, f func(context.Context, *m
 func (w *testWorld) stage(at, m *world.Machine, capacity int64) error {
 	return w.operateOnLayout(at, func(ctx context.Context, c *membership.Cluster) error {
 		if capacity < 0 {
-			return c.StageRoleRemoval(ctx, m.ID)
+			return c.LayoutChanger().StageRoleRemoval(ctx, m.ID)
 		}
-		return c.StageRole(ctx, layout.Role{
+		return c.LayoutChanger().StageRole(ctx, layout.Role{
 			Node:     m.ID,
 			Zone:     layout.ZoneName(m.Zone),
 			Capacity: uint64(capacity),
@@ -68,7 +68,7 @@ func (w *testWorld) stage(at, m *world.Machine, capacity int64) error {
 // apply applies the staged layout.
 func (w *testWorld) apply(at *world.Machine) error {
 	return w.operateOnLayout(at, func(ctx context.Context, c *membership.Cluster) error {
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	})
 }

@@ -123,7 +123,7 @@ func TestJoinBehindNAT(t *testing.T) {
 	token, _ := membership.ParseToken(invite(4))
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.WithCluster(ctx, w.Machines[3], func(ctx context.Context, cl *membership.Cluster) error {
-			return cl.JoinWith(ctx, token, w.InitialRole(w.Machines[3]))
+			return cl.Joiner().JoinWith(ctx, token, w.InitialRole(w.Machines[3]))
 		})
 	})
 	if !errors.Is(err, membership.ErrInviterUnreachable) {

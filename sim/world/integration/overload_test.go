@@ -87,7 +87,7 @@ func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
 		t.Fatal(err)
 	}
 	apply := func(ctx context.Context, c *membership.Cluster) error {
-		_, err := c.ApplyStaged(ctx)
+		_, err := c.LayoutChanger().ApplyStaged(ctx)
 		return err
 	}
 	w.Env.Go("operator", func() {

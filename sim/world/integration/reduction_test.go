@@ -29,7 +29,7 @@ func TestReductionKeepsLastIntactCopy(t *testing.T) {
 
 		before := remaining.Node.Cluster().LayoutNumber()
 		c.ok(w.operateOnLayout(remaining, func(ctx context.Context, c *membership.Cluster) error {
-			return c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.MinZones = 1, 1 })
+			return c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Replicas, p.MinZones = 1, 1 })
 		}))
 		for _, m := range leaving {
 			c.ok(w.stage(remaining, m, -1))
@@ -66,7 +66,7 @@ func TestReviewResumesAfterRestart(t *testing.T) {
 	}
 
 	c.ok(w.operateOnLayout(remaining, func(ctx context.Context, c *membership.Cluster) error {
-		return c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.MinZones = 1, 1 })
+		return c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Replicas, p.MinZones = 1, 1 })
 	}))
 	for _, m := range w.Machines[1:] {
 		c.ok(w.stage(remaining, m, -1))

@@ -120,7 +120,7 @@ func TestRestoredNodeOutlivesItsOnlyWitness(t *testing.T) {
 	params := layout.DefaultParams()
 	params.Replicas = 2
 	if err := w.operateOnLayout(first, func(ctx context.Context, c *membership.Cluster) error {
-		return c.Bootstrap(ctx, params, w.InitialRole(first))
+		return c.Joiner().Bootstrap(ctx, params, w.InitialRole(first))
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestRestoredNodeOutlivesItsOnlyWitness(t *testing.T) {
 	w.mustSettle(t, 1)
 	m.put(1, 1)
 	m.ok(w.operateOnLayout(first, func(ctx context.Context, c *membership.Cluster) error {
-		return c.RemoveEmptyMember(ctx, replaced.ID)
+		return c.Remover().RemoveEmptyMember(ctx, replaced.ID)
 	}))
 	w.Destroy(replaced)
 

@@ -100,7 +100,7 @@ func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
 		t.Errorf("its status says %v", off)
 	}
 	for _, m := range w.Machines[:3] {
-		if off := m.Node.Cluster().ClockOffset(); off > time.Second || off < -time.Second {
+		if off := m.Node.Cluster().Clocks().ClockOffset(); off > time.Second || off < -time.Second {
 			t.Errorf("%s thinks that it is off by %v", m.Name, off)
 		}
 	}

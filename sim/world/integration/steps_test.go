@@ -173,7 +173,7 @@ func TestChosenLayoutSurvivesProposerCrash(t *testing.T) {
 	}
 	w.Env.Go("apply", func() {
 		_ = w.WithCluster(w.Env.Background(), operator, func(ctx context.Context, c *membership.Cluster) error {
-			_, err := c.ApplyStaged(ctx)
+			_, err := c.LayoutChanger().ApplyStaged(ctx)
 			return err
 		})
 	})

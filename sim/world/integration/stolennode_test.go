@@ -40,7 +40,7 @@ func newStolenNodeCluster(t *testing.T, seed uint64) *stolenNodeCluster {
 // removeNow removes the thief, as an operator at machine at does.
 func (s *stolenNodeCluster) removeNow(at *world.Machine) (r membership.RemovalResult, err error) {
 	err = s.operateOnLayout(at, func(ctx context.Context, c *membership.Cluster) (err error) {
-		r, err = c.RemoveNow(ctx, s.thief.ID)
+		r, err = c.Remover().RemoveNow(ctx, s.thief.ID)
 		return err
 	})
 	return r, err

@@ -75,7 +75,7 @@ func TestNewNodesJoinOnceQuorumIsBack(t *testing.T) {
 		added := w.Machines[3:]
 		c := &client{t: t, w: w}
 		c.ok(w.operateOnLayout(first, func(ctx context.Context, cluster *membership.Cluster) error {
-			return cluster.Bootstrap(ctx, layout.DefaultParams(), w.InitialRole(first))
+			return cluster.Joiner().Bootstrap(ctx, layout.DefaultParams(), w.InitialRole(first))
 		}))
 		for _, m := range absent {
 			w.joinWithInitialRole(t, m)

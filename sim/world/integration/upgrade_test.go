@@ -145,7 +145,7 @@ func (w *testWorld) restartWith(t *testing.T, m *world.Machine, p membership.Bui
 
 func (w *testWorld) finishUpgrade() error {
 	return w.operateOnLayout(w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
-		_, err := c.FinishUpgrade(ctx)
+		_, err := c.Upgrader().FinishUpgrade(ctx)
 		return err
 	})
 }

@@ -345,7 +345,7 @@ func TestVerifyAfterFailedWrite(t *testing.T) {
 	c.store("filler", 1_040_000)
 	w.mustRun(t, 5*time.Second)
 	for _, m := range w.Machines[:2] { // a1 sends the write only if it does not know that two replicas are full
-		w.Machines[0].Node.Cluster().SetDiskState(m.ID, 0)
+		w.Machines[0].Node.Cluster().Disks().SetDiskState(m.ID, 0)
 	}
 	c.do("PUT", "/photos/k", []byte("only c1 has room"))
 	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 3 in 3, 1 with 2 in 2",

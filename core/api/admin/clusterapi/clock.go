@@ -24,6 +24,6 @@ func (h *Handler) ConfirmDate(r route.Request, in DateConfirmation) (ConfirmedDa
 	if err != nil {
 		return ConfirmedDate{}, route.BadRequest("the date %.40q is not of the form YYYY-MM-DD", in.Date)
 	}
-	now, err := h.Cluster.ConfirmDate(r.Ctx, day)
+	now, err := h.Cluster.Clocks().ConfirmDate(r.Ctx, day)
 	return ConfirmedDate{now}, err
 }

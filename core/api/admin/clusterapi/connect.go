@@ -26,7 +26,7 @@ type ConnectResult struct {
 // ConnectNode serves POST /v1/nodes/{node}/connect.
 func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult, error) {
 	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
-	connect := h.Cluster.ConnectAt
+	connect := h.Cluster.Joiner().ConnectAt
 	if err != nil {
 		id, isFullID := rt.ParseNodeID(r.HTTP.PathValue("node"))
 		if !isFullID {
@@ -44,7 +44,7 @@ func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult
 			}
 		}
 		n.ID = id
-		connect = h.Cluster.ConnectToNewMember
+		connect = h.Cluster.Joiner().ConnectToNewMember
 	}
 	advertised, err := connect(r.Ctx, n.ID, in.Address)
 

@@ -37,9 +37,9 @@ func (h *Handler) InviteNode(r route.Request, in InviteNodeRequest) (JoinToken, 
 	var t membership.JoinToken
 	err := h.Delays.RunProtected(r, op, func() (err error) {
 		if in.At != "" {
-			t, err = h.Cluster.NewJoinTokenAt(r.Ctx, in.At)
+			t, err = h.Cluster.Inviter().NewJoinTokenAt(r.Ctx, in.At)
 		} else {
-			t, err = h.Cluster.NewJoinToken(r.Ctx)
+			t, err = h.Cluster.Inviter().NewJoinToken(r.Ctx)
 		}
 		return err
 	})
@@ -119,7 +119,7 @@ func (h *Handler) InitCluster(r route.Request, in InitRequest) (statusapi.Status
 
 func (h *Handler) bootstrap(r route.Request, params layout.Params, role layout.Role, from *BackupOrigin) error {
 	if from == nil {
-		return h.Cluster.Bootstrap(r.Ctx, params, role)
+		return h.Cluster.Joiner().Bootstrap(r.Ctx, params, role)
 	}
 	clusters := from.Clusters[:min(len(from.Clusters), predecessorsMax)]
 	for _, id := range append([]string{from.Run}, clusters...) {
@@ -128,7 +128,7 @@ func (h *Handler) bootstrap(r route.Request, params layout.Params, role layout.R
 		}
 	}
 
-	err := h.Cluster.BootstrapFromBackup(r.Ctx, params, role, from.Run, strings.Join(clusters, " "))
+	err := h.Cluster.Joiner().BootstrapFromBackup(r.Ctx, params, role, from.Run, strings.Join(clusters, " "))
 	if errors.Is(err, membership.ErrRestoring) { // the first attempt may have ended before it saved the settings
 		_, failed := h.finishJoin(r)
 		return cmp.Or(failed, err)
@@ -168,7 +168,7 @@ func (h *Handler) JoinCluster(r route.Request, in JoinRequest) (statusapi.Status
 	if err != nil {
 		return statusapi.Status{}, err
 	}
-	if err := h.Cluster.JoinWith(r.Ctx, token, role); err != nil {
+	if err := h.Cluster.Joiner().JoinWith(r.Ctx, token, role); err != nil {
 		return statusapi.Status{}, err
 	}
 	h.Env.Info("joined a cluster", "through", token.Addr, "zone", role.Zone)

@@ -41,7 +41,7 @@ func (h *Handler) RemoveNode(r route.Request, _ route.NoBody) (route.EmptyRespon
 		if err := h.checkBlocksHandedOver(r, n); err != nil {
 			return err
 		}
-		return h.Cluster.RemoveEmptyMember(r.Ctx, n.ID)
+		return h.Cluster.Remover().RemoveEmptyMember(r.Ctx, n.ID)
 	})
 }
 
@@ -77,7 +77,7 @@ func (h *Handler) RemoveNodeNow(r route.Request, _ route.NoBody) (RemovalResult,
 
 	var removal membership.RemovalResult
 	err = h.Delays.RunProtected(r, protectedNodeOperation("remove node %s with its copies", n), func() (err error) {
-		removal, err = h.Cluster.RemoveNow(r.Ctx, n.ID)
+		removal, err = h.Cluster.Remover().RemoveNow(r.Ctx, n.ID)
 		return err
 	})
 	if err != nil {

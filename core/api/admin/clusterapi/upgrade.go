@@ -11,6 +11,6 @@ type UpgradeResult struct {
 // FinishUpgrade serves POST /v1/upgrade/finish.
 func (h *Handler) FinishUpgrade(r route.Request, _ route.NoBody) (UpgradeResult, error) {
 	from := h.Cluster.Status().Level
-	to, err := h.Cluster.FinishUpgrade(r.Ctx)
+	to, err := h.Cluster.Upgrader().FinishUpgrade(r.Ctx)
 	return UpgradeResult{uint32(from), uint32(to)}, err
 }

@@ -106,7 +106,7 @@ func (h *Handler) StageRole(r route.Request, in AssignRoleRequest) (Layout, erro
 	}
 
 	role := layout.Role{Node: n.ID, Zone: layout.NormalizeZoneName(in.Zone), Capacity: in.Capacity, Tags: in.Tags}
-	if err := h.Cluster.StageRole(r.Ctx, role); err != nil {
+	if err := h.Cluster.LayoutChanger().StageRole(r.Ctx, role); err != nil {
 		return Layout{}, err
 	}
 	return h.GetLayout(r, nil)
@@ -122,7 +122,7 @@ func (h *Handler) StageRoleRemoval(r route.Request, in RetireRequest) (Layout, e
 	if err != nil {
 		return Layout{}, err
 	}
-	if err := h.Cluster.StageRoleRemoval(r.Ctx, n.ID); err != nil {
+	if err := h.Cluster.LayoutChanger().StageRoleRemoval(r.Ctx, n.ID); err != nil {
 		return Layout{}, err
 	}
 	return h.GetLayout(r, nil)
@@ -141,7 +141,7 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 	}
 
 	var invalid error
-	err = h.Cluster.StageParams(r.Ctx, func(p *layout.Params) {
+	err = h.Cluster.LayoutChanger().StageParams(r.Ctx, func(p *layout.Params) {
 		var next layout.Params
 		// The first layout is applied automatically, so nobody could confirm the risks of its code.
 		next, invalid = in.ApplyTo(*p)
@@ -182,7 +182,7 @@ func (h *Handler) StageRevert(r route.Request, in RevertRequest) (Layout, error)
 	if _, err := h.statusForStaging(r); err != nil {
 		return Layout{}, err
 	}
-	if err := h.Cluster.StageRevert(r.Ctx, in.To); err != nil {
+	if err := h.Cluster.LayoutChanger().StageRevert(r.Ctx, in.To); err != nil {
 		return Layout{}, err
 	}
 	return h.GetLayout(r, nil)

@@ -279,7 +279,7 @@ func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanat
 // applyProtectedLayout applies a layout. Unless it keeps the same storage nodes and redundancy (see
 // preservesRedundancy), it must first pass the object lock waiting period.
 func (h *Handler) applyProtectedLayout(r route.Request, c membership.Status, next *layout.Version) error {
-	adopt := func() error { return h.Cluster.ApplyVersion(r.Ctx, next) }
+	adopt := func() error { return h.Cluster.LayoutChanger().ApplyVersion(r.Ctx, next) }
 	if c.Layout == nil || preservesRedundancy(c.Layout, next) {
 		return adopt()
 	}

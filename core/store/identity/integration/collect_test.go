@@ -87,7 +87,7 @@ func TestCollectionWaitsForEveryMember(t *testing.T) {
 			return err
 		}
 		w.must(0, func(ctx context.Context, _ *identity.Store) error {
-			_, err := w.Machines[0].Node.Cluster().RemoveNow(ctx, w.Machines[gateway].ID)
+			_, err := w.Machines[0].Node.Cluster().Remover().RemoveNow(ctx, w.Machines[gateway].ID)
 			return err
 		})
 		w.run(3 * collectionTime)

@@ -199,12 +199,12 @@ func TestFullDiskIsReportedToPeers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	for _, d := range ds[:2] {
-		for d.node.Cluster().DiskStateOf(ds[2].env.Self()) != membership.DisksFull|membership.NoRoomForRows {
+		for d.node.Cluster().Disks().DiskStateOf(ds[2].env.Self()) != membership.DisksFull|membership.NoRoomForRows {
 			if d.env.Sleep(ctx, 10*time.Millisecond) != nil {
 				t.Fatal("no other node shows the full disk")
 			}
 		}
-		if s := d.node.Cluster().DiskStateOf(d.env.Self()); s != 0 {
+		if s := d.node.Cluster().Disks().DiskStateOf(d.env.Self()); s != 0 {
 			t.Errorf("its own disks: %d", s)
 		}
 	}

@@ -349,10 +349,10 @@ func TestEncryptionOfCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := start(t, last)
-	token, err := ds[1].node.Cluster().NewJoinToken(ctx)
+	token, err := ds[1].node.Cluster().Inviter().NewJoinToken(ctx)
 	if err == nil {
 		role := layout.Role{Node: d.env.Self(), Zone: "a", Capacity: 1 << 40}
-		err = d.node.Cluster().JoinWith(ctx, token, role)
+		err = d.node.Cluster().Joiner().JoinWith(ctx, token, role)
 	}
 	if err != nil {
 		t.Fatal(err)

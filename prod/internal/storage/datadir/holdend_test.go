@@ -27,7 +27,7 @@ func startNodePair(t *testing.T, replicas int) *nodePair {
 
 	params := layout.DefaultParams()
 	params.Replicas = replicas
-	mustSucceed(t, p.a.node.Cluster().Bootstrap(ctx, params, roleOfA))
+	mustSucceed(t, p.a.node.Cluster().Joiner().Bootstrap(ctx, params, roleOfA))
 	if replicas == 1 {
 		mustSucceed(t, provision.CreateCluster(ctx, p.a.node.Cluster(), roleOfA))
 	}
@@ -37,8 +37,8 @@ func startNodePair(t *testing.T, replicas int) *nodePair {
 }
 
 func (p *nodePair) join(joiner, member *testNode, role layout.Role) {
-	token, err := member.node.Cluster().NewJoinToken(p.ctx)
-	mustSucceed(p.T, err, joiner.node.Cluster().JoinWith(p.ctx, token, role))
+	token, err := member.node.Cluster().Inviter().NewJoinToken(p.ctx)
+	mustSucceed(p.T, err, joiner.node.Cluster().Joiner().JoinWith(p.ctx, token, role))
 }
 
 // readSummary uses the recorder of a running node, whose own loop uses it too.
@@ -97,8 +97,8 @@ func TestHoldEndsOnlyIfReplicasHadTheData(t *testing.T) {
 		"restore before the second replica has its copy": {1, func(p *nodePair) {
 			cluster := p.a.node.Cluster()
 			mustSucceed(p.T, p.b.StopWithShortTimeout(),
-				cluster.StageParams(p.ctx, func(params *layout.Params) { params.Replicas = 2 }))
-			_, err := cluster.ApplyStaged(p.ctx)
+				cluster.LayoutChanger().StageParams(p.ctx, func(params *layout.Params) { params.Replicas = 2 }))
+			_, err := cluster.LayoutChanger().ApplyStaged(p.ctx)
 			mustSucceed(p.T, err)
 			p.restoreAndStart(p.snapshotAndStop())
 
@@ -106,7 +106,7 @@ func TestHoldEndsOnlyIfReplicasHadTheData(t *testing.T) {
 			p.b = start(p.T, p.b.opts)
 			mustSucceed(p.T, p.b.node.Cluster().AnnounceSelf(p.ctx))
 			addr, _ := p.b.node.Cluster().MemberAddr(p.b.env.Self())
-			_, err = p.a.node.Cluster().ConnectAt(p.ctx, p.b.env.Self(), addr)
+			_, err = p.a.node.Cluster().Joiner().ConnectAt(p.ctx, p.b.env.Self(), addr)
 			mustSucceed(p.T, err)
 		}, true},
 		"restore into a former cluster": {2, func(p *nodePair) {

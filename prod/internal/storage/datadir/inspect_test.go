@@ -347,8 +347,9 @@ func TestAdviceForReplica(t *testing.T) {
 	mustSucceed(t, err)
 
 	d = start(t, d.opts)
-	token, err := ds[1].node.Cluster().NewJoinToken(t.Context())
-	mustSucceed(t, err, d.node.Cluster().JoinWith(t.Context(), token, layout.Role{Zone: "a", Capacity: 1 << 40}))
+	token, err := ds[1].node.Cluster().Inviter().NewJoinToken(t.Context())
+	role := layout.Role{Zone: "a", Capacity: 1 << 40}
+	mustSucceed(t, err, d.node.Cluster().Joiner().JoinWith(t.Context(), token, role))
 	summary, err := d.readSummary()
 	mustSucceed(t, err)
 	d.watchMu.Lock()

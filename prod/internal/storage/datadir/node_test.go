@@ -119,14 +119,14 @@ func startThreeNodesWith(t *testing.T, params layout.Params, changes ...func(int
 		role := layout.Role{Node: ds[i].env.Self(), Zone: layout.ZoneName("abc"[i : i+1]), Capacity: 1 << 40}
 		c := ds[i].node.Cluster()
 		if i == 0 {
-			if err := c.Bootstrap(ctx, params, role); err != nil {
+			if err := c.Joiner().Bootstrap(ctx, params, role); err != nil {
 				t.Fatal(err)
 			}
 			continue
 		}
-		token, err := ds[0].node.Cluster().NewJoinToken(ctx)
+		token, err := ds[0].node.Cluster().Inviter().NewJoinToken(ctx)
 		if err == nil {
-			err = c.JoinWith(ctx, token, role)
+			err = c.Joiner().JoinWith(ctx, token, role)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -15,11 +15,11 @@ func TestRestoreOfSnapshotWithoutPeers(t *testing.T) {
 	ctx, params := t.Context(), layout.DefaultParams()
 	params.Replicas = 2
 	first, second := startUnjoined(t), startUnjoined(t)
-	mustSucceed(t, first.node.Cluster().Bootstrap(ctx, params, layout.Role{Zone: "a", Capacity: 1 << 40}))
+	mustSucceed(t, first.node.Cluster().Joiner().Bootstrap(ctx, params, layout.Role{Zone: "a", Capacity: 1 << 40}))
 	name, err := first.takeSnapshot(ctx)
 	mustSucceed(t, err)
-	token, err := first.node.Cluster().NewJoinToken(ctx)
-	mustSucceed(t, err, second.node.Cluster().JoinWith(ctx, token, layout.Role{Zone: "b", Capacity: 1 << 40}),
+	token, err := first.node.Cluster().Inviter().NewJoinToken(ctx)
+	mustSucceed(t, err, second.node.Cluster().Joiner().JoinWith(ctx, token, layout.Role{Zone: "b", Capacity: 1 << 40}),
 		first.watchStore(), first.StopWithShortTimeout())
 
 	store := first.dir.filePath(metadataName)
@@ -50,8 +50,8 @@ func TestAdviceDuringGrowthFromOneReplica(t *testing.T) {
 	cluster := pair.a.node.Cluster()
 	name, err := first.takeSnapshot(ctx)
 	mustSucceed(t, err, second.StopWithShortTimeout(),
-		cluster.StageParams(ctx, func(p *layout.Params) { p.Replicas = 2 }))
-	_, err = cluster.ApplyStaged(ctx)
+		cluster.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Replicas = 2 }))
+	_, err = cluster.LayoutChanger().ApplyStaged(ctx)
 	mustSucceed(t, err, first.watchStore(), first.StopWithShortTimeout(), os.Remove(first.dir.filePath(metadataName)))
 
 	advice := expectRefusal(t, first.opts, codeMetadataLost)

@@ -102,7 +102,7 @@ func (c *simulatedCluster) serveAdmin(now time.Time, w http.ResponseWriter, r *h
 
 	serve := func(ctx context.Context, cluster *membership.Cluster) error {
 		if isJump {
-			if _, err := cluster.ConfirmDate(ctx, now.Truncate(day)); err != nil {
+			if _, err := cluster.Clocks().ConfirmDate(ctx, now.Truncate(day)); err != nil {
 				return err
 			}
 		}

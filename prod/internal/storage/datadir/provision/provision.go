@@ -290,10 +290,10 @@ func (r Request) checkEarlierAttempt(ctx context.Context, n Node, want Content, 
 // steps that an earlier call has completed.
 func CreateCluster(ctx context.Context, c *membership.Cluster, role layout.Role) (err error) {
 	if len(c.Status().ID) == 0 {
-		err = c.Bootstrap(ctx, layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}, role)
+		err = c.Joiner().Bootstrap(ctx, layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}, role)
 	}
 	if err == nil && c.NotReadyReason() != "" {
-		_, err = c.ApplyStaged(ctx)
+		_, err = c.LayoutChanger().ApplyStaged(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("create a single-node cluster: %w", err)
