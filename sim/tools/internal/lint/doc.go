@@ -8,7 +8,8 @@
 //     reason` comment at the end of a line, or on the line above, suppresses a false positive. A suppression
 //     that has no reason or matches no finding is itself reported. Test files are not checked.
 //  3. Documentation. Every package and every exported name needs a doc comment; see [CheckDocComments].
-//  4. Sizes. [CheckSizeLimits] limits the length of files and lines, and [LongFuncs] lists long functions.
+//  4. Sizes. [CheckSizeLimits] limits the length of files and lines, [CheckMethodCounts] the methods of a type, and
+//     [LongFuncs] lists long functions.
 //  5. Formats. Nothing that a released version stores or sends may change; see the subpackage schema.
 //  6. Invariants. Each numbered invariant of a design page names a test that exists; see invariants_test.go.
 //  7. Build time. Tests must not force other packages to be compiled again; see recompile_test.go.

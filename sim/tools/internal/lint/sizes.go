@@ -6,6 +6,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -27,6 +28,12 @@ const (
 
 // longLines maps files that are exempt from the line length limit to the reason.
 var longLines = map[string]string{}
+
+// Limits on the number of methods that a type of core or prod declares.
+const (
+	MethodsMax           = 120
+	BlockStoreMethodsMax = 60 // below core/store/block
+)
 
 // todoPattern matches markers of unfinished work.
 var todoPattern = regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`)
@@ -122,6 +129,50 @@ func CheckSizeLimits(files []*File) []string {
 
 func columnCount(line string) int {
 	return utf8.RuneCountInString(line) + strings.Count(line, "\t")*(TabColumns-1)
+}
+
+// CheckMethodCounts reports the types of core and prod that declare too many methods outside tests. exceptions maps a
+// type, written as directory.Name, to a higher limit. An exception that is no longer needed is reported too.
+func CheckMethodCounts(files []*File, exceptions map[string]int) []string {
+	counts := countMethods(files)
+	var problems []string
+	for name, n := range counts {
+		if limit := max(methodLimit(name), exceptions[name]); n > limit {
+			problems = append(problems, fmt.Sprintf("%s: %d methods, at most %d: divide it by the state that its "+
+				"parts own", name, n, limit))
+		}
+	}
+	for name := range exceptions {
+		if counts[name] <= methodLimit(name) {
+			problems = append(problems, name+": needs no exception from the limit on methods")
+		}
+	}
+	slices.Sort(problems)
+	return problems
+}
+
+func methodLimit(typeName string) int {
+	if dir, _, _ := strings.Cut(typeName, "."); isUnder(dir, "core/store/block") {
+		return BlockStoreMethodsMax
+	}
+	return MethodsMax
+}
+
+func countMethods(files []*File) map[string]int {
+	counts := map[string]int{}
+	for _, f := range files {
+		if f.Test || f.Syntax == nil || !(isUnder(f.Path, "core") || isUnder(f.Path, "prod")) {
+			continue
+		}
+		for _, d := range f.Syntax.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil {
+				receiver := strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*")
+				name, _, _ := strings.Cut(receiver, "[") // each method may name the type parameters differently
+				counts[f.Dir()+"."+name]++
+			}
+		}
+	}
+	return counts
 }
 
 // LongFuncs lists the functions outside tests that are longer than their limit, longest first.

@@ -1,8 +1,6 @@
 package lint
 
 import (
-	"go/ast"
-	"go/types"
 	"strings"
 	"sync"
 	"testing"
@@ -47,24 +45,38 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// TestBlockStoreTypesStaySmall keeps the responsibilities of the block store from collecting in one type.
-func TestBlockStoreTypesStaySmall(t *testing.T) {
-	const methodsMax = 60
-	methods := map[string]int{}
-	for _, f := range filesOf(t) {
-		if f.Test || f.Syntax == nil || !isUnder(f.Path, "core/store/block") {
-			continue
-		}
-		for _, d := range f.Syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil {
-				methods[f.Dir()+"."+strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*")]++
-			}
-		}
+// TestMethodCounts keeps responsibilities from collecting in one type.
+func TestMethodCounts(t *testing.T) {
+	exceptions := map[string]int{"core/store/bucket.Store": 124} // not divided yet, and must not grow
+	for _, problem := range CheckMethodCounts(filesOf(t), exceptions) {
+		t.Error(problem)
 	}
-	for name, n := range methods {
-		if n > methodsMax {
-			t.Errorf("%s has %d methods, at most %d: split it by responsibility", name, n, methodsMax)
-		}
+}
+
+func TestMethodCountsReportsViolations(t *testing.T) {
+	file := func(name, receiver string, methods int) *File {
+		return ParseFile(name, "package a\n"+strings.Repeat("func ("+receiver+") m() {}\n", methods))
+	}
+	files := []*File{
+		file("core/a/ok.go", "OK", MethodsMax),
+		file("core/a/ok_test.go", "OK", 1),
+		file("core/a/excepted.go", "Excepted", MethodsMax+1),
+		file("core/a/grown.go", "Grown", MethodsMax+2),
+		file("core/store/block/a.go", "Store", BlockStoreMethodsMax+1),
+		file("prod/a/pointer.go", "*Generic[K]", MethodsMax),
+		file("prod/a/value.go", "Generic[T]", 1),
+		file("sim/a/world.go", "World", MethodsMax+1),
+	}
+	exceptions := map[string]int{"core/a.OK": 121, "core/a.Excepted": 121, "core/a.Grown": 121}
+	const remedy = ": divide it by the state that its parts own"
+	want := []string{
+		"core/a.Grown: 122 methods, at most 121" + remedy,
+		"core/a.OK: needs no exception from the limit on methods",
+		"core/store/block.Store: 61 methods, at most 60" + remedy,
+		"prod/a.Generic: 121 methods, at most 120" + remedy,
+	}
+	if d := cmp.Diff(want, CheckMethodCounts(files, exceptions)); d != "" {
+		t.Errorf("CheckMethodCounts (-want +got):\n%s", d)
 	}
 }
 
