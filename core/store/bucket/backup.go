@@ -260,6 +260,13 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 	record.Incarnation.NoOwnerGrant = !slices.ContainsFunc(s.reservations, func(r Reservation) bool {
 		return r.Owner == record.Incarnation.Owner
 	})
+
+	// The former grants stay as revocations, or a repeated import would add them again; see AddInitialGrant. An entry
+	// with a birth is for a generated key, which no import has.
+	row.Grants = saved.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
+		keepsGrant := key == record.Incarnation.Owner && !record.Incarnation.NoOwnerGrant
+		return grantEntry{}, g.KeyBorn == 0 && !keepsGrant
+	})
 	b, err := s.createBucket(ctx, entry.Bucket, record)
 	if err != nil {
 		return err

@@ -203,3 +203,42 @@ func TestRestoreNeverGrantsRevokedOwner(t *testing.T) {
 		})
 	}
 }
+
+// A recreated bucket keeps the tag by which a repeated import recognizes it, so it must keep its revocations too. They
+// include those between the backup and the deletion, which cannot be told from the grants that were still in effect.
+func TestImportRevivesNoGrantOfRecreatedBucket(t *testing.T) {
+	w := newTestCluster(t, 1)
+	w.must(0, func(ctx context.Context, s *bucket.Store) error {
+		importGrant := func(key identity.KeyID) (isGranted bool) {
+			b, err := s.AddInitialGrant(ctx, "photos", bucket.Grant{Key: key, Read: true})
+			if err != nil {
+				t.Errorf("importing the grant of %s: %v", key, err)
+			}
+			_, isGranted = b.Grant(key)
+			return isGranted
+		}
+		revoke := func(key identity.KeyID) error {
+			_, err := s.ChangeGrant(ctx, "photos", key, func(g *bucket.Grant) { *g = bucket.Grant{Key: key} })
+			return err
+		}
+
+		b, created := s.Create(ctx, "photos", "me")
+		importGrant("revoked-before")
+		importGrant("revoked-after")
+		revoked := revoke("revoked-before")
+		saved, err := s.BackupConfig(ctx)
+		if err := errors.Join(created, revoked, err, revoke("revoked-after"), s.Delete(ctx, b)); err != nil {
+			return err
+		}
+		if err := s.Recreate(ctx, saved[len(saved)-1]); err != nil {
+			return err
+		}
+
+		for _, key := range []identity.KeyID{"revoked-before", "revoked-after", "new"} {
+			if got, want := importGrant(key), key == "new"; got != want {
+				t.Errorf("the import has granted access to %s: %v, want %v", key, got, want)
+			}
+		}
+		return nil
+	})
+}
