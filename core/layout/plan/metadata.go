@@ -79,7 +79,7 @@ func (rb *reportBuilder) warnUnmeasuredMetadata() {
 		}
 	}
 	if len(names) > 0 {
-		rb.addWarning(MetadataUnmeasured, "finish the upgrade if one is in progress, or plan again",
+		rb.addWarning(MetadataUnmeasured, "plan again in a minute",
 			"the plan may overlook small objects or a full metadata disk, because there is no report from %s",
 			formatNames(names))
 	}
