@@ -13,7 +13,6 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/rt"
 	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
@@ -246,17 +245,6 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 // that are no longer authorized.
 func (s *Store) Start() {
 	s.group.Keep("check running requests", s.abortRevokedRequests)
-	s.group.Keep("sweep names", func(ctx context.Context) error {
-		for {
-			if s.env.Sleep(ctx, rt.JitterOnTick(s.env, "bucket/sweep", sweepInterval)) != nil {
-				return nil
-			}
-			if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {
-				s.env.Warn("failed to examine the write locks of buckets", "err", err)
-			}
-			if err := s.sweepNames(ctx); err != nil && ctx.Err() == nil {
-				s.env.Warn("failed to recover from an interrupted change of a bucket", "err", err)
-			}
-		}
-	})
+	sweep := &sweeper{env: s.env, store: s, unfinished: map[string]unfinishedChange{}}
+	s.group.Keep("sweep names", sweep.run)
 }

@@ -23,25 +23,25 @@ type unfinishedChange struct {
 }
 
 // recoverIfAbandoned calls recoverBucket once the latest record of a live bucket has been unfinished for changeTimeout.
-func (s *Store) recoverIfAbandoned(ctx context.Context, name string, latest nameRecord) error {
+func (s *sweeper) recoverIfAbandoned(ctx context.Context, name string, latest nameRecord) error {
 	// The age of a change is the time for which this node has seen it, so no wrong wall clock can cut it short.
-	change, seen := s.sweep.unfinished[name]
+	change, seen := s.unfinished[name]
 	if !seen || !latest.isBucket(change.id) || latest.WriteLock > change.count {
 		change = unfinishedChange{count: latest.WriteLock, since: s.env.Now()}
 		copy(change.id[:], latest.Incarnation.ID)
-		s.sweep.unfinished[name] = change
+		s.unfinished[name] = change
 	}
 	if s.env.Now()-change.since < changeTimeout {
 		return nil
 	}
 
-	count, err := s.recoverBucket(ctx, name, change)
+	count, err := s.store.recoverBucket(ctx, name, change)
 	switch {
 	case errors.Is(err, errLockChanged): // the author of the newer change may fail too
-		s.sweep.unfinished[name] = unfinishedChange{change.id, count, s.env.Now()}
+		s.unfinished[name] = unfinishedChange{change.id, count, s.env.Now()}
 		return nil
 	case errors.Is(err, ErrNoSuchBucket): // its deletion is unpublished
-		_, err = s.readNameRecord(ctx, name)
+		_, err = s.store.readNameRecord(ctx, name)
 	}
 	return err
 }

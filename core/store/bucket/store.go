@@ -62,7 +62,6 @@ type Store struct {
 	policies   *global.PolicyCache
 	running    runningRequests
 	accepted   acceptedNames
-	sweep      sweepState
 	recoveries recoveryLog
 }
 
@@ -85,7 +84,6 @@ func New(c Config) *Store {
 		policies:     global.NewPolicyCache(c.Env),
 		running:      runningRequests{lock: c.Env.NewLock()},
 		accepted:     acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
-		sweep:        sweepState{unfinished: map[string]unfinishedChange{}},
 		recoveries:   recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}},
 	}
 	s.cluster = newClusterStore(c, s.global)

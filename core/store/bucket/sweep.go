@@ -19,8 +19,12 @@ import (
 // so to find the work of the previous process, and later ones restore a row that no replica could repair.
 const fullSweepInterval = 24 * time.Hour
 
-// sweepState is the state that one sweep leaves to the next.
-type sweepState struct {
+// sweeper finds interrupted changes of buckets, and has the store recover from them. Its fields are the state that one
+// sweep leaves to the next. Only the task that calls run uses them, so they need no lock.
+type sweeper struct {
+	env   rt.Env
+	store *Store
+
 	fullSweepAt time.Duration
 	// writeLocksDigest is the SettingsDigest at which all write locks were last examined.
 	writeLocksDigest merkle.Digest
@@ -52,25 +56,38 @@ func (a *acceptedNames) takeAll() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
+// run sweeps periodically until ctx ends.
+func (s *sweeper) run(ctx context.Context) error {
+	for s.env.Sleep(ctx, rt.JitterOnTick(s.env, "bucket/sweep", sweepInterval)) == nil {
+		if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {
+			s.env.Warn("failed to examine the write locks of buckets", "err", err)
+		}
+		if err := s.sweepNames(ctx); err != nil && ctx.Err() == nil {
+			s.env.Warn("failed to recover from an interrupted change of a bucket", "err", err)
+		}
+	}
+	return nil
+}
+
 // sweepWriteLocks passes the names of locked buckets to sweepNames. If a locked bucket has in fact been deleted, it
 // records the deletion instead.
-func (s *Store) sweepWriteLocks(ctx context.Context) error {
+func (s *sweeper) sweepWriteLocks(ctx context.Context) error {
 	// The rows of buckets with change feeds are flagged too, so an idle node must not read them in every sweep.
-	digest, err := s.SettingsDigest()
+	digest, err := s.store.SettingsDigest()
 	if err != nil {
 		return err
 	}
-	if digest == s.sweep.writeLocksDigest {
+	if digest == s.writeLocksDigest {
 		return nil
 	}
-	active, err := s.rows.writeLocks.FlaggedRows(s.tables.Store)
+	active, err := s.store.rows.writeLocks.FlaggedRows(s.store.tables.Store)
 	if err != nil {
 		return err
 	}
 
 	locked := 0
 	for _, at := range active {
-		row, err := global.ReadLocal(s.global, s.rows.writeLocks, string(at.Sort))
+		row, err := global.ReadLocal(s.store.global, s.store.rows.writeLocks, string(at.Sort))
 		if err != nil {
 			return err
 		}
@@ -85,50 +102,50 @@ func (s *Store) sweepWriteLocks(ctx context.Context) error {
 			return fmt.Errorf("bucket %q: %w", row.Name, err)
 		}
 	}
-	s.sweep.writeLocksDigest = digest
+	s.writeLocksDigest = digest
 	return nil
 }
 
-func (s *Store) sweepWriteLock(ctx context.Context, id BucketID, row writeLockRow) error {
-	n, err := s.readPublishedRecord(row.Name)
+func (s *sweeper) sweepWriteLock(ctx context.Context, id BucketID, row writeLockRow) error {
+	n, err := s.store.readPublishedRecord(row.Name)
 	if err != nil {
 		return err
 	}
 	if !n.isBucket(id) { // the bucket's row may only be late
-		decided, err := s.readNameRecord(ctx, row.Name)
+		decided, err := s.store.readNameRecord(ctx, row.Name)
 		if err != nil {
 			return err
 		}
 		if !decided.orNewer(n).isBucket(id) {
-			return s.recordDeletion(ctx, row.Name, id, row.Count)
+			return s.store.recordDeletion(ctx, row.Name, id, row.Count)
 		}
 	}
-	s.accepted.addRegister(namePrefix + row.Name)
+	s.store.accepted.addRegister(namePrefix + row.Name)
 	return nil
 }
 
 // sweepNames brings the rows of buckets into agreement with the records that this node accepted as a Paxos voter, and
 // releases abandoned write locks.
-func (s *Store) sweepNames(ctx context.Context) (err error) {
-	if now := s.env.Now(); now >= s.sweep.fullSweepAt {
-		err := s.registers.ScanAccepted(namePrefix, func(key string, _ []byte) bool {
-			s.accepted.addRegister(key)
+func (s *sweeper) sweepNames(ctx context.Context) (err error) {
+	if now := s.env.Now(); now >= s.fullSweepAt {
+		err := s.store.registers.ScanAccepted(namePrefix, func(key string, _ []byte) bool {
+			s.store.accepted.addRegister(key)
 			return true
 		})
 		if err != nil {
 			return err
 		}
-		s.sweep.fullSweepAt = now + fullSweepInterval
+		s.fullSweepAt = now + fullSweepInterval
 	}
 
 	// A name is put back unless it is seen to be at rest, so the next sweep continues after an error. Only the lack
 	// of a quorum ends this one: other errors, such as an unreadable row, may concern one bucket and last for good.
 	attempts := 0
-	for _, name := range s.accepted.takeAll() {
+	for _, name := range s.store.accepted.takeAll() {
 		if !errors.Is(err, quorum.ErrUnavailable) && attempts < s.env.BatchLimit("bucket: names per sweep", sweepMax) {
 			atRest, failure := s.sweepName(ctx, name)
 			if atRest {
-				delete(s.sweep.unfinished, name)
+				delete(s.unfinished, name)
 				continue
 			}
 			attempts++
@@ -136,24 +153,24 @@ func (s *Store) sweepNames(ctx context.Context) (err error) {
 				err = fmt.Errorf("bucket %q: %w", name, failure)
 			}
 		}
-		s.accepted.addRegister(namePrefix + name)
+		s.store.accepted.addRegister(namePrefix + name)
 	}
 	return err
 }
 
 // sweepName reports whether a bucket name is at rest: its bucket is not locked, and both of this node's rows agree
 // with the latest record that the node knows. Otherwise it takes the next step toward that state.
-func (s *Store) sweepName(ctx context.Context, name string) (atRest bool, err error) {
+func (s *sweeper) sweepName(ctx context.Context, name string) (atRest bool, err error) {
 	accepted, err := s.readAcceptedRecord(name)
 	if err != nil {
 		return false, err
 	}
-	published, err := s.readPublishedRecord(name)
+	published, err := s.store.readPublishedRecord(name)
 	if err != nil {
 		return false, err
 	}
 	if published.Stamp < accepted.Stamp { // a creation or deletion
-		_, err = s.readNameRecord(ctx, name)
+		_, err = s.store.readNameRecord(ctx, name)
 		return false, err
 	}
 
@@ -161,7 +178,7 @@ func (s *Store) sweepName(ctx context.Context, name string) (atRest bool, err er
 	if !latest.Incarnation.Live {
 		return true, nil
 	}
-	row, err := global.ReadLocal(s.global, s.rows.buckets, name)
+	row, err := global.ReadLocal(s.store.global, s.store.rows.buckets, name)
 	if err != nil {
 		return false, err
 	}
@@ -174,8 +191,8 @@ func (s *Store) sweepName(ctx context.Context, name string) (atRest bool, err er
 }
 
 // readAcceptedRecord returns the last record of a name that this node accepted, which may not have been decided.
-func (s *Store) readAcceptedRecord(name string) (accepted nameRecord, err error) {
-	err = s.registers.ScanAccepted(namePrefix+name, func(key string, value []byte) bool {
+func (s *sweeper) readAcceptedRecord(name string) (accepted nameRecord, err error) {
+	err = s.store.registers.ScanAccepted(namePrefix+name, func(key string, value []byte) bool {
 		if n, err := decodeNameRecord(value); err == nil && key == namePrefix+name {
 			accepted = n
 		}

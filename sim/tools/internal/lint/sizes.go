@@ -131,20 +131,14 @@ func columnCount(line string) int {
 	return utf8.RuneCountInString(line) + strings.Count(line, "\t")*(TabColumns-1)
 }
 
-// CheckMethodCounts reports the types of core and prod that declare too many methods outside tests. exceptions maps a
-// type, written as directory.Name, to a higher limit. An exception that is no longer needed is reported too.
-func CheckMethodCounts(files []*File, exceptions map[string]int) []string {
+// CheckMethodCounts reports the types of core and prod that declare too many methods outside tests.
+func CheckMethodCounts(files []*File) []string {
 	counts := countMethods(files)
 	var problems []string
 	for name, n := range counts {
-		if limit := max(methodLimit(name), exceptions[name]); n > limit {
+		if limit := methodLimit(name); n > limit {
 			problems = append(problems, fmt.Sprintf("%s: %d methods, at most %d: divide it by the state that its "+
 				"parts own", name, n, limit))
-		}
-	}
-	for name := range exceptions {
-		if counts[name] <= methodLimit(name) {
-			problems = append(problems, name+": needs no exception from the limit on methods")
 		}
 	}
 	slices.Sort(problems)

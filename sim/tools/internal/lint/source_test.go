@@ -47,8 +47,7 @@ func TestSizes(t *testing.T) {
 
 // TestMethodCounts keeps responsibilities from collecting in one type.
 func TestMethodCounts(t *testing.T) {
-	exceptions := map[string]int{"core/store/bucket.Store": 124} // not divided yet, and must not grow
-	for _, problem := range CheckMethodCounts(filesOf(t), exceptions) {
+	for _, problem := range CheckMethodCounts(filesOf(t)) {
 		t.Error(problem)
 	}
 }
@@ -60,22 +59,19 @@ func TestMethodCountsReportsViolations(t *testing.T) {
 	files := []*File{
 		file("core/a/ok.go", "OK", MethodsMax),
 		file("core/a/ok_test.go", "OK", 1),
-		file("core/a/excepted.go", "Excepted", MethodsMax+1),
-		file("core/a/grown.go", "Grown", MethodsMax+2),
+		file("core/a/grown.go", "Grown", MethodsMax+1),
 		file("core/store/block/a.go", "Store", BlockStoreMethodsMax+1),
 		file("prod/a/pointer.go", "*Generic[K]", MethodsMax),
 		file("prod/a/value.go", "Generic[T]", 1),
 		file("sim/a/world.go", "World", MethodsMax+1),
 	}
-	exceptions := map[string]int{"core/a.OK": 121, "core/a.Excepted": 121, "core/a.Grown": 121}
 	const remedy = ": divide it by the state that its parts own"
 	want := []string{
-		"core/a.Grown: 122 methods, at most 121" + remedy,
-		"core/a.OK: needs no exception from the limit on methods",
+		"core/a.Grown: 121 methods, at most 120" + remedy,
 		"core/store/block.Store: 61 methods, at most 60" + remedy,
 		"prod/a.Generic: 121 methods, at most 120" + remedy,
 	}
-	if d := cmp.Diff(want, CheckMethodCounts(files, exceptions)); d != "" {
+	if d := cmp.Diff(want, CheckMethodCounts(files)); d != "" {
 		t.Errorf("CheckMethodCounts (-want +got):\n%s", d)
 	}
 }
