@@ -284,6 +284,7 @@ func (ep *Endpoint) unregisterConn(c *conn, cause error) {
 	c.peer.conns--
 	if c == c.peer.meta.c {
 		c.peer.metaErr = cause
+		c.peer.disconnectedAt.Store(int64(ep.env.Now()))
 	}
 	lanes := c.peer.removeParallel(c)
 	ep.prunePeer(c.peer)

@@ -47,6 +47,16 @@ func (c *conn) stretchTimeout(base time.Duration) time.Duration {
 	return c.peer.stretchTimeout(base)
 }
 
+// silenceLimit returns the time without received data after which the connection is closed. An accepted connection
+// loses its extra time if it has been silent since the dialled one ended. The peer may be a paused virtual machine,
+// which must reconnect before it sends a call, because only a hello tells it of the pause.
+func (c *conn) silenceLimit() time.Duration {
+	if c.peer.disconnectedAt.Load() > c.lastRead.Load() {
+		return c.peer.stretchTimeout(c.ep.cfg.SilenceMax)
+	}
+	return c.stretchTimeout(c.ep.cfg.SilenceMax)
+}
+
 // recordConnectTime raises timeoutRTT to three times a single measurement, as RFC 6298 does with the first sample.
 func (p *peer) recordConnectTime(elapsed time.Duration) {
 	p.timeoutRTT.Store(max(p.timeoutRTT.Load(), int64(3*elapsed)))

@@ -187,6 +187,27 @@ func TestWokenNodeRefusesDeletedKey(t *testing.T) {
 	})
 }
 
+// A node learns of a pause only from a new connection, so its peers must have closed those that it dialled. It would
+// otherwise act on a lease and on deadlines that have long ended.
+func TestShortPauseEndsConnections(t *testing.T) {
+	for _, pause := range []time.Duration{6 * time.Second, 9 * time.Second, 12 * time.Second} {
+		c := newSleepCluster(t, "").from(sleepingReplica)
+		w, m := c.w, c.w.Machines[sleepingReplica]
+		c.expect(200, "PUT", "/photos/k", []byte("old"))
+		c.ok(w.Net.Model().Isolate(m.Name))
+		w.SetSleepState(m, machine.VMPaused)
+		w.mustRun(t, pause)
+		c.ok(w.Net.Model().EndIsolation(m.Name))
+		w.SetSleepState(m, machine.Awake)
+
+		c.startPatientRequest("PUT", "/photos/k", "new")
+		c.ok(w.Sched.RunUntil(time.Minute, func() bool { return m.Boots() > 1 }))
+		if got := c.from(0).expect(200, "GET", "/photos/k", nil).Body.String(); got != "old" {
+			t.Errorf("after a pause of %v, the node wrote %q before it restarted", pause, got)
+		}
+	}
+}
+
 // An upload that bore the date on which its node fell asleep would be unlocked, and expire, three days early.
 func TestWokenNodeUsesCurrentDate(t *testing.T) {
 	forEachSleepState(t, func(t *testing.T, state machine.SleepState) {
