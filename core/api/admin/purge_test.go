@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
+	"granary/core/store/table"
 	"granary/sim/world"
 )
 
@@ -294,4 +295,20 @@ func TestPurgeWithTimestampsAhead(t *testing.T) {
 	w.write("late")
 	w.purge(plan, contentapi.PurgeOldVersions, contentapi.PurgeObjects)
 	w.expectVersions("late late")
+}
+
+// The purge itself leaves more deleted keys than the deletion of the bucket can check in one request.
+func TestPurgeDeletesLargeBucket(t *testing.T) {
+	o := options(3, "here@paris", "there@lyon", "third@lille")
+	o.Topology.Between.Delay = 200 * time.Millisecond
+	o.Scan = table.ScanLimits{Rounds: 1, RunRows: 1}
+	w := startNodes(t, o).form()
+	for i := range 120 {
+		w.write(fmt.Sprint("old", i))
+	}
+
+	total, failure := w.purge(w.planPurge(), allPurgeSteps...)
+	if code, _ := w.do("GET", "/v1/buckets/photos", "", nil); failure != "" || code != http.StatusNotFound {
+		t.Errorf("the bucket remains after %+v: %d %s", total, code, failure)
+	}
 }

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -26,6 +27,9 @@ type deletionProgress struct {
 	Step   uint8  `cbor:"1,keyasint,omitempty"` // index into Config.DeletionSteps
 	Cursor []byte `cbor:"2,keyasint,omitempty"`
 }
+
+// ErrDeletionUnfinished means that the deletion of a bucket has stored its progress, and continues when it is repeated.
+var ErrDeletionUnfinished = errors.New("it has too many recently deleted keys to check in one request")
 
 // deletionTimeMax is the time after which a request leaves an incomplete step to a retry.
 const deletionTimeMax = 10 * time.Second
@@ -63,6 +67,6 @@ func (s *Store) suspendDeletion(ctx context.Context, b Bucket, count uint64, p d
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("bucket %q: %w: it has too many recently deleted keys to check in one request; "+
-		"repeat the deletion within %.0f minutes to continue", b.Name, quorum.ErrUnavailable, changeTimeout.Minutes())
+	return fmt.Errorf("bucket %q: %w: %w; repeat the deletion within %.0f minutes to continue", b.Name,
+		quorum.ErrUnavailable, ErrDeletionUnfinished, changeTimeout.Minutes())
 }

@@ -307,8 +307,8 @@ func (s *Store) announceDeletion(ctx context.Context, name string, deletion name
 // Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before
 // checking that it is empty, and unlocks it if it is not.
 //
-// If the check takes too long because of tombstones, Delete fails with quorum.ErrUnavailable and leaves the bucket
-// locked. A retry within changeTimeout, at any node, continues the check.
+// If the check takes too long because of tombstones, Delete fails with quorum.ErrUnavailable and ErrDeletionUnfinished,
+// and leaves the bucket locked. A retry within changeTimeout, at any node, continues the check.
 //
 // Errors: ErrBucketNotEmpty; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error. After a
 // *quorum.Error the bucket may refuse writes for a few minutes and its uploads may have been aborted; if the

@@ -2,6 +2,7 @@ package contentapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -142,6 +143,9 @@ func (h *Handler) PurgeBucket(r route.Request, in PurgeRequest) (PurgeResult, er
 		done, err = h.deleteItemsPage(r.Ctx, b.ID, in.From)
 	case PurgeEmptyBucket:
 		err = h.Buckets.Delete(r.Ctx, *b)
+		if errors.Is(err, bucket.ErrDeletionUnfinished) {
+			return PurgeResult{Next: "continue"}, nil // the position is stored with the bucket
+		}
 	default:
 		err = route.BadRequest("step=%.40q: want old-versions, objects, items or bucket", in.Step)
 	}
