@@ -197,7 +197,7 @@ func newListMerger(s replica.ListSchema, q ListRequest, all bool, runRows int) *
 		all:         all,
 		max:         q.Max,
 		runRows:     runRows,
-		deadLimit:   pageRunsInitial * runRows,
+		deadLimit:   initialDeadLimit(runRows, q.WithOriginals),
 		queriesMax:  pageQueriesMax,
 		divergedMax: divergedRowsMax,
 	}

@@ -349,6 +349,15 @@ func (l *listMerger) recordDiverged(k []byte) {
 	}
 }
 
+// initialDeadLimit returns the number of dead rows that the first round covers. With originals, a deleted key can have
+// a dead row in each of two tables, so the round covers twice as many.
+func initialDeadLimit(runRows int, withOriginals bool) int {
+	if withOriginals {
+		return 2 * pageRunsInitial * runRows
+	}
+	return pageRunsInitial * runRows
+}
+
 // finishRound drops absent entries, and either completes the page or prepares the next round.
 func (l *listMerger) finishRound() {
 	l.queried = l.queried[:0]
@@ -357,7 +366,7 @@ func (l *listMerger) finishRound() {
 	// Scan further ahead as long as the replicas agree. The rows behind a disputed run were read in vain.
 	l.deadLimit = min(4*l.deadLimit, pageRunsMax*l.runRows)
 	if l.disputed {
-		l.deadLimit = pageRunsInitial * l.runRows
+		l.deadLimit = initialDeadLimit(l.runRows, l.originals != nil)
 	}
 
 	resolved := l.countResolved()
