@@ -64,10 +64,7 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 			if plan.Size != smallSize || plan.Idle > 0 {
 				testtier.SkipSlow(t)
 			}
-			plan.Count = 30
-			if plan.Size != smallSize {
-				plan.Count = testtier.Repetitions(12, 30)
-			}
+			plan.Count = 30 // with fewer samples, the jitter alone can move a mean beyond its limit
 			rows, err := p.measurePlan(0, plan)
 			if err != nil {
 				t.Fatal(err)
