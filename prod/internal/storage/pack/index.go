@@ -342,11 +342,11 @@ func (x *indexFile) appendUnsaved(dir durable.Dir) error {
 	x.catalog.forEachEntryLocked(entries, offset, (*pack).noteEntry)
 	x.catalog.unsaved = append([]byte(nil), x.catalog.unsaved[len(entries):]...)
 	x.catalog.mu.Unlock()
-	return x.syncFile(f)
+	return x.syncIndex(f)
 }
 
-// syncFile bounds the scan after a power failure. Its own failure does not endanger any record.
-func (x *indexFile) syncFile(f *os.File) error {
+// syncIndex bounds the scan after a power failure. Its own failure does not endanger any record.
+func (x *indexFile) syncIndex(f *os.File) error {
 	if x.opts.NoSync {
 		return nil
 	}

@@ -161,7 +161,7 @@ func (x *indexFile) extendTempFile(dir durable.Dir, entries []byte) error {
 	}
 	w.size += int64(len(entries))
 
-	err = x.syncFile(f)
+	err = x.syncIndex(f)
 	if x.opts.Cache.isActive() {
 		dropCache(f, 0, 0)
 	}
