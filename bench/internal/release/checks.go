@@ -61,6 +61,7 @@ func allChecks(version string) []check {
 		makeCheck("soak", "soak TIME=1h"),
 	}
 	if version != "0.5.0" { // its recorded table is older than these checks, and must remain complete
+		all = append(all, makeCheck("fidelity", "fidelity", rootRequirement))
 		all = append(all, makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"))
 		all = append(all, makeCheck("check-docs", "check-docs", "cargo", "node", "npm", "chromium"))
 		all = append(all, makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"))
