@@ -152,7 +152,7 @@ type detection struct {
 }
 
 // firstSeeds lets the campaign of a mutant that few seeds reveal begin near one of them. All others begin at 0.
-var firstSeeds = map[string]uint64{"membership: a rolled-back store serves": 240}
+var firstSeeds = map[string]uint64{"membership: a rolled-back store serves": 368}
 
 // findViolation runs a mutant's campaign until a checker finds a violation.
 func (m mutant) findViolation(t *testing.T) (f detection, ok bool) {
