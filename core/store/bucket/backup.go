@@ -261,8 +261,8 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 		return r.Owner == record.Incarnation.Owner
 	})
 
-	// The former grants stay as revocations, or a repeated import would add them again; see AddInitialGrant. An entry
-	// with a birth is for a generated key, which no import has.
+	// The former grants stay as revocations, or a repeated import would add them again; see AddInitialGrant.
+	// KeyBorn is set only for keys that this cluster generated. No import names those, so they need no revocation.
 	row.Grants = saved.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
 		keepsGrant := key == record.Incarnation.Owner && !record.Incarnation.NoOwnerGrant
 		return grantEntry{}, g.KeyBorn == 0 && !keepsGrant

@@ -125,6 +125,9 @@ func (h *Handler) PurgeBucket(r route.Request, in PurgeRequest) (PurgeResult, er
 	if err != nil {
 		return PurgeResult{}, err
 	}
+
+	// Replication may have changed since the plan was confirmed. Losing a destination is harmless, but a new one would
+	// be emptied without the operator's consent.
 	objects, items := destinationsOfDeletions(b)
 	if (objects != "" && objects != in.ObjectsReplicatedTo) || (items != "" && items != in.ItemsReplicatedTo) {
 		return PurgeResult{}, route.BadRequest("replication of bucket %s now passes deletions on to a destination "+
@@ -144,7 +147,8 @@ func (h *Handler) PurgeBucket(r route.Request, in PurgeRequest) (PurgeResult, er
 	case PurgeEmptyBucket:
 		err = h.Buckets.Delete(r.Ctx, *b)
 		if errors.Is(err, bucket.ErrDeletionUnfinished) {
-			return PurgeResult{Next: "continue"}, nil // the position is stored with the bucket
+			// The deletion stores its own position, so any non-empty cursor will do to make the client ask again.
+			return PurgeResult{Next: "continue"}, nil
 		}
 	default:
 		err = route.BadRequest("step=%.40q: want old-versions, objects, items or bucket", in.Step)
