@@ -178,6 +178,9 @@ func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bo
 
 	// Without a quorum, the status says that the layout cannot be changed, and a new node would not be admitted.
 	hasQuorum := !slices.ContainsFunc(status.Warnings, func(w health.Warning) bool { return w.Kind == "no-quorum" })
+	if mayChangeLayout && hasQuorum && strings.Contains(status.Warnings.String(), "`granary layout revert`") {
+		sr.discardRefusedChanges()
+	}
 	for _, w := range status.Warnings {
 		switch w.Kind {
 		case "node-offline", "node-still-needed":
@@ -213,6 +216,16 @@ func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bo
 		sr.extendedZones = nil
 	}
 	return found, nil
+}
+
+// discardRefusedChanges discards the staged layout changes if they cannot be applied. A machine that has joined thereby
+// loses its role.
+func (sr *spaceRun) discardRefusedChanges() {
+	if p, ok := runCommand(sr, admin.PlanLayout, layoutapi.PlanQuery{}); ok && len(p.Refusals) > 0 {
+		sr.w.Env.Sometimes("the owner discarded a refused layout", true)
+		runCommand(sr, admin.StageRevert, layoutapi.RevertRequest{})
+		sr.extendedZones = nil
+	}
 }
 
 // awaitNewDisk waits for the restart of a machine that has got a disk, and raises its capacity if that is advised.

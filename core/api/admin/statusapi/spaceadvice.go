@@ -339,6 +339,13 @@ func (n fullNode) caveats() (text string) {
 		text += "\nUntil the running migration has finished, no other layout can be applied, and deleting large " +
 			"objects frees no space."
 	}
+
+	// A node that has joined has a staged role. Applying it along with the remedy may be impossible, or may spread a
+	// single replica over two machines.
+	if hasDeliberateChanges(n.cluster) {
+		text += "\nLayout changes are already staged, and would be applied too. If `granary layout plan` refuses them, " +
+			"or you do not want them yet, first discard them with `granary layout revert`."
+	}
 	return text
 }
 

@@ -253,6 +253,21 @@ func TestSpaceAdviceWithFailedDisk(t *testing.T) {
 	}
 }
 
+// A single node with a second one waiting gets no warning about staged changes, but layout apply would include them.
+func TestSpaceAdviceNamesStagedChanges(t *testing.T) {
+	for _, isStaged := range []bool{false, true} {
+		c := clusterOf(t, 1, "paris")
+		if isStaged {
+			c.Pending = []layout.RoleChange{{Node: rt.NodeID{9}, To: &layout.Role{Zone: "lyon", Capacity: 8e9}}}
+		}
+		usage := health.SpaceUsage{Capacity: 8e9, Used: 8e9, Percent: 100}
+		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[0].ID.String(), SpaceUsage: usage}}, nil).String()
+		if strings.Contains(got, "`granary layout revert`") != isStaged {
+			t.Errorf("staged changes: %v, advice: %s", isStaged, got)
+		}
+	}
+}
+
 // The first remedy is the one that fits what the node knows about its disk.
 func TestSpaceAdviceBeginsWithTheCause(t *testing.T) {
 	for want, test := range map[string]struct {
