@@ -3,6 +3,7 @@ package statusapi
 import (
 	"fmt"
 
+	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
@@ -43,7 +44,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
 				Remedy: fmt.Sprintf("Check its cable or file server, its path and permissions, and mount it. The node "+
 					"then uses it without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run "+
-					"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(c, d.Path),
+					"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(f, c, d.Path),
 					phrase.QuoteForShell(d.Path)),
 			})
 		case nodeinfo.DiskBroken:
@@ -54,7 +55,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
 				Remedy: "Check the disk, and its cable or file server. The node uses it again once it passes a test, " +
 					"but waits longer after each failure; to try it at once, restart the node.\n" +
-					diskReplacementRemedy(c, d.Path),
+					diskReplacementRemedy(f, c, d.Path),
 			})
 		case nodeinfo.DiskHung:
 			list.Add(health.Warning{
@@ -79,7 +80,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Title:   fmt.Sprintf("writes to the disk at %s fail", d.Path),
 				Cause:   cause,
 				Remedy: "Check the disk and its file system. The next successful write clears this warning.\n" +
-					diskReplacementRemedy(c, d.Path),
+					diskReplacementRemedy(f, c, d.Path),
 			})
 		case nodeinfo.DiskReadOnly:
 			list.Add(health.Warning{
@@ -130,13 +131,19 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 	return append(list, freeSpaceWarnings(f)...)
 }
 
-// diskReplacementRemedy returns a sentence with the steps that replace the block disk at path.
-func diskReplacementRemedy(c membership.Status, path string) string {
+// diskReplacementRemedy returns the steps that replace the block disk at path.
+func diskReplacementRemedy(f nodeinfo.Process, c membership.Status, path string) string {
 	remedy := fmt.Sprintf("If the disk is dead, mount an empty one in its place, and run `granary disk replace %s`",
 		phrase.QuoteForShell(path))
 	if !isReplicated(c) {
 		// The caveat ends the same sentence, so that a shortened alert cannot have the command without it.
 		remedy += ", but keep the old disk: without it, its objects can only be restored from a backup"
+	}
+
+	// A node without a working disk already fails the requests that need it, so waiting would only delay the repair.
+	offline := members.NamesWhere(c, func(n membership.NodeStatus) bool { return n.Partitions > 0 && isOffline(n) })
+	if len(offline) > 0 && isReplicated(c) && !f.NoWritableDisk {
+		remedy += fmt.Sprintf(". That restarts this node, so first bring back or replace %s", phrase.JoinNames(offline))
 	}
 	return remedy + "."
 }
