@@ -40,7 +40,7 @@ const (
 	Level5 FeatureLevel = 5
 	// Level6 adds the formats of version 0.6.
 	Level6 FeatureLevel = 6
-	// Level7 adds the formats and rules of every Feature whose value is 7. It is not released yet.
+	// Level7 adds the formats and rules of every Feature whose value is 7.
 	Level7 FeatureLevel = 7
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 // Release is the number of the latest release. See docs/internals/releasing.md.
-const Release = "0.6.0"
+const Release = "0.7.0"
 
 // The Makefile sets these at link time. Only then can a binary report a plain release number, so a
 // development build is never mistaken for the release that it follows.

@@ -3,7 +3,7 @@
 #   docker compose exec granary granary console             # prints a sign-in link
 services:
   granary:
-    image: granary:0.6.0
+    image: granary:0.7.0
     hostname: granary
     environment:
       # These apply only while the store is being created. Afterwards, remove GRANARY_INIT, so that a volume that has
