@@ -165,6 +165,7 @@ func (g *generator) writeContent() {
 	g.writeIdentities()
 	g.writeSettings()
 	g.writeItems()
+	g.writeTransfer()
 	if g.isPlain() { // each login costs a slow hash
 		g.writeAccount()
 		g.writeTrash()

@@ -20,6 +20,8 @@
 //     nested backup, and records the position of its verification and the use of --allow-local. From 0.6.0, it has
 //     a stored retention, the settings of a job, and a damage receipt that lists no damage.
 //
+// From 0.7.0, each fixture has a bucket that was transferred to another owner.
+//
 // The nodes were killed, so their last writes exist only in the write-ahead log. No node has lost data or a full disk,
 // so the records of those states are not covered. Neither are these additions of 0.5.0, most of which need a fault, an
 // interruption or much time:
@@ -39,6 +41,8 @@
 //     of a backup run may be present, but depend on the machine and are not compared.
 //   - In backups: the damaged runs in a receipt, the summaries of checkpoints, and resumed verifications. The file
 //     granary.verifying is present, but its signature is valid only at the backup's original location.
+//
+// The marker that disk replace leaves on a new disk, from 0.7.0, lasts only until the next start, and is not covered.
 //
 // This build starts only on the directories of the previous release and later ones. TestSkippedUpgrade checks that it
 // refuses the older ones, and that check and salvage read them. Each directory testdata/upgraded/RELEASE holds copies

@@ -81,12 +81,18 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"buckets can be changed and deleted through both versions", exerciseBuckets},
 		{"the other nodes are upgraded under load", install(s.binary, 1, 2)},
 		{"buckets can be changed and deleted at the old level", exerciseBuckets},
+		{"a bucket cannot be transferred yet", func() error {
+			_, err := first.RunCommand(ctx, "key", "create", heirName)
+			return errors.Join(err, expectErrorText(c.transferBucket(ctx, "early"), "is not finished"))
+		}},
 		{"all nodes are rolled back under load, and hold nothing new", install(opts.Binary, 0, 1, 2)},
 		{"all nodes are upgraded again", install(s.binary, 0, 1, 2)},
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
 		{"the upgrade is finished", finish},
 		{"buckets can be changed and deleted at the new level", exerciseBuckets},
+		{"a bucket is transferred, and every node knows its owner",
+			func() error { return c.transferBucket(ctx, "transferred") }},
 		{"status shows the saving of new compressed blocks", func() error {
 			return errors.Join(c.writeAndVerify(ctx), awaitStatusDetails(ctx, first, "compression saves"))
 		}},

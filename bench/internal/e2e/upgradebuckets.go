@@ -10,7 +10,11 @@ import (
 	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"granary/bench/content"
+	"granary/core/api/admin/bucketapi"
 )
+
+// heirName is the name of the access key to which transferBucket gives its bucket.
+const heirName = "heir"
 
 // exerciseBuckets takes a new bucket through changes of its settings, a multipart upload, a conditional write of a
 // tagged null version, listings, and its deletion. Consecutive requests go to different nodes, and each node begins
@@ -113,4 +117,29 @@ func replaceNullVersion(ctx context.Context, next func() *minio.Core, bucket str
 		return fmt.Errorf("the null version has %d bytes, and its replacement had %d", null.Size, replacement.Size)
 	}
 	return err
+}
+
+// transferBucket creates a bucket, gives it to the key heirName, and checks that all nodes report that owner.
+func (c *populatedCluster) transferBucket(ctx context.Context, bucket string) error {
+	clients, err := allClients(c.Cluster)
+	if err != nil {
+		return err
+	}
+	if err := clients[0].MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
+		return err
+	}
+	if _, err := c.Nodes[0].RunCommand(ctx, "bucket", "transfer", bucket, "--owner", heirName); err != nil {
+		return err
+	}
+
+	for _, n := range c.Nodes {
+		var info bucketapi.Bucket
+		if err := runJSONCommand(ctx, n, &info, "bucket", "info", bucket); err != nil {
+			return err
+		}
+		if info.OwnerName != heirName {
+			return fmt.Errorf("%s reports the owner %q, want %q", n.Name, info.OwnerName, heirName)
+		}
+	}
+	return nil
 }
