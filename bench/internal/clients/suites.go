@@ -29,7 +29,7 @@ type externalSuite struct {
 var suites = []externalSuite{
 	{"gocloud", "gocloud.dev@v0.49.0"},
 	{"distribution", "github.com/distribution/distribution/v3@v3.1.3"},
-	{"rclone-tests", "github.com/rclone/rclone@v1.76.0"},
+	{"rclone-tests", "github.com/rclone/rclone@v1.76.1"},
 	{"minio-go", "github.com/minio/minio-go/v7@v7.4.1"},
 	{"objstore", "github.com/thanos-io/objstore@v0.0.0-20260817070452-e42d91c337ee"},
 	{"s3fs-tests", "s3fs==2026.9.0"},
