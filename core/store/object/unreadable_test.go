@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -435,4 +436,57 @@ func (c *testCluster) writeOnlyToLastNode(write func(context.Context, *Store) er
 	defer c.inject(requestFault{from: c.nodes[0], to: "ab", method: writeMethod})()
 	defer c.isolate(c.nodes[2])
 	return c.nodes[0].do(write)
+}
+
+// A replica has acknowledged an unversioned object and missed its overwrite by a version. The repair of its corrupt row
+// must leave it with the null version, or a quorum without the only other replica of that object would not find it.
+func TestRowRepairKeepsNullVersion(t *testing.T) {
+	for _, isConverted := range []bool{false, true} {
+		t.Run(fmt.Sprint("converted=", isConverted), func(t *testing.T) {
+			c := newClusterOf(t, 80, 0, flat(), quick())
+			a, b := c.nodes[0], c.nodes[1]
+			damaged := c.nodes[2]
+			h := c.newKeyHistory()
+			a.receive(h.version)
+			b.receive(h.object)
+			if isConverted {
+				b.receive(h.version)
+			}
+			damaged.receive(h.object)
+			damaged.repairObjectRow("k")
+
+			c.isolate(b)
+			a.expect("k", NullVersion, "old")
+			a.lists("k:3* k:30")
+		})
+	}
+}
+
+// The repair of an object row brings a version that only one other replica has. After the loss of that replica, the
+// listing of versions must still have the version that reads return.
+func TestRowRepairStoresVersionRow(t *testing.T) {
+	c := newClusterOf(t, 80, 0, flat(), quick())
+	a, b := c.nodes[0], c.nodes[1]
+	damaged := c.nodes[2]
+	h := c.newKeyHistory()
+	for _, n := range c.nodes {
+		n.receive(h.object)
+	}
+	a.receive(h.version)
+	damaged.repairObjectRow("k")
+
+	c.isolate(a)
+	b.lists("k:3* k:30")
+}
+
+// repairObjectRow corrupts the object row of a key and waits for its repair, while anti-entropy makes no progress.
+func (n *testNode) repairObjectRow(k Key) {
+	n.c.T.Helper()
+	n.c.inject(requestFault{from: n, to: "ab", method: "table.compare"})
+	n.corruptRow(replica.Object, []byte(k))
+	n.tables.Start()
+	n.awaitRowRepair()
+	if got := n.rows().objects[string(k)].Winner; got.Versioning != bucket.Versioned {
+		n.c.T.Fatalf("the repaired row holds %+v, want the version", got)
+	}
 }

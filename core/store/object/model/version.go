@@ -300,6 +300,14 @@ func originalOfVersionRow(sort []byte) (replica.TableID, []byte) {
 	return replica.Object, []byte(ObjectKeyOf(sort))
 }
 
+// nullVersionOfObjectRow implements replica.GCHooks.ConvertedTo: a version may have overwritten an unversioned object.
+func nullVersionOfObjectRow(sort, row []byte) (replica.TableID, []byte) {
+	if pickVersioning(row) == bucket.Unversioned {
+		return 0, nil
+	}
+	return replica.Version, NullSortKey(Key(sort))
+}
+
 // isUnversionedWrite reports whether an encoded object row holds an object or a tombstone that would become the null
 // version. A row without a state holds only a ballot.
 func isUnversionedWrite(row []byte) bool {

@@ -28,8 +28,12 @@ import (
 // peerCopy is the answer of another replica to a rowRequest.
 type peerCopy struct {
 	*rowResponse
+	sort []byte
 	// dependents holds the row's first dependent, unless this replica has all of them already.
 	dependents []replica.Row
+	// converted holds the row that keeps an earlier state on the peer, after its first dependent; see
+	// replica.GCHooks.ConvertedTo.
+	converted []replica.Row
 }
 
 // peerRows holds the copies of a row on other replicas.
@@ -71,7 +75,23 @@ func (p peerRows) replaceLocalRow(tx *replica.Tx, s replica.Schema, key, stored,
 			return err
 		}
 	}
-	return s.ReplaceUnreadable(tx, key, stored, p.joined, lost)
+	if err := s.ReplaceUnreadable(tx, key, stored, p.joined, lost); err != nil || s.ConvertedTo(key, p.joined) == nil {
+		return err
+	}
+
+	// The join may have overwritten an acknowledged state, which a merge would have converted into another row. Each
+	// peer with that state has either converted it, or returned it as its copy, which the merge hook then converts.
+	table, _, _ := s.Describe()
+	for _, c := range p.copies {
+		rows := c.converted
+		if s.ConvertedTo(key, c.Value) == nil {
+			rows = []replica.Row{{Table: table, Sort: c.sort, Value: c.Value}}
+		}
+		if _, err := pulled.MergeFrom(replica.AntiEntropy, rows); err != nil && !errors.Is(err, replica.ErrUnreadable) {
+			return err
+		}
+	}
+	return nil
 }
 
 // findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
@@ -179,7 +199,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 // of that replica. Any further dependents are on a quorum before the row is written.
 //
 // Errors: those of the calls; replica.ErrReadFailed if the peer cannot read a dependent; hlc.ErrAhead.
-// Cost: one round trip, and a second if this replica lacks a dependent of the copy.
+// Cost: one round trip, one more if this replica lacks a dependent of the copy, and one if it may lack a converted row.
 func (r *Repairer) fetchCopy(ctx context.Context, peer rt.NodeID, req *rowRequest) (c peerCopy, err error) {
 	s, at, err := r.rows.Registry().ParseKey(req.Key)
 	if err != nil {
@@ -190,18 +210,23 @@ func (r *Repairer) fetchCopy(ctx context.Context, peer rt.NodeID, req *rowReques
 	}
 
 	// A dependent that is here but unreadable has its own place in the queue, and may be waiting for this row.
-	lacksDependents := false
+	lacksDependents, isLostRow := false, false
 	err = r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
 		whole, err := s.Dependents(rows, at, c.Value, func(replica.Row) {})
 		lacksDependents = !whole && err == nil
+		isLostRow = whole && c.Range.Rows > 0 && c.Range == r.rows.MerkleView(rows.Records()).RecordedRange(req.Key)
 		return nil
 	})
 	if err == nil && lacksDependents {
 		err = r.pullFirstDependent(ctx, peer, req.Key, &c)
 	}
+	if key := s.ConvertedTo(req.Key, c.Value); err == nil && key != nil && !isLostRow {
+		c.converted, err = r.pullConvertedRow(ctx, peer, key)
+	}
 	if err != nil {
 		return c, err
 	}
+	c.sort = at.Sort
 
 	// A copy with a timestamp from the far future could never be overwritten.
 	table, _, _ := s.Describe()
@@ -231,6 +256,16 @@ func (r *Repairer) pullFirstDependent(ctx context.Context, peer rt.NodeID, key [
 		c.dependents = rows[:last]
 	}
 	return nil
+}
+
+// pullConvertedRow returns a peer's row at a local key, after its first dependent. It returns no rows if the peer lacks
+// the row, cannot read it, or is not in sync and may therefore still have it after its deletion.
+func (r *Repairer) pullConvertedRow(ctx context.Context, peer rt.NodeID, key []byte) ([]replica.Row, error) {
+	got, err := methodPull.Call(ctx, r.endpoint, peer, &pullRequest{Keys: [][]byte{key}, Skip: math.MaxInt32})
+	if err != nil || len(got.Batches) != 1 || got.Batches[0].Syncing {
+		return nil, err
+	}
+	return got.Batches[0].Rows, nil
 }
 
 // addUnsyncedCopies adds the copies on the replicas that are not in sync to theirs, and updates theirs.hasReadError. It

@@ -155,6 +155,9 @@ type GCHooks[T any] struct {
 	// of that state. It returns the row that holds the state until then, or a nil sort key for any other row. Both
 	// tables must support conditional writes.
 	ConvertedFrom func(sort []byte) (table TableID, original []byte)
+	// ConvertedTo is the counterpart of ConvertedFrom in the other table. It returns the row into which OnMerge
+	// converts a state that the encoded row overwrites, or a nil sort key if that row causes no conversion.
+	ConvertedTo func(sort, row []byte) (table TableID, converted []byte)
 }
 
 // TxHooks enforce a table's constraints and keep dependent rows up to date. Each is optional, and runs in the

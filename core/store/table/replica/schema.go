@@ -86,6 +86,8 @@ type Schema interface {
 	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
 	// ConvertedFrom returns the local key of the row that may be converted into the row at a local key, or nil.
 	ConvertedFrom(key []byte) []byte
+	// ConvertedTo returns the local key of the row that keeps a state which row has overwritten at a local key, or nil.
+	ConvertedTo(key, row []byte) []byte
 	Dependents(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
 	DependentOf(r *Reader, addressOf Address) (keys [][]byte, err error)
 	// HasDependentMismatch reports whether a row lacks other dependents than its digest reflects, or is an abandoned

@@ -126,6 +126,19 @@ func (t *typedTable[T]) ConvertedFrom(key []byte) []byte {
 	return rowkey.Append(nil, rowkey.Prefix(key), byte(table), at.PK, sort)
 }
 
+// ConvertedTo implements Schema.
+func (t *typedTable[T]) ConvertedTo(key, row []byte) []byte {
+	if t.def.ConvertedTo == nil || row == nil {
+		return nil
+	}
+	at := t.addressOf(key)
+	table, sort := t.def.ConvertedTo(at.Sort, row)
+	if sort == nil {
+		return nil
+	}
+	return rowkey.Append(nil, rowkey.Prefix(key), byte(table), at.PK, sort)
+}
+
 // mirrorDeletion implements Schema. While this node copies another replica, it removes the portion of a local
 // row at or below the source's GC watermark, and reports whether anything remains. atSource is true if the
 // source has a different row under the same key, which has already been merged locally, and false if the
