@@ -70,18 +70,22 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	})
 
 	var sizer waveSizer
+	previousFailed := false
 	for len(rest) > 0 {
 		n, total := fillWave(targets, rest, width, sizer.nextBudget())
 		began := s.env.Now()
 		s.removeVersionWave(ctx, pacer, n, b, removals, rest[:n], results)
 		sizer.recordWave(total, s.env.Now()-began)
 
-		// Without a quorum, each further wave would wait for a timeout of its own.
-		if !slices.ContainsFunc(rest[:n], func(i int) bool { return !lacksQuorum(results[i].Err) }) {
+		// Without a quorum, each further wave would wait for a timeout of its own. Contention causes the same errors,
+		// so the failure of a single key, as in a probe, ends the request only after another failed wave.
+		failed := !slices.ContainsFunc(rest[:n], func(i int) bool { return !lacksQuorum(results[i].Err) })
+		hasOtherKey := func(i int) bool { return removals[i].Key != removals[rest[0]].Key }
+		if failed && (previousFailed || slices.ContainsFunc(rest[:n], hasOtherKey)) {
 			skipRemovals(removals, rest[n:], results, results[rest[0]].Err)
 			return
 		}
-		rest = rest[n:]
+		rest, previousFailed = rest[n:], failed
 	}
 }
 

@@ -71,3 +71,38 @@ func TestRepeatedVersionIsDeletedOnce(t *testing.T) {
 	}
 	a.lists("k:4*")
 }
+
+// A contended version fails alone, even if it is the only version of its wave.
+func TestContendedVersionDoesNotEndWaves(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	var removals []RemoveRequest
+	for i := range 30 {
+		k := Key(fmt.Sprint(i))
+		removals = append(removals, RemoveRequest{Key: k, Version: a.writes(k, strings.Repeat("x", InlineMax))})
+	}
+	c.Run(time.Second)
+
+	// The slow requests make the second wave a probe, and let a writer at another node preempt each of its ballots.
+	const probe = waveBytesFirst / (deletionBytes + deletedTransfers*InlineMax)
+	c.inject(requestFault{from: a, to: "bc", method: paxosMethod, delay: 8 * roundTrip})
+	b, contended := c.nodes[1], removals[probe]
+	done := false
+	b.Env.Go("contend", func() {
+		for round := 0; !done; round++ {
+			tags := fmt.Sprint("round=", round)
+			_, _ = b.store.SetTags(b.Env.Background(), versionedBucket, contended.Key, contended.Version, tags)
+			_ = b.Env.Sleep(b.Env.Background(), time.Millisecond)
+		}
+	})
+
+	var results []RemoveResult
+	a.Do(func(ctx context.Context) { results = a.store.Remove(ctx, versionedBucket, removals) })
+	done = true
+	for i, r := range results {
+		if (r.Err != nil) != (i == probe) {
+			t.Errorf("version %d: %v; want an error only for version %d", i, r.Err, probe)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"granary/core/rt"
 )
@@ -25,6 +26,8 @@ type requestFault struct {
 	first, last int
 	// holds delays the requests until the fault has ended, instead of losing them.
 	holds bool
+	// delay, if not 0, delays each request by that time instead.
+	delay time.Duration
 
 	ended bool
 	seen  map[*testNode]int
@@ -52,6 +55,12 @@ func (n *testNode) intercept(ctx context.Context, from rt.NodeID, method string,
 	misses := func(f *requestFault) bool { return !f.hits(from, n, method) }
 	faults := slices.DeleteFunc(slices.Clone(n.c.faults), misses)
 	for _, f := range faults {
+		if f.delay > 0 {
+			if err := n.Env.Sleep(ctx, f.delay); err != nil {
+				return err
+			}
+			continue
+		}
 		if !f.holds {
 			return errors.New("the request was lost")
 		}
