@@ -178,6 +178,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"minio":         testImportUnlisted,
 		"ignored-grant": testImportIgnoredGrant,
 		"revoked-grant": testImportRevokedGrant,
+		"empty-source":  testImportOfEmptySource,
 		"served":        testImportServedUnlisted,
 		"overwritten":   testImportOverwritten,
 		"settings":      testImportSettings,
@@ -468,4 +469,20 @@ func testImportKeepsDeletions(c importCase, f *fakeSource) {
 	c.expectVersions("b:2@2")
 	c.expectImport(0, "all found", "--copy-absent")
 	c.expectVersions("a:1@1 b:2@2")
+}
+
+// An import that finds no objects still counts as one, so its repetition does not restore a revoked grant.
+func testImportOfEmptySource(c importCase, f *fakeSource) {
+	f.server = "SeaweedFS"
+	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["` + c.to.Key +
+		`"]},"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
+	c.expectImport(0, "imported settings: policy")
+	if code, text := startGranary(c.T, c.dir, "bucket", "policy", c.to.Name, "--delete").awaitExit(); code != 0 {
+		c.Fatalf("exit %d: %s", code, text)
+	}
+
+	f.update(func() { f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true}} })
+	c.expectImport(1, "may have been revoked here.*--apply-rules")
+	c.expectSetting("policy", "")
+	c.expectVersions("a:1@1")
 }

@@ -170,7 +170,7 @@ func (t *BucketTask) describePolicyRisk(p *policy.Policy) string {
 		return "it grants access to named users, which has had no effect if the source is a MinIO behind a proxy"
 	case (t.isMinIO() || !isKnownServer) && strings.Contains(p.Document(), `"aws:SourceIp"`):
 		return "it tests aws:SourceIp, which behind a proxy is the proxy's address unless that is in trusted_proxies"
-	case !t.objectWatermark.saved.IsZero():
+	case t.objectWatermark.isTagged:
 		return "this import is a repetition, so the access that it grants may have been revoked here"
 	}
 	return ""

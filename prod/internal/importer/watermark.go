@@ -28,9 +28,10 @@ const reasonAbsent = "absent here, and may have been deleted since an earlier im
 // destination. Such a key that is absent now was most likely deleted there. The date is that of a key in the source,
 // so the clocks of the two stores need not agree.
 type watermark struct {
-	tag   string
-	saved time.Time // zero if no run has finished
-	began time.Time // the start of this run, by this machine's clock
+	tag      string
+	isTagged bool      // an earlier run has saved the tag
+	saved    time.Time // zero if no finished run has found a key
+	began    time.Time // the start of this run, by this machine's clock
 
 	// The observations of this run, which Importer.mu guards. They are zero until there is such a key.
 	newestPresent, oldestMissing time.Time
@@ -107,6 +108,7 @@ func (t *BucketTask) loadWatermarks(ctx context.Context) error {
 		if n < 0 {
 			continue
 		}
+		w.isTagged = true
 		if w.saved, err = time.Parse(time.RFC3339Nano, tags[n].Value); err != nil {
 			return permanentError{fmt.Errorf("the tag %s has no valid date, so remove it: %w", w.tag, err)}
 		}
@@ -120,8 +122,10 @@ func isWatermarkTag(tag tagging.Tag) bool { return strings.HasPrefix(tag.Key, Wa
 
 // saveWatermark raises a watermark after all of the source's keys have been observed. It returns only transient errors.
 func (i *Importer) saveWatermark(ctx context.Context, m *BucketTask, w *watermark) error {
+	// The tag of the objects also marks later runs as repetitions, so it is saved even if its date covers no key.
 	date := w.reachedDate()
-	if !date.After(w.saved) {
+	isFirstRun := w == &m.objectWatermark && !w.isTagged
+	if !date.After(w.saved) && !isFirstRun {
 		return nil
 	}
 
