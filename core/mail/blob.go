@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,7 +20,7 @@ import (
 const (
 	// chunkSize is the number of message bytes that are compressed and encrypted as one unit.
 	chunkSize = 256 << 10
-	// chunksPerRequest is the maximum number of chunks fetched by one S3 request.
+	// chunksPerRequest is the maximum number of chunks that a read holds at once, or fetches as one range.
 	chunksPerRequest = 8
 	// summaryHeaderMax is the largest message header stored in a Summary, and summaryCacheMax is the capacity
 	// of a server's summary cache. Both are in bytes.
@@ -50,11 +51,11 @@ func summaryPartition(blob string) string { return "summary/" + blob[len(blob)-2
 // Summary is the immutable metadata of a message's content: its size, header, MIME structure and preview.
 type Summary struct {
 	Size    int64      `cbor:"1,keyasint"`
-	Header  []byte     `cbor:"2,keyasint"` // includes the blank line; nil if over 32 KiB (use ReadMessage)
+	Header  []byte     `cbor:"2,keyasint"` // includes the blank line; nil if over 32 KiB (read the message)
 	Root    *mime.Part `cbor:"3,keyasint"` // MIME structure; shared, so it must not be modified
 	Preview string     `cbor:"4,keyasint,omitempty"`
 	// Key is the encryption key of the message's chunks, and ChunkEnds holds the end offset of each chunk in
-	// the S3 object. Only Account.ReadMessage uses them.
+	// the S3 object. Only the reads of a message use them.
 	Key       []byte  `cbor:"5,keyasint"`
 	ChunkEnds []int64 `cbor:"6,keyasint"`
 
@@ -227,35 +228,54 @@ func (a *Account) dropSummaries() {
 	a.summaries, a.summaryBytes = map[BlobID]*Summary{}, 0
 }
 
-// ReadMessage writes n bytes of a message to w, starting at offset, in writes of up to 256 KiB. The range is
-// truncated at the end of the message. It reads from a quorum, so success shows that the message is still stored.
+// ReadMessage writes a whole message to w, in writes of up to 256 KiB. It reads from a quorum, so success shows that
+// the message is still stored. It sends a single request, because a node may serve the ends of a range from memory.
 //
 // Errors: ErrNoMessage, ErrDamaged, and any error from w.
-func (a *Account) ReadMessage(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
-	return a.readMessageWith(ctx, a.bucket.getObjectRange, s, offset, n, w)
+func (a *Account) ReadMessage(ctx context.Context, s *Summary, w io.Writer) error {
+	if s.Size == 0 {
+		return nil
+	}
+	name, size := rawPrefix+s.blob.String(), s.ChunkEnds[len(s.ChunkEnds)-1]
+	err := a.bucket.s3.GetRange(ctx, &s3client.Version{Key: name}, 0, size, func(body io.Reader) error {
+		return a.decryptMessage(s, 0, s.Size, w, func(from, to int64) ([]byte, error) {
+			raw := make([]byte, to-from)
+			_, err := io.ReadFull(body, raw)
+			return raw, err
+		})
+	})
+
+	// A node that meets a lost block after it has sent the status can only close the connection. A request for a byte
+	// of that block tells the reason.
+	if err != nil && !isDamaged(err) && !errors.As(err, new(*s3client.Error)) {
+		for _, end := range s.ChunkEnds {
+			if _, cause := a.bucket.getObjectRange(ctx, name, end-1, 1); cause != nil {
+				return translateNotFound(cause, name)
+			}
+		}
+	}
+	return translateNotFound(err, name)
 }
 
-// ReadListedMessage is like ReadMessage for a message that the caller's view of a mailbox lists. It prefers the nearest
-// replica, which may not know yet that the message has been deleted.
+// ReadListedMessage is like ReadMessage for n bytes, starting at offset, of a message that the caller's view of a
+// mailbox lists. The range is truncated at the end of the message. It prefers the nearest replica, which may not know
+// yet that the message has been deleted.
 //
 // Cost: no round trip to another zone, unless that replica lacks the message.
 func (a *Account) ReadListedMessage(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
-	return a.readMessageWith(ctx, a.bucket.getImmutableRange, s, offset, n, w)
-}
-
-// objectRangeGetter returns n bytes of an S3 object, starting at offset.
-type objectRangeGetter func(ctx context.Context, key string, offset, n int64) ([]byte, error)
-
-func (a *Account) readMessageWith(ctx context.Context, getRange objectRangeGetter, s *Summary, offset, n int64,
-	w io.Writer) error {
 	name := rawPrefix + s.blob.String()
 	return a.decryptMessage(s, offset, n, w, func(from, to int64) ([]byte, error) {
-		raw, err := getRange(ctx, name, from, to-from)
-		if s3client.IsNotFound(err) {
-			return nil, fmt.Errorf("%w: %s", ErrNoMessage, name)
-		}
-		return raw, err
+		raw, err := a.bucket.getImmutableRange(ctx, name, from, to-from)
+		return raw, translateNotFound(err, name)
 	})
+}
+
+// translateNotFound converts the absence of the named object of a message to ErrNoMessage.
+func translateNotFound(err error, name string) error {
+	if s3client.IsNotFound(err) {
+		return fmt.Errorf("%w: %s", ErrNoMessage, name)
+	}
+	return err
 }
 
 // decryptMessage implements ReadMessage. readRange returns the bytes of the message's object between two offsets.

@@ -430,7 +430,7 @@ func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string,
 		lines := make([]string, v.Messages.Len())
 		err := rt.Each(ctx, a.env, "mail check", 16, len(lines), func(ctx context.Context, i int) error {
 			err := a.checkMessage(ctx, *v.Messages.At(i))
-			if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrDamaged) {
+			if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrDamaged) || isContentLost(err) {
 				lines[i], err = fmt.Sprintf("%s, UID %d: %v", boxes[b].Name, v.Messages.At(i).UID, err), nil
 			}
 			return err
@@ -449,5 +449,5 @@ func (a *Account) checkMessage(ctx context.Context, m Message) error {
 	if err != nil {
 		return err
 	}
-	return a.ReadMessage(ctx, s, 0, s.Size, io.Discard)
+	return a.ReadMessage(ctx, s, io.Discard)
 }

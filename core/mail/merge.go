@@ -248,7 +248,7 @@ func (a *Account) hashMessage(ctx context.Context, blob BlobID) (contentHash, er
 		return contentHash{}, err
 	}
 	hash := sha256.New()
-	err = a.ReadMessage(ctx, s, 0, s.Size, hash)
+	err = a.ReadMessage(ctx, s, hash)
 	return contentHash(hash.Sum(nil)), err
 }
 

@@ -1,14 +1,19 @@
 package integration
 
 import (
+	"io"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/zeebo/blake3"
+
 	"granary/core/api/k2v/client"
 	"granary/core/mail"
+	"granary/core/store/block"
 	"granary/sim/world"
 )
 
@@ -184,4 +189,30 @@ func TestLostKeyIsStoredAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A check does not pass while a node has a lost block in its range cache, and names the message afterwards.
+func TestCheckFindsLostBlock(t *testing.T) {
+	play(t, func(s *scene) {
+		a := s.login(0)
+		text := make([]byte, 3*block.SizeMax)
+		must(rand.NewChaCha8([32]byte{}).Read(text))
+		s.add(a, mail.Inbox, string(text))
+		blob := s.open(a, mail.Inbox).View().Messages.At(0).Blob
+		summary := must(a.Summaries(s.ctx, []mail.BlobID{blob}))[0]
+		raw := s.bucket()
+		stored := must(raw.S3.Get(s.ctx, "raw/"+blob.String(), 4*block.SizeMax))
+
+		// The two requests of this read meet in the third block.
+		check(a.ReadListedMessage(s.ctx, summary, 0, summary.Size, io.Discard))
+		for _, m := range s.Machines {
+			require(m.Disk.FlipBit(blake3.Sum256(stored[2*block.SizeMax:3*block.SizeMax]), 1), "no such block")
+		}
+
+		_, problems, err := a.VerifyMessages(s.ctx)
+		s.want("the check passes", err == nil && len(problems) == 0, false)
+
+		s.sleep(time.Minute)
+		s.want("problems", len(second(a.VerifyMessages(s.ctx))), 1)
+	})
 }

@@ -130,7 +130,11 @@ func (s *scene) read(a *mail.Account, m mail.Message, offset, n int64) string {
 	if summary == nil {
 		return "(gone)"
 	}
-	check(a.ReadMessage(s.ctx, summary, offset, n, &b))
+	if offset == 0 && n >= summary.Size {
+		check(a.ReadMessage(s.ctx, summary, &b))
+	} else {
+		check(a.ReadListedMessage(s.ctx, summary, offset, n, &b))
+	}
 	return b.String()
 }
 

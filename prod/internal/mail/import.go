@@ -256,7 +256,7 @@ func (em *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, bod
 					"check ADDRESS")
 			}
 			sum := sha256.New()
-			if err := em.account.ReadMessage(ctx, s, 0, s.Size, sum); err != nil {
+			if err := em.account.ReadMessage(ctx, s, sum); err != nil {
 				return false, err
 			}
 			em.sums[messageFingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
