@@ -81,6 +81,7 @@ func TestPurgeCommands(t *testing.T) {
 
 	s.run(0, "", "key create ben")
 	s.run(0, "now belongs to ben", "bucket transfer videos --owner ben")
+	s.run(0, `^bucket videos already belongs to ben[^\n]*\n$`, "bucket transfer videos --owner ben")
 	s.run(0, `videos +ben`, "bucket list")
 
 	s.in = anna.Secret + "\n"

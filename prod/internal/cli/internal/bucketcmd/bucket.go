@@ -44,8 +44,17 @@ type bucketTransferCmd struct {
 
 // Run gives a bucket to another owner.
 func (c bucketTransferCmd) Run(a *app.App) error {
+	var before bucketapi.Bucket
+	if err := app.Call(a, admin.GetBucket.For(c.Name), nil, &before); err != nil {
+		return err
+	}
 	in := bucketapi.TransferBucketRequest{Owner: c.Owner}
 	return app.CallAndPrint(a, admin.TransferBucket.For(c.Name), in, func(b bucketapi.Bucket) {
+		if b.Owner == before.Owner {
+			a.Printf("bucket %s already belongs to %s, who has all permissions on it\n", b.Name,
+				accesscmd.FormatKey(b.OwnerName, b.Owner))
+			return
+		}
 		a.Printf("bucket %s now belongs to %s, and the former owner has lost its grant\nCheck the remaining access "+
 			"with granary bucket info %[1]s\n", b.Name, accesscmd.FormatKey(b.OwnerName, b.Owner))
 	})
