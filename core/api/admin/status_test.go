@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
@@ -92,6 +93,32 @@ func TestStopCheckSelectsNodes(t *testing.T) {
 	for query, want := range map[string]int{"?zone=nice": 404, "?node=x": 404, "?node=a&zone=paris": 400} {
 		if code, text := w.do("GET", "/v1/ok-to-stop"+query, "", nil); code != want {
 			t.Errorf("%s: %d %s", query, code, text)
+		}
+	}
+}
+
+// A removed node reports its removal, and not the members that refuse it, even if it was off at the time.
+func TestStatusOfRemovedNode(t *testing.T) {
+	for isNotified, want := range map[bool]string{true: "has been removed", false: "has probably been removed"} {
+		w := startNodes(t, options(3, "a@paris", "b@lyon", "c@lille", "d@nice")).form()
+		w.wait(time.Minute)
+		removed := w.Machines[3]
+		if !isNotified {
+			w.Kill(removed)
+		}
+		w.must("POST", "/v1/nodes/d/remove-now", "", nil)
+		if !isNotified {
+			w.wait(time.Minute)
+			w.Boot(removed)
+		}
+		w.wait(time.Minute)
+		w.reconfigure(func(*admin.Config) {}) // for the restarted node
+
+		w.at = 3
+		h := w.status().Health
+		reasons := strings.Join(h.Reasons, "; ")
+		if h.State != statusapi.Offline || !strings.Contains(reasons, want) || strings.Contains(reasons, "offline") {
+			t.Errorf("notified %v: %+v", isNotified, h)
 		}
 	}
 }

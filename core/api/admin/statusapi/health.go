@@ -51,6 +51,8 @@ type healthFacts struct {
 	disks map[string]membership.DiskState // by Node.ID
 	// hasDateJumped is set if the node refuses requests until its clock is corrected or its date is confirmed.
 	hasDateJumped bool
+	// isRemoved is set if the node knows of its removal, and isRefused if it lacks a quorum while members refuse it.
+	isRemoved, isRefused bool
 }
 
 func (f healthFacts) hasFailedDisk(n Node) bool { return f.disks[n.ID]&membership.DisksFailed != 0 }
@@ -59,6 +61,15 @@ func (f healthFacts) isOnlyFull(n Node) bool { return f.disks[n.ID].Full() && !f
 
 // summarizeHealth derives the health from the other fields of a status.
 func summarizeHealth(s Status, facts healthFacts) Health {
+	// The members refuse a removed node, so it knows nothing about their health.
+	if facts.isRemoved || facts.isRefused {
+		reason := "this node has been removed from the cluster"
+		if !facts.isRemoved {
+			reason = "other nodes refuse this node, which has probably been removed or replaced"
+		}
+		return Health{State: Offline, Verdict: Offline, Reasons: []string{reason}}
+	}
+
 	tolerance := cmp.Or(s.FaultTolerance, &FaultTolerance{Survives: "unknown"})
 	if tolerance.Survives == "" {
 		return Health{

@@ -158,6 +158,8 @@ func (h *Handler) collectHealthFacts(f nodeinfo.Process, c membership.Status) he
 	facts := healthFacts{
 		disks:         map[string]membership.DiskState{},
 		hasDateJumped: c.Date.Leaped && c.Date.NeedsConfirmation,
+		isRemoved:     c.Removed,
+		isRefused:     f.Uptime >= ConnectGracePeriod && RefusalRemedy(c) != "",
 	}
 	for _, n := range c.Nodes {
 		facts.disks[n.ID.String()] = h.currentDiskState(f, n)

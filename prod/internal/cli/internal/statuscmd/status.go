@@ -112,6 +112,10 @@ func printStatus(a *app.App, s statusapi.Status, withDetails bool) {
 		printIncompleteNodes(a, s.Nodes)
 	})
 
+	// The members refuse a removed node, so its table would show all of them as offline.
+	if slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Removed }) {
+		s.Cluster = nil
+	}
 	if s.Cluster != nil && withDetails {
 		a.Printf("\n")
 		printNodeTable(a, formatNodeRows(s.Nodes), app.TerminalWidth(a.Out))

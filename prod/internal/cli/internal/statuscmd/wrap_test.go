@@ -34,3 +34,16 @@ func TestNodeTableFitsTerminal(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovedNodeShowsNoNodeTable(t *testing.T) {
+	nodes := []statusapi.Node{{ID: "aaaabbbb", Self: true, Removed: true}, {ID: "ccccdddd", Partitions: 1}}
+	for _, withDetails := range []bool{false, true} {
+		var out strings.Builder
+		a := new(app.App)
+		a.Out = &out
+		printStatus(a, statusapi.Status{Cluster: &statusapi.ClusterStatus{}, Nodes: nodes}, withDetails)
+		if strings.Contains(out.String(), "offline") {
+			t.Errorf("with details %v:\n%s", withDetails, &out)
+		}
+	}
+}
