@@ -47,7 +47,7 @@ const (
 
 var (
 	advisedZone     = regexp.MustCompile(`in zone (\w+)`)
-	advisedCapacity = regexp.MustCompile(`add a node .* --capacity (\d+)K`)
+	advisedCapacity = regexp.MustCompile(`add a node [^.;]* --capacity (\d+)K`)
 )
 
 func shuffledRemedies(r *rand.Rand) []string {

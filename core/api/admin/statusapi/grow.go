@@ -14,7 +14,8 @@ func isReplicated(c membership.Status) bool { return c.Layout != nil && c.Layout
 func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 	const (
 		automatic = "granary switches to three replicas automatically. To add a node, run `granary node invite`."
-		manual    = "run `granary layout params --replicas 3`, and then `granary layout apply`."
+		manual    = "run `granary layout params --replicas 3`, see with `granary layout plan` whether each has " +
+			"room for all data, and then run `granary layout apply`."
 	)
 	w := health.Warning{
 		Kind:  warning.SingleReplica,
@@ -42,6 +43,12 @@ func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 		w.Remedy = "Keep the new nodes connected. The cluster then switches to three replicas, if they have " +
 			"space for all data. To check that, run `granary layout params --replicas 3`, and then " +
 			"`granary layout plan`."
+	}
+
+	// A node loses its staged role through layout revert, and then no longer counts as having joined.
+	gateways := members.NamesWhere(c, func(n membership.NodeStatus) bool { return !n.Removed && n.Capacity == 0 })
+	if c.Growth != nil && c.Growth.Missing > 0 && len(gateways) > 0 {
+		w.Remedy += " A gateway counts only after `granary layout assign NODE --zone ZONE --capacity SIZE`."
 	}
 
 	// Running a single node is a choice, not a fault. If it lacks a recent backup, another warning reports that.

@@ -339,14 +339,31 @@ func (n fullNode) caveats() (text string) {
 		text += "\nUntil the running migration has finished, no other layout can be applied, and deleting large " +
 			"objects frees no space."
 	}
+	return text + n.stagedChangesCaveat()
+}
 
-	// A node that has joined has a staged role. Applying it along with the remedy may be impossible, or may spread a
-	// single replica over two machines.
-	if hasDeliberateChanges(n.cluster) {
-		text += "\nLayout changes are already staged, and would be applied too. If `granary layout plan` refuses them, " +
-			"or you do not want them yet, first discard them with `granary layout revert`."
+// stagedChangesCaveat returns the advice on staged changes that would be applied along with a remedy, or "".
+func (n fullNode) stagedChangesCaveat() string {
+	// The nodes that wait for the switch to three replicas have staged roles, which must not be applied before it.
+	var assignments []string
+	for _, change := range n.cluster.Pending {
+		if n.cluster.Growth != nil && change.From == nil && change.To.IsStorageNode() {
+			assignments = append(assignments, fmt.Sprintf("`granary layout assign %s --zone %s --capacity %s`",
+				change.Node.Short(), phrase.QuoteForShell(string(change.To.Zone)),
+				formatCapacity(int64(change.To.Capacity))))
+		}
 	}
-	return text
+
+	switch {
+	case len(assignments) > 0:
+		return "\nBefore you change the layout, run `granary layout revert`, or the only replica is spread over the " +
+			"nodes that have joined. Afterwards, let them wait for three replicas again with " +
+			phrase.JoinNames(assignments) + ", and do not apply that."
+	case hasDeliberateChanges(n.cluster):
+		return "\nLayout changes are already staged, and would be applied too. If `granary layout plan` refuses them " +
+			"or warns about them, first discard them with `granary layout revert`."
+	}
+	return ""
 }
 
 // formatCapacity formats a size for the flag --capacity. It rounds down by less than 1 %.

@@ -253,18 +253,36 @@ func TestSpaceAdviceWithFailedDisk(t *testing.T) {
 	}
 }
 
-// A single node with a second one waiting gets no warning about staged changes, but layout apply would include them.
+// layout apply would include whatever is staged. The role of a node that waits for the switch to three replicas must be
+// set aside and then restored.
 func TestSpaceAdviceNamesStagedChanges(t *testing.T) {
-	for _, isStaged := range []bool{false, true} {
+	newcomer := rt.NodeID{9}
+	for _, test := range []struct{ isStaged, isWaiting bool }{{}, {isStaged: true}, {isStaged: true, isWaiting: true}} {
 		c := clusterOf(t, 1, "paris")
-		if isStaged {
-			c.Pending = []layout.RoleChange{{Node: rt.NodeID{9}, To: &layout.Role{Zone: "lyon", Capacity: 8e9}}}
+		if test.isStaged {
+			c.Pending = []layout.RoleChange{{Node: newcomer, To: &layout.Role{Zone: "lyon", Capacity: 8e9}}}
+		}
+		if test.isWaiting {
+			c.Growth = &membership.AutoGrowthStatus{Missing: 1}
 		}
 		usage := health.SpaceUsage{Capacity: 8e9, Used: 8e9, Percent: 100}
 		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[0].ID.String(), SpaceUsage: usage}}, nil).String()
-		if strings.Contains(got, "`granary layout revert`") != isStaged {
-			t.Errorf("staged changes: %v, advice: %s", isStaged, got)
+		restoresRole := strings.Contains(got, "layout assign "+newcomer.Short()+" --zone lyon --capacity 8000M`")
+		if strings.Contains(got, "`granary layout revert`") != test.isStaged || restoresRole != test.isWaiting {
+			t.Errorf("%+v: %s", test, got)
 		}
+	}
+}
+
+// A member without a role does not count toward the switch to three replicas, so the advice says how to give it one.
+func TestSingleReplicaAdviceWithGateway(t *testing.T) {
+	c := clusterOf(t, 1, "paris")
+	c.Growth = &membership.AutoGrowthStatus{Missing: 2}
+	for _, want := range []bool{false, true} {
+		if got := singleReplicaWarnings(c).String(); strings.Contains(got, "granary layout assign") != want {
+			t.Errorf("%d nodes: %s", len(c.Nodes), got)
+		}
+		c.Nodes = append(c.Nodes, membership.NodeStatus{ID: rt.NodeID{9}, Connected: true})
 	}
 }
 

@@ -19,5 +19,6 @@ func growthAdvice(c *statusapi.ClusterStatus) string {
 		return "The data has one replica until a third node joins. Next: run granary join on that node, with an " +
 			"unused token or a new one from granary node invite"
 	}
-	return "The data is now being copied to three replicas. Next: granary status shows a warning until that is done"
+	return "The data is now copied to three replicas, if each node has room for it. Next: granary status shows a " +
+		"warning until that is done"
 }
