@@ -134,7 +134,7 @@ func TestDiskIsAddedDuringOutage(t *testing.T) {
 	s.stopNode("gamma")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.FaultTolerance.ReadsWork })
 	s.run("! granary node ok-to-stop --dry-run 2>told; grep 'gamma is online' told; ! grep 'alpha has' told")
-	s.find("is configured. Next: restart the node", "granary disk add second --allow-unmounted --yes")
+	s.find("is configured. Next: stop and start the node", "granary disk add second --allow-unmounted --yes")
 }
 
 // TestDeparture takes three nodes down to one. The first to leave is already off.

@@ -138,6 +138,9 @@ func diskReplacementRemedy(f nodeinfo.Process, c membership.Status, path string)
 	if !isReplicated(c) {
 		// The caveat ends the same sentence, so that a shortened alert cannot have the command without it.
 		remedy += ", but keep the old disk: without it, its objects can only be restored from a backup"
+		if c.Before != nil && c.Before.Params.Replicas > 1 {
+			remedy += ", or from the nodes that are leaving, so keep those online"
+		}
 	}
 
 	// A node without a working disk already fails the requests that need it, so waiting would only delay the repair.

@@ -77,3 +77,15 @@ func TestDiskReplacementAdviceWithOfflineNode(t *testing.T) {
 		}
 	}
 }
+
+// While a cluster shrinks to one replica, a backup is not the only source of the blocks of a dead disk.
+func TestDiskReplacementAdviceWhileShrinking(t *testing.T) {
+	f := nodeinfo.Process{DiskFaults: []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: nodeinfo.DiskBroken}}}
+	for _, replicasBefore := range []int{1, 2} {
+		c := clusterOf(t, 1, "paris")
+		c.Before = &layout.Version{Params: layout.Params{Replicas: replicasBefore}}
+		if got := diskWarnings(f, c).String(); strings.Contains(got, "are leaving") != (replicasBefore > 1) {
+			t.Errorf("%d replicas before: %s", replicasBefore, got)
+		}
+	}
+}

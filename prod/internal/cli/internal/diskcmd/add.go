@@ -75,7 +75,7 @@ func (cmd addCmd) Run(a *app.App) error {
 				"see granary disk list\n", path)
 		} else {
 			a.Printf("%s is configured. Next: %s the node, and repeat this command to raise its capacity.\n", path,
-				display.Choose(c.running != nil, "restart", "start"))
+				display.Choose(c.running != nil, "stop and start", "start"))
 		}
 	})
 }

@@ -69,7 +69,7 @@ func (cmd replaceCmd) Run(a *app.App) error {
 		c.remindOfFstab(path)
 		if !willRun {
 			a.Printf("%s is ready. Next: %s the node, and repeat this command to adjust its capacity.\n", path,
-				display.Choose(c.running != nil, "restart", "start"))
+				display.Choose(c.running != nil, "stop and start", "start"))
 		} else if needsReplacement {
 			c.printRefillAdvice(path)
 		} else {
@@ -127,6 +127,8 @@ func describeLoss(cluster *statusapi.ClusterStatus) string {
 	switch {
 	case cluster == nil:
 		return keep + "\nIf the cluster has only one replica, " + loss
+	case cluster.Replicas == 1 && cluster.Migration != nil:
+		return "Unless a node that is leaving still has a copy, " + loss
 	case cluster.Replicas == 1:
 		return "The cluster has only one replica, so " + loss
 	}
