@@ -12,7 +12,7 @@ import (
 func TestModel(t *testing.T) {
 	// An undecided search checks nothing, so these are seeds in which none exceeds its budget. About one plan in seven
 	// has such a search, and a budget 20 times as large does not always decide it.
-	seeds := []uint64{4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 17, 18, 19, 20, 22, 23, 24, 25, 26}
+	seeds := []uint64{4, 27, 6, 7, 8, 9, 10, 11, 12, 13, 15, 17, 18, 19, 20, 22, 23, 24, 25, 29}
 	for i, seed := range seeds[:testtier.Repetitions(4, len(seeds))] {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			if i > 1 {
