@@ -50,7 +50,8 @@ var spaceRareStates = []string{"a full node migrated without its blocks", "a ful
 	"only a former replica had a block", "a block was read from a former replica", "a quota refused an upload",
 	"the owner chose to " + remedyDelete, "the owner chose to " + remedyAddDisk, "the owner chose to " + remedyAddNode,
 	"the owner chose to " + remedyReplace, "the owner chose to " + remedyRaise, "the owner replaced a dead node",
-	"a metadata disk was nearly full", "the owner discarded a refused layout"}
+	"a metadata disk was nearly full", "the owner discarded a refused layout",
+	"a rebuilt node waited for a node without room"}
 
 // SpaceStep is something that happens to a cluster of the space topic before its owner looks at the status. A step that
 // does not apply to the current state does nothing.

@@ -18,6 +18,7 @@ import (
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/service/health"
 	"granary/core/service/rebalance"
 	"granary/core/store/table/replica"
@@ -105,7 +106,8 @@ func (sr *spaceRun) followAdvice() error {
 		if round == adviceRoundsMax {
 			return report("the advice does not lead out")
 		}
-		if err := sr.readBack(8, hasSettled && !slices.ContainsFunc(sr.w.Machines, (*world.Machine).Down)); err != nil {
+		mustRead := hasSettled && !slices.ContainsFunc(sr.w.Machines, (*world.Machine).Down) && !sr.lacksTwoReplicas()
+		if err := sr.readBack(8, mustRead); err != nil {
 			return err
 		}
 
@@ -150,6 +152,24 @@ func (sr *spaceRun) awaitRecovery(patience time.Duration) (status statusapi.Stat
 		return status, true, sr.w.Sched.Run(reconnectTime)
 	}
 	return status, false, nil
+}
+
+// lacksTwoReplicas reports whether a node has been rebuilt while a new node has no room for the rows of its partitions.
+// The rebuilt node needs the new one as a source, so neither of them counts toward a quorum until that gets room.
+// The first machine must be running.
+func (sr *spaceRun) lacksTwoReplicas() bool {
+	isRebuild := func(step SpaceStep) bool { return step.Kind == "rebuild" }
+	if !slices.ContainsFunc(sr.plan.Config.SmallDisks.Steps, isRebuild) {
+		return false
+	}
+	c := sr.w.Machines[0].Node.Cluster().Status()
+	unsynced := slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool {
+		return n.Partitions == 0 || n.Synced >= c.Layout.Number
+	})
+	lacksRoom := func(n membership.NodeStatus) bool { return n.Disks&membership.NoRoomForRows != 0 }
+	isStalled := len(unsynced) > 1 && slices.ContainsFunc(unsynced, lacksRoom)
+	sr.w.Env.Sometimes("a rebuilt node waited for a node without room", isStalled)
+	return isStalled
 }
 
 // findWaitForSpace describes a node that a lack of space needlessly keeps out of sync, or returns "". The owner might

@@ -105,6 +105,20 @@ func (n fullNode) anyLacksRows() bool {
 	})
 }
 
+// isStalled reports whether a partition lacks a quorum while one of the nodes has no room to finish syncing. Deletions
+// and layout changes need that quorum, so only more room on that node helps.
+func (n fullNode) isStalled() bool {
+	c := n.cluster
+	cannotSync := func(m membership.NodeStatus) bool {
+		return m.Connected && m.Partitions > 0 && m.Synced < c.Layout.Number && m.Disks&membership.NoRoomForRows != 0
+	}
+	if !slices.ContainsFunc(c.Nodes, cannotSync) {
+		return false
+	}
+	belowQuorum := c.Copies[:min(len(c.Copies), c.Layout.Params.ReadQuorum())]
+	return slices.ContainsFunc(belowQuorum, func(partitions int) bool { return partitions > 0 })
+}
+
 func (n fullNode) describe() string {
 	text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
 	if n.hasFullMetadataDisk() {
@@ -233,7 +247,8 @@ func (n fullNode) deletionRemedy() string {
 // remedies returns the alternative ways to make room. Those that cost no data and no hardware come first.
 func (n fullNode) remedies() (list []string) {
 	isLimitedByDisks := n.isLimitedByDisks()
-	mayChangeLayout := n.cluster.Change == nil || !n.anyLacksRows() // the migration may be unable to end
+	isStalled := n.isStalled()
+	mayChangeLayout := !isStalled && (n.cluster.Change == nil || !n.anyLacksRows()) // a migration may be unable to end
 	if mayChangeLayout && !isLimitedByDisks && !n.needsRoomForMetadata() {
 		list = append(list, n.capacityRemedy())
 	}
@@ -250,7 +265,9 @@ func (n fullNode) remedies() (list []string) {
 	if remedy := n.otherFilesRemedy(); remedy != "" {
 		list = append(list, remedy)
 	}
-	list = append(list, n.deletionRemedy())
+	if !isStalled {
+		list = append(list, n.deletionRemedy())
+	}
 
 	// A further disk takes only blocks. It does not help if the metadata fills the disk, or if other programs
 	// leave no room for the metadata.
@@ -269,6 +286,9 @@ func (n fullNode) remedies() (list []string) {
 
 	if mayChangeLayout {
 		list = append(list, n.newNodeRemedy())
+	}
+	if len(list) == 0 {
+		return []string{"first make room on the node that is still syncing, and then look at the status again"}
 	}
 	return list
 }
@@ -382,7 +402,9 @@ func handoverWarnings(c membership.Status, getSurvey surveyFunc) (list health.Wa
 		return nil
 	}
 	lacking := members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return survey.HasMissingBlocks(n) || survey.HasUnconfirmedBlocks(n)
+		isReplica := n.Partitions > 0 || (c.Before != nil && c.Before.IsStorageNode(n.ID))
+		isStraggler := n.Partitions > 0 && c.Change == nil && n.Synced < c.Layout.Number
+		return isReplica && (isStraggler || survey.HasMissingBlocks(n) || survey.HasUnconfirmedBlocks(n))
 	})
 	for _, n := range c.Nodes {
 		isLeaving := c.Change != nil && c.Before.IsStorageNode(n.ID) // the migration shows that

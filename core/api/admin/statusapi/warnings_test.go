@@ -274,6 +274,24 @@ func TestSpaceAdviceNamesStagedChanges(t *testing.T) {
 	}
 }
 
+// Without a quorum, deletions and layout changes fail, so only more room helps a node that cannot finish syncing.
+func TestSpaceAdviceWithoutQuorum(t *testing.T) {
+	for _, complete := range []int{1, 2} {
+		c := clusterOf(t, 3, "paris", "lyon", "nice")
+		c.Nodes[1].Synced, c.Nodes[1].Disks = 0, membership.NoRoomForRows
+		c.Copies = make([]int, 4)
+		c.Copies[complete] = c.Params.Partitions
+		for _, diskFree := range []int64{0, 9e9} {
+			usage := health.SpaceUsage{Capacity: 8e9, Used: 8e9, DiskFree: diskFree, Percent: 100}
+			got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[0].ID.String(), SpaceUsage: usage}}, nil).String()
+			needsQuorum := strings.Contains(got, "delete data") || strings.Contains(got, "granary layout")
+			if needsQuorum != (complete == 2) || strings.Contains(got, "ways: .") {
+				t.Errorf("%d complete replicas, %d bytes free: %s", complete, diskFree, got)
+			}
+		}
+	}
+}
+
 // A member without a role does not count toward the switch to three replicas, so the advice says how to give it one.
 func TestSingleReplicaAdviceWithGateway(t *testing.T) {
 	c := clusterOf(t, 1, "paris")
