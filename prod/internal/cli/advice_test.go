@@ -164,7 +164,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow(removal...)
 	f.awaitStatus(func(s statusapi.Status) bool { return !strings.Contains(s.Warnings.String(), "gamma") })
 
-	f.follow("granary layout assign beta --capacity 2G")
+	f.follow("granary layout assign beta --zone lyon --capacity 3G", "granary layout assign beta --capacity 2G")
 	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
 		"granary bucket versioning vault --enable", "granary bucket policy vault", "granary verify",
