@@ -14,8 +14,9 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// A request whose peers are silent waits for the timeouts of one wave, not for those of each.
-func TestWavesEndWithoutQuorum(t *testing.T) {
+// newClusterWithInlineVersions returns a cluster with enough large inline versions for several waves, and the requests
+// that remove them.
+func newClusterWithInlineVersions(t *testing.T) (*testCluster, []RemoveRequest) {
 	c := newTestCluster(t, 1, 0)
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
@@ -25,6 +26,13 @@ func TestWavesEndWithoutQuorum(t *testing.T) {
 		removals = append(removals, RemoveRequest{Key: k, Version: a.writes(k, strings.Repeat("x", InlineMax))})
 	}
 	c.Run(time.Second)
+	return c, removals
+}
+
+// A request whose peers are silent waits for the timeouts of one wave, not for those of each.
+func TestWavesEndWithoutQuorum(t *testing.T) {
+	c, removals := newClusterWithInlineVersions(t)
+	a := c.nodes[0]
 	c.inject(requestFault{from: a, to: "bc", holds: true})
 
 	var results []RemoveResult
@@ -74,15 +82,8 @@ func TestRepeatedVersionIsDeletedOnce(t *testing.T) {
 
 // A contended version fails alone, even if it is the only version of its wave.
 func TestContendedVersionDoesNotEndWaves(t *testing.T) {
-	c := newTestCluster(t, 1, 0)
-	c.setVersioning(bucket.Versioned)
+	c, removals := newClusterWithInlineVersions(t)
 	a := c.nodes[0]
-	var removals []RemoveRequest
-	for i := range 30 {
-		k := Key(fmt.Sprint(i))
-		removals = append(removals, RemoveRequest{Key: k, Version: a.writes(k, strings.Repeat("x", InlineMax))})
-	}
-	c.Run(time.Second)
 
 	// The slow requests make the second wave a probe, and let a writer at another node preempt each of its ballots.
 	const probe = waveBytesFirst / (deletionBytes + deletedTransfers*InlineMax)
