@@ -364,6 +364,10 @@ func (n fullNode) caveats() (text string) {
 
 // stagedChangesCaveat returns the advice on staged changes that would be applied along with a remedy, or "".
 func (n fullNode) stagedChangesCaveat() string {
+	if n.isStalled() {
+		return "" // no remedy changes the layout
+	}
+
 	// The nodes that wait for the switch to three replicas have staged roles, which must not be applied before it.
 	var assignments []string
 	for _, change := range n.cluster.Pending {
@@ -401,6 +405,9 @@ func handoverWarnings(c membership.Status, getSurvey surveyFunc) (list health.Wa
 	if err != nil { // the caller has reported it
 		return nil
 	}
+
+	// A former replica may still have blocks in its repair queue, but nobody needs it to get them. A replica that has
+	// missed the migration lacks blocks before it can report any.
 	lacking := members.NamesWhere(c, func(n membership.NodeStatus) bool {
 		isReplica := n.Partitions > 0 || (c.Before != nil && c.Before.IsStorageNode(n.ID))
 		isStraggler := n.Partitions > 0 && c.Change == nil && n.Synced < c.Layout.Number

@@ -279,7 +279,7 @@ func TestSpaceAdviceWithoutQuorum(t *testing.T) {
 	for _, complete := range []int{1, 2} {
 		c := clusterOf(t, 3, "paris", "lyon", "nice")
 		c.Nodes[1].Synced, c.Nodes[1].Disks = 0, membership.NoRoomForRows
-		c.Copies = make([]int, 4)
+		c.Copies, c.PendingParams = make([]int, 4), true
 		c.Copies[complete] = c.Params.Partitions
 		for _, diskFree := range []int64{0, 9e9} {
 			usage := health.SpaceUsage{Capacity: 8e9, Used: 8e9, DiskFree: diskFree, Percent: 100}
@@ -292,7 +292,7 @@ func TestSpaceAdviceWithoutQuorum(t *testing.T) {
 	}
 }
 
-// A member without a role does not count toward the switch to three replicas, so the advice says how to give it one.
+// Gateways do not count toward the switch to three replicas, so the advice includes the command that assigns a role.
 func TestSingleReplicaAdviceWithGateway(t *testing.T) {
 	c := clusterOf(t, 1, "paris")
 	c.Growth = &membership.AutoGrowthStatus{Missing: 2}

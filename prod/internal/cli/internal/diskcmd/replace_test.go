@@ -19,3 +19,11 @@ func TestPlanWarnsOfLoss(t *testing.T) {
 		}
 	}
 }
+
+// During a migration, a leaving node may still have the blocks, but the warning remains in case it has not.
+func TestLossDuringMigration(t *testing.T) {
+	text := describeLoss(&statusapi.ClusterStatus{Replicas: 1, Migration: &statusapi.MigrationProgress{}})
+	if !strings.Contains(text, "leaving") || !strings.Contains(text, "UNREADABLE") {
+		t.Errorf("the plan says %q", text)
+	}
+}
