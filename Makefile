@@ -247,7 +247,7 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 test-failpoints: ## Test crashes between the durable steps of the real stores
-	$(GO) test -tags failpoints -run . ./prod/internal/storage/bolt ./prod/internal/storage/diskfs ./prod/internal/network/tcp ./prod/internal/storage/datadir
+	$(GO_TEST) -tags failpoints -run . ./prod/internal/storage/bolt ./prod/internal/storage/diskfs ./prod/internal/network/tcp ./prod/internal/storage/datadir
 
 crash: ## Kill real processes, cut their power and fail their disks N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan

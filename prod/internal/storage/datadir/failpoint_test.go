@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/minio/minio-go/v7"
@@ -209,9 +210,12 @@ func TestNoCommandWritesBeforeInspection(t *testing.T) {
 	expectNoWrites := func(state string, others ...string) {
 		before := describeFiles()
 		for _, command := range slices.Concat(commands, others) {
-			off := enable(t, "inspected")
-			out := RunCLI(t.Context(), env, strings.Fields(command))
-			off()
+			// Every inspection fails, because init makes two. The timeout ends a command that becomes a server.
+			mustSucceed(t, failpoint.Enable(prefix+"inspected", `return("here")`))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			out := RunCLI(ctx, env, strings.Fields(command))
+			cancel()
+			mustSucceed(t, failpoint.Disable(prefix+"inspected"))
 			if !strings.Contains(out, "datadir/inspected: here") {
 				t.Errorf("%s: granary %s has not inspected it: %s", state, command, out)
 			}
