@@ -26,6 +26,9 @@ import (
 func TestFixtures(t *testing.T) {
 	for _, name := range listFixtures(t) {
 		t.Run(name+"/serve", func(t *testing.T) {
+			if needsUpgrade(name) {
+				testtier.SkipSlow(t) // otherwise every release would make the quick tests slower
+			}
 			t.Parallel()
 			c := openRunnableFixture(t, name)
 			c.checkDataDirs()

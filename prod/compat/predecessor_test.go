@@ -17,6 +17,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/sim/testtier"
 )
 
 // upgradedDir holds the data directories of the releases before membership.PreviousRelease, after that release has
@@ -51,6 +52,7 @@ func openRunnableFixture(t *testing.T, name string) *cluster {
 // TestSkippedUpgrade checks that no node starts on the directories of the older releases, and that the commands for a
 // stopped node still read them.
 func TestSkippedUpgrade(t *testing.T) {
+	testtier.SkipSlow(t)
 	for _, name := range listFixtures(t) {
 		if !needsUpgrade(name) {
 			continue

@@ -13,6 +13,7 @@ import (
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
+	"granary/sim/testtier"
 )
 
 func newItem(sk, value string) contents.Item {
@@ -89,6 +90,7 @@ func TestKeysThatChangeDuringRun(t *testing.T) {
 
 // In each case, the first listing of a run finds neither the source of a move nor its target.
 func TestMovesDuringRun(t *testing.T) {
+	testtier.SkipSlow(t)
 	for name, removeSource := range map[string]func(*fixture){
 		"first run": func(f *fixture) { delete(f.keys, "z") },
 		"removed":   func(f *fixture) { f.createCompleteRun(); delete(f.keys, "z") },
@@ -131,6 +133,7 @@ func TestMoveOutOfDeletedBucket(t *testing.T) {
 }
 
 func TestRunEndsDespiteConstantChanges(t *testing.T) {
+	testtier.SkipSlow(t)
 	for _, moves := range []bool{false, true} {
 		f, listings := newFixture(t), 0
 		f.createCompleteRun()
@@ -155,6 +158,7 @@ func TestRunEndsDespiteConstantChanges(t *testing.T) {
 }
 
 func TestFailedRereadIsRepeated(t *testing.T) {
+	testtier.SkipSlow(t)
 	for _, isMail := range []bool{false, true} {
 		f, unavailable := newFixture(t), errors.New("unavailable")
 		if isMail {
@@ -208,6 +212,7 @@ func TestUnreadableObjects(t *testing.T) {
 
 // A version that vanishes, or whose lock is shortened, is a loss only while it is under a compliance lock.
 func TestVanishedVersions(t *testing.T) {
+	testtier.SkipSlow(t)
 	compliance := contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	remove := func(f *fixture) { delete(f.keys, "locked") }
 	for name, c := range map[string]struct {

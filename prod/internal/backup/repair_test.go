@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"granary/prod/internal/backup/contents"
+	"granary/sim/testtier"
 )
 
 // findWriteLocked returns the version that has the key and the write of e.
@@ -52,6 +53,7 @@ func (c *fakeCluster) Repair(_ context.Context, e contents.Entry, open func() (i
 
 // All versions here have the same ETag and size, so the restore must also try several candidates.
 func TestRestoreRepairsListedVersions(t *testing.T) {
+	testtier.SkipSlow(t)
 	for _, batchSize := range []int{2, unreadableBatchMax} {
 		f := newFixture(t)
 		repairable := []*fakeVersion{f.put("d/edited", "1"), f.put("d/edited", "2"), f.put("d/trashed", "3")}

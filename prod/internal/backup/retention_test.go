@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/prod/internal/backup/repository"
+	"granary/sim/testtier"
 )
 
 // retentionAfterJob makes a run as a job does, and returns the retention that the backup has afterwards.
@@ -46,6 +47,7 @@ func TestRecoveredJobAssumesNoRetention(t *testing.T) {
 }
 
 func TestDefaultsMustExplainExistingRuns(t *testing.T) {
+	testtier.SkipSlow(t)
 	original := defaultRetention
 	defaultRetention = repository.Retention{Keep: 2}
 	defer func() { defaultRetention = original }()

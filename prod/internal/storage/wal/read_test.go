@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"granary/prod/internal/system/durable"
+	"granary/sim/testtier"
 )
 
 // A failing drive may deliver a page only once. The summary must still agree with the records (rule 3).
@@ -35,6 +36,7 @@ func TestSummaryAgreesWithRecords(t *testing.T) {
 
 // TestBadSector checks rule 4, and that only the records that touch the unreadable page are given up.
 func TestBadSector(t *testing.T) {
+	testtier.SkipSlow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		path, l := create(t, 7)
 		l.sync = false
