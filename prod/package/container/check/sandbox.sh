@@ -45,6 +45,7 @@ start_daemon() { "$@" >>"$work/logs/$1.log" 2>&1 & }
 show_logs() {
 	local container
 	tail -n 5 "$work"/logs/*.log
+	find /var/log/pods -name '*.log' -exec tail -v -n 20 {} + 2>/dev/null || true
 	for container in $(docker ps --all --quiet); do docker logs --tail 20 "$container"; done
 } >&2
 
