@@ -52,7 +52,7 @@ render_job() {
 # run_job NAME runs the command of that job, with the volume of the first pod and the variable of the Secret.
 run_job() {
 	local args
-	grep -q 'claimName: data-granary-0,' "$tmp/$1.yaml"
+	grep -q 'claimName: data-granary-0}' "$tmp/$1.yaml"
 	grep -q 'secretRef: {name: "keys"}' "$tmp/$1.yaml"
 	IFS=', ' read -ra args < <(sed -nE "s| /apply/| $tmp/$1/|; s/^ *args: \[(.*)\]$/\1/p" "$tmp/$1.yaml")
 	exec env -i GRANARY_DATA_DIR="$tmp/granary-0" APP_SECRET=secret-from-the-secret "$granary" "${args[@]}"
@@ -60,6 +60,8 @@ run_job() {
 render_job first
 render_job second
 [ "$(grep -hm1 '^  name:' "$tmp"/{first,second}.yaml | uniq | wc -l)" = 2 ] || { echo "a job would be changed"; exit 1; }
+grep -q '^ *fsGroup: 65532' "$tmp/first.yaml" && ! grep -q 'persistentVolumeClaim.*readOnly' "$tmp/first.yaml" ||
+	{ echo "a job that mounts the volume first would leave it unwritable for the node"; exit 1; }
 
 # pod N COMMAND... runs a command in the environment that Kubernetes gives to pod N.
 pod() {

@@ -16,3 +16,13 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "granary.image" -}}
 {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 {{- end }}
+
+{{/* The nodes and the job share a volume, and whichever mounts it first sets its group. */}}
+{{- define "granary.podSecurityContext" -}}
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532
+fsGroupChangePolicy: OnRootMismatch # otherwise every start changes the mode of every block and key
+seccompProfile: {type: RuntimeDefault}
+{{- end }}

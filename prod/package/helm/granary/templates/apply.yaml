@@ -40,11 +40,7 @@ spec:
       restartPolicy: Never
       enableServiceLinks: false
       automountServiceAccountToken: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{- include "granary.podSecurityContext" . | nindent 8 }}
       # The job uses the admin socket in the volume of the first node, and so needs neither a token nor TLS. A socket
       # works only on the same machine.
       affinity:
@@ -56,7 +52,9 @@ spec:
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       tolerations: {{ toJson .Values.tolerations }}
       volumes:
-        - {name: data, persistentVolumeClaim: {claimName: data-{{ $name }}-0, readOnly: true}}
+        # Only the container's mount is read-only. The kubelet gives a local volume to fsGroup for the first pod that
+        # mounts it, which may be this one, and does not do so for a read-only claim. The node could then never write.
+        - {name: data, persistentVolumeClaim: {claimName: data-{{ $name }}-0}}
         - {name: files, configMap: {name: {{ $job }}}}
       containers:
         - name: apply

@@ -21,13 +21,7 @@ spec:
       enableServiceLinks: false # service variables would look like GRANARY_ settings
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 45
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # otherwise every start changes the mode of every block and key
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{- include "granary.podSecurityContext" . | nindent 8 }}
       {{- if .Values.topologyKey }}
       affinity:
         nodeAffinity: # anti-affinity has no effect on machines that lack the label
