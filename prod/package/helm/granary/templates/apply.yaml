@@ -52,8 +52,9 @@ spec:
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       tolerations: {{ toJson .Values.tolerations }}
       volumes:
-        # Only the container's mount is read-only. The kubelet gives a local volume to fsGroup for the first pod that
-        # mounts it, which may be this one, and does not do so for a read-only claim. The node could then never write.
+        # Only the container's mount is read-only. The kubelet sets the group of a local volume only when the first pod
+        # mounts it, and skips that step for a read-only claim. If this pod came first with such a claim, the node
+        # could not write to its volume.
         - {name: data, persistentVolumeClaim: {claimName: data-{{ $name }}-0}}
         - {name: files, configMap: {name: {{ $job }}}}
       containers:
