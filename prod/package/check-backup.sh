@@ -204,7 +204,8 @@ backup_across_upgrade() {
 		unlock granary backup retention /mnt/backup/granary --keep 3
 
 		echo "-- the machine is shut down during a run"
-		for i in {1..40}; do head -c 2M /dev/urandom >files/$i.jpg; done
+		# The first three packs can arrive together. With fewer files, the run might by then be committing, and finish.
+		for i in {1..70}; do head -c 2M /dev/urandom >files/$i.jpg; done
 		granary import files photos --skip dates
 		echo "GRANARY_BACKUP_FLAGS=--rate 2M" >>/etc/granary/backup.env
 		systemctl start --no-block granary-backup

@@ -24,8 +24,9 @@ import (
 const (
 	// checkpointInterval bounds the work that a killed run loses.
 	checkpointInterval = 5 * time.Minute
-	// finalCheckpointTimeout limits the checkpoint of a run that was interrupted or has failed.
-	finalCheckpointTimeout = time.Minute
+	// finalSaveTimeout limits how long a run that was interrupted or has failed still tries to save its work, by a
+	// checkpoint or by the commit that it had begun.
+	finalSaveTimeout = time.Minute
 	// checkpointsMax is the number of interrupted attempts whose manifests a run merges.
 	checkpointsMax = 6
 	// passesMax limits the passes of a run, each of which saves the buckets that were created during the previous one.
@@ -99,7 +100,8 @@ type checkpointSummary struct {
 }
 
 // Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
-// names it, and the run is incomplete. After an error there is no new run, and the next call resumes the work.
+// names it, and the run is incomplete. After an error there is no new run, and the next call resumes the work. If ctx
+// ends, Create takes up to another minute to save its work, and succeeds if only the commit was left.
 //
 // Errors: ErrOtherCluster and ErrFormat, before anything is written.
 func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
@@ -142,13 +144,28 @@ func (c *creation) attemptRun(ctx context.Context) (repository.Run, *Report, err
 	if err != nil {
 		return repository.Run{}, nil, err
 	}
-	run, err := c.writer.Commit(ctx, repository.Outcome{
+	run, err := c.commitRun(ctx, repository.Outcome{
 		End:      c.Now(),
 		Summary:  summary,
 		Complete: c.report.Unsaved.Count+c.report.Losses.Count == 0,
 		Keep:     slices.Sorted(maps.Keys(c.keep)),
 	})
 	return run, c.report, err
+}
+
+// commitRun commits the run, and continues for finalSaveTimeout after an interruption. The commit uploads the last
+// packs and the index, so giving it up at once would discard all uploads since the last checkpoint.
+func (c *creation) commitRun(parent context.Context, outcome repository.Outcome) (repository.Run, error) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	defer cancel()
+	stop := context.AfterFunc(parent, func() { time.AfterFunc(finalSaveTimeout, cancel) })
+	defer stop()
+
+	run, err := c.writer.Commit(ctx, outcome)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(parent)
+	}
+	return run, err
 }
 
 func (c *creation) beginRun(ctx context.Context) error {
@@ -276,7 +293,7 @@ func (c *creation) withCheckpoints(parent context.Context, save func(context.Con
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		final, stop := context.WithTimeout(context.WithoutCancel(ctx), finalCheckpointTimeout)
+		final, stop := context.WithTimeout(context.WithoutCancel(ctx), finalSaveTimeout)
 		defer stop()
 		_ = c.writer.Checkpoint(final) // it only saves time, and fails if the destination has caused err
 	}

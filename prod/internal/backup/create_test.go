@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -448,6 +449,29 @@ func TestFailedRunResumes(t *testing.T) {
 	report := f.createCompleteRun()
 	f.expectEqual("changes", report.Buckets[0].Objects, Changes{Total: 2, Added: 2})
 	f.expectEqual("reads", f.reads, "[b]")
+	f.expectEqual("restored", f.restoreAll(), f.fakeCluster)
+}
+
+func TestInterruptedCommitKeepsUploads(t *testing.T) {
+	f := newFixture(t)
+	f.createCompleteRun()
+	f.put("a", "1")
+
+	// A run without locks and deletions reads the clock twice: at its start, and just before its commit.
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	f.options.Now = func() time.Time {
+		if slices.Contains(f.reads, "a") {
+			interrupt()
+		}
+		return testTime
+	}
+	f.reopen()
+	run, _, err := Create(ctx, f.repo, f.fakeCluster, f.options)
+	f.must(err)
+
+	f.expectEqual("interruption", ctx.Err(), context.Canceled)
+	f.expectEqual("complete", run.Complete, true)
 	f.expectEqual("restored", f.restoreAll(), f.fakeCluster)
 }
 
