@@ -84,7 +84,7 @@ func (c *creation) saveBucket(ctx context.Context, name, id string) (err error) 
 	c.report.Buckets = append(c.report.Buckets, b.counts)
 	if id != "" {
 		b.source = c.cluster.OpenBucket(name, id)
-		if b.manifest, err = createFile(ctx, c.writer, versionsFile(name)); err != nil {
+		if b.manifest, err = createFile(c.writer, versionsFile(name)); err != nil {
 			return err
 		}
 	}
@@ -132,7 +132,7 @@ func (b *bucketBackup) saveVersions(parent context.Context) error {
 				<-s.done
 			}
 			if ctx.Err() == nil {
-				fail(b.appendStep(ctx, s))
+				fail(b.appendStep(s))
 			}
 		}
 		b.beginKey("")
@@ -245,7 +245,7 @@ func (b *bucketBackup) writeInBase(e contents.Entry) string {
 
 // appendStep adds the result of a step to the manifest, the tree and the report. Steps must arrive in the order
 // of the listing, because the newer versions of a key determine how the older ones are recorded.
-func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
+func (b *bucketBackup) appendStep(s *step) error {
 	if s.rereadErr != nil {
 		b.reportFailedReread(s)
 	}
@@ -318,9 +318,9 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 	}
 	b.counts.Bytes += r.Size
 	if r.Noncurrent {
-		return b.writer.Tree("versions").Add(ctx, r.treeEntry(b.name))
+		return b.writer.Tree("versions").Add(r.treeEntry(b.name))
 	}
-	return b.writer.Tree("current").Add(ctx, r.treeEntry(b.name))
+	return b.writer.Tree("current").Add(r.treeEntry(b.name))
 }
 
 // beginKey counts the previous key, unless it is the same.
@@ -427,7 +427,7 @@ func (b *bucketBackup) saveItems(ctx context.Context) (err error) {
 		b.counts.Items.count(old != nil, true, old != nil && !slices.EqualFunc(old.Values, item.Values, bytes.Equal))
 		b.Progress.Entries.Add(1)
 		if file == nil {
-			if file, err = createFile(ctx, b.writer, itemsFile(b.name)); err != nil {
+			if file, err = createFile(b.writer, itemsFile(b.name)); err != nil {
 				return err
 			}
 		}

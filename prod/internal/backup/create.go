@@ -100,8 +100,8 @@ type checkpointSummary struct {
 }
 
 // Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
-// names it, and the run is incomplete. After an error there is no new run, and the next call resumes the work. If ctx
-// ends, Create takes up to another minute to save its work, and succeeds if only the commit was left.
+// names it, and the run is incomplete. After an error, the next call resumes the work. If ctx ends, Create tries for
+// another minute to save its work. It then succeeds if only the commit was left, and that ends in time.
 //
 // Errors: ErrOtherCluster and ErrFormat, before anything is written.
 func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
@@ -136,6 +136,8 @@ func (c *creation) attemptRun(ctx context.Context) (repository.Run, *Report, err
 	if err := c.beginRun(ctx); err != nil {
 		return repository.Run{}, nil, err
 	}
+	stop := context.AfterFunc(ctx, func() { c.writer.CancelAfter(finalSaveTimeout) })
+	defer stop()
 	if err := c.withCheckpoints(ctx, c.saveCluster); err != nil {
 		return repository.Run{}, nil, err
 	}
@@ -144,28 +146,18 @@ func (c *creation) attemptRun(ctx context.Context) (repository.Run, *Report, err
 	if err != nil {
 		return repository.Run{}, nil, err
 	}
-	run, err := c.commitRun(ctx, repository.Outcome{
+	// The commit uploads the last packs and the index. If an interruption ended it at once, all uploads since the last
+	// checkpoint would be discarded.
+	run, err := c.writer.Commit(c.writer.Context(), repository.Outcome{
 		End:      c.Now(),
 		Summary:  summary,
 		Complete: c.report.Unsaved.Count+c.report.Losses.Count == 0,
 		Keep:     slices.Sorted(maps.Keys(c.keep)),
 	})
-	return run, c.report, err
-}
-
-// commitRun commits the run, and continues for finalSaveTimeout after an interruption. The commit uploads the last
-// packs and the index, so giving it up at once would discard all uploads since the last checkpoint.
-func (c *creation) commitRun(parent context.Context, outcome repository.Outcome) (repository.Run, error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
-	defer cancel()
-	stop := context.AfterFunc(parent, func() { time.AfterFunc(finalSaveTimeout, cancel) })
-	defer stop()
-
-	run, err := c.writer.Commit(ctx, outcome)
-	if err != nil && ctx.Err() != nil {
-		err = context.Cause(parent)
+	if err != nil && c.writer.Context().Err() != nil {
+		err = cmp.Or(context.Cause(ctx), err)
 	}
-	return run, err
+	return run, c.report, err
 }
 
 func (c *creation) beginRun(ctx context.Context) error {
@@ -293,9 +285,8 @@ func (c *creation) withCheckpoints(parent context.Context, save func(context.Con
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		final, stop := context.WithTimeout(context.WithoutCancel(ctx), finalSaveTimeout)
-		defer stop()
-		_ = c.writer.Checkpoint(final) // it only saves time, and fails if the destination has caused err
+		c.writer.CancelAfter(finalSaveTimeout)
+		_ = c.writer.Checkpoint(c.writer.Context()) // it only saves time, and fails if the destination has caused err
 	}
 	return err
 }
@@ -353,8 +344,8 @@ func (c *creation) saveCluster(ctx context.Context) error {
 	if err := c.checkMoves(ctx, ids); err != nil {
 		return err
 	}
-	return errors.Join(c.writeUnreadMail(ctx), writeValue(ctx, c.writer, configFile, config),
-		writeValue(ctx, c.writer, reportFile, c.report))
+	return errors.Join(c.writeUnreadMail(), writeValue(c.writer, configFile, config),
+		writeValue(c.writer, reportFile, c.report))
 }
 
 // saveBuckets saves the named buckets, and returns the configuration and the buckets that the cluster has afterwards.

@@ -35,11 +35,11 @@ func (r *mailRecord) isMessage() bool { return path.Base(path.Dir(r.Name)) == "m
 // known to be lost. The next run tries them again.
 type unreadMail map[string]bool
 
-func (c *creation) writeUnreadMail(ctx context.Context) error {
+func (c *creation) writeUnreadMail() error {
 	if len(c.unreadMail) == 0 {
 		return nil
 	}
-	return writeValue(ctx, c.writer, mailUnreadFile, c.unreadMail)
+	return writeValue(c.writer, mailUnreadFile, c.unreadMail)
 }
 
 // mailArchive implements mail.Archive for the files of one run. Deleting a file leaves earlier runs unchanged.
@@ -172,14 +172,14 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 	}
 	c.report.Mail = &MailReport{Users: len(users)}
 	c.checkMailShrinkage(files, previous)
-	return c.writeMailFiles(ctx, files, previous)
+	return c.writeMailFiles(files, previous)
 }
 
 // loadMailArchive returns an archive with the intact files of the previous run and the messages of interrupted
 // attempts, and the names of the previous run's messages. It also sets c.earlierUnreadMail.
 func (c *creation) loadMailArchive(ctx context.Context) (a *mailArchive, previous map[string]bool, err error) {
 	a, previous = &mailArchive{repo: c.repo, writer: c.writer, progress: c.Progress}, map[string]bool{}
-	if a.log, err = createFile(ctx, c.writer, mailLogFile); err != nil {
+	if a.log, err = createFile(c.writer, mailLogFile); err != nil {
 		return nil, nil, err
 	}
 	file, newest := mailFile, c.findRun(func(Summary) bool { return true })
@@ -208,8 +208,8 @@ func (c *creation) loadMailArchive(ctx context.Context) (a *mailArchive, previou
 	return a, previous, nil
 }
 
-func (c *creation) writeMailFiles(ctx context.Context, files []*mailRecord, previous map[string]bool) error {
-	manifest, err := createFile(ctx, c.writer, mailFile)
+func (c *creation) writeMailFiles(files []*mailRecord, previous map[string]bool) error {
+	manifest, err := createFile(c.writer, mailFile)
 	if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (c *creation) writeMailFiles(ctx context.Context, files []*mailRecord, prev
 			delete(previous, r.Name)
 		}
 		entry := repository.Entry{Path: r.Name, Size: r.Size, Content: r.Content}
-		if err := errors.Join(manifest.Encode(r), c.writer.Tree("mail").Add(ctx, entry)); err != nil {
+		if err := errors.Join(manifest.Encode(r), c.writer.Tree("mail").Add(entry)); err != nil {
 			return err
 		}
 	}

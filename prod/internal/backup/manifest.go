@@ -84,8 +84,8 @@ type fileWriter struct {
 	io.Closer
 }
 
-func createFile(ctx context.Context, w *repository.Writer, name string) (*fileWriter, error) {
-	f, err := w.CreateFile(ctx, name)
+func createFile(w *repository.Writer, name string) (*fileWriter, error) {
+	f, err := w.CreateFile(name)
 	if err != nil {
 		return nil, err
 	}
@@ -93,8 +93,8 @@ func createFile(ctx context.Context, w *repository.Writer, name string) (*fileWr
 	return out, out.Encode(fileHeader{formatVersion})
 }
 
-func writeValue(ctx context.Context, w *repository.Writer, name string, value any) error {
-	f, err := createFile(ctx, w, name)
+func writeValue(w *repository.Writer, name string, value any) error {
+	f, err := createFile(w, name)
 	if err != nil {
 		return err
 	}

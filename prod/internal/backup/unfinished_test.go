@@ -14,7 +14,7 @@ func TestRescueFromUnfinishedRun(t *testing.T) {
 		f.reopen()
 		w, err := f.repo.Begin(ctx, "A", testTime)
 		f.must(err)
-		manifest, err := createFile(ctx, w, versionsFile("b"))
+		manifest, err := createFile(w, versionsFile("b"))
 		f.must(err)
 		for _, text := range attempt {
 			id, err := w.WriteContent(ctx, strings.NewReader(text), -1)

@@ -30,7 +30,7 @@ func TestCommandsDuringFirstRun(t *testing.T) {
 	must(err)
 	id, err := w.WriteContent(ctx, strings.NewReader("signed"), -1)
 	must(err)
-	manifest, err := w.CreateFile(ctx, "manifests/documents.jsonl")
+	manifest, err := w.CreateFile("manifests/documents.jsonl")
 	must(err)
 	fmt.Fprintf(manifest, `{"granary_backup_format":1} {"key":"will","size":6,"content":%q}`, id)
 	must(w.Checkpoint(ctx))

@@ -46,10 +46,10 @@ func BenchmarkMemory(b *testing.B) {
 	var run Run
 	save := func(r *Repository, next func(*Writer, int) Entry) {
 		w := must(r.Begin(ctx, "cluster", time.Now()))
-		manifest := must(w.CreateFile(ctx, "manifest"))
+		manifest := must(w.CreateFile("manifest"))
 		for i := range count {
 			e := next(w, i)
-			must(0, cmp.Or(w.Tree("current").Add(ctx, e), json.NewEncoder(manifest).Encode(e)))
+			must(0, cmp.Or(w.Tree("current").Add(e), json.NewEncoder(manifest).Encode(e)))
 		}
 		check(b, manifest.Close())
 		run = must(w.Commit(ctx, Outcome{Complete: true}))

@@ -188,12 +188,12 @@ func noise(n int) string { return string(randomBytes(n)) }
 
 // writeFiles adds files to the tree "current", and their IDs to the file "manifest".
 func writeFiles(w *Writer, f files) error {
-	manifest := must(w.CreateFile(ctx, "manifest"))
+	manifest := must(w.CreateFile("manifest"))
 	for _, path := range slices.Sorted(maps.Keys(f)) {
 		id, err := w.WriteContent(ctx, strings.NewReader(f[path]), int64(len(f[path])))
 		e := Entry{Path: path, Size: int64(len(f[path])), Content: id, Modified: time.Unix(1e9, 0)}
 		if err == nil {
-			err = errors.Join(w.Tree("current").Add(ctx, e), json.NewEncoder(manifest).Encode(e))
+			err = errors.Join(w.Tree("current").Add(e), json.NewEncoder(manifest).Encode(e))
 		}
 		if err != nil {
 			return err

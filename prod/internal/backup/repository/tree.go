@@ -57,9 +57,8 @@ type folderWriter struct {
 	summary   dirSummary
 }
 
-func (r *Repository) newFolderWriter(ctx context.Context, name string) *folderWriter {
-	// The folder outlives the call that opens it.
-	out := r.objects.NewWriter(context.WithoutCancel(ctx), metadataOptions(folderPrefix))
+func (w *Writer) newFolderWriter(name string) *folderWriter {
+	out := w.r.objects.NewWriter(w.ctx, metadataOptions(folderPrefix))
 	fmt.Fprint(out, `{"stream":"kopia:directory","entries":[`) // Result repeats any error of a write
 	return &folderWriter{name: name, out: out, summary: dirSummary{Folders: 1, Newest: clampTime(time.Time{})}}
 }
@@ -112,30 +111,30 @@ type Tree struct {
 
 // Add adds a file, in the order that Namer requires. Its content must come from WriteContent, or have passed
 // HasContent, in this run. After an error, Commit fails.
-func (t *Tree) Add(ctx context.Context, e Entry) error { return t.w.noteFailure(t.addEntry(ctx, e)) }
+func (t *Tree) Add(e Entry) error { return t.w.noteFailure(t.addEntry(e)) }
 
-func (t *Tree) addEntry(ctx context.Context, e Entry) error {
+func (t *Tree) addEntry(e Entry) error {
 	name, isDir, err := t.namer.Name(e)
 	if err != nil {
 		return err
 	}
 	names := strings.Split(t.name+"/"+name, "/")
 	if isDir {
-		return t.enterFolder(ctx, names)
+		return t.enterFolder(names)
 	}
 	id, err := e.Content.parse()
 	if err != nil {
 		return err
 	}
 	last := len(names) - 1
-	if err := t.enterFolder(ctx, names[:last]); err != nil {
+	if err := t.enterFolder(names[:last]); err != nil {
 		return err
 	}
 	return t.open[last-1].addEntry(newFileEntry(names[last], e.Size, e.Modified, id))
 }
 
 // enterFolder finishes and opens folders until exactly those with the given names are open.
-func (t *Tree) enterFolder(ctx context.Context, names []string) error {
+func (t *Tree) enterFolder(names []string) error {
 	shared := 0
 	for shared < min(len(names), len(t.open)) && t.open[shared].name == names[shared] {
 		shared++
@@ -146,7 +145,7 @@ func (t *Tree) enterFolder(ctx context.Context, names []string) error {
 		}
 	}
 	for _, name := range names[shared:] {
-		t.open = append(t.open, t.w.r.newFolderWriter(ctx, name))
+		t.open = append(t.open, t.w.newFolderWriter(name))
 	}
 	return nil
 }
@@ -160,8 +159,8 @@ func (t *Tree) finishInnermost(parent *folderWriter) error {
 	return parent.addEntry(entry)
 }
 
-func (t *Tree) finishInto(ctx context.Context, root *folderWriter) error {
-	if err := t.enterFolder(ctx, []string{t.name}); err != nil {
+func (t *Tree) finishInto(root *folderWriter) error {
+	if err := t.enterFolder([]string{t.name}); err != nil {
 		return err
 	}
 	return t.finishInnermost(root)

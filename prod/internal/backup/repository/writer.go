@@ -39,6 +39,8 @@ func (e *SourceError) Unwrap() error { return e.Err }
 type Writer struct {
 	r       *Repository
 	failure atomic.Pointer[error] // the first error that prevents a commit
+	ctx     context.Context       // see Context
+	cancel  context.CancelFunc
 
 	mu    sync.Mutex
 	state runState
@@ -82,8 +84,17 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 	if state.Retention, err = r.loadRetention(ctx); err != nil {
 		return nil, err
 	}
-	return &Writer{r: r, state: state, files: map[string]*namedFile{}, trees: map[string]*Tree{}}, nil
+	w := &Writer{r: r, state: state, files: map[string]*namedFile{}, trees: map[string]*Tree{}}
+	w.ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	return w, nil
 }
+
+// Context returns the context with which named files and folders are written. Only CancelAfter ends it, so that they
+// can still be saved after an interruption. Any write may first repeat the uploads of the packs that have failed.
+func (w *Writer) Context() context.Context { return w.ctx }
+
+// CancelAfter ends the Writer's Context after the given time, unless an earlier call ends it sooner.
+func (w *Writer) CancelAfter(d time.Duration) { time.AfterFunc(d, w.cancel) }
 
 // choosePosition returns the Number and the initial Sequence with which a new attempt follows all of the given runs
 // and checkpoints. It shares the Number of the newest checkpoint, so that its commit makes that one obsolete.
@@ -175,14 +186,13 @@ type namedFile struct {
 }
 
 // CreateFile starts a named file, which is buffered and compressed. It must be closed before Commit.
-func (w *Writer) CreateFile(ctx context.Context, name string) (io.WriteCloser, error) {
+func (w *Writer) CreateFile(name string) (io.WriteCloser, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !fs.ValidPath(name) || w.files[name] != nil {
 		return nil, fmt.Errorf("invalid or duplicate file name %q", name)
 	}
-	// A checkpoint must still be able to save the file after an interruption.
-	out := w.r.objects.NewWriter(context.WithoutCancel(ctx), metadataOptions(filePrefix))
+	out := w.r.objects.NewWriter(w.ctx, metadataOptions(filePrefix))
 	w.files[name] = &namedFile{w: w, out: out}
 	return w.files[name], nil
 }
@@ -241,14 +251,14 @@ func (w *Writer) writeFilesLocked(ctx context.Context, root *folderWriter) error
 	for _, name := range slices.Sorted(maps.Keys(w.files)) {
 		id, size, err := w.files[name].saveObject()
 		if err == nil {
-			err = tree.Add(ctx, Entry{Path: name, Size: size, Content: ContentID(id.String())})
+			err = tree.Add(Entry{Path: name, Size: size, Content: ContentID(id.String())})
 		}
 		if err != nil {
 			return err
 		}
 		files[name] = id
 	}
-	if err := tree.finishInto(ctx, root); err != nil {
+	if err := tree.finishInto(root); err != nil {
 		return err
 	}
 	list, err := json.Marshal(files)
@@ -263,9 +273,9 @@ func (w *Writer) writeFilesLocked(ctx context.Context, root *folderWriter) error
 
 // saveStateLocked writes a root folder with the named files and the given trees, and a record that refers to it.
 func (w *Writer) saveStateLocked(ctx context.Context, kind string, trees map[string]*Tree) (rec record, err error) {
-	root := w.r.newFolderWriter(ctx, "backup")
+	root := w.newFolderWriter("backup")
 	for _, name := range slices.Sorted(maps.Keys(trees)) {
-		if err := trees[name].finishInto(ctx, root); err != nil {
+		if err := trees[name].finishInto(root); err != nil {
 			return rec, err
 		}
 	}
@@ -292,7 +302,7 @@ func (w *Writer) SetCheckpointSummary(summary json.RawMessage) {
 }
 
 // Checkpoint makes the content written so far durable, and saves the named files up to their last Write. After an
-// interruption, call it with a context that is not canceled.
+// interruption, call it with the Writer's Context.
 func (w *Writer) Checkpoint(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

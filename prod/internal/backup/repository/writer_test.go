@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/kopia/kopia/repo/blob"
 )
@@ -61,13 +62,50 @@ func TestOverwriteWithEqualSizeAndDate(t *testing.T) {
 	check(t, verifyAll(m.open(), history, requiredRuns{1, 2}))
 }
 
+// cancelableMemory is a memory that refuses writes whose context has ended.
+type cancelableMemory struct{ *memory }
+
+func (m cancelableMemory) write(ctx context.Context, id blob.ID, size int64, open func() io.Reader) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return m.memory.write(ctx, id, size, open)
+}
+
+// Kopia repeats the upload of a failed pack at the next write, even if that belongs to a named file or a folder. On a
+// slow line that takes minutes, so it must end together with the Writer's context.
+func TestCancelAfterEndsRepeatedUploads(t *testing.T) {
+	for _, next := range []string{"named file", "folder"} {
+		m := newMemory()
+		r := must(openRepository(ctx, cancelableMemory{m}, Options{Passphrase: passphrase}, false,
+			func() time.Time { return m.now }))
+		w := must(r.Begin(ctx, "cluster", m.now))
+		must(w.WriteContent(ctx, strings.NewReader("content"), -1))
+		interrupted, interrupt := context.WithCancel(ctx)
+		interrupt()
+		wantError(t, r.contents.Flush(interrupted), context.Canceled)
+
+		w.CancelAfter(0)
+		<-w.Context().Done()
+		var err error
+		if next == "folder" {
+			_, err = w.newFolderWriter("folder").finishFolder()
+		} else {
+			err = must(w.CreateFile("list")).Close()
+		}
+		if packs := m.names("p"); !errors.Is(err, context.Canceled) || len(packs) > 0 {
+			t.Errorf("a %s got the error %v, and uploaded %v", next, err, packs)
+		}
+	}
+}
+
 func TestResume(t *testing.T) {
 	m := newMemory()
 	m.backUp(files{"b/a": "a"})
 	for attempt, count := range []int{8, 2} {
 		interruptible, cancel := context.WithCancel(ctx)
 		w := must(m.open().Begin(interruptible, "cluster", m.now))
-		list := must(w.CreateFile(interruptible, "lists/b"))
+		list := must(w.CreateFile("lists/b"))
 		check(t, w.Checkpoint(ctx))
 		var wg sync.WaitGroup
 		for i := range count {

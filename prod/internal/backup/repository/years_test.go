@@ -103,7 +103,7 @@ func TestYearsOfPhotos(t *testing.T) {
 		}
 		w := must(r.Begin(ctx, "cluster", m.now))
 		for _, name := range slices.Sorted(maps.Keys(photos)) {
-			check(t, w.Tree("current").Add(ctx, Entry{Path: name, Size: 32, Content: photos[name]}))
+			check(t, w.Tree("current").Add(Entry{Path: name, Size: 32, Content: photos[name]}))
 		}
 		must(w.Commit(ctx, Outcome{Complete: true, End: m.now}))
 	}
