@@ -79,7 +79,8 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 		c.source, err = describeSource(a)
 	}
 	if err == nil && c.New && !c.AllowLocal {
-		if reason := explainLocal(a.Ctx, c.Location, c.source); reason != "" {
+		// A destination that cannot be reached fails when it is opened, and is examined again by each run.
+		if reason, _ := explainLocal(a.Ctx, c.Location, c.source); reason != "" {
 			return record, fmt.Errorf("a backup at %s would be lost together with the data, because %s. Mount the "+
 				"backup disk or choose another destination; to use this one anyway, add --allow-local",
 				record.Destination, reason)
@@ -179,7 +180,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	stopProgress()
 	stopHeartbeats()
 	c.findings.Repository = repo.ID()
-	c.findings.reviewDamage(a, repo, err == nil)
+	c.findings.reviewDamage(a, repo, err == nil && a.Ctx.Err() == nil) // a commit outlasts an interruption
 	if repository.IsFull(err) {
 		return c.explainNoSpace(a, repo)
 	} else if err != nil {
@@ -220,9 +221,13 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 
 // reviewLocation warns about a local backup that was moved there, or that an earlier version has started.
 func (c createCmd) reviewLocation(a *app.App, isAllowed bool) {
-	reason := ""
-	if !isAllowed {
-		reason = explainLocal(a.Ctx, c.Location, c.source)
+	if isAllowed {
+		c.findings.setProblem(backupapi.TopicLocal, "")
+		return
+	}
+	reason, err := explainLocal(a.Ctx, c.Location, c.source)
+	if err != nil {
+		return // an earlier warning must remain until a run finds that it no longer applies
 	}
 	if reason != "" {
 		printWarning(a, "the backup would be lost together with the data, because "+reason)

@@ -16,14 +16,15 @@ import (
 // probeTimeout limits the request that identifies an S3 endpoint.
 const probeTimeout = 30 * time.Second
 
-// explainLocal returns the reason why a destination would be lost together with the data, or "" if it finds none. A
-// destination that cannot be reached fails when it is opened, and is examined again by each run.
-func explainLocal(ctx context.Context, location string, source backupapi.BackupSource) string {
+// explainLocal returns the reason why a destination would be lost together with the data, or "" if it finds none. It
+// returns an error if an S3 server cannot be asked.
+func explainLocal(ctx context.Context, location string, source backupapi.BackupSource) (string, error) {
 	if (repository.Destination{Location: location}).IsS3() {
-		if slices.Contains(source.HostIDs, fetchHostID(ctx, location)) {
-			return "it is a bucket of this cluster"
+		id, err := fetchHostID(ctx, location)
+		if err == nil && slices.Contains(source.HostIDs, id) {
+			return "it is a bucket of this cluster", nil
 		}
-		return ""
+		return "", err
 	}
 
 	id, err := diskfs.IdentifyFileSystem(location)
@@ -31,26 +32,26 @@ func explainLocal(ctx context.Context, location string, source backupapi.BackupS
 		id, err = diskfs.IdentifyFileSystem(filepath.Dir(filepath.Clean(location)))
 	}
 	if err == nil && slices.Contains(source.FileSystems, id) {
-		return "it is on a file system that holds the node's data"
+		return "it is on a file system that holds the node's data", nil
 	}
-	return ""
+	return "", nil
 }
 
 // fetchHostID returns the ID with which an S3 server identifies itself, even when it denies a request, or "". Unlike an
 // address, the ID is the same through any proxy or host name.
-func fetchHostID(ctx context.Context, url string) string {
+func fetchHostID(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodHead, url, nil)
 	if err != nil || request.URL.User != nil {
-		return ""
+		return "", err
 	}
 	client := outbound.NewHTTPClient()
 	defer client.CloseIdleConnections()
 	response, err := client.Do(request)
 	if err != nil {
-		return ""
+		return "", err
 	}
 	defer response.Body.Close()
-	return response.Header.Get("X-Amz-Id-2")
+	return response.Header.Get("X-Amz-Id-2"), nil
 }
