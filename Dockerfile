@@ -3,7 +3,7 @@
 # Releases use prod/package/container/Dockerfile, which takes the binaries of "make package" instead.
 
 # Any image with a shell and the Go version of go.mod will do.
-ARG BUILDER_IMAGE=golang:1.26
+ARG BUILDER_IMAGE=golang:1.27
 
 # This file uses no cache mounts or other features of BuildKit, because some distributions install Docker without it.
 FROM ${BUILDER_IMAGE} AS builder

@@ -38,7 +38,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # .ci/run installs the S3 and mail clients with apt-get if it runs as root, as it does in this container.
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v4
         with:
@@ -53,7 +53,7 @@ jobs:
   cross-compile:
     runs-on: ubuntu-latest
     timeout-minutes: 20
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     strategy:
       matrix:
         os: [darwin, freebsd]

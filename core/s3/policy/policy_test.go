@@ -239,7 +239,7 @@ func TestEvaluate(t *testing.T) {
 // TestParseRejectsUnsupportedElements checks that the error for an unsupported element names that element.
 func TestParseRejectsUnsupportedElements(t *testing.T) {
 	tests := []struct{ policy, fault string }{
-		{policy: `{`, fault: "not JSON: unexpected EOF"},
+		{policy: `{`, fault: "not JSON: unexpected end of JSON input"},
 		{policy: `[]`, fault: "not a JSON object"},
 		{policy: with(``) + `x`, fault: "unexpected data after the document"},
 		{policy: `{"Statement":[]}`, fault: "there is no Statement"},

@@ -22,7 +22,7 @@ var errTooManyFields = errors.New("too many header fields")
 
 // RunHTTPServer is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
 // ConnLimiter. It stops reading an HTTP/1 header after HeaderFieldsMax fields, although the handler may still see
-// somewhat more. TLS handshakes time out after s.ReadHeaderTimeout. It replaces s.ConnContext, to give HTTP/1
+// somewhat more. TLS handshakes time out after s.ReadHeaderTimeout. It extends s.ConnContext, to give HTTP/1
 // requests an rt.Input.
 func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 	hook := s.ConnState
@@ -32,7 +32,13 @@ func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 			hook(c, state)
 		}
 	}
-	s.ConnContext = withInput
+	connContext := s.ConnContext
+	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		if connContext != nil {
+			ctx = connContext(ctx, c)
+		}
+		return withInput(ctx, c)
+	}
 	h := &httpListener{
 		Listener: l,
 		timeout:  s.ReadHeaderTimeout,

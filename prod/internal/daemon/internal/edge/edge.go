@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"time"
 
@@ -27,11 +28,17 @@ type Handler struct {
 	running         context.Context // done once the server shuts down
 }
 
-// Install makes h the handler of s.
+// connKey is the context key of a request's net.Conn.
+type connKey struct{}
+
+// Install makes h the handler of s, which must serve only HTTP/1. It replaces s.ConnContext.
 func (h *Handler) Install(s *http.Server) {
 	h.drains, h.credits = limit.NewSemaphore(h.Env, slowDrainsMax), limit.NewSemaphore(h.Env, creditHoldersMax)
 	running, stop := context.WithCancel(context.Background())
 	h.running, s.Handler = running, h
+	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, c)
+	}
 	s.RegisterOnShutdown(stop)
 }
 
@@ -75,7 +82,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.releaseCredit()
 	s.extendWriteDeadline(0) // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {
-		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
+		if expectsContinue(r) {
 			// net/http omits the 100 Continue for an empty body, but botocore waits for it
 			w.WriteHeader(http.StatusContinue)
 		}
@@ -88,6 +95,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	// Leave time for net/http to flush the rest of the response.
 	s.control.SetWriteDeadline(time.Now().Add(2 * h.StallTimeout))
+}
+
+// expectsContinue reports whether the client has asked for 100 Continue. net/http refuses all other expectations.
+func expectsContinue(r *http.Request) bool {
+	return r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1)
 }
 
 // admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
@@ -107,9 +119,7 @@ func (h *Handler) admitRequest(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveBody serves a request that has a body. The handler gets a copy of the request in which reading the
-// body extends the deadline. The original request keeps its body, because net/http uses the body's type to
-// detect that the client is waiting for 100 Continue; it can then respond immediately if the handler never
-// reads the body.
+// body extends the deadline. The original request keeps its body, because a handler must not modify its request.
 func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	s.extendReadDeadline()
 	body := &deadlineExtendingBody{body: r.Body, s: s}
@@ -119,20 +129,28 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	if body.ended {
 		return
 	}
+
 	// Drain the body: closing a connection while the client is still sending resets it, and the response may
-	// be lost.
+	// be lost. A client may send its body without waiting for the 100 Continue that it has asked for. net/http closes
+	// such a body when the response starts, so its bytes are read from the connection, which is never reused.
+	var rest io.Reader = r.Body
+	awaitsContinue := !body.started && expectsContinue(r)
+	if awaitsContinue {
+		rest = r.Context().Value(connKey{}).(net.Conn)
+	}
 	s.control.SetReadDeadline(time.Now().Add(lingerTimeout))
 	if s.slowDrain && h.running.Err() == nil && h.drains.TryAcquireShare(s.client(), 1) {
 		defer h.drains.Release(s.client(), 1)
-		s.drainSlowly(h.running, r, !body.started && r.Header.Get("Expect") != "")
+		s.drainSlowly(h.running, r, rest, awaitsContinue)
 	} else if s.control.Flush() == nil {
-		io.Copy(io.Discard, r.Body)
+		io.Copy(io.Discard, rest)
 	}
 }
 
 // drainSlowly sends the response, and discards the rest of the body for as long as it arrives at the minimum rate. A
 // client that awaits 100 Continue will probably send nothing, so its first byte must arrive by the current deadline.
-func (w *deadlineExtendingWriter) drainSlowly(ctx context.Context, r *http.Request, awaitsContinue bool) {
+func (w *deadlineExtendingWriter) drainSlowly(ctx context.Context, r *http.Request, rest io.Reader,
+	awaitsContinue bool) {
 	if !awaitsContinue {
 		pieces := 1 + min(uint64(r.ContentLength), flushDrainMax)/drainBytesMin // an unknown length is negative
 		deadline := time.Now().Add(time.Duration(pieces) * w.stallTimeout)
@@ -145,7 +163,7 @@ func (w *deadlineExtendingWriter) drainSlowly(ctx context.Context, r *http.Reque
 	defer w.interruptWhenDone(ctx)()
 	err := w.control.Flush()
 	if err == nil && awaitsContinue {
-		_, err = io.CopyN(io.Discard, r.Body, 1)
+		_, err = io.CopyN(io.Discard, rest, 1)
 	}
 	for i := 0; err == nil && i < drainBytesMax/drainBytesMin && r.Context().Err() == nil; i++ {
 		w.control.SetReadDeadline(time.Now().Add(w.stallTimeout))
@@ -153,7 +171,7 @@ func (w *deadlineExtendingWriter) drainSlowly(ctx context.Context, r *http.Reque
 			w.control.SetReadDeadline(time.Now())
 			return
 		}
-		_, err = io.CopyN(io.Discard, r.Body, drainBytesMin)
+		_, err = io.CopyN(io.Discard, rest, drainBytesMin)
 	}
 }
 

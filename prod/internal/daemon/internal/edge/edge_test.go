@@ -103,6 +103,10 @@ func TestRefusedUpload(t *testing.T) {
 		{authenticated: true, size: 1_200_000, rate: 1000},
 		{size: 1_200_000, rate: 300_000, complete: true},
 		{size: 1_200_000, rate: 100_000},
+		{authenticated: true, size: 1_200_000, rate: 1200, header: "Expect: 100-continue\r\n", complete: true},
+		{authenticated: true, size: 1_200_000, rate: 1000, header: "Expect: 100-continue\r\n"},
+		{size: 1_200_000, rate: 300_000, header: "Expect: 100-continue\r\n", complete: true},
+		{size: 1_200_000, rate: 100_000, header: "Expect: 100-continue\r\n"},
 	} {
 		withConnection(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusPreconditionFailed)
