@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +16,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
@@ -32,8 +30,6 @@ import (
 const (
 	// requestTimeout limits an HTTP request.
 	requestTimeout = 15 * time.Second
-	// callsMax limits the unfinished calls per URL. Shoutrrr's calls cannot be cancelled, so they may outlive Send.
-	callsMax = 4
 	// errorTextMax limits the characters of an error, which may quote a server's response.
 	errorTextMax = 300
 )
@@ -41,16 +37,13 @@ const (
 // Sender implements alert.Sender. Create it with NewSender.
 type Sender struct {
 	client *http.Client
-
-	mu    sync.Mutex
-	calls map[string]int // unfinished calls, by URL
 }
 
 // NewSender returns a Sender. Its HTTP requests honor HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 func NewSender() *Sender {
 	client := outbound.NewHTTPClient()
 	client.Timeout = requestTimeout
-	return &Sender{client: client, calls: map[string]int{}}
+	return &Sender{client: client}
 }
 
 // sendFunc sends a message to one destination.
@@ -71,8 +64,8 @@ func (s *Sender) Describe(rawURL string) (string, error) {
 // recipientOptions lists, by scheme, the options in which Shoutrrr accepts a list of recipients.
 var recipientOptions = map[string][]string{smtp.Scheme: {"to", "toaddresses"}, matrix.Scheme: {"rooms", "room"}}
 
-// SplitRecipients implements alert.Sender. Shoutrrr must be given one recipient at a time: it reports a single result
-// for all of them, and it does not reset the SMTP transaction after a refusal, which fails the addresses that follow.
+// SplitRecipients implements alert.Sender. Shoutrrr must be given one recipient at a time, because it reports a single
+// result for all of them.
 func (s *Sender) SplitRecipients(rawURL string) (urls []string) {
 	u, err := parseURL(rawURL)
 	if err != nil {
@@ -106,42 +99,18 @@ func (s *Sender) Send(ctx context.Context, rawURL string, m alert.Message) error
 	if err != nil {
 		return err
 	}
-	if s.countCalls(rawURL, 1) > callsMax {
-		s.countCalls(rawURL, -1)
-		return fmt.Errorf("%s has not finished %d earlier deliveries", u.Host, callsMax)
-	}
 
-	done := make(chan error, 1)
-	go func() {
-		err := guard(func() error {
-			send, err := s.open(*u)
-			if err != nil {
-				return err
-			}
-			return send(ctx, m)
-		})
-		s.countCalls(rawURL, -1)
-		done <- err
-	}()
-
-	select {
-	case err := <-done:
-		return redact(err, u)
-	case <-ctx.Done():
+	err = guard(func() error {
+		send, err := s.open(*u)
+		if err != nil {
+			return err
+		}
+		return send(ctx, m)
+	})
+	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("%s did not respond: %w", u.Host, ctx.Err())
 	}
-}
-
-// countCalls adds delta to the unfinished calls of a URL, and returns their number.
-func (s *Sender) countCalls(rawURL string, delta int) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := s.calls[rawURL] + delta
-	s.calls[rawURL] = n
-	if n == 0 {
-		delete(s.calls, rawURL)
-	}
-	return n
+	return redact(err, u)
 }
 
 // guard turns a panic into an error, so that a library's fault does not stop the node.
@@ -179,12 +148,16 @@ func (s *Sender) open(u url.URL) (sendFunc, error) {
 		if err := service.Initialize(&u, nil); err != nil {
 			return nil, err
 		}
-		if !service.Config.DisableTLSVerification {
+		if !service.Config.SkipTLSVerify {
 			service.SetHTTPClient(s.client)
 		}
 		return sendWithTitle(service, service.Config.Title), nil
 	case smtp.Scheme:
-		return openSMTP(u)
+		service := &smtp.Service{}
+		if err := service.Initialize(&u, nil); err != nil {
+			return nil, err
+		}
+		return sendWithTitle(service, service.Config.Subject), nil
 	case matrix.Scheme:
 		return openMatrix(u)
 	}
@@ -193,26 +166,11 @@ func (s *Sender) open(u url.URL) (sendFunc, error) {
 
 // sendWithTitle returns the sendFunc of a service whose messages have titles. A title in the URL becomes a prefix,
 // by which operators tell clusters apart.
-func sendWithTitle(service types.Sender, prefix string) sendFunc {
-	return func(_ context.Context, m alert.Message) error {
-		return service.Send(m.Text, &types.Params{types.TitleKey: strings.TrimSpace(prefix + " " + m.Title)})
-	}
-}
-
-func openSMTP(u url.URL) (sendFunc, error) {
-	service := &smtp.Service{}
-	if err := service.Initialize(&u, nil); err != nil {
-		return nil, err
-	}
-	send := sendWithTitle(service, service.Config.Subject)
-	_, domain, _ := strings.Cut(service.Config.FromAddress, "@")
-
+func sendWithTitle(service types.ContextSender, prefix string) sendFunc {
 	return func(ctx context.Context, m alert.Message) error {
-		// Some providers reject mail without a Message-ID (RFC 5322 §3.6.4). Shoutrrr adds none and has no option for
-		// header fields, but it writes the subject verbatim, so the field can follow that.
-		m.Title += fmt.Sprintf("\r\nMessage-ID: <%s@%s>", rand.Text(), cmp.Or(domain, "localhost"))
-		return send(ctx, m)
-	}, nil
+		title := strings.TrimSpace(prefix + " " + m.Title)
+		return service.SendContext(ctx, m.Text, &types.Params{types.TitleKey: title})
+	}
 }
 
 func openMatrix(u url.URL) (sendFunc, error) {
@@ -227,9 +185,7 @@ func openMatrix(u url.URL) (sendFunc, error) {
 	if len(service.Config.Rooms) == 0 { // a message to no room would count as delivered
 		return nil, errors.New("want a room: matrix://:TOKEN@HOST/?rooms=ROOM")
 	}
-	return func(_ context.Context, m alert.Message) error {
-		return service.Send(strings.TrimSpace(service.Config.Title+" "+m.Title)+"\n\n"+m.Text, nil)
-	}, nil
+	return sendWithTitle(service, service.Config.Title), nil
 }
 
 // post sends a message to a webhook. Credentials in the URL become basic authentication.

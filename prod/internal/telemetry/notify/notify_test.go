@@ -2,7 +2,9 @@ package notify
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -45,8 +47,8 @@ func TestDescribe(t *testing.T) {
 }
 
 // httpURLs returns a URL with secrets for each service that uses HTTP.
-func httpURLs(server *httptest.Server) []string {
-	host := strings.TrimPrefix(server.URL, "http://")
+func httpURLs(server net.Addr) []string {
+	host := server.String()
 	return []string{"http://" + host + "/hunter2?key=hunter2", "ntfy://me:hunter2@" + host + "/hunter2?scheme=http",
 		"matrix://:hunter2@" + host + "/?rooms=!a:b&disableTLS=yes"}
 }
@@ -60,12 +62,62 @@ func TestSendDeliversTitleAndText(t *testing.T) {
 		io.WriteString(w, `{"room_id":"!a:b"}`)
 	}))
 	defer server.Close()
-	for _, url := range httpURLs(server) {
-		if err := NewSender().Send(t.Context(), url, message); err != nil {
+	for _, url := range httpURLs(server.Listener.Addr()) {
+		if err := NewSender().Send(t.Context(), url+"&title=attic", message); err != nil {
 			t.Fatalf("%s: %v", url, err)
 		}
-		if got := <-received; !strings.Contains(got, message.Title) || !strings.Contains(got, message.Text) {
+		got := <-received
+		if !strings.Contains(got, message.Title) || !strings.Contains(got, message.Text) {
 			t.Errorf("%s: received %q", url, got)
+		}
+		hasPrefixOnce := strings.Contains(got, "attic "+message.Title) && strings.Count(got, "attic") == 1
+		if isWebhook := strings.HasPrefix(url, "http:"); !isWebhook && !hasPrefixOnce {
+			t.Errorf("%s: received %q, want the URL's title once, before the message's", url, got)
+		}
+	}
+}
+
+// Send ends with its context, even if the server accepts the connection and then stays silent.
+func TestSendStopsWhenCancelled(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+
+	// The library's own timeout for mail exceeds the test's, so that only the cancellation can end that call.
+	mailURL := "smtp://" + l.Addr().String() + "/?from=me@a.test&to=you@b.test&timeout=24h"
+	for _, url := range append(httpURLs(l.Addr()), mailURL) {
+		ctx, cancel := context.WithCancel(t.Context())
+		result := make(chan error)
+		go func() { result <- NewSender().Send(ctx, url, message) }()
+		conn, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		cancel()
+		if err := <-result; !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", url, err)
+		}
+		conn.Close()
+	}
+}
+
+// An unknown certificate is refused, unless the URL says otherwise. Destinations that version 0.6 stored have the
+// older name of that option.
+func TestNtfyVerifiesCertificates(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, "{}")
+	}))
+	defer server.Close()
+	for query, delivered := range map[string]bool{
+		"":                           false,
+		"skiptlsverify=yes":          true,
+		"disabletlsverification=yes": true,
+	} {
+		url := "ntfy://" + server.Listener.Addr().String() + "/topic?" + query
+		if err := NewSender().Send(t.Context(), url, message); (err == nil) != delivered {
+			t.Errorf("%s: %v", url, err)
 		}
 	}
 }
@@ -86,7 +138,7 @@ func TestFailuresRevealNoSecret(t *testing.T) {
 		if status == 0 {
 			server.Close()
 		}
-		for _, url := range httpURLs(server) {
+		for _, url := range httpURLs(server.Listener.Addr()) {
 			err := NewSender().Send(t.Context(), url, message)
 			if err == nil || strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("status %d from %s: %v", status, url, err)
@@ -160,7 +212,7 @@ func TestMailIsSentToEachRecipient(t *testing.T) {
 		}
 		id := m.Header.Get("Message-ID")
 		hasOwnID := strings.HasSuffix(id, "@a.test>") && id != lastID
-		if !hasOwnID || m.Header.Get("To") != address || m.Header.Get("Subject") != message.Title {
+		if !hasOwnID || m.Header.Get("To") != "<"+address+">" || m.Header.Get("Subject") != message.Title {
 			t.Errorf("%s received %v", address, m.Header)
 		}
 		lastID = id
