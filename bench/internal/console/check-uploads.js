@@ -17,12 +17,6 @@ const range = n => Array.from({ length: n }, (_, i) => i);
 const isPut = (request, name) => request.method === "PUT" && request.url.includes(name);
 const asksBeforeLeaving = page => page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
 
-// newPromise is Promise.withResolvers, which Node.js 20 lacks.
-function newPromise() {
-  let resolve;
-  return { promise: new Promise(r => (resolve = r)), resolve };
-}
-
 // Files creates local files, and compares them with those in Anna's place as rclone sees them.
 class Files {
   #count = 0;
@@ -95,8 +89,8 @@ async function interceptResponses(page, decide) {
 async function checkOutage(page, files, node) {
   const paths = [files.create("trip video.mp4", 2 * partSize + 1)],
     parts = [],
-    killed = newPromise(),
-    navigated = newPromise();
+    killed = Promise.withResolvers(),
+    navigated = Promise.withResolvers();
   paths.push(...range(200).map(i => files.create(`trip ${i}.bin`, 20_000)));
   const stop = await interceptResponses(page, async request => {
     const [, part] = /partNumber=(\d+)/.exec(request.url) ?? [];
@@ -168,7 +162,7 @@ async function checkExpiry(page, files, granary) {
 
 // checkCancellation also checks that the size of the panel does not depend on the number of files.
 async function checkCancellation(page, files) {
-  const held = newPromise(),
+  const held = Promise.withResolvers(),
     stop = await interceptResponses(page, request => {
       if (isPut(request, "partNumber")) held.resolve();
       if (isPut(request, "many")) return "hold";
@@ -235,7 +229,7 @@ async function checkRowDates(page) {
 // in which the node refuses all requests.
 async function checkLongOutage(page, files) {
   const path = files.create("slow.bin"),
-    held = newPromise(),
+    held = Promise.withResolvers(),
     stop = await interceptResponses(page, request => isPut(request, "slow") && (held.resolve(), "hold"));
   await page.clock.install();
   await choose(page, path);
