@@ -125,6 +125,9 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	body := &deadlineExtendingBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
 	inner.Body, s.request = body, inner
+	if r.ContentLength < 0 {
+		s.chunked = body
+	}
 	h.admitRequest(s, inner)
 	if body.ended {
 		return
@@ -203,6 +206,8 @@ type deadlineExtendingWriter struct {
 	request       *http.Request // as the next handler sees it, with the address that a proxy has reported
 	credits       *limit.Semaphore
 	hasCredit     bool // the response holds a unit of credits
+
+	chunked *deadlineExtendingBody // the request's body, if its length is unknown
 }
 
 func (w *deadlineExtendingWriter) client() limit.Client {
@@ -262,7 +267,13 @@ func (w *deadlineExtendingWriter) extendWriteDeadline(n int) {
 
 // WriteHeader sends the header with the spelling "ETag", which some clients require. Handlers use Go's canonical
 // "Etag", because http.Header finds no other.
+//
+// If it refuses a request whose body has an unknown length and has not ended, the connection is not reused. To reuse
+// it, net/http would discard flushDrainMax bytes and then close the body, so that a longer one could not be drained.
 func (w *deadlineExtendingWriter) WriteHeader(status int) {
+	if w.chunked != nil && !w.chunked.ended && status >= http.StatusMultipleChoices {
+		w.Header().Set("Connection", "close")
+	}
 	if h := w.Header(); h["Etag"] != nil {
 		h["ETag"] = h["Etag"]
 		delete(h, "Etag")

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httputil"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -127,6 +128,29 @@ func TestRefusedUpload(t *testing.T) {
 			}
 			if got := <-status; (err == nil) != c.complete || got != "HTTP/1.1 412 Precondition Failed\r" {
 				t.Errorf("%+v: %q, %v", c, got, err)
+			}
+		})
+	}
+}
+
+// TestRefusedChunkedUpload checks that a body of unknown length is drained too, even if the handler has already sent
+// its response.
+func TestRefusedChunkedUpload(t *testing.T) {
+	for _, authenticated := range []bool{false, true} {
+		withConnection(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusNotFound)
+			if authenticated {
+				intake.AllowSlowDrain(w)
+				http.NewResponseController(w).Flush()
+			}
+		}, func(conn net.Conn) {
+			go io.Copy(io.Discard, conn)
+			_, err := fmt.Fprint(conn, "PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n")
+			if err == nil {
+				_, err = httputil.NewChunkedWriter(conn).Write(make([]byte, 4*flushDrainMax))
+			}
+			if err != nil {
+				t.Errorf("authenticated: %v: %v", authenticated, err)
 			}
 		})
 	}
