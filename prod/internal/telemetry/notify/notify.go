@@ -159,7 +159,7 @@ func (s *Sender) open(u url.URL) (sendFunc, error) {
 		}
 		return sendWithTitle(service, service.Config.Subject), nil
 	case matrix.Scheme:
-		return openMatrix(u)
+		return s.openMatrix(u)
 	}
 	return nil, errors.New("the URL must start with ntfy://, smtp://, matrix://, https:// or http://")
 }
@@ -173,7 +173,7 @@ func sendWithTitle(service types.ContextSender, prefix string) sendFunc {
 	}
 }
 
-func openMatrix(u url.URL) (sendFunc, error) {
+func (s *Sender) openMatrix(u url.URL) (sendFunc, error) {
 	// With a user name, every message would log in and leave a new session behind.
 	if token, _ := u.User.Password(); token == "" || u.User.Username() != "" {
 		return nil, errors.New("want an access token and no user name: matrix://:TOKEN@HOST/?rooms=ROOM")
@@ -184,6 +184,9 @@ func openMatrix(u url.URL) (sendFunc, error) {
 	}
 	if len(service.Config.Rooms) == 0 { // a message to no room would count as delivered
 		return nil, errors.New("want a room: matrix://:TOKEN@HOST/?rooms=ROOM")
+	}
+	if !service.Config.SkipTLSVerify {
+		service.SetHTTPClient(s.client)
 	}
 	return sendWithTitle(service, service.Config.Title), nil
 }

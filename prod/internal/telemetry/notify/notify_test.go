@@ -125,11 +125,13 @@ func TestNtfyVerifiesCertificates(t *testing.T) {
 // A rejection, a redirect and an unreachable server are failures, whose errors reveal no secret even if the server
 // quotes the request.
 func TestFailuresRevealNoSecret(t *testing.T) {
-	for _, status := range []int{http.StatusForbidden, http.StatusFound, 0} {
+	for _, status := range []int{http.StatusForbidden, http.StatusFound, http.StatusSeeOther, 0} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/login" {
 				w.Header().Set("Location", "/login")
 				w.WriteHeader(status)
+			} else {
+				io.WriteString(w, `{"room_id":"!a:b"}`)
 			}
 			if status == http.StatusForbidden {
 				json.NewEncoder(w).Encode(map[string]string{"error": "denied: " + r.URL.String()})
