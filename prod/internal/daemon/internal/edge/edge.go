@@ -136,6 +136,8 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	// Drain the body: closing a connection while the client is still sending resets it, and the response may
 	// be lost. A client may send its body without waiting for the 100 Continue that it has asked for. net/http closes
 	// such a body when the response starts, so its bytes are read from the connection, which is never reused.
+	// net/http may have buffered some of them, so the end of the body cannot be recognized there, and that drain lasts
+	// until the client closes the connection or a deadline passes.
 	var rest io.Reader = r.Body
 	awaitsContinue := !body.started && expectsContinue(r)
 	if awaitsContinue {
