@@ -237,6 +237,26 @@ func TestStripedReads(t *testing.T) {
 	})
 }
 
+// A striped read waits for a serving buffer as long as a read in one piece does. On a slow uplink, other downloads can
+// hold all buffers for much longer than stripedReadTimeout.
+func TestStripedReadWaitsForBuffer(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		stored := append(pattern(5), formPlain)
+		s := newStripeServer(env, &oneFileDisk{stored: stored})
+		for range servingMax {
+			buf := s.serving.TryAcquire(ctx)
+			env.Go("slow download", func() {
+				env.Sleep(ctx, servingTimeout-time.Second)
+				buf.Release()
+			})
+		}
+		resp, err := s.handleReadStripe(ctx, rt.NodeID{9}, &readStripeRequest{Hash: local.Hash{1}, Stripes: 1})
+		if err != nil || !slices.Equal(resp.Data, stored) {
+			t.Errorf("got %+v, %v; want the block", resp, err)
+		}
+	})
+}
+
 // A node's rate is estimated from the bytes that it delivers. A fetch stalls if it stops, or if it only trickles
 // compared with the node's recent rate or that of an alternative.
 func TestFetchStalls(t *testing.T) {

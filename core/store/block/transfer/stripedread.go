@@ -111,8 +111,10 @@ func (s *server) serveStripedRead(ctx context.Context, id transferID, l *striped
 	s.lock.Unlock()
 }
 
+// loadForStripedRead reads a block into a serving buffer. It belongs to no single call, so it needs a timeout of its
+// own. That is the reader's, because a slow uplink can keep all buffers busy, and a sleeping disk must spin up first.
 func (s *server) loadForStripedRead(ctx context.Context, h local.Hash) (*local.Buffer, error) {
-	ctx, cancel := s.env.WithTimeout(ctx, stripedReadTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, getTimeout)
 	defer cancel()
 	buf, err := s.serving.Acquire(ctx)
 	if err != nil {
