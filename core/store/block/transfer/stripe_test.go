@@ -257,6 +257,28 @@ func TestStripedReadWaitsForBuffer(t *testing.T) {
 	})
 }
 
+// The reader slices its buffer by the size in a response, so it must not trust a faulty replica with that number.
+func TestStripeResponsesAreValidated(t *testing.T) {
+	const sizeMax = 3 * stripeBytes
+	for _, c := range []struct {
+		size, offset, length int
+		valid                bool
+	}{
+		{size: sizeMax, length: stripeBytes, valid: true},
+		{size: stripeBytes + 5, offset: stripeBytes, length: 5, valid: true},
+		{size: 5, offset: stripeBytes, valid: true},
+		{size: 5, length: 4},
+		{size: 5, offset: stripeBytes, length: 5},
+		{size: sizeMax + 1, length: stripeBytes},
+		{size: -1},
+	} {
+		resp := readStripeResponse{Size: c.size, Data: make([]byte, c.length)}
+		if got := resp.isValid(c.offset, sizeMax); got != c.valid {
+			t.Errorf("%+v: isValid returned %v", c, got)
+		}
+	}
+}
+
 // A node's rate is estimated from the bytes that it delivers. A fetch stalls if it stops, or if it only trickles
 // compared with the node's recent rate or that of an alternative.
 func TestFetchStalls(t *testing.T) {

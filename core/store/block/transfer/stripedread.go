@@ -24,6 +24,12 @@ type readStripeResponse struct {
 	Data []byte `cbor:"2,keyasint,omitempty"`
 }
 
+// isValid reports whether r can be the stripe at an offset of a block whose stored form has at most sizeMax bytes.
+// Stripes beyond the end of the block are empty.
+func (r *readStripeResponse) isValid(offset, sizeMax int) bool {
+	return 0 <= r.Size && r.Size <= sizeMax && len(r.Data) == max(min(stripeBytes, r.Size-offset), 0)
+}
+
 // methodReadStripe fetches one stripe of a block from a distant replica.
 var methodReadStripe = rpc.NewMethod[readStripeRequest, readStripeResponse]("block.read_stripe", rpc.Bulk)
 
@@ -165,8 +171,7 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, call *fetchC
 			size = resp.Size
 		}
 		off := i * stripeBytes
-		if resp.Size != size || size > min(call.sizeMax, cap(dst)) ||
-			len(resp.Data) != max(min(stripeBytes, size-off), 0) {
+		if resp.Size != size || !resp.isValid(off, min(call.sizeMax, cap(dst))) {
 			return false, fmt.Errorf("block %v: invalid stripe at offset %d of %d bytes, with length %d: %w", h,
 				off, resp.Size, len(resp.Data), local.ErrCorrupt)
 		}
