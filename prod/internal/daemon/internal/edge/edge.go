@@ -31,7 +31,7 @@ type Handler struct {
 // connKey is the context key of a request's net.Conn.
 type connKey struct{}
 
-// Install makes h the handler of s, which must serve only HTTP/1. It replaces s.ConnContext.
+// Install makes h the handler of s, which may serve HTTP/1 and HTTP/2. It replaces s.ConnContext.
 func (h *Handler) Install(s *http.Server) {
 	h.drains, h.credits = limit.NewSemaphore(h.Env, slowDrainsMax), limit.NewSemaphore(h.Env, creditHoldersMax)
 	running, stop := context.WithCancel(context.Background())
@@ -97,9 +97,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.control.SetWriteDeadline(time.Now().Add(2 * h.StallTimeout))
 }
 
-// expectsContinue reports whether the client has asked for 100 Continue. net/http refuses all other expectations.
+// expectsContinue reports whether a client of HTTP/1 has asked for 100 Continue; net/http refuses its other
+// expectations. In HTTP/2, net/http answers that one itself, and passes the others on to the handler.
 func expectsContinue(r *http.Request) bool {
-	return r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1)
+	return r.Header.Get("Expect") != "" && r.ProtoMajor == 1 && r.ProtoAtLeast(1, 1)
 }
 
 // admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
@@ -125,7 +126,7 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	body := &deadlineExtendingBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
 	inner.Body, s.request = body, inner
-	if r.ContentLength < 0 {
+	if r.ContentLength < 0 && r.ProtoMajor == 1 {
 		s.chunked = body
 	}
 	h.admitRequest(s, inner)
@@ -137,7 +138,8 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	// be lost. A client may send its body without waiting for the 100 Continue that it has asked for. net/http closes
 	// such a body when the response starts, so its bytes are read from the connection, which is never reused.
 	// net/http may have buffered some of them, so the end of the body cannot be recognized there, and that drain lasts
-	// until the client closes the connection or a deadline passes.
+	// until the client closes the connection or a deadline passes. A connection of HTTP/2 carries other requests too,
+	// and must never be read here.
 	var rest io.Reader = r.Body
 	awaitsContinue := !body.started && expectsContinue(r)
 	if awaitsContinue {
@@ -209,7 +211,7 @@ type deadlineExtendingWriter struct {
 	credits       *limit.Semaphore
 	hasCredit     bool // the response holds a unit of credits
 
-	chunked *deadlineExtendingBody // the request's body, if its length is unknown
+	chunked *deadlineExtendingBody // the body of an HTTP/1 request, if its length is unknown
 }
 
 func (w *deadlineExtendingWriter) client() limit.Client {

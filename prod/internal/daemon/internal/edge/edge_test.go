@@ -50,6 +50,9 @@ func withServer(t *testing.T, h http.HandlerFunc, f func(*http.Server, func() ne
 		s := &http.Server{ConnState: func(_ net.Conn, state http.ConnState) {
 			open.Add(map[http.ConnState]int32{http.StateNew: 1, http.StateClosed: -1}[state])
 		}}
+		s.Protocols = &http.Protocols{}
+		s.Protocols.SetHTTP1(true)
+		s.Protocols.SetUnencryptedHTTP2(true)
 		(&Handler{Env: env, Next: h, StallTimeout: 30 * time.Second, AllowPlainHTTP: true}).Install(s)
 		l := make(pipeListener)
 		go s.Serve(l)
@@ -151,6 +154,41 @@ func TestRefusedChunkedUpload(t *testing.T) {
 			}
 			if err != nil {
 				t.Errorf("authenticated: %v: %v", authenticated, err)
+			}
+		})
+	}
+}
+
+// TestHTTP2ConnectionIsShared checks that a refused request leaves its connection intact for the other streams.
+func TestHTTP2ConnectionIsShared(t *testing.T) {
+	refuse := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) }
+	for _, expectation := range []string{"", "100-continue", "something-else"} {
+		withServer(t, refuse, func(_ *http.Server, dial func() net.Conn, _ *atomic.Int32) {
+			var dials atomic.Int32
+			transport := &http.Transport{
+				Protocols: &http.Protocols{},
+				DialContext: func(context.Context, string, string) (net.Conn, error) {
+					dials.Add(1)
+					return dial(), nil
+				},
+			}
+			transport.Protocols.SetUnencryptedHTTP2(true)
+			defer transport.CloseIdleConnections()
+			client := http.Client{Transport: transport, Timeout: time.Minute}
+
+			for range 2 {
+				bodyOfUnknownLength := io.MultiReader(strings.NewReader("content"))
+				request, _ := http.NewRequest("PUT", "http://a/", bodyOfUnknownLength)
+				if expectation != "" {
+					request.Header.Set("Expect", expectation)
+				}
+				response, err := client.Do(request)
+				if err == nil {
+					_, err = io.ReadAll(response.Body)
+				}
+				if err != nil || dials.Load() != 1 {
+					t.Errorf("expectation %q: %v, with %d connections", expectation, err, dials.Load())
+				}
 			}
 		})
 	}
