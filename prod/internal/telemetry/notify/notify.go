@@ -81,7 +81,7 @@ func (s *Sender) SplitRecipients(rawURL string) (urls []string) {
 		}
 	}
 	for _, recipient := range recipients {
-		if recipient != "" {
+		if !isBlank(recipient) {
 			query.Set(options[0], recipient)
 			u.RawQuery = query.Encode()
 			urls = append(urls, u.String())
@@ -92,6 +92,8 @@ func (s *Sender) SplitRecipients(rawURL string) (urls []string) {
 	}
 	return urls
 }
+
+func isBlank(recipient string) bool { return strings.TrimSpace(recipient) == "" }
 
 // Send implements alert.Sender.
 func (s *Sender) Send(ctx context.Context, rawURL string, m alert.Message) error {
@@ -182,7 +184,8 @@ func (s *Sender) openMatrix(u url.URL) (sendFunc, error) {
 	if err := service.Initialize(&u, nil); err != nil {
 		return nil, err
 	}
-	if len(service.Config.Rooms) == 0 { // a message to no room would count as delivered
+	// Without a room, Shoutrrr sends the message to every room that the account has joined.
+	if rooms := strings.Join(service.Config.Rooms, ""); isBlank(rooms) {
 		return nil, errors.New("want a room: matrix://:TOKEN@HOST/?rooms=ROOM")
 	}
 	if !service.Config.SkipTLSVerify {

@@ -31,6 +31,8 @@ func TestDescribe(t *testing.T) {
 		"smtp://me:hunter2@mail.test/?from=a@b.test":              "toAddress missing",
 		"matrix://me:hunter2@matrix.test/?rooms=a":                "access token",
 		"matrix://:hunter2@matrix.test/":                          "want a room",
+		"matrix://:hunter2@matrix.test/?rooms=%20":                "want a room",
+		"matrix://:hunter2@matrix.test/?rooms=,":                  "want a room",
 		"matrix://:hunter2@matrix.test/?rooms=#a:matrix.test":     "%23",
 		"pigeon://hunter2@loft":                                   "must start with",
 		"https://me:hunter2%@hooks.test":                          "want a URL",
@@ -156,6 +158,7 @@ func TestSplitRecipients(t *testing.T) {
 		"smtp://h/?toAddresses=a+x,":        {"smtp://h/?to=a+x"},
 		"smtp://h/?to=a&to=b":               {"smtp://h/?to=a", "smtp://h/?to=b"},
 		"matrix://:t@h/?rooms=%23a,b":       {"matrix://:t@h/?rooms=%23a", "matrix://:t@h/?rooms=b"},
+		"matrix://:t@h/?rooms=a,%20":        {"matrix://:t@h/?rooms=a"},
 		"https://h/?to=a,b":                 {"https://h/?to=a,b"},
 		"invalid":                           {"invalid"},
 	} {
