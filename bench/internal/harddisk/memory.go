@@ -30,6 +30,8 @@ type memoryGroup struct {
 	watcher sync.WaitGroup
 }
 
+const version1LimitFile = "memory.limit_in_bytes"
+
 var (
 	version1Pattern  = regexp.MustCompile(`:memory:(.*)`)
 	anonymousPattern = regexp.MustCompile(`(?m)^(?:rss|anon) (\d+)`)
@@ -45,7 +47,7 @@ func newMemoryGroup(ctx context.Context) (*memoryGroup, error) {
 	// Version 2 allows no limits below a group that has processes, as ours does.
 	g, parent := &memoryGroup{limitFile: "memory.max", usageFile: "memory.current"}, "/sys/fs/cgroup"
 	if match := version1Pattern.FindSubmatch(own); match != nil {
-		g.limitFile, g.usageFile = "memory.limit_in_bytes", "memory.usage_in_bytes"
+		g.limitFile, g.usageFile = version1LimitFile, "memory.usage_in_bytes"
 		parent = filepath.Join(parent, "memory", string(match[1]))
 	}
 	if g.dir, err = os.MkdirTemp(parent, "granary-bench"); err != nil {
@@ -90,6 +92,13 @@ func (g *memoryGroup) limitTotal(bytes int64) error {
 // limitCache limits the memory other than the heap. A fixed total cannot give a node a cache that is smaller than the
 // variation of its heap.
 func (g *memoryGroup) limitCache(bytes int64) error {
+	// A heap can grow by more than the cache between two adjustments of the limit. The node should then wait for the
+	// next one, instead of being killed. Only version 1 of control groups offers that choice.
+	if g.limitFile == version1LimitFile {
+		if err := os.WriteFile(filepath.Join(g.dir, "memory.oom_control"), []byte("1"), 0); err != nil {
+			return err
+		}
+	}
 	g.cacheBytes.Store(bytes)
 	return g.followAnonymousMemory()
 }
