@@ -90,9 +90,3 @@ func (a *App) readSecretLine(prompt string) (string, error) {
 	}
 	return line, nil
 }
-
-// ReadTrimmedSecret is like readSecretLine, but trims surrounding whitespace.
-func (a *App) ReadTrimmedSecret(prompt string) (string, error) {
-	line, err := a.readSecretLine(prompt)
-	return strings.TrimSpace(line), err
-}
