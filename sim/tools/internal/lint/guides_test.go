@@ -26,7 +26,7 @@ func TestGuidesDescribeTheCurrentVersion(t *testing.T) {
 		}
 		prose := inlineCode.ReplaceAllString(fencedCode.ReplaceAllString(string(text), ""), "")
 		for _, note := range versionNote.FindAllString(prose, -1) {
-			t.Errorf("%s mentions %q: move the note to docs/how-to/upgrade.md#notes-on-earlier-versions",
+			t.Errorf("%s mentions %q: move the note to CHANGELOG.md#upgrade-steps",
 				filepath.Base(guide), note)
 		}
 	}
