@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -23,10 +24,17 @@ var (
 	notInAnchor = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`)
 	// pageMention matches the path of a documentation page in a comment, a message or a script.
 	pageMention = regexp.MustCompile(`\bdocs/[\w/-]+\.md(?:#[\w-]+)?`)
+	// citation matches a reference to a heading of a design page or of CONTRIBUTING.md. Its groups are the page and the
+	// heading if the page comes first, and else the heading and the page.
+	citation = regexp.MustCompile(citedPage + `(?:, | \()"([^"\n]+)"|"([^"\n]+)" (?:in|of) ` + citedPage)
+	// commentBreak matches the end of a comment's line, and the start of its next one.
+	commentBreak = regexp.MustCompile(`\n[ \t]*(?://|#|\*)[ \t]*`)
 )
 
+const citedPage = `([\w./-]*(?:DESIGN|CONTRIBUTING)\.md)`
+
 // TestLinks checks that every relative link in a Markdown file, and every page of docs that another file
-// mentions, refers to an existing file and heading.
+// mentions, refers to an existing file and heading. So must a comment that quotes a heading of a design page.
 func TestLinks(t *testing.T) {
 	for _, link := range brokenLinks(t, os.DirFS(rootOf(t))) {
 		t.Errorf("broken link in %s", link)
@@ -51,6 +59,24 @@ func TestLinksReportsBrokenTargets(t *testing.T) {
 	}
 }
 
+func TestLinksReportsBrokenCitations(t *testing.T) {
+	source := strings.ReplaceAll(`// Source: PAGE, "Rules". See "Known
+	// limits" in ../PAGE, a/PAGE ("The x flag") and "Rules" of c/PAGE.
+	// See "Code" in PAGE, and PAGE,
+	// "Known".
+	// Source: gone/PAGE, "Rules".`, "PAGE", "DESIGN.md")
+	tree := fstest.MapFS{
+		"a/DESIGN.md":            {Data: []byte("## Rules\n## Known limits\n### The `x` flag\n```\n# Code\n```\n")},
+		"a/internal/c/DESIGN.md": {Data: []byte("**Rules.** Text\n")},
+		"a/b/b.go":               {Data: []byte(source)},
+	}
+	want := []string{`a/b/b.go: "Code" at DESIGN.md`, `a/b/b.go: "Known" at DESIGN.md`,
+		`a/b/b.go: "Rules" at gone/DESIGN.md`}
+	if diff := cmp.Diff(want, brokenLinks(t, tree)); diff != "" {
+		t.Errorf("broken citations (-want +got):\n%s", diff)
+	}
+}
+
 // brokenLinks returns "file: target" for each link in the tree that does not resolve.
 func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 	t.Helper()
@@ -61,13 +87,15 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 		if entry.IsDir() && slices.Contains([]string{".git", "bin", "granary-data", "node_modules"}, entry.Name()) {
 			return fs.SkipDir
 		}
-		if !slices.Contains([]string{".md", ".go", ".sh", ".js", ".toml", ".yaml"}, path.Ext(name)) {
+		if !slices.Contains([]string{".md", ".go", ".sh", ".js", ".toml", ".yaml", ".pml"}, path.Ext(name)) {
 			return nil
 		}
 		text, err := fs.ReadFile(tree, name)
 		base, targets := ".", pageMention.FindAllString(string(text), -1)
 		if path.Ext(name) == ".md" {
 			base, targets = path.Dir(name), relativeLinks(string(text))
+		} else {
+			broken = append(broken, brokenCitations(tree, name, string(text))...)
 		}
 		for _, target := range targets {
 			file, anchor, _ := strings.Cut(target, "#")
@@ -86,6 +114,37 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 	return broken
 }
 
+// brokenCitations returns the citations in a source file whose page or heading does not exist. Emphasized words
+// at the start of a paragraph count as a heading.
+func brokenCitations(tree fs.FS, name, source string) (broken []string) {
+	if !strings.Contains(source, ".md") {
+		return nil
+	}
+	for _, m := range citation.FindAllStringSubmatch(commentBreak.ReplaceAllString(source, " "), -1) {
+		page, title := m[1]+m[4], m[2]+m[3]
+		file := findCitedPage(tree, path.Dir(name), page)
+		text, _ := fs.ReadFile(tree, file) // a missing page has no headings
+		if !targetExists(tree, file, anchorOf(title)) && !strings.Contains(string(text), "*"+title) {
+			broken = append(broken, fmt.Sprintf("%s: %q at %s", name, title, page))
+		}
+	}
+	return broken
+}
+
+// findCitedPage looks for a page in a directory and then in its parents. The path may omit a leading "internal".
+// The result is empty if there is no such page.
+func findCitedPage(tree fs.FS, dir, page string) string {
+	for _, file := range []string{path.Join(dir, page), path.Join(dir, "internal", page)} {
+		if targetExists(tree, file, "") {
+			return file
+		}
+	}
+	if dir == "." {
+		return ""
+	}
+	return findCitedPage(tree, path.Dir(dir), page)
+}
+
 // relativeLinks returns the targets of a page's links and images, except absolute URLs.
 func relativeLinks(page string) (targets []string) {
 	prose := inlineCode.ReplaceAllString(fencedCode.ReplaceAllString(page, ""), "")
@@ -98,7 +157,6 @@ func relativeLinks(page string) (targets []string) {
 }
 
 // targetExists reports whether the file exists and, unless anchor is empty, has a heading with that anchor.
-// Anchors are derived from headings as on GitHub.
 func targetExists(tree fs.FS, file, anchor string) bool {
 	if _, err := fs.Stat(tree, file); err != nil || anchor == "" {
 		return err == nil
@@ -106,11 +164,16 @@ func targetExists(tree fs.FS, file, anchor string) bool {
 	page, _ := fs.ReadFile(tree, file)
 	repeats := map[string]int{}
 	for _, m := range heading.FindAllStringSubmatch(fencedCode.ReplaceAllString(string(page), ""), -1) {
-		slug := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")
+		slug := anchorOf(m[1])
 		if anchor == slug || anchor == fmt.Sprintf("%s-%d", slug, repeats[slug]) {
 			return true
 		}
 		repeats[slug]++
 	}
 	return false
+}
+
+// anchorOf derives the anchor of a heading as GitHub does.
+func anchorOf(title string) string {
+	return strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
 }
