@@ -192,7 +192,7 @@ upgrades: next-level ## Upgrade clusters from the first and the previous release
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next -only upgrade -first-release
 
-# The processor of a Raspberry Pi 5. QEMU 7 fails; see findings/qemu-user-large-shared-map.sh.
+# The processor of a Raspberry Pi 5. QEMU 7 fails; see bench/findings/qemu-user-large-shared-map.sh.
 QEMU ?= qemu-aarch64 -cpu cortex-a76
 ARM64_RUNS ?= '-swarm -seed 1' '-focus erasure -seed 1' '-focus model -seed 1' '-mail -seed 1'
 

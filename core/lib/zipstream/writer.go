@@ -6,7 +6,7 @@
 //
 // archive/zip is not used because of its local headers. Unless the checksum is known in advance, they have neither
 // the size nor a ZIP64 field. An extractor that reads sequentially must then guess where uncompressed content ends,
-// and bsdtar 3.6 fails on a file above 4 GiB; see findings/go-zip-stream-above-4gib.sh. archive/zip would also
+// and bsdtar 3.6 fails on a file above 4 GiB; see bench/findings/go-zip-stream-above-4gib.sh. archive/zip would also
 // need a dry run with dummy content to find the length. The tests use it as an independent reader.
 //
 // Source: PKWARE's APPNOTE.TXT 6.3.10, sections 4.3 and 4.5.3.

@@ -12,7 +12,7 @@ import (
 )
 
 // This file handles the ways in which the versioning of versitygw 1.8 differs from that of S3.
-// findings/versitygw-null-versions.sh reproduces them.
+// bench/findings/versitygw-null-versions.sh reproduces them.
 
 // versitygwServer is the Server header of versitygw.
 const versitygwServer = "VERSITYGW"

@@ -110,7 +110,7 @@ func TestAnnouncedSizeIsAccepted(t *testing.T) {
 
 	s := r.smtp(r.dial(config.Submission, near), "EHLO")
 	s.say(authPlainCommand(alice, password), 235)
-	s.send(alice, bob, ofSize(messageMax-1), 250) // see findings/go-smtp-refuses-announced-size.sh
+	s.send(alice, bob, ofSize(messageMax-1), 250) // see bench/findings/go-smtp-refuses-announced-size.sh
 	s.send(alice, bob, ofSize(messageMax+1), 552)
 }
 

@@ -31,6 +31,9 @@ var (
 	commentBreak = regexp.MustCompile(`\n[ \t]*(?://|#|\*)[ \t]*`)
 )
 
+// untrackedDirs are the names of the directories that hold no sources.
+var untrackedDirs = []string{".git", "bin", "granary-data", "node_modules"}
+
 const citedPage = `([\w./-]*(?:DESIGN|CONTRIBUTING)\.md)`
 
 // TestLinks checks that every relative link in a Markdown file, and every page of docs that another file
@@ -84,7 +87,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && slices.Contains([]string{".git", "bin", "granary-data", "node_modules"}, entry.Name()) {
+		if entry.IsDir() && slices.Contains(untrackedDirs, entry.Name()) {
 			return fs.SkipDir
 		}
 		if !slices.Contains([]string{".md", ".go", ".sh", ".js", ".toml", ".yaml", ".pml"}, path.Ext(name)) {
