@@ -33,7 +33,7 @@ const (
 
 // RecoveryFlags are the flags of granary init that go with --from.
 type RecoveryFlags struct {
-	At           string `placeholder:"TIME" help:"With --from: use the last run up to a time, or a run's number."`
+	At           string `placeholder:"TIME" help:"With --from: a run's number, or the last up to a time or date's end."`
 	Key          string `placeholder:"KEY" help:"With --from: access key of a backup on an S3 endpoint."`
 	BackupRegion string `placeholder:"REGION" help:"With --from: region of that endpoint."`
 	Yes          bool   `help:"With --from: restore even an incomplete run, or without encryption."`

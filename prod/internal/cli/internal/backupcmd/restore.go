@@ -26,7 +26,7 @@ type restoreCmd struct {
 	Destination
 	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX] or mail/ADDRESS[/FOLDER] (default: all buckets)."`
 
-	At       string `placeholder:"TIME" help:"Use the last run up to a time, a duration ago (1d), or a run's number."`
+	At       string `placeholder:"TIME" help:"A run's number, or the last run up to a time, date's end or age (1d)."`
 	To       string `xor:"to" placeholder:"DIR" help:"Write files to a directory, without a cluster."`
 	Versions bool   `help:"With --to, also write older versions and the trash. For mail, add deleted messages."`
 	Replace  bool   `help:"Replace existing objects, items or files."`

@@ -49,7 +49,7 @@ type listCmd struct {
 	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX] or mail/ADDRESS: list the runs that hold it."`
 
 	Files    bool   `help:"List the files of the newest run."`
-	At       string `placeholder:"TIME" help:"List the files of the last run up to a time, or of a run's number."`
+	At       string `placeholder:"TIME" help:"List the files of a run number, or the last up to a time or date's end."`
 	Versions bool   `help:"Include older versions and the trash."`
 }
 

@@ -25,7 +25,7 @@ var uninheritedHeaders = []string{"X-Amz-Storage-Class", "X-Amz-Website-Redirect
 type objectRestoreCmd struct {
 	Bucket string `arg:"" help:"Bucket with versioning enabled."`
 	Key    string `arg:"" help:"Object key, or a key prefix with --prefix."`
-	At     string `required:"" placeholder:"TIME" help:"A time (2026-01-31 12:00, UTC) or a duration ago (90m, 1d)."`
+	At     string `required:"" placeholder:"TIME" help:"A time (2026-01-31 12:00, UTC), a date's start or an age (1d)."`
 	Prefix bool   `help:"Treat <key> as a prefix and restore all matching objects."`
 	DryRun bool   `help:"Show the result without changing any objects."`
 

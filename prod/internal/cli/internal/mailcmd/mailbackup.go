@@ -178,7 +178,7 @@ func (c mailBackupListCmd) Run(a *app.App) error {
 
 type mailBackupRestoreCmd struct {
 	mailArchiveArgs
-	At   string `placeholder:"TIME" help:"Use the last snapshot up to a time, or a duration ago (2d)."`
+	At   string `placeholder:"TIME" help:"Use the last snapshot up to a time, a date's end or an age (2d)."`
 	User string `placeholder:"ADDRESS" help:"Restore only this user."`
 }
 
