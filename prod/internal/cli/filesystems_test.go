@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -52,10 +51,14 @@ func startOnUnion(s *sandbox) {
 	}
 }
 
-// TestSalvageOfLogThatWasSetAside follows that section of recover.md.
-func TestSalvageOfLogThatWasSetAside(t *testing.T) {
-	t.Parallel()
-	s := newSandbox(t)
+// logSetAsideGuide salvages the objects that only a log which was set aside has.
+var logSetAsideGuide = guide{
+	start: setLogAside,
+	check: func(s *sandbox) { s.run("diff -r files rescued/objects/photos") },
+}
+
+// setLogAside leaves a stopped node that has once started without its log, and has then found it again.
+func setLogAside(s *sandbox) {
 	s.startSingleNode("oak")
 	s.runLines(withBuckets("photos") + "head -c 99999 /dev/urandom > files/large")
 	s.stopNode("oak")
@@ -72,12 +75,6 @@ func TestSalvageOfLogThatWasSetAside(t *testing.T) {
 	}
 	aside := s.find(`oak/metadata.db.orphaned-\d+`, "ls -d oak/*")
 	defines("/var/lib/granary/metadata.db.orphaned-TIME", aside, "/var/lib/granary", "oak", "FOLDER", "rescued")(s)
-	page, err := os.ReadFile("../../../docs/how-to/recover.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	guide{start: noNodes}.follow(s, findSection(t, string(page), "A log that was set aside"))
-	s.run("diff -r files rescued/objects/photos")
 }
 
 // An idle node stops when its bbolt file is replaced by an older copy, and starts again from that file and the log.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,8 +13,11 @@ import (
 	"testing"
 )
 
-// guide supplies what a how-to guide assumes, or describes only in prose. A guide without an entry in guides runs on
-// a new single node.
+// guide supplies what a how-to guide, or a part of one, assumes or describes only in prose.
+//
+// The keys of guides have the form "page" or "page#Heading". The page is a path from docs/how-to, without ".md". An
+// entry with a heading runs that section and its subsections, on nodes of its own. The entry without one runs the rest
+// of the page, and defaults to a new single node for each page in docs/how-to.
 type guide struct {
 	start func(*sandbox) // starts the nodes; nil for a single node
 	setup string         // shell commands that create what the guide assumes to exist
@@ -24,6 +28,8 @@ type guide struct {
 	before map[string]func(*sandbox)
 	skip   map[string]string
 	check  func(*sandbox) // checks the guide's promises at the end
+	// also lists the headings of further sections that an entry with a heading runs, in this order, after its own.
+	also []string
 	// omit lists the headings of the sections that another test runs.
 	omit []string
 }
@@ -31,6 +37,8 @@ type guide struct {
 var (
 	fencedBlock  = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```")
 	shellComment = regexp.MustCompile(`(?m)(^| +)# .*`)
+	// codeOrHeading matches a heading, and its level and text. Code is matched only so that its comments are not.
+	codeOrHeading = regexp.MustCompile("(?m)^ *```(?s:.*?)^ *```|^(#+) (.*)")
 	// shellCommand matches a line, together with any here-document, continuation lines and quoted line breaks.
 	shellCommand = regexp.MustCompile(`(?m)^.*<<'?EOF'?\n(?s:.*?)^EOF|(?:\\\n|'[^']*'|.)+`)
 	// transcriptCommand matches a command after a prompt, and the start of the error message if one is shown.
@@ -67,38 +75,112 @@ func commandsOfGuide(page string) (commands []string) {
 // commands that it cannot run.
 func TestGuides(t *testing.T) {
 	t.Parallel()
-	paths, err := filepath.Glob("../../../docs/how-to/*.md")
-	if err != nil || len(paths) < len(guides) {
+	paths, err := filepath.Glob(guideDir + "*.md")
+	if err != nil || len(paths) == 0 {
 		t.Fatal(paths, err)
 	}
+	entries := maps.Clone(guides)
 	for _, path := range paths {
 		name := strings.TrimSuffix(filepath.Base(path), ".md")
-		t.Run(name, func(t *testing.T) {
+		entries[name] = guides[name]
+	}
+	for _, key := range slices.Sorted(maps.Keys(entries)) {
+		t.Run(strings.ReplaceAll(strings.TrimPrefix(key, "../"), "/", "-"), func(t *testing.T) {
 			t.Parallel()
-			page, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			guides[name].follow(newSandbox(t), string(page))
+			name, _, _ := strings.Cut(key, "#")
+			text := selectText(t, readGuide(t, name), key, entries)
+			entries[key].follow(newSandbox(t), text)
 		})
 	}
 }
 
-// findSection returns a section of a page, with its subsections.
+func TestEachCommandBelongsToOneEntry(t *testing.T) {
+	page := regexp.MustCompile(`(?m)^\w+$`).ReplaceAllString(
+		"# Title\nfirst\n## A\na\n### A1\na1\n### A2\na2\n## B\nb\n## Omitted\nomitted\n## C\nc\n## D\nd\n",
+		"```sh\n## B\n$0\n```")
+	entries := map[string]guide{
+		"page":    {omit: []string{"Omitted"}},
+		"page#A":  {also: []string{"C"}},
+		"page#A1": {},
+		"other#B": {},
+	}
+	for key, want := range map[string]string{"page": "first b d", "page#A": "a a2 c", "page#A1": "a1"} {
+		text := strings.ReplaceAll(selectText(t, page, key, entries), "sh\n## B", "sh")
+		if got := strings.Join(commandsOfGuide(text), " "); got != want {
+			t.Errorf("%s runs %q, want %q", key, got, want)
+		}
+	}
+}
+
+const guideDir = "../../../docs/how-to/"
+
+func readGuide(t *testing.T, name string) string {
+	t.Helper()
+	page, err := os.ReadFile(guideDir + name + ".md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(page)
+}
+
+// selectText returns the text that the entry with a key runs: its sections, or else the whole page, without the
+// sections that have another entry or are omitted.
+func selectText(t *testing.T, page, key string, entries map[string]guide) string {
+	t.Helper()
+	name, _, isSection := strings.Cut(key, "#")
+	var own, foreign []string
+	for other, g := range entries {
+		otherName, first, hasHeading := strings.Cut(other, "#")
+		if otherName != name {
+			continue
+		}
+		for _, heading := range g.omit {
+			foreign = append(foreign, findSection(t, page, heading))
+		}
+		if !hasHeading {
+			continue
+		}
+		for _, heading := range append([]string{first}, g.also...) {
+			if other == key {
+				own = append(own, findSection(t, page, heading))
+			} else {
+				foreign = append(foreign, findSection(t, page, heading))
+			}
+		}
+	}
+
+	text := page
+	if isSection {
+		text = strings.Join(own, "")
+	}
+	// A section must go before its subsections, or it would no longer match.
+	slices.SortFunc(foreign, func(a, b string) int { return len(b) - len(a) })
+	for _, section := range foreign {
+		text = strings.Replace(text, section, "", 1)
+	}
+	return text
+}
+
+// findSection returns the first section of a page that has a heading, including that heading and its subsections.
 func findSection(t *testing.T, page, heading string) string {
 	t.Helper()
-	_, section, ok := strings.Cut(page, "\n## "+heading+"\n")
-	if !ok {
+	start, level := 0, 0
+	for _, m := range codeOrHeading.FindAllStringSubmatchIndex(page, -1) {
+		switch depth := m[3] - m[2]; {
+		case depth == 0: // code
+		case depth <= level:
+			return page[start:m[0]]
+		case level == 0 && page[m[4]:m[5]] == heading:
+			start, level = m[0], depth
+		}
+	}
+	if level == 0 {
 		t.Fatalf("the guide no longer has the section %q", heading)
 	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	return section
+	return page[start:]
 }
 
 func (g guide) follow(s *sandbox, page string) {
-	for _, heading := range g.omit {
-		page = strings.Replace(page, findSection(s.t, page, heading), "", 1)
-	}
 	commands := commandsOfGuide(page)
 	indexOf := func(part string) int {
 		i := slices.IndexFunc(commands, func(c string) bool { return strings.Contains(c, part) })

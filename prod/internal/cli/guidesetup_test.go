@@ -330,6 +330,9 @@ var guides = map[string]guide{
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},
 	"run-at-home":   {start: noNodes},
+
+	"recover#A log that was set aside": logSetAsideGuide,
+
 	"salvage": {
 		start: withReplica(startOak),
 		before: hooks{"granary salvage": func(s *sandbox) {

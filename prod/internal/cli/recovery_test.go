@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -210,11 +209,7 @@ func awaitPause(s *sandbox) {
 // followLastResort follows one section of last-resorts.md, on the nodes that the sandbox already has.
 func followLastResort(s *sandbox, heading string, before hooks) {
 	s.t.Helper()
-	page, err := os.ReadFile("../../../docs/how-to/last-resorts.md")
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	guide{start: noNodes, before: before}.follow(s, findSection(s.t, string(page), heading))
+	guide{start: noNodes, before: before}.follow(s, findSection(s.t, readGuide(s.t, "last-resorts"), heading))
 }
 
 // confirmRecovery follows the section with which the other recoveries end.
@@ -305,7 +300,6 @@ var snapshotsGuide = guide{
 // recoverGuide resets one of three nodes, and then moves the cluster to new addresses.
 var recoverGuide = guide{
 	start: (*sandbox).startCluster,
-	omit:  []string{"A log that was set aside"}, // see TestSalvageOfLogThatWasSetAside
 	before: hooks{
 		"systemctl stop": func(s *sandbox) { loseNode(s, "gamma"); s.at = "gamma" },
 		"granary join": func(s *sandbox) {
