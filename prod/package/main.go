@@ -16,7 +16,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"granary/prod/internal/cli"
@@ -107,8 +106,8 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	addEmbedded("usr/share/bash-completion/completions/granary", "completion/granary.bash")
 	addEmbedded("usr/share/zsh/vendor-completions/_granary", "completion/granary.zsh")
 	addEmbedded("usr/share/fish/vendor_completions.d/granary.fish", "completion/granary.fish")
-	addEmbedded("usr/share/doc/granary/examples/alerts.yaml", "monitoring/alerts.yaml")
-	addEmbedded("usr/share/doc/granary/examples/dashboard.json", "monitoring/dashboard.json")
+	addEmbedded(docDir+"examples/alerts.yaml", "monitoring/alerts.yaml")
+	addEmbedded(docDir+"examples/dashboard.json", "monitoring/dashboard.json")
 
 	const separation = "usr/share/granary/separate-backup/" // copied to /etc/systemd/system
 	addEmbedded(separation+"granary-backup.service.d/10-separate-user.conf", "debian/separate-user.conf")
@@ -116,13 +115,9 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	addEmbedded(separation+"granary-backup-proxy.service", "debian/granary-backup-proxy.service")
 	addFromDisk("usr/sbin/granary-backup-setup", "prod/package/debian/granary-backup-setup", 0o755)
 
-	addFromDisk("usr/share/doc/granary/copyright", "LICENSE", 0o644)
-	addFromDisk("usr/share/doc/granary/CHANGELOG.md", "CHANGELOG.md", 0o644)
-	pages, readErr := filepath.Glob("docs/*/*.md")
-	err = errors.Join(err, readErr)
-	for _, page := range append(pages, "docs/README.md") {
-		addFromDisk("usr/share/doc/granary/"+strings.TrimPrefix(page, "docs/"), page, 0o644)
-	}
+	addFromDisk(docDir+"copyright", "LICENSE", 0o644)
+	pages, readErr := listDocumentation(os.DirFS("."))
+	list, err = append(list, pages...), errors.Join(err, readErr)
 
 	manual, readErr := gzipBytes([]byte(cli.ManPage()))
 	add("usr/share/man/man1/granary.1.gz", 0o644, manual, readErr)

@@ -50,7 +50,7 @@ Data directory of the system service.
 0: success. 1: the operation was denied or failed. 2: invalid command line or configuration. 3: the node
 stopped itself to protect data.
 .SH SEE ALSO
-/usr/share/doc/granary
+/usr/share/doc/granary/docs/README.md
 `)
 	return b.String()
 }
