@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,6 +33,7 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	pages = slices.DeleteFunc(pages, func(path string) bool { return path == commandsPage }) // see TestExamples
 	seen := map[string]bool{}
 	for _, path := range append(pages, "../../../README.md", "../../../SECURITY.md", "../../../CONTRIBUTING.md") {
 		page, err := os.ReadFile(path)

@@ -5,15 +5,14 @@ import (
 
 	"granary/core/service/health"
 	"granary/core/service/verify"
-	"granary/prod/internal/telemetry"
 )
 
 // registerHealthGauges registers the capacity and replication metrics. Unknown values are NaN, which triggers
 // no alert.
 func (d *Daemon) registerHealthGauges() {
 	ctx := d.env.Background()
-	ofCluster := func(name, help string, f func(health.ClusterSurvey) float64) {
-		d.meter.RegisterGaugeFunc(name, help, func() float64 {
+	ofCluster := func(name string, f func(health.ClusterSurvey) float64) {
+		d.meter.RegisterGaugeFunc(name, func() float64 {
 			if s, err := d.node.Health().Survey(ctx); err == nil {
 				return f(s)
 			}
@@ -21,13 +20,11 @@ func (d *Daemon) registerHealthGauges() {
 		})
 	}
 
-	ofCluster("partitions_degraded", "Number of partitions with fewer reachable in-sync replicas than the "+
-		"layout requires.",
+	ofCluster("partitions_degraded",
 		func(s health.ClusterSurvey) float64 { return float64(s.DegradedPartitions()) })
-	ofCluster("cluster_free_bytes", "Bytes that clients can still store before the first node is full.",
-		func(s health.ClusterSurvey) float64 { return float64(s.Space().Free) })
-	ofNode := func(name, help string, f func(health.SpaceUsage) int64) {
-		d.meter.RegisterGaugeFunc(name, help, func() float64 {
+	ofCluster("cluster_free_bytes", func(s health.ClusterSurvey) float64 { return float64(s.Space().Free) })
+	ofNode := func(name string, f func(health.SpaceUsage) int64) {
+		d.meter.RegisterGaugeFunc(name, func() float64 {
 			if fill := d.node.Health().LocalSpace(ctx); !fill.Unknown {
 				return float64(f(fill))
 			}
@@ -35,24 +32,17 @@ func (d *Daemon) registerHealthGauges() {
 		})
 	}
 
-	ofNode("node_used_bytes", "Bytes used by blocks and metadata on this node.",
-		func(f health.SpaceUsage) int64 { return f.Used })
-	ofNode("node_free_bytes", "Free bytes on this node, limited by its capacity and its disks.",
-		func(f health.SpaceUsage) int64 { return f.Free })
-	ofNode("node_days_left", "Estimated days until this node is full; 0 if there is no forecast.",
-		func(f health.SpaceUsage) int64 { return int64(f.DaysLeft) })
-	d.meter.RegisterGaugeFunc("admin_requests_delayed",
-		"Number of admin requests held by the object lock delay, either "+
-			"waiting or ready to run.",
-		func() float64 {
-			if all, err := d.node.Buckets().Cluster().DelayedRequests(); err == nil {
-				return float64(len(all))
-			}
-			return math.NaN()
-		})
+	ofNode("node_used_bytes", func(f health.SpaceUsage) int64 { return f.Used })
+	ofNode("node_free_bytes", func(f health.SpaceUsage) int64 { return f.Free })
+	ofNode("node_days_left", func(f health.SpaceUsage) int64 { return int64(f.DaysLeft) })
+	d.meter.RegisterGaugeFunc("admin_requests_delayed", func() float64 {
+		if all, err := d.node.Buckets().Cluster().DelayedRequests(); err == nil {
+			return float64(len(all))
+		}
+		return math.NaN()
+	})
 	d.meter.RegisterGaugeTable("report", verifyColumns, d.yieldVerificationMetrics)
-	d.meter.RegisterGaugeFunc("backup_completed_timestamp_seconds",
-		"Unix time at which the last complete backup ended; 0 if there has been none.", d.lastBackupTime)
+	d.meter.RegisterGaugeFunc("backup_completed_timestamp_seconds", d.lastBackupTime)
 }
 
 func (d *Daemon) lastBackupTime() (ended float64) {
@@ -70,14 +60,8 @@ func (d *Daemon) lastBackupTime() (ended float64) {
 }
 
 // verifyColumns lists the verification metrics, in the order in which yieldVerificationMetrics yields their values.
-var verifyColumns = []telemetry.GaugeColumn{
-	{Name: "verify_ended_timestamp_seconds", Help: "Unix time at which the verification ended."},
-	{Name: "verify_degraded_objects", Help: "Number of objects that the verification found with too few replicas."},
-	{
-		Name: "verify_unreadable_objects",
-		Help: "Number of objects that the verification found without an intact " +
-			"replica.",
-	},
+var verifyColumns = []string{
+	"verify_ended_timestamp_seconds", "verify_degraded_objects", "verify_unreadable_objects",
 }
 
 // yieldVerificationMetrics yields the results of the latest verification and of the latest complete verification.

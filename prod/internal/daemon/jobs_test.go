@@ -1,12 +1,14 @@
 package daemon
 
 import (
-	"os"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"text/template"
 
+	"granary/core/lib/golden"
 	"granary/core/lib/job"
 )
 
@@ -30,27 +32,53 @@ func TestConfiguredJobSpeeds(t *testing.T) {
 	}
 }
 
-// The reference describes every job, and has a speed limit for exactly those that accept one.
-func TestJobsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/jobs.md")
-	if err != nil {
-		t.Fatal(err)
+// TestJobsPage generates the reference of the jobs. Its template must describe each declared job once, and what the
+// speed limit counts for exactly those that accept one.
+func TestJobsPage(t *testing.T) {
+	undescribed, uncounted := map[string]job.Spec{}, map[string]job.Spec{}
+	for _, spec := range job.Declared() {
+		undescribed[spec.Name] = spec
+		if spec.CanThrottle {
+			uncounted[spec.Name] = spec
+		}
 	}
-	purposes, _, _ := strings.Cut(string(page), "\n## ")
-	_, limits, _ := strings.Cut(string(page), "\n## Speed limits")
-	hasRow := func(section, name string) bool {
-		return slices.ContainsFunc(strings.Split(section, "\n| ")[1:], func(row string) bool {
-			firstCell, _, _ := strings.Cut(row, "|")
-			return strings.Contains(firstCell, "`"+name+"`")
-		})
+	take := func(specs map[string]job.Spec, name string) job.Spec {
+		spec, ok := specs[name]
+		if !ok {
+			t.Errorf("jobs.md.tmpl has a row too many for %s", name)
+		}
+		delete(specs, name)
+		return spec
+	}
+	rows := template.FuncMap{
+		"job": func(name, purpose string) string {
+			return fmt.Sprintf("| `%s` | %s | %s |", name, purpose, take(undescribed, name).Unit)
+		},
+		"limit": func(name, counts string) string {
+			return fmt.Sprintf("| `%s` | %s | %s |", name, formatSpeed(take(uncounted, name).Speed), counts)
+		},
 	}
 
-	for _, spec := range job.Declared() {
-		if !hasRow(purposes, spec.Name) {
-			t.Errorf("the table of jobs lacks %s", spec.Name)
-		}
-		if listed := hasRow(limits, spec.Name); listed != spec.CanThrottle {
-			t.Errorf("%s is in the table of speed limits: %t, want %t", spec.Name, listed, spec.CanThrottle)
-		}
+	var page strings.Builder
+	parsed := template.Must(template.New("jobs.md.tmpl").Funcs(rows).ParseFiles("testdata/jobs.md.tmpl"))
+	if err := parsed.Execute(&page, nil); err != nil {
+		t.Fatal(err)
 	}
+	for name := range undescribed {
+		t.Errorf("jobs.md.tmpl lacks the purpose of %s", name)
+	}
+	for name := range uncounted {
+		t.Errorf("jobs.md.tmpl lacks the speed limit of %s", name)
+	}
+	golden.Check(t, "../../../docs/reference/jobs.md", page.String())
+}
+
+func formatSpeed(bytesPerSecond int64) string {
+	switch {
+	case bytesPerSecond == 0:
+		return "unlimited"
+	case bytesPerSecond < 1<<20:
+		return fmt.Sprintf("%g KiB/s", float64(bytesPerSecond)/(1<<10))
+	}
+	return fmt.Sprintf("%g MiB/s", float64(bytesPerSecond)/(1<<20))
 }

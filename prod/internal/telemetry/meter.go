@@ -1,7 +1,6 @@
 package telemetry
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"net/http"
@@ -96,32 +95,29 @@ func (m *Meter) gatherWithoutBuckets() ([]*dto.MetricFamily, error) {
 }
 
 // RegisterGaugeFunc registers a gauge that calls f on each scrape. Registering a name twice is logged as misuse.
-func (m *Meter) RegisterGaugeFunc(name, help string, f func() float64) {
-	g := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, f)
+func (m *Meter) RegisterGaugeFunc(name string, f func() float64) {
+	g := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: findHelpText(name)}, f)
 	if err := m.registry.Register(g); err != nil {
 		m.reportMisuse(name, err.Error())
 	}
 }
 
 // RegisterCounterFunc is like RegisterGaugeFunc for a value that never decreases.
-func (m *Meter) RegisterCounterFunc(name, help string, f func() float64) {
-	c := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: prefix + name, Help: help}, f)
+func (m *Meter) RegisterCounterFunc(name string, f func() float64) {
+	c := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: prefix + name, Help: findHelpText(name)}, f)
 	if err := m.registry.Register(c); err != nil {
 		m.reportMisuse(name, err.Error())
 	}
 }
 
-// GaugeColumn describes one gauge registered with RegisterGaugeTable.
-type GaugeColumn struct{ Name, Help string }
-
 // RegisterGaugeTable registers one gauge per column, all with the same label. On each scrape, rows yields
 // each label value
 // with one number per column, so a series disappears together with its subject. Only the first seriesMax rows
 // are exported.
-func (m *Meter) RegisterGaugeTable(label string, columns []GaugeColumn, rows iter.Seq2[string, []float64]) {
-	t := tableCollector{m: m, name: columns[0].Name, rows: rows}
-	for _, c := range columns {
-		t.columns = append(t.columns, prometheus.NewDesc(prefix+c.Name, c.Help, []string{label}, nil))
+func (m *Meter) RegisterGaugeTable(label string, columns []string, rows iter.Seq2[string, []float64]) {
+	t := tableCollector{m: m, name: columns[0], rows: rows}
+	for _, name := range columns {
+		t.columns = append(t.columns, prometheus.NewDesc(prefix+name, findHelpText(name), []string{label}, nil))
 	}
 	if err := m.registry.Register(t); err != nil {
 		m.reportMisuse(t.name, err.Error())
@@ -282,7 +278,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 	}
 
 	x := &metricFamily{kind: kind, labels: everyOtherElement(labels, 0), series: map[string]any{}}
-	full, help := prefix+name, cmp.Or(helpTexts[name], strings.ReplaceAll(name, "_", " "))
+	full, help := prefix+name, findHelpText(name)
 	switch kind {
 	case counter:
 		x.vec = prometheus.NewCounterVec(prometheus.CounterOpts{Name: full, Help: help}, x.labels)

@@ -136,7 +136,7 @@ func TestMeter(t *testing.T) {
 	m.Count("requests_total", 1, "operation", "Put", "status", "\xff")
 	m.Gauge("depth", 7)
 	m.Observe("request_seconds", 0.003, "op", "Get")
-	m.RegisterGaugeFunc("asked", "Asked for.", func() float64 { return 42 })
+	m.RegisterGaugeFunc("asked", func() float64 { return 42 })
 	text := scrape(m)
 	for _, want := range []string{
 		`granary_requests_total{operation="Get",status="200"} 3`, `granary_requests_total{operation="Put",status="` +
@@ -169,8 +169,8 @@ func TestMeterMisuse(t *testing.T) {
 		"backwards":         func(m *Meter) { m.Count("x", -1, "a", "1") },
 		"not a number":      func(m *Meter) { m.Count("x", math.NaN(), "a", "1") },
 		"a function twice": func(m *Meter) {
-			m.RegisterGaugeFunc("f", "", func() float64 { return 0 })
-			m.RegisterGaugeFunc("f", "", func() float64 { return 0 })
+			m.RegisterGaugeFunc("f", func() float64 { return 0 })
+			m.RegisterGaugeFunc("f", func() float64 { return 0 })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -208,7 +208,7 @@ func TestTablesAreBounded(t *testing.T) {
 	l, out := newLog(t, LogOptions{})
 	m := NewMeter(l)
 	rows := seriesMax
-	m.RegisterGaugeTable("a", []GaugeColumn{{Name: "x"}, {Name: "y"}}, func(yield func(string, []float64) bool) {
+	m.RegisterGaugeTable("a", []string{"x", "y"}, func(yield func(string, []float64) bool) {
 		for i := range rows {
 			if !yield(fmt.Sprint(i), []float64{1, 2}) {
 				return

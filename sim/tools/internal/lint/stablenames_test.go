@@ -69,8 +69,8 @@ func TestMetricLabels(t *testing.T) {
 	})
 }
 
-// documentedMetrics returns the labels of each metric on the reference page. Tests in prod/package and
-// prod/internal/telemetry compare the page's metric names with the code.
+// documentedMetrics returns the labels of each metric on the reference page. A test in
+// prod/internal/telemetry compares the page's metric names with the code.
 func documentedMetrics(page string) map[string][]string {
 	metric, labels := regexp.MustCompile("`(\\w+)(?:{([\\w,]+)})?`"), map[string][]string{}
 	for _, firstCell := range regexp.MustCompile(`(?m)^\|[^|]*`).FindAllString(page, -1) {
