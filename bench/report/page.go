@@ -25,7 +25,8 @@ func (r *Results) ListOthers() []System {
 }
 
 // FormatSection returns the Markdown for one scenario: its targets, a table with a row for each measurement and a
-// column for each system, and its notes. It is empty if the scenario has never run.
+// column for each system, and its notes. It is empty if the scenario has never run. Targets that are relative to an
+// earlier build appear only if one was measured.
 func (r *Results) FormatSection(scenario, description string, targets []Target) string {
 	systems := listDistinct(r.Rows, func(row Row) (System, bool) { return row.System, row.Scenario == scenario })
 	if systems == nil {
@@ -36,6 +37,9 @@ func (r *Results) FormatSection(scenario, description string, targets []Target) 
 
 	var lines [][]string
 	for _, t := range targets {
+		if t.relativeTo == Before && !slices.Contains(systems, Before) {
+			continue
+		}
 		j := r.judge(scenario, t)
 		lines = append(lines, []string{j.name, j.result, j.bound, j.verdict})
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"granary/bench/report"
 	"granary/core/lib/golden"
 	"granary/experiments/study"
 )
@@ -39,7 +38,7 @@ const (
 
 func TestStudiesAreValid(t *testing.T) {
 	for _, file := range golden.Must(filepath.Glob("*.toml")) {
-		if file == "topology.toml" || file == "figures.toml" {
+		if file == "topology.toml" {
 			continue
 		}
 		if err := study.Check(file, study.Options{Real: true}); err != nil {
@@ -88,22 +87,24 @@ func (r results) checkRatio(other, column string, where study.Row, limit float64
 	}
 }
 
+// checkUpload checks the summary of the study "upload".
+func (r results) checkUpload() {
+	random := func(clients string) study.Row { return study.Row{"content": "random", "clients": clients} }
+	large, sources := random("large"), study.Row{"content": "go-sources", "clients": "large"}
+	r.checkAtMost("failed PUTs", r.readValue("granary", "failed", study.Row{"operation": "put"}), 0)
+	r.checkAtMost("multiples of the bound", r.readValue("granary", "mean_ms", large)/boundMillis, putTimeMax)
+	r.checkAtMost("bytes per byte", r.readValue("granary", "uplink_mb", large)/objectMegabytes, uplinkBytesMax)
+	r.checkAtMost("median ping", r.readValue("granary", "p50_ms", random("ping")), uploadPingMillisMax)
+	r.checkAtMost("median small PUT", r.readValue("granary", "p50_ms", random("small")), smallPutMillisMax)
+	r.checkRatio("garage", "mean_ms", large, putTimeOfGarageMax)
+	r.checkRatio("garage", "mean_ms", sources, sourcesOfGarageMax)
+	r.checkRatio("garage", "stored_mb", sources, spaceOfGarageMax)
+	r.checkRatio("before", "mean_ms", large, putTimeOfBeforeMax)
+	r.checkRatio("before", "mean_ms", sources, putTimeOfBeforeMax)
+}
+
 func TestTargets(t *testing.T) {
-	t.Run("upload", func(t *testing.T) {
-		r := loadResults(t, "upload", "summary.csv")
-		random := func(clients string) study.Row { return study.Row{"content": "random", "clients": clients} }
-		large, sources := random("large"), study.Row{"content": "go-sources", "clients": "large"}
-		r.checkAtMost("failed PUTs", r.readValue("granary", "failed", study.Row{"operation": "put"}), 0)
-		r.checkAtMost("multiples of the bound", r.readValue("granary", "mean_ms", large)/boundMillis, putTimeMax)
-		r.checkAtMost("bytes per byte", r.readValue("granary", "uplink_mb", large)/objectMegabytes, uplinkBytesMax)
-		r.checkAtMost("median ping", r.readValue("granary", "p50_ms", random("ping")), uploadPingMillisMax)
-		r.checkAtMost("median small PUT", r.readValue("granary", "p50_ms", random("small")), smallPutMillisMax)
-		r.checkRatio("garage", "mean_ms", large, putTimeOfGarageMax)
-		r.checkRatio("garage", "mean_ms", sources, sourcesOfGarageMax)
-		r.checkRatio("garage", "stored_mb", sources, spaceOfGarageMax)
-		r.checkRatio("before", "mean_ms", large, putTimeOfBeforeMax)
-		r.checkRatio("before", "mean_ms", sources, putTimeOfBeforeMax)
-	})
+	t.Run("upload", func(t *testing.T) { loadResults(t, "upload", "summary.csv").checkUpload() })
 	t.Run("again", func(t *testing.T) {
 		r := loadResults(t, "again", "summary.csv")
 		once := r.readValue("granary", "uplink_mb", study.Row{"uploads": "1"})
@@ -122,24 +123,6 @@ func TestTargets(t *testing.T) {
 	})
 }
 
-// The measurements in data.csv meet the targets. Their earlier build had neither pacing nor forwarding.
 func TestCommittedDataMeetsTargets(t *testing.T) {
-	const putTime = "PUT, multiples of the bound"
-	data := golden.Must(report.Load("data.csv"))
-	err := data.CheckTargets("20 Mbit/s", []report.Target{
-		report.AtMost(putTime, putTimeMax),
-		report.AtMost(putTime, 0.5).Times(report.Before),
-		report.AtMost(putTime, putTimeOfGarageMax).Times(report.Garage),
-		report.AtMost("PUT, uplink bytes per byte", uplinkBytesMax),
-		report.AtMost("PUT of known content, uplink bytes per byte", againBytesMax),
-		report.AtMost("PUT, median ping meanwhile, ms", uploadPingMillisMax),
-		report.AtMost("PUT, median small PUT meanwhile, ms", smallPutMillisMax),
-		report.AtMost("repair, median ping from a serving zone, ms", repairPingMillisMax),
-		report.AtMost("traffic of an idle node, MB a day", idleBytesOfBeforeMax).Times(report.Before),
-	})
-	awsErr := data.CheckTargets("10 Mbit/s", []report.Target{report.AtMost("aws s3 cp needs a retry (1 is yes)", 0)})
-	stricter := data.CheckTargets("20 Mbit/s", []report.Target{report.AtMost(putTime, 0.3).Times(report.Before)})
-	if err != nil || awsErr != nil || stricter == nil {
-		t.Errorf("missed: %v, %v; with a stricter ratio: %v", err, awsErr, stricter)
-	}
+	results{t, golden.Must(study.ReadTable("data/upload/summary.csv"))}.checkUpload()
 }

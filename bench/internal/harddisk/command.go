@@ -87,7 +87,8 @@ var scenarios = []harness.Scenario[*trial]{{
 	Systems:     report.AllSystems,
 	Measure:     (*trial).measureLargeObjects,
 	Flags:       agedFlags,
-	Description: "On an aged disk, one client writes and reads one large object. The earlier build is 0.5.0.",
+	Description: "On an aged disk, one client writes and reads one large object.",
+	// The ratios to an earlier build are meant for version 0.5.0.
 	Targets: []report.Target{
 		report.AtLeast(largePut, 1.05).Times(report.Before),
 		report.AtLeast(largePut, 1).Times(report.MinIO),

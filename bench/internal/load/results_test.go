@@ -20,7 +20,7 @@ func TestBenchLine(t *testing.T) {
 	}
 }
 
-func TestPageMatchesData(t *testing.T) {
-	results := golden.Must(report.Load("../../results/load.csv"))
-	golden.Check(t, "../../results/load.md", formatPage(results, []int{1, 16}))
+func TestFormatPage(t *testing.T) {
+	results := golden.Must(report.Load("testdata/load.csv"))
+	golden.Check(t, "testdata/load.txt", formatPage(results, []int{1, 16}))
 }

@@ -62,24 +62,26 @@ var scenarios = []scenario{{
 	Measure: (*trial).measureIdle,
 	Flags:   []string{"idle", "idle-after"},
 	Description: "Three zones without clients. Syncs are flushes of the device, and traffic includes IP headers.\n" +
-		"Wake-ups are the voluntary context switches of all threads. The earlier build is version 0.3.0.",
+		"Wake-ups are the voluntary context switches of all threads.",
+	// The ratios are meant for version 0.3.0.
 	Targets: []report.Target{report.AtMost(idleWakeUps, 0.4).Times(report.Before),
 		report.AtMost(idleCPU, 0.6).Times(report.Before),
 		report.AtMost(idleSyncs, 120), report.AtMost(idleTraffic, 75)},
 }, {
-	Name:    "idle-upload",
-	Systems: bothBuilds,
-	Measure: (*trial).measureIdleAfterUpload,
-	Flags:   []string{"idle", "idle-after"},
-	Description: "Three zones in the minutes after uploads of 1 MiB, while the parallel connections are still open.\n" +
-		"The earlier build is version 0.5.0.",
+	Name:        "idle-upload",
+	Systems:     bothBuilds,
+	Measure:     (*trial).measureIdleAfterUpload,
+	Flags:       []string{"idle", "idle-after"},
+	Description: "Three zones in the minutes after uploads of 1 MiB, while the parallel connections are still open.",
+	// The ratio is meant for version 0.5.0.
 	Targets: []report.Target{report.AtMost(idleTraffic, 0.8).Times(report.Before)},
 }, {
 	Name:        "idle-one",
 	Systems:     allSystems,
 	Measure:     (*trial).measureIdleSingle,
 	Flags:       []string{"idle", "idle-after"},
-	Description: "A single node without clients. The earlier build is version 0.3.0.",
+	Description: "A single node without clients.",
+	// The ratios are meant for version 0.3.0.
 	Targets: []report.Target{report.AtMost(idleWakeUps, 0.25).Times(report.Before),
 		report.AtMost(idleCPU, 0.45).Times(report.Before)},
 }, {
@@ -155,7 +157,8 @@ var scenarios = []scenario{{
 	Measure: (*trial).measureReset,
 	Flags:   []string{"reset"},
 	Description: "One of three zones, with objects of 2 MiB and a downlink of 20 Mbit/s, is reset and rejoins. One\n" +
-		"block on its disk is damaged. The speed limits are the defaults, and the earlier build is version 0.3.0.",
+		"block on its disk is damaged. The speed limits are the defaults.",
+	// The ratios are meant for version 0.3.0.
 	Targets: []report.Target{report.AtMost(resetTime, 0.1).Times(report.Before),
 		report.AtMost(resetTraffic, 0.01).Times(report.Before), report.AtLeast(resetFetched, 1)},
 }, {

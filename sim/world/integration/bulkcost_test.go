@@ -17,9 +17,6 @@ import (
 	"granary/sim/world"
 )
 
-// This file uses nothing that version 0.6.0 lacks, so that its tests can measure that version too. See
-// bench/results/tasks.md.
-
 // distantZones returns the options of three nodes in three zones that are roundTrip apart. An uplink of 0 is unlimited.
 func distantZones(uplink netsim.BitRate) world.Options {
 	topology := netsim.UniformTopology("distant", 3, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})

@@ -25,7 +25,7 @@ import (
 )
 
 // BenchmarkFloor measures, each alone, the steps that a request cannot do without. Their sum is what it would
-// cost if all else were free: see bench/results/floor.md. Transfers count both of their ends.
+// cost if all else were free. Transfers count both of their ends.
 func BenchmarkFloor(b *testing.B) {
 	large := make([]byte, block.SizeMax)
 	rand.Read(large)
