@@ -6,11 +6,13 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"granary/bench/s3lat"
+	"granary/core/lib/golden"
 	"granary/sim/testtier"
 )
 
@@ -28,19 +30,34 @@ func readRows(t *testing.T, name string) []s3lat.Row {
 }
 
 // runTalk runs the command, and returns the rows of its data file.
-func runTalk(t *testing.T, args ...string) []s3lat.Row {
+func runTalk(t *testing.T, out io.Writer, args ...string) []s3lat.Row {
 	t.Helper()
 	dir := t.TempDir()
-	if err := run(append(args, "-out", dir), io.Discard); err != nil {
+	if err := run(append(args, "-out", dir), out); err != nil {
 		t.Fatal(err)
 	}
 	return readRows(t, filepath.Join(dir, "talk.csv"))
 }
 
-// The simulated bars of the README's figure agree with a new measurement.
+// checkReadme compares the README's sample with the output of the command, up to the row of Raft in another zone.
+func checkReadme(t *testing.T, output string) {
+	t.Helper()
+	const readme = "../../README.md"
+	sample := regexp.MustCompile(`(?s)^.*?\nRaft, another zone[^\n]*\n`).FindString(output)
+	before, rest, hasStart := strings.Cut(string(golden.Must(os.ReadFile(readme))), "$ make latency\n")
+	_, after, hasEnd := strings.Cut(rest, "...\n```")
+	if sample == "" || !hasStart || !hasEnd {
+		t.Fatalf("the README or this output lacks the sample:\n%s", output)
+	}
+	golden.Check(t, readme, before+"$ make latency\n"+sample+"...\n```"+after)
+}
+
+// The README's sample output, and the simulated bars of its figure, agree with a new measurement.
 func TestCommittedLatenciesAreCurrent(t *testing.T) {
 	testtier.SkipSlow(t)
-	committed, fresh := readRows(t, "data.csv"), runTalk(t)
+	var output strings.Builder
+	committed, fresh := readRows(t, "data.csv"), runTalk(t, &output)
+	checkReadme(t, output.String())
 	if want := 5 * len(talkOperations); len(fresh) != want {
 		t.Errorf("%d rows, want %d", len(fresh), want)
 	}
@@ -54,7 +71,7 @@ func TestCommittedLatenciesAreCurrent(t *testing.T) {
 
 // With two replicas, a read needs only the client's zone, and a write needs both zones.
 func TestParametersTakeEffect(t *testing.T) {
-	rows := runTalk(t, "-rtt", "30", "-jitter", "0", "-replicas", "2")
+	rows := runTalk(t, io.Discard, "-rtt", "30", "-jitter", "0", "-replicas", "2")
 	if want := 3 * len(talkOperations); len(rows) != want {
 		t.Fatalf("%d rows, want %d: none is published", len(rows), want)
 	}

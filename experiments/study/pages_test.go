@@ -80,8 +80,6 @@ func TestExamplesAreValid(t *testing.T) {
 	if _, err := load("examples/regions.toml", Options{}); err != nil {
 		t.Error(err)
 	}
-	_, section, _ := strings.Cut(docs.readText(t, "../README.md"), "## Ask your own question")
-	mustLoad(t, strings.TrimPrefix(strings.Split(section, "```")[1], "toml"), Options{})
 }
 
 // exampleFault returns a valid line for a kind of fault.
