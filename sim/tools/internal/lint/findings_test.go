@@ -31,7 +31,8 @@ func TestFindingsLintReportsProblems(t *testing.T) {
 		findingsDir + "/unused.sh": {Data: []byte(findingsDir + "/unused.sh")},
 		"Makefile":                 {Data: []byte(findingsDir + "/cited.sh, " + findingsDir + "/gone.sh")},
 	}
-	want := []string{"unused.sh: nothing cites it; cite it or delete it", "gone.sh: it is missing, but Makefile cites it"}
+	want := []string{"unused.sh: nothing cites it; cite it or delete it",
+		"gone.sh: it is missing, but Makefile cites it"}
 	if diff := cmp.Diff(want, checkFindings(t, tree)); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)
 	}
