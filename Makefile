@@ -1,4 +1,4 @@
-# "make help" lists the targets. CONTRIBUTING.md and bench/README.md describe them in detail.
+# "make help" lists the targets. Their comments give prerequisites, options and approximate durations.
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
@@ -69,20 +69,25 @@ TEST_PACKAGES := ./sim/world/integration ./prod/internal/cli ./prod/internal/sto
 QUICK_PACKAGES := ./sim/consistency ./core/... ./prod/...
 
 # A slow test runs only if -run selects it; see sim/testtier.
+# The quick tests include simulated clusters under faults and a real server, and take 2 min, much of it linking. ALL=1
+# takes 7 min. Some of its tests are skipped without python3, zstd, caddy or nginx; CI=true requires the first two.
 test: ## Run the quick tests of core and prod, and the consistency checks; ALL=1 runs all Go tests
 	$(GO_TEST) $(if $(ALL),-run . $(TEST_PACKAGES),$(QUICK_PACKAGES))
 	$(if $(ALL),,@echo '"make test ALL=1" adds the slow tests and those of the simulator and the tools.')
 
+# Run it before a release, and after changing the layout optimizer or a protocol.
 test-long: ## Run all Go tests with more seeds and random cases
 	LONG_TESTS=1 $(GO_TEST) -count=1 -run . $(TEST_PACKAGES)
 
 .PHONY: backup-histories
+# Run it after changing the backup. 10 CPU min.
 backup-histories: export GOGC ?= 400
 backup-histories: ## Run N random histories of backups, kills and damage (default 1000), starting at SEED
 	$(GO) test -vet=off -count=1 -timeout 0 -v -run TestRandomHistories ./prod/internal/cli/internal/backupcmd \
 		-histories $(or $(N),1000) -seed $(or $(SEED),1) $(if $(COMMANDS),-commands)
 
 .PHONY: credential-histories
+# Run it after changing a command that creates, revokes, imports, backs up or recovers credentials. 7 CPU min.
 credential-histories: ## Run N random histories of revocations, imports and recoveries (default 500), starting at SEED
 	$(GO) test -vet=off -count=1 -timeout 0 -parallel 8 -run 'TestCredentialHistories$$' ./prod/internal/cli \
 		-histories $(or $(N),500) -seed $(or $(SEED),1)
@@ -96,6 +101,7 @@ schema: ## Record the stored and transmitted formats of an unreleased feature le
 schema-release: ## Freeze the formats of this build's feature level for good
 	$(GO) test -vet=off ./sim/tools/internal/lint -run TestSchema -release
 
+# Also lists long functions. 2 to 4 min.
 check: ## Run gofmt, vet, the determinism analyzer, staticcheck and, unless NO_SCAN=1, the vulnerability scan
 	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
@@ -121,12 +127,15 @@ SIM := $(GO) run ./sim/cmd/sim -out $(BIN)/failures
 MAIL_SIM := $(GO) run ./sim/cmd/sim -mail -out $(BIN)/failures/mail
 TOPIC_SIM = $(GO) run ./sim/cmd/sim -focus $$topic -out $(BIN)/failures/$$topic
 
+# Runs SEEDS swarm plans, MAIL_SEEDS with mail, and TOPIC_SEEDS each with two replicas, with four, and for each topic.
+# It prints its first seed. About 24 CPU min, and the mail seeds.
 sim: ## Simulate clusters under faults, from a random seed or from FIRST
 	$(SIM) -swarm -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
 	set -e; for n in 2 4; do $(SIM)/replicas-$$n -replicas $$n -first $(FIRST) -seeds $(TOPIC_SEEDS) -shard $(SHARD); done
 	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
 	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -first $(FIRST) -seeds $(TOPIC_SEEDS) -shard $(SHARD); done
 
+# 2 min. If a change makes the seeds miss a rare state, run sim-cover.
 sim-fixed: ## Run the fixed seeds that must reach every rare state
 	$(SIM) -rare -list sim/seeds/store.txt
 	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
@@ -139,6 +148,8 @@ sim-cover: ## Choose new seeds for sim-fixed
 		$(TOPIC_SIM) -rare -first $(FIRST) -seeds $(TOPIC_SEEDS) -cover sim/seeds/$$topic.txt; done
 
 .PHONY: explore explore-sample
+# Run it after changing the protocol of writes. About 8 CPU hours, so select a part: SHARD=2/8, or FLAGS='-search
+# messages,orders'.
 explore: ## Run all small scenarios of one key; SHARD=i/n and FLAGS select some
 	$(GO) run ./sim/cmd/explore -shard $(SHARD) $(FLAGS)
 
@@ -146,14 +157,19 @@ explore-sample: ## Run a fixed sample of the small scenarios, in two CPU minutes
 	$(GO) run ./sim/cmd/explore -cases 240
 
 .PHONY: spec
+# Also checks that switching off a rule breaks a model. FLAGS=conditional selects one. Needs "apt-get install spin
+# gcc". 1 min; with ALL=1, under a CPU hour.
 spec: ## Search the models of the protocols with Spin; ALL=1 adds the large searches
 	$(GO) run ./sim/cmd/spec $(if $(ALL),-all) $(FLAGS)
 
 .PHONY: years
+# Uses the timings of production, and fails if the last year is larger or busier than the first. FLAGS=-no-gc shows a
+# failure. 1 CPU min per seed.
 years: export GOGC ?= 400
 years: ## Simulate five years for N seeds (default 1), from a random seed or from FIRST, and check that nothing grows
 	$(GO) run ./sim/cmd/years -first $(FIRST) -seeds $(or $(N),1) $(FLAGS)
 
+# 12 min; check-mutants takes under a minute.
 mutants: ## Check that the tests detect deliberately broken protocol steps
 	$(GO) run ./sim/cmd/mutants
 
@@ -162,6 +178,7 @@ check-mutants: export GOGC ?= 400
 check-mutants: ## Check that every mutant applies, compiles and has a test, without running the tests
 	$(GO) run ./sim/cmd/mutants -check
 
+# Resumes from the recorded times, and takes hours. Example: ONLY=core/s3/auth,FuzzRange.
 fuzz: ## Run the fuzz targets until each has used its time budget (ONLY selects some)
 	$(GO) build -o $(BIN)/fuzz ./sim/tools/fuzz
 	$(BIN)/fuzz $(if $(ONLY),-only $(ONLY))
@@ -174,12 +191,16 @@ next-level: ## Build bin/granary-next, which has a feature level that exists onl
 	$(GO) run ./sim/cmd/nextlevel
 	$(GO) build $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/granary-next ./prod/cmd/granary
 
+# Also upgrades a cluster from the previous release to this build, and on to the test-only feature level. 4 min. It
+# reports missing clients: apt-get install awscli python3-boto3 rclone s3cmd restic isync swaks
 e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world/integration
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 
 .PHONY: check-recipes
+# Runs the commands of the guides, and the client steps of e2e, with the AWS CLI, boto3, rclone, restic and s3cmd.
+# CLIENTS=newest needs micromamba, and CLIENTS=debian root.
 check-recipes: ## Run the guide's recipes with Debian's S3 clients (CLIENTS=debian) or the latest (CLIENTS=newest)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	bench/internal/e2e/with-clients.sh '$(CLIENTS)' $(BIN)/clients sh -ec '\
@@ -197,6 +218,8 @@ QEMU ?= qemu-aarch64 -cpu cortex-a76
 ARM64_RUNS ?= '-swarm -seed 1' '-focus erasure -seed 1' '-focus model -seed 1' '-mail -seed 1'
 
 .PHONY: check-arm64
+# Emulation does not test memory ordering or large kernel pages. Needs amd64 and qemu-user 10, which Debian 12 has in
+# its backports. 4 CPU min, and the builds.
 check-arm64: ## Run an emulated arm64 build in a mixed cluster, on old data and in the simulator (needs qemu-user)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./sim/cmd/sim
 	GOARCH=arm64 $(GO) build -o $(BIN)/arm64/ ./prod/cmd/granary ./sim/cmd/sim
@@ -233,6 +256,7 @@ NO_RACE := $(NO_RACE)|Chores|ReplacementOfRemovedNode|ReplacementWithoutQuorum
 NO_RACE_SAMPLE := /prod/(compat|internal/(backup(/.*)?|cli|storage/datadir|daemon/openapi))$$
 
 .PHONY: race-sample
+# Needs a C compiler. The load has cancellations, a kill and a restart. 15 min.
 race: RACE_TESTS = -run . ./prod/internal/cli ./prod/internal/storage/datadir ./prod/...
 race: ## Run the race detector on the tests of prod and on three nodes under load
 race-sample: RACE_TESTS = $$($(GO) list ./prod/... | grep -Ev '$(NO_RACE_SAMPLE)')
@@ -242,13 +266,29 @@ race race-sample:
 	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -skip '^Test($(NO_RACE))$$' $(RACE_TESTS)
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
+# Run it before a release. It installs the clients of docs/reference/clients.md, and kills nodes meanwhile. The mail
+# clients need root, and others Python 3.14, Java 25, Node.js 26 or Rust. Takes hours, and more than 18 GB of disk, so
+# select some: ONLY=s3fs,rclone or ONLY=mail.
 clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
+# 3 min.
 test-failpoints: ## Test crashes between the durable steps of the real stores
 	$(GO_TEST) -tags failpoints -run . ./prod/internal/storage/bolt ./prod/internal/storage/diskfs ./prod/internal/network/tcp ./prod/internal/storage/datadir
 
+# 17 min with N=50. Power cuts, disk errors, full disks and packet loss need root; the first two use ext4 and XFS, and
+# need xfsprogs. FLAGS='-granary FILE' tests another binary, such as a release. ONLY selects a part:
+#   power       cuts the power N times
+#   errors      runs N histories of a failing drive, in 4 CPU s each, and prints how to repeat a failure (needs FUSE)
+#   mtu         drops only large packets
+#   network     reports how long conditional writes stall under each fault (4 min)
+#   nat         puts zones behind NAT (9 min on a busy machine)
+#   alerts      times the alerts for a lost disk and a killed node (2 min)
+#   erasure     kills nodes with a coded bucket
+#   conversion  converts a bucket and replaces a zone under load
+#   backup      interrupts the backup commands, and fills their destination
+#   leaks       checks for leaked blocks
 crash: ## Kill real processes, cut their power and fail their disks N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
@@ -256,14 +296,20 @@ crash: ## Kill real processes, cut their power and fail their disks N times, fre
 		-histories $(KILLS) $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 
 .PHONY: check-kernel
+# Boots the kernels of Debian stable and sid, without KVM, and keeps the guests in bin/kernel. Needs Debian for amd64
+# and qemu-system-x86. About 10 CPU min. Examples: ONLY=usb, ONLY=stable/thin.
 check-kernel: build ## Suspend a node, pull its USB disks and fill its thin volume, in QEMU (ONLY is a regexp; needs root)
 	$(GO) run ./bench kernel -granary $(BIN)/granary $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
 
 .PHONY: check-s3test
+# The script lists its parts and what they need. Example: ONLY='aws benchmark'. 4 CPU min, and the builds.
 check-s3test: ## Check sim/s3test from another module, against MinIO and with real programs (ONLY selects some)
 	sim/s3test/check.sh $(ONLY)
 
 .PHONY: damage damage-sample
+# Follows granary's advice, and checks the rules in bench/internal/damage/doc.go. Needs Linux, and root or user
+# namespaces. About 25 CPU min; the sample takes 2 min. Example: ONLY=single:data/FORMAT. FLAGS=-failed repeats the
+# cells that failed, and FLAGS='-seed 2' draws other settings.
 damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)
 	$(GO) run ./bench damage $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
 
@@ -271,6 +317,7 @@ damage-sample: ## Run the fixed sample of the damage matrix
 	$(GO) run ./bench damage -sample
 
 .PHONY: model
+# Injects no faults. Fails on a violation, or if most requests get no answer. Example: FLAGS='-seed 7 -nodes 5'.
 model: ## Check generated requests to three real nodes against the reference model for TIME (default 10m)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary
 	$(GO) run ./bench model -granary $(BIN)/granary $(if $(TIME),-time $(TIME)) $(FLAGS)
@@ -302,12 +349,16 @@ $(BIN)/mdbook-$(MDBOOK_VERSION)/bin/mdbook:
 	cargo install --locked --no-default-features --features search --root $(BIN)/mdbook-$(MDBOOK_VERSION) mdbook@$(MDBOOK_VERSION)
 
 .PHONY: docs check-docs
+# Any web server can publish the site. Compiling mdBook needs Rust 1.88 or later, and about 3 CPU min. mdBook reads
+# CommonMark, as forges do, and its search and fonts need no other host. MkDocs and Zensical read a dialect that
+# restarts the numbering of our steps after each code block.
 docs: $(MDBOOK) ## Build the documentation as a site, in bin/docs; the first run needs cargo, or MDBOOK=FILE
 	rm -rf $(BIN)/_book
 	$(GO) run ./sim/tools/docsite $(BIN)/_book
 	$(MDBOOK) build $(BIN)/_book --dest-dir $(abspath $(BIN))/docs
 	@echo "Open $(BIN)/docs/index.html in a browser."
 
+# Checks at the sizes of a desktop and a phone, and writes bin/screenshots/docs. Needs Node.js. 2 min.
 check-docs: docs $(BIN)/browser/node_modules ## Check the links, layout and search of that site in Chromium, with screenshots
 	node bench/internal/console/docs-site.js
 
@@ -347,6 +398,7 @@ console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulate
 HIGH_PRIORITY = $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5)
 
 .PHONY: study
+# See docs/reference/studies.md.
 study: export GOGC ?= 400
 study: ## Run the study FILE in the simulator or, with REAL=1, on real processes (needs root); takes OUT and FLAGS
 	$(if $(FILE),,$(error name a study with FILE=...; see docs/tutorial/run-a-study.md))
@@ -355,15 +407,18 @@ study: ## Run the study FILE in the simulator or, with REAL=1, on real processes
 	@$(BIN)/study -out '$(OUT)' $(if $(REAL),-real -granary $(BIN)/granary -wan $(BIN)/wan) $(FLAGS) '$(FILE)'
 
 .PHONY: fidelity
+# 40 min.
 fidelity: ## Compare simulated with real latencies, and write the table to bin/fidelity (needs root, and an idle machine)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
 	$(GO) run ./experiments/fidelity -bin $(BIN) $(FLAGS)
 
+# 5 s.
 latency: ## Simulate S3 latency between distant zones, and draw it; takes RTT, JITTER, REPLICAS and TOPOLOGY
 	@$(GO) run ./experiments/latency -out $(BIN)/results -version '$(VERSION)' \
 		-rtt '$(RTT)' -jitter '$(JITTER)' -replicas '$(REPLICAS)' -topology '$(TOPOLOGY)' $(FLAGS)
 	@$(GO) run ./plots/cmd/plots $(BIN)/results
 
+# 7 min.
 latency-real: build ## Measure real processes 100 ms apart; GARAGE=FILE and MINIO=FILE add comparisons (needs root)
 	$(if $(RTT)$(JITTER)$(REPLICAS)$(TOPOLOGY),$(error RTT, JITTER, REPLICAS and TOPOLOGY apply only to "make latency"))
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
@@ -375,11 +430,13 @@ latency-real: build ## Measure real processes 100 ms apart; GARAGE=FILE and MINI
 		$(GO) test -vet=off -count=1 ./experiments/latency/real -run TestPage -update && exit $$status
 
 .PHONY: consistency-real
+# 5 min.
 consistency-real: build ## Check the consistency of real processes; GARAGE=FILE and MINIO=FILE add those stores (needs root)
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -o $(BIN)/consistency-real ./experiments/consistency/real
 	$(BIN)/consistency-real -granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS)
 
+# Needs the AWS CLI. 10 min for each system.
 uplink: PARTS = $(or $(ONLY),upload rates again repair idle aws)
 uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/cmd/study
@@ -405,6 +462,7 @@ links: ## Measure transfers on bad links; BEFORE=FILE and GARAGE=FILE add compar
 run_study = $(GO) run $3 ./experiments/cmd/study -out $(BIN)/studies/$1 experiments/$1/study.toml && \
 	cp $(2:%=$(BIN)/studies/$1/%.csv) experiments/$1
 
+# 11 min.
 figures: ## Run the simulated experiments and render their figures
 	$(GO) run ./experiments/quorum
 	$(GO) run ./experiments/quorum -pbs experiments/quorum/pbs.csv
@@ -442,12 +500,18 @@ $(BIN)/granary-%.deb:
 		$(MAKE) -C $$source package VERSION=$* ARCHS=$$($(GO) env GOARCH); \
 		install -D -m 644 $$source/bin/release/*.deb $@
 
+# ONLY=upgrade upgrades the package to the test-only feature level, and rolls it back. ONLY=backup sets up the backup
+# timer for a disk and for S3, makes it fail, and shuts the machine down during a run. ONLY=cluster follows the
+# cluster tutorial, adds and drains disks, resets a node, and pastes the advice for a dead disk, a dead node and a
+# full disk.
 check-package: $(if $(filter backup cluster mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
 check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb $(BIN)/granary-0.6.0.deb)
 check-package: ## Run the guides to installation, clusters, disks, backups and upgrades on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
 
+# Runs in private namespaces. Also follows docs/how-to/replace-minio.md, and runs four Compose files against both
+# MinIO and granary. The script lists what it needs, and the scenarios that ONLY selects.
 check-containers: $(BIN)/browser/node_modules ## Follow the container guide with a real Docker engine and kubelet (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=amd64
 	prod/package/container/check/run.sh
@@ -460,6 +524,7 @@ set-home: ## Set the Go module path to MODULE, and the address of the download p
 	prod/package/set-home.sh '$(MODULE)' '$(DOWNLOAD)'
 
 .PHONY: fixtures
+# Run it once, at the release's commit, on Linux with a TMPDIR outside /dev/shm.
 fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds must read
 	$(GO) build -ldflags '-X granary/prod/internal/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
 	$(GO) test -vet=off -count=1 ./prod/compat -run TestGenerate -release '$(RELEASE)' \
@@ -485,6 +550,8 @@ record-release: build ## Record the last commit as the release that prod/interna
 is-release:
 	@[[ $(VERSION) != *+* ]] || { echo "$(VERSION) is not a release; see docs/internals/releasing.md"; exit 1; }
 
+# Refuses a development version. The release workflow runs it for a tag, and adds the container image and the Helm
+# chart. docs/internals/releasing.md has the procedure.
 release: is-release package ## Build binaries, also for macOS and FreeBSD, packages, bills of materials and checksums
 	set -e; for platform in $(OTHER_PLATFORMS); do GOOS=$${platform%-*} GOARCH=$${platform#*-} \
 		$(PUBLISH) $(STAMP) -o $(BIN)/release/granary-$$platform ./prod/cmd/granary; done
@@ -494,6 +561,7 @@ release: is-release package ## Build binaries, also for macOS and FreeBSD, packa
 	cp CHANGELOG.md LICENSE $(BIN)/release
 	cd $(BIN)/release && sha256sum * | tee SHA256SUMS
 
+# They should be identical on any machine with the same Go version.
 reproducible: ## Check that two independent builds of the last commit are identical
 	@set -e; tmp=$$(mktemp -d); trap "rm -rf $$tmp" EXIT; \
 	git clone -q . $$tmp/a; git clone -q . $$tmp/another/folder; \
