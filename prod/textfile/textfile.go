@@ -3,6 +3,8 @@
 // with a mark, and whether its lines end in LF or CRLF. Every read has a size limit.
 //
 // The package imports no other part of granary, so the commands of the simulator and the experiments use it too.
+//
+// This package is not public API, and may change at any time.
 package textfile
 
 import (
@@ -10,7 +12,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -22,8 +26,8 @@ type Limit int64
 // The limits for each kind of file.
 const (
 	SecretMax   Limit = 64 << 10  // passwords, tokens and keys
-	DocumentMax Limit = 4 << 20   // settings, policies, certificates and plans
-	ListMax     Limit = 128 << 20 // key lists, receipts and traces
+	DocumentMax Limit = 1 << 20   // settings, policies and certificates
+	ListMax     Limit = 128 << 20 // key lists, saved reports and traces
 )
 
 // String formats l in MiB or KiB.
@@ -41,7 +45,8 @@ var (
 	ErrNotText = errors.New("the file is not text in UTF-8, or in UTF-16 with a byte order mark")
 )
 
-// Read returns the text of the file at path, as Decode returns it. The file may be a pipe or a device.
+// Read returns the text of the file at path, as Decode returns it. The file may be a pipe or a device. Text that is
+// not valid UTF-8 is refused, because a parser such as encoding/json would silently replace it.
 //
 // Errors name the file. They wrap ErrTooLarge, ErrNotText or the error of the operating system.
 func Read(path string, limit Limit) ([]byte, error) {
@@ -63,6 +68,36 @@ func ReadFrom(r io.Reader, name string, limit Limit) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		if !utf8.Valid(line) {
+			return nil, fmt.Errorf("%s:%d: %w", name, number, ErrNotText)
+		}
+	}
+	return text, nil
+}
+
+// ReadList is Read with the limit ListMax.
+func ReadList(path string) ([]byte, error) { return Read(path, ListMax) }
+
+// ReadValue returns the content of a file that holds one value, such as a secret, without surrounding white space.
+func ReadValue(path string) (string, error) {
+	text, err := Read(path, SecretMax)
+	return string(bytes.TrimSpace(text)), err
+}
+
+// ReadLenient is like Read, but preserves bytes that are not valid UTF-8. It is for PEM files, whose comments may have
+// any encoding, and for the passwords of other servers.
+func ReadLenient(path string, limit Limit) ([]byte, error) {
+	raw, err := ReadRaw(path, limit)
+	if err != nil {
+		return nil, err
+	}
+	text, err := Decode(raw)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
 	return text, nil
 }
 
@@ -78,14 +113,17 @@ func ReadRaw(path string, limit Limit) ([]byte, error) {
 }
 
 func readLimited(r io.Reader, name string, limit Limit) ([]byte, error) {
-	raw, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
-	if err != nil {
-		return nil, err
+	tooLarge := fmt.Errorf("%s: %w: the limit is %v", name, ErrTooLarge, limit)
+	if f, ok := r.(fs.File); ok {
+		if info, err := f.Stat(); err == nil && Limit(info.Size()) > limit {
+			return nil, tooLarge
+		}
 	}
+	raw, err := io.ReadAll(io.LimitReader(r, int64(limit)+1)) // a pipe or a device has no size
 	if Limit(len(raw)) > limit {
-		return nil, fmt.Errorf("%s: %w: the limit is %v", name, ErrTooLarge, limit)
+		return nil, tooLarge
 	}
-	return raw, nil
+	return raw, err
 }
 
 // Decode removes a byte order mark, converts UTF-16 that has one to UTF-8, and replaces CRLF with LF. All other bytes
@@ -93,7 +131,7 @@ func readLimited(r io.Reader, name string, limit Limit) ([]byte, error) {
 //
 // Errors: ErrNotText for damaged UTF-16, and for a NUL character, as in UTF-32 or in UTF-16 without a mark.
 func Decode(raw []byte) ([]byte, error) {
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
+	text, _, err := transform.Bytes(newDecoder(), raw)
 	// The UTF-16 decoder reports damage only by writing U+FFFD.
 	replacement := []byte("\uFFFD")
 	isDamaged := bytes.Count(text, replacement) > bytes.Count(raw, replacement)
@@ -101,4 +139,21 @@ func Decode(raw []byte) ([]byte, error) {
 		return nil, ErrNotText
 	}
 	return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), nil
+}
+
+// NewReader decodes a stream that is too large to hold in memory. Its parser must accept CRLF, and limit each line.
+func NewReader(r io.Reader) io.Reader { return transform.NewReader(r, newDecoder()) }
+
+func newDecoder() transform.Transformer { return unicode.BOMOverride(transform.Nop) }
+
+// SyntaxHint returns a suffix for the message about a syntax error in the given line of text, counted from 1. It is
+// empty unless the line has a no-break space, which is invisible, and common in text copied from web pages.
+func SyntaxHint(text []byte, line int) string {
+	for content := range bytes.Lines(text) {
+		line--
+		if line == 0 && bytes.ContainsRune(content, '\u00A0') {
+			return "; the line has a no-break space (U+00A0): replace it with an ordinary space"
+		}
+	}
+	return ""
 }

@@ -54,6 +54,27 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
+func TestReadRefusesLatin1(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(path, []byte("tea\r\ncaf\xe9\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Read(path, ListMax); !errors.Is(err, ErrNotText) || !strings.Contains(err.Error(), "keys:2: ") {
+		t.Errorf("Read: %v", err)
+	}
+	if got, err := ReadLenient(path, ListMax); string(got) != "tea\ncaf\xe9\n" || err != nil {
+		t.Errorf("ReadLenient: %q, %v", got, err)
+	}
+}
+
+func TestSyntaxHint(t *testing.T) {
+	for line, want := range []bool{false, false, true, false, false} {
+		if got := SyntaxHint([]byte("a = 1\nb\u00A0= 2\nc = à"), line); (got != "") != want {
+			t.Errorf("line %d: %q", line, got)
+		}
+	}
+}
+
 func TestReadLimit(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secret")
 	if _, err := Read(path, SecretMax); !errors.Is(err, fs.ErrNotExist) {
@@ -69,11 +90,11 @@ func TestReadLimit(t *testing.T) {
 	if got, err := ReadRaw(path, SecretMax); !bytes.Equal(got, raw) || err != nil {
 		t.Errorf("ReadRaw at the limit: %d bytes, %v", len(got), err)
 	}
-	for _, read := range []func(string, Limit) ([]byte, error){Read, ReadRaw} {
+	for _, read := range []func(string, Limit) ([]byte, error){Read, ReadLenient, ReadRaw} {
 		if _, err := read(path, SecretMax-1); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("one byte over the limit: %v", err)
 		}
-		const want = "/dev/zero: the file is too large: the limit is 4 MiB"
+		const want = "/dev/zero: the file is too large: the limit is 1 MiB"
 		if _, err := read("/dev/zero", DocumentMax); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

@@ -1,4 +1,6 @@
 // Package textfiletest saves a text in the ways that editors and shells do, for tests of the code that reads it.
+//
+// This package is not public API, and may change at any time.
 package textfiletest
 
 import (
