@@ -14,6 +14,7 @@ import (
 	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/prod/textfile/textfiletest"
 )
 
 const versioningEnabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -247,8 +248,14 @@ func testImportUnlisted(c importCase, f *fakeSource) {
 	c.expectImport(0, "not verified: whether the source has objects that it does not list.*marker.*admin:DataUsageInfo")
 	f.update(func() { f.counted = 2 })
 	c.expectImport(1, "MinIO counted 2 keys .* only 1 were found.*--skip count")
-	writeFiles(c.T, c.dir, map[string]string{"keys": "docs\ndocs/a\nnone\n"})
-	c.expectImport(0, "no current object in the source: 1.*counted 2 keys .* 2 were found", "--keys", "keys")
+	writeFiles(c.T, c.dir, map[string]string{"keys": "docs/a \n"})
+	c.expectImport(1, `none of the named keys .*\["docs/a "\].*--skip named-keys`, "--keys", "keys", "--skip", "count")
+	c.expectImport(2, "/dev/zero: the file is too large", "--keys", "/dev/zero")
+	for _, form := range slices.Backward(textfiletest.Forms("docs/a\ndocs\nnone\n")) {
+		writeFiles(c.T, c.dir, map[string]string{"keys": string(form.Bytes)})
+		c.expectImport(0, `in the source: 1, starting with \["none"\].*counted 2 keys .* 2 were found`,
+			"--keys", "keys")
+	}
 	c.expectImport(0, `minio +2 +3 B +all found, by checksum +0`)
 	c.expectVersions("docs:1@1 docs/a:2@2")
 }

@@ -383,7 +383,7 @@ func describeGaps(p keyVersions, plan keyPlan) string {
 // tallyKey counts a key's versions and the properties that their copies lack. The caller holds i.mu.
 func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	if _, named := m.extraKeys[p.key]; named {
-		m.compared[p.key] = true
+		m.compared[p.key] = len(p.from) > 0
 	}
 	if p.mislisted {
 		m.tallyMislistedKey(p)

@@ -54,8 +54,11 @@ type BucketTask struct {
 	// SharedSince, if set, is the time at which clients started writing to To, by the destination's clock.
 	// Objects written since then are never replaced, regardless of the source's timestamps.
 	SharedSince time.Time
-	// ExtraKeys, if not nil, returns keys that the source may have without listing them. It is called before
-	// the first copy, and again after the comparison.
+	// NamedKeys are keys that the source may have without listing them, according to the operator. The report
+	// is incomplete if it has none of them.
+	NamedKeys []string
+	// ExtraKeys, if not nil, returns further keys that the source may not list. It is called before the first
+	// copy, and again after the comparison.
 	ExtraKeys func() ([]string, error)
 
 	garage *garageTask // nil unless a GarageMove has prepared the task
@@ -80,7 +83,7 @@ type BucketTask struct {
 	copyAbsent                     bool // also copy the keys that the watermarks cover
 
 	// Importer.mu guards these fields during a pass over the keys.
-	compared map[string]bool // the extra keys that have been compared
+	compared map[string]bool // for each extra key that has been compared, whether the source has it
 	tally    tally
 	report   Report
 }

@@ -13,6 +13,8 @@ const (
 	propertyTags  = "tags"
 	// propertyCount is the comparison with the source's own count of keys.
 	propertyCount = "count"
+	// propertyNamedKeys is the check that the source has at least one of BucketTask.NamedKeys.
+	propertyNamedKeys = "named-keys"
 	// propertyListing stands for the old versions that a faulty listing of the source may have omitted.
 	propertyListing = "listing"
 	// propertyReadback is the check that the copies of earlier runs are still readable.
@@ -37,7 +39,7 @@ const (
 func Properties() []string {
 	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
 		propertyStoreCheck, propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning,
-		propertyQuota, propertyListing}
+		propertyQuota, propertyListing, propertyNamedKeys}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}
@@ -127,7 +129,7 @@ func (i *Importer) objectsMatch(r *Report) bool {
 	}
 	return !slices.ContainsFunc(r.NotImported, func(o Omission) bool {
 		return slices.Contains([]string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount,
-			propertyItems, propertyListing}, o.Property)
+			propertyItems, propertyListing, propertyNamedKeys}, o.Property)
 	})
 }
 
@@ -137,7 +139,6 @@ type tally struct {
 	unlistedKeys int64 // found in the source, but not in its listing
 	omittedKeys  int64 // older than this run, but missing or outdated in the listing of all versions
 	unstableKeys int64 // listed wrongly, perhaps only because they have changed during this run
-	absentKeys   int64 // returned by BucketTask.ExtraKeys, but not found in the source
 	stored       int64 // versions in the source, without delete markers
 	copied       int64 // versions copied by this run, without delete markers
 	otherDates   int64 // versions that have another date in the destination, without delete markers
@@ -217,7 +218,5 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	if t.unlistedKeys > 0 && m.versions {
 		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)
 	}
-	if t.absentKeys > 0 {
-		r.addUnverified("keys that were named, but have no current object in the source: %d", t.absentKeys)
-	}
+	i.reportAbsentKeys(m)
 }

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 )
@@ -21,13 +22,13 @@ func (t *BucketTask) mayBeUnlisted(key string) bool {
 }
 
 // loadExtraKeys replaces t.extraKeys. It must not run concurrently with a pass over the keys.
-func (t *BucketTask) loadExtraKeys() error {
-	if t.ExtraKeys == nil {
-		return nil
+func (t *BucketTask) loadExtraKeys() (err error) {
+	var keys []string
+	if t.ExtraKeys != nil {
+		keys, err = t.ExtraKeys()
 	}
-	keys, err := t.ExtraKeys()
 	t.extraKeys = map[string]struct{}{}
-	for _, key := range keys {
+	for _, key := range append(keys, t.NamedKeys...) {
 		t.extraKeys[key] = struct{}{}
 	}
 	return err
@@ -41,7 +42,7 @@ func (i *Importer) importExtraKeys(ctx context.Context, m *BucketTask) error {
 	}
 	var pending []keyWork
 	for key := range m.extraKeys {
-		if !m.compared[key] {
+		if _, isCompared := m.compared[key]; !isCompared {
 			pending = append(pending, keyWork{m, keyVersions{key: key}})
 		}
 	}
@@ -55,8 +56,8 @@ func (i *Importer) importExtraKeys(ctx context.Context, m *BucketTask) error {
 }
 
 func (i *Importer) importExtraKey(ctx context.Context, m *BucketTask, p keyVersions) (err error) {
+	i.updateTally(m, func(*tally) { m.compared[p.key] = len(p.from) > 0 })
 	if len(p.from) == 0 && p.err == nil {
-		i.updateTally(m, func(t *tally) { t.absentKeys++ })
 		return nil
 	}
 	// A key that was recorded after the start may be in the destination, and then has been compared.
@@ -73,6 +74,23 @@ func (i *Importer) importExtraKey(ctx context.Context, m *BucketTask, p keyVersi
 		return err
 	}
 	return i.compareKey(ctx, m, p)
+}
+
+// reportAbsentKeys reports the named keys that were not found in the source. They are quoted, because the usual
+// cause is a stray character.
+func (i *Importer) reportAbsentKeys(m *BucketTask) {
+	const examplesMax = 5
+	absent := slices.DeleteFunc(slices.Clone(m.NamedKeys), func(key string) bool { return m.compared[key] })
+	examples := absent[:min(len(absent), examplesMax)]
+	switch {
+	case len(absent) == 0:
+	case len(absent) == len(m.NamedKeys) && !i.skips(propertyNamedKeys):
+		m.report.addOmission(propertyNamedKeys, "none of the named keys was found in the source, starting with "+
+			"%.200q. Write one key per line, without the bucket's name or quotes", examples)
+	default:
+		m.report.addUnverified("keys that were named, but have no current object in the source: %d, starting with "+
+			"%.200q", len(absent), examples)
+	}
 }
 
 // checkKeyCount compares the number of keys found in a MinIO source with MinIO's own count, which includes the

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/importer"
 	prodoutbound "granary/prod/internal/network/outbound"
+	"granary/prod/textfile"
 )
 
 // Import is the command granary import.
@@ -160,16 +160,15 @@ func (imp Import) checkReceipts(receipts []importer.Report) error {
 // addExtraKeys tells the tasks about the keys that their sources may not list: those in the --keys file, and
 // those that read-through has found.
 func (imp Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
-	var named []string
 	if imp.Keys != "" {
 		if len(moves) != 1 {
 			return app.UsageError(errors.New("--keys requires exactly one bucket"))
 		}
-		text, err := os.ReadFile(imp.Keys)
+		text, err := textfile.ReadList(imp.Keys)
 		if err != nil {
-			return err
+			return app.UsageError(err)
 		}
-		named = strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+		moves[0].NamedKeys = strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 	}
 
 	for n := range moves {
@@ -177,7 +176,7 @@ func (imp Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
 			if imp.ReadThrough {
 				err = app.Call(a, admin.ListUnlistedKeys.For(moves[n].To.Name), nil, &found)
 			}
-			return append(found, named...), err
+			return found, err
 		}
 	}
 	return nil
