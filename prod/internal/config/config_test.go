@@ -13,6 +13,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"granary/prod/textfile"
 )
 
 func write(t *testing.T, text string) string {
@@ -373,7 +375,8 @@ func FuzzFile(f *testing.F) {
 		}
 		loaded, err := Load(Sources{File: path})
 		var faults ValidationErrors
-		if err != nil && !errors.As(err, &faults) && len(text) <= fileSizeMax {
+		if err != nil && !errors.As(err, &faults) && !errors.Is(err, textfile.ErrTooLarge) &&
+			!errors.Is(err, textfile.ErrNotText) {
 			t.Fatal(err)
 		}
 		if err == nil {

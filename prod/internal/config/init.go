@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"granary/prod/textfile"
 )
 
 // InitVariable is the environment variable that asks granary server to create a store without an operator. Its only
@@ -33,7 +35,7 @@ type InitValue struct {
 	Text, File string
 }
 
-// Read returns the value, or "" if neither variable is set. It ignores line breaks at the end of a file.
+// Read returns the value, or "" if neither variable is set. It ignores white space around a file's content.
 //
 // Errors: both variables are set; the file is empty or cannot be read.
 func (v InitValue) Read() (string, error) {
@@ -44,12 +46,11 @@ func (v InitValue) Read() (string, error) {
 		return "", fmt.Errorf("both %s and %s_FILE are set: choose one", v.Variable, v.Variable)
 	}
 
-	raw, err := readFile(v.File)
+	text, err := textfile.ReadValue(v.File)
 	if err != nil {
 		// The cause is not wrapped, so that it is not mistaken for a problem of the data directory.
 		return "", fmt.Errorf("%s_FILE: %v", v.Variable, err)
 	}
-	text := strings.TrimRight(string(raw), "\r\n")
 	if text == "" {
 		return "", fmt.Errorf("%s_FILE: %s is empty", v.Variable, v.File)
 	}

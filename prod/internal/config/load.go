@@ -5,18 +5,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
-)
 
-// fileSizeMax is the maximum size of a configuration file, in bytes.
-const fileSizeMax = 1 << 20
+	"granary/prod/textfile"
+)
 
 // FlagSetting is a configuration key and its unparsed value, given on the command line.
 type FlagSetting struct {
@@ -77,12 +74,12 @@ type loader struct {
 
 // Load applies the sources on top of the defaults and validates the result.
 //
-// Errors: ValidationErrors with every problem found, or a file system error if the file cannot be read.
+// Errors: ValidationErrors with every problem found, or those of textfile.Read.
 func Load(src Sources) (*Loaded, error) {
 	l := &loader{out: &Loaded{Config: Default(), File: src.File, origin: map[string]string{}}}
 	l.keys = l.out.keySpecs()
 	if src.File != "" {
-		raw, err := readFile(src.File)
+		raw, err := textfile.Read(src.File, textfile.DocumentMax)
 		if err != nil {
 			return nil, fmt.Errorf("read the configuration: %w", err)
 		}
@@ -109,7 +106,7 @@ func Load(src Sources) (*Loaded, error) {
 func FindDataDir(src Sources) string {
 	l := &loader{out: &Loaded{Config: Default(), File: src.File, origin: map[string]string{}}}
 	l.keys = l.out.keySpecs()
-	if raw, err := readFile(src.File); err == nil {
+	if raw, err := textfile.Read(src.File, textfile.DocumentMax); err == nil {
 		l.loadFile(src.File, dropMalformedLines(raw))
 	}
 	l.loadEnv(src.Env)
@@ -189,19 +186,6 @@ func (l *loader) resolvePath(key, path string) string {
 	return absolute
 }
 
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, fileSizeMax+1))
-	if err == nil && len(raw) > fileSizeMax {
-		err = fmt.Errorf("%s is larger than %d bytes", path, fileSizeMax)
-	}
-	return raw, err
-}
-
 func (l *loader) addError(where, format string, args ...any) {
 	l.errs = append(l.errs, ValidationError{Origin: where, Message: fmt.Sprintf(format, args...)})
 }
@@ -237,7 +221,8 @@ func (l *loader) loadFile(path string, raw []byte) {
 		if at, ok := errors.AsType[*toml.DecodeError](err); ok {
 			line, _ = at.Position()
 		}
-		l.addError(fmt.Sprintf("%s:%d", path, line), "%s", strings.TrimPrefix(err.Error(), "toml: "))
+		l.addError(fmt.Sprintf("%s:%d", path, line), "%s%s", strings.TrimPrefix(err.Error(), "toml: "),
+			textfile.SyntaxHint(raw, line))
 		return
 	}
 

@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"granary/prod/textfile"
 )
 
 // ExampleTOML returns a configuration file with every key, its comment and its default, commented out.
@@ -107,7 +109,7 @@ func (l *Loaded) Origin(key string) string {
 func ReadFileSettings(path string) map[string]string {
 	l := &loader{out: &Loaded{Config: Default(), File: path, origin: map[string]string{}}}
 	l.keys = l.out.keySpecs()
-	if raw, err := readFile(path); err == nil {
+	if raw, err := textfile.Read(path, textfile.DocumentMax); err == nil {
 		l.loadFile(path, raw)
 	}
 	l.validateAll() // also normalizes values

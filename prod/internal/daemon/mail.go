@@ -18,6 +18,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
 	"granary/prod/internal/network/inbound"
+	"granary/prod/textfile"
 )
 
 // listenMail opens the mail listeners. They do not support the PROXY protocol: a mail server speaks first, so
@@ -149,7 +150,7 @@ func loadRelay(c config.Mail) (*mail.Relay, error) {
 	if c.RelayPasswordFile == "" {
 		return &mail.Relay{URL: u}, nil
 	}
-	password, err := os.ReadFile(c.RelayPasswordFile)
+	password, err := textfile.ReadLenient(c.RelayPasswordFile, textfile.SecretMax)
 	if err != nil {
 		return nil, fmt.Errorf("mail.relay_password_file: %w", err)
 	}

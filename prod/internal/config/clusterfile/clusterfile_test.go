@@ -109,9 +109,6 @@ func TestParseErrorsAreBounded(t *testing.T) {
 	if lines > 4*errorsMax || !strings.Contains(err.Error(), "more") {
 		t.Errorf("%d lines, %v", lines, err)
 	}
-	if _, err := Parse("f", make([]byte, FileMax+1)); err == nil {
-		t.Error("a file beyond FileMax is read")
-	}
 }
 
 func TestTolerance(t *testing.T) {

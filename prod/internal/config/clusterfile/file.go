@@ -16,11 +16,12 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/prod/internal/config"
+	"granary/prod/textfile"
 )
 
 const (
-	// FileMax is the maximum size of a description file, in bytes.
-	FileMax = 16 << 20
+	// fileMax is the maximum size of a description file.
+	fileMax textfile.Limit = 16 << 20
 	// errorsMax is the maximum number of errors reported per file.
 	errorsMax = 50
 )
@@ -60,13 +61,19 @@ func (d *ClusterDescription) NodeNames() map[rt.NodeID]string {
 	return names
 }
 
+// Read reads and parses the cluster description in a file.
+func Read(path string) (*ClusterDescription, error) {
+	text, err := textfile.Read(path, fileMax)
+	if err != nil {
+		return nil, err
+	}
+	return Parse(path, text)
+}
+
 // Parse parses a cluster description. path is used only in error messages.
 //
 // Errors: all errors in the file, joined, up to a limit.
 func Parse(path string, raw []byte) (*ClusterDescription, error) {
-	if len(raw) > FileMax {
-		return nil, fmt.Errorf("%s: the file has %d bytes, but the maximum is %d", path, len(raw), FileMax)
-	}
 	p := &parser{path: path, errs: map[position]string{}}
 	values := map[string]any{}
 	if err := toml.Unmarshal(raw, &values); err != nil {
@@ -74,7 +81,8 @@ func Parse(path string, raw []byte) (*ClusterDescription, error) {
 		if where, ok := errors.AsType[*toml.DecodeError](err); ok {
 			at.line, at.column = where.Position()
 		}
-		p.addError(at, "invalid TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
+		p.addError(at, "invalid TOML: %s%s", strings.TrimPrefix(err.Error(), "toml: "),
+			textfile.SyntaxHint(raw, at.line))
 		return nil, p.joinErrors()
 	}
 

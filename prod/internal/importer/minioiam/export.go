@@ -19,7 +19,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -27,10 +26,11 @@ import (
 
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
+	"granary/prod/textfile"
 )
 
 // fileBytesMax limits the uncompressed size of each file in an export.
-const fileBytesMax = 256 << 20
+const fileBytesMax textfile.Limit = 32 << 20
 
 // Plan is the result of a conversion.
 type Plan struct {
@@ -196,8 +196,12 @@ func readFile(archive *zip.Reader, name string, into any) error {
 		return fmt.Errorf("not an export by mc admin cluster iam export: %w", err)
 	}
 	defer f.Close()
-	if err := json.NewDecoder(io.LimitReader(f, fileBytesMax)).Decode(into); err != nil {
-		return fmt.Errorf("read %s.json in the export: %w", name, err)
+	text, err := textfile.ReadFrom(f, name+".json", fileBytesMax)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(text, into); err != nil {
+		return fmt.Errorf("%s.json: %w", name, err)
 	}
 	return nil
 }

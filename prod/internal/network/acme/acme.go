@@ -15,7 +15,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +28,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/prod/internal/network/inbound"
+	"granary/prod/textfile"
 )
 
 // ALPNProtocol is the ALPN identifier of the TLS-ALPN-01 challenge. An endpoint offers it in addition to its own
@@ -95,7 +95,7 @@ func LoadRoots(path string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
 	}
-	raw, err := os.ReadFile(path)
+	raw, err := textfile.ReadLenient(path, textfile.ListMax)
 	if err != nil {
 		return nil, fmt.Errorf("acme.ca_file: %w", err)
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"granary/prod/textfile"
 )
 
 // ErrKeyFile means that a key file is empty, malformed or world-readable.
@@ -24,7 +26,7 @@ func GenerateMasterKey() string {
 
 // ReadKeyFile reads the master keys from a key file, which has one key per line, newest first.
 //
-// Errors: ErrKeyFile, or a file system error.
+// Errors: ErrKeyFile, or those of textfile.ReadRaw.
 func ReadKeyFile(path string) (keys []*Key, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -35,7 +37,7 @@ func ReadKeyFile(path string) (keys []*Key, err error) {
 			"have been exposed", ErrKeyFile, path)
 	}
 
-	raw, err := os.ReadFile(path)
+	raw, err := textfile.ReadRaw(path, textfile.SecretMax)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +48,11 @@ func ReadKeyFile(path string) (keys []*Key, err error) {
 //
 // Errors: ErrKeyFile.
 func ParseKeyFile(path string, raw []byte) (keys []*Key, err error) {
-	for _, line := range strings.Fields(string(raw)) {
+	text, err := textfile.Decode(raw)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrKeyFile, path, err)
+	}
+	for _, line := range strings.Fields(string(text)) {
 		secret, err := hex.DecodeString(line)
 		if err != nil || len(secret) != SecretSize || len(keys) == keysMax {
 			return nil, fmt.Errorf("%w: %s: expected 1 to %d lines of %d hexadecimal digits, as printed by "+

@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,6 +23,7 @@ import (
 	"granary/core/store/table"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
+	"granary/prod/textfile"
 )
 
 // Apply is the command granary apply.
@@ -45,9 +44,6 @@ type applyManifest struct {
 	Roles    map[string]identityManifest `toml:"roles"`
 	Buckets  map[string]bucketManifest   `toml:"buckets"`
 }
-
-// maxManifestSize is the maximum size of a manifest file in bytes.
-const maxManifestSize = 1 << 20
 
 // Run lists the changes needed to match the manifest, and applies them if --yes is set.
 func (apply Apply) Run(a *app.App) error {
@@ -150,31 +146,18 @@ func newPlan(a *app.App, file string, d applyManifest, state clusterState) *appl
 	return p
 }
 
-// readSmallFile reads a file of at most maxManifestSize bytes.
-func readSmallFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, maxManifestSize+1))
-	if len(raw) > maxManifestSize {
-		return nil, fmt.Errorf("it is larger than %d bytes", maxManifestSize)
-	}
-	return raw, err
-}
-
 func readManifest(path string) (d applyManifest, err error) {
-	raw, err := readSmallFile(path)
-	if err == nil {
-		err = toml.NewDecoder(bytes.NewReader(raw)).DisallowUnknownFields().Decode(&d)
+	text, err := textfile.Read(path, textfile.DocumentMax)
+	if err != nil {
+		return d, err
 	}
+	err = toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(&d)
 	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 		line, _ := unknown.Errors[0].Position()
 		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
 	} else if invalid, ok := errors.AsType[*toml.DecodeError](err); ok {
 		line, _ := invalid.Position()
-		err = fmt.Errorf("line %d: %w", line, err)
+		err = fmt.Errorf("line %d: %w%s", line, err, textfile.SyntaxHint(text, line))
 	}
 	if err != nil {
 		return d, fmt.Errorf("file %s: %w", path, err)

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/textfile"
 )
 
 // keyManifest declares an access key. Unless it supplies a secret, the node generates both the ID and the secret.
@@ -145,7 +145,7 @@ func findKey(keys []accessapi.Key, id string) (accessapi.Key, bool) {
 	return accessapi.Key{}, false
 }
 
-// readSecret returns the supplied secret of a key. It ignores line breaks at the end of a file.
+// readSecret returns the supplied secret of a key.
 func (p *applyPlan) readSecret(k keyManifest) (string, error) {
 	switch {
 	case k.countSecrets() > 1:
@@ -157,11 +157,11 @@ func (p *applyPlan) readSecret(k keyManifest) (string, error) {
 		}
 		return secret, nil
 	case k.SecretFile != nil:
-		raw, err := readSmallFile(p.resolvePath(*k.SecretFile))
+		secret, err := textfile.ReadValue(p.resolvePath(*k.SecretFile))
 		if err != nil {
 			return "", fmt.Errorf("secret_file: %w", err)
 		}
-		return strings.TrimRight(string(raw), "\r\n"), nil
+		return secret, nil
 	}
 	return *k.Secret, nil
 }

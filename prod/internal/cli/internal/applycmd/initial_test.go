@@ -22,6 +22,7 @@ import (
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/storage/datadir/provision"
 	"granary/prod/internal/system/powercut"
+	"granary/prod/textfile"
 	"granary/sim/testtier"
 )
 
@@ -59,7 +60,7 @@ func TestMistakesAreFoundWithoutNode(t *testing.T) {
 		{"keys.initial = { create_buckets = true, enable_object_lock = true }", "cannot be changed"},
 		{"webhooks.hook.url = 'example.org'", "webhooks.hook: "},
 		{"buckets.logs = { owner = 'app', notify = [{ webhook = 'hook' }] }", "unknown webhook"},
-		{strings.Repeat("#", maxManifestSize) + "\n" + key, "is larger than"},
+		{strings.Repeat("#", int(textfile.DocumentMax)) + "\n" + key, "the limit is 1 MiB"},
 	} {
 		got := fmt.Sprint(writeManifest(t, tt.text).Check(initial))
 		if !strings.Contains(got, tt.want) || strings.Contains(got, "hush") {

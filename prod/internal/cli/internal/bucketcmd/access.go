@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
-	"os"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/policy"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/textfile"
 )
 
 type bucketPublicCmd struct {
@@ -89,16 +88,11 @@ func ReadPolicy(bucket, file string) (json.RawMessage, error) {
 	if file == "" {
 		return nil, nil
 	}
-	f, err := os.Open(file)
+	text, err := textfile.Read(file, textfile.DocumentMax)
 	if err != nil {
 		return nil, app.UsageError(err)
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, policy.SizeMax+1))
-	if err == nil {
-		_, err = policy.Parse(bucket, string(text))
-	}
-	if err != nil {
+	if _, err := policy.Parse(bucket, string(text)); err != nil {
 		return nil, app.ConfigError(fmt.Errorf("file %s: %w", file, err))
 	}
 	return text, nil

@@ -1,13 +1,12 @@
 package bucketcmd
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"os"
 	"strconv"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/textfile"
 )
 
 // CORSRuleSpec is a CORS rule in a manifest. Fields that are not specified get defaults that suit most web pages.
@@ -82,18 +82,16 @@ func (c bucketCORSCmd) Run(a *app.App) error {
 	return a.PrintResult(b.CORS, func() { printCORSRules(a, b) })
 }
 
-// maxCORSFileSize is the maximum size of a CORS configuration file in bytes.
-const maxCORSFileSize = 1 << 20
-
 func readCORSFile(path string) (rules bucketapi.CORS, err error) {
-	f, err := os.Open(path)
+	text, err := textfile.Read(path, textfile.DocumentMax)
 	if err != nil {
 		return rules, err
 	}
-	defer f.Close()
-	d := json.NewDecoder(io.LimitReader(f, maxCORSFileSize))
+	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err = d.Decode(&rules); err == nil {
+	if err = d.Decode(&rules); err == nil && d.More() {
+		err = errors.New("unexpected data after the document")
+	} else if err == nil {
 		err = rules.Rules.Check()
 	}
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/system/durable"
+	"granary/prod/textfile"
 )
 
 type k2vExportCmd struct {
@@ -75,7 +76,7 @@ func (c k2vImportCmd) Run(a *app.App) error {
 		}
 		defer file.Close()
 		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-			whole := io.NewSectionReader(file, 0, info.Size())
+			whole := textfile.NewReader(io.NewSectionReader(file, 0, info.Size()))
 			if err := k2v.ReadExport(whole, func(k2v.Entry) error { return nil }); err != nil {
 				return fmt.Errorf("nothing was imported from %s: %w", c.File, err)
 			}
@@ -83,7 +84,7 @@ func (c k2vImportCmd) Run(a *app.App) error {
 		in = file
 	}
 
-	n, err := k.Import(a.Ctx, in)
+	n, err := k.Import(a.Ctx, textfile.NewReader(in))
 	if err != nil {
 		return fmt.Errorf("the import stopped after %s, and can safely be repeated: %w", display.Count(n, "item"), err)
 	}

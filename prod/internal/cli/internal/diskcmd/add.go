@@ -20,6 +20,7 @@ import (
 	"granary/prod/internal/storage/datadir"
 	"granary/prod/internal/storage/diskfs"
 	"granary/prod/internal/system/durable"
+	"granary/prod/textfile"
 )
 
 type addCmd struct {
@@ -206,7 +207,7 @@ func (c *chore) configureDisks(file string, disks []string) error {
 	if target, err := filepath.EvalSymlinks(file); err == nil {
 		file = target
 	}
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file, textfile.DocumentMax) // so it is saved as UTF-8 with LF, whatever it was
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/layoutapi"
@@ -77,11 +76,7 @@ func (c layoutCapacityCmd) buildRequest() (layoutapi.CapacityPlanRequest, error)
 
 // planCapacityOffline computes the purchase for the cluster described in a roles file, without a server.
 func planCapacityOffline(path string, in layoutapi.CapacityPlanRequest) (order plan.ExpansionPlan, err error) {
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		return order, app.UsageError(err)
-	}
-	f, err := clusterfile.Parse(path, raw)
+	f, err := clusterfile.Read(path)
 	if err != nil {
 		return order, app.UsageError(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/config"
 	"granary/prod/internal/config/clusterfile"
+	"granary/prod/textfile"
 )
 
 // bandwidthFlag holds the network bandwidth to assume for nodes that have no measurement.
@@ -211,19 +211,15 @@ func cutLast(s, sep string) (before, after string, found bool) {
 // simulateOffline computes the layout for the cluster in a roles file after the requested changes, without a
 // server. If previous is not empty, it starts from the layout saved in that file.
 func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s layoutapi.LayoutSimulation, err error) {
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		return s, app.ConfigError(err)
-	}
-
-	f, err := clusterfile.Parse(path, raw)
+	f, err := clusterfile.Read(path)
 	if err != nil {
 		return s, app.ConfigError(err)
 	}
 
 	input := plan.ReportInput{AnyBandwidth: in.Bandwidth, Names: map[rt.NodeID]string{}}
 	if previous != "" {
-		if raw, err = os.ReadFile(previous); err != nil {
+		raw, err := textfile.ReadList(previous)
+		if err != nil {
 			return s, app.ConfigError(err)
 		}
 		if input.Previous, input.Names, err = clusterfile.ParsePreviousLayout(previous, raw, f); err != nil {

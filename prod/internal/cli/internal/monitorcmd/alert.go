@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/monitorapi"
-	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/textfile"
 )
 
 // Alert holds the subcommands of granary alert.
@@ -45,7 +44,7 @@ func (c alertAddCmd) Run(a *app.App) error {
 		return errors.New("the name comes first, and then the URL: granary alert add NAME URL")
 	}
 	if c.URL == "-" {
-		raw, err := io.ReadAll(io.LimitReader(a.In, route.BodyMax/2))
+		raw, err := textfile.ReadFrom(a.In, "standard input", textfile.SecretMax)
 		if err != nil {
 			return fmt.Errorf("read the URL: %w", err)
 		}

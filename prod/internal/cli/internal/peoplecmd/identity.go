@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/textfile"
 )
 
 // User holds the subcommands of granary user.
@@ -101,16 +101,11 @@ func ReadIdentityPolicy(file string) (string, error) {
 	if file == "" {
 		return "", nil
 	}
-	f, err := os.Open(file)
+	text, err := textfile.Read(file, textfile.DocumentMax)
 	if err != nil {
 		return "", app.UsageError(err)
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, policy.SizeMax+1))
-	if err == nil {
-		_, err = policy.ParseIdentity(string(text))
-	}
-	if err != nil {
+	if _, err := policy.ParseIdentity(string(text)); err != nil {
 		return "", app.ConfigError(fmt.Errorf("file %s: %w", file, err))
 	}
 	return string(text), nil

@@ -3,11 +3,11 @@ package peoplecmd
 import (
 	"cmp"
 	"errors"
-	"os"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/textfile"
 )
 
 // Provider holds the subcommands of granary provider.
@@ -45,9 +45,9 @@ func (c providerAddCmd) Run(a *app.App) (err error) {
 		},
 	}
 	if c.JWKS != "" {
-		raw, err := os.ReadFile(c.JWKS)
+		raw, err := textfile.Read(c.JWKS, textfile.DocumentMax)
 		if err != nil {
-			return err
+			return app.UsageError(err)
 		}
 		in.JWKS = string(raw)
 		if in.JWKS == "" {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/importer/minioiam"
+	"granary/prod/textfile"
 )
 
 type userImportCmd struct {
@@ -57,7 +57,7 @@ func (r *userImportResult) addImported(id identity.KeyID, losses []minioiam.Loss
 func (c userImportCmd) Run(a *app.App) error {
 	plan, err := readExport(c.File)
 	if err != nil {
-		return app.ConfigError(fmt.Errorf("read %s: %w", c.File, err))
+		return app.ConfigError(fmt.Errorf("read the export: %w", err))
 	}
 
 	destination, err := readImportDestination(a, plan.Entries, c.ReuseNames)
@@ -100,13 +100,13 @@ func (c userImportCmd) Run(a *app.App) error {
 
 // readExport converts the export in a file, which may be a pipe.
 func readExport(path string) (*minioiam.Plan, error) {
-	raw, err := os.ReadFile(path)
+	raw, err := textfile.ReadRaw(path, textfile.ListMax)
 	if err != nil {
 		return nil, err
 	}
 	archive, err := zip.NewReader(bytes.NewReader(raw), int64(len(raw)))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return minioiam.Convert(archive, time.Now())
 }

@@ -3,7 +3,6 @@ package repaircmd
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/storage/datadir"
 	"granary/prod/internal/storage/salvage"
+	"granary/prod/textfile"
 )
 
 // Salvage is the command granary salvage.
@@ -30,7 +30,7 @@ type Salvage struct {
 func (sal Salvage) Run(a *app.App) error {
 	opts := salvage.Options{To: sal.To, Buckets: sal.Bucket, Versions: sal.Versions}
 	for _, path := range sal.SSECKey {
-		secret, err := os.ReadFile(path)
+		secret, err := textfile.ReadRaw(path, textfile.SecretMax) // the key is binary
 		if err == nil && len(secret) != ssec.KeySize {
 			err = fmt.Errorf("%s has %d bytes, but an SSE-C key has %d", path, len(secret), ssec.KeySize)
 		}

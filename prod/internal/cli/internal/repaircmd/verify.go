@@ -3,7 +3,6 @@ package repaircmd
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"granary/core/api/admin"
@@ -15,6 +14,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/statuscmd"
+	"granary/prod/textfile"
 )
 
 // Verify is the command granary verify.
@@ -123,9 +123,9 @@ func printLastVerifications(a *app.App) error {
 }
 
 func checkVerifyReportSignature(a *app.App, path string) error {
-	raw, err := os.ReadFile(path)
+	raw, err := textfile.ReadList(path)
 	if err != nil {
-		return err
+		return app.UsageError(err)
 	}
 	r, err := verify.ParseSignedReport(raw)
 	if err != nil {

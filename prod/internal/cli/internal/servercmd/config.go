@@ -10,6 +10,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/system/encryption"
+	"granary/prod/textfile"
 )
 
 // Config holds the subcommands of granary config.
@@ -49,7 +50,7 @@ func (c configCheckCmd) Run(a *app.App) error {
 
 // checkReadable checks that this process can still read the configuration file, if there is one.
 func checkReadable(file string) error {
-	if _, err := os.ReadFile(file); errors.Is(err, os.ErrPermission) {
+	if _, err := textfile.Read(file, textfile.DocumentMax); errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("the node's user cannot read the configuration: %w", err)
 	}
 	return nil

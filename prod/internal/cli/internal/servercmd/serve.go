@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/storage/refusal"
+	"granary/prod/textfile"
 )
 
 // Server is the command granary server.
@@ -197,7 +197,7 @@ func devMailBanner(d *daemon.Daemon) string {
 
 // configText returns the configuration file, followed by comments with the settings from flags and variables.
 func configText(loaded *config.Loaded) string {
-	file, err := os.ReadFile(loaded.File)
+	file, err := textfile.Read(loaded.File, textfile.DocumentMax)
 	if err != nil {
 		return loaded.OverridesTOML()
 	}

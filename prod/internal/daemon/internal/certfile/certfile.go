@@ -2,6 +2,7 @@ package certfile
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/prod/internal/telemetry"
+	"granary/prod/textfile"
 )
 
 // Loader serves a TLS certificate and private key from PEM files. It reloads the files when they
@@ -62,7 +64,12 @@ func (l *Loader) reloadIfChanged() error {
 	if modTimes == l.modTimes {
 		return nil
 	}
-	pair, err := tls.LoadX509KeyPair(l.chain, l.key)
+	chain, chainErr := textfile.ReadLenient(l.chain, textfile.DocumentMax)
+	key, keyErr := textfile.ReadLenient(l.key, textfile.DocumentMax) // one file may hold both
+	if err := errors.Join(chainErr, keyErr); err != nil {
+		return err
+	}
+	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
 		return err
 	}
