@@ -52,7 +52,7 @@ func PresetText(name string) ([]byte, error) {
 }
 
 // LoadTopology returns the preset with the given name if there is one. Otherwise it parses the file that read (such
-// as os.ReadFile) returns for the name. It also calls read for the traces that the file names, whose paths are
+// as textfile.ReadList) returns for the name. It also calls read for the traces that the file names, whose paths are
 // relative to the file's directory.
 //
 // Errors: ErrTopology, or the error from reading the topology file.

@@ -1,14 +1,16 @@
 package plots
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"granary/prod/textfile"
 )
 
 // SpecFileName is the name of the file that describes a directory's figures.
@@ -95,13 +97,12 @@ type Series struct {
 // Errors: ErrSpec, with the line and column of a syntax error or with all validation problems at once; file
 // system errors.
 func ReadSpec(name string) (*Spec, error) {
-	f, err := os.Open(name)
+	text, err := textfile.Read(name, textfile.DocumentMax)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
 	s := &Spec{}
-	err = toml.NewDecoder(f).DisallowUnknownFields().Decode(s)
+	err = toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(s)
 	if strict := (*toml.StrictMissingError)(nil); errors.As(err, &strict) {
 		var faults []string
 		for _, fault := range strict.Errors {

@@ -1,14 +1,16 @@
 package plots
 
 import (
+	"bytes"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
+
+	"granary/prod/textfile"
 )
 
 // ErrData is wrapped by all errors about an invalid data file, or a description that does not match its data.
@@ -29,12 +31,11 @@ type Row struct {
 
 // ReadCSV reads a CSV data file. Errors: ErrData, or a file system error.
 func ReadCSV(name string) (*CSVTable, error) {
-	f, err := os.Open(name)
+	text, err := textfile.ReadList(name)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	r := csv.NewReader(f)
+	r := csv.NewReader(bytes.NewReader(text))
 	all, lines := [][]string(nil), []int(nil)
 	for {
 		record, err := r.Read()

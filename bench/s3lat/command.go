@@ -12,6 +12,7 @@ import (
 
 	"granary/bench/internal/harness"
 	"granary/netsim"
+	"granary/prod/textfile"
 )
 
 // options holds the flags of the s3lat subcommand.
@@ -56,7 +57,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		}
 	}
 	if *topology != "" {
-		if o.topology, err = netsim.LoadTopology(*topology, os.ReadFile); err != nil {
+		if o.topology, err = netsim.LoadTopology(*topology, textfile.ReadList); err != nil {
 			return err
 		}
 		o.rowKey.Topology = o.topology.Name

@@ -14,6 +14,7 @@ import (
 	"granary/bench/parallel"
 	"granary/bench/s3lat"
 	"granary/netsim"
+	"granary/prod/textfile"
 )
 
 // Sizes of objects, in bytes.
@@ -34,9 +35,9 @@ const (
 // loadTopology returns a preset topology, or one from a file in the experiment's directory.
 func loadTopology(name string) (netsim.Topology, error) {
 	return netsim.LoadTopology(name, func(string) ([]byte, error) {
-		data, err := os.ReadFile(name) // tests run in this folder
+		data, err := textfile.ReadList(name) // tests run in this folder
 		if errors.Is(err, os.ErrNotExist) {
-			return os.ReadFile(filepath.Join(folder, name))
+			return textfile.ReadList(filepath.Join(folder, name))
 		}
 		return data, err
 	})

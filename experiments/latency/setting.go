@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"strconv"
 	"time"
 
 	"granary/bench/s3lat"
 	"granary/netsim"
+	"granary/prod/textfile"
 	"granary/sim/testbed"
 )
 
@@ -86,7 +86,7 @@ func (p parameters) parseWithTopology() (setting, error) {
 	if p.rtt != "" || p.jitter != "" {
 		return setting{}, errors.New("a TOPOLOGY has its own delays; omit RTT and JITTER")
 	}
-	topology, err := netsim.LoadTopology(p.topology, os.ReadFile)
+	topology, err := netsim.LoadTopology(p.topology, textfile.ReadList)
 	if err != nil {
 		return setting{}, err
 	}

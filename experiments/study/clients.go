@@ -210,7 +210,7 @@ func (g *clientGroup) readTrace(v *variant, path string) error {
 	if err != nil {
 		return err
 	}
-	r := csv.NewReader(bytes.NewReader(bytes.TrimPrefix(data, byteOrderMark)))
+	r := csv.NewReader(bytes.NewReader(data))
 	if header, _ := r.Read(); strings.Join(header, ",") != traceHeader {
 		return fmt.Errorf("%s:1: a trace must begin with the line %s", g.Trace, traceHeader)
 	}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
+
+	"granary/prod/textfile"
 )
 
 // document is the text of a study file. It knows where each value stands, and collects the problems of the file.
@@ -135,7 +137,7 @@ func (d *document) decode(text []byte, into any) bool {
 		line, _ := e.Position()
 		message := goTypeInError.ReplaceAllString(strings.TrimPrefix(e.Error(), "toml: "),
 			"this setting takes no $1; docs/reference/studies.md shows an example")
-		d.problems = append(d.problems, problem{line, message})
+		d.problems = append(d.problems, problem{line, message + textfile.SyntaxHint(text, line)})
 	} else {
 		d.accept(err, "")
 	}

@@ -1,12 +1,10 @@
 package study
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"iter"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +17,7 @@ import (
 	"granary/experiments/internal/baseline/raftlog"
 	"granary/netsim"
 	"granary/plots"
+	"granary/prod/textfile"
 	"granary/sim/fault"
 	"granary/sim/sched"
 	"granary/sim/testbed"
@@ -107,7 +106,7 @@ func (v *variant) nodeIndex(name string) int {
 // readInput reads a file on which the runs depend.
 func (v *variant) readInput(path string) (data []byte, err error) {
 	if v.Inputs[path] == nil {
-		v.Inputs[path], err = os.ReadFile(path)
+		v.Inputs[path], err = textfile.ReadList(path)
 	}
 	return v.Inputs[path], err
 }
@@ -121,16 +120,12 @@ type study struct {
 	variants  []*variant // ordered by the values of the variables, and then by system
 }
 
-// byteOrderMark begins the UTF-8 files that spreadsheets and some editors write.
-var byteOrderMark = []byte("\ufeff")
-
 // load reads a study file, and checks every variant that o selects. The error lists all problems with their lines.
 func load(file string, o Options) (s *study, err error) {
 	s = &study{document: &document{name: file}, Options: o}
-	if s.text, err = os.ReadFile(file); err != nil {
+	if s.text, err = textfile.Read(file, textfile.DocumentMax); err != nil {
 		return nil, err
 	}
-	s.text = bytes.TrimPrefix(s.text, byteOrderMark)
 	if s.dir, err = filepath.Abs(filepath.Dir(file)); err != nil {
 		return nil, err
 	}

@@ -1,10 +1,12 @@
 package study
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/netsim"
+	"granary/prod/textfile"
+	"granary/prod/textfile/textfiletest"
 )
 
 const validStudy = `topology = "3dc-100ms"
@@ -239,10 +243,31 @@ func FuzzLoad(f *testing.F) {
 	})
 }
 
-func TestByteOrderMarksAreIgnored(t *testing.T) {
-	trace := [2]string{"t.csv", "\ufeff" + traceHeader + "\r\n1,,get,k,\r\n"}
-	file := writeStudy(t, "\ufeff"+localStudy+`clients = [{ trace = "t.csv" }]`, trace)
-	if err := Check(file, Options{Stores: localStores}); err != nil {
-		t.Error(err)
+// The study, its topology, a link trace and a request trace give the same inputs however they were saved.
+func TestHandMadeFiles(t *testing.T) {
+	files := [][2]string{
+		{"s.toml", strings.Replace(localStudy, "3dc-100ms", "net.toml", 1) + `clients = [{ trace = "t.csv" }]`},
+		{"net.toml", "node = [{ name = 'a1', zone = 'a' }]\nzone = [{ name = 'a', up_trace = 'up' }]\n"},
+		{"up", "1\n3\n"},
+		{"t.csv", traceHeader + "\n1,,get,k,\n"},
+	}
+	for n := range textfiletest.Forms("") {
+		saved := slices.Clone(files)
+		for i := range saved {
+			saved[i][1] = string(textfiletest.Forms(saved[i][1])[n].Bytes)
+		}
+		file := writeStudy(t, saved[0][1], saved[1:]...)
+		s, err := load(file, Options{Stores: localStores})
+		if err != nil {
+			t.Fatalf("form %d: %v", n, err)
+		}
+		for _, f := range files[1:] {
+			if got := s.variants[0].Inputs[s.resolvePath(f[0])]; string(got) != f[1] {
+				t.Errorf("form %d: %s has %q, want %q", n, f[0], got, f[1])
+			}
+		}
+	}
+	if _, err := load("/dev/zero", Options{}); !errors.Is(err, textfile.ErrTooLarge) {
+		t.Errorf("an endless study: %v", err)
 	}
 }

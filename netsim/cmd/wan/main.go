@@ -38,6 +38,7 @@ import (
 
 	"granary/netsim"
 	"granary/netsim/wan"
+	"granary/prod/textfile"
 )
 
 const usage = `usage: wan up TOPOLOGY [-name NAME] [-queue 100ms] [-seed 1] [-congestion cubic] [-wait]
@@ -113,7 +114,7 @@ func (a *subcommandArgs) startNetwork() error {
 	if len(a.args) != 1 {
 		return errors.New(usage + strings.Join(netsim.PresetNames(), " "))
 	}
-	topology, err := netsim.LoadTopology(a.args[0], os.ReadFile)
+	topology, err := netsim.LoadTopology(a.args[0], textfile.ReadList)
 	if err != nil {
 		return err
 	}

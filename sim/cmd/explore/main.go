@@ -21,6 +21,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"granary/prod/textfile"
 	"granary/sim/check"
 	"granary/sim/explore"
 	"granary/sim/internal/enumerate"
@@ -153,7 +154,7 @@ func (f *flags) runSearch(search enumerate.Search, run enumerate.RunFunc) (faile
 func (f *flags) replayScenario(options scenario.Options) error {
 	text := f.replay
 	if strings.HasSuffix(text, ".txt") {
-		content, err := os.ReadFile(text)
+		content, err := textfile.Read(text, textfile.DocumentMax)
 		if err != nil {
 			return err
 		}

@@ -36,6 +36,7 @@ import (
 	"strings"
 
 	"granary/core/layout"
+	"granary/prod/textfile"
 	"granary/sim/campaign"
 	"granary/sim/fault"
 	"granary/sim/sched"
@@ -180,7 +181,7 @@ func main() {
 var errFailed = errors.New("violations were found")
 
 func loadPlan(file string) (*campaign.Plan, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.ReadList(file)
 	if err != nil {
 		return nil, err
 	}

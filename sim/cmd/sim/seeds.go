@@ -7,6 +7,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"granary/prod/textfile"
 )
 
 // randomStartMax bounds the first seed of a campaign that starts at random, to keep seeds easy to type.
@@ -47,7 +49,7 @@ func (f *flags) selectSeeds() (seeds []uint64, err error) {
 
 // readSeeds reads a file with one seed per line. Lines that start with # are comments.
 func readSeeds(file string) (seeds []uint64, err error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.ReadList(file)
 	if err != nil {
 		return nil, err
 	}
