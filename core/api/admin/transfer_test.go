@@ -10,7 +10,6 @@ import (
 
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/statusapi"
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 )
 
@@ -66,17 +65,4 @@ func TestTransferBucket(t *testing.T) {
 			t.Errorf("%s %s: %s", path, body, text)
 		}
 	}
-}
-
-func TestTransferWaitsForUpgrade(t *testing.T) {
-	o := twoNodes()
-	o.FeatureLevel = membership.Level6
-	w := startNodes(t, o)
-	w.check(w.FormCluster())
-	w.run(func(ctx context.Context) {
-		_, err := w.Machines[0].Node.Buckets().Transfer(ctx, "photos", "GKB")
-		if !errors.Is(err, membership.ErrUpgradeUnfinished) {
-			t.Errorf("got %v", err)
-		}
-	})
 }

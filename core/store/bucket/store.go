@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -22,7 +21,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Config holds the dependencies of a Store. All fields except Features and Reservations are required.
+// Config holds the dependencies of a Store. All fields except Reservations are required.
 type Config struct {
 	Env       rt.Env
 	Tables    *table.Tables
@@ -30,7 +29,6 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
-	Features  feature.Gates
 	// Identities holds the access keys, users and groups that grants and policies refer to.
 	Identities *identity.Store
 	// Reservations protect the buckets of applications. All nodes must have the same reservations.
@@ -51,7 +49,6 @@ type Store struct {
 	registers    *paxos.Registers
 	clock        *hlc.Clock
 	group        *rt.Group
-	features     feature.Gates
 	identities   *identity.Store
 	cluster      *ClusterStore
 	reservations []Reservation
@@ -74,7 +71,6 @@ func New(c Config) *Store {
 		registers:    c.Registers,
 		clock:        c.Clock,
 		group:        c.Group,
-		features:     c.Features,
 		identities:   c.Identities,
 		reservations: c.Reservations,
 		deletion:     c.DeletionSteps,

@@ -6,13 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/store/identity"
 )
-
-// FeatureTransfer lets a bucket's row have another owner than its creator.
-const FeatureTransfer feature.Feature = 7
 
 // ErrNotTransferable means that a bucket cannot be given to the requested owner.
 var ErrNotTransferable = errors.New("the owner cannot be changed")
@@ -21,9 +17,9 @@ var ErrNotTransferable = errors.New("the owner cannot be changed")
 // same write, the new owner gets all permissions, and the former one loses its grant. The policy and the other grants
 // are kept.
 //
-// Errors: ErrNotTransferable; ErrNoSuchBucket; that of the feature gate; *quorum.Error.
+// Errors: ErrNotTransferable; ErrNoSuchBucket; *quorum.Error.
 func (s *Store) Transfer(ctx context.Context, name string, to identity.KeyID) (Bucket, error) {
-	if err := errors.Join(CheckName(name), s.features.Require(FeatureTransfer)); err != nil {
+	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
 	row, err := s.editRow(ctx, name, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {

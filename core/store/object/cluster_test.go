@@ -3,8 +3,8 @@ package object
 import (
 	"bytes"
 	"context"
-	"encoding/hex"
 	"errors"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"maps"
@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
@@ -51,16 +50,6 @@ type testCluster struct {
 	faults         []*requestFault
 	// seekTime, if not zero, is added to a commit for each record, and makes the nodes report congestion.
 	seekTime time.Duration
-	// atPreviousLevel disables the features of the newest feature level.
-	atPreviousLevel bool
-}
-
-// requireFeature implements feature.Gates.
-func (c *testCluster) requireFeature(feature.Feature) error {
-	if c.atPreviousLevel {
-		return errors.New("the upgrade is not finished")
-	}
-	return nil
 }
 
 // testNode is a machine and the store that runs on it.
@@ -146,7 +135,6 @@ func (n *testNode) compose() {
 		Jobs:        n.Jobs,
 		GC:          n.c.gc,
 		IsCongested: func() bool { return n.c.seekTime > 0 },
-		Features:    n.c.requireFeature,
 	})
 	files := local.New(local.Config{
 		Env:      n.Env,

@@ -180,9 +180,8 @@ func TestExpirationWithOutdatedVersionRow(t *testing.T) {
 // A delete marker is not alone if it hides an object that predates versioning, even if no replica of the quorum has
 // both and has made the object the null version.
 func TestExpirationOfMarkerAboveUnconvertedObject(t *testing.T) {
-	expire := func(mutant string, atPreviousLevel bool) {
+	for _, mutant := range sched.MutantsToTest("versions: a listing omits the originals") {
 		c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
-		c.atPreviousLevel = atPreviousLevel
 		a, b := c.nodes[0], c.nodes[1]
 		last := c.miss(func() { a.writes("k", "1") })
 		c.setVersioning(bucket.Versioned)
@@ -194,10 +193,6 @@ func TestExpirationOfMarkerAboveUnconvertedObject(t *testing.T) {
 		b.crash()
 		last.expireFrom(lifecycle.Rule{Markers: true}, nil)
 		expectDetected(t, mutant, problemsOf(last.compareObject("k", "marker")))
-	}
-	expire("", false)
-	for _, mutant := range sched.MutantsToTest("versions: a listing of one key omits the null version") {
-		expire(mutant, true)
 	}
 }
 

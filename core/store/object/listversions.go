@@ -147,8 +147,7 @@ func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 // ListVersions returns one page of a bucket's versions and delete markers.
 //
 // Errors: ErrBadVersion for an invalid version marker; *quorum.Error.
-// Cost: 1 round trip if the replicas have converged, or 2 if the listing is monotonic or the cluster is below feature
-// level 7.
+// Cost: 1 round trip if the replicas have converged, or 2 if the listing is monotonic.
 func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery) (VersionsPage, error) {
 	if q.Max == 0 {
 		return VersionsPage{}, nil
@@ -157,7 +156,7 @@ func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
 	}
 
-	// The object rows may have to be scanned separately. A delete marker is a dead object row but a live version row,
+	// A monotonic listing scans the object rows separately. A delete marker is a dead object row but a live version row,
 	// so scanning them up to the next live one would repeat the same long scan for every page of markers. That scan
 	// starts with one round instead, and grows only while the versions that it covers are dead too.
 	budget := l.s.tables.NewScanBudget()
@@ -209,19 +208,15 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		Budget:    budget,
 		// One extra, since a null version is stored first but may belong on another page.
 		Max:           q.Max + 1,
-		WithOriginals: l.s.tables.CanListOriginals(),
+		WithOriginals: true,
 	}
 	if q.ExactKey {
 		req.Prefix = model.EscapeKey(Key(q.Prefix))
 	}
 
-	// If the replicas do not include the unversioned objects, those are listed first. One that is overwritten
-	// meanwhile becomes a version, and appears in the second listing. A monotonic listing always needs this scan,
-	// because it writes back the current version of each key.
-	var unversioned []listedVersion
 	var end *versionsEnd
-	if !req.WithOriginals || l.s.options.Consistency == table.Monotonic {
-		if unversioned, end, err = l.listUnversioned(ctx, b, q, budget, rounds); err != nil {
+	if l.s.options.Consistency == table.Monotonic {
+		if end, err = l.writeBackCurrentVersions(ctx, b, q, budget, rounds); err != nil {
 			return VersionsPage{}, err
 		}
 	}
@@ -247,15 +242,6 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	}
 
 	all := slices.Concat(start.null, stored)
-	if !req.WithOriginals {
-		all = append(all, unversioned...)
-	}
-	isLoneMarker := q.ExactKey && q.KeyMarker == "" && len(all) == 1 && all[0].State == model.StateMarker
-	if isLoneMarker && !req.WithOriginals {
-		if all, err = l.addHiddenNullVersion(ctx, b, all[0]); err != nil {
-			return VersionsPage{}, err
-		}
-	}
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
 	end = cmp.Or(storedEnd, end)
@@ -263,21 +249,6 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		all = slices.DeleteFunc(all, func(v listedVersion) bool { return !end.covers(v) })
 	}
 	return q.buildPage(all, end, start.current), nil
-}
-
-// addHiddenNullVersion returns a delete marker that seems to be its key's only version, and the null version if there
-// is one. Separate listings miss an object that predates versioning if no replica of their quorum has converted it, and
-// a caller that removed the marker would then bring that object back.
-func (l Lister) addHiddenNullVersion(ctx context.Context, b bucket.BucketID, marker listedVersion) ([]listedVersion,
-	error) {
-	null, err := l.s.readMetadata(ctx, b, Key(marker.key), NullVersion)
-	if err != nil {
-		return nil, err
-	}
-	if !null.Exists() || null.NewerThan(marker.Version) {
-		return []listedVersion{marker}, nil
-	}
-	return []listedVersion{marker, {key: marker.key, order: null.OrderKey(), Version: null}}, nil
 }
 
 // buildPage builds a page from sorted versions. The input is complete up to end, or entirely if end is nil.
@@ -410,8 +381,8 @@ func (l Lister) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 	return start, nil
 }
 
-// listStoredVersions lists the versions that have their own version rows, and with req.WithOriginals also the objects
-// that predate versioning. The result is complete up to end, or entirely if end is nil.
+// listStoredVersions lists the versions that have their own version rows, and the objects that predate versioning.
+// The result is complete up to end, or entirely if end is nil.
 func (l Lister) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest, reportLost bool) (
 	all []listedVersion, end *versionsEnd, err error) {
 	res, err := l.listDespiteLoss(ctx, l.s.rows.Versions, req, reportLost,
@@ -485,13 +456,13 @@ func (l Lister) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 		})
 }
 
-// listUnversioned is like listStoredVersions for objects that predate versioning and have not been
-// overwritten since.
-func (l Lister) listUnversioned(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
-	rounds int) (all []listedVersion, end *versionsEnd, err error) {
+// writeBackCurrentVersions lists the object rows of a page, by which a monotonic listing writes back the current
+// version of each key. It returns the position up to which it has done so, or nil if it has reached the end.
+func (l Lister) writeBackCurrentVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery,
+	budget *table.ScanBudget, rounds int) (*versionsEnd, error) {
 	from, err := ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: q.KeyMarker}.resumePoint()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
 	req := table.ListRequest{
@@ -512,22 +483,11 @@ func (l Lister) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 		func(req table.ListRequest) (rowPage, error) {
 			return listRows(ctx, l, l.s.rows.Objects, l.s.rows.Objects.Decode, req)
 		})
-	for _, item := range res.Items {
-		v := item.Value.Winner
-		if item.Prefix {
-			all = append(all, listedVersion{key: string(item.Sort), prefix: true})
-		} else if item.Lost {
-			all = append(all, lostVersionOf(Key(item.Sort)))
-		} else if v.Versioning == bucket.Unversioned {
-			v.Versioning = bucket.Suspended
-			all = append(all, listedVersion{key: string(item.Sort), order: v.OrderKey(), Version: v})
-		}
-	}
-	if !res.More || err != nil {
-		return all, nil, err
+	if err != nil || !res.More {
+		return nil, err
 	}
 	key, prefix := res.Next.After()
-	return all, &versionsEnd{key: string(key), prefix: prefix}, nil
+	return &versionsEnd{key: string(key), prefix: prefix}, nil
 }
 
 // VersionRank returns a string that sorts the versions of a key from oldest to newest, given a version's ID. It returns

@@ -15,12 +15,11 @@ import (
 )
 
 // TestVersionListingsOfLaggingReplicas lets a random replica miss each write, before and after versioning is enabled.
-// Every quorum must list what separate listings of the objects and the versions find in a cluster that missed nothing.
+// Every quorum must list what a cluster that missed nothing lists.
 func TestVersionListingsOfLaggingReplicas(t *testing.T) {
 	keys := []Key{"a", "a\x00", "a\x00/b", "a/", "a/1", "a/2", "b", "c/1", "c/2", "d"}
 	play := func(seed uint64, isLagging bool) *testCluster {
 		c := newTestCluster(t, seed, 0)
-		c.atPreviousLevel = !isLagging
 		r := rand.New(rand.NewPCG(seed, 0))
 		for _, state := range []bucket.Versioning{bucket.Unversioned, bucket.Versioned, bucket.Suspended} {
 			if state != bucket.Unversioned {

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
@@ -140,7 +139,6 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 			Jobs:            n.Jobs,
 			CheckSpace:      func() error { return n.full },
 			GC:              collect,
-			Features:        func(feature.Feature) error { return nil },
 			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited },
 		})
 		n.tables.RegisterFetch("row", fetchOneRow(n.marks))

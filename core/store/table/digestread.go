@@ -10,7 +10,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/zeebo/blake3"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
@@ -114,9 +113,6 @@ func digestReply(table replica.TableID, rows []replica.Row) []byte {
 	return sum[:]
 }
 
-// featurePageDigests lets the requests of listings and range reads carry a digest.
-const featurePageDigests feature.Feature = 7
-
 // rowFields points to the fields in which a response has the rows of one range. The runs belong to them, because there
 // is one between any two live rows that have a dead row between them.
 type rowFields[E any] struct {
@@ -178,7 +174,7 @@ func startDigestRound[R pagedResponse[E], E any](t *Tables, nodes []rt.NodeID, f
 	call func(ctx context.Context, to rt.NodeID, knownDigest []byte) (R, error)) *quorum.Round[R] {
 	distance := func(node rt.NodeID) time.Duration { return t.endpoint.Estimate(node).RTT.Least }
 	hasNearReplica := len(nodes) > 1 && (nodes[0] == t.env.Self() || distance(nodes[0]) < distance(nodes[1])/8)
-	usesDigest := first == 0 && hasNearReplica && t.features.Has(featurePageDigests)
+	usesDigest := first == 0 && hasNearReplica
 	nearest := rt.NewFuture[knownPage[E]](t.env)
 
 	callWithDigest := func(ctx context.Context, to rt.NodeID) (R, error) {

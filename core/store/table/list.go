@@ -50,7 +50,7 @@ type ListRequest struct {
 	RoundsMax int
 	// After, if not nil, restricts the read quorum to replicas that have stored the barrier's rows.
 	After *Barrier
-	// WithOriginals includes the table's replica.Originals. It requires Tables.CanListOriginals.
+	// WithOriginals includes the table's replica.Originals.
 	WithOriginals bool
 }
 
@@ -142,9 +142,6 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	decode func([]byte) (T, error)) (ListResult[T], error) {
 	if err := opts.check(q.Subject); err != nil {
 		return ListResult[T]{}, err
-	}
-	if q.WithOriginals && !t.CanListOriginals() {
-		return ListResult[T]{}, fmt.Errorf("list %s: %w", q.Subject, t.features.Require(featureListedOriginals))
 	}
 	id, _, _ := tab.Describe()
 	l := newListMerger(tab, q, all, t.scan.RunRows)

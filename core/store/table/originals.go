@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"granary/core/cluster/feature"
 	"granary/core/lib/kv"
 	"granary/core/store/table/replica"
 )
@@ -13,14 +12,8 @@ import (
 // has not converted yet. Replicas convert a row at different times, so two separate listings could both miss it.
 // Source: DESIGN.md, "Listings with originals".
 
-// featureListedOriginals lets a listing ask the replicas for originals.
-const featureListedOriginals feature.Feature = 7
-
 // originalsBatchMax is the maximum number of rows that a scan reads ahead in the table of the originals.
 const originalsBatchMax = 256
-
-// CanListOriginals reports whether the cluster supports ListRequest.WithOriginals. Once true, it stays true.
-func (t *Tables) CanListOriginals() bool { return t.features.Has(featureListedOriginals) }
 
 // originalsOf returns the originals of a table, or nil if it has none or the listing does not want them.
 func originalsOf(s replica.Schema, isWanted bool) *replica.Originals {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -60,8 +59,6 @@ type Config struct {
 	ComplianceClock func() time.Duration
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
-	// Features reports which messages the other nodes understand.
-	Features feature.Gates
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -91,7 +88,6 @@ type Tables struct {
 	lease           *globalLease
 	coordinator     *conditional.Coordinator
 	recovery        *conditional.RecoveryJob
-	features        feature.Gates
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
 	throttle        *Throttle
@@ -172,7 +168,6 @@ func New(c Config) *Tables {
 		pruners:         map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax),
 		gc:              c.GC,
-		features:        c.Features,
 		scan:            c.Scan.withDefaults(),
 	}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)

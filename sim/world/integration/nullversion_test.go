@@ -47,7 +47,7 @@ func TestMonotonicReadStoresNoNullVersion(t *testing.T) {
 // Two replicas each miss one write of a key: one before versioning, and one after. A listing of versions must agree
 // with a read of the null version.
 func TestNullVersionIsListedExactly(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("versions: objects are listed separately") {
+	for _, mutant := range sched.MutantsToTest("versions: a listing omits the originals") {
 		for _, isDeleted := range []bool{false, true} {
 			w, c := withBucket(t, threeNodes(netsim.Path{Delay: time.Millisecond}), mutant)
 			method, status := "PUT", 200
@@ -62,7 +62,7 @@ func TestNullVersionIsListedExactly(t *testing.T) {
 			w.Kill(w.Machines[2])
 
 			isListed := strings.Contains(c.expect(200, "GET", "/photos?versions", nil).Body.String(), ">null<")
-			if (isListed == isDeleted) != (mutant != "") {
+			if (isListed == isDeleted) != (mutant != "" && !isDeleted) {
 				t.Errorf("mutant %q: after an unversioned %s, the null version is listed: %v", mutant, method, isListed)
 			}
 			if read := c.do("GET", "/photos/cat?versionId=null", nil).Code; (read == 200) == isDeleted {
