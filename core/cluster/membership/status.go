@@ -94,6 +94,8 @@ type NodeStatus struct {
 	RTT        time.Duration // 0 if not measured
 	// IsLinkLossy is true if the member is behind the uplink, and pings to it often wait for a retransmission.
 	IsLinkLossy bool
+	// TooOld is true if the member is running, but cannot connect because it does not support the feature level.
+	TooOld bool
 	// ConnectionError is the reason why the member is not connected, or nil if there is none yet.
 	ConnectionError error
 	// Path is the route of this node's calls to the member, if it is connected.
@@ -190,6 +192,7 @@ func (c *Cluster) Status() Status {
 			ReadFenced:           m.Progress.ReadFenced,
 		}
 		n.Connected = c.isReachable(id)
+		n.TooOld = !n.Removed && !n.Lost && c.endpoint.IsTooOld(id)
 		n.Disks = c.disks.DiskStateOf(id)
 		n.Starts = c.rollback.bootCount(id)
 		n.ConnectionError = c.endpoint.ConnectionError(id)

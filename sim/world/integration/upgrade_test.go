@@ -11,6 +11,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/node"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -204,6 +205,56 @@ func TestLevelIsRecordedBeforeItsData(t *testing.T) {
 		if err != nil || format.Level != newProgram.Level || !late.ContainsText("after-the-upgrade") {
 			t.Errorf("the node has not caught up: %+v, %v", format, err)
 		}
+	}
+}
+
+// Members whose program is too old are running. The status must not call them offline or advise to give them up, and
+// their loss cannot be accepted until they have stopped.
+func TestTooOldNodeIsNotLost(t *testing.T) {
+	failToRecord := func(membership.FeatureLevel) error { return errors.New("disk full") }
+	w := newUpgradedWorld(t, "", failToRecord)
+	old := w.Machines[1:]
+	old[0].RecordLevel = failToRecord
+	w.restartWith(t, old[0], newProgram)
+	if err := w.finishUpgrade(); !errors.Is(err, membership.ErrMixedVersions) {
+		t.Fatalf("raising the level of the first node alone: %v", err)
+	}
+	id := old[0].Env.Self()
+	acceptLoss := func() error {
+		return w.operateOnLayout(w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
+			return c.MarkNodeLost(ctx, id)
+		})
+	}
+	expectStatus := func(isTooOld bool) {
+		t.Helper()
+		w.mustRun(t, 2*time.Minute)
+		_, text := sendAdminRequest(t, w, 0, "GET", "/v1/status", "", nil)
+		for phrase, want := range map[string]bool{
+			`"too_old":true`:                isTooOld,
+			"run a version that is too old": isTooOld,
+			warning.NodeOffline:             !isTooOld,
+			"accept-loss":                   !isTooOld,
+		} {
+			if strings.Contains(text, phrase) != want {
+				t.Errorf("the status has %q: %v, want %v: %s", phrase, !want, want, text)
+			}
+		}
+	}
+
+	for _, m := range old {
+		w.restartWith(t, m, oldProgram)
+	}
+	expectStatus(true)
+	if err := acceptLoss(); !errors.Is(err, membership.ErrTooOld) {
+		t.Errorf("accepting the loss of a running node: %v", err)
+	}
+
+	for _, m := range old {
+		w.Kill(m)
+	}
+	expectStatus(false)
+	if err := acceptLoss(); err != nil {
+		t.Errorf("accepting the loss of a stopped node: %v", err)
 	}
 }
 

@@ -113,6 +113,7 @@ var errorKinds = []struct {
 		"upgrade all nodes, then run granary upgrade finish"},
 	{membership.ErrFounder, http.StatusConflict, "node_is_founder", ""},
 	{membership.ErrReachable, http.StatusConflict, "node_reachable", ""},
+	{membership.ErrTooOld, http.StatusConflict, "node_reachable", ""},
 	{membership.ErrRefused, http.StatusConflict, "node_reachable",
 		"run granary node list on that node. If this one is no longer a member, stop it. If that node has lost its " +
 			"data instead, stop it there, and repeat this command"},

@@ -29,7 +29,7 @@ func findAwaitedNodes(c membership.Status) awaitedNodes {
 	}
 	isOnline, isAwaited := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}
 	for _, n := range c.Nodes {
-		isOnline[n.ID] = n.Connected
+		isOnline[n.ID] = n.Connected || n.TooOld // which needs only the new program
 	}
 	for _, quorums := range append(slices.Clip(c.Needs.Partitions), c.Needs.Global) {
 		for _, quorum := range quorums.Write {
@@ -42,7 +42,7 @@ func findAwaitedNodes(c membership.Status) awaitedNodes {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool {
-		return !isOffline(n) || !isAwaited[n.ID]
+		return !isOffline(n) || n.TooOld || !isAwaited[n.ID]
 	})
 }
 

@@ -110,5 +110,7 @@ func connectingNodes(f nodeinfo.Process, c membership.Status) (names []string) {
 	if f.Uptime >= ConnectGracePeriod {
 		return nil
 	}
-	return members.NamesWhere(c, func(n membership.NodeStatus) bool { return members.IsStorageNode(n) && !n.Connected })
+	return members.NamesWhere(c, func(n membership.NodeStatus) bool {
+		return members.IsStorageNode(n) && !n.Connected && !n.TooOld
+	})
 }

@@ -111,7 +111,9 @@ func summarizeHealth(s Status, facts healthFacts) Health {
 	}
 	// A node without partitions holds no data, so its absence costs the cluster nothing.
 	addNodes("is offline", "are offline",
-		func(n Node) bool { return n.Partitions > 0 && !n.Connected && !n.Lost })
+		func(n Node) bool { return n.Partitions > 0 && !n.Connected && !n.Lost && !n.TooOld })
+	addNodes("runs a version that is too old", "run a version that is too old",
+		func(n Node) bool { return n.Partitions > 0 && n.TooOld })
 	addNodes("cannot exchange data with some peers", "cannot exchange data with some peers",
 		func(n Node) bool { return n.TransfersFailing })
 	addNodes("is marked lost", "are marked lost", func(n Node) bool { return n.Partitions > 0 && n.Lost })

@@ -71,7 +71,7 @@ func RefusalRemedy(c membership.Status) string {
 // replicas. A gateway needs no role, since it serves clients as soon as it has joined.
 func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
 	for _, n := range c.Nodes {
-		if n.Connected || n.Partitions > 0 || n.Lost || n.Removed {
+		if n.Connected || n.TooOld || n.Partitions > 0 || n.Lost || n.Removed {
 			continue
 		}
 		isOwnRole := func(r layout.Role) bool { return r.Node == n.ID }

@@ -220,6 +220,8 @@ type Node struct {
 	LastContact time.Time `json:"last_contact,omitzero"`
 	// ConnectionError is the responding node's last error in connecting to a node that is offline.
 	ConnectionError string `json:"connection_error,omitempty"`
+	// TooOld is set if the node is running, but cannot connect because its version is too old for the cluster.
+	TooOld bool `json:"too_old,omitempty"`
 	// TransfersFailing is set if the node is online, but transfers or anti-entropy with it keep failing.
 	TransfersFailing bool `json:"transfers_failing,omitempty"`
 	// NoOpenPort is set if some member cannot dial the node, and has it call back instead.

@@ -30,28 +30,27 @@ func upgradeWarnings(c membership.Status) (list health.Warnings) {
 	}
 
 	delete(versions, "")
-	var older []string
-	for _, n := range nodes {
-		if n.Program.Level < newest {
-			older = append(older, members.DisplayName(n))
-		}
+	namesBelow := func(level membership.FeatureLevel) string {
+		names := members.NamesWhere(membership.Status{Nodes: nodes},
+			func(n membership.NodeStatus) bool { return n.Program.Level < level })
+		slices.Sort(names)
+		return strings.Join(names, ", ")
 	}
 
-	slices.Sort(older)
 	const next = "one at a time, then run `granary upgrade finish`."
 	w := health.Warning{
 		Kind:  warning.UpgradeUnfinished,
 		Title: "nodes run different versions of granary",
 		Cause: "The features of the new version stay disabled until the upgrade is finished.",
 	}
-	switch names := strings.Join(older, ", "); {
-	case names != "" && newest == c.Level:
+	switch tooOld, older := namesBelow(c.Level), namesBelow(newest); {
+	case tooOld != "":
 		w.Severity = warning.Critical
-		w.Title = fmt.Sprintf("granary on %s is too old for this cluster", names)
-		w.Cause = "It does not support all features that the cluster uses, and may return wrong results."
-		w.Remedy = "Upgrade it now."
-	case names != "":
-		w.Remedy = fmt.Sprintf("Upgrade %s, %s", names, next)
+		w.Title = fmt.Sprintf("granary on %s is too old for this cluster", tooOld)
+		w.Cause = "It does not support the feature level of the cluster, so it cannot connect."
+		w.Remedy = "Stop it, and start it with this version. It keeps its data, and catches up."
+	case older != "":
+		w.Remedy = fmt.Sprintf("Upgrade %s, %s", older, next)
 	case len(versions) > 1:
 		w.Remedy = "Upgrade the older ones, " + next
 	case newest > c.Level:

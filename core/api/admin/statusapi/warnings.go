@@ -207,7 +207,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 				Remedy: "Enable encryption on that node, as docs/how-to/encryption-at-rest.md describes.",
 			})
 		}
-		if !starting && isOffline(n) {
+		if !starting && isOffline(n) && !n.TooOld {
 			list.Add(health.Warning{
 				Kind:    warning.NodeOffline,
 				Subject: n.ID.String(),
@@ -336,6 +336,8 @@ func underReplicationRemedy(c membership.Status, awaited awaitedNodes) string {
 	switch {
 	case RefusalRemedy(c) != "":
 		return RefusalRemedy(c)
+	case slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.TooOld }):
+		return "Stop the nodes whose version is too old, and start them with this version."
 	case len(awaited) > 0:
 		return "Bring the offline nodes back online. " + awaited.lossRemedy()
 	case slices.ContainsFunc(c.Nodes, down):

@@ -399,6 +399,7 @@ function healthBadge(s, needed) {
 function faultBadge(s, n) {
   if (n.lost) return ["bad", "lost"];
   if (n.connecting) return ["plain", "connecting"];
+  if (n.too_old) return ["bad", "too old"];
   if (!n.connected) return ["bad", "offline"];
   if (n.disks) return ["bad", "disk " + n.disks];
   if (n.transfers_failing) return ["bad", "transfers failing"];
@@ -413,7 +414,7 @@ function zoneCard(s, zone, list) {
   // A zone is not healthy merely because the cluster could do without it.
   const hasFault = list.some(n => !n.connecting && faultBadge(s, n));
   if (hasFault && verdict[0] === "good") verdict = ["warn", "needs attention"];
-  if (list.every(n => !n.connected && !n.connecting)) verdict = ["bad", "offline"];
+  if (list.every(n => !n.connected && !n.connecting)) verdict = ["bad", list.some(n => n.too_old) ? "too old" : "offline"];
   return h(
     "div.card",
     h("div.spread", h("h3", zone || "No role"), zone && badge(...verdict)),

@@ -298,6 +298,8 @@ func formatNodeRows(list []statusapi.Node) [][]string {
 			state, capacity = "removed", ""
 		case n.Lost:
 			state = "lost"
+		case n.TooOld:
+			state = "too old"
 		case n.Connecting:
 			state = "connecting"
 		case n.Syncing && n.Connected:
