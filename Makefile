@@ -209,9 +209,9 @@ check-recipes: ## Run the guide's recipes with Debian's S3 clients (CLIENTS=debi
 		$(GO_TEST) -count=1 -run TestGuides ./prod/internal/cli'
 
 .PHONY: upgrades
-upgrades: next-level ## Upgrade clusters from the first and the previous release to this build
+upgrades: next-level ## Upgrade a cluster of the previous release, and migrate clusters of the release OLD (default 0.1.0)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next -only upgrade -first-release
+	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next -only upgrade -old-release $(or $(OLD),0.1.0)
 
 # The processor of a Raspberry Pi 5. QEMU 7 fails; see bench/findings/qemu-user-large-shared-map.sh.
 QEMU ?= qemu-aarch64 -cpu cortex-a76

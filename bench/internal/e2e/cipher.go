@@ -47,14 +47,7 @@ func runCipherScenario(ctx context.Context, s *testEnv) {
 		{"a node moves to another processor, with a new master key", actions{u.moveFirstNode, u.writeAndVerify}},
 		{"salvage reads both ciphers on that processor", actions{u.Stop, u.salvage}},
 	} {
-		if !s.runStep(step.name, func() error {
-			for _, action := range step.actions {
-				if err := action(ctx); err != nil {
-					return err
-				}
-			}
-			return nil
-		}) {
+		if !s.runStep(step.name, func() error { return runActions(ctx, step.actions...) }) {
 			return
 		}
 	}

@@ -23,7 +23,7 @@ type testEnv struct {
 	folder        string // directory for data, logs and client files
 	nextBinary    string // built by make next-level
 	foreignBinary string // runs a build for another architecture; may be empty
-	firstRelease  bool   // also upgrade from the first release
+	oldRelease    string // a version before the previous one, from which to migrate; may be empty
 	seed          uint64
 	kills         int
 	*stepReport
@@ -39,7 +39,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	h.Flags.IntVar(&s.kills, "kills", 20, "how often a node is killed")
 	h.Flags.StringVar(&s.nextBinary, "next", "bin/granary-next", "`path` of the binary that make next-level builds")
-	h.Flags.BoolVar(&s.firstRelease, "first-release", false, "also upgrade from the first release")
+	h.Flags.StringVar(&s.oldRelease, "old-release", "", "also migrate clusters of this old `version`, such as 0.1.0")
 	h.ProgramFlag(&s.foreignBinary, "foreign", "", "`path` of a script that runs a build for another architecture")
 	if err := h.Setup(ctx); err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 
@@ -32,27 +31,21 @@ const releasesFile = "prod/package/releases.txt"
 
 type release struct{ version, commit string }
 
-// findReleases returns the first release, and the one beside which this build can run.
-func findReleases() (first, previous release, err error) {
+// previousRelease is the release beside which this build can run.
+var previousRelease = release{membership.PreviousRelease, membership.PreviousCommit}
+
+// findRelease looks a version up in releasesFile.
+func findRelease(version string) (release, error) {
 	text, err := os.ReadFile(releasesFile)
 	if err != nil {
-		return first, previous, err
+		return release{}, err
 	}
-	var all []release
 	for line := range strings.Lines(string(text)) {
-		switch fields := strings.Fields(line); {
-		case len(fields) == 0 || strings.HasPrefix(line, "#"):
-		case len(fields) == 2:
-			all = append(all, release{fields[0], fields[1]})
-		default:
-			return first, previous, fmt.Errorf("%s: %q: want VERSION COMMIT", releasesFile, line)
+		if fields := strings.Fields(line); len(fields) == 2 && fields[0] == version {
+			return release{version, fields[1]}, nil
 		}
 	}
-	previous = release{membership.PreviousRelease, membership.PreviousCommit}
-	if !slices.Contains(all, previous) {
-		return first, previous, fmt.Errorf("%s does not list %v", releasesFile, previous)
-	}
-	return all[0], previous, nil
+	return release{}, fmt.Errorf("%s does not list version %s", releasesFile, version)
 }
 
 // buildRelease returns the binary of a release, which it builds unless this scenario already has.

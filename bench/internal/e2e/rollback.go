@@ -37,18 +37,14 @@ type interruptedJobs struct {
 func runRollbackScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Restarts and rollbacks")
 	opts := cluster.Options{Folder: filepath.Join(s.folder, "rollback")}
-	var previous release
 	if !s.runStep("the previous release is built", func() (err error) {
-		if _, previous, err = findReleases(); err != nil {
-			return err
-		}
-		opts.Binary, err = buildCommit(ctx, previous.commit, opts.Folder+"-release")
+		opts.Binary, err = buildCommit(ctx, previousRelease.commit, opts.Folder+"-release")
 		return err
 	}) {
 		return
 	}
 
-	runRestartSteps(ctx, s, previous, opts.Binary)
+	runRestartSteps(ctx, s, previousRelease, opts.Binary)
 	s.runStep("a scrub and a rebuild survive a rollback and another upgrade",
 		func() error { return rollBackDuringJobs(ctx, opts, s.binary) })
 }
@@ -66,17 +62,10 @@ func rollBackDuringJobs(ctx context.Context, opts cluster.Options, binary string
 	install := func(binary, speedLimits string) func(context.Context) error {
 		return func(ctx context.Context) error { return j.install(ctx, binary, speedLimits) }
 	}
-	for i, step := range []func(context.Context) error{
-		c.WaitConnected, j.storeBlocks,
+	return runActions(ctx, c.WaitConnected, j.storeBlocks,
 		install(binary, slowJobs), j.startJobs, j.awaitRunning,
 		install(opts.Binary, slowJobs), j.awaitRunning,
-		install(binary, "resync=unlimited,scrub=unlimited"), j.awaitFinished, j.c.writeAndVerify,
-	} {
-		if err := step(ctx); err != nil {
-			return fmt.Errorf("step %d: %w", i+1, err)
-		}
-	}
-	return nil
+		install(binary, "resync=unlimited,scrub=unlimited"), j.awaitFinished, j.c.writeAndVerify)
 }
 
 // storeBlocks uploads jobBlocks objects of one block each, and waits until every node has them.

@@ -19,23 +19,21 @@ import (
 // runUpgradeScenario upgrades a cluster from the previous release to this build, and then to the next feature level.
 func runUpgradeScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Rolling upgrades")
-	var first, previous release
-	if !s.runStep("the releases and the next-level binary are found", func() (err error) {
+	if !s.runStep("the next-level binary is found", func() (err error) {
 		if s.nextBinary, err = filepath.Abs(s.nextBinary); err == nil {
 			_, err = os.Stat(s.nextBinary)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: run make next-level", err)
 		}
-		first, previous, err = findReleases()
-		return err
+		return nil
 	}) {
 		return
 	}
 	s.runStep("this build would notice a row of the next level", func() error { return checkUngatedRow(ctx, s) })
-	upgradeFromRelease(ctx, s, previous)
-	if s.firstRelease {
-		upgradeFromFirstRelease(ctx, s, first, previous)
+	upgradeFromRelease(ctx, s, previousRelease)
+	if s.oldRelease != "" {
+		migrateFromRelease(ctx, s, s.oldRelease)
 	}
 }
 
@@ -81,18 +79,13 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"buckets can be changed and deleted through both versions", exerciseBuckets},
 		{"the other nodes are upgraded under load", install(s.binary, 1, 2)},
 		{"buckets can be changed and deleted at the old level", exerciseBuckets},
-		{"a bucket cannot be transferred yet", func() error {
-			_, err := first.RunCommand(ctx, "key", "create", heirName)
-			return errors.Join(err, expectErrorText(c.transferBucket(ctx, "early"), "is not finished"))
-		}},
+		{"a bucket is transferred, and every node knows its owner", func() error { return c.transferBucket(ctx) }},
 		{"all nodes are rolled back under load, and hold nothing new", install(opts.Binary, 0, 1, 2)},
 		{"all nodes are upgraded again", install(s.binary, 0, 1, 2)},
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
 		{"the upgrade is finished", finish},
 		{"buckets can be changed and deleted at the new level", exerciseBuckets},
-		{"a bucket is transferred, and every node knows its owner",
-			func() error { return c.transferBucket(ctx, "transferred") }},
 		{"status shows the saving of new compressed blocks", func() error {
 			return errors.Join(c.writeAndVerify(ctx), awaitStatusDetails(ctx, first, "compression saves"))
 		}},

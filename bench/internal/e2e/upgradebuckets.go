@@ -13,9 +13,6 @@ import (
 	"granary/core/api/admin/bucketapi"
 )
 
-// heirName is the name of the access key to which transferBucket gives its bucket.
-const heirName = "heir"
-
 // exerciseBuckets takes a new bucket through changes of its settings, a multipart upload, a conditional write of a
 // tagged null version, listings, and its deletion. Consecutive requests go to different nodes, and each node begins
 // once. Before the upgrade is finished, an older node or a later rollback would notice anything that was sent or stored
@@ -119,8 +116,12 @@ func replaceNullVersion(ctx context.Context, next func() *minio.Core, bucket str
 	return err
 }
 
-// transferBucket creates a bucket, gives it to the key heirName, and checks that all nodes report that owner.
-func (c *populatedCluster) transferBucket(ctx context.Context, bucket string) error {
+// transferBucket creates a bucket, gives it to a new key, and checks that all nodes report that owner.
+func (c *populatedCluster) transferBucket(ctx context.Context) error {
+	const bucket, heirName = "transferred", "heir"
+	if _, err := c.Nodes[0].RunCommand(ctx, "key", "create", heirName); err != nil {
+		return err
+	}
 	clients, err := allClients(c.Cluster)
 	if err != nil {
 		return err

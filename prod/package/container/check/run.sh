@@ -43,6 +43,8 @@ fetch_testcontainers() {
 	"$cache/python/bin/pip" install --quiet 'testcontainers[minio]==4.15.0'
 }
 
+previous_release=$(sed -n 's/^\tPreviousRelease = "\(.*\)"/\1/p' "$repo/core/cluster/membership/upgrade.go")
+
 # build_release prepares the build context of a release's image, from its commit.
 build_release() {
 	[ ! -e "$cache/$1/granary-amd64" ] || return 0
@@ -67,7 +69,7 @@ if [ "${1:-}" != inside ]; then
 	fetch_tools
 	if is_selected 'minio_*'; then fetch_minio; fi
 	if is_selected minio_testcontainers; then fetch_testcontainers; fi
-	if is_selected upgrade; then build_release 0.1.0; build_release 0.6.0; fi
+	if is_selected upgrade; then build_release "$previous_release"; fi
 	if is_selected https; then
 		go build -C "$repo" -o "$cache/pebble" github.com/letsencrypt/pebble/v2/cmd/pebble # Let's Encrypt's test authority
 	fi

@@ -196,20 +196,17 @@ scenario_volume_owners() {
 	expect_failure 'user: "1000:1000"' docker run --rm --volume "$work/mine:/data" --user 0:0 "$image"
 }
 
-# run_version IMAGE [SETTING...] replaces the node of compose.yaml with one that runs as root.
+# run_version IMAGE replaces the node of compose.yaml with one that runs as root.
 run_version() {
-	local IFS=,
-	echo "services: {granary: {image: '$1', user: '0:0', environment: {${*:2}}}}" >compose.override.yaml
+	echo "services: {granary: {image: '$1', user: '0:0'}}" >compose.override.yaml
 	docker compose up --wait
 }
 
 scenario_upgrade() {
 	local node=(docker compose exec -T granary) s3=127.0.0.1:3900 volume=$work/docker/volumes/upgrade_data/_data
-	local first_release=(granary:first-release 'GRANARY_ADMIN_LISTEN: auto')
-	docker build --quiet -t granary:first-release "$cache/0.1.0"
-	docker build --quiet -t granary:previous-release "$cache/0.6.0"
+	docker build --quiet -t granary:previous-release "$cache/$previous_release"
 	enter_project upgrade
-	run_version "${first_release[@]}"
+	run_version granary:previous-release
 	await "${node[@]}" granary status
 	"${node[@]}" granary init --replicas 1 --zone home
 	create_key_and_bucket $s3 "${node[@]}"
@@ -221,9 +218,7 @@ scenario_upgrade() {
 	expect_failure 'user: "0:0"' docker compose run --rm granary
 	[ -z "$(find "$volume" ! -user root)" ] || fail "the owner of the volume has changed"
 
-	echo "-- upgrade through the previous release, rollback, and upgrade for good"
-	run_version granary:previous-release
-	"${node[@]}" granary upgrade finish
+	echo "-- upgrade, rollback, and upgrade for good"
 	run_version "$image"
 	has_object $s3 before
 	put_object $s3 upgraded
