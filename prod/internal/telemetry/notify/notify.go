@@ -1,19 +1,21 @@
 // Package notify delivers alerts to ntfy, mail servers, Matrix and webhooks.
 //
 // The first three use Shoutrrr and its URL syntax. Webhooks use the outbound HTTP client instead, because their
-// body lists the alerts as JSON, and because a redirect must count as a failure.
+// body lists the alerts as JSON, and because every redirect must count as a failure.
 package notify
 
 import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -32,18 +34,41 @@ const (
 	requestTimeout = 15 * time.Second
 	// errorTextMax limits the characters of an error, which may quote a server's response.
 	errorTextMax = 300
+	redirectsMax = 10
 )
 
 // Sender implements alert.Sender. Create it with NewSender.
 type Sender struct {
-	client *http.Client
+	webhooks *http.Client
+	// services holds the clients for ntfy and Matrix, by the value of the option skiptlsverify.
+	services map[bool]*http.Client
 }
 
 // NewSender returns a Sender. Its HTTP requests honor HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 func NewSender() *Sender {
-	client := outbound.NewHTTPClient()
-	client.Timeout = requestTimeout
-	return &Sender{client: client}
+	s := &Sender{webhooks: outbound.NewHTTPClient(), services: map[bool]*http.Client{}}
+	s.webhooks.Timeout = requestTimeout
+	for _, skipVerify := range []bool{false, true} {
+		client := outbound.NewHTTPClient()
+		client.Timeout, client.CheckRedirect = requestTimeout, followMovedServer
+		client.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: skipVerify}
+		s.services[skipVerify] = client
+	}
+	return s
+}
+
+// followMovedServer implements http.Client.CheckRedirect. It follows a redirect that repeats the request at another
+// address, with its credentials. Any other may lead to a proxy's login page, which must neither receive the
+// credentials nor count as a delivery.
+func followMovedServer(r *http.Request, via []*http.Request) error {
+	first, last := via[0], via[len(via)-1]
+	isSameRequest := r.Method == first.Method && strings.HasSuffix(r.URL.Path, first.URL.Path)
+	dropsTLS := last.URL.Scheme == "https" && r.URL.Scheme != "https"
+	if !isSameRequest || dropsTLS || len(via) > redirectsMax {
+		return http.ErrUseLastResponse
+	}
+	r.Header["Authorization"] = first.Header["Authorization"]
+	return nil
 }
 
 // sendFunc sends a message to one destination.
@@ -55,8 +80,10 @@ func (s *Sender) Describe(rawURL string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := guard(func() error { _, err := s.open(*u); return err }); err != nil {
-		return "", redact(err, u)
+	for _, recipientURL := range s.SplitRecipients(rawURL) {
+		if err := guard(func() error { _, err := s.open(recipientURL); return err }); err != nil {
+			return "", redact(err, u)
+		}
 	}
 	return u.Scheme + "://" + u.Host, nil
 }
@@ -103,7 +130,7 @@ func (s *Sender) Send(ctx context.Context, rawURL string, m alert.Message) error
 	}
 
 	err = guard(func() error {
-		send, err := s.open(*u)
+		send, err := s.open(rawURL)
 		if err != nil {
 			return err
 		}
@@ -140,23 +167,47 @@ func parseURL(rawURL string) (*url.URL, error) {
 	return u, nil
 }
 
-// open validates a URL and returns the function that sends to it. It contacts no server.
-func (s *Sender) open(u url.URL) (sendFunc, error) {
-	switch u.Scheme {
-	case "http", "https":
+// normalizeURL rewrites the spellings that Shoutrrr refuses but used to accept, so that stored destinations
+// keep working: surplus slashes around an ntfy topic, mail addresses without a domain, and an option in two cases.
+func normalizeURL(u *url.URL) {
+	if u.Scheme == ntfy.Scheme {
+		u.Path = path.Clean("/" + u.Path)
+	}
+	query, normalized := u.Query(), url.Values{}
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		value := query.Get(name)
+		name = strings.ToLower(name)
+		isAddress := u.Scheme == smtp.Scheme && slices.Contains([]string{"from", "fromaddress", "to"}, name)
+		if isAddress && !isBlank(value) && !strings.Contains(value, "@") {
+			value = strings.TrimSpace(value) + "@localhost"
+		}
+		normalized.Set(name, value)
+	}
+	u.RawQuery = normalized.Encode()
+}
+
+// open validates the URL of one recipient, and returns the function that sends to it. It contacts no server.
+func (s *Sender) open(rawURL string) (sendFunc, error) {
+	u, err := parseURL(rawURL)
+	if err != nil {
+		return nil, err
+	}
+	if u.Scheme == "http" || u.Scheme == "https" {
 		return func(ctx context.Context, m alert.Message) error { return s.post(ctx, u.String(), m) }, nil
+	}
+
+	normalizeURL(u)
+	switch u.Scheme {
 	case ntfy.Scheme:
 		service := &ntfy.Service{}
-		if err := service.Initialize(&u, nil); err != nil {
+		if err := service.Initialize(u, nil); err != nil {
 			return nil, err
 		}
-		if !service.Config.SkipTLSVerify {
-			service.SetHTTPClient(s.client)
-		}
+		service.SetHTTPClient(s.services[service.Config.SkipTLSVerify])
 		return sendWithTitle(service, service.Config.Title), nil
 	case smtp.Scheme:
 		service := &smtp.Service{}
-		if err := service.Initialize(&u, nil); err != nil {
+		if err := service.Initialize(u, nil); err != nil {
 			return nil, err
 		}
 		return sendWithTitle(service, service.Config.Subject), nil
@@ -175,22 +226,20 @@ func sendWithTitle(service types.ContextSender, prefix string) sendFunc {
 	}
 }
 
-func (s *Sender) openMatrix(u url.URL) (sendFunc, error) {
+func (s *Sender) openMatrix(u *url.URL) (sendFunc, error) {
 	// With a user name, every message would log in and leave a new session behind.
 	if token, _ := u.User.Password(); token == "" || u.User.Username() != "" {
 		return nil, errors.New("want an access token and no user name: matrix://:TOKEN@HOST/?rooms=ROOM")
 	}
 	service := &matrix.Service{}
-	if err := service.Initialize(&u, nil); err != nil {
+	if err := service.Initialize(u, nil); err != nil {
 		return nil, err
 	}
 	// Without a room, Shoutrrr sends the message to every room that the account has joined.
 	if rooms := strings.Join(service.Config.Rooms, ""); isBlank(rooms) {
 		return nil, errors.New("want a room: matrix://:TOKEN@HOST/?rooms=ROOM")
 	}
-	if !service.Config.SkipTLSVerify {
-		service.SetHTTPClient(s.client)
-	}
+	service.SetHTTPClient(s.services[service.Config.SkipTLSVerify])
 	return sendWithTitle(service, service.Config.Title), nil
 }
 
@@ -207,7 +256,7 @@ func (s *Sender) post(ctx context.Context, target string, m alert.Message) error
 	}
 
 	r.Header.Set("Content-Type", "application/json")
-	resp, err := s.client.Do(r)
+	resp, err := s.webhooks.Do(r)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"granary/core/service/alert"
@@ -29,6 +31,7 @@ func TestDescribe(t *testing.T) {
 		"ntfy://ntfy.test":                                        "topic is required",
 		"ntfy://ntfy.test/a?priority=hunter2":                     "priority",
 		"smtp://me:hunter2@mail.test/?from=a@b.test":              "toAddress missing",
+		"smtp://mail.test/?from=a@b.test&to=c@d.e&to=hunter2@@":   "invalid e-mail address",
 		"matrix://me:hunter2@matrix.test/?rooms=a":                "access token",
 		"matrix://:hunter2@matrix.test/":                          "want a room",
 		"matrix://:hunter2@matrix.test/?rooms=%20":                "want a room",
@@ -124,10 +127,80 @@ func TestNtfyVerifiesCertificates(t *testing.T) {
 	}
 }
 
-// A rejection, a redirect and an unreachable server are failures, whose errors reveal no secret even if the server
-// quotes the request.
+// Versions 0.1 to 0.6 have accepted and stored these spellings.
+func TestStoredNtfyURLsDeliver(t *testing.T) {
+	received := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var body struct{ Topic string } // below a path prefix, the topic is in the body
+		json.NewDecoder(r.Body).Decode(&body)
+		received <- r.URL.Path + body.Topic
+		io.WriteString(w, "{}")
+	}))
+	defer server.Close()
+	for rest, want := range map[string]string{
+		"/topic/?scheme=http":                         "/topic",
+		"//topic?scheme=http":                         "/topic",
+		"/ntfy//topic/?scheme=http":                   "/ntfy/topic",
+		"/topic?scheme=HTTP":                          "/topic",
+		"/topic?scheme=https&disabletls=yes":          "/topic",
+		"/topic?scheme=http&Title=a&title=a":          "/topic",
+		"/topic?scheme=http&priority=urgent&tags=a,,": "/topic",
+		"/topic?scheme=http&priority=&title=":         "/topic",
+	} {
+		url := "ntfy://" + server.Listener.Addr().String() + rest
+		if err := deliver(t, url); err != nil {
+			t.Errorf("%s: %v", url, err)
+		} else if got := <-received; got != want {
+			t.Errorf("%s: published to %s, want %s", url, got, want)
+		}
+	}
+}
+
+// deliver validates a destination and sends to each of its recipients, as a node does.
+func deliver(t *testing.T, url string) error {
+	s := NewSender()
+	_, err := s.Describe(url)
+	for _, recipient := range s.SplitRecipients(url) {
+		err = errors.Join(err, s.Send(t.Context(), recipient, message))
+	}
+	return err
+}
+
+// A server that has moved gets the message and the credentials, unless the redirect would drop TLS.
+func TestRedirectToMovedServer(t *testing.T) {
+	var delivered atomic.Int32
+	moved := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if r.Header.Get("Authorization") != "" && bytes.Contains(body, []byte(message.Text)) {
+			delivered.Add(1)
+		}
+		io.WriteString(w, `{"room_id":"!a:b"}`)
+	}))
+	defer moved.Close()
+	redirect := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		otherHost := strings.Replace(moved.URL, "127.0.0.1", "localhost", 1)
+		http.Redirect(w, r, otherHost+r.URL.RequestURI(), http.StatusPermanentRedirect)
+	})
+	plain, encrypted := httptest.NewServer(redirect), httptest.NewTLSServer(redirect)
+	defer plain.Close()
+	defer encrypted.Close()
+
+	for _, format := range []string{"ntfy://me:hunter2@%s/topic?%s", "matrix://:hunter2@%s/?rooms=!a:b&%s"} {
+		url := fmt.Sprintf(format, plain.Listener.Addr(), "disabletls=yes")
+		if err := deliver(t, url); err != nil || delivered.Swap(0) != 1 {
+			t.Errorf("%s was not delivered: %v", url, err)
+		}
+		url = fmt.Sprintf(format, encrypted.Listener.Addr(), "skiptlsverify=yes")
+		if err := deliver(t, url); err == nil || delivered.Swap(0) != 0 {
+			t.Errorf("%s was delivered without TLS", url)
+		}
+	}
+}
+
+// A rejection, a redirect to a login page and an unreachable server are failures, whose errors reveal no secret even if
+// the server quotes the request.
 func TestFailuresRevealNoSecret(t *testing.T) {
-	for _, status := range []int{http.StatusForbidden, http.StatusFound, http.StatusSeeOther, 0} {
+	for _, status := range []int{http.StatusForbidden, 302, 303, 307, 0} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/login" {
 				w.Header().Set("Location", "/login")
@@ -142,7 +215,8 @@ func TestFailuresRevealNoSecret(t *testing.T) {
 		if status == 0 {
 			server.Close()
 		}
-		for _, url := range httpURLs(server.Listener.Addr()) {
+		urls := httpURLs(server.Listener.Addr())
+		for _, url := range append(urls, urls[1]+"&skiptlsverify=yes", urls[2]+"&skiptlsverify=yes") {
 			err := NewSender().Send(t.Context(), url, message)
 			if err == nil || strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("status %d from %s: %v", status, url, err)
@@ -221,5 +295,36 @@ func TestMailIsSentToEachRecipient(t *testing.T) {
 			t.Errorf("%s received %v", address, m.Header)
 		}
 		lastID = id
+	}
+}
+
+// Versions 0.1 to 0.6 have accepted and stored addresses without a domain.
+func TestStoredMailURLsDeliver(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	received := make(chan []byte, 2)
+	go serveSMTP(l, received)
+
+	for query, want := range map[string][]string{
+		"from=me@a.test&to=root":                  {"<me@a.test> <root@localhost>"},
+		"FromAddress=me&ToAddresses=root+alerts":  {"<me@localhost> <root+alerts@localhost>"},
+		"from=me&to=root,%20you@b.test":           {"<me@localhost> <root@localhost>", "<me@localhost> <you@b.test>"},
+		"from=me@a.test&to=you@b.test&timeout=1m": {"<me@a.test> <you@b.test>"},
+	} {
+		if err := deliver(t, "smtp://"+l.Addr().String()+"/?"+query); err != nil {
+			t.Fatalf("%s: %v", query, err)
+		}
+		for _, want := range want {
+			m, err := mail.ReadMessage(bytes.NewReader(<-received))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := m.Header.Get("From") + " " + m.Header.Get("To"); got != want {
+				t.Errorf("%s: got a message from and to %s, want %s", query, got, want)
+			}
+		}
 	}
 }
