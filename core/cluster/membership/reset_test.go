@@ -7,7 +7,9 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/sim/sched"
 )
@@ -48,6 +50,43 @@ func TestStoreRebuiltDuringMigration(t *testing.T) {
 		if progress := routing.ProgressWithStore(m.env.Self(), next); work.LostUpTo != 0 || progress.LostUpTo != 0 {
 			t.Errorf("the next store has the work %+v and the progress %+v", work, progress)
 		}
+	}
+}
+
+// Below feature level 6, a replacement store reported that it was in sync without a bound on its loss. It adds the
+// bound after the upgrade, or else it would never count itself again.
+func TestLossBoundIsAddedAfterUpgrade(t *testing.T) {
+	w := beginReplacingFirstNode(t, "")
+	m := w.machines[1]
+	w.restore(m, m.image)
+	w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 1) })
+	w.must(m, func(ctx context.Context, c *Cluster) error {
+		doc, _ := c.docs.snapshot()
+		old := doc
+		old.Members = doc.Members.FilterMap(func(_ rt.NodeID, e memberEntry) (memberEntry, bool) {
+			e.Progress.LostUpTo = 0
+			return e, true
+		})
+		sealed, err := codec.Seal(kindDocument, 1, c.signOwnProgress(doc, old))
+		if err != nil {
+			return err
+		}
+		return c.store.Update(ctx, func(w kv.Writer) error { w.Put(keyDocument, sealed); return nil })
+	})
+
+	for _, other := range w.machines { // no peer may supply the bound
+		other.env.Kill()
+	}
+	w.run(time.Second)
+	w.boot(m)
+	w.must(m, func(ctx context.Context, c *Cluster) error {
+		return c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
+			return document{Level: LevelMax}, nil
+		})
+	})
+	if m.countsItself(2) || !m.countsItself(3) {
+		t.Errorf("the store counts itself in version 2: %v, want false; in version 3: %v, want true",
+			m.countsItself(2), m.countsItself(3))
 	}
 }
 

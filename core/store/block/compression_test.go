@@ -2,10 +2,13 @@ package block_test
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/sim/sched"
 )
@@ -68,6 +71,26 @@ func TestCompressionSaving(t *testing.T) {
 	}
 	c.Run(2 * removeDelay)
 	replica.wantTotals("after a removal", lateStored, lateSaved)
+}
+
+// At feature level 1, version 0.2 recorded only the size of a compressed block. The scrub adds the saving.
+func TestScrubAddsSavingAfterUpgrade(t *testing.T) {
+	c, data := newMixedCluster(t), some(1, 20_000)[0]
+	h, replica := block.HashOf(data), c.nodes[1]
+	c.nodes[0].must(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, 1) })
+	c.Run(time.Second)
+	stored := len(replica.disk.Peek(h))
+	replica.must(func(ctx context.Context, s *testStore) error {
+		record := binary.BigEndian.AppendUint64(nil, uint64(stored))
+		err := s.kv.Update(ctx, func(w kv.Writer) error { w.Put(presenceKey(h), record); return nil })
+		return errors.Join(err, s.Local.Index.RecountUsedBytes(ctx))
+	})
+	replica.wantTotals("after the upgrade", stored, 0)
+
+	if pass := replica.runFullScrub(); pass.Disks[0].Bad != 0 {
+		t.Errorf("the scrub of an intact block found %+v", pass)
+	}
+	replica.wantTotals("after a scrub", stored, len(data)+1-stored)
 }
 
 // A crash between the replacement of a file and the commit of its record leaves a copy with the record of a differently

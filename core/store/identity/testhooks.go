@@ -72,10 +72,11 @@ func ConfirmBirthForTest(ctx context.Context, s *Store, born hlc.Stamp) error {
 	return err
 }
 
-// DelayEnablingForTest prepares the write that enables a row, and returns a function that sends it.
-func DelayEnablingForTest(ctx context.Context, s *Store, id KeyID) func() error {
+// DelaySetDisabledForTest prepares a write that only disables or enables a row, and returns a function that sends it.
+// Versions 0.1 and 0.2 disabled a user in this way, without ending its sessions.
+func DelaySetDisabledForTest(ctx context.Context, s *Store, id KeyID, disabled bool) func() error {
 	row, stamp, err := s.keys.readKeyForChange(ctx, id)
-	row.Disabled = row.Disabled.Set(stamp, false)
+	row.Disabled = row.Disabled.Set(stamp, disabled)
 	return func() error {
 		if err != nil {
 			return err

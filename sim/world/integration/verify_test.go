@@ -23,6 +23,7 @@ import (
 	"granary/core/store/block"
 	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/netsim"
@@ -424,5 +425,38 @@ func TestVerificationResumesWithinObject(t *testing.T) {
 	if after := m.Node.Jobs().Find(verify.FullJob).State(); r.Bytes != size || before.Bytes+after.Bytes != size {
 		t.Errorf("reported %d bytes, and read %d before the restart and %d after it", r.Bytes, before.Bytes,
 			after.Bytes)
+	}
+}
+
+// Below feature level 3, tagging a null version could displace a later conditional write, of which only a position in
+// the object row remains. Verification names that key, and no other.
+func TestVerifyReportsDisplacedWriteAfterUpgrade(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	c.ok(w.SetVersioning("photos", bucket.Suspended))
+	for _, key := range []string{"displaced", "sound"} {
+		c.store(key, 100)
+		c.expect(200, "PUT", "/photos/"+key+"?tagging", []byte("<Tagging><TagSet></TagSet></Tagging>"))
+	}
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.store("displaced", 200)
+	c.ok(w.Sched.Run(time.Second))
+
+	registry := &replica.Registry{}
+	tables := model.RegisterTables(registry, bucket.RegisterTables(registry))
+	c.ok(w.WithBucket("photos", func(ctx context.Context, _ *bucket.Store, b bucket.Bucket) error {
+		m, pk := w.Machines[0], model.PartitionKeyOf(b.ID)
+		null, _, errNull := tables.Versions.GetKV(m.KV.Reader(), pk, model.NullSortKey("displaced"))
+		object, _, errObject := tables.Objects.GetKV(m.KV.Reader(), pk, []byte("displaced"))
+		written := replica.Head{Stamp: null.Winner.Stamp, ID: null.Winner.ID}
+		object.Lasted = written.Next(written.Stamp+1, [16]byte{9}).Position()
+		row, err := tables.Objects.EncodeRow([]byte("displaced"), object)
+		return errors.Join(errNull, errObject, err, m.Node.Tables().Apply(ctx, pk, []replica.Row{row}))
+	}))
+	c.ok(w.Sched.Run(15 * time.Minute)) // anti-entropy spreads the row
+
+	r := c.verify("")
+	c.expectReport(r, "intact, 3 with 3 in 3")
+	if diff := cmp.Diff([]verify.ObjectName{{Bucket: "photos", Key: "displaced"}}, r.OutdatedKeys); diff != "" {
+		t.Errorf("outdated keys (-want +got):\n%s", diff)
 	}
 }

@@ -148,9 +148,23 @@ func TestRemovedPasskeyEndsItsSessions(t *testing.T) {
 func TestDisablingOverridesEarlierEnabling(t *testing.T) {
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee, Disabled: true})
-		enable := identity.DelayEnablingForTest(a.ctx, a.Store, invitee)
+		enable := identity.DelaySetDisabledForTest(a.ctx, a.Store, invitee, false)
 		a.expect(nil)(nil, disableIdentity(a.ctx, a.Store, invitee))
 		a.expect(nil)(nil, enable())
 		a.expect(identity.ErrDenied)(a.CallerFor(a.ctx, invitee, ""))
+	})
+}
+
+// A user who was disabled below feature level 3 still has the secret that signs its sessions. They must not return.
+func TestEnablingRevivesNoSessionAfterUpgrade(t *testing.T) {
+	newTestCluster(t, 1).withAccount(0, func(a accountTest) {
+		a.create(identity.Key{ID: invitee})
+		stolen := a.openConsole(a.Invitations.Accept(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
+		a.expect(nil)(nil, identity.DelaySetDisabledForTest(a.ctx, a.Store, invitee, true)())
+		a.expectSession(identity.ErrDenied, stolen)
+
+		a.expect(nil)(a.UpdateIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Disabled = false; return nil }))
+		a.expectSession(identity.ErrInvalidSession, stolen)
+		a.expectSession(nil, a.openConsole(a.signIn(goodPassword)))
 	})
 }

@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/store/table/rowkey"
 	"granary/sim/testtier"
 )
 
@@ -121,6 +124,43 @@ func TestScrubResumes(t *testing.T) {
 		}
 		if state, _, err := s.loadState(); err != nil || len(state.Resume) != 0 {
 			t.Errorf("state %+v, %v", state, err)
+		}
+	})
+}
+
+// Below feature level 6, version 0.6 recorded a read error only as a request to scan all rows. The error is reported
+// until a pass has corrected what was derived from the unreadable rows.
+func TestReadErrorIsKeptAfterUpgrade(t *testing.T) {
+	a := newCluster(t, 1).nodes[0]
+	a.Jobs.Find(ScrubJob).Pause()
+	a.Do(func(ctx context.Context) {
+		raw, err := codec.Seal(kindScrub, 1, scrubState{Began: a.Env.Wall().UnixMilli(), Resume: []byte{rowkey.First}})
+		if err == nil {
+			err = a.Repairer.store.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		expectErrors := func(when string, want int64) {
+			var isRecorded bool
+			a.Repairer.store.View(func(r kv.Reader) error { isRecorded = HasRecordedReadErrors(r); return nil })
+			if got, err := a.CountReadErrors(); got != want || isRecorded != (want > 0) || err != nil {
+				t.Errorf("%s: %d read errors (recorded: %v, error: %v), want %d", when, got, isRecorded, err, want)
+			}
+		}
+		expectErrors("after the upgrade", 1)
+
+		recoveries := 0
+		a.OnReadsRecovered(func() { recoveries++ })
+		s := newRowScrubber(a.Repairer, job.NewRegistry(a.Env))
+		for rest := time.Duration(0); rest == 0; {
+			if rest, err = s.runStep(ctx); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expectErrors("after the scrub", 0)
+		if recoveries != 1 {
+			t.Errorf("the scrub reported %d recoveries, want 1", recoveries)
 		}
 	})
 }
