@@ -41,8 +41,8 @@ type alertSender struct {
 	m *Machine
 }
 
-// Describe accepts every URL.
-func (alertSender) Describe(string) (string, error) { return "sim", nil }
+// Describe accepts every URL, unless World.AlertURLError is set.
+func (s alertSender) Describe(string) (string, error) { return "sim", s.w.AlertURLError }
 
 // SplitRecipients splits a URL at its commas.
 func (alertSender) SplitRecipients(url string) []string { return strings.Split(url, ",") }

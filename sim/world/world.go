@@ -185,6 +185,8 @@ type World struct {
 	Outside outside.Servers
 	// ReceiveAlert receives the alerts of all nodes, in a task of the sending node. If nil, deliveries fail.
 	ReceiveAlert func(ctx context.Context, from *Machine, url string, m alert.Message) error
+	// AlertURLError, if not nil, is why every URL of an alert destination is invalid.
+	AlertURLError error
 	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
 	LostDisks map[string][]nodeinfo.DiskFault
 	// EditProcessInfo, if not nil, can change what a machine reports about its process, such as its settings.

@@ -122,6 +122,7 @@ func (w *Worker) finishDelivery(d recipient, box *outbox, batch ledger, err erro
 	}
 
 	*box = outbox{added: d.Added}
+	delete(w.failedTests, d.Destination)
 	now := hlc.At(w.Env.Wall())
 	w.mergeLocked(batch.FilterMap(func(_ crdt.StringKey, r record) (record, bool) {
 		r = r.markDelivered(d, now)
@@ -136,7 +137,8 @@ type DeliveryStatus struct {
 	// Pending is the number of changes that some recipient has not received, and Age the age of the oldest.
 	Pending int
 	Age     time.Duration
-	// LastErr is why this node's last attempt to deliver them failed. It is nil if this node has not tried.
+	// LastErr is why this node's last attempt to deliver them failed, or else its last test. It is nil if this node has
+	// not tried.
 	LastErr error
 }
 
@@ -148,20 +150,21 @@ func (w *Worker) Status(d Destination) (s DeliveryStatus) {
 	pending := w.ledger.FilterMap(func(_ crdt.StringKey, r record) (record, bool) {
 		return r, slices.ContainsFunc(recipients, r.isPendingFor)
 	})
-	s.Pending = pending.Len()
+	s.Pending, s.LastErr = pending.Len(), w.failedTests[d]
 	if s.Pending == 0 {
 		return s
 	}
 	s.Age = max(0, hlc.At(w.Env.Wall()).Sub(max(oldestChange(pending), d.Added)))
-	for _, to := range recipients {
+	for _, to := range slices.Backward(recipients) {
 		if box := w.outboxes[outboxKey{to.Name, to.number}]; box != nil && box.added == d.Added {
-			s.LastErr = cmp.Or(s.LastErr, box.lastErr)
+			s.LastErr = cmp.Or(box.lastErr, s.LastErr)
 		}
 	}
 	return s
 }
 
-// Warnings returns a warning for each destination that does not receive its alerts. It sends no messages.
+// Warnings returns a warning for each destination that does not receive its alerts, or is known to be unable to. It
+// sends no messages.
 func (w *Worker) Warnings() (list health.Warnings) {
 	destinations, err := w.Destinations()
 	if err != nil {
@@ -173,20 +176,27 @@ func (w *Worker) Warnings() (list health.Warnings) {
 		})
 	}
 	for _, d := range destinations {
-		s, cause := w.Status(d), ""
-		if s.LastErr != nil {
-			cause = fmt.Sprintf(" (%v)", s.LastErr)
+		s := w.Status(d)
+		cause := fmt.Sprintf("They have been waiting for %v to be delivered", s.Age.Truncate(time.Second))
+		remedy := fmt.Sprintf("Check the destination, and try it with `granary alert test %s`.", d.Name)
+		switch _, err := w.Sender.Describe(d.URL); {
+		case err != nil: // another version has stored the URL, or a backup has restored it
+			cause = fmt.Sprintf("Its URL is invalid (%v)", err)
+			remedy = fmt.Sprintf("Correct it with `granary alert add %s URL`.", d.Name)
+		case s.LastErr != nil && s.Pending == 0:
+			cause = fmt.Sprintf("The last test from node %s has failed (%v)", w.NodeName, s.LastErr)
+		case s.LastErr != nil:
+			cause += fmt.Sprintf(" (%v)", s.LastErr)
+		case s.Age < overdueAge:
+			continue
 		}
-		if s.LastErr != nil || s.Age >= overdueAge {
-			list.Add(health.Warning{
-				Kind:    warning.AlertsUndelivered,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("alerts are not reaching %s", d.Name),
-				Cause: fmt.Sprintf("They have been waiting for %v to be delivered%s.",
-					s.Age.Truncate(time.Second), cause),
-				Remedy: fmt.Sprintf("Check the destination, and try it with `granary alert test %s`.", d.Name),
-			})
-		}
+		list.Add(health.Warning{
+			Kind:    warning.AlertsUndelivered,
+			Subject: d.Name,
+			Title:   fmt.Sprintf("alerts are not reaching %s", d.Name),
+			Cause:   cause + ".",
+			Remedy:  remedy,
+		})
 	}
 	return list
 }

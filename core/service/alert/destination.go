@@ -96,16 +96,15 @@ func (w *Worker) ReadDestination(ctx context.Context, name string) (d Destinatio
 	return d, err
 }
 
-// SetDestination adds a destination, or changes its URL. A new URL receives all current warnings.
+// SetDestination adds a destination, or changes its URL. A new URL receives all current warnings. The caller
+// validates a URL that an operator submits. One from a backup is stored regardless, because some of its recipients
+// may work.
 //
 // Errors: ErrInvalidDestination; *quorum.Error.
 func (w *Worker) SetDestination(ctx context.Context, name, url string) (Destination, error) {
 	if len(url) > outbound.URLMax {
 		return Destination{}, fmt.Errorf("%w: the URL has %d bytes, at most %d", ErrInvalidDestination, len(url),
 			outbound.URLMax)
-	}
-	if _, err := w.Sender.Describe(url); err != nil {
-		return Destination{}, fmt.Errorf("%w: %w", ErrInvalidDestination, err)
 	}
 
 	old, err := w.ReadDestination(ctx, name)
@@ -142,7 +141,8 @@ func (w *Worker) RemoveDestination(ctx context.Context, name string) error {
 	return w.Files.WriteFile(ctx, filePrefix+name, nil)
 }
 
-// SendTest sends a test message from this node to a destination.
+// SendTest sends a test message from this node to a destination. A failure causes a warning on this node, until it
+// delivers another message there.
 //
 // Errors: ErrInvalidDestination; ErrNoSuchDestination; ErrNotDelivered; *quorum.Error.
 func (w *Worker) SendTest(ctx context.Context, name string) error {
@@ -155,8 +155,15 @@ func (w *Worker) SendTest(ctx context.Context, name string) error {
 		Alerts: []Alert{},
 		Text:   fmt.Sprintf("This is a test of the alert destination %s, sent by node %s.", name, w.NodeName),
 	})
-	if err != nil {
-		return fmt.Errorf("%w to %s: %w", ErrNotDelivered, name, err)
+
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	if err == nil {
+		delete(w.failedTests, d)
+		return nil
 	}
-	return nil
+	if ctx.Err() == nil {
+		w.failedTests[d] = err
+	}
+	return fmt.Errorf("%w to %s: %w", ErrNotDelivered, name, err)
 }

@@ -54,11 +54,14 @@ type Worker struct {
 	// that were not yet offered to the peers.
 	unsaved, unpublished bool
 	outboxes             map[outboxKey]*outbox
+	// failedTests holds the error of each destination whose last message from this node was a test that failed.
+	failedTests map[Destination]error
 }
 
 // New returns a node's Worker and registers its RPC handler with the endpoint.
 func New(c Config) *Worker {
 	w := &Worker{Config: c, lock: c.Env.NewLock(), outboxes: map[outboxKey]*outbox{}}
+	w.failedTests = map[Destination]error{}
 	rpc.Handle(c.Endpoint, methodSync, w.handleSync)
 	return w
 }

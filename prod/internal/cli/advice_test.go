@@ -166,6 +166,7 @@ func TestStatusAdvice(t *testing.T) {
 
 	f.follow("granary layout assign beta --zone lyon --capacity 3G", "granary layout assign beta --capacity 2G")
 	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")
+	f.follow("granary alert add phone http://" + startReceiver(f.sandbox))
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
 		"granary bucket versioning vault --enable", "granary bucket policy vault", "granary verify",
 		"granary clock confirm "+time.Now().UTC().Format(time.DateOnly))

@@ -367,3 +367,15 @@ func TestAlertEndsAfterItsSenderIsLost(t *testing.T) {
 		c.finish(mutant)
 	}
 }
+
+// A stored URL that a later version refuses causes a warning at once, although no alert is waiting.
+func TestInvalidStoredDestinationIsReported(t *testing.T) {
+	c, _ := newAlertChecker(t, 1, "")
+	c.w.AlertURLError = errors.New("unknown option")
+	if status := c.call(0, "GET", "/v1/status", ""); !strings.Contains(status, "Its URL is invalid (unknown option)") {
+		t.Errorf("the status does not warn of the destination:\n%s", status)
+	}
+	if code, text := sendAdminRequest(t, c.w, 0, "PUT", "/v1/alerts/new", `{"url":"x"}`, nil); code != 400 {
+		t.Errorf("adding an invalid URL: %d %s", code, text)
+	}
+}

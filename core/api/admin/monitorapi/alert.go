@@ -2,6 +2,7 @@ package monitorapi
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"granary/core/api/admin/lockapi"
@@ -52,6 +53,9 @@ func (h *Handler) ListAlertDestinations(route.Request, route.NoBody) ([]AlertDes
 
 // SetAlertDestination serves PUT /v1/alerts/{name}.
 func (h *Handler) SetAlertDestination(r route.Request, in SetAlertDestinationRequest) (AlertDestination, error) {
+	if _, err := h.Alerts.Sender.Describe(in.URL); err != nil {
+		return AlertDestination{}, fmt.Errorf("%w: %w", alert.ErrInvalidDestination, err)
+	}
 	d, err := h.PutAlertDestination(r, r.HTTP.PathValue("name"), in.URL)
 	if err != nil {
 		return AlertDestination{}, err

@@ -109,7 +109,14 @@ func printAlerts(a *app.App, s statusapi.Status) {
 	case len(s.AlertDestinations) == 0:
 		a.Printf("alerts   nobody is notified of warnings; see granary alert --help\n")
 	default:
-		a.Printf("alerts   sent to %s\n", strings.Join(s.AlertDestinations, ", "))
+		// Only a delivery proves that a destination works, so the line does not claim that.
+		names := slices.Clone(s.AlertDestinations)
+		for _, w := range s.Warnings {
+			if i := slices.Index(names, w.Subject); i >= 0 && w.Kind == warning.AlertsUndelivered {
+				names[i] += " (failing)"
+			}
+		}
+		a.Printf("alerts   configured for %s\n", strings.Join(names, ", "))
 	}
 }
 
