@@ -69,7 +69,7 @@ func checkNoLostBlocks(ctx context.Context, c *cluster.Cluster) error {
 	limited, cancel := context.WithTimeout(ctx, falseAlarmTimeout)
 	defer cancel()
 	return cluster.Poll(limited, time.Second, func() error {
-		out, err := c.Nodes[0].RunCommand(ctx, "block", "lost", "--json")
+		out, err := c.Nodes[0].RunCommand(ctx, "lost", "blocks", "--json")
 		if err == nil && strings.TrimSpace(out) != "[]" {
 			err = fmt.Errorf("every object is intact, but blocks are reported as lost: %s", out)
 		}

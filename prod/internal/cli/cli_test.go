@@ -611,12 +611,12 @@ func TestGolden(t *testing.T) {
 {"bucket":"photos","key":"b\n","part":7}]}]}`,
 			},
 		},
-		"block-lost-none": {
-			args: "block lost",
+		"lost-blocks-none": {
+			args: "lost blocks",
 			answers: map[string]string{"GET /v1/blocks/lost": `{"blocks":[],
 "unreachable":[{"id":"bb","name":"beta","error":"offline"}]}`},
 		},
-		"block-mark-lost-which": {args: "block mark-lost --yes"},
+		"lost-mark-which": {args: "lost mark --yes"},
 		"lost-mark": {
 			args: "lost mark --all --yes",
 			answers: map[string]string{

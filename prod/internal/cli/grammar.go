@@ -80,7 +80,6 @@ type commandGrammar struct {
 	GC       repaircmd.GC       `cmd:"" help:"Free the space of overwritten and deleted data early."`
 	Snapshot repaircmd.Snapshot `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
 	Salvage  repaircmd.Salvage  `cmd:"" help:"Write the objects on stopped nodes' disks as ordinary files."`
-	Block    repaircmd.Block    `cmd:"" hidden:"" help:"An earlier spelling of two commands of granary lost."`
 
 	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command, or list all commands with --all."`
 	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`

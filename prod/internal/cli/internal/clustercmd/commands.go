@@ -15,7 +15,7 @@ type Node struct {
 
 	MergeReplicas nodeMergeReplicasCmd `cmd:"" help:"Merge the replicas after most nodes were rolled back."`
 
-	ConfirmRecovery nodeConfirmCmd `cmd:"" aliases:"confirm-merge" help:"Resume lifecycle rules and replication."`
+	ConfirmRecovery nodeConfirmCmd `cmd:"" help:"Resume lifecycle rules and replication."`
 }
 
 // Upgrade holds the subcommands of granary upgrade.

@@ -22,10 +22,3 @@ type Lost struct {
 	Blocks listLostBlocksCmd `cmd:"" help:"List the blocks with no reachable replica, and their objects."`
 	Mark   blockMarkLostCmd  `cmd:"" help:"Stop waiting for blocks that no node holds, and mark them as lost."`
 }
-
-// Block holds the spellings that granary lost blocks and granary lost mark had up to version 0.5.0. The help hides
-// them.
-type Block struct {
-	Lost     listLostBlocksCmd `cmd:"" help:"The same as: granary lost blocks."`
-	MarkLost blockMarkLostCmd  `cmd:"" help:"The same as: granary lost mark."`
-}
