@@ -59,23 +59,19 @@ func allChecks(version string) []check {
 		makeCheck("damage", "damage"),
 		makeCheck("spec", "spec ALL=1", "spin", "gcc"),
 		makeCheck("soak", "soak TIME=1h"),
-	}
-	if version != "0.5.0" { // its recorded table is older than these checks, and must remain complete
-		all = append(all, makeCheck("fidelity", "fidelity", rootRequirement))
-		all = append(all, makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"))
-		all = append(all, makeCheck("check-docs", "check-docs", "cargo", "node", "npm", "chromium"))
-		all = append(all, makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"))
-		all = append(all, makeCheck("recipes/newest", "check-recipes CLIENTS=newest", "micromamba", "python3"))
-		all = append(all,
-			makeCheck("s3test/minio-go", "check-s3test ONLY=minio-go"),
-			makeCheck("s3test/aws", "check-s3test ONLY=aws"),
-			makeCheck("s3test/benchmark", "check-s3test ONLY=benchmark", "minio", "unshare", "ip"),
-			makeCheck("s3test/restic", "check-s3test ONLY=restic", "restic"),
-			makeCheck("s3test/delta", "check-s3test ONLY=delta", "python3"),
-			makeCheck("s3test/tensorstore", "check-s3test ONLY=tensorstore", "python3"),
-			makeCheck("s3test/s5cmd", "check-s3test ONLY=s5cmd", "micromamba"),
-			makeCheck("s3test/race", "check-s3test ONLY=race", "gcc"),
-		)
+		makeCheck("fidelity", "fidelity", rootRequirement),
+		makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"),
+		makeCheck("check-docs", "check-docs", "cargo", "node", "npm", "chromium"),
+		makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"),
+		makeCheck("recipes/newest", "check-recipes CLIENTS=newest", "micromamba", "python3"),
+		makeCheck("s3test/minio-go", "check-s3test ONLY=minio-go"),
+		makeCheck("s3test/aws", "check-s3test ONLY=aws"),
+		makeCheck("s3test/benchmark", "check-s3test ONLY=benchmark", "minio", "unshare", "ip"),
+		makeCheck("s3test/restic", "check-s3test ONLY=restic", "restic"),
+		makeCheck("s3test/delta", "check-s3test ONLY=delta", "python3"),
+		makeCheck("s3test/tensorstore", "check-s3test ONLY=tensorstore", "python3"),
+		makeCheck("s3test/s5cmd", "check-s3test ONLY=s5cmd", "micromamba"),
+		makeCheck("s3test/race", "check-s3test ONLY=race", "gcc"),
 	}
 
 	// Each release gets new seeds, but a repetition gets the same ones, so that a failure cannot vanish by luck.
