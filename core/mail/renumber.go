@@ -71,7 +71,7 @@ func (m *Mailbox) settleClaimsBelow(ctx context.Context, uid UID) error {
 		return err
 	}
 
-	// The wait applies to all claims, because servers up to version 0.5 do not mark their renumberings.
+	// The wait applies to all claims, because version 0.5 may have left a renumbering that it did not mark.
 	for m.hasPendingClaim(UIDSet{{First: 1, Last: uid - 1}}) {
 		if err := m.pollLogOnce(ctx, time.Second); err != nil {
 			return err

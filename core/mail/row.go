@@ -20,8 +20,7 @@ const (
 	conditionalPrefix = "u" // followed by the previous conditional change's timestamp
 )
 
-// renumberingSuffix ends the sort key of a renumbering's claim. Servers up to version 0.5 take it for a part of the
-// random suffix, which is hexadecimal.
+// renumberingSuffix ends the sort key of a renumbering's claim. It follows the random suffix, which is hexadecimal.
 const renumberingSuffix = "r"
 
 func mailboxPartition(id MailboxID) string { return fmt.Sprintf("box/%d", id) }

@@ -121,8 +121,7 @@ func isDotSegment(name string) bool { return name == "." || name == ".." }
 // signUpload returns the form of a POST that stores one file without replacing any. Unlike a presigned PUT, a
 // POST policy also fixes the metadata: the file is never served as a web page.
 //
-// The S3 endpoint drops the random folder from the key, and writes conditionally. The folder is for nodes of
-// version 0.1, which do neither, and to which a guest could take the form.
+// The S3 endpoint expects the random folder in the key. It drops the folder, and writes conditionally.
 func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name, modified string) (fields [][2]string,
 	err error) {
 	if name == "" || len(name) > identity.ShareFileNameMax || isDotSegment(name) || strings.ContainsAny(name, `/\`) ||

@@ -52,7 +52,7 @@ type SpaceUsage struct {
 	// Free is the remaining capacity, or the free disk space if that is less. If the metadata disk is filling up
 	// first, it is the amount that fits until then, given the present share of metadata.
 	Free int64 `json:"free_bytes"`
-	// Other is the part of the capacity taken by unrelated files. For a node of version 0.6, it includes Reserved.
+	// Other is the part of the capacity taken by unrelated files.
 	Other int64 `json:"other_bytes,omitempty"`
 	// Reserved is the part of the capacity that the file systems and the node keep free. It is neither used nor free.
 	Reserved int64 `json:"reserved_bytes,omitempty"`

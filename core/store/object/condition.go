@@ -198,7 +198,7 @@ func failureAfterDecision(subject string, err error) error {
 }
 
 // storeRepeatedVersion writes the row of a version that a retry has found in the object row to a write quorum. The
-// earlier attempt may have stopped after its decision, and replicas of version 0.1 do not derive that row themselves.
+// earlier attempt may have stopped after its decision, and this one is about to acknowledge the version.
 func (s *Store) storeRepeatedVersion(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
 	// An amended version has its row already.
 	if v.Versioning == bucket.Unversioned || v.Amended != (replica.Head{}) {

@@ -14,7 +14,7 @@ type NodeDetails struct {
 	// Disks lists the data disks. The entry of a node with a single disk has only the sizes and the error.
 	Disks []nodeinfo.Disk `json:"disks"`
 	// GarbageBytes is the size of the overwritten and deleted objects that have not been reclaimed yet, in the buckets
-	// that the node stores. It is absent for a node of version 0.6.
+	// that the node stores.
 	GarbageBytes *int64 `json:"garbage_bytes,omitempty"`
 }
 

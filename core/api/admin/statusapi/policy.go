@@ -94,8 +94,8 @@ type policyScan struct {
 
 const (
 	policyScanPageSize = 1000
-	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup or
-	// an older node can add a policy that it would find.
+	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup can
+	// add a policy that it would find.
 	policyScanCheapMax = 50
 	policyScanPause    = time.Hour
 )

@@ -38,8 +38,7 @@ type GarbageRow struct {
 	// Unreferenced is set if no local row was known to reference the owners. Another garbage row may list them by
 	// the time this row is collected.
 	Unreferenced bool `cbor:"4,keyasint,omitempty"`
-	// OfUpload is set if the ID in the sort key is that of an upload. Only version 0.1 reads it: without it, that
-	// version does not look for other versions that share the owners.
+	// OfUpload is unused. It remains because the rows that versions up to 0.7 have stored must still be decoded.
 	OfUpload bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -132,8 +131,8 @@ func (t *Tables) discardContent(tx *replica.Tx, key []byte, loser Version, at hl
 		return nil
 	}
 
-	id, ofUpload := [16]byte(loser.ID), len(loser.Upload) == len(UploadID{})
-	if ofUpload { // all completions of an upload share its parts, so they share one garbage row
+	id := [16]byte(loser.ID)
+	if len(loser.Upload) == len(UploadID{}) { // all completions share the parts, and thus one garbage row
 		id = [16]byte(loser.Upload)
 	}
 	var owners [][]byte
@@ -145,7 +144,6 @@ func (t *Tables) discardContent(tx *replica.Tx, key []byte, loser Version, at hl
 		Size:         loser.Size,
 		At:           max(loser.Head().Stamp, at),
 		Unreferenced: unreferenced,
-		OfUpload:     ofUpload,
 	})
 }
 

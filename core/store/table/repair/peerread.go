@@ -247,7 +247,7 @@ func (r *Repairer) pullFirstDependent(ctx context.Context, peer rt.NodeID, key [
 		return fmt.Errorf("a dependent of the row: %w", replica.ErrReadFailed) // it may also be corrupt
 	}
 
-	// The batch is empty if the row has been purged meanwhile, or if the peer runs version 0.6.
+	// The batch is empty if the row has been purged meanwhile.
 	rows := got.Batches[0].Rows
 	if last := len(rows) - 1; last >= 0 {
 		if !bytes.Equal(rows[last].Value, c.Value) {

@@ -3,6 +3,6 @@
 // A guest sends a PostObject form that package share has signed. The file keeps its name if that is free, and otherwise
 // gets a suffix. The guest may not list the folder, so the response is the same either way.
 //
-// The form's key has a random folder between the link's folder and the name, which is dropped here. A node of
-// version 0.1 stores the file unconditionally under that key, so the form replaces no file at any node.
+// The form's key has a random folder between the link's folder and the name, which is dropped here. Its only
+// remaining purpose is that the nodes of different releases accept each other's forms.
 package guestupload

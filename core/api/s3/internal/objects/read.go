@@ -194,8 +194,8 @@ func sendObjectResponseHeader(w *response.Writer, r *request.Request, a *access.
 }
 
 // objectGetOptions returns the options for Objects.Get, including the offset or part at which reading will
-// start. The store takes the part for a number of the upload, as do replicas of earlier versions. It is only a hint, so
-// reading from an upload with gaps costs another round trip.
+// start. The store takes the part for a number of the upload. It is only a hint, so reading from an upload with gaps
+// costs another round trip.
 func objectGetOptions(r *request.Request, s request.Range) object.GetOptions {
 	o := object.GetOptions{Offset: s.First, Part: s.Part, SSEC: r.SSEC, Version: r.Version}
 	if s.First == request.MaxOffset {
