@@ -52,7 +52,7 @@ func TestRebuildLostDataDirectory(t *testing.T) {
 	s.nodes["oak"].awaitExit()
 
 	s.run("mv new key; rm -r oak; mkdir oak; cp " + disks + "/a/snapshot/node/granary.toml oak")
-	s.find(`(?s)When this version starts, it pauses.*before you roll back`,
+	s.find(`When it starts, it pauses lifecycle rules`,
 		"granary snapshot restore "+s.find(`disk-\S+`, "granary snapshot list"))
 	s.startNode("oak", "granary server")
 	s.awaitSettled()

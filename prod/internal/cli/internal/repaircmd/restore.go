@@ -81,9 +81,8 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 		if done.OnlyReplica {
 			outcome = "No other node has them."
 			a.Printf("The node keeps its present snapshots and frees no blocks until you run granary snapshot " +
-				"release.\nWhen this version starts, it pauses lifecycle rules and bucket replication until you run " +
-				"granary node confirm-recovery.\nAn older version may not: confirm the recovery before you roll " +
-				"back, or block the replication destinations.\n")
+				"release.\nWhen it starts, it pauses lifecycle rules and bucket replication until you run " +
+				"granary node confirm-recovery.\n")
 		}
 		if done.DamagedValues > 0 {
 			a.Printf("The value files of the snapshot are unreadable, damaged or missing for %s. %s\n",
