@@ -133,6 +133,7 @@ func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
 			failure = cmp.Or(ignoreNotFound(err), failure)
 			continue
 		}
+		r.keysData, r.password = data, passphrase
 		if b, ok := r.storage.backend.(*bucket); ok && !r.storage.readOnly { // an endpoint can have several names
 			if err := b.addLock(r.ID()); err != nil {
 				return err
@@ -151,6 +152,49 @@ func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
 	return cmp.Or(failure, ErrNoRepository)
 }
 
+// ChangePassphrase encrypts the keys with another passphrase. The keys themselves stay the same, so whoever has the
+// old passphrase and an old copy of them can still read everything. It is not safe for concurrent use.
+//
+// After an error or an interruption, either passphrase may be the one that opens the backup, for granary as for the
+// kopia program. Opening it with one that works, and repeating the call, completes the change.
+func (r *Repository) ChangePassphrase(ctx context.Context, passphrase string) error {
+	if r.repairErr != nil { // one copy of the keys must be intact while the other is written
+		return r.repairErr
+	}
+	changed := &keysStorage{data: r.keysData}
+	keys, err := format.NewManager(ctx, changed, "", format.DefaultRepositoryBlobCacheDuration, r.password, time.Now)
+	if err != nil {
+		return err
+	}
+	if err := keys.ChangePassword(ctx, passphrase); err != nil {
+		return err
+	}
+
+	// The kopia program may have added this optional file, and fails unless it has the same passphrase as keysBlob.
+	if _, err = r.storage.blobSize(ctx, format.KopiaBlobCfgBlobID); err == nil {
+		err = r.storage.removeBlob(ctx, format.KopiaBlobCfgBlobID)
+	}
+	if err := ignoreNotFound(err); err != nil {
+		return err
+	}
+
+	// keysBlob comes first, because repairFile takes it for the newer one. The copy is replaced only after that has
+	// been read back and decrypted.
+	for _, id := range []blob.ID{keysBlob, keysCopyBlob} {
+		if err := r.storage.writeBlob(ctx, id, changed.data); err != nil {
+			return err
+		}
+		stored, err := r.storage.readBlob(ctx, id)
+		if err == nil {
+			_, err = unlockKeys(ctx, stored, passphrase)
+		}
+		if err != nil {
+			return fmt.Errorf("read back %s: %w", id, err)
+		}
+	}
+	return nil
+}
+
 // repairFile rewrites a file unless it has the given content, or holds the keys under a newer passphrase.
 func (r *Repository) repairFile(ctx context.Context, id blob.ID, want []byte) {
 	got, err := r.storage.readBlob(ctx, id)
@@ -165,7 +209,7 @@ func (r *Repository) repairFile(ctx context.Context, id blob.ID, want []byte) {
 	switch isChanged := isReencrypted(got, want); {
 	case bytes.Equal(got, want):
 		return
-	case isChanged && id == keysBlob: // Kopia does not know of the copy
+	case isChanged && id == keysBlob: // by Kopia, which does not know of the copy, or by an interrupted command
 		r.warnf("the passphrase of the backup was changed; the old one stops working once granary has used the new one")
 		return
 	case !isChanged && len(r.storage.listIndex(ctx, indexPrefix)) > 0: // without an index, this completes the creation

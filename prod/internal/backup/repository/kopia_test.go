@@ -29,10 +29,11 @@ func TestKopiaProgram(t *testing.T) {
 		t.Skip("needs the kopia program; .ci/run shows how to build it")
 	}
 	home, o := powercut.TempDir(t), initDirectory(t)
+	password := passphrase
 	kopia := func(args ...string) string {
 		t.Helper()
 		cmd := exec.Command("kopia", args...)
-		cmd.Env = []string{"HOME=" + home, "USER=owner", "KOPIA_PASSWORD=" + passphrase,
+		cmd.Env = []string{"HOME=" + home, "USER=owner", "KOPIA_PASSWORD=" + password,
 			"KOPIA_CHECK_FOR_UPDATES=false"}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
@@ -105,6 +106,16 @@ func TestKopiaProgram(t *testing.T) {
 	check(t, verifyAll(r, history, requiredRuns{12, 13}))
 	check(t, os.RemoveAll(filepath.Join(home, ".cache")))
 	kopia("snapshot", "verify", "--verify-files-percent=100")
+
+	// The program's own change adds kopia.blobcfg, which must not keep it from using the next passphrase.
+	check(t, r.Close())
+	kopia("repository", "change-password", "--new-password", "second")
+	o.Passphrase, password = "second", "third"
+	r = must(Open(ctx, o))
+	check(t, errors.Join(r.ChangePassphrase(ctx, password), r.Close()))
+	kopia("repository", "disconnect")
+	kopia("repository", "connect", "filesystem", "--readonly", "--path", o.Location)
+	kopia("snapshot", "verify")
 }
 
 // TestNoGlobalRegistrations checks that Kopia adds nothing to the server, which is the same program.

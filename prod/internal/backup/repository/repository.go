@@ -49,6 +49,8 @@ type Repository struct {
 	storage   *storage
 	location  string
 	keys      *format.Manager
+	keysData  []byte // the encrypted form of keys
+	password  string // decrypts keysData
 	contents  *content.WriteManager
 	objects   *object.Manager // writes to contents
 	hasher    *object.Manager // computes the same IDs as objects, but stores nothing
