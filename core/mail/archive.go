@@ -286,55 +286,11 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 }
 
 // pruneDirectorySnapshots deletes all but the newest keep snapshots of the directory, which maps the
-// addresses of users to their buckets. It also keeps the last one that lists a removed user for as long as
-// the archive has that user's mail, because a restore finds users only through such a snapshot.
+// addresses of users to their buckets.
 func pruneDirectorySnapshots(ctx context.Context, archive Archive, keep int) error {
 	times, err := ListSnapshots(ctx, archive, DirectoryBucket)
-	if err != nil {
-		return err
+	for i := 0; err == nil && i < len(times)-keep; i++ {
+		err = archive.Delete(ctx, snapshotFile(DirectoryBucket, times[i]))
 	}
-	if len(times) <= keep {
-		return nil
-	}
-
-	// Going from the newest to the oldest, the first snapshot that lists a user is the last one that was
-	// taken of that user. Each decision depends only on newer snapshots, so an interrupted call can be
-	// repeated.
-	listed := map[string]bool{} // the buckets in newer snapshots
-	for i, at := range slices.Backward(times) {
-		name := snapshotFile(DirectoryBucket, at)
-		needed := i >= len(times)-keep
-		var users []TransferResult
-		f, err := readArchiveFile(ctx, archive, name)
-		if err == nil {
-			users, err = usersOf(f)
-		}
-
-		// An old snapshot that is damaged can restore nothing, and is deleted. If a recent one is damaged,
-		// the older ones may be the only usable ones, so pruning stops. It also stops at any other error,
-		// which may be temporary.
-		isDisposable := !needed && isDamaged(err)
-		if err != nil && !isDisposable {
-			return err
-		}
-
-		// A user whom no newer snapshot lists has been removed since.
-		for _, u := range users {
-			if !needed && !listed[u.Bucket] {
-				saved, err := ListSnapshots(ctx, archive, u.Bucket)
-				if err != nil {
-					return err
-				}
-				needed = len(saved) > 0
-			}
-			listed[u.Bucket] = true
-		}
-
-		if !needed {
-			if err := archive.Delete(ctx, name); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return err
 }

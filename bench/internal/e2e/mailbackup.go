@@ -26,9 +26,9 @@ func runMailBackupScenario(ctx context.Context, s *testEnv) {
 	var vault *cluster.Cluster
 	var want []string
 	var validity uint32
-	remote := func(n *cluster.Node, command string) error {
-		_, err := runWithInput(ctx, n.Binary(), n.Env(), vault.Key.Secret, "mail", "backup", command,
-			"http://"+vault.Nodes[0].S3+"/demo/mail", "--key", vault.Key.ID)
+	backup, files := filepath.Join(folder, "backup"), filepath.Join(folder, "files")
+	run := func(n *cluster.Node, line string, args ...string) error {
+		_, err := runWithInput(ctx, n.Binary(), n.Env(), line, args...)
 		return err
 	}
 	_ = s.runStep("three nodes serve mail, and another store takes the backups", func() (err error) {
@@ -36,7 +36,7 @@ func runMailBackupScenario(ctx context.Context, s *testEnv) {
 			return err
 		}
 		return lost.start(ctx, s.binary)
-	}) && s.runStep("backups to S3 and to a directory succeed while checkpoints are swept", func() error {
+	}) && s.runStep("a backup succeeds while checkpoints are swept", func() error {
 		return withIMAP(lost.imap[0], mailPassword, func(c *imapclient.Client) (err error) {
 			if err := fillMailboxes(c, lost.lmtp); err != nil {
 				return err
@@ -44,18 +44,20 @@ func runMailBackupScenario(ctx context.Context, s *testEnv) {
 			if want, validity, err = fetchMailbox(c, "INBOX"); err != nil {
 				return err
 			}
+			const passphrase = "a passphrase for tests"
 			err = whileCheckpointing(c, func() error {
-				_, err := lost.Nodes[1].RunCommand(ctx, "mail", "backup", "create", filepath.Join(folder, "directory"),
-					"--keep", "1")
-				return errors.Join(err, remote(lost.Nodes[2], "create"))
+				return run(lost.Nodes[1], passphrase, "backup", "create", backup, "--new", "--allow-local")
 			})
-			return errors.Join(err, checkSnapshotHasCheckpoint(filepath.Join(folder, "directory")))
+			return errors.Join(err, run(lost.Nodes[1], passphrase, "backup", "restore", backup, "mail", "--to", files),
+				checkSnapshotHasCheckpoint(filepath.Join(files, "_granary", "mail")),
+				run(vault.Nodes[0], "", "import", filepath.Join(files, "_granary"), "demo", "--skip", "dates"))
 		})
 	}) && s.runStep("all zones are lost, and a new cluster restores the backup without a password", func() error {
 		if err := errors.Join(lost.Close(), os.RemoveAll(lost.folder), fresh.startNodes(ctx, s.binary)); err != nil {
 			return err
 		}
-		return remote(fresh.Nodes[0], "restore")
+		return run(fresh.Nodes[0], vault.Key.Secret, "mail", "backup", "restore",
+			"http://"+vault.Nodes[0].S3+"/demo/mail", "--key", vault.Key.ID)
 	}) && s.runStep("a client finds every message with its flags, under a new UIDVALIDITY", func() error {
 		return withIMAP(fresh.imap[1], mailPassword, func(c *imapclient.Client) error {
 			got, now, err := fetchMailbox(c, "INBOX")

@@ -475,27 +475,21 @@ func TestOwnBucket(t *testing.T) {
 	})
 }
 
-// TestRemovedUserStaysRestorable checks that pruning keeps the last snapshot of the directory that lists a removed
-// user, until that user's folder is deleted.
+// TestRemovedUserStaysRestorable checks that an older snapshot of the directory brings back a removed user, until it
+// is pruned.
 func TestRemovedUserStaysRestorable(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		const bob = "bob@example.org"
 		archive, store := memoryArchive{}, s.newServer()
 		must(store.AddUser(s.ctx, bob, "secret", 0))
 		check(s.deliverTo(store, bob, "saved"))
-		must(store.BackUp(s.ctx, archive, 2))
 		last := must(store.BackUp(s.ctx, archive, 2))[1]
 		check(store.RemoveUser(s.ctx, bob))
-		for range 2 {
-			onlyResult(store.BackUp(s.ctx, archive, 1))
-		}
-		s.want("snapshots", len(must(mail.ListSnapshots(s.ctx, archive, mail.DirectoryBucket))), 2)
+		onlyResult(store.BackUp(s.ctx, archive, 2))
 
 		pruned := maps.Clone(archive)
-		maps.DeleteFunc(pruned, func(name string, _ []byte) bool { return strings.HasPrefix(name, last.Bucket) })
 		onlyResult(store.BackUp(s.ctx, pruned, 1))
-		times := must(mail.ListSnapshots(s.ctx, pruned, mail.DirectoryBucket))
-		s.want("kept without the user's folder", slices.ContainsFunc(times, last.Snapshot.Equal), false)
+		s.want("snapshots", len(must(mail.ListSnapshots(s.ctx, pruned, mail.DirectoryBucket))), 1)
 
 		onlyResult(store.Restore(s.ctx, archive, mail.RestoreOptions{Address: bob, At: last.Snapshot}))
 		s.want("INBOX", s.show(must(s.newServer().Login(s.ctx, bob, "secret")), mail.Inbox), "1 saved")

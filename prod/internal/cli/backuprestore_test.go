@@ -81,9 +81,12 @@ func TestRestoreMailIntoRunningCluster(t *testing.T) {
 
 	c.run(0, "", "mail user remove --yes "+backupMailUser)
 	c.run(ExitFailed, "granary mail user add", restore)
-	c.run(0, "", "mail backup create DIR/empty")
-	c.run(ExitFailed, "no users.*--at", "mail backup restore DIR/empty")
-	c.in = "a new password\n" + secret
+	c.run(ExitUsage, "--bucket is required", "mail backup create DIR/empty")
+	c.run(0, "", "backup create DIR/empty --new")
+	c.run(0, "", "backup restore DIR/empty --to DIR/files")
+	c.run(ExitFailed, "no users.*--at", "mail backup restore DIR/files/_granary/mail")
+	c.in = "a new password\n"
 	c.run(0, "", "mail user add "+backupMailUser)
+	c.in += secret
 	c.run(0, `Messages: 2 restored\.`, restore+" --at 1")
 }

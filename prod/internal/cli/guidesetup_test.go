@@ -272,7 +272,8 @@ var guides = map[string]guide{
 			"granary backup list": func(s *sandbox) {
 				defines("/mnt/backup/granary", "./backup", "--at 2d", "--at 0s")(s)
 				s.env = append(s.env, "GRANARY_PASSPHRASE="+s.secret)
-				s.run("granary backup create ./backup --new; granary mail backup create ./mail")
+				s.run("granary backup create ./backup --new; granary backup restore ./backup mail --to saved")
+				s.run("mv saved/_granary/mail mail")
 			},
 			"mail backup restore": func(s *sandbox) { s.startSingleNode("restored") },
 			"create mail-ID": func(s *sandbox) {

@@ -146,9 +146,8 @@ type mailBackupCreateCmd struct {
 
 // Run adds a snapshot to a mail backup.
 func (c mailBackupCreateCmd) Run(a *app.App) error {
-	if c.Bucket == "" { // an error would end the backups of an existing timer, and the status would not show it
-		fmt.Fprintln(a.Err, "warning: without --bucket, this command is deprecated, and the status does not monitor "+
-			"it: use granary backup create, which includes all mail")
+	if c.Bucket == "" {
+		return app.UsageError(errors.New("--bucket is required. To save the mail of all users, use granary backup run"))
 	}
 	return c.transferMail(a, func(s *mail.Store, archive mail.Archive) ([]mail.TransferResult, error) {
 		return s.BackUp(a.Ctx, archive, int(c.Keep))
