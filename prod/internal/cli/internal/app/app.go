@@ -57,6 +57,7 @@ type App struct {
 
 	firstSignal       chan os.Signal // like Signals, but never read; see UntrapSignals
 	hasWarnedOfConfig atomic.Bool    // see findSocketDir
+	secretInput       []byte         // what ReadSecret has consumed of standard input
 }
 
 // usageError marks an error in the command line or the configuration. It has its own exit code.

@@ -1,92 +1,145 @@
 package app
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/term"
+
+	"granary/prod/textfile"
 )
 
 // PassphraseEnv is the environment variable that supplies the backup passphrase to scripts.
 const PassphraseEnv = "GRANARY_PASSPHRASE"
 
-// ReadPassphrase returns the backup passphrase from the environment or standard input. On a terminal, a new
-// passphrase must be typed twice.
-func (a *App) ReadPassphrase(isNew bool) (string, error) {
-	if word := a.Getenv(PassphraseEnv); word != "" {
-		return word, nil
-	}
-	word, err := a.ReadPassword("", "passphrase", isNew)
-	if err != nil && !IsTerminal(a.In) {
-		err = fmt.Errorf("%w\nWithout a terminal, set %s", err, PassphraseEnv)
-	}
-	return word, err
-}
-
-// readNewSecret reads a new secret like readSecretLine, but asks for it twice on a terminal to catch typos.
-func (a *App) readNewSecret(prompt string) (string, error) {
-	word, err := a.readSecretLine(prompt)
-	if err != nil || !IsTerminal(a.In) {
-		return word, err
-	}
-	if again, err := a.readSecretLine(prompt + " again"); err != nil || again != word {
-		return "", errors.Join(err, UsageError(fmt.Errorf("the %ss do not match", prompt)))
-	}
-	return word, nil
-}
-
-// ReadPassword reads a password from the first line of file, or from standard input if file is empty. On a
-// terminal, a new password must be typed twice.
-func (a *App) ReadPassword(file, prompt string, isNew bool) (string, error) {
-	if file == "" && isNew {
-		return a.readNewSecret(prompt)
-	}
-	if file == "" {
-		return a.readSecretLine(prompt)
-	}
-	text, err := os.ReadFile(file)
-	line, _, _ := strings.Cut(string(text), "\n")
-	line = strings.TrimSuffix(line, "\r")
-	if err == nil && line == "" {
-		err = fmt.Errorf("the first line of %s is empty", file)
-	}
-	if err != nil {
-		return "", UsageError(fmt.Errorf("read the %s: %w", prompt, err))
-	}
-	return line, nil
-}
-
-// maxSecretSize is the maximum length in bytes of a secret read from standard input.
+// maxSecretSize is the maximum length in bytes of a line that is read from standard input.
 const maxSecretSize = 4 << 10
 
-// readSecretLine reads exactly one line from standard input, without echo on a terminal. It does not read ahead, so
-// later prompts can share a pipe. Spaces are preserved, because a password may start with one.
-func (a *App) readSecretLine(prompt string) (string, error) {
-	var line string
-	var err error
-	if IsTerminal(a.In) {
-		var typed []byte
-		fmt.Fprintf(a.Err, "%s: ", prompt)
-		typed, err = term.ReadPassword(int(a.In.(*os.File).Fd()))
-		fmt.Fprintln(a.Err)
-		line = string(typed)
-	} else {
-		for next := []byte{0}; err == nil && next[0] != '\n' && len(line) < maxSecretSize; {
-			if _, err = io.ReadFull(a.In, next); err == nil {
-				line += string(next)
-			}
+// ReadSecret reads a secret from the first line of file, or from the next line of standard input if file is empty.
+// isLast says that no other prompt follows, so that any further text is a flaw of the secret.
+func (a *App) ReadSecret(file, prompt string, isLast bool) (Secret, error) {
+	lines, source := &lineReader{in: a.In, consumed: a.secretInput, limit: maxSecretSize}, "standard input"
+	switch {
+	case file != "":
+		raw, err := textfile.ReadRaw(file, textfile.SecretMax)
+		if err != nil {
+			return Secret{}, UsageError(fmt.Errorf("read the %s: %w", prompt, err))
 		}
+		lines, source = &lineReader{in: bytes.NewReader(raw), limit: len(raw) + 1}, file
+	case IsTerminal(a.In):
+		fmt.Fprintf(a.Err, "%s: ", prompt)
+		typed, err := term.ReadPassword(int(a.In.(*os.File).Fd()))
+		fmt.Fprintln(a.Err)
+		if err != nil {
+			return Secret{}, UsageError(fmt.Errorf("read the %s: %w", prompt, err))
+		}
+		lines.in, lines.consumed = bytes.NewReader(typed), nil
 	}
 
-	line = strings.TrimRight(line, "\r\n")
-	if strings.TrimSpace(line) == "" {
+	s, err := lines.readLine()
+	if file == "" {
+		a.secretInput = slices.Clone(lines.consumed)
+	}
+	if strings.TrimSpace(s.Readings[len(s.Readings)-1]) == "" {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = errors.New("the input is empty")
 		}
-		return "", UsageError(fmt.Errorf("read the %s from standard input: %w", prompt, err))
+		return Secret{}, UsageError(fmt.Errorf("read the %s from %s: %w", prompt, source, err))
 	}
-	return line, nil
+	if isLast && s.Flaw == "" && lines.hasOtherText(s.Text()) {
+		s.Flaw = "is followed by another line in " + source + ", which is not part of it"
+	}
+	return s, nil
+}
+
+// ReadNewPassword reads a new password or passphrase like ReadSecret, and refuses it if it has a flaw. On a terminal,
+// it must be typed twice.
+func (a *App) ReadNewPassword(file, prompt string) (string, error) {
+	s, err := a.ReadSecret(file, prompt, true)
+	if err != nil {
+		return "", err
+	}
+	if err := s.CheckNew(prompt); err != nil {
+		return "", err
+	}
+	if file == "" && IsTerminal(a.In) {
+		again, err := a.ReadSecret("", prompt+" again", true)
+		if err != nil || again.Text() != s.Text() {
+			return "", errors.Join(err, UsageError(fmt.Errorf("the %ss do not match", prompt)))
+		}
+	}
+	return s.Text(), nil
+}
+
+// ReadTrimmedSecret reads a key or a token from the next line of standard input, without surrounding whitespace.
+func (a *App) ReadTrimmedSecret(prompt string) (string, error) {
+	s, err := a.ReadSecret("", prompt, false)
+	if err != nil {
+		return "", err
+	}
+	return strings.TrimSpace(s.Text()), nil
+}
+
+// lineReader reads secrets from the lines of a text file. It does not read ahead, so that prompts can share a pipe.
+type lineReader struct {
+	in       io.Reader
+	consumed []byte // from the start of the input, which determines the encoding
+	limit    int    // of a line, in bytes
+}
+
+// readLine returns the next line, also together with the error that has ended it.
+func (r *lineReader) readLine() (s Secret, err error) {
+	start, next := len(r.consumed), []byte{0}
+	for len(r.consumed)-start < r.limit {
+		if _, err = io.ReadFull(r.in, next); err != nil {
+			break
+		}
+		r.consumed = append(r.consumed, next[0])
+		// In UTF-16, a line feed has two bytes, and other characters can contain the same byte.
+		if bytes.IndexByte(r.consumed[max(len(r.consumed)-2, start):], '\n') >= 0 {
+			if text, _ := textfile.Decode(r.consumed); bytes.HasSuffix(text, []byte("\n")) {
+				break
+			}
+		}
+	}
+	if len(r.consumed)-start >= r.limit {
+		s.Flaw = fmt.Sprintf("reaches the limit of %d bytes for a line", r.limit)
+	}
+
+	// Up to version 0.7, a secret consisted of the bytes before the first line feed.
+	raw, _, _ := strings.Cut(string(r.consumed[start:]), "\n")
+	s.Readings = slices.Compact([]string{strings.TrimRight(raw, "\r"), strings.TrimSuffix(raw, "\r")})
+	if text, decodeErr := textfile.Decode(r.consumed); decodeErr == nil && len(r.consumed) > start {
+		lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
+		s.Readings = slices.Compact(slices.Insert(s.Readings, 0, strings.TrimRight(lines[len(lines)-1], "\r")))
+	}
+	return s, err
+}
+
+// hasOtherText reports whether the next line that is not blank differs from word, which a script may send twice.
+// It does not wait long for a pipe that stays open. The reader must not be used afterwards.
+func (r *lineReader) hasOtherText(word string) bool {
+	found := make(chan bool, 1)
+	go func() {
+		for len(r.consumed) < int(textfile.SecretMax) {
+			s, err := r.readLine()
+			if isBlank := strings.TrimSpace(s.Text()) == ""; !isBlank || err != nil {
+				found <- !isBlank && s.Text() != word
+				return
+			}
+		}
+		found <- true
+	}()
+	select {
+	case isFound := <-found:
+		return isFound
+	case <-time.After(time.Second):
+		return false
+	}
 }

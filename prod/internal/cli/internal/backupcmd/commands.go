@@ -15,7 +15,6 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/system/encryption"
 )
 
 // Backup groups the backup commands.
@@ -32,6 +31,9 @@ type Backup struct {
 	Reminder     reminderCmd   `cmd:"" help:"Set whether the status warns about a cluster without a backup."`
 	Report       reportCmd     `cmd:"" help:"Tell the status whether a scheduled backup job has succeeded."`
 	SaveSettings configFileCmd `cmd:"" help:"Write only keys and settings to a file, without any objects."`
+
+	CheckPassphrase  checkPassphraseCmd  `cmd:"" help:"Test whether your own copy of the passphrase opens a backup."`
+	ChangePassphrase changePassphraseCmd `cmd:"" help:"Change the passphrase of a backup."`
 }
 
 // Destination holds the arguments that identify a backup.
@@ -41,14 +43,19 @@ type Destination struct {
 	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or us-east-1)."`
 	Rate     string `placeholder:"SIZE" help:"Bytes per second to or from the destination, such as 20M."`
 
-	secrets *secrets // nil unless the command opens the backup more than once
+	secrets *secrets // nil unless the command needs them after it has opened the backup
 	// mayAskCluster lets the backup that the status shows be the default. Only commands that read it set this, because
 	// a node must not choose where data is sent or deleted.
 	mayAskCluster bool
 }
 
 // secrets holds the secrets that have opened a backup, because standard input cannot be read twice.
-type secrets struct{ secretKey, passphrase string }
+type secrets struct {
+	secretKey  string
+	passphrase app.Secret // has no readings until it is read
+	hasFlaw    bool       // the passphrase has opened the backup, but may not be the one that its owner knows
+	jobText    string     // the content of jobEnvFile, if that was standard input
+}
 
 // access is the way in which a command opens a backup.
 type access int
@@ -68,58 +75,67 @@ func recordName(location string) string {
 	return cmp.Or(absolute, location)
 }
 
-// openRepository opens the backup. It reads the secret of an S3 destination first, and then the passphrase.
-func (d Destination) openRepository(a *app.App, mode access) (repo *repository.Repository, err error) {
-	o := repository.Options{
-		Destination: repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region},
-		ReadOnly:    mode == readOnly,
-		Warn:        func(text string) { printWarning(a, text) },
-	}
-	o.Passphrase = d.lookUpSetting(a, app.PassphraseEnv)
-	hasJobPassphrase := o.Passphrase != a.Getenv(app.PassphraseEnv)
+// readOptions returns the options for opening the backup, without the passphrase. d.secrets must not be nil.
+func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
+	o.Destination = repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region}
+	o.Warn = func(text string) { printWarning(a, text) }
 	if o.IsS3() {
 		o.Key, o.Secret = d.lookUpCredentials(a)
 		o.Region = cmp.Or(d.Region, d.lookUpSetting(a, "GRANARY_BACKUP_REGION"))
 	}
 	if err := o.Destination.Validate(); err != nil {
-		return nil, app.UsageError(err)
+		return o, app.UsageError(err)
 	}
 	if d.Rate != "" {
 		rate, err := config.ParseSize(d.Rate)
 		if err != nil {
-			return nil, app.UsageError(fmt.Errorf("--rate: %w", err))
+			return o, app.UsageError(fmt.Errorf("--rate: %w", err))
 		}
 		o.RateLimit = int64(rate)
 	}
-	if d.secrets != nil && d.secrets.passphrase != "" {
-		o.Secret, o.Passphrase = d.secrets.secretKey, d.secrets.passphrase
-	}
+	o.Secret = cmp.Or(d.secrets.secretKey, o.Secret)
 	if o.IsS3() && o.Secret == "" {
-		if o.Secret, err = a.ReadTrimmedSecret("secret"); err != nil {
+		o.Secret, err = a.ReadTrimmedSecret("secret")
+	}
+	d.secrets.secretKey = o.Secret
+	return o, err
+}
+
+// openRepository opens the backup. It reads the secret of an S3 destination first, and then the passphrase.
+func (d Destination) openRepository(a *app.App, mode access) (repo *repository.Repository, err error) {
+	d.secrets = cmp.Or(d.secrets, new(secrets))
+	o, err := d.readOptions(a)
+	if err != nil {
+		return nil, err
+	}
+	o.ReadOnly = mode == readOnly
+
+	s, isFirst := d.secrets, d.secrets.passphrase.Readings == nil
+	if isFirst {
+		if s.passphrase, err = d.readPassphrase(a, mode); err != nil {
 			return nil, err
 		}
-	}
-	if o.Passphrase == "" {
-		if o.Passphrase, err = a.ReadPassphrase(mode == createNew); err != nil {
-			return nil, err
-		}
-	}
-	if d.secrets != nil {
-		*d.secrets = secrets{secretKey: o.Secret, passphrase: o.Passphrase}
 	}
 	open := repository.Open
 	if mode == createNew {
 		open = repository.Create
-		if len(o.Passphrase) < encryption.PassphraseMin {
-			return nil, app.UsageError(fmt.Errorf("the passphrase needs at least %d bytes", encryption.PassphraseMin))
-		}
 	}
-	repo, err = open(a.Ctx, o)
-	if hasJobPassphrase && errors.Is(err, repository.ErrPassphrase) {
+	err = s.passphrase.Try(repository.ErrPassphrase, func(word string) (err error) {
+		o.Passphrase = word
+		repo, err = open(a.Ctx, o)
+		return err
+	})
+	hasJobPassphrase := d.lookUpSetting(a, app.PassphraseEnv) != a.Getenv(app.PassphraseEnv)
+	if isFirst && hasJobPassphrase && errors.Is(err, repository.ErrPassphrase) {
 		err = fmt.Errorf("%w in %s: correct it, or override it with %s", err, jobEnvFile, app.PassphraseEnv)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.Location, err)
+	}
+
+	if flaw := s.passphrase.FindFlaw(o.Passphrase); isFirst && flaw != "" {
+		s.hasFlaw = true
+		printWarning(a, "the passphrase "+flaw+", "+doubtfulPassphraseAdvice)
 	}
 	return repo, nil
 }

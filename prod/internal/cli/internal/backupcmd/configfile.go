@@ -30,7 +30,8 @@ func (c configFileCmd) Run(a *app.App) error {
 		return err
 	}
 
-	passphrase, err := a.ReadPassphrase(true)
+	// A scheduled job makes this file anew each time, and then has nobody to confirm the passphrase.
+	passphrase, err := readNewPassphrase(a, findPassphrase(a.Getenv(app.PassphraseEnv), ""), app.IsTerminal(a.In))
 	if err != nil {
 		return err
 	}
@@ -106,13 +107,18 @@ func readConfigFile(a *app.App, path string) (*backupapi.Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	passphrase, err := a.ReadPassphrase(false)
+	passphrase, err := readPassphrase(a, findPassphrase(a.Getenv(app.PassphraseEnv), ""), false)
 	if err != nil {
 		return nil, err
 	}
-	if raw, err = encryption.DecryptWithPassphrase(raw, passphrase); err != nil {
+	var text []byte
+	err = passphrase.Try(encryption.ErrDecrypt, func(word string) (err error) {
+		text, err = encryption.DecryptWithPassphrase(raw, word)
+		return err
+	})
+	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	b := new(backupapi.Backup)
-	return b, json.Unmarshal(raw, b)
+	return b, json.Unmarshal(text, b)
 }

@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,6 +75,7 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 
 	record := backupapi.RunReport{Destination: recordName(c.Location)}
 	c.findings = newFindings(c.Location)
+	c.secrets = cmp.Or(c.secrets, new(secrets))
 	c.AllowLocal = c.AllowLocal || c.lookUpSetting(a, "GRANARY_BACKUP_ALLOW_LOCAL") == "1"
 	if err = cluster.CheckReady(a.Ctx); err == nil {
 		c.source, err = describeSource(a)
@@ -193,6 +195,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 		return err
 	}
 	c.findings.reviewRun(run, report)
+	c.findings.reviewPassphrase(c.secrets)
 	c.findings.reviewShrinkages(a, runs)
 	c.reviewLocation(a, report.AllowLocal)
 

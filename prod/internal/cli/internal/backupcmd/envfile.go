@@ -1,24 +1,87 @@
 package backupcmd
 
-import "strings"
+import (
+	"strings"
 
-// parseEnvironmentFile returns the variables that systemd would read from a file. Libraries for .env files follow a
-// shell instead, and would change a passphrase that contains $, # or a quote.
+	"granary/prod/internal/cli/internal/app"
+)
+
+// assignment is a variable in a file of systemd.
+type assignment struct {
+	value      string
+	start, end int // the offsets of its lines
+}
+
+// parseAssignments returns the variables that systemd would read from a file. Libraries for .env files follow a
+// shell instead, and would change a passphrase that contains $, # or a quote. Like systemd, it does not decode the text.
 //
 // Source: systemd.exec(5), "EnvironmentFile=".
-func parseEnvironmentFile(text string) map[string]string {
-	variables := map[string]string{}
-	for text != "" {
+func parseAssignments(file string) map[string]assignment {
+	variables := map[string]assignment{}
+	for text := file; text != ""; {
 		line, rest, _ := strings.Cut(text, "\n")
 		left, _, isAssignment := strings.Cut(line, "=")
-		name := strings.TrimSpace(left)
-		isComment := strings.HasPrefix(name, "#") || strings.HasPrefix(name, ";")
-		if isAssignment && !isComment {
-			variables[name], rest = cutValue(text[len(left)+1:])
+		if isAssignment && !isComment(line) {
+			var value string
+			value, rest = cutValue(text[len(left)+1:])
+			variables[strings.TrimSpace(left)] = assignment{value, len(file) - len(text), len(file) - len(rest)}
 		}
 		text = rest
 	}
 	return variables
+}
+
+// parseEnvironmentFile returns the values of parseAssignments.
+func parseEnvironmentFile(file string) map[string]string {
+	values := map[string]string{}
+	for name, a := range parseAssignments(file) {
+		values[name] = a.value
+	}
+	return values
+}
+
+func isComment(line string) bool { return strings.IndexAny(strings.TrimSpace(line), "#;") == 0 }
+
+// findSyntaxFlaw describes how systemd reads another value than the author of file may have meant, or returns "".
+func (a assignment) findSyntaxFlaw(file string) string {
+	_, written, _ := strings.Cut(file[a.start:a.end], "=")
+	written = strings.TrimSpace(written)
+	rest := file[a.end:]
+	if file[a.end-1] == '\r' {
+		rest = strings.TrimPrefix(rest, "\n")
+	}
+	next, _, _ := strings.Cut(rest, "\n")
+	isQuoted := written == "'"+a.value+"'" || written == `"`+a.value+`"`
+	switch {
+	case isQuoted:
+		return ""
+	case strings.Contains(written, " #") || strings.Contains(written, "\t#"):
+		return "includes the comment on its line (a # that belongs to it needs quotes around the whole)"
+	case written != a.value && strings.Contains(written, `\`) && written[0] != '\'':
+		return "loses a backslash (it needs single quotes around it)"
+	case written != a.value:
+		return "loses a quote or an apostrophe (it needs no quotes around it, or those of the other kind)"
+	case strings.TrimSpace(next) != "" && !isComment(next) && !strings.Contains(next, "="):
+		return "is followed by another line, which is not part of it"
+	}
+	return ""
+}
+
+// replacePassphrase returns file with another passphrase, in a form without a flaw. It keeps the present one in
+// formerVariable, and returns false if there is no such form.
+func replacePassphrase(file, word string) (string, bool) {
+	old := parseAssignments(file)[app.PassphraseEnv]
+	former := formerVariable + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(old.value) + "\"\n"
+	if old.value == word {
+		former = ""
+	}
+	for _, quote := range []string{"", "'", `"`} {
+		edited := file[:old.start] + former + app.PassphraseEnv + "=" + quote + word + quote + "\n" + file[old.end:]
+		if a := parseAssignments(edited)[app.PassphraseEnv]; a.value == word && a.findSyntaxFlaw(edited) == "" {
+			return edited, true
+		}
+	}
+	return "", false
 }
 
 // cutValue parses any number of quoted strings, which may span lines, followed by unquoted text.

@@ -104,6 +104,15 @@ func (f *findings) reviewRun(run repository.Run, r *backup.Report) {
 	f.setProblem(backupapi.TopicNested, strings.Join(slices.Compact(buckets), ", "))
 }
 
+// reviewPassphrase records a flaw of the passphrase as a failed check, which nodes of every version can store and show.
+// It omits the cause, which would tell the readers of the status something about the passphrase.
+func (f *findings) reviewPassphrase(s *secrets) {
+	if s.hasFlaw {
+		f.setProblem(backupapi.TopicCheck, "the file or variable with the passphrase may have changed it, "+
+			doubtfulPassphraseAdvice)
+	}
+}
+
 // sendReport tells the cluster the findings.
 func (f *findings) sendReport(a *app.App) error {
 	if len(f.Findings) == 0 {

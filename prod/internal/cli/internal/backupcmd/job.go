@@ -90,7 +90,7 @@ func (c runCmd) saveAndPrune(a *app.App) error {
 		return err
 	}
 	c.Create.job = &backup.JobSettings{Retention: c.toRequest(), Flags: c.Create.formatFlags()}
-	c.Create.secrets = new(secrets)
+	c.Create.secrets = &secrets{jobText: takeJobText(a)}
 
 	var result jobJSON
 	var record backupapi.RunReport

@@ -48,11 +48,11 @@ func (c restoreCmd) restoreMessages(a *app.App, cluster adminCluster, r *backup.
 		return err
 	}
 
-	password, err := a.ReadPassword(c.PasswordFile, "password or recovery key of "+address, false)
+	password, err := a.ReadSecret(c.PasswordFile, "password or recovery key of "+address, false)
 	if err != nil {
 		return err
 	}
-	account, err := store.Login(a.Ctx, address, password)
+	account, err := mailcmd.LogIn(a, store, address, password)
 	if err != nil {
 		return err
 	}
@@ -67,13 +67,13 @@ func (c restoreCmd) restoreMessages(a *app.App, cluster adminCluster, r *backup.
 		return r.RestoreMessages(a.Ctx, account,
 			mail.MergeOptions{Mailbox: folder, FormerPassword: formerPassword, IncludeDeleted: c.Versions})
 	}
-	err = merge(password)
+	err = password.Try(mail.ErrOtherKeys, merge)
 	if errors.Is(err, mail.ErrOtherKeys) {
 		printWarning(a, err.Error())
-		if password, err = a.ReadPassword("", "former password or recovery key", false); err != nil {
+		if password, err = a.ReadSecret("", "former password or recovery key", false); err != nil {
 			return err
 		}
-		err = merge(password)
+		err = password.Try(mail.ErrOtherKeys, merge)
 	}
 
 	switch restored := r.Result.Messages.Restored; {

@@ -115,8 +115,12 @@ func (c checkCmd) Run(a *app.App) error {
 		return err
 	}
 	f := newFindings(c.Location)
+	c.secrets = new(secrets)
 	err := c.checkBackup(a, f)
 	f.setCheckOutcome(err)
+	if err == nil {
+		f.reviewPassphrase(c.secrets)
+	}
 	f.trySendReport(a)
 	return err
 }

@@ -149,9 +149,9 @@ func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account
 		account, err = store.Login(a.Ctx, l.Address, demo)
 	}
 	if errors.Is(err, mail.ErrPassword) {
-		var password string
-		if password, err = a.ReadPassword(l.PasswordFile, "password or recovery key", false); err == nil {
-			account, err = store.Login(a.Ctx, l.Address, password)
+		var password app.Secret
+		if password, err = a.ReadSecret(l.PasswordFile, "password or recovery key", false); err == nil {
+			account, err = LogIn(a, store, l.Address, password)
 		}
 	}
 	if err != nil {
@@ -159,6 +159,15 @@ func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account
 	}
 	defer account.Close()
 	return f(store, account)
+}
+
+// LogIn logs in with any reading of a password.
+func LogIn(a *app.App, store *mail.Store, address string, password app.Secret) (account *mail.Account, err error) {
+	err = password.Try(mail.ErrPassword, func(word string) (err error) {
+		account, err = store.Login(a.Ctx, address, word)
+		return err
+	})
+	return account, err
 }
 
 type mailRestoreCmd struct {
@@ -240,12 +249,16 @@ func (c mailImportCmd) Run(a *app.App) error {
 	}
 
 	return c.withAccount(a, func(store *mail.Store, account *mail.Account) error {
-		password, err := a.ReadPassword(c.FromPasswordFile, "password for "+from.Hostname(), false)
+		password, err := a.ReadSecret(c.FromPasswordFile, "password for "+from.Hostname(), false)
 		if err != nil {
 			return err
 		}
 
-		source, err := mailserver.OpenImportSource(a.Ctx, from, cmp.Or(from.User.Username(), c.Address), password)
+		var source *mailserver.ImportSource
+		err = password.Try(nil, func(word string) (err error) {
+			source, err = mailserver.OpenImportSource(a.Ctx, from, cmp.Or(from.User.Username(), c.Address), word)
+			return err
+		})
 		if err != nil {
 			return err
 		}

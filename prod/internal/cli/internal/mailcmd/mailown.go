@@ -91,7 +91,7 @@ func (c mailInitCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	password, err := a.ReadPassword(c.PasswordFile, "password", true)
+	password, err := a.ReadNewPassword(c.PasswordFile, "password")
 	if err != nil {
 		return err
 	}

@@ -50,9 +50,13 @@ func (c mailServeCmd) loadRelay(a *app.App) (*mailserver.Relay, error) {
 	}
 	relay := &mailserver.Relay{URL: u}
 	if c.RelayPasswordFile != "" {
-		relay.Password, err = a.ReadPassword(c.RelayPasswordFile, "relay password", false)
+		password, err := a.ReadSecret(c.RelayPasswordFile, "relay password", false)
+		if err != nil {
+			return nil, err
+		}
+		relay.Password = password.Text()
 	}
-	return relay, err
+	return relay, nil
 }
 
 // Run serves IMAP, submission and the account page on loopback addresses until it is stopped.

@@ -53,7 +53,7 @@ func (c mailUserAddCmd) Run(a *app.App) error {
 		return err
 	}
 
-	password, err := a.ReadPassword(c.PasswordFile, "password", true)
+	password, err := a.ReadNewPassword(c.PasswordFile, "password")
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (c mailPasswdCmd) Run(a *app.App) error {
 			shown["password"] = password
 			done = "The password of " + c.Device + " is shown only once:\n\n  " + password
 		default:
-			if password, err = a.ReadPassword(c.NewPasswordFile, "new password", true); err != nil {
+			if password, err = a.ReadNewPassword(c.NewPasswordFile, "new password"); err != nil {
 				return err
 			}
 			done = "Changed the password. Device passwords and the recovery key remain valid."
@@ -210,7 +210,7 @@ type mailRekeyCmd struct {
 // Run replaces a user's encryption keys and prints the new recovery key.
 func (c mailRekeyCmd) Run(a *app.App) error {
 	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
-		password, err := a.ReadPassword(c.NewPasswordFile, "new password", true)
+		password, err := a.ReadNewPassword(c.NewPasswordFile, "new password")
 		if err != nil {
 			return err
 		}

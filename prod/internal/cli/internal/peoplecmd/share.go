@@ -53,7 +53,7 @@ func (c shareCreateCmd) Run(a *app.App) (err error) {
 	}
 	needs := "this link"
 	if c.Password || c.PasswordFile != "" {
-		if in.Password, err = a.ReadPassword(c.PasswordFile, "password", true); err != nil {
+		if in.Password, err = a.ReadNewPassword(c.PasswordFile, "password"); err != nil {
 			return err
 		}
 		needs += " and its password"
