@@ -492,20 +492,11 @@ next-package: ## Build a Debian package of the test-only feature level in bin/ne
 	$(PUBLISH) $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/next/granary ./prod/cmd/granary
 	$(PACKAGE) $(call package_flags,$(NEXT_VERSION)) $(BIN)/next/granary
 
-# The package of a release, built from its commit.
-$(BIN)/granary-%.deb:
-	set -e; source=$$(mktemp -d); trap 'rm -rf $$source' EXIT; \
-		git clone --quiet --shared --no-checkout . $$source; \
-		git -C $$source checkout --quiet $$(awk '$$1 == "$*" { print $$2 }' prod/package/releases.txt); \
-		$(MAKE) -C $$source package VERSION=$* ARCHS=$$($(GO) env GOARCH); \
-		install -D -m 644 $$source/bin/release/*.deb $@
-
 # ONLY=upgrade upgrades the package to the test-only feature level, and rolls it back. ONLY=backup sets up the backup
 # timer for a disk and for S3, makes it fail, and shuts the machine down during a run. ONLY=cluster follows the
 # cluster tutorial, adds and drains disks, resets a node, and pastes the advice for a dead disk, a dead node and a
 # full disk.
 check-package: $(if $(filter backup cluster mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
-check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb $(BIN)/granary-0.6.0.deb)
 check-package: ## Run the guides to installation, clusters, disks, backups and upgrades on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh

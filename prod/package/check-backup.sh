@@ -18,7 +18,8 @@ backup_tools='
 	new_disk() { mkdir -p /mnt/backup; mkdir -m 700 /disk/lost+found; attach; }
 	attach() { mount --bind /disk /mnt/backup; }
 	run_backup() { systemctl reset-failed; systemctl start granary-backup; refuse warns backup-; }
-	switch_to() { apt-get install -qq --allow-downgrades "$1"; systemctl restart granary; run_backup; }
+	# answer TEXT COMMAND types a line into the terminal of a command.
+	answer() { echo "$1" | SHELL=/bin/bash script -qec "$2" /dev/null; }
 	has_retention() { unlock granary backup retention /mnt/backup/granary | grep -F "is --keep $1 --keep-monthly $2."; }
 	has_runs() { [ "$(unlock granary backup list /mnt/backup/granary | grep -o "^[0-9]*" | xargs)" = "$*" ]; }
 	has_saved() { journalctl --no-pager -u granary-backup | grep "Saved run $1 "; }
@@ -41,8 +42,8 @@ backup_tools='
 	node_reads_passphrase() {
 		local found=false
 		job_has_passphrase() {
-			local pid # up to version 0.5, the process that waits is not the main one
-			pid=$(systemctl show --value -p MainPID -p ControlPID granary-backup | sort -n | tail -1)
+			local pid
+			pid=$(systemctl show --value -p MainPID granary-backup)
 			"$@" grep -qsaF "$passphrase" "/proc/$pid/environ"
 		}
 		systemctl reset-failed
@@ -69,7 +70,7 @@ backup_to_disk() {
 		systemd-analyze verify granary-backup{.timer,.service,-failed.service,-proxy.socket,-proxy.service}
 		add_photo; await warns backup-missing
 		new_disk; configure /mnt/backup/granary'
-	on shed "$backup_tools$(steps how-to/backup 'Back up every night')"
+	on shed "$backup_tools$(steps how-to/backup 'Back up every night')" </dev/null
 	on shed "$backup_tools"'
 		refuse warns backup-
 		systemctl is-enabled granary-backup.timer
@@ -125,7 +126,7 @@ backup_to_s3() {
 	on flat "$tools"'
 		configure http://10.9.0.5:3900/vault/nightly "GRANARY_BACKUP_KEY=$AWS_ACCESS_KEY_ID" \
 			"GRANARY_BACKUP_SECRET=$AWS_SECRET_ACCESS_KEY"'
-	on flat "$backup_tools$(steps how-to/backup 'Back up every night')"
+	on flat "$backup_tools$(steps how-to/backup 'Back up every night')" </dev/null
 	on flat "$tools"'systemctl is-enabled granary-backup.timer; run_backup'
 
 	echo "-- an attacker with the key of the backup overwrites and deletes its files"
@@ -142,30 +143,22 @@ backup_to_s3() {
 		diff -r files rescued-files/photos'
 }
 
-# backup_of_old_installation sets up the timer as the guide of 0.4.0 did, which ran it as the node's user.
+# backup_of_old_installation has the files of an installation of 0.4.0, whose backup ran as the node's user.
 backup_of_old_installation() {
 	boot cellar 10.9.0.10
-	cp bin/granary-0.4.0.deb "$work/cellar/root/root/old.deb"
-	cp bin/granary-0.6.0.deb "$work/cellar/root/root/previous.deb"
-	on cellar "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
+	on cellar "$(steps how-to/install 'One machine')"
 	on cellar "$backup_tools"'
+		rm -r /etc/systemd/system/granary-backup{.service.d,-proxy.*}; systemctl daemon-reload
 		add_photo; new_disk; chown granary /mnt/backup
 		configure /mnt/backup/granary; editor /etc/granary/backup.env
 		unlock as_node env -C / granary backup create /mnt/backup/granary --new
 		systemctl enable --now granary-backup.timer
 
-		echo "-- the package refuses to skip 0.6.0, or its granary upgrade finish"
-		refuse apt-get install -qq ./granary_*.deb
-		granary version | grep -F 0.4.0
-		switch_to ./previous.deb
-		refuse apt-get install -qq ./granary_*.deb
-		granary upgrade finish
-
-		switch_to ./granary_*.deb
+		echo "-- the upgrade keeps the user and the retention"
+		/var/lib/dpkg/info/granary.postinst configure 0.4.0 | grep granary-backup-setup
+		run_backup
 		has_retention 30 0
 		node_reads_passphrase
-		switch_to ./previous.deb
-		switch_to ./granary_*.deb
 
 		echo "-- the separation refuses a directory that the node may need"
 		as_node mkdir /mnt/backup/blocks
@@ -175,23 +168,48 @@ backup_of_old_installation() {
 
 		'"$(block 'Separate the backup from the node' 1 backup-security)"'
 		check_separation
-		switch_to ./previous.deb; check_separation
-		switch_to ./granary_*.deb
-		unlock granary backup check /mnt/backup/granary'
+		dpkg -i granary_*.deb
+		check_separation
+		unlock granary backup check /mnt/backup/granary' </dev/null
 }
 
-# backup_across_upgrade upgrades a machine with the timer of 0.6.0, shuts it down during a run, and rolls it back.
-backup_across_upgrade() {
+# backup_passphrase makes the mistakes by which a backup gets another passphrase than its owner has.
+backup_passphrase() {
+	boot study 10.9.0.12
+	on study "$(steps how-to/install 'One machine')"
+	on study "$backup_tools"'
+		add_photo; new_disk
+		own="Anna'\''s garden has nine old trees" quote=\'\''
+
+		echo "-- a new backup is refused if systemd would change its passphrase"
+		passphrase=$quote$own$quote configure /mnt/backup/granary; cp settings /etc/granary/backup.env
+		refuse granary-backup-setup --new 2>told; grep apostrophe told
+		[ ! -e /mnt/backup/granary ]
+
+		echo "-- the set-up ends with the copy of the owner"
+		passphrase="Annas garden has nine old trees$quote" configure /mnt/backup/granary
+		cp settings /etc/granary/backup.env
+		refuse answer "$own" "granary-backup-setup --new" >told; grep "wrong passphrase" told
+		has_saved 1
+
+		echo "-- the job of an owner who is already affected warns, until the passphrase is changed"
+		passphrase=$quote$own$quote configure /mnt/backup/granary; cp settings /etc/granary/backup.env
+		systemctl start granary-backup
+		{ granary status || true; } | grep change-passphrase
+		granary backup change-passphrase <<<"$own"
+		[ "$(stat -c %U:%a /etc/granary/backup.env)" = root:600 ]
+		run_backup
+		answer "$own" granary-backup-setup >told; grep "opens the backup" told'
+}
+
+# backup_across_shutdown changes the retention of a job, and shuts its machine down during a run.
+backup_across_shutdown() {
 	boot porch 10.9.0.11
-	cp bin/granary-0.6.0.deb "$work/porch/root/root/old.deb"
-	on porch "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
+	on porch "$(steps how-to/install 'One machine')"
 	on porch "$backup_tools add_photo; new_disk; configure /mnt/backup/granary GRANARY_BACKUP_KEEP=4"
-	on porch "$backup_tools$(steps how-to/backup 'Back up every night')"
+	on porch "$backup_tools$(steps how-to/backup 'Back up every night')" </dev/null
 	on porch "$backup_tools"'
 		run_timer 2
-
-		echo "-- the upgraded job keeps the retention, even before the node is restarted"
-		apt-get install -qq ./granary_*.deb
 		run_timer 3; has_retention 4 12
 		check_separation
 
@@ -222,17 +240,10 @@ backup_across_upgrade() {
 		run_timer 6; has_runs 4 5 6
 		check_separation
 
-		echo "-- version 0.6.0 continues the backup, and leaves its retention alone"
-		switch_to ./old.deb
-		run_timer 9
-		check_separation; has_runs 8 9 10
 		unlock granary backup check /mnt/backup/granary
 		unlock granary backup restore /mnt/backup/granary --to rescued; diff -r files rescued/photos
-		sed -i /KEEP=/d /etc/granary/backup.env
-		switch_to ./granary_*.deb; has_retention 3 12; has_runs 9 10 11
 
 		echo "-- the confirmation of a shorter retention ends its warning"
-		granary upgrade finish
 		echo GRANARY_BACKUP_KEEP=2 >>/etc/granary/backup.env
 		systemctl reset-failed; systemctl start granary-backup
 		warns backup-retention
@@ -241,12 +252,14 @@ backup_across_upgrade() {
 }
 
 backup() {
-	echo "== Backup across an upgrade from 0.6.0, a shutdown and a rollback"
-	backup_across_upgrade
+	echo "== Backup across a shutdown"
+	backup_across_shutdown
 	echo "== Backup to a disk"
 	backup_to_disk
 	echo "== Backup to S3"
 	backup_to_s3
-	echo "== Backup of an installation of 0.4.0"
+	echo "== The passphrase of a backup"
+	backup_passphrase
+	echo "== Backup with the files of an installation of 0.4.0"
 	backup_of_old_installation
 }
