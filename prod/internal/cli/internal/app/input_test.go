@@ -33,7 +33,8 @@ func TestPromptsReadOneLineEach(t *testing.T) {
 		token, tokenErr := a.ReadTrimmedSecret("token")
 		last, lastErr := a.ReadNewPassword("", "password")
 		if firstErr != nil || first.Text() != " pässword 上Ċਅ " || token != "token" || last != "last" {
-			t.Errorf("%s: got %q, %q, %q; errors: %v, %v, %v", form.Name, first, token, last, firstErr, tokenErr, lastErr)
+			t.Errorf("%s: got %q, %q, %q; errors: %v, %v, %v", form.Name, first, token, last,
+				firstErr, tokenErr, lastErr)
 		}
 		if _, err := a.ReadTrimmedSecret("further"); err == nil {
 			t.Errorf("%s: a prompt has succeeded after the end of the input", form.Name)

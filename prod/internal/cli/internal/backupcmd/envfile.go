@@ -13,7 +13,7 @@ type assignment struct {
 }
 
 // parseAssignments returns the variables that systemd would read from a file. Libraries for .env files follow a
-// shell instead, and would change a passphrase that contains $, # or a quote. Like systemd, it does not decode the text.
+// shell instead, and would change a passphrase that contains $, # or a quote. Like systemd, it decodes nothing.
 //
 // Source: systemd.exec(5), "EnvironmentFile=".
 func parseAssignments(file string) map[string]assignment {
