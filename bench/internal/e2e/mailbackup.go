@@ -45,8 +45,11 @@ func runMailBackupScenario(ctx context.Context, s *testEnv) {
 				return err
 			}
 			const passphrase = "a passphrase for tests"
+			if err := run(lost.Nodes[2], passphrase, "backup", "create", backup, "--new", "--allow-local"); err != nil {
+				return err
+			}
 			err = whileCheckpointing(c, func() error {
-				return run(lost.Nodes[1], passphrase, "backup", "create", backup, "--new", "--allow-local")
+				return run(lost.Nodes[1], passphrase, "backup", "create", backup)
 			})
 			return errors.Join(err, run(lost.Nodes[1], passphrase, "backup", "restore", backup, "mail", "--to", files),
 				checkSnapshotHasCheckpoint(filepath.Join(files, "_granary", "mail")),
