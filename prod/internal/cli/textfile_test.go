@@ -50,6 +50,12 @@ func TestHandMadeFiles(t *testing.T) {
 			limit:   "64 KiB",
 		},
 		{
+			text:    "example-secret\n",
+			command: "key import imported{n}",
+			check:   "env --key imported{n} --json --show-secret",
+			want:    `"example-secret"`,
+		},
+		{
 			text:    `{"Statement": [{"Principal": "*", ` + statement + "}]}\n",
 			command: "bucket policy box{n} --set DIR/file",
 			want:    `box{n}/café"`,
