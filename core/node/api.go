@@ -103,6 +103,7 @@ func (n *Node) createAPIHandlers(c Config) {
 		NewRequestID: s3Handler.NewRequestID,
 		OnClientTime: n.clock.ObserveClient,
 		ReserveKey:   mailReservation.Owner,
+		FeatureLevel: func() int { return int(n.cluster.FeatureLevel()) },
 	}
 	n.k2v = k2vapi.New(n.k2vConfig)
 }

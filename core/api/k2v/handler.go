@@ -37,6 +37,10 @@ const CausalityTokenHeader = "X-Garage-Causality-Token"
 // It is ignored unless Config.ReserveKey has signed the request.
 const UseReserveHeader = "X-Granary-Use-Reserve"
 
+// FeatureLevelHeader carries the cluster's feature level in the responses to authenticated requests. It tells a mail
+// server outside the cluster that an upgrade has finished.
+const FeatureLevelHeader = "X-Granary-Feature-Level"
+
 // jsonBodyMax is the maximum size of a JSON request body, in bytes.
 const jsonBodyMax = 32 << 20
 
@@ -111,6 +115,8 @@ type Config struct {
 	Quotas *quota.Enforcer
 	// ReserveKey is the only access key that may send UseReserveHeader. Any other could use up the allowance.
 	ReserveKey identity.KeyID
+	// FeatureLevel, if not nil, returns the value of FeatureLevelHeader.
+	FeatureLevel func() int
 }
 
 // Handler serves the K2V API on one node.
@@ -281,6 +287,9 @@ func (r *request) authenticateAndAuthorize() error {
 	}
 	if r.ctx, r.caller, err = signer.AdmitCaller(r.ctx, r.Env, r.Rates, r.Keys, &v, r.caller); err != nil {
 		return err
+	}
+	if r.FeatureLevel != nil {
+		r.w.Header()[FeatureLevelHeader] = []string{strconv.Itoa(r.FeatureLevel())}
 	}
 
 	if r.bucket, err = r.Buckets.ByName(r.ctx, r.bucketName); err != nil {
