@@ -197,11 +197,13 @@ type MessageToAppend struct {
 }
 
 // Append adds messages to the named mailbox and returns their UIDs in ascending order. An open Mailbox shows
-// them no later than its next Sync. Appending up to 10,000 messages is atomic. Keywords that exceed a limit
-// are dropped.
+// them no later than its next Sync. Keywords that exceed a limit are dropped.
 //
-// Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips, or four if a different server
-// appended the previous message.
+// One claim adds about 2,000 messages atomically, or fewer if they have long keywords. If a later claim fails, Append
+// removes the messages of the earlier ones, and returns their UIDs only if that fails too.
+//
+// Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: five round trips for each claim, and one more if a
+// different server appended the previous message.
 func (a *Account) Append(ctx context.Context, name string, list ...MessageToAppend) (info MailboxInfo, uids []UID,
 	err error) {
 	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) (err error) {
@@ -211,9 +213,29 @@ func (a *Account) Append(ctx context.Context, name string, list ...MessageToAppe
 		list := slices.Clone(list)
 		LimitKeywords(a.cachedKeywords(id), list)
 		uids, err = a.appendMessages(ctx, id, list, confirm)
+		if err != nil && a.revertAddition(ctx, id, uids, AddFlags) == nil {
+			uids = nil
+		}
 		return err
 	})
 	return info, uids, err
+}
+
+// revertAddition removes the messages that a failed call has added to a mailbox. op is as for removeMessages.
+func (a *Account) revertAddition(ctx context.Context, id MailboxID, uids []UID, op FlagOp) error {
+	if len(uids) == 0 {
+		return nil
+	}
+	var added UIDSet
+	for _, uid := range uids {
+		added = added.Add(uid)
+	}
+	m := a.mailboxByID(id)
+	if _, err := m.Sync(ctx); err != nil {
+		return err
+	}
+	_, err := m.removeMessages(ctx, added, op)
+	return err
 }
 
 // checkMailboxLimit returns ErrLimit if n more messages would exceed Config.MailboxMax. It skips reading the
@@ -276,6 +298,9 @@ func (a *Account) copyMessages(ctx context.Context, name string, list []Message)
 			return cmp.Or(confirm(ctx), err)
 		}
 		uids, err = a.appenderFor(id).addEntries(ctx, entriesOf(list), confirm)
+		if err != nil && a.revertAddition(ctx, id, uids, RemoveFlags) == nil {
+			uids = nil
+		}
 		return err
 	})
 	if err == nil {
@@ -379,7 +404,9 @@ func (a *Account) runMaintenance(ctx context.Context) error {
 		return err
 	}
 
+	_, formatErr := a.upgradeFormat(ctx)
 	_, err = a.readTree(ctx)
+	err = errors.Join(err, formatErr)
 	for _, m := range a.loadedMailboxes() {
 		err = errors.Join(err, m.evictIfIdle(ctx))
 	}

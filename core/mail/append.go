@@ -17,8 +17,11 @@ import (
 // entry, which names the blob and makes the message visible. Until then the claim is pending.
 
 const (
-	// claimBatchMax is the maximum number of messages in one UID claim.
-	claimBatchMax = 10_000
+	// claimBytesMax limits the record of a claim, which must fit into the 128 KiB of a conditional write.
+	// claimEntryBytes bounds the space that a message takes in it, apart from its flags: 35 bytes for the entry, and
+	// 11 for the old UID in a renumbering.
+	claimBytesMax   = 120 << 10
+	claimEntryBytes = 46
 	// claimWait is how long a reader waits for the messages of a pending UID claim that precedes a visible
 	// message. blobWait is how long a writer keeps its UIDs reserved while it waits for message uploads.
 	claimWait = 2 * time.Second
@@ -62,7 +65,8 @@ const (
 	forRenumbering                         // late messages of the same mailbox
 )
 
-// claimError is a failure to claim UIDs. Unlike a later failure, it proves that no entry was sent to the log.
+// claimError is a failure to claim UIDs or to keep them. Unlike any other failure, it proves that no entry will reach
+// the log.
 type claimError struct{ error }
 
 // Unwrap returns the cause.
@@ -142,7 +146,7 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 	if err == nil {
 		u.addUsage(size)
 	} else if errors.As(err, new(claimError)) {
-		// The remaining entries were never sent. After any other error an entry may still appear, so its blob
+		// The remaining entries can never appear. After any other error an entry may still appear, so its blob
 		// must stay.
 		u.discardUploads(entries[len(uids):])
 	}
@@ -176,7 +180,8 @@ func (a *appender) appendEntries(ctx context.Context, entries []messageEntry, is
 		return err
 	})
 
-	for part := range slices.Chunk(entries, claimBatchLimit(a.env)) {
+	for rest := entries; len(rest) > 0; rest = entries[len(uids):] {
+		part := rest[:countClaimable(a.env, rest)]
 		var first UID
 		if first, err = a.enqueueRequest(part, isCopy, ready).Get(ctx); errors.Is(err, errConflict) {
 			if _, err = ready.Get(ctx); err == nil {
@@ -224,11 +229,11 @@ func (a *appender) startWorker() {
 	}
 	a.runInBackground("append", func(ctx context.Context) error {
 		for err := a.loadHighestUID(ctx); ; err = nil {
-			batch, n := a.nextBatch()
+			batch := a.nextBatch()
 			if batch == nil {
 				return nil
 			} else if err == nil {
-				err = rt.Guard(a.env, "mail append", func() error { return a.commitBatch(ctx, batch, n) })
+				err = rt.Guard(a.env, "mail append", func() error { return a.commitBatch(ctx, batch) })
 			} else {
 				err = claimError{err}
 			}
@@ -239,32 +244,63 @@ func (a *appender) startWorker() {
 	})
 }
 
-// claimBatchLimit returns the maximum number of messages in one UID claim.
-func claimBatchLimit(env rt.Env) int {
-	return env.BatchLimit("mail: messages per claim", claimBatchMax)
+// countClaimable returns how many entries from the start of a list fit into one claim. The first always does.
+func countClaimable(env rt.Env, entries []messageEntry) int {
+	entries = entries[:min(len(entries), env.BatchLimit("mail: messages per claim", claimBytesMax/claimEntryBytes))]
+	size := 0
+	for i, e := range entries {
+		size += claimEntryBytes + len(e.Flags)
+		if size > claimBytesMax {
+			return max(i, 1)
+		}
+	}
+	return len(entries)
 }
 
-// nextBatch dequeues a batch of append requests and returns it with its total number of entries. If the queue
-// is empty, it returns nil and the worker must exit.
-func (a *appender) nextBatch() (batch []*appendRequest, n int) {
+// nextBatch dequeues the append requests for one claim. If the queue is empty, it returns nil and the worker must
+// exit.
+func (a *appender) nextBatch() (batch []*appendRequest) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	for len(a.waiting) > 0 && n+len(a.waiting[0].entries) <= claimBatchLimit(a.env) {
-		n += len(a.waiting[0].entries)
+	var entries []messageEntry
+	for len(a.waiting) > 0 {
+		entries = append(entries, a.waiting[0].entries...)
+		if batch != nil && countClaimable(a.env, entries) < len(entries) {
+			break
+		}
 		batch, a.waiting = append(batch, a.waiting[0]), a.waiting[1:]
 	}
 	a.running = batch != nil
 	if !a.running {
 		a.waiting = nil
 	}
-	return batch, n
+	return batch
 }
 
-// commitBatch claims n UIDs and writes the entries of the requests whose blobs are stored within blobWait.
-func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n int) error {
-	purpose := forUploads
-	if slices.ContainsFunc(batch, func(req *appendRequest) bool { return req.isCopy }) {
-		purpose = forCopies
+// commitBatch adds the messages of a batch to the mailbox. It starts again with new UIDs if its claim is aborted.
+func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest) error {
+	var attemptErr error
+	err := a.retryOnConflict(ctx, func(int) error {
+		unanswered := slices.DeleteFunc(slices.Clone(batch), func(req *appendRequest) bool { return req.done.Done() })
+		attemptErr = a.tryCommitBatch(ctx, unanswered)
+		return attemptErr
+	})
+	if errors.Is(attemptErr, errConflict) {
+		return claimError{err}
+	}
+	return err
+}
+
+// tryCommitBatch claims UIDs and writes the entries of the requests whose blobs are stored within blobWait.
+//
+// Errors: errConflict if the claim was aborted.
+func (a *appender) tryCommitBatch(ctx context.Context, batch []*appendRequest) error {
+	purpose, n := forUploads, 0
+	for _, req := range batch {
+		n += len(req.entries)
+		if req.isCopy {
+			purpose = forCopies
+		}
 	}
 	r, prev, err := a.claimUIDs(ctx, n, purpose)
 	if err != nil {
@@ -286,7 +322,9 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 		r.record.Entries = append(r.record.Entries, req.entries...)
 	}
 
-	if err := a.finishClaim(ctx, r, prev); err != nil {
+	if err := a.finishClaim(ctx, r, prev); errors.Is(err, errConflict) {
+		return a.confirmAborted(ctx, r.key)
+	} else if err != nil {
 		return err
 	}
 	a.lock.Lock()
@@ -312,10 +350,14 @@ func (a *appender) mailboxIfOpen() *Mailbox {
 }
 
 // finishClaim rewrites the log row of a pending UID reservation in its final state: committed with its
-// messages, or abandoned if it has none.
+// messages, or abandoned if it has none. Abandoning a claim has the same effect as an abort, so its owner needs no
+// condition for that.
+//
+// Errors: errConflict if the claim is abortable and has changed.
 func (a *appender) finishClaim(ctx context.Context, r *logRow, prev uint64) error {
 	r.Since = 0
 	if len(r.record.Entries) > 0 {
+		r.ifUnchanged = r.isAbortable()
 		a.assignStamp(r, prev)
 	}
 	for _, e := range r.record.Entries {
@@ -350,6 +392,11 @@ var errStaleHighestUID = fmt.Errorf("%w: the cached highest UID was stale", errC
 // Errors: errConflict, errStaleHighestUID, ErrLimit.
 func (a *appender) tryClaim(ctx context.Context, n int, skip uint64, purpose claimPurpose) (r *logRow, prev uint64,
 	err error) {
+	format, err := a.upgradeFormat(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+
 	a.lock.Lock()
 	first, fresh := uint64(a.highestUID)+1+skip, a.env.Now() < a.highestUIDExpiry
 	a.highestUID = UID(min(first+uint64(n)-1, math.MaxUint32))
@@ -359,7 +406,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64, purpose cla
 		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox", ErrLimit)
 	}
 	r = &logRow{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
-	r.purpose = purpose
+	r.purpose, r.Conditional = purpose, format >= formatConditional
 	r.key = claimKey(r.last, a.randomSuffix())
 	if purpose == forRenumbering {
 		r.key += renumberingSuffix

@@ -120,6 +120,8 @@ func (b *bucketClient) readImmutable(ctx context.Context, searches []client.Sear
 	return values, nil
 }
 
+func isTombstone(v client.Value) bool { return v == nil }
+
 // firstLiveValue returns the first value in items that is not a tombstone, or nil if there is none.
 func firstLiveValue(items ...client.Item) []byte {
 	for _, item := range items {

@@ -200,7 +200,7 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 
 	u := s.userByBucket(DirectoryBucket + "-" + hex.EncodeToString(s.env.Secret(8)))
 	p := &profile{
-		Format:  formatInitial,
+		Format:  s.clusterFormat(),
 		Address: name,
 		Quota:   quota,
 		Created: s.env.Wall().Unix(),

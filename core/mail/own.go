@@ -66,7 +66,7 @@ func (s *Store) InitAccount(ctx context.Context, address, password string) (reco
 	}
 
 	u := s.userByBucket(s.config.Bucket)
-	p := &profile{Format: formatInitial, Address: name, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
+	p := &profile{Format: s.clusterFormat(), Address: name, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
 	if recovery, err = u.generateRootKey(ctx, p, password, nil); err != nil {
 		return "", err
 	}

@@ -134,16 +134,7 @@ func (a *Account) confirmCopies(ctx context.Context, sources []MailboxID, list [
 	if !purged {
 		return nil
 	}
-
-	var copies UIDSet
-	for _, uid := range uids {
-		copies = copies.Add(uid)
-	}
-	m := a.mailboxByID(to)
-	if _, err = m.Sync(ctx); err == nil {
-		_, err = m.removeMessages(ctx, copies, RemoveFlags)
-	}
-	return errors.Join(errPurged, err)
+	return errors.Join(errPurged, a.revertAddition(ctx, to, uids, RemoveFlags))
 }
 
 // isAnyPurged reports whether a purge may delete the blob of any message in list. The caller has just written

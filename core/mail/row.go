@@ -38,7 +38,7 @@ func claimKey(last UID, random string) string {
 
 // logRow is one K2V item in a mailbox's operation log. Each row has a single writer. A change is written
 // once. A UID claim is written twice: first as pending, and then as either committed with entries or
-// abandoned. The only exception is the claim of a renumbering, which any server may abandon.
+// abandoned. The only exception is that any server may abort a pending claim whose commit is conditional.
 type logRow struct {
 	// First is the first UID of a claim. The last UID is part of the sort key.
 	First UID `cbor:"1,keyasint,omitempty"`
@@ -51,6 +51,9 @@ type logRow struct {
 	Prev   uint64 `cbor:"4,keyasint,omitempty"`
 	Bytes  int64  `cbor:"5,keyasint,omitempty"` // total size of the entries, for the quota
 	Sealed []byte `cbor:"6,keyasint,omitempty"` // the encrypted logRecord
+	// Conditional is set in every claim from format 2 on. Servers that know only format 1 would skip such a claim
+	// without aborting it. The field stops them, because they cannot decode it.
+	Conditional bool `cbor:"7,keyasint,omitempty"`
 
 	// purpose is set in the claims that this server makes.
 	purpose claimPurpose
@@ -120,7 +123,10 @@ type checkpointPointer struct {
 func (r *logRow) isClaim() bool   { return strings.HasPrefix(r.key, claimPrefix) }
 func (r *logRow) isPending() bool { return r.Since != 0 }
 
-func (r *logRow) isRenumbering() bool { return strings.HasSuffix(r.key, renumberingSuffix) }
+// isAbortable reports whether the claim's owner commits it only by a conditional write.
+func (r *logRow) isAbortable() bool {
+	return r.Conditional || strings.HasSuffix(r.key, renumberingSuffix)
+}
 
 // associatedData returns the associated data for the row's encrypted record. It authenticates the row's key,
 // first UID and timestamps.

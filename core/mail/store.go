@@ -63,9 +63,10 @@ type server struct {
 
 	// lock guards the fields below, and the fields of users, accounts and mailboxes that are documented as
 	// guarded by it.
-	lock        rt.Locker
-	users       map[string]*user // keyed by bucket name
-	cachedBytes int              // size of the cached summaries of all accounts
+	lock         rt.Locker
+	users        map[string]*user // keyed by bucket name
+	cachedBytes  int              // size of the cached summaries of all accounts
+	featureLevel int              // the highest that the cluster has reported
 }
 
 // New returns a Store. It makes no requests.
@@ -84,6 +85,7 @@ func New(env rt.Env, c Config) *Store {
 		lock:   env.NewLock(),
 		users:  map[string]*user{},
 	}
+	s.config.K2V.HTTP = levelObserver{s, c.K2V.HTTP}
 	s.directory = &directory{server: s, addresses: map[string]cachedAddress{}}
 	return &Store{s}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -139,8 +138,7 @@ func (m *Mailbox) showsDeletion(item client.Item) bool {
 		return true
 	}
 	cached := m.rows[item.SortKey]
-	hasTombstone := slices.ContainsFunc(item.Values, func(v client.Value) bool { return v == nil })
-	if !hasTombstone || cached == nil || cached.Stamp == 0 {
+	if !slices.ContainsFunc(item.Values, isTombstone) || cached == nil || cached.Stamp == 0 {
 		return false
 	}
 	r, err := decodeRow(item)
@@ -211,7 +209,7 @@ func (m *Mailbox) updateView(ctx context.Context) error {
 	return m.retryOnConflict(ctx, func(int) error { return m.tryUpdateView(ctx) })
 }
 
-// tryUpdateView is one attempt of updateView. It returns errConflict if a renumbering has met a competing one.
+// tryUpdateView is one attempt of updateView. It returns errConflict if it has lost the race for a claim.
 func (m *Mailbox) tryUpdateView(ctx context.Context) error {
 	for range 100 {
 		if err := m.readUntilConsistent(ctx); err != nil {
@@ -227,17 +225,15 @@ func (m *Mailbox) tryUpdateView(ctx context.Context) error {
 	return errors.New("too many concurrent changes to the mailbox on other servers; try again later")
 }
 
-// repairOrPublish takes one step towards a view of the log: it waits for a pending UID claim, records missing
-// UIDs or rows, or gives delayed messages a new MODSEQ or UID. If none of these is needed, it publishes the
-// view.
+// repairOrPublish takes one step towards a view of the log: it records missing UIDs or rows, or gives delayed
+// messages a new MODSEQ or UID. If none of these is needed, it publishes the view.
 func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
-	if gaps, missing := t.unrecordedUIDGaps(m.base), t.lowestMissingStamp(m.base); len(gaps) > 0 || missing != 0 {
-		if m.hasPendingClaim(gaps) {
-			return m.pollLogOnce(ctx, time.Second)
-		}
-		m.env.Sometimes("mail UIDs skipped", len(gaps) > 0)
-		m.env.Sometimes("mail stamp missing", missing != 0)
-		return m.logChange(ctx, logRecord{Skipped: gaps, Missing: missing})
+	if gaps := t.unrecordedUIDGaps(m.base); len(gaps) > 0 {
+		return m.skipUIDs(ctx, gaps)
+	}
+	if missing := t.lowestMissingStamp(m.base); missing != 0 {
+		m.env.Sometimes("mail stamp missing", true)
+		return m.logChange(ctx, logRecord{Missing: missing})
 	}
 
 	v := m.replayTail(t)
@@ -248,7 +244,7 @@ func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
 
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
-		return m.renumberLateMessages(ctx, m.countRenumberable(late))
+		return m.renumberLateMessages(ctx, countClaimable(m.env, entriesOf(late)))
 	}
 
 	m.lastReplay = replayResult{m.base, t, v}
@@ -287,18 +283,6 @@ func (m *Mailbox) publishOwnAppend(ctx context.Context) {
 		m.rows[r.key], m.published = r, false
 		_ = m.updateView(ctx) // a persistent error surfaces on the next read
 	}
-}
-
-// hasPendingClaim reports whether a UID reservation that starts or ends in uids still awaits its messages,
-// and was first read less than claimWait ago.
-func (m *Mailbox) hasPendingClaim(uids UIDSet) bool {
-	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
-		r := m.rows[key]
-		if r.isPending() && m.env.Now()-r.readAt < claimWait && (uids.Has(r.First) || uids.Has(r.last)) {
-			return true
-		}
-	}
-	return false
 }
 
 // logChange appends a change to the log, with a timestamp above all rows that this server has seen.

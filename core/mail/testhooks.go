@@ -28,6 +28,12 @@ func RaiseFormatForTest(ctx context.Context, a *Account) error {
 	return a.updateProfile(ctx, func(p *profile) error { p.Format = formatMax + 1; return nil })
 }
 
+// FormatForTest returns the stored format of the account in a bucket.
+func FormatForTest(ctx context.Context, s *Store, bucket string) (int, error) {
+	p, _, err := s.newBucket(bucket).readStoredProfile(ctx)
+	return int(p.Format), err
+}
+
 // CheckpointedRowsForTest returns the number of rows that the loaded checkpoint lists.
 func CheckpointedRowsForTest(m *Mailbox) int { return len(m.base.Folded) }
 

@@ -21,6 +21,20 @@ const (
 // through a proxy that repeats requests.
 const mailAccessStream = 12
 
+// mailFormatStream is the random stream that decides the format of the account.
+const mailFormatStream = 13
+
+// drawMailFormat gives half of the plans format 2, a quarter format 1, and the others an upgrade during the faults.
+// A format other than 0 replaces that choice.
+func (c *Config) drawMailFormat(r *rand.Rand, format int, span time.Duration) {
+	const upgrade = -1
+	format = cmp.Or(format, []int{1, upgrade, 2, 2}[r.IntN(4)])
+	c.MailFormat2 = format != 1
+	if format == upgrade {
+		c.MailUpgradeAt = span/8 + time.Duration(r.Int64N(int64(span/2)))
+	}
+}
+
 // drawMail draws a plan with three zones, a mail server on every node, and mail clients.
 func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	c, span := &p.Config, cmp.Or(o.Span, mailSpan)
@@ -40,6 +54,7 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	if access.IntN(3) == 0 {
 		c.Nodes, c.Gateways = append(c.Nodes, "b2"), []string{"b2"}
 	}
+	c.drawMailFormat(stream(mailFormatStream), o.MailFormat, span)
 	c.Buggify = r.IntN(3) > 0
 	c.NoSync = false
 	c.PauseAntiEntropy = o.PauseAntiEntropy
@@ -67,6 +82,8 @@ func (sim *simulation) runMail() error {
 		Repeats:     sim.plan.Config.MailRepeats,
 		History:     sim.Mail,
 		SlowCommits: sim.plan.Config.MailSlowCommits,
+		Format2:     sim.plan.Config.MailFormat2,
+		UpgradeAt:   sim.plan.Config.MailUpgradeAt,
 	})
 	if err != nil {
 		return fmt.Errorf("add the user: %w", err)

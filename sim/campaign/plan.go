@@ -153,6 +153,9 @@ type Config struct {
 	MailRepeats int `json:"mailrepeats,omitempty"`
 	// MailSlowCommits is set in mail plans with congestion; see messages.Config.SlowCommits.
 	MailSlowCommits bool `json:"mailslowcommits,omitempty"`
+	// MailFormat2 and MailUpgradeAt say whether and when the account reaches mail format 2; see messages.Config.
+	MailFormat2   bool          `json:"mailformat2,omitempty"`
+	MailUpgradeAt time.Duration `json:"mailupgradeat,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
 	// operations and a first verification are sent to the other nodes.
 	Victims []string `json:"victims,omitempty"`

@@ -91,6 +91,8 @@ type Options struct {
 	Versions bool
 	Locks    bool // like Versions, with object lock
 	Mail     bool // only mail servers and their clients
+	// MailFormat, if not 0, is the format of the account in every mail seed.
+	MailFormat int
 	// Clocks makes clocks wrong by years in every seed, not just some. It also applies to focused plans.
 	Clocks bool
 	// Background adds a webhook and a bucket with lifecycle rules; by default only some seeds have them.

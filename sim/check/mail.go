@@ -53,6 +53,7 @@ func Mail(h *MailHistory) []Violation {
 	j.checkNoMessageLost()
 	j.checkMailboxesExist()
 	j.checkFiling()
+	j.checkUIDsPermanent()
 	for i, op := range j.ops {
 		if op.Kind == MailView {
 			j.checkNoUnexpectedMessages(i)

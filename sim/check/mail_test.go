@@ -14,7 +14,7 @@ import (
 //	+seen, -seen    a flag that is set or cleared
 //	?               no acknowledgement
 //	overlaps        it is called before the previous operation returns
-//	stale, final, if, session, slow
+//	stale, final, if, session, slow, format1
 //	next/4, validity/2, box/2, modseq/5, topic/club, to/B
 //
 // The mailboxes INBOX, Junk and Archive are written in full, and a delivery that rules file has the mailbox "-".
@@ -66,6 +66,8 @@ func (op *MailOp) readWord(word string) (err error) {
 		op.To = value
 	case word == "slow":
 		op.Duration = mailOnTime
+	case word == "format1":
+		op.Format1 = true
 	case word == "?":
 		op.Return = Never
 	case word == "overlaps":
@@ -104,7 +106,6 @@ func TestMail(t *testing.T) {
 		{want: MailLost, story: "add A 1=7; view A; view A 1=7 final"},
 		{want: "", story: "add A 1=7; view A stale; view A 1=7 final"},
 		{want: "", story: "add A 1=7; view A overlaps; view A 1=7 final"},
-		{want: "", story: "add A 1=7; view A 5=7 final"}, // filed again
 		{want: "", story: "add A 1=7; expunge A 1=7 ?; view A final"},
 		{want: MailLost, story: "add A 1=7; add A 2=7; expunge A 1=7; expunge A 1=7; view A final"},
 		{want: "", story: "add A 1=7; move A 1=7 ?; add B 0=7 ?; view A final; view B 1=7 final"},
@@ -123,7 +124,7 @@ func TestMail(t *testing.T) {
 		{want: "", story: "add A 1=7; expunge A 1=7; view A 1=7 stale; view A final"},
 
 		{want: MailDuplicated, story: "add A 1=7; view A 1=7 2=7 final"},
-		{want: MailDuplicated, story: "add A 1=7; view A 1=7; view A 2=7 3=7 stale final"},
+		{want: MailDuplicated, story: "add A 1=7 format1; view A 1=7; view A 2=7 3=7 stale final"},
 		{want: MailDuplicated, story: "add A 1=7; view A 1=7 final; view B 1=7 final"},
 		{want: "", story: "add A 1=7; add A 2=7; view A 1=7 2=7 final"},
 		{want: MailDuplicated, story: "add A 1=7; view A 1=7 2=7; add A 0=7; view A 1=7 2=7 final"},
@@ -134,16 +135,25 @@ func TestMail(t *testing.T) {
 		{want: "", story: "add A 1=7; add A 2=7; expunge A 1=7; expunge A 1=7; view A 2=7 final"},
 		{want: MailDuplicated, story: "add A 1=7; restore -; expunge A 1=7; view A 2=7 final"},
 		{want: MailDuplicated, story: "add A 1=7; expunge A 1=7; restore -; view A 2=7 3=7 final"},
-		{want: MailDuplicated, story: "add A 1=7 slow; view A 2=7 3=7 final"},
+		{want: MailDuplicated, story: "add A 1=7 slow format1; view A 2=7 3=7 final"},
 		{want: MailDuplicated, story: "add A 0=7 ?; view A 2=7 3=7 final"},
-		{want: "", story: "add A 1=7 slow; expunge A 1=7; view A 2=7 final"},                 // late
-		{want: "", story: "add A 1=7; view A next/3 stale; expunge A 1=7; view A 3=7 final"}, // late
+		{want: MailDuplicated, story: "add A 1=7 slow; expunge A 1=7; view A 2=7 final"},
+		{want: "", story: "add A 1=7 slow format1; expunge A 1=7; view A 2=7 final"},
+		{want: "", story: "add A 1=7 format1; view A next/3 stale; expunge A 1=7; view A 3=7 final"},
+		{want: MailDuplicated, story: "add A 1=7 format1; expunge A 1=7; view A 2=7 final"},
+
+		{want: MailRenumbered, story: "add A 1=7; view A 5=7 final"},
+		{want: "", story: "add A 1=7 format1; view A 5=7 final"},
+		{want: MailRenumbered, story: "add B 1=7 format1; add A 1=7; view A 5=7 final; view B 1=7 final"},
+		{want: MailRenumbered, story: "add A 0=7 ?; view A next/3; view A 1=7 next/3 final"},
+		{want: MailRenumbered, story: "add A 0=7 ?; view A 1=7; view A next/2 final"},
+		{want: "", story: "add A 0=7 0=8 ?; view A 1=7; view A next/2 final"}, // reverted
 
 		{want: MailUIDReused, story: "add A 1=7 ?; add A 0=8 ?; view A 1=8 final"},
 		{want: "", story: "add A 1=7; add B 1=8; view A 1=7 final; view B 1=8 final"},
 
-		{want: MailBelowUIDNext, story: "view A next/5; add A 4=7; view A 4=7 final"},
-		{want: "", story: "view A next/5; add A 4=7 overlaps; view A 4=7 final"},
+		{want: MailBelowUIDNext, story: "view A next/5; add A 4=7 format1; view A 4=7 final"},
+		{want: "", story: "view A next/5; add A 4=7 overlaps format1; view A 4=7 final"},
 		{want: MailBelowUIDNext, story: "add A 4=7; view A 4=7 next/4 final"},
 		{want: MailBelowUIDNext, story: "view A modseq/5 session; view A modseq/4 session final"},
 		{want: MailBelowUIDNext, story: "add A 1=7; view A 1=7 final; cache A final"},
@@ -152,7 +162,7 @@ func TestMail(t *testing.T) {
 		{want: "", story: "view A; delete A; view A box/2 validity/2 final"},
 		{want: MailValidity, story: "view A; delete A; view A box/2 final"},
 
-		{want: MailDiffers, story: "add A 0=7 ?; view A 1=7 final; view A next/2 final"},
+		{want: MailDiffers, story: "add A 0=7 ? format1; view A 1=7 final; view A next/2 final"},
 		{want: MailDiffers, story: "view A modseq/5 final; view A modseq/6 final"},
 		{want: MailStale, story: "add A 1=7:seen; view A 1=7:seen final; cache A 1=7 final"},
 		{want: MailStale, story: "add A 1=7; expunge A 1=7; view A final; cache A 1=7 final"},

@@ -33,9 +33,9 @@ func (c *mailChecker) checkCopies(i int) {
 			continue
 		}
 
-		// The removal of a late message is lost if it races with the renumbering; see "Known limits" in
+		// In format 1, the removal of a late message is lost if it races with the renumbering; see "Renumbering" in
 		// core/mail/DESIGN.md. That never explains more copies than were added.
-		mayBeLate := delayed || c.wasSkipped(view.Box, m.Text)
+		mayBeLate := c.hasFormat1Claim(view.Box, m.Text) && (delayed || c.wasSkipped(view.Box, m.Text))
 		if got > added || !mayBeLate {
 			c.addViolation(MailDuplicated, i, "%s shows text %d %d times, after %d additions and %d removals",
 				view.Who, m.Text, got, added, removed)

@@ -53,6 +53,8 @@ type MailOp struct {
 	// Fresh is set if the server synchronized after Call, and so had seen every operation acknowledged before
 	// it.
 	Fresh bool
+	// Format1 is set if the operation may have claimed UIDs in mail format 1, so that its messages can be late.
+	Format1 bool
 	// Final marks a view or cache taken at the end of the run, after an idle period.
 	Final bool
 	// Session identifies the client's selection of the mailbox in which a view was returned; 0 if there is
@@ -76,6 +78,9 @@ func (op *MailOp) String() string {
 		fmt.Fprint(&b, op.Return)
 	}
 	fmt.Fprintf(&b, "] %s: %s %s", op.Who, op.Kind, op.Name)
+	if op.Kind == MailAdd && op.Format1 {
+		b.WriteString(" format 1")
+	}
 	if op.Topic != "" {
 		fmt.Fprintf(&b, " topic %s", op.Topic)
 	}

@@ -62,7 +62,7 @@ func (s *scene) beside(lead time.Duration, f func() error) (wait func()) {
 func TestLateMessageGetsNewUID(t *testing.T) {
 	for _, checkpoint := range []bool{false, true} {
 		t.Run(map[bool]string{false: "rows", true: "checkpoint"}[checkpoint], func(t *testing.T) {
-			play(t, func(s *scene) {
+			playInFormat1(t, func(s *scene) {
 				slow, resume := s.paused(0, "m", 2)
 				delivered := s.beside(time.Second, func() error { return s.deliver(slow, "slow") })
 				check(s.deliver(s.Stores[1], "fast"))

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"granary/core/cluster/membership"
 	"granary/core/mail"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -54,10 +55,18 @@ func play(t *testing.T, story func(*scene), mutants ...string) {
 	playIn(t, world.ThreeZoneOptions(1, roundTrip), story, mutants...)
 }
 
+// playInFormat1 is like play, but in a cluster whose upgrade is unfinished, so that the account has format 1.
+func playInFormat1(t *testing.T, story func(*scene), mutants ...string) {
+	t.Helper()
+	o := world.ThreeZoneOptions(1, roundTrip)
+	o.FeatureLevel = membership.Level7
+	playIn(t, o, story, mutants...)
+}
+
 // playIn is like play, but for a cluster with the given options.
 func playIn(t *testing.T, o world.Options, story func(*scene), mutants ...string) {
 	t.Helper()
-	testtier.SkipSlow(t, "TestChangesVisibleAcrossZones", "TestLateMessageGetsNewUID")
+	testtier.SkipSlow(t, "TestChangesVisibleAcrossZones", "TestChangeToSlowDeliveryIsKept")
 	t.Parallel()
 	for _, mutant := range sched.MutantsToTest(mutants...) {
 		if mutant == "" {
@@ -240,12 +249,13 @@ func TestRoundTrips(t *testing.T) {
 			second(a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages.Slice()))
 		}
 		list := must(inbox.Sync(s.ctx)).Messages.Slice()
-		expectRoundTrips("append, and see it", 3, func() {
+		expectRoundTrips("append, and see it", 5, func() {
 			uid := s.add(a, mail.Inbox, "more")[0]
 			_, shown := inbox.View().Messages.Find(uid)
 			s.want("shown", shown, true)
 		})
-		expectRoundTrips("copy 10,000", 4, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
+		expectRoundTrips("copy 2,000", 6, func() { second(a.Copy(s.ctx, mail.Inbox, list[:2000])) })
+		expectRoundTrips("copy 10,000 in four claims", 21, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
 		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags} {
 			expectRoundTrips("store", 1, func() { must(inbox.StoreFlags(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
 		}
@@ -270,6 +280,6 @@ func TestRoundTrips(t *testing.T) {
 		must(a.CreateMailbox(s.ctx, "new/child", ""))
 		expectRoundTrips("list with the status of new mailboxes", 2, expectMailboxCount(8))
 		r := must(s.Stores[0].Recipient(s.ctx, world.MailAddress))
-		expectRoundTrips("deliver", 3, func() { check(r.Deliver(s.ctx, []byte("new"))) })
+		expectRoundTrips("deliver", 5, func() { check(r.Deliver(s.ctx, []byte("new"))) })
 	})
 }

@@ -3,7 +3,6 @@ package integration
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +55,7 @@ func TestSlowRenumbering(t *testing.T) {
 		{name: "expunged and checkpointed", checkpoint: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			play(t, func(s *scene) {
+			playInFormat1(t, func(s *scene) {
 				s.appendLate(slowMessage)
 				first, resumeCommit := s.paused(0, "m", 2)
 				opened := s.openBeside(first)
@@ -81,7 +80,7 @@ func TestSlowRenumbering(t *testing.T) {
 
 // A slow renumbering commits just before another server aborts it. The commit must stand, and not be repeated.
 func TestRenumberingOvertakesItsAbort(t *testing.T) {
-	play(t, func(s *scene) {
+	playInFormat1(t, func(s *scene) {
 		s.appendLate(slowMessage)
 		first, resumeCommit := s.paused(0, "m", 2)
 		firstOpened := s.openBeside(first)
@@ -99,7 +98,7 @@ func TestRenumberingOvertakesItsAbort(t *testing.T) {
 // A server fails between the claim and the commit of a renumbering, and a proxy then repeats the claim after the
 // server has cached it. The mailbox must open at the next attempt.
 func TestFailedRenumberingIsRepeated(t *testing.T) {
-	play(t, func(s *scene) {
+	playInFormat1(t, func(s *scene) {
 		s.appendLate(slowMessage)
 		var writes []rowWrite
 		server := s.observeRows(0, "m", func(w rowWrite) bool {
@@ -114,9 +113,9 @@ func TestFailedRenumberingIsRepeated(t *testing.T) {
 	})
 }
 
-// The claim of a delivery may be committed at any time and without a condition, so no renumbering may abort it.
+// In format 1, the claim of a delivery may be committed without a condition, so no renumbering may abort it.
 func TestRenumberingSparesSlowDelivery(t *testing.T) {
-	play(t, func(s *scene) {
+	playInFormat1(t, func(s *scene) {
 		s.appendLate(slowMessage)
 		sender, resume := s.paused(0, "m", 2)
 		delivered := s.beside(time.Second, func() error { return s.deliver(sender, "pending") })
@@ -137,13 +136,21 @@ func TestRenumberingSparesSlowDelivery(t *testing.T) {
 
 // Late messages whose entries may exceed the size of a conditional write are renumbered in several steps.
 func TestLargeRenumbering(t *testing.T) {
-	play(t, func(s *scene) {
-		var keywords []string
-		for i := range 250 {
-			keywords = append(keywords, fmt.Sprintf("%0100d", i))
+	playInFormat1(t, func(s *scene) {
+		var steps []func()
+		for range 2 {
+			slow, resume := s.paused(0, "m", 2)
+			a := must(slow.Login(s.ctx, world.MailAddress, world.MailPassword))
+			steps = append(steps, resume, s.beside(2*time.Second, func() error {
+				_, _, err := a.Append(s.ctx, mail.Inbox, withLongKeywords(3)...)
+				return err
+			}))
 		}
-		large := mail.MessageToAppend{Bytes: []byte("slow"), Flags: mail.FlagsOf(keywords...)}
-		s.appendLate(slices.Repeat([]mail.MessageToAppend{large}, 6)...)
+		check(s.deliver(s.Stores[1], "fast"))
+		s.wantCopies("slow", 0)
+		for _, step := range steps {
+			step()
+		}
 
 		// These keywords compress well, so the store would accept them all at once.
 		var writes []rowWrite

@@ -162,6 +162,7 @@ func (s *session) newOp(kind check.MailKind, box mail.MailboxInfo) check.MailOp 
 		Name:     box.Name,
 		Box:      uint64(box.ID),
 		Validity: box.UIDValidity,
+		Format1:  !s.server.hasFormat2,
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/api/k2v"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
 )
@@ -64,12 +65,11 @@ func (l faultyLink) drawFault(r *http.Request) (requestFault, time.Duration) {
 	}
 	// Renumberings are rare, so half of their commits and aborts get a fault.
 	isClaim := strings.Contains(r.URL.Path, "/box/") && strings.HasPrefix(r.URL.Query().Get("sort_key"), "m")
-	endsRenumbering := isClaim && r.Header.Get("If-Match") != ""
-	if endsRenumbering && rate > 0 {
+	endsClaim := isClaim && (r.Header.Get("If-Match") != "" || r.Header.Get(k2v.CausalityTokenHeader) != "")
+	if endsClaim && strings.HasSuffix(r.URL.Query().Get("sort_key"), "r") && rate > 0 {
 		rate = 500
 	}
 
-	endsClaim := endsRenumbering || (isClaim && r.Header.Get("X-Garage-Causality-Token") != "")
 	if endsClaim && l.run.SlowCommits && !l.run.healed && random.IntN(3) == 0 {
 		return delayRequest, delayMax/2 + time.Duration(random.Int64N(int64(delayMax)))
 	}
@@ -158,6 +158,11 @@ func (l faultyLink) Do(r *http.Request) (*http.Response, error) {
 	}
 	if err = cmp.Or(err, l.from.ctx.Err()); err != nil {
 		return nil, err
+	}
+	if !l.run.isUpgraded(l.from.node) {
+		answer.Header.Del(k2v.FeatureLevelHeader)
+	} else if answer.Header.Get(k2v.FeatureLevelHeader) != "" {
+		l.from.hasFormat2 = true
 	}
 	return answer, nil
 }

@@ -24,8 +24,12 @@ type Config struct {
 	Faults  int // per mille of the servers' reads that are delayed, lost or crash the server; higher for writes
 	Repeats int // per mille of the servers' requests that a proxy sends a second time
 	History *check.MailHistory
-	// SlowCommits delays a third of the writes that end a UID claim, so that many messages are late.
+	// SlowCommits delays a third of the writes that end a UID claim, so that many claims stall.
 	SlowCommits bool
+	// Format2 lets the account reach mail format 2, at about the time UpgradeAt after the start. Until then, the
+	// servers do not learn the cluster's feature level.
+	Format2   bool
+	UpgradeAt time.Duration
 }
 
 // Workload is a running mail workload. Call RunDay for each of its Days, and Verify once all faults are
@@ -38,6 +42,7 @@ type Workload struct {
 	clients    []*client
 	views      []recordedView // in the order of the history
 	household  household
+	startedAt  time.Duration
 	lastDay    int
 	healed     bool // disables request faults
 	violations []check.Violation
@@ -61,6 +66,7 @@ const (
 // Start creates the mail user and returns the workload, ready for RunDay.
 func Start(c Config) (r *Workload, err error) {
 	r = &Workload{Config: c, servers: make([]*server, len(c.World.Machines)), healed: true}
+	r.startedAt = c.World.Sched.Now()
 	r.holdRepeats, r.flushRepeats = c.World.Env.WithCancel(c.World.Env.Background())
 	for _, s := range c.Steps {
 		for len(r.clients) <= s.Client {

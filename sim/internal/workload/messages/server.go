@@ -16,6 +16,15 @@ type server struct {
 	env   *sched.Env
 	ctx   context.Context // cancelled when the server dies
 	crash func()
+	node  int
+	// hasFormat2 is set once all further claims of the server must have format 2.
+	hasFormat2 bool
+}
+
+// isUpgraded reports whether a node's mail server may learn the cluster's feature level. The servers do so one after
+// another, so that claims of both formats meet.
+func (w *Workload) isUpgraded(node int) bool {
+	return w.Format2 && w.World.Sched.Now()-w.startedAt >= w.UpgradeAt+w.UpgradeAt*time.Duration(node)/2
 }
 
 // serverAt returns a node's mail server, starting it if necessary, or nil if the node is down.
@@ -33,7 +42,7 @@ func (w *Workload) serverAt(node int) *server {
 // startServer starts a mail server with empty caches on a node. It expires deleted mail as if the date were
 // later by ahead.
 func (w *Workload) startServer(node int, ahead time.Duration) *server {
-	s := &server{env: w.World.Machines[node].Env}
+	s := &server{env: w.World.Machines[node].Env, node: node, hasFormat2: w.isUpgraded(node)}
 	s.ctx, s.crash = s.env.WithCancel(s.env.Background())
 	c := w.World.MailConfig(s.env, node, w.key)
 	proxy := w.World.MailConfig(w.World.Env, node, w.key)
