@@ -102,6 +102,7 @@ var scenarios = []struct {
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},
 	{"mailown", runOwnMailScenario},
+	{"mailupgrade", runMailUpgradeScenario},
 	{"rollback", runRollbackScenario}, // late, so that the build cache has the release from "upgrade"
 	{"cipher", runCipherScenario},
 }

@@ -65,10 +65,7 @@ func runOwnMailScenario(ctx context.Context, s *testEnv) {
 	}) && s.runStep("no file of any node holds a password, a private key or plain text", func() error {
 		return errors.Join(m.Stop(ctx), m.searchNodes())
 	})
-	if m.server != nil && m.server.Process != nil {
-		_ = m.server.Process.Kill()
-		_ = m.server.Wait()
-	}
+	m.stopServer()
 	if m.Cluster != nil {
 		m.Close()
 	}
@@ -113,22 +110,25 @@ func (m *ownMachine) createAccount(ctx context.Context) error {
 	return errors.Join(err, m.derivePrivateKeys(ctx))
 }
 
+// readProfile returns the fields of the account's profile, by number.
+func (m *ownMachine) readProfile(ctx context.Context) (profile map[int]any, _ error) {
+	item, err := m.items.Read(ctx, "account", "user")
+	if err != nil {
+		return nil, err
+	}
+	const profileKind = 0x91
+	_, payload, err := codec.Open(item.Values[0], profileKind)
+	err = errors.Join(err, codec.Unmarshal(payload, &profile))
+	return profile, err
+}
+
 // derivePrivateKeys adds the key of the password, the root key and the seed of the key pair to the secrets.
 func (m *ownMachine) derivePrivateKeys(ctx context.Context) error {
-	item, err := m.items.Read(ctx, "account", "user")
+	profile, err := m.readProfile(ctx)
 	if err != nil {
 		return err
 	}
-	const (
-		profileKind    = 0x91
-		saltField      = 5
-		passwordsField = 6
-	)
-	_, payload, err := codec.Open(item.Values[0], profileKind)
-	var profile map[int]any
-	if err := errors.Join(err, codec.Unmarshal(payload, &profile)); err != nil {
-		return err
-	}
+	const saltField, passwordsField = 5, 6
 	salt, _ := profile[saltField].([]byte)
 	passwords, _ := profile[passwordsField].(map[any]any)
 	sealed, _ := passwords["main"].([]byte)
@@ -147,7 +147,8 @@ func (m *ownMachine) derivePrivateKeys(ctx context.Context) error {
 	return err
 }
 
-func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
+// startServer runs granary mail serve.
+func (m *ownMachine) startServer(ctx context.Context) (err error) {
 	if m.listen, err = loopback.Reserve(3); err != nil {
 		return err
 	}
@@ -167,11 +168,25 @@ func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
 	if _, err := out.Read(make([]byte, 1024)); err != nil { // it prints its addresses once it listens
 		return fmt.Errorf("mail serve has ended: %w; see %s", err, log.Name())
 	}
+	return nil
+}
+
+func (m *ownMachine) stopServer() {
+	if m.server != nil && m.server.Process != nil {
+		_ = m.server.Process.Kill()
+		_ = m.server.Wait()
+	}
+}
+
+func (m *ownMachine) exchangeMail(ctx context.Context) error {
+	if err := m.startServer(ctx); err != nil {
+		return err
+	}
 	password := string(m.secrets["password"])
 	received := "Subject: " + m.newSecret("subject") + "\r\n\r\n" + m.newSecret("received text")
 	sent := "From: " + mailUser + "\r\n\r\n" + m.newSecret("sent text")
 	login := "AUTH PLAIN " + base64.StdEncoding.EncodeToString([]byte("\x00"+mailUser+"\x00"+password))
-	err = errors.Join(deliverText(m.lmtp[1], received), sendText(m.listen[1], sent, "EHLO e2e", login))
+	err := errors.Join(deliverText(m.lmtp[1], received), sendText(m.listen[1], sent, "EHLO e2e", login))
 	return errors.Join(err, withIMAP(m.listen[0], password, func(c *imapclient.Client) error {
 		got, _, err := fetchMailbox(c, "INBOX")
 		if err == nil && (len(got) != 2 || !strings.Contains(got[0], received) ||
