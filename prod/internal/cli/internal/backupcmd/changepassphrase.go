@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/system/durable"
 )
 
-// formerVariable keeps the previous passphrase in the job's settings. Its owner may not know it, and the other disks of
-// a rotation still need it. Only changePassphraseCmd reads it.
+// formerVariable keeps each previous passphrase in the job's settings. Its owner may not know it, and the other disks of
+// a rotation still need it. Only changePassphraseCmd opens a backup with it.
 const formerVariable = "FORMER_PASSPHRASE"
 
 type checkPassphraseCmd struct {
@@ -81,17 +82,13 @@ func (c changePassphraseCmd) Run(a *app.App) error {
 	if err := cmp.Or(err, checkPassphraseLength(word)); err != nil {
 		return err
 	}
-	job := c.findJobEnv()
-	updateJob, err := prepareJobUpdate(job, word)
+	updateJob, former, err := prepareJobUpdate(c.findJobEnv(), word)
 	if err != nil {
 		return err
 	}
 
 	// The new passphrase opens the backup if an earlier attempt was interrupted.
-	c.secrets.passphrase.Readings = append(old.Readings, word)
-	if former := job[formerVariable]; former != "" {
-		c.secrets.passphrase.Readings = append(c.secrets.passphrase.Readings, former)
-	}
+	c.secrets.passphrase.Readings = slices.Concat(old.Readings, []string{word}, former)
 	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
 		err := repo.ChangePassphrase(a.Ctx, word)
 		if err == nil && updateJob != nil {
@@ -112,22 +109,25 @@ func (c changePassphraseCmd) Run(a *app.App) error {
 	})
 }
 
-// prepareJobUpdate returns a function that gives the job a new passphrase, or nil if its settings have none.
-func prepareJobUpdate(job map[string]string, word string) (func() error, error) {
+// prepareJobUpdate returns a function that gives the job a new passphrase, or nil if its settings have none, and
+// the job's former passphrases.
+func prepareJobUpdate(job map[string]string, word string) (update func() error, former []string, err error) {
 	if job[app.PassphraseEnv] == "" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	path, err := filepath.EvalSymlinks(jobEnvFile)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	edited, ok := replacePassphrase(string(text), word)
 	if !ok {
-		return nil, fmt.Errorf("%s cannot hold this passphrase as it is typed: choose one without quotes", jobEnvFile)
+		return nil, nil, fmt.Errorf("%s cannot hold this passphrase as it is typed: choose one without quotes",
+			jobEnvFile)
 	}
-	return func() error { return durable.WriteFile(path, []byte(edited), func(string) error { return nil }) }, nil
+	update = func() error { return durable.WriteFile(path, []byte(edited), func(string) error { return nil }) }
+	return update, parseAssignments(string(text))[formerVariable].values, nil
 }

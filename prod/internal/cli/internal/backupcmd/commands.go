@@ -126,7 +126,12 @@ func (d Destination) openRepository(a *app.App, mode access) (repo *repository.R
 		return err
 	})
 	hasJobPassphrase := d.lookUpSetting(a, app.PassphraseEnv) != a.Getenv(app.PassphraseEnv)
-	if isFirst && hasJobPassphrase && errors.Is(err, repository.ErrPassphrase) {
+	switch {
+	case !isFirst || !errors.Is(err, repository.ErrPassphrase):
+	case d.lookUpSetting(a, formerVariable) != "":
+		err = fmt.Errorf("%w. If this disk was away when the job's passphrase was changed, repeat "+
+			"`granary backup change-passphrase` with it", err)
+	case hasJobPassphrase:
 		err = fmt.Errorf("%w in %s: correct it, or override it with %s", err, jobEnvFile, app.PassphraseEnv)
 	}
 	if err != nil {

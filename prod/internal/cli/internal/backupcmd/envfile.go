@@ -9,7 +9,8 @@ import (
 // assignment is a variable in a file of systemd.
 type assignment struct {
 	value      string
-	start, end int // the offsets of its lines
+	start, end int      // the offsets of its lines
+	values     []string // of all assignments to the variable, the last one first
 }
 
 // parseAssignments returns the variables that systemd would read from a file. Libraries for .env files follow a
@@ -24,7 +25,9 @@ func parseAssignments(file string) map[string]assignment {
 		if isAssignment && !isComment(line) {
 			var value string
 			value, rest = cutValue(text[len(left)+1:])
-			variables[strings.TrimSpace(left)] = assignment{value, len(file) - len(text), len(file) - len(rest)}
+			name := strings.TrimSpace(left)
+			values := append([]string{value}, variables[name].values...)
+			variables[name] = assignment{value, len(file) - len(text), len(file) - len(rest), values}
 		}
 		text = rest
 	}

@@ -143,3 +143,35 @@ func TestChangePassphraseOfJob(t *testing.T) {
 		}
 	}
 }
+
+// TestDiskMissesTwoChanges has a disk that was away while the job's passphrase was changed twice.
+func TestDiskMissesTwoChanges(t *testing.T) {
+	testtier.SkipSlow(t)
+	disk := filepath.Join(t.TempDir(), "disk")
+	a := useJobEnv(t, disk)
+	a.Out = io.Discard
+	repo, err := repository.Create(a.Ctx, repository.Options{
+		Destination: repository.Destination{Location: disk},
+		Passphrase:  "the first words",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	repo.Close()
+	text := destinationVariable + "=" + disk + "\nGRANARY_PASSPHRASE=the first words\n"
+	for _, word := range []string{"the second words", "the third words"} {
+		text, _ = replacePassphrase(text, word)
+	}
+	writeJobEnv(t, text)
+
+	open := func() error {
+		return Destination{Location: disk}.withRepository(a, readOnly, func(*repository.Repository) error { return nil })
+	}
+	if err := open(); err == nil || !strings.Contains(err.Error(), "change-passphrase") {
+		t.Errorf("got %v, want the advice to repeat the change", err)
+	}
+	a.In = strings.NewReader("the third words\n")
+	if err := errors.Join(changePassphraseCmd{}.Run(a), open()); err != nil {
+		t.Error(err)
+	}
+}
