@@ -143,7 +143,7 @@ func (c *oldCluster) upgradeWithoutLateNode(ctx context.Context) error {
 	checkNotReady := func(ctx context.Context) error { return expectErrorText(late.CheckReady(ctx), "not ready") }
 	return runActions(ctx, c.stop(2, 1, 0), c.start(c.current, 0, 1), c.awaitReady(0, 1), c.writeAndVerify,
 		c.start(c.old.Binary, 2), c.onNodes(c.awaitTooOld, 2), checkNotReady,
-		c.expectFailure(late.Name, "upgrade", "finish"),
+		c.expectFailure(late.Name, "upgrade", "finish"), c.expectFailure("too old", "node", "restart", "--rolling"),
 		c.stop(2), c.start(c.current, 2), c.awaitReady(2), c.WaitConnected, c.finish)
 }
 

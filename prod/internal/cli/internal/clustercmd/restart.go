@@ -58,6 +58,12 @@ func (c nodeRestartCmd) Run(a *app.App) error {
 func checkRestarts(a *app.App, nodes []statusapi.Node, deadline time.Time) error {
 	var errs []error
 	for _, n := range nodes {
+		if n.TooOld { // it cannot connect, however long the command waits
+			return fmt.Errorf("%s runs a version that is too old for this cluster: stop it, and start it with "+
+				"this version", cmp.Or(n.Name, display.ShortID(n.ID)))
+		}
+	}
+	for _, n := range nodes {
 		_, err := awaitNodeStart(a, n.ID, 0, deadline)
 		if err == nil {
 			err = app.Call(a, admin.CheckRestart.For(n.ID), nil, nil)
