@@ -13,8 +13,8 @@ import (
 	"granary/prod/internal/system/durable"
 )
 
-// formerVariable keeps each previous passphrase in the job's settings. Its owner may not know it, and the other disks of
-// a rotation still need it. Only changePassphraseCmd opens a backup with it.
+// formerVariable keeps each previous passphrase in the job's settings. Its owner may not know it, and the other disks
+// of a rotation still need it. Only changePassphraseCmd opens a backup with it.
 const formerVariable = "FORMER_PASSPHRASE"
 
 type checkPassphraseCmd struct {

@@ -165,7 +165,8 @@ func TestDiskMissesTwoChanges(t *testing.T) {
 	writeJobEnv(t, text)
 
 	open := func() error {
-		return Destination{Location: disk}.withRepository(a, readOnly, func(*repository.Repository) error { return nil })
+		job := Destination{Location: disk}
+		return job.withRepository(a, readOnly, func(*repository.Repository) error { return nil })
 	}
 	if err := open(); err == nil || !strings.Contains(err.Error(), "change-passphrase") {
 		t.Errorf("got %v, want the advice to repeat the change", err)
