@@ -11,7 +11,7 @@ import (
 //
 // The owner drives it: after every call, the owner must query NextEventTime and call AdvanceTo no later than
 // that time. Packet loss, cuts and a receiver that stops reading only delay the stream, which retransmits
-// forever. See DESIGN.md, "The stream", for the model and its parameters.
+// forever. See DESIGN.md, "The stream", and DefaultTCP for the model and its parameters.
 //
 // Invariants: acked <= arrived <= sent <= queued; consumed <= arrived <= consumed + Receive; inFlight is the
 // total size of the trains in state trainInFlight or trainMissing; missing trains exist only while the

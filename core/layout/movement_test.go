@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// BenchmarkMovement measures the table in DESIGN.md: moves after one change, as a ratio to the lower bound.
+// BenchmarkMovement measures the moves after one change, as a ratio to the lower bound.
 func BenchmarkMovement(b *testing.B) {
 	for _, alpha := range []int{3, 2, 1} {
 		for _, size := range []struct{ nodes, zones int }{

@@ -55,7 +55,7 @@ type NodeOptimum struct {
 // machines, as may the choice among several solutions of the dual.
 // Errors: as for layout.NewCapacityBound; a numerical failure of the solver.
 // Cost: two programs of at most RowsMax rows, whatever the size of the cluster.
-// Source: docs/internals/layout-lp.md.
+// Source: ../DESIGN.md, "The linear program".
 func SolvePlacement(roles []layout.Role, params layout.Params) (*PlacementOptimum, error) {
 	bound, err := layout.NewCapacityBound(roles, params)
 	if err != nil {

@@ -102,7 +102,7 @@ func totalCapacity(all []nodeClass, nodes []linearTerm) (sum float64) {
 	return sum
 }
 
-// newClassLP returns the placement program of docs/internals/layout-lp.md, with one variable for the data of
+// newClassLP returns the placement program of ../DESIGN.md, with one variable for the data of
 // each node class.
 func newClassLP(all []nodeClass, replicas int, levels []failureLevel) *placementLP {
 	p := newPlacementLP()

@@ -5,7 +5,7 @@
 // its transfers. Estimates decide which nodes are asked and when, but never whether a write is durable.
 //
 // All rates are in bytes per second, and 0 means unknown or unlimited. The package sends no messages.
-// DESIGN.md lists the source and the users of each estimate.
+// DESIGN.md explains why all layers share one estimate.
 //
 // This package is part of granary's public API.
 package link

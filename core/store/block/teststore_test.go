@@ -17,7 +17,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// The defaults and limits that DESIGN.md promises.
+// The defaults and limits that the tests rely on.
 const (
 	removeDelay      = 10 * time.Minute
 	scrubInterval    = 14 * 24 * time.Hour

@@ -5,7 +5,7 @@
 // A job decides what to do next and how fast, and consults the other nodes. Each change to a block is then one call
 // of package local, which checks the preconditions again under the hash lock.
 //
-// A node calls [RegisterJobs], [New], [Service.LoadJobState] and [Service.Start]. ../DESIGN.md describes the jobs.
+// A node calls [RegisterJobs], [New], [Service.LoadJobState] and [Service.Start]. ../DESIGN.md has the invariants.
 //
 // This package is not public API, and may change at any time.
 package repair
