@@ -17,6 +17,7 @@
 //     ([CheckMixedConditions]).
 //  9. One thing on a line. A literal that spans several lines gives each field its own ([CheckLiteralLayout]), and an
 //     assignment lists at most two values ([CheckAssignments]).
+//  10. Words. Each hand-written page stays within its budget in budgets.txt.
 //
 // go test -run . ./sim/tools/internal/lint applies all rules to the whole module. The analyzer is also a vet tool:
 //
