@@ -130,7 +130,11 @@ func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
 			r.keys, err = unlockKeys(ctx, data, passphrase)
 		}
 		if err != nil {
-			failure = cmp.Or(ignoreNotFound(err), failure)
+			err = ignoreNotFound(err)
+			if err != nil && errors.Is(failure, ErrPassphrase) && !errors.Is(err, ErrPassphrase) {
+				err = fmt.Errorf("%w, or %w", failure, err) // the caller may have another passphrase to try
+			}
+			failure = cmp.Or(err, failure)
 			continue
 		}
 		r.keysData, r.password = data, passphrase

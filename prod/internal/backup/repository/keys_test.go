@@ -113,3 +113,14 @@ func TestGarbledKeysDoNotReplaceTheirCopy(t *testing.T) {
 	m.hook = noFaults
 	check(t, errorOf(m.connect(false)))
 }
+
+// A caller tries its next passphrase only after ErrPassphrase, so damage to one copy of the keys must not hide that.
+func TestWrongPassphraseBesideDamagedKeys(t *testing.T) {
+	for _, id := range []blob.ID{keysBlob, keysCopyBlob} {
+		m := newMemory()
+		m.open()
+		m.flip(id, 0)
+		_, err := openRepository(ctx, m, Options{Passphrase: "another"}, false, time.Now)
+		wantError(t, err, ErrPassphrase)
+	}
+}
