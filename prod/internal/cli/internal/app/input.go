@@ -18,6 +18,10 @@ import (
 // PassphraseEnv is the environment variable that supplies the backup passphrase to scripts.
 const PassphraseEnv = "GRANARY_PASSPHRASE"
 
+// FormerPassphraseEnv keeps each replaced passphrase in the settings of the backup job. Its owner may not know it, and
+// the other disks of a rotation still need it. Only backup change-passphrase opens a backup with it.
+const FormerPassphraseEnv = "FORMER_PASSPHRASE"
+
 // maxSecretSize is the maximum length in bytes of a line that is read from standard input.
 const maxSecretSize = 4 << 10
 

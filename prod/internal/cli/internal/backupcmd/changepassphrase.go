@@ -13,10 +13,6 @@ import (
 	"granary/prod/internal/system/durable"
 )
 
-// formerVariable keeps each previous passphrase in the job's settings. Its owner may not know it, and the other disks
-// of a rotation still need it. Only changePassphraseCmd opens a backup with it.
-const formerVariable = "FORMER_PASSPHRASE"
-
 type checkPassphraseCmd struct {
 	Destination
 	Settings bool `hidden:"" help:"Only check that the passphrase in the job's settings suits a new backup."`
@@ -129,5 +125,5 @@ func prepareJobUpdate(job map[string]string, word string) (update func() error, 
 			jobEnvFile)
 	}
 	update = func() error { return durable.WriteFile(path, []byte(edited), func(string) error { return nil }) }
-	return update, parseAssignments(string(text))[formerVariable].values, nil
+	return update, parseAssignments(string(text))[app.FormerPassphraseEnv].values, nil
 }

@@ -128,7 +128,7 @@ func (d Destination) openRepository(a *app.App, mode access) (repo *repository.R
 	hasJobPassphrase := d.lookUpSetting(a, app.PassphraseEnv) != a.Getenv(app.PassphraseEnv)
 	switch {
 	case !isFirst || !errors.Is(err, repository.ErrPassphrase):
-	case d.lookUpSetting(a, formerVariable) != "":
+	case d.lookUpSetting(a, app.FormerPassphraseEnv) != "":
 		err = fmt.Errorf("%w. If this disk was away when the job's passphrase was changed, repeat "+
 			"`granary backup change-passphrase` with it", err)
 	case hasJobPassphrase:

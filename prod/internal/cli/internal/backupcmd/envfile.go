@@ -71,10 +71,10 @@ func (a assignment) findSyntaxFlaw(file string) string {
 }
 
 // replacePassphrase returns file with another passphrase, in a form without a flaw. It keeps the present one in
-// formerVariable, and returns false if there is no such form.
+// app.FormerPassphraseEnv, and returns false if there is no such form.
 func replacePassphrase(file, word string) (string, bool) {
 	old := parseAssignments(file)[app.PassphraseEnv]
-	former := formerVariable + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(old.value) + "\"\n"
+	former := app.FormerPassphraseEnv + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(old.value) + "\"\n"
 	if old.value == word {
 		former = ""
 	}

@@ -54,7 +54,7 @@ func TestNewPassphraseInJobSettings(t *testing.T) {
 			for _, word := range []string{"Anna's new trees", `new\trees # "1"`, "Anna's # 1"} {
 				edited, _ := replacePassphrase(text, word)
 				before, after := parseEnvironmentFile(text), parseEnvironmentFile(edited)
-				if after[app.PassphraseEnv] != word || after[formerVariable] != before[app.PassphraseEnv] ||
+				if after[app.PassphraseEnv] != word || after[app.FormerPassphraseEnv] != before[app.PassphraseEnv] ||
 					after["A"] != "1" || after["B"] != before["B"] {
 					t.Errorf("%q with %q becomes %q", text, word, edited)
 				}

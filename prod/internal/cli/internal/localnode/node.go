@@ -64,7 +64,7 @@ func LoadForChange(a *app.App) (*Node, error) {
 
 // isSecretVariable reports whether an entry of the environment may hold the passphrase or the credentials of a backup.
 func isSecretVariable(entry string) bool {
-	return slices.ContainsFunc([]string{app.PassphraseEnv + "=", "GRANARY_BACKUP_", "AWS_"},
+	return slices.ContainsFunc([]string{app.PassphraseEnv + "=", app.FormerPassphraseEnv, "GRANARY_BACKUP_", "AWS_"},
 		func(prefix string) bool { return strings.HasPrefix(entry, prefix) })
 }
 
