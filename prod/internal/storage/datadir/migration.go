@@ -86,4 +86,3 @@ func isInUse(dir string) bool {
 	defer f.unlockAll()
 	return f.lockShared(dir) != nil
 }
-
