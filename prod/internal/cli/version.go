@@ -27,7 +27,7 @@ type buildDescription struct {
 	ProtocolMin  int    `json:"protocol_min"`
 	ProtocolMax  int    `json:"protocol_max"`
 	FeatureLevel int    `json:"feature_level"` // the highest that this build supports
-	// SocketHandover tells a node that restarts into this build that it may leave its listening sockets open.
+	// SocketHandover tells a node of 0.7.0 that restarts into this build that it may leave its listening sockets open.
 	SocketHandover bool `json:"socket_handover"`
 }
 

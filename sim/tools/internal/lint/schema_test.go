@@ -41,6 +41,7 @@ func TestSchema(t *testing.T) {
 	pkgs := programPackages(t)
 	found, err := schema.Discover(Module, pkgs, rules)
 	check(err)
+	check(rules.KeepRetired(found, recorded))
 	levelMax := schema.LevelMax(pkgs)
 	next, err := recorded.Reconcile(found, released, levelMax)
 	check(err)

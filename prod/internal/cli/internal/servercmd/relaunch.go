@@ -3,7 +3,6 @@ package servercmd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -21,7 +20,7 @@ import (
 	"granary/prod/internal/network/handover"
 )
 
-// restartCheckTimeout limits each command that the installed program runs before a restart.
+// restartCheckTimeout limits the installed program's check of the configuration before a restart.
 const restartCheckTimeout = 15 * time.Second
 
 // relauncher replaces a node's process with the currently installed binary when an operator requests a restart, or
@@ -131,14 +130,7 @@ func (r *relauncher) runDaemon(d *daemon.Daemon) error {
 		return err
 	}
 
-	env := r.a.Env
-	if err := r.checkSocketHandover(); err != nil {
-		fmt.Fprintf(r.a.Err, "warning: connections are refused until the node has started again: %s\n", err)
-		r.sockets.Close()
-	} else {
-		env = r.sockets.Export(env)
-	}
-
+	env := r.sockets.Export(r.a.Env)
 	if r.a.UntrapSignals() {
 		return nil // a signal has asked the process to stop while it was preparing to restart
 	}
@@ -147,33 +139,6 @@ func (r *relauncher) runDaemon(d *daemon.Daemon) error {
 		err = syscall.Exec(r.program, args, env)
 	}
 	return fmt.Errorf("the node stopped, but %s could not be started: %w", r.program, err)
-}
-
-// checkSocketHandover returns nil if the installed binary takes over listening sockets. Versions up to 0.5.0 do not,
-// and would fail to bind their addresses. It is called at the last moment, because the binary may be replaced while
-// the node waits for its requests.
-func (r *relauncher) checkSocketHandover() error {
-	ctx, cancel := context.WithTimeout(r.a.Ctx, restartCheckTimeout)
-	defer cancel()
-	command := exec.CommandContext(ctx, r.program, "version", "--json")
-	command.Env = r.a.Env
-	command.WaitDelay = time.Second
-	out, err := command.Output()
-	if err != nil {
-		return fmt.Errorf("run %s version: %w", r.program, err)
-	}
-
-	var build struct {
-		Version        string `json:"version"`
-		SocketHandover bool   `json:"socket_handover"`
-	}
-	if err := json.Unmarshal(out, &build); err != nil {
-		return fmt.Errorf("read the version of %s: %w", r.program, err)
-	}
-	if !build.SocketHandover {
-		return fmt.Errorf("version %s cannot take over listening sockets", build.Version)
-	}
-	return nil
 }
 
 // replaceAfterSleep implements daemon.Options.ReplaceProcess.

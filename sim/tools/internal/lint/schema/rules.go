@@ -11,6 +11,7 @@ type Rules struct {
 	renamed map[string]string   // from the name in the source to the name in the schema
 	skipped map[string][]string // names and paths, by class of entry
 	pinned  []string
+	retired []string // classes and names of entries
 }
 
 // ParseRules parses the contents of rules.txt.
@@ -24,11 +25,26 @@ func ParseRules(text string) (Rules, error) {
 			r.skipped[f[1]] = append(r.skipped[f[1]], f[2:]...)
 		case f[0] == "pin" && len(f) > 1:
 			r.pinned = append(r.pinned, f[1:]...)
+		case f[0] == "retire" && len(f) > 2:
+			r.retired = append(r.retired, strings.Join(f[1:], " "))
 		default:
 			return r, fmt.Errorf("malformed rule %q", line)
 		}
 	}
 	return r, nil
+}
+
+// KeepRetired adds the recorded entries that are retired to found, so that Reconcile does not miss them. It fails for
+// a rule whose entry is not recorded, or is still in the source.
+func (r Rules) KeepRetired(found, recorded File) error {
+	for _, name := range r.retired {
+		e, isRecorded := recorded[name]
+		if _, isInSource := found[name]; isInSource || !isRecorded {
+			return fmt.Errorf("%s cannot be retired: it must be in schema.txt, and no longer in the source", name)
+		}
+		found[name] = Entry{Value: e.Value}
+	}
+	return nil
 }
 
 // contentLines returns the lines of text that are neither empty nor comments.

@@ -194,6 +194,33 @@ func TestChangesAfterRelease(t *testing.T) {
 	}
 }
 
+func TestRetiredEntryStaysRecorded(t *testing.T) {
+	released := firstLevel(t)
+	without := strings.Replace(program, `errcode.Register("app.full")`, "_ = errcode.Register", 1)
+	for _, tt := range []struct {
+		name, source, rules string
+		want                bool
+	}{
+		{"retired", without, `retire error "app.full"`, true},
+		{"no rule", without, "", false},
+		{"still in the source", program, `retire error "app.full"`, false},
+		{"never recorded", program, `retire error "app.other"`, false},
+	} {
+		found, err := discoverIn(t, tt.source, tt.rules)
+		if err != nil {
+			t.Fatal(err)
+		}
+		rules, _ := ParseRules(tt.rules) // discoverIn has checked them
+		var next File
+		if err = rules.KeepRetired(found, released); err == nil {
+			next, err = released.Reconcile(found, 1, 2)
+		}
+		if (err == nil) != tt.want || (tt.want && next.String() != released.String()) {
+			t.Errorf("%s: error %v, schema:\n%v", tt.name, err, next)
+		}
+	}
+}
+
 func TestEditedFileIsDetected(t *testing.T) {
 	released := firstLevel(t)
 	text := released.String()
