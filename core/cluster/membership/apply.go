@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 )
 
@@ -107,20 +108,13 @@ func (d document) firstLayoutBlocker() string {
 	switch {
 	case storing < params.Replicas:
 		return fmt.Sprintf("%s needed: %d of %d storage nodes have joined",
-			pluralize(params.Replicas-storing, "more node"), storing, params.Replicas)
+			phrase.Count(params.Replicas-storing, "more node"), storing, params.Replicas)
 	case len(zones) < params.MinZones:
 		return fmt.Sprintf("%s needed: the storage nodes are in %d of %d zones; if one was given the wrong zone, "+
 			"run granary layout assign NODE --zone ZONE",
-			pluralize(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
+			phrase.Count(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
 	}
 	return ""
-}
-
-func pluralize(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // ApplyStaged creates a new layout version from the staged changes and returns its number. If no changes are

@@ -2,8 +2,8 @@ package outage
 
 import (
 	"fmt"
-	"strings"
 
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 )
 
@@ -74,7 +74,7 @@ func (r FailedRequests) Text(partitions int) string {
 	if r.Changes {
 		list = append(list, "changes of buckets and keys")
 	}
-	return JoinList(list, " and ")
+	return phrase.JoinList(list, " and ")
 }
 
 // joinAlternatives joins names with "or", abbreviating a long list to the first namesMax.
@@ -82,13 +82,5 @@ func joinAlternatives(names []string) string {
 	if more := len(names) - namesMax; more > 1 {
 		names = append(names[:namesMax:namesMax], fmt.Sprintf("%d others", more))
 	}
-	return JoinList(names, " or ")
-}
-
-// JoinList joins list with commas, using last as the final separator.
-func JoinList(list []string, last string) string {
-	if len(list) < 2 {
-		return strings.Join(list, "")
-	}
-	return strings.Join(list[:len(list)-1], ", ") + last + list[len(list)-1]
+	return phrase.JoinList(names, " or ")
 }

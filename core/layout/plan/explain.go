@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 )
 
@@ -45,10 +46,10 @@ func (r *Report) Explain() string {
 
 	t.addLine("The layout holds %s: %d partitions of at most %s, each on %s in at least %s.",
 		formatBytes(u.After), s.Partitions,
-		formatBytes(u.PartitionSize), plural(s.Replicas, "node"), plural(s.MinZones, "zone"))
+		formatBytes(u.PartitionSize), phrase.Count(s.Replicas, "node"), phrase.Count(s.MinZones, "zone"))
 	t.addLine("It survives the loss of %s.", r.Survives)
 	t.addLine("The upper bound for these nodes is %s: %s.", formatBytes(u.Bound), l.Text)
-	t.addLine("Each partition must span %s. %s.", plural(l.Spread, l.Level), l.describeDomains())
+	t.addLine("Each partition must span %s. %s.", phrase.Count(l.Spread, l.Level), l.describeDomains())
 	if u.Optimum > u.After {
 		t.addLine("The tolerance of %s leaves %s unused in order to move less data.", formatTolerance(s.Tolerance),
 			formatBytes(u.Optimum-u.After))
@@ -99,7 +100,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 	case len(r.Refusals) > 0:
 		return r.Explain(), true
 	case n.Removed:
-		t.addLine("%s leaves: its %s move to other nodes.", n.Name, plural(n.Before, "partition"))
+		t.addLine("%s leaves: its %s move to other nodes.", n.Name, phrase.Count(n.Before, "partition"))
 		return t.String(), true
 	case n.Capacity == 0:
 		t.addLine("%s, in zone %s, is a gateway: it serves requests and stores no partition.", n.Name, n.Zone)
@@ -108,7 +109,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 
 	t.addLine("%s, in zone %s, has a capacity of %s and stores %d of %s, which use %s of its capacity when the "+
 		"cluster is full.",
-		n.Name, n.Zone, formatBytes(n.Capacity), n.After, plural(r.Settings.Partitions, "partition"),
+		n.Name, n.Zone, formatBytes(n.Capacity), n.After, phrase.Count(r.Settings.Partitions, "partition"),
 		formatPercent(n.Used))
 	if n.Before > 0 && n.Gained+n.Lost > 0 {
 		t.addLine("It had %d partitions; it gains %d and loses %d.", n.Before, n.Gained, n.Lost)
@@ -143,7 +144,7 @@ func (r *Report) explainLoad(t *explanationBuilder, n *NodeSummary) {
 		t.addLine("No more partitions of %s fit.", size)
 	case zone.After <= r.Settings.Partitions && zone.Full:
 		t.addLine("%d would fit. Zone %s has a replica of every partition and needs no other; its %s share them.",
-			fits, n.Zone, plural(zone.Nodes, "node"))
+			fits, n.Zone, phrase.Count(zone.Nodes, "node"))
 	default:
 		t.addLine("%d would fit, but the other nodes have space for the rest.", fits)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"granary/core/layout"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 )
 
@@ -142,7 +143,7 @@ func (rb *reportBuilder) addSpreadVariants() {
 	}
 
 	setZones := func(n int) {
-		try(plural(n, "zone"), func(w *WhatIf, p *layout.Params) { w.MinZones, p.MinZones = n, n })
+		try(phrase.Count(n, "zone"), func(w *WhatIf, p *layout.Params) { w.MinZones, p.MinZones = n, n })
 	}
 	for n := s.MinZones - 1; n >= max(s.MinRegions, rb.in.Params.WriteQuorum()+1); n-- {
 		setZones(n)
@@ -152,7 +153,7 @@ func (rb *reportBuilder) addSpreadVariants() {
 		setZones(more)
 	}
 	for n := s.MinRegions - 1; n >= 1; n-- {
-		try(plural(n, "region"), func(w *WhatIf, p *layout.Params) {
+		try(phrase.Count(n, "region"), func(w *WhatIf, p *layout.Params) {
 			w.MinRegions = n
 			p.MinRegions = n
 			p.MinZones = s.MinZones

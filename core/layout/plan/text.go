@@ -7,6 +7,8 @@ import (
 	"math"
 	"strings"
 	"text/tabwriter"
+
+	"granary/core/lib/phrase"
 )
 
 // Text renders the whole report for operators.
@@ -140,7 +142,7 @@ func (w *textWriter) writeSummary(r *Report) {
 			formatPercent(u.Rounding)),
 		"LP\t"+r.LP.text(),
 		fmt.Sprintf("table\t%d replicas in %s%s; %d partitions of at most %s", s.Replicas,
-			plural(s.MinZones, "zone"), regions, s.Partitions, formatBytes(u.PartitionSize)),
+			phrase.Count(s.MinZones, "zone"), regions, s.Partitions, formatBytes(u.PartitionSize)),
 		fmt.Sprintf("limit\t%s", r.Limit.Text),
 	)
 	if s.Tolerance > 0 {
@@ -174,8 +176,8 @@ func (e *MigrationEstimate) text() string {
 		return "nothing"
 	}
 	return fmt.Sprintf("%s (%s), %s, in the order of %s; at most %d transfers at once per node",
-		plural(e.Replicas, "replica"), formatPercent(e.Share), e.bytesText(), plural(e.Rounds, "transfer round"),
-		e.TransfersMax)
+		phrase.Count(e.Replicas, "replica"), formatPercent(e.Share), e.bytesText(),
+		phrase.Count(e.Rounds, "transfer round"), e.TransfersMax)
 }
 
 func (e *MigrationEstimate) bytesText() string {
@@ -201,7 +203,7 @@ func (e *MigrationEstimate) timeText() string {
 
 func (d *Dispersion) text() string {
 	return fmt.Sprintf("two nodes share at most %s, %s times the expected number; a rebuild reads at most %s "+
-		"from one node", plural(d.MaxPair, "partition"), formatNumber(d.Excess), formatPercent(d.Rebuild))
+		"from one node", phrase.Count(d.MaxPair, "partition"), formatNumber(d.Excess), formatPercent(d.Rebuild))
 }
 
 // writeZones writes the table of zones and their nodes.
@@ -323,7 +325,7 @@ func (w *textWriter) writeLosses(r *Report) {
 		case l.Refused != "":
 			usable, zones = "no layout", l.Refused
 		case l.MinZones < r.Settings.MinZones:
-			zones = "in " + plural(l.MinZones, "zone")
+			zones = "in " + phrase.Count(l.MinZones, "zone")
 		}
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", name, usable, zones))
 	}

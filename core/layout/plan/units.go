@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"granary/core/lib/phrase"
 )
 
 var byteUnits = []string{"B", "kB", "MB", "GB", "TB", "PB", "EB"}
@@ -75,21 +77,11 @@ func formatNames(names []string) string {
 	switch n := len(names); {
 	case n == 0:
 		return "nothing"
-	case n == 1:
-		return names[0]
 	case n > most+1:
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
 	default:
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+		return phrase.JoinNames(names)
 	}
-}
-
-// plural formats a count with its noun, such as "1 node" or "3 nodes".
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // saturatingDiff returns a−b, clamped to the range of int64.

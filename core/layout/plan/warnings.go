@@ -10,6 +10,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/layout/outage"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 )
 
@@ -45,22 +46,22 @@ func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 	switch {
 	case errors.Is(err, layout.ErrTooFewNodes) && p.HasCode():
 		return refuse(TooFewNodes, "add nodes with capacity, or choose a code with fewer fragments",
-			"%s, %d needed for the code %s", plural(storing, "storage node"), p.Replicas, p.CodeName())
+			"%s, %d needed for the code %s", phrase.Count(storing, "storage node"), p.Replicas, p.CodeName())
 	case errors.Is(err, layout.ErrTooFewNodes):
 		return refuse(TooFewNodes, "add nodes with capacity, or lower the number of replicas",
-			"%s, %d needed for %d replicas", plural(storing, "storage node"), p.Replicas, p.Replicas)
+			"%s, %d needed for %d replicas", phrase.Count(storing, "storage node"), p.Replicas, p.Replicas)
 	case errors.Is(err, layout.ErrTooFewZones) && len(regions) < p.MinRegions:
 		return refuse(TooFewRegions, "add a node in another region (the part of the zone name before the "+
 			"slash), or lower the minimum number of regions", "storage nodes in %s (%s), %d needed",
-			plural(len(regions), "region"), formatNames(sortedKeys(regions)), p.MinRegions)
+			phrase.Count(len(regions), "region"), formatNames(sortedKeys(regions)), p.MinRegions)
 	case errors.Is(err, layout.ErrTooFewZones):
 		return refuse(TooFewZones, "add a node in another zone, or lower the minimum number of zones",
-			"storage nodes in %s (%s), %d needed", plural(len(zones), "zone"),
+			"storage nodes in %s (%s), %d needed", phrase.Count(len(zones), "zone"),
 			formatNames(sortedKeys(zones)), p.MinZones)
 	case errors.Is(err, layout.ErrCapacity):
 		return refuse(TooLittleCapacity, "capacities are in bytes: check their units",
-			"%s cannot hold %d replicas of %d partitions of one byte in %s", plural(storing, "storage node"),
-			p.Replicas, p.Partitions, plural(minZones(roles, p), "zone"))
+			"%s cannot hold %d replicas of %d partitions of one byte in %s", phrase.Count(storing, "storage node"),
+			p.Replicas, p.Partitions, phrase.Count(minZones(roles, p), "zone"))
 	case errors.Is(err, layout.ErrParams):
 		var all []Notice
 		for line := range strings.SplitSeq(err.Error(), "\n") {
@@ -120,16 +121,16 @@ func (rb *reportBuilder) warnRegressions(lessSafe bool) {
 	}
 	if s.MinZones < s.MinZonesBefore && !lessSafe {
 		rb.requireConfirmation(SpreadReduced, "keep storage nodes in the current number of zones",
-			"each partition will span %s instead of %d", plural(s.MinZones, "zone"), s.MinZonesBefore)
+			"each partition will span %s instead of %d", phrase.Count(s.MinZones, "zone"), s.MinZonesBefore)
 	}
 	if s.MinRegions < s.MinRegionsBefore {
 		rb.requireConfirmation(SpreadReduced, "keep the current minimum number of regions",
-			"each partition will span %s instead of %d", plural(s.MinRegions, "region"), s.MinRegionsBefore)
+			"each partition will span %s instead of %d", phrase.Count(s.MinRegions, "region"), s.MinRegionsBefore)
 	}
 
 	if before := rb.in.Previous.Params.Replicas; s.Replicas < before {
 		rb.requireConfirmation(ReplicasReduced, "", "each partition will have %s instead of %d",
-			plural(s.Replicas, "replica"), before)
+			phrase.Count(s.Replicas, "replica"), before)
 	}
 }
 
@@ -260,9 +261,9 @@ func (rb *reportBuilder) warnOfflineNodes() {
 	case rb.in.Previous.Params.HasCode():
 		rb.requireConfirmation(SourcesOffline, "bring the nodes that store them back online",
 			"%s cannot be rebuilt because fewer than %d of the nodes that store their fragments are up",
-			plural(lost, "replica"), rb.in.Previous.Params.Data)
+			phrase.Count(lost, "replica"), rb.in.Previous.Params.Data)
 	default:
 		rb.requireConfirmation(SourcesOffline, "bring one of the nodes that store them back online",
-			"%s cannot be copied because every node that stores them is down", plural(lost, "replica"))
+			"%s cannot be copied because every node that stores them is down", phrase.Count(lost, "replica"))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/lib/phrase"
 	"granary/core/s3/tagging"
 )
 
@@ -181,23 +182,15 @@ func (r Rule) String() string {
 		actions = append(actions, "noncurrent versions "+t.String())
 	}
 
-	add(r.Days > 0, "objects expire after %s", formatDays(r.Days))
+	add(r.Days > 0, "objects expire after %s", phrase.Count(r.Days, "day"))
 	add(r.Date != 0, "objects expire from %s on", time.Unix(r.Date, 0).UTC().Format(time.DateOnly))
 	add(r.Markers, "expired delete markers are removed")
 	add(r.NoncurrentDays > 0 && r.NoncurrentKept == 0, "noncurrent versions expire after %s",
-		formatDays(r.NoncurrentDays))
-	add(r.NoncurrentKept > 0, "noncurrent versions expire after %s, except the newest %d", formatDays(r.NoncurrentDays),
-		r.NoncurrentKept)
-	add(r.UploadDays > 0, "uploads are aborted after %s", formatDays(r.UploadDays))
+		phrase.Count(r.NoncurrentDays, "day"))
+	add(r.NoncurrentKept > 0, "noncurrent versions expire after %s, except the newest %d",
+		phrase.Count(r.NoncurrentDays, "day"), r.NoncurrentKept)
+	add(r.UploadDays > 0, "uploads are aborted after %s", phrase.Count(r.UploadDays, "day"))
 	return strings.Join(actions, "; ")
-}
-
-// formatDays formats a count as "1 day" or "n days".
-func formatDays(n int) string {
-	if n == 1 {
-		return "1 day"
-	}
-	return fmt.Sprintf("%d days", n)
 }
 
 // String describes the filter's conditions in English.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"granary/core/lib/phrase"
 )
 
 // ClassStandard is the storage class of an object for which none was specified.
@@ -126,7 +128,7 @@ func (t Transition) String() string {
 	case t.Date != 0:
 		text += " from " + time.Unix(t.Date, 0).UTC().Format(time.DateOnly) + " on"
 	case t.Days > 0:
-		text += " after " + formatDays(t.Days)
+		text += " after " + phrase.Count(t.Days, "day")
 	default:
 		text += " at once"
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"granary/core/lib/phrase"
 )
 
 // Size is a number of bytes, written with an optional unit. K, M, G, T and P are powers of 1000, as in disk
@@ -87,11 +89,4 @@ func (s Size) String() string {
 }
 
 // FormatRounded formats the size for display, in powers of 1000 with one decimal.
-func (s Size) FormatRounded() string {
-	for _, u := range units[5:] {
-		if int64(s) >= u.bytes {
-			return fmt.Sprintf("%.1f %sB", float64(s)/float64(u.bytes), u.name)
-		}
-	}
-	return fmt.Sprintf("%d B", int64(s))
-}
+func (s Size) FormatRounded() string { return phrase.Size(int64(s)) }

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 )

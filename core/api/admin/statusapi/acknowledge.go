@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

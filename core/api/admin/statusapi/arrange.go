@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/api/admin/internal/phrase"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/backuplog"
 	"granary/core/service/health"
 	"granary/core/service/warning"

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/table/repair"

@@ -28,7 +28,7 @@ func TestDiskWarnings(t *testing.T) {
 			text:     "other nodes serve",
 			state:    unusable,
 		},
-		{fault: nodeinfo.DiskAbsent, replicas: 1, kind: "disk-failed", text: "adopt '/mnt/a'`", state: failed},
+		{fault: nodeinfo.DiskAbsent, replicas: 1, kind: "disk-failed", text: "adopt /mnt/a`", state: failed},
 		{fault: nodeinfo.DiskBroken, replicas: 1, kind: "disk-failed", text: "no other replica", state: failed},
 		{fault: nodeinfo.DiskReadOnly, replicas: 1, kind: "disk-read-only", text: "go to other disks", state: failed},
 		{

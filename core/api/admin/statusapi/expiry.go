@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
+	"granary/core/lib/phrase"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 )

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/table/gc"

@@ -3,8 +3,8 @@ package statusapi
 import (
 	"fmt"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/lib/password"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/identity"

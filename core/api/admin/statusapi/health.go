@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/verify"
 	"granary/core/service/warning"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin/internal/phrase"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 	"granary/core/service/bucketworker"
 	"granary/core/service/health"

@@ -1,8 +1,8 @@
 package statusapi
 
 import (
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
+	"granary/core/lib/phrase"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -170,7 +170,7 @@ func relayPrecondition(c membership.Status, stopping func(rt.NodeID) bool) (unti
 		return !n.NoOpenPort && !n.Removed && !n.Lost && !stopping(n.ID)
 	})
 	if len(candidates) > 0 {
-		return "the nodes without an open port can use " + outage.JoinList(candidates, " or ") + " as a relay", ""
+		return "the nodes without an open port can use " + phrase.JoinList(candidates, " or ") + " as a relay", ""
 	}
 	return "", "the other nodes have no open port, and could not reach each other: open the peer port of one of them"
 }

@@ -3,7 +3,7 @@ package statusapi
 import (
 	"fmt"
 
-	"granary/core/api/admin/internal/phrase"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

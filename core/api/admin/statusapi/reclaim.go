@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/health"
 	"granary/core/service/warning"

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/pause"
 	"granary/core/service/warning"

@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
 	"granary/core/lib/link"
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 )

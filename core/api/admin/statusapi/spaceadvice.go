@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"

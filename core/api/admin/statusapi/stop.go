@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout/outage"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 	"granary/core/service/restart"
 )

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"granary/core/api/admin/internal/members"
-	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"

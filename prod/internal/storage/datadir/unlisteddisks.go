@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/lib/phrase"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/prod/internal/storage/diskfs"
@@ -62,7 +63,7 @@ func (in *Inspection) refuseUnlistedDisks(unlisted []unlistedDisk) error {
 	for _, d := range unlisted {
 		if d.hasBlocks {
 			paths = append(paths, d.path)
-			steps = append(steps, "granary disk forget "+quoteForShell(d.path))
+			steps = append(steps, "granary disk forget "+phrase.QuoteForShell(d.path))
 		}
 	}
 	if len(paths) == 0 {
@@ -125,7 +126,7 @@ func (in *Inspection) checkSingleDiskIsConfigured() error {
 	}
 	return refusal.New(codeDiskUnlisted, fmt.Errorf("the block directory is now %s, but the blocks of this node are "+
 		"in %s", configured, old.path), "Correct data.block_dir, or list both directories in data.disks. Only to go "+
-		"on without these blocks, run this, "+sameFlags+":", "granary disk adopt "+quoteForShell(configured))
+		"on without these blocks, run this, "+sameFlags+":", "granary disk adopt "+phrase.QuoteForShell(configured))
 }
 
 // ForgetDisk removes a disk that data.disks leaves out from the records of the stopped node, which then starts without

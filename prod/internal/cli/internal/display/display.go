@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/lib/phrase"
 	"granary/prod/internal/config"
 )
 
@@ -37,37 +38,20 @@ func Quota(q bucketapi.Quota) string {
 // JoinOrDash joins a list with commas, or returns a dash if it is empty.
 func JoinOrDash(list []string) string { return cmp.Or(strings.Join(list, ","), "-") }
 
-// ShellQuoteIfNeeded returns s as a single POSIX shell word, quoting it only if necessary.
-func ShellQuoteIfNeeded(s string) string {
-	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=+,@") == "" {
-		return s
-	}
-	return ShellQuote(s)
-}
+// ShellQuoteIfNeeded is phrase.QuoteForShell.
+func ShellQuoteIfNeeded(s string) string { return phrase.QuoteForShell(s) }
 
-// ShellQuote returns s as a single-quoted POSIX shell word.
-func ShellQuote(s string) string {
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+// ShellQuote is phrase.AlwaysQuoteForShell.
+func ShellQuote(s string) string { return phrase.AlwaysQuoteForShell(s) }
 
 // Time formats a time in UTC, to the minute.
 func Time(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") }
 
 // YesNo returns "yes" or "no".
-func YesNo(b bool) string {
-	if b {
-		return "yes"
-	}
-	return "no"
-}
+func YesNo(b bool) string { return Choose(b, "yes", "no") }
 
-// Count formats a number with a noun in the singular or plural.
-func Count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
+// Count is phrase.Count.
+func Count(n int, noun string) string { return phrase.Count(n, noun) }
 
 // ShortID returns the first eight characters of an ID.
 func ShortID(id string) string { return id[:min(len(id), 8)] }
