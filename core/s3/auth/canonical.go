@@ -1,48 +1,11 @@
 package auth
 
 import (
+	"cmp"
+	"net/url"
 	"slices"
 	"strings"
 )
-
-const upperHex = "0123456789ABCDEF"
-
-// isUnreserved reports whether c is left unescaped in a canonical URI.
-func isUnreserved(c byte) bool {
-	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') ||
-		c == '-' || c == '.' || c == '_' || c == '~'
-}
-
-// hexValue returns the value of a hexadecimal digit.
-func hexValue(c byte) (byte, bool) {
-	switch {
-	case '0' <= c && c <= '9':
-		return c - '0', true
-	case 'a' <= c && c <= 'f':
-		return c - 'a' + 10, true
-	case 'A' <= c && c <= 'F':
-		return c - 'A' + 10, true
-	}
-	return 0, false
-}
-
-// appendEscaped appends c, percent-encoded unless it is unreserved.
-func appendEscaped(dst []byte, c byte) []byte {
-	if isUnreserved(c) {
-		return append(dst, c)
-	}
-	return append(dst, '%', upperHex[c>>4], upperHex[c&15])
-}
-
-// unescapeAt decodes the percent escape at s[i].
-func unescapeAt(s string, i int) (byte, bool) {
-	if i+2 >= len(s) {
-		return 0, false
-	}
-	hi, ok1 := hexValue(s[i+1])
-	lo, ok2 := hexValue(s[i+2])
-	return hi<<4 | lo, ok1 && ok2
-}
 
 // appendCanonicalURI appends the canonical URI of an S3 path. Each segment is re-escaped canonically, so a client may
 // escape different bytes on the wire than in its signature. The path is not normalized: "//", "." and ".."
@@ -51,37 +14,28 @@ func appendCanonicalURI(dst []byte, path string) ([]byte, error) {
 	if path == "" {
 		return append(dst, '/'), nil
 	}
-	for i := 0; i < len(path); i++ {
-		c := path[i]
-		switch c {
-		case '/':
-			dst = append(dst, c)
-		case '%':
-			b, ok := unescapeAt(path, i)
-			if !ok {
-				return dst, verifyError(ErrMalformedURI, "path", "escape % as %25")
-			}
-			dst = appendEscaped(dst, b)
-			i += 2
-		default:
-			dst = appendEscaped(dst, c)
+	for segment := range strings.SplitSeq(path, "/") {
+		name, err := url.PathUnescape(segment)
+		if err != nil {
+			return dst, verifyError(ErrMalformedURI, "path", "escape % as %25")
 		}
+		dst = append(append(dst, EscapeQuery(name)...), '/')
 	}
-	return dst, nil
+	return dst[:len(dst)-1], nil
 }
 
-// appendEscapedPath percent-encodes every reserved byte of path except slashes. Applied to a path as
+// AppendEscapedPath percent-encodes every byte of path except unreserved characters and slashes. Applied to a path as
 // received, this is the double escaping that services other than S3 use for the canonical URI.
-func appendEscapedPath(dst []byte, path string) []byte {
-	if path == "" {
-		return append(dst, '/')
-	}
+func AppendEscapedPath(dst []byte, path string) []byte {
+	const digits = "0123456789ABCDEF"
 	for i := range len(path) {
-		if path[i] == '/' {
-			dst = append(dst, '/')
+		c := path[i]
+		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') ||
+			c == '-' || c == '.' || c == '_' || c == '~' || c == '/' {
+			dst = append(dst, c)
 			continue
 		}
-		dst = appendEscaped(dst, path[i])
+		dst = append(dst, '%', digits[c>>4], digits[c&15])
 	}
 	return dst
 }
@@ -118,85 +72,22 @@ func parseQuery(raw string) ([]queryParam, error) {
 	return params, nil
 }
 
-// canonicalComponent canonically re-escapes a query name or value. Input that is already canonical is
-// returned without allocating.
+// canonicalComponent canonically re-escapes a query name or value.
 func canonicalComponent(s string) (string, bool) {
-	i := 0
-	for ; i < len(s); i++ {
-		if isUnreserved(s[i]) {
-			continue
-		}
-		if s[i] != '%' {
-			break
-		}
-		b, ok := unescapeAt(s, i)
-		if !ok {
-			return "", false
-		}
-		if isUnreserved(b) || s[i+1] >= 'a' || s[i+2] >= 'a' {
-			break
-		}
-		i += 2
-	}
-
-	if i == len(s) {
-		return s, true
-	}
-	return canonicalComponentSlow(s, i)
-}
-
-// canonicalComponentSlow is the slow path of canonicalComponent; s[:from] is already canonical.
-func canonicalComponentSlow(s string, from int) (string, bool) {
-	out := append(make([]byte, 0, len(s)+16), s[:from]...)
-	for i := from; i < len(s); i++ {
-		b := s[i]
-		switch b {
-		case '+':
-			b = ' '
-		case '%':
-			var ok bool
-			if b, ok = unescapeAt(s, i); !ok {
-				return "", false
-			}
-			i += 2
-		}
-		out = appendEscaped(out, b)
-	}
-	return string(out), true
+	decoded, err := url.QueryUnescape(s)
+	return EscapeQuery(decoded), err == nil
 }
 
 // EscapeQuery canonically escapes a name or value for use in a query string.
-func EscapeQuery(s string) string {
-	out := make([]byte, 0, len(s)+16)
-	for i := range len(s) {
-		out = appendEscaped(out, s[i])
-	}
-	return string(out)
-}
+func EscapeQuery(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
 
 // EscapePath canonically escapes an object key or bucket name for use in a path. Slashes are not escaped.
-func EscapePath(s string) string {
-	if s == "" {
-		return ""
-	}
-	return string(appendEscapedPath(make([]byte, 0, len(s)+16), s))
-}
+func EscapePath(s string) string { return string(AppendEscapedPath(make([]byte, 0, len(s)+16), s)) }
 
 // unescapeComponent decodes a canonically escaped query name or value.
 func unescapeComponent(s string) string {
-	if strings.IndexByte(s, '%') < 0 {
-		return s
-	}
-	out := make([]byte, 0, len(s))
-	for i := 0; i < len(s); i++ {
-		if b, ok := unescapeAt(s, i); s[i] == '%' && ok {
-			out = append(out, b)
-			i += 2
-			continue
-		}
-		out = append(out, s[i])
-	}
-	return string(out)
+	decoded, _ := url.QueryUnescape(s) // the canonical form has no malformed escapes
+	return decoded
 }
 
 // compareParams orders parameters by name, then value, bytewise in their escaped form.
@@ -278,7 +169,7 @@ func appendCanonicalRequest(dst []byte, r *Request, c *authClaim, pathTwice bool
 	dst = append(dst, '\n')
 	var err error
 	if pathTwice {
-		dst = appendEscapedPath(dst, r.Path)
+		dst = AppendEscapedPath(dst, cmp.Or(r.Path, "/"))
 	} else if dst, err = appendCanonicalURI(dst, r.Path); err != nil {
 		return dst, err
 	}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"sort"
@@ -87,7 +88,7 @@ func TestPathMatchesReference(t *testing.T) {
 		if (err == nil) != ok || (ok && string(got) != strings.Join(want, "/")) {
 			t.Fatalf("%q: %q, %v; the twin %q", raw, got, err, want)
 		}
-		if twice := string(appendEscapedPath(nil, raw)); twice != slowEscape(raw, "/") {
+		if twice := string(AppendEscapedPath(nil, cmp.Or(raw, "/"))); twice != slowEscape(raw, "/") {
 			t.Fatalf("%q twice: %q", raw, twice)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"hash"
+	"strconv"
 	"strings"
 )
 
@@ -219,18 +220,8 @@ func (c *ChunkParser) parseChunkHeader(line []byte) error {
 
 // parseChunkSize parses 1 to 16 hexadecimal digits that fit in 63 bits.
 func parseChunkSize(digits []byte) (int64, bool) {
-	if len(digits) == 0 || len(digits) > 16 {
-		return 0, false
-	}
-	var size uint64
-	for _, d := range digits {
-		v, ok := hexValue(d)
-		if !ok {
-			return 0, false
-		}
-		size = size<<4 | uint64(v)
-	}
-	return int64(size), size>>63 == 0
+	size, err := strconv.ParseUint(string(digits), 16, 63)
+	return int64(size), err == nil && len(digits) <= 16
 }
 
 // verifyChunkSignature verifies the signature of the chunk that has just ended.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -24,7 +24,7 @@ func FuzzCopySource(f *testing.F) {
 			!utf8.ValidString(string(s.key)) {
 			t.Fatalf("%q became %+v", value, s)
 		}
-		text := s.bucket + "/" + string(s3xml.AppendPercentEncoded(nil, string(s.key)))
+		text := s.bucket + "/" + string(auth.AppendEscapedPath(nil, string(s.key)))
 		if s.version != "" {
 			text += "?versionId=" + s.version
 		}

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/auth"
 	"granary/core/store/object"
 )
 
@@ -110,7 +111,7 @@ func escapeControls(b []byte) []byte {
 	return controlsAndReferences.ReplaceAllFunc(b, func(found []byte) []byte {
 		if found[0] == '<' {
 			return rawControls.ReplaceAllFunc(found, func(c []byte) []byte {
-				return s3xml.AppendPercentEncoded(nil, string(c))
+				return auth.AppendEscapedPath(nil, string(c))
 			})
 		}
 
@@ -126,7 +127,7 @@ func escapeControls(b []byte) []byte {
 			}
 			text = string(rune(n))
 		}
-		return s3xml.AppendPercentEncoded(nil, text)
+		return auth.AppendEscapedPath(nil, text)
 	})
 }
 

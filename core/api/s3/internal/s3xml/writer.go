@@ -4,23 +4,9 @@ import (
 	"strconv"
 	"time"
 	"unicode/utf8"
-)
 
-// AppendPercentEncoded appends s percent-encoded as for encoding-type=url, which leaves unreserved characters and
-// slashes unchanged.
-func AppendPercentEncoded(dst []byte, s string) []byte {
-	const digits = "0123456789ABCDEF"
-	for i := range len(s) {
-		c := s[i]
-		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') ||
-			c == '-' || c == '.' || c == '_' || c == '~' || c == '/' {
-			dst = append(dst, c)
-			continue
-		}
-		dst = append(dst, '%', digits[c>>4], digits[c&15])
-	}
-	return dst
-}
+	"granary/core/s3/auth"
+)
 
 // The XML declaration and the namespace of S3 documents.
 const (
@@ -77,7 +63,7 @@ func (w *Writer) WriteTextIfNotEmpty(name, value string) {
 func (w *Writer) WriteKey(name, value string) {
 	w.Open(name)
 	if w.URLEncoded {
-		w.Buf = AppendPercentEncoded(w.Buf, value)
+		w.Buf = auth.AppendEscapedPath(w.Buf, value)
 	} else {
 		w.Buf = appendXMLChars(w.Buf, value, true)
 	}
