@@ -23,12 +23,10 @@ type ExpansionRequest struct {
 	// Prices gives the price per terabyte of capacity in each zone, in any currency. No capacity is added to
 	// a zone without a price.
 	Prices map[layout.ZoneName]float64
-	// NodeMax is the capacity in bytes up to which each node can be enlarged. AnyNodeMax applies to nodes not
-	// listed. Zero means no limit.
-	NodeMax    map[rt.NodeID]uint64
-	AnyNodeMax uint64
+	// NodeMax is the capacity in bytes up to which a node can be enlarged. Zero means no limit.
+	NodeMax uint64
 	// NewNodes is the number of nodes that may be added to each zone; the zone itself may be new. New nodes
-	// grow from zero up to AnyNodeMax, but only after the existing nodes have all the capacity they can use.
+	// grow from zero up to NodeMax, but only after the existing nodes have all the capacity they can use.
 	NewNodes map[layout.ZoneName]int
 	// Unit is the smallest amount of capacity that can be bought, in bytes. Zero means 1 GB.
 	Unit uint64
@@ -202,10 +200,7 @@ func (s *expansionSolver) maxCapacity(i int) uint64 {
 	if s.Prices[r.Zone] == 0 || (!s.isNew[i] && !r.IsStorageNode()) {
 		return r.Capacity
 	}
-	limit := s.AnyNodeMax
-	if own, ok := s.NodeMax[r.Node]; ok {
-		limit = own
-	}
+	limit := s.NodeMax
 	if limit == 0 || limit > layout.CapacityMax {
 		limit = layout.CapacityMax
 	}

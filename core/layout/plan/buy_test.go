@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 
 	"granary/core/layout"
-	"granary/core/rt"
 )
 
 func (p *ExpansionPlan) String() string {
@@ -51,7 +50,7 @@ func TestBuyReferenceCluster(t *testing.T) {
 		{name: "price", in: ExpansionRequest{Target: 20 * terabyte, Prices: dear}, cost: 50, want: "celeri 5 TB"},
 		{
 			name: "small nodes",
-			in:   ExpansionRequest{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte},
+			in:   ExpansionRequest{Target: 20 * terabyte, Prices: alike, NodeMax: 7 * terabyte},
 			cost: 5,
 			want: "celeri 1.95 TB, concombre 1.95 TB, courgette 1.09 TB",
 		},
@@ -95,14 +94,14 @@ func TestBuyNewNode(t *testing.T) {
 		Names:    names(),
 		Unit:     terabyte,
 		Prices:   map[layout.ZoneName]float64{"a": 2},
-		NodeMax:  map[rt.NodeID]uint64{node(1): 10 * terabyte},
+		NodeMax:  45 * terabyte,
 		NewNodes: map[layout.ZoneName]int{"a": 2},
 	}
 	o, err := CheapestExpansion(in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := "io 5 TB, new node 1 in a 41 TB"; o.String() != want || o.Cost != 92 || len(o.Roles) != 4 {
+	if want := "io 40 TB, new node 1 in a 6 TB"; o.String() != want || o.Cost != 92 || len(o.Roles) != 4 {
 		t.Errorf("%v for %g, %d roles; want %s", o, o.Cost, len(o.Roles), want)
 	}
 }
@@ -125,11 +124,10 @@ func TestBuyRefuses(t *testing.T) {
 		{
 			name: "nodes are small",
 			in: ExpansionRequest{
-				Params:     p,
-				Target:     20 * terabyte,
-				Prices:     neptune,
-				NodeMax:    map[rt.NodeID]uint64{node(5): 6 * terabyte},
-				AnyNodeMax: 5 * terabyte,
+				Params:  p,
+				Target:  20 * terabyte,
+				Prices:  neptune,
+				NodeMax: 5 * terabyte,
 			},
 			want: ErrUnreachable,
 			text: "larger or additional nodes",

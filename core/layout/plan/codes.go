@@ -100,7 +100,7 @@ func (rb *reportBuilder) zonesByUplink() []zoneResources {
 	for _, r := range rb.in.Roles {
 		if r.IsStorageNode() {
 			z := byName[r.Zone]
-			uplink := cmp.Or(rb.in.ZoneBandwidth[r.Zone], max(z.uplink, rb.in.bandwidthOf(r.Node)))
+			uplink := max(z.uplink, rb.in.bandwidthOf(r.Node))
 			byName[r.Zone] = zoneResources{max(z.largestNode, r.Capacity), uplink}
 		}
 	}

@@ -37,10 +37,11 @@ func TestListedCodes(t *testing.T) {
 
 // TestRebuildWaitsForSlowestNeededZone checks that a fast zone cannot send the fragments of a slow one.
 func TestRebuildWaitsForSlowestNeededZone(t *testing.T) {
+	roles := equal(3, terabyte)
 	r := make1(t, ReportInput{
-		Roles:         equal(3, terabyte),
-		Params:        layout.DefaultParams(),
-		ZoneBandwidth: map[layout.ZoneName]uint64{"za": 9e6, "zb": 9e6, "zc": 1e6},
+		Roles:     roles,
+		Params:    layout.DefaultParams(),
+		Bandwidth: map[rt.NodeID]uint64{roles[0].Node: 9e6, roles[1].Node: 9e6, roles[2].Node: 1e6},
 	})
 	copies, coded := *r.Codes[0].RebuildSeconds, *r.Codes[1].RebuildSeconds
 	if math.Abs(copies-2e5) > 1 || math.Abs(coded-2e6) > 1 {

@@ -34,9 +34,6 @@ type ReportInput struct {
 	// AnyBandwidth applies to nodes missing from Bandwidth. Zero means unknown. The migration time is not
 	// estimated if the bandwidth of any sender or receiver is unknown.
 	AnyBandwidth uint64
-	// ZoneBandwidth limits each zone's total traffic to and from other zones, in bytes per second in each
-	// direction. Zones not listed are unlimited.
-	ZoneBandwidth map[layout.ZoneName]uint64
 	// Down lists the nodes that are offline and so cannot be a source of data.
 	Down []rt.NodeID
 	// Encrypted lists the nodes that encrypt data at rest.

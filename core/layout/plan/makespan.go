@@ -7,7 +7,7 @@ import (
 	"granary/core/rt"
 )
 
-// networkLink is the network link of a node or a zone, in one direction.
+// networkLink is the network link of a node, in one direction.
 type networkLink struct {
 	name  string
 	speed float64 // bytes per second
@@ -19,21 +19,17 @@ func (l *networkLink) seconds() float64 { return l.load / l.speed }
 // trafficModel models the network links that a migration uses, and their loads.
 type trafficModel struct {
 	out, in            []networkLink // indexed like nodeTable.members
-	zoneOf             []int         // indexed like nodeTable.members
-	zoneOut            []networkLink // links to other zones; speed 0 means unlimited
-	zoneIn             []networkLink
 	bytes              float64
 	groups             []moveGroup
 	seconds            float64
 	method, bottleneck string
 }
 
-// moveGroup combines the moves that have the same sources and the same destination zone. The linear program
-// treats them as a single transfer.
+// moveGroup combines the moves that have the same sources. The linear program treats them
+// as a single transfer.
 type moveGroup struct {
 	sources []int
 	needed  int // see replicaCopy
-	zone    int
 	bytes   float64
 }
 
@@ -59,24 +55,14 @@ func (rb *reportBuilder) fillMigrationDuration() {
 // buildTraffic returns the migration's network model, or nil if the bandwidth of a node involved is unknown.
 func (rb *reportBuilder) buildTraffic() *trafficModel {
 	t := &trafficModel{}
-	var zones []string
 	for i := range rb.nodeTable.members {
 		c := &rb.nodeTable.members[i]
-		zone := string(c.effectiveRole().Zone)
-		z := slices.Index(zones, zone)
-		if z < 0 {
-			z = len(zones)
-			zones = append(zones, zone)
-			limit := networkLink{name: "zone " + zone, speed: float64(rb.in.ZoneBandwidth[c.effectiveRole().Zone])}
-			t.zoneOut, t.zoneIn = append(t.zoneOut, limit), append(t.zoneIn, limit)
-		}
 		l := networkLink{name: rb.in.nodeName(c.id), speed: float64(rb.in.bandwidthOf(c.id))}
 		t.out = append(t.out, l)
 		t.in = append(t.in, l)
-		t.zoneOf = append(t.zoneOf, z)
 	}
 
-	known := map[string]int{} // index into t.groups, by zone and sources
+	known := map[string]int{} // index into t.groups, by sources
 	for _, mv := range rb.moves {
 		if len(mv.sources) < mv.needed {
 			continue
@@ -87,10 +73,10 @@ func (rb *reportBuilder) buildTraffic() *trafficModel {
 			}
 		}
 
-		bytes, zone := float64(mv.bytes), t.zoneOf[mv.to]
+		bytes := float64(mv.bytes)
 		t.in[mv.to].load += bytes * float64(mv.needed)
 		t.bytes += bytes
-		key := binary.AppendUvarint([]byte{byte(mv.needed)}, uint64(zone))
+		key := []byte{byte(mv.needed)}
 		for _, n := range mv.sources {
 			key = binary.AppendUvarint(key, uint64(n))
 		}
@@ -99,7 +85,7 @@ func (rb *reportBuilder) buildTraffic() *trafficModel {
 		if !ok {
 			g = len(t.groups)
 			known[string(key)] = g
-			t.groups = append(t.groups, moveGroup{sources: mv.sources, needed: mv.needed, zone: zone})
+			t.groups = append(t.groups, moveGroup{sources: mv.sources, needed: mv.needed})
 		}
 		t.groups[g].bytes += bytes
 	}
@@ -114,20 +100,6 @@ func (in *ReportInput) bandwidthOf(node rt.NodeID) uint64 {
 	return in.AnyBandwidth
 }
 
-// linksUsed returns the links that a transfer from a node to a zone crosses, excluding the receiver's own
-// link.
-func (t *trafficModel) linksUsed(from, zone int) []*networkLink {
-	links := []*networkLink{&t.out[from]}
-	if z := t.zoneOf[from]; z != zone {
-		for _, l := range []*networkLink{&t.zoneOut[z], &t.zoneIn[zone]} {
-			if l.speed > 0 {
-				links = append(links, l)
-			}
-		}
-	}
-	return links
-}
-
 // assignGreedily assigns each move to the sources that would complete it soonest.
 func (t *trafficModel) assignGreedily(moves []replicaCopy) {
 	for _, mv := range moves {
@@ -137,9 +109,7 @@ func (t *trafficModel) assignGreedily(moves []replicaCopy) {
 		unused := slices.Clone(mv.sources)
 		for range mv.needed {
 			i := t.soonestSource(unused, mv)
-			for _, l := range t.linksUsed(unused[i], t.zoneOf[mv.to]) {
-				l.load += float64(mv.bytes)
-			}
+			t.out[unused[i]].load += float64(mv.bytes)
 			unused = slices.Delete(unused, i, i+1)
 		}
 	}
@@ -150,12 +120,9 @@ func (t *trafficModel) assignGreedily(moves []replicaCopy) {
 func (t *trafficModel) soonestSource(sources []int, mv replicaCopy) (best int) {
 	least := 0.0
 	for i, from := range sources {
-		worst := 0.0
-		for _, l := range t.linksUsed(from, t.zoneOf[mv.to]) {
-			worst = max(worst, (l.load+float64(mv.bytes))/l.speed)
-		}
-		if i == 0 || worst < least {
-			best, least = i, worst
+		seconds := (t.out[from].load + float64(mv.bytes)) / t.out[from].speed
+		if i == 0 || seconds < least {
+			best, least = i, seconds
 		}
 	}
 	return best
@@ -165,12 +132,9 @@ func (t *trafficModel) soonestSource(sources []int, mv replicaCopy) (best int) {
 // link.
 func (t *trafficModel) findBottleneck(method string) {
 	t.seconds, t.method = 0, method
-	for _, links := range [][]networkLink{t.in, t.zoneIn, t.zoneOut, t.out} {
-		for i := range links {
-			l := &links[i]
-			if l.load > 0 && l.speed > 0 && l.seconds() > t.seconds*(1+rowTolerance) {
-				t.seconds, t.bottleneck = l.seconds(), l.name
-			}
+	for _, l := range slices.Concat(t.in, t.out) {
+		if l.load > 0 && l.seconds() > t.seconds*(1+rowTolerance) {
+			t.seconds, t.bottleneck = l.seconds(), l.name
 		}
 	}
 }
@@ -182,8 +146,7 @@ func (t *trafficModel) optimizeSources() {
 	p := &linearProgram{}
 	unit := t.seconds
 	duration := p.addColumn(1)
-	carried := map[*networkLink][]linearTerm{}
-	var links []*networkLink // the keys of carried, in insertion order
+	carried := make([][]linearTerm, len(t.out))
 	shares := make([][]int, len(t.groups))
 	for g, group := range t.groups {
 		var all []linearTerm
@@ -194,32 +157,27 @@ func (t *trafficModel) optimizeSources() {
 			if group.needed > 1 { // a source has only one fragment of each block
 				p.atMost(group.bytes/t.bytes, linearTerm{column, 1})
 			}
-			for _, l := range t.linksUsed(from, group.zone) {
-				if carried[l] == nil {
-					links = append(links, l)
-				}
-				carried[l] = append(carried[l], linearTerm{column, 1})
-			}
+			carried[from] = append(carried[from], linearTerm{column, 1})
 		}
 		p.equalTo(float64(group.needed)*group.bytes/t.bytes, all...)
 	}
 
-	for _, l := range links {
-		p.atMost(0, append(carried[l], linearTerm{duration, -l.speed * unit / t.bytes})...)
+	for from, terms := range carried {
+		if terms != nil {
+			p.atMost(0, append(terms, linearTerm{duration, -t.out[from].speed * unit / t.bytes})...)
+		}
 	}
 	_, x, err := p.solve()
 	if err != nil {
 		return
 	}
 
-	for _, l := range links {
-		l.load = 0
+	for i := range t.out {
+		t.out[i].load = 0
 	}
 	for g, group := range t.groups {
 		for i, from := range group.sources {
-			for _, l := range t.linksUsed(from, group.zone) {
-				l.load += max(0, x[shares[g][i]]) * t.bytes
-			}
+			t.out[from].load += max(0, x[shares[g][i]]) * t.bytes
 		}
 	}
 	t.findBottleneck(byProgram)

@@ -12,7 +12,7 @@ import (
 )
 
 // TestMakespan compares the estimated duration with a brute-force bound: for each set of links, the time
-// needed for the data that must cross one of them. The bound is exact if zones have no bandwidth limits.
+// needed for the data that must cross one of them. The bound is exact.
 func TestMakespan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members := rapid.IntRange(2, 6).Draw(t, "members")
@@ -21,9 +21,7 @@ func TestMakespan(t *testing.T) {
 			l := networkLink{name: "node", speed: float64(rapid.IntRange(1, 5).Draw(t, "speed"))}
 			tr.out = append(tr.out, l)
 			tr.in = append(tr.in, l)
-			tr.zoneOf = append(tr.zoneOf, 0)
 		}
-		tr.zoneOut, tr.zoneIn = make([]networkLink, 1), make([]networkLink, 1)
 		var moves []replicaCopy
 		for range rapid.IntRange(1, 12).Draw(t, "moves") {
 			to := rapid.IntRange(0, members-1).Draw(t, "to")
@@ -85,7 +83,7 @@ func TestMigrationTime(t *testing.T) {
 	p := layout.DefaultParams()
 	first := make1(t, ReportInput{Roles: talk(), Params: p}).Next
 	pluto := append(talk(), role(8, "pluto", 10*terabyte))
-	many, fine := randomCluster(20, 5), p
+	many, fine := randomCluster(40, 5), p
 	fine.Partitions = 1024
 	before := make1(t, ReportInput{Roles: many, Params: fine}).Next
 	measured := map[rt.NodeID]uint64{}
@@ -93,7 +91,6 @@ func TestMigrationTime(t *testing.T) {
 		measured[node(i)] = 100_000_000
 	}
 	allButOne := map[rt.NodeID]uint64{node(1): 100_000_000}
-	slow := map[layout.ZoneName]uint64{"pluto": 50_000_000}
 	tests := []struct {
 		name    string
 		in      ReportInput
@@ -115,18 +112,11 @@ func TestMigrationTime(t *testing.T) {
 			seconds: 99_075,
 			slowest: "persil",
 		},
-		{
-			name:    "a slow zone",
-			in:      ReportInput{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
-			method:  byProgram,
-			seconds: 198_150,
-			slowest: "zone pluto",
-		},
 		{name: "some unknown", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: allButOne}, seconds: 0},
 		{name: "nothing moves", in: ReportInput{Previous: first, Roles: talk(), AnyBandwidth: 1}, seconds: 0},
 		{
 			name:    "too many sorts of moves",
-			in:      ReportInput{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
+			in:      ReportInput{Previous: before, Roles: many[10:], Params: fine, AnyBandwidth: 1},
 			method:  byGreedy,
 			seconds: 0,
 		},

@@ -29,14 +29,14 @@ func (h *Handler) PlanCapacity(r route.Request, in CapacityPlanRequest) (plan.Ex
 // Errors: *Error if the target is unreachable or a number is invalid.
 func (r CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
 	p := plan.ExpansionRequest{
-		Roles:      cluster.Roles,
-		Params:     cluster.Params,
-		Names:      cluster.Names,
-		Target:     r.Target,
-		Prices:     map[layout.ZoneName]float64{},
-		NewNodes:   map[layout.ZoneName]int{},
-		AnyNodeMax: r.NodeMax,
-		Unit:       r.Unit,
+		Roles:    cluster.Roles,
+		Params:   cluster.Params,
+		Names:    cluster.Names,
+		Target:   r.Target,
+		Prices:   map[layout.ZoneName]float64{},
+		NewNodes: map[layout.ZoneName]int{},
+		NodeMax:  r.NodeMax,
+		Unit:     r.Unit,
 	}
 	for zone, price := range r.Prices { //det:ok into another map
 		p.Prices[layout.NormalizeZoneName(zone)] = price
