@@ -11,13 +11,14 @@ import (
 	"slices"
 
 	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/system/parallel"
 )
 
 // RestoreAll restores every version, item and mail user into a new cluster, whose buckets have been prepared.
 func (r *Restore) RestoreAll(ctx context.Context, cluster Cluster) error {
 	for _, b := range r.SelectBuckets(Selector{}) {
 		target := cluster.OpenBucket(b.Name, "")
-		err := forEach(ctx, groupByKey(r.readRecords(ctx, Selector{Bucket: b.Name})),
+		err := parallel.ForEach(ctx, concurrency, groupByKey(r.readRecords(ctx, Selector{Bucket: b.Name})),
 			func(ctx context.Context, h *history) error {
 				return r.skipFailure(ctx, cluster, r.restoreHistory(ctx, target, b.Name, h))
 			})

@@ -12,6 +12,7 @@ import (
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/system/parallel"
 )
 
 // unreadableBatchMax is the number of unreadable versions whose content is looked up in one pass over a manifest.
@@ -48,7 +49,7 @@ type contentKey struct {
 func contentKeyOf(e contents.Entry) contentKey { return contentKey{e.ETag, e.Size} }
 
 func (b *bucketRestore) restoreObjects(ctx context.Context) error {
-	err := forEach(ctx, b.pairVersions(ctx), func(ctx context.Context, p versionPair) error {
+	err := parallel.ForEach(ctx, concurrency, b.pairVersions(ctx), func(ctx context.Context, p versionPair) error {
 		if err := b.restorePair(ctx, p); err != nil {
 			return err
 		}
@@ -233,7 +234,7 @@ func (b *bucketRestore) repairBatch(ctx context.Context, batch []contents.Entry)
 			}
 		}
 	}
-	return forEach(ctx, entries, func(ctx context.Context, e contents.Entry) error {
+	return parallel.ForEach(ctx, concurrency, entries, func(ctx context.Context, e contents.Entry) error {
 		return b.skipFailureOf(ctx, e, b.repairFromAny(ctx, e, candidates[contentKeyOf(e)]))
 	})
 }

@@ -259,33 +259,3 @@ func (r *Restore) restoreItems(ctx context.Context, target Bucket, b *BucketRepo
 	}
 	return nil
 }
-
-// forEach calls f for each value, concurrently. An error of f cancels the other calls, whereas an error of the
-// sequence lets them finish.
-func forEach[T any](parent context.Context, values iter.Seq2[T, error], f func(context.Context, T) error) (err error) {
-	ctx, cancel := context.WithCancelCause(parent)
-	defer cancel(nil)
-	var workers sync.WaitGroup
-	queue := make(chan T)
-	for range concurrency {
-		workers.Go(func() {
-			for value := range queue {
-				if err := f(ctx, value); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-	for value, readErr := range values {
-		if err = readErr; err != nil || ctx.Err() != nil {
-			break
-		}
-		queue <- value
-	}
-	close(queue)
-	workers.Wait()
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
-}

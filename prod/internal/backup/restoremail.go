@@ -10,6 +10,7 @@ import (
 
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/system/parallel"
 )
 
 // SplitMailPath returns the parts of a selector of the form mail[/ADDRESS[/FOLDER]]. Missing parts are empty.
@@ -80,7 +81,8 @@ func (r *Restore) RepairMail(ctx context.Context, cluster Cluster) error {
 			target:  cluster.OpenBucket(current.Name, current.ID),
 			bucket:  r.Report.Buckets[i],
 		}
-		err := forEach(ctx, b.target.List(ctx, ""), func(ctx context.Context, e contents.Entry) error {
+		entries := b.target.List(ctx, "")
+		err := parallel.ForEach(ctx, concurrency, entries, func(ctx context.Context, e contents.Entry) error {
 			if e.Marker || !mail.OwnsObject(e.Key) {
 				return nil
 			}

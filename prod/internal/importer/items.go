@@ -18,6 +18,7 @@ import (
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
 	k2vstore "granary/core/store/k2v"
+	"granary/prod/internal/system/parallel"
 )
 
 const (
@@ -93,7 +94,7 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 	partitions, err := m.items.listPartitions(ctx)
 	if err == nil && len(partitions) > 0 {
 		m.report.addUnverified("K2V partition keys that Garage's index, which lags behind writes, does not list")
-		err = runWorkers(ctx, func(yield func(string, error) bool) {
+		err = parallel.ForEach(ctx, workers, func(yield func(string, error) bool) {
 			for _, pk := range partitions {
 				if !yield(pk, nil) {
 					return

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"sync"
 
 	s3client "granary/core/s3/client"
+	"granary/prod/internal/system/parallel"
 )
 
 // versionsMax is the maximum number of versions per key.
@@ -52,7 +52,7 @@ func (i *Importer) forEachKey(ctx context.Context, tasks []BucketTask, visit key
 
 // visitKeys resolves and visits keys concurrently. It stops at the first error.
 func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error], visit keyVisitor) error {
-	return runWorkers(ctx, keys, func(ctx context.Context, w keyWork) error {
+	return parallel.ForEach(ctx, workers, keys, func(ctx context.Context, w keyWork) error {
 		err := i.resolveKey(ctx, w.m, &w.keyVersions)
 		if err == nil {
 			err = visit(ctx, w.m, w.keyVersions)
@@ -62,37 +62,6 @@ func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error]
 		}
 		return nil
 	})
-}
-
-// runWorkers calls process for the elements of a sequence concurrently. It stops at the first error.
-func runWorkers[T any](ctx context.Context, all iter.Seq2[T, error], process func(context.Context, T) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	next := make(chan T)
-	var wg sync.WaitGroup
-	for range workers {
-		wg.Go(func() {
-			for w := range next {
-				if err := process(ctx, w); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-
-	for w, err := range all {
-		if err != nil {
-			cancel(err)
-		}
-		if ctx.Err() != nil {
-			break
-		}
-		next <- w
-	}
-
-	close(next)
-	wg.Wait()
-	return context.Cause(ctx)
 }
 
 // groupByKey groups a sorted listing by key, and reverses each group.

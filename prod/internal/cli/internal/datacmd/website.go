@@ -23,6 +23,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
+	"granary/prod/internal/system/parallel"
 )
 
 // transferWorkers is the number of concurrent requests that forEachKeyConcurrently makes.
@@ -168,30 +169,19 @@ func (p *websitePublisher) run(ctx context.Context) error {
 
 // forEachKeyConcurrently calls f for every key concurrently, and stops at the first error.
 func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.Context, string) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	next := make(chan string)
-	var wg sync.WaitGroup
-	for range transferWorkers {
-		wg.Go(func() {
-			for key := range next {
-				if err := f(ctx, key); err != nil {
-					cancel(fmt.Errorf("%s: %w", key, err))
-				}
+	all := func(yield func(string, error) bool) {
+		for _, key := range keys {
+			if !yield(key, nil) {
+				return
 			}
-		})
-	}
-
-	for _, key := range keys {
-		if ctx.Err() != nil {
-			break
 		}
-		next <- key
 	}
-
-	close(next)
-	wg.Wait()
-	return context.Cause(ctx)
+	return parallel.ForEach(ctx, transferWorkers, all, func(ctx context.Context, key string) error {
+		if err := f(ctx, key); err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+		return nil
+	})
 }
 
 // loadETags lists the ETags of the bucket's objects, or creates the bucket if it does not exist.
