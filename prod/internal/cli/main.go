@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -12,7 +11,6 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
 	"granary/prod/internal/daemon"
-	"granary/prod/internal/storage/datadir"
 )
 
 // Exit codes.
@@ -22,18 +20,7 @@ const (
 )
 
 // Invocation holds the process state that a command runs with: arguments, environment and standard streams.
-type Invocation struct {
-	Args []string // excluding the program name
-	// Program is the path by which the program was invoked, for use in suggested commands. If it contains no
-	// slash, "granary" is used.
-	Program string
-	Env     []string // in the format of os.Environ
-	In      io.Reader
-	Out     io.Writer
-	Err     io.Writer
-	// Tuning lets a build for tests lower the timers and thresholds of a node's storage.
-	Tuning datadir.Tuning
-}
+type Invocation = app.Invocation
 
 // exitPanic carries an exit code from kong's exit hook to Main, so that --help returns instead of terminating
 // the process.
@@ -56,11 +43,11 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\n", err)
 		printUsage(w.Err, findFailedCommand(err, nil))
-		backupcmd.ReportUnparsedJob(&app.App{Invocation: app.Invocation(w), Version: Version(), Ctx: ctx})
+		backupcmd.ReportUnparsedJob(&app.App{Invocation: w, Version: Version(), Ctx: ctx})
 		return ExitUsage
 	}
 
-	a := &app.App{Invocation: app.Invocation(w), GlobalFlags: g.GlobalFlags, Version: Version(), Ctx: ctx}
+	a := &app.App{Invocation: w, GlobalFlags: g.GlobalFlags, Version: Version(), Ctx: ctx}
 	if err = command.Run(a); err == nil {
 		return 0
 	}

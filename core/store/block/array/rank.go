@@ -1,6 +1,7 @@
 package array
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/bits"
 	"slices"
@@ -37,16 +38,16 @@ func rankDisks(ids []string, weights []int64, h block.Hash) []int {
 		bh, bl := bits.Mul64(b.cost, wa)
 		switch {
 		case wa == 0 || wb == 0:
-			if c := compareUint64(wb, wa); c != 0 {
+			if c := cmp.Compare(wb, wa); c != 0 {
 				return c
 			}
-			return compareUint64(a.cost, b.cost)
+			return cmp.Compare(a.cost, b.cost)
 		case ah != bh:
-			return compareUint64(ah, bh)
+			return cmp.Compare(ah, bh)
 		case al != bl:
-			return compareUint64(al, bl)
+			return cmp.Compare(al, bl)
 		}
-		return compareUint64(uint64(a.at), uint64(b.at))
+		return cmp.Compare(uint64(a.at), uint64(b.at))
 	})
 
 	places := make([]int, len(all))
@@ -54,16 +55,6 @@ func rankDisks(ids []string, weights []int64, h block.Hash) []int {
 		places[i] = e.at
 	}
 	return places
-}
-
-func compareUint64(a, b uint64) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
 
 // rendezvousHash returns a pseudo-random 64-bit number derived from a disk ID and a block hash.

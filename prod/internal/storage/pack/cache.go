@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"granary/prod/internal/storage/warmup"
 	"granary/prod/internal/system/durable"
 )
 
@@ -42,7 +43,7 @@ func (c *CacheLimiter) NoteUse(dir durable.Dir, path string, offset, length int6
 	}
 	for _, old := range c.addRange(fileRange{path, offset, length}) {
 		if f, err := dir.Open(old.path); err == nil { // the file may have been deleted since
-			dropCache(f, old.offset, old.length)
+			warmup.Evict(f, old.offset, old.length)
 			f.Close()
 		}
 	}

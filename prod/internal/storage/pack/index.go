@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"granary/core/store/block"
+	"granary/prod/internal/storage/warmup"
 	"granary/prod/internal/system/durable"
 )
 
@@ -138,7 +139,7 @@ func (x *indexFile) readEntries(dir durable.Dir, from, to int64, visit func(entr
 		visit(chunk[:n-n%entrySize], from)
 	}
 	if x.opts.Cache.isActive() {
-		dropCache(f, 0, 0)
+		warmup.Evict(f, 0, 0)
 	}
 	return stat.Size
 }

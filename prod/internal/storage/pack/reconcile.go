@@ -12,6 +12,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/internal/storage/warmup"
 	"granary/prod/internal/system/durable"
 )
 
@@ -167,7 +168,7 @@ func (s *scanner) reconcilePack(dir durable.Dir, p *pack, known []record) error 
 		if err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
 			return err
 		}
-		dropCache(f, 0, 0)
+		warmup.Evict(f, 0, 0)
 	}
 
 	// Only the data that the confirmed records do not cover is scanned, so the cost depends on what has

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"granary/prod/internal/storage/warmup"
 	"granary/prod/internal/system/durable"
 )
 
@@ -163,7 +164,7 @@ func (x *indexFile) extendTempFile(dir durable.Dir, entries []byte) error {
 
 	err = x.syncIndex(f)
 	if x.opts.Cache.isActive() {
-		dropCache(f, 0, 0)
+		warmup.Evict(f, 0, 0)
 	}
 	return err
 }

@@ -85,11 +85,6 @@ func prefetch(f *os.File, offset, length int64) {
 	}
 }
 
-// dropCache evicts the clean pages of a range. A length of 0 extends to the end of the file.
-func dropCache(f *os.File, offset, length int64) {
-	_ = unix.Fadvise(int(f.Fd()), offset, length, unix.FADV_DONTNEED)
-}
-
 // isByteCached reports whether one byte is in the page cache. It is much cheaper than isCached, but it may start to
 // read the byte's page, which would move the arm of a hard disk.
 func isByteCached(f *os.File, offset int64) bool {

@@ -27,8 +27,6 @@ func preallocate(*os.File, int64, int64) {}
 
 func prefetch(*os.File, int64, int64) {}
 
-func dropCache(*os.File, int64, int64) {}
-
 func isCached(*os.File, int64, int64) bool { return false }
 
 func isByteCached(*os.File, int64) bool { return false }

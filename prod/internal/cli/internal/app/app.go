@@ -24,7 +24,6 @@ import (
 )
 
 // Invocation holds the process state that a command runs with: arguments, environment and standard streams.
-// It has the fields of cli.Invocation, which callers outside this directory can name.
 type Invocation struct {
 	Args []string // excluding the program name
 	// Program is the path by which the program was invoked, for use in suggested commands. If it contains no

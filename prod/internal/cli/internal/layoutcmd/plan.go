@@ -174,8 +174,8 @@ func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err err
 	}
 
 	for _, text := range c.Add {
-		rest, size, ok := cutLast(text, ":")
-		name, zone, ok2 := cutLast(rest, ":")
+		rest, size, ok := strings.CutLast(text, ":")
+		name, zone, ok2 := strings.CutLast(rest, ":")
 		if !ok || !ok2 {
 			return in, app.UsageError(fmt.Errorf("--add %s: expected NAME:ZONE:SIZE, such as node4:paris:10T", text))
 		}
@@ -187,7 +187,7 @@ func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err err
 	}
 
 	for _, text := range c.Resize {
-		name, size, ok := cutLast(text, ":")
+		name, size, ok := strings.CutLast(text, ":")
 		if !ok {
 			return in, app.UsageError(fmt.Errorf("--resize %s: expected NODE:SIZE, such as node1:10T", text))
 		}
@@ -198,14 +198,6 @@ func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err err
 		in.Resize = append(in.Resize, layoutapi.ResizedNode{Node: name, Capacity: uint64(capacity)})
 	}
 	return in, nil
-}
-
-func cutLast(s, sep string) (before, after string, found bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
-		return s, "", false
-	}
-	return s[:i], s[i+len(sep):], true
 }
 
 // simulateOffline computes the layout for the cluster in a roles file after the requested changes, without a
