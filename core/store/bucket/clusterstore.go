@@ -3,6 +3,7 @@ package bucket
 import (
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/store/internal/global"
 	"granary/core/store/table"
@@ -23,7 +24,7 @@ type ClusterStore struct {
 	clock     *hlc.Clock
 	group     *rt.Group
 
-	editQueues editQueues
+	editQueues *limit.KeyedMutex[string] // this node's queue for each edit lock
 }
 
 func newClusterStore(c Config, client *global.Client) *ClusterStore {
@@ -38,6 +39,6 @@ func newClusterStore(c Config, client *global.Client) *ClusterStore {
 		registers:  c.Registers,
 		clock:      c.Clock,
 		group:      c.Group,
-		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}},
+		editQueues: limit.NewKeyedMutex[string](c.Env),
 	}
 }

@@ -77,7 +77,7 @@ func (s *ClusterStore) withEditLock(ctx context.Context, subject string,
 	// Only one task per node competes for the register.
 	wait, cancel := s.env.WithTimeout(ctx, editLockWaitMax)
 	defer cancel()
-	leave, err := s.editQueues.enter(wait, s.env, name)
+	leave, err := s.editQueues.Lock(wait, name)
 	if err != nil {
 		return quorum.CoordinatorError("change", name, errEditLockBusy, false)
 	}
@@ -224,44 +224,4 @@ func (l *editLock) retryContended(ctx context.Context, operation func() error) e
 
 func (l *editLock) pause(ctx context.Context) error {
 	return l.s.env.Sleep(ctx, rt.Jitter(l.s.env.Rand("bucket/edit lock"), editLockPollInterval))
-}
-
-// editQueues holds this node's queue for each edit lock that is in use.
-type editQueues struct {
-	lock   rt.Locker
-	byName map[string]*editQueue
-}
-
-type editQueue struct {
-	first *rt.Mutex
-	tasks int // waiting for the mutex, or holding it
-}
-
-// enter blocks until the caller is first in the named queue.
-func (e *editQueues) enter(ctx context.Context, env rt.Env, name string) (leave func(), err error) {
-	e.lock.Lock()
-	q := e.byName[name]
-	if q == nil {
-		q = &editQueue{first: rt.NewMutex(env)}
-		e.byName[name] = q
-	}
-	q.tasks++
-	e.lock.Unlock()
-
-	forget := func() {
-		e.lock.Lock()
-		defer e.lock.Unlock()
-		q.tasks--
-		if q.tasks == 0 {
-			delete(e.byName, name)
-		}
-	}
-	if err := q.first.Lock(ctx); err != nil {
-		forget()
-		return nil, err
-	}
-	return func() {
-		q.first.Unlock()
-		forget()
-	}, nil
 }

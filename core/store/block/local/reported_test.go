@@ -13,10 +13,10 @@ import (
 func TestReportSurvivesOverload(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := &Store{
-			env:      env,
-			lock:     env.NewLock(),
-			hashes:   map[Hash]*hashLock{},
-			checking: NewMemory(env).NewPool("checking", 1),
+			env:       env,
+			lock:      env.NewLock(),
+			hashLocks: limit.NewKeyedMutex[Hash](env),
+			checking:  NewMemory(env).NewPool("checking", 1),
 		}
 		defer s.checking.TryAcquire(ctx).Release()
 		s.queueReport(Hash{1})

@@ -9,6 +9,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -71,8 +72,9 @@ type Store struct {
 	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
 	isAdopting      atomic.Bool  // see IsAdopting
 
+	hashLocks *limit.KeyedMutex[Hash] // serializes all local operations on one hash
+
 	lock    rt.Locker // guards the following fields
-	hashes  map[Hash]*hashLock
 	waiters map[Hash]*blockWaiters
 	// reported lists the blocks that readers found damaged, until the scrub checks them.
 	reported          []Hash
@@ -115,7 +117,7 @@ func New(c Config) *Store {
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(),
-		hashes:           map[Hash]*hashLock{},
+		hashLocks:        limit.NewKeyedMutex[Hash](c.Env),
 		waiters:          map[Hash]*blockWaiters{},
 		failedWrites:     map[Hash]bool{},
 		onCorruptFile:    func(context.Context, MemberDisk) error { return nil },
@@ -145,35 +147,12 @@ func (s *Store) runBackgroundWrite(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// hashLock serializes all local operations on one hash.
-type hashLock struct {
-	mutex *rt.Mutex
-	users int
-}
-
 // withHashLock runs f while holding this node's lock for hash h.
 func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error {
-	s.lock.Lock()
-	l := s.hashes[h]
-	if l == nil {
-		l = &hashLock{mutex: rt.NewMutex(s.env)}
-		s.hashes[h] = l
-	}
-
-	l.users++
-	s.lock.Unlock()
-	defer func() {
-		s.lock.Lock()
-		defer s.lock.Unlock()
-		l.users--
-		if l.users == 0 {
-			delete(s.hashes, h)
-		}
-	}()
-
-	if err := l.mutex.Lock(ctx); err != nil {
+	unlock, err := s.hashLocks.Lock(ctx, h)
+	if err != nil {
 		return err
 	}
-	defer l.mutex.Unlock()
+	defer unlock()
 	return f()
 }
