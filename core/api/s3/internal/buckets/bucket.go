@@ -304,3 +304,12 @@ func (h *Handlers) getBucketLocation(w *response.Writer, _ *request.Request, _ *
 		d.Close("LocationConstraint")
 	})
 }
+
+// readConfiguration reads and parses the body of a request that sets one of a bucket's configurations.
+func readConfiguration[T any](a *access.Authorization, maxBytes int64, parse func([]byte) (T, error)) (T, error) {
+	b, err := a.ReadDocument(maxBytes, request.DigestsChecked)
+	if err != nil {
+		return *new(T), err
+	}
+	return parse(b)
+}

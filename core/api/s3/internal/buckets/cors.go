@@ -26,11 +26,7 @@ func getCORS(w *response.Writer, r *request.Request, a *access.Authorization) er
 
 // putCORS handles the S3 PutBucketCors operation.
 func (h *Handlers) putCORS(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(corsBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	rules, err := parseCORS(b)
+	rules, err := readConfiguration(a, corsBodyMax, parseCORS)
 	if err != nil {
 		return err
 	}

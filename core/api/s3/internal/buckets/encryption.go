@@ -37,11 +37,7 @@ func (h *Handlers) getEncryption(w *response.Writer, r *request.Request, a *acce
 
 // putEncryption handles the S3 PutBucketEncryption operation.
 func (h *Handlers) putEncryption(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	config, err := parseEncryption(b)
+	config, err := readConfiguration(a, s3xml.SettingBodyMax, parseEncryption)
 	if err != nil {
 		return err
 	}

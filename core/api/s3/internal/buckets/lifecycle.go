@@ -43,11 +43,7 @@ func getLifecycle(w *response.Writer, r *request.Request, a *access.Authorizatio
 
 // putLifecycle handles the S3 PutBucketLifecycleConfiguration operation.
 func (h *Handlers) putLifecycle(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(lifecycleBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	rules, err := parseLifecycle(b)
+	rules, err := readConfiguration(a, lifecycleBodyMax, parseLifecycle)
 	if err != nil {
 		return err
 	}

@@ -47,11 +47,7 @@ func getObjectLock(w *response.Writer, r *request.Request, a *access.Authorizati
 
 // putObjectLock handles the S3 PutObjectLockConfiguration operation.
 func (h *Handlers) putObjectLock(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	l, err := parseObjectLock(b)
+	l, err := readConfiguration(a, s3xml.SettingBodyMax, parseObjectLock)
 	if err != nil {
 		return err
 	}

@@ -56,11 +56,7 @@ func getNotification(w *response.Writer, _ *request.Request, a *access.Authoriza
 
 // putNotification handles the S3 PutBucketNotificationConfiguration operation.
 func (h *Handlers) putNotification(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	rules, err := parseNotification(b)
+	rules, err := readConfiguration(a, s3xml.SettingBodyMax, parseNotification)
 	if err != nil {
 		return err
 	}

@@ -34,11 +34,7 @@ func (h *Handlers) setWebsiteHeader(w *response.Writer, r *request.Request) {
 
 // putWebsite handles the S3 PutBucketWebsite operation.
 func (h *Handlers) putWebsite(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(websiteBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	site, err := parseWebsite(b)
+	site, err := readConfiguration(a, websiteBodyMax, parseWebsite)
 	if err != nil {
 		return err
 	}
