@@ -126,12 +126,7 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 
 	rows, err := h.Tables.Repairer.CorruptRows()
 	if err != nil {
-		list.Add(health.Warning{
-			Kind:   warning.MetadataCorruption,
-			Title:  "the state of the row scrub is unreadable",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
+		list.Add(unreadableWarning(warning.MetadataCorruption, "", "the state of the row scrub is unreadable", err))
 	}
 	if rows > 0 {
 		list.Add(health.Warning{

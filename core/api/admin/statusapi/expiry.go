@@ -44,12 +44,7 @@ func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (li
 func (h *Handler) tokenWarnings() (list health.Warnings) {
 	tokens, err := h.Keys.AdminTokens.List()
 	if err != nil {
-		list.Add(health.Warning{
-			Kind:   warning.TokenExpiry,
-			Title:  "the admin tokens cannot be read",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
+		list.Add(unreadableWarning(warning.TokenExpiry, "", "the admin tokens cannot be read", err))
 	}
 	now := h.Env.Wall()
 	for _, t := range tokens {

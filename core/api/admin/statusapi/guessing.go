@@ -33,12 +33,7 @@ func guessingWarnings(f password.Failures) (list health.Warnings) {
 func (h *Handler) shortSecretWarnings() (list health.Warnings) {
 	ids, err := h.Keys.KeysWithShortSecrets()
 	if err != nil {
-		list.Add(health.Warning{
-			Kind:   warning.ShortSecret,
-			Title:  "the secrets of the access keys cannot be checked",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
+		list.Add(unreadableWarning(warning.ShortSecret, "", "the secrets of the access keys cannot be checked", err))
 	}
 	if len(ids) == 0 {
 		return list

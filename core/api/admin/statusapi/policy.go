@@ -18,12 +18,7 @@ const policyWarningsMax = 10
 func (h *Handler) policyWarnings() (list health.Warnings) {
 	stale, err := h.Buckets.StaleStatements()
 	if err != nil {
-		list.Add(health.Warning{
-			Kind:   warning.StalePolicy,
-			Title:  "the bucket policies cannot be checked",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
+		list.Add(unreadableWarning(warning.StalePolicy, "", "the bucket policies cannot be checked", err))
 	}
 	for _, s := range stale[:min(len(stale), policyWarningsMax)] {
 		state := "which has been deleted"
@@ -46,24 +41,13 @@ func (h *Handler) policyWarnings() (list health.Warnings) {
 func (h *Handler) conditionWarnings() health.Warnings {
 	list, err := h.bucketConditionWarnings()
 	if err != nil {
-		list.Add(health.Warning{
-			Kind:    warning.PolicyCondition,
-			Subject: "buckets",
-			Title:   "the bucket policies cannot be checked",
-			Cause:   health.Sentence(err.Error()),
-			Remedy:  health.UnreadableRemedy,
-		})
+		list.Add(unreadableWarning(warning.PolicyCondition, "buckets", "the bucket policies cannot be checked", err))
 	}
 
 	problems, err := h.Keys.MisplacedConditionKeys(policyWarningsMax)
 	if err != nil {
-		list.Add(health.Warning{
-			Kind:    warning.PolicyCondition,
-			Subject: "identities",
-			Title:   "the identity policies cannot be checked",
-			Cause:   health.Sentence(err.Error()),
-			Remedy:  health.UnreadableRemedy,
-		})
+		list.Add(unreadableWarning(warning.PolicyCondition, "identities", "the identity policies cannot be checked",
+			err))
 	}
 	for _, p := range problems {
 		list.Add(misplacedKeyWarning(p.ID.Describe(), p.Problem))

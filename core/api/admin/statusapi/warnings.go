@@ -462,3 +462,14 @@ func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
 	}
 	return warnings
 }
+
+// unreadableWarning reports that the data for a kind of warning could not be read.
+func unreadableWarning(kind string, subject, title string, err error) health.Warning {
+	return health.Warning{
+		Kind:    kind,
+		Subject: subject,
+		Title:   title,
+		Cause:   health.Sentence(err.Error()),
+		Remedy:  health.UnreadableRemedy,
+	}
+}
