@@ -156,7 +156,7 @@ func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
 	}
 
-	// A monotonic listing scans the object rows separately. A delete marker is a dead object row but a live version row,
+	// A monotonic listing also scans the object rows. A delete marker is a dead object row but a live version row,
 	// so scanning them up to the next live one would repeat the same long scan for every page of markers. That scan
 	// starts with one round instead, and grows only while the versions that it covers are dead too.
 	budget := l.s.tables.NewScanBudget()
