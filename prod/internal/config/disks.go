@@ -31,7 +31,7 @@ func ParseBlockDisk(s string) (BlockDisk, error) {
 		if d.Capacity, err = ParseSize(size); err != nil {
 			return d, fmt.Errorf("%.60q: %w", s, err)
 		}
-		if err := checkSizeRange(d.Capacity, 0, 1<<60); err != nil {
+		if err := checkRange(d.Capacity, 0, 1<<60); err != nil {
 			return d, fmt.Errorf("%.60q: %w", s, err)
 		}
 	}

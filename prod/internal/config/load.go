@@ -180,9 +180,7 @@ func (l *loader) resolvePath(key, path string) string {
 		return path
 	}
 	absolute, err := filepath.Abs(path)
-	if err != nil {
-		l.addError(l.originOf(key), "%s: %v", key, err)
-	}
+	l.recordKeyError(key, err)
 	return absolute
 }
 
@@ -190,24 +188,20 @@ func (l *loader) addError(where, format string, args ...any) {
 	l.errs = append(l.errs, ValidationError{Origin: where, Message: fmt.Sprintf(format, args...)})
 }
 
-// findKey looks up a key by its full name.
-func (l *loader) findKey(name string) (keySpec, bool) {
-	i := slices.IndexFunc(l.keys, func(k keySpec) bool { return k.name == name })
-	if i < 0 {
-		return keySpec{}, false
-	}
-	return l.keys[i], true
-}
-
 // setFromText sets a key from an environment variable or flag, and records its origin.
 func (l *loader) setFromText(where, name, value string) {
-	k, ok := l.findKey(name)
-	if !ok {
+	l.setKey(where, name, func(k keySpec) error { return k.setFromText(value) })
+}
+
+// setKey calls set with the key of that name, and records its origin or an error.
+func (l *loader) setKey(where, name string, set func(keySpec) error) {
+	i := slices.IndexFunc(l.keys, func(k keySpec) bool { return k.name == name })
+	if i < 0 {
 		l.addError(where, "unknown key %.60q%s", name, l.suggestKey(name))
 		return
 	}
-	if err := k.setFromText(value); err != nil {
-		l.addError(where, "%s: %v", k.name, err)
+	if err := set(l.keys[i]); err != nil {
+		l.addError(where, "%s: %v", name, err)
 		return
 	}
 	l.out.origin[name] = where
@@ -227,18 +221,10 @@ func (l *loader) loadFile(path string, raw []byte) {
 	}
 
 	for _, entry := range listTOMLKeys(raw) {
-		where := fmt.Sprintf("%s:%d", path, entry.line)
-		k, ok := l.findKey(entry.name)
-		if !ok {
-			l.addError(where, "unknown key %.60q%s", entry.name, l.suggestKey(entry.name))
-			continue
-		}
-		section, _ := values[k.section()].(map[string]any)
-		if err := k.setFromTOML(section[k.shortName()]); err != nil {
-			l.addError(where, "%s: %v", k.name, err)
-			continue
-		}
-		l.out.origin[k.name] = where
+		l.setKey(fmt.Sprintf("%s:%d", path, entry.line), entry.name, func(k keySpec) error {
+			section, _ := values[k.section()].(map[string]any)
+			return k.setFromTOML(section[k.shortName()])
+		})
 	}
 }
 

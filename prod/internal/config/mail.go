@@ -168,7 +168,7 @@ func (l *loader) validateMail(m Mail) {
 	l.recordKeyError("mail.lmtp_from", err)
 	_, err = m.RelayURL()
 	l.recordKeyError("mail.relay", err)
-	l.recordKeyError("mail.max_message_size", checkSizeRange(m.MaxMessageSize, messageSizeMin, messageSizeMax))
+	l.recordKeyError("mail.max_message_size", checkRange(m.MaxMessageSize, messageSizeMin, messageSizeMax))
 	if d := m.KeepDeleted; d < keepDeletedMin || d > keepDeletedMax {
 		l.recordKeyError("mail.keep_deleted", fmt.Errorf("%s: must be between %s and %s", shortDuration(d),
 			shortDuration(keepDeletedMin), shortDuration(keepDeletedMax)))

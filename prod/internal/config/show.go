@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"granary/prod/textfile"
@@ -47,10 +48,20 @@ func (l *Loaded) Values() []EffectiveValue {
 }
 
 // FormatWithOrigins formats the configuration as a TOML file, with the origin of each non-default value as a comment.
-func (l *Loaded) FormatWithOrigins() string {
+func (l *Loaded) FormatWithOrigins() string { return formatValues(l.Values(), true) }
+
+// OverridesTOML returns a TOML file with all explicitly set values, except the keys in omit. Loading that
+// file reproduces the configuration.
+func (l *Loaded) OverridesTOML(omit ...string) string {
+	isOmitted := func(v EffectiveValue) bool { return v.Origin == "default" || slices.Contains(omit, v.Key) }
+	return formatValues(slices.DeleteFunc(l.Values(), isOmitted), false)
+}
+
+// formatValues returns a TOML file. The values of each section must be adjacent.
+func formatValues(values []EffectiveValue, withOrigins bool) string {
 	var b strings.Builder
 	section := ""
-	for _, v := range l.Values() {
+	for _, v := range values {
 		head, short, _ := strings.Cut(v.Key, ".")
 		if head != section {
 			if section != "" {
@@ -60,38 +71,10 @@ func (l *Loaded) FormatWithOrigins() string {
 			section = head
 		}
 		line := short + " = " + v.Value
-		if v.Origin != "default" {
+		if withOrigins && v.Origin != "default" {
 			line = fmt.Sprintf("%-40s # %s", line, v.Origin)
 		}
 		b.WriteString(line + "\n")
-	}
-	return b.String()
-}
-
-// OverridesTOML returns a TOML file with all explicitly set values, except the keys in omit. Loading that
-// file reproduces the configuration.
-func (l *Loaded) OverridesTOML(omit ...string) string {
-	var b strings.Builder
-	section := ""
-next:
-	for _, k := range l.keySpecs() {
-		if _, ok := l.origin[k.name]; !ok {
-			continue
-		}
-		for _, name := range omit {
-			if name == k.name {
-				continue next
-			}
-		}
-
-		if k.section() != section {
-			if section != "" {
-				b.WriteByte('\n')
-			}
-			section = k.section()
-			fmt.Fprintf(&b, "[%s]\n", section)
-		}
-		fmt.Fprintf(&b, "%s = %s\n", k.shortName(), k.formatTOML())
 	}
 	return b.String()
 }

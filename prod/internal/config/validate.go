@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -44,17 +45,14 @@ const (
 	auditKeepMax = 10_000
 )
 
-// originOf returns the source of a key's value, for error messages.
-func (l *loader) originOf(name string) string {
-	if at, ok := l.out.origin[name]; ok {
-		return at
-	}
-	return "default"
+// rejectKey records an error about the value of a key, at the place that has set it.
+func (l *loader) rejectKey(name, format string, args ...any) {
+	l.addError(l.out.Origin(name), "%s: %s", name, fmt.Sprintf(format, args...))
 }
 
 func (l *loader) recordKeyError(name string, err error) {
 	if err != nil {
-		l.addError(l.originOf(name), "%s: %v", name, err)
+		l.rejectKey(name, "%v", err)
 	}
 }
 
@@ -63,19 +61,19 @@ func (l *loader) validateAll() {
 	c := &l.out.Config
 	l.recordKeyError("node.name", checkDisplayName(c.Node.Name))
 	l.recordKeyError("node.zone", checkDisplayName(c.Node.Zone))
-	l.recordKeyError("node.capacity", checkSizeRange(c.Node.Capacity, 0, 1<<60))
+	l.recordKeyError("node.capacity", checkRange(c.Node.Capacity, 0, 1<<60))
 	if c.Data.Dir == "" {
-		l.addError(l.originOf("data.dir"), "data.dir: must not be empty")
+		l.rejectKey("data.dir", "must not be empty")
 	}
 
 	if _, err := c.Data.BlockDisks(); err != nil {
-		l.addError(l.originOf("data.disks"), "data.disks: %v", err)
+		l.rejectKey("data.disks", "%v", err)
 	} else if len(c.Data.Disks) > 0 && c.Data.BlockDir != "" {
-		l.addError(l.originOf("data.disks"), "data.disks: cannot be combined with data.block_dir: move that "+
+		l.rejectKey("data.disks", "cannot be combined with data.block_dir: move that "+
 			"directory into data.disks")
 	}
 
-	l.recordKeyError("data.reserve", checkSizeRange(c.Data.Reserve, 0, 1<<60))
+	l.recordKeyError("data.reserve", checkRange(c.Data.Reserve, 0, 1<<60))
 	if c.Peers.Advertise != "" {
 		c.Peers.Advertise = withPeersPort(c.Peers.Advertise)
 	}
@@ -87,20 +85,17 @@ func (l *loader) validateAll() {
 	l.validateJobs(c.Jobs)
 	l.validateS3(c.S3)
 	l.recordKeyError("k2v.listen", checkListenAddr(c.K2V.Listen, true))
-	l.recordKeyError("k2v.max_value_size", checkSizeRange(c.K2V.MaxValueSize, valueSizeMin, valueSizeMax))
+	l.recordKeyError("k2v.max_value_size", checkRange(c.K2V.MaxValueSize, valueSizeMin, valueSizeMax))
 	l.validateWeb(c.Web)
 	l.validateMail(c.Mail)
 	l.checkPlainHTTP("s3.listen", c.S3.Listen, c.S3.TLS())
 	l.checkPlainHTTP("k2v.listen", c.K2V.Listen, c.S3.TLS())
 	l.checkPlainHTTP("web.listen", c.Web.Listen, c.Web.TLS())
 	if !strings.HasPrefix(c.ACME.Directory, "https://") {
-		l.addError(l.originOf("acme.directory"), "acme.directory: %.80q: expected an https:// URL", c.ACME.Directory)
+		l.rejectKey("acme.directory", "%.80q: expected an https:// URL", c.ACME.Directory)
 	}
 
-	if n := c.ACME.MaxTenantNames; n < 0 || n > tenantNamesMax {
-		l.addError(l.originOf("acme.max_tenant_names"), "acme.max_tenant_names: %d: must be between 0 and %d", n,
-			tenantNamesMax)
-	}
+	l.recordKeyError("acme.max_tenant_names", checkRange(c.ACME.MaxTenantNames, 0, tenantNamesMax))
 
 	l.validateAdmin(c.Admin)
 	l.validateAudit(c.Audit)
@@ -110,29 +105,25 @@ func (l *loader) validateAll() {
 	l.recordKeyError("log.level", checkOneOf(c.Log.Level, "debug", "info", "warn", "error"))
 	l.recordKeyError("log.format", checkOneOf(c.Log.Format, "text", "json"))
 	if d := c.Log.SlowRequest; d < 0 {
-		l.addError(l.originOf("log.slow_request"), "log.slow_request: %v: must not be negative", d)
+		l.rejectKey("log.slow_request", "%v: must not be negative", d)
 	}
 }
 
 func (l *loader) validateMetadata(m Metadata) {
 	if d := m.SnapshotEvery; d != 0 && (d < snapshotIntervalMin || d > snapshotIntervalMax) {
-		l.addError(l.originOf("metadata.snapshot_every"), "metadata.snapshot_every: %v: must be 0s or between "+
-			"%v and %v", d, snapshotIntervalMin, snapshotIntervalMax)
+		l.rejectKey("metadata.snapshot_every", "%v: must be 0s or between %v and %v", d,
+			snapshotIntervalMin, snapshotIntervalMax)
 	}
-	if n := m.Snapshots; n < 0 || n > snapshotsMax {
-		l.addError(l.originOf("metadata.snapshots"), "metadata.snapshots: %d: must be between 0 and %d", n,
-			snapshotsMax)
-	}
+	l.recordKeyError("metadata.snapshots", checkRange(m.Snapshots, 0, snapshotsMax))
 }
 
 func (l *loader) validateS3(s S3) {
 	l.recordKeyError("s3.listen", checkListenAddr(s.Listen, false))
 	switch {
 	case len(s.Region) > nameMax:
-		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must have at most %d characters", s.Region, nameMax)
+		l.rejectKey("s3.region", "%.40q: must have at most %d characters", s.Region, nameMax)
 	case strings.Trim(s.Region, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
-		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must contain only lowercase letters, digits and "+
-			"hyphens", s.Region)
+		l.rejectKey("s3.region", "%.40q: must contain only lowercase letters, digits and hyphens", s.Region)
 	}
 
 	_, err := auth.ParseSigV2(s.SignatureV2)
@@ -144,24 +135,17 @@ func (l *loader) validateS3(s S3) {
 	l.checkTLSPair("s3", s.TLSCert, s.TLSKey)
 	_, err = s.ParseTrustedProxies()
 	l.recordKeyError("s3.trusted_proxies", err)
-	l.recordKeyError("s3.max_header_size", checkSizeRange(s.MaxHeaderSize, headerSizeMin, headerSizeMax))
+	l.recordKeyError("s3.max_header_size", checkRange(s.MaxHeaderSize, headerSizeMin, headerSizeMax))
 	l.recordKeyError("s3.header_timeout", checkTimeout(s.HeaderTimeout))
 	l.recordKeyError("s3.stall_timeout", checkTimeout(s.StallTimeout))
 	l.recordKeyError("s3.idle_timeout", checkTimeout(s.IdleTimeout))
-	if n := s.MaxConnections; n < connectionsMin || n > connectionsMax {
-		l.addError(l.originOf("s3.max_connections"), "s3.max_connections: %d: must be between %d and %d", n,
-			connectionsMin, connectionsMax)
-	}
+	l.recordKeyError("s3.max_connections", checkRange(s.MaxConnections, connectionsMin, connectionsMax))
 
-	if n := s.RequestRate; n < 0 || n > requestRateMax {
-		l.addError(l.originOf("s3.request_rate"), "s3.request_rate: %d: must be between 0 and %d", n, requestRateMax)
-	}
+	l.recordKeyError("s3.request_rate", checkRange(s.RequestRate, 0, requestRateMax))
 	if s.ByteRate != 0 {
-		l.recordKeyError("s3.byte_rate", checkSizeRange(s.ByteRate, byteRateMin, byteRateMax))
+		l.recordKeyError("s3.byte_rate", checkRange(s.ByteRate, byteRateMin, byteRateMax))
 	}
-	if n := s.MaxBuckets; n < 0 || n > bucketsMax {
-		l.addError(l.originOf("s3.max_buckets"), "s3.max_buckets: %d: must be between 0 and %d", n, bucketsMax)
-	}
+	l.recordKeyError("s3.max_buckets", checkRange(s.MaxBuckets, 0, bucketsMax))
 }
 
 // corsOriginPattern matches an origin as browsers send it, in which * may stand for a part of the host or port.
@@ -179,7 +163,7 @@ func checkCORSOrigin(origin string) error {
 func (l *loader) checkDomains(name string, domains []string) {
 	for _, d := range domains {
 		if d == "" || len(d) > domainMax || strings.ContainsAny(d, ":/ *") || strings.HasPrefix(d, ".") {
-			l.addError(l.originOf(name), "%s: %.60q: expected a domain name without a port", name, d)
+			l.rejectKey(name, "%.60q: expected a domain name without a port", d)
 		}
 	}
 }
@@ -196,7 +180,7 @@ func (l *loader) validateWeb(w Web) {
 	}
 	l.checkTLSPair("web", w.TLSCert, w.TLSKey)
 	if w.HTTPListen != "" && (w.Listen == "" || !w.TLS()) {
-		l.addError(l.originOf("web.http_listen"), "web.http_listen: requires web.listen and web.tls_cert; to "+
+		l.rejectKey("web.http_listen", "requires web.listen and web.tls_cert; to "+
 			"serve websites without TLS, set only web.listen")
 	}
 }
@@ -205,24 +189,18 @@ func (l *loader) validateGC(r GC) {
 	if failpoint.Pass("config/short-requests") != nil { // lets the crash tests collect garbage within a minute
 		return
 	}
-	if d := r.MaxRequestDuration; d < requestTimeMin || d > requestTimeMax {
-		l.addError(l.originOf("gc.max_request_duration"), "gc.max_request_duration: %v: must be between %v and %v", d,
-			requestTimeMin, requestTimeMax)
-	}
+	l.recordKeyError("gc.max_request_duration", checkRange(r.MaxRequestDuration, requestTimeMin, requestTimeMax))
 }
 
 func (l *loader) validateDev(d Dev) {
 	if day := d.LifecycleDay; day < time.Second || day > 24*time.Hour || day%time.Second != 0 {
-		l.addError(l.originOf("dev.lifecycle_day"), "dev.lifecycle_day: %v: must be whole seconds between 1s "+
-			"and 24h", day)
+		l.rejectKey("dev.lifecycle_day", "%v: must be whole seconds between 1s and 24h", day)
 	}
 }
 
 func (l *loader) validateAudit(a Audit) {
-	l.recordKeyError("audit.max_size", checkSizeRange(a.MaxSize, auditSizeMin, auditSizeMax))
-	if a.Keep < 0 || a.Keep > auditKeepMax {
-		l.addError(l.originOf("audit.keep"), "audit.keep: %d: must be between 0 and %d", a.Keep, auditKeepMax)
-	}
+	l.recordKeyError("audit.max_size", checkRange(a.MaxSize, auditSizeMin, auditSizeMax))
+	l.recordKeyError("audit.keep", checkRange(a.Keep, 0, auditKeepMax))
 }
 
 // originPattern matches a URL origin or the empty string. Its second group is an IPv6 address.
@@ -257,15 +235,14 @@ func (l *loader) validateOrigins(a Admin) {
 	} {
 		l.recordKeyError(o.key, checkURLOrigin(o.url))
 		if other := keyOf[NormalizeOrigin(o.url)]; other != "" && o.url != "" {
-			l.addError(l.originOf(o.key), "%s: %s is also %s; the console needs its own host name or port, at which "+
-				"no objects are served", o.key, o.url, other)
+			l.rejectKey(o.key, "%s is also %s; the console needs its own host name or port, at which "+
+				"no objects are served", o.url, other)
 		}
 		keyOf[NormalizeOrigin(o.url)] = o.key
 	}
 
 	if a.TLSCert == ACME && !strings.HasPrefix(a.URL, "https://") {
-		l.addError(l.originOf("admin.tls_cert"), "admin.tls_cert: %s requires an https:// URL in admin.console_url",
-			ACME)
+		l.rejectKey("admin.tls_cert", "%s requires an https:// URL in admin.console_url", ACME)
 	}
 }
 
@@ -275,20 +252,17 @@ func (l *loader) validateMembersListener(a Admin) {
 	l.checkPlainHTTP(listen, a.MembersListen, l.out.S3.TLS())
 	switch {
 	case a.MembersListen != "" && (a.MembersURL == "" || a.S3URL == ""):
-		l.addError(l.originOf(listen), "%s: requires %s and admin.s3_url, at which the browsers of members reach "+
-			"this listener and S3", listen, url)
+		l.rejectKey(listen, "requires %s and admin.s3_url, at which the browsers of members reach "+
+			"this listener and S3", url)
 	case a.MembersListen == "" && a.MembersURL != "":
-		l.addError(l.originOf(url), "%s: requires %s", url, listen)
+		l.rejectKey(url, "requires %s", listen)
 	}
 }
 
 func (l *loader) validateAdmin(a Admin) {
 	l.validateOrigins(a)
 	l.validateMembersListener(a)
-	if d, longest := a.ObjectLockDelay, 365*24*time.Hour; d < time.Second || d > longest {
-		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: must be between 1s and %v",
-			d, longest)
-	}
+	l.recordKeyError("admin.object_lock_delay", checkRange(a.ObjectLockDelay, time.Second, 365*24*time.Hour))
 
 	l.checkTLSPair("admin", a.TLSCert, a.TLSKey)
 	if a.Listen == AdminAuto {
@@ -297,7 +271,7 @@ func (l *loader) validateAdmin(a Admin) {
 
 	l.recordKeyError("admin.listen", checkListenAddr(a.Listen, true))
 	if a.Listen != "" && !a.TLS() && !a.AllowHTTP && len(l.out.S3.TrustedProxies) == 0 && !IsLoopback(a.Listen) {
-		l.addError(l.originOf("admin.listen"), "admin.listen: %s is not a loopback address and requires "+
+		l.rejectKey("admin.listen", "%s is not a loopback address and requires "+
 			"admin.tls_cert and admin.tls_key, your reverse proxy in s3.trusted_proxies, or admin.allow_http = true",
 			a.Listen)
 	}
@@ -308,12 +282,12 @@ func (l *loader) checkTLSPair(section, cert, key string) {
 	switch {
 	case cert == ACME:
 		if l.out.ACME.Email == "" {
-			l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: %s requires acme.email", section, ACME)
+			l.rejectKey(section+".tls_cert", "%s requires acme.email", ACME)
 		}
 	case cert != "" && key == "":
-		l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: requires %s.tls_key", section, section)
+		l.rejectKey(section+".tls_cert", "requires %s.tls_key", section)
 	case cert == "" && key != "":
-		l.addError(l.originOf(section+".tls_key"), "%s.tls_key: requires %s.tls_cert", section, section)
+		l.rejectKey(section+".tls_key", "requires %s.tls_cert", section)
 	}
 }
 
@@ -328,9 +302,9 @@ func (l *loader) checkPlainHTTP(name, addr string, tls bool) {
 	if name == "web.listen" {
 		cert = "web.tls_cert"
 	}
-	l.addError(l.originOf(name), "%s: %s is not a loopback address, and plain HTTP can be read by anyone on the "+
+	l.rejectKey(name, "%s is not a loopback address, and plain HTTP can be read by anyone on the "+
 		"network path: set %s, list your reverse proxy in s3.trusted_proxies, or set s3.allow_http = true "+
-		"(--allow-http)", name, addr, cert)
+		"(--allow-http)", addr, cert)
 }
 
 func checkDisplayName(s string) error {
@@ -341,9 +315,9 @@ func checkDisplayName(s string) error {
 	return nil
 }
 
-func checkSizeRange(s, low, high Size) error {
-	if s < low || s > high {
-		return fmt.Errorf("%s: must be between %s and %s", s, low, high)
+func checkRange[T cmp.Ordered](value, low, high T) error {
+	if value < low || value > high {
+		return fmt.Errorf("%v: must be between %v and %v", value, low, high)
 	}
 	return nil
 }

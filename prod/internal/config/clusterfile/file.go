@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -222,13 +223,7 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 }
 
 // floorPowerOfTwo returns the largest power of two that does not exceed n.
-func floorPowerOfTwo(n int) int {
-	p := 1
-	for p <= n/2 {
-		p *= 2
-	}
-	return p
-}
+func floorPowerOfTwo(n int) int { return 1 << (bits.Len(uint(n)) - 1) }
 
 // decodeTolerance converts a TOML string or number to a Tolerance.
 func decodeTolerance(v any) (Tolerance, error) {

@@ -34,12 +34,9 @@ func ParsePreviousLayout(path string, raw []byte, f *ClusterDescription) (*layou
 	var t previousLayout
 	if err := json.Unmarshal(raw, &t); err != nil {
 		offset := int64(0)
-		var syntax *json.SyntaxError
-		var kind *json.UnmarshalTypeError
-		switch {
-		case errors.As(err, &syntax):
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			offset = syntax.Offset
-		case errors.As(err, &kind):
+		} else if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			offset = kind.Offset
 		}
 		before := raw[:min(max(offset-1, 0), int64(len(raw)))]
