@@ -9,17 +9,7 @@ import (
 	"github.com/emersion/go-smtp"
 )
 
-// lmtpListener wraps each accepted connection in an lmtpConn.
-type lmtpListener struct{ net.Listener }
-
-// Accept implements net.Listener.
-func (l lmtpListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return &lmtpConn{Conn: c, in: bufio.NewReader(c)}, nil
-}
+func newLMTPConn(c net.Conn) net.Conn { return &lmtpConn{Conn: c, in: bufio.NewReader(c)} }
 
 // lmtpConn lets the session read the content of a DATA command itself, because LMTP must preserve lines with
 // stray CRs, which go-smtp does not support. It passes go-smtp one line at a time, so that go-smtp never

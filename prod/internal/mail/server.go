@@ -18,6 +18,7 @@ import (
 	"granary/core/mail/imap"
 	"granary/core/rt"
 	"granary/prod/internal/config"
+	"granary/prod/internal/network/inbound"
 )
 
 // acceptRetryDelay is the delay after a failed Accept, for example when file descriptors are exhausted.
@@ -96,13 +97,15 @@ func (s *Server) Serve(protocol string, l net.Listener) {
 	context.AfterFunc(s.stopping, func() { l.Close() })
 	s.sessions.Go(protocol, func(ctx context.Context) error {
 		l := retryListener{l, s}
+		interruptible := func(c net.Conn) net.Conn { return &interruptibleSMTPConn{c, s.stopping} }
 		switch protocol {
 		case config.LMTP:
-			return s.lmtp.Serve(lmtpListener{smtpListener{lmtpAllowlistListener{l, s}, s.stopping}})
+			allowed := wrappingListener{lmtpAllowlistListener{l, s}, interruptible}
+			return s.lmtp.Serve(wrappingListener{allowed, newLMTPConn})
 		case config.Submission:
-			return s.submission.Serve(smtpListener{l, s.stopping})
+			return s.submission.Serve(wrappingListener{l, interruptible})
 		case config.Submissions:
-			return s.submission.Serve(tls.NewListener(smtpListener{l, s.stopping}, s.TLS))
+			return s.submission.Serve(tls.NewListener(wrappingListener{l, interruptible}, s.TLS))
 		}
 		return s.acceptIMAP(l, protocol == config.IMAPS)
 	})
@@ -148,12 +151,7 @@ func (s *Server) Stop(ctx context.Context) error {
 type remoteEnd interface{ RemoteAddr() net.Addr }
 
 // remoteIP returns the client's IP address, or the zero Addr for a Unix socket.
-func remoteIP(c remoteEnd) netip.Addr {
-	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
-		return a.AddrPort().Addr().Unmap().WithZone("")
-	}
-	return netip.Addr{}
-}
+func remoteIP(c remoteEnd) netip.Addr { return inbound.AddrOf(c.RemoteAddr()).WithZone("") }
 
 // isLocalConn reports whether the client is on this machine.
 func isLocalConn(c remoteEnd) bool {

@@ -56,19 +56,19 @@ func (l smtpLogWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// smtpListener wraps each accepted connection in an interruptibleSMTPConn.
-type smtpListener struct {
+// wrappingListener passes each accepted connection through wrap.
+type wrappingListener struct {
 	net.Listener
-	stopping context.Context
+	wrap func(net.Conn) net.Conn
 }
 
 // Accept implements net.Listener.
-func (l smtpListener) Accept() (net.Conn, error) {
+func (l wrappingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &interruptibleSMTPConn{c, l.stopping}, nil
+	return l.wrap(c), nil
 }
 
 // interruptibleSMTPConn is a connection whose reads fail once the server is stopping, while replies can still

@@ -2,7 +2,6 @@ package mail
 
 import (
 	"context"
-	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
 	"crypto/hpke"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/crypto/argon2"
 
+	"granary/core/lib/aead"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 )
@@ -97,14 +97,4 @@ func (v *Vault) DeriveKey(ctx context.Context, password string, salt []byte) ([]
 }
 
 // Cipher returns AES-256-GCM with the given key. A key that is not 32 bytes long is an invariant violation.
-func (*Vault) Cipher(key []byte) cipher.AEAD {
-	block, err := aes.NewCipher(key)
-	if err != nil || len(key) != keySize {
-		rt.Break("mail: a key has %d bytes, want %d", len(key), keySize)
-	}
-	gcm, err := cipher.NewGCM(block)
-	if err != nil {
-		rt.Break("mail: %v", err)
-	}
-	return gcm
-}
+func (*Vault) Cipher(key []byte) cipher.AEAD { return aead.AESGCM.New(key) }

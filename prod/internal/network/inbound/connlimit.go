@@ -246,10 +246,10 @@ func (l *ConnLimiter) reportLimitReached(metric string) {
 
 // ClientNetwork returns the network that connection limits treat as one client: the IPv4 address of a, or its
 // IPv6 /64. It returns the zero Prefix if a is not an IP address.
-func ClientNetwork(a net.Addr) netip.Prefix { return limit.ClientPrefix(addrOf(a)) }
+func ClientNetwork(a net.Addr) netip.Prefix { return limit.ClientPrefix(AddrOf(a)) }
 
-// addrOf returns the IP address of a TCP endpoint, or the zero Addr for other kinds.
-func addrOf(a net.Addr) netip.Addr {
+// AddrOf returns the IP address of a TCP endpoint, or the zero Addr for other kinds.
+func AddrOf(a net.Addr) netip.Addr {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return t.AddrPort().Addr().Unmap()
 	}

@@ -45,13 +45,13 @@ func (l *Listener) Accept() (net.Conn, error) {
 
 		limitUnsentBytes(raw)
 		c := &slotConn{Conn: socket.WithRawSyscalls(raw), raw: raw, slot: slot, unread: newUnreadLimiter(raw)}
-		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
+		if !l.Proxies.isTrusted(AddrOf(raw.RemoteAddr())) {
 			return c, nil
 		}
 
 		return proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE),
 			proxyproto.ValidateHeader(func(h *proxyproto.Header) error {
-				if addrOf(h.SourceAddr).IsValid() && !slot.Reassign(h.SourceAddr) {
+				if AddrOf(h.SourceAddr).IsValid() && !slot.Reassign(h.SourceAddr) {
 					return errTooManyConns
 				}
 				return nil

@@ -21,15 +21,10 @@ const (
 // limitUnreadBytes limits the receive buffer of a TCP connection to unreadMax, or lets it grow again. It
 // reports false, and sets no limit, if the client is distant or the limit could not be lifted later.
 func limitUnreadBytes(c net.Conn, on bool) (ok bool) {
-	tcp, isTCP := c.(*net.TCPConn)
-	if !isTCP {
+	if _, isTCP := c.(*net.TCPConn); !isTCP {
 		return false
 	}
-	raw, err := tcp.SyscallConn()
-	if err != nil {
-		return false
-	}
-	_ = raw.Control(func(fd uintptr) { // ok stays false if the connection is closed
+	withDescriptor(c, func(fd uintptr) {
 		ok = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, optionBufferLock, 0) == nil
 		if ok && on {
 			ok = isNear(fd) && syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, unreadMax) == nil
@@ -52,20 +47,20 @@ func isNear(fd uintptr) bool {
 
 // hasUnreadBytes reports whether a read of the connection is known not to wait.
 func hasUnreadBytes(c net.Conn) bool {
-	socket, ok := c.(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return false
-	}
-
 	// The call cannot block, so it bypasses the scheduler, like the reads of package socket. If it fails, unread
 	// stays 0.
 	var unread int32
-	_ = raw.Control(func(fd uintptr) {
+	withDescriptor(c, func(fd uintptr) {
 		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCINQ, uintptr(unsafe.Pointer(&unread)))
 	})
 	return unread > 0
+}
+
+// withDescriptor calls f with the file descriptor of a connection, unless it has none or is closed.
+func withDescriptor(c net.Conn, f func(fd uintptr)) {
+	if socket, ok := c.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			_ = raw.Control(f)
+		}
+	}
 }

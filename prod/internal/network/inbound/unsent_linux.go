@@ -17,11 +17,9 @@ const (
 // limitUnsentBytes applies unsentMax to a TCP connection. It is set per connection because connections of a
 // Multipath TCP listener do not inherit it. Errors are ignored, which leaves the kernel's default.
 func limitUnsentBytes(c net.Conn) {
-	if tcp, ok := c.(*net.TCPConn); ok {
-		if raw, err := tcp.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) {
-				_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, optionUnsent, unsentMax)
-			})
-		}
+	if _, isTCP := c.(*net.TCPConn); isTCP {
+		withDescriptor(c, func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, optionUnsent, unsentMax)
+		})
 	}
 }

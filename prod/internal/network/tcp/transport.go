@@ -73,8 +73,7 @@ func Listen(cfg Config) (*Transport, error) {
 		return nil, fmt.Errorf("tcp: listen for peers at %s: %w", cfg.Listen, err)
 	}
 
-	t.tasks.Add(1)
-	go t.acceptLoop()
+	t.tasks.Go(t.acceptLoop)
 	return t, nil
 }
 
@@ -105,7 +104,6 @@ func (t *Transport) isAdmitted(peer rt.NodeID) bool {
 
 // acceptLoop starts a handshake for every incoming connection.
 func (t *Transport) acceptLoop() {
-	defer t.tasks.Done()
 	for {
 		raw, err := t.listener.Accept()
 		if err != nil {
@@ -125,14 +123,12 @@ func (t *Transport) acceptLoop() {
 			raw.Close()
 			continue
 		}
-		t.tasks.Add(1)
-		go t.serveIncoming(raw, slot)
+		t.tasks.Go(func() { t.serveIncoming(raw, slot) })
 	}
 }
 
 // serveIncoming performs the handshake of an incoming connection and queues it for Accept.
 func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.ConnSlot) {
-	defer t.tasks.Done()
 	defer slot.Release()
 	c, err := t.handshakeAsServer(raw)
 	if err != nil {
