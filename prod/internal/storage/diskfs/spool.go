@@ -9,6 +9,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"
+	"granary/prod/internal/system/durable"
 )
 
 // Spool implements transfer.SpoolFileFactory: it returns an unlinked temporary file that buffers a block during
@@ -77,7 +78,7 @@ func (f *spoolFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	if now := time.Now(); now.Sub(f.flushed) >= writebackInterval {
 		f.flushed = now
-		beginWriteback(f.File)
+		durable.BeginWriteback(f.File, 0, 0)
 	}
 	return n, nil
 }

@@ -67,11 +67,6 @@ func findData(f *os.File, offset, size int64) (from, to int64) {
 
 // The remaining functions only affect speed, so they ignore errors.
 
-// beginWriteback starts to write a range, so that the disk is busy while the previous sync ends.
-func beginWriteback(f *os.File, offset, length int64) {
-	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
-}
-
 // preallocate reserves space for a range without changing the size of the file.
 func preallocate(f *os.File, offset, length int64) {
 	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, offset, length)

@@ -21,8 +21,6 @@ func punchHole(*os.File, int64, int64) error { return errors.ErrUnsupported }
 
 func findData(_ *os.File, offset, size int64) (from, to int64) { return offset, size }
 
-func beginWriteback(*os.File, int64, int64) {}
-
 func preallocate(*os.File, int64, int64) {}
 
 func prefetch(*os.File, int64, int64) {}

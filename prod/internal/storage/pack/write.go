@@ -206,8 +206,8 @@ func (a *appender) appendRecord(dir durable.Dir, head header, content []byte) (*
 	if err != nil {
 		return p, r, err
 	}
-	if a.opts.HardDisk {
-		beginWriteback(p.file, offsetOf(r.page), offsetOf(r.pages))
+	if a.opts.HardDisk { // keeps the disk busy while the previous sync ends
+		durable.BeginWriteback(p.file, offsetOf(r.page), offsetOf(r.pages))
 	}
 
 	// The next sync declares the pages below p.written durable. That mark must never pass a failed append, or a

@@ -75,3 +75,9 @@ func ReadSinglePages(f *os.File) {
 	_ = evict(f) // after a failure, the reads merely recover less
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM)
 }
+
+// BeginWriteback starts to write a range of a file, or the rest of it if length is 0. It promises no durability, and
+// ignores errors, which only postpone the write.
+func BeginWriteback(f *os.File, offset, length int64) {
+	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
+}

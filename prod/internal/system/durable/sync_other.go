@@ -26,3 +26,6 @@ func evict(*os.File) error { return nil }
 
 // ReadSinglePages does nothing on this system.
 func ReadSinglePages(*os.File) {}
+
+// BeginWriteback does nothing on this platform.
+func BeginWriteback(*os.File, int64, int64) {}

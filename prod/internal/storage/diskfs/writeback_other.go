@@ -1,7 +1,0 @@
-//go:build !linux
-
-package diskfs
-
-import "os"
-
-func beginWriteback(*os.File) {}
