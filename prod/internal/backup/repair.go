@@ -227,13 +227,7 @@ func (b *bucketRestore) repairBatch(ctx context.Context, batch []contents.Entry)
 		}
 	}
 
-	entries := func(yield func(contents.Entry, error) bool) {
-		for _, e := range batch {
-			if !yield(e, nil) {
-				return
-			}
-		}
-	}
+	entries := parallel.Values(batch)
 	return parallel.ForEach(ctx, concurrency, entries, func(ctx context.Context, e contents.Entry) error {
 		return b.skipFailureOf(ctx, e, b.repairFromAny(ctx, e, candidates[contentKeyOf(e)]))
 	})

@@ -94,13 +94,8 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 	partitions, err := m.items.listPartitions(ctx)
 	if err == nil && len(partitions) > 0 {
 		m.report.addUnverified("K2V partition keys that Garage's index, which lags behind writes, does not list")
-		err = parallel.ForEach(ctx, workers, func(yield func(string, error) bool) {
-			for _, pk := range partitions {
-				if !yield(pk, nil) {
-					return
-				}
-			}
-		}, func(ctx context.Context, pk string) error { return i.syncPartition(ctx, m, pk) })
+		err = parallel.ForEach(ctx, workers, parallel.Values(partitions),
+			func(ctx context.Context, pk string) error { return i.syncPartition(ctx, m, pk) })
 	}
 	if err == nil {
 		err = i.saveWatermark(ctx, m, &m.itemWatermark)

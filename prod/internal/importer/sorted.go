@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	s3client "granary/core/s3/client"
+	"granary/prod/internal/system/parallel"
 )
 
 // sortRunMax is the number of listing entries that are sorted in memory.
@@ -44,13 +45,7 @@ func sortListing(all listing, runMax int) listing {
 // sortRun sorts entries in place and returns them as a listing.
 func sortRun(run []s3client.Version) listing {
 	slices.SortStableFunc(run, func(a, b s3client.Version) int { return strings.Compare(a.Key, b.Key) })
-	return func(yield func(s3client.Version, error) bool) {
-		for _, v := range run {
-			if !yield(v, nil) {
-				return
-			}
-		}
-	}
+	return parallel.Values(run)
 }
 
 // mergeRuns merges one or more sorted listings. Among equal keys, earlier listings come first.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"granary/prod/internal/system/parallel"
 )
 
 // isMinIO reports whether the source identifies itself as MinIO, whose listings omit "docs/a" if an object
@@ -46,13 +48,7 @@ func (i *Importer) importExtraKeys(ctx context.Context, m *BucketTask) error {
 			pending = append(pending, keyWork{m, keyVersions{key: key}})
 		}
 	}
-	return i.visitKeys(ctx, func(yield func(keyWork, error) bool) {
-		for _, w := range pending {
-			if !yield(w, nil) {
-				return
-			}
-		}
-	}, i.importExtraKey)
+	return i.visitKeys(ctx, parallel.Values(pending), i.importExtraKey)
 }
 
 func (i *Importer) importExtraKey(ctx context.Context, m *BucketTask, p keyVersions) (err error) {

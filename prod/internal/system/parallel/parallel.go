@@ -37,3 +37,14 @@ func ForEach[T any](
 	}
 	return err
 }
+
+// Values returns the elements of a slice as a sequence that never fails.
+func Values[T any](list []T) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for _, value := range list {
+			if !yield(value, nil) {
+				return
+			}
+		}
+	}
+}

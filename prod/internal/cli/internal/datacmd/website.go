@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"mime"
 	"net/http"
 	"os"
@@ -142,24 +143,15 @@ func (p *websitePublisher) run(ctx context.Context) error {
 		return err
 	}
 	for _, phase := range []int{0, 1} {
-		var keys []string
-		for _, key := range p.files {
-			if uploadPhase(key) == phase {
-				keys = append(keys, key)
-			}
-		}
+		keys := slices.DeleteFunc(slices.Clone(p.files), func(key string) bool { return uploadPhase(key) != phase })
 		if err := forEachKeyConcurrently(ctx, keys, p.uploadFile); err != nil {
 			return err
 		}
 	}
 
 	if p.Delete {
-		var stale []string
-		for key := range p.etags {
-			if !slices.Contains(p.files, key) {
-				stale = append(stale, key)
-			}
-		}
+		isPublished := func(key string) bool { return slices.Contains(p.files, key) }
+		stale := slices.DeleteFunc(slices.Collect(maps.Keys(p.etags)), isPublished)
 		if err := forEachKeyConcurrently(ctx, stale, p.deleteObject); err != nil {
 			return err
 		}
@@ -169,14 +161,7 @@ func (p *websitePublisher) run(ctx context.Context) error {
 
 // forEachKeyConcurrently calls f for every key concurrently, and stops at the first error.
 func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.Context, string) error) error {
-	all := func(yield func(string, error) bool) {
-		for _, key := range keys {
-			if !yield(key, nil) {
-				return
-			}
-		}
-	}
-	return parallel.ForEach(ctx, transferWorkers, all, func(ctx context.Context, key string) error {
+	return parallel.ForEach(ctx, transferWorkers, parallel.Values(keys), func(ctx context.Context, key string) error {
 		if err := f(ctx, key); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}
