@@ -49,24 +49,13 @@ var (
 // not valid UTF-8 is refused, because a parser such as encoding/json would silently replace it.
 //
 // Errors name the file. They wrap ErrTooLarge, ErrNotText or the error of the operating system.
-func Read(path string, limit Limit) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return ReadFrom(f, path, limit)
-}
+func Read(path string, limit Limit) ([]byte, error) { return readFile(path, limit, ReadFrom) }
 
 // ReadFrom is like Read, but reads r to its end. Errors call the input name, such as "standard input".
 func ReadFrom(r io.Reader, name string, limit Limit) ([]byte, error) {
-	raw, err := readLimited(r, name, limit)
+	text, err := readDecoded(r, name, limit)
 	if err != nil {
 		return nil, err
-	}
-	text, err := Decode(raw)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	number := 0
 	for line := range bytes.Lines(text) {
@@ -89,27 +78,31 @@ func ReadValue(path string) (string, error) {
 
 // ReadLenient is like Read, but preserves bytes that are not valid UTF-8. It is for PEM files, whose comments may have
 // any encoding, and for the passwords of other servers.
-func ReadLenient(path string, limit Limit) ([]byte, error) {
-	raw, err := ReadRaw(path, limit)
-	if err != nil {
-		return nil, err
-	}
-	text, err := Decode(raw)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return text, nil
-}
+func ReadLenient(path string, limit Limit) ([]byte, error) { return readFile(path, limit, readDecoded) }
 
 // ReadRaw is like Read, but returns the bytes unchanged. It is for files that may be binary, and for secrets whose
 // exact bytes already protect data.
-func ReadRaw(path string, limit Limit) ([]byte, error) {
+func ReadRaw(path string, limit Limit) ([]byte, error) { return readFile(path, limit, readLimited) }
+
+func readFile(path string, limit Limit, read func(io.Reader, string, Limit) ([]byte, error)) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return readLimited(f, path, limit)
+	return read(f, path, limit)
+}
+
+func readDecoded(r io.Reader, name string, limit Limit) ([]byte, error) {
+	raw, err := readLimited(r, name, limit)
+	if err != nil {
+		return nil, err
+	}
+	text, err := Decode(raw)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
 }
 
 func readLimited(r io.Reader, name string, limit Limit) ([]byte, error) {
