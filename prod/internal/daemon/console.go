@@ -52,11 +52,7 @@ func (d *Daemon) consoleURLs() nodeinfo.ConsoleOrigins {
 		Members: normalizeOrigin(c.MembersURL),
 	}
 	if d.listeners.admin != nil {
-		scheme := "http://"
-		if c.TLS() {
-			scheme = "https://"
-		}
-		at.URL = normalizeOrigin(cmp.Or(c.URL, scheme+dialAddress(d.listeners.admin.Addr())))
+		at.URL = normalizeOrigin(cmp.Or(c.URL, schemeOf(c.TLS())+dialAddress(d.listeners.admin.Addr())))
 	}
 	return at
 }

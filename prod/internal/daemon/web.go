@@ -221,12 +221,9 @@ func (d *Daemon) WebURL() string {
 	if d.listeners.web == nil {
 		return ""
 	}
-	scheme, host := "http://", "BUCKET"
-	if d.opts.Config.Web.TLS() {
-		scheme = "https://"
-	}
+	host := "BUCKET"
 	if domains := d.opts.Config.Web.Domains; len(domains) > 0 {
 		host += "." + strings.ToLower(domains[0])
 	}
-	return scheme + host + d.webPortSuffix() + "/"
+	return schemeOf(d.opts.Config.Web.TLS()) + host + d.webPortSuffix() + "/"
 }

@@ -58,13 +58,7 @@ func (e Env) Run(a *app.App) error {
 		vars = append(vars, variable{"K2V_ENDPOINT", s.K2V})
 	}
 
-	shown := map[string]string{}
-	for _, v := range vars {
-		if e.ShowSecret || v.name != "AWS_SECRET_ACCESS_KEY" {
-			shown[v.name] = v.value
-		}
-	}
-	return a.PrintResult(shown, func() {
+	return a.PrintResult(e.selectShown(vars, "AWS_SECRET_ACCESS_KEY"), func() {
 		for _, v := range vars {
 			a.Printf("export %s=%s\n", v.name, display.ShellQuote(v.value))
 		}
@@ -73,6 +67,17 @@ func (e Env) Run(a *app.App) error {
 
 // variable is a setting of a client.
 type variable struct{ name, value string }
+
+// selectShown returns the settings for JSON output, which has the secret only on request.
+func (e Env) selectShown(settings []variable, secretName string) map[string]string {
+	shown := map[string]string{}
+	for _, v := range settings {
+		if e.ShowSecret || v.name != secretName {
+			shown[v.name] = v.value
+		}
+	}
+	return shown
+}
 
 // printRcloneSection prints the settings of an rclone remote named granary.
 func (e Env) printRcloneSection(a *app.App, endpoint, region string, key accessapi.Key) error {
@@ -92,13 +97,7 @@ func (e Env) printRcloneSection(a *app.App, endpoint, region string, key accessa
 		settings = append(settings, variable{"no_check_bucket", "true"})
 	}
 
-	shown := map[string]string{}
-	for _, v := range settings {
-		if e.ShowSecret || v.name != secretName {
-			shown[v.name] = v.value
-		}
-	}
-	return a.PrintResult(shown, func() {
+	return a.PrintResult(e.selectShown(settings, secretName), func() {
 		a.Printf("# Add this to the file that \"rclone config file\" names, and try it with: rclone lsd granary:\n" +
 			"[granary]\n")
 		for _, v := range settings {

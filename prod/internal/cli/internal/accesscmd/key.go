@@ -276,12 +276,7 @@ func (c keyInfoCmd) Run(a *app.App) error {
 			a.Printf("secret          %s\n", k.Secret)
 		}
 
-		buckets := "none"
-		if len(k.Buckets) > 0 {
-			buckets = strings.Join(k.Buckets, ", ")
-		}
-
-		a.Printf("buckets         %s\n", buckets)
+		a.Printf("buckets         %s\n", cmp.Or(strings.Join(k.Buckets, ", "), "none"))
 		if k.QuotaBytes > 0 {
 			a.Printf("quota           %s in total for the buckets it owns\n", display.Size(k.QuotaBytes))
 		}

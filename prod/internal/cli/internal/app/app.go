@@ -101,9 +101,11 @@ func (a *App) PrintError(err error) {
 }
 
 // Getenv returns the value of an environment variable of the invocation, or "" if it is unset.
-func (a *App) Getenv(name string) string {
-	value := ""
-	for _, pair := range a.Env {
+func (a *App) Getenv(name string) string { return FindVariable(a.Env, name) }
+
+// FindVariable returns the last value that env, in the format of os.Environ, gives to a variable, or "".
+func FindVariable(env []string, name string) (value string) {
+	for _, pair := range env {
 		if v, ok := strings.CutPrefix(pair, name+"="); ok {
 			value = v
 		}
@@ -113,24 +115,15 @@ func (a *App) Getenv(name string) string {
 
 // DataDir returns the data directory from --data or GRANARY_DATA_DIR, or else the default.
 func (a *App) DataDir() string {
-	if a.Data != "" {
-		return a.Data
-	}
-	if v := a.Getenv("GRANARY_DATA_DIR"); v != "" {
-		return v
-	}
-	return config.DefaultDir
+	return cmp.Or(a.Data, a.Getenv("GRANARY_DATA_DIR"), config.DefaultDir)
 }
 
 // ConfigFile returns the path of the configuration file, or "" if there is none. It tries --config,
 // GRANARY_CONFIG and the data directory, in that order. The system service's file is the fallback, but only
 // if no data directory was specified and the default one does not exist.
 func (a *App) ConfigFile() string {
-	if a.Config != "" {
-		return a.Config
-	}
-	if v := a.Getenv("GRANARY_CONFIG"); v != "" {
-		return v
+	if named := cmp.Or(a.Config, a.Getenv("GRANARY_CONFIG")); named != "" {
+		return named
 	}
 	if path := filepath.Join(a.DataDir(), config.FileName); pathExists(path) {
 		return path

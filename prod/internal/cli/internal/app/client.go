@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -51,12 +52,7 @@ func (a *App) NewAdminClient() (*Client, error) {
 		}, nil
 	}
 
-	url := a.Admin
-	if url == "" {
-		url = a.Getenv("GRANARY_ADMIN_URL")
-	}
-
-	if url != "" {
+	if url := cmp.Or(a.Admin, a.Getenv("GRANARY_ADMIN_URL")); url != "" {
 		if !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {
 			return nil, UsageError(fmt.Errorf("--admin %s: expected http://host:port or https://host:port", url))
 		}

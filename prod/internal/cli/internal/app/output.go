@@ -1,10 +1,12 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"text/tabwriter"
 	"time"
 )
@@ -43,24 +45,22 @@ func (a *App) ShowProgress(progress func() string) (stop func()) {
 	}
 
 	ctx, cancel := context.WithCancel(a.Ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for tick := time.NewTicker(interval); ; {
+	var printer sync.WaitGroup
+	printer.Go(func() {
+		for tick := time.Tick(interval); ; {
 			select {
 			case <-ctx.Done():
-				tick.Stop()
 				io.WriteString(a.Err, before)
 				return
-			case <-tick.C:
+			case <-tick:
 				fmt.Fprint(a.Err, before, progress(), after)
 			}
 		}
-	}()
+	})
 
 	return func() {
 		cancel()
-		<-done
+		printer.Wait()
 	}
 }
 
@@ -83,17 +83,11 @@ func (t *Table) AddRow(cells ...any) {
 		fmt.Fprintln(t.W, strings.Join(t.header, "\t"))
 	}
 	t.rows++
+	texts := make([]string, len(cells))
 	for i, c := range cells {
-		if i > 0 {
-			fmt.Fprint(t.W, "\t")
-		}
-		if s := EscapeTerminalLine(fmt.Sprint(c)); s != "" {
-			fmt.Fprint(t.W, s)
-		} else {
-			fmt.Fprint(t.W, "-")
-		}
+		texts[i] = cmp.Or(EscapeTerminalLine(fmt.Sprint(c)), "-")
 	}
-	fmt.Fprintln(t.W)
+	fmt.Fprintln(t.W, strings.Join(texts, "\t"))
 }
 
 // Flush prints the table, or placeholder if it has no rows.

@@ -78,7 +78,7 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 	c.secrets = cmp.Or(c.secrets, new(secrets))
 	c.AllowLocal = c.AllowLocal || c.lookUpSetting(a, "GRANARY_BACKUP_ALLOW_LOCAL") == "1"
 	if err = cluster.CheckReady(a.Ctx); err == nil {
-		c.source, err = describeSource(a)
+		err = app.Call(a, admin.GetBackupSource, nil, &c.source)
 	}
 	if err == nil && c.New && !c.AllowLocal {
 		// A destination that cannot be reached fails when it is opened, and is examined again by each run.
@@ -120,11 +120,6 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 	return record, err
 }
 
-func describeSource(a *app.App) (source backupapi.BackupSource, err error) {
-	err = app.Call(a, admin.GetBackupSource, nil, &source)
-	return source, err
-}
-
 // explainNoBackup adds the remedy to repository.ErrNoRepository. It suggests a new backup only if the cluster confirms
 // that it has never used the destination. A restored cluster cannot know that.
 func (c createCmd) explainNoBackup(a *app.App, cause error) error {
@@ -141,12 +136,9 @@ func (c createCmd) explainNoBackup(a *app.App, cause error) error {
 
 // isRunning reports whether the cluster knows of a run to a destination that is in progress.
 func isRunning(a *app.App, destination string) bool {
-	for _, r := range listDestinations(a) {
-		if r.Destination == destination && r.Running {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(listDestinations(a), func(d statusapi.BackupDestination) bool {
+		return d.Destination == destination && d.Running
+	})
 }
 
 // addRun writes and prints a run. It fills in record once the backup is known to be this cluster's.

@@ -1,6 +1,8 @@
 package bucketcmd
 
 import (
+	"cmp"
+
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
 	"granary/prod/internal/cli/internal/app"
@@ -41,12 +43,6 @@ func printBucketUsage(a *app.App, b bucketapi.Bucket) {
 	}
 }
 
-func printQuota(a *app.App, q bucketapi.Quota) {
-	if text := display.Quota(q); text != "" {
-		a.Printf("quota    %s\n", text)
-	}
-}
-
 type bucketQuotaCmd struct {
 	Name    string  `arg:"" help:"Bucket name."`
 	Size    *string `placeholder:"SIZE" help:"Maximum size, such as 500G; 0 removes the limit."`
@@ -66,10 +62,7 @@ func (c bucketQuotaCmd) Run(a *app.App) error {
 
 	printUsage := func(b bucketapi.Bucket) {
 		printBucketUsage(a, b)
-		printQuota(a, b.Quota)
-		if b.Quota == (bucketapi.Quota{}) {
-			a.Printf("quota    none\n")
-		}
+		a.Printf("quota    %s\n", cmp.Or(display.Quota(b.Quota), "none"))
 	}
 
 	if c.Size == nil && c.Objects == nil {

@@ -5,6 +5,7 @@ import (
 
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/localnode"
+	"granary/prod/internal/storage/datadir"
 )
 
 type diskAdoptCmd struct {
@@ -17,17 +18,9 @@ type diskAdoptCmd struct {
 
 // Run makes a configured directory a block disk of the stopped node.
 func (c diskAdoptCmd) Run(a *app.App) error {
-	node, err := localnode.LoadForChange(a)
-	if err != nil {
-		return err
-	}
 	warning := fmt.Sprintf("this node will store blocks in %s, whichever disk is mounted there, and will delete "+
 		"the blocks in it that none of its objects needs", c.Path)
-	if !c.Yes && !a.AskToContinue(warning) {
-		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
-	}
-
-	dir, err := node.Inspect()
+	dir, err := inspectIfConfirmed(a, c.Yes, warning)
 	if err != nil {
 		return err
 	}
@@ -55,16 +48,8 @@ type diskForgetCmd struct {
 
 // Run removes a disk that is no longer configured from the records of the stopped node.
 func (c diskForgetCmd) Run(a *app.App) error {
-	node, err := localnode.LoadForChange(a)
-	if err != nil {
-		return err
-	}
 	warning := fmt.Sprintf("objects with blocks in %s become unreadable, unless other disks or nodes have them", c.Path)
-	if !c.Yes && !a.AskToContinue(warning) {
-		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
-	}
-
-	dir, err := node.Inspect()
+	dir, err := inspectIfConfirmed(a, c.Yes, warning)
 	if err != nil {
 		return err
 	}
@@ -75,4 +60,16 @@ func (c diskForgetCmd) Run(a *app.App) error {
 	return a.PrintResult(map[string]string{"forgotten": c.Path}, func() {
 		a.Printf("%s is no longer a block disk of this node. Its files are unchanged.\n", c.Path)
 	})
+}
+
+// inspectIfConfirmed opens the data directory of the stopped node, once the user has accepted the warning.
+func inspectIfConfirmed(a *app.App, yes bool, warning string) (*datadir.Inspection, error) {
+	node, err := localnode.LoadForChange(a)
+	if err != nil {
+		return nil, err
+	}
+	if !yes && !a.AskToContinue(warning) {
+		return nil, fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
+	}
+	return node.Inspect()
 }

@@ -1,6 +1,7 @@
 package layoutcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -206,7 +207,8 @@ func (layoutHistoryCmd) Run(a *app.App) error {
 				a.Printf("  %s\n", formatLayoutParams(v.Params))
 			}
 			for _, c := range v.Changes {
-				a.Printf("  %s: %s -> %s\n", changedNodeName(c), formatRole(c.From), formatRole(c.To))
+				name := cmp.Or(c.Name, display.ShortID(c.Node))
+				a.Printf("  %s: %s -> %s\n", name, formatRole(c.From), formatRole(c.To))
 			}
 		}
 
@@ -214,14 +216,6 @@ func (layoutHistoryCmd) Run(a *app.App) error {
 			a.Printf("no layout yet; see granary layout show\n")
 		}
 	})
-}
-
-// changedNodeName returns the name of the node affected by a role change, or its abbreviated ID if it has no name.
-func changedNodeName(c layoutapi.RoleChange) string {
-	if c.Name != "" {
-		return c.Name
-	}
-	return display.ShortID(c.Node)
 }
 
 // layoutApplyFlags holds the preconditions and confirmations for applying a new layout version.

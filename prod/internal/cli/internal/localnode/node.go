@@ -113,7 +113,7 @@ func (n *Node) CheckEditable(file string) error {
 // loadServiceKey adopts the encryption key that the unit gives to the service, unless the caller has named one.
 func (n *Node) loadServiceKey() (err error) {
 	const variable = "GRANARY_ENCRYPTION_KEY_FILE"
-	path := n.Service.lookUpVariable(variable)
+	path := app.FindVariable(n.Service["Environment"], variable)
 	if path == "" || n.a.Getenv(variable) != "" {
 		return nil
 	}

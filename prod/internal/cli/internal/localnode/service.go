@@ -74,16 +74,6 @@ func runSystemctl(ctx context.Context, verb string) (string, error) {
 	return string(out), nil
 }
 
-// lookUpVariable returns the value that the unit gives to an environment variable, or "".
-func (s Service) lookUpVariable(name string) (value string) {
-	for _, entry := range s["Environment"] {
-		if v, ok := strings.CutPrefix(entry, name+"="); ok {
-			value = v
-		}
-	}
-	return value
-}
-
 func parseServiceUnit(text string) Service {
 	unit := Service{}
 	for line := range strings.Lines(text) {

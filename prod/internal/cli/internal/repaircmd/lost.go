@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
@@ -91,16 +92,14 @@ func (c blockMarkLostCmd) Run(a *app.App) error {
 	}
 
 	all := repairapi.MarkLostResult{Marked: []string{}, Refused: []repairapi.RefusedBlock{}}
-	for len(c.Blocks) > 0 {
-		n := min(len(c.Blocks), markLostBatchSize)
+	for batch := range slices.Chunk(c.Blocks, markLostBatchSize) {
 		var done repairapi.MarkLostResult
-		err := app.Call(a, admin.MarkBlocksLost, repairapi.MarkLostRequest{Blocks: c.Blocks[:n], Yes: c.Yes},
-			&done)
+		err := app.Call(a, admin.MarkBlocksLost, repairapi.MarkLostRequest{Blocks: batch, Yes: c.Yes}, &done)
 		if err != nil {
 			return err
 		}
 		all.Marked = append(all.Marked, done.Marked...)
-		all.Refused, c.Blocks = append(all.Refused, done.Refused...), c.Blocks[n:]
+		all.Refused = append(all.Refused, done.Refused...)
 	}
 
 	return a.PrintResult(all, func() {

@@ -13,7 +13,6 @@ import (
 	"granary/core/service/verify"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/textfile"
 )
 
@@ -110,7 +109,7 @@ var verdictAdvice = map[verify.Verdict]string{
 
 func printLastVerifications(a *app.App) error {
 	return app.CallAndPrint(a, admin.GetIntegrity, nil, func(now statusapi.Integrity) {
-		statuscmd.PrintIntegritySummary(a, &now)
+		a.Printf("replicas %s\nverified %s\n", now.Text, now.Verified)
 		shown := map[string]bool{}
 		for _, r := range append([]*verify.Report{now.Last, now.Complete, now.Full}, now.Unresolved...) {
 			if r != nil && !shown[string(r.Signature)] {

@@ -2,7 +2,6 @@ package servercmd
 
 import (
 	"bufio"
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -476,7 +475,7 @@ func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.S
 	for range maxLayoutPolls {
 		storageNodes := 0
 		for _, n := range s.Nodes {
-			if *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && !n.Removed {
+			if capacityAfterStaging(n) > 0 && !n.Removed {
 				storageNodes++
 			}
 		}
@@ -515,7 +514,7 @@ const (
 func printNextStep(a *app.App, s statusapi.Status) error {
 	return a.PrintResult(s, func() {
 		unassigned := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool {
-			return n.Self && *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && n.Partitions == 0
+			return n.Self && capacityAfterStaging(n) > 0 && n.Partitions == 0
 		})
 		endpoint := app.PublicS3URL(s)
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
@@ -532,28 +531,22 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 		case s.Ready && a.FromDev:
 			a.Printf("S3 is available at %s. The data has one replica until two more nodes have joined.\n",
 				endpoint)
-			return
 		case s.Ready && isGrowingFromSingleNode(s):
 			a.Printf("S3 is available at %s. %s\n", endpoint, growthAdvice(s.Cluster))
-			return
 		case s.Ready && unassigned:
 			a.Printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
 				"its share, and granary layout apply assigns it\n", endpoint)
-			return
 		case slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Syncing }) && inUse:
 			a.Printf("This node is syncing its data from the other nodes. Next: granary status shows the progress\n")
-			return
 		case s.Ready && inUse:
 			a.Printf("S3 is available at %s\n", endpoint)
-			return
 		case s.Ready:
 			a.Printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", endpoint)
-			return
 		case unassigned && slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Partitions > 0 }):
 			a.Printf("This node serves no requests yet: %s. Next: granary status\n", s.NotReadyReason)
-			return
+		default:
+			a.Printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)
 		}
-		a.Printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)
 	})
 }
 

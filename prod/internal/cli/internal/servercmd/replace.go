@@ -1,6 +1,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -169,12 +170,7 @@ func listRemainingNodes(nodes []statusapi.Node, old statusapi.Node) []statusapi.
 }
 
 // capacityAfterStaging returns the capacity that a node has once the staged changes are applied.
-func capacityAfterStaging(n statusapi.Node) uint64 {
-	if n.StagedCapacity != nil {
-		return *n.StagedCapacity
-	}
-	return n.Capacity
-}
+func capacityAfterStaging(n statusapi.Node) uint64 { return *cmp.Or(n.StagedCapacity, &n.Capacity) }
 
 // hasRole reports whether a node has a role in the live layout.
 func hasRole(live layoutapi.Layout, id string) bool {

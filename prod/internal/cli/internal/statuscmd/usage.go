@@ -150,10 +150,3 @@ func printCoding(a *app.App, c *health.CodingStatus) {
 	}
 	a.Printf("\n")
 }
-
-// PrintIntegritySummary prints the replica and verification lines of granary status.
-func PrintIntegritySummary(a *app.App, i *statusapi.Integrity) {
-	if i != nil {
-		a.Printf("replicas %s\nverified %s\n", i.Text, i.Verified)
-	}
-}
