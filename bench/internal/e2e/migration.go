@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -218,14 +219,16 @@ func (c *oldCluster) checkRefusal(ctx context.Context, n *cluster.Node) error {
 	}
 
 	after, err := checksumDataDir(n)
-	for _, name := range []string{"LOCK", "node.key.spare"} {
-		delete(before, filepath.Join(n.DataDir, name))
-		delete(after, filepath.Join(n.DataDir, name))
+	if err != nil {
+		return err
 	}
-	if err == nil && !maps.Equal(before, after) {
-		err = fmt.Errorf("the directory of %s has changed", n.Name)
+	for _, path := range slices.Concat(slices.Collect(maps.Keys(before)), slices.Collect(maps.Keys(after))) {
+		holdsNoData := slices.Contains([]string{"LOCK", "admin.sock", "node.key.spare"}, filepath.Base(path))
+		if before[path] != after[path] && !holdsNoData {
+			return fmt.Errorf("the refused start of %s has changed %s", n.Name, path)
+		}
 	}
-	return err
+	return nil
 }
 
 // awaitTooOld waits until the first node reports another one as too old. It must not advise to give that one up.
