@@ -234,6 +234,7 @@ func TestTooOldNodeIsNotLost(t *testing.T) {
 			"run a version that is too old": isTooOld,
 			warning.NodeOffline:             !isTooOld,
 			"accept-loss":                   !isTooOld,
+			"Bring the offline nodes":       !isTooOld,
 		} {
 			if strings.Contains(text, phrase) != want {
 				t.Errorf("the status has %q: %v, want %v: %s", phrase, !want, want, text)
@@ -244,6 +245,7 @@ func TestTooOldNodeIsNotLost(t *testing.T) {
 	for _, m := range old {
 		w.restartWith(t, m, oldProgram)
 	}
+	w.restartWith(t, w.Machines[0], newProgram) // no peer confirms its store
 	expectStatus(true)
 	if err := acceptLoss(); !errors.Is(err, membership.ErrTooOld) {
 		t.Errorf("accepting the loss of a running node: %v", err)

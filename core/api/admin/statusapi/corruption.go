@@ -74,8 +74,9 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 
 	// Connected peers confirm within one round trip that this node's store was not rolled back, so only
 	// disconnected peers are reported. One that is leaving the layout is usually dead, and cannot be brought back.
+	// One that is too old has a warning of its own.
 	unconfirmed := members.NamesWhere(c, func(n membership.NodeStatus) bool {
-		return n.Unconfirmed && !n.Connected && n.Capacity > 0
+		return n.Unconfirmed && !n.Connected && !n.TooOld && n.Capacity > 0
 	})
 	if len(unconfirmed) > 0 {
 		list.Add(health.Warning{
