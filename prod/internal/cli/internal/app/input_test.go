@@ -43,7 +43,7 @@ func TestPromptsReadOneLineEach(t *testing.T) {
 }
 
 func TestNewPasswordIsTheSameInEveryForm(t *testing.T) {
-	const want = `Anna's "old" trees\ $1 #2 été می\u200cروم`
+	const want = `Anna's "old" trees\ $1 #2 été ` + "می\u200cروم"
 	for _, text := range []string{want, want + "\n", want + "\n\n \n", want + "\n" + want + "\n"} {
 		for _, form := range textfiletest.Forms(text) {
 			for _, file := range []string{"", writeSecretFile(t, form.Bytes)} {
