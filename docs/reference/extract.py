@@ -347,7 +347,7 @@ def write_file(folder, name, size, pieces):
 
 def extract(directory, folder):
     format_lines = set((directory / "FORMAT").read_text().splitlines())
-    require("format 11" in format_lines and format_lines & {f"level {n}" for n in range(1, 8)}, "unknown format or level")
+    require("format 11" in format_lines and format_lines & {f"level {n}" for n in range(1, 9)}, "unknown format or level")
     require(not (directory / "ENCRYPTION").exists(), "the node uses encryption at rest")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     require(not any(folder.iterdir()), f"{folder} is not empty")
