@@ -39,6 +39,7 @@ func TestDecode(t *testing.T) {
 	}
 }
 
+//fuzz:others
 func FuzzDecode(f *testing.F) {
 	f.Add("a = \"é🌾\"\n\nb\n")
 	f.Fuzz(func(t *testing.T, text string) {
