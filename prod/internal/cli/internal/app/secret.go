@@ -10,7 +10,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Secret is a passphrase or password as it was read. A flaw is a reason to doubt that it is what its owner would type.
+// Secret is an unchecked passphrase or password from a file, a variable or a prompt.
 type Secret struct {
 	// Readings is not empty. It begins with the decoded text, which a new secret gets. The others are the bytes that
 	// versions up to 0.7 took from the same input, and with which they may have encrypted data.
