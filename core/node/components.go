@@ -94,6 +94,7 @@ func (n *Node) createTables(c Config, registry *replica.Registry) {
 		CheckRepairSpace: n.checkRepairSpace,
 		IsConfirmedBy:    n.cluster.RollbackDetector().IsConfirmedBy,
 		IsCongested:      c.IsCongested,
+		Features:         n.cluster.RequireFeature,
 	})
 }
 
@@ -304,6 +305,7 @@ func (n *Node) createBucketStore(rows *tableSet) {
 		Identities:              n.identities,
 		Clock:                   n.clock,
 		Group:                   n.group,
+		Features:                n.cluster.RequireFeature,
 		Reservations:            []bucket.Reservation{mailReservation},
 		DeletionSteps:           deletionSteps,
 		FinishConditionalWrites: finishWrites,

@@ -35,7 +35,7 @@ const (
 type WriteAnswer struct {
 	Vote Vote
 	// Head is the replica's newest timestamp for the key if Vote is Superseded, or the timestamp that a retry
-	// must exceed if Vote is TooOld.
+	// must exceed if Vote is TooOld. With the vote Newest, it is zero unless a newer write has overtaken this one.
 	Head hlc.Stamp
 	Err  error // the cause, if Vote is Failed or Refused
 }
@@ -158,6 +158,20 @@ func (t *Tally) answerOf(node rt.NodeID) (WriteAnswer, bool) {
 
 // HighestConflictStamp returns the highest timestamp reported in a Superseded or TooOld answer.
 func (t *Tally) HighestConflictStamp() hlc.Stamp { return t.head }
+
+// IsOvertaken reports whether an acknowledged write has needed the vote of a replica that already had a newer one.
+func (t *Tally) IsOvertaken() bool {
+	return t.voted && !t.sets[t.readSet].HasWriteQuorum(func(id rt.NodeID) bool {
+		answer, _ := t.answerOf(id)
+		return answer.Vote == Newest && answer.Head == 0
+	})
+}
+
+// MayBeStored reports whether any replica may have stored the item, or may still do so.
+func (t *Tally) MayBeStored() bool {
+	mayStore := func(id rt.NodeID) bool { return t.voteOf(id) != Refused && t.voteOf(id) != TooOld }
+	return slices.ContainsFunc(t.sets, func(set layout.QuorumSet) bool { return slices.ContainsFunc(set.Nodes, mayStore) })
+}
 
 // Failures returns the errors among the answers received so far.
 func (t *Tally) Failures() (fails []ReplicaFailure) {
@@ -325,15 +339,12 @@ var (
 // a quorum. describe returns a node's display name. The outcome of a write is unknown unless every replica
 // definitely did not store it; earlier indicates that a previous attempt already left the outcome unknown.
 func (t *Tally) QuorumError(subject string, describe func(rt.NodeID) string, earlier bool) *Error {
-	e := &Error{Op: "write", Subject: subject, Unknown: earlier}
+	e := &Error{Op: "write", Subject: subject, Unknown: earlier || (!t.read && t.MayBeStored())}
 	if t.read {
 		e.Op = "read"
 	}
 
 	for i, set := range t.sets {
-		for _, node := range set.Nodes {
-			e.Unknown = e.Unknown || (!t.read && t.voteOf(node) != Refused && t.voteOf(node) != TooOld)
-		}
 		if e.Of > 0 || t.hasQuorum(i) {
 			continue
 		}

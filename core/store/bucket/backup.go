@@ -277,6 +277,7 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 // restoreSettings writes the grants and settings of a backed-up row. The grants and the policy are bound to the keys
 // that have their names in this cluster.
 func (s *Store) restoreSettings(ctx context.Context, b Bucket, saved bucketRow) error {
+	saved.Consistency.Value = s.storableChoice(saved.Consistency.Value)
 	current, _, err := s.readSameBucketForChange(ctx, b)
 	saved.Grants = saved.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
 		var entry grantEntry

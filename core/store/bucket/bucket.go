@@ -89,6 +89,8 @@ type Bucket struct {
 	BypassTrash bool
 	// Consistency is the default consistency level of requests for the bucket's objects.
 	Consistency table.Consistency
+	// HasDefaultConsistency is set if nobody has chosen that level.
+	HasDefaultConsistency bool
 	// CORS holds the cross-origin resource sharing rules, or nil.
 	CORS cors.Rules
 	// Policy is the bucket policy, which allows or denies access in addition to Grants, or nil.

@@ -90,7 +90,7 @@ type bucketRow struct {
 	Grants      crdt.Map[identity.KeyID, grantEntry] `cbor:"2,keyasint"`
 	CORS        crdt.LWW[cors.Rules]                 `cbor:"3,keyasint,omitzero"`
 	// Consistency is the default consistency level of requests.
-	Consistency crdt.LWW[table.Consistency] `cbor:"4,keyasint,omitzero"`
+	Consistency crdt.LWW[consistencyChoice] `cbor:"4,keyasint,omitzero"`
 	// Policy is the bucket policy's original JSON document, or empty.
 	Policy            crdt.LWW[string]                    `cbor:"5,keyasint,omitzero"`
 	PublicAccessBlock crdt.LWW[*policy.PublicAccessBlock] `cbor:"6,keyasint,omitzero"`
@@ -179,26 +179,27 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	}
 
 	out := Bucket{
-		ID:                BucketID(incarnation.ID),
-		Name:              name,
-		Owner:             b.owner(),
-		Created:           time.UnixMilli(incarnation.Created).UTC(),
-		CORS:              b.CORS.Value,
-		Consistency:       b.Consistency.Value,
-		Policy:            cache.Load(name, b.Policy.Value),
-		PublicAccessBlock: b.PublicAccessBlock.Value,
-		OfflineReads:      b.OfflineReads.Value,
-		Website:           b.Website.Value,
-		Quota:             b.Quota.Value,
-		Versioning:        b.versioning(),
-		Tags:              b.Tags.Value,
-		Lifecycle:         b.Lifecycle.Value,
-		ObjectLock:        b.ObjectLock.Value,
-		MaxRetentionDays:  b.MaxRetention.Value,
-		PrivateWebhooks:   b.PrivateWebhooks.Value.Rules,
-		NotificationRules: b.NotificationRules.Value.Rules,
-		Replication:       b.Replication.Value,
-		Source:            b.Source.Value,
+		ID:                    BucketID(incarnation.ID),
+		Name:                  name,
+		Owner:                 b.owner(),
+		Created:               time.UnixMilli(incarnation.Created).UTC(),
+		CORS:                  b.CORS.Value,
+		Consistency:           chosenLevels[b.Consistency.Value],
+		HasDefaultConsistency: b.Consistency.Value == choiceDefault,
+		Policy:                cache.Load(name, b.Policy.Value),
+		PublicAccessBlock:     b.PublicAccessBlock.Value,
+		OfflineReads:          b.OfflineReads.Value,
+		Website:               b.Website.Value,
+		Quota:                 b.Quota.Value,
+		Versioning:            b.versioning(),
+		Tags:                  b.Tags.Value,
+		Lifecycle:             b.Lifecycle.Value,
+		ObjectLock:            b.ObjectLock.Value,
+		MaxRetentionDays:      b.MaxRetention.Value,
+		PrivateWebhooks:       b.PrivateWebhooks.Value.Rules,
+		NotificationRules:     b.NotificationRules.Value.Rules,
+		Replication:           b.Replication.Value,
+		Source:                b.Source.Value,
 	}
 	out.Place = incarnation.PlaceBytes > 0
 	if b.Quota.Stamp == 0 { // a later grant can reach this node before the row that the creation has published
@@ -232,6 +233,9 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 // access decision is made must come from here.
 func (s *Store) toBucket(row bucketRow, name string) (Bucket, bool) {
 	b, ok := row.toBucket(name, s.policies)
+	if b.HasDefaultConsistency && !s.features.Has(replica.FeatureLinearizable) {
+		b.Consistency = table.ReadAfterWrite
+	}
 	for _, r := range s.reservations {
 		if b.Owner == r.Owner {
 			b.ReservedFor = r.Application

@@ -11,7 +11,6 @@ import (
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
 	"granary/core/store/identity"
-	"granary/core/store/table"
 )
 
 // The settings of a bucket. Merging rows, timestamps and restoring a backup are all derived from this table.
@@ -21,7 +20,7 @@ import (
 // Versioning is not listed: the bucket's Paxos register decides it, and its stamp is a counter.
 var (
 	corsSetting        = restoredSetting(func(r *bucketRow) *crdt.LWW[cors.Rules] { return &r.CORS })
-	consistencySetting = restoredSetting(func(r *bucketRow) *crdt.LWW[table.Consistency] { return &r.Consistency })
+	consistencySetting = restoredSetting(func(r *bucketRow) *crdt.LWW[consistencyChoice] { return &r.Consistency })
 	policySetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[string] { return &r.Policy })
 	blockSetting       = restoredSetting(
 		func(r *bucketRow) *crdt.LWW[*policy.PublicAccessBlock] { return &r.PublicAccessBlock })

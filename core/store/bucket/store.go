@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -21,7 +22,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Config holds the dependencies of a Store. All fields except Reservations are required.
+// Config holds the dependencies of a Store. All fields except Features and Reservations are required.
 type Config struct {
 	Env       rt.Env
 	Tables    *table.Tables
@@ -29,6 +30,7 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
+	Features  feature.Gates
 	// Identities holds the access keys, users and groups that grants and policies refer to.
 	Identities *identity.Store
 	// Reservations protect the buckets of applications. All nodes must have the same reservations.
@@ -57,6 +59,7 @@ type Store struct {
 
 	buckets    *global.RowCache[bucketRow]
 	policies   *global.PolicyCache
+	features   feature.Gates
 	running    runningRequests
 	accepted   acceptedNames
 	recoveries recoveryLog
@@ -78,6 +81,7 @@ func New(c Config) *Store {
 		global:       global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets:      global.NewRowCache[bucketRow](c.Env),
 		policies:     global.NewPolicyCache(c.Env),
+		features:     c.Features,
 		running:      runningRequests{lock: c.Env.NewLock()},
 		accepted:     acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
 		recoveries:   recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}},
@@ -441,13 +445,6 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 		}
 	}
 	return lifecycleSetting.set(ctx, s, b, rules)
-}
-
-// SetConsistency sets the default consistency level of requests for a bucket's objects.
-//
-// Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
-func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consistency) error {
-	return consistencySetting.set(ctx, s, b, level)
 }
 
 // SetPublicAccessBlock replaces a bucket's Block Public Access configuration; nil removes it. It sets

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
@@ -50,6 +51,16 @@ type testCluster struct {
 	faults         []*requestFault
 	// seekTime, if not zero, is added to a commit for each record, and makes the nodes report congestion.
 	seekTime time.Duration
+	// atPreviousLevel disables the features of the newest feature level.
+	atPreviousLevel bool
+}
+
+// requireFeature implements feature.Gates.
+func (c *testCluster) requireFeature(feature.Feature) error {
+	if c.atPreviousLevel {
+		return errors.New("the upgrade is not finished")
+	}
+	return nil
 }
 
 // testNode is a machine and the store that runs on it.
@@ -124,6 +135,7 @@ func (n *testNode) compose() {
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
 	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{
+		Features:    n.c.requireFeature,
 		Env:         n.Env,
 		Store:       n.local,
 		Clock:       n.Clock,

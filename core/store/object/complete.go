@@ -29,7 +29,7 @@ import (
 //
 // Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, ErrDeclaredSize,
 // ErrEncrypted, any error from o.Combine, *quorum.Error.
-// Cost: 1 round trip with a speculative read, else 2, or more for thousands of parts.
+// Cost: 2 round trips, or 1 with a speculative read, or more for thousands of parts.
 func (u Uploads) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
 	if err := checkPartOrder(o.Parts); err != nil {
@@ -89,6 +89,10 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 		return Info{}, false, nil
 	}
 
+	if !s.tables.MayRepeatWrites(s.options.Consistency) { // as an unconfirmed completion would have to be
+		return Info{}, false, nil
+	}
+
 	// The confirmation covers a single fetch, which must therefore include all listed parts.
 	if parts[len(parts)-1].Number >= parts[0].Number+s.Uploads().partsPerFetch() {
 		return Info{}, false, nil
@@ -102,8 +106,7 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 	}
 
 	f, commit, ok := s.tables.FetchSpeculatively(ctx, model.QueryParts, model.PartitionKeyOf(c.w.bucket), args,
-		"upload of "+model.QuoteKey(k),
-		s.options.Consistency)
+		"upload of "+model.QuoteKey(k))
 	if !ok {
 		return Info{}, false, nil
 	}

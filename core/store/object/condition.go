@@ -178,6 +178,9 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		return v, err
 	}
 	if stored {
+		if v.Versioning != bucket.Unversioned { // a monotonic read needs no write-back of any other decided write
+			s.tables.MarkRows(write.Row.PK, batch)
+		}
 		return v, nil
 	}
 
@@ -231,7 +234,12 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 	if err != nil {
 		return err
 	}
+	return s.revealVersion(ctx, b, k, v)
+}
 
+// revealVersion corrects an object row that hides version v, which a write quorum has stored.
+func (s *Store) revealVersion(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
+	s = s.atLevel(table.ReadAfterWrite)
 	for {
 		// A deletion that is decided from now on finds v. An earlier one could still make an older version
 		// current after the check below, so it is finished first.

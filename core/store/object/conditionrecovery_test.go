@@ -124,6 +124,7 @@ func playRecoveryByHead(c *versionCluster) error {
 // A read beyond the end of an object needs no block list, but must not write the row back without one.
 func TestWriteBackOfUnsatisfiableRangeHasContent(t *testing.T) {
 	c := newTestCluster(t, 67, 0)
+	c.atPreviousLevel = true // a mark would spare the write-back
 	a := c.nodes[0]
 	b := c.nodes[1]
 	data := content(1, InlineMax+1)

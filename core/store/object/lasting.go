@@ -25,16 +25,13 @@ func mayBeInLastingProposal(name string, found model.Version) bool {
 func (s *Store) resolvePendingWrites(ctx context.Context, b bucket.BucketID, k Key) error {
 	// A replica that has stored the version row no longer reports the proposal. With two or four replicas, the
 	// caller's next read can avoid a whole read quorum of those, so the listing has to hear from a write quorum.
-	options := s.options
-	if options.Consistency == table.ReadAfterWrite {
-		options.Consistency = table.Monotonic
-	}
 	_, err := table.ListRows(ctx, s.tables, s.rows.Objects, table.ListRequest{
-		Subject: "object " + model.QuoteKey(k),
-		PK:      model.PartitionKeyOf(b),
-		Prefix:  []byte(k),
-		End:     append([]byte(k), 0),
-		Max:     1,
-	}, options)
+		Subject:         "object " + model.QuoteKey(k),
+		PK:              model.PartitionKeyOf(b),
+		Prefix:          []byte(k),
+		End:             append([]byte(k), 0),
+		Max:             1,
+		FromWriteQuorum: true,
+	}, s.withoutWriteBacks().options)
 	return err
 }

@@ -1,21 +1,17 @@
 package object
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
-	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // Lister lists the objects and the versions of a bucket, one page at a time. It keeps no state between pages, so each
@@ -76,70 +72,6 @@ func (l Lister) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 		}
 	}
 	return page, nil
-}
-
-// listRows reads a page of object rows, or of version rows. A monotonic listing writes back the object rows in it, but
-// no version rows. Concurrent writes can keep replicas diverging, so from the second attempt on, the page may be cut
-// short before the first diverged key.
-func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.ObjectRow], decode func([]byte) (V, error),
-	q table.ListRequest) (table.ListResult[V], error) {
-	writesBack := l.s.options.Consistency == table.Monotonic && (tab.ID() == replica.Object || q.WithOriginals)
-	ctx, cancel := l.s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
-	defer cancel()
-	var repaired [][]byte // by the previous attempt, in ascending order
-	for {
-		res, err := table.ListRowsAs(ctx, l.s.tables, tab.Schema(), q, l.s.options, decode)
-		if err != nil || len(res.Diverged) == 0 || !writesBack {
-			return res, err
-		}
-		if repaired != nil && res.TruncateAtDiverged() {
-			return res, nil
-		}
-
-		// A replica may have missed more deletions than one request can write back. No item precedes the first
-		// diverged key, so the repaired keys before it are dead on a write quorum, and an empty page can end there.
-		if n, _ := slices.BinarySearchFunc(repaired, res.Diverged[0], bytes.Compare); n > 0 && q.Budget.Exhausted() {
-			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1]), Unfinished: res.Unfinished}, nil
-		}
-		if repaired, err = l.writeBackWithinBudget(ctx, q, res.Diverged); err != nil {
-			return res, err
-		}
-	}
-}
-
-// writeBackBatch is the number of diverged rows that a monotonic listing writes back concurrently.
-const writeBackBatch = 64
-
-// writeBackWithinBudget writes back the leading keys, at least one batch of them, and returns these keys.
-func (l Lister) writeBackWithinBudget(ctx context.Context, q table.ListRequest, keys [][]byte) (written [][]byte,
-	err error) {
-	for batch := range slices.Chunk(keys, l.s.env.BatchLimit("listing: rows per write-back", writeBackBatch)) {
-		completed, err := q.Budget.RunRound(ctx, written != nil, func(ctx context.Context) error {
-			return l.writeBackKeys(ctx, q, batch)
-		})
-		if !completed {
-			return written, err
-		}
-		written = append(written, batch...)
-	}
-	return written, nil
-}
-
-// writeBackKeys reads the objects at sort keys of the listing q concurrently and monotonically, which brings their rows
-// to a write quorum.
-func (l Lister) writeBackKeys(ctx context.Context, q table.ListRequest, keys [][]byte) error {
-	return rt.Each(ctx, l.s.env, "hold listed object", len(keys), len(keys),
-		func(ctx context.Context, i int) error {
-			k := Key(keys[i])
-			if q.WithOriginals {
-				k = model.ObjectKeyOf(keys[i])
-			}
-			_, err := l.s.Head(ctx, model.BucketOf(q.PK), k, "")
-			if errors.Is(err, ErrNoSuchKey) {
-				return nil
-			}
-			return err
-		})
 }
 
 func (q ListQuery) resumePoint() (table.ListPosition, error) {

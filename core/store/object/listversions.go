@@ -147,7 +147,7 @@ func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 // ListVersions returns one page of a bucket's versions and delete markers.
 //
 // Errors: ErrBadVersion for an invalid version marker; *quorum.Error.
-// Cost: 1 round trip if the replicas have converged, or 2 if the listing is monotonic.
+// Cost: 1 round trip if the replicas have converged.
 func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery) (VersionsPage, error) {
 	if q.Max == 0 {
 		return VersionsPage{}, nil
@@ -156,15 +156,12 @@ func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
 	}
 
-	// A monotonic listing also scans the object rows. A delete marker is a dead object row but a live version row,
-	// so scanning them up to the next live one would repeat the same long scan for every page of markers. That scan
-	// starts with one round instead, and grows only while the versions that it covers are dead too.
 	budget := l.s.tables.NewScanBudget()
 	var page VersionsPage
-	for rounds := 1; ; rounds *= 2 {
+	for isRepeated := false; ; isRepeated = true {
 		var next VersionsPage
-		completed, err := budget.RunRound(ctx, rounds > 1, func(ctx context.Context) (err error) {
-			next, err = l.scanVersions(ctx, b, q, budget, rounds)
+		completed, err := budget.RunRound(ctx, isRepeated, func(ctx context.Context) (err error) {
+			next, err = l.scanVersions(ctx, b, q, budget)
 			return err
 		})
 		if !completed {
@@ -192,9 +189,9 @@ func (l Lister) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q Ve
 	}
 }
 
-// scanVersions returns a page of versions, which may be empty. rounds limits a separate scan of the object rows.
-func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
-	rounds int) (VersionsPage, error) {
+// scanVersions returns a page of versions, which may be empty.
+func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery,
+	budget *table.ScanBudget) (VersionsPage, error) {
 	from, withinKey, err := q.resumePoint()
 	if err != nil {
 		return VersionsPage{}, err
@@ -214,22 +211,12 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		req.Prefix = model.EscapeKey(Key(q.Prefix))
 	}
 
-	var end *versionsEnd
-	if l.s.options.Consistency == table.Monotonic {
-		if end, err = l.writeBackCurrentVersions(ctx, b, q, budget, rounds); err != nil {
-			return VersionsPage{}, err
-		}
-	}
-	if end != nil {
-		req.End = end.sortKeyLimit()
-	}
-
 	var start versionsStart
 	var stored []listedVersion
-	var storedEnd *versionsEnd
+	var end *versionsEnd
 	list := func(ctx context.Context, from table.ListPosition) (err error) {
 		req.From = from
-		stored, storedEnd, err = l.listStoredVersions(ctx, b, req, q.ReportLost)
+		stored, end, err = l.listStoredVersions(ctx, b, req, q.ReportLost)
 		return err
 	}
 	if withinKey {
@@ -244,7 +231,6 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	all := slices.Concat(start.null, stored)
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
-	end = cmp.Or(storedEnd, end)
 	if end != nil {
 		all = slices.DeleteFunc(all, func(v listedVersion) bool { return !end.covers(v) })
 	}
@@ -454,40 +440,6 @@ func (l Lister) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 		func(ctx context.Context, i int) error {
 			return l.s.reconcileChangesForRead(ctx, b, keys[i], model.Version{}, deleted[keys[i]]...)
 		})
-}
-
-// writeBackCurrentVersions lists the object rows of a page, by which a monotonic listing writes back the current
-// version of each key. It returns the position up to which it has done so, or nil if it has reached the end.
-func (l Lister) writeBackCurrentVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery,
-	budget *table.ScanBudget, rounds int) (*versionsEnd, error) {
-	from, err := ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: q.KeyMarker}.resumePoint()
-	if err != nil {
-		return nil, err
-	}
-
-	req := table.ListRequest{
-		Subject:   "objects",
-		PK:        model.PartitionKeyOf(b),
-		Prefix:    []byte(q.Prefix),
-		Delimiter: []byte(q.Delimiter),
-		From:      from,
-		Max:       q.Max,
-		Budget:    budget,
-		RoundsMax: rounds,
-	}
-	if q.ExactKey {
-		req.End = append([]byte(q.Prefix), 0)
-	}
-
-	res, err := l.listDespiteLoss(ctx, l.s.rows.Objects, req, q.ReportLost,
-		func(req table.ListRequest) (rowPage, error) {
-			return listRows(ctx, l, l.s.rows.Objects, l.s.rows.Objects.Decode, req)
-		})
-	if err != nil || !res.More {
-		return nil, err
-	}
-	key, prefix := res.Next.After()
-	return &versionsEnd{key: string(key), prefix: prefix}, nil
 }
 
 // VersionRank returns a string that sorts the versions of a key from oldest to newest, given a version's ID. It returns

@@ -1,9 +1,7 @@
 package object
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -28,34 +26,20 @@ func (c retentionClock) readClocks() model.ClockReading {
 }
 
 // applyDefaultRetention returns the lock that a write requests. If that has no retention, the bucket's default
-// retention applies, and starts now. The default is looked up again, because an upload may have begun hours ago.
+// retention applies, and starts now.
 // In a bucket that is in use, the default also replaces a weaker retention from a backup.
-//
-// Errors: those of Config.LookUpBucket, other than bucket.ErrNoSuchBucket.
-func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockState, error) {
-	l := w.Lock
+func (s *Store) applyDefaultRetention(w objectWrite) LockState {
+	l, config := w.Lock, w.objectLock
 	hasRequestedRetention := l.Mode != bucket.NoRetention && w.restoreMode == ""
 	if hasRequestedRetention || w.restoreMode == RestoreExact {
-		return l, nil
+		return l
 	}
-
-	// This node's copy of a new bucket may lack what the request has read from a quorum. Object lock is never
-	// disabled, so a missing configuration is the older one.
-	config := w.objectLock
-	current, err := s.lookUpBucket(ctx, w.bucketName)
-	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
-		return l, err
-	}
-	if current.ID == w.bucket {
-		config = cmp.Or(current.ObjectLock, config)
-	}
-
 	if config != nil && config.Mode != bucket.NoRetention {
 		if now := s.clock.Estimate(); !exceedsDefaultRetention(l, config, now) {
 			l.Mode, l.Until = config.Mode, config.DefaultRetainUntil(now).UnixMilli()
 		}
 	}
-	return l, nil
+	return l
 }
 
 // exceedsDefaultRetention reports whether the retention of l is stronger than a bucket's default. A version has only

@@ -83,7 +83,8 @@ func (u Uploads) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, hea
 func (u Uploads) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
 	args []byte) (model.UploadRow, *table.FetchResult, error) {
 	sort := model.UploadSortKey(k, id)
-	f, err := u.s.tables.Fetch(ctx, fetch, model.PartitionKeyOf(b), args, "upload of "+model.QuoteKey(k), u.s.options)
+	f, err := u.s.tables.Fetch(ctx, fetch, model.PartitionKeyOf(b), args, "upload of "+model.QuoteKey(k),
+		u.s.withoutWriteBacks().options)
 	if err != nil {
 		return model.UploadRow{}, nil, err
 	}
@@ -313,7 +314,7 @@ func (u Uploads) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key
 	k, id := Key(ref.Key), UploadID(ref.Upload)
 	sort := model.UploadSortKey(k, id)
 	if f, _, ok := u.s.tables.FetchSpeculatively(ctx, model.QueryUpload, model.PartitionKeyOf(ref.Bucket), sort,
-		"upload of "+model.QuoteKey(k), u.s.options.Consistency); ok {
+		"upload of "+model.QuoteKey(k)); ok {
 		defer f.Close()
 		up, ok, _ := table.DecodeRow(f, u.s.rows.Uploads, sort)
 		if ok && up.IsOpen() && up.CheckSSECKey(ref.Bucket, k, id, key) == nil {

@@ -1,7 +1,9 @@
 package object
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
@@ -22,6 +24,14 @@ func (s *Store) WithOptions(o table.ReadOptions) *Store {
 // atLevel returns the Store for a step that needs a certain consistency level, whatever the request's level.
 func (s *Store) atLevel(level table.Consistency) *Store {
 	return s.WithOptions(table.ReadOptions{Consistency: level, Offline: s.options.Offline})
+}
+
+// withoutWriteBacks returns the Store for a step that promises no more than table.ReadAfterWrite at any level.
+func (s *Store) withoutWriteBacks() *Store {
+	if s.options.Consistency == table.Monotonic {
+		return s.atLevel(table.ReadAfterWrite)
+	}
+	return s
 }
 
 // writeOne is table.Tables.WriteOne at the Store's consistency level.
@@ -77,7 +87,7 @@ type objectWrite struct {
 	WriteOptions
 	bucket      bucket.BucketID
 	bucketName  string
-	objectLock  *bucket.ObjectLock // the bucket's configuration when the request began, or nil
+	objectLock  *bucket.ObjectLock // the bucket's configuration, or nil
 	key         Key
 	versioning  bucket.Versioning
 	nextKeys    []Key                 // tried in order if key is taken; see PutAtFreeKey
@@ -97,4 +107,29 @@ func newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
 		key:          k,
 		versioning:   b.Versioning,
 	}
+}
+
+// refreshSettings gives a write the bucket's settings at the time of its commit, which can be hours after its request
+// began.
+//
+// Errors: those of Config.LookUpBucket, other than bucket.ErrNoSuchBucket.
+func (s *Store) refreshSettings(ctx context.Context, w *objectWrite) error {
+	if w.restoreMode == RestoreExact {
+		return nil
+	}
+	current, err := s.lookUpBucket(ctx, w.bucketName)
+	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
+		return err
+	}
+	if current.ID != w.bucket {
+		return nil
+	}
+
+	// This node's copy of a new bucket may lack what the request has read from a quorum. Neither object lock nor
+	// versioning is ever removed, so the missing setting is the older one.
+	w.objectLock = cmp.Or(current.ObjectLock, w.objectLock)
+	if w.restoreMode == "" {
+		w.versioning = cmp.Or(current.Versioning, w.versioning)
+	}
+	return nil
 }

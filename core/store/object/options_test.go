@@ -11,11 +11,21 @@ import (
 	"granary/core/store/table"
 )
 
-// One replica has a newer write and another is silent. An ordinary write is retried with a higher timestamp. A
-// monotonic write must not be, because the silent replica may have completed a quorum that a reader has seen.
+// One replica has a newer write and another is silent, which may have completed a quorum that a reader has seen. Each
+// kind of write succeeds nevertheless. At the previous feature level, a monotonic one cannot.
 func TestEveryWriteKeepsItsLevel(t *testing.T) {
-	for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
+	for _, tc := range []struct {
+		level           table.Consistency
+		atPreviousLevel bool
+		want            error
+	}{
+		{level: table.Monotonic},
+		{level: table.ReadAfterWrite},
+		{level: table.Monotonic, atPreviousLevel: true, want: quorum.ErrUnknown},
+		{level: table.ReadAfterWrite, atPreviousLevel: true},
+	} {
 		c := newTestCluster(t, 1, 0)
+		c.atPreviousLevel = tc.atPreviousLevel
 		a, u := c.nodes[0], c.upload("multipart")
 		parts := u.parts([]byte("part"))
 		a.writes("source", "content")
@@ -29,7 +39,7 @@ func TestEveryWriteKeepsItsLevel(t *testing.T) {
 				State: model.StateMarker,
 			}, nil)
 			err := a.do(func(ctx context.Context, s *Store) (err error) {
-				switch s = s.atLevel(level); k {
+				switch s = s.atLevel(tc.level); k {
 				case "inline":
 					_, err = put(ctx, s, k, content(1, 1))
 				case "blocks":
@@ -43,8 +53,8 @@ func TestEveryWriteKeepsItsLevel(t *testing.T) {
 				}
 				return err
 			})
-			if want := map[table.Consistency]error{table.Monotonic: quorum.ErrUnknown}[level]; !errors.Is(err, want) {
-				t.Errorf("%v, %s: got %v, want %v", level, k, err, want)
+			if !errors.Is(err, tc.want) {
+				t.Errorf("%+v, %s: got %v", tc, k, err)
 			}
 		}
 	}

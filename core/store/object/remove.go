@@ -307,10 +307,11 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 	// key has its own result.
 	_ = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
 		w := table.Write{
-			PK:          model.PartitionKeyOf(b.ID),
-			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
-			Consistency: s.options.Consistency,
-			Replaceable: versioning == bucket.Unversioned,
+			PK:                model.PartitionKeyOf(b.ID),
+			Subject:           fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
+			Consistency:       s.options.Consistency,
+			Replaceable:       versioning == bucket.Unversioned,
+			IsRefusalOutdated: s.confirmVersioning(b.ID, versioning),
 		}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
@@ -321,9 +322,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		for _, k := range keys {
 			v := markers[k]
 			v.Versioning = versioning
-			w.Items = append(w.Items, table.WriteItem{Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				return v.StampHistory.BuildAttemptRows(s.rows, k, v.WithHead(replica.Head{Stamp: stamp}))
-			}})
+			w.Items = append(w.Items, table.WriteItem{
+				Target: replica.RowID{Table: replica.Object, Sort: []byte(k)},
+				Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+					return v.StampHistory.BuildAttemptRows(s.rows, k, v.WithHead(replica.Head{Stamp: stamp}))
+				},
+			})
 		}
 
 		var retry []Key
@@ -331,6 +335,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 			k := keys[n]
 			v := markers[k].WithHead(replica.Head{Stamp: result.Stamp})
 			v.Versioning = versioning
+			result.Err = s.finishPlainWrite(ctx, b.ID, k, v, result)
 
 			// Some replicas refused the previous attempt, but others may have stored it. A failure of this
 			// attempt therefore leaves the outcome unknown.

@@ -22,6 +22,14 @@ func newSpeculatingCluster(t *testing.T, mutants ...string) *testCluster {
 	return c
 }
 
+// newRepeatingCluster returns a cluster at the last feature level at which completions are speculative.
+func newRepeatingCluster(t *testing.T, mutants ...string) *testCluster {
+	t.Helper()
+	c := newSpeculatingCluster(t, mutants...)
+	c.atPreviousLevel = true
+	return c
+}
+
 // withoutFirstNode runs f on the second node while the first is down, and then restarts the first.
 func (c *testCluster) withoutFirstNode(f func(ctx context.Context, s *Store) error) {
 	c.T.Helper()
@@ -58,7 +66,7 @@ func (c *testCluster) replicasWithObject(k Key) (count int) {
 
 func TestCompletionTakesOneRoundTrip(t *testing.T) {
 	for _, down := range []bool{false, true} {
-		c := newSpeculatingCluster(t)
+		c := newRepeatingCluster(t)
 		u := c.upload("k")
 		refs := u.parts([]byte("one"))
 		if down {
@@ -74,7 +82,7 @@ func TestCompletionTakesOneRoundTrip(t *testing.T) {
 // completeAfterMissedAbort completes an upload on a node that has missed its abort, and returns the number of
 // replicas that then store the object.
 func completeAfterMissedAbort(t *testing.T, mutants ...string) (replicas int, err error) {
-	c := newSpeculatingCluster(t, mutants...)
+	c := newRepeatingCluster(t, mutants...)
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	c.withoutFirstNode(func(ctx context.Context, s *Store) error {
@@ -94,7 +102,7 @@ func TestCompletionAfterMissedAbortHasNoEffect(t *testing.T) {
 }
 
 func TestPartAfterMissedAbortIsRefused(t *testing.T) {
-	c := newSpeculatingCluster(t)
+	c := newRepeatingCluster(t)
 	u := c.upload("k")
 	c.withoutFirstNode(func(ctx context.Context, s *Store) error {
 		return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id)
@@ -112,7 +120,7 @@ func TestPartAfterMissedAbortIsRefused(t *testing.T) {
 // A completion that is repeated on a node that missed it returns the first result, and does not undo a later
 // write.
 func TestCompletionAfterMissedCompletion(t *testing.T) {
-	c := newSpeculatingCluster(t)
+	c := newRepeatingCluster(t)
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	var first Info
@@ -136,7 +144,7 @@ func TestCompletionAfterMissedCompletion(t *testing.T) {
 // completeAfterMissedPart replaces a part with other content under the same ETag, which the first node misses.
 // It completes the upload on that node, and returns the error of reading the newer content.
 func completeAfterMissedPart(t *testing.T, mutants ...string) error {
-	c := newSpeculatingCluster(t, mutants...)
+	c := newRepeatingCluster(t, mutants...)
 	u := c.upload("k")
 	putPart := func(data string) func(context.Context, *Store) error {
 		return func(ctx context.Context, s *Store) error {
@@ -161,7 +169,7 @@ func TestCompletionAfterMissedPartUsesIt(t *testing.T) {
 
 // A confirmer merges the completion, but its reply is lost. The coordinator must not add a second version.
 func TestCompletionWithLostConfirmation(t *testing.T) {
-	c := newSpeculatingCluster(t)
+	c := newRepeatingCluster(t)
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	c.setVersioning(bucket.Versioned)
@@ -196,7 +204,7 @@ func TestCompletionWithLostConfirmation(t *testing.T) {
 // object is overwritten. The first call then writes again, which must not withdraw the acknowledged version ID.
 func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: a completion moves") {
-		c := newSpeculatingCluster(t, mutant)
+		c := newRepeatingCluster(t, mutant)
 		u := c.upload("k")
 		refs := u.parts([]byte("one"))
 		c.setVersioning(bucket.Versioned)
@@ -244,7 +252,7 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 // retry succeeds, so the completion must replace that earlier write.
 func TestInterruptedCompletionReplacesEarlierWrite(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("speculative: a superseded write is confirmed") {
-		c := newSpeculatingCluster(t, mutant)
+		c := newRepeatingCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
 		u := c.upload("k")
 		refs := u.parts([]byte("one"))
@@ -342,7 +350,7 @@ func TestConcurrentCompletionsShareParts(t *testing.T) {
 // A part replaces an earlier attempt even if its coordinator's clock is behind, and it has not heard from the others.
 func TestPartReplacedByNodeWithSlowClock(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("multipart: a part ignores the earlier attempts") {
-		c := newSpeculatingCluster(t, mutant)
+		c := newRepeatingCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
 		u := c.upload("k")
 		c.Run(time.Second)

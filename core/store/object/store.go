@@ -214,11 +214,10 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	v.Modified = s.chooseExplicitDate(w.Modified)
 	v.Class, v.Cause = model.HeaderValue(v.Headers, HeaderClass), w.Cause
 	v.Former, v.Original = w.former, w.original
-	requested, err := s.applyDefaultRetention(ctx, w)
-	if err != nil {
+	if err := s.refreshSettings(ctx, &w); err != nil {
 		return Info{}, err
 	}
-	if v.Lock, err = s.retention.buildVersionLock(v.Lock, requested); err != nil {
+	if v.Lock, err = s.retention.buildVersionLock(v.Lock, s.applyDefaultRetention(w)); err != nil {
 		return Info{}, err
 	}
 	if v.StampHistory == nil {
@@ -289,15 +288,19 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 	//
 	// Began lets replicas refuse a request that has taken so long that garbage collection may have freed its
 	// content.
-	stamp, err := s.writeOne(ctx, table.Write{
-		Subject:     "object " + model.QuoteKey(k),
-		PK:          model.PartitionKeyOf(b),
-		Began:       cmp.Or(v.Began, w.uploadRead),
-		Speculative: speculative,
-		Dependents:  lists,
-		Replaceable: v.Versioning == bucket.Unversioned,
+	write := table.Write{
+		Consistency:       s.options.Consistency,
+		Space:             spaceNeedOf(v),
+		IsRefusalOutdated: s.confirmVersioning(b, v.Versioning),
+		Subject:           "object " + model.QuoteKey(k),
+		PK:                model.PartitionKeyOf(b),
+		Began:             cmp.Or(v.Began, w.uploadRead),
+		Speculative:       speculative,
+		Dependents:        lists,
+		Replaceable:       v.Versioning == bucket.Unversioned,
 		Items: []table.WriteItem{{
-			With: with.rows,
+			With:   with.rows,
+			Target: replica.RowID{Table: replica.Object, Sort: []byte(k)},
 			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 				stamped := v.WithHead(replica.Head{Stamp: stamp})
 				return rows(stamped, func(k Key, v model.Version) ([]replica.Row, error) {
@@ -305,8 +308,34 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 				})
 			},
 		}},
-	})
-	return v.WithHead(replica.Head{Stamp: stamp}).ObjectInfo(k), err
+	}
+	result := s.tables.Write(ctx, write)[0]
+	written := v.WithHead(replica.Head{Stamp: result.Stamp})
+	return written.ObjectInfo(k), s.finishPlainWrite(ctx, b, k, written, result)
+}
+
+func spaceNeedOf(v model.Version) replica.SpaceNeed {
+	switch {
+	case !v.Exists():
+		return replica.NeedsNoSpace
+	case v.Inline && v.Size > 0:
+		return replica.NeedsContentSpace
+	}
+	return replica.NeedsRowSpace
+}
+
+// finishPlainWrite returns the outcome of the plain write of v, after any step that its result calls for.
+func (s *Store) finishPlainWrite(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+	r table.WriteResult) error {
+	switch {
+	case r.MustNotRepeat && bucket.IsVersioningRefusal(r.Err):
+		s.env.Sometimes("a write that met a change of versioning could not start over", true)
+		return failureAfterDecision("object "+model.QuoteKey(k), r.Err)
+	case r.IsOvertaken:
+		s.env.Sometimes("an overtaken version was checked", true)
+		return failureAfterDecision("object "+model.QuoteKey(k), s.revealVersion(ctx, b, k, v))
+	}
+	return r.Err
 }
 
 // asUnknownOutcome reports an unknown outcome for a commit that some replicas refused because it was too late
@@ -342,6 +371,19 @@ func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c m
 	}
 	return s.tables.WriteDependents(ctx, "block list of "+model.QuoteKey(Key(ref.Key)),
 		model.PartitionKeyOf(ref.Bucket), c.Began, []replica.Row{row})
+}
+
+// confirmVersioning returns the table.Write.IsRefusalOutdated of a write that assumes a versioning state. Reading that
+// state at a quorum also repairs the replica that has missed it.
+func (s *Store) confirmVersioning(b bucket.BucketID, assumed bucket.Versioning) func(context.Context,
+	*replica.Refusal) bool {
+	return func(ctx context.Context, refusal *replica.Refusal) bool {
+		if !bucket.IsVersioningRefusal(refusal) {
+			return false
+		}
+		current, err := s.rows.WriteLocks().ReadVersioning(ctx, s.tables, b)
+		return err == nil && current == assumed
+	}
 }
 
 // retryOnVersioningChange calls write with the bucket's expected versioning state, and again if a replica refuses that

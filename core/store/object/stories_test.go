@@ -385,6 +385,7 @@ func sleepInCompletion(c *testCluster, speculative bool) error {
 	id := a.upload("k", content(1, 50*kib), 1)
 	goOn, done := rt.NewFuture[struct{}](a.Env), false
 	var late error
+	c.atPreviousLevel = true
 	skipAttempt := !speculative
 	a.Env.Go("slow completion", func() {
 		_, late = a.store.Uploads().CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{

@@ -15,6 +15,7 @@ import (
 // the bucket is versioned, cannot make a coordinator retry a write as unversioned.
 func TestUnsyncedReplicaCausesNoNullVersion(t *testing.T) {
 	c := newTestCluster(t, 71, 0)
+	c.atPreviousLevel = true // a query would keep the write from the replica
 	all := c.nodes
 	a := all[0]
 	away := all[1]

@@ -339,8 +339,7 @@ type commitFunc func(commitContent, *table.SpeculativeCommit) error
 // commitUpload waits until every block is at most one copy short of its quorum, and then calls write to
 // commit the final batch with the given content. The second argument of write is nil if all blocks are durable;
 // otherwise the commit is speculative. If a speculative commit times out, it is repeated once the blocks are
-// durable, unless a monotonic read may have observed the first commit. size is the declared content length,
-// or -1 if unknown.
+// durable. size is the declared content length, or -1 if unknown.
 func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write commitFunc) error {
 	if err := checkContentLength(size, uw.size); err != nil {
 		return err
@@ -374,11 +373,10 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write comm
 		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
 		uw.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
-		case timedOut && !ready.Done() && uw.s.options.Consistency != table.Monotonic:
+		case timedOut && !ready.Done() && uw.s.tables.MayRepeatWrites(uw.s.options.Consistency):
 			// The commit timed out while the blocks were still on their way, so the replicas were probably
 			// just waiting for them. Commit again once they are durable, but remember that this attempt may
-			// yet be merged. The monotonic level cannot do so: a reader may have seen this attempt and then a
-			// later write, after which the object must not appear again.
+			// yet be merged. Otherwise the table has done that, with the same timestamp.
 			uw.s.env.Sometimes("a batch sent ahead ran out of time", true)
 			unknown = err
 		case timedOut || !errors.Is(err, table.ErrPrecondition):

@@ -24,6 +24,7 @@ func (c *testCluster) setVersioning(as bucket.Versioning) { c.T.Helper(); c.setB
 func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.ChangeConsumers) {
 	c.T.Helper()
 	c.setBucketAt(c.nodes, as, consumers)
+	c.settings.ID, c.settings.Versioning = testBucket, as
 }
 
 // setBucketAt is like setBucket, but the other nodes miss the change.
@@ -60,7 +61,8 @@ func (n *testNode) writes(k Key, data string) (version string) {
 func (n *testNode) removes(k Key, version string) (r RemoveResult) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
-		r = s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k, Version: version}})[0]
+		b := &bucket.Bucket{ID: testBucket, Versioning: n.c.settings.Versioning}
+		r = s.Remove(ctx, b, []RemoveRequest{{Key: k, Version: version}})[0]
 		return r.Err
 	})
 	return r

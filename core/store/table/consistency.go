@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,26 +14,23 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Consistency is the consistency level of a request's reads and writes.
+// Consistency is the consistency level of a request's reads.
 type Consistency uint8
 
 // The consistency levels and their costs.
 const (
-	// ReadAfterWrite, the default, guarantees that a read returns the latest write acknowledged before the
+	// ReadAfterWrite guarantees that a read returns the latest write acknowledged before the
 	// read began, or a newer write. An unacknowledged write may be visible to one read and not to the next. A
 	// read costs one round trip.
 	ReadAfterWrite Consistency = iota
 	// Monotonic guarantees that no read returns an older state than an earlier read by any client. A row is a
-	// linearizable register (ABD) if all its reads and writes use this level. A read costs one round trip if
+	// linearizable register (ABD) for the reads at this level, which is the default of buckets. A read costs one round trip if
 	// the replicas agree, and otherwise a second round trip to write the row back to a write quorum.
 	Monotonic
 	// Eventual reads from the nearest replica only, and may return stale data. A read costs one round trip to
 	// that replica.
 	Eventual
 )
-
-// Known implements codec.Enum.
-func (c Consistency) Known() bool { return c <= Eventual }
 
 var consistencyNames = [...]string{"read-after-write", "monotonic", "eventual"}
 
@@ -71,6 +69,8 @@ type ReadOptions struct {
 	forWrite bool
 	// withDependents marks a read whose replies can be large enough to make a digest read worthwhile.
 	withDependents bool
+	// avoided, if not nil, lists replicas that the read must not ask.
+	avoided *[]rt.NodeID
 }
 
 // check refuses a guarantee that an offline read cannot give.
@@ -85,22 +85,31 @@ func (o ReadOptions) check(subject string) error {
 // write quorum of every live replica set holds the result. From then on no later read can miss the returned
 // write, and its coordinator cannot retry it with a higher timestamp.
 // Source: DESIGN.md, "Monotonic reads"; the write-back phase of ABD (Attiya, Bar-Noy and Dolev).
-func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult, again func() (*FetchResult,
-	error)) (*FetchResult, error) {
+//
+// again repeats the read without asking the given replicas.
+func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult,
+	again func(avoided []rt.NodeID) (*FetchResult, error)) (*FetchResult, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
+	var avoided []rt.NodeID
+	var refusal error // the reason for avoiding them
 	for {
 		held, err := f.writeBack(ctx)
 		if held {
 			return f, nil
 		}
 		f.round.Close()
-		if err != nil {
+
+		// Full replicas will never hold a write that they have refused. If they are a quorum, their own state is valid.
+		if refusal == nil && quorum.BlockedBy(err, replica.ErrFull) {
+			t.env.Sometimes("a monotonic read passed over a write that full replicas refuse", true)
+			avoided, refusal = f.holdingNodes(), err
+		} else if err != nil {
 			return nil, err
 		}
 		t.env.Sometimes("monotonic read met a newer write", !f.isRowOnly)
-		if f, err = again(); err != nil {
-			return nil, err
+		if f, err = again(avoided); err != nil {
+			return nil, cmp.Or(refusal, err)
 		}
 	}
 }
@@ -123,7 +132,12 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if tally.Verdict(false) == quorum.Acked {
+	isHeld := tally.Verdict(false) == quorum.Acked
+	if (isHeld && !needsMarks(f.view)) || f.isVouchedFor() {
+		return true, nil
+	}
+	if isHeld {
+		f.markIfNeeded()
 		return true, nil
 	}
 
@@ -131,11 +145,12 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if len(repairable.rows) == 0 {
 		return true, nil
 	}
+
+	// The replies that are still on their way may complete a write quorum, which is faster than another round trip.
+	if (f.isRowOnly || len(f.replies) < f.view.ReadSet().Write) && f.AwaitExpectedReply(ctx) {
+		return f.writeBack(ctx)
+	}
 	if f.isRowOnly {
-		// The replies that are still on their way may complete a write quorum, which is faster than another read.
-		if f.AwaitExpectedReply(ctx) {
-			return f.writeBack(ctx)
-		}
 		return false, nil
 	}
 
@@ -172,6 +187,7 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 		}
 	}
 	if tally.Verdict(true) == quorum.Acked {
+		f.markIfNeeded()
 		return true, nil
 	}
 
@@ -181,6 +197,40 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 		return false, nil
 	}
 	return false, tally.QuorumError(f.subject, t.topology.Describe, false)
+}
+
+// holders returns the replicas whose replies contain the whole result.
+func (f *FetchResult) holders() (holders []holder) {
+	for _, reply := range f.replies {
+		if all, _ := f.isContainedIn(reply.Value.Rows); all {
+			holders = append(holders, holder{reply.Node, reply.Value.Standing})
+		}
+	}
+	return holders
+}
+
+func (f *FetchResult) holdingNodes() (nodes []rt.NodeID) {
+	for _, h := range f.holders() {
+		nodes = append(nodes, h.node)
+	}
+	return nodes
+}
+
+// isVouchedFor reports whether the standings in the replies show that no later read can miss the result.
+func (f *FetchResult) isVouchedFor() bool {
+	row, ok := f.rows[rowKey{f.standingOf.Table, string(f.standingOf.Sort)}]
+	if !ok {
+		return false
+	}
+	marks, holders := f.tables.Store.Registry().MarksOf([]replica.Row{row}), f.holders()
+	return len(marks) > 0 && f.tables.isVouchedFor(f.view, holders, len(holders) == len(f.replies), marks[0].Head)
+}
+
+// markIfNeeded spares later reads the replies or the write-back that have shown the result to be on a write quorum.
+func (f *FetchResult) markIfNeeded() {
+	if row, ok := f.rows[rowKey{f.standingOf.Table, string(f.standingOf.Sort)}]; ok && needsMarks(f.view) {
+		f.tables.MarkRows(f.pk, []replica.Row{row})
+	}
 }
 
 // propagateDecidedRow asks the replicas that replied without a decided conditional write to pull it. This runs in

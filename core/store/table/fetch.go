@@ -44,6 +44,8 @@ type fetchRequest struct {
 	Sort  []byte          `cbor:"6,keyasint,omitempty"`
 	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see digestReply.
 	KnownDigest []byte `cbor:"7,keyasint,omitempty"`
+	// WithStanding asks for the standing of the row that Table and Sort identify.
+	WithStanding bool `cbor:"8,keyasint,omitempty"`
 }
 
 // methodFetch asks a replica for the rows of one partition key that a named query selects.
@@ -108,6 +110,9 @@ func (t *Tables) fetchLocal(req *fetchRequest, offline bool) (*replica.FetchResp
 			a, _, err = at.Acceptor(req.Table, req.Sort)
 			resp.Accepted = a.Accepted
 		}
+		if req.WithStanding {
+			resp.Standing = t.Store.Standing(at, req.Table, req.Sort, req.Plan)
+		}
 		return err
 	})
 	if err != nil {
@@ -153,6 +158,8 @@ type FetchResult struct {
 	stampsChecked bool
 	// isRowOnly is set if the replicas were asked to leave out the dependents, so the rows must not be written back.
 	isRowOnly bool
+	// standingOf is the row whose standing the replies have, or zero.
+	standingOf replica.RowID
 	// skipRepair is set by SkipReadRepair.
 	skipRepair bool
 	// hedgeDelay is the delay before the read is hedged to another replica. It is 0 if all replicas were
@@ -197,17 +204,23 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	}
 	isRowOnly := row.RowOnlyArgs != nil
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
+	withStanding := level == Monotonic && !opts.forWrite && row.Table != 0 && t.features.Has(replica.FeatureLinearizable)
 	read := t.withDecidedWrites(ctx, row, subject, opts, func() (*FetchResult, error) {
 		req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
 		if isRowOnly {
 			req.Args = row.RowOnlyArgs
 		}
+		req.WithStanding = withStanding
 		opts.withDependents = row.Table != 0 && !isRowOnly
 		f, err := t.fetch(ctx, view, opts, req, subject)
-		if err == nil {
-			f.isRowOnly = isRowOnly
+		if err != nil {
+			return nil, err
 		}
-		return f, err
+		f.isRowOnly = isRowOnly
+		if withStanding {
+			f.standingOf = replica.RowID{Table: row.Table, Sort: row.Sort}
+		}
+		return f, nil
 	})
 
 	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the
@@ -220,7 +233,10 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 		return f, nil
 	}
 	isRowOnly = false // a repeated read is likely to end in a write-back
-	return t.makeReadMonotonic(ctx, f, read)
+	return t.makeReadMonotonic(ctx, f, func(avoided []rt.NodeID) (*FetchResult, error) {
+		opts.avoided = &avoided
+		return read()
+	})
 }
 
 // FetchGlobal is like Fetch, but reads global tables from a read quorum of their voters.
@@ -261,6 +277,9 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 		wants = t.onlySelf(wants)
 	}
 	nodes, first := t.topology.Nearest(wants.Nodes), 0
+	if opts.avoided != nil {
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(id rt.NodeID) bool { return slices.Contains(*opts.avoided, id) })
+	}
 	if wants.Zones == nil && wants.Write < view.ReadSet().Read {
 		first = wants.Write
 		f.hedgeDelay = t.topology.HedgeDelay(nodes)

@@ -50,6 +50,8 @@ type ListRequest struct {
 	RoundsMax int
 	// After, if not nil, restricts the read quorum to replicas that have stored the barrier's rows.
 	After *Barrier
+	// FromWriteQuorum joins the answers of a write quorum, if that is larger than a read quorum.
+	FromWriteQuorum bool
 	// WithOriginals includes the table's replica.Originals.
 	WithOriginals bool
 }
@@ -72,19 +74,27 @@ type ListResult[T any] struct {
 	Next ListPosition
 	// Rounds is the number of quorum round trips that the page took.
 	Rounds int
-	// Diverged lists up to a few hundred sort keys in the page's range, live or not, for which the replicas
-	// returned different rows, in ascending order. Fetching such a row repairs it. With ListRequest.WithOriginals, it
-	// lists only the rows whose join is an original.
-	Diverged [][]byte
+	// Diverged lists up to a few hundred rows in the page's range, live or not, that a later read may miss, in ascending
+	// order. Fetching such a row repairs it. MoreDiverged is set if there may be further ones.
+	Diverged     []DivergedRow
+	MoreDiverged bool
 	// Unfinished lists the sort keys of the examined dead rows that the table's Unfinished hook selects.
 	Unfinished [][]byte
 }
+
+// DivergedRow is a row on which the replicas of a listing have disagreed.
+type DivergedRow struct {
+	Sort []byte
+	Row  []byte // the projection that the listing has used
+}
+
+func (r DivergedRow) compare(sort []byte) int { return bytes.Compare(r.Sort, sort) }
 
 // TruncateAtDiverged truncates the page before the first item that is, or contains, a row on which the
 // replicas disagreed. If no item would remain, it leaves the page unchanged and returns false. r.Diverged
 // must not be empty.
 func (r *ListResult[T]) TruncateAtDiverged() bool {
-	k := r.Diverged[0]
+	k := r.Diverged[0].Sort
 	n := slices.IndexFunc(r.Items, func(it ListItem[T]) bool {
 		return bytes.Compare(it.Sort, k) >= 0 || (it.Prefix && bytes.HasPrefix(k, it.Sort))
 	})
@@ -156,7 +166,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 		completed, err := q.Budget.RunRound(ctx, l.rounds > 0, func(ctx context.Context) (err error) {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
-			answers, err = t.fetchPages(ctx, req, q.Subject, q.After, opts)
+			answers, l.judge, err = t.fetchPages(ctx, req, q, opts)
 			return err
 		})
 
@@ -167,6 +177,9 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 		}
 		if err != nil {
 			return ListResult[T]{}, err
+		}
+		if l.judge != nil && l.judge.unmarked != nil {
+			t.MarkRows(q.PK, l.judge.unmarked)
 		}
 
 		// The caller has to repair these rows before it returns the page, which takes time too.
@@ -225,34 +238,35 @@ func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page List
 	if page.More {
 		page.Next = l.next
 		if start, ok := l.next.startKey(); ok {
-			n, _ := slices.BinarySearchFunc(page.Diverged, start, bytes.Compare)
+			n, _ := slices.BinarySearchFunc(page.Diverged, start, DivergedRow.compare)
 			page.Diverged = page.Diverged[:n]
 		}
 	}
+	page.MoreDiverged = len(page.Diverged) == l.divergedMax
 	return page, nil
 }
 
-// fetchPages sends req to the read set and returns the unpacked answers of a read quorum. A monotonic listing
-// waits for a write quorum instead, so that rows on which the answers agree are known to be on a write
-// quorum. An eventual listing uses only the nearest replica.
-func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string, after *Barrier,
-	opts ReadOptions) (answers [][]replicaPage, err error) {
+// fetchPages sends req to the read set and returns the unpacked answers of a read quorum. An eventual listing uses only
+// the nearest replica. A monotonic one may use further answers, and has a judge for them.
+func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, q ListRequest,
+	opts ReadOptions) (answers [][]replicaPage, judge *rowJudge, err error) {
 	schema, err := t.Store.Registry().Schema(req.Table)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	// A write that was promised a ballot before the barrier may have its proposal on a replica that lacks the barrier.
 	resolve := t.coordinator.Resolve
-	if after != nil && schema.Voted() {
+	if q.After != nil && schema.Voted() {
 		resolve, req.Promises = t.coordinator.ResolveAndClose, true
 	}
 
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
-		req.Plan = v.Plan()
+		judge = t.newRowJudge(schema, v, opts)
+		req.Plan, req.WithStandings = v.Plan(), judge != nil && t.features.Has(replica.FeatureLinearizable)
 		var open map[string]replica.RowQuery
-		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
+		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, q, opts, judge)
 
 		// A pending proposal may be a decided write that the pages do not show yet. One repetition is
 		// enough: a write that was decided before the first listing is among its rows or its proposals,
@@ -267,7 +281,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 			// the decided rows are now on a write quorum
 			if err = resolve(ctx, rows, func() {}); err == nil {
 				first := answers
-				answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
+				answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, q, opts, judge)
 
 				// Other replicas may have answered this time, and have only the proposal of a write that the first had
 				// learned.
@@ -276,13 +290,16 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 				}
 			}
 		}
+		if judge != nil {
+			judge.mustJoin = len(open) > 0
+		}
 		return fails, err
 	})
-	return answers, err
+	return answers, judge, err
 }
 
-func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, subject string,
-	after *Barrier, opts ReadOptions) (answers [][]replicaPage, open map[string]replica.RowQuery,
+func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, q ListRequest,
+	opts ReadOptions, judge *rowJudge) (answers [][]replicaPage, open map[string]replica.RowQuery,
 	fails []quorum.ReplicaFailure, err error) {
 	open = map[string]replica.RowQuery{}
 	set := view.ReadSet()
@@ -292,28 +309,28 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		set = t.onlySelf(set)
 	}
 
-	// A read tally waits for set.Write replies, so that field selects the consistency. A monotonic read needs
-	// a write quorum to tell which rows already are on one.
+	// A read tally waits for set.Write replies, so that field selects the consistency.
 	nodes := t.topology.Nearest(set.Nodes)
-	switch opts.Consistency {
-	case Monotonic:
-		set.Write = max(set.Read, set.Write)
-	case Eventual:
+	switch {
+	case opts.Consistency == Eventual:
 		if !set.Emergency {
 			set.Write = 1
 			first = 1
 			hedgeDelay = t.topology.HedgeDelay(nodes)
 		}
+	case q.FromWriteQuorum:
+		set.Write = max(set.Read, set.Write)
 	default:
 		set.Write = set.Read
 	}
 
+	began := t.env.Now()
 	round := startDigestRound(t, nodes, first,
 		func(ctx context.Context, to rt.NodeID, knownDigest []byte) (*pageResponse, error) {
 			if opts.Offline {
 				return t.listLocalPage(ctx, &req, true)
 			}
-			if err := after.Await(ctx, to); err != nil {
+			if err := q.After.Await(ctx, to); err != nil {
 				return nil, err
 			}
 			asked := req
@@ -322,12 +339,15 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		})
 
 	tally, size := quorum.NewReadTally(set), 0
-	for reply := range round.Gather(ctx, hedgeDelay, tally) {
+	addReply := func(reply quorum.Reply[*pageResponse]) {
 		var got []replicaPage
 		if reply.Err == nil {
 			got, reply.Err = reply.Value.unpackAnswers(req.Queries)
 		}
 		if reply.Err == nil {
+			for i := range got {
+				got[i].node = reply.Node
+			}
 			answers, size = append(answers, got), max(size, reply.Value.size())
 			for _, row := range reply.Value.Pending {
 				open[pendingKey(row)] = row
@@ -335,10 +355,28 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
-
+	for reply := range round.Gather(ctx, hedgeDelay, tally) {
+		addReply(reply)
+	}
 	if tally.Verdict(false) != quorum.Acked {
 		round.Close()
-		return nil, nil, tally.Failures(), t.readQuorumError("list", subject, tally, round.Err())
+		return nil, nil, tally.Failures(), t.readQuorumError("list", q.Subject, tally, round.Err())
+	}
+
+	// Another answer is cheaper than a write-back, unless it takes longer than those of a write quorum have.
+	for judge != nil && judge.needsFurtherAnswer(answers) {
+		wait := t.expectedDelay(nodes, tally.Answered)
+		if judge.isQuorum {
+			wait = min(wait, max(t.env.Now()-began, time.Millisecond))
+		}
+		if wait == 0 {
+			break
+		}
+		reply, err := round.Next(ctx, wait)
+		if err != nil {
+			break
+		}
+		addReply(reply)
 	}
 	round.FinishInBackground(int64(size)) // cancelling instead would send a packet ahead of the next request
 	return answers, open, nil, nil

@@ -533,7 +533,7 @@ func TestScanShowsAll(t *testing.T) {
 	if got, want := formatPage(page), []string{"x=1", "y=2", "z=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := fmt.Sprintf("%s", page.Diverged); got != "[y z]" {
-		t.Errorf("diverged %s, want [y z]", got)
+	if d := page.Diverged; len(d) != 2 || string(d[0].Sort) != "y" || string(d[1].Sort) != "z" {
+		t.Errorf("diverged %q, want y and z", d)
 	}
 }

@@ -44,6 +44,7 @@ type listMerger struct {
 	max       int
 	runRows   int                // see ScanLimits
 	originals *replica.Originals // nil unless the listing includes them
+	judge     *rowJudge          // that of the current round; nil unless the listing is monotonic
 	// queriesMax and divergedMax are the values in effect of pageQueriesMax and divergedRowsMax.
 	queriesMax, divergedMax int
 
@@ -59,8 +60,10 @@ type listMerger struct {
 	next      ListPosition // position after the last item and any dead rows that follow it
 	more      bool         // rows may follow the last item
 	done      bool
-	// diverged lists the sort keys of rows that differ between the replicas' answers.
-	diverged [][]byte
+	// diverged becomes ListResult.Diverged.
+	diverged []DivergedRow
+	// states is a buffer for joinRowsAt.
+	states []pageRow
 	// unfinished becomes ListResult.Unfinished.
 	unfinished [][]byte
 }
@@ -151,6 +154,14 @@ func (l *listMerger) mergeAnswers(answers [][]replicaPage) error {
 			heads[i].cutAfter(after)
 			l.disputed = true
 		})
+
+		// The rows of a run cannot be judged one by one.
+		for i := range heads {
+			if l.judge != nil && !l.judge.isQuorum && len(runs[i]) > 0 {
+				heads[i].cutAfter(runs[i][0].After)
+				l.disputed = true
+			}
+		}
 		return heads
 	}
 
@@ -302,13 +313,16 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 	differ := false
 	anyLive := false
 	purged := hlc.Stamp(0)
+	l.states = l.states[:0]
 	for i := range heads {
 		h := &heads[i]
 		purged = max(purged, h.purged)
 		if h.at == len(h.rows) || !bytes.Equal(h.rows[h.at].sort, k) {
+			l.states = append(l.states, pageRow{})
 			continue
 		}
 		r := &h.rows[h.at]
+		l.states = append(l.states, *r)
 		h.at++
 		have++
 		anyLive = anyLive || r.live
@@ -326,26 +340,33 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 	if differ && !l.all {
 		live, err = l.schema.Visible(row)
 	}
+	isSettled := !differ && have == len(heads)
+	if l.judge != nil && isSettled && l.judge.isQuorum {
+		l.judge.noteAgreement(l.states)
+	} else if l.judge != nil {
+		var chosen pageRow
+		chosen, isSettled = l.judge.chooseRow(pageRow{row: row, live: live}, l.states, heads)
+		row, live = chosen.row, chosen.live
+	}
 	if anyLive && !live {
 		l.stale++
 	}
 
 	// Replicas purge tombstones independently, and a row with the zero head holds no write. Repairing either
 	// would not change what any reader sees.
-	isReported := (differ || have < len(heads)) && (l.originals == nil || l.originals.IsOriginal(row))
-	if isReported && !l.schema.BelowPurgeMark(row, purged) && !l.schema.HasZeroHead(row) {
-		l.recordDiverged(k)
+	if !isSettled && !l.schema.BelowPurgeMark(row, purged) && !l.schema.HasZeroHead(row) {
+		l.recordDiverged(DivergedRow{Sort: k, Row: row})
 	}
-	if !live && l.schema.IsUnfinished(row) {
+	if !live && row != nil && l.schema.IsUnfinished(row) {
 		l.unfinished = append(l.unfinished, k)
 	}
 	return row, live, err
 }
 
-// recordDiverged keeps the lowest l.divergedMax keys in order. Follow-up queries find them out of order.
-func (l *listMerger) recordDiverged(k []byte) {
-	if i, _ := slices.BinarySearchFunc(l.diverged, k, bytes.Compare); i < l.divergedMax {
-		l.diverged = slices.Insert(l.diverged[:min(len(l.diverged), l.divergedMax-1)], i, k)
+// recordDiverged keeps the lowest l.divergedMax rows in order. Follow-up queries find them out of order.
+func (l *listMerger) recordDiverged(row DivergedRow) {
+	if i, _ := slices.BinarySearchFunc(l.diverged, row.Sort, DivergedRow.compare); i < l.divergedMax {
+		l.diverged = slices.Insert(l.diverged[:min(len(l.diverged), l.divergedMax-1)], i, row)
 	}
 }
 

@@ -38,6 +38,8 @@ type originalRow struct {
 	row  []byte // projected
 	live bool
 	err  error // set if the row is unreadable, which fails the scan only if that gets so far
+
+	standing replica.Standing
 }
 
 // ascendWithOriginals visits the remaining rows and their originals in order, until a visit returns false. The first
@@ -83,7 +85,13 @@ func (p *pageScan) readOriginals(r kv.Reader, from []byte, n int) (batch []origi
 		n--
 		row, live, err := o.Table.ProjectForListing(p.row[:0], stored)
 		if err != nil || o.IsOriginal(row) {
-			batch = append(batch, originalRow{placeOf(k), bytes.Clone(row), live, replica.WrapUnreadable(k, err)})
+			batch = append(batch, originalRow{
+				key:      placeOf(k),
+				row:      bytes.Clone(row),
+				live:     live,
+				err:      replica.WrapUnreadable(k, err),
+				standing: p.standingOf(o.Table, stored),
+			})
 		}
 		p.row = row
 		return true
@@ -96,9 +104,10 @@ func (p *pageScan) visitOriginal(o originalRow, stored []byte) bool {
 	p.seen++
 	if o.err == nil && stored != nil {
 		o.row, o.live, o.err = p.joinWithStored(o, stored)
+		o.standing = replica.Unconfirmed
 	}
 	p.err = o.err
-	return p.err == nil && p.addRow(o.key, o.row, o.live)
+	return p.err == nil && p.addRow(o.key, o.row, o.live, o.standing)
 }
 
 func (p *pageScan) joinWithStored(o originalRow, stored []byte) (row []byte, live bool, err error) {

@@ -38,8 +38,12 @@ type admissionGate struct {
 	pending    []rt.NodeID                             // the peers whose replies awaitPeers has not seen
 	unanswered atomic.Int32                            // the number of calls to peers that have not returned
 	ended      atomic.Bool                             // storeAdmitted has returned
-	votesEarly bool                                    // Write.Replaceable
+	votesEarly bool                                    // the attempt is replaceable, and uses modeVote
 	stamp      hlc.Stamp                               // the timestamp of the attempt
+
+	holdsVote bool                           // the attempt uses modeHold
+	voters    layout.QuorumSet               // the read set
+	seen      []quorum.Reply[*writeResponse] // the replies of the peers that are no longer pending
 }
 
 // newAdmissionGate returns the gate for an attempt that goes to the given replicas, or nil if it needs none.
@@ -59,8 +63,10 @@ func (t *Tables) newAdmissionGate(a *writeAttempt, replicas []rt.NodeID) *admiss
 		t:          t,
 		replies:    rt.NewQueue[quorum.Reply[*writeResponse]](t.env, len(replicas)),
 		pending:    slices.DeleteFunc(slices.Clone(replicas), isSelf),
-		votesEarly: a.Replaceable,
+		votesEarly: a.Replaceable && a.mode == modeVote,
 		stamp:      a.stamp,
+		holdsVote:  a.mode == modeHold,
+		voters:     a.view.ReadSet(),
 	}
 	g.unanswered.Store(int32(len(g.pending)))
 	return g
@@ -85,6 +91,9 @@ func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest,
 	answers := g.awaitPeers(ctx, len(req.Items))
 	if answers == nil {
 		return nil, errNotAdmitted
+	}
+	if g.holdsVote && slices.ContainsFunc(answers, func(a wireAnswer) bool { return !a.isRejection() }) {
+		req = g.holdVote(ctx, req)
 	}
 	if !slices.ContainsFunc(answers, wireAnswer.isRejection) {
 		return g.storeLocally(ctx, req, dependents)
@@ -158,7 +167,7 @@ func (g *admissionGate) awaitPeers(ctx context.Context, items int) (best []wireA
 			return best
 		}
 
-		g.pending = slices.DeleteFunc(g.pending, func(id rt.NodeID) bool { return id == reply.Node })
+		g.noteSeen(reply)
 		if reply.Err != nil || len(reply.Value.Answers) != items {
 			continue
 		}
@@ -172,6 +181,11 @@ func (g *admissionGate) awaitPeers(ctx context.Context, items int) (best []wireA
 		}
 	}
 	return best
+}
+
+func (g *admissionGate) noteSeen(reply quorum.Reply[*writeResponse]) {
+	g.pending = slices.DeleteFunc(g.pending, func(id rt.NodeID) bool { return id == reply.Node })
+	g.seen = append(g.seen, reply)
 }
 
 // isRejection reports whether the replica has answered without storing the item.

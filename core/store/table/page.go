@@ -51,6 +51,9 @@ type pageRequest struct {
 	KnownDigest []byte `cbor:"8,keyasint,omitempty"`
 	// WithOriginals is ListRequest.WithOriginals.
 	WithOriginals bool `cbor:"9,keyasint,omitempty"`
+	// WithStandings asks for pageAnswer.Standings. A replica that knows a newer layout then refuses the request, because
+	// the new replicas may lack its rows.
+	WithStandings bool `cbor:"10,keyasint,omitempty"`
 }
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
@@ -87,6 +90,8 @@ type pageAnswer struct {
 	Whole bool   `cbor:"4,keyasint,omitempty"`
 	// Runs stands for the dead rows that Rows omits.
 	Runs []deadRun `cbor:"5,keyasint,omitempty"`
+	// Standings has the standing of each of Rows; see packStanding. It is sent even if those are omitted.
+	Standings []byte `cbor:"6,keyasint,omitempty"`
 }
 
 // methodListPage asks a replica for one page of a listing, with common prefixes folded.
@@ -119,6 +124,9 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 		return t.store.View(func(r kv.Reader) (err error) {
 			if err = t.admitRead(r, req.Plan, offline); err != nil {
 				return err
+			}
+			if guard, _ := migration.ReadGuard(r); req.WithStandings && req.Plan.Newest < guard.Newest {
+				return migration.ErrOldLayout
 			}
 			if purged, err = replica.NewReader(r, req.PK).PurgeMark(); err != nil {
 				return err
@@ -202,6 +210,7 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 
 		scan := newPageScan(s, req.PK, ask, req.All, pageLimits{left / (len(req.Queries) - i), max.rowsPerTx})
 		scan.originals = originalsOf(s, req.WithOriginals)
+		scan.withStandings, scan.plan = req.WithStandings, req.Plan
 		for !scan.done {
 			if err := ctx.Err(); err != nil {
 				return nil, err
@@ -227,6 +236,9 @@ type pageScan struct {
 	all        bool
 	limits     pageLimits
 	sortOffset int // offset of the sort key within a local key
+
+	withStandings bool
+	plan          migration.Plan
 
 	from, to []byte // remaining range, as local keys
 	next     []byte // local key at which an interrupted iteration resumes
@@ -289,11 +301,18 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 		p.err = replica.WrapUnreadable(k, p.err)
 		return false
 	}
-	return p.addRow(k, p.row, live)
+	return p.addRow(k, p.row, live, p.standingOf(p.schema, stored))
+}
+
+func (p *pageScan) standingOf(s replica.Schema, stored []byte) replica.Standing {
+	if !p.withStandings {
+		return replica.Unconfirmed
+	}
+	return s.StandingOf(stored, p.plan)
 }
 
 // addRow is like visitRow for a row that has been projected.
-func (p *pageScan) addRow(k, row []byte, live bool) bool {
+func (p *pageScan) addRow(k, row []byte, live bool, standing replica.Standing) bool {
 	sort := k[p.sortOffset:]
 	live = live || p.all
 	// The first row is always accepted, however large, so that every page makes progress.
@@ -307,6 +326,9 @@ func (p *pageScan) addRow(k, row []byte, live bool) bool {
 	}
 
 	p.answer.Rows = packRow(p.answer.Rows, sort, row, live)
+	if p.withStandings {
+		p.answer.Standings = packStanding(p.answer.Standings, p.answer.Count, standing)
+	}
 	p.answer.Count++
 	if p.answer.Count == pageSampleRows {
 		p.preallocate()

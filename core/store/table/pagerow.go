@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
@@ -18,6 +19,25 @@ type pageRow struct {
 	sort []byte
 	row  []byte // encoded projection of the row
 	live bool
+
+	standing replica.Standing
+}
+
+// packStanding appends the standing of row n to those of the rows before it. Each takes two bits.
+func packStanding(packed []byte, n int, s replica.Standing) []byte {
+	if n%4 == 0 {
+		packed = append(packed, 0)
+	}
+	packed[n/4] |= byte(s) << (n % 4 * 2)
+	return packed
+}
+
+// unpackStanding returns the standing of row n, which is Unconfirmed if the answer has none.
+func unpackStanding(packed []byte, n int) replica.Standing {
+	if n/4 >= len(packed) {
+		return replica.Unconfirmed
+	}
+	return replica.Standing(packed[n/4] >> (n % 4 * 2) & 3)
 }
 
 // packRow appends a row to a listing answer. All rows share one byte string, which avoids an allocation and a
@@ -77,6 +97,7 @@ func cutVarintField(b []byte, shift uint) (field []byte, n uint64, rest []byte, 
 
 // replicaPage is the unpacked form of a replica's pageAnswer.
 type replicaPage struct {
+	node   rt.NodeID
 	rows   []pageRow
 	runs   []deadRun
 	end    []byte // last examined sort key; nil if whole is set or no row was examined
@@ -97,6 +118,10 @@ func (a pageAnswer) unpackAndCheck(ask pageQuery) (replicaPage, error) {
 	rows, err := unpackRows(a.Rows, a.Count)
 	if err != nil {
 		return replicaPage{}, err
+	}
+
+	for i := range rows {
+		rows[i].standing = unpackStanding(a.Standings, i)
 	}
 
 	// The answer comes from another node, and the merge relies on its bounds.

@@ -2,6 +2,7 @@ package table
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -38,6 +39,9 @@ func (t *Tables) writeToQuorum(ctx context.Context, a *writeAttempt, tallies []*
 		if !gate.ended.Load() && allAcked(tallies) {
 			t.lateCommit.gate.Store(gate)
 		}
+	}
+	if a.isOnce && slices.ContainsFunc(tallies, isRefused) {
+		t.collectRefusals(ctx, round, replicas, tallies)
 	}
 
 	// Return at the quorum. The slower replicas still receive the write.
@@ -85,6 +89,31 @@ func (t *Tables) awaitOverdueVotes(ctx context.Context, round *quorum.Round[*wri
 	}
 }
 
+// isRefused reports whether a replica's rules have kept an item from its quorum.
+func isRefused(tally *quorum.Tally) bool {
+	return tally.Verdict(false) == quorum.Exhausted && findRefusal(tally) != nil
+}
+
+// collectRefusals ends a round with the answers of all replicas, which show whether any has stored a refused item. The
+// caller may write it again only if none has. A call that is still dialling ends as unsent.
+func (t *Tables) collectRefusals(ctx context.Context, round *quorum.Round[*writeResponse], replicas []rt.NodeID,
+	tallies []*quorum.Tally) {
+	for round.Outstanding() > 0 {
+		reply, err := quorum.Reply[*writeResponse]{}, rt.ErrTimeout
+		if t.expectedDelay(replicas, tallies[0].Answered) > 0 {
+			reply, err = round.Next(ctx, secondOpinionWait)
+		}
+		if errors.Is(err, rt.ErrTimeout) {
+			round.Close()
+			reply, err = round.Next(ctx, 0)
+		}
+		if err != nil {
+			return
+		}
+		t.tallyReply(reply, tallies)
+	}
+}
+
 func allAcked(tallies []*quorum.Tally) bool {
 	for _, tally := range tallies {
 		if tally.Verdict(false) != quorum.Acked {
@@ -108,7 +137,7 @@ func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int, gate *admission
 		replicas-- // this node's replica takes no part in a speculation
 	}
 	send := t.senderFor(a, replicas)
-	return func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
+	write := func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 		ctx = rpc.WithPriority(ctx, priority)
 		if gate != nil && to == t.env.Self() {
 			return gate.storeAdmitted(ctx, req, dependents)
@@ -123,6 +152,22 @@ func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int, gate *admission
 		}
 		if err != nil {
 			t.Repairer.HintMissedWrite(to, view)
+		}
+		return resp, err
+	}
+	if a.marker == nil {
+		return write
+	}
+
+	// A replica is not to blame for the time that it waits for blocks, or in the gate.
+	marker, isPrompt := a.marker, !a.Speculative.awaitsBlocks()
+	return func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
+		if isPrompt && to != t.env.Self() {
+			t.voters.noteCall(to)
+		}
+		resp, err := write(ctx, to)
+		if !errors.Is(err, ErrPrecondition) && !errors.Is(err, errNotAdmitted) && !t.voters.noteReply(to, resp, err) {
+			marker.noteMiss(t, req.PK)
 		}
 		return resp, err
 	}

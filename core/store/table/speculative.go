@@ -41,6 +41,9 @@ type SpeculativeCommit struct {
 	read *readCheck
 }
 
+// awaitsBlocks reports whether c, which may be nil, depends on blocks that are not known to be durable yet.
+func (c *SpeculativeCommit) awaitsBlocks() bool { return c != nil && c.read == nil && !c.Ready.Done() }
+
 // isConfirmedRead reports whether the write depends on a speculative read that has been confirmed.
 func (c *SpeculativeCommit) isConfirmedRead() bool { return c.read != nil && c.Ready.Done() }
 

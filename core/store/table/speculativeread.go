@@ -31,18 +31,17 @@ type readCheck struct {
 // FetchSpeculatively runs a query on the nearest replica only, so that a write that depends on the result
 // need not wait for a quorum read. A Write with the returned SpeculativeCommit carries the rest of that read:
 // no replica applies it until a second replica, which completes a read quorum, has found the same rows. If
-// none does, the write fails and commit.Ready stays unset; the caller should then use Fetch and write again.
-// The caller must close the result.
+// none does, the write fails and commit.Ready stays unset; the caller should then use Fetch and write again,
+// which needs Tables.MayRepeatWrites. The caller must close the result.
 //
 // ok is false if speculation would save nothing or is impossible: the read quorum is nearby, no replica is
-// nearby, two replicas do not form a read quorum, or the read failed. It is also false at the monotonic
-// level, where a write must not be repeated with a new timestamp.
+// nearby, two replicas do not form a read quorum, or the read failed.
 //
 // Source: DESIGN.md, "Speculative reads".
 func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args []byte,
-	subject string, level Consistency) (f *FetchResult, commit *SpeculativeCommit, ok bool) {
+	subject string) (f *FetchResult, commit *SpeculativeCommit, ok bool) {
 	view, err := t.viewOfPK(pk)
-	if err != nil || level == Monotonic {
+	if err != nil {
 		return nil, nil, false
 	}
 

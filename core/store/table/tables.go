@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -59,6 +60,8 @@ type Config struct {
 	ComplianceClock func() time.Duration
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
+	// Features reports which messages and records the other nodes understand.
+	Features feature.Gates
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -89,6 +92,8 @@ type Tables struct {
 	coordinator     *conditional.Coordinator
 	recovery        *conditional.RecoveryJob
 	scan            ScanLimits
+	features        feature.Gates
+	voters          *voterTracker
 	tombstoneBudget *limit.Limiter
 	throttle        *Throttle
 
@@ -140,6 +145,7 @@ func New(c Config) *Tables {
 		OnUnreadable:     unreadable.Add,
 		CheckRepairSpace: c.CheckRepairSpace,
 		IsAnyCongested:   throttle.isAnyCongested,
+		Features:         c.Features,
 	})
 	repairer := repair.New(repair.Config{
 		Env:           c.Env,
@@ -169,6 +175,8 @@ func New(c Config) *Tables {
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax),
 		gc:              c.GC,
 		scan:            c.Scan.withDefaults(),
+		features:        c.Features,
+		voters:          newVoterTracker(c.Env, c.Endpoint.Connected),
 	}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.throttle = throttle
@@ -179,6 +187,8 @@ func New(c Config) *Tables {
 		t.uncountedStore = c.Store
 	}
 	rpc.Handle(c.Endpoint, methodWrite, t.handleWrite)
+	rpc.Handle(c.Endpoint, methodFloor, t.handleFloor)
+	rpc.Handle(c.Endpoint, methodMark, t.handleMark)
 	rpc.Handle(c.Endpoint, methodFetch, t.handleFetch)
 	rpc.Handle(c.Endpoint, methodPaxos, t.handlePaxos)
 	rpc.Handle(c.Endpoint, methodResolvePending, t.handleResolvePending)

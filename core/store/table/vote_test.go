@@ -173,7 +173,7 @@ func TestLateAnswers(t *testing.T) {
 		for _, other := range c.nodes {
 			tally.Add(other.Env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
 		}
-		err := n.tables.writeError(writeAttempt{Write: put("k")}, tally)
+		err := n.tables.writeError(&writeAttempt{Write: put("k")}, tally)
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v", err)
 		}

@@ -23,6 +23,8 @@ type WriteItem struct {
 	// higher timestamp, possibly after a cancelled Write has returned, so the caller must not modify the data
 	// that it reads.
 	Voted func(hlc.Stamp) ([]replica.Row, error)
+	// Target names the voted row. All items of a Write must be voted, or none.
+	Target replica.RowID
 	// Unvoted disables voting on the rows built by Voted. Replicas then check only that the timestamp is not
 	// too old.
 	Unvoted bool
@@ -41,9 +43,10 @@ type Write struct {
 	Subject string
 	PK      []byte
 	Items   []WriteItem
-	// Consistency is the level of the request. At Monotonic, an item gets a new timestamp only if no monotonic
-	// read can have returned its previous one. The other levels write alike.
+	// Consistency is the level of the request, which matters only to Tables.MayRepeatWrites.
 	Consistency Consistency
+	// Space is the free space without which replicas refuse the voted items.
+	Space replica.SpaceNeed
 	// Global is set if the rows belong to global tables.
 	Global bool
 	// Origin is Coordinator for new rows, and WriteBack or ReadRepair for rows that were read from replicas.
@@ -53,8 +56,11 @@ type Write struct {
 	// This node's replica then stores them at once, without waiting for another replica to admit them.
 	Decided bool
 	// Replaceable is set if all items are voted, and a newer write replaces them for good, which is not true of an
-	// object's version. This node's replica then votes before it stores them; see admissionGate.voteEarly.
+	// object's version. Otherwise the caller must heed WriteResult.IsOvertaken.
 	Replaceable bool
+	// IsRefusalOutdated, if not nil, reports whether a replica that has kept an item from its quorum was out of date, and
+	// has been corrected. An attempt that must not be repeated with a new timestamp is then sent again.
+	IsRefusalOutdated func(context.Context, *replica.Refusal) bool
 	// Began is the time at which the request started to upload the referenced data; see replica.Batch.
 	Began hlc.Stamp
 	// Speculative, if not nil, lets the write be sent before the blocks that it references are durable.
@@ -68,6 +74,12 @@ type Write struct {
 type WriteResult struct {
 	Stamp hlc.Stamp
 	Err   error
+	// IsOvertaken is set if an item that is not replaceable was acknowledged although newer writes had reached some of
+	// its quorum first. A request that has deleted those meanwhile may have missed the item.
+	IsOvertaken bool
+	// MustNotRepeat is set if a refused item may have been stored by another replica, from which a monotonic read can
+	// return it. It would then take effect twice if it were written again.
+	MustNotRepeat bool
 }
 
 type writeRequest struct {
@@ -87,7 +99,7 @@ type writeRequest struct {
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
 	// Dependents must be present on the replica.
 	Dependents *replica.RequiredDependents `cbor:"9,keyasint,omitempty"`
-	// WasNewest is replica.Batch.WasNewest. A coordinator sends it only to itself, so it needs no feature level.
+	// WasNewest is replica.Batch.WasNewest. Before replica.FeatureLinearizable, a coordinator sends it only to itself.
 	WasNewest []bool `cbor:"10,keyasint,omitempty"`
 }
 
@@ -229,12 +241,40 @@ func (t *Tables) Write(ctx context.Context, w Write) []WriteResult {
 
 // writeAdmitted is Write without the throttle.
 func (t *Tables) writeAdmitted(ctx context.Context, w Write) []WriteResult {
-	results, sent, err := runDetached(ctx, t,
-		func(ctx context.Context) []WriteResult { return t.writeWithRetries(ctx, w) })
-	if err != nil {
-		return t.failAllItems(w, err, sent)
+	type outcome struct {
+		results []WriteResult
+		last    *writeAttempt
 	}
-	return results
+	run := func(resumed *writeAttempt) (outcome, error) {
+		o, sent, err := runDetached(ctx, t, func(ctx context.Context) (o outcome) {
+			o.results, o.last = t.writeWithRetries(ctx, w, resumed)
+			return o
+		})
+		if err != nil {
+			o.results = t.failAllItems(w, err, sent || resumed != nil)
+		}
+		return o, err
+	}
+
+	began := t.env.Now()
+	awaitsBlocks := w.Speculative.awaitsBlocks() && !t.MayRepeatWrites(w.Consistency)
+	first, err := run(nil)
+	if err != nil || !awaitsBlocks || first.last == nil || !errors.Is(first.results[0].Err, quorum.ErrUnknown) {
+		return first.results
+	}
+
+	// The replicas may only have been waiting for the blocks, so the write gets a new deadline once those are durable. It
+	// keeps its timestamp, because a silent replica may have merged it.
+	if w.Speculative.Ready.Done() && t.env.Now()-began < replica.WriteTimeout {
+		return first.results
+	}
+	t.env.Sometimes("a batch sent ahead ran out of time", true)
+	if _, err := w.Speculative.Ready.Get(ctx); err != nil {
+		return first.results
+	}
+	w.Speculative = nil
+	second, _ := run(first.last)
+	return second.results
 }
 
 // runDetached runs write in a background task of the node, so that it continues until ctx's deadline even if
@@ -292,19 +332,30 @@ func (t *Tables) WriteOne(ctx context.Context, w Write) (hlc.Stamp, error) {
 	return r.Stamp, r.Err
 }
 
-func (t *Tables) writeWithRetries(ctx context.Context, w Write) []WriteResult {
-	results := make([]WriteResult, len(w.Items))
+// writeWithRetries returns the results of a write, and the last attempt that it has sent, if any. If resumed is not nil,
+// it begins by sending that attempt again.
+func (t *Tables) writeWithRetries(ctx context.Context, w Write, resumed *writeAttempt) (results []WriteResult,
+	last *writeAttempt) {
+	results = make([]WriteResult, len(w.Items))
 	pending := make([]int, len(w.Items))
 	for i := range pending {
 		pending[i] = i
 	}
 
-	// Each attempt sends the items that lost their vote again, above every timestamp that beat them.
 	var floor hlc.Stamp
-	for earlier := false; len(pending) > 0; earlier = true {
-		view, stamp, req, err := t.prepareWriteAttempt(ctx, w, pending, floor)
-		if err != nil {
-			if earlier {
+	if resumed != nil {
+		again := *resumed
+		again.Write = w
+		again.isRetry, again.mayBeStored = true, true
+		last = &again
+		pending, floor = t.runWriteAttempt(ctx, last, pending, results)
+	}
+
+	// Each attempt sends the items that lost their vote again, above every timestamp that beat them.
+	for len(pending) > 0 {
+		a := &writeAttempt{Write: w, isRetry: last != nil}
+		if err := t.prepareWriteAttempt(ctx, a, pending, floor); err != nil {
+			if a.isRetry {
 				// This attempt sent nothing, but replicas may have stored an earlier one, so the outcome is
 				// unknown.
 				err = t.failAllItems(w, err, true)[0].Err
@@ -312,38 +363,41 @@ func (t *Tables) writeWithRetries(ctx context.Context, w Write) []WriteResult {
 			for _, i := range pending {
 				results[i].Err = err
 			}
-			return results
+			return results, last
 		}
-
-		pending, floor = t.runWriteAttempt(ctx, writeAttempt{
-			Write:   w,
-			view:    view,
-			req:     req,
-			stamp:   stamp,
-			isRetry: earlier,
-		}, pending, results)
+		last = a
+		pending, floor = t.runWriteAttempt(ctx, a, pending, results)
 	}
-	return results
+	return results, last
 }
 
-// prepareWriteAttempt chooses the replica sets and a timestamp above floor, and builds the request for the pending
-// items.
-func (t *Tables) prepareWriteAttempt(ctx context.Context, w Write, pending []int, floor hlc.Stamp) (view migration.View,
-	stamp hlc.Stamp, req *writeRequest, err error) {
-	if view, err = t.viewOfWrite(w); err != nil {
-		return view, 0, nil, err
+// prepareWriteAttempt chooses the replica sets, the mode and a timestamp above floor, and builds the request for the
+// pending items.
+func (t *Tables) prepareWriteAttempt(ctx context.Context, a *writeAttempt, pending []int, floor hlc.Stamp) error {
+	read, err := t.chooseMode(ctx, a, pending)
+	if err != nil {
+		return err
 	}
-	if stamp, err = t.clock.NowAfter(ctx, floor); err != nil {
-		return view, 0, nil, err
+	floor = max(floor, read)
+	if a.stamp, err = t.clock.NowAfter(ctx, floor); err != nil {
+		return err
 	}
-	if req, err = w.buildRequest(pending, stamp); err == nil {
-		req.StampFloor = floor
-		req.Plan = view.Plan()
-		if w.Dependents != nil {
-			req.Dependents = &w.Dependents.RequiredDependents
-		}
+	if a.req, err = a.buildRequest(pending, a.stamp); err != nil {
+		return err
 	}
-	return view, stamp, req, err
+
+	a.req.StampFloor, a.req.Plan = floor, a.view.Plan()
+	if a.Dependents != nil {
+		a.req.Dependents = &a.Dependents.RequiredDependents
+	}
+	if a.mode == modeQuery {
+		a.req.WasNewest = slices.Repeat([]bool{true}, len(pending))
+	}
+	if a.Items[pending[0]].isVoted() {
+		a.marker = &writeMarker{}
+		a.isOnce = !t.MayRepeatWrites(a.Consistency)
+	}
+	return nil
 }
 
 // buildRequest builds the request for the pending items with the given timestamp. Each item's voted row comes
@@ -386,23 +440,31 @@ type writeAttempt struct {
 	view    migration.View
 	req     *writeRequest
 	stamp   hlc.Stamp
-	isRetry bool // an earlier attempt was sent
-	// stampFixed is set if a monotonic read from a previous read set may have returned the rows, in which
-	// case they must not be retried with a new timestamp.
+	mode    writeMode
+	marker  *writeMarker // nil unless the items are voted
+	isRetry bool         // an earlier attempt was sent
+	// isOnce is set if the items may get a new timestamp only if no monotonic read can have returned this one.
+	isOnce bool
+	// stampFixed is set if a monotonic read from another read set may have returned the rows, in which case they must
+	// not be retried with a new timestamp.
 	stampFixed bool
+	// mayBeStored is set if an earlier broadcast of this attempt may have reached a replica.
+	mayBeStored bool
 }
 
 // runWriteAttempt broadcasts a write attempt and fills in the results of the finished items. It returns the items
 // that must be retried, and the timestamp that the retry must exceed.
-func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []int,
+func (t *Tables) runWriteAttempt(ctx context.Context, a *writeAttempt, pending []int,
 	results []WriteResult) (retry []int, floor hlc.Stamp) {
-	tallies := t.broadcastWrite(ctx, &a, pending)
+	tallies := t.broadcastWrite(ctx, a, pending)
+	var acknowledged []replica.Row
 	for n, i := range pending {
 		switch verdict := tallies[n].Verdict(true); {
 		case verdict == quorum.Acked && quorum.BeforeDeadline(t.env, ctx):
 			// A quorum that is counted after the deadline is not acknowledged. A store that replaces a lost
 			// one waits only a bounded time for the writes that counted on its predecessor.
-			results[i] = WriteResult{Stamp: a.stamp}
+			results[i] = WriteResult{Stamp: a.stamp, IsOvertaken: !a.Replaceable && tallies[n].IsOvertaken()}
+			acknowledged = append(acknowledged, a.req.Items[n]...)
 			if !tallies[n].AssertReadable(t.env) {
 				results[i].Err = quorum.CoordinatorError("write", a.Subject, rt.ErrAssertion, true)
 			}
@@ -413,7 +475,11 @@ func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []
 			retry = append(retry, i)
 		default:
 			results[i] = WriteResult{Stamp: a.stamp, Err: t.writeError(a, tallies[n])}
+			results[i].MustNotRepeat = a.isOnce && (a.mayBeStored || tallies[n].MayBeStored())
 		}
+	}
+	if a.marker != nil && acknowledged != nil {
+		t.markAcknowledged(a, acknowledged)
 	}
 	return retry, floor
 }
@@ -422,14 +488,11 @@ func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []
 // attempt fails because replicas reject its layout as outdated, broadcastWrite fetches the newer layout and
 // resends the same rows, with the same timestamp, to that layout's live replica sets.
 func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []int) []*quorum.Tally {
-	// A monotonic read may have returned this timestamp, so a retry with a higher one is allowed only if the
-	// attempt has definitely failed.
-	monotonic := a.Consistency == Monotonic
-	for {
+	for sends := 1; ; sends++ {
 		tallies := make([]*quorum.Tally, len(pending))
 		for n, i := range pending {
 			tallies[n] = quorum.NewTally(a.view, a.Items[i].isVoted())
-			if monotonic {
+			if a.isOnce {
 				tallies[n].RetryOnlyIfCertain()
 			}
 			if a.Speculative != nil { // the caller must be able to distinguish a definite failure
@@ -439,10 +502,25 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 
 		// A replica rejects an outdated layout for the whole batch, so the first tally speaks for all items.
 		acked := t.writeToQuorum(ctx, a, tallies)
-		if acked || !t.replanAttempt(ctx, a, tallies[0].Failures()) {
+		if acked {
 			return tallies
 		}
+		isReplanned := t.replanAttempt(ctx, a, tallies[0].Failures())
+		if !isReplanned && (sends >= refusedSendsMax || !a.hasOutdatedRefusal(ctx, tallies)) {
+			return tallies
+		}
+		a.isRetry = true
+		a.mayBeStored = a.mayBeStored || slices.ContainsFunc(tallies, (*quorum.Tally).MayBeStored)
 	}
+}
+
+// refusedSendsMax limits the broadcasts of an attempt that outdated replicas refuse.
+const refusedSendsMax = 4
+
+// hasOutdatedRefusal reports whether the attempt is worth sending again; see Write.IsRefusalOutdated.
+func (a *writeAttempt) hasOutdatedRefusal(ctx context.Context, tallies []*quorum.Tally) bool {
+	i := slices.IndexFunc(tallies, isRefused)
+	return i >= 0 && a.isOnce && a.IsRefusalOutdated != nil && a.IsRefusalOutdated(ctx, findRefusal(tallies[i]))
 }
 
 // senderFor returns the function that sends a write attempt to one replica, speculatively if requested.
@@ -475,11 +553,15 @@ func (t *Tables) replanAttempt(ctx context.Context, a *writeAttempt, fails []quo
 		// Another replica set now decides the vote. Its members may have voted while they were still syncing,
 		// and lacked a newer write, so they must not repeat that vote.
 		again.VoteAgain = true
-		a.stampFixed = a.Consistency == Monotonic
+		if a.mode == modeHold { // the early vote counts only in the previous set
+			a.mode = modeVote
+		}
+	}
+	if again.VoteAgain || len(view.Live) > 1 { // a reader may count the votes of another set
+		a.stampFixed = a.isOnce
 	}
 	a.view = view
 	a.req = &again
-	a.isRetry = true
 	t.env.Sometimes("write planned again with a newer layout", true)
 	return true
 }
@@ -530,12 +612,9 @@ func writeVoteOf(reply quorum.Reply[*writeResponse], n int) quorum.WriteAnswer {
 
 // writeError returns the error of an unacknowledged write: the refusal if a replica refused it, and otherwise
 // a quorum error.
-func (t *Tables) writeError(a writeAttempt, tally *quorum.Tally) error {
-	for _, f := range tally.Failures() {
-		var refusal *replica.Refusal
-		if errors.As(f.Err, &refusal) {
-			return refusal
-		}
+func (t *Tables) writeError(a *writeAttempt, tally *quorum.Tally) error {
+	if refusal := findRefusal(tally); refusal != nil {
+		return refusal
 	}
 	t.quorum.CountFailure("write")
 	err := tally.QuorumError(a.Subject, t.topology.Describe, a.isRetry)
@@ -543,4 +622,14 @@ func (t *Tables) writeError(a writeAttempt, tally *quorum.Tally) error {
 		err.Causes = append(err.Causes, quorum.ReplicaCause{Node: "this node", Err: context.DeadlineExceeded})
 	}
 	return err
+}
+
+// findRefusal returns the first refusal among the answers, or nil.
+func findRefusal(tally *quorum.Tally) *replica.Refusal {
+	for _, f := range tally.Failures() {
+		if refusal, ok := errors.AsType[*replica.Refusal](f.Err); ok {
+			return refusal
+		}
+	}
+	return nil
 }

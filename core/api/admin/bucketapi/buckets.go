@@ -11,19 +11,20 @@ import (
 
 func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	out := Bucket{
-		Name:              b.Name,
-		ID:                b.ID.String(),
-		Owner:             string(b.Owner),
-		Created:           b.Created,
-		Grants:            []Grant{},
-		Consistency:       b.Consistency.String(),
-		CORS:              CORS{b.CORS},
-		Policy:            json.RawMessage(b.Policy.Document()),
-		Public:            b.Policy.IsPublic(),
-		PublicAccessBlock: b.PublicAccessBlock,
-		BlocksShareLinks:  b.BlocksShareLinks(),
-		Lifecycle:         b.Lifecycle,
-		Quota:             Quota{b.Quota.Bytes, b.Quota.Objects},
+		Name:                 b.Name,
+		ID:                   b.ID.String(),
+		Owner:                string(b.Owner),
+		Created:              b.Created,
+		Grants:               []Grant{},
+		Consistency:          b.Consistency.String(),
+		IsDefaultConsistency: b.HasDefaultConsistency,
+		CORS:                 CORS{b.CORS},
+		Policy:               json.RawMessage(b.Policy.Document()),
+		Public:               b.Policy.IsPublic(),
+		PublicAccessBlock:    b.PublicAccessBlock,
+		BlocksShareLinks:     b.BlocksShareLinks(),
+		Lifecycle:            b.Lifecycle,
+		Quota:                Quota{b.Quota.Bytes, b.Quota.Objects},
 	}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
@@ -144,7 +145,7 @@ func (h *Handler) SetConsistency(r route.Request, in SetConsistencyRequest) (Buc
 	if err := h.Buckets.SetConsistency(r.Ctx, b, level); err != nil {
 		return Bucket{}, err
 	}
-	b.Consistency = level
+	b.Consistency, b.HasDefaultConsistency = level, false
 	return h.bucketOf(b), nil
 }
 

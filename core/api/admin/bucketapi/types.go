@@ -29,6 +29,8 @@ type Bucket struct {
 	TrashEmptiers []string `json:"trash_emptiers,omitempty"`
 	// Consistency is the default consistency level of requests: read-after-write, monotonic or eventual.
 	Consistency string `json:"consistency"`
+	// IsDefaultConsistency is set if nobody has chosen that level.
+	IsDefaultConsistency bool `json:"consistency_is_default,omitempty"`
 	// StorageClass is the class of new objects whose request names none, or STANDARD.
 	StorageClass string `json:"storage_class"`
 	// ErasureCoding is set if the layout has an erasure code, which applies to all classes but STANDARD.

@@ -74,8 +74,8 @@ function quota(b) {
 }
 
 const consistencyLevels = [
-  ["read-after-write", "Read-after-write: reads see every completed write"],
-  ["monotonic", "Monotonic: reads also never go back in time"],
+  ["monotonic", "Monotonic: reads see every completed write, and never go back"],
+  ["read-after-write", "Read-after-write: a read can go back during a write"],
   ["eventual", "Eventual: the fastest, but reads can be stale"],
 ];
 

@@ -170,10 +170,11 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 		Index:   indexVersion,
 		Clone:   ObjectRow.clone,
 		VoteHooks: replica.VoteHooks[ObjectRow]{
-			Last:    func(o ObjectRow) replica.Head { return o.Winner.Head() },
-			Amends:  ObjectRow.amendedNullVersion,
-			Decided: func(o ObjectRow) replica.Ballot { return o.Decided },
-			Decide:  ObjectRow.withDecided,
+			Last:      func(o ObjectRow) replica.Head { return o.Winner.Head() },
+			Amends:    ObjectRow.amendedNullVersion,
+			Decided:   func(o ObjectRow) replica.Ballot { return o.Decided },
+			Decide:    ObjectRow.withDecided,
+			Standings: true,
 		},
 		ListHooks: replica.ListHooks[ObjectRow]{
 			Live:     func(o ObjectRow) bool { return o.Winner.IsListable() },

@@ -28,6 +28,8 @@ type rowBatch struct {
 	Syncing bool `cbor:"4,keyasint,omitempty"`
 	// Skipped is set if the row exists, but it or one of its dependents is unreadable or unsupported.
 	Skipped bool `cbor:"5,keyasint,omitempty"`
+	// Standing is that of the row, if its table has standings.
+	Standing replica.Standing `cbor:"6,keyasint,omitempty"`
 }
 
 // pullRequest requests rows and their dependents by local key. Skip is the number of leading dependents of the first
@@ -166,6 +168,9 @@ func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 	if _, err := s.Dependents(replica.NewReader(snap, b.PK), at, value, take); err != nil {
 		return b, 0, err
 	}
+	if s.HasStandings() {
+		b.Standing = s.StandingOf(stored, migration.Plan{})
+	}
 	id, _, _ := s.Describe()
 	skip = min(skip, i) // the row itself is never omitted
 	take(replica.Row{Table: id, Sort: at.Sort, Value: value})
@@ -213,6 +218,9 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 				}
 			}
 
+			if len(b.Rows) > 0 {
+				tx.AdoptStanding(b.Rows[len(b.Rows)-1], b.Standing)
+			}
 			purge, err := tx.MergeFrom(from, b.Rows)
 			switch {
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):

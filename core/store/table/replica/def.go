@@ -68,6 +68,8 @@ type VoteHooks[T any] struct {
 	// Lasted returns the position of the newest lasting proposal that was decided. Join must preserve it,
 	// like Decided, when a plain write replaces the state. It is nil in a table without lasting proposals.
 	Lasted func(T) ChainPosition
+	// Standings is set if clients read the rows monotonically, so that replicas keep a Standing for each.
+	Standings bool
 }
 
 // ListHooks select the rows and fields that appear in listings. Without them a listing returns every row in

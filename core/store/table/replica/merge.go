@@ -56,8 +56,8 @@ type Batch struct {
 	// VoteAgain is set when the batch is resent for a different read set. The replica then ignores its
 	// earlier vote, which it may have cast while out of sync or as a non-member of that set.
 	VoteAgain bool
-	// WasNewest is nil, or the result of PreviewVotes on this replica. The items that it marks get the vote Newest even
-	// if a newer write has arrived since.
+	// WasNewest may be nil. The items that it marks get the vote Newest even if a newer write has arrived, because their
+	// timestamp was compared with those of this replica, or of a quorum, after their request began.
 	WasNewest []bool
 	// Dependents, if not nil, must be present already. Otherwise the whole batch fails with a *MissingDependentsError.
 	Dependents *RequiredDependents
@@ -327,6 +327,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	key := tx.KeyOf(t.def.ID, at.Sort)
 	var was merkle.Digest
 	var indexed [][]byte
+	oldHead := t.headOf(old)
 	if old != nil { // computed before Join, which may modify old
 		was = t.digestOfRecord(key, rec)
 		indexed = t.indexKeys(key, *old)
@@ -354,6 +355,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	// again.
 	unchangedDependent := t.def.Derived && old != nil && bytes.Equal(rec.Row, row)
 	rec.Row = row
+	tx.updateStanding(&rec, oldHead, t.headOf(&joined))
 
 	// Read repair must not bring a row to a quorum that cannot serve its content. Other origins may store a row
 	// without its dependents, which marks it as incomplete.

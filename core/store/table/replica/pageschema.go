@@ -64,10 +64,10 @@ func (t *typedTable[T]) SkipTarget(sort []byte) []byte {
 func (t *typedTable[T]) Originals() *Originals { return t.def.Originals }
 
 // rowInRecord extracts the row from an encoded record without decoding the record. The row is field 1, which
-// the deterministic encoding puts first in a map of up to three fields. ok is false if the record has any
+// the deterministic encoding puts first in a map of up to seven fields. ok is false if the record has any
 // other layout.
 func rowInRecord(record []byte) (row []byte, ok bool) {
-	if len(record) < 3 || record[0] < 0xa1 || record[0] > 0xa3 || record[1] != 0x01 {
+	if len(record) < 3 || record[0] < 0xa1 || record[0] > 0xa7 || record[1] != 0x01 {
 		return nil, false
 	}
 	major, n, rest, ok := cborHead(record[2:])

@@ -24,4 +24,7 @@ type FetchResponse struct {
 	// MatchesDigest is set in the response to a read if Rows was left out, because the rows have the digest that the
 	// request named. The other fields are complete.
 	MatchesDigest bool `cbor:"8,keyasint,omitempty"`
+
+	// Standing is that of the requested row. It is set only in the response to a read that asks for it.
+	Standing Standing `cbor:"9,keyasint,omitempty"`
 }

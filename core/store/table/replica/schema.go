@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/errcode"
@@ -101,6 +102,9 @@ type Schema interface {
 	IsImmutable(row []byte) bool
 	// ProjectForListing appends the listing projection of a stored row to dst.
 	ProjectForListing(dst, stored []byte) (row []byte, live bool, err error)
+	// HasStandings reports whether StandingOf may be called.
+	HasStandings() bool
+	StandingOf(stored []byte, plan migration.Plan) Standing
 	SkipTarget(sort []byte) []byte
 	Originals() *Originals
 	// ReplaceUnreadable stores value in place of an unreadable row, or removes the row if value is nil.
@@ -111,6 +115,8 @@ type Schema interface {
 	IsReplaceable(r *Reader, at Address) bool
 
 	addressOf(key []byte) Address
+	// storeMark marks the row at a local key if it has the given head.
+	storeMark(w kv.Writer, key []byte, head Head) error
 	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.WriteAnswer, error)
 	checkProposed(tx *Tx, addressOf Address, in []byte) error
 	// checkStamp rejects a row from another node if its timestamps are beyond the clock's horizon.

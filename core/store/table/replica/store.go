@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -39,6 +40,8 @@ type StoreConfig struct {
 	// IsAnyCongested reports whether the metadata disk of this node or of a connected one cannot keep up. It must not
 	// block. Nil means never.
 	IsAnyCongested func() bool
+	// Features reports which fields may be stored.
+	Features feature.Gates
 }
 
 // Store holds one node's local copy of the table rows.
@@ -47,6 +50,7 @@ type Store struct {
 	kv       kv.Store
 	clock    *hlc.Clock
 	registry *Registry
+	features feature.Gates
 	space    *spaceAdmission
 	minAge   time.Duration
 	closed   *closedStampSummary
@@ -102,6 +106,7 @@ func NewStore(c StoreConfig) *Store {
 		onUnreadable:    c.OnUnreadable,
 		clock:           c.Clock,
 		registry:        c.Registry,
+		features:        c.Features,
 		space:           newSpaceAdmission(c),
 		minAge:          c.MinAge,
 		closed:          newClosedStampSummary(c.Env, c.Clock, c.MinAge),

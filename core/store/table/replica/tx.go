@@ -59,6 +59,8 @@ type Tx struct {
 	voteAgain   bool
 	wasNewest   bool // see Batch.WasNewest
 	votedNewest bool // see VotedNewest
+	// standings has the standings of states that are not new; see updateStanding.
+	standings []knownStanding
 	// unsynced is set for a coordinator's write at a replica that is not in sync.
 	unsynced bool
 	// unsyncedFloor is the timestamp that a coordinator's rows must exceed while this replica is not in sync;

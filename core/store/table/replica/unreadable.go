@@ -206,6 +206,7 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 // on the row are marked as forgotten.
 func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (digest merkle.Digest, err error) {
 	rec := storedRow{Row: value}
+	tx.updateStanding(&rec, Head{}, t.headOf(&v))
 	if t.def.Head != nil {
 		rec.ForgottenUpTo = t.def.Head(v).Stamp
 	}

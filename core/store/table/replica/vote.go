@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -24,6 +25,10 @@ type storedRow struct {
 	// PresentDependents is a hash of the sort keys of the dependents that an incomplete row had at that time. It is
 	// empty for a complete row, and below feature level 4.
 	PresentDependents []byte `cbor:"5,keyasint,omitempty"`
+	// StoredInLayout is the newest layout version that the replica knew when it stored the row's head, unless IsMarked
+	// is set. A record with neither has the standing Inherited.
+	StoredInLayout uint64 `cbor:"6,keyasint,omitempty"`
+	IsMarked       bool   `cbor:"7,keyasint,omitempty"`
 }
 
 const (
@@ -59,7 +64,10 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 		}
 		return quorum.WriteAnswer{Vote: quorum.Newest}
 	case tx.wasNewest:
-		return quorum.WriteAnswer{Vote: quorum.Newest}
+		if !slices.Contains(rec.Votes, in) { // or the write-back of a key that is often written would keep failing
+			rec.rememberVote(in.rootBallot(), head.RootStamp())
+		}
+		return quorum.WriteAnswer{Vote: quorum.Newest, Head: head.RootStamp()}
 	// a write quorum held this plain write when the chain started
 	case !in.IsConditional() && in.rootBallot() == head.rootBallot():
 		return quorum.WriteAnswer{Vote: quorum.Newest}

@@ -20,7 +20,6 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
-	"granary/core/store/table"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/textfile"
@@ -263,11 +262,7 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 			grant(key, bucketapi.Grant{Write: true})
 		}
 		current := map[string]bucketapi.Grant{}
-		found := bucketapi.Bucket{
-			Name:        name,
-			Versioning:  bucketapi.VersioningOff,
-			Consistency: table.ReadAfterWrite.String(),
-		}
+		found := bucketapi.Bucket{Name: name, Versioning: bucketapi.VersioningOff}
 		if i := slices.IndexFunc(existing, func(b bucketapi.Bucket) bool { return b.Name == name }); i >= 0 {
 			found = existing[i]
 			for _, g := range found.Grants {

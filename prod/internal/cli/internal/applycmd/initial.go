@@ -12,7 +12,6 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/identity"
-	"granary/core/store/table"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/storage/datadir/provision"
 )
@@ -155,7 +154,7 @@ func findUndeclaredSettings(b bucketapi.Bucket, want bucketManifest) map[string]
 		"notify":          want.Notify == nil && len(b.Notifications) > 0,
 		"replicate":       want.Replicate == nil && b.Replication != nil,
 		"quota":           want.Quota == nil && b.Quota != bucketapi.Quota{},
-		"consistency":     want.Consistency == nil && b.Consistency != table.ReadAfterWrite.String(),
+		"consistency":     want.Consistency == nil && !b.IsDefaultConsistency,
 		"storage_class":   want.StorageClass == nil && b.StorageClass != lifecycle.ClassStandard,
 		"offline_reads":   want.OfflineReads == nil && b.OfflineReads != bucketapi.OfflineReads{},
 		"tags":            want.Tags == nil && len(b.Tags) > 0,

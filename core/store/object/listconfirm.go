@@ -1,0 +1,104 @@
+package object
+
+import (
+	"context"
+	"slices"
+
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// listRows reads a page of object rows, or of version rows. A monotonic listing confirms the rows that a later read
+// could miss, and lists again if one has changed. Concurrent writes can keep replicas diverging, so from the second
+// attempt on, the page may be cut short before the first such row.
+//
+// Source: ../table/DESIGN.md, "Monotonic listings".
+func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.ObjectRow], decode func([]byte) (V, error),
+	q table.ListRequest) (table.ListResult[V], error) {
+	ctx, cancel := l.s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
+	defer cancel()
+	for isRepeated := false; ; isRepeated = true {
+		res, err := table.ListRowsAs(ctx, l.s.tables, tab.Schema(), q, l.s.options, decode)
+		if err != nil || len(res.Diverged) == 0 || l.s.options.Consistency != table.Monotonic {
+			return res, err
+		}
+		if isRepeated && res.TruncateAtDiverged() {
+			return res, nil
+		}
+
+		n, err := l.confirmLeadingRows(ctx, tab, q, res.Diverged)
+		if err != nil || (n == len(res.Diverged) && !res.MoreDiverged) {
+			return res, err
+		}
+		isExhausted := q.Budget.Exhausted()
+		if n == 0 || !(isRepeated || isExhausted) {
+			continue
+		}
+
+		// The page is certain up to the last confirmed row. A replica may have missed more deletions than one request can
+		// write back, so the page may even be empty.
+		last := res.Diverged[n-1].Sort
+		res.Diverged = []table.DivergedRow{{Sort: append(slices.Clip(last), 0)}}
+		if res.TruncateAtDiverged() {
+			return res, nil
+		}
+		if isExhausted {
+			return table.ListResult[V]{More: true, Next: table.AfterKey(last), Unfinished: res.Unfinished}, nil
+		}
+	}
+}
+
+// writeBackBatch is the number of diverged rows that a monotonic listing confirms concurrently.
+const writeBackBatch = 64
+
+// confirmLeadingRows reads as many of the rows as the listing's budget allows, and at least one batch. It returns the
+// number of leading rows that are still as they were listed.
+func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
+	rows []table.DivergedRow) (int, error) {
+	var confirmed []bool
+	for batch := range slices.Chunk(rows, l.s.env.BatchLimit("listing: rows per write-back", writeBackBatch)) {
+		results := make([]bool, len(batch))
+		completed, err := q.Budget.RunRound(ctx, confirmed != nil, func(ctx context.Context) error {
+			return rt.Each(ctx, l.s.env, "confirm listed object", len(batch), len(batch),
+				func(ctx context.Context, i int) (err error) {
+					results[i], err = l.confirmRow(ctx, tab, q, batch[i])
+					return err
+				})
+		})
+		if err != nil {
+			return 0, err
+		}
+		if !completed {
+			break
+		}
+		confirmed = append(confirmed, results...)
+	}
+	return slices.Index(append(confirmed, false), false), nil
+}
+
+// confirmRow reads the object of a listed row monotonically, which brings its state to a write quorum, and reports
+// whether the listing may show the row. A version that has a row of its own need only be known to the object row.
+func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
+	row table.DivergedRow) (bool, error) {
+	listed, err := tab.Decode(row.Row)
+	if err != nil {
+		return false, err
+	}
+	k, isVersionRow := Key(row.Sort), false
+	if tab.ID() == replica.Version {
+		k, isVersionRow = model.ObjectKeyOf(row.Sort), listed.Winner.Versioning != bucket.Unversioned
+	}
+
+	current, f, err := l.s.readRowState(ctx, model.BucketOf(q.PK), k, "", model.FetchObjectArgs{WithContent: true})
+	if err != nil {
+		return false, err
+	}
+	f.Close()
+	if isVersionRow {
+		return !current.MissedWriteOf(listed.Winner), nil
+	}
+	return current.Head() == listed.Winner.Head(), nil
+}

@@ -1,0 +1,115 @@
+package table
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// A mark tells a replica that the state of its row has reached a write quorum, so that a monotonic read can return it
+// without a write-back. A missing mark is always safe.
+//
+// Source: DESIGN.md, "Marks".
+
+// inheritedAgeMin is the age from which a state that predates the marks counts as marked. Anti-entropy has long since
+// spread it, even if its write has failed.
+const inheritedAgeMin = time.Hour
+
+// holder is a replica that has replied with a certain state of a row.
+type holder struct {
+	node     rt.NodeID
+	standing replica.Standing
+}
+
+// coversLiveSets reports whether the nodes are a write quorum of every live replica set.
+func coversLiveSets(view migration.View, has func(rt.NodeID) bool) bool {
+	return !slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return !set.HasWriteQuorum(has) })
+}
+
+// isVouchedFor reports whether the standings of a state's holders show that no later read can miss it. isUnanimous is
+// set if all replies have that state.
+func (t *Tables) isVouchedFor(view migration.View, holders []holder, isUnanimous bool, head replica.Head) bool {
+	has := func(s replica.Standing) bool {
+		return slices.ContainsFunc(holders, func(h holder) bool { return h.standing == s })
+	}
+	isEstablished := func(id rt.NodeID) bool { return slices.Contains(holders, holder{id, replica.Established}) }
+	switch {
+	case !t.features.Has(replica.FeatureLinearizable):
+		return false
+	case has(replica.Marked):
+		return true
+	case has(replica.Inherited):
+		return isUnanimous && head.Stamp.Add(inheritedAgeMin) < t.clock.Wall()
+	}
+
+	// Such a state is like a write that was acknowledged before the migration, which therefore copies it.
+	return len(view.Live) == 2 && view.Read == 0 && view.Live[0].HasWriteQuorum(isEstablished)
+}
+
+// needsMarks reports whether a read quorum cannot prove by itself that a state has reached a write quorum.
+func needsMarks(view migration.View) bool {
+	set := view.ReadSet()
+	return set.Read < set.Write || len(view.Live) > 1
+}
+
+type markRequest struct {
+	PK    []byte         `cbor:"1,keyasint"`
+	Marks []replica.Mark `cbor:"2,keyasint"`
+}
+
+type markResponse struct{}
+
+// methodMark tells a replica that states of its rows have reached a write quorum.
+var methodMark = rpc.NewMethod[markRequest, markResponse]("table.mark", rpc.Meta)
+
+func (t *Tables) handleMark(ctx context.Context, _ rt.NodeID, req *markRequest) (*markResponse, error) {
+	return &markResponse{}, t.Store.StoreMarks(ctx, req.PK, req.Marks)
+}
+
+// MarkRows sends the marks of rows that have reached a write quorum of every live replica set. It does not wait.
+func (t *Tables) MarkRows(pk []byte, rows []replica.Row) {
+	view, err := t.viewOfPK(pk)
+	if err != nil || !t.features.Has(replica.FeatureLinearizable) {
+		return
+	}
+	req := &markRequest{PK: pk, Marks: t.Store.Registry().MarksOf(rows)}
+	if len(req.Marks) == 0 {
+		return
+	}
+	isOffline := func(id rt.NodeID) bool { return id != t.env.Self() && !t.endpoint.Connected(id) }
+	quorum.StartRound(t.quorum, slices.DeleteFunc(slices.Clone(view.Targets()), isOffline), 0, replica.WriteTimeout,
+		func(ctx context.Context, to rt.NodeID) (*markResponse, error) {
+			return methodMark.Call(ctx, t.endpoint, to, req)
+		}).FinishInBackground(0)
+}
+
+// writeMarker sends the marks of an attempt once it is acknowledged and a replica may have missed it, in whichever
+// order that becomes known. A healthy cluster with an odd number of replicas thus sends none.
+type writeMarker struct {
+	isNeeded     atomic.Bool
+	acknowledged atomic.Pointer[[]replica.Row] // nil before the acknowledgement, and after the marks were sent
+}
+
+// noteMiss records that a replica may lack the write.
+func (m *writeMarker) noteMiss(t *Tables, pk []byte) {
+	m.isNeeded.Store(true)
+	if rows := m.acknowledged.Swap(nil); rows != nil {
+		t.MarkRows(pk, *rows)
+	}
+}
+
+// markAcknowledged passes the rows of an attempt's acknowledged items to its marker.
+func (t *Tables) markAcknowledged(a *writeAttempt, rows []replica.Row) {
+	a.marker.acknowledged.Store(&rows)
+	if a.marker.isNeeded.Load() || needsMarks(a.view) || t.voters.countSilent(a.view.ReadSet().Nodes) > 0 {
+		a.marker.noteMiss(t, a.PK)
+	}
+}
