@@ -153,7 +153,7 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 		p.Versions = workload.DrawVersionOps(r, len(p.Config.Nodes), span, firstVersionsOpID, r.IntN(2) == 0 || o.Locks)
 	}
 	r = stream(6)
-	levels := []check.ConsistencyLevel{"", "", "", "", check.Monotonic, check.Monotonic, check.Eventual}
+	levels := []check.ConsistencyLevel{"", "", "", "", check.Monotonic, check.ReadAfterWrite, check.Eventual}
 	p.Config.Level = levels[r.IntN(len(levels))]
 	workload.DrawReadConsistency(r, p.Ops)
 	p.Items = items.DrawSteps(stream(5), o.k2vOpCount(ops), span)

@@ -225,7 +225,7 @@ func (sim *simulation) configureErasure() (err error) {
 // archiveClientConfig returns the client configuration for the bucket of Plan.Archive.
 func (sim *simulation) archiveClientConfig() workload.Config {
 	c := sim.clientConfig()
-	c.Bucket = archiveBucket
+	c.Bucket, c.Level = archiveBucket, ""
 	c.Key = auth.KeyID(sim.archiveKey.ID)
 	c.Secret = auth.Secret(sim.archiveKey.Secret)
 	c.History = &sim.archive

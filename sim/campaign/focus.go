@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -95,8 +96,8 @@ func (p *Plan) drawFocused(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	c.GCAge = time.Duration(5+r.IntN(5)) * time.Second
 	c.ClientTimeout = pick(r, []time.Duration{0, 3 * time.Second})
 	c.drawTiming(r)
-	if w.objects && r.IntN(3) == 0 {
-		c.Level = check.Monotonic
+	if w.objects && r.IntN(6) == 0 {
+		c.Level = check.ReadAfterWrite
 	}
 	c.SafetyOnly = r.IntN(3) > 0
 	c.Webhook = !c.SafetyOnly && r.IntN(3) > 0
@@ -115,6 +116,11 @@ func (p *Plan) drawFocused(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	p.Faults = fault.DrawFocusedPlan(stream(3), scope, victims, kinds)
 	if scope.Permanent {
 		c.Victims = victims
+	} else if w.objects && r.IntN(6) == 0 { // an upgrade cannot be finished without the victims
+		c.Operators.PreviousLevel = true
+		at := time.Duration(r.Int64N(int64(c.Span)))
+		p.Faults = append(p.Faults, fault.Event{At: at, Kind: fault.FinishUpgrade, On: "*", For: time.Second})
+		slices.SortStableFunc(p.Faults, func(a, b fault.Event) int { return cmp.Compare(a.At, b.At) })
 	}
 }
 

@@ -90,9 +90,7 @@ func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
 	c, r := &p.Config, stream(modelStream)
 	p.drawSmallCluster(r, stream)
 	c.TinyLimits, c.SafetyOnly = r.IntN(3) > 0, r.IntN(2) == 0
-	if r.IntN(3) == 0 {
-		c.Level = check.Monotonic
-	}
+	c.Level = pick(r, []check.ConsistencyLevel{"", "", "", "", check.Monotonic, check.ReadAfterWrite})
 	if r.IntN(4) == 0 { // on a LAN, a client's next request can overtake the replication of a write
 		c.Delay = time.Duration(100+r.IntN(400)) * time.Microsecond
 		c.Jitter = time.Duration(r.Int64N(int64(c.Delay)))
@@ -129,13 +127,14 @@ func (sim *simulation) runModel() error {
 		return fmt.Errorf("create an access key: %w", err)
 	}
 	*sim.Model = checker.History{
-		Monotonic:   c.Level != "",
-		Replicas:    c.Replicas,
-		Day:         shortDay.Duration(),
-		GCDelay:     min(c.GCAge, time.Minute), // "gc --now" waits for a minute
-		PartSizeMin: modelPartSizeMin,
-		ClockError:  sim.plan.clockErrorMax(),
-		Faultless:   len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && !c.delaysCalls(),
+		Level:         c.Level,
+		RepeatsWrites: c.Operators.PreviousLevel,
+		Replicas:      c.Replicas,
+		Day:           shortDay.Duration(),
+		GCDelay:       min(c.GCAge, time.Minute), // "gc --now" waits for a minute
+		PartSizeMin:   modelPartSizeMin,
+		ClockError:    sim.plan.clockErrorMax(),
+		Faultless:     len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && !c.delaysCalls(),
 	}
 	sim.Model.Destructive = slices.ContainsFunc(sim.plan.Faults,
 		func(e fault.Event) bool { return e.Kind.Destructive() })

@@ -108,7 +108,7 @@ type Config struct {
 	// per mille of requests that get no reset when their node is killed
 	Silent int           `json:"silent,omitempty"`
 	Settle time.Duration `json:"settle,omitempty"` // time from healing to verification; 0 means a minute
-	// the bucket's consistency level; empty means read-after-write
+	// the bucket's consistency level; empty means the default
 	Level check.ConsistencyLevel `json:"level,omitempty"`
 	Mail  bool                   `json:"mail,omitempty"` // every node has a mail server
 	// ClockStart bounds the value at which a node's monotonic clock starts.

@@ -11,6 +11,7 @@
 package campaign
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,7 +158,7 @@ func Run(p *Plan, o Options) *Result {
 	r := &Result{
 		Seed:     p.Seed,
 		Plan:     p,
-		History:  &check.History{},
+		History:  &check.History{RepeatsWrites: p.Config.Operators.PreviousLevel},
 		Model:    &checker.History{},
 		Items:    &check.ItemHistory{Replicas: p.Config.Replicas},
 		Versions: &check.VersionHistory{},
@@ -368,6 +369,14 @@ func (sim *simulation) setConsistency() error {
 	return sim.w.Sched.Run(propagationTime)
 }
 
+// promisedLevel returns the consistency level that holds for the main bucket throughout the run.
+func (c *Config) promisedLevel() check.ConsistencyLevel {
+	if c.Operators.PreviousLevel {
+		return cmp.Or(c.Level, check.ReadAfterWrite)
+	}
+	return cmp.Or(c.Level, check.Monotonic)
+}
+
 // enableVersioning creates the versioned bucket and enables versioning on both buckets, if the plan has
 // operations on versions.
 func (sim *simulation) enableVersioning() (err error) {
@@ -423,7 +432,7 @@ func (sim *simulation) clientConfig() workload.Config {
 		Key:     auth.KeyID(sim.key.ID),
 		Secret:  auth.Secret(sim.key.Secret),
 		Silent:  sim.plan.Config.Silent,
-		Level:   sim.plan.Config.Level,
+		Level:   sim.plan.Config.promisedLevel(),
 		Link:    wire.Link{Delay: time.Millisecond},
 		History: sim.History,
 	}
@@ -683,11 +692,13 @@ func (sim *simulation) checkHistory() error {
 	if sim.Violations = append(sim.Violations, archived.Violations...); err != nil {
 		return err
 	}
-	back, unknown, err := check.MonotonicReads(sim.History, stepBudget)
-	sim.Violations = append(sim.Violations, back...)
-	sim.Unknown += unknown
-	if err != nil {
-		return err
+	for _, h := range []*check.History{sim.History, &sim.archive} {
+		back, unknown, err := check.MonotonicReads(h, stepBudget)
+		sim.Violations = append(sim.Violations, back...)
+		sim.Unknown += unknown
+		if err != nil {
+			return err
+		}
 	}
 	broken, unknown := check.ConditionalWrites(sim.History, stepBudget)
 	sim.Violations = append(sim.Violations, broken...)

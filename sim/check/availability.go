@@ -15,23 +15,23 @@ const NeedlessUnknown ViolationKind = "unknown outcome without a fault"
 // OpsSucceed checks that every operation called after event number since succeeded: reads got a response,
 // possibly "not found", and writes were acknowledged.
 //
-// The one exception is at the monotonic level. If two writes to a key overlap while a replica is
-// unresponsive, one may end with an unknown outcome: it cannot be retried with a new timestamp, because the
-// unresponsive replica may have stored it.
+// The one exception is the monotonic level of a store with [History.RepeatsWrites]. If two writes to a key overlap
+// while a replica is unresponsive, one may end with an unknown outcome: it cannot be retried with a new timestamp,
+// because the unresponsive replica may have stored it.
 func OpsSucceed(h *History, since int64) (all []Violation) {
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Call > since && op.Outcome != OK && !(op.Level == Monotonic && h.isContendedUnknownWrite(op)) {
+		if op.Call > since && op.Outcome != OK && !(h.RepeatsWrites && h.isContendedUnknownWrite(op)) {
 			all = append(all, Violation{Kind: FailedAfterHealing, Key: op.Key, Op: i, By: -1, Text: op.String()})
 		}
 	}
 	return all
 }
 
-// isContendedUnknownWrite reports whether op is a write with an unknown outcome that overlaps another write to its
-// key. At the monotonic level such a write may have to wait for an unresponsive replica.
+// isContendedUnknownWrite reports whether op is a monotonic write with an unknown outcome that overlaps another write
+// to its key.
 func (h *History) isContendedUnknownWrite(op *Op) bool {
-	return op.Kind.isWrite() && op.Outcome == Unknown && slices.ContainsFunc(h.Ops, func(w Op) bool {
+	return op.Kind.isWrite() && op.Level == Monotonic && op.Outcome == Unknown && slices.ContainsFunc(h.Ops, func(w Op) bool {
 		return w.Kind.isWrite() && w.Call != op.Call && w.Key == op.Key && w.Call < op.Return &&
 			op.Call < w.Return
 	})

@@ -16,7 +16,7 @@ import (
 const WasAbsent = "absent"
 
 // ConditionalWrites checks the keys that are written only conditionally. Each such key must behave as a linearizable
-// register, even for reads at the default consistency level. The register's state is an ETag, or "" for no
+// register, even for reads at the level [ReadAfterWrite]. The register's state is an ETag, or "" for no
 // object, and a conditional write takes effect if and only if its condition holds at some point between its
 // call and its return.
 //
@@ -27,7 +27,7 @@ func ConditionalWrites(h *History, budget int) (all []Violation, unknown int) {
 }
 
 // MixedWrites is like [ConditionalWrites], but also checks the keys that have plain writes. Those are linearizable only
-// if all operations have the level [Monotonic].
+// if all reads have the level [Monotonic].
 func MixedWrites(h *History, budget int) (all []Violation, unknown int) {
 	return checkConditions(h, budget, true)
 }

@@ -4,9 +4,10 @@
 //
 // # The guarantee
 //
-// A key is either absent or holds the content of one write. The store's default guarantee is read-after-write
-// consistency: once a write has been acknowledged, every read returns that write or a write that was not yet
-// acknowledged when it began. A write with an unknown outcome may take effect at any later time; a write that
+// A key is either absent or holds the content of one write. By default, each key of granary is linearizable, which
+// [MonotonicReads] checks. Every level but [Eventual] also gives the weaker guarantee that is described here,
+// read-after-write consistency: once a write has been acknowledged, every read returns that write or a write that was
+// not yet acknowledged when it began. A write with an unknown outcome may take effect at any later time; a write that
 // definitely failed never does.
 //
 // # The rule
@@ -54,6 +55,7 @@
 //  7. [VersionLifetimes] requires each acknowledged version to be readable by its ID until it is deleted by that ID.
 //  8. [ObjectLocksHold] requires a locked version to be readable until its lock expires, regardless of deletions.
 //  9. [Linearizable] checks the stronger guarantee of an atomic register, for stores that claim it.
+//  10. [MonotonicReads] does so for the reads and listings at the level [Monotonic].
 //
 // A listing is checked as a read of every key in its range. An entry is a read of that ETag and size during
 // the interval of its page. A key that appears on no page is a read of absence, during the interval from the

@@ -146,7 +146,7 @@ func (o Op) String() string {
 		s += " etag " + o.ETag
 	}
 	s += " " + o.Outcome.String()
-	if o.Level == Monotonic || o.Level == Eventual {
+	if o.Level != "" {
 		s += " " + string(o.Level)
 	}
 	for _, more := range []string{o.Mismatch, o.Note} {
@@ -159,7 +159,11 @@ func (o Op) String() string {
 
 // History is a list of operations in order of their calls. The zero value is empty and ready.
 type History struct {
-	Ops    []Op
+	Ops []Op
+	// RepeatsWrites is set for a store in which a write below the level Monotonic may take effect twice, as in granary
+	// before feature level 8.
+	RepeatsWrites bool
+
 	events int64
 }
 

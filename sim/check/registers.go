@@ -11,9 +11,9 @@ import (
 	"granary/sim/check/picture"
 )
 
-// MonotonicReads checks the monotonic consistency level: each key that is written only at that level must behave
-// as a linearizable register for monotonic reads. A write that is retried with a new timestamp counts as the
-// same write. Registers returns the violations, ordered by operation, and the number of keys on which
+// MonotonicReads checks the monotonic consistency level: each key must behave as a linearizable register for monotonic
+// reads and listings, whatever the levels of its writes. A write that is retried with a new timestamp counts as the
+// same write. MonotonicReads returns the violations, ordered by operation, and the number of keys on which
 // porcupine exhausted its budget. The budget is in model steps per key; 0 means BudgetDefault.
 //
 // As in [CrossCheck], two checkers are used. The direct checker handles writes that are identified by their
@@ -62,11 +62,11 @@ func MonotonicReads(h *History, budget int) (all []Violation, unknown int, err e
 }
 
 // onlyMonotonicReads returns a copy of the key's history with all writes but only the reads at the monotonic
-// level. It returns nil if any write has another level or no read is monotonic.
+// level. It returns nil if a write may take effect twice or no read is monotonic.
 func (kh *keyHistory) onlyMonotonicReads(h *History) *keyHistory {
 	m := &keyHistory{key: kh.key, writes: kh.writes}
 	for _, w := range kh.writes {
-		if w.op >= 0 && h.Ops[w.op].Level != Monotonic {
+		if h.RepeatsWrites && w.op >= 0 && h.Ops[w.op].Level != Monotonic {
 			return nil
 		}
 	}

@@ -16,7 +16,7 @@ func (h *History) at(level ConsistencyLevel, readsOnly bool) *History {
 	return h
 }
 
-// TestRegistersDetectsViolations has non-linearizable histories that the default level allows, and similar
+// TestRegistersDetectsViolations has non-linearizable histories that read-after-write allows, and similar
 // legal histories.
 func TestRegistersDetectsViolations(t *testing.T) {
 	for name, tt := range map[string]struct{ story, want string }{
@@ -74,8 +74,12 @@ func TestRegistersDetectsViolations(t *testing.T) {
 			t.Errorf("%s: reads of another level are judged: %v", name, got)
 		}
 		h.at(Monotonic, true).Ops[0].Level = ""
+		if again, _, _ := MonotonicReads(h, 0); len(again) != len(got) {
+			t.Errorf("%s: with a write of another level: %v, want %v", name, again, got)
+		}
+		h.RepeatsWrites = true
 		if got, _, _ := MonotonicReads(h, 0); len(got) > 0 {
-			t.Errorf("%s: a write of another level, and it is judged: %v", name, got)
+			t.Errorf("%s: a write may take effect twice, and it is judged: %v", name, got)
 		}
 	}
 }
@@ -156,7 +160,8 @@ func TestEventualReads(t *testing.T) {
 	}
 }
 
-// TestAvailable checks that all operations must succeed, except overlapping monotonic writes.
+// TestAvailable checks that all operations must succeed, except overlapping monotonic writes in a store
+// that repeats other writes.
 func TestAvailable(t *testing.T) {
 	for story, want := range map[string]int{
 		"1 put k v1\n1 unknown":                                 1,
@@ -168,11 +173,16 @@ func TestAvailable(t *testing.T) {
 		"1 put k v1\n2 get k\n2 failed\n1 ok\n1 get k\n1 ok v1": 1,
 		"1 put k v1\n2 get k\n1 unknown\n2 failed":              2,
 	} {
-		if got := OpsSucceed(play(t, story).at(Monotonic, false), 0); len(got) != want {
+		h := play(t, story).at(Monotonic, false)
+		if len(OpsSucceed(h, 0)) == 0 {
+			t.Errorf("%q: nothing failed in a store that repeats no write", story)
+		}
+		h.RepeatsWrites = true
+		if got := OpsSucceed(h, 0); len(got) != want {
 			t.Errorf("%q: %v", story, got)
 		}
-		if story := play(t, story); len(OpsSucceed(story, 0)) == 0 {
-			t.Errorf("nothing failed at another level: %v", story.FormatKeyOps("k"))
+		if len(OpsSucceed(h.at(ReadAfterWrite, false), 0)) == 0 {
+			t.Errorf("%q: nothing failed at another level", story)
 		}
 	}
 }

@@ -26,7 +26,7 @@ type Options struct {
 	// Delay is the one-way latency between two nodes, up to 200 ms; 0 means 10 ms.
 	Delay time.Duration
 	// Consistency is the level of S3 requests to all buckets: "monotonic", "read-after-write" or "eventual". Empty
-	// means "monotonic", which is closest to Amazon S3. A real granary cluster defaults to "read-after-write".
+	// means "monotonic", which is closest to Amazon S3, and the default of a real granary cluster too.
 	Consistency string
 	// Faults selects the faults that are drawn from the seed; see [DefaultFaults].
 	Faults Faults

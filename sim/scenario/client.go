@@ -87,15 +87,13 @@ func (r *run) newClient(key identity.Key) client {
 			Serve:   r.w.ServeS3,
 			Nodes:   len(r.w.Machines),
 			Bucket:  bucketName,
+			Level:   r.level(),
 			Region:  world.Region,
 			Key:     id,
 			Secret:  secret,
 			Link:    link,
 			History: &check.History{},
 		},
-	}
-	if r.Monotonic {
-		s3.config.Level = check.Monotonic
 	}
 	if r.listsVersions() {
 		c := &versionClient{s3Client: s3}
@@ -255,9 +253,9 @@ func (c *objectClient) verify() ([]check.Violation, error) {
 
 	verdict, crossErr := check.CrossCheck(h, 0)
 	monotonic, _, monotonicErr := check.MonotonicReads(h, 0)
-	checkConditions := check.ConditionalWrites
-	if c.run.Monotonic {
-		checkConditions = check.MixedWrites
+	checkConditions := check.MixedWrites
+	if c.run.ReadAfterWrite {
+		checkConditions = check.ConditionalWrites
 	}
 	conditional, _ := checkConditions(h, conditionsBudget)
 	return slices.Concat(verdict.Violations, monotonic, conditional, durable, c.checkDefiniteOutcomes(),

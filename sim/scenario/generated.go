@@ -52,7 +52,7 @@ func searchGenerated(replicas int) enumerate.Search {
 			len(generatedFaults), len(kinds)),
 		Case: func(number int, run enumerate.RunFunc) enumerate.Result {
 			r := rand.New(rand.NewPCG(uint64(number), uint64(replicas)))
-			s := Setup{Replicas: replicas, Subject: Model, State: Missing, Monotonic: r.IntN(3) == 0}
+			s := Setup{Replicas: replicas, Subject: Model, State: Missing, ReadAfterWrite: r.IntN(6) == 0}
 			fault := generatedFaults[number/len(kinds)%len(generatedFaults)]
 			return s.interrupt(pick(r, kinds[number%len(kinds)]), fault, run)
 		},
@@ -180,7 +180,7 @@ func (r *run) runModelPhases() error {
 	}
 	// After a crash, a node's timestamps may run ahead by ten seconds.
 	r.history = &checker.History{
-		Monotonic:   r.Monotonic,
+		Level:       r.level(),
 		Replicas:    r.Replicas,
 		Day:         generatedDay.Duration(),
 		ClockError:  10 * time.Second,

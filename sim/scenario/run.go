@@ -191,8 +191,8 @@ func (r *run) createBucket() error {
 	if err != nil {
 		return err
 	}
-	if r.Monotonic {
-		err = r.w.SetConsistency(bucketName, table.Monotonic)
+	if r.ReadAfterWrite {
+		err = r.w.SetConsistency(bucketName, table.ReadAfterWrite)
 	}
 	if r.Subject == Versioned || r.listsVersions() {
 		err = errors.Join(err, r.w.SetVersioning(bucketName, bucket.Versioned))

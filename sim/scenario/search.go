@@ -225,7 +225,7 @@ func areRequestsOfTwoNodes(pair []enumerate.Step, requests []string) bool {
 }
 
 func runRandomPlan(r *rand.Rand, replicas int, run enumerate.RunFunc) enumerate.Result {
-	s := Setup{Replicas: replicas, Subject: pick(r, subjects), Monotonic: r.IntN(4) == 0}
+	s := Setup{Replicas: replicas, Subject: pick(r, subjects), ReadAfterWrite: r.IntN(6) == 0}
 	s.State = pick(r, s.Subject.states())
 
 	var actions []string

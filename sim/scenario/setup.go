@@ -70,6 +70,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"granary/sim/check"
 )
 
 // Subject is the kind of key on which a scenario operates.
@@ -129,12 +131,20 @@ type Setup struct {
 	Replicas int
 	Subject  Subject
 	State    State
-	// Monotonic sets the bucket's consistency level to monotonic.
-	Monotonic bool
+	// ReadAfterWrite selects that consistency level instead of the default.
+	ReadAfterWrite bool
 	// MoreKeys is the number of further keys in the same state, on which only loads operate.
 	MoreKeys int
 	// Seed determines the schedule, the loads and the noise.
 	Seed uint64
+}
+
+// level returns the chosen consistency level, which is empty for the default.
+func (s Setup) level() check.ConsistencyLevel {
+	if s.ReadAfterWrite {
+		return check.ReadAfterWrite
+	}
+	return ""
 }
 
 // moreKeysMax limits Setup.MoreKeys.
@@ -143,8 +153,8 @@ const moreKeysMax = 100
 // String returns the first line of a scenario.
 func (s Setup) String() string {
 	text := fmt.Sprintf("replicas=%d subject=%s state=%s", s.Replicas, s.Subject, s.State)
-	if s.Monotonic {
-		text += " monotonic"
+	if s.ReadAfterWrite {
+		text += " read-after-write"
 	}
 	if s.MoreKeys > 0 {
 		text += fmt.Sprint(" more-keys=", s.MoreKeys)
@@ -172,8 +182,8 @@ func parseSetup(text string) (s Setup, err error) {
 		case name == "seed":
 			seed, malformed := strconv.ParseUint(value, 10, 64)
 			s.Seed, err = seed, errors.Join(err, malformed)
-		case word == "monotonic":
-			s.Monotonic = true
+		case word == "read-after-write":
+			s.ReadAfterWrite = true
 		default:
 			err = errors.Join(err, fmt.Errorf("unknown setting %q", word))
 		}

@@ -48,11 +48,11 @@ type stressPlan struct {
 func drawStressCase(number uint64, replicas int) enumerate.Scenario {
 	r := rand.New(rand.NewPCG(number, uint64(replicas)<<32))
 	s := Setup{
-		Replicas:  replicas,
-		MoreKeys:  stressKeys - 1,
-		Seed:      number + 1,
-		Monotonic: r.IntN(3) == 0,
-		Subject:   pick(r, append([]Subject{Object, Object, Object}, subjects...)),
+		Replicas:       replicas,
+		MoreKeys:       stressKeys - 1,
+		Seed:           number + 1,
+		ReadAfterWrite: r.IntN(6) == 0,
+		Subject:        pick(r, append([]Subject{Object, Object, Object}, subjects...)),
 	}
 	s.State = pick(r, s.Subject.states())
 	if replicas == ReplicasMax {

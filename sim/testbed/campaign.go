@@ -51,7 +51,7 @@ type Checker func(h *check.History) (violations []check.Violation, undecided int
 // Linearizable is the Checker for atomic registers. It uses porcupine; see check.Linearizable.
 func Linearizable(h *check.History) ([]check.Violation, int, error) { return check.Linearizable(h, 0) }
 
-// ReadAfterWrite is the Checker for granary's default guarantee, under which two reads may see concurrent writes
+// ReadAfterWrite is the Checker for granary's level read-after-write, under which two reads may see concurrent writes
 // in different orders. It uses both a direct rule and porcupine; see package check.
 func ReadAfterWrite(h *check.History) ([]check.Violation, int, error) {
 	verdict, err := check.CrossCheck(h, 0)

@@ -9,6 +9,7 @@
 package model
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -145,11 +146,13 @@ func runRound(c *cluster.Cluster, seed, number uint64) roundResult {
 	}
 	steps := generator.Draw(rand.New(rand.NewPCG(seed, number)), options)
 	history := &checker.History{
-		Monotonic:  number%3 == 0,
 		Replicas:   3,
 		Day:        24 * time.Hour,
 		ClockError: time.Second,
 		Events:     check.EventLog{},
+	}
+	if number%3 == 0 {
+		history.Level = check.ReadAfterWrite
 	}
 
 	var unanswered error
@@ -184,8 +187,8 @@ func runRound(c *cluster.Cluster, seed, number uint64) roundResult {
 		t.violations++
 		fmt.Fprintln(&details, unanswered)
 	}
-	return roundResult{t, fmt.Sprintf("round %d (sequential: %v, monotonic: %v): %v\n%s", number, options.Sequential,
-		history.Monotonic, t, &details)}
+	return roundResult{t, fmt.Sprintf("round %d (sequential: %v, level: %s): %v\n%s", number, options.Sequential,
+		cmp.Or(history.Level, "default"), t, &details)}
 }
 
 // tally holds the counts of one round or several.

@@ -190,8 +190,8 @@ func DrawPlan(seed uint64, o Options) Plan {
 // isRead reports whether operations of this kind are read-only.
 func (k Kind) isRead() bool { return k == Get || k == Range || k == Head || k == List }
 
-// DrawReadConsistency makes one read in eight eventual and one in eight monotonic, at random, by modifying
-// ops. The others keep the bucket's consistency level.
+// DrawReadConsistency gives each consistency level to one read in eight, at random, by modifying ops. The others keep
+// the bucket's level.
 func DrawReadConsistency(r *rand.Rand, ops []Op) {
 	for i := range ops {
 		n := r.IntN(8)
@@ -201,6 +201,8 @@ func DrawReadConsistency(r *rand.Rand, ops []Op) {
 			ops[i].Level = check.Eventual
 		case n == 1:
 			ops[i].Level = check.Monotonic
+		case n == 2:
+			ops[i].Level = check.ReadAfterWrite
 		}
 	}
 }

@@ -32,7 +32,7 @@ type Config struct {
 	// list, modulo its length.
 	Reachable []int
 	Bucket    string
-	Level     check.ConsistencyLevel // consistency level of the bucket
+	Level     check.ConsistencyLevel // consistency level of the bucket; empty means monotonic
 	Region    string
 	Key       auth.KeyID
 	Secret    auth.Secret
@@ -200,10 +200,7 @@ func (r *runner) executeOp(op *Op) {
 
 // beginOp records the call of an operation, filling in its client and consistency level.
 func (r *runner) beginOp(op *Op, rec check.Op) int {
-	rec.Client, rec.Level = op.Client, op.Level
-	if op.Level == "" {
-		rec.Level = r.c.Level
-	}
+	rec.Client, rec.Level = op.Client, cmp.Or(op.Level, r.c.Level, check.Monotonic)
 	if rec.Level == check.Eventual && !op.Kind.isRead() { // writes never depend on an eventual read
 		rec.Level = check.ReadAfterWrite
 	}

@@ -71,6 +71,8 @@ func TestCheck(t *testing.T) {
 	expire := requestOf(20, 21, model.PutLifecycle, model.Settings{Lifecycle: []model.Rule{{Days: 1}}})
 	flicker := []*Operation{writeOf(50, 51, null, "a"), writeOf(52, 60, null, "b"), readOf(53, null, "b"),
 		readOf(55, null, "a")}
+	repeated := []*Operation{writeOf(50, 60, null, "a"), readOf(51, null, "a"), writeOf(53, 54, null, "b"),
+		readOf(55, null, "b"), readOf(62, null, "a")}
 	for _, c := range []struct {
 		name      string
 		legal     bool
@@ -80,7 +82,7 @@ func TestCheck(t *testing.T) {
 		{"read after write", true, true, []*Operation{writeOf(50, 51, null, "a"), readOf(52, null, "a")}},
 		{"stale read", false, false,
 			[]*Operation{writeOf(50, 51, null, "a"), writeOf(52, 53, null, "b"), readOf(54, null, "a")}},
-		{"read goes back at the default level", true, false, flicker},
+		{"read goes back at the level read-after-write", true, false, flicker},
 		{"monotonic read goes back", false, true, flicker},
 		{"interrupted write appears late", true, true,
 			[]*Operation{interrupted(writeOf(50, 51, null, "a")), readOf(52, "", ""), readOf(90, null, "a")}},
@@ -96,6 +98,8 @@ func TestCheck(t *testing.T) {
 		{"internal attempt not withdrawn", false, false, []*Operation{enable, writeOf(50, 53, "v1", "a"),
 			writeOf(52, 54, "v2", "b"),
 			listingAtRest(90, versionOf("v1", "a"), versionOf("v2", "b"), versionOf("v0", "a"))}},
+		{"repeated write before feature level 8", true, false, repeated},
+		{"repeated write", false, true, repeated},
 		{"bucket deleted during a write", false, false,
 			[]*Operation{writeOf(50, 53, null, "a"), requestOf(51, 54, model.DeleteBucket, model.Settings{})}},
 		{"empty bucket not deleted", false, false, []*Operation{readOf(40, "", ""),
@@ -104,9 +108,9 @@ func TestCheck(t *testing.T) {
 		{"expired early", false, false, []*Operation{expire, writeOf(50, 51, null, "a"), readOf(100, "", "")}},
 	} {
 		h := &History{
-			Monotonic: c.monotonic,
-			Day:       time.Minute,
-			Ops:       append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{})}, c.ops...),
+			RepeatsWrites: !c.monotonic,
+			Day:           time.Minute,
+			Ops:           append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{})}, c.ops...),
 		}
 		r := Check(h)
 		if (len(r.Violations) == 0) != c.legal || r.Undecided > 0 {

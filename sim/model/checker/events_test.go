@@ -47,9 +47,8 @@ func TestEvents(t *testing.T) {
 		{"expiration missing", check.Undelivered, expired, events{first, second}},
 	} {
 		h := &History{
-			Monotonic: true,
-			Day:       time.Minute,
-			Events:    check.EventLog{"b": c.events},
+			Day:    time.Minute,
+			Events: check.EventLog{"b": c.events},
 			Ops: append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
 				requestOf(2, 3, model.SetNotification, model.Settings{})}, c.ops...),
 		}

@@ -57,8 +57,11 @@ type History struct {
 	Ops []*Operation
 	// Revision counts the changes of Ops, so that a caller can cache the result of Held.
 	Revision int
-	// Monotonic is set if all requests used the consistency level monotonic.
-	Monotonic bool
+	// Level is the consistency level that all requests name: monotonic, read-after-write, or none for the default.
+	Level check.ConsistencyLevel
+	// RepeatsWrites is set if the cluster may be below feature level 8. The default is then read-after-write, at which a
+	// write may take effect twice.
+	RepeatsWrites bool
 	// Replicas is the replication factor.
 	Replicas int
 	// PartSizeMin is the store's minimum part size in bytes. 0 means model.PartSizeMin.
@@ -78,6 +81,14 @@ type History struct {
 	// LosesReplicas is set if a node may have lost its data, or its partitions in a layout change.
 	LosesReplicas bool
 }
+
+// isMonotonic reports whether every read of an object has had the level monotonic.
+func (h *History) isMonotonic() bool {
+	return h.Level == check.Monotonic || (h.Level == "" && !h.RepeatsWrites)
+}
+
+// mayRepeatWrites reports whether a node may start a write over although another request has seen it.
+func (h *History) mayRepeatWrites() bool { return h.RepeatsWrites && !h.isMonotonic() }
 
 // end returns the time by which the operation has had all of its effects.
 func (op *Operation) end() time.Duration {

@@ -26,6 +26,8 @@ type relaxation struct {
 	// markerIDs is set for a deletion of the null version that a node may take for one by key, because it does not know
 	// of versioning yet. Source: docs/how-to/versioning.md.
 	markerIDs []string
+	// repeatsDeletion is set if such a deletion may also have been attempted without versioning.
+	repeatsDeletion bool
 	// missesEqualTarget is set for a move whose target may be written between its check and its own write, which
 	// then fails even if that target is equal.
 	missesEqualTarget bool
@@ -51,7 +53,7 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		if o.Kind == model.CompleteUpload && op.Kind == o.Kind && o.Content == op.Content {
 			r.repeatsCompletion = true
 		}
-		if !f.Monotonic || op.Upload != "" {
+		if !f.isMonotonic() || op.Upload != "" {
 			r.early = append(r.early, &request{op: o, settings: f.possibleSettings(o), envs: f.possibleEnvs(o)})
 		}
 		if o.Kind == model.DeleteObject && o.VersionID == model.Null && op.isConditional() &&
@@ -61,7 +63,7 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 	}
 	r.missesEqualTarget = op.Kind == model.MoveObject && competes && op.Response.Error == model.PreconditionFailed
 	if f.mayMistakeNullVersion(op) {
-		r.markerIDs = f.possibleIDs(op.Key, true, op)
+		r.markerIDs, r.repeatsDeletion = f.possibleIDs(op.Key, true, op), f.mayRepeatWrites()
 	}
 	r.arrivesLate = op.Outcome == Unknown && op.createsVersion()
 
@@ -73,11 +75,9 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		}})
 	}
 
-	// A node repeats a write that meets a newer one, or a replica with other settings. At the level monotonic, only a
-	// completion leaves a trace of that, because it never withdraws its first attempt.
+	// Before feature level 8, a node repeats a write that meets a newer one, or a replica with other settings.
 	differs := func(s model.Settings) bool { return s.Versioning != r.settings[0].Versioning }
-	mayRepeat := (competes && (!f.Monotonic || op.Kind == model.CompleteUpload)) ||
-		slices.ContainsFunc(r.settings, differs)
+	mayRepeat := f.mayRepeatWrites() && (competes || slices.ContainsFunc(r.settings, differs))
 	if mayRepeat && op.createsVersion() && !op.isConditional() && op.mayHaveEffect() {
 		ids := f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
 		ids[0] += " attempt"
@@ -151,8 +151,11 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 		byKey := *req
 		byKey.VersionID = ""
 
-		// An attempt without versioning may have deleted the null version before the next one adds a marker.
-		for _, before := range []model.Bucket{s.Bucket, first.bucket} {
+		starts := []model.Bucket{s.Bucket}
+		if r.repeatsDeletion { // the earlier attempt has deleted the null version before this one adds a marker
+			starts = append(starts, first.bucket)
+		}
+		for _, before := range starts {
 			t := execute(before, &byKey, p.Progress, settings, env)
 			all = append(all, transition{t.bucket, t.progress, first.response})
 		}
@@ -247,7 +250,7 @@ func (f *folderHistory) matcher(op *Operation) func(*model.Response) bool {
 // replicas can disagree about the duplicate. Source: "Duplicate versions" in docs/how-to/versioning.md.
 func (f *folderHistory) mayHaveLeftDuplicate(write, op *Operation) bool {
 	createdNull := write.createsVersion() && write.Succeeded() && write.Response.Version.ID == model.Null
-	return createdNull && !write.isConditional() && write.Return < op.Call &&
+	return f.mayRepeatWrites() && createdNull && !write.isConditional() && write.Return < op.Call &&
 		slices.Contains(f.possibleVersioning(write.Call, write.end()), model.Enabled)
 }
 

@@ -19,8 +19,8 @@ import (
 func (d *Driver) exchange(id, node int, m Message) (reply Reply, outcome checker.Outcome, code string) {
 	m.Node, m.Header = node%d.cluster.Nodes(), m.Header.Clone()
 	m.Header.Set("Amz-Sdk-Invocation-Id", fmt.Sprint("step-", id))
-	if d.history.Monotonic && m.API == S3 {
-		m.Header.Set("X-Granary-Consistency", "monotonic")
+	if d.history.Level != "" && m.API == S3 {
+		m.Header.Set("X-Granary-Consistency", string(d.history.Level))
 	}
 	reply, err := d.cluster.Send(m)
 	switch {

@@ -37,8 +37,8 @@ func (d *Driver) asForm(r *model.Request, m Message) Message {
 		delete(fields, "x-amz-tagging")
 		fields["tagging"] = "<Tagging><TagSet>" + tagElements(r.Tags) + "</TagSet></Tagging>"
 	}
-	if d.history.Monotonic {
-		fields["x-granary-consistency"] = "monotonic"
+	if d.history.Level != "" {
+		fields["x-granary-consistency"] = string(d.history.Level)
 	}
 	elapsed, start := d.cluster.Now()
 	signForm(fields, m.Key, start.Add(elapsed).UTC())
