@@ -85,7 +85,7 @@ func readDuringSlowWrite(level check.ConsistencyLevel) (simulation, []check.Valu
 // The anomaly of the talk (see experiments/README.md): quorum reads can go back in time. That is not linearizable,
 // but read-after-write consistency allows it, because the write has not been acknowledged. A monotonic read prevents
 // it, by writing the value back to a quorum before it returns.
-func TestNotLinearizableAtDefaultLevel(t *testing.T) {
+func TestNotLinearizableAtReadAfterWrite(t *testing.T) {
 	s, reads := readDuringSlowWrite(check.ReadAfterWrite)
 	dir := s.draw(t, "anomaly")
 	if !slices.Equal(reads, []check.ValueID{2, 1}) || s.Err != nil || len(s.Violations) != 1 ||
@@ -95,20 +95,20 @@ func TestNotLinearizableAtDefaultLevel(t *testing.T) {
 	report(t, "as expected, porcupine rejects a read of v2 that is followed by a read of v1")
 	s.requirePictures(t, dir)
 
-	s, reads = readDuringSlowWrite(check.Monotonic)
+	s, reads = readDuringSlowWrite(defaultLevel)
 	s.requireConsistent(t)
 	if !slices.Equal(reads, []check.ValueID{2, 2}) {
-		t.Fatalf("read %v at the monotonic level, want v2 twice", reads)
+		t.Fatalf("read %v at the default level, want v2 twice", reads)
 	}
-	report(t, "at the monotonic level, both reads return v2")
+	report(t, "at the default level, both reads return v2")
 }
 
 // A and B store v1, but B's vote is delayed. v1 is read and overwritten before it reaches C, which answers that it is
 // superseded. If the gateway retried it with a higher timestamp instead of waiting for B, v1 would return. The
-// delay is longer than a write at the default level would wait.
+// delay is longer than a write waits before feature level 8.
 func TestMonotonicWriteTakesEffectOnce(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("monotonic: hedged retry") {
-		p := newPlan(1, check.Monotonic, mutant)
+		p := newPlan(1, defaultLevel, mutant)
 		p.Faults = []fault.Event{
 			slowLink(replicaB, gateway, 2500*ms, 990*ms, time.Second),
 			slowLink(gateway, replicaC, 400*ms, 990*ms, time.Second),
@@ -152,7 +152,7 @@ func deleteDuringSlowWrite(level check.ConsistencyLevel, deleteAt time.Duration)
 // The second anomaly: a write takes effect twice. B and C receive the deletion before v1, exactly as if it had been
 // acknowledged earlier with a fast clock, so the gateway must retry v1 with a higher timestamp. A monotonic read
 // returns later, when a quorum has voted for v1, and no retry can follow.
-func TestWriteCanTakeEffectTwiceAtDefaultLevel(t *testing.T) {
+func TestWriteCanTakeEffectTwiceAtReadAfterWrite(t *testing.T) {
 	s, reads := deleteDuringSlowWrite(check.ReadAfterWrite, 1250*ms)
 	dir := s.draw(t, "twice")
 	if !slices.Equal(reads, []check.ValueID{1, 1}) || s.Err != nil || len(s.Violations) != 1 ||
@@ -162,14 +162,14 @@ func TestWriteCanTakeEffectTwiceAtDefaultLevel(t *testing.T) {
 	report(t, "as expected, porcupine rejects a read of v1 after v1 was read and deleted")
 	s.requirePictures(t, dir)
 
-	s, _ = deleteDuringSlowWrite(check.Monotonic, 1250*ms)
+	s, _ = deleteDuringSlowWrite(defaultLevel, 1250*ms)
 	s.requireConsistent(t)
-	s, reads = deleteDuringSlowWrite(check.Monotonic, 1750*ms)
+	s, reads = deleteDuringSlowWrite(defaultLevel, 1750*ms)
 	s.requireConsistent(t)
 	if !slices.Equal(reads, []check.ValueID{1, 0}) {
-		t.Fatalf("read %v at the monotonic level, want v1 and then no object", reads)
+		t.Fatalf("read %v at the default level, want v1 and then no object", reads)
 	}
-	report(t, "at the monotonic level, v1 stays deleted")
+	report(t, "at the default level, v1 stays deleted")
 }
 
 // deleteAfterFastWrite is like deleteDuringSlowWrite, but the clock of v1's coordinator is five seconds ahead. B
@@ -204,15 +204,16 @@ func TestFastClockLetsWriteTakeEffectTwice(t *testing.T) {
 	}
 	report(t, "as expected, a fast clock brings v1 back without any retry")
 
-	s, reads = deleteAfterFastWrite(check.Monotonic)
+	s, reads = deleteAfterFastWrite(defaultLevel)
 	s.requireConsistent(t)
 	if !slices.Equal(reads, []check.ValueID{1, 0}) {
-		t.Fatalf("read %v at the monotonic level, want v1 and then no object", reads)
+		t.Fatalf("read %v at the default level, want v1 and then no object", reads)
 	}
 }
 
-// A write is read and replaced before it reaches C, and B's vote is later still. The write is not repeated, because
-// its coordinator waits for that vote. If A coordinates, it also receives the replacement before it stores the write.
+// A write is read and replaced before it reaches C, and B's vote is later still. Even before feature level 8, the write
+// is not repeated, because its coordinator waits for that vote. If A coordinates, it also receives the replacement
+// before it stores the write.
 func TestSlowWriteTakesEffectOnce(t *testing.T) {
 	for _, test := range []struct {
 		coordinator, other int
@@ -231,6 +232,7 @@ func TestSlowWriteTakesEffectOnce(t *testing.T) {
 				{workload.Delete, workload.Put, []check.ValueID{0, 2}},
 			} {
 				p := newPlan(1, check.ReadAfterWrite, mutant)
+				p.Config.Operators.PreviousLevel = true
 				p.Faults = []fault.Event{
 					slowLink(test.coordinator, replicaC, 700*ms, 990*ms, time.Second),
 					slowLink(replicaB, test.coordinator, 1500*ms, 990*ms, time.Second),

@@ -32,6 +32,15 @@ var nodes = []netsim.Node{{Name: "a1", Zone: "a"}, {Name: "b1", Zone: "b"}, {Nam
 
 const ms = time.Millisecond
 
+// defaultLevel leaves the bucket's consistency level as it is, which is monotonic.
+const defaultLevel check.ConsistencyLevel = ""
+
+// The random rounds of a simulation.
+const (
+	rounds      = 5
+	roundLength = 8 * time.Second
+)
+
 // newPlan returns a simulation without requests or faults, in which a round trip between zones takes 100 ms.
 func newPlan(seed uint64, level check.ConsistencyLevel, mutant string) *campaign.Plan {
 	p := &campaign.Plan{
@@ -70,14 +79,13 @@ func slowLink(from, to int, delay, at, duration time.Duration) fault.Event {
 // new key, while links are slow, clocks are wrong, a zone is partitioned and a machine loses power. Changing the key
 // bounds porcupine's search, which is exponential in the number of writes with an unknown outcome.
 func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
-	const rounds, length = 5, 8 * time.Second
 	r := rand.New(rand.NewPCG(p.Seed, 0))
 	upTo := func(limit time.Duration) time.Duration { return time.Duration(1+r.Int64N(int64(limit/ms))) * ms }
 	p.Config.Jitter = 10 * ms
 	p.Config.Shuffle = true
 	p.Config.CommitLatency = 2 * ms
 	for round := range rounds {
-		start := time.Duration(round) * length
+		start := time.Duration(round) * roundLength
 		for range requests {
 			n := len(p.Ops) // each request has its own client, so that a stalled one delays no other
 			p.Ops = append(p.Ops, workload.Op{
@@ -85,7 +93,7 @@ func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
 				Client: n,
 				Node:   r.IntN(len(nodes)),
 				Size:   20,
-				Pause:  start + upTo(length),
+				Pause:  start + upTo(roundLength),
 				Kind:   kinds[r.IntN(len(kinds))],
 				Signed: "hash",
 				Key:    fmt.Sprint(workload.ConditionalPrefix, round),
@@ -93,16 +101,35 @@ func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
 		}
 		for range 12 {
 			ends := r.Perm(len(nodes))
-			p.Faults = append(p.Faults, slowLink(ends[0], ends[1], upTo(1500*ms), start+upTo(length), upTo(3000*ms)))
+			p.Faults = append(p.Faults, slowLink(ends[0], ends[1], upTo(1500*ms), start+upTo(roundLength), upTo(3000*ms)))
 		}
 		for _, e := range []fault.Event{
 			{Kind: fault.Partition, On: nodes[r.IntN(len(nodes))].Zone, For: upTo(2000 * ms)},
 			{Kind: fault.Crash, On: nodes[r.IntN(len(nodes))].Name, For: upTo(1000 * ms)},
-			{Kind: fault.ClockSkew, On: nodes[r.IntN(len(nodes))].Name, For: length, Amount: int64(upTo(2000 * ms))},
+			{Kind: fault.ClockSkew, On: nodes[r.IntN(len(nodes))].Name, For: roundLength, Amount: int64(upTo(2000 * ms))},
 		} {
-			e.At = start + upTo(length)
+			e.At = start + upTo(roundLength)
 			p.Faults = append(p.Faults, e)
 		}
+	}
+}
+
+// keepReplicaDown replaces the plan's partitions and crashes with one crash of a replica, which lasts for all rounds.
+func keepReplicaDown(p *campaign.Plan) {
+	p.Faults = slices.DeleteFunc(p.Faults, func(e fault.Event) bool {
+		return e.Kind == fault.Partition || e.Kind == fault.Crash
+	})
+	down := nodes[p.Seed%gateway].Name
+	p.Faults = append(p.Faults, fault.Event{Kind: fault.Crash, On: down, For: (rounds + 1) * roundLength})
+}
+
+// addMigrations moves a replica in every other round, to the node that stores nothing at that time.
+func addMigrations(p *campaign.Plan) {
+	for i := range (rounds + 1) / 2 {
+		at, from, to := time.Duration(2*i)*roundLength, nodes[i].Name, nodes[(i+gateway)%len(nodes)].Name
+		p.Faults = append(p.Faults,
+			fault.Event{Kind: fault.LayoutChange, On: to, Amount: 1000, At: at, For: time.Second},
+			fault.Event{Kind: fault.LayoutChange, On: from, At: at, For: time.Second})
 	}
 }
 

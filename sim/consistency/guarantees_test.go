@@ -12,43 +12,65 @@ import (
 	"granary/sim/testtier"
 )
 
-// A read returns the last acknowledged write, or a concurrent one.
-func TestReadAfterWriteAtDefaultLevel(t *testing.T) {
+// At the level read-after-write, a read returns the last acknowledged write, or a concurrent one.
+func TestReadAfterWrite(t *testing.T) {
 	guarantee{
 		name:     "read-after-write",
+		level:    check.ReadAfterWrite,
 		requests: plainRequests,
 		checker:  checkReadAfterWrite,
 		mutants:  []string{"quorum of one"},
 	}.test(t)
 }
 
-// At the monotonic level, each key is a linearizable register. porcupine identifies a write by its content, so one
+// With default settings, each key is a linearizable register. porcupine identifies a write by its content, so one
 // that is retried with a higher timestamp must not take effect twice.
-func TestLinearizableAtMonotonicLevel(t *testing.T) {
+func TestLinearizableAtDefaultLevel(t *testing.T) {
 	guarantee{
 		name:     "linearizable",
-		level:    check.Monotonic,
 		requests: plainRequests,
 		checker:  check.Linearizable,
 		mutants:  []string{"monotonic: no write-back"},
 	}.test(t)
 }
 
-// A key that receives only conditional writes is a linearizable compare-and-swap register, even at the default level.
+// That holds while every quorum needs both remaining replicas.
+func TestLinearizableWithReplicaDown(t *testing.T) {
+	guarantee{
+		name:       "linearizable with a replica down",
+		requests:   plainRequests,
+		checker:    check.Linearizable,
+		adjust:     keepReplicaDown,
+		rareStates: []string{"a write read the timestamps first"},
+	}.test(t)
+}
+
+// It also holds while readers and writers may use different sets of replicas.
+func TestLinearizableDuringMigration(t *testing.T) {
+	guarantee{
+		name:       "linearizable during migrations",
+		requests:   plainRequests,
+		checker:    check.Linearizable,
+		adjust:     addMigrations,
+		rareStates: []string{"in sync with parts of a layout", "a write read the timestamps first"},
+	}.test(t)
+}
+
+// A key that receives only conditional writes is a linearizable compare-and-swap register, even at read-after-write.
 func TestLinearizableConditionalWrites(t *testing.T) {
 	guarantee{
 		name:     "linearizable compare-and-swap",
+		level:    check.ReadAfterWrite,
 		requests: conditionalRequests,
 		checker:  checkCompareAndSwap,
 		mutants:  []string{"conditional: a quorum decides a fast proposal"},
 	}.test(t)
 }
 
-// If the key also receives plain writes, that holds at the monotonic level.
+// If the key also receives plain writes, that holds at the default level.
 func TestLinearizableMixedWrites(t *testing.T) {
 	guarantee{
 		name:     "linearizable mixed writes",
-		level:    check.Monotonic,
 		requests: slices.Concat(plainRequests, conditionalRequests),
 		checker:  checkCompareAndSwap,
 	}.test(t)
@@ -78,6 +100,9 @@ type guarantee struct {
 	requests []workload.Kind
 	checker  checker
 	mutants  []string // deliberate bugs that the same test must find in make mutants
+
+	adjust     func(*campaign.Plan) // if not nil, changes the faults
+	rareStates []string             // states that most clusters must reach
 }
 
 func (g guarantee) simulateSeed(seed uint64, mutant string) simulation {
@@ -87,6 +112,9 @@ func (g guarantee) simulateSeed(seed uint64, mutant string) simulation {
 		perRound = 30 // competing conditional writes take longer, so that more of them overlap
 	}
 	addRandomRounds(p, g.requests, perRound)
+	if g.adjust != nil {
+		g.adjust(p)
+	}
 	return simulate(p, g.checker)
 }
 
@@ -103,7 +131,7 @@ func (g guarantee) test(t *testing.T) {
 func (g guarantee) requireKept(t *testing.T) {
 	total := campaign.NewSummary()
 	succeeded := map[check.OpKind]int{}
-	for seed := range uint64(testtier.Repetitions(6, 40)) {
+	for seed := range uint64(testtier.Repetitions(4, 200)) {
 		s := g.simulateSeed(seed, "")
 		s.requireConsistent(t)
 		total.Add(s.Result)
@@ -115,9 +143,11 @@ func (g guarantee) requireKept(t *testing.T) {
 	}
 
 	partitions, crashes := total.Faults[fault.Partition], total.Faults[fault.Crash]
-	if min(succeeded[check.Put], succeeded[check.Get]) < 10*total.Seeds || min(partitions, crashes) < total.Seeds ||
+	isTooRare := func(state string) bool { return 2*total.Sometimes[state] <= total.Seeds }
+	if min(succeeded[check.Put], succeeded[check.Get]) < 10*total.Seeds || crashes < total.Seeds ||
+		(g.adjust == nil && partitions < total.Seeds) || slices.ContainsFunc(g.rareStates, isTooRare) ||
 		total.Unknown > total.Seeds/3 {
-		t.Fatalf("too little was checked: %v; successful requests: %v", total, succeeded)
+		t.Fatalf("too little was checked: %v; successful requests: %v; rare states: %v", total, succeeded, total.Sometimes)
 	}
 	report(t, "%s: %d requests to %d clusters, with jitter, %d partitions and %d crashes", g.name, total.Ops,
 		total.Seeds, partitions, crashes)
