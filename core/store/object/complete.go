@@ -29,7 +29,7 @@ import (
 //
 // Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, ErrDeclaredSize,
 // ErrEncrypted, any error from o.Combine, *quorum.Error.
-// Cost: 2 round trips, or 1 with a speculative read, or more for thousands of parts.
+// Cost: 2 round trips, 3 with versioning, 1 with a speculative read, or more for thousands of parts.
 func (u Uploads) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
 	if err := checkPartOrder(o.Parts); err != nil {

@@ -298,6 +298,7 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 		Speculative:       speculative,
 		Dependents:        lists,
 		Replaceable:       v.Versioning == bucket.Unversioned,
+		ReadsFirst:        v.KeepsEveryAttempt(),
 		Items: []table.WriteItem{{
 			With:   with.rows,
 			Target: replica.RowID{Table: replica.Object, Sort: []byte(k)},

@@ -365,6 +365,32 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	c.checkContentRows()
 }
 
+// A completion cannot withdraw an attempt, so it must not be superseded by a write that its node has missed.
+func TestCompletionAfterMissedWriteLeavesOneVersion(t *testing.T) {
+	c := newTestCluster(t, 25, 4*kib)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	u := c.upload("k")
+	refs := u.parts([]byte("one"))
+	ahead := model.Version{
+		ID:         VersionID{1},
+		Stamp:      a.now().Add(5 * time.Second),
+		State:      model.StateMarker,
+		Versioning: bucket.Versioned,
+	}
+	for _, n := range c.nodes[1:] {
+		n.merge("k", ahead, nil)
+	}
+
+	if _, _, err := u.timeCompletion(refs...); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(time.Second)
+	if got, want := a.versions(VersionsQuery{Max: 9}), "k:3* k:marker"; got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+}
+
 // TestVersionOfUpload: a multipart upload that is completed twice is one version.
 func TestVersionOfUpload(t *testing.T) {
 	c := newTestCluster(t, 25, 4*kib)

@@ -58,6 +58,9 @@ type Write struct {
 	// Replaceable is set if all items are voted, and a newer write replaces them for good, which is not true of an
 	// object's version. Otherwise the caller must heed WriteResult.IsOvertaken.
 	Replaceable bool
+	// ReadsFirst spends a round trip on a timestamp that no replica can supersede, for items whose first attempt could
+	// not be withdrawn. It has no effect before replica.FeatureLinearizable.
+	ReadsFirst bool
 	// IsRefusalOutdated, if not nil, reports whether a replica that has kept an item from its quorum was out of date, and
 	// has been corrected. An attempt that must not be repeated with a new timestamp is then sent again.
 	IsRefusalOutdated func(context.Context, *replica.Refusal) bool

@@ -51,8 +51,10 @@ func (t *Tables) chooseMode(ctx context.Context, a *writeAttempt, pending []int)
 	}
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		q := &replica.FloorQuery{PK: a.PK, Rows: rows, Plan: v.Plan(), Space: a.Space}
-		a.view = v
-		a.mode, floor = t.findSingleRoundMode(v, q)
+		a.view, a.mode = v, modeQuery
+		if !a.ReadsFirst {
+			a.mode, floor = t.findSingleRoundMode(v, q)
+		}
 		if a.mode != modeQuery {
 			return nil, nil
 		}

@@ -135,13 +135,16 @@ func (t *Tables) BuildRows(k Key, v Version) (rows []replica.Row, err error) {
 // gives the version a new ID, so the earlier IDs must be marked as moved.
 type AttemptStamps struct{ Stamps []hlc.Stamp }
 
+// KeepsEveryAttempt reports whether each stored attempt to write v remains a version. That holds for the completion of a
+// multipart upload, because a repeated request may have found any attempt and acknowledged its version ID.
+func (v Version) KeepsEveryAttempt() bool {
+	return v.Versioning == bucket.Versioned && len(v.Upload) > 0
+}
+
 // BuildAttemptRows returns the rows for an attempt that has just been given a timestamp. They include a
-// StateMoved record under the version ID of each earlier attempt.
-//
-// The completion of a multipart upload is an exception. A repeated request may have found any of its attempts and
-// acknowledged that version ID, so each attempt that was stored remains a version.
+// StateMoved record under the version ID of each earlier attempt, unless v.KeepsEveryAttempt.
 func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []replica.Row, err error) {
-	if v.Versioning == bucket.Versioned && len(v.Upload) == 0 {
+	if v.Versioning == bucket.Versioned && !v.KeepsEveryAttempt() {
 		earlier := a.Stamps
 		a.Stamps = append(a.Stamps, v.Stamp)
 		for _, stamp := range earlier {
