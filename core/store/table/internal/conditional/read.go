@@ -19,7 +19,7 @@ type Reader struct {
 type WriteBack uint8
 
 const (
-	// WriteBackNone is for reads at the default level.
+	// WriteBackNone is for reads at the level read-after-write.
 	WriteBackNone WriteBack = iota
 	// WriteBackVersions is for monotonic reads. No later read can miss a decided state, but it could miss the version.
 	WriteBackVersions
