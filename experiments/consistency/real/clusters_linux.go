@@ -119,7 +119,7 @@ func (b *testbed) start(ctx context.Context, s store, wanBinary string, o cluste
 	if _, err := t.ensureBucket(ctx); err != nil {
 		return t, err
 	}
-	if s.system == report.Current {
+	if s.system == report.Current && !s.isDefault {
 		// Nodes cache the settings of a bucket. The command makes the level take effect on its node at once.
 		for _, node := range b.cluster.Nodes {
 			if _, err := node.RunCommand(ctx, "bucket", "consistency", t.bucket, s.level); err != nil {

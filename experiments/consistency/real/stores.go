@@ -13,6 +13,8 @@ import (
 type store struct {
 	system report.System
 	level  string
+	// isDefault means that the level is not set, so that the check holds a new bucket to its promises.
+	isDefault bool
 	// allowed lists the violations that granary's documentation permits at this level.
 	allowed []column
 	// isControl marks a store that reads a single replica. Unless it shows stale reads, the checks prove nothing.
@@ -21,7 +23,7 @@ type store struct {
 
 var stores = []store{
 	{system: report.Current, level: "read-after-write", allowed: []column{nonlinear}},
-	{system: report.Current, level: "monotonic"},
+	{system: report.Current, level: "monotonic", isDefault: true},
 	{system: report.Current, level: "eventual", allowed: []column{stale, nonlinear, nonlinearCAS}, isControl: true},
 	{system: report.Garage, level: "consistent"},
 	{system: report.Garage, level: "degraded", isControl: true},

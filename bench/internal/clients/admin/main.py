@@ -90,7 +90,7 @@ def check_buckets():
     assert s3("GET", "get", guest).status_code == 403
 
     call("SetQuota", "photos", body=models.SetQuotaRequest(quota_bytes=5 * 10**12))
-    call("SetConsistency", "photos", body=models.SetConsistencyRequest(level="monotonic"))
+    call("SetConsistency", "photos", body=models.SetConsistencyRequest(level="read-after-write"))
     call("SetWebsite", "photos", body=models.WebsiteInput(index="index.html"))
     call("SetCORS", "photos", body=models.CORSInput(
         cors_rules=[models.CorsRuleInput(allowed_origins=["*"], allowed_methods=["GET"])]))
@@ -99,7 +99,8 @@ def check_buckets():
                                                 "Resource": "arn:aws:s3:::photos/public/*"}]}}))
     call("SetNotification", "photos", body=models.SetNotificationRequest(url="http://127.0.0.1:9/", prefix="none/"))
     b = call("GetBucket", "photos")
-    assert (b.quota_bytes, b.consistency, b.website.index, b.public) == (5 * 10**12, "monotonic", "index.html", True)
+    assert (b.quota_bytes, b.website.index, b.public) == (5 * 10**12, "index.html", True)
+    assert b.consistency == "read-after-write"
     assert b.cors_rules[0].allowed_origins == ["*"]
     assert [b.name for b in call("SearchBuckets", text="hot").buckets] == ["photos"]
     assert call("SearchBuckets", text="cold").buckets == []
