@@ -40,7 +40,7 @@ func TestOutputIsDeterministic(t *testing.T) {
 	}
 }
 
-// With a slow writer, successive reads can go back in time at the default level. At the monotonic level they
+// With a slow writer, successive reads can go back in time at the talk's level. At the monotonic level they
 // never do, and no read is stale.
 func TestMonotonicReadsThroughS3(t *testing.T) {
 	summary := runSlowestWriter(t, study.Options{})

@@ -25,8 +25,8 @@ const (
 
 // notPromises are the beginnings of the paragraphs and tables of promisePage that need no checker.
 var notPromises = []string{
-	"#", "See [Round trips]", "A lock built on", "The protocol is described",
-	"| Request | Steps |", // the paragraph above the table links to the model of these steps
+	"#", "Below [feature level]", "In a few cases", "A lock built on",
+	"| Request | Steps |", // the paragraph above the table names the model of these steps
 }
 
 var (
@@ -39,7 +39,7 @@ var (
 	// numberedItem matches an item of a numbered list with its indented lines.
 	numberedItem = regexp.MustCompile(`(?m)^(\d+)\. .*(?:\n+ +\S.*)*`)
 	listHeading  = regexp.MustCompile(`(?m)^(#+) (Invariants|Rules)$`)
-	goLink       = regexp.MustCompile(`\[(\w+)\]\(([^)]+\.go)\)`)
+	htmlNote     = regexp.MustCompile(`<!--.*?-->`)
 )
 
 // TestInvariantsNameTheirTests checks the design pages, which are the files named DESIGN.md and those in
@@ -51,8 +51,8 @@ var (
 //   - A checker or a kind of violation of the simulator, such as `check.Durable`.
 //   - A list of mutants, such as "Mutants: `a`, `gc: b`". The prefix defaults to the name of the page's directory.
 //
-// Each paragraph and table row of the consistency page must link to a Go file, with the name of a test or checker in
-// that file as the link's text.
+// Each paragraph and table row of the consistency page must name a test or checker in the same way, but inside an HTML
+// comment, where users do not see it.
 func TestInvariantsNameTheirTests(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, problem := range checkEvidence(t, os.DirFS(rootOf(t))) {
@@ -72,8 +72,8 @@ func TestInvariantLintReportsProblems(t *testing.T) {
 			"2. Text.\n\n   `check.Lost`\n3. Mutants: `one`,\n   `conditional: two`.\n### More\n4. `Check`\n\n" +
 			"`TestLocal`\n5. `TestShared`, `check.Gone`. Mutant: `gone`.\n## Other\n1. A step.\n",
 		conditionalPage: "## Rules\n1. Mutant: `two`.\n2. `TestUnique`\n",
-		promisePage: "# Title\n\nKept ([Durable](../../sim/check/check.go)).\n\nUnchecked.\n\n| Level |\n|---|\n" +
-			"| a [Lost](../../sim/check/check.go) |\n| b [TestUnique](../../a/a_test.go) |\n",
+		promisePage: "# Title\n\nKept. <!-- `check.Durable` -->\n\nVisible `TestUnique`.\n\n| Level |\n|---|\n" +
+			"| a <!-- `check.Lost` --> |\n| b <!-- `a.TestUnique` --> |\n",
 	} {
 		tree[name] = &fstest.MapFile{Data: []byte(text)}
 	}
@@ -85,8 +85,8 @@ func TestInvariantLintReportsProblems(t *testing.T) {
 		"a/DESIGN.md: item 4 of Invariants names no test, checker or mutant",
 		conditionalPage + ": item 2 of Rules names no mutant",
 		conditionalPage + `: no rule names the mutant "conditional: three"`,
-		promisePage + `: no link to a checker in "Unchecked."`,
-		promisePage + ": a/a_test.go has no TestUnique",
+		promisePage + ": no comment names a checker in \"Visible `TestUnique`.\"",
+		promisePage + ": `a.TestUnique` does not exist",
 	}
 	if diff := cmp.Diff(want, checkEvidence(t, tree)); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)
@@ -158,11 +158,7 @@ func (x evidenceIndex) addFile(name, text string) {
 
 func (x evidenceIndex) checkDesignPage(page, text string) (problems []string) {
 	dir := path.Dir(page)
-	for _, m := range evidenceName.FindAllStringSubmatch(text, -1) {
-		if problem := x.resolve(dir, m[1]+m[3], m[2]+m[4]); problem != "" {
-			problems = append(problems, m[0]+" "+problem)
-		}
-	}
+	problems = x.checkNames(dir, text)
 	for _, mutant := range x.namedMutants(dir, text) {
 		if !x.mutants[mutant] {
 			problems = append(problems, fmt.Sprintf("the mutant %q does not exist", mutant))
@@ -187,6 +183,16 @@ func (x evidenceIndex) checkDesignPage(page, text string) (problems []string) {
 		}
 		if isExact {
 			problems = append(problems, x.checkAllMutantsNamed(dir, section)...)
+		}
+	}
+	return problems
+}
+
+// checkNames reports the names of tests and checkers, in some text of a page in dir, that identify no declaration.
+func (x evidenceIndex) checkNames(dir, text string) (problems []string) {
+	for _, m := range evidenceName.FindAllStringSubmatch(text, -1) {
+		if problem := x.resolve(dir, m[1]+m[3], m[2]+m[4]); problem != "" {
+			problems = append(problems, m[0]+" "+problem)
 		}
 	}
 	return problems
@@ -241,15 +247,11 @@ func (x evidenceIndex) checkPromises(page, text string) (problems []string) {
 			promises = strings.Split(rows, "\n")
 		}
 		for _, promise := range promises {
-			links := goLink.FindAllStringSubmatch(promise, -1)
-			if len(links) == 0 {
-				problems = append(problems, fmt.Sprintf("no link to a checker in %.60q", promise))
+			notes := strings.Join(htmlNote.FindAllString(promise, -1), " ")
+			if !evidenceName.MatchString(notes) {
+				problems = append(problems, fmt.Sprintf("no comment names a checker in %.60q", promise))
 			}
-			for _, link := range links {
-				if file := path.Join(path.Dir(page), link[2]); !slices.Contains(x.files[link[1]], file) {
-					problems = append(problems, file+" has no "+link[1])
-				}
-			}
+			problems = append(problems, x.checkNames(path.Dir(page), notes)...)
 		}
 	}
 	return problems
