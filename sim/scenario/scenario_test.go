@@ -225,7 +225,8 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 		}
 	}
 	result := play(t, Options{Log: log}, "replicas=3 subject=version state=missing; put c; "+
-		"put a at request 1 of table.write c>a; wait 4s at request 1 of table.write c>c")
+		"put a at request 1 of table.write c>a; wait 100ms at request 1 of table.write c>b; "+
+		"wait 4s at request 2 of table.write c>a; wait 4s at request 2 of table.write c>b")
 	if result.Failed() {
 		t.Errorf("violations %v, error %v", result.Violations, result.Err)
 	}
