@@ -9,7 +9,7 @@
 //
 //   - settings.go: a node may use a bucket's previous settings for ten seconds.
 //   - access.go: the same holds for each grant and guest, and an interrupted change may come and go.
-//   - relax.go: reads at the default level, internal retries, late writes and listings that are not snapshots.
+//   - relax.go: reads at read-after-write, retries before feature level 8, late writes and listings of versions.
 //   - expiration.go: lifecycle rules act at a time of their own choosing.
 //   - itembounds.go: K2V items, whose plain writes need no order, and their retried values and polls.
 //   - trash.go: the requests for a trash delete one version at a time.
