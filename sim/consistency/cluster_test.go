@@ -126,7 +126,8 @@ func keepReplicaDown(p *campaign.Plan) {
 // addMigrations moves a replica in every other round, to the node that stores nothing at that time.
 func addMigrations(p *campaign.Plan) {
 	for i := range (rounds + 1) / 2 {
-		at, from, to := time.Duration(2*i)*roundLength, nodes[i].Name, nodes[(i+gateway)%len(nodes)].Name
+		at := time.Duration(2*i) * roundLength
+		from, to := nodes[i].Name, nodes[(i+gateway)%len(nodes)].Name
 		p.Faults = append(p.Faults,
 			fault.Event{Kind: fault.LayoutChange, On: to, Amount: 1000, At: at, For: time.Second},
 			fault.Event{Kind: fault.LayoutChange, On: from, At: at, For: time.Second})
