@@ -31,7 +31,8 @@ func OpsSucceed(h *History, since int64) (all []Violation) {
 // isContendedUnknownWrite reports whether op is a monotonic write with an unknown outcome that overlaps another write
 // to its key.
 func (h *History) isContendedUnknownWrite(op *Op) bool {
-	return op.Kind.isWrite() && op.Level == Monotonic && op.Outcome == Unknown && slices.ContainsFunc(h.Ops, func(w Op) bool {
+	isUnknownWrite := op.Kind.isWrite() && op.Outcome == Unknown
+	return isUnknownWrite && op.Level == Monotonic && slices.ContainsFunc(h.Ops, func(w Op) bool {
 		return w.Kind.isWrite() && w.Call != op.Call && w.Key == op.Key && w.Call < op.Return &&
 			op.Call < w.Return
 	})

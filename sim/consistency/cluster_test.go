@@ -81,11 +81,13 @@ func slowLink(from, to int, delay, at, duration time.Duration) fault.Event {
 func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
 	r := rand.New(rand.NewPCG(p.Seed, 0))
 	upTo := func(limit time.Duration) time.Duration { return time.Duration(1+r.Int64N(int64(limit/ms))) * ms }
+	anyNode := func() netsim.Node { return nodes[r.IntN(len(nodes))] }
 	p.Config.Jitter = 10 * ms
 	p.Config.Shuffle = true
 	p.Config.CommitLatency = 2 * ms
 	for round := range rounds {
 		start := time.Duration(round) * roundLength
+		anyTime := func() time.Duration { return start + upTo(roundLength) }
 		for range requests {
 			n := len(p.Ops) // each request has its own client, so that a stalled one delays no other
 			p.Ops = append(p.Ops, workload.Op{
@@ -93,7 +95,7 @@ func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
 				Client: n,
 				Node:   r.IntN(len(nodes)),
 				Size:   20,
-				Pause:  start + upTo(roundLength),
+				Pause:  anyTime(),
 				Kind:   kinds[r.IntN(len(kinds))],
 				Signed: "hash",
 				Key:    fmt.Sprint(workload.ConditionalPrefix, round),
@@ -101,14 +103,14 @@ func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
 		}
 		for range 12 {
 			ends := r.Perm(len(nodes))
-			p.Faults = append(p.Faults, slowLink(ends[0], ends[1], upTo(1500*ms), start+upTo(roundLength), upTo(3000*ms)))
+			p.Faults = append(p.Faults, slowLink(ends[0], ends[1], upTo(1500*ms), anyTime(), upTo(3000*ms)))
 		}
 		for _, e := range []fault.Event{
-			{Kind: fault.Partition, On: nodes[r.IntN(len(nodes))].Zone, For: upTo(2000 * ms)},
-			{Kind: fault.Crash, On: nodes[r.IntN(len(nodes))].Name, For: upTo(1000 * ms)},
-			{Kind: fault.ClockSkew, On: nodes[r.IntN(len(nodes))].Name, For: roundLength, Amount: int64(upTo(2000 * ms))},
+			{Kind: fault.Partition, On: anyNode().Zone, For: upTo(2000 * ms)},
+			{Kind: fault.Crash, On: anyNode().Name, For: upTo(1000 * ms)},
+			{Kind: fault.ClockSkew, On: anyNode().Name, For: roundLength, Amount: int64(upTo(2000 * ms))},
 		} {
-			e.At = start + upTo(roundLength)
+			e.At = anyTime()
 			p.Faults = append(p.Faults, e)
 		}
 	}

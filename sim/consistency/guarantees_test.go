@@ -147,7 +147,8 @@ func (g guarantee) requireKept(t *testing.T) {
 	if min(succeeded[check.Put], succeeded[check.Get]) < 10*total.Seeds || crashes < total.Seeds ||
 		(g.adjust == nil && partitions < total.Seeds) || slices.ContainsFunc(g.rareStates, isTooRare) ||
 		total.Unknown > total.Seeds/3 {
-		t.Fatalf("too little was checked: %v; successful requests: %v; rare states: %v", total, succeeded, total.Sometimes)
+		t.Fatalf("too little was checked: %v; successful requests: %v; rare states: %v", total, succeeded,
+			total.Sometimes)
 	}
 	report(t, "%s: %d requests to %d clusters, with jitter, %d partitions and %d crashes", g.name, total.Ops,
 		total.Seeds, partitions, crashes)

@@ -59,8 +59,8 @@ type History struct {
 	Revision int
 	// Level is the consistency level that all requests name: monotonic, read-after-write, or none for the default.
 	Level check.ConsistencyLevel
-	// RepeatsWrites is set if the cluster may be below feature level 8. The default is then read-after-write, at which a
-	// write may take effect twice.
+	// RepeatsWrites is set if the cluster may be below feature level 8. The default is then read-after-write, at which
+	// a write may take effect twice.
 	RepeatsWrites bool
 	// Replicas is the replication factor.
 	Replicas int

@@ -75,8 +75,8 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		}})
 	}
 
-	// Before feature level 8, a node repeats a write that meets a newer one, or a replica with other settings. At the level
-	// monotonic, only a completion leaves a trace of that, because it never withdraws its first attempt.
+	// Before feature level 8, a node repeats a write that meets a newer one, or a replica with other settings. At
+	// the level monotonic, only a completion leaves a trace of that, because it never withdraws its first attempt.
 	differs := func(s model.Settings) bool { return s.Versioning != r.settings[0].Versioning }
 	mayRepeat := f.mayRepeatWrites() && (competes || slices.ContainsFunc(r.settings, differs))
 	mayRepeat = mayRepeat || (f.RepeatsWrites && competes && op.Kind == model.CompleteUpload)

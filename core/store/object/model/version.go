@@ -135,8 +135,8 @@ func (t *Tables) BuildRows(k Key, v Version) (rows []replica.Row, err error) {
 // gives the version a new ID, so the earlier IDs must be marked as moved.
 type AttemptStamps struct{ Stamps []hlc.Stamp }
 
-// KeepsEveryAttempt reports whether each stored attempt to write v remains a version. That holds for the completion of a
-// multipart upload, because a repeated request may have found any attempt and acknowledged its version ID.
+// KeepsEveryAttempt reports whether each stored attempt to write v remains a version. That holds for the completion of
+// a multipart upload, because a repeated request may have found any attempt and acknowledged its version ID.
 func (v Version) KeepsEveryAttempt() bool {
 	return v.Versioning == bucket.Versioned && len(v.Upload) > 0
 }
