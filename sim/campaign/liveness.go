@@ -183,12 +183,18 @@ func (sim *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []c
 	sim.w.Env.Sometimes("a webhook mirrored a bucket with versions",
 		c.Bucket == versionsBucket && len(events) > 0)
 	changesLayout := func(e fault.Event) bool { return e.Kind == fault.LayoutChange }
-	if c.Bucket == bucketName && slices.ContainsFunc(sim.plan.Faults, changesLayout) {
+	mayDropChanges := c.Bucket == bucketName && slices.ContainsFunc(sim.plan.Faults, changesLayout)
+	if mayDropChanges {
 		events = withoutDroppedPuts(events, c, sim.History)
 	}
 
 	var missing []check.Violation
 	wrong := check.EventsReproduceBucket(c, events)
+	if mayDropChanges {
+		wrong = slices.DeleteFunc(wrong, func(v check.Violation) bool {
+			return hasUnreportedPut(v.Key, events, c, sim.History)
+		})
+	}
 	switch c.Bucket {
 	case versionsBucket:
 		missing = check.VersionEventsDelivered(c, events, sim.Versions)
@@ -208,18 +214,31 @@ func (sim *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []c
 func withoutDroppedPuts(events []check.NotificationEvent, c *check.BucketContents,
 	h *check.History) []check.NotificationEvent {
 	return slices.DeleteFunc(slices.Clone(events), func(e check.NotificationEvent) bool {
-		hasPut := func(outcome check.Outcome) bool {
-			return slices.ContainsFunc(h.Ops, func(op check.Op) bool {
-				return op.Kind == check.Put && op.Key == e.Key && op.ETag == e.ETag && op.Outcome == outcome
-			})
-		}
 		for _, v := range c.Versions {
 			if v.Key == e.Key && v.ETag == e.ETag {
 				return false
 			}
 		}
-		return e.ETag != "" && hasPut(check.Unknown) && !hasPut(check.OK)
+		return isUnacknowledgedPut(h, e.Key, e.ETag)
 	})
+}
+
+// hasUnreportedPut reports whether the bucket lists a put of the key that was never acknowledged, and has no event.
+// This is the other half of that exception: a read has copied the row from the leaving replica, but not its change.
+func hasUnreportedPut(key string, events []check.NotificationEvent, c *check.BucketContents, h *check.History) bool {
+	return slices.ContainsFunc(c.Versions, func(v check.ListedVersion) bool {
+		isReported := func(e check.NotificationEvent) bool { return e.Key == key && e.ETag == v.ETag }
+		return v.Key == key && isUnacknowledgedPut(h, key, v.ETag) && !slices.ContainsFunc(events, isReported)
+	})
+}
+
+func isUnacknowledgedPut(h *check.History, key, etag string) bool {
+	hasPut := func(outcome check.Outcome) bool {
+		return slices.ContainsFunc(h.Ops, func(op check.Op) bool {
+			return op.Kind == check.Put && op.Key == key && op.ETag == etag && op.Outcome == outcome
+		})
+	}
+	return etag != "" && hasPut(check.Unknown) && !hasPut(check.OK)
 }
 
 // destroysRows is the set of fault kinds that make a replica lose stored rows.

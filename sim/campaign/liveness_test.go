@@ -55,3 +55,17 @@ func TestEventOfDroppedPut(t *testing.T) {
 		}
 	}
 }
+
+// A listed put may lack its event only if it was never acknowledged.
+func TestUnreportedPut(t *testing.T) {
+	contents := &check.BucketContents{Versions: []check.ListedVersion{{Key: "k", ETag: "e", Latest: true}}}
+	for _, outcome := range []check.Outcome{check.Unknown, check.OK, check.Failed} {
+		h := &check.History{Ops: []check.Op{{Kind: check.Put, Key: "k", ETag: "e", Outcome: outcome}}}
+		if got := hasUnreportedPut("k", nil, contents, h); got != (outcome == check.Unknown) {
+			t.Errorf("outcome %v: excused is %v", outcome, got)
+		}
+		if hasUnreportedPut("k", []check.NotificationEvent{{Key: "k", ETag: "e"}}, contents, h) {
+			t.Errorf("outcome %v: a put with an event is excused", outcome)
+		}
+	}
+}
