@@ -1,0 +1,209 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/netsim"
+	"granary/sim/world"
+)
+
+// noticeTime is long enough for the other nodes to notice that one has stopped.
+const noticeTime = 30 * time.Second
+
+// replicaPerZone returns a cluster with one node, and one replica, in each of n zones that are a roundTrip apart.
+func replicaPerZone(n int) world.Options {
+	o := world.DefaultOptions(1, netsim.UniformTopology("distant", n, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{}))
+	o.Replicas = n
+	return o
+}
+
+// withGateways adds two gateways to a cluster, as its first machines.
+func withGateways(o world.Options) world.Options {
+	o.Topology.Nodes = append([]netsim.Node{{Name: "a2", Zone: "a"}, {Name: "b2", Zone: "b"}}, o.Topology.Nodes...)
+	o.Gateways = []string{"a2", "b2"}
+	return o
+}
+
+// crashLast cuts the power of the last machine.
+func (w *testWorld) crashLast() { w.Crash(w.Machines[len(w.Machines)-1]) }
+
+// writeContended lets a client at each of the first two nodes overwrite one key n times, and returns their failures.
+func (c *client) writeContended(n int) (failures [2]int) {
+	c.ok(c.w.Do(time.Hour, func(ctx context.Context) error {
+		return rt.Each(ctx, c.w.Env, "writer", 2, 2, func(_ context.Context, at int) error {
+			for range n {
+				resp, _, err := c.w.S3Client(c.key, time.Minute).Fetch(at, world.RandomUpload("/photos/hot", 100))
+				if err != nil || resp.Status != 200 {
+					failures[at]++
+				}
+			}
+			return nil
+		})
+	}))
+	return failures
+}
+
+// storeKeys writes n small objects, and returns their keys.
+func (c *client) storeKeys(n int) (keys []string) {
+	for i := range n {
+		keys = append(keys, fmt.Sprintf("key%04d", i))
+	}
+	c.putObjects(keys, 100, 30)
+	return keys
+}
+
+// expectStoredKeys requires the bucket to list and to return exactly the objects of storeKeys.
+func (c *client) expectStoredKeys(keys []string) {
+	c.t.Helper()
+	if listed := c.listAll("/photos?list-type=2&prefix=key"); len(listed) != len(keys) {
+		c.t.Errorf("%d keys are listed, want %d", len(listed), len(keys))
+	}
+	for _, key := range keys {
+		if got := c.expect(200, "GET", "/photos/"+key, nil).Body.Bytes(); !bytes.Equal(got, uniqueContent(key, 100)) {
+			c.t.Errorf("%s differs", key)
+		}
+	}
+}
+
+func TestContendedWritesWithSilentReplica(t *testing.T) {
+	for _, tc := range []struct {
+		name        string
+		options     world.Options
+		isVersioned bool
+		failuresMax int // of each client, before the failure is noticed
+		roundTrips  int // of a write without a conflict, afterwards
+	}{
+		{name: "replicas", options: replicaPerZone(3), roundTrips: 1},
+		{name: "versioned", options: replicaPerZone(3), isVersioned: true, roundTrips: 1},
+		{name: "gateways", options: withGateways(replicaPerZone(3)), failuresMax: 1, roundTrips: 2},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			w, c := withBucket(t, tc.options)
+			if tc.isVersioned {
+				c.ok(w.SetVersioning("photos", bucket.Versioned))
+			}
+			if failures := c.writeContended(20); failures != [2]int{} {
+				t.Errorf("with all nodes up, %v writes fail", failures)
+			}
+
+			w.crashLast()
+			if failures := c.writeContended(30); max(failures[0], failures[1]) > tc.failuresMax {
+				t.Errorf("after the crash, %v writes fail, want at most %d each", failures, tc.failuresMax)
+			}
+			w.mustRun(t, noticeTime)
+			if failures := c.writeContended(500); failures != [2]int{} {
+				t.Errorf("with a silent replica, %v writes fail", failures)
+			}
+			if took := c.expect(200, "PUT", "/photos/own", []byte("x")).took; int(took/roundTrip) != tc.roundTrips {
+				t.Errorf("a write takes %v, want %d round trips", took, tc.roundTrips)
+			}
+		})
+	}
+}
+
+func TestReadsWithoutWriteQuorum(t *testing.T) {
+	t.Run("one full and one offline", func(t *testing.T) {
+		o := replicaPerZone(3)
+		o.DiskSizes = map[string]world.DiskSize{"a1": {Blocks: 1 << 40, Metadata: 2 << 20, Reserve: 1 << 20}}
+		w, c := withBucket(t, o)
+		c.from(1).putObjects(longKeys("filler", 400), 3000, 8)
+		keys := c.from(1).storeKeys(20)
+		w.mustRun(t, noticeTime)
+		w.crashLast()
+		w.mustRun(t, noticeTime)
+
+		if a := c.from(1).do("PUT", "/photos/new", []byte("x")); a.Code < 500 {
+			t.Fatalf("a write has the status %d, so the replica is not full", a.Code)
+		}
+		c.from(0).expectStoredKeys(keys)
+		c.from(1).expectStoredKeys(keys)
+	})
+
+	t.Run("two replicas and an interrupted write", func(t *testing.T) {
+		w, c := withBucket(t, replicaPerZone(2))
+		keys := c.storeKeys(20)
+		w.Env.Go("writer", func() {
+			_, _, _ = w.S3Client(c.key, time.Minute).Fetch(1, world.RandomUpload("/photos/cut", 100))
+		})
+		w.mustRun(t, roundTrip*4/5)
+		w.crashLast()
+		w.mustRun(t, noticeTime)
+
+		c.expectStoredKeys(keys)
+		c.expect(503, "GET", "/photos/cut", nil)
+		c.expect(503, "GET", "/photos?list-type=2&prefix=cut", nil)
+		if a := c.do("GET", "/photos/cut", nil, "X-Granary-Consistency", "read-after-write"); a.Code != 200 {
+			t.Errorf("at read-after-write, the interrupted write has the status %d", a.Code)
+		}
+	})
+}
+
+// Rows from before the upgrade have no marks.
+func TestInheritedRowsAreRead(t *testing.T) {
+	o := replicaPerZone(2)
+	o.FeatureLevel = membership.LevelMin
+	w, c := withBucket(t, o)
+	keys := c.storeKeys(20)
+	c.ok(w.finishUpgrade())
+	w.mustRun(t, time.Hour+time.Minute)
+	w.crashLast()
+	w.mustRun(t, noticeTime)
+	c.expectStoredKeys(keys)
+}
+
+// The first node has missed every write. Its listing must not repair the rows one by one.
+func TestListingAtStaleNode(t *testing.T) {
+	o := replicaPerZone(3)
+	o.PauseAntiEntropy = true
+	w, c := withBucket(t, o)
+	w.Kill(w.Machines[0])
+	for i := range 1100 {
+		c.from(1).expect(200, "PUT", fmt.Sprint("/photos/", i), []byte("x"))
+	}
+	c.bootAndWait(w.Machines[0])
+	w.mustRun(t, 5*time.Second)
+
+	expectFullPage := func(state string) {
+		const target = "/photos?list-type=2"
+		weaker := c.do("GET", target, nil, "X-Granary-Consistency", "read-after-write")
+		got := c.expect(200, "GET", target, nil)
+		if n := bytes.Count(got.Body.Bytes(), []byte("<Contents>")); n != 1000 || got.took > weaker.took*6/5 {
+			t.Errorf("%s: %d keys in %v, want 1000 in about %v", state, n, got.took, weaker.took)
+		}
+	}
+	expectFullPage("all nodes up")
+	w.crashLast()
+	w.mustRun(t, noticeTime)
+	expectFullPage("one node down")
+}
+
+// Two of three replicas move to nodes that then fail, so the new layout has no write quorum.
+func TestReadsDuringStalledMigration(t *testing.T) {
+	o := withGateways(replicaPerZone(3))
+	o.PauseAntiEntropy = true
+	w, c := withBucket(t, o)
+	c = c.from(4)
+	keys := c.storeKeys(20)
+
+	m := w.Machines
+	for _, gateway := range m[:2] {
+		w.Crash(gateway)
+		c.ok(w.stage(m[4], gateway, 1<<30))
+	}
+	c.ok(w.stage(m[4], m[2], 0))
+	c.ok(w.stage(m[4], m[3], 0))
+	c.ok(w.apply(m[4]))
+	w.mustRun(t, noticeTime)
+
+	if a := c.do("PUT", "/photos/new", []byte("x")); a.Code != 503 {
+		t.Fatalf("a write has the status %d, so the migration has a quorum", a.Code)
+	}
+	c.expectStoredKeys(keys)
+}
