@@ -31,6 +31,8 @@ type testCluster struct {
 	// views, if not nil, returns the views instead of view. learn, if not nil, is called to fetch newer ones.
 	views func(layout.Prefix) (migration.View, error)
 	learn func()
+	// atNewestLevel enables all features. Without it, none is enabled.
+	atNewestLevel bool
 }
 
 type testNode struct {
@@ -105,6 +107,8 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		n.lists = replica.Register(reg, def)
 		voted := markDef()
 		voted.ID, voted.Name = 202, "voted mark"
+		voted.Standings = true
+		voted.Decided = func(mark) replica.Ballot { return replica.Ballot{} } // standings need it
 		voted.Head = func(m mark) replica.Head { return replica.Head{Stamp: hlc.Stamp(m.Stamp)} }
 		voted.Validate = func(_ *replica.Tx, at replica.Address, _ *mark, in mark) error {
 			if sort := string(at.Sort); sort == "refused" || (sort != "" && sort == n.refusesMark) {
@@ -129,6 +133,7 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		}
 		n.tables = New(Config{
 			Env:             n.Env,
+			Features:        c.requireFeature,
 			Store:           n.store,
 			Clock:           n.Clock,
 			Topology:        topologyOf{testcluster.Topology{Host: h}, c},
