@@ -31,7 +31,7 @@ func TestAcknowledgedWriteSurvivesEveryCut(t *testing.T) {
 		},
 		{name: "version after enabling", play: playVersionAfterEnabling},
 	} {
-		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
+		for _, mutant := range withControl(sched.MutantsToTest(tc.mutants...)) {
 			t.Run(tc.name, func(t *testing.T) {
 				var broken []string
 				for _, cuts := range allCuts() {
@@ -65,6 +65,8 @@ func allCuts() (all [][3]int) {
 func newClusterWithOldObject(t *testing.T, mutant string) *versionCluster {
 	cluster := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
 	c := &versionCluster{testCluster: cluster, a: cluster.nodes[0], b: cluster.nodes[1], c: cluster.nodes[2]}
+	c.atPreviousLevel = sched.MutantsBuilt // the mutants act like the coordinators of earlier versions
+
 	for _, n := range c.nodes { // also opens the connections
 		n.writes("k", "old")
 	}
@@ -169,7 +171,7 @@ func TestFoundWriteSurvivesEnabling(t *testing.T) {
 			repeats: true,
 		},
 	} {
-		for _, mutant := range sched.MutantsToTest(tc.mutant) {
+		for _, mutant := range withControl(sched.MutantsToTest(tc.mutant)) {
 			t.Run(tc.name, func(t *testing.T) {
 				c := newClusterWithOldObject(t, mutant)
 				for _, n := range c.nodes { // the mutants lose the write only with the coordinators of earlier versions

@@ -78,8 +78,9 @@ func TestRefusedDeletionWithoutRetryHasUnknownOutcome(t *testing.T) {
 // One replica has missed the enabling of versioning, and another is unreachable. The first must not talk the
 // coordinator into a write without a version, which would later replace the object from before versioning.
 func TestOutdatedReplicaDoesNotChooseVersioning(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("versions: a write adopts the state of a replica") {
+	for _, mutant := range withControl(sched.MutantsToTest("versions: a write adopts the state of a replica")) {
 		c := newSpeculatingCluster(t, mutant)
+		c.atPreviousLevel = sched.MutantsBuilt // otherwise the table resends the write, and hides the refusal
 		a := c.nodes[0]
 		a.writes("k", "before versioning")
 		c.Run(time.Second)

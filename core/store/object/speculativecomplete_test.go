@@ -25,8 +25,9 @@ func newSpeculatingCluster(t *testing.T, mutants ...string) *testCluster {
 // newRepeatingCluster returns a cluster at the last feature level at which completions are speculative.
 func newRepeatingCluster(t *testing.T, mutants ...string) *testCluster {
 	t.Helper()
-	c := newSpeculatingCluster(t, mutants...)
+	c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutants...)
 	c.atPreviousLevel = true
+	c.open()
 	return c
 }
 

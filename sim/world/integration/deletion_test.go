@@ -29,6 +29,7 @@ func keptGone(t *testing.T, mutant string) (gone bool) {
 	c.at = 3
 	gone = true
 	for range 5 {
+		gone = gone && c.do("GET", "/photos/x", nil, "X-Granary-Consistency", "read-after-write").Code != 200
 		gone = gone && c.do("GET", "/photos/x", nil).Code != 200
 		w.mustRun(t, 5*time.Second)
 	}

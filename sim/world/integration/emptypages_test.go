@@ -205,7 +205,8 @@ func (c *client) missWrites(write func()) {
 // TestDigestsDoNotReviveDeletedKeys lists through a replica that missed the deletions in the other replica's runs.
 func TestDigestsDoNotReviveDeletedKeys(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("listing: digests are not compared") {
-		_, c := tinyScanWorld(t, time.Millisecond, mutant)
+		w, c := tinyScanWorld(t, time.Millisecond, mutant)
+		c.ok(w.SetConsistency("photos", table.ReadAfterWrite)) // a monotonic listing would read the keys again
 		keys := numberedKeys("old", 0, 10)
 		c.loadRows(loadObjects, false, keys...)
 		c.loadRows(loadItems, false, keys...)

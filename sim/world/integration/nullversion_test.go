@@ -62,7 +62,7 @@ func TestNullVersionIsListedExactly(t *testing.T) {
 			w.Kill(w.Machines[2])
 
 			isListed := strings.Contains(c.expect(200, "GET", "/photos?versions", nil).Body.String(), ">null<")
-			if (isListed == isDeleted) != (mutant != "" && !isDeleted) {
+			if (isListed == isDeleted) != (mutant != "") {
 				t.Errorf("mutant %q: after an unversioned %s, the null version is listed: %v", mutant, method, isListed)
 			}
 			if read := c.do("GET", "/photos/cat?versionId=null", nil).Code; (read == 200) == isDeleted {

@@ -64,15 +64,15 @@ var (
 		return c.from(2).expect(200, "GET", "/photos/x", nil).Body.String() == "new"
 	}}
 	// Replicas return tombstones to the coordinator. A missed the deletion of X, and lists the bucket
-	// together with a replica that has the tombstone.
+	// together with a replica that has the tombstone. A monotonic listing would read X again, and hide the defect.
 	deletedStaysDeleted = mutantScenario{"listing: filters before merging", func(w *testWorld, c *client) bool {
 		c.expect(200, "PUT", "/photos/x", []byte("meow"))
 		for _, zone := range []string{w.Machines[1].Zone, w.Machines[2].Zone} {
 			c.ok(w.Net.Model().Degrade(zone, w.Machines[0].Zone, extraDelay))
 		}
 		c.from(1).expect(204, "DELETE", "/photos/x", nil)
-		list := c.from(0).expect(200, "GET", "/photos/?list-type=2", nil)
-		return !bytes.Contains(list.Body.Bytes(), []byte("<Key>x</Key>"))
+		list := c.from(0).do("GET", "/photos/?list-type=2", nil, "X-Granary-Consistency", "read-after-write")
+		return list.Code == 200 && !bytes.Contains(list.Body.Bytes(), []byte("<Key>x</Key>"))
 	}}
 	// Every read of a block verifies it. Bits flip on A's disk.
 	rotIsNoticed = mutantScenario{"block: not verified", func(w *testWorld, c *client) bool {
@@ -125,7 +125,14 @@ var (
 		w.Machines[1].SetWallOffset(30 * time.Second)
 		c.from(1).expect(200, "PUT", "/photos/x", []byte("old"))
 		w.mustRun(c.t, 5*time.Second)
-		return c.from(0).expect(200, "PUT", "/photos/x", []byte("new")).took < 150*time.Millisecond
+		c.from(0).expect(200, "PUT", "/photos/y", []byte("later"))
+		modified := func(target string) time.Time {
+			at, err := time.Parse(time.RFC1123, c.expect(200, "HEAD", target, nil).Header().Get("Last-Modified"))
+			c.ok(err)
+			return at
+		}
+		return !modified("/photos/y").Before(modified("/photos/x")) &&
+			c.from(0).expect(200, "PUT", "/photos/x", []byte("new")).took < 150*time.Millisecond
 	}}
 	// A node finds a bucket that was just created at another node, before gossip brings it.
 	newBucketIsThere = mutantScenario{"bucket: absence not confirmed", func(w *testWorld, c *client) bool {
