@@ -115,7 +115,7 @@ backup_to_s3() {
 	on friend "$(steps how-to/install 'One machine')"'
 		sed -i "s/^listen = .127.0.0.1:3900.*/listen = \"10.9.0.5:3900\"\nallow_http = true/" /etc/granary/granary.toml
 		systemctl restart granary'
-	on friend "$(sed -n '/^```sh$/,/^```$/ { /^```$/q; /^granary/p }' docs/how-to/backup-bucket.md |
+	on friend "$(sed -n '/^```sh$/,/^```$/ { /^```$/q; /^granary/p }' docs/how-to/object-lock.md |
 		sed 's/--compliance 30d/& --yes/')" >/dev/null
 	local tools
 	tools=$backup_tools$(on friend 'granary env --key backup')$'\n'

@@ -43,12 +43,6 @@ func TestVersionsAgree(t *testing.T) {
 			t.Errorf("%s does not contain %q", path, want)
 		}
 	}
-
-	const levels = "docs/how-to/upgrade.md"
-	if strings.Contains(readText(t, levels), "| Unreleased |") &&
-		!strings.Contains(readText(t, "CHANGELOG.md"), "\n## Unreleased\n") {
-		t.Errorf("%s has an unreleased feature level, but the changelog has no unreleased changes", levels)
-	}
 }
 
 // The experiments of "make figures" were run with the latest release, or with a later development build.

@@ -127,44 +127,27 @@ var guides = map[string]guide{
 			"granary apply": func(s *sandbox) { s.run("granary key delete anna") }, // the file is an alternative
 		},
 	},
-	"alerts": {before: hooks{"alert add": func(s *sandbox) {
-		s.define("ntfy.example.org/my-secret-topic", startReceiver(s)+"/topic?scheme=http")
-	}}},
 	"backup":    backupGuide,
 	"failback":  failbackGuide,
 	"snapshots": snapshotsGuide,
-	"home-network": {before: hooks{"env --key": func(s *sandbox) {
-		s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
-	}}},
-	"household": {skip: map[string]string{"rclone ": "make e2e runs it, with a person's key"}},
-	"places": {before: hooks{"user delete": func(s *sandbox) {
-		s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
-		s.find(`quota +50.0 GB`, "granary user create ben; granary user info ben")
-		s.expectAccess("allowed", "user/anna s3:PutObject family/a")
-		s.expectAccess("denied", "user/anna s3:PutBucketPolicy anna")
-		s.expectAccess("denied", "user/ben s3:GetObject anna/a")
-		s.expectAccess("denied", "user/anna s3:DeleteObjectVersion family/a")
-	}}},
-	"backup-bucket": {
-		before: hooks{
-			"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal
-			"key create replica": func(s *sandbox) {
-				checkBackupKey(s, "backup")
-				s.run("mkdir -p files/documents; echo x > files/documents/a; granary import files vault --skip dates")
-				s.startSingleNode("remote")
-			},
-			"bucket replicate": func(s *sandbox) {
-				checkBackupKey(s, "replica")
-				defineRemoteStore(s, "replica")
-				s.at = "oak"
-			},
-		},
-		check: func(s *sandbox) {
-			s.run("granary bucket allow vault --key backup --delete-versions")
-			s.expectAccess("allowed", "backup s3:DeleteObjectVersion vault/a")
-			s.at = "remote"
-			s.awaitStatus(func(status statusapi.Status) bool { return status.Stored.Versions > 0 })
-		},
+	"household": {
+		before: hooks{"user delete": func(s *sandbox) {
+			s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
+			s.find(`quota +50.0 GB`, "granary user create ben; granary user info ben")
+			s.expectAccess("allowed", "user/anna s3:PutObject family/a")
+			s.expectAccess("denied", "user/anna s3:PutBucketPolicy anna")
+			s.expectAccess("denied", "user/ben s3:GetObject anna/a")
+			s.expectAccess("denied", "user/anna s3:DeleteObjectVersion family/a")
+		}},
+		skip: map[string]string{"rclone ": "make e2e runs it, with a person's key"},
+	},
+	"household#Share files by link": {
+		files: map[string]string{"no-publishing.json": "granary:CreateShareLink"},
+		setup: withBuckets("photos") + "mv files/documents files/2026/wedding; echo 'open sesame' > password.txt\n" +
+			"echo cake > files/2026/cake.jpg\n" + withObjects,
+		before: hooks{"share delete": func(s *sandbox) {
+			s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
+		}},
 	},
 	"backup-security": {skip: map[string]string{"rescued-backup": "make check-package runs it"}},
 	"change-layout": {
@@ -209,8 +192,7 @@ var guides = map[string]guide{
 		setup:  withBuckets("videos") + "granary import files videos",
 		before: hooks{"layout assign": defines("2T", "3G")},
 	},
-	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
-	"disk-errors":    {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
+	"disk-errors": {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
 	"disks": {
 		// make check-kernel runs the last of these, and make check-package the others.
 		omit: []string{"Replace a failed disk", "Replace the disk of the data directory",
@@ -244,7 +226,6 @@ var guides = map[string]guide{
 			s.startNode("elm", "granary join TOKEN --zone lyon")
 		},
 	}},
-	"hardening": {setup: withBuckets("vault")},
 	"import": {
 		start: withRemoteStore(withBuckets("photos music") + withObjects),
 		setup: "granary key create me; mkdir -p drive/cat.jpg pictures; touch drive/cat.jpg/xl.meta pictures/a",
@@ -262,33 +243,32 @@ var guides = map[string]guide{
 	}},
 	"install":      {start: noNodes, omit: []string{"Move a node into the service"}},
 	"last-resorts": lastResortsGuide,
-	"lifecycle":    {setup: withBuckets("photos logs")},
 	"mail": {
 		start: withRemoteStore(withBuckets("backups") + "granary key create replica"),
 		before: hooks{
 			"server --dev":   func(s *sandbox) { s.at = "" },
 			"mail user list": func(s *sandbox) { s.run("granary mail user add bob@example.org") },
-			"alias bob":      func(s *sandbox) { s.run("granary mail user add bob@example.org") },
 			"granary backup list": func(s *sandbox) {
 				defines("/mnt/backup/granary", "./backup", "--at 2d", "--at 0s")(s)
 				s.env = append(s.env, "GRANARY_PASSPHRASE="+s.secret)
 				s.run("granary backup create ./backup --new; granary backup restore ./backup mail --to saved")
 				s.run("mv saved/_granary/mail mail")
 			},
-			"mail backup restore": func(s *sandbox) { s.startSingleNode("restored") },
 			"create mail-ID": func(s *sandbox) {
 				s.define("mail-ID", s.find(`mail-\w+`, "granary bucket list"))
 				s.at = "remote"
 				s.run("granary mail user list")
 			},
-			"replicate mail-ID": func(s *sandbox) { defineRemoteStore(s, "replica"); s.at = "restored" },
+			"replicate mail-ID": func(s *sandbox) { defineRemoteStore(s, "replica"); s.at = "node2" }, // the --dev store
 			"key delete replica": func(s *sandbox) {
 				s.at = "remote"
 				s.run("granary mail user add carol@example.org") // in place of replicating the bucket mail too
 			},
-			"key create alice": func(s *sandbox) { s.at = "oak" },
-			"mail init":        func(s *sandbox) { s.useKey("alice") },
+			"key create alice":    func(s *sandbox) { s.at = "oak" },
+			"mail init":           func(s *sandbox) { s.useKey("alice") },
+			"mail backup restore": func(s *sandbox) { s.startSingleNode("restored") },
 		},
+		check: func(s *sandbox) { s.find("alice@example.org", "granary mail user list") },
 		skip: map[string]string{
 			"mbsync -c":   "it needs mbsync",
 			"mail import": "it needs another IMAP server",
@@ -296,36 +276,52 @@ var guides = map[string]guide{
 		},
 	},
 	"monitoring": {
-		before: hooks{"curl": func(s *sandbox) { s.define("http://127.0.0.1:3903", adminURL(s)) }},
-		skip:   map[string]string{"--acknowledge": "a node that listens only on loopback lacks that warning"},
-	},
-	"object-lock": {
-		setup: withBuckets("vault"),
+		setup: withBuckets("photos"),
 		before: hooks{
-			"aws s3 rm": func(s *sandbox) {
-				checkBackupKey(s, "backup")
-				s.run("granary import files vault --skip dates")
-				s.define("aws ", `eval "$(granary env --key backup)"; aws `)
-				s.define("2026-12-21T16:49:13Z", "0s")
+			"alert add": func(s *sandbox) {
+				s.define("ntfy.example.org/my-secret-topic", startReceiver(s)+"/topic?scheme=http")
 			},
-			"object-lock cancel": func(s *sandbox) { defines("ID", requestDelayedOperation(s), "NAME", "stolen")(s) },
+			"curl":    func(s *sandbox) { s.define("http://127.0.0.1:3903", adminURL(s)) },
+			"socket=": defines("/var/lib/granary", "oak", "seconds=20", "seconds=1"),
 		},
-		skip: map[string]string{"delete-objects": "it is an example of an error", "restic": "there is no repository"},
+		skip: map[string]string{"--acknowledge": "a node that listens only on loopback lacks that warning"},
 	},
-	"offline-reads": {setup: withBuckets("photos")},
+	"object-lock": {before: hooks{
+		"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal
+		"key create replica": func(s *sandbox) {
+			checkBackupKey(s, "backup")
+			s.run("mkdir -p files/documents; echo x > files/documents/a; granary import files vault --skip dates")
+			s.startSingleNode("remote")
+		},
+		"bucket replicate": func(s *sandbox) {
+			checkBackupKey(s, "replica")
+			defineRemoteStore(s, "replica")
+			s.at = "oak"
+		},
+		"aws s3 rm": func(s *sandbox) {
+			s.at = "remote"
+			s.awaitStatus(func(status statusapi.Status) bool { return status.Stored.Versions > 0 })
+			s.at = "oak"
+			s.define("aws ", `eval "$(granary env --key backup)"; aws `)
+			s.define("2026-12-21T16:49:13Z", "0s")
+		},
+		"key delete backup": func(s *sandbox) {
+			s.run("granary bucket allow vault --key backup --delete-versions")
+			s.expectAccess("allowed", "backup s3:DeleteObjectVersion vault/a")
+		},
+		"object-lock cancel": func(s *sandbox) { defines("ID", requestDelayedOperation(s), "NAME", "stolen")(s) },
+	}},
 	"plan-layout": {
 		start: func(s *sandbox) {
 			s.startCluster()
 			s.startNode("joe", "granary join TOKEN --zone lyon")
 			defines("3T", "3G", "assign eve", "assign gamma")(s)
 		},
-		files: map[string]string{"cluster.toml": "node = ["},
-		before: hooks{
-			// The transcript repeats the first commands.
-			"plan --bandwidth": defines("granary layout apply --version 2", "true"),
-			"assign eve":       (*sandbox).awaitSettled,
-		},
+		files:  map[string]string{"cluster.toml": "node = ["},
+		before: hooks{"assign eve": (*sandbox).awaitSettled},
 	},
+	"plan-layout#Erasure coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
+
 	"quotas":        {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
 	"recover":       recoverGuide,
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
@@ -333,6 +329,9 @@ var guides = map[string]guide{
 	"run-at-home":   {start: noNodes},
 
 	"recover#A log that was set aside": logSetAsideGuide,
+	"run-at-home#Offline reads":        {setup: withBuckets("photos")},
+	"encryption-at-rest#SSE-C":         {setup: withBuckets("demo") + "echo x > file", before: hooks{"aws": useOwnKey}},
+	"versioning#Lifecycle rules":       {setup: withBuckets("photos logs"), also: []string{"Storage classes and transitions"}},
 
 	"salvage": {
 		start: withReplica(startOak),
@@ -359,14 +358,6 @@ var guides = map[string]guide{
 		files: map[string]string{"assume.json": "sts:AssumeRole"},
 		check: checkRoles,
 	},
-	"share-links": {
-		files: map[string]string{"no-publishing.json": "granary:CreateShareLink"},
-		setup: withBuckets("photos") + "mv files/documents files/2026/wedding; echo 'open sesame' > password.txt\n" +
-			"echo cake > files/2026/cake.jpg\n" + withObjects,
-		before: hooks{"share delete": func(s *sandbox) {
-			s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
-		}},
-	},
 	"single-sign-on": {
 		// The Ed25519 key is the example of RFC 8037. With fixed keys, no provider is contacted.
 		setup: `echo '{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a",` +
@@ -380,11 +371,9 @@ var guides = map[string]guide{
 			checkHomeFolder(s, "anna2")
 		},
 	},
-	"slow-requests": {
-		setup:  withBuckets("photos") + "granary key create backup",
-		before: hooks{"socket=": defines("/var/lib/granary", "oak", "seconds=20", "seconds=1")},
-	},
-	"sse-c":   {setup: withBuckets("demo") + "echo x > file", before: hooks{"aws": useOwnKey}},
+	"tls": {setup: withBuckets("vault"), before: hooks{"env --key": func(s *sandbox) {
+		s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
+	}}},
 	"upgrade": {start: (*sandbox).startCluster},
 	"users": {
 		setup: withBuckets("photos") + "granary user create ben; echo " + readPolicyJSON +

@@ -159,7 +159,7 @@ func TestFail2banFilter(t *testing.T) {
 // readFail2banFilter returns the guide's expressions as one, with the loopback address for <HOST>.
 func readFail2banFilter(t *testing.T) *regexp.Regexp {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/how-to/audit-log.md")
+	page, err := os.ReadFile("../../../docs/how-to/monitoring.md")
 	_, rest, found := strings.Cut(string(page), "failregex = ")
 	if !found {
 		t.Fatalf("the guide has no filter: %v", err)

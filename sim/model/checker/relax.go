@@ -249,7 +249,7 @@ func (f *folderHistory) matcher(op *Operation) func(*model.Response) bool {
 
 // mayHaveLeftDuplicate reports whether a write that has ended before op may have been attempted with versioning
 // enabled, before it created a null version. A replica that knew of the suspension has refused that attempt, so the
-// replicas can disagree about the duplicate. Source: "Duplicate versions" in docs/how-to/versioning.md.
+// replicas can disagree about the duplicate. Source: "Concurrent requests" in docs/how-to/versioning.md.
 func (f *folderHistory) mayHaveLeftDuplicate(write, op *Operation) bool {
 	createdNull := write.createsVersion() && write.Succeeded() && write.Response.Version.ID == model.Null
 	return f.mayRepeatWrites() && createdNull && !write.isConditional() && write.Return < op.Call &&

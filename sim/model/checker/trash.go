@@ -119,7 +119,7 @@ func (f *folderHistory) mayPurge(op *Operation) bool {
 }
 
 // relaxTrash sets the relaxation of a request that concerns the trash, and returns its additional events. Source: "The
-// trash" in docs/how-to/places.md.
+// trash" in docs/how-to/household.md.
 func (f *folderHistory) relaxTrash(r *request) (events []event[folderState]) {
 	op := r.op
 	contended := slices.ContainsFunc(f.ops, func(o *Operation) bool {

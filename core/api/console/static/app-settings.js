@@ -50,7 +50,7 @@ const resticSettings = ({ key, endpoint, region, folder }) => [
   h(
     "p",
     "Data that restic prunes goes to the trash, if the place has one, and backups fail while that is full. " +
-      "For large backups, ask an administrator for a backup bucket, which the guide describes in backup-bucket.md.",
+      "For large backups, ask an administrator for a backup bucket, which the guide describes in object-lock.md.",
   ),
 ];
 

@@ -17,9 +17,6 @@ func TestGuidesDescribeTheCurrentVersion(t *testing.T) {
 		t.Fatalf("%d guides, %v", len(guides), err)
 	}
 	for _, guide := range guides {
-		if filepath.Base(guide) == "upgrade.md" {
-			continue
-		}
 		text, err := os.ReadFile(guide)
 		if err != nil {
 			t.Fatal(err)

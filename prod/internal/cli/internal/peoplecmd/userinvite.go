@@ -44,12 +44,12 @@ func (c userInviteCmd) Run(a *app.App) error {
 			}
 			if u, err := url.Parse(i.URL); err == nil && config.IsLoopback(net.JoinHostPort(u.Hostname(), "0")) {
 				a.Printf("The link opens only on the node's own machine. For other devices, set up HTTPS and\n" +
-					"admin.members_url, or use a LAN or VPN: see docs/how-to/tls.md and docs/how-to/home-network.md.\n")
+					"admin.members_url, or use a LAN or VPN: see docs/how-to/tls.md.\n")
 			}
 			if i.NeedsHTTPS {
 				a.Printf("\nWarning: the link does not work yet, because this node accepts no passwords over plain " +
 					"HTTP. On a network\nthat you trust, such as a VPN, set admin.allow_http_passwords = true and " +
-					"restart the node: see\ndocs/how-to/home-network.md. Otherwise set up HTTPS, and invite again.\n")
+					"restart the node: see\ndocs/how-to/tls.md. Otherwise set up HTTPS, and invite again.\n")
 			}
 		})
 }
