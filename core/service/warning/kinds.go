@@ -419,7 +419,7 @@ var (
 	})
 	AlertsUndelivered = declare("alerts-undelivered", Spec{
 		Severity: Normal,
-		Summary:  "[Alerts](../how-to/alerts.md) do not reach one of their destinations.",
+		Summary:  "[Alerts](../how-to/monitoring.md#alerts) do not reach one of their destinations.",
 	})
 	BucketLagging = declare("bucket-lagging", Spec{
 		Severity: Normal,
@@ -508,11 +508,11 @@ var (
 	})
 	LinkSlow = declare("link-slow", Spec{
 		Severity: Note,
-		Summary:  "The link to an online node [is slow](../how-to/tune-network.md#slow-and-lossy-links).",
+		Summary:  "The link to an online node [is slow](../how-to/run-at-home.md#slow-and-lossy-links).",
 	})
 	LinkLossy = declare("link-lossy", Spec{
 		Severity: Note,
-		Summary:  "The link to an online node [is lossy](../how-to/tune-network.md#slow-and-lossy-links).",
+		Summary:  "The link to an online node [is lossy](../how-to/run-at-home.md#slow-and-lossy-links).",
 	})
 	NodeUnencrypted = declare("node-unencrypted", Spec{
 		Severity:          Normal,

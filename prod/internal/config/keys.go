@@ -93,7 +93,7 @@ func (c *Config) keySpecs() []keySpec {
 		{"peers.upload_limit", &c.Peers.UploadLimit,
 			"Limit on the bulk data that this node sends to all other zones: \"8Mbit/s\", \"1MB/s\",\nor a " +
 				"timetable in local time, such as \"08:00,5Mbit/s 23:00,off\"\n(see " +
-				"docs/how-to/limit-bandwidth.md). Empty: no limit."},
+				"docs/how-to/run-at-home.md). Empty: no limit."},
 		{"peers.download_limit", &c.Peers.DownloadLimit,
 			"Limit on the bulk data that this node receives from all other zones, in the same\nformat."},
 
