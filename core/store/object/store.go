@@ -375,7 +375,8 @@ func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c m
 }
 
 // confirmVersioning returns the table.Write.IsRefusalOutdated of a write that assumes a versioning state. Reading that
-// state at a quorum also repairs the replica that has missed it.
+// state at a quorum also repairs the replica that has missed it. A replica with the right state refuses only while it
+// has a proposal from before versioning, which is then finished.
 func (s *Store) confirmVersioning(b bucket.BucketID, assumed bucket.Versioning) func(context.Context,
 	*replica.Refusal) bool {
 	return func(ctx context.Context, refusal *replica.Refusal) bool {
@@ -383,7 +384,7 @@ func (s *Store) confirmVersioning(b bucket.BucketID, assumed bucket.Versioning) 
 			return false
 		}
 		current, err := s.rows.WriteLocks().ReadVersioning(ctx, s.tables, b)
-		return err == nil && current == assumed
+		return err == nil && current == assumed && s.finishUnversionedProposals(ctx, b, assumed, current) == nil
 	}
 }
 
