@@ -1,6 +1,7 @@
 package object
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -12,7 +13,7 @@ import (
 )
 
 // listRows reads a page of object rows, or of version rows. A monotonic listing confirms the rows that a later read
-// could miss, and lists again if one has changed. Concurrent writes can keep replicas diverging, so from the second
+// could miss, and lists again if one has appeared or vanished. Concurrent writes can keep replicas diverging, so from the second
 // attempt on, the page may be cut short before the first such row.
 //
 // Source: ../table/DESIGN.md, "Monotonic listings".
@@ -30,6 +31,9 @@ func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.Obje
 		}
 
 		n, err := l.confirmLeadingRows(ctx, tab, q, res.Diverged)
+		if err == nil {
+			err = updateItems(res.Items, res.Diverged[:n], decode)
+		}
 		if err != nil || (n == len(res.Diverged) && !res.MoreDiverged) {
 			return res, err
 		}
@@ -51,11 +55,25 @@ func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.Obje
 	}
 }
 
+// updateItems gives the items of a page the confirmed states of their rows.
+func updateItems[V any](items []table.ListItem[V], confirmed []table.DivergedRow, decode func([]byte) (V, error)) error {
+	compare := func(item table.ListItem[V], sort []byte) int { return bytes.Compare(item.Sort, sort) }
+	for _, row := range confirmed {
+		if i, ok := slices.BinarySearchFunc(items, row.Sort, compare); ok && !items[i].Prefix {
+			var err error
+			if items[i].Value, err = decode(row.Row); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // writeBackBatch is the number of diverged rows that a monotonic listing confirms concurrently.
 const writeBackBatch = 64
 
 // confirmLeadingRows reads as many of the rows as the listing's budget allows, and at least one batch. It returns the
-// number of leading rows that are still as they were listed.
+// number of leading rows that confirmRow has accepted.
 func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
 	rows []table.DivergedRow) (int, error) {
 	var confirmed []bool
@@ -64,7 +82,7 @@ func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.
 		completed, err := q.Budget.RunRound(ctx, confirmed != nil, func(ctx context.Context) error {
 			return rt.Each(ctx, l.s.env, "confirm listed object", len(batch), len(batch),
 				func(ctx context.Context, i int) (err error) {
-					results[i], err = l.confirmRow(ctx, tab, q, batch[i])
+					results[i], err = l.confirmRow(ctx, tab, q, &batch[i])
 					return err
 				})
 		})
@@ -80,9 +98,10 @@ func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.
 }
 
 // confirmRow reads the object of a listed row monotonically, which brings its state to a write quorum, and reports
-// whether the listing may show the row. A version that has a row of its own need only be known to the object row.
+// whether the page is right. If the object has only been overwritten, row gets its new state, because a busy key would
+// have changed again in any further listing. A version that has a row of its own need only be known to the object row.
 func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
-	row table.DivergedRow) (bool, error) {
+	row *table.DivergedRow) (bool, error) {
 	listed, err := tab.Decode(row.Row)
 	if err != nil {
 		return false, err
@@ -100,5 +119,13 @@ func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRo
 	if isVersionRow {
 		return !current.MissedWriteOf(listed.Winner), nil
 	}
-	return current.Head() == listed.Winner.Head(), nil
+
+	// In a listing of versions, a write with versioning has added a row instead of overwriting this one.
+	hasOtherRow := tab.ID() == replica.Version && current.Versioning != bucket.Unversioned
+	if current.Exists() != listed.Winner.Exists() || hasOtherRow {
+		return false, nil
+	}
+	confirmed, err := l.s.rows.Objects.EncodeRow(row.Sort, model.ObjectRow{Winner: current})
+	row.Row = confirmed.Value
+	return true, err
 }
