@@ -111,6 +111,7 @@ var localRecords = []localRecord{
 	{keyspace.LifecycleCursor, disposable, changesWhenIdle, expiration.CheckRecord},
 	{keyspace.OrphanScan, disposable, changesWhenIdle, reclaim.CheckRecord},
 	{keyspace.NullVersionScan, disposable, changesWhenIdle, object.CheckRecord},
+	{keyspace.MarkScan, disposable, changesWhenIdle, table.CheckMarkScanRecord},
 	{keyspace.ReplicationUpload, disposable, changesWithWork, replication.CheckRecord},
 	{keyspace.JobSchedule, disposable, changesWhenIdle, checkRecord},
 	{keyspace.UsageHistory, disposable, changesWhenIdle, health.CheckRecord},

@@ -9,11 +9,12 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
 // VersionJob is the name of the background job that finishes version changes interrupted by a coordinator
-// failure. It also runs the scans that follow an upgrade to feature level 3.
+// failure. It also runs the scans that follow an upgrade, or a change to an even number of replicas.
 const VersionJob = "version-changes"
 
 var versionJobSpec = job.Declare(job.Spec{
@@ -42,12 +43,14 @@ type versionRepairJob struct {
 	job    *job.Job
 	queues []*flaggedRowQueue
 	scan   nullVersionScan
+	marks  table.MarkScan[model.ObjectRow]
 	// hasFailed is set while the job's progress shows rows that the latest pass could not repair.
 	hasFailed bool
 }
 
 func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
 	j := &versionRepairJob{s: s, job: jobs.NewJob(versionJobSpec), scan: nullVersionScan{s: s}}
+	j.marks.Tables, j.marks.Rows = s.tables, []replica.Table[model.ObjectRow]{s.rows.Objects, s.rows.Versions}
 	j.queues = []*flaggedRowQueue{
 		{store: s.tables.Store, table: s.rows.Versions, repair: j.finishPendingVersionEdit},
 		{store: s.tables.Store, table: s.rows.Objects, repair: j.repairObjectRow},
@@ -103,7 +106,7 @@ func (j *versionRepairJob) runPass(ctx context.Context) error {
 	for _, q := range j.queues {
 		err = errors.Join(err, q.loadNextPage())
 	}
-	return errors.Join(err, scanErr, j.s.tables.Store.ExtendBreakdown(ctx, breakdownBatches))
+	return errors.Join(err, scanErr, j.marks.Advance(ctx), j.s.tables.Store.ExtendBreakdown(ctx, breakdownBatches))
 }
 
 // repairFlaggedRows repairs the rows of the current pages that their coordinators have not finished in the meantime.

@@ -133,7 +133,7 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 		return false, err
 	}
 	isHeld := tally.Verdict(false) == quorum.Acked
-	if (isHeld && !needsMarks(f.view)) || f.isVouchedFor() {
+	if (isHeld && !needsMarks(f.view)) || f.isVouchedFor(false) {
 		return true, nil
 	}
 	if isHeld {
@@ -196,6 +196,9 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if refused || quorum.RefreshLayout(ctx, t.topology, tally.Failures(), quorum.PlanChanged(f.view.Plan(), current)) {
 		return false, nil
 	}
+	if f.isVouchedFor(true) {
+		return true, nil
+	}
 	return false, tally.QuorumError(f.subject, t.topology.Describe, false)
 }
 
@@ -216,14 +219,16 @@ func (f *FetchResult) holdingNodes() (nodes []rt.NodeID) {
 	return nodes
 }
 
-// isVouchedFor reports whether the standings in the replies show that no later read can miss the result.
-func (f *FetchResult) isVouchedFor() bool {
+// isVouchedFor reports whether the standings in the replies show that no later read can miss the result. If the
+// replies differ, an inherited result counts only after its write-back has failed.
+func (f *FetchResult) isVouchedFor(hasWriteBackFailed bool) bool {
 	row, ok := f.rows[rowKey{f.standingOf.Table, string(f.standingOf.Sort)}]
 	if !ok {
 		return false
 	}
 	marks, holders := f.tables.Store.Registry().MarksOf([]replica.Row{row}), f.holders()
-	return len(marks) > 0 && f.tables.isVouchedFor(f.view, holders, len(holders) == len(f.replies), marks[0].Head)
+	mayTrustAge := hasWriteBackFailed || len(holders) == len(f.replies)
+	return len(marks) > 0 && f.tables.isVouchedFor(f.view, holders, mayTrustAge, marks[0].Head)
 }
 
 // markIfNeeded spares later reads the replies or the write-back that have shown the result to be on a write quorum.

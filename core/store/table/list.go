@@ -54,6 +54,9 @@ type ListRequest struct {
 	FromWriteQuorum bool
 	// WithOriginals includes the table's replica.Originals.
 	WithOriginals bool
+
+	// awaitsMarks makes a monotonic listing wait for the marks that it adds.
+	awaitsMarks bool
 }
 
 // ListItem is an entry of a listing: a row, or the common prefix of a group of rows.
@@ -175,11 +178,15 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 			t.env.Sometimes("a listing skipped dead rows by digest", !l.disputed && len(answers[0][0].runs) > 0)
 			t.env.Sometimes("replicas disagreed on a run of dead rows", l.disputed)
 		}
+		switch {
+		case err != nil || l.judge == nil || l.judge.unmarked == nil:
+		case q.awaitsMarks:
+			err = t.awaitMarks(ctx, q.PK, l.judge.unmarked)
+		default:
+			t.MarkRows(q.PK, l.judge.unmarked)
+		}
 		if err != nil {
 			return ListResult[T]{}, err
-		}
-		if l.judge != nil && l.judge.unmarked != nil {
-			t.MarkRows(q.PK, l.judge.unmarked)
 		}
 
 		// The caller has to repair these rows before it returns the page, which takes time too.

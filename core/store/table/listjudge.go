@@ -119,12 +119,20 @@ func (j *rowJudge) chooseRow(joined pageRow, states []pageRow, heads []pageCurso
 	return joined, false
 }
 
-// noteAgreement remembers a row that all answers have, if it lacks a mark that later readers will need. That heals the
-// marks that were lost, and those that a failed write never had.
+// noteAgreement remembers a row that all answers have, if some replica could not vouch for it alone although later
+// readers will need that. This heals the marks that were lost, and those that a write never had.
 func (j *rowJudge) noteAgreement(states []pageRow) {
-	isUnconfirmed := func(r pageRow) bool { return r.standing == replica.Unconfirmed || r.standing == replica.Established }
-	if set := j.view.ReadSet(); set.Read < set.Write && len(j.unmarked) < divergedRowsMax &&
-		slices.ContainsFunc(states, isUnconfirmed) {
+	if set := j.view.ReadSet(); set.Read >= set.Write || len(j.unmarked) >= divergedRowsMax {
+		return
+	}
+	needsMark := func(r pageRow) bool {
+		if r.standing != replica.Inherited {
+			return r.standing != replica.Marked
+		}
+		state, err := j.schema.State(r.row)
+		return err == nil && !j.t.isInheritedLongAgo(state.Head)
+	}
+	if slices.ContainsFunc(states, needsMark) {
 		id, _, _ := j.schema.Describe()
 		j.unmarked = append(j.unmarked, replica.Row{Table: id, Sort: states[0].sort, Value: states[0].row})
 	}

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -34,9 +35,9 @@ func coversLiveSets(view migration.View, has func(rt.NodeID) bool) bool {
 	return !slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return !set.HasWriteQuorum(has) })
 }
 
-// isVouchedFor reports whether the standings of a state's holders show that no later read can miss it. isUnanimous is
-// set if all replies have that state.
-func (t *Tables) isVouchedFor(view migration.View, holders []holder, isUnanimous bool, head replica.Head) bool {
+// isVouchedFor reports whether the standings of a state's holders show that no later read can miss it. The age of an
+// inherited state is weaker evidence, and counts only if mayTrustAge is set.
+func (t *Tables) isVouchedFor(view migration.View, holders []holder, mayTrustAge bool, head replica.Head) bool {
 	has := func(s replica.Standing) bool {
 		return slices.ContainsFunc(holders, func(h holder) bool { return h.standing == s })
 	}
@@ -47,11 +48,15 @@ func (t *Tables) isVouchedFor(view migration.View, holders []holder, isUnanimous
 	case has(replica.Marked):
 		return true
 	case has(replica.Inherited):
-		return isUnanimous && head.Stamp.Add(inheritedAgeMin) < t.clock.Wall()
+		return mayTrustAge && t.isInheritedLongAgo(head)
 	}
 
 	// Such a state is like a write that was acknowledged before the migration, which therefore copies it.
 	return len(view.Live) == 2 && view.Read == 0 && view.Live[0].HasWriteQuorum(isEstablished)
+}
+
+func (t *Tables) isInheritedLongAgo(head replica.Head) bool {
+	return head.Stamp.Add(inheritedAgeMin) < t.clock.Wall()
 }
 
 // needsMarks reports whether a read quorum cannot prove by itself that a state has reached a write quorum.
@@ -76,19 +81,38 @@ func (t *Tables) handleMark(ctx context.Context, _ rt.NodeID, req *markRequest) 
 
 // MarkRows sends the marks of rows that have reached a write quorum of every live replica set. It does not wait.
 func (t *Tables) MarkRows(pk []byte, rows []replica.Row) {
-	view, err := t.viewOfPK(pk)
-	if err != nil || !t.features.Has(replica.FeatureLinearizable) {
-		return
+	if round := t.sendMarks(pk, rows); round != nil {
+		round.FinishInBackground(0)
 	}
+}
+
+// awaitMarks is like MarkRows, but waits until the replicas that are online have stored the marks.
+func (t *Tables) awaitMarks(ctx context.Context, pk []byte, rows []replica.Row) error {
+	round := t.sendMarks(pk, rows)
+	if round == nil {
+		return nil
+	}
+	defer round.Close()
+	for round.Outstanding() > 0 {
+		if reply, err := round.Next(ctx, 0); err != nil || reply.Err != nil {
+			return cmp.Or(err, reply.Err)
+		}
+	}
+	return nil
+}
+
+// sendMarks returns nil if there is nothing to send.
+func (t *Tables) sendMarks(pk []byte, rows []replica.Row) *quorum.Round[*markResponse] {
+	view, err := t.viewOfPK(pk)
 	req := &markRequest{PK: pk, Marks: t.Store.Registry().MarksOf(rows)}
-	if len(req.Marks) == 0 {
-		return
+	if err != nil || len(req.Marks) == 0 || !t.features.Has(replica.FeatureLinearizable) {
+		return nil
 	}
 	isOffline := func(id rt.NodeID) bool { return id != t.env.Self() && !t.endpoint.Connected(id) }
-	quorum.StartRound(t.quorum, slices.DeleteFunc(slices.Clone(view.Targets()), isOffline), 0, replica.WriteTimeout,
+	return quorum.StartRound(t.quorum, slices.DeleteFunc(slices.Clone(view.Targets()), isOffline), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*markResponse, error) {
 			return methodMark.Call(ctx, t.endpoint, to, req)
-		}).FinishInBackground(0)
+		})
 }
 
 // writeMarker sends the marks of an attempt once it is acknowledged and a replica may have missed it, in whichever

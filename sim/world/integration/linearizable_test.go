@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
+	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/netsim"
@@ -108,22 +109,33 @@ func TestContendedWritesWithSilentReplica(t *testing.T) {
 	}
 }
 
+func withFullFirstNode(o world.Options) world.Options {
+	o.DiskSizes = map[string]world.DiskSize{"a1": {Blocks: 1 << 40, Metadata: 2 << 20, Reserve: 1 << 20}}
+	return o
+}
+
+// storeKeysBesideFullNode fills the first node, and then stores keys that it refuses.
+func (c *client) storeKeysBesideFullNode() []string {
+	c.from(1).putObjects(longKeys("filler", 400), 3000, 8)
+	return c.from(1).storeKeys(20)
+}
+
+// expectReadsBesideFullNode stops the last node, which leaves no write quorum, and requires the others to serve the keys.
+func (c *client) expectReadsBesideFullNode(keys []string) {
+	c.w.mustRun(c.t, noticeTime)
+	c.w.crashLast()
+	c.w.mustRun(c.t, noticeTime)
+	if a := c.from(1).do("PUT", "/photos/new", []byte("x")); a.Code < 500 {
+		c.t.Fatalf("a write has the status %d, so the replica is not full", a.Code)
+	}
+	c.from(0).expectStoredKeys(keys)
+	c.from(1).expectStoredKeys(keys)
+}
+
 func TestReadsWithoutWriteQuorum(t *testing.T) {
 	t.Run("one full and one offline", func(t *testing.T) {
-		o := replicaPerZone(3)
-		o.DiskSizes = map[string]world.DiskSize{"a1": {Blocks: 1 << 40, Metadata: 2 << 20, Reserve: 1 << 20}}
-		w, c := withBucket(t, o)
-		c.from(1).putObjects(longKeys("filler", 400), 3000, 8)
-		keys := c.from(1).storeKeys(20)
-		w.mustRun(t, noticeTime)
-		w.crashLast()
-		w.mustRun(t, noticeTime)
-
-		if a := c.from(1).do("PUT", "/photos/new", []byte("x")); a.Code < 500 {
-			t.Fatalf("a write has the status %d, so the replica is not full", a.Code)
-		}
-		c.from(0).expectStoredKeys(keys)
-		c.from(1).expectStoredKeys(keys)
+		_, c := withBucket(t, withFullFirstNode(replicaPerZone(3)))
+		c.expectReadsBesideFullNode(c.storeKeysBesideFullNode())
 	})
 
 	t.Run("two replicas and an interrupted write", func(t *testing.T) {
@@ -147,15 +159,96 @@ func TestReadsWithoutWriteQuorum(t *testing.T) {
 
 // Rows from before the upgrade have no marks.
 func TestInheritedRowsAreRead(t *testing.T) {
-	o := replicaPerZone(2)
-	o.FeatureLevel = membership.LevelMin
-	w, c := withBucket(t, o)
-	keys := c.storeKeys(20)
-	c.ok(w.finishUpgrade())
-	w.mustRun(t, time.Hour+time.Minute)
+	for name, age := range map[string]time.Duration{"recent": 0, "old": 2 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			o := replicaPerZone(2)
+			o.FeatureLevel = membership.LevelMin
+			w, c := withBucket(t, o)
+			keys := c.storeKeys(20)
+			w.mustRun(t, age)
+			c.ok(w.finishUpgrade())
+			w.mustRun(t, noticeTime)
+			w.crashLast()
+			w.mustRun(t, noticeTime)
+			c.expectStoredKeys(keys)
+		})
+	}
+
+	t.Run("a full replica lacks them", func(t *testing.T) {
+		o := withFullFirstNode(replicaPerZone(3))
+		o.FeatureLevel = membership.LevelMin
+		w, c := withBucket(t, o)
+		keys := c.storeKeysBesideFullNode()
+		w.mustRun(t, 2*time.Hour)
+		c.ok(w.finishUpgrade())
+		c.expectReadsBesideFullNode(keys)
+	})
+}
+
+// Three healthy replicas write no marks, and neither does a single one.
+func TestRowsAreMarkedAfterChangeToTwoReplicas(t *testing.T) {
+	for _, before := range []int{1, 3} {
+		t.Run(fmt.Sprint("from ", before), func(t *testing.T) {
+			o := replicaPerZone(max(before, 2))
+			o.Replicas = before
+			w, c := withBucket(t, o)
+			c.ok(w.SetVersioning("photos", bucket.Versioned))
+			keys := c.storeKeys(600)
+
+			first := w.Machines[0]
+			number := first.Node.Cluster().Layouts().NewestNumber()
+			if before == 3 {
+				c.ok(w.stage(first, w.Machines[2], 0))
+			}
+			c.ok(w.operateOnLayout(first, func(ctx context.Context, c *membership.Cluster) error {
+				return c.LayoutChanger().StageParams(ctx, func(p *layout.Params) { p.Replicas, p.MinZones = 2, 2 })
+			}))
+			c.ok(w.apply(first))
+			w.mustSettle(t, number)
+			w.mustRun(t, time.Minute)
+			w.Crash(w.Machines[1])
+			w.mustRun(t, noticeTime)
+
+			c.expectStoredKeys(keys)
+			versions := c.expect(200, "GET", "/photos?versions", nil).Body.Bytes()
+			if bytes.Count(versions, []byte("<Version>")) != len(keys) {
+				t.Errorf("the listing lacks some of the %d versions", len(keys))
+			}
+		})
+	}
+}
+
+// With a replica down, the two others hardly ever agree on a key that is overwritten without a pause.
+func TestReadsOfBusyKey(t *testing.T) {
+	w, c := withBucket(t, replicaPerZone(3))
+	keys := c.storeKeys(5)
 	w.crashLast()
 	w.mustRun(t, noticeTime)
-	c.expectStoredKeys(keys)
+
+	isWriting := true
+	defer func() { isWriting = false }()
+	for i := range 8 {
+		w.Env.Go("writer", func() {
+			_ = w.Env.Sleep(context.Background(), time.Duration(i)*roundTrip/8)
+			for isWriting {
+				_, _, _ = w.S3Client(c.key, time.Minute).Fetch(i%2, world.RandomUpload("/photos/busy", 100))
+			}
+		})
+	}
+	w.mustRun(t, time.Second)
+
+	for i := range 40 {
+		at := c.from(i % 2)
+		if took := at.expect(200, "GET", "/photos/busy", nil).took; took > 3*roundTrip {
+			t.Errorf("a GET takes %v", took)
+		}
+		for _, target := range []string{"/photos?list-type=2", "/photos?versions"} {
+			got := at.expect(200, "GET", target, nil)
+			if n := bytes.Count(got.Body.Bytes(), []byte("<Key>")); n != len(keys)+1 || got.took > 5*roundTrip {
+				t.Fatalf("%s has %d keys after %v, want %d", target, n, got.took, len(keys)+1)
+			}
+		}
+	}
 }
 
 // The first node has missed every write. Its listing must not repair the rows one by one.

@@ -29,6 +29,7 @@ const (
 	NullVersionScan = "\x01object/null-version-scan"
 	OrphanScan      = "\x01object/orphan-scan"
 	LeaseAge        = "\x01table/lease-age"
+	MarkScan        = "\x01table/mark-scan"
 	TableScrub      = "\x01table/scrub"
 	VerifyProgress  = "\x01verify/progress"
 )
