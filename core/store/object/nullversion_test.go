@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
 	"granary/core/store/bucket"
@@ -55,8 +56,9 @@ func taggingNull(k Key) func(context.Context, *Store) error {
 }
 
 // raceWithEdit writes "older" to a key, and then replaces it conditionally with data. Another node starts to edit the
-// null version after a delay.
-func (c *testCluster) raceWithEdit(k Key, data string, delay time.Duration, edit func(context.Context, *Store) error) {
+// null version after a delay. The result reports whether that edit was acknowledged.
+func (c *testCluster) raceWithEdit(k Key, data string, delay time.Duration,
+	edit func(context.Context, *Store) error) (isEdited bool) {
 	c.T.Helper()
 	c.nodes[0].writes(k, "older")
 	c.Run(time.Second)
@@ -64,9 +66,14 @@ func (c *testCluster) raceWithEdit(k Key, data string, delay time.Duration, edit
 		if err := s.env.Sleep(ctx, delay); err != nil {
 			return err
 		}
-		return edit(ctx, s)
+		err := edit(ctx, s)
+		if isEdited = err == nil; errors.Is(err, quorum.ErrUnknown) {
+			return nil
+		}
+		return err
 	})
 	c.Run(time.Second)
+	return isEdited
 }
 
 // loseToEdit leaves the rows of a key as a race could below feature level 3: the object row has a conditional write of
@@ -162,7 +169,7 @@ func TestEditOfOldNullVersion(t *testing.T) {
 }
 
 // TestEditRacesWithNullVersion: when a null version is tagged or deleted during a conditional write, reads by key and
-// by version ID agree afterwards, and the next version does not discard the write.
+// by version ID agree afterwards, the next version does not discard the write, and no deletion succeeds in vain.
 func TestEditRacesWithNullVersion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: an amendment outranks a later write") {
 		c := newSuspendedCluster(t, mutant)
@@ -175,8 +182,11 @@ func TestEditRacesWithNullVersion(t *testing.T) {
 			problems = append(problems, a.compareNullVersion(tagged, "new")...)
 			kept = append(kept, tagged)
 
-			c.raceWithEdit(deleted, "new", delay, removing(deleted, NullVersion))
+			isDeleted := c.raceWithEdit(deleted, "new", delay, removing(deleted, NullVersion))
 			if a.version(deleted, "") == "new" {
+				if isDeleted { // the write would have failed after the deletion, and been deleted before it
+					problems = append(problems, fmt.Sprintf("the acknowledged deletion of %s had no effect", deleted))
+				}
 				kept = append(kept, deleted)
 			} else {
 				problems = append(problems, a.compareNullVersion(deleted, "-")...)

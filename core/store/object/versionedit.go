@@ -236,12 +236,15 @@ func (ed versionEditor) completeEdits(ctx context.Context, edits ...*versionEdit
 // Errors: as reconcileObjectRow. Cost: 1 round trip, 2 if the version is current, and up to 5 if that was deleted.
 func (ed versionEditor) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit) error {
 	e := edits[0]
+	now, err := e.currentRead.Get(ctx)
 	var changed []model.VersionOrder
 	for _, edit := range edits {
 		changed = append(changed, edit.result.OrderKey())
+		if edit.name == NullVersion && now.Versioning == bucket.Suspended {
+			e = edit
+		}
 	}
 
-	now, err := e.currentRead.Get(ctx)
 	for ; err == nil && now.OutdatedBy(e.result.Version); now, err = ed.s.readCurrentVersion(ctx, e.bucket, e.key) {
 		if err := ed.s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err,
 			model.ErrStateChanged) {
@@ -250,6 +253,13 @@ func (ed versionEditor) applyEditToObjectRow(ctx context.Context, edits ...*vers
 	}
 	if err != nil {
 		return err
+	}
+
+	// The two requests were decided on different rows. If both succeeded, the edit could be lost without having been
+	// overwritten, so the client must repeat it.
+	if now.MayHaveMissedEditOf(e.result.Version) {
+		ed.s.env.Sometimes("a conditional write overtook an edit of the null version", true)
+		return errors.New("a conditional write has replaced the null version meanwhile")
 	}
 	return ed.s.reconcileObjectRow(ctx, e.bucket, e.key, now, changed...)
 }

@@ -14,8 +14,8 @@ type relaxation struct {
 	// arrivesLate is set for an interrupted write, which may have reached only one replica. When it spreads, it keeps
 	// its place among the versions, which may be below newer ones.
 	arrivesLate bool
-	// missesDeletionOf has the keys whose null version is deleted during a conditional write or a move, because both
-	// requests may succeed. Source: docs/how-to/versioning.md.
+	// missesDeletionOf has the keys whose null version is deleted during a conditional write or a move, by a request
+	// with an unknown outcome. Source: core/store/object/DESIGN.md.
 	missesDeletionOf []string
 	// endsLate is set for a conditional completion, whose upload may stay open after the response. Source:
 	// docs/reference/consistency.md.
@@ -56,7 +56,7 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		if !f.isMonotonic() || op.Upload != "" {
 			r.early = append(r.early, &request{op: o, settings: f.possibleSettings(o), envs: f.possibleEnvs(o)})
 		}
-		if o.Kind == model.DeleteObject && o.VersionID == model.Null && op.isConditional() &&
+		if o.Kind == model.DeleteObject && o.VersionID == model.Null && o.Outcome == Unknown && op.isConditional() &&
 			slices.Contains(f.possibleVersioning(op.Call, op.end()), model.Suspended) {
 			r.missesDeletionOf = append(r.missesDeletionOf, o.Key)
 		}

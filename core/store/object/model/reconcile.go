@@ -28,6 +28,13 @@ func (v Version) OutdatedBy(row Version) bool {
 		(!row.IsListable() || v.SourceAmended < row.Amended.Stamp)
 }
 
+// MayHaveMissedEditOf reports whether object row state v is a later null version whose condition may have been checked
+// against the null version in row as it was before its edit.
+func (v Version) MayHaveMissedEditOf(row Version) bool {
+	return v.Versioning == bucket.Suspended && row.RowVersionID() == NullVersion && v.NewerThan(row) &&
+		v.writtenHead().IsConditional() && !v.replacesLastVersion()
+}
+
 // isRestored reports whether object row state v was copied from a version row by replaceObjectRow, after a
 // version was amended or deleted, instead of being written by a client.
 func (v Version) isRestored() bool {
