@@ -266,7 +266,7 @@ race race-sample:
 	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -skip '^Test($(NO_RACE))$$' $(RACE_TESTS)
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
-# Run it before a release. It installs the clients of docs/reference/clients.md, and kills nodes meanwhile. The mail
+# Run it before a release. It installs the clients of docs/reference/client-results.md, and kills nodes meanwhile. The mail
 # clients need root, and others Python 3.14, Java 25, Node.js 26 or Rust. Takes hours, and more than 18 GB of disk, so
 # select some: ONLY=s3fs,rclone or ONLY=mail.
 clients: ## Run third-party clients and test suites (ONLY selects some)

@@ -51,7 +51,7 @@ type (
 
 // ParseTopology parses a topology file that names no trace files. LoadTopology also reads those.
 //
-// Format: TOML, as described in docs/reference/topology.md. [between] and [inside] set delay, jitter, extra, loss
+// Format: TOML, as described in docs/reference/studies.md. [between] and [inside] set delay, jitter, extra, loss
 // and bandwidth, which default to 0 and unlimited. [[zone]] has a name and the settings of a Zone. [[node]] has
 // name, zone and address. [[link]] has from, to, both (which also sets the reverse direction), and any path
 // settings to override. A zone link inherits its other settings from [between] or [inside], and a node link

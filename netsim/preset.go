@@ -29,7 +29,7 @@ func PresetNames() []string {
 //   - homes: 3 zones of 1 node with a round-trip time of 24 ms, uplinks of 20, 50 and 10 Mbit/s, and queues
 //     of 200 ms. The third zone is behind NAT.
 //   - all others: 4 zones of 1 node, of which zone a has the kind of connection that the preset is named for.
-//     docs/reference/topology.md lists their figures and sources.
+//     Their files give the figures and sources.
 //
 // Errors: ErrTopology for an unknown name.
 func Preset(name string) (Topology, error) {

@@ -105,7 +105,7 @@ func (x *execution) copyObject() *Response {
 	return writeResponse(x.p.Written, code)
 }
 
-// moveObject follows docs/reference/move.md.
+// moveObject follows docs/reference/limits.md#moving-objects.
 func (x *execution) moveObject() *Response {
 	switch x.p.Step {
 	case 0:

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Requests of operators for the trash of a place. Source: docs/how-to/household.md and docs/reference/move.md.
+// Requests of operators for the trash of a place. Source: docs/how-to/household.md and docs/reference/limits.md.
 const (
 	SetTrash         Kind = "SetTrash"
 	RestoreFromTrash Kind = "RestoreFromTrash" // of one version

@@ -10,7 +10,7 @@ import (
 )
 
 // resultsPage is the documentation page with the tables of client and suite results.
-const resultsPage = "docs/reference/clients.md"
+const resultsPage = "docs/reference/client-results.md"
 
 // updateResultsRow rewrites a Markdown file, replacing the table row whose first cell is label.
 func updateResultsRow(file, label string, cells []string) error {

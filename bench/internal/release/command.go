@@ -27,7 +27,7 @@ import (
 const notCheckedPrefix = notChecked + ": "
 
 // resultPaths are the tracked files that the checks themselves rewrite, as git pathspecs.
-var resultPaths = []string{"bench/results", "docs/reference/clients.md"}
+var resultPaths = []string{"bench/results", "docs/reference/client-results.md"}
 
 // narrowingVariables would make a check do less than its command says. make passes the variables of its own command
 // line on, both by name and in MAKEFLAGS.

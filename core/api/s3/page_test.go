@@ -99,7 +99,8 @@ func (p *page) operations() {
 	p.line("Each operation requires an action, which either the bucket policy or a grant with the listed")
 	p.line("permission must allow. See [Access control](../how-to/access-control.md).")
 	p.line("ListObjectAnnotations returns an empty list, because annotations cannot be written.")
-	p.line("[DownloadZip](zip.md) is an extension, which also requires `s3:GetObject` for each object.")
+	p.line("[DownloadZip](limits.md#zip-downloads) is an extension, which also requires `s3:GetObject` " +
+		"for each object.")
 	p.line("")
 	p.line("The bucket is named in the path or, for a configured domain, in the host name.")
 	p.line("")

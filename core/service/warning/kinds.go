@@ -142,7 +142,7 @@ var (
 	})
 	FutureTimestamps = declare("future-timestamps", Spec{
 		Severity: Critical,
-		Summary:  "A [wrong clock](../how-to/wrong-clocks.md) has left a node's timestamps in the future.",
+		Summary:  "A [wrong clock](../how-to/troubleshooting.md) has left a node's timestamps in the future.",
 		Fault:    "the timestamps of a node are in the future",
 	})
 	RowsUnsupported = declare("rows-unsupported", Spec{
@@ -388,7 +388,7 @@ var (
 	})
 	SnapshotFailed = declare("snapshot-failed", Spec{
 		Severity:        Normal,
-		Summary:         "The last [metadata snapshot](../how-to/snapshots.md) has failed.",
+		Summary:         "The last [metadata snapshot](../how-to/last-resorts.md#metadata-snapshots) has failed.",
 		AlertsAsSymptom: true,
 		SymptomOf:       []Relation{symptomOf(SameNode, Title, DiskFailed, DiskHung, DiskReadOnly)},
 	})

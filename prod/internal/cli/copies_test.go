@@ -86,7 +86,7 @@ var copyingFeatures = []copyingFeature{
 	{
 		name:      "salvage",
 		run:       copyBySalvage,
-		guide:     "salvage.md",
+		guide:     "last-resorts.md",
 		listStart: "K2V items are only counted",
 		leftOut: []omission{{term: fieldLock}, {term: fieldChecksums}, {term: fieldParts}, {term: fieldRename},
 			{term: fieldMarker, whole: true}, noUploads, noItems},

@@ -127,9 +127,8 @@ var guides = map[string]guide{
 			"granary apply": func(s *sandbox) { s.run("granary key delete anna") }, // the file is an alternative
 		},
 	},
-	"backup":    backupGuide,
-	"failback":  failbackGuide,
-	"snapshots": snapshotsGuide,
+	"backup":   backupGuide,
+	"failback": failbackGuide,
 	"household": {
 		before: hooks{"user delete": func(s *sandbox) {
 			s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
@@ -333,7 +332,8 @@ var guides = map[string]guide{
 	"encryption-at-rest#SSE-C":         {setup: withBuckets("demo") + "echo x > file", before: hooks{"aws": useOwnKey}},
 	"versioning#Lifecycle rules":       {setup: withBuckets("photos logs"), also: []string{"Storage classes and transitions"}},
 
-	"salvage": {
+	"last-resorts#Metadata snapshots": snapshotsGuide,
+	"last-resorts#Salvage": {
 		start: withReplica(startOak),
 		before: hooks{"granary salvage": func(s *sandbox) {
 			s.run("granary bucket create archive --owner me; granary import files archive")

@@ -55,5 +55,5 @@ func futureTimestampsRemedy(c membership.Status) string {
 			"copy of its data, and make a backup."
 	}
 	return "Correct its clock. If the other replicas are online and complete, rebuild this node from them, as " +
-		"docs/how-to/wrong-clocks.md describes."
+		"docs/how-to/troubleshooting.md#wrong-clocks describes."
 }

@@ -134,7 +134,7 @@ func (st *Storage) snapshotWarnings() (list health.Warnings) {
 				Subject: "disk",
 				Title:   "the metadata snapshot on a block disk needs attention",
 				Cause:   fmt.Sprintf("The node reports: %v.", err),
-				Remedy:  "Correct that, as docs/how-to/snapshots.md describes.",
+				Remedy:  "Correct that, as docs/how-to/last-resorts.md#metadata-snapshots describes.",
 			})
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// shownParts are the top-level directories whose packages docs/internals/architecture.md lists, in order.
+// shownParts are the top-level directories whose packages docs/internals/packages.md lists, in order.
 var shownParts = []string{"core", "prod", "sim"}
 
 // PackageTable returns a Markdown table of the packages, excluding subpackages without a rank of their own, with the

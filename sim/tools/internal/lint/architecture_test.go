@@ -15,7 +15,7 @@ func TestArchitecture(t *testing.T) {
 	for _, fault := range faults {
 		t.Error(fault)
 	}
-	checkGeneratedTable(t, "docs/internals/architecture.md", "packages", granaryLattice(t).PackageTable(files))
+	checkGeneratedTable(t, "docs/internals/packages.md", "packages", granaryLattice(t).PackageTable(files))
 	checkGeneratedTable(t, "core/lib/rpc/METHODS.md", "calls", calls)
 }
 

@@ -167,7 +167,7 @@ var HeaderRules = []Rule{
 		Ops:      Of(CopyObject),
 		Handling: Used,
 		Note: "COPY keeps the source's metadata and, as in S3, ignores the request's; REPLACE uses the request's; " +
-			"MOVE is an [extension](move.md) that also deletes the source",
+			"MOVE is an [extension](limits.md#moving-objects) that also deletes the source",
 	},
 	{
 		Name:     "x-amz-tagging-directive",

@@ -1,4 +1,5 @@
-// Package zipdownload sends folders as ZIP archives. This extension of S3 is described in docs/reference/zip.md.
+// Package zipdownload sends folders as ZIP archives. This extension of S3 is described in
+// docs/reference/limits.md.
 //
 // A download first builds an index of all its objects. The central directory needs that memory anyway, and this way
 // the response has a length, and most failures occur while an error message can still be sent.

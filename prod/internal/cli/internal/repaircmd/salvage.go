@@ -55,7 +55,7 @@ func (sal Salvage) Run(a *app.App) error {
 		return err
 	}
 	if err = a.PrintResult(s, func() { sal.printSummary(a, s) }); err == nil && !s.Complete() {
-		err = errors.New("some objects may be missing: keep the disks, and see docs/how-to/salvage.md")
+		err = errors.New("some objects may be missing: keep the disks, and see docs/how-to/last-resorts.md")
 	}
 	if err != nil && s.ReadErrors > 0 {
 		err = fmt.Errorf("%w\nA disk has returned read errors for %s, which may be intact. Check its cable and power "+
