@@ -171,7 +171,8 @@ func TestEditOfOldNullVersion(t *testing.T) {
 // TestEditRacesWithNullVersion: when a null version is tagged or deleted during a conditional write, reads by key and
 // by version ID agree afterwards, the next version does not discard the write, and no deletion succeeds in vain.
 func TestEditRacesWithNullVersion(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("versions: an amendment outranks a later write") {
+	for _, mutant := range sched.MutantsToTest("versions: an amendment outranks a later write",
+		"versions: an overtaken edit is acknowledged") {
 		c := newSuspendedCluster(t, mutant)
 		a := c.nodes[0]
 		var problems []string
