@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/store/block/repair"
+	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/world"
@@ -93,6 +94,9 @@ func TestCatchUpWithReadVersion(t *testing.T) {
 			m := &bucketProbe{client: c, text: map[int]string{}}
 			for i := range 40 {
 				m.put(i, 1)
+			}
+			if name == "lost after it is applied" { // a rebuilt copy cannot vouch for a row during the migration
+				c.setConsistency("photos", table.ReadAfterWrite)
 			}
 			begin(t, s)
 			w.mustRun(t, time.Minute)
