@@ -330,7 +330,10 @@ var guides = map[string]guide{
 	"recover#A log that was set aside": logSetAsideGuide,
 	"run-at-home#Offline reads":        {setup: withBuckets("photos")},
 	"encryption-at-rest#SSE-C":         {setup: withBuckets("demo") + "echo x > file", before: hooks{"aws": useOwnKey}},
-	"versioning#Lifecycle rules":       {setup: withBuckets("photos logs"), also: []string{"Storage classes and transitions"}},
+	"versioning#Lifecycle rules": {
+		setup: withBuckets("photos logs"),
+		also:  []string{"Storage classes and transitions"},
+	},
 
 	"last-resorts#Metadata snapshots": snapshotsGuide,
 	"last-resorts#Salvage": {
