@@ -170,7 +170,9 @@ func (t *Tally) IsOvertaken() bool {
 // MayBeStored reports whether any replica may have stored the item, or may still do so.
 func (t *Tally) MayBeStored() bool {
 	mayStore := func(id rt.NodeID) bool { return t.voteOf(id) != Refused && t.voteOf(id) != TooOld }
-	return slices.ContainsFunc(t.sets, func(set layout.QuorumSet) bool { return slices.ContainsFunc(set.Nodes, mayStore) })
+	return slices.ContainsFunc(t.sets, func(set layout.QuorumSet) bool {
+		return slices.ContainsFunc(set.Nodes, mayStore)
+	})
 }
 
 // Failures returns the errors among the answers received so far.

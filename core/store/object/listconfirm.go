@@ -13,8 +13,8 @@ import (
 )
 
 // listRows reads a page of object rows, or of version rows. A monotonic listing confirms the rows that a later read
-// could miss, and lists again if one has appeared or vanished. Concurrent writes can keep replicas diverging, so from the second
-// attempt on, the page may be cut short before the first such row.
+// could miss, and lists again if one has appeared or vanished. Concurrent writes can keep replicas diverging, so from
+// the second attempt on, the page may be cut short before the first such row.
 //
 // Source: ../table/DESIGN.md, "Monotonic listings".
 func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.ObjectRow], decode func([]byte) (V, error),
@@ -42,8 +42,8 @@ func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.Obje
 			continue
 		}
 
-		// The page is certain up to the last confirmed row. A replica may have missed more deletions than one request can
-		// write back, so the page may even be empty.
+		// The page is certain up to the last confirmed row. A replica may have missed more deletions than one request
+		// can write back, so the page may even be empty.
 		last := res.Diverged[n-1].Sort
 		res.Diverged = []table.DivergedRow{{Sort: append(slices.Clip(last), 0)}}
 		if res.TruncateAtDiverged() {
@@ -56,7 +56,8 @@ func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.Obje
 }
 
 // updateItems gives the items of a page the confirmed states of their rows.
-func updateItems[V any](items []table.ListItem[V], confirmed []table.DivergedRow, decode func([]byte) (V, error)) error {
+func updateItems[V any](items []table.ListItem[V], confirmed []table.DivergedRow,
+	decode func([]byte) (V, error)) error {
 	compare := func(item table.ListItem[V], sort []byte) int { return bytes.Compare(item.Sort, sort) }
 	for _, row := range confirmed {
 		if i, ok := slices.BinarySearchFunc(items, row.Sort, compare); ok && !items[i].Prefix {

@@ -24,8 +24,8 @@ const (
 	// read costs one round trip.
 	ReadAfterWrite Consistency = iota
 	// Monotonic guarantees that no read returns an older state than an earlier read by any client. A row is a
-	// linearizable register (ABD) for the reads at this level, which is the default of buckets. A read costs one round trip if
-	// the replicas agree, and otherwise a second round trip to write the row back to a write quorum.
+	// linearizable register (ABD) for the reads at this level, which is the default of buckets. A read costs one
+	// round trip if the replicas agree, and otherwise a second round trip to write the row back to a write quorum.
 	Monotonic
 	// Eventual reads from the nearest replica only, and may return stale data. A read costs one round trip to
 	// that replica.

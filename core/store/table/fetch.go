@@ -204,7 +204,8 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	}
 	isRowOnly := row.RowOnlyArgs != nil
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
-	withStanding := level == Monotonic && !opts.forWrite && row.Table != 0 && t.features.Has(replica.FeatureLinearizable)
+	withStanding := level == Monotonic && !opts.forWrite && row.Table != 0 &&
+		t.features.Has(replica.FeatureLinearizable)
 	read := t.withDecidedWrites(ctx, row, subject, opts, func() (*FetchResult, error) {
 		req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
 		if isRowOnly {
@@ -278,7 +279,9 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 	}
 	nodes, first := t.topology.Nearest(wants.Nodes), 0
 	if opts.avoided != nil {
-		nodes = slices.DeleteFunc(slices.Clone(nodes), func(id rt.NodeID) bool { return slices.Contains(*opts.avoided, id) })
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(id rt.NodeID) bool {
+			return slices.Contains(*opts.avoided, id)
+		})
 	}
 	if wants.Zones == nil && wants.Write < view.ReadSet().Read {
 		first = wants.Write

@@ -14,8 +14,8 @@ import (
 //
 // The attempt's timestamp exceeds those that the replica had when the attempt began. That is a vote Newest, which the
 // replica casts if it completes a quorum. Otherwise the replica first pulls the row that has superseded the item at a
-// peer. It then votes Superseded too, which makes a retry safe, unless a reader has brought it the item meanwhile. To the
-// votes, that pull is ordinary repair.
+// peer. It then votes Superseded too, which makes a retry safe, unless a reader has brought it the item meanwhile. To
+// the votes, that pull is ordinary repair.
 //
 // Source: DESIGN.md, "Writes that take effect once".
 func (g *admissionGate) holdVote(ctx context.Context, req *writeRequest) *writeRequest {
@@ -28,8 +28,10 @@ func (g *admissionGate) holdVote(ctx context.Context, req *writeRequest) *writeR
 			isNewest, isLost, rival := g.weighVotes(i)
 			own.WasNewest[i] = isNewest
 			isWaiting = isWaiting || (!isNewest && !isLost)
-			if voted := rows[len(rows)-1]; !isNewest && !isLost && !rival.IsZero() {
-				contested[rival] = append(contested[rival], replica.NewReader(nil, req.PK).KeyOf(voted.Table, voted.Sort))
+			if !isNewest && !isLost && !rival.IsZero() {
+				voted := rows[len(rows)-1]
+				key := replica.NewReader(nil, req.PK).KeyOf(voted.Table, voted.Sort)
+				contested[rival] = append(contested[rival], key)
 			}
 		}
 		if isWaiting && g.awaitFurtherVote(ctx, len(contested) > 0) {

@@ -77,8 +77,8 @@ type ListResult[T any] struct {
 	Next ListPosition
 	// Rounds is the number of quorum round trips that the page took.
 	Rounds int
-	// Diverged lists up to a few hundred rows in the page's range, live or not, that a later read may miss, in ascending
-	// order. Fetching such a row repairs it. MoreDiverged is set if there may be further ones.
+	// Diverged lists up to a few hundred rows in the page's range, live or not, that a later read may miss, in
+	// ascending order. Fetching such a row repairs it. MoreDiverged is set if there may be further ones.
 	Diverged     []DivergedRow
 	MoreDiverged bool
 	// Unfinished lists the sort keys of the examined dead rows that the table's Unfinished hook selects.

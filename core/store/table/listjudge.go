@@ -17,7 +17,8 @@ type rowJudge struct {
 	schema replica.Schema
 	view   migration.View
 
-	// isQuorum is set if the answers come from a write quorum of every live set. A row on which all agree is then settled.
+	// isQuorum is set if the answers come from a write quorum of every live set. A row on which all agree is then
+	// settled.
 	isQuorum bool
 	// mustJoin is set if some answers may lack a decided conditional write, so that none may be ignored.
 	mustJoin bool

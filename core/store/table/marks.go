@@ -109,7 +109,8 @@ func (t *Tables) sendMarks(pk []byte, rows []replica.Row) *quorum.Round[*markRes
 		return nil
 	}
 	isOffline := func(id rt.NodeID) bool { return id != t.env.Self() && !t.endpoint.Connected(id) }
-	return quorum.StartRound(t.quorum, slices.DeleteFunc(slices.Clone(view.Targets()), isOffline), 0, replica.WriteTimeout,
+	online := slices.DeleteFunc(slices.Clone(view.Targets()), isOffline)
+	return quorum.StartRound(t.quorum, online, 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*markResponse, error) {
 			return methodMark.Call(ctx, t.endpoint, to, req)
 		})

@@ -51,8 +51,8 @@ type pageRequest struct {
 	KnownDigest []byte `cbor:"8,keyasint,omitempty"`
 	// WithOriginals is ListRequest.WithOriginals.
 	WithOriginals bool `cbor:"9,keyasint,omitempty"`
-	// WithStandings asks for pageAnswer.Standings. A replica that knows a newer layout then refuses the request, because
-	// the new replicas may lack its rows.
+	// WithStandings asks for pageAnswer.Standings. A replica that knows a newer layout then refuses the request,
+	// because the new replicas may lack its rows.
 	WithStandings bool `cbor:"10,keyasint,omitempty"`
 }
 

@@ -61,8 +61,8 @@ type Write struct {
 	// ReadsFirst spends a round trip on a timestamp that no replica can supersede, for items whose first attempt could
 	// not be withdrawn. It has no effect before replica.FeatureLinearizable.
 	ReadsFirst bool
-	// IsRefusalOutdated, if not nil, reports whether a replica that has kept an item from its quorum was out of date, and
-	// has been corrected. An attempt that must not be repeated with a new timestamp is then sent again.
+	// IsRefusalOutdated, if not nil, reports whether a replica that has kept an item from its quorum was out of date,
+	// and has been corrected. An attempt that must not be repeated with a new timestamp is then sent again.
 	IsRefusalOutdated func(context.Context, *replica.Refusal) bool
 	// Began is the time at which the request started to upload the referenced data; see replica.Batch.
 	Began hlc.Stamp
@@ -266,8 +266,8 @@ func (t *Tables) writeAdmitted(ctx context.Context, w Write) []WriteResult {
 		return first.results
 	}
 
-	// The replicas may only have been waiting for the blocks, so the write gets a new deadline once those are durable. It
-	// keeps its timestamp, because a silent replica may have merged it.
+	// The replicas may only have been waiting for the blocks, so the write gets a new deadline once those are
+	// durable. It keeps its timestamp, because a silent replica may have merged it.
 	if w.Speculative.Ready.Done() && t.env.Now()-began < replica.WriteTimeout {
 		return first.results
 	}
@@ -335,8 +335,8 @@ func (t *Tables) WriteOne(ctx context.Context, w Write) (hlc.Stamp, error) {
 	return r.Stamp, r.Err
 }
 
-// writeWithRetries returns the results of a write, and the last attempt that it has sent, if any. If resumed is not nil,
-// it begins by sending that attempt again.
+// writeWithRetries returns the results of a write, and the last attempt that it has sent, if any. If resumed is not
+// nil, it begins by sending that attempt again.
 func (t *Tables) writeWithRetries(ctx context.Context, w Write, resumed *writeAttempt) (results []WriteResult,
 	last *writeAttempt) {
 	results = make([]WriteResult, len(w.Items))

@@ -13,8 +13,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// A write whose timestamp a reader may have returned must not get another. With one vote Newest, one vote Superseded and
-// a silent replica, it could thus be neither acknowledged nor retried. This file avoids that state.
+// A write whose timestamp a reader may have returned must not get another. With one vote Newest, one vote Superseded
+// and a silent replica, it could thus be neither acknowledged nor retried. This file avoids that state.
 //
 // Source: DESIGN.md, "Writes that take effect once".
 

@@ -20,7 +20,8 @@ const noticeTime = 30 * time.Second
 
 // replicaPerZone returns a cluster with one node, and one replica, in each of n zones that are a roundTrip apart.
 func replicaPerZone(n int) world.Options {
-	o := world.DefaultOptions(1, netsim.UniformTopology("distant", n, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{}))
+	between := netsim.Path{Delay: roundTrip / 2}
+	o := world.DefaultOptions(1, netsim.UniformTopology("distant", n, 1, between, netsim.Path{}))
 	o.Replicas = n
 	return o
 }

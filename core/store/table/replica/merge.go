@@ -56,8 +56,8 @@ type Batch struct {
 	// VoteAgain is set when the batch is resent for a different read set. The replica then ignores its
 	// earlier vote, which it may have cast while out of sync or as a non-member of that set.
 	VoteAgain bool
-	// WasNewest may be nil. The items that it marks get the vote Newest even if a newer write has arrived, because their
-	// timestamp was compared with those of this replica, or of a quorum, after their request began.
+	// WasNewest may be nil. The items that it marks get the vote Newest even if a newer write has arrived, because
+	// their timestamp was compared with those of this replica, or of a quorum, after their request began.
 	WasNewest []bool
 	// Dependents, if not nil, must be present already. Otherwise the whole batch fails with a *MissingDependentsError.
 	Dependents *RequiredDependents
