@@ -209,3 +209,20 @@ func TestDuplicateNeedsIntactQuorum(t *testing.T) {
 		t.Error("acknowledged with a single copy")
 	}
 }
+
+// An upload that may not deduplicate takes as long as that of new content, so only a repetition skips the disk.
+func TestCopyOfAnotherOwnerIsWrittenAgain(t *testing.T) {
+	c := newHomeCluster(t, "", 20e6, 20e6, 20e6)
+	blocks := some(1, 100_000)
+	for i, step := range []struct {
+		owner     byte
+		isSkipped bool
+	}{{owner: 1}, {owner: 2}, {owner: 2, isSkipped: true}} {
+		c.nodes[0].upload(block.UploadOptions{SingleBlock: true}, step.owner, blocks)
+		c.Run(time.Second)
+		if skipped := c.Sched.Counter("block_duplicates_total"); (skipped > 0) != step.isSkipped {
+			t.Errorf("upload %d: %v writes were skipped", i, skipped)
+		}
+	}
+	c.wantAll(blocks...)
+}

@@ -41,6 +41,15 @@ func (ix *Index) HoldsForBucket(h Hash, bucket [16]byte) (found bool, err error)
 	return found && err == nil, nil
 }
 
+// hasReference reports whether this node has an owner's reference to a block, live or deleted.
+func (ix *Index) hasReference(h Hash, owner []byte) (found bool, err error) {
+	err = ix.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
+		_, found, err = ix.rows.refs.Get(r, owner)
+		return err
+	})
+	return found, err
+}
+
 // ErrBlockPresent means that a block cannot be marked lost because a replica has it.
 var ErrBlockPresent = errors.New("the block is not lost: this node has a copy")
 

@@ -106,7 +106,7 @@ type putBatch struct {
 type blockPut struct {
 	Incoming
 	held    Holding
-	hadFile bool      // an intact file was recorded before
+	hadFile bool      // a file was recorded before, and is not known to be damaged
 	written *presence // the record for the file that has been written, or nil
 	err     error
 }
@@ -143,9 +143,25 @@ func (b putBatch) storeFiles(ctx context.Context) {
 // durable file that satisfies the reference.
 func (p *blockPut) prepareWrite(ctx context.Context, s *Store) (needsWrite bool, err error) {
 	// This check only avoids a useless file. The one in mergeReference is binding.
-	err = s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p.Plan); return err })
+	err = s.kv.View(func(r kv.Reader) error {
+		_, p.hadFile = readPresence(r, p.Hash)
+		_, err := migration.AdmitWrite(s.env, r, p.Plan)
+		return err
+	})
 	if err != nil {
 		return false, err
+	}
+
+	// A copy that another upload has stored is written again. Otherwise a faster response, or success on a full disk,
+	// would tell a client that somebody else has the content. A client who may know that sends only the reference.
+	if p.hadFile && HoldingOf(p.Data).IsCopy() {
+		isRepeated, err := s.Index.hasReference(p.Hash, p.Ref.Sort)
+		if err != nil {
+			return false, err
+		}
+		if !isRepeated {
+			return true, s.checkSpace()
+		}
 	}
 
 	// Skip the write only for a file that is recorded and has just been verified. A file without a record may
@@ -206,7 +222,7 @@ func (b putBatch) commit(ctx context.Context) {
 			p.err = errors.Join(p.err, s.settleUnrecorded(ctx, p.Hash, *p.written))
 		}
 		if p.hadFile {
-			s.ReportCorruption(p.Hash) // the file is now a copy, but a fragment is recorded
+			s.ReportCorruption(p.Hash) // the file is now a copy, but a fragment may be recorded
 		}
 	}
 }
