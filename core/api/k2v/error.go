@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"granary/core/api/intake"
+	"granary/core/api/redact"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -131,7 +132,11 @@ func toAPIError(err error, writes bool) *apiError {
 
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) && (writes || k.code != "OutcomeUnknown") {
-			return &apiError{code: k.code, message: err.Error(), cause: err}
+			f = &apiError{code: k.code, message: redact.Text(err, k.kind, statusByCode[k.code]), cause: err}
+			if k.code == "OutcomeUnknown" {
+				f.message += unknownOutcomeSuffix
+			}
+			return f
 		}
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -175,8 +180,8 @@ func (r *request) sendError(err error) error {
 		write = r.Env.Warn
 	}
 	if status != http.StatusNotFound { // a missing item is a normal outcome
-		write("k2v request failed", "operation", r.opName(), "status", status, "code", f.code, "bucket",
-			r.bucketName, "signer", string(r.verified.Key), "error", err.Error())
+		write("k2v request failed", "request", r.id, "operation", r.opName(), "status", status, "code", f.code,
+			"bucket", r.bucketName, "signer", string(r.verified.Key), "error", err.Error())
 	}
 
 	if status == http.StatusServiceUnavailable {
@@ -187,10 +192,14 @@ func (r *request) sendError(err error) error {
 		r.w.Header().Set("Retry-After", strconv.Itoa(wait))
 	}
 
+	message := f.message
+	if status >= 500 && r.id != "" {
+		message += redact.Remark(r.id)
+	}
 	path, _ := intake.RawPathAndQuery(r.http)
 	return r.sendJSON(status, map[string]string{
 		"code":    f.code,
-		"message": f.message,
+		"message": message,
 		"region":  r.Region,
 		"path":    path,
 	})

@@ -47,8 +47,11 @@ func (exc *exchange) sendError(err error) error {
 		exc.w.SetHeader("X-Amz-Retry-After", strconv.Itoa(1000*f.RetryAfter)) // milliseconds; boto3 reads only this
 	}
 
+	isOperator := operatorOf(exc.r.HTTP.Context()).ID != ""
 	if exc.r.Signer.Key.Share != nil {
 		f = forGuest(f)
+	} else if isOperator && f.Status >= 500 && f.Cause != nil {
+		f = &s3err.Error{Code: f.Code, Message: f.Code.Message + " " + f.Cause.Error(), Details: f.Details}
 	}
 	d := s3xml.Writer{Buf: make([]byte, 0, 1024)}
 	if exc.wrapsErrors {
@@ -60,7 +63,7 @@ func (exc *exchange) sendError(err error) error {
 }
 
 // forGuest returns an error as the holder of a share link may see it, who may be a stranger to the link's owner. Most
-// messages can name users, groups, policy statements or nodes, or state how much the owner has stored. The exceptions
+// messages can name users, groups or policy statements, or state how much the owner has stored. The exceptions
 // describe only the request, such as a folder that is too large for a ZIP file.
 func forGuest(f *s3err.Error) *s3err.Error {
 	if f.Name == "InvalidRequest" || f.Name == "NoSuchKey" {

@@ -25,6 +25,7 @@ import (
 	"strings"
 
 	"granary/core/api/audit"
+	"granary/core/api/redact"
 	"granary/core/lib/limit"
 	"granary/core/lib/password"
 	"granary/core/rt"
@@ -168,7 +169,8 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		e, ok := errors.AsType[*refusal](err)
 		if !ok {
-			e = &refusal{http.StatusServiceUnavailable, "ServiceUnavailable", "The server is busy. Try again later."}
+			e = &refusal{http.StatusServiceUnavailable, "ServiceUnavailable",
+				"The server is busy. Try again later." + redact.Log(h.Env, "share request failed", "err", err)}
 		}
 		out = e
 		entry.Status = e.status

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/api/audit"
+	"granary/core/api/redact"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/s3/cors"
@@ -252,11 +253,11 @@ func (p *pageRequest) resolveWebsite() pageError {
 			Bucket:  name,
 		}
 	case err != nil:
-		p.h.Env.Warn("website bucket lookup failed", "bucket", name, "err", err)
+		remark := redact.Log(p.h.Env, "website bucket lookup failed", "bucket", name, "err", err)
 		return pageError{
 			Status:     http.StatusServiceUnavailable,
 			Code:       "ServiceUnavailable",
-			Message:    "The website is temporarily unavailable: try again.",
+			Message:    "The website is temporarily unavailable: try again." + remark,
 			RetryAfter: "2",
 		}
 	}

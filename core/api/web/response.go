@@ -54,6 +54,7 @@ type pageError struct {
 	Code       string `xml:"Code"`
 	Message    string `xml:"Message"`
 	Bucket     string `xml:"BucketName"`
+	RequestID  string `xml:"RequestId"`
 	RetryAfter string `xml:"-"` // Retry-After
 	Range      string `xml:"-"` // Content-Range
 }
@@ -75,7 +76,8 @@ func (e pageError) writeHTML(w http.ResponseWriter, method string) {
 	var b strings.Builder
 	b.WriteString("<!DOCTYPE html>\n<html lang=\"en\">\n<head><meta charset=\"utf-8\"><title>" + title +
 		"</title></head>\n<body>\n<h1>" + title + "</h1>\n<ul>\n")
-	for _, line := range [][2]string{{"Code", e.Code}, {"Message", e.Message}, {"Bucket", e.Bucket}} {
+	lines := [][2]string{{"Code", e.Code}, {"Message", e.Message}, {"Bucket", e.Bucket}, {"RequestId", e.RequestID}}
+	for _, line := range lines {
 		if line[1] != "" {
 			b.WriteString("<li>" + line[0] + ": " + html.EscapeString(line[1]) + "</li>\n")
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"granary/core/api/redact"
 	"granary/core/mail"
 )
 
@@ -149,7 +150,8 @@ func (s *session) completeCommand(result error) error {
 	}
 
 	if answer == errUnavailable || answer.code == "CORRUPTION" {
-		s.env.Warn("imap: command failed", "command", c.name, "user", s.user, "error", result)
+		remark := redact.Log(s.env, "imap: command failed", "command", c.name, "user", s.user, "error", result)
+		answer = statusNo(answer.code, answer.text+remark)
 	}
 
 	var deleted error

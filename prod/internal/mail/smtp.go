@@ -13,6 +13,7 @@ import (
 
 	"github.com/emersion/go-smtp"
 
+	"granary/core/api/redact"
 	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
@@ -120,8 +121,8 @@ func (s *Server) toSMTPError(err error) error {
 			return smtpError(code, status[1], status[2], "%v", kind)
 		}
 	}
-	s.Env.Warn("message deferred; the sender will retry", "err", err)
-	return smtpError(code, status[1], status[2], "temporarily unable to accept the message: try again later")
+	remark := redact.Log(s.Env, "message deferred; the sender will retry", "err", err)
+	return smtpError(code, status[1], status[2], "temporarily unable to accept the message: try again later%s", remark)
 }
 
 // runAsNodeTask runs a command's work as a task of the node, so that a broken invariant is detected, and limits

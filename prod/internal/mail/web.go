@@ -20,6 +20,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/api/audit"
+	"granary/core/api/redact"
 	"granary/core/lib/weakpassword"
 	"granary/core/mail"
 	"granary/core/rt"
@@ -169,9 +170,9 @@ func (h *webHandler) describeError(err error) (status int, text string) {
 		errors.Is(err, mail.ErrNoMailbox):
 		status = http.StatusBadRequest
 	default:
-		h.Env.Warn("mail account page failed", "err", err)
+		remark := redact.Log(h.Env, "mail account page failed", "err", err)
 		return http.StatusServiceUnavailable, "The mail store is unavailable. A change may still take effect: " +
-			"sign in later to check, and if you changed your password, try both."
+			"sign in later to check, and if you changed your password, try both." + remark
 	}
 	text = err.Error()
 	return status, strings.ToUpper(text[:1]) + text[1:] + "."

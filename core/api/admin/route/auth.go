@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/api/redact"
 	"granary/core/store/identity"
 )
 
@@ -53,7 +54,7 @@ type reauthorizingBody struct {
 func (b reauthorizingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if _, refused := b.auth.authorize(b.request, b.needed); refused != nil {
-		return 0, ToError(refused)
+		return 0, convertError(refused, redact.Text)
 	}
 	return n, err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"granary/core/api/redact"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
@@ -16,6 +17,7 @@ import (
 	"granary/core/lib/passkey"
 	"granary/core/lib/password"
 	"granary/core/lib/rpc"
+	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
@@ -196,8 +198,24 @@ var errorKinds = []struct {
 	{context.Canceled, http.StatusServiceUnavailable, "stopping", ""},
 }
 
-// ToError converts any error to an API error, using errorKinds. Unknown errors become status 500.
+// ToError converts any error to an API error for an operator, using errorKinds. Unknown errors become status 500.
 func ToError(err error) *Error {
+	return convertError(err, func(err, _ error, _ int) string { return err.Error() })
+}
+
+// ToPublicError is like ToError for a client who is no operator. It logs an error whose text it withholds.
+func ToPublicError(env rt.Env, err error) *Error {
+	e := convertError(err, redact.Text)
+	if e.Message != ToError(err).Message {
+		e.Message += redact.Log(env, "admin request failed", "code", e.Code, "err", err)
+	}
+	return e
+}
+
+var errInternal = errors.New("internal error")
+
+// convertError gets the message from describe, whose parameters are those of redact.Text.
+func convertError(err error, describe func(err, kind error, status int) string) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
@@ -206,13 +224,13 @@ func ToError(err error) *Error {
 	}
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) {
-			return &Error{Status: k.status, Code: k.code, Message: err.Error(), Hint: k.hint}
+			return &Error{Status: k.status, Code: k.code, Message: describe(err, k.kind, k.status), Hint: k.hint}
 		}
 	}
 	return &Error{
 		Status:  http.StatusInternalServerError,
 		Code:    "internal",
-		Message: err.Error(),
+		Message: describe(err, errInternal, http.StatusInternalServerError),
 		Hint:    "see the node's log for details",
 	}
 }

@@ -148,7 +148,7 @@ func Raw[Out, H, In any](scope Scope, pattern, mediaType string,
 			err = handle(handler.(H), w, r, in)
 		}
 		if err != nil {
-			router.denyRequest(w, r, ToError(err))
+			router.denyRequest(w, r, router.errorFor(r, err))
 		}
 	}
 	return Operation[In, Out]{description: d, path: d.Path}

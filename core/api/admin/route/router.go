@@ -103,7 +103,7 @@ func (router *Router) WithTokenAuth() http.Handler {
 		token, err := router.auth.authorize(r, needed)
 		r = WithToken(r, token)
 		if err != nil {
-			router.denyRequest(w, r, ToError(err))
+			router.denyRequest(w, r, router.errorFor(r, err))
 			return
 		}
 
@@ -114,6 +114,14 @@ func (router *Router) WithTokenAuth() http.Handler {
 		}
 		router.mux.ServeHTTP(w, r)
 	})
+}
+
+// errorFor converts an error for the sender of a request, who is an operator if they have any scope.
+func (router *Router) errorFor(r *http.Request, err error) *Error {
+	if HasScope(r, ScopeMetrics) {
+		return ToError(err)
+	}
+	return ToPublicError(router.env, err)
 }
 
 // denyRequest records a rejected request in the audit log and writes the error response.
@@ -134,9 +142,9 @@ func (router *Router) finishOperation(w http.ResponseWriter, handler any, o Outc
 	}
 
 	o.Out = nil // a handler may return a partial result with its error
-	e := ToError(o.Err)
+	e := router.errorFor(o.HTTP, o.Err)
 	router.auditOperation(handler, o, e)
-	if e.Status >= http.StatusInternalServerError {
+	if e.Status >= http.StatusInternalServerError && HasScope(o.HTTP, ScopeMetrics) {
 		router.env.Warn("admin request failed", "method", o.HTTP.Method, "path", o.HTTP.URL.Path, "code", e.Code,
 			"err", o.Err)
 	}

@@ -224,7 +224,8 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 	})
 	for i, failure := range failures {
 		if failure != nil {
-			out.Failures = append(out.Failures, RestoreFailure{Key: in.Files[i].Key, Message: describeFailure(failure)})
+			message := a.describeFailure(failure)
+			out.Failures = append(out.Failures, RestoreFailure{Key: in.Files[i].Key, Message: message})
 		}
 	}
 	return out, err
@@ -241,7 +242,7 @@ func (a access) restoreFile(f FileVersion, in RestoreFilesRequest) error {
 	mayRead, errRead := a.allowsVersion(ctx, k, f.Version, "s3:GetObjectVersion")
 	mayWrite, errWrite := a.allowsVersion(ctx, k, "", "s3:PutObject")
 	if !mayRead || !mayWrite {
-		return cmp.Or(errRead, errWrite, errors.New("you may not restore it"))
+		return cmp.Or(errRead, errWrite, error(route.BadRequest("you may not restore it")))
 	}
 	if in.Undo {
 		return a.UndoDeletion(ctx, k, f.Version)
@@ -266,14 +267,14 @@ func (m memberMover) MoveToFront(ctx context.Context, b *bucket.Bucket, k object
 			return err
 		}
 		if usage.Metadata/metadataQuotasMax > b.Quota.Bytes {
-			return errors.New("the trash records too many deletions: ask an administrator to restore it")
+			return route.BadRequest("the trash records too many deletions: ask an administrator to restore it")
 		}
 	}
 	return m.objects.Copier().MoveToFront(ctx, b, k, version, replace)
 }
 
 // describeFailure explains why a file was not restored, for people who do not know the terms of S3.
-func describeFailure(err error) string {
+func (a access) describeFailure(err error) string {
 	switch {
 	case errors.Is(err, object.ErrPrecondition):
 		return "another file has its name now"
@@ -286,7 +287,7 @@ func describeFailure(err error) string {
 	case errors.Is(err, object.ErrEncrypted):
 		return "an app has encrypted it with its own key: restore it with that app"
 	}
-	return err.Error()
+	return route.ToPublicError(a.Env, err).Message
 }
 
 // EmptyTrash serves POST /v1/buckets/{name}/trash/empty.

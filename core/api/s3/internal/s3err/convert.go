@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"granary/core/api/intake"
+	"granary/core/api/redact"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -52,7 +53,7 @@ func FromBodyRead(err error) error {
 }
 
 // errorKinds maps errors from lower layers to S3 error codes. The first match wins. If exposed is set, the
-// error's text is included in the message to the client.
+// message to the client includes as much of the error's text as package redact allows.
 var errorKinds = []struct {
 	kind    error
 	code    string
@@ -134,7 +135,7 @@ func From(err error, writes bool) *Error {
 		}
 		message := ""
 		if k.exposed {
-			message = CodeByName[k.code].Message + " " + err.Error()
+			message = CodeByName[k.code].Message + " " + redact.Text(err, k.kind, CodeByName[k.code].Status)
 		}
 		f := Wrap(k.code, message, err)
 		if fast := (*limit.RateError)(nil); errors.As(err, &fast) {
