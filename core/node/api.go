@@ -57,6 +57,8 @@ func (n *Node) createAPIHandlers(c Config) {
 		DefaultCORS:  defaultCORS,
 		CheckServing: c.CheckReady,
 		WebIdentity:  &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc},
+
+		AdmitGuestBytes: n.health.AdmitGuestBytes,
 	}
 	s3Handler := s3.New(n.s3Config)
 

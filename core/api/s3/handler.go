@@ -2,6 +2,7 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"math"
 	"math/rand/v2"
@@ -81,6 +82,9 @@ type Config struct {
 	LifecycleDay lifecycle.DayLength
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas backend.Quotas
+	// AdmitGuestBytes keeps the guests of share links from filling the store; see health.Monitor.AdmitGuestBytes. If
+	// nil, only quotas limit them.
+	AdmitGuestBytes func(ctx context.Context, arrived, expected int64) error
 	// Offline admits reads while the node is cut off. If nil, there are no offline reads.
 	Offline OfflineReads
 	// Audit, if not nil, receives an entry for each request.
@@ -122,6 +126,9 @@ func New(c Config) *Handler {
 	}
 	if c.Encrypted == nil {
 		c.Encrypted = func() bool { return false }
+	}
+	if c.AdmitGuestBytes == nil {
+		c.AdmitGuestBytes = func(context.Context, int64, int64) error { return nil }
 	}
 
 	h := &Handler{
@@ -177,7 +184,7 @@ func (h *Handler) collectRoutes() []access.Route {
 
 		// These applications use S3, which does not know them. Their requests are signed and authorized like all
 		// others, so they cannot be recognized any earlier.
-		(&guestupload.Handlers{Ingester: ingester, Imports: h.imports}).Routes(),
+		(&guestupload.Handlers{Ingester: ingester, Imports: h.imports, AdmitBytes: c.AdmitGuestBytes}).Routes(),
 		(&zipdownload.Handlers{Memory: h.zipMemory, Imports: h.imports, Audit: c.Audit}).Routes(),
 	)
 }

@@ -28,6 +28,7 @@ const textOf = (parent, tag) => parent?.querySelector(tag)?.textContent;
 const guestMessages = {
   AccessDenied: "This link no longer allows that. Ask the person who sent it.",
   QuotaExceeded: "The folder is full. Tell the person who sent the link.",
+  InsufficientStorage: "The server has no room for this file. Tell the person who sent the link.",
   SlowDown: "The server is busy. Try again later.",
 };
 

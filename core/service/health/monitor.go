@@ -86,6 +86,9 @@ type Monitor struct {
 
 	refusesRowsUntil atomic.Int64 // on the Env.Now clock
 
+	guestSpace      atomic.Int64 // the bytes that guests may still upload through this node
+	guestSpaceUntil atomic.Int64 // on the Env.Now clock
+
 	failedDisks atomic.Pointer[[]FailedDisk] // nil if there are none
 
 	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact

@@ -598,3 +598,23 @@ func TestGuestUploadReservesOnlyItsSizeLimit(t *testing.T) {
 	r.ContentLength = 2 * smallQuota
 	inbox.expectStatus(204, r)
 }
+
+// Without any quota, a guest leaves room for the owner.
+func TestGuestCannotFillTheStore(t *testing.T) {
+	_, c := withSmallDisks(t)
+	inbox, stored := newLinkGuest(c, `,"upload":true`), 0
+	const size = smallCapacity / 24
+	for status := 204; status == 204; stored += size {
+		name := fmt.Sprint(stored)
+		r := inbox.sign(200, "upload", name).uploadRequest(uniqueContent(name, size))
+		c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {
+			status = inbox.serve(ctx, r).Code
+			return nil
+		}))
+		if status != 204 && (status != 507 || stored < smallCapacity*2/3 || stored > smallCapacity*86/100) {
+			t.Fatalf("status %d after %d bytes", status, stored)
+		}
+		c.w.mustRun(t, time.Second)
+	}
+	c.store("own", smallCapacity/10)
+}

@@ -1,7 +1,6 @@
 package guestupload
 
 import (
-	"granary/core/api/s3/internal/ingest"
 	"granary/core/service/quota"
 	"granary/core/store/object"
 )
@@ -9,21 +8,21 @@ import (
 // reservationStep is the number of bytes that arrive between two reservations.
 const reservationStep = 1 << 20
 
-// reservingBody reserves quota for a file as its bytes arrive. If the announced size were reserved, a guest could keep
-// the owner from writing by announcing a large file and sending almost nothing.
+// reservingBody reserves quota and space for a file as its bytes arrive. If the announced size were reserved, a guest
+// could keep the owner from writing by announcing a large file and sending almost nothing.
 type reservingBody struct {
 	object.Body
-	reservation   *ingest.Reservation
+	reserve       func(quota.Size) error
 	metadataBytes int64 // the charge for the object besides its content
 	unreserved    int64 // the bytes that have arrived since the last reservation
 }
 
-// Read implements io.Reader. It fails once the file no longer fits in the quota.
+// Read implements io.Reader. It fails once the file no longer fits.
 func (b *reservingBody) Read(p []byte) (int, error) {
 	n, err := b.Body.Read(p)
 	b.unreserved += int64(n)
 	if err == nil && b.unreserved >= reservationStep {
-		err = b.reservation.Grow(quota.Size{Bytes: b.unreserved})
+		err = b.reserve(quota.Size{Bytes: b.unreserved})
 		b.unreserved = 0
 	}
 	return n, err
@@ -33,7 +32,7 @@ func (b *reservingBody) Read(p []byte) (int, error) {
 func (b *reservingBody) Sums() (object.BodyDigests, error) {
 	sums, err := b.Body.Sums()
 	if err == nil {
-		err = b.reservation.Grow(quota.Size{Objects: 1, Bytes: b.unreserved + b.metadataBytes})
+		err = b.reserve(quota.Size{Objects: 1, Bytes: b.unreserved + b.metadataBytes})
 	}
 	return sums, err
 }

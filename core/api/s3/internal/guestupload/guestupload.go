@@ -1,6 +1,7 @@
 package guestupload
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,6 +24,8 @@ import (
 type Handlers struct {
 	Ingester *ingest.Ingester
 	Imports  *readthrough.Sources
+	// AdmitBytes counts bytes that have arrived, and fails unless the store has room for the expected ones too.
+	AdmitBytes func(ctx context.Context, arrived, expected int64) error
 }
 
 // Routes returns the route for the forms that a share link has signed.
@@ -58,7 +61,16 @@ func (h *Handlers) storeUpload(w *response.Writer, r *request.Request, a *access
 	if err := reservation.CheckGrowth(quota.Size{Objects: 1, Bytes: form.MaxSize + metadata}); err != nil {
 		return err
 	}
-	body := &reservingBody{Body: form.Body, reservation: reservation, metadataBytes: metadata}
+	if err := h.AdmitBytes(r.Context, 0, form.MaxSize+metadata); err != nil {
+		return err
+	}
+	reserve := func(size quota.Size) error {
+		if err := reservation.Grow(size); err != nil {
+			return err
+		}
+		return h.AdmitBytes(r.Context, size.Bytes, 0)
+	}
+	body := &reservingBody{Body: form.Body, reserve: reserve, metadataBytes: metadata}
 
 	keys := []object.Key{r.Key, keyWithSuffix}
 	if h.mayHoldHiddenObject(r, a) {
