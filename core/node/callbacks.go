@@ -42,6 +42,15 @@ func (n *Node) readMaxLinkLifetime() (time.Duration, error) {
 	return n.buckets.Cluster().MaxLinkLifetime()
 }
 
+func (n *Node) readSignInLimit() (time.Time, error) { return n.buckets.Cluster().SignInLimitStart() }
+
+func (n *Node) startSignInLimit(ctx context.Context) error {
+	if n.cluster.RequireFeature(bucket.FeatureSignInLimit) != nil {
+		return nil
+	}
+	return n.buckets.Cluster().StartSignInLimit(ctx, n.env.Wall())
+}
+
 func (n *Node) removeFromBuckets(ctx context.Context, id identity.KeyID, principals []string) error {
 	return n.buckets.RemovePrincipal(ctx, id, principals)
 }

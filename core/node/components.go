@@ -266,6 +266,7 @@ func (n *Node) createIdentityStore(rows *bucket.Tables) {
 		CheckBucketName:   bucket.CheckName,
 		DefaultQuota:      n.readDefaultQuota,
 		LinkLifetime:      n.readMaxLinkLifetime,
+		SignInLimit:       identity.SignInLimit{Read: n.readSignInLimit, Start: n.startSignInLimit},
 		RemoveFromBuckets: n.removeFromBuckets,
 	})
 }

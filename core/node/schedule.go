@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"errors"
 	"time"
 
 	"granary/core/lib/kv"
@@ -47,9 +48,12 @@ func (n *Node) putClocksAndSchedule(w kv.Writer) {
 	}
 }
 
-// deleteExpiredLinksDaily deletes old share links until the node stops.
+// deleteExpiredLinksDaily deletes old share links until the node stops. It also starts the limit on the time
+// between sign-ins in a cluster where nobody has signed in since the upgrade.
 func (n *Node) deleteExpiredLinksDaily(ctx context.Context) error {
 	interval := func() time.Duration { return rt.Jitter(n.env.Rand("bucket/links"), 24*time.Hour) }
-	n.jobs.RunEvery(ctx, "delete-expired-links", interval, n.identities.DeleteExpiredLinks)
+	n.jobs.RunEvery(ctx, "delete-expired-links", interval, func(ctx context.Context) error {
+		return errors.Join(n.identities.DeleteExpiredLinks(ctx), n.identities.StartSignInLimit(ctx))
+	})
 	return nil
 }

@@ -3,6 +3,7 @@ package s3
 import (
 	"net/http"
 	"strconv"
+	"time"
 
 	"granary/core/api/intake"
 	"granary/core/api/internal/signer"
@@ -109,6 +110,7 @@ func (exc *exchange) serveOperation() error {
 		return err
 	}
 	exc.authenticated = who != nil
+	exc.announcePause(who)
 	if exc.r.Offline != nil { // without a lease, the caller cannot be resolved again
 		err = exc.applyClientRateLimit(who)
 	} else {
@@ -139,6 +141,15 @@ func (exc *exchange) serveOperation() error {
 
 	exc.running = true
 	return exc.a.Run()
+}
+
+// announcePause tells the holder of an access key that it is about to pause. The response is the only way to reach a
+// person who does not open the console.
+func (exc *exchange) announcePause(who *identity.Caller) {
+	canPause := who != nil && who.Key.Share == nil && !who.PausesAt.IsZero()
+	if canPause && who.PausesAt.Sub(exc.r.Env.Wall()) <= identity.PauseNotice {
+		exc.w.SetHeader("X-Granary-Sign-In-By", who.PausesAt.Format(time.RFC3339))
+	}
 }
 
 // applyClientRateLimit counts the request against its principal's rate limit, and attaches the client's

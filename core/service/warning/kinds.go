@@ -451,6 +451,10 @@ var (
 		Severity: Normal,
 		Summary:  "An admin token expires within two weeks, or has expired.",
 	})
+	SignInDue = declare("sign-in-due", Spec{
+		Severity: Normal,
+		Summary:  "The keys and links of a user with single sign-on pause within two weeks, or have paused.",
+	})
 	ClockOffset = declare("clock-offset", Spec{
 		Severity: Normal,
 		Summary:  "The clock of a node differs from those of its peers.",

@@ -9,7 +9,7 @@ import (
 )
 
 // clusterSettings lists the replicated files that each hold one non-negative number, and are part of a backup.
-var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile, maxRetentionFile}
+var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile, maxRetentionFile, signInLimitFile}
 
 // readClusterSetting returns a setting from this node's copy, or fallback if it was never set.
 func (s *ClusterStore) readClusterSetting(name string, fallback int64) (value int64, err error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -21,6 +22,8 @@ type Caller struct {
 	Principal Key      // the parent of Key if it has one, and otherwise Key
 	Session   *Session // nil for permanent credentials
 	Groups    []Key    // the principal's groups
+	// PausesAt is when Key stops working unless its user signs in at their provider; zero if it never does.
+	PausesAt time.Time
 
 	aliases  []string      // the IDs of Key and Groups, where they differ from the principal's
 	policies []namedPolicy // the identity policies of the principal and its groups
@@ -203,6 +206,9 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 		if c.Principal, err = r.usableKey(row); err != nil {
 			return nil, err
 		}
+		if err := r.checkPause(c, row); err != nil {
+			return nil, err
+		}
 		// CallerFor has no secret, and its session is hypothetical.
 		if session != nil && secret != "" && session.signedOut < c.Principal.SignedOut {
 			return nil, refusal("%s was signed out after this session began", row.id)
@@ -228,6 +234,15 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 		c.limits = append(c.limits, namedPolicy{Policy: limit, name: "the session policy"})
 	}
 	return c, nil
+}
+
+// checkPause sets c.PausesAt, and refuses a key or link that has paused.
+func (r *resolver) checkPause(c *Caller, parent namedRow) (err error) {
+	c.PausesAt, err = r.s.pauseTime(parent)
+	if !r.ignoresStatus && hasExpired(c.PausesAt, r.s.env.Wall()) {
+		return refusal("the keys and links of %s are paused until that user signs in to the console again", parent.id)
+	}
+	return err
 }
 
 // usableKey returns the key of a row that is live, enabled and not expired.

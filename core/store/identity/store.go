@@ -87,6 +87,7 @@ type Config struct {
 	DefaultQuota func() (int64, error)
 	// LinkLifetime returns the time after its creation at which every share link ends, or 0 for none.
 	LinkLifetime func() (time.Duration, error)
+	SignInLimit  SignInLimit
 	// CheckBucketName validates the bucket of a share link.
 	CheckBucketName func(name string) error
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
@@ -120,6 +121,7 @@ type Store struct {
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
 
 	linkLifetime      func() (time.Duration, error)
+	signInLimit       SignInLimit
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
 
@@ -156,6 +158,7 @@ func New(c Config) *Store {
 		policies:          global.NewPolicyCache(c.Env),
 		limits:            global.NewPolicyCache(c.Env),
 		linkLifetime:      c.LinkLifetime,
+		signInLimit:       c.SignInLimit,
 		checkBucketName:   c.CheckBucketName,
 		removeFromBuckets: c.RemoveFromBuckets,
 		isUncorrectable:   c.IsUncorrectable,

@@ -2,7 +2,6 @@ package peopleapi
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -140,17 +139,7 @@ func (h *Handler) StartLogin(r route.Request, in StartLoginRequest) (out LoginRe
 	if err == nil {
 		out.URL, out.State, err = h.OIDC.StartSignIn(r.Ctx, app, in.Verifier)
 	}
-	return out, h.hideProviderError(err)
-}
-
-// hideProviderError logs why the provider is unusable, and returns an error without that cause. It can name internal
-// addresses, and the client is not authenticated.
-func (h *Handler) hideProviderError(err error) error {
-	if !errors.Is(err, oidc.ErrProvider) {
-		return err
-	}
-	h.Env.Warn("sign-in failed", "err", err)
-	return fmt.Errorf("%w: the node's log has the reason", oidc.ErrProvider)
+	return out, err
 }
 
 // admitLogin counts an unauthenticated request against the rate limit of its address for one way of signing in.
@@ -178,7 +167,7 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 	}
 	claims, err := h.OIDC.FinishSignIn(r.Ctx, app, in.Code, in.Verifier)
 	if err != nil {
-		return out, h.hideProviderError(err)
+		return out, err
 	}
 
 	name := lowerASCII(claims.Text(usernameClaim))
@@ -191,6 +180,9 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 		return out, err
 	}
 
+	if err := h.Accounts.StartSignInLimit(r.Ctx); err != nil { // a daily job tries again
+		h.Env.Warn("failed to start the limit on the time between sign-ins", "err", err)
+	}
 	out, err = h.openSession(r, identity.Login{User: user, Rule: rule}, nil)
 	out.Subject = claims.Text("sub")
 	return out, err

@@ -64,6 +64,26 @@ func (h *Handler) tokenWarnings() (list health.Warnings) {
 	return list
 }
 
+// signInWarnings returns a warning for each user of a provider whose keys and links are about to pause, or have.
+func (h *Handler) signInWarnings() (list health.Warnings) {
+	pauses, err := h.Keys.DuePauses()
+	if err != nil {
+		list.Add(unreadableWarning(warning.SignInDue, "", "the sign-ins of the users cannot be read", err))
+	}
+	for _, p := range pauses {
+		list.Add(health.Warning{
+			Kind:    warning.SignInDue,
+			Subject: p.User.Name(),
+			Title: fmt.Sprintf("the keys and links of %s are paused from %s", p.User,
+				p.At.Format("2006-01-02 at 15:04 UTC")),
+			Cause: "They work for 90 days after a sign-in, because the provider does not report whom it has removed.",
+			Remedy: fmt.Sprintf("Ask the person to sign in to the console. If they have left, run "+
+				"`granary user disable %s`.", phrase.QuoteForShell(p.User.Name())),
+		})
+	}
+	return list
+}
+
 func describeExpiry(at, now time.Time) string {
 	verb := "expires"
 	if !at.After(now) {

@@ -58,6 +58,7 @@ func (h *Handler) clusterWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		h.Delays.DelayedRequestWarnings(),
 		h.lagWarnings(ctx),
 		h.tokenWarnings(),
+		h.signInWarnings(),
 		h.policyWarnings(),
 		h.conditionWarnings(),
 		h.shortSecretWarnings(),

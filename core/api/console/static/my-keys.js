@@ -6,13 +6,14 @@ import { loadUsage } from "./my-usage.js";
 import { button, dropdown, field, formDialog, h, pageHeader, table, timeLabel } from "./ui.js";
 
 export default async function () {
-  const keys = await get("my/keys");
+  const [keys, account] = await Promise.all([get("my/keys"), get("my/account")]);
   return [
     pageHeader(
       "Connect an app",
       h("small", "A key gives an app the same access to files as you have. Create one for each device."),
       button("New key", createKey, "primary"),
     ),
+    !account.password && h("p", "Your keys and links pause if you do not sign in here for 90 days."),
     table(
       ["Device", "ID", "Created", "Expires", ""],
       keys.map(k => [
