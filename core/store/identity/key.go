@@ -387,7 +387,7 @@ var ErrRotating = errors.New("its previous secret is still valid")
 //
 // Errors: ErrNoSuchKey, ErrKeyExpired, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
-	return s.replaceSecret(ctx, id, overlap, false)
+	return s.replaceSecret(ctx, id, "", overlap, false)
 }
 
 // EndSessions is RotateKey without an overlap. In the same write, it also ends the sessions that were obtained
@@ -395,11 +395,21 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 //
 // Errors: those of RotateKey.
 func (s *Store) EndSessions(ctx context.Context, id KeyID) error {
-	_, err := s.replaceSecret(ctx, id, 0, id.Kind() == KindUser)
+	_, err := s.replaceSecret(ctx, id, "", 0, id.Kind() == KindUser)
 	return err
 }
 
-func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Duration, signOut bool) (Key, error) {
+// SetSecret is RotateKey without an overlap, to a secret that the caller has chosen and validated.
+//
+// Errors: those of RotateKey.
+func (s *Store) SetSecret(ctx context.Context, id KeyID, secret string) error {
+	_, err := s.replaceSecret(ctx, id, secret, 0, false)
+	return err
+}
+
+// replaceSecret generates the secret if it is empty.
+func (s *Store) replaceSecret(ctx context.Context, id KeyID, secret string, overlap time.Duration, signOut bool) (Key,
+	error) {
 	row, stamp, err := s.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
@@ -423,7 +433,7 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 
 	k.PreviousSecret = ""
 	k.PreviousSecretUntil = time.Time{}
-	k.Secret = NewSecret(s.env)
+	k.Secret = cmp.Or(secret, NewSecret(s.env))
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
 	} else {

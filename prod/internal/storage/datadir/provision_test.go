@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -74,7 +75,7 @@ func markAsCreating(t *testing.T, opts NodeOptions) {
 }
 
 // Whichever sync a crash or a power cut precedes, the next start completes the store. Once a node has served, the
-// variables have no effect.
+// variables only change the secret.
 func TestPowerCutsInUnattendedCreation(t *testing.T) {
 	root := powercut.TempDir(t)
 	opts := initOptions(filepath.Join(root, "data"))
@@ -87,7 +88,8 @@ func TestPowerCutsInUnattendedCreation(t *testing.T) {
 
 	changed := opts
 	changed.Init.Secret.Text, changed.Init.Bucket.Text = otherSecret, "other"
-	r.Promise("other variables change nothing", func() error { return checkAfterStart(t, changed, isComplete) })
+	hasOtherSecret := func(d *testNode) error { return checkContent(d, "app:"+otherSecret, "app/files") }
+	r.Promise("only the secret changes", func() error { return checkAfterStart(t, changed, hasOtherSecret) })
 	mustSucceed(t, first.StopWithShortTimeout())
 	r.Verify()
 }
@@ -119,24 +121,47 @@ func TestLaterStartsRecreateNothing(t *testing.T) {
 	mustSucceed(t, checkContent(start(t, opts)))
 }
 
-func TestChangedSecretRaisesWarning(t *testing.T) {
-	const warning = "old secret is still valid"
+func TestChangedSecretIsApplied(t *testing.T) {
 	opts := initOptions(t.TempDir())
-	for range 2 {
-		d := start(t, opts)
-		expectStatusText(t, d, warning, false)
-		mustSucceed(t, d.StopWithShortTimeout())
-	}
+	mustSucceed(t, start(t, opts).StopWithShortTimeout())
+	opts.Init.Secret.Text = "short"
+	expectInitRefused(t, opts, "GRANARY_INIT_SECRET has changed")
 
 	opts.Init.Secret.Text = otherSecret
 	d := start(t, opts)
+	mustSucceed(t, checkContent(d, "app:"+otherSecret, "app/files"))
+	expectStatusText(t, d, "GRANARY_INIT_SECRET", false)
+
+	// An unchanged variable undoes no rotation, and one that follows the rotation keeps its overlap.
+	rotated, err := d.node.Identities().RotateKey(t.Context(), "app", time.Hour)
+	mustSucceed(t, err, d.StopWithShortTimeout())
+	for _, opts.Init.Secret.Text = range []string{otherSecret, rotated.Secret} {
+		d = start(t, opts)
+		k, err := d.node.Identities().LocalKey("app")
+		mustSucceed(t, err, d.StopWithShortTimeout())
+		if k.Secret != rotated.Secret || k.PreviousSecret != otherSecret {
+			t.Errorf("the key has the secrets %q and %q", k.Secret, k.PreviousSecret)
+		}
+	}
+}
+
+func TestSecretChangedBeforeUpgradeRaisesWarning(t *testing.T) {
+	const warning = "old secret is still valid"
+	opts := initOptions(t.TempDir())
+	d := start(t, opts)
+	expectStatusText(t, d, warning, false)
+	records, err := d.node.Buckets().Cluster().ListFiles("init-secrets/")
+	mustSucceed(t, err, d.node.Buckets().Cluster().WriteFile(t.Context(), records[0], nil), d.StopWithShortTimeout())
+
+	opts.Init.Secret.Text = otherSecret
+	d = start(t, opts)
 	mustSucceed(t, checkContent(d, "app:"+firstSecret, "app/files"))
 	expectStatusText(t, d, warning, true)
 	if log := fmt.Sprint(opts.Log); !strings.Contains(log, warning) || strings.Contains(log, "secret-key") {
 		t.Errorf("want the warning in the log, without a secret:\n%s", log)
 	}
 
-	_, err := d.node.Identities().RotateKey(t.Context(), "app", 0)
+	_, err = d.node.Identities().RotateKey(t.Context(), "app", 0)
 	mustSucceed(t, err)
 	expectStatusText(t, d, warning, false)
 }
@@ -153,7 +178,7 @@ func TestInterruptedCreationWithOtherVariables(t *testing.T) {
 	// A start without the request ends the creation for good, because the store may be in use from then on.
 	opts.Init = noInit
 	mustSucceed(t, start(t, opts).StopWithShortTimeout())
-	mustSucceed(t, checkContent(start(t, changed), "app:"+firstSecret, "app/files"))
+	mustSucceed(t, checkContent(start(t, changed), "app:"+otherSecret, "app/files"))
 }
 
 // A refusal in a directory that has not been initialized leaves everything as it was.

@@ -8,7 +8,7 @@
 //  2. The directory's FORMAT file, which is its first file, records that creation is under way. Every step can be
 //     repeated, so the next start continues after a crash.
 //  3. The node serves no request until that record has been removed. An unfinished store therefore has nothing that a
-//     client or an operator has changed, and a finished one is never touched again.
+//     client or an operator has changed, and in a finished one, only a changed secret is applied.
 //  4. The variables and the file may be corrected between attempts. If an earlier attempt has created something that
 //     they no longer declare, such as public access, the start is refused. Nothing is deleted.
 package provision

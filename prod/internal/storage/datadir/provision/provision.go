@@ -205,7 +205,7 @@ func (r Request) Finish(ctx context.Context, n Node) error {
 	case !requested:
 		n.Env.Warn("abandoning an unfinished creation of the store, because " + config.InitVariable + " is not set")
 	case !file.Creating && len(n.Cluster.Status().ID) > 0:
-		n.Env.Info("the store exists, so " + config.InitVariable + " and its key, buckets and file have no effect")
+		n.Env.Info("the store exists, so " + config.InitVariable + " creates no key or bucket, and applies no file")
 		return nil
 	case !file.Creating || n.IsRecovering:
 		return refuse(fmt.Errorf("%s was used before, and may belong to a node that must rejoin its cluster", dir),
