@@ -98,3 +98,24 @@ func TestWebsitePublish(t *testing.T) {
 		t.Errorf("a link to a folder: exit %d: %s", code, text)
 	}
 }
+
+func TestPublishNeedsConsentToOpenOtherObjects(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").awaitOutput(`eval "\$\(granary env\)"`)
+	writeFiles(t, dir, map[string]string{"pages/index.html": "<h1>home", "private/passport.jpg": "private"})
+	for _, step := range []struct {
+		command, want string
+		succeeds      bool
+	}{
+		{"import private family --skip dates", "", true},
+		{"website publish pages family", `such as "passport.jpg"`, false},
+		{"website publish pages family --yes", "1 uploaded", true},
+		{"website publish pages family", "1 unchanged", true},
+	} {
+		code, text := startGranary(t, dir, strings.Fields(step.command)...).awaitExit()
+		if (code == 0) != step.succeeds || !strings.Contains(text, step.want) {
+			t.Fatalf("%s: exit %d: %s; want %q", step.command, code, text, step.want)
+		}
+	}
+}

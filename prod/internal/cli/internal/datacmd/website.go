@@ -37,6 +37,7 @@ type websitePublishCmd struct {
 	Delete bool   `help:"Delete objects that have no matching local file."`
 	Index  string `placeholder:"NAME" help:"Index document of each directory (default: index.html)."`
 	Error  string `placeholder:"KEY" help:"Error document (default: 404.html or error.html, if present)."`
+	Yes    bool   `help:"Confirm that the objects which a private bucket already has become public too."`
 }
 
 // publishResult is the --json output of granary website publish: the website's URL and the file counts.
@@ -60,7 +61,7 @@ func (c websitePublishCmd) Run(a *app.App) error {
 	}
 
 	p := websitePublisher{bucket: to, websitePublishCmd: c, files: files}
-	if err := p.run(a.Ctx); err != nil {
+	if err := p.run(a); err != nil {
 		return err
 	}
 
@@ -138,10 +139,20 @@ type websitePublisher struct {
 	result publishResult
 }
 
-func (p *websitePublisher) run(ctx context.Context) error {
+func (p *websitePublisher) run(a *app.App) error {
+	ctx := a.Ctx
 	if err := p.loadETags(ctx); err != nil {
 		return err
 	}
+	others := maps.Clone(p.etags)
+	for _, key := range p.files {
+		delete(others, key)
+	}
+	stale := slices.Sorted(maps.Keys(others))
+	if err := p.confirmOpening(a, stale); err != nil {
+		return err
+	}
+
 	for _, phase := range []int{0, 1} {
 		keys := slices.DeleteFunc(slices.Clone(p.files), func(key string) bool { return uploadPhase(key) != phase })
 		if err := forEachKeyConcurrently(ctx, keys, p.uploadFile); err != nil {
@@ -150,8 +161,6 @@ func (p *websitePublisher) run(ctx context.Context) error {
 	}
 
 	if p.Delete {
-		isPublished := func(key string) bool { return slices.Contains(p.files, key) }
-		stale := slices.DeleteFunc(slices.Collect(maps.Keys(p.etags)), isPublished)
 		if err := forEachKeyConcurrently(ctx, stale, p.deleteObject); err != nil {
 			return err
 		}
@@ -313,18 +322,42 @@ func websiteConfigXML(index, errorDoc string) string {
 	return "<WebsiteConfiguration>" + text + "</WebsiteConfiguration>"
 }
 
-// allowPublicRead adds anonymous read access to the bucket policy, keeping its other statements.
+// confirmOpening asks for consent if the publication would make other objects than the directory's files public.
+func (p *websitePublisher) confirmOpening(a *app.App, others []string) error {
+	if len(others) == 0 || p.Delete {
+		return nil
+	}
+	document, err := p.publicPolicy(a.Ctx)
+	if document == "" {
+		return err
+	}
+	return a.ConfirmPlan(p.Yes, fmt.Sprintf("The bucket %s is not public yet. This command will:", p.Bucket), []string{
+		"Upload the files of " + p.Folder + ".",
+		fmt.Sprintf("Let anybody read the whole bucket, including its other objects: %d, such as %q.", len(others),
+			others[0]),
+	})
+}
+
+// allowPublicRead adds anonymous read access to the bucket policy.
 func (p *websitePublisher) allowPublicRead(ctx context.Context) error {
+	document, err := p.publicPolicy(ctx)
+	if document != "" {
+		_, err = p.bucket.PutSubresource(ctx, "policy", []byte(document))
+	}
+	return err
+}
+
+// publicPolicy returns the bucket policy with anonymous read access added, or "" if it has that or there is an error.
+func (p *websitePublisher) publicPolicy(ctx context.Context) (string, error) {
 	raw, _, err := p.bucket.GetSubresource(ctx, "policy")
 	if err != nil && !s3client.IsNotFound(err) {
-		return err
+		return "", err
 	}
 	before := string(raw)
 	after, err := policy.ParseOrDenyAll(p.Bucket, before).WithStatements(p.Bucket, policy.FolderStatement(p.Bucket,
 		"", "", policy.AccessRead))
 	if err != nil || after.Document() == before {
-		return err
+		return "", err
 	}
-	_, err = p.bucket.PutSubresource(ctx, "policy", []byte(after.Document()))
-	return err
+	return after.Document(), nil
 }
