@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"granary/core/api/admin/accessapi"
 )
 
 // A deleted name can be taken again, but needs a confirmation. The refusal names the policies that would pass its
@@ -69,4 +71,17 @@ func TestMailKeyCannotBeImported(t *testing.T) {
 	if status, text := newCluster(t).do("POST", "/v1/keys/import", request, nil); !strings.Contains(text, "reserved") {
 		t.Errorf("%d %s", status, text)
 	}
+}
+
+// The cluster forgets the deletion of a generated key, as if the key had come from another cluster.
+func TestGeneratedKeyNeedsConfirmation(t *testing.T) {
+	var k accessapi.Key
+	newCluster(t).must("POST", "/v1/keys", `{}`, &k)
+	w, request := newCluster(t), fmt.Sprintf(`{"id":%q,"secret":%q`, k.ID, k.Secret)
+	if status, text := w.do("POST", "/v1/keys/import", request+"}", nil); !strings.Contains(text, "--reuse-name") {
+		t.Errorf("the import of a generated key: %d %s", status, text)
+	}
+	w.must("POST", "/v1/keys/import", request+`,"reuse_name":true}`, nil)
+	w.must("POST", "/v1/keys/import", request+"}", nil)
+	w.must("POST", "/v1/keys/import", fmt.Sprintf(`{"id":"GK%024d","secret":"%064d"}`, 1, 1), nil) // as in Garage
 }

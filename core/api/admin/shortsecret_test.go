@@ -25,11 +25,16 @@ func TestShortSecrets(t *testing.T) {
 		t.Errorf("a secret of seven characters: %d %s", code, text)
 	}
 	w.must("POST", "/v1/keys/import", `{"id":"sixteen","secret":"1234567890123456"}`, nil)
-	w.must("POST", "/v1/keys/import", `{"id":"disabled","secret":"12345678","disabled":true}`, nil)
+	w.must("POST", "/v1/keys/import", `{"id":"disabled","secret":"12345678","allow_short_secret":true,"disabled":true}`, nil)
 	expectWarning("")
 
-	w.must("POST", "/v1/keys/import", `{"id":"eight","secret":"12345678"}`, nil)
-	w.must("POST", "/v1/keys/import", `{"id":"fifteen","secret":"123456789012345"}`, nil)
+	const fifteen = `{"id":"fifteen","secret":"123456789012345"`
+	if code, text := w.do("POST", "/v1/keys/import", fifteen+"}", nil); code != 409 {
+		t.Errorf("a secret of 15 characters without a confirmation: %d %s", code, text)
+	}
+	w.must("POST", "/v1/keys/import", `{"id":"eight","secret":"12345678","allow_short_secret":true}`, nil)
+	w.must("POST", "/v1/keys/import", fifteen+`,"allow_short_secret":true}`, nil)
+	w.must("POST", "/v1/keys/import", fifteen+"}", nil) // a repetition creates nothing
 	expectWarning("2 access keys have short secrets, including eight and fifteen")
 
 	w.must("DELETE", "/v1/keys/fifteen", "", nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"granary/core/store/internal/global"
@@ -13,6 +14,16 @@ import (
 // ErrDeletedName refuses a new row with the name of a deleted one, unless Key.ReuseName is set. Otherwise an import
 // or a script that is repeated would undo a revocation.
 var ErrDeletedName = errors.New("its name was deleted here")
+
+// generatedKey matches the ID and the secret of a generated access key, separated by a space. The IDs of Garage have the
+// same form, but its secrets do not.
+var generatedKey = regexp.MustCompile(`^GK[0-9a-f]{24} [\w-]{40}$`)
+
+// IsGeneratedKey reports whether PutKey may have generated an ID and a secret. The tombstone of such a key is soon
+// collected, so a key of this form that does not exist may have been deleted.
+func IsGeneratedKey(id KeyID, secret string) bool {
+	return generatedKey.MatchString(string(id) + " " + secret)
+}
 
 // namesake returns the access key that has the name of a user, or the user who has the name of an access key. In a
 // policy, a bare name stands for both. ok is false if there can be none.

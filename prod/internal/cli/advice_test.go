@@ -149,7 +149,7 @@ func TestStatusAdvice(t *testing.T) {
 		granary token create monitor --scope read --expires 2d
 		granary alert add phone http://` + startReceiver(f.sandbox))
 	f.follow(f.awaitAdvice("token-expiry")...)
-	f.run("echo password | granary key import legacy")
+	f.run("echo password | granary key import legacy --allow-short-secret")
 	f.follow(f.awaitAdvice("short-secret")...)
 	requestDelayedOperation(f.sandbox)
 	f.follow(f.awaitAdvice("request-delayed")...)

@@ -376,9 +376,10 @@ func TestGolden(t *testing.T) {
 		},
 		"key-create-expires-bad": {args: "key create ci --expires soon"},
 		"key-rotate": {
-			args:    "key rotate GKA",
+			args:    "key rotate GKA --overlap 24h",
 			answers: map[string]string{"POST /v1/keys/GKA/rotate": rotatedJSON},
 		},
+		"key-rotate-without-overlap": {args: "key rotate GKA"},
 		"key-rotate-at-once": {
 			args:    "key rotate GKA --overlap 0s",
 			answers: map[string]string{"POST /v1/keys/GKA/rotate": secretJSON, "GET /v1/keys/GKA": keyJSON},

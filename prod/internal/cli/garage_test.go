@@ -192,7 +192,7 @@ func TestImportFromGarage(t *testing.T) {
 	}
 
 	// Neither a rotated key nor a raised quota is undone.
-	c.run("granary key rotate reader")
+	c.run("granary key rotate reader --overlap 24h")
 	c.run("granary bucket quota photos --size 1G")
 	c.expectImport(1, "photos", "not imported: keys: .*different secret", "not imported: quota: .*different one")
 }

@@ -43,17 +43,17 @@ func TestHandMadeFiles(t *testing.T) {
 			limit:   "1 MiB",
 		},
 		{
-			text:    "example-secret \n", // a repetition fails if the secret differs
+			text:    "an-example-secret \n", // a repetition fails if the secret differs
 			command: "apply --yes -f DIR/secret",
 			check:   "env --key filed --json --show-secret",
-			want:    `"example-secret"`,
+			want:    `"an-example-secret"`,
 			limit:   "64 KiB",
 		},
 		{
-			text:    "example-secret\n",
+			text:    "an-example-secret\n",
 			command: "key import imported{n}",
 			check:   "env --key imported{n} --json --show-secret",
-			want:    `"example-secret"`,
+			want:    `"an-example-secret"`,
 		},
 		{
 			text:    `{"Statement": [{"Principal": "*", ` + statement + "}]}\n",

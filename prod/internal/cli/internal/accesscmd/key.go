@@ -3,6 +3,7 @@ package accesscmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -129,6 +130,7 @@ type keyImportCmd struct {
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
 	ReuseName        bool `help:"Take a deleted ID, with what policies give that name."`
+	AllowShortSecret bool `help:"Accept a secret of 8 to 15 characters, for a move from MinIO."`
 }
 
 // Run stores an existing access key in the cluster, reading its secret from standard input.
@@ -146,6 +148,7 @@ func (c keyImportCmd) Run(a *app.App) error {
 		EnableObjectLock: c.EnableObjectLock,
 		SetDates:         c.SetDates,
 		ReuseName:        c.ReuseName,
+		AllowShortSecret: c.AllowShortSecret,
 	}
 	return app.CallAndPrint(a, admin.ImportKey, in, func(k accessapi.Key) {
 		a.Printf("imported key %s\n", FormatKey(k.Name, k.ID))
@@ -153,13 +156,25 @@ func (c keyImportCmd) Run(a *app.App) error {
 }
 
 type keyRotateCmd struct {
-	ID         string       `arg:"" help:"Access key ID or name."`
-	Overlap    app.Duration `default:"24h" help:"How long the old secret remains valid (default: ${default})."`
-	ShowSecret bool         `help:"Include the new secret in --json output."`
+	ID         string        `arg:"" help:"Access key ID or name."`
+	Overlap    *app.Duration `help:"How long the old secret remains valid: 0s after a leak, or a time such as 24h."`
+	ShowSecret bool          `help:"Include the new secret in --json output."`
 }
 
 // Run rotates an access key's secret.
 func (c keyRotateCmd) Run(a *app.App) error {
+	if c.Overlap == nil {
+		const choices = "0s if it has leaked, or the time that you need to update its clients, such as 24h"
+		answer, ok := a.Ask("How long may the old secret remain valid? Type " + choices + ": ")
+		if !ok {
+			return app.UsageError(errors.New("say how long the old secret may remain valid with --overlap: " + choices))
+		}
+		c.Overlap = new(app.Duration)
+		if err := c.Overlap.UnmarshalText([]byte(answer)); err != nil {
+			return app.UsageError(err)
+		}
+	}
+
 	var k accessapi.Key
 	in := accessapi.RotateKeyRequest{OverlapSeconds: c.Overlap.Seconds()}
 	if err := app.Call(a, admin.RotateKey.For(c.ID), in, &k); err != nil {

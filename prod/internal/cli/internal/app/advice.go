@@ -58,7 +58,16 @@ func (a *App) AskToContinue(warning string) bool {
 func (a *App) canAsk() bool { return IsTerminal(a.In) && IsTerminal(a.Err) }
 
 func (a *App) ask(text string) bool {
-	fmt.Fprintf(a.Err, "%sType yes to continue: ", EscapeTerminalText(text))
-	answer, _ := bufio.NewReader(a.In).ReadString('\n')
-	return strings.EqualFold(strings.TrimSpace(answer), "yes")
+	answer, _ := a.Ask(text + "Type yes to continue: ")
+	return strings.EqualFold(answer, "yes")
+}
+
+// Ask shows a question, and returns the line that is typed in answer. ok is false if there is no terminal.
+func (a *App) Ask(question string) (answer string, ok bool) {
+	if !a.canAsk() {
+		return "", false
+	}
+	fmt.Fprint(a.Err, EscapeTerminalText(question))
+	answer, _ = bufio.NewReader(a.In).ReadString('\n')
+	return strings.TrimSpace(answer), true
 }

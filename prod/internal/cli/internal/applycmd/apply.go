@@ -31,7 +31,12 @@ type Apply struct {
 	Yes  bool   `help:"Apply the changes instead of only listing them."`
 
 	Wait time.Duration `placeholder:"DURATION" help:"Wait this long for the node to become ready."`
+
+	AllowShortSecret bool `help:"Accept new secrets of 8 to 15 characters, for a move from MinIO."`
 }
+
+// planOptions holds the confirmations for the new keys of a plan; see accessapi.CheckImportedKey.
+type planOptions struct{ allowsShortSecrets, allowsGeneratedKeys bool }
 
 // applyManifest is the TOML file of granary apply. It declares access keys, identities, shared webhooks, buckets, their
 // settings and the permissions on them. Those that it does not mention are left unchanged.
@@ -53,7 +58,7 @@ func (apply Apply) Run(a *app.App) error {
 	if err := a.AwaitReady(server, apply.Wait); err != nil {
 		return err
 	}
-	p, err := planFile(a, apply.File)
+	p, err := planFile(a, apply.File, planOptions{allowsShortSecrets: apply.AllowShortSecret})
 	if err != nil {
 		return err
 	}
@@ -61,7 +66,7 @@ func (apply Apply) Run(a *app.App) error {
 }
 
 // planFile reads a manifest and the cluster's state, and returns a plan that has no problems.
-func planFile(a *app.App, file string) (*applyPlan, error) {
+func planFile(a *app.App, file string, o planOptions) (*applyPlan, error) {
 	d, err := readManifest(file)
 	if err != nil {
 		return nil, app.ConfigError(err)
@@ -70,7 +75,7 @@ func planFile(a *app.App, file string) (*applyPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := newPlan(a, file, d, state)
+	p := newPlan(a, file, d, state, o)
 	if err := p.refuseDeletedNames(); err != nil {
 		return nil, err
 	}
@@ -123,8 +128,9 @@ func readState(a *app.App, q stateQuery) (s clusterState, err error) {
 }
 
 // newPlan plans the changes from a state to a manifest. The caller must check joinProblems.
-func newPlan(a *app.App, file string, d applyManifest, state clusterState) *applyPlan {
+func newPlan(a *app.App, file string, d applyManifest, state clusterState, o planOptions) *applyPlan {
 	p := &applyPlan{
+		planOptions:  o,
 		a:            a,
 		file:         file,
 		ids:          map[string]string{},
@@ -166,6 +172,7 @@ func readManifest(path string) (d applyManifest, err error) {
 
 // applyPlan collects the steps that bring a cluster in line with a manifest.
 type applyPlan struct {
+	planOptions
 	a    *app.App
 	file string // path of the manifest
 	// ids maps the name and the ID of each access key to its ID. A key that has yet to be generated maps to its
@@ -265,6 +272,10 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 		found := bucketapi.Bucket{Name: name, Versioning: bucketapi.VersioningOff}
 		if i := slices.IndexFunc(existing, func(b bucketapi.Bucket) bool { return b.Name == name }); i >= 0 {
 			found = existing[i]
+			if owner := p.ids[b.Owner]; owner != "" && owner != found.Owner {
+				p.addProblem("buckets.%s: it belongs to %s: name that owner in the file, or run granary bucket "+
+					"transfer %[1]s --owner %[3]s", name, cmp.Or(p.names[found.Owner], found.Owner), b.Owner)
+			}
 			for _, g := range found.Grants {
 				current[g.Key] = g
 			}

@@ -131,11 +131,13 @@ func (p *applyPlan) planSuppliedKey(name string, want keyManifest, existing []ac
 		User:             want.User,
 		CreateBuckets:    want.CreateBuckets,
 		EnableObjectLock: want.EnableObjectLock,
+		AllowShortSecret: p.allowsShortSecrets,
+		ReuseName:        p.allowsGeneratedKeys,
 	}
 	p.newIDs["keys."+name] = id
 	p.addStep(func() error { return app.Call(p.a, admin.ImportKey, in, nil) },
 		"create key %s with the ID %s and the supplied secret", name, id)
-	return accessapi.ValidateNewKey(in)
+	return cmp.Or(accessapi.ValidateNewKey(in), accessapi.CheckImportedKey(in))
 }
 
 func findKey(keys []accessapi.Key, id string) (accessapi.Key, bool) {

@@ -39,4 +39,25 @@ func TestApplyDoesNotReviveDeletedKey(t *testing.T) {
 	if app.Call(a, admin.GetKey.For("worker"), nil, nil) == nil {
 		t.Error("the key exists again")
 	}
+
+	applyText := func(text string) error {
+		return errors.Join(os.WriteFile(apply.File, []byte(text), 0o600), apply.Run(a))
+	}
+	const owners = "[keys.anna]\n[keys.ben]\n[buckets.photos]\nowner = "
+	if err := applyText(owners + "'anna'"); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]string{
+		owners + "'ben'":               "it belongs to anna: name that owner in the file, or run granary bucket transfer",
+		"keys.app.secret = 'password'": "--allow-short-secret",
+		fmt.Sprintf("keys.app = {id = 'GK%024d', secret = '%040d'}", 1, 1): "may have been revoked",
+	} {
+		if err := applyText(text); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %q", text, err, want)
+		}
+	}
+	apply.AllowShortSecret = true
+	if err := applyText("keys.app.secret = 'password'"); err != nil {
+		t.Error(err)
+	}
 }

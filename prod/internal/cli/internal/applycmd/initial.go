@@ -22,6 +22,9 @@ type InitialManifest struct {
 	Env  []string // supplies the variables that the file names, in the format of os.Environ
 }
 
+// initialOptions suits a new store, which has revoked nothing, and usually replaces MinIO in a Compose file.
+var initialOptions = planOptions{allowsShortSecrets: true, allowsGeneratedKeys: true}
+
 func (m InitialManifest) read() (applyManifest, error) {
 	if m.File == "" {
 		return applyManifest{}, nil
@@ -48,7 +51,7 @@ func (m InitialManifest) Check(initial provision.Content) error {
 	}
 	// There is no node yet, and the plan for such a store needs no requests.
 	a := m.newApp(context.Background(), http.NotFoundHandler())
-	p := newPlan(a, m.File, d, clusterState{keys: []accessapi.Key{key}})
+	p := newPlan(a, m.File, d, clusterState{keys: []accessapi.Key{key}}, initialOptions)
 
 	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
 		b := d.Buckets[name]
@@ -69,7 +72,7 @@ func (m InitialManifest) Check(initial provision.Content) error {
 
 // Apply makes the changes of granary apply --yes, without printing them.
 func (m InitialManifest) Apply(ctx context.Context, api http.Handler) error {
-	p, err := planFile(m.newApp(ctx, api), m.File)
+	p, err := planFile(m.newApp(ctx, api), m.File, initialOptions)
 	if err != nil {
 		return err
 	}

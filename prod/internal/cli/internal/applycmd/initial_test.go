@@ -140,7 +140,7 @@ func (m observedManifest) Apply(ctx context.Context, api http.Handler) error {
 
 // checkIsApplied checks that a store matches a manifest, and has the given number of access keys.
 func checkIsApplied(a *app.App, file string, wantKeys int) error {
-	p, err := planFile(a, file)
+	p, err := planFile(a, file, planOptions{})
 	if err != nil {
 		return err
 	}

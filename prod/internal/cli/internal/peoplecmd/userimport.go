@@ -434,6 +434,7 @@ func (c userImportCmd) createEntry(a *app.App, k identity.Key) error {
 	if k.Parent != "" {
 		in := newKeyRequest(k)
 		in.ReuseName = c.ReuseNames
+		in.AllowShortSecret = len(in.Secret) < identity.RecommendedSecretLength // applications keep their credentials
 		return app.Call(a, admin.ImportKey, in, nil)
 	}
 	return app.Call(a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
