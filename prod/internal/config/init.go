@@ -75,6 +75,8 @@ func (l *loader) loadInit(env []string) {
 		return InitValue{Variable: name, Text: vars[name], File: vars[name+"_FILE"]}
 	}
 
+	// A changed secret is applied even after InitVariable has been removed.
+	l.out.Init = Init{KeyID: valueOf("GRANARY_INIT_KEY_ID"), Secret: valueOf("GRANARY_INIT_SECRET")}
 	switch mode := vars[InitVariable]; mode {
 	case "":
 	case InitSingleNode:
@@ -82,14 +84,8 @@ func (l *loader) loadInit(env []string) {
 		if err != nil {
 			l.addError(initObjectLockVariable, "%.40q: must be true or false", vars[initObjectLockVariable])
 		}
-		l.out.Init = Init{
-			Requested:        true,
-			KeyID:            valueOf("GRANARY_INIT_KEY_ID"),
-			Secret:           valueOf("GRANARY_INIT_SECRET"),
-			Bucket:           valueOf("GRANARY_INIT_BUCKET"),
-			EnableObjectLock: enableObjectLock,
-			ApplyFile:        vars["GRANARY_INIT_APPLY_FILE"],
-		}
+		l.out.Init.Requested, l.out.Init.EnableObjectLock = true, enableObjectLock
+		l.out.Init.Bucket, l.out.Init.ApplyFile = valueOf("GRANARY_INIT_BUCKET"), vars["GRANARY_INIT_APPLY_FILE"]
 	default:
 		l.addError(InitVariable, "%.40q: must be %s or empty; create a cluster of several nodes with granary init "+
 			"and granary join", mode, InitSingleNode)

@@ -127,7 +127,7 @@ func TestChangedSecretIsApplied(t *testing.T) {
 	opts.Init.Secret.Text = "short"
 	expectInitRefused(t, opts, "GRANARY_INIT_SECRET has changed")
 
-	opts.Init.Secret.Text = otherSecret
+	opts.Init.Requested, opts.Init.Secret.Text = false, otherSecret
 	d := start(t, opts)
 	mustSucceed(t, checkContent(d, "app:"+otherSecret, "app/files"))
 	expectStatusText(t, d, "GRANARY_INIT_SECRET", false)

@@ -103,8 +103,10 @@ scenario_one_node() {
 	use_console
 	expect 65532 stat -c %u "$work/docker/volumes/one_data/_data/granary"
 
-	echo "-- a new container with other variables keeps the key, and adds no bucket"
-	GRANARY_INIT_SECRET=another-$secret GRANARY_INIT_BUCKET=other docker compose up --wait
+	echo "-- a new container with other variables changes the secret, and adds no bucket"
+	GRANARY_INIT_SECRET=another-$secret docker compose up --wait
+	expect "another-$secret" "${node[@]}" key info app --show-secret
+	GRANARY_INIT_SECRET=$secret GRANARY_INIT_BUCKET=other docker compose up --wait
 	put_object 127.0.0.1:3900 first
 	expect_failure other "${node[@]}" bucket info other
 

@@ -72,7 +72,7 @@ func replaceSecret(ctx context.Context, n Node, id identity.KeyID, secret string
 func readKey(init config.Init) (_ identity.KeyID, secret string, ok bool) {
 	id, idErr := readRequired(init.KeyID)
 	secret, secretErr := readRequired(init.Secret)
-	return identity.KeyID(id), secret, init.Requested && idErr == nil && secretErr == nil
+	return identity.KeyID(id), secret, idErr == nil && secretErr == nil
 }
 
 // IgnoredSecret records that the secret in the variables is not that of their access key, because it had changed before
@@ -109,7 +109,7 @@ func (s *IgnoredSecret) Warnings() (list health.Warnings) {
 			Title: fmt.Sprintf("GRANARY_INIT_SECRET differs from the secret of the access key %s", s.key),
 			Cause: "If the variable was changed before the last upgrade was finished, the old secret is still valid.",
 			Remedy: fmt.Sprintf("To revoke it, run `granary key rotate %s --overlap 0s`. Then set the variable "+
-				"to the key's secret, or remove %s.", s.key, config.InitVariable),
+				"to the key's secret, or remove it.", s.key),
 		})
 	}
 	return list
