@@ -59,7 +59,7 @@ func (c *cluster) checkAcknowledgements(d *daemon.Daemon) {
 func (g *generator) writeShortSecret() {
 	const id = "short"
 	g.Secrets[id] = derivePassword(id)[:8]
-	g.runCommand(0, "key import "+id+" --name "+id, g.Secrets[id])
+	g.runCommand(0, "key import "+id+" --allow-short-secret --name "+id, g.Secrets[id])
 	g.runCommands("bucket allow objects --read --key " + id)
 	g.addProbe(200, request{KeyID: id, Line: "GET /objects/inline"})
 	g.Warnings = append(g.Warnings, "short-secret")

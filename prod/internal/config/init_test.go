@@ -25,7 +25,7 @@ func TestInitVariables(t *testing.T) {
 	}{
 		{env: []string{on, text}, want: "from a variable"},
 		{env: []string{on, "GRANARY_INIT_SECRET=", file + dir + "/secret"}, want: "from a file"},
-		{env: []string{"GRANARY_INIT=", text}, want: ""},
+		{env: []string{"GRANARY_INIT=", text}, want: "from a variable"},
 		{env: []string{"GRANARY_INIT=true"}, wantErr: "must be single-node"},
 		{env: []string{on, "GRANARY_INIT_ENABLE_OBJECT_LOCK=maybe"}, wantErr: "must be true or false"},
 		{
