@@ -120,12 +120,28 @@ func checkBackupKey(s *sandbox, key string) {
 
 var guides = map[string]guide{
 	"access-control": {
-		setup: withBuckets("photos media") + withObjects + "granary key create ben; cp files/cat.jpg .",
+		setup:  withBuckets("photos media") + withObjects + "granary key create ben; cp files/cat.jpg .",
+		before: hooks{"aws s3api": useOwnKey},
+	},
+	"access-control#Users and groups": {
+		setup: withBuckets("photos") + "granary user create ben; echo " + readPolicyJSON +
+			" | tee read-only.json notes.txt",
+		files: map[string]string{"home.json": "aws:username"},
+		before: hooks{"group add": func(s *sandbox) {
+			key := s.find(`(GK\w+) .*laptop`, "granary key list")
+			s.define("KEY", key)
+			s.useKey(key)
+		}},
+		check: func(s *sandbox) { checkHomeFolder(s, "anna") },
+	},
+	"access-control#Assume a role": {
+		setup: withBuckets("photos"),
+		files: map[string]string{"assume.json": "sts:AssumeRole"},
+		check: checkRoles,
+	},
+	"access-control#Declare keys and buckets in a file": {
+		setup: "echo " + readPolicyJSON + " > home.json",
 		files: map[string]string{"access.toml": "[keys.anna]"},
-		before: hooks{
-			"aws s3api":     useOwnKey,
-			"granary apply": func(s *sandbox) { s.run("granary key delete anna") }, // the file is an alternative
-		},
 	},
 	"backup":   backupGuide,
 	"failback": failbackGuide,
@@ -321,7 +337,6 @@ var guides = map[string]guide{
 	},
 	"plan-layout#Erasure coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
 
-	"quotas":        {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
 	"recover":       recoverGuide,
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},
@@ -356,39 +371,18 @@ var guides = map[string]guide{
 		setup:  "granary key create me; granary token create old --scope read",
 		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "laptop", "me", "NAME", "old")},
 	},
-	"roles": {
-		setup: withBuckets("photos"),
-		files: map[string]string{"assume.json": "sts:AssumeRole"},
-		check: checkRoles,
-	},
 	"single-sign-on": {
 		// The Ed25519 key is the example of RFC 8037. With fixed keys, no provider is contacted.
 		setup: `echo '{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a",` +
 			`"x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}' > jwks.json` + "\n" +
 			"granary user create anna; echo " + readPolicyJSON + " > deploy.json",
-		files: map[string]string{"home.json": "aws:username"},
 		before: hooks{"provider add": defines("--client-id granary", "--audience granary --jwks jwks.json",
 			"add github", "add --jwks jwks.json github")},
-		check: func(s *sandbox) {
-			s.run("granary group add family user/anna2")
-			checkHomeFolder(s, "anna2")
-		},
 	},
 	"tls": {setup: withBuckets("vault"), before: hooks{"env --key": func(s *sandbox) {
 		s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
 	}}},
 	"upgrade": {start: (*sandbox).startCluster},
-	"users": {
-		setup: withBuckets("photos") + "granary user create ben; echo " + readPolicyJSON +
-			" | tee extra.json read-only.json notes.txt",
-		files: map[string]string{"home.json": "aws:username"},
-		before: hooks{"access explain": func(s *sandbox) {
-			key := s.find(`(GK\w+) .*laptop`, "granary key list")
-			s.define("KEY", key)
-			s.useKey(key)
-		}},
-		check: func(s *sandbox) { checkHomeFolder(s, "anna") },
-	},
 	"verify": {
 		setup: withBuckets("photos") + withObjects,
 		before: hooks{
