@@ -25,7 +25,8 @@ func TestShortSecrets(t *testing.T) {
 		t.Errorf("a secret of seven characters: %d %s", code, text)
 	}
 	w.must("POST", "/v1/keys/import", `{"id":"sixteen","secret":"1234567890123456"}`, nil)
-	w.must("POST", "/v1/keys/import", `{"id":"disabled","secret":"12345678","allow_short_secret":true,"disabled":true}`, nil)
+	w.must("POST", "/v1/keys/import",
+		`{"id":"disabled","secret":"12345678","allow_short_secret":true,"disabled":true}`, nil)
 	expectWarning("")
 
 	const fifteen = `{"id":"fifteen","secret":"123456789012345"`

@@ -15,8 +15,8 @@ import (
 // or a script that is repeated would undo a revocation.
 var ErrDeletedName = errors.New("its name was deleted here")
 
-// generatedKey matches the ID and the secret of a generated access key, separated by a space. The IDs of Garage have the
-// same form, but its secrets do not.
+// generatedKey matches the ID and the secret of a generated access key, separated by a space. The IDs of Garage have
+// the same form, but its secrets do not.
 var generatedKey = regexp.MustCompile(`^GK[0-9a-f]{24} [\w-]{40}$`)
 
 // IsGeneratedKey reports whether PutKey may have generated an ID and a secret. The tombstone of such a key is soon

@@ -306,9 +306,9 @@ func TestGolden(t *testing.T) {
 			args: "apply -f testdata/apply.toml",
 			answers: map[string]string{
 				"GET /v1/keys": `[{"id":"GKA","name":"anna","create_buckets":true},{"id":"GKB","name":"backup"}]`,
-				"GET /v1/buckets": `[{"name":"docs","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
-{"key":"GKB","read":true}]},{"name":"photos","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
-{"key":"GKB","read":true,"write":true}]}]`,
+				"GET /v1/buckets": `[{"name":"docs","owner":"GKA","grants":[
+{"key":"GKA","read":true,"write":true,"owner":true},{"key":"GKB","read":true}]},{"name":"photos","owner":"GKA",
+"grants":[{"key":"GKA","read":true,"write":true,"owner":true},{"key":"GKB","read":true,"write":true}]}]`,
 			},
 		},
 		"apply-bad": {

@@ -129,7 +129,7 @@ const (
 // applyResponses describe a cluster that already has one key and one bucket of testdata/apply.toml.
 var applyResponses = map[string]string{
 	"GET /v1/keys": `[{"id":"GKA","name":"anna","create_buckets":true},{"id":"GKC","name":"carl"}]`,
-	"GET /v1/buckets": `[{"name":"photos","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
+	"GET /v1/buckets": `[{"name":"photos","owner":"GKA","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
 {"key":"GKC","read":true}]},{"name":"other","grants":[{"key":"GKC","read":true}]}]`,
 	"POST /v1/keys":                 `{"id":"GKB","name":"backup"}`,
 	"POST /v1/buckets":              "{}",

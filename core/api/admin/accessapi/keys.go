@@ -83,8 +83,8 @@ func ValidateNewKey(in CreateKeyRequest) error {
 	return nil
 }
 
-// CheckImportedKey refuses to create a key with a supplied secret that could be guessed or may have been revoked, unless
-// the request confirms it. It does not apply to an existing key.
+// CheckImportedKey refuses to create a key with a supplied secret that could be guessed or may have been revoked,
+// unless the request confirms it. It does not apply to an existing key.
 func CheckImportedKey(in CreateKeyRequest) error {
 	e := &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired}
 	switch {

@@ -48,7 +48,7 @@ func TestApplyDoesNotReviveDeletedKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	for text, want := range map[string]string{
-		owners + "'ben'":               "it belongs to anna: name that owner in the file, or run granary bucket transfer",
+		owners + "'ben'":               "run granary bucket transfer photos --owner ben",
 		"keys.app.secret = 'password'": "--allow-short-secret",
 		fmt.Sprintf("keys.app = {id = 'GK%024d', secret = '%040d'}", 1, 1): "may have been revoked",
 	} {
