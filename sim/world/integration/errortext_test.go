@@ -24,7 +24,8 @@ func TestErrorsNameNoNode(t *testing.T) {
 		}
 		w.mustRun(t, time.Minute)
 	}
-	if _, text := sendAdminRequest(t, w, 0, "POST", "/v1/keys", "{}", nil); !strings.Contains(text, w.Machines[1].Name) {
+	_, text := sendAdminRequest(t, w, 0, "POST", "/v1/keys", "{}", nil)
+	if !strings.Contains(text, w.Machines[1].Name) {
 		t.Errorf("the operator is told only %s", text)
 	}
 }

@@ -449,6 +449,7 @@ func TestBrokenGuestUploadsRevealNoNames(t *testing.T) {
 		inbox.expectStatus(400, r)
 		return w.Sched.Now() - start
 	}
+	timeProbe("first") // waits for a survey of the free space, whatever its name
 	for _, name := range []string{"taken", "folder"} {
 		if taken, free := timeProbe(name), timeProbe("free"); (taken - free).Abs() > roundTrip/10 {
 			t.Errorf("the refusal takes %v for the name %q, and %v for a free one", taken, name, free)

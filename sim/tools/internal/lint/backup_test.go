@@ -12,7 +12,7 @@ import (
 // by hand. TestEverySettingIsDeclared in package bucket covers the settings of buckets.
 var backupInventory = []struct{ treatment, names string }{
 	{"saved with the configuration", `Bucket File Key Provider Token Webhook
-		alert/ object-lock/max-retention-days share-links/max-lifetime users/default-quota
+		alert/ object-lock/max-retention-days share-links/max-lifetime sign-ins/limited-since users/default-quota
 		nameRecord.Incarnation nameRecord.ObjectLock nameRecord.Versioning webhookRow.State providerRow.State
 		tokenRow.State keyRow.Claimed keyRow.Credential keyRow.Disabled keyRow.Groups keyRow.Policy keyRow.Scope
 		keyRow.Sessions keyRow.Settings keyRow.SignedOut keyRow.State keyRow.Trust keyState.CreateBuckets
@@ -29,7 +29,8 @@ var backupInventory = []struct{ treatment, names string }{
 		unlisted/%x/`},
 	{"left out: they describe the old cluster", `acme/ backup/attempt/ backup/runs/ merge/approval
 		merge/confirmed-losses verify/complete verify/last verify/unreadable/ verify/unreadable/full/
-		verify/unreadable/sample/ backup/findings/ backup/job/ backup/reminder-off warning/acknowledged/`},
+		verify/unreadable/sample/ backup/findings/ backup/job/ backup/reminder-off warning/acknowledged/
+		init-secrets/%s/%s`},
 	{"folders of the backup itself", "mail/ manifests/ versions/"},
 	{"not replicated files", `box/ box/%d bucket/ full/ generation/ granary-bulk/1 granary-meta/1 granary-tunnel/1
 		index/ invitation/ layout/%d lock/ message/ overwrite/%x raw/ registration/ role/ sample/ state/ summary/

@@ -191,7 +191,7 @@ func (h *Handlers) deleteObjects(w *response.Writer, r *request.Request, a *acce
 
 	hasFailedInServer := func(d deleteResult) bool { return d.failure != nil && d.failure.Status >= 500 }
 	if i := slices.IndexFunc(results, hasFailedInServer); i >= 0 { // the response omits the cause
-		r.Env.Warn("failed to delete some objects", "request", r.ID, "bucket", r.BucketName, "error", results[i].failure)
+		r.Env.Warn("failed to delete objects", "request", r.ID, "bucket", r.BucketName, "error", results[i].failure)
 	}
 	h.auditDeletions(w, &list, results)
 	return w.SendXMLResult(func(d *s3xml.Writer) { list.writeResult(d, results) })
