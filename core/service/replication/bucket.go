@@ -123,6 +123,8 @@ func (br *bucketReplicator) run(ctx context.Context) {
 		_ = br.w.Env.Sleep(ctx, takeoverDelay)
 	}
 
+	tasks.Go("compare listings", br.compareRegularly)
+
 	var from []byte
 	itemsStarted := false
 	var scanStarted time.Duration // when the feed was last read from its start
@@ -385,7 +387,7 @@ func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.G
 			}
 			return br.syncKey(ctx, &it)
 		})
-		if len(it.changes) == 0 || asCopyPending(err) != nil {
+		if len(it.changes) == 0 || asCopyPending(err) != nil || errors.Is(err, errNewerAtDestination) {
 			br.postponeKey(it, err)
 		} else {
 			br.recordResult(it, err)

@@ -31,8 +31,9 @@ type destination struct {
 	// As a precaution it receives only the most ordinary requests: an interrupted upload is never inspected or
 	// resumed, and no request has a version ID that it did not issue or a key with an empty segment.
 	plain bool
-	// setsDates is set if the destination lets the access key set the modification dates of objects.
-	setsDates bool
+	// isGranary is set if the destination identifies itself as granary, and setsDates if it also lets the access key
+	// set the modification dates of objects.
+	isGranary, setsDates bool
 	// noTags is set once the destination has rejected or ignored a request for tags.
 	noTags atomic.Bool
 }
@@ -114,6 +115,7 @@ func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.Re
 	}
 	server, err := dest.Probe(ctx, to.Prefix)
 	dest.plain = strings.Contains(strings.ToLower(server), "minio")
+	dest.isGranary = server == "granary"
 	if err == nil && source.versions {
 		var versioning string
 		versioning, err = dest.VersioningStatus(ctx)
@@ -123,7 +125,7 @@ func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.Re
 		dest.requiresMD5, err = dest.ObjectLockEnabled(ctx)
 		dest.locks = dest.requiresMD5 && dest.versions && source.locks
 	}
-	if err == nil && server == "granary" {
+	if err == nil && dest.isGranary {
 		dest.setsDates, err = dest.acceptsDates(ctx)
 	}
 	return dest, err

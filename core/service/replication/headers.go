@@ -84,12 +84,16 @@ func (d *destination) recordSourceVersion(h http.Header, info *object.Info) {
 // is recorded as metadata, provided that there is room.
 func (d *destination) recordDate(h http.Header, modified time.Time) {
 	modified = time.Unix(max(modified.Unix(), 1), 0).UTC() // the range that granary accepts
-	value := modified.Format(time.RFC3339)
 	if d.setsDates {
 		h.Set(s3client.HeaderModified, modified.Format(http.TimeFormat))
-	} else if spareMetadataBytes(h) >= len(s3client.HeaderOriginalDate)+len(value) {
-		h.Set(s3client.HeaderOriginalDate, value)
+	} else if hasRoomForDate(h) {
+		h.Set(s3client.HeaderOriginalDate, modified.Format(time.RFC3339))
 	}
+}
+
+// hasRoomForDate reports whether a date can be added to the user metadata in h, beside the source version.
+func hasRoomForDate(h http.Header) bool {
+	return spareMetadataBytes(h) >= len(s3client.HeaderOriginalDate)+len("2006-01-02T15:04:05Z")
 }
 
 // hasSameContent reports whether a destination object with headers h and the given size is known to have the

@@ -8,13 +8,16 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	s3client "granary/core/s3/client"
+	"granary/core/store/object"
 )
 
 // errMergedKey means that a key was not sent, because the destination would store it under another name, where it
 // could overwrite or delete another object.
-var errMergedKey = errors.New("the destination does not keep leading or repeated slashes in keys, and would confuse " +
-	"this key with another: rename or delete the object")
+var errMergedKey = errors.New("the destination would confuse this key with another, which differs in leading or " +
+	"repeated slashes or in the Unicode form of its letters: rename or delete the object")
 
 // isUnsendable reports whether err means that a key was not sent because of its name or its content. Such an
 // error is no sign of trouble at the destination.
@@ -23,9 +26,9 @@ func isUnsendable(err error) bool {
 }
 
 // checkKeyName returns errMergedKey if a destination key has an empty segment, as in "/a" or "a//b", and the
-// destination does not store such keys literally.
-func (br *bucketReplicator) checkKeyName(ctx context.Context, dest *destination, key string) error {
-	name := probeName(br.id)
+// destination does not store such keys literally. See also checkSpelling.
+func (br *bucketReplicator) checkKeyName(ctx context.Context, dest *destination, k object.Key) error {
+	key, name := dest.target.Prefix+string(k), probeName(br.id)
 	var probes []string
 	if strings.HasPrefix(key, "/") && dest.target.Prefix == "" {
 		probes = append(probes, "/"+name)
@@ -43,6 +46,30 @@ func (br *bucketReplicator) checkKeyName(ctx context.Context, dest *destination,
 		} else if !literal {
 			return errMergedKey
 		}
+	}
+	return br.checkSpelling(ctx, dest, k)
+}
+
+// checkSpelling returns errMergedKey if the source has an object whose key is another Unicode form of k, and the
+// destination takes both for one, as Cloudflare R2 does. After a rename from one form to the other, the old key thus
+// leaves the backlog without a deletion.
+func (br *bucketReplicator) checkSpelling(ctx context.Context, dest *destination, k object.Key) error {
+	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
+		other := object.Key(form.String(string(k)))
+		if other == k {
+			continue
+		}
+		_, err := br.w.Objects.Head(ctx, br.id, other, "")
+		if errors.Is(err, object.ErrNoSuchKey) || errors.Is(err, object.ErrBadKey) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		literal, err := dest.storesLiterally(ctx, dest.target.Prefix+probeName(br.id)+"-e\u0301")
+		if err == nil && !literal {
+			return errMergedKey
+		}
+		return err
 	}
 	return nil
 }
@@ -69,7 +96,7 @@ func (d *destination) storesLiterally(ctx context.Context, key string) (literal 
 	page, err := d.List(ctx, key, "")
 	literal = slices.ContainsFunc(page.Versions, func(v s3client.Version) bool { return v.Key == key })
 	if err == nil && literal { // some stores repeat the requested prefix in their listings
-		_, _, err = d.Head(ctx, strings.TrimPrefix(path.Clean(key), "/"), "")
+		_, _, err = d.Head(ctx, norm.NFC.String(strings.TrimPrefix(path.Clean(key), "/")), "")
 		// A key that is restricted to the prefix is denied the other name, which it then cannot have written.
 		literal = s3client.IsPermanentError(err)
 		if literal {

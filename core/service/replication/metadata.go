@@ -57,13 +57,17 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 			err = d.SetTags(ctx, key, id, want)
 		}
 	}
-	if lacksFeature(err) {
+	if s3client.IsUnsupported(err) {
 		d.noTags.Store(true)
-		err = nil
 	}
 
-	if d.noTags.Load() && len(want) > 0 {
+	// An unexpected document concerns only this object. Its tags are not set blindly, because a store that ignores the
+	// sub-resource would take the request for an upload.
+	if (d.noTags.Load() || lacksFeature(err)) && len(want) > 0 {
 		d.noteOmitted("tags")
+	}
+	if lacksFeature(err) {
+		return nil
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -26,7 +27,7 @@ func (br *bucketReplicator) syncKey(ctx context.Context, it *keyChanges) error {
 	br.lock.Lock()
 	dest := br.dest
 	br.lock.Unlock()
-	err := br.checkKeyName(ctx, dest, dest.target.Prefix+string(it.key))
+	err := br.checkKeyName(ctx, dest, it.key)
 	switch {
 	case err != nil:
 		return br.unlessDeleted(ctx, dest, it.key, err)
@@ -40,7 +41,7 @@ func (br *bucketReplicator) syncKey(ctx context.Context, it *keyChanges) error {
 			return err
 		}
 	}
-	if err = br.syncCurrent(ctx, dest, it.key); errors.Is(err, s3client.ErrDotSegment) {
+	if err = br.syncCurrent(ctx, dest, it); errors.Is(err, s3client.ErrDotSegment) {
 		return br.unlessDeleted(ctx, dest, it.key, err)
 	}
 	return err
@@ -71,23 +72,23 @@ func (br *bucketReplicator) unlessDeleted(ctx context.Context, dest *destination
 
 // syncCurrent replicates only the current state of a key. If the key changes meanwhile, another node may have
 // replicated and acknowledged the newer state just before this node overwrote it, so the key is queued again.
-func (br *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, k object.Key) error {
-	copied, wrote, err := br.copyCurrent(ctx, dest, k)
+func (br *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, it *keyChanges) error {
+	copied, wrote, err := br.copyCurrent(ctx, dest, it.key, it.changes)
 	if !wrote {
 		return err
 	}
 	// A write that has failed may still have been stored.
-	now, headErr := br.w.Objects.Head(ctx, br.id, k, "")
+	now, headErr := br.w.Objects.Head(ctx, br.id, it.key, "")
 	if (headErr == nil || errors.Is(headErr, object.ErrNoSuchKey)) && now.Version == copied {
 		return err
 	}
-	return errors.Join(err, br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, k, ""))
+	return errors.Join(err, br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, it.key, ""))
 }
 
 // copyCurrent makes one attempt to replicate the current state of a key. If it tried to write or delete the
 // destination object, it returns the source version, which is zero for a deletion.
-func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k object.Key) (copied object.VersionID,
-	wrote bool, err error) {
+func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k object.Key,
+	changes []changefeed.Change) (copied object.VersionID, wrote bool, err error) {
 	key := dest.target.Prefix + string(k)
 	h, size, headErr := dest.Head(ctx, key, "")
 	found := headErr == nil
@@ -101,17 +102,24 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 		return copied, false, nil
 	case errors.Is(err, object.ErrNoSuchKey) && !found:
 		return copied, false, dest.ConfirmAbsence(ctx, key, headErr)
+	case errors.Is(err, object.ErrNoSuchKey) && dest.isNewer(h, size, dateAbsence(err, changes)):
+		return copied, false, nil // the object was written after the deletion
 	case errors.Is(err, object.ErrNoSuchKey):
 		if err := br.checkNoPendingCopy(ctx, h, size, ""); err != nil {
 			return copied, false, err
 		}
-		return copied, true, dest.Delete(ctx, key, "")
+		return copied, true, dest.PutDeleteMarker(ctx, key, dest.requireUnchanged(h))
 	case err != nil:
 		return copied, false, err
 	case found && matchesSource(&info, h, size):
 		return copied, false, br.syncMetadata(ctx, dest, &info, "", h)
 	case found && s3client.HasOpaqueETag(h):
 		dest.opaqueETags.Store(true)
+	}
+	if found {
+		if err := dest.checkNotNewer(h, size, &info, changes); err != nil {
+			return copied, false, err
+		}
 	}
 
 	o, err := br.w.monotonicObjects().Get(ctx, br.id, k, object.GetOptions{})
@@ -128,7 +136,7 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 			return copied, false, err
 		}
 	}
-	return info.Version, true, br.putObject(ctx, dest, o)
+	return info.Version, true, br.putObject(ctx, dest, o, dest.requireUnchanged(h))
 }
 
 // monotonicObjects returns the store from which a state is read before it is sent. Another read could return an
@@ -137,8 +145,10 @@ func (w *Worker) monotonicObjects() *object.Store {
 	return w.Objects.WithOptions(table.ReadOptions{Consistency: table.Monotonic})
 }
 
-// putObject writes an object to the destination with its headers, date, tags and lock.
-func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object) error {
+// putObject writes an object to the destination with its headers, date, tags and lock. condition holds the
+// conditional headers of the write, if any.
+func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object,
+	condition http.Header) error {
 	info := o.Info()
 	h := replicatedHeaders(&info)
 	tags := object.TaggingOf(info.Headers)
@@ -155,11 +165,11 @@ func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o 
 		setLockHeaders(h, info.Lock, br.w.Env.Wall())
 	}
 
-	err := br.uploadObject(ctx, dest, o, h)
+	err := br.uploadObject(ctx, dest, o, h, condition)
 	if s3client.IsUnsupported(err) && h.Get(object.HeaderTagging) != "" {
 		dest.noTags.Store(true)
 		h.Del(object.HeaderTagging)
-		err = br.uploadObject(ctx, dest, o, h)
+		err = br.uploadObject(ctx, dest, o, h, condition)
 	}
 	if err != nil {
 		return err
@@ -225,11 +235,12 @@ func (d *destination) noteDroppedHeaders(sent, stored http.Header) {
 // uploadObject sends an object's content in a single request, or as a multipart upload if the source has
 // parts.
 func (br *bucketReplicator) uploadObject(ctx context.Context, dest *destination, o *object.Object,
-	h http.Header) error {
+	h, condition http.Header) error {
 	info := o.Info()
 	if info.Parts > 0 {
-		return br.uploadMultipart(ctx, dest, o, h)
+		return br.uploadMultipart(ctx, dest, o, h, condition)
 	}
+	maps.Copy(h, condition)
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
 	}

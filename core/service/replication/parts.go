@@ -49,7 +49,7 @@ func decodeUploadRecord(raw []byte) uploadRecord {
 
 // uploadMultipart uploads an object with the same part boundaries as the source, so that both have the same ETag.
 func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
-	h http.Header) error {
+	h, condition http.Header) error {
 	info := o.Info()
 	record, up, err := br.resumeUpload(ctx, dest, &info)
 	if err == nil && up == nil {
@@ -66,7 +66,7 @@ func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinati
 		return err
 	}
 
-	err = br.finishUpload(ctx, dest, o, record, up)
+	err = br.finishUpload(ctx, dest, o, record, up, condition)
 	if record.WithMD5 || (!errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts)) {
 		return err
 	}
@@ -77,12 +77,12 @@ func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinati
 	if err := br.abortUpload(ctx, dest, info.Key, record); err != nil {
 		return err
 	}
-	return br.uploadMultipart(ctx, dest, o, h)
+	return br.uploadMultipart(ctx, dest, o, h, condition)
 }
 
 // finishUpload sends the parts that an upload lacks, and completes it.
 func (br *bucketReplicator) finishUpload(ctx context.Context, dest *destination, o *object.Object, record *uploadRecord,
-	up *transfer.Upload) error {
+	up *transfer.Upload, condition http.Header) error {
 	info := o.Info()
 	var off int64
 	for _, p := range o.Parts() {
@@ -99,7 +99,7 @@ func (br *bucketReplicator) finishUpload(ctx context.Context, dest *destination,
 			return err
 		}
 	}
-	if err := dest.CompleteUpload(ctx, dest.target.Prefix+string(info.Key), up.ID, nil, up.Parts); err != nil {
+	if err := dest.CompleteUpload(ctx, dest.target.Prefix+string(info.Key), up.ID, condition, up.Parts); err != nil {
 		return err
 	}
 	return br.saveUploadRecord(ctx, info.Key, nil)

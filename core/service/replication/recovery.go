@@ -56,6 +56,9 @@ func (r *versionReconciler) findSourceVersion(ctx context.Context, v remoteVersi
 		if err != nil {
 			return sourceID, at, err
 		}
+		if at >= 0 && r.source.versions[at].Size != v.size {
+			return "", -1, nil // an application has written other content with the metadata of a replica
+		}
 		if at >= 0 {
 			return sourceID, at, nil
 		}

@@ -21,6 +21,7 @@ type remoteVersion struct {
 	id     string
 	header http.Header // nil for a delete marker
 	size   int64
+	date   time.Time // only of a delete marker
 }
 
 // versionReconciler compares a key's versions at the destination with its versions in the source bucket.
@@ -32,6 +33,8 @@ type versionReconciler struct {
 	dest   *destination
 	key    string // key at the destination
 	source *sourceVersionList
+	// changes holds the pending changes of the key, oldest first.
+	changes []changefeed.Change
 	// history is like source, but never advances. It is read only when it is needed.
 	history *sourceVersionList
 	// changed holds the IDs of source versions that were deleted, replaced or amended and have not yet been found
@@ -50,7 +53,6 @@ type versionReconciler struct {
 	deletedImports []changefeed.Change
 	// targets holds the IDs in changed and created, other than that of the null version, newest first.
 	targets []string
-	since   time.Time // time of the oldest change
 	// matched is set once a destination version has been matched with an existing source version, and rank is the
 	// object.VersionRank of the latest match that has one. The source list begins after the latest match.
 	matched bool
@@ -74,6 +76,11 @@ type versionReconciler struct {
 	// foundUnversioned is set once the scan has met a version without a record and without a counterpart, such as
 	// one that was replicated before the source became versioned.
 	foundUnversioned bool
+	// unmatchedCurrent is the destination's current version, until the scan has accounted for it. Its header is set
+	// once it has been read.
+	unmatchedCurrent remoteVersion
+	// foundForeign is set once the scan has met a version that replication has not written.
+	foundForeign bool
 }
 
 // syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
@@ -85,7 +92,7 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 		key:     dest.target.Prefix + string(it.key),
 		source:  br.newSourceVersionList(it.key),
 		changed: map[string]bool{},
-		since:   it.changes[0].At,
+		changes: it.changes,
 		history: br.newSourceVersionList(it.key),
 		resumed: slices.ContainsFunc(it.changes, br.wasPostponed),
 		created: map[string]bool{},
@@ -125,6 +132,9 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 		return err
 	}
 
+	if err := s.checkNotNewer(ctx); err != nil {
+		return err
+	}
 	if err := s.replicateMissing(ctx); err != nil {
 		return err
 	}
@@ -184,7 +194,11 @@ func (r *versionReconciler) scanDestination(ctx context.Context) error {
 			return err
 		}
 		isLongerKey := func(v s3client.Version) bool { return v.Key != r.key }
-		if err := r.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil {
+		page.Versions = slices.DeleteFunc(page.Versions, isLongerKey)
+		if after == "" && len(page.Versions) > 0 {
+			r.unmatchedCurrent.id = page.Versions[0].VersionId
+		}
+		if err := r.scanPage(ctx, page.Versions); err != nil {
 			return err
 		}
 		if r.isScanComplete() {
@@ -221,7 +235,7 @@ func (r *versionReconciler) scanPage(ctx context.Context, page []s3client.Versio
 			page, err = r.skipUnchanged(ctx, page)
 			skippedTo = r.rank
 		case v.IsDeleteMarker():
-			page, r.anonymous = page[1:], append(r.anonymous, remoteVersion{id: v.VersionId})
+			page, r.anonymous = page[1:], append(r.anonymous, remoteVersion{id: v.VersionId, date: v.LastModified})
 		default:
 			page, err = page[1:], r.matchVersion(ctx, v.VersionId)
 		}
@@ -289,7 +303,7 @@ func (r *versionReconciler) headVersion(ctx context.Context, id string) (remoteV
 		if err != nil {
 			return remoteVersion{}, err
 		}
-		r.heads[id] = remoteVersion{id, h, size}
+		r.heads[id] = remoteVersion{id: id, header: h, size: size}
 	}
 	return r.heads[id], nil
 }
@@ -301,14 +315,17 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+	if id == r.unmatchedCurrent.id {
+		r.unmatchedCurrent = v
+	}
 
 	if v.header.Get(s3client.HeaderSourceVersion) == "" && !hasRoomForSourceVersion(v.header) {
-		r.anonymous = append(r.anonymous, v)
+		r.anonymous, r.foundUnversioned = append(r.anonymous, v), true
 		return nil
 	}
 	sourceID, at, err := r.findSourceVersion(ctx, v)
 	if err != nil || sourceID == "" {
-		r.foundUnversioned = true
+		r.foundUnversioned, r.foundForeign = true, r.foundForeign || !r.dest.mayBeCopy(v.header)
 		return err
 	}
 	delete(r.created, sourceID)
@@ -339,6 +356,7 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	if at < 0 {
 		return nil
 	}
+	r.noteAccounted(v)
 	if err := r.matchAnonymous(ctx, at); err != nil {
 		return err
 	}
@@ -367,15 +385,16 @@ func (r *versionReconciler) applyLaterDeletion(ctx context.Context, v remoteVers
 	if err != nil {
 		return err
 	}
-	if at.Before(r.since) {
+	if at.Before(r.changes[0].At) || hasArrivedAfter(v.header, v.size, at) {
 		return nil
 	}
 	return r.deleteVersion(ctx, v)
 }
 
 // matchAnonymous aligns the anonymous destination versions, oldest first, with the source versions between the
-// latest match and the next, at source index at. A destination version without a counterpart was deleted at the
-// source. Before the first match, the source versions that remain are the ones to replicate.
+// latest match and the next, at source index at. A delete marker without a counterpart was deleted at the source. A
+// version without one is kept, because the source may have lost it. Before the first match, the source versions that
+// remain are the ones to replicate.
 func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 	between, newest := r.source.versions[:at], !r.matched
 	for _, v := range slices.Backward(r.anonymous) {
@@ -383,12 +402,15 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 		switch {
 		case err != nil:
 		case i >= 0:
+			r.noteAccounted(v)
 			delete(r.created, between[i].Version)
 			between = between[:i]
 			if info != nil && (r.fullScan || len(r.changed) > 0) {
 				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
 			}
-		case r.deleted || (v.header == nil && r.dest.target.SendsDeletions()):
+		case r.foundForeign && v.date.After(dateState(time.Time{}, r.changes).changed):
+			// An application may have deleted its own version with this marker.
+		case v.header == nil && r.dest.target.SendsDeletions():
 			err = r.deleteVersion(ctx, v)
 		}
 		if err := r.deferRefusal(err); err != nil {
@@ -447,6 +469,8 @@ func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVers
 		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header)
 	case !r.deleted, strings.HasPrefix(sourceID, object.NullVersion+".") && !r.mayHaveRemovedNull(v):
 		return nil
+	case hasArrivedAfter(v.header, v.size, dateState(time.Time{}, r.changes).changed):
+		return nil // an application has written it, with the metadata of a replica
 	}
 	return r.deleteVersion(ctx, v)
 }
@@ -455,12 +479,12 @@ func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVers
 // All null versions have the same ID, but a change from a restored snapshot must not be applied to a later one. Without
 // a recorded date, only the time of v's arrival is known, which may be later than its removal.
 func (r *versionReconciler) mayHaveRemovedNull(v remoteVersion) bool {
-	hasDate := v.header.Get(s3client.HeaderOriginalDate) != "" || v.header.Get(s3client.HeaderModified) != ""
-	return !r.nullRemovedAt.IsZero() && (!hasDate || importedDate(v.header) <= r.nullRemovedAt.Unix())
+	return !r.nullRemovedAt.IsZero() && (!hasSourceDate(v.header) || importedDate(v.header) <= r.nullRemovedAt.Unix())
 }
 
 // deleteVersion permanently deletes a version or delete marker at the destination, or sets r.postponed.
 func (r *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) error {
+	r.noteAccounted(v)
 	if v.header != nil {
 		if err := r.c.checkNoPendingCopy(ctx, v.header, v.size, ""); asCopyPending(err) != nil {
 			r.postponed = err
@@ -525,5 +549,5 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 	if err := r.skipUnreadable(ctx); err != nil {
 		return err
 	}
-	return r.c.putObject(ctx, r.dest, o)
+	return r.c.putObject(ctx, r.dest, o, nil)
 }

@@ -12,7 +12,7 @@
 //
 // The comparison covers the whole state of an object: content, headers, tags and lock. Anything that the
 // destination cannot store is reported, either as a failed key or in Status.Unsupported. DESIGN.md describes how
-// renames, unreadable versions and a recovery from the destination are handled.
+// newer objects at the destination, renames, unreadable versions and a recovery are handled.
 //
 // K2V items are replicated too if the destination has a K2V endpoint; see items.go.
 //

@@ -133,7 +133,12 @@ type randomChanges struct {
 	*client
 	r     *rand.Rand
 	locks bool
+	// metadata holds the values that a metadata field may get.
+	metadata []string
 }
+
+// fullMetadata is a value that leaves no room for the metadata that replication adds.
+var fullMetadata = strings.Repeat("x", object.MetaMax-1)
 
 func (c randomChanges) pick(values ...string) string { return values[c.r.IntN(len(values))] }
 
@@ -141,7 +146,7 @@ func (c randomChanges) write(path string) {
 	var header []string
 	for _, h := range [][2]string{{"Content-Type", "text/plain"}, {"Cache-Control", "no-store"},
 		{"Content-Disposition", "inline"}, {"X-Amz-Tagging", c.pick("n=1", "n=2", "n=1&m=2")},
-		{"X-Amz-Meta-N", c.pick("1", "2", strings.Repeat("x", object.MetaMax-1))}} {
+		{"X-Amz-Meta-N", c.pick(c.metadata...)}} {
 		if c.r.IntN(2) == 0 {
 			header = append(header, h[0], h[1])
 		}
@@ -170,7 +175,11 @@ func (c randomChanges) changeVersion() {
 	}
 	switch n := c.r.IntN(10); {
 	case n < 3:
-		c.do("DELETE", path+"?"+query, nil)
+		// A versioned destination keeps such a version: see TestVersionWithoutRecordIsKept.
+		isFull := strings.Contains(fmt.Sprint(c.do("HEAD", path+"?"+query, nil).Header()), fullMetadata)
+		if !isFull || v.Version == "" || v.Version == object.NullVersion {
+			c.do("DELETE", path+"?"+query, nil)
+		}
 	case n < 4:
 		c.do("DELETE", path+"?tagging&"+query, nil)
 	case n < 6 || !c.locks:
@@ -241,7 +250,10 @@ func TestReplicationModel(t *testing.T) {
 				setup, expectEqual = withSourceVersions(t), (*externalStore).expectEqualObjects
 			}
 			w, c, e := newReplicatedBucket(t, seed, true, setup)
-			m := randomChanges{c, w.Sched.Rand("replication model"), mode == "locked"}
+			m := randomChanges{c, w.Sched.Rand("replication model"), mode == "locked", []string{"1", "2"}}
+			if mode != "suspended" { // a null version with full metadata would outlive its replacement
+				m.metadata = append(m.metadata, fullMetadata)
+			}
 			for round := range 2 {
 				if round == 1 && mode == "suspended" {
 					c.ok(w.SetVersioning("photos", bucket.Suspended))

@@ -1,0 +1,98 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	s3client "granary/core/s3/client"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+)
+
+// compareInterval is how often the listings of both buckets are compared. A failed comparison is repeated after
+// compareRetryInterval.
+const (
+	compareInterval      = 30 * 24 * time.Hour
+	compareRetryInterval = 6 * time.Hour
+)
+
+// compareRegularly finds the objects that the destination has lost, until ctx ends. A node that has never compared the
+// bucket starts within minutes, which also repairs what the late requests of its predecessor have overwritten.
+func (br *bucketReplicator) compareRegularly(ctx context.Context) error {
+	interval := compareInterval
+	br.w.Jobs.RunEvery(ctx, "replica comparison/"+br.id.String(), func() time.Duration { return interval },
+		func(ctx context.Context) error {
+			err := br.compareListings(ctx)
+			interval = compareInterval
+			if err != nil {
+				interval = compareRetryInterval
+			}
+			return err
+		})
+	return nil
+}
+
+// compareListings queues the keys whose current objects are absent from the destination's listing, or differ there.
+// Unlike a backfill, it delays no changes, and leaves the tags and holds of the other objects alone.
+//
+// Cost: one request to each side per 1,000 keys.
+func (br *bucketReplicator) compareListings(ctx context.Context) error {
+	br.lock.Lock()
+	dest, isBackfilling, err := br.dest, br.backfilling, br.err
+	br.lock.Unlock()
+	if err != nil {
+		return err
+	}
+	if dest == nil || isBackfilling || dest.target.Restored {
+		return nil // a backfill is running, or will follow
+	}
+
+	remote := remoteListing{dest: dest}
+	query := object.ListQuery{Max: br.w.Env.BatchLimit("replication: keys per comparison", object.PageMax)}
+	for {
+		page, err := br.w.Objects.Lister().List(ctx, br.id, query)
+		if err != nil {
+			return err
+		}
+		for _, e := range page.Entries {
+			found, err := remote.hasObject(ctx, e)
+			if err == nil && !found {
+				err = br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, e.Key, "")
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if !page.Truncated {
+			return nil
+		}
+		query.Token = page.NextToken
+	}
+}
+
+// remoteListing is a position in the listing of a destination.
+type remoteListing struct {
+	dest       *destination
+	page       s3client.ListPage // its objects from the position on
+	isLastPage bool
+}
+
+// hasObject advances to the key of a source object, and reports whether the destination seems to have its content. The
+// keys of successive calls must ascend.
+func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (found bool, err error) {
+	key := l.dest.target.Prefix + string(e.Key)
+	for {
+		for ; len(l.page.Versions) > 0; l.page.Versions = l.page.Versions[1:] {
+			if v := l.page.Versions[0]; v.Key >= key {
+				return v.Key == key && v.Size == e.Size && (v.ETag == e.ETag || l.dest.opaqueETags.Load()), nil
+			}
+		}
+		if l.isLastPage {
+			return false, nil
+		}
+		if l.page, err = l.dest.List(ctx, l.dest.target.Prefix, l.page.NextKey); err != nil {
+			return false, err
+		}
+		l.isLastPage = l.page.NextKey == ""
+	}
+}
