@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -285,8 +286,13 @@ func redact(err error, u *url.URL) error {
 
 	// Shorter parts, such as "v1" or "no", keep no secret, and would match unrelated words.
 	parts = slices.DeleteFunc(parts, func(p string) bool { return len(p) < 4 })
-	if password, _ := u.User.Password(); password != "" {
-		parts = append(parts, password)
+	user, encode := u.User.Username(), base64.RawStdEncoding.EncodeToString
+	password, _ := u.User.Password()
+	if u.User != nil { // HTTP's basic authentication, in which the user may be a token
+		parts = append(parts, encode([]byte(user+":"+password)))
+	}
+	if password != "" { // also as SMTP's LOGIN and PLAIN send it
+		parts = append(parts, password, encode([]byte(password)), encode([]byte("\x00"+user+"\x00"+password)))
 	}
 
 	slices.SortFunc(parts, func(a, b string) int { return cmp.Compare(len(b), len(a)) })

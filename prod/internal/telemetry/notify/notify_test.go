@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"net/mail"
 	"net/textproto"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -209,7 +210,7 @@ func TestFailuresRevealNoSecret(t *testing.T) {
 				io.WriteString(w, `{"room_id":"!a:b"}`)
 			}
 			if status == http.StatusForbidden {
-				json.NewEncoder(w).Encode(map[string]string{"error": "denied: " + r.URL.String()})
+				json.NewEncoder(w).Encode(map[string]string{"error": r.Header.Get("Authorization") + r.URL.String()})
 			}
 		}))
 		if status == 0 {
@@ -218,7 +219,8 @@ func TestFailuresRevealNoSecret(t *testing.T) {
 		urls := httpURLs(server.Listener.Addr())
 		for _, url := range append(urls, urls[1]+"&skiptlsverify=yes", urls[2]+"&skiptlsverify=yes") {
 			err := NewSender().Send(t.Context(), url, message)
-			if err == nil || strings.Contains(err.Error(), "hunter2") {
+			hasCredentials := regexp.MustCompile(`hunter2|Basic \w`).MatchString
+			if err == nil || hasCredentials(err.Error()) {
 				t.Errorf("status %d from %s: %v", status, url, err)
 			}
 		}
