@@ -366,6 +366,7 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 // cannot be repaired, and a lock may keep it for years beneath its restored copy. A known loss therefore fails a run
 // only while the version is current.
 func (b *bucketBackup) reportFailedReread(s *step) {
+	b.setCheckpointSummary(true)
 	path := b.name + "/" + s.listed.Key
 	if s.isMail {
 		b.unreadMail[path] = b.isLoss(s, s.rereadErr)

@@ -80,6 +80,9 @@ type creation struct {
 	// hasSameShare is set for each of the checkpoints in whose attempt the same versions were due for a
 	// reread.
 	hasSameShare []bool
+	// shares holds RereadRuns, and its values in the attempts at this run that have failed to reread something. The
+	// versions of all those shares are due, because no checkpoint that is merged need record the failure.
+	shares []int
 
 	verified   *repository.Verification   // by the first attempt
 	rules      map[string]lifecycle.Rules // by bucket
@@ -97,6 +100,8 @@ type earlierRun struct {
 type checkpointSummary struct {
 	PreviousRun repository.RunID `json:"previous_run"` // the newest run when its attempt began; empty if none
 	RereadRuns  int              `json:"reread_runs"`  // of its attempt
+	// RereadFailed is set if the attempt has failed to reread something.
+	RereadFailed bool `json:"reread_failed,omitempty"`
 }
 
 // Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
@@ -202,20 +207,26 @@ func (c *creation) beginRun(ctx context.Context) error {
 	if c.writer, err = c.repo.Begin(ctx, c.clusterID, c.Now()); err != nil {
 		return err
 	}
-	summary, err := json.Marshal(checkpointSummary{PreviousRun: c.previousRunID(), RereadRuns: c.RereadRuns})
-	if err != nil {
-		return err
-	}
-	c.writer.SetCheckpointSummary(summary)
+	c.setCheckpointSummary(false)
 
 	checkpoints, err := c.listCheckpoints(ctx)
 	c.checkpoints = checkpoints[:min(len(checkpoints), checkpointsMax)]
-	for _, run := range c.checkpoints {
+	c.shares = []int{c.RereadRuns}
+	for _, run := range checkpoints {
 		var earlier checkpointSummary
 		isKnown := json.Unmarshal(run.Summary, &earlier) == nil // version 0.5 has written none
 		c.hasSameShare = append(c.hasSameShare, isKnown && earlier.RereadRuns == c.RereadRuns)
+		if earlier.RereadFailed {
+			c.shares = append(c.shares, earlier.RereadRuns)
+		}
 	}
 	return err
+}
+
+func (c *creation) setCheckpointSummary(rereadFailed bool) {
+	summary := checkpointSummary{PreviousRun: c.previousRunID(), RereadRuns: c.RereadRuns, RereadFailed: rereadFailed}
+	encoded, _ := json.Marshal(summary) // its types cannot fail
+	c.writer.SetCheckpointSummary(encoded)
 }
 
 // previousRunID returns the ID of the newest earlier run, or "" if there is none.

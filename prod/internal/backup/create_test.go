@@ -329,6 +329,32 @@ func TestResumedRunContinuesRereading(t *testing.T) {
 	f.expectEqual("kept runs", f.keptRuns(), "[1]")
 }
 
+// A run merges only the newest checkpoints, so short attempts can displace the one that records a loss.
+func TestResumedRunRemembersLoss(t *testing.T) {
+	f := newFixture(t)
+	f.put("a", "1")
+	v := f.put("b", "2")
+	f.createCompleteRun()
+	v.readErr = contents.ErrLost
+
+	refused := errors.New("connection refused")
+	for attempt := range 1 + checkpointsMax {
+		f.options.RereadRuns = 1
+		f.afterList = func() { f.configErr = refused }
+		if attempt > 0 { // these attempts end at the first object
+			f.options.RereadRuns = 0
+			f.listErr, f.downErr, f.afterList = refused, refused, nil
+		}
+		if _, _, err := f.tryCreate(); !errors.Is(err, refused) {
+			t.Fatalf("attempt %d has returned %v", attempt+1, err)
+		}
+		f.configErr = nil
+	}
+
+	f.listErr, f.downErr = nil, nil
+	f.createRun(wantProblems{losses: 1})
+}
+
 // After the loss of the newest run, a checkpoint can follow another run than the one that is being written does.
 func TestCheckpointOfLaterRunIsIgnored(t *testing.T) {
 	f := newFixture(t)

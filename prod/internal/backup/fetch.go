@@ -105,11 +105,11 @@ func (b *bucketBackup) isDueForReread(e *contents.Entry) bool {
 	if _, ok := b.earlierUnreadMail[b.name+"/"+e.Key]; ok {
 		return true
 	}
-	if b.RereadRuns <= 0 || len(b.earlier) == 0 {
+	if len(b.earlier) == 0 {
 		return false
 	}
 	turn := uint64(crc32.ChecksumIEEE([]byte(e.Key+e.Write))) + uint64(b.earlier[0].Number)
-	return turn%uint64(b.RereadRuns) == 0
+	return slices.ContainsFunc(b.shares, func(runs int) bool { return runs > 0 && turn%uint64(runs) == 0 })
 }
 
 // destinationError marks a failure of the repository, which ends the run.
