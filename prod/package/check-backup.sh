@@ -15,8 +15,9 @@ backup_tools='
 		mkdir files; head -c 300000 /dev/urandom >files/cat.jpg
 		granary import files photos --skip dates
 	}
-	new_disk() { mkdir -p /mnt/backup; mkdir -m 700 /disk/lost+found; attach; }
-	attach() { mount --bind /disk /mnt/backup; }
+	new_disk() { mkdir -p /mnt/backup /disk/{empty,files,work}; mkdir -m 700 /disk/files/lost+found; attach; }
+	# The disk is a tmpfs, which a backup would refuse without the overlay.
+	attach() { mount -t overlay -o lowerdir=/disk/empty,upperdir=/disk/files,workdir=/disk/work disk /mnt/backup; }
 	run_backup() { systemctl reset-failed; systemctl start granary-backup; refuse warns backup-; }
 	# answer TEXT COMMAND types a line into the terminal of a command.
 	answer() { echo "$1" | SHELL=/bin/bash script -qec "$2" /dev/null; }

@@ -27,6 +27,9 @@ func explainLocal(ctx context.Context, location string, source backupapi.BackupS
 		return "", err
 	}
 
+	if kind := diskfs.FindFileSystem(location).Type; kind == "tmpfs" || kind == "ramfs" {
+		return "it is on a file system in memory, which a restart erases", nil
+	}
 	id, err := diskfs.IdentifyFileSystem(location)
 	if err != nil { // a new backup creates its directory, but not the parent
 		id, err = diskfs.IdentifyFileSystem(filepath.Dir(filepath.Clean(location)))
