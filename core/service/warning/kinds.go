@@ -302,11 +302,11 @@ var (
 var (
 	BackupBucketShrunk = declare("backup-bucket-shrunk", Spec{
 		Severity: Normal,
-		Summary:  "Most of a bucket [has disappeared](backup-warnings.md#buckets-that-shrink).",
+		Summary:  "Most of a bucket [has disappeared](../how-to/backup-security.md#buckets-that-shrink).",
 	})
 	BackupDamaged = declare("backup-damaged", Spec{
 		Severity: Normal,
-		Summary:  "A backup has [damage](backup-warnings.md#verification) that is not repaired.",
+		Summary:  "A backup has [damage](../how-to/backup-security.md#verification) that is not repaired.",
 	})
 	BackupFailed = declare("backup-failed", Spec{
 		Severity: Normal,
@@ -314,7 +314,7 @@ var (
 	})
 	BackupJobFailed = declare("backup-job-failed", Spec{
 		Severity:        Normal,
-		Summary:         "A [scheduled job](backup-warnings.md#scheduled-jobs) has failed.",
+		Summary:         "A [scheduled job](../how-to/backup-security.md#scheduled-jobs) has failed.",
 		AlertsAsSymptom: true,
 		SymptomOf:       []Relation{symptomOf(Anywhere, Title, BackupFailed)},
 	})
@@ -342,7 +342,7 @@ var (
 	})
 	BackupRetention = declare("backup-retention", Spec{
 		Severity: Normal,
-		Summary:  "The [retention](backup-warnings.md#retention) of a backup needs a confirmation.",
+		Summary:  "The [retention](../how-to/backup-security.md#retention) of a backup needs a confirmation.",
 	})
 	BackupUnverified = declare("backup-unverified", Spec{
 		Severity: Normal,
@@ -350,12 +350,12 @@ var (
 	})
 	BackupLocal = declare("backup-local", Spec{
 		Severity:  Normal,
-		Summary:   "A backup is [on the cluster's own storage](backup-warnings.md#local-destinations).",
+		Summary:   "A backup is [on the cluster's own storage](../how-to/backup-security.md#local-destinations).",
 		SymptomOf: []Relation{symptomOf(SameSubject, Title, BackupFailed)},
 	})
 	BackupNested = declare("backup-nested", Spec{
 		Severity: Normal,
-		Summary: "A bucket holds [another backup](backup-warnings.md#backups-inside-buckets), which runs " +
+		Summary: "A bucket holds [another backup](../how-to/backup-security.md#backups-inside-buckets), which runs " +
 			"leave out.",
 	})
 )
@@ -483,6 +483,11 @@ var (
 	InitSecret = declare("init-secret", Spec{
 		Severity: Normal,
 		Summary:  "`GRANARY_INIT_SECRET` differs from the secret of the key that it has created.",
+	})
+	PlainHTTPDestination = declare("plain-http-destination", Spec{
+		Severity:          Normal,
+		Summary:           "A replica, an import source, a webhook, an alert or a backup is reached without TLS.",
+		AcknowledgedUntil: "the hosts change",
 	})
 	ShortSecret = declare("short-secret", Spec{
 		Severity: Normal,

@@ -38,7 +38,7 @@ func (e *externalStore) count(pattern string) int {
 func (e *externalStore) replicateTo(t *testing.T, host, name string, key identity.Key) (int, string) {
 	t.Helper()
 	return sendAdminRequest(t, e.w, 1, "PUT", "/v1/buckets/photos/replication", fmt.Sprintf(
-		`{"endpoint":"http://%s","bucket":%q,"region":%q,"key":%q,"secret":%q,"deletions":true}`,
+		`{"endpoint":"http://%s","bucket":%q,"region":%q,"key":%q,"secret":%q,"deletions":true,"allow_http":true}`,
 		host, name, world.Region, key.ID, key.Secret), nil)
 }
 

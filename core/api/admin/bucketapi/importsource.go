@@ -15,6 +15,8 @@ type ImportSource struct {
 	Since    int64  `json:"since,omitempty"`  // start of the import in Unix seconds; set only in responses
 	// AllowDotSegments also forwards object keys that contain a "." or ".." path segment.
 	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
+	// AllowHTTP accepts a new destination with plain HTTP beyond private addresses. It is set only in requests.
+	AllowHTTP bool `json:"allow_http,omitempty"`
 }
 
 func importSourceOf(s *bucket.ImportSource) *ImportSource {
@@ -33,16 +35,28 @@ func importSourceOf(s *bucket.ImportSource) *ImportSource {
 
 // SetReadThrough serves PUT /v1/buckets/{name}/read-through.
 func (h *Handler) SetReadThrough(r route.Request, in ImportSource) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.updateImportSource(r, (*bucket.ImportSource)(&in))
+	source := &bucket.ImportSource{
+		Endpoint:         in.Endpoint,
+		Bucket:           in.Bucket,
+		Region:           in.Region,
+		Key:              in.Key,
+		Secret:           in.Secret,
+		Since:            in.Since,
+		AllowDotSegments: in.AllowDotSegments,
+	}
+	return route.EmptyResponse{}, h.updateImportSource(r, source, in.AllowHTTP)
 }
 
 // DisableReadThrough serves DELETE /v1/buckets/{name}/read-through.
 func (h *Handler) DisableReadThrough(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.updateImportSource(r, nil)
+	return route.EmptyResponse{}, h.updateImportSource(r, nil, false)
 }
 
-func (h *Handler) updateImportSource(r route.Request, s *bucket.ImportSource) error {
+func (h *Handler) updateImportSource(r route.Request, s *bucket.ImportSource, allowHTTP bool) error {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err == nil && s != nil {
+		err = route.CheckTransport(s.Endpoint, allowHTTP, ListDestinationURLs(&b)...)
+	}
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,8 @@ type SetNotificationRequest struct {
 	Suffix string   `json:"suffix,omitempty"`
 	// NewSecret generates a new signing secret for an existing webhook.
 	NewSecret bool `json:"new_secret,omitempty"`
+	// AllowHTTP accepts a new destination with plain HTTP beyond private addresses. It is set only in requests.
+	AllowHTTP bool `json:"allow_http,omitempty"`
 }
 
 // describeDestination converts the rules of one destination, without its secret.
@@ -81,6 +83,9 @@ func (h *Handler) GetNotifications(r route.Request, _ route.NoBody) (Notificatio
 // SetNotification adds or changes a private webhook. The response includes the secret that signs its events.
 func (h *Handler) SetNotification(r route.Request, in SetNotificationRequest) (NotificationDestination, error) {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err == nil {
+		err = route.CheckTransport(in.URL, in.AllowHTTP, ListDestinationURLs(&b)...)
+	}
 	if err != nil {
 		return NotificationDestination{}, err
 	}

@@ -1,6 +1,7 @@
 package bucketapi
 
 import (
+	"cmp"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -21,6 +22,8 @@ type ReplicationTarget struct {
 	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
 	// K2VEndpoint is the K2V endpoint of the target. If it is set, K2V items and their deletions are replicated.
 	K2VEndpoint string `json:"k2v_endpoint,omitempty"`
+	// AllowHTTP accepts a new destination with plain HTTP beyond private addresses. It is set only in requests.
+	AllowHTTP bool `json:"allow_http,omitempty"`
 	// State is the replication status. It is set only in responses to GET.
 	State *ReplicationStatus `json:"state,omitempty"`
 }
@@ -64,6 +67,20 @@ func ReplicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 		AllowDotSegments: c.AllowDotSegments,
 		K2VEndpoint:      c.K2VEndpoint,
 	}
+}
+
+// ListDestinationURLs returns the URLs of a bucket's replication, read-through and private webhooks. Some may be empty.
+func ListDestinationURLs(b *bucket.Bucket) (urls []string) {
+	if b.Replication != nil {
+		urls = append(urls, b.Replication.Endpoint, b.Replication.K2VEndpoint)
+	}
+	if b.Source != nil {
+		urls = append(urls, b.Source.Endpoint)
+	}
+	for _, feed := range b.NotificationFeeds().Split() {
+		urls = append(urls, b.RulesOfFeed(feed)[0].URL)
+	}
+	return urls
 }
 
 // GetReplication returns a bucket's replication target and backlog.
@@ -123,16 +140,21 @@ func (h *Handler) SetReplication(r route.Request, in ReplicationTarget) (Replica
 		AllowDotSegments: in.AllowDotSegments,
 		K2VEndpoint:      in.K2VEndpoint,
 	}
-	return ReplicationTargetOf(to), h.updateReplication(r, to)
+	return ReplicationTargetOf(to), h.updateReplication(r, to, in.AllowHTTP)
 }
 
 // DisableReplication serves DELETE /v1/buckets/{name}/replication.
 func (h *Handler) DisableReplication(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.updateReplication(r, nil)
+	return route.EmptyResponse{}, h.updateReplication(r, nil, false)
 }
 
-func (h *Handler) updateReplication(r route.Request, to *bucket.ReplicationTarget) error {
+func (h *Handler) updateReplication(r route.Request, to *bucket.ReplicationTarget, allowHTTP bool) error {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err == nil && to != nil {
+		stored := ListDestinationURLs(&b)
+		err = cmp.Or(route.CheckTransport(to.Endpoint, allowHTTP, stored...),
+			route.CheckTransport(to.K2VEndpoint, allowHTTP, stored...))
+	}
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,8 @@
 package bucketapi
 
 import (
+	"slices"
+
 	"granary/core/api/admin/route"
 	"granary/core/store/bucket"
 )
@@ -22,6 +24,8 @@ type SetWebhookRequest struct {
 	Buckets []string `json:"buckets,omitempty"`
 	// NewSecret generates a new signing secret. Otherwise the secret is kept unless the URL changes.
 	NewSecret bool `json:"new_secret,omitempty"`
+	// AllowHTTP accepts a new destination with plain HTTP beyond private addresses. It is set only in requests.
+	AllowHTTP bool `json:"allow_http,omitempty"`
 }
 
 // describeWebhook converts a shared webhook, without its secret. users are the buckets whose rules name it.
@@ -51,6 +55,14 @@ func (h *Handler) ListWebhooks(route.Request, route.NoBody) ([]Webhook, error) {
 func (h *Handler) SetWebhook(r route.Request, in SetWebhookRequest) (Webhook, error) {
 	buckets, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithWebhook(r.HTTP.PathValue("name"))})
 	if err != nil {
+		return Webhook{}, err
+	}
+	all, err := h.Buckets.Cluster().Webhooks()
+	if err != nil {
+		return Webhook{}, err
+	}
+	isStored := slices.ContainsFunc(all, func(w bucket.Webhook) bool { return w.URL == in.URL })
+	if err := route.CheckTransport(in.URL, in.AllowHTTP || isStored); err != nil {
 		return Webhook{}, err
 	}
 	w, err := h.Buckets.Cluster().SetWebhook(r.Ctx,

@@ -3,6 +3,7 @@ package monitorapi
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/api/admin/lockapi"
@@ -27,6 +28,8 @@ type AlertDestination struct {
 type SetAlertDestinationRequest struct {
 	// URL has the scheme ntfy, smtp, matrix, https or http. Only a backup returns it.
 	URL string `json:"url"`
+	// AllowHTTP accepts a new destination with plain HTTP beyond private addresses. It is set only in requests.
+	AllowHTTP bool `json:"allow_http,omitempty"`
 }
 
 func (h *Handler) describeAlertDestination(d alert.Destination) AlertDestination {
@@ -55,6 +58,14 @@ func (h *Handler) ListAlertDestinations(route.Request, route.NoBody) ([]AlertDes
 func (h *Handler) SetAlertDestination(r route.Request, in SetAlertDestinationRequest) (AlertDestination, error) {
 	if _, err := h.Alerts.Sender.Describe(in.URL); err != nil {
 		return AlertDestination{}, fmt.Errorf("%w: %w", alert.ErrInvalidDestination, err)
+	}
+	all, err := h.Alerts.Destinations()
+	if err != nil {
+		return AlertDestination{}, err
+	}
+	isStored := slices.ContainsFunc(all, func(d alert.Destination) bool { return d.URL == in.URL })
+	if err := route.CheckTransport(in.URL, in.AllowHTTP || isStored); err != nil {
+		return AlertDestination{}, err
 	}
 	d, err := h.PutAlertDestination(r, r.HTTP.PathValue("name"), in.URL)
 	if err != nil {

@@ -2,9 +2,12 @@ package statusapi
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
@@ -74,12 +77,14 @@ type policyScan struct {
 	settings merkle.Digest // of the buckets, before the scan
 	began    time.Duration // on the Env.Now clock
 	buckets  []string      // those with a misplaced condition key, at most policyWarningsMax
+	// exposedBuckets has the buckets with a destination that is reached without TLS, up to the same number.
+	exposedBuckets []string
 }
 
 const (
 	policyScanPageSize = 1000
-	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup can
-	// add a policy that it would find.
+	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup or an
+	// operator's flag can add what it would find.
 	policyScanCheapMax = 50
 	policyScanPause    = time.Hour
 )
@@ -87,11 +92,11 @@ const (
 // bucketConditionWarnings reads the buckets that the last scan has found again, so that a correction ends its warning
 // at once.
 func (h *Handler) bucketConditionWarnings() (list health.Warnings, err error) {
-	names, err := h.findMisplacedConditionKeys()
+	scan, err := h.scanBuckets()
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range names {
+	for _, name := range scan.buckets {
 		found, err := h.Buckets.Search(bucket.SearchQuery{From: name, Limit: 1})
 		if err != nil {
 			return nil, err
@@ -106,8 +111,8 @@ func (h *Handler) bucketConditionWarnings() (list health.Warnings, err error) {
 	return list, nil
 }
 
-// findMisplacedConditionKeys returns the buckets of the last policyScan, which it repeats first if that is due.
-func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
+// scanBuckets returns the last policyScan, which it repeats first if that is due.
+func (h *Handler) scanBuckets() (*policyScan, error) {
 	settings, err := h.Buckets.SettingsDigest()
 	if err != nil {
 		return nil, err
@@ -119,7 +124,7 @@ func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 	last := h.PolicyScan.last.Load()
 	if last != nil &&
 		(last.settings == settings || (count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause)) {
-		return last.buckets, nil
+		return last, nil
 	}
 
 	scan := &policyScan{settings: settings, began: h.Env.Now()}
@@ -133,6 +138,11 @@ func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 			if page[i].Policy.DescribeMisplacedKey() != "" && len(scan.buckets) < policyWarningsMax {
 				scan.buckets = append(scan.buckets, page[i].Name)
 			}
+			isExposed := func(url string) bool { return route.FindExposedHost(url) != "" }
+			urls := bucketapi.ListDestinationURLs(&page[i])
+			if slices.ContainsFunc(urls, isExposed) && len(scan.exposedBuckets) < policyWarningsMax {
+				scan.exposedBuckets = append(scan.exposedBuckets, page[i].Name)
+			}
 		}
 		if len(page) < query.Limit {
 			break
@@ -140,5 +150,5 @@ func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 		query.From = page[len(page)-1].Name + "\x00"
 	}
 	h.PolicyScan.last.Store(scan)
-	return scan.buckets, nil
+	return scan, nil
 }

@@ -62,6 +62,7 @@ func (h *Handler) clusterWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		h.policyWarnings(),
 		h.conditionWarnings(),
 		h.shortSecretWarnings(),
+		h.plainDestinationWarnings(),
 		h.Alerts.Warnings(),
 		handoverWarnings(c, getSurvey),
 		incompleteReplicaWarnings(c, getSurvey),

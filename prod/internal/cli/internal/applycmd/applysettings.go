@@ -81,6 +81,8 @@ type webhookSpec struct {
 	Events  []string `toml:"events"`
 	Prefix  string   `toml:"prefix"`
 	Suffix  string   `toml:"suffix"`
+
+	AllowHTTP bool `toml:"allow_http"`
 }
 
 // replicationSpec declares a replication target. The zero value disables replication.
@@ -94,6 +96,7 @@ type replicationSpec struct {
 	Deletions        bool   `toml:"deletions"`
 	AllowDotSegments bool   `toml:"allow_dot_segments"`
 	K2VEndpoint      string `toml:"k2v_endpoint"`
+	AllowHTTP        bool   `toml:"allow_http"`
 }
 
 // settingsPlan plans the changes to the settings of one bucket.
@@ -417,10 +420,11 @@ func (p *settingsPlan) planNotifications() {
 		const text = "send the events %s of %s*%s to %s"
 		if w := want[name]; w.URL != "" {
 			addChange(p, admin.SetNotification, bucketapi.SetNotificationRequest{
-				URL:    w.URL,
-				Events: w.Events,
-				Prefix: w.Prefix,
-				Suffix: w.Suffix,
+				URL:       w.URL,
+				AllowHTTP: w.AllowHTTP,
+				Events:    w.Events,
+				Prefix:    w.Prefix,
+				Suffix:    w.Suffix,
 			}, text, display.JoinOrDash(w.Events), w.Prefix, w.Suffix, name)
 		} else {
 			addChange(p, admin.SubscribeWebhook, bucketapi.SubscribeWebhookRequest{
@@ -459,7 +463,7 @@ func (p *settingsPlan) planReplication() {
 	if now != nil && *now == want {
 		return
 	}
-	want.Secret = p.a.Getenv(spec.SecretEnv)
+	want.Secret, want.AllowHTTP = p.a.Getenv(spec.SecretEnv), spec.AllowHTTP
 	if spec.URL == "" || spec.Key == "" || want.Secret == "" {
 		p.isValid("replicate", fmt.Errorf("it needs a url, a key, and a secret in the environment variable that "+
 			"secret_env names (%q)", spec.SecretEnv))

@@ -18,6 +18,8 @@ import (
 type webhookManifest struct {
 	URL     string   `toml:"url"`
 	Buckets []string `toml:"buckets"` // names or patterns of the buckets that may use it; all if empty
+
+	AllowHTTP bool `toml:"allow_http"`
 }
 
 // planWebhooks plans the creation and the changes of the declared shared webhooks.
@@ -40,7 +42,7 @@ func (p *applyPlan) planWebhooks(d applyManifest, existing []bucketapi.Webhook) 
 			continue
 		}
 
-		in := bucketapi.SetWebhookRequest{URL: want.URL, Buckets: want.Buckets}
+		in := bucketapi.SetWebhookRequest{URL: want.URL, Buckets: want.Buckets, AllowHTTP: want.AllowHTTP}
 		buckets := cmp.Or(strings.Join(want.Buckets, ", "), "all buckets")
 		p.addStep(func() error { return app.Call(p.a, admin.SetWebhook.For(name), in, nil) },
 			"%s webhook %s: %s for %s%s", verb, name, want.URL, buckets, effect)

@@ -19,6 +19,7 @@ type bucketNotifyCmd struct {
 	Suffix    string   `placeholder:"SUFFIX" help:"Notify only for keys with this suffix."`
 	NewSecret bool     `help:"Generate a new secret for signing notifications."`
 	Disable   bool     `help:"Remove the webhook with this URL or name, or all webhooks of the bucket."`
+	AllowHTTP bool     `name:"allow-http" help:"Accept plain HTTP to a host that is not private."`
 }
 
 // Run adds, changes or removes a webhook of a bucket, or shows the delivery status of all its webhooks.
@@ -51,6 +52,7 @@ func (c bucketNotifyCmd) Run(a *app.App) error {
 		Prefix:    c.Prefix,
 		Suffix:    c.Suffix,
 		NewSecret: c.NewSecret,
+		AllowHTTP: c.AllowHTTP,
 	}
 	return app.CallAndPrint(a, admin.SetNotification.For(c.Name), in, func(to bucketapi.NotificationDestination) {
 		printNotificationDestination(a, to)
@@ -130,11 +132,12 @@ type webhookSetCmd struct {
 	URL       string   `arg:"" name:"url" help:"URL to post events to."`
 	Buckets   []string `placeholder:"BUCKET" help:"Buckets that may use it, such as app-* (default: all)."`
 	NewSecret bool     `help:"Generate a new secret for signing notifications."`
+	AllowHTTP bool     `name:"allow-http" help:"Accept plain HTTP to a host that is not private."`
 }
 
 // Run creates or changes a shared webhook.
 func (c webhookSetCmd) Run(a *app.App) error {
-	in := bucketapi.SetWebhookRequest{URL: c.URL, Buckets: c.Buckets, NewSecret: c.NewSecret}
+	in := bucketapi.SetWebhookRequest{URL: c.URL, Buckets: c.Buckets, NewSecret: c.NewSecret, AllowHTTP: c.AllowHTTP}
 	return app.CallAndPrint(a, admin.SetWebhook.For(c.Name), in, func(w bucketapi.Webhook) {
 		a.Printf("ARN      %s\nURL      %s\nbuckets  %s\n", w.ARN, w.URL, formatAllowedBuckets(w))
 		printWebhookSecret(a, w.Secret)

@@ -25,6 +25,7 @@ type bucketReplicateCmd struct {
 	AllowDotSegments bool `help:"Also replicate keys with . or .. segments; read the documentation first."`
 
 	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"Also replicate K2V items, to this endpoint."`
+	AllowHTTP   bool   `name:"allow-http" help:"Accept plain HTTP to a host that is not private."`
 }
 
 // Run configures or disables bucket replication, or shows its status.
@@ -59,6 +60,7 @@ func (c bucketReplicateCmd) Run(a *app.App) error {
 		Deletions:        c.Deletions,
 		AllowDotSegments: c.AllowDotSegments,
 		K2VEndpoint:      c.K2VEndpoint,
+		AllowHTTP:        c.AllowHTTP,
 	}
 	return app.CallAndPrint(a, admin.SetReplication.For(c.Name), in, func(to bucketapi.ReplicationTarget) {
 		printReplication(a, c.Name, to)

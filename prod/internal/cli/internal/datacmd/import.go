@@ -42,6 +42,7 @@ type Import struct {
 	GarageK2V   string `name:"garage-k2v" placeholder:"URL" help:"Garage's K2V API (default: the admin port + 1)."`
 
 	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
+	AllowHTTP        bool `name:"allow-http" help:"With --read-through, accept plain HTTP to a public host."`
 }
 
 // Run imports buckets and prints a comparison with the source. It fails if any key differs, or if any
@@ -331,6 +332,7 @@ func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) err
 			Key:              from.Key,
 			Secret:           from.Secret,
 			AllowDotSegments: imp.AllowDotSegments,
+			AllowHTTP:        imp.AllowHTTP,
 		}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}

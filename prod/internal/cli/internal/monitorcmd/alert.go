@@ -26,6 +26,8 @@ const noAlertDestinations = "no alert destinations; to add one: granary alert ad
 type alertAddCmd struct {
 	Name string `arg:"" help:"Destination name. An existing destination gets the new URL."`
 	URL  string `arg:"" name:"url" help:"URL of the receiver, or - to read it from standard input."`
+
+	AllowHTTP bool `name:"allow-http" help:"Accept plain HTTP to a host that is not private."`
 }
 
 // Help returns the URL formats.
@@ -50,7 +52,7 @@ func (c alertAddCmd) Run(a *app.App) error {
 		}
 		c.URL = strings.TrimSpace(string(raw))
 	}
-	in := monitorapi.SetAlertDestinationRequest{URL: c.URL}
+	in := monitorapi.SetAlertDestinationRequest{URL: c.URL, AllowHTTP: c.AllowHTTP}
 	return app.CallAndPrint(a, admin.SetAlertDestination.For(c.Name), in, func(d monitorapi.AlertDestination) {
 		a.Printf("Alerts go to %s (%s), starting with the current warnings.\nNext: granary alert test %[1]s\n",
 			d.Name, d.Service)

@@ -1,0 +1,55 @@
+package route
+
+import (
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// privateSuffixes end the host names that the public DNS does not resolve.
+var privateSuffixes = []string{".localhost", ".local", ".localdomain", ".lan", ".home.arpa", ".internal", ".svc"}
+
+// sharedAddresses is the range of RFC 6598, which VPNs such as Tailscale use.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// FindExposedHost returns the host of a destination that is reached by plain HTTP and may lie beyond a private network,
+// and otherwise "". It judges a name by its form, because the nodes may resolve it differently, now or later.
+func FindExposedHost(destination string) string {
+	u, err := url.Parse(destination)
+	if err != nil || !usesPlainHTTP(u) {
+		return ""
+	}
+
+	host := strings.ToLower(u.Hostname())
+	isPrivate := !strings.Contains(host, ".") ||
+		slices.ContainsFunc(privateSuffixes, func(suffix string) bool { return strings.HasSuffix(host, suffix) })
+	if a, err := netip.ParseAddr(host); err == nil {
+		a = a.Unmap()
+		isPrivate = a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast() || sharedAddresses.Contains(a)
+	}
+	if isPrivate {
+		return ""
+	}
+	return host
+}
+
+// usesPlainHTTP also knows the options with which the URLs of ntfy and Matrix turn TLS off.
+func usesPlainHTTP(u *url.URL) bool {
+	if u.Scheme != "ntfy" && u.Scheme != "matrix" {
+		return u.Scheme == "http"
+	}
+	options, _ := url.ParseQuery(strings.ToLower(u.RawQuery)) // the sender refuses a malformed query
+	return options.Get("scheme") == "http" || slices.Contains([]string{"yes", "y", "true", "1"}, options.Get("disabletls"))
+}
+
+// CheckTransport refuses a destination that FindExposedHost reports, unless the operator has set allowHTTP, or it is one
+// of the destinations that the setting already has.
+func CheckTransport(destination string, allowHTTP bool, stored ...string) error {
+	host := FindExposedHost(destination)
+	if host == "" || allowHTTP || slices.Contains(stored, destination) {
+		return nil
+	}
+	return BadRequest("%s would be reached without TLS, and is not a private address, so others on the path could "+
+		"read or change what is sent: use HTTPS, or add --allow-http (allow_http in the admin API)", host)
+}
