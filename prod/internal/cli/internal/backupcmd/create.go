@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/s3/lifecycle"
 	"granary/prod/internal/backup"
@@ -36,6 +37,7 @@ type createCmd struct {
 	IncludeBackup []backup.Selector `sep:"none" placeholder:"BUCKET[/PREFIX]" help:"Save other backups found here."`
 	AllowShrink   []string          `placeholder:"BUCKET" help:"Do not warn when most of this bucket disappears."`
 	AllowLocal    bool              `help:"Accept a destination on the node's file systems or in this cluster."`
+	AllowHTTP     bool              `name:"allow-http" help:"With --new: accept plain HTTP to a public host."`
 
 	source   backupapi.BackupSource
 	findings *findings
@@ -80,6 +82,11 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 	if err = cluster.CheckReady(a.Ctx); err == nil {
 		err = app.Call(a, admin.GetBackupSource, nil, &c.source)
 	}
+	if c.New {
+		if err := route.CheckTransport(c.Location, c.AllowHTTP); err != nil {
+			return record, err
+		}
+	}
 	if err == nil && c.New && !c.AllowLocal {
 		// A destination that cannot be reached fails when it is opened, and is examined again by each run.
 		if reason, _ := explainLocal(a.Ctx, c.Location, c.source); reason != "" {
@@ -113,7 +120,7 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 		err = c.explainNoBackup(a, err)
 	}
 
-	recordErr := admin.RecordBackupRun.Call(context.WithoutCancel(a.Ctx), server, record, &backupapi.RunReceipt{})
+	recordErr := callPastCancel(a.Ctx, server, admin.RecordBackupRun, record, &backupapi.RunReceipt{})
 	if err == nil && recordErr != nil {
 		printWarning(a, "the status will not show this run: "+recordErr.Error())
 	}
@@ -291,15 +298,15 @@ func checkNoRunIsLost(a *app.App, repo *repository.Repository) error {
 	return nil
 }
 
-// startHeartbeats tells the cluster that a command is working on a destination, until stop is called. It never abandons
-// a request, which could then overtake the run's outcome.
+// startHeartbeats tells the cluster that a command is working on a destination, until stop is called. stop waits for a
+// request in progress, which could otherwise overtake the run's outcome.
 func startHeartbeats(a *app.App, server *app.Client, destination string) (stop func()) {
 	record := backupapi.RunReport{Destination: destination, Event: backupapi.RunStarted}
 	ctx, cancel := context.WithCancel(a.Ctx)
 	var sender sync.WaitGroup
 	sender.Go(func() {
 		for tick := time.Tick(backupapi.HeartbeatInterval); ; {
-			_ = admin.RecordBackupRun.Call(context.WithoutCancel(ctx), server, record, nil) // the run matters more
+			_ = callPastCancel(a.Ctx, server, admin.RecordBackupRun, record, nil) // the run matters more
 			select {
 			case <-ctx.Done():
 				return

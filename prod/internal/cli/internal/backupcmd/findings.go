@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
@@ -134,7 +135,19 @@ func callDespiteSignal[In, Out any](a *app.App, op route.Operation[In, Out], in 
 	if err != nil {
 		return err
 	}
-	return op.Call(context.WithoutCancel(a.Ctx), server, in, out)
+	return callPastCancel(a.Ctx, server, op, in, out)
+}
+
+// reportTimeout limits each report of a command that is stopping, whose node may hang.
+const reportTimeout = 10 * time.Second
+
+// callPastCancel calls an operation, and gives up only once ctx has been done for reportTimeout of the call.
+func callPastCancel[In, Out any](ctx context.Context, server *app.Client, op route.Operation[In, Out], in In,
+	out *Out) error {
+	call, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(reportTimeout, cancel) })()
+	return op.Call(call, server, in, out)
 }
 
 // joinNumbers formats the numbers of runs as --release takes them.

@@ -138,7 +138,7 @@ func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.R
 	})
 
 	stopHeartbeats()
-	if err := admin.RecordBackupRun.Call(context.WithoutCancel(a.Ctx), server, record, nil); err != nil {
+	if err := callPastCancel(a.Ctx, server, admin.RecordBackupRun, record, nil); err != nil {
 		printWarning(a, "the status will not show that the job has ended: "+err.Error())
 	}
 
