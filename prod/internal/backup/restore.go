@@ -85,15 +85,20 @@ func (o *Outcomes) add(outcome contents.Outcome, n int) {
 
 // OpenRun prepares to restore from a run. Errors: ErrFormat, repository.ErrDamaged.
 func OpenRun(ctx context.Context, repo *repository.Repository, run repository.Run) (r *Restore, err error) {
-	if _, err := SummaryOf(run); err != nil {
-		return nil, err
-	}
 	r = &Restore{Run: run, repo: repo, Result: RestoreResult{Run: run.Number}, unreadableBatchSize: unreadableBatchMax}
-	if r.Config, err = readValue[backupapi.Backup](ctx, repo, run, configFile); err != nil {
+	if r.Config, err = ReadConfig(ctx, repo, run); err != nil {
 		return nil, err
 	}
 	r.Report, err = readValue[Report](ctx, repo, run, reportFile)
 	return r, err
+}
+
+// ReadConfig returns the identities, buckets and settings of a run. Errors: as for OpenRun.
+func ReadConfig(ctx context.Context, repo *repository.Repository, run repository.Run) (*backupapi.Backup, error) {
+	if _, err := SummaryOf(run); err != nil {
+		return nil, err
+	}
+	return readValue[backupapi.Backup](ctx, repo, run, configFile)
 }
 
 // SelectBuckets returns the run's buckets that s names, except those that hold nothing but mail.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -151,6 +152,65 @@ func TestRecoveryPublishesNoDeletedFile(t *testing.T) {
 	c.connect()
 	c.expectAnonymous("kept", http.StatusOK)
 	c.expectAnonymous("mistake", http.StatusNotFound)
+}
+
+// A recovery from an older run keeps the secrets of that run, but disables those that a later one has revoked.
+func TestRecoveryAppliesLaterRevocations(t *testing.T) {
+	t.Parallel()
+	lost := startBackedUpNode(t)
+	lost.s.runLines(`granary key create rotated
+		granary user create anna
+		granary user create bert
+		granary token create script --scope read`)
+	lost.run(0, "Saved run 3", "backup create DIR/backup")
+	secret := lost.s.find(`AWS_SECRET_ACCESS_KEY='([^']+)'`, "granary env --key rotated")
+	lost.s.runLines(`granary key delete leaked
+		granary key rotate rotated --overlap 0s
+		granary user disable anna
+		granary token delete script`)
+	lost.run(0, "Saved run 4", "backup create DIR/backup")
+	lost.destroy()
+
+	c := startBackupCluster(t, 1, "granary init --at 3 --from "+filepath.Join(lost.dir, "backup"))
+	c.s.nodes[c.s.at].awaitOutput(`(?s)work again.*\(main\).*bert.*restored disabled.*anna.*\(leaked\).*script.*Restored`)
+	expectDisabled := func(want int) {
+		t.Helper()
+		listed := c.run(0, "", "key list --json") + c.run(0, "", "user list --json")
+		if got := strings.Count(listed, `"disabled": true`); got != want {
+			t.Errorf("%d are disabled, want %d:\n%s", got, want, listed)
+		}
+	}
+	expectDisabled(3)
+	if tokens := c.run(0, "", "token list"); strings.Contains(tokens, "script") {
+		t.Errorf("the deleted token has returned:\n%s", tokens)
+	}
+	c.run(0, "enabled", "key enable rotated")
+	expectDisabled(2)
+	if got := c.s.find(`AWS_SECRET_ACCESS_KEY='([^']+)'`, "granary env --key rotated"); got != secret {
+		t.Error("the key has the secret of the later run")
+	}
+}
+
+// Each command that stores a destination refuses plain HTTP to a public host before it sends anything.
+func TestPlainHTTPDestinationNeedsFlag(t *testing.T) {
+	t.Parallel()
+	c := startBackupCluster(t, 1, "granary init")
+	c.s.runLines(`granary key create main
+		granary bucket create photos --owner main`)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("the destination has received %s %s", r.Method, r.URL)
+	}))
+	defer server.Close()
+	url := " " + strings.Replace(server.URL, "127.0.0.1", "0.0.0.0", 1) + "/" // not private, but on this machine
+	for _, command := range []string{"bucket notify photos" + url, "webhook set audit" + url, "alert add phone" + url,
+		"backup create --new" + url + "bucket", "bucket replicate photos --key KEY" + url} {
+		c.run(ExitFailed, "without TLS.*--allow-http", command)
+	}
+
+	// No bucket uses this webhook, so nothing is sent to it.
+	c.run(0, "", "webhook set audit --allow-http"+url)
+	c.run(0, "", "webhook set audit --new-secret"+url)
+	c.s.find("without TLS to 0.0.0.0", "granary status || true")
 }
 
 // TestRestoreAsksAboutEncryptionAndMail also restores mail into a running cluster.

@@ -59,12 +59,44 @@ type Credential struct{ Kind, Name string }
 // Credentials returns the credentials that a restore of b revives.
 func (b *Backup) Credentials() (all []Credential) {
 	for _, e := range b.Entries {
-		entry := identity.BackupEntry{Provider: e.Provider, Key: identity.KeyID(e.Key), Token: e.Token, Row: e.Row}
-		if kind, name := entry.DescribeCredential(); kind != "" {
+		if kind, name := e.toIdentityEntry().DescribeCredential(); kind != "" {
 			all = append(all, Credential{kind, name})
 		}
 	}
 	return all
+}
+
+// DisableRevoked disables the credentials in b that one of the later backups lacks or has changed, and returns them.
+//
+// Errors: those of identity.BackupEntry.DisabledRow.
+func (b *Backup) DisableRevoked(later []*Backup) (disabled []Credential, err error) {
+	isRevoked := make([]bool, len(b.Entries))
+	for _, backup := range later {
+		entries := map[[3]string]identity.BackupEntry{}
+		for _, e := range backup.Entries {
+			entries[[3]string{e.Provider, e.Key, e.Token}] = e.toIdentityEntry()
+		}
+		for i, e := range b.Entries {
+			now := entries[[3]string{e.Provider, e.Key, e.Token}]
+			isRevoked[i] = isRevoked[i] || e.toIdentityEntry().IsRevokedBy(now)
+		}
+	}
+
+	var kept []BackupEntry
+	for i, e := range b.Entries {
+		if isRevoked[i] {
+			kind, name := e.toIdentityEntry().DescribeCredential()
+			disabled = append(disabled, Credential{kind, name})
+			if e.Row, err = e.toIdentityEntry().DisabledRow(); err != nil {
+				return nil, fmt.Errorf("%s %s: %w", kind, name, err)
+			}
+		}
+		if !isRevoked[i] || e.Row != nil {
+			kept = append(kept, e)
+		}
+	}
+	b.Entries = kept
+	return disabled, nil
 }
 
 // BackupEntry is one entry of a Backup, with all its settings. Key also names users, groups, roles and share links.
@@ -94,6 +126,10 @@ func (e BackupEntry) Name() string {
 
 // DecodeBucket returns the bucket of an entry as it was backed up.
 func (e BackupEntry) DecodeBucket() (bucket.Bucket, error) { return e.toStoreEntry().DecodeBucket() }
+
+func (e BackupEntry) toIdentityEntry() identity.BackupEntry {
+	return identity.BackupEntry{Provider: e.Provider, Key: identity.KeyID(e.Key), Token: e.Token, Row: e.Row}
+}
 
 func (e BackupEntry) toStoreEntry() bucket.BackupEntry {
 	return bucket.BackupEntry{

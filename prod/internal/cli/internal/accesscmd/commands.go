@@ -8,6 +8,7 @@ type Key struct {
 	Create keyCreateCmd `cmd:"" help:"Create an access key and print its secret."`
 	Import keyImportCmd `cmd:"" help:"Import an access key, reading its secret from standard input."`
 	Rotate keyRotateCmd `cmd:"" help:"Replace an access key's secret, with an overlap period."`
+	Enable keyEnableCmd `cmd:"" help:"Enable an access key, share link or role that a recovery has disabled."`
 	Delete keyDeleteCmd `cmd:"" help:"Revoke an access key and its permissions."`
 	Info   keyInfoCmd   `cmd:"" help:"Show an access key and its buckets."`
 	Quota  keyQuotaCmd  `cmd:"" help:"Limit the total size of the buckets that an access key owns."`

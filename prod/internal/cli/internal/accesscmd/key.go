@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/peoplecmd"
@@ -200,6 +201,18 @@ func (c keyRotateCmd) Run(a *app.App) error {
 		}
 		a.Printf("The old secret expires at %s UTC. Update all clients before then.\n",
 			display.Time(k.OldSecretExpires))
+	})
+}
+
+type keyEnableCmd struct {
+	ID string `arg:"" help:"Access key ID or name, ID of a share link, or role/NAME."`
+}
+
+// Run enables an access key.
+func (c keyEnableCmd) Run(a *app.App) error {
+	change := peopleapi.IdentityChange{Disabled: new(false)}
+	return app.CallAndPrint(a, admin.UpdateIdentity.For(c.ID), change, func(peopleapi.Identity) {
+		a.Printf("enabled %s\n", c.ID)
 	})
 }
 

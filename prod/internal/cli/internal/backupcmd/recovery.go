@@ -45,6 +45,8 @@ type Recovery struct {
 
 	flags RecoveryFlags
 	id    string // of the run or file
+	// disabled lists the credentials that a later run has revoked or changed.
+	disabled []backupapi.Credential
 	// The remaining fields are nil for a file.
 	repo *repository.Repository
 	runs []repository.Run
@@ -75,6 +77,10 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 		return nil, err
 	}
 	r.Config, r.id = r.run.Config, string(r.run.Run.ID)
+	if err := r.applyLaterRevocations(a); err != nil {
+		r.Close()
+		return nil, err
+	}
 	a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.run.Run), describeState(r.run.Run))
 	printExclusions(a, r.run.Report)
 	printRunNotes(a, r.run.Report)
@@ -84,6 +90,28 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 		d.printStoredSettings(a, settings)
 	}
 	return r, nil
+}
+
+// applyLaterRevocations disables the credentials that any later run lacks or has changed. It takes nothing else from
+// those runs, because a thief may have made the change.
+func (r *Recovery) applyLaterRevocations(a *app.App) error {
+	var later []*backupapi.Backup
+	for _, run := range slices.Backward(r.runs) {
+		if run.ID == r.run.Run.ID {
+			break
+		}
+		config, err := backup.ReadConfig(a.Ctx, r.repo, run)
+		if errors.Is(err, repository.ErrDamaged) {
+			printWarning(a, fmt.Sprintf("the revocations that only %s records are unknown: %v", describeRun(run), err))
+		} else if err != nil {
+			return fmt.Errorf("read the revocations in %s: %w", describeRun(run), err)
+		} else {
+			later = append(later, config)
+		}
+	}
+	var err error
+	r.disabled, err = r.Config.DisableRevoked(later)
+	return err
 }
 
 // Close releases the backup's lease and memory, since the process may go on as the node. It can be called again.
@@ -204,13 +232,22 @@ func (r *Recovery) printCredentials(a *app.App) {
 	if a.JSON {
 		out = a.Err
 	}
-	for i, c := range r.Config.Credentials() {
-		if i == 0 {
-			fmt.Fprintln(out, "\nThese credentials will work again unless they have expired. If you revoked any "+
-				"of them after the backup was made, revoke them again once the restore has finished:")
+	printList := func(heading string, all []backupapi.Credential) {
+		if len(all) > 0 {
+			fmt.Fprintf(out, "\n%s\n", heading)
 		}
-		fmt.Fprintf(out, "  %s %s\n", c.Kind, app.EscapeTerminalLine(c.Name))
+		for _, c := range all {
+			fmt.Fprintf(out, "  %s %s\n", c.Kind, app.EscapeTerminalLine(c.Name))
+		}
 	}
+	printList("These credentials will work again unless they have expired. If you revoked any of them after the "+
+		"backup's last run, revoke them again once the restore has finished:",
+		slices.DeleteFunc(r.Config.Credentials(), func(c backupapi.Credential) bool {
+			return slices.Contains(r.disabled, c)
+		}))
+	printList("A later run lacks these credentials or has changed them, so they are restored disabled, with their "+
+		"old secrets. To use one, replace its secret, and run granary key enable or granary user enable. Create "+
+		"tokens and set identity providers again:", r.disabled)
 }
 
 func (r *Recovery) saveNodeConfig(a *app.App, dataDir string) error {

@@ -1,0 +1,81 @@
+package identity
+
+import (
+	"reflect"
+	"time"
+
+	"granary/core/lib/codec"
+)
+
+// noSigningKeys is a key set with which no token can be verified.
+const noSigningKeys = `{"keys":[]}`
+
+// IsRevokedBy reports whether a later backup has removed the credential of the entry, or has changed its secrets or its
+// rights. later is the same entry in that backup, or zero if it has none.
+func (e BackupEntry) IsRevokedBy(later BackupEntry) bool {
+	if kind, _ := e.DescribeCredential(); kind == "" {
+		return false
+	}
+	if later.Row == nil {
+		return true
+	}
+	if e.Token != "" {
+		return false // a token never changes
+	}
+
+	// The restore reports a row that cannot be decoded. In the later backup, such a row counts as a change.
+	if e.Provider != "" {
+		old, _ := codec.Load[providerRow](e.Row, kindProvider)
+		now, _ := codec.Load[providerRow](later.Row, kindProvider)
+		return !reflect.DeepEqual(old.State.Value, now.State.Value)
+	}
+	old, _ := codec.Load[keyRow](e.Row, kindKey)
+	now, _ := codec.Load[keyRow](later.Row, kindKey)
+	return !reflect.DeepEqual(old.describeAccess(), now.describeAccess()) || now.Credential.revokes(old.Credential)
+}
+
+// describeAccess returns the key of a row, without the fields that decide nothing about its access.
+func (k keyRow) describeAccess() Key {
+	key, _ := k.toKey("")
+	key.Name, key.QuotaBytes, key.HasPassword = "", 0, false
+	key.Created, key.SignedIn, key.InvitedUntil = time.Time{}, time.Time{}, time.Time{}
+	return key
+}
+
+// revokes reports whether c lacks the password or a passkey of an earlier credential.
+func (c credential) revokes(earlier credential) bool {
+	for id, passkey := range earlier.Passkeys.All() {
+		if now, ok := c.Passkeys.Get(id); !passkey.Deleted && (!ok || now.Deleted) {
+			return true
+		}
+	}
+	return earlier.hasPassword() && c.Password.Value != earlier.Password.Value
+}
+
+// DisabledRow returns the entry's Row with its credential disabled. An identity provider keeps its trust rules, but has
+// no signing keys until it is set again. The result is nil for an admin token, which can only be left out.
+//
+// Errors: those of codec.Load.
+func (e BackupEntry) DisabledRow() ([]byte, error) {
+	if e.Token != "" {
+		return nil, nil
+	}
+	if e.Provider != "" {
+		row, err := codec.Load[providerRow](e.Row, kindProvider)
+		if err != nil {
+			return nil, err
+		}
+		if row.State.Value == nil {
+			return nil, ErrInvalidProvider
+		}
+		row.State.Value.JWKS = noSigningKeys
+		return codec.Seal(kindProvider, 1, row)
+	}
+
+	row, err := codec.Load[keyRow](e.Row, kindKey)
+	if err != nil {
+		return nil, err
+	}
+	row.Disabled = row.Disabled.Set(row.MaxStamp()+1, true)
+	return codec.Seal(kindKey, 1, row)
+}
