@@ -143,8 +143,8 @@ var guides = map[string]guide{
 		setup: "echo " + readPolicyJSON + " > home.json",
 		files: map[string]string{"access.toml": "[keys.anna]"},
 	},
-	"backup":   backupGuide,
-	"failback": failbackGuide,
+	"backup": backupGuide,
+	"replication#Rebuild a cluster from a replica": failbackGuide,
 	"household": {
 		before: hooks{"user delete": func(s *sandbox) {
 			s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
@@ -164,7 +164,13 @@ var guides = map[string]guide{
 			s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
 		}},
 	},
-	"backup-security": {skip: map[string]string{"rescued-backup": "make check-package runs it"}},
+	"backup-security": {
+		skip: map[string]string{"rescued-backup": "make check-package runs it"},
+		before: hooks{"backup prune": func(s *sandbox) {
+			defines("/mnt/backup/granary", "./backup", "--release 41", "--keep 1")(s)
+			s.run("GRANARY_PASSPHRASE=" + s.secret + " granary backup run ./backup --new --allow-local")
+		}},
+	},
 	"change-layout": {
 		start: (*sandbox).startCluster,
 		before: hooks{
