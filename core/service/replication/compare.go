@@ -38,7 +38,8 @@ func (br *bucketReplicator) compareRegularly(ctx context.Context) error {
 // Cost: one request to each side per 1,000 keys.
 func (br *bucketReplicator) compareListings(ctx context.Context) error {
 	br.lock.Lock()
-	dest, isBackfilling, err := br.dest, br.backfilling, br.err
+	dest, isBackfilling := br.dest, br.backfilling
+	err := br.err
 	br.lock.Unlock()
 	if err != nil {
 		return err

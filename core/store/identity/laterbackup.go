@@ -37,8 +37,9 @@ func (e BackupEntry) IsRevokedBy(later BackupEntry) bool {
 // describeAccess returns the key of a row, without the fields that decide nothing about its access.
 func (k keyRow) describeAccess() Key {
 	key, _ := k.toKey("")
-	key.Name, key.QuotaBytes, key.HasPassword = "", 0, false
-	key.Created, key.SignedIn, key.InvitedUntil = time.Time{}, time.Time{}, time.Time{}
+	key.Name, key.QuotaBytes = "", 0
+	key.Created, key.SignedIn = time.Time{}, time.Time{}
+	key.HasPassword, key.InvitedUntil = false, time.Time{}
 	return key
 }
 

@@ -342,8 +342,8 @@ func TestResumedRunRemembersLoss(t *testing.T) {
 		f.options.RereadRuns = 1
 		f.afterList = func() { f.configErr = refused }
 		if attempt > 0 { // these attempts end at the first object
-			f.options.RereadRuns = 0
-			f.listErr, f.downErr, f.afterList = refused, refused, nil
+			f.options.RereadRuns, f.afterList = 0, nil
+			f.listErr, f.downErr = refused, refused
 		}
 		if _, _, err := f.tryCreate(); !errors.Is(err, refused) {
 			t.Fatalf("attempt %d has returned %v", attempt+1, err)

@@ -172,7 +172,8 @@ func TestRecoveryAppliesLaterRevocations(t *testing.T) {
 	lost.destroy()
 
 	c := startBackupCluster(t, 1, "granary init --at 3 --from "+filepath.Join(lost.dir, "backup"))
-	c.s.nodes[c.s.at].awaitOutput(`(?s)work again.*\(main\).*bert.*restored disabled.*anna.*\(leaked\).*script.*Restored`)
+	c.s.nodes[c.s.at].awaitOutput(`(?s)work again.*bert.*\(main\).*restored disabled` +
+		`.*anna.*\(leaked\).*script.*Restored 3`)
 	expectDisabled := func(want int) {
 		t.Helper()
 		listed := c.run(0, "", "key list --json") + c.run(0, "", "user list --json")

@@ -168,7 +168,7 @@ var guides = map[string]guide{
 		skip: map[string]string{"rescued-backup": "make check-package runs it"},
 		before: hooks{"backup prune": func(s *sandbox) {
 			defines("/mnt/backup/granary", "./backup", "--release 41", "--keep 1")(s)
-			s.run("GRANARY_PASSPHRASE=" + s.secret + " granary backup run ./backup --new --allow-local")
+			s.run("granary backup run ./backup --new --allow-local")
 		}},
 	},
 	"change-layout": {

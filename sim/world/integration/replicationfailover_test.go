@@ -100,7 +100,7 @@ func (h *failoverHistory) run(e *externalStore) (violations []string) {
 		}
 		isNamed := strings.Contains(fmt.Sprint(pending), "{"+key+" ")
 		if !h.versioned && source != "" && (got == "" || isNamed != (got != source)) {
-			violations = append(violations, fmt.Sprintf("%s is %q and %q, with the backlog %v", key, source, got, pending))
+			violations = append(violations, fmt.Sprintf("%s is %q and %q; pending: %v", key, source, got, pending))
 		}
 	}
 	return violations
@@ -113,7 +113,8 @@ func TestFailoverKeepsNewerWrites(t *testing.T) {
 		for seed := range uint64(testtier.Repetitions(4, 24)) {
 			h := &failoverHistory{versioned: seed&1 > 0, deletions: seed&2 > 0, want: map[string]string{}}
 			w, c, e := newSingleSource(t, h.versioned, mutant)
-			h.source, h.replica, h.r = c, &client{t: t, w: w, key: e.key}, rand.New(rand.NewPCG(seed, 0))
+			h.source, h.replica = c, &client{t: t, w: w, key: e.key}
+			h.r = rand.New(rand.NewPCG(seed, 0))
 			if seed&4 > 0 {
 				h.replica.allowDates()
 			}

@@ -40,11 +40,12 @@ func usesPlainHTTP(u *url.URL) bool {
 		return u.Scheme == "http"
 	}
 	options, _ := url.ParseQuery(strings.ToLower(u.RawQuery)) // the sender refuses a malformed query
-	return options.Get("scheme") == "http" || slices.Contains([]string{"yes", "y", "true", "1"}, options.Get("disabletls"))
+	disablesTLS := slices.Contains([]string{"yes", "y", "true", "1"}, options.Get("disabletls"))
+	return disablesTLS || options.Get("scheme") == "http"
 }
 
-// CheckTransport refuses a destination that FindExposedHost reports, unless the operator has set allowHTTP, or it is one
-// of the destinations that the setting already has.
+// CheckTransport refuses a destination that FindExposedHost reports, unless the operator has set allowHTTP, or it is
+// one of the destinations that the setting already has.
 func CheckTransport(destination string, allowHTTP bool, stored ...string) error {
 	host := FindExposedHost(destination)
 	if host == "" || allowHTTP || slices.Contains(stored, destination) {
