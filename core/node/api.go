@@ -43,6 +43,7 @@ func (n *Node) createAPIHandlers(c Config) {
 		Ready:        n.ReadyForClients,
 		Documents:    documents,
 		Encrypted:    n.cluster.Encrypted,
+		Features:     n.cluster.RequireFeature,
 		Rates:        c.Rates,
 		BucketsMax:   c.BucketsMax,
 		Quotas:       n.quotas,

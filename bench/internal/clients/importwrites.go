@@ -40,6 +40,8 @@ type writesSession struct {
 	// renamed holds, by key, the noncurrent null version that a suspended bucket had during an import. Its copy may
 	// have a version ID, and then outlives the original.
 	renamed map[string]string
+	// isOnlyNull is set if the bucket is suspended and has only null versions, so that its copy gets no versioning.
+	isOnlyNull bool
 
 	buckets  map[string]int // by final versioning status
 	compared int
@@ -75,7 +77,7 @@ func (t writesTrial) run(ctx context.Context, e *testEnv) (cells []string, err e
 // checkRandomHistory fills a new bucket, imports it once or twice, and compares the effects of further changes.
 func (s *writesSession) checkRandomHistory(ctx context.Context) error {
 	s.status, s.renamed = "", map[string]string{}
-	s.exists = map[string]bool{}
+	s.exists, s.isOnlyNull = map[string]bool{}, false
 	err := errors.Join(s.from.MakeBucket(ctx, s.bucket, minio.MakeBucketOptions{}), s.writeHistory(ctx))
 	if err != nil {
 		return err
@@ -88,7 +90,7 @@ func (s *writesSession) checkRandomHistory(ctx context.Context) error {
 	// The usual move imports twice. An unversioned bucket has no record of a deletion that could be imported.
 	if s.random.IntN(2) == 0 {
 		for range writesPerStep {
-			if err := s.applyRandomChange(ctx, s.status != "", s.from); err != nil {
+			if err := s.applyRandomChange(ctx, s.status != "" && !s.isOnlyNull, s.from); err != nil {
 				return err
 			}
 		}
@@ -155,7 +157,9 @@ func (s *writesSession) importBucket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.isOnlyNull = s.status == minio.Suspended
 	for key, history := range histories {
+		s.isOnlyNull = s.isOnlyNull && len(history) == 1 && isNullEntry(history[0])
 		if n := slices.IndexFunc(history, isNullEntry); n > 0 {
 			s.renamed[key] = history[n]
 		}
@@ -164,7 +168,11 @@ func (s *writesSession) importBucket(ctx context.Context) error {
 	if err := s.runImport(ctx, "", "--skip", "count"); err != nil { // MinIO's count lags behind the deletions
 		return err
 	}
-	if got, err := s.to.GetBucketVersioning(ctx, s.bucket); got.Status != s.status || err != nil {
+	want := s.status
+	if s.isOnlyNull {
+		want = ""
+	}
+	if got, err := s.to.GetBucketVersioning(ctx, s.bucket); got.Status != want || err != nil {
 		return errors.Join(fmt.Errorf("the copy has the versioning status %q", got.Status), err)
 	}
 	return s.compareVersions(ctx)
@@ -184,6 +192,9 @@ func (s *writesSession) listHistories(ctx context.Context, store *minio.Client) 
 	for v := range store.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{WithVersions: true}) {
 		if v.Err != nil {
 			return nil, v.Err
+		}
+		if v.IsDeleteMarker && s.isOnlyNull { // it hides nothing
+			continue
 		}
 		entry := v.ETag
 		if v.IsDeleteMarker {

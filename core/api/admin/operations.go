@@ -370,7 +370,7 @@ var (
 	// SetReadThrough sets the source from which a bucket reads objects that have not been imported yet.
 	SetReadThrough = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/read-through",
 		(*bucketapi.Handler).SetReadThrough)
-	// DisableReadThrough stops a bucket from reading missing objects from the source of an import.
+	// DisableReadThrough ends the running imports of a bucket, and stops it from reading from their source.
 	DisableReadThrough = route.Resource(route.ScopeAdmin, "DELETE /v1/buckets/{name}/read-through",
 		(*bucketapi.Handler).DisableReadThrough)
 	// ListUnlistedKeys lists the object keys that read-through has found although the source's listings omit them.

@@ -26,6 +26,7 @@ import (
 	"granary/core/api/s3/internal/zipdownload"
 	"granary/core/api/sts"
 	"granary/core/api/tracing"
+	"granary/core/cluster/feature"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
@@ -64,6 +65,8 @@ type Config struct {
 	OnClientTime func(time.Time)
 	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
 	Encrypted func() bool
+	// Features reports the features that the cluster has enabled. If nil, it has none.
+	Features feature.Gates
 	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
 	// SlowDown, which reserves capacity for signed requests.
 	UnsignedMax int64

@@ -8,8 +8,10 @@ import (
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
+	"granary/core/cluster/feature"
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -75,6 +77,9 @@ func (exc *exchange) applyWriteCondition() error {
 	switch {
 	case len(match) == 0 && !absent:
 		return nil
+	case absent && exc.r.Op == operation.DeleteObject && !exc.r.BypassesReadThrough():
+		return s3err.New("NotImplemented", "A deletion does not support If-None-Match.").
+			AddDetail("Header", "If-None-Match")
 	case len(match) > 1 || (len(match) > 0 && absent):
 		return s3err.New("NotImplemented", "Only one condition is supported: either If-Match with a single ETag, "+
 			"or If-None-Match.")
@@ -109,9 +114,13 @@ func (exc *exchange) applyWriteCondition() error {
 	return exc.a.Objects.CheckCondition(exc.r.Context, exc.a.Bucket.ID, exc.r.Key, k)
 }
 
+// featureImportMarks enables storing importstate.HeaderMark, which older programs cannot decode.
+const featureImportMarks feature.Feature = 8
+
 // readModifiedDate authorizes and parses the request's explicit modification date. It needs a permission that
 // only an operator can grant, because a false date defeats lifecycle rules, caches and restores to a point in
-// time. Presigned URLs are excluded, since their holder could add the header.
+// time. Presigned URLs are excluded, since their holder could add the header. The mark of an import is
+// accepted only with a date.
 func (exc *exchange) readModifiedDate() error {
 	values := exc.r.Headers[s3client.HeaderModified]
 	if len(values) == 0 {
@@ -127,5 +136,13 @@ func (exc *exchange) readModifiedDate() error {
 			"The value must be one HTTP date after the start of 1970, in a request without a version ID.")
 	}
 	exc.r.Modified = date.Unix()
+
+	mark := exc.r.Headers.Get(importstate.HeaderMark)
+	if len(mark) > importstate.MarkMax {
+		return s3err.InvalidArgument(importstate.HeaderMark, s3err.Sanitize(mark), "The value is too long.")
+	}
+	if exc.h.config.Features.Has(featureImportMarks) {
+		exc.r.ImportMark = mark
+	}
 	return nil
 }

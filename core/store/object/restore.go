@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"granary/core/s3/importstate"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -284,10 +285,12 @@ func isBlockDamage(err error) bool {
 		func(kind error) bool { return errors.Is(err, kind) })
 }
 
-// comparableHeaders omits the ACL, which is not restored, and the storage class, which lifecycle rules change.
+// comparableHeaders omits the ACL and an import's mark, which are not restored, and the storage class, which lifecycle
+// rules change.
 func comparableHeaders(headers []Header) []Header {
-	return slices.DeleteFunc(slices.Clone(headers),
-		func(h Header) bool { return h.Name == HeaderACL || h.Name == HeaderClass })
+	return slices.DeleteFunc(slices.Clone(headers), func(h Header) bool {
+		return h.Name == HeaderACL || h.Name == importstate.HeaderMark || h.Name == HeaderClass
+	})
 }
 
 // checkReadable reads the first content row of the version called name, or of the current one if name is empty, and

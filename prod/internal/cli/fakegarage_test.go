@@ -134,7 +134,13 @@ func (g *fakeGarage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.t.Errorf("the import has tried to change the source: %s %s", r.Method, r.URL)
 	}
 	if r.Header.Get("Authorization") == "Bearer token" {
-		w.Write(g.admin[strings.TrimPrefix(r.URL.RequestURI(), "/v2/")])
+		call := strings.TrimPrefix(r.URL.RequestURI(), "/v2/")
+		response, ok := g.admin[strings.Replace(call, "GetKeyInfo?id", "GetKeyInfo?showSecretKey=true&id", 1)]
+		if !ok && strings.HasPrefix(call, "GetKeyInfo") {
+			w.WriteHeader(http.StatusNotFound)
+			response = []byte(`{"code":"NoSuchAccessKey"}`)
+		}
+		w.Write(response)
 		return
 	}
 

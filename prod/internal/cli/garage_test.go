@@ -194,7 +194,8 @@ func TestImportFromGarage(t *testing.T) {
 	// Neither a rotated key nor a raised quota is undone.
 	c.run("granary key rotate reader --overlap 24h")
 	c.run("granary bucket quota photos --size 1G")
-	c.expectImport(1, "photos", "not imported: keys: .*different secret", "not imported: quota: .*different one")
+	c.expectImport(1, "photos --reopen", "not imported: keys: .*different secret",
+		"not imported: quota: .*different one")
 }
 
 // TestImportFromGarageKeepsRevocations checks that a repeated import gives nothing back, and says so.

@@ -25,6 +25,7 @@ type fakeVersion struct {
 	day              int  // of January 2001
 	latest, unlisted bool // unlisted versions can only be read
 	omitted          bool // the listing of versions has it only if its key is the prefix
+	unreadable       bool // requests for its content are denied
 	class, tags      string
 	retention, hold  string // content of the Retention and LegalHold documents
 }
@@ -101,7 +102,7 @@ func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key str
 		return
 	}
 	switch v := f.versions[n]; {
-	case q.Has("tagging") && v.tags == "denied":
+	case v.unreadable, q.Has("tagging") && v.tags == "denied":
 		w.WriteHeader(http.StatusForbidden)
 	case q.Has("tagging"):
 		io.WriteString(w, "<Tagging><TagSet>"+v.tags+"</TagSet></Tagging>")
@@ -192,6 +193,10 @@ func TestImportFromOtherStores(t *testing.T) {
 		"after-latest":  testImportSuspendedAfterLatest,
 		"null-with-id":  testImportNullVersionsWithIDs,
 		"not-suspended": testImportSuspensionRefused,
+		"state":         testImportState,
+		"finished":      testImportFinished,
+		"prune":         testImportPrune,
+		"only-null":     testImportAvoidsSuspension,
 		"options":       testImportVersioningOptions,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -269,7 +274,7 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 	c.expectSetting("policy", "")
 	ineffective := f.settings
 	f.update(func() { f.server = "nginx" })
-	c.expectImport(1, "MinIO behind a proxy.*--apply-rules")
+	c.expectImport(1, "MinIO behind a proxy.*--apply-rules", "--reopen")
 
 	// A policy for the local network would admit all clients of a local proxy.
 	f.update(func() {
@@ -288,21 +293,23 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 	c.expectImport(0, "has a policy here")
 }
 
-// A grant in a policy that was removed here returns only if the operator confirms that.
+// A named principal may be someone else here, so its grant needs a confirmation, also to return after its removal.
 func testImportRevokedGrant(c importCase, f *fakeSource) {
-	f.server = "SeaweedFS"
+	f.server = "AmazonS3"
 	f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true}}
 	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["` + c.to.Key +
 		`"]},"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
-	c.expectImport(0, "imported settings: policy")
+	c.expectImport(1, `grants access to \["`+c.to.Key+`"\].*--apply-rules`)
+	c.expectSetting("policy", "")
+	c.expectImport(0, "imported settings: policy", "--apply-rules")
 	c.expectImport(0, "imported settings: policy")
 
 	if code, text := startGranary(c.T, c.dir, "bucket", "policy", c.to.Name, "--delete").awaitExit(); code != 0 {
 		c.Fatalf("exit %d: %s", code, text)
 	}
-	c.expectImport(1, "may have been revoked here.*--apply-rules")
+	c.expectImport(1, "has finished.*--reopen", "--apply-rules")
 	c.expectSetting("policy", "")
-	c.expectImport(0, "imported settings: policy", "--apply-rules")
+	c.expectImport(0, "imported settings: policy", "--apply-rules", "--reopen")
 	c.expectSetting("policy", c.to.Key)
 }
 
@@ -478,11 +485,11 @@ func testImportKeepsDeletions(c importCase, f *fakeSource) {
 	c.expectVersions("a:1@1 b:2@2")
 }
 
-// An import that finds no objects still counts as one, so its repetition does not restore a revoked grant.
+// An import that finds no objects still counts as one, so its repetition does not restore a removed policy.
 func testImportOfEmptySource(c importCase, f *fakeSource) {
 	f.server = "SeaweedFS"
-	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["` + c.to.Key +
-		`"]},"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
+	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Deny","Principal":"*",` +
+		`"Action":["s3:GetObjectAcl"],"Resource":["arn:aws:s3:::old/*"]}]}`}
 	c.expectImport(0, "imported settings: policy")
 	if code, text := startGranary(c.T, c.dir, "bucket", "policy", c.to.Name, "--delete").awaitExit(); code != 0 {
 		c.Fatalf("exit %d: %s", code, text)

@@ -125,7 +125,7 @@ func testImportSuspendedAfterLatest(c importCase, f *fakeSource) {
 		f.versions = append([]fakeVersion{{key: "k", id: "null", content: "22", day: 2, latest: true}}, f.versions...)
 	})
 	writeFiles(c.T, c.dir, map[string]string{"hidden": "u/id\nu/null\n"})
-	c.expectImport(0, "all found", "--keys", "hidden")
+	c.expectImport(0, "all found", "--keys", "hidden", "--reopen")
 	c.expectHistories("k:2* k:1 n:1* u/id:1 u/null:1*")
 	c.expectSetting("versioning", "Suspended")
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	"granary/prod/internal/storage/otherstore"
 )
 
@@ -66,19 +67,32 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		return err
 	}
 	current, err := m.To.VersioningStatus(ctx)
-	if s3client.IsNotFound(err) {
+	exists := !s3client.IsNotFound(err)
+	if !exists {
 		err = m.To.CreateBucket(ctx)
-	} else if err == nil && current != s3client.VersioningEnabled {
+	}
+	if err == nil && current == "" {
+		err = m.avoidSuspension(ctx)
+	}
+	if err == nil && exists && current != s3client.VersioningEnabled {
 		err = i.checkVersioningMayBeEnabled(m)
 	}
 	m.dates = !i.skips(propertyDates)
 	if err == nil && m.dates {
 		err = i.checkDatesCanBeKept(ctx, m)
 	}
-	if err == nil && (m.versions || m.locks) {
+	if err == nil {
+		err = m.loadState(ctx)
+	}
+	if err == nil && i.Reopen && m.state == importstate.Finished {
+		err = i.setState(ctx, m, "")
+	}
+	m.isFinished = m.state == importstate.Finished && !m.copyAbsent && !i.Reopen
+
+	if err == nil && (m.versions || m.locks) && !m.isFinished {
 		err = i.prepareVersioning(ctx, m, current)
 	}
-	if err == nil && m.locks {
+	if err == nil && m.locks && !m.isFinished {
 		err = enableObjectLock(ctx, m.To)
 	}
 	if err == nil && !m.versions {
@@ -87,7 +101,7 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.loadExtraKeys(), m.loadWatermarks(ctx), i.importSettings(ctx, m, beforeCopy))
+	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy))
 }
 
 // prepareVersioning gives the destination, whose versioning status is current, the status for copying versions.
@@ -168,7 +182,7 @@ func enableObjectLock(ctx context.Context, b *Bucket) error {
 // importVersioning gives the destination the source's versioning state. If old versions are imported, it must
 // run afterwards, since a suspended bucket would keep only the last.
 func (i *Importer) importVersioning(ctx context.Context, m *BucketTask) error {
-	if m.versioning == "" || i.skipsSetting(propertyVersioning) {
+	if m.versioning == "" || m.staysUnversioned || m.isFinished || i.skipsSetting(propertyVersioning) {
 		return nil
 	}
 	current, err := m.To.VersioningStatus(ctx)
@@ -201,13 +215,7 @@ func (t *BucketTask) setVersioning(ctx context.Context, current, want string) er
 // finishBucket completes the report of a bucket whose objects have been compared, and imports the settings that
 // depend on the result.
 func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
-	if err := i.importExtraKeys(ctx, m); err != nil {
-		return err
-	}
-	if err := i.saveWatermark(ctx, m, &m.objectWatermark); err != nil {
-		return err
-	}
-
+	i.reportDepartures(&m.report)
 	i.summarizeTally(m)
 	if m.isMinIO() { // no comparison can find such keys, because MinIO has stored them without the slash
 		m.report.addNote("MinIO ignores a leading slash in a key, and granary does not: an application that " +
@@ -216,6 +224,10 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 	err := i.checkKeyCount(ctx, m)
 	if err == nil && m.versions {
 		err = i.importVersioning(ctx, m)
+	}
+	// The state precedes the rules, so that no later run applies them again, however this one ends.
+	if err == nil && i.ApplyRules && i.objectsMatch(&m.report) {
+		err = i.setState(ctx, m, importstate.Finished)
 	}
 	if err == nil {
 		err = i.importSettings(ctx, m, afterComparison, afterConfirmation, never)

@@ -28,6 +28,8 @@ type keyPlan struct {
 	gaps int
 	// lost marks the source versions whose only copy has lost its content.
 	lost []bool
+	// deleted marks the source versions in missing that must not be copied, because a client may have deleted them.
+	deleted []bool
 	// repeated is the number of versions at the start of missing that are appended only to fill a gap in the
 	// destination's history, or to follow a version that does.
 	repeated int
@@ -39,8 +41,9 @@ type keyPlan struct {
 type keepReason string
 
 const (
-	keptNewer keepReason = "newer in the destination"
-	keptTie   keepReason = "differs in the destination, but has the same date, so either may be newer"
+	keptNewer  keepReason = "newer in the destination"
+	keptTie    keepReason = "differs in the destination, but has the same date, so either may be newer"
+	keptFuture keepReason = "differs in the destination, and has a date in the future in the source"
 	// keptImport is a copy of a version that the source has deleted, or comes from another source or from a backup.
 	keptImport keepReason = "newer in the destination, where an import or a restore has written it (--replace goes " +
 		"back to the source's older version)"
@@ -68,7 +71,20 @@ type keyMatcher struct {
 // It finds the source's history as a subsequence of the destination's, which may also have versions that the
 // source has deleted since, or that clients have written. replace is the flag --replace, which allows filling
 // gaps and superseding a newer version.
-func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (plan keyPlan, err error) {
+func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (keyPlan, error) {
+	// The watermark refers to the listed dates, which the alignment may replace.
+	covered := make([]bool, len(p.from))
+	for s, v := range p.from {
+		covered[s] = m.versions && !m.copyAbsent && !p.unlisted && m.objectWatermark.covers(v.LastModified)
+	}
+	plan, err := alignVersions(ctx, m, p, replace)
+	plan.findDeletedVersions(p, covered)
+	return plan, err
+}
+
+// alignVersions is planKey without the protection of single versions.
+func alignVersions(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (plan keyPlan, err error) {
+	plan.deleted = make([]bool, len(p.from))
 	plan.copies = slices.Repeat([]int{-1}, len(p.from))
 	plan.lost = make([]bool, len(p.from))
 	if p.err != nil {
@@ -205,22 +221,44 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 	}
 
 	imported, err := k.isImported(ctx, d)
-	order := keptDate(current).Compare(keptDate(&k.from[len(k.from)-1]))
+	source := &k.from[len(k.from)-1]
+	order := keptDate(current).Compare(keptDate(source))
 	switch {
 	case k.m.mayBeClientWrite(current) && imported && order <= 0:
 		return keptUncertain, err
 	case k.m.mayBeClientWrite(current):
 		return keptNewer, err
-	case k.replace || order < 0:
+	case k.replace:
 		return "", err
-	case imported && order == 0: // the source was overwritten within the second of the version that was copied
+	case order < 0 && !imported && isInFuture(source.LastModified):
+		return keptFuture, err
+	case order < 0:
 		return "", err
+	case imported && order == 0 && err == nil:
+		return k.resolveTie(ctx, current)
 	case imported:
 		return keptImport, err
 	case order == 0:
 		return keptTie, err
 	}
 	return keptNewer, err
+}
+
+// resolveTie decides about a destination version whose kept date is that of the source's current version. Only a copy
+// from this source is superseded: its original was overwritten within the same second.
+func (k *keyMatcher) resolveTie(ctx context.Context, v *s3client.Version) (keepReason, error) {
+	if v.IsDeleteMarker() {
+		return "", nil
+	}
+	h, _, err := k.m.To.Head(ctx, v.Key, v.VersionId)
+	if err != nil {
+		return keptTie, err
+	}
+	isCopy, err := k.m.isUnchangedCopy(ctx, v.Key, v.VersionId, h)
+	if !isCopy {
+		return keptTie, err
+	}
+	return "", nil
 }
 
 // isOwnCopy reports whether this run has written a destination version.
@@ -322,9 +360,15 @@ func (k *keyMatcher) hashContent(ctx context.Context, in Source, v *s3client.Ver
 func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions) error {
 	var plan keyPlan
 	var reason string
+	var departure *Departure
+	listed := slices.Clone(p.from) // with the dates that planKey may replace
+	mayHaveDeparted := m.isRepetition && len(p.from) == 0 && len(p.to) > 0 && !p.to[len(p.to)-1].IsDeleteMarker()
 	err := retry(ctx, i.env, func() (err error) {
 		if plan, err = planKey(ctx, m, p, false); err == nil {
 			reason, err = i.syncAttributes(ctx, m, p, plan, false)
+		}
+		if err == nil && mayHaveDeparted {
+			departure, _, err = m.findDepartedObject(ctx, p.key)
 		}
 		return err
 	})
@@ -336,6 +380,9 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.tallyKey(m, p, plan)
+	if isMissing := m.observePlan(listed, plan, len(p.to) > 0); isMissing || err != nil {
+		m.tally.failedKeys++
+	}
 	r := &m.report
 	switch {
 	case err != nil:
@@ -343,7 +390,10 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	case len(p.from) == 0 && len(p.to) == 0: // the source has deleted the key since it was listed
 	case len(p.from) == 0:
 		r.OnlyInDestination++
-	case m.mayBeDeleted(p):
+		if departure != nil {
+			r.Departed = append(r.Departed, *departure)
+		}
+	case m.mayBeDeleted(p) || slices.Contains(plan.deleted, true):
 		reason = reasonAbsent
 	case len(p.to) == 0:
 		reason = "missing in the destination"
@@ -392,7 +442,6 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 		return
 	}
 
-	m.objectWatermark.observeKey(p.from[len(p.from)-1].LastModified, len(p.to) > 0)
 	r, t := &m.report, &m.tally
 	t.keys++
 	if p.unlisted {

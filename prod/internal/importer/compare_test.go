@@ -15,15 +15,17 @@ import (
 	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 )
 
 // parseHistory returns the versions of a key from words such as "a10": a letter for the content, which also
 // determines the size, and a date. A trailing * marks a version that a client wrote, and "-" is a delete marker.
-// A + after the date marks a version with other headers, and a trailing ^ a client's write after a recovery.
+// A + after the date marks a version with other headers, and a trailing ^ a client's write after a recovery. A
+// trailing ~ marks a copy from another source.
 func parseHistory(words string) (all []s3client.Version) {
 	for word := range strings.FieldsSeq(words) {
 		var date int64
-		fmt.Sscan(strings.TrimRight(word[1:], "+*^"), &date)
+		fmt.Sscan(strings.TrimRight(word[1:], "+*^~"), &date)
 		v := s3client.Version{
 			Key:          "k",
 			VersionId:    word,
@@ -57,6 +59,9 @@ func newHistoryBucket(t *testing.T) *Bucket {
 		if !strings.HasSuffix(id, "*") {
 			w.Header().Set(s3client.HeaderModified, "kept")
 		}
+		if !strings.HasSuffix(id, "~") {
+			w.Header().Set(importstate.HeaderMark, new(BucketTask).markOf("k", w.Header()))
+		}
 		if strings.HasSuffix(id, "^") {
 			w.Header().Set(s3client.HeaderDateRestored, "true")
 		}
@@ -87,6 +92,7 @@ func TestPlanKey(t *testing.T) {
 		keptNewer:     "newer",
 		keptTie:       "tie",
 		keptImport:    "import",
+		keptFuture:    "future",
 		keptUncertain: "uncertain",
 	}
 	for _, tt := range []struct {
@@ -113,6 +119,8 @@ func TestPlanKey(t *testing.T) {
 		{name: "restored earlier", from: "a1 b2", to: "a1 b2 c3 b2", sharedSince: 0, want: ""},
 		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
 		{name: "overwritten in the same second", from: "b5", to: "a5", sharedSince: 0, want: "b5", replace: "b5"},
+		{name: "another source's copy of the same second", from: "b5", to: "a5~", want: "tie", replace: "b5"},
+		{name: "source dated in the future", from: "b9999999999", to: "a5*", want: "future", replace: "b9999999999"},
 		{name: "overwritten with new metadata", from: "a6", to: "a5", sharedSince: 0, want: "a6", replace: "a6"},
 		{name: "source clock ahead", from: "b90", to: "a80", sharedSince: 50, want: "uncertain", replace: "uncertain"},
 		{name: "outdated before read-through", from: "b90", to: "a40", sharedSince: 50, want: "b90", replace: "b90"},

@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	"granary/core/s3/transfer"
 )
 
@@ -76,6 +77,9 @@ func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *ke
 		}
 		stale = true // a failed request may have taken effect
 		plan, err := planKey(ctx, m, *p, i.Replace)
+		if m.isFinished { // the plan has read the copies back
+			return err
+		}
 		if err == nil && len(plan.missing) > 0 {
 			attempted = true
 			err = i.appendVersions(ctx, m, p, plan)
@@ -92,10 +96,17 @@ func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *ke
 // copied, because the destination would otherwise serve outdated content for good.
 func (i *Importer) appendVersions(ctx context.Context, m *BucketTask, p *keyVersions, plan keyPlan) error {
 	appended := false
+	p.currentETag = ""
+	if n := len(p.to); n > 0 && !p.to[n-1].IsDeleteMarker() {
+		p.currentETag = p.to[n-1].ETag
+	}
 	for n := range plan.missing {
 		v, s := &plan.missing[n], len(p.from)-len(plan.missing)+n
 		if !appended && n < plan.repeated && plan.copies[s] >= 0 {
 			continue // no gap could be filled, so this version's copy is still in its place
+		}
+		if plan.deleted[s] {
+			continue
 		}
 		staysNull := s == len(p.from)-1 && m.nulls.keepsCurrentNull(*p)
 		if staysNull && m.nulls.isDeferring.Load() {
@@ -130,16 +141,22 @@ func isQuotaExceeded(err error) bool {
 	return ok && e.Code == "QuotaExceeded"
 }
 
-// preconditions returns the conditional headers that make a copy replace only the destination version that
-// was listed. It returns nil unless clients write to the destination during the import (Importer.Shared).
-func (i *Importer) preconditions(p keyVersions) http.Header {
-	switch {
-	case !i.Shared:
-		return nil
-	case len(p.to) == 0:
+// preconditions returns the conditional headers that make a copy supersede only the destination's object that this run
+// has examined or written.
+func (p *keyVersions) preconditions() http.Header {
+	if p.currentETag == "" {
 		return http.Header{"If-None-Match": {"*"}}
 	}
-	return http.Header{"If-Match": {`"` + p.to[0].ETag + `"`}}
+	return http.Header{"If-Match": {`"` + p.currentETag + `"`}}
+}
+
+// copyDeleteMarker appends a delete marker, unless a client has written the key since it was examined.
+func (t *BucketTask) copyDeleteMarker(ctx context.Context, p *keyVersions, v *s3client.Version) error {
+	if err := t.To.PutDeleteMarker(ctx, v.Key, t.addDate(p.preconditions(), v)); err != nil {
+		return err
+	}
+	p.currentETag = ""
+	return nil
 }
 
 // isPreconditionFailed reports whether err is a 412 response, meaning that an object changed after it was
@@ -161,7 +178,7 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 
 	if v.IsDeleteMarker() {
 		i.job.AddDone(objectOverhead)
-		return m.To.PutDeleteMarker(ctx, v.Key, m.addDate(http.Header{}, v))
+		return m.copyDeleteMarker(ctx, p, v)
 	}
 
 	h, part, err := m.From.CopyParams(ctx, v)
@@ -171,12 +188,15 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 	if err != nil {
 		return blameSource(err)
 	}
+	if m.dates {
+		h.Set(importstate.HeaderMark, m.markOf(v.Key, h))
+	}
 
 	var etag string
 	if part > 0 {
-		etag, err = i.copyParts(ctx, m, v, h, i.preconditions(*p), part)
+		etag, err = i.copyParts(ctx, m, v, h, p.preconditions(), part)
 	} else {
-		maps.Copy(h, i.preconditions(*p))
+		maps.Copy(h, p.preconditions())
 		etag, err = i.copyWhole(ctx, m, v, h)
 	}
 	if err != nil {
@@ -185,7 +205,7 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 	if m.versions || p.ownETag == "" { // otherwise the copy replaces one that was counted
 		i.updateTally(m, func(t *tally) { t.copied++ })
 	}
-	p.ownETag = etag
+	p.ownETag, p.currentETag = etag, etag
 	return nil
 }
 
@@ -284,6 +304,8 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 // an incomplete upload, so the importer stores this label as the highest-numbered part, which is discarded when
 // the upload completes. Only an object that needs all part numbers overwrites it, with its last part.
 func uploadLabel(v *s3client.Version, h http.Header, size int64) []byte {
+	h = h.Clone()
+	h.Del(importstate.HeaderMark) // the source may be reached at another address now
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %d %d %q", v.ETag, v.Size, v.LastModified.UnixNano(), size, h))
 	return sum[:]
 }

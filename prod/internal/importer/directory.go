@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	s3client "granary/core/s3/client"
 )
@@ -27,7 +28,7 @@ type DirectorySource struct {
 // Current implements Source.
 func (s *DirectorySource) Current(_ context.Context, key string) (*s3client.Version, error) {
 	info, err := os.Stat(s.filePath(key))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || (err == nil && info.IsDir()) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

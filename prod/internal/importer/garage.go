@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"granary/core/api/admin"
@@ -55,6 +57,9 @@ type GarageMove struct {
 	keyResults map[string]error      // of the keys that were to be imported
 	noItems    bool                  // there are no K2V items to import
 	fallback   string                // the ID of the owner of buckets that have none, once it is known
+	// unrecorded has the fingerprints of the keys that this run has created, until an access record has them.
+	unrecorded map[string]string
+	recordMu   sync.Mutex // guards the access records
 }
 
 // garageTask is the part of a BucketTask that is specific to Garage.
@@ -65,6 +70,9 @@ type garageTask struct {
 	report  Report  // the findings before the run
 	// hadItems is set unless the destination is known to have had no K2V items before the run.
 	hadItems bool
+	// accessTag and accessRecord are the name and the value of the tag with the access record.
+	accessTag, accessRecord string
+	newGrants               []string // the fingerprints of the grants that this run has added
 }
 
 // Prepare creates the keys and buckets in the destination, and returns the tasks that i must run to fill them.
@@ -104,7 +112,11 @@ func (g *GarageMove) Prepare(ctx context.Context, i *Importer) (tasks []BucketTa
 		}
 		leftOut = append(leftOut, r)
 	}
-	return tasks, leftOut, nil
+	if len(tasks) > 0 { // for the keys without a grant
+		err = g.recordAccess(ctx, &tasks[0], slices.Sorted(maps.Values(g.unrecorded))...)
+		return tasks, leftOut, err
+	}
+	return nil, leftOut, nil
 }
 
 // oneLine returns the text of an error of the admin API, whose hint is on a line of its own.
@@ -149,6 +161,7 @@ func (g *GarageMove) survey(ctx context.Context) (placements []placement, keys [
 // destination refuses does not stop the others.
 func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placements []placement) error {
 	g.keyResults = map[string]error{}
+	g.unrecorded = map[string]string{}
 	if g.importer.skips(propertyKeys) {
 		return nil
 	}
@@ -208,7 +221,11 @@ func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
 		in.ValidSeconds = 0
 		g.Log(fmt.Sprintf("key %s %q: expires earlier here than in Garage, which stays so", k.ID, k.Name))
 	}
-	return admin.ImportKey.Call(ctx, g.Cluster, in, nil)
+	err := admin.ImportKey.Call(ctx, g.Cluster, in, nil)
+	if err == nil && here.ID == "" {
+		g.unrecorded[k.ID] = keyFingerprint(accessapi.Key{ID: k.ID, Secret: k.Secret})
+	}
+	return err
 }
 
 // isImported reports whether a key of Garage exists in the destination, with the same secret.
@@ -274,6 +291,9 @@ func (g *GarageMove) prepareTask(ctx context.Context, p placement) (task BucketT
 	to.Name = p.name
 	from := g.openSource(p.garageBucket, reader)
 	task = BucketTask{From: from, To: to, garage: t}
+	if err := g.recordNewAccess(ctx, &task, here); err != nil {
+		return task, err
+	}
 	if !g.noItems {
 		task.items, err = t.openItemStores(ctx, from, here)
 	}
@@ -375,6 +395,9 @@ func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (b
 				return here, err
 			}
 			here.Grants = updated.Grants
+			if slices.ContainsFunc(here.Grants, isSufficient) {
+				t.newGrants = append(t.newGrants, grantFingerprint(in))
+			}
 		}
 		if !slices.ContainsFunc(here.Grants, isSufficient) {
 			t.report.addOmission(propertyKeys, "the key %s has fewer permissions here than in Garage (%s), and they "+

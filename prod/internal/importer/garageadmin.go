@@ -23,6 +23,8 @@ const (
 	garageListMax     = 10_000 // Garage truncates its lists of keys and buckets at this length
 )
 
+var errNoSuchGarageKey = errors.New("no such access key")
+
 // GarageAdminClient is a read-only client for the admin API of Garage 2.
 type GarageAdminClient struct {
 	HTTP  outbound.Client
@@ -167,8 +169,11 @@ func (g GarageAdminClient) get(ctx context.Context, call string, out any) error 
 
 	body := json.NewDecoder(io.LimitReader(resp.Body, garageResponseMax))
 	if resp.StatusCode != http.StatusOK {
-		var errorBody struct{ Message string }
+		var errorBody struct{ Code, Message string }
 		_ = body.Decode(&errorBody) // on failure, only the status is reported
+		if resp.StatusCode == http.StatusNotFound && errorBody.Code == "NoSuchAccessKey" {
+			return fmt.Errorf("%s: %w", call, errNoSuchGarageKey)
+		}
 		return fmt.Errorf("%s: %s: %.200q", call, resp.Status, errorBody.Message)
 	}
 	return body.Decode(out)

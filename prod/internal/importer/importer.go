@@ -68,10 +68,12 @@ type BucketTask struct {
 	server     string  // the source's Server header
 	versioning string  // the source's versioning status
 	versions   bool    // copy all versions, not only the latest
-	dates      bool    // keep modification dates
-	locks      bool    // keep retentions and legal holds
-	extraKeys  map[string]struct{}
-	job        *job.Job
+	// staysUnversioned is set if the destination needs no versioning, although the source has it suspended.
+	staysUnversioned bool
+	dates            bool // keep modification dates
+	locks            bool // keep retentions and legal holds
+	extraKeys        map[string]struct{}
+	job              *job.Job
 	// unreadable maps the versionName of each copy that could not be read back to the error.
 	unreadable *sync.Map
 	// versioningSent is the versioning status that this run has last given the destination, or "".
@@ -80,7 +82,10 @@ type BucketTask struct {
 	nulls *nullVersionCopier
 
 	objectWatermark, itemWatermark watermark
-	copyAbsent                     bool // also copy the keys that the watermarks cover
+	copyAbsent                     bool   // also copy the keys that the watermarks cover
+	state                          string // importstate.Running or Finished, or "" between two runs
+	isFinished                     bool   // the run only compares
+	isRepetition                   bool   // an earlier run has left a tag
 
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // for each extra key that has been compared, whether the source has it
@@ -103,16 +108,21 @@ type Importer struct {
 	// CopyAbsent also copies the keys that the destination seems to have deleted since an earlier import. Replace
 	// implies it.
 	CopyAbsent bool
+	// Reopen continues an import that has finished. CopyAbsent does so for one run.
+	Reopen bool
+	// Prune, if not nil, removes the unchanged copies of what has left the source. It is called with a line for each,
+	// and nothing is removed unless it returns true.
+	Prune func(plan []string) bool
 	// SyncTags also compares and updates the tags of existing copies, which costs requests for each object.
 	SyncTags bool
-	// ApplyRules confirms that lifecycle rules, public policies and website configurations may take effect.
+	// ApplyRules confirms that lifecycle rules, public policies and website configurations may take effect. If all
+	// objects match, the import has then finished.
 	ApplyRules bool
 	// Skip lists the Properties that are not imported, and whose absence is no failure.
 	Skip []string
-	// Shared indicates that clients write to the destination during the import. Every copy is then a
-	// conditional write, so that it never replaces a client's object. Old versions cannot be copied, because
-	// clients would read them, and only this run's multipart uploads are resumed, because others may belong
-	// to clients.
+	// Shared indicates that clients write to the destination during the import. Old versions cannot be copied,
+	// because clients would read them, and only this run's multipart uploads are resumed, because others may
+	// belong to clients.
 	Shared bool
 	// Prepared, if not nil, is called after all destination buckets exist and before the first copy.
 	Prepared func() error
@@ -145,7 +155,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m.tally = tally{}
 		m.report = Report{Bucket: m.To.Name}
 		m.unreadable, m.versioningSent = new(sync.Map), ""
-		m.nulls = nil
+		m.nulls, m.staysUnversioned = nil, false
 		m.copyAbsent = i.CopyAbsent || i.Replace
 		if m.garage != nil {
 			m.report = m.garage.report
@@ -162,35 +172,34 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		}
 	}
 
+	for n := range tasks {
+		err := i.checkNoKeyWasDeleted(ctx, tasks[n:n+1])
+		if err == nil && i.Shared {
+			err = i.beginCopies(ctx, &tasks[n])
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	if i.Prepared != nil {
 		if err := i.Prepared(); err != nil {
 			return nil, err
 		}
 	}
 
-	// The first pass copies nothing. It only measures the work, for the progress report.
-	var objects, cost atomic.Int64
-	i.beginPhase("scanning for missing objects", 0)
-	err := i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
-		plan, _ := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
-		m.nulls.observePlan(p, plan)
-		for _, v := range plan.missing {
-			cost.Add(v.Size + objectOverhead)
-		}
-		for s, d := range plan.copies {
-			if d >= 0 && !p.from[s].IsDeleteMarker() && !i.skips(propertyReadback) {
-				cost.Add(p.from[s].Size + objectOverhead)
-			}
-		}
-		objects.Add(int64(len(p.from)))
-		i.job.AddDone(int64(len(p.from)))
-		return nil
-	})
+	objects, cost, err := i.measureWork(ctx, tasks)
 	if err != nil {
 		return nil, err
 	}
+	for n := range tasks {
+		if m := &tasks[n]; m.tally.hasWork {
+			if err := i.beginCopies(ctx, m); err != nil {
+				return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
+			}
+		}
+	}
 
-	i.beginPhase("copying", cost.Load())
+	i.beginPhase("copying", cost)
 	if err := i.forEachKey(ctx, tasks, i.syncKey); err != nil {
 		return nil, err
 	}
@@ -200,8 +209,57 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		}
 	}
 
-	i.beginPhase("comparing", objects.Load())
+	i.beginPhase("comparing", objects)
 	if err := i.forEachKey(ctx, tasks, i.compareKey); err != nil {
+		return nil, err
+	}
+
+	return i.finishBuckets(ctx, tasks)
+}
+
+// measureWork makes the first pass, which copies nothing. It counts the source's versions and the bytes to transfer.
+func (i *Importer) measureWork(ctx context.Context, tasks []BucketTask) (objects, cost int64, err error) {
+	var objectsSeen, costSeen atomic.Int64
+	i.beginPhase("scanning for missing objects", 0)
+	err = i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
+		plan, planErr := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
+		m.nulls.observePlan(p, plan)
+		if len(plan.missing) > 0 || planErr != nil {
+			i.updateTally(m, func(t *tally) { t.hasWork = true })
+		}
+		for _, v := range plan.missing {
+			costSeen.Add(v.Size + objectOverhead)
+		}
+		for s, d := range plan.copies {
+			if d >= 0 && !p.from[s].IsDeleteMarker() && !i.skips(propertyReadback) {
+				costSeen.Add(p.from[s].Size + objectOverhead)
+			}
+		}
+		objectsSeen.Add(int64(len(p.from)))
+		i.job.AddDone(int64(len(p.from)))
+		return nil
+	})
+	return objectsSeen.Load(), costSeen.Load(), err
+}
+
+// finishBuckets takes the steps that follow the comparison of the listings, and returns the receipts.
+func (i *Importer) finishBuckets(ctx context.Context, tasks []BucketTask) ([]Report, error) {
+	for n := range tasks {
+		err := i.importExtraKeys(ctx, &tasks[n])
+		if err == nil {
+			err = i.endCopies(ctx, &tasks[n])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
+		}
+	}
+
+	if len(tasks) > 0 && tasks[0].garage != nil && !i.skips(propertyKeys) {
+		if err := tasks[0].garage.move.findDepartedAccess(ctx, tasks); err != nil {
+			return nil, err
+		}
+	}
+	if err := i.pruneDepartures(ctx, tasks); err != nil {
 		return nil, err
 	}
 

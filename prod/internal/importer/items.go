@@ -162,26 +162,40 @@ func (i *Importer) forEachItemPage(ctx context.Context, c *k2v.Client, pk string
 	return nil
 }
 
-// syncPartition copies the items of a partition key, and counts those that only the destination has.
+// syncPartition copies the items of a partition key, and reports those that only the destination has.
 func (i *Importer) syncPartition(ctx context.Context, m *BucketTask, pk string) error {
-	var common, here int64 // items that have a value in both stores, and in the destination
+	inSource := map[string]bool{} // by sort key
 	err := i.forEachItemPage(ctx, m.items.from, pk, func(items []k2v.Item) error {
-		n, err := i.syncItems(ctx, m, pk, items)
-		common += n
-		return err
+		for _, item := range items {
+			inSource[item.SortKey] = true
+		}
+		return i.syncItems(ctx, m, pk, items)
 	})
 	if err != nil {
 		return err
 	}
 
 	err = i.forEachItemPage(ctx, m.items.to, pk, func(items []k2v.Item) error {
-		here += int64(len(items))
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		for _, item := range items {
+			if inSource[item.SortKey] {
+				continue
+			}
+			m.report.OnlyInDestination++
+			if m.itemWatermark.isTagged && !m.items.shared {
+				m.report.Departed = append(m.report.Departed, Departure{
+					Kind: "K2V item",
+					Name: fmt.Sprintf("%q %q", pk, item.SortKey),
+					Kept: "an item does not show who wrote it",
+				})
+			}
+		}
 		return nil
 	})
 	if isItemRefused(err) { // the partition key is invalid here, which has been reported for each of its items
 		return nil
 	}
-	i.updateTally(m, func(*tally) { m.report.OnlyInDestination += max(here-common, 0) })
 	return err
 }
 
@@ -192,9 +206,9 @@ func isItemRefused(err error) bool {
 		http.StatusRequestEntityTooLarge}, e.Status))
 }
 
-// syncItems copies items, reads them back, and adds the result to the report. It returns how many of them have a
-// value in the destination. It halves a batch that is refused, to name the items that granary cannot store.
-func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, items []k2v.Item) (int64, error) {
+// syncItems copies items, reads them back, and adds the result to the report. It halves a batch that is
+// refused, to name the items that granary cannot store.
+func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, items []k2v.Item) error {
 	var size int
 	for _, item := range items {
 		for _, v := range item.Values {
@@ -214,16 +228,15 @@ func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, item
 
 	switch {
 	case tooLarge || (isItemRefused(err) && len(items) > 1):
-		first, err := i.syncItems(ctx, m, pk, items[:len(items)/2])
-		if err != nil {
-			return 0, err
+		if err := i.syncItems(ctx, m, pk, items[:len(items)/2]); err != nil {
+			return err
 		}
-		second, err := i.syncItems(ctx, m, pk, items[len(items)/2:])
-		return first + second, err
+		return i.syncItems(ctx, m, pk, items[len(items)/2:])
 	case err != nil && !isItemRefused(err):
-		return 0, err
+		return err
 	}
-	return i.tallyItems(m, pk, items, copies, err), i.job.Rest(ctx, job.Work{Bytes: int64(size)})
+	i.tallyItems(m, pk, items, copies, err)
+	return i.job.Rest(ctx, job.Work{Bytes: int64(size)})
 }
 
 // copyItems writes the items that are missing or outdated, and returns the state of each in the destination afterwards.
@@ -252,7 +265,7 @@ func (i *Importer) copyItems(ctx context.Context, m *BucketTask, pk string, item
 			writes = append(writes, w)
 		}
 	}
-	if len(writes) == 0 {
+	if len(writes) == 0 || m.isFinished {
 		return copies, nil
 	}
 
@@ -326,16 +339,12 @@ func lastWriteTime(item k2v.Item) (latest uint64) {
 }
 
 // tallyItems adds items to the report, given either their states in the destination or the error that refused them.
-// It returns how many have a value there.
-func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item, refusal error) (present int64) {
+func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item, refusal error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	r := &m.report
 	r.Items += int64(len(items))
 	for n, item := range items {
-		if refusal == nil && len(copies[n].LiveValues()) > 0 {
-			present++
-		}
 		isSettled := refusal == nil && !i.mustCopyItem(m, item, copies[n])
 		m.itemWatermark.observeKey(time.UnixMilli(int64(lastWriteTime(item))), isSettled)
 
@@ -356,5 +365,4 @@ func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item
 		}
 		r.addDifference(d)
 	}
-	return present
 }

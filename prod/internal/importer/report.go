@@ -21,6 +21,10 @@ const (
 	propertyReadback = "readback"
 	// propertyStoreCheck is the check that a directory does not hold the internal files of another store.
 	propertyStoreCheck = "store-check"
+	// propertyDeparted stands for the removal of what has left the source.
+	propertyDeparted = "departed"
+	// propertyState is the record that an import is running or has finished.
+	propertyState = "state"
 	// propertySettings stands for versioning and all other bucket settings.
 	propertySettings   = "settings"
 	propertyVersioning = "versioning"
@@ -39,7 +43,7 @@ const (
 func Properties() []string {
 	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
 		propertyStoreCheck, propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning,
-		propertyQuota, propertyListing, propertyNamedKeys}
+		propertyQuota, propertyListing, propertyNamedKeys, propertyDeparted, propertyState}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}
@@ -71,6 +75,8 @@ type Report struct {
 	Newer int64 `json:"newer,omitempty"`
 	// OnlyInDestination counts the keys that the source does not have.
 	OnlyInDestination int64 `json:"only_in_destination"`
+	// Departed lists what an earlier run may have imported, and the source no longer has.
+	Departed []Departure `json:"departed,omitempty"`
 	// ExtraVersions counts the versions of the source's keys that only the destination has.
 	ExtraVersions int64 `json:"extra_versions,omitempty"`
 	// Recovered counts the versions that this run has copied again, because the destination had lost their content.
@@ -129,7 +135,7 @@ func (i *Importer) objectsMatch(r *Report) bool {
 	}
 	return !slices.ContainsFunc(r.NotImported, func(o Omission) bool {
 		return slices.Contains([]string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount,
-			propertyItems, propertyListing, propertyNamedKeys}, o.Property)
+			propertyItems, propertyListing, propertyNamedKeys, propertyDeparted}, o.Property)
 	})
 }
 
@@ -143,6 +149,8 @@ type tally struct {
 	copied       int64 // versions copied by this run, without delete markers
 	otherDates   int64 // versions that have another date in the destination, without delete markers
 	nullsWithID  int64 // current null versions of a suspended source whose copies have version IDs
+	failedKeys   int64 // could not be copied or compared
+	hasWork      bool  // the first pass has found something to copy
 	lostClasses  []string
 	tagsProbed   bool
 	tagsDenied   bool
@@ -159,6 +167,9 @@ func (t *tally) addLostClass(class string) {
 func (i *Importer) summarizeTally(m *BucketTask) {
 	r, t := &m.report, &m.tally
 	r.Skipped = i.Skip
+	if m.isFinished {
+		r.addNote(reasonFinished)
+	}
 	if i.Latest && m.versioning != "" {
 		r.Skipped = append(slices.Clip(r.Skipped), "old versions")
 	}

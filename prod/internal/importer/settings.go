@@ -165,9 +165,12 @@ func (t *BucketTask) reportRemainingPolicy(ctx context.Context, s *bucketSetting
 func (t *BucketTask) describePolicyRisk(p *policy.Policy) string {
 	isKnownServer := slices.ContainsFunc([]string{"AmazonS3", "MinIO", "SeaweedFS", "granary"},
 		func(name string) bool { return strings.HasPrefix(t.server, name) })
+	// A principal is only a name here, without the account that qualifies it at Amazon.
+	named := slices.DeleteFunc(p.AccessKeys(), func(key string) bool { return !p.NamesAccessKey(key) })
 	switch {
-	case !isKnownServer && slices.ContainsFunc(p.AccessKeys(), p.NamesAccessKey):
-		return "it grants access to named users, which has had no effect if the source is a MinIO behind a proxy"
+	case len(named) > 0:
+		return fmt.Sprintf("it grants access to %q, who here may be others than in the source, and have had none if "+
+			"that is a MinIO behind a proxy", named)
 	case (t.isMinIO() || !isKnownServer) && strings.Contains(p.Document(), `"aws:SourceIp"`):
 		return "it tests aws:SourceIp, which behind a proxy is the proxy's address unless that is in trusted_proxies"
 	case t.objectWatermark.isTagged:
@@ -251,6 +254,8 @@ func postpone(reason string) error { return permanentError{pendingError{errors.N
 // applied now. exists is set if the destination has another value for it.
 func (i *Importer) checkSettingMayChange(m *BucketTask, stage settingStage, exists bool) error {
 	switch {
+	case m.isFinished:
+		return refuse(reasonFinished)
 	case exists && !i.Replace:
 		return refuse("the destination has a different one, which --replace overwrites")
 	case stage != beforeCopy && !i.objectsMatch(&m.report):

@@ -31,6 +31,27 @@ type nullVersionCopier struct {
 // isNullVersion reports whether v is a null version. In a response to HEAD, some stores give it no ID at all.
 func isNullVersion(v *s3client.Version) bool { return v.VersionId == nullVersion || v.VersionId == "" }
 
+// avoidSuspension leaves a destination without versioning if all copies from a suspended source would be null
+// versions. Writes and deletions then have the same effect as in the source.
+func (t *BucketTask) avoidSuspension(ctx context.Context) error {
+	if t.versioning != s3client.VersioningSuspended || t.locks {
+		return nil
+	}
+	if t.versions {
+		for v, err := range t.From.ListObjects(ctx, true) {
+			if err != nil {
+				return err
+			}
+			if !isNullVersion(&v) {
+				return nil
+			}
+		}
+	}
+	t.versions, t.staysUnversioned = false, true
+	t.report.addNote("versioning is suspended in the source, and stays off here, where no old versions are to be kept")
+	return nil
+}
+
 // keepsCurrentNull reports whether the copy of a key's current version must be a null version.
 func (c *nullVersionCopier) keepsCurrentNull(p keyVersions) bool {
 	return c != nil && len(p.from) > 0 && isNullVersion(&p.from[len(p.from)-1])

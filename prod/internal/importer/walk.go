@@ -21,6 +21,8 @@ type keyVersions struct {
 	mislisted bool   // a listing of the source has contradicted its current state
 	err       error  // the reason why the state in the source is unknown, or nil
 	ownETag   string // of the copy that this run has written, if any
+	// currentETag is that of the destination's current object while versions are appended, or "" if it has none.
+	currentETag string
 	// readBack holds the IDs of the destination versions that have been read. It is nil in a pass that reads none.
 	readBack map[string]bool
 }

@@ -11,14 +11,17 @@ import (
 	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
 )
 
-// WatermarkTagPrefix starts the names of the bucket tags in which finished imports record their watermarks.
-const WatermarkTagPrefix = "granary-import-"
+// importTagsMax is the number of tags of imports at which a bucket accepts no further source.
+const importTagsMax = 40
 
-// watermarkTagsMax leaves most of a bucket's 50 tags to its owner, however many sources are imported.
-const watermarkTagsMax = 20
+// clockSkewMax is how far a source's clock may be ahead. A later date says nothing about the time of a write.
+const clockSkewMax = 24 * time.Hour
+
+func isInFuture(date time.Time) bool { return time.Until(date) > clockSkewMax }
 
 // reasonAbsent is reported for a key that a watermark keeps from being copied.
 const reasonAbsent = "absent here, and may have been deleted since an earlier import (delete it in the source " +
@@ -37,8 +40,15 @@ type watermark struct {
 	newestPresent, oldestMissing time.Time
 }
 
-// covers reports whether an earlier run has seen a key of the given date in the destination.
-func (w *watermark) covers(date time.Time) bool { return !w.saved.IsZero() && !date.After(w.saved) }
+// covers reports whether an earlier run may have seen a key of the given date in the destination.
+func (w *watermark) covers(date time.Time) bool {
+	return (!w.saved.IsZero() && !date.After(w.saved)) || (w.isTagged && isInFuture(date))
+}
+
+// isHeldBack reports whether a missing key keeps the watermark from covering keys that have been copied.
+func (w *watermark) isHeldBack() bool {
+	return !w.oldestMissing.IsZero() && !w.oldestMissing.After(w.newestPresent)
+}
 
 // observeKey records whether the destination has a key of the source.
 func (w *watermark) observeKey(date time.Time, isPresent bool) {
@@ -55,10 +65,23 @@ func (w *watermark) observeKey(date time.Time, isPresent bool) {
 	}
 }
 
+// observePlan passes the listed source versions of a key to the watermark, and reports whether any has yet to be
+// copied. exists is set if the destination has the key.
+func (t *BucketTask) observePlan(listed []s3client.Version, plan keyPlan, exists bool) (isIncomplete bool) {
+	for s, v := range listed {
+		isMissing := s >= len(listed)-len(plan.missing) && !plan.deleted[s]
+		isIncomplete = isIncomplete || isMissing
+		// No watermark keeps an outdated or a lost copy from being replaced.
+		isAwaited := t.versions && isMissing && plan.copies[s] < 0 && !plan.lost[s]
+		t.objectWatermark.observeKey(v.LastModified, exists && !isAwaited)
+	}
+	return isIncomplete
+}
+
 // reachedDate returns the watermark that this run's observations support. It precedes every key that has yet to be
 // copied, so that the next run tries those again.
 func (w *watermark) reachedDate() time.Time {
-	if !w.oldestMissing.IsZero() && !w.oldestMissing.After(w.newestPresent) {
+	if w.isHeldBack() {
 		return w.oldestMissing.Add(-time.Nanosecond)
 	}
 	return w.newestPresent
@@ -69,6 +92,18 @@ func (w *watermark) reachedDate() time.Time {
 func (t *BucketTask) mayBeDeleted(p keyVersions) bool {
 	return len(p.from) > 0 && len(p.to) == 0 && !p.unlisted && !t.copyAbsent &&
 		t.objectWatermark.covers(p.from[len(p.from)-1].LastModified)
+}
+
+// findDeletedVersions marks the versions that a plan would append although an earlier run must have copied them. A
+// client has most likely deleted their copies by ID. covered is the watermark's verdict on each source version.
+func (plan *keyPlan) findDeletedVersions(p keyVersions, covered []bool) {
+	for s := len(p.from) - len(plan.missing); s < len(p.from); s++ {
+		// A run with --latest may have copied it as the null version, which does not count as its copy.
+		hasNullCopy := slices.ContainsFunc(p.to, func(v s3client.Version) bool {
+			return v.VersionId == nullVersion && keptDate(&v).Equal(keptDate(&p.from[s]))
+		})
+		plan.deleted[s] = covered[s] && plan.copies[s] < 0 && !plan.lost[s] && !hasNullCopy
+	}
 }
 
 // watermarkTag returns the name of the tag for the task's source. It ignores the endpoint, because a store can have
@@ -85,17 +120,18 @@ func (t *BucketTask) watermarkTag() (string, error) {
 		}
 	}
 	sum := sha256.Sum256([]byte(source))
-	return fmt.Sprintf("%s%x", WatermarkTagPrefix, sum[:4]), err
+	return fmt.Sprintf("%s%x", importstate.TagPrefix, sum[:4]), err
 }
 
-// loadWatermarks reads the watermarks of earlier runs from the destination.
-func (t *BucketTask) loadWatermarks(ctx context.Context) error {
+// loadState reads the state and the watermarks of earlier runs from the destination.
+func (t *BucketTask) loadState(ctx context.Context) error {
 	name, err := t.watermarkTag()
 	if err != nil {
 		return err
 	}
 	now := time.Now()
-	t.objectWatermark, t.itemWatermark = watermark{tag: name, began: now}, watermark{tag: name + "-k2v", began: now}
+	t.objectWatermark = watermark{tag: name, began: now}
+	t.itemWatermark = watermark{tag: name + suffixItems, began: now}
 
 	tags, err := readBucketTags(ctx, t.To)
 	if IsPermanentError(err) {
@@ -103,6 +139,9 @@ func (t *BucketTask) loadWatermarks(ctx context.Context) error {
 			"cannot be read: %v", err)
 		return nil
 	}
+	t.state, _ = tags.Get(name + suffixState)
+	_, t.isRepetition = tags.Get(name)
+	t.isRepetition = t.isRepetition || t.state != ""
 	for _, w := range []*watermark{&t.objectWatermark, &t.itemWatermark} {
 		n := slices.IndexFunc(tags, w.isTag)
 		if n < 0 {
@@ -118,39 +157,27 @@ func (t *BucketTask) loadWatermarks(ctx context.Context) error {
 
 func (w *watermark) isTag(tag tagging.Tag) bool { return tag.Key == w.tag }
 
-func isWatermarkTag(tag tagging.Tag) bool { return strings.HasPrefix(tag.Key, WatermarkTagPrefix) }
+// isOwnTag reports whether a tag belongs to the task's source.
+func (t *BucketTask) isOwnTag(tag tagging.Tag) bool {
+	return strings.HasPrefix(tag.Key, t.objectWatermark.tag)
+}
 
 // saveWatermark raises a watermark after all of the source's keys have been observed. It returns only transient errors.
 func (i *Importer) saveWatermark(ctx context.Context, m *BucketTask, w *watermark) error {
 	// The tag of the objects also marks later runs as repetitions, so it is saved even if its date covers no key.
 	date := w.reachedDate()
 	isFirstRun := w == &m.objectWatermark && !w.isTagged
-	if !date.After(w.saved) && !isFirstRun {
+	if m.isFinished || (!date.After(w.saved) && !isFirstRun) {
 		return nil
 	}
 
-	err := retry(ctx, i.env, func() error {
-		tags, err := readBucketTags(ctx, m.To)
-		if err != nil {
-			return err
-		}
-		tags = slices.DeleteFunc(tags, w.isTag)
-		if len(selectWatermarkTags(tags)) >= watermarkTagsMax {
-			return refuse("it has too many tags of other imports, whose names start with " + WatermarkTagPrefix)
-		}
-		tags = append(tags, tagging.Tag{Key: w.tag, Value: date.UTC().Format(time.RFC3339Nano)})
-		return writeBucketTags(ctx, m.To, tags)
-	})
+	err := i.setTag(ctx, m, w.tag, date.UTC().Format(time.RFC3339Nano))
 	if IsPermanentError(err) {
 		m.report.addNote("repeating this import would bring back deleted keys, because the bucket cannot be "+
 			"tagged as imported: %v", err)
 		return nil
 	}
 	return err
-}
-
-func selectWatermarkTags(tags tagging.Set) tagging.Set {
-	return slices.DeleteFunc(slices.Clone(tags), func(tag tagging.Tag) bool { return !isWatermarkTag(tag) })
 }
 
 // taggingDocument is the XML form of a bucket's tags.
@@ -196,7 +223,7 @@ func removeWatermarkTags(raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return xml.Marshal(taggingDocument{Tags: slices.DeleteFunc(tags, isWatermarkTag)})
+	return xml.Marshal(taggingDocument{Tags: importstate.ClientTags(tags)})
 }
 
 // replaceBucketTags gives a bucket the tags of a document, and keeps its watermarks.
@@ -209,5 +236,5 @@ func replaceBucketTags(ctx context.Context, b *Bucket, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	return writeBucketTags(ctx, b, append(tags, selectWatermarkTags(current)...))
+	return writeBucketTags(ctx, b, append(tags, importstate.ImportTags(current)...))
 }

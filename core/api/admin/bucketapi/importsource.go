@@ -2,6 +2,7 @@ package bucketapi
 
 import (
 	"granary/core/api/admin/route"
+	"granary/core/s3/importstate"
 	"granary/core/store/bucket"
 )
 
@@ -49,6 +50,16 @@ func (h *Handler) SetReadThrough(r route.Request, in ImportSource) (route.EmptyR
 
 // DisableReadThrough serves DELETE /v1/buckets/{name}/read-through.
 func (h *Handler) DisableReadThrough(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
+	// The state comes first, so that no repeated import can enable read-through again.
+	_, err := h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
+		if !importstate.IsRunning(b.Tags) {
+			return nil
+		}
+		return h.Buckets.SetTags(r.Ctx, *b, importstate.Finish(b.Tags))
+	})
+	if err != nil {
+		return route.EmptyResponse{}, err
+	}
 	return route.EmptyResponse{}, h.updateImportSource(r, nil, false)
 }
 

@@ -10,6 +10,7 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
+	"granary/core/s3/importstate"
 	"granary/core/service/trash"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
@@ -73,6 +74,9 @@ func (h *Handler) findPurgeableBucket(r route.Request, id string) (*bucket.Bucke
 	case b.Source != nil:
 		return nil, route.BadRequest("bucket %s is being imported, and its source would serve the deleted objects: "+
 			"finish the import, or see granary bucket read-through", b.Name)
+	case importstate.IsRunning(b.Tags):
+		return nil, route.BadRequest("bucket %[1]s is being imported, which could bring the deleted objects back: "+
+			"finish the import, or run granary bucket end-import %[1]s", b.Name)
 	}
 	return b, nil
 }

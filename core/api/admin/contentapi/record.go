@@ -11,6 +11,7 @@ import (
 	"io"
 	"time"
 
+	"granary/core/s3/importstate"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/object/model"
@@ -140,7 +141,9 @@ func describeVersion(e object.ExportedVersion) Version {
 		v.Lock.Mode, v.Lock.Until = e.Lock.Mode.String(), e.Lock.RetainUntil()
 	}
 	for _, h := range e.Headers {
-		v.Headers = append(v.Headers, Header(h))
+		if h.Name != importstate.HeaderMark { // a backup may be restored below its feature level
+			v.Headers = append(v.Headers, Header(h))
+		}
 	}
 	for _, c := range e.Checksums {
 		v.Checksums = append(v.Checksums, Checksum(c))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/lib/codec"
+	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
 	"granary/core/store/object"
 	"granary/core/store/object/model"
@@ -57,6 +58,9 @@ func checkHeaders(v object.ExportedVersion) error {
 		return fmt.Errorf("%d bytes of headers and checksums: at most %d", size, headersMax)
 	}
 	for _, h := range v.Headers {
+		if h.Name == importstate.HeaderMark {
+			return fmt.Errorf("the header %s cannot be restored", h.Name)
+		}
 		if h.Name == object.HeaderACL && h.Value != object.ACLPublicRead {
 			return fmt.Errorf("ACL %.40q: want %s", h.Value, object.ACLPublicRead)
 		}

@@ -6,11 +6,12 @@ import (
 	"strings"
 
 	"granary/core/lib/codec"
+	"granary/core/s3/importstate"
 )
 
 // Header is a header stored with an object: a standard header under its canonical name (Content-Type,
-// Cache-Control, …), user metadata as lowercase "x-amz-meta-name", HeaderClass, HeaderTagging or HeaderACL. A
-// write with any other name fails.
+// Cache-Control, …), user metadata as lowercase "x-amz-meta-name", HeaderClass, HeaderTagging, HeaderACL or
+// importstate.HeaderMark. A write with any other name fails.
 type Header struct {
 	Name  string
 	Value string
@@ -37,6 +38,7 @@ var headerNames = []string{
 	8:  HeaderClass,
 	9:  HeaderTagging,
 	10: HeaderACL,
+	11: importstate.HeaderMark, // from feature level 8
 }
 
 // storedHeader is the stored form of a Header.

@@ -27,6 +27,8 @@ type Store interface {
 	SetCORS(ctx context.Context, b bucket.Bucket, rules cors.Rules) error
 	// SetWebsite configures static website hosting for a bucket; nil disables it.
 	SetWebsite(ctx context.Context, b bucket.Bucket, site *website.Config) error
+	// EditSettings calls edit with a bucket's current settings, which no other change alters until it returns.
+	EditSettings(ctx context.Context, name string, edit func(context.Context, bucket.Bucket) error) error
 	// SetTags replaces a bucket's tags; an empty set removes them.
 	SetTags(ctx context.Context, b bucket.Bucket, tags tagging.Set) error
 	// SetLifecycle replaces a bucket's lifecycle rules; an empty list removes them.

@@ -1,6 +1,7 @@
 package buckets
 
 import (
+	"context"
 	"net/http"
 
 	"granary/core/api/s3/internal/access"
@@ -8,24 +9,34 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
+	"granary/core/store/bucket"
 )
 
 // getBucketTags handles the S3 GetBucketTagging operation.
 func getBucketTags(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if len(a.Bucket.Tags) == 0 {
+	tags := a.Bucket.Tags
+	if !r.BypassesReadThrough() {
+		tags = importstate.ClientTags(tags)
+	}
+	if len(tags) == 0 {
 		return s3err.New("NoSuchTagSet", "").AddDetail("BucketName", r.BucketName)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) { d.WriteTagging(a.Bucket.Tags) })
+	return w.SendXMLResult(func(d *s3xml.Writer) { d.WriteTagging(tags) })
 }
 
 // putBucketTags handles the S3 PutBucketTagging operation.
 func (h *Handlers) putBucketTags(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	tags, err := a.ReadTags(tagging.BucketMax)
+	limit := tagging.BucketMax
+	if r.BypassesReadThrough() { // the tags of imports do not count
+		limit *= 2
+	}
+	tags, err := a.ReadTags(limit)
 	if err != nil {
 		return err
 	}
-	if err := h.Buckets.SetTags(r.Context, a.Bucket, tags); err != nil {
+	if err := h.replaceTags(r, a.Bucket, tags); err != nil {
 		return err
 	}
 	return w.SendEmpty(http.StatusNoContent)
@@ -33,8 +44,18 @@ func (h *Handlers) putBucketTags(w *response.Writer, r *request.Request, a *acce
 
 // deleteBucketTags handles the S3 DeleteBucketTagging operation.
 func (h *Handlers) deleteBucketTags(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetTags(r.Context, a.Bucket, nil); err != nil {
+	if err := h.replaceTags(r, a.Bucket, nil); err != nil {
 		return err
 	}
 	return w.SendEmpty(http.StatusNoContent)
+}
+
+// replaceTags replaces a bucket's tags. Only an importer's request sees and replaces the tags of imports.
+func (h *Handlers) replaceTags(r *request.Request, b bucket.Bucket, tags tagging.Set) error {
+	if r.BypassesReadThrough() {
+		return h.Buckets.SetTags(r.Context, b, tags)
+	}
+	return h.Buckets.EditSettings(r.Context, b.Name, func(ctx context.Context, current bucket.Bucket) error {
+		return h.Buckets.SetTags(ctx, b, append(importstate.ClientTags(tags), importstate.ImportTags(current.Tags)...))
+	})
 }

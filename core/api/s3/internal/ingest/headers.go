@@ -9,6 +9,7 @@ import (
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
 	"granary/core/store/object"
 )
@@ -18,6 +19,9 @@ func StoredHeaders(r *request.Request, a *access.Authorization) ([]object.Header
 	headers, err := request.ExtractStoredHeaders(r.Headers)
 	if err != nil {
 		return nil, err
+	}
+	if r.ImportMark != "" {
+		headers = append(headers, object.Header{Name: importstate.HeaderMark, Value: r.ImportMark})
 	}
 
 	// HTTP allows any byte above 127, but rows and backups hold headers as text.

@@ -15,6 +15,7 @@ import (
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/s3/auth"
+	"granary/core/s3/importstate"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -171,10 +172,11 @@ func copiedHeaders(r *request.Request, a *access.Authorization, src *object.Copy
 }
 
 // copySourceHeaders returns the source's headers with the request's storage class and redirect location. As in
-// S3, a copy never inherits these two.
+// S3, a copy never inherits these two. Nor is it an import's.
 func copySourceHeaders(r *request.Request, a *access.Authorization, info *object.Info) []object.Header {
-	headers := slices.DeleteFunc(slices.Clone(info.Headers),
-		func(h object.Header) bool { return h.Name == object.HeaderClass || h.Name == request.HeaderRedirect })
+	headers := slices.DeleteFunc(slices.Clone(info.Headers), func(h object.Header) bool {
+		return h.Name == object.HeaderClass || h.Name == request.HeaderRedirect || h.Name == importstate.HeaderMark
+	})
 	if class := r.Headers.Get(object.HeaderClass); class != "" && class != object.ClassStandard {
 		headers = append(headers, object.Header{Name: object.HeaderClass, Value: class})
 	}

@@ -89,18 +89,18 @@ func (h *Handlers) reserveDeleteMarkerQuotas(r *request.Request, a *access.Autho
 	}
 }
 
-// rejectObjectsInImportSource records a failure in results for each object to delete that still exists in the
-// import source, and returns the indexes of the others.
+// rejectObjectsInImportSource records a failure in results for each object to delete that an import could
+// bring back, and returns the indexes of the others.
 func (h *Handlers) rejectObjectsInImportSource(r *request.Request, a *access.Authorization,
 	list *deleteObjectsRequest, indexes []int, results []deleteResult) (deletable []int) {
-	from := h.Imports.Client(r, &a.Bucket)
-	if from == nil {
+	if !readthrough.RestrictsDeletions(r, &a.Bucket) {
 		return indexes
 	}
 
 	ctxErr := rt.Each(r.Context, r.Env, "ask the source", deleteConcurrency, len(indexes),
 		func(ctx context.Context, n int) error {
-			if err := readthrough.CheckNotInSource(ctx, from, object.Key(list.objects[indexes[n]].key)); err != nil {
+			key := object.Key(list.objects[indexes[n]].key)
+			if err := h.Imports.CheckDeletion(ctx, r, &a.Bucket, key); err != nil {
 				results[indexes[n]].failure = s3err.From(err, true)
 			}
 			return nil
@@ -120,6 +120,9 @@ func (h *Handlers) rejectObjectsInImportSource(r *request.Request, a *access.Aut
 func (h *Handlers) deleteObject(w *response.Writer, r *request.Request, a *access.Authorization) error {
 	if r.Condition.IsSet() && r.Version != "" {
 		return errConditionalVersionDelete()
+	}
+	if err := h.Imports.CheckDeletion(r.Context, r, &a.Bucket, r.Key); err != nil {
+		return err
 	}
 
 	release, err := h.reserveDeleteMarkerQuota(r.Context, a, r.Key, r.Version)

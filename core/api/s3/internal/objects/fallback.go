@@ -64,11 +64,6 @@ func (f *importFallback) serve(w *response.Writer, r *request.Request, a *access
 	if r.Op == operation.DeleteBucket { // the check for emptiness sees only local objects
 		return s3err.New("InvalidBucketState", "The bucket is being imported: delete it after the import.")
 	}
-	if r.Op == operation.DeleteObject {
-		if err := readthrough.CheckNotInSource(r.Context, from, r.Key); err != nil {
-			return err
-		}
-	}
 
 	// The operation runs locally first. A missing key of a copy refers to its source, which has its own check.
 	err := next(w, r, a)

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
+	"granary/core/s3/importstate"
 	"granary/core/store/object"
 )
 
@@ -21,7 +22,8 @@ func setObjectHeaders(w *response.Writer, r *request.Request, a *access.Authoriz
 			setTagCountHeader(w, a, info)
 			continue
 		}
-		if info.Headers[i].Name == object.HeaderACL {
+		isHiddenMark := info.Headers[i].Name == importstate.HeaderMark && !r.BypassesReadThrough()
+		if info.Headers[i].Name == object.HeaderACL || isHiddenMark {
 			continue
 		}
 		// User metadata names are sent in lowercase, as S3 does, because some clients preserve the case.

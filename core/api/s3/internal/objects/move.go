@@ -8,7 +8,6 @@ import (
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/acl"
 	"granary/core/api/s3/internal/ingest"
-	"granary/core/api/s3/internal/readthrough"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
@@ -114,10 +113,8 @@ func (h *Handlers) authorizeMove(r *request.Request, a *access.Authorization, so
 	}
 
 	// A running import would bring the source back, and may not have copied an existing target yet.
-	if from := h.Imports.Client(r, &use.Bucket); from != nil {
-		if err := readthrough.CheckNotInSource(r.Context, from, source); err != nil {
-			return err
-		}
+	if err := h.Imports.CheckDeletion(r.Context, r, &use.Bucket, source); err != nil {
+		return err
 	}
 	return h.Imports.CheckImported(r, a, &a.Bucket, r.Key)
 }

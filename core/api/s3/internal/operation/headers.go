@@ -127,6 +127,13 @@ var HeaderRules = []Rule{
 		Note:     "writes only if the object does not exist",
 	},
 	{
+		Name:     "If-None-Match",
+		Ops:      Of(DeleteObject),
+		Handling: Fixed,
+		Values:   []string{"*"},
+		Note:     "an extension for imports: adds a delete marker only if the object does not exist",
+	},
+	{
 		Name:     "amz-sdk-invocation-id",
 		Ops:      ConditionalWrites,
 		Handling: Used,
@@ -200,7 +207,13 @@ var HeaderRules = []Rule{
 		Handling: Used,
 		Note:     "read-after-write, monotonic or eventual; defaults to the bucket's level",
 	},
-	{Name: "x-granary-read-through", Ops: All, Handling: Used, Note: "off: do not consult the source of an import"},
+	{Name: "x-granary-read-through", Ops: All, Handling: Used, Note: "off: the request of an importer"},
+	{
+		Name:     "x-granary-import",
+		Ops:      withModifiedDate,
+		Handling: Used,
+		Note:     "marks an object with a modification date as the copy of an import",
+	},
 	{
 		Name:     "x-granary-last-modified",
 		Ops:      withModifiedDate,

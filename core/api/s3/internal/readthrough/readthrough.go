@@ -12,6 +12,7 @@ import (
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -92,10 +93,22 @@ func (s *Sources) CheckImported(r *request.Request, a *access.Authorization, b *
 	return FailIfInSource(r.Context, from, key, ErrNotImported())
 }
 
-// CheckNotInSource rejects the deletion of an object that exists in the import source, because the object
-// would reappear.
-func CheckNotInSource(ctx context.Context, from *s3client.Bucket, key object.Key) error {
-	return FailIfInSource(ctx, from, key, s3err.New("InvalidBucketState",
+// RestrictsDeletions reports whether CheckDeletion can refuse a request's deletions in a bucket.
+func RestrictsDeletions(r *request.Request, b *bucket.Bucket) bool {
+	return (b.Source != nil || importstate.IsRunning(b.Tags)) && !r.BypassesReadThrough()
+}
+
+// CheckDeletion rejects a deletion that an import could undo. With read-through, that concerns the keys that its
+// source has. Without, the source is unknown, so it concerns all keys.
+func (s *Sources) CheckDeletion(ctx context.Context, r *request.Request, b *bucket.Bucket, key object.Key) error {
+	if !RestrictsDeletions(r, b) {
+		return nil
+	}
+	if b.Source == nil {
+		return s3err.New("InvalidBucketState", "The bucket is being imported, which could bring this object back: "+
+			"delete it after the import. An operator can end an abandoned import with granary bucket end-import.")
+	}
+	return FailIfInSource(ctx, s.Client(r, b), key, s3err.New("InvalidBucketState",
 		"The bucket is being imported, and this object exists in its source: delete it after the import."))
 }
 

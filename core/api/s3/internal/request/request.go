@@ -64,7 +64,8 @@ type Request struct {
 	Version          string    // empty for the current version
 	SSEC, SourceSSEC *ssec.Key // the SSE-C keys of the object and of the copy source
 	Condition        object.Condition
-	Modified         int64 // an explicit modification date in Unix seconds, or 0
+	Modified         int64  // an explicit modification date in Unix seconds, or 0
+	ImportMark       string // the value of importstate.HeaderMark to store, or ""
 
 	body     *Body              // nil unless the body is read
 	buffered *intake.BodyReader // holds the memory reservation of a body that was read into memory
@@ -127,7 +128,7 @@ func (r *Request) RequestsGovernanceBypass() bool {
 // ReplacesTags reports whether a copy takes its tags from the request instead of the source.
 func (r *Request) ReplacesTags() bool { return r.Headers.Get("X-Amz-Tagging-Directive") == "REPLACE" }
 
-// BypassesReadThrough reports whether the request asks to ignore the source of a bucket that is being imported.
+// BypassesReadThrough reports whether the request asks to ignore the imports of its bucket, as importers do.
 func (r *Request) BypassesReadThrough() bool {
 	return r.Headers.Get(s3client.HeaderReadThrough) == "off"
 }

@@ -17,6 +17,7 @@ import (
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
 	"granary/core/s3/cors"
+	"granary/core/s3/importstate"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
@@ -27,7 +28,6 @@ import (
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/importer"
 )
 
 // bucketManifest declares a bucket. A setting that is nil is left unchanged.
@@ -515,7 +515,7 @@ func (p *settingsPlan) planTags() {
 	}
 	want := *p.want.Tags
 	for _, key := range slices.Sorted(maps.Keys(p.now.Tags)) {
-		if _, ok := want[key]; !ok && !strings.HasPrefix(key, importer.WatermarkTagPrefix) {
+		if _, ok := want[key]; !ok && !strings.HasPrefix(key, importstate.TagPrefix) {
 			addChange(p, admin.ChangeTags, bucketapi.ChangeTagsRequest{Remove: []string{key}}, "remove the tag %s", key)
 		}
 	}

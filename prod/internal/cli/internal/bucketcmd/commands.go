@@ -26,6 +26,7 @@ type Bucket struct {
 	Notify      bucketNotifyCmd      `cmd:"" help:"Show or configure event notifications."`
 	Replicate   bucketReplicateCmd   `cmd:"" help:"Show or set up replication to another S3 store."`
 	ReadThrough bucketReadThroughCmd `cmd:"" help:"Show or disable read-through to an import source."`
+	EndImport   bucketEndImportCmd   `cmd:"" help:"End an abandoned import, so that clients may delete objects."`
 
 	StorageClass bucketClassCmd        `cmd:"" help:"Show or set the storage class of new objects."`
 	OfflineReads bucketOfflineReadsCmd `cmd:"" help:"Show or set whether a node that is cut off serves reads."`

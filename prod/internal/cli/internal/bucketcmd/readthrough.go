@@ -8,7 +8,7 @@ import (
 
 type bucketReadThroughCmd struct {
 	Name    string `arg:"" help:"Bucket name."`
-	Disable bool   `help:"Disable read-through. Objects not yet imported become unavailable."`
+	Disable bool   `help:"End the import. Objects not yet imported become unavailable."`
 }
 
 // Run shows or disables a bucket's read-through, which serves objects that have not been imported yet from
@@ -30,4 +30,17 @@ func (c bucketReadThroughCmd) Run(a *app.App) error {
 		}
 		a.Printf("read-through is disabled for %s\n", b.Name)
 	})
+}
+
+type bucketEndImportCmd struct {
+	Name string `arg:"" help:"Bucket name."`
+}
+
+// Run records a bucket's running imports as finished, and disables its read-through.
+func (c bucketEndImportCmd) Run(a *app.App) error {
+	if err := app.Call(a, admin.DisableReadThrough.For(c.Name), nil, nil); err != nil {
+		return err
+	}
+	a.PrintfUnlessJSON("%s has no running import; granary import --reopen continues one that was ended\n", c.Name)
+	return nil
 }

@@ -31,7 +31,10 @@ type Import struct {
 	Latest  bool     `help:"Import only the latest version of each object."`
 	Replace bool     `help:"Overwrite objects that are newer here than in the source, and settings that differ."`
 
-	ApplyRules bool     `help:"Apply lifecycle rules, public policies and website settings once all objects match."`
+	ApplyRules bool     `help:"End the move: apply lifecycle rules, policies and websites once all objects match."`
+	Prune      bool     `help:"With --apply-rules, remove unchanged copies of what has left the source."`
+	Yes        bool     `help:"With --prune, do not ask for confirmation."`
+	Reopen     bool     `help:"Continue an import that has finished, instead of only comparing."`
 	CopyAbsent bool     `help:"Also copy keys that may have been deleted here since an earlier import."`
 	SyncTags   bool     `help:"Also compare and update the tags of objects that were imported earlier."`
 	Keys       string   `placeholder:"FILE" help:"Also import these keys, one per line, which the source may not list."`
@@ -50,6 +53,9 @@ type Import struct {
 func (imp Import) Run(a *app.App) error {
 	if imp.AllowDotSegments && !imp.ReadThrough {
 		return app.UsageError(errors.New("--allow-dot-segments requires --read-through"))
+	}
+	if imp.Prune && !imp.ApplyRules {
+		return app.UsageError(errors.New("--prune requires --apply-rules"))
 	}
 	if imp.GarageK2V != "" && imp.GarageAdmin == "" {
 		return app.UsageError(errors.New("--garage-k2v requires --garage-admin"))
@@ -87,6 +93,7 @@ func (imp Import) Run(a *app.App) error {
 	i.SyncTags = imp.SyncTags
 	i.Skip = imp.Skip
 	i.CopyAbsent = imp.CopyAbsent
+	i.Reopen = imp.Reopen
 
 	var moves []importer.BucketTask
 	var leftOut []importer.Report
@@ -104,6 +111,17 @@ func (imp Import) Run(a *app.App) error {
 
 	i.Prepared = func() error { return imp.enableReadThrough(a, moves) }
 	stop := a.ShowProgress(i.ProgressLine)
+	if imp.Prune {
+		i.Prune = func(plan []string) bool {
+			stop()
+			err := a.ConfirmPlan(imp.Yes, "The source no longer has these, so this command will:", plan)
+			if err != nil {
+				fmt.Fprintln(a.Err, "nothing is removed without a confirmation, which --yes also gives")
+			}
+			stop = a.ShowProgress(i.ProgressLine)
+			return err == nil
+		}
+	}
 	receipts, err := i.Run(a.Ctx, moves)
 	stop()
 	if errors.Is(err, importer.ErrVersionedSource) {
@@ -290,6 +308,17 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 		}
 	}
 
+	for _, d := range r.Departed {
+		switch {
+		case d.Removed:
+			line("removed: %s %s", d.Kind, d.Name)
+		case d.Kept != "":
+			line("left the source: %s %s (--prune keeps it: %s)", d.Kind, d.Name, d.Kept)
+		default:
+			line("left the source: %s %s", d.Kind, d.Name)
+		}
+	}
+
 	if r.Items > 0 {
 		line("compared %s", display.Count(int(r.Items), "K2V item"))
 	}
@@ -324,6 +353,14 @@ func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) err
 		return nil
 	}
 	for n, m := range moves {
+		var b bucketapi.Bucket
+		if err := app.Call(a, admin.GetBucket.For(m.To.Name), nil, &b); err != nil {
+			return err
+		}
+		if m.IsFinished() && b.ReadThrough == nil { // it would serve the objects that clients have deleted since
+			continue
+		}
+
 		from := m.From.(*importer.Bucket)
 		if err := app.Call(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{
 			Endpoint:         from.Endpoint,
@@ -337,7 +374,6 @@ func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) err
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 
-		var b bucketapi.Bucket
 		if err := app.Call(a, admin.GetBucket.For(m.To.Name), nil, &b); err != nil {
 			return err
 		} else if b.ReadThrough == nil {
@@ -349,7 +385,9 @@ func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) err
 		}
 		moves[n].SharedSince = time.Unix(b.ReadThrough.Since, 0)
 	}
-	fmt.Fprintln(a.Err, "read-through is enabled: clients can now use this store")
+	if slices.ContainsFunc(moves, func(m importer.BucketTask) bool { return !m.SharedSince.IsZero() }) {
+		fmt.Fprintln(a.Err, "read-through is enabled: clients can now use this store")
+	}
 	return nil
 }
 
@@ -360,6 +398,9 @@ func (imp Import) disableCompletedReadThrough(a *app.App, moves []importer.Bucke
 		return nil
 	}
 	for n, r := range receipts[:len(moves)] {
+		if moves[n].SharedSince.IsZero() {
+			continue
+		}
 		if !r.Complete {
 			fmt.Fprintf(a.Err, "%s: read-through remains enabled: run the import again for bucket %s:%[1]s only, or "+
 				"run granary bucket read-through %[1]s --disable\n", r.Bucket, moves[n].SourceName())

@@ -1,0 +1,99 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/s3/importstate"
+	"granary/core/s3/tagging"
+)
+
+// The tags of a source are named by BucketTask.watermarkTag, with these suffixes.
+const (
+	suffixItems  = "-k2v"
+	suffixState  = "-state"
+	suffixAccess = "-access"
+)
+
+// reasonFinished explains why a run has changed nothing.
+const reasonFinished = "the import of this bucket has finished, so this run only compares (--reopen continues it)"
+
+// IsFinished reports whether the run only compares, because an earlier one has ended the move. It is valid once
+// Importer.Prepared is called.
+func (t *BucketTask) IsFinished() bool { return t.isFinished }
+
+// setState records the state of the import in the destination. The empty state is that between two runs.
+func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) error {
+	if m.state == state || i.skips(propertyState) {
+		return nil
+	}
+	if err := i.setTag(ctx, m, m.objectWatermark.tag+suffixState, state); err != nil {
+		return fmt.Errorf("record the state of the import in the bucket's tags, which needs the owner permission "+
+			"(with --skip state, a repeated import can bring back deleted keys): %w", err)
+	}
+	m.state = state
+	return nil
+}
+
+// beginCopies records the import as running, which makes the destination refuse deletions.
+func (i *Importer) beginCopies(ctx context.Context, m *BucketTask) error {
+	if m.state == importstate.Finished {
+		return nil
+	}
+	return i.setState(ctx, m, importstate.Running)
+}
+
+// endCopies saves the watermark, and allows deletions again if that protects all copies. With read-through, the import
+// keeps running until that is disabled.
+func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
+	if err := i.saveWatermark(ctx, m, &m.objectWatermark); err != nil {
+		return err
+	}
+	if m.state != importstate.Running || i.Shared {
+		return nil
+	}
+	if m.objectWatermark.isHeldBack() {
+		m.report.addNote("the bucket refuses deletions until the missing keys have been copied, or you run granary "+
+			"bucket end-import %s", m.To.Name)
+		return nil
+	}
+	return i.setState(ctx, m, "")
+}
+
+// checkNoKeyWasDeleted refuses read-through for a bucket in which it would serve keys that clients have deleted since
+// an earlier run. task has one element.
+func (i *Importer) checkNoKeyWasDeleted(ctx context.Context, task []BucketTask) error {
+	if m := &task[0]; !i.Shared || m.isFinished || m.copyAbsent || m.objectWatermark.saved.IsZero() {
+		return nil
+	}
+	return i.forEachKey(ctx, task, func(_ context.Context, m *BucketTask, p keyVersions) error {
+		if m.mayBeDeleted(p) {
+			return permanentError{errors.New("read-through would serve this key, which is " + reasonAbsent)}
+		}
+		return nil
+	})
+}
+
+// setTag gives one tag of the destination a value, or removes it if that is empty.
+func (i *Importer) setTag(ctx context.Context, m *BucketTask, name, value string) error {
+	return retry(ctx, i.env, func() error {
+		tags, err := readBucketTags(ctx, m.To)
+		if err != nil {
+			return err
+		}
+		// A new import leaves room for the further tags of those that have begun.
+		isNew := !slices.ContainsFunc(tags, m.isOwnTag)
+		if isNew && len(importstate.ImportTags(tags)) >= importTagsMax {
+			return refuse("it has too many tags of other imports: remove some that start with " +
+				importstate.TagPrefix + " with granary bucket tags")
+		}
+
+		tags = slices.DeleteFunc(tags, func(tag tagging.Tag) bool { return tag.Key == name })
+		if value != "" {
+			tags = append(tags, tagging.Tag{Key: name, Value: value})
+		}
+		return writeBucketTags(ctx, m.To, tags)
+	})
+}
