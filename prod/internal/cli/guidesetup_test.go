@@ -254,7 +254,6 @@ var guides = map[string]guide{
 			"granary import":     defines("/mnt/drive1/photos", "drive", "/srv/", "./"),
 			"GARAGE_ADMIN_TOKEN": startGuideGarage,
 		},
-		skip: map[string]string{"user import": "it needs MinIO"},
 	},
 	"replace-minio": {skip: map[string]string{"rm old-iam": "make check-containers runs it"}},
 	"containers": {skip: map[string]string{

@@ -10,7 +10,7 @@ import (
 // Loss is a kind of request that MinIO may allow, but that granary refuses after an import. The kind
 // source-ip can work in both directions, until the operator has configured the proxies.
 type Loss struct {
-	// Kind is the name under which docs/how-to/import.md describes the loss.
+	// Kind is the name under which DESIGN.md describes the loss.
 	Kind        string `json:"kind"`
 	Description string `json:"description"`
 }
