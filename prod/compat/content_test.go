@@ -316,7 +316,7 @@ func (g *generator) writeSettings() {
 	g.runCommands("bucket cors settings --allow https://example.org --methods GET,PUT",
 		"bucket lifecycle settings --prefix log/ --expire 30d", "bucket quota settings --size 1G --objects 1000",
 		"bucket tags settings team=blue", "bucket website settings --enable --error 404.html",
-		"bucket consistency settings monotonic", "bucket encryption settings --block-sse-c",
+		"bucket consistency settings read-after-write", "bucket encryption settings --block-sse-c",
 		"bucket acls settings --enable", "bucket allow settings --key reader --read --prefix docs/",
 		"bucket block-public settings --enable", "bucket offline-reads settings --max-age 3d",
 		"object-lock limit 90d --bucket settings", "webhook set events https://hook.invalid --buckets settings")

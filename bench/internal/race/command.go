@@ -108,7 +108,7 @@ func createBuckets(ctx context.Context, c *cluster.Cluster, webhook string) erro
 	for _, name := range buckets {
 		commands = append(commands, []string{"bucket", "create", name, "--owner", c.Key.ID})
 	}
-	commands = append(commands, []string{"bucket", "consistency", monotonicBucket, "monotonic"},
+	commands = append(commands, []string{"bucket", "consistency", weakBucket, "read-after-write"},
 		[]string{"bucket", "notify", versionedBucket, webhook})
 	for _, args := range commands {
 		if _, err := c.Nodes[0].RunCommand(ctx, args...); err != nil {

@@ -33,11 +33,11 @@ const (
 // The buckets of the load.
 const (
 	plainBucket     = "plain"
-	monotonicBucket = "monotonic"
+	weakBucket      = "weak"
 	versionedBucket = "versioned"
 )
 
-var buckets = []string{plainBucket, monotonicBucket, versionedBucket}
+var buckets = []string{plainBucket, weakBucket, versionedBucket}
 
 // outcomeCounts counts the results of one kind of operation.
 type outcomeCounts struct {

@@ -172,10 +172,16 @@ func TestBuckets(t *testing.T) {
 	if len(b.Rules) != 1 || b.Rules[0].Origins[0] != "*" || *b.Rules[0].MaxAge != 0 {
 		t.Errorf("rules %+v", b.Rules)
 	}
-	w.must("PUT", "/v1/buckets/docs/consistency", `{"level":"monotonic"}`, nil)
-	w.must("GET", "/v1/buckets/docs", "", &b)
-	if b.Consistency != "monotonic" {
-		t.Errorf("consistency %q", b.Consistency)
+	if b.Consistency != "monotonic" || !b.IsDefaultConsistency {
+		t.Errorf("a new bucket has the consistency %q, by default: %v", b.Consistency, b.IsDefaultConsistency)
+	}
+	for _, level := range []string{"read-after-write", "eventual", "monotonic"} {
+		var chosen bucketapi.Bucket
+		w.must("PUT", "/v1/buckets/docs/consistency", `{"level":"`+level+`"}`, nil)
+		w.must("GET", "/v1/buckets/docs", "", &chosen)
+		if chosen.Consistency != level || chosen.IsDefaultConsistency {
+			t.Errorf("consistency %q, by default: %v; want %s", chosen.Consistency, chosen.IsDefaultConsistency, level)
+		}
 	}
 	var none bucketapi.Bucket
 	w.must("PUT", "/v1/buckets/docs/cors", `{}`, nil)

@@ -194,11 +194,11 @@ var settingCases = []settingCase{
 	},
 	{
 		name:     "consistency",
-		fields:   []string{"Consistency"},
+		fields:   []string{"Consistency", "HasDefaultConsistency"},
 		path:     "consistency",
-		info:     `consistency +monotonic`,
-		commands: []string{"bucket consistency B monotonic"},
-		manifest: `consistency = "monotonic"`,
+		info:     `consistency +read-after-write`,
+		commands: []string{"bucket consistency B read-after-write"},
+		manifest: `consistency = "read-after-write"`,
 	},
 	{
 		name:     "storage-class",
@@ -354,7 +354,7 @@ func TestEverySettingCanBeSet(t *testing.T) {
 		notify = []
 		replicate = {}
 		quota = {}
-		consistency = "read-after-write"
+		consistency = "monotonic"
 		offline_reads = {}
 		storage_class = "STANDARD"
 		tags = {}

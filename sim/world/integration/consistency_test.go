@@ -122,12 +122,11 @@ func TestMonotonicListing(t *testing.T) {
 	}
 }
 
-// A monotonic read fails if it has to write a version back to a full replica. A read at the default level succeeds.
-func TestMonotonicReadFailsOnFullReplica(t *testing.T) {
+// With one replica full and another down, nothing can be written back. An acknowledged object is read all the same.
+func TestMonotonicReadWithFullReplica(t *testing.T) {
 	o := threeSites(1)
 	o.DiskSizes = map[string]world.DiskSize{"a1": {Blocks: 1 << 40, Metadata: 2 << 20, Reserve: 1 << 20}}
 	w, c := withBucket(t, o)
-	c.setConsistency("photos", table.Monotonic)
 	c = c.from(1)
 
 	var newest string
@@ -138,8 +137,8 @@ func TestMonotonicReadFailsOnFullReplica(t *testing.T) {
 	w.Crash(w.Machines[2])
 	w.mustRun(t, 30*time.Second)
 
-	c.expect(507, "GET", newest, nil)
-	if a := c.do("GET", newest, nil, "X-Granary-Consistency", "read-after-write"); a.Code != 200 {
-		t.Errorf("at the default level: status %d: %s", a.Code, a.Body)
+	if a := c.expect(200, "GET", newest, nil); !bytes.Equal(a.Body.Bytes(), uniqueContent(newest, 32_000)) {
+		t.Errorf("%s has the wrong content", newest)
 	}
+	c.expect(507, "PUT", "/photos/another", uniqueContent("another", 32_000))
 }

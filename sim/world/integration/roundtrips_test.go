@@ -147,7 +147,7 @@ func (r *roundTripTable) measureObjects() {
 	r.measureS3("PutObject, large", "PUT /bucket/large", largeContent(1))
 	r.measureS3("GetObject, small", "GET /bucket/small", nil)
 	r.measureS3("GetObject, large", "GET /bucket/large", nil)
-	for _, level := range []string{"monotonic", "eventual"} {
+	for _, level := range []string{"read-after-write", "eventual"} {
 		r.measureS3("GetObject at the `"+level+"` level, replicas in agreement", "GET /bucket/small", nil,
 			"X-Granary-Consistency", level)
 	}
@@ -304,8 +304,6 @@ func (r *roundTripTable) measureBulkRequests() {
 	r.measureS3("ListObjectVersions", "GET /photos?versions", nil)
 	r.measureS3("ListObjectVersions, a later page",
 		"GET /photos?versions&key-marker="+keys[0]+"&version-id-marker="+versions[0], nil)
-	r.measureS3("ListObjectVersions at the `monotonic` level", "GET /photos?versions", nil,
-		"X-Granary-Consistency", "monotonic")
 	deleteAll("DeleteObjects by version ID, current versions of 1 byte",
 		func(i int) string { return "<VersionId>" + versions[i] + "</VersionId>" })
 
