@@ -11,8 +11,9 @@ import (
 var realFaults = []fault.Kind{fault.Crash, fault.Kill, fault.Pause, fault.ZoneLoss, fault.Isolate, fault.Partition,
 	fault.LostBlocks, fault.LayoutChange}
 
-// garageConsistency maps granary's consistency levels to Garage's modes with the same quorums.
-var garageConsistency = map[string]string{"read-after-write": "consistent", "eventual": "degraded"}
+// garageConsistency maps granary's consistency levels to Garage's modes with the same quorums. The empty level is
+// the default.
+var garageConsistency = map[string]string{"": "consistent", "read-after-write": "consistent", "eventual": "degraded"}
 
 // checkRealSystem checks what real processes need beyond the simulator.
 func (s *study) checkRealSystem(v *variant, path string) {

@@ -161,6 +161,9 @@ func (p *processes) startCluster(binary, folder string) (err error) {
 			return err
 		}
 	}
+	if sys.Consistency == "" {
+		return nil
+	}
 	return p.runCommand("bucket", "consistency", bucket, sys.Consistency)
 }
 

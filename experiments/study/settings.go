@@ -267,15 +267,17 @@ func (s *study) checkSystem(v *variant, path string) bool {
 		s.accept(err, path+".code")
 		s.require(sys.Replicas == 0 || sys.Replicas == params.Replicas, path+".replicas",
 			"the code %s has %d replicas; omit this setting", sys.Code, params.Replicas)
-		sys.Replicas, sys.Consistency = params.Replicas, cmp.Or(sys.Consistency, table.ReadAfterWrite.String())
+		sys.Replicas = params.Replicas
 		if params.Data == 0 {
 			sys.Code = ""
 		}
 		most := min(nodes-len(sys.Gateways), layout.ReplicasMax)
 		s.require(1 <= sys.Replicas && sys.Replicas <= most, path+".replicas",
 			"%s has %d replicas, but its nodes allow only 1 to %d", sys.Name, sys.Replicas, most)
-		_, err = table.ParseConsistency(sys.Consistency)
-		s.accept(err, path+".consistency")
+		if sys.Consistency != "" { // otherwise the bucket keeps the default of its store
+			_, err = table.ParseConsistency(sys.Consistency)
+			s.accept(err, path+".consistency")
+		}
 		s.checkNodeNames(v, sys.Gateways, path+".gateways")
 		s.require(len(sys.Mutants) == 0 || (sched.MutantsBuilt && !s.Real), path+".mutants",
 			"mutants need the simulator, in a build with mutants; see sim/mutants/README.md")

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -101,8 +100,11 @@ func (s *simulation) startGranary(seed uint64) (err error) {
 			return to.SetStorageClass(ctx, b, codedClass)
 		})
 	}
+	if err != nil || s.System.Consistency == "" {
+		return err
+	}
 	level, _ := table.ParseConsistency(s.System.Consistency) // checkSystem has accepted it
-	return errors.Join(err, s.world.SetConsistency(bucket, level))
+	return s.world.SetConsistency(bucket, level)
 }
 
 func (s *simulation) now() time.Duration { return s.Sched.Now() }
