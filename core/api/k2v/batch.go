@@ -53,7 +53,7 @@ func (r *request) readIndex() error {
 		Limit:   limit,
 		Reverse: reverse,
 	}
-	page, err := r.Items.ReadIndex(r.ctx, r.bucket.ID, keys)
+	page, err := r.readNonemptyIndexPage(keys)
 	if err != nil {
 		return err
 	}
@@ -75,6 +75,19 @@ func (r *request) readIndex() error {
 		out.PartitionKeys[i] = indexEntry{line.PK, n.Entries, n.Conflicts, n.Values, n.Bytes}
 	}
 	return r.sendJSON(http.StatusOK, out)
+}
+
+// readNonemptyIndexPage returns the first page of the index that has a partition key or is the last. The store
+// truncates a page after a few seconds among deleted keys, and a client could take an empty one for the end.
+func (r *request) readNonemptyIndexPage(keys k2v.KeyRange) (k2v.IndexPage, error) {
+	for {
+		page, err := r.Items.ReadIndex(r.ctx, r.bucket.ID, keys)
+		if err != nil || !page.More || len(page.Partitions) > 0 {
+			return page, err
+		}
+		keys.Start = page.Next
+		r.sendKeepAlive()
+	}
 }
 
 // insertBatchEntry is one element of an InsertBatch request.
@@ -246,7 +259,7 @@ func (r *request) readBatch() error {
 		return err
 	}
 
-	results, err := r.Items.ReadBatch(r.ctx, r.bucket.ID, searches)
+	results, err := r.readNonemptyResults(searches)
 	if err != nil {
 		return err
 	}
@@ -256,6 +269,24 @@ func (r *request) readBatch() error {
 		out[i] = readBatchResult{list[i], encodeItems(result.Items), result.More, nilIfEmpty(result.Next)}
 	}
 	return r.sendJSON(http.StatusOK, out)
+}
+
+// readNonemptyResults is like readNonemptyIndexPage for searches, whose starts it advances. It repeats all of them,
+// because the store limits the size of their results together.
+func (r *request) readNonemptyResults(searches []k2v.Search) ([]k2v.SearchResult, error) {
+	for {
+		results, err := r.Items.ReadBatch(r.ctx, r.bucket.ID, searches)
+		hasEmptyPage := false
+		for i, result := range results {
+			if result.More && len(result.Items) == 0 {
+				searches[i].Start, hasEmptyPage = result.Next, true
+			}
+		}
+		if err != nil || !hasEmptyPage {
+			return results, err
+		}
+		r.sendKeepAlive()
+	}
 }
 
 // deleteBatchResult is one element of a DeleteBatch response.

@@ -167,8 +167,8 @@ func (r *request) sendError(err error) error {
 		r.status = 499 // client closed the request, as in nginx
 		return errAborted
 	}
-	if r.status != 0 {
-		return errAborted
+	if errors.Is(err, errAborted) {
+		return err
 	}
 
 	if status == http.StatusNotModified {
@@ -182,6 +182,10 @@ func (r *request) sendError(err error) error {
 	if status != http.StatusNotFound { // a missing item is a normal outcome
 		write("k2v request failed", "request", r.id, "operation", r.opName(), "status", status, "code", f.code,
 			"bucket", r.bucketName, "signer", string(r.verified.Key), "error", err.Error())
+	}
+	if r.status != 0 {
+		r.status = status
+		return errAborted
 	}
 
 	if status == http.StatusServiceUnavailable {

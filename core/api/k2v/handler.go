@@ -379,8 +379,10 @@ func (r *request) sendBody(status int, contentType string, body []byte) error {
 			return err
 		}
 	}
-	r.w.Header().Set("Content-Type", contentType)
-	r.writeHeader(status, len(body))
+	if r.status == 0 { // otherwise sendKeepAlive has begun the response
+		r.w.Header().Set("Content-Type", contentType)
+		r.writeHeader(status, len(body))
+	}
 	if r.http.Method == http.MethodHead {
 		return nil
 	}
@@ -390,6 +392,18 @@ func (r *request) sendBody(status int, contentType string, body []byte) error {
 		return errAborted
 	}
 	return nil
+}
+
+// sendKeepAlive begins a successful JSON response if necessary, and sends a space. A later error aborts the response.
+// Write errors are ignored, because a broken connection also cancels the request's context.
+func (r *request) sendKeepAlive() {
+	if r.status == 0 {
+		r.w.Header().Set("Content-Type", "application/json")
+		r.writeHeader(http.StatusOK, -1)
+	}
+	n, _ := r.w.Write([]byte(" "))
+	r.sent += n
+	http.NewResponseController(r.w).Flush()
 }
 
 // sendJSON sends v as a JSON response.

@@ -26,7 +26,8 @@
 //     the truncation.
 //  4. A write is acknowledged only after the store has completed it. The response to a copy or
 //     CompleteMultipartUpload may begin earlier, with status 200 and whitespace; the document that follows is
-//     the result or an error.
+//     the result or an error, after which the connection is reset. A listing begins in the same way while it
+//     skips empty pages.
 //  5. The signature, length and digests of a request body are verified as it is read. The store receives an
 //     error from Read or Sums before it can commit an invalid body.
 //  6. Memory per request is bounded: one copy buffer for a read, none for a write. Package request

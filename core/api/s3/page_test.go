@@ -106,6 +106,7 @@ func (p *page) operations() {
 	p.line("")
 	p.line("If CopyObject, UploadPartCopy or CompleteMultipartUpload takes longer than 12 seconds, it returns 200")
 	p.line("and sends whitespace until it finishes. As in Amazon S3, the document that follows may be an error.")
+	p.line("granary then also breaks the connection, for the sake of clients that read only the status.")
 	p.line("")
 	p.line("Objects are served with `X-Content-Type-Options: nosniff`, and most types also with a")
 	p.line("`Content-Security-Policy`. See [Public buckets](../how-to/access-control.md#public-buckets).")

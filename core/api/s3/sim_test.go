@@ -56,7 +56,8 @@ func TestSimulated(t *testing.T) {
 }
 
 // TestKeepAlive checks that a client gets a byte every few seconds during a long request, and then the result
-// in a complete document. A request that fails within the timeout of a read or write gets an error status.
+// in a complete document. A request that fails within the timeout of a read or write gets an error status, and one
+// that fails later a broken connection, which is the status -1.
 func TestKeepAlive(t *testing.T) {
 	const afterTimeout = max(replica.WriteTimeout, replica.ReadTimeout) + time.Second
 	const result = `<CopyObjectResult xmlns="` + s3xml.Namespace + `">`
@@ -78,7 +79,7 @@ func TestKeepAlive(t *testing.T) {
 		{
 			takes:  24 * time.Second,
 			source: "missing",
-			status: 200,
+			status: -1,
 			want:   s3xml.Declaration + "  <Error>",
 			code:   "NoSuchKey",
 		},

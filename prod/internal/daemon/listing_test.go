@@ -13,7 +13,7 @@ import (
 
 // An independent client finds a folder whose only object follows several pages of deleted keys, and can then delete
 // the bucket.
-func TestClientFollowsEmptyPages(t *testing.T) {
+func TestClientGetsNoEmptyPage(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.scan = table.ScanLimits{Rounds: 1, RunRows: 1}
 	c, ctx := s3Client(t, start(t, opts)), t.Context()
@@ -33,8 +33,8 @@ func TestClientFollowsEmptyPages(t *testing.T) {
 	}
 
 	first, err := minio.Core{Client: c}.ListObjects("aged", "", "", "/", 1000)
-	if must(err); !first.IsTruncated || len(first.CommonPrefixes) > 0 {
-		t.Fatalf("the first page is not empty and truncated: %+v", first)
+	if must(err); len(first.CommonPrefixes) != 1 {
+		t.Fatalf("the first page lacks the folder: %+v", first)
 	}
 	for _, o := range []minio.ListObjectsOptions{{}, {UseV1: true}, {WithVersions: true}} {
 		var names []string

@@ -6,6 +6,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/url"
 	"slices"
@@ -40,7 +41,7 @@ func hasNoItems(ctx context.Context, n *node.Node, b bucket.BucketID) (bool, err
 }
 
 // followPages returns the sorted keys and common prefixes on all pages of any S3 listing of the bucket photos, and
-// the number of empty pages that were truncated.
+// the number of empty pages that the node has skipped. It fails the test if a truncated page is empty.
 func (c *client) followPages(query string) (names []string, empty int) {
 	c.t.Helper()
 	params, err := url.ParseQuery(query)
@@ -54,7 +55,12 @@ func (c *client) followPages(query string) (names []string, empty int) {
 
 			Contents, Version, DeleteMarker, Upload, CommonPrefixes []struct{ Key, Prefix string }
 		}
-		c.ok(xml.Unmarshal(c.expect(200, "GET", "/photos?"+params.Encode(), nil).Body.Bytes(), &page))
+		response := c.expect(200, "GET", "/photos?"+params.Encode(), nil)
+		c.ok(xml.Unmarshal(response.Body.Bytes(), &page))
+		if response.Flushed { // the first skipped page has sent the XML declaration, and each further one a space
+			_, rest, _ := strings.Cut(response.Body.String(), "?>\n")
+			empty += 1 + strings.Index(rest, "<")
+		}
 		entries := slices.Concat(page.Contents, page.Version, page.DeleteMarker, page.Upload, page.CommonPrefixes)
 		for _, e := range entries {
 			names = append(names, cmp.Or(e.Key, e.Prefix))
@@ -64,7 +70,7 @@ func (c *client) followPages(query string) (names []string, empty int) {
 			return names, empty
 		}
 		if len(entries) == 0 {
-			empty++
+			c.t.Errorf("the page of %s is empty and truncated", params.Encode())
 		}
 		for name, value := range map[string]string{
 			"marker":             page.NextMarker,
@@ -83,20 +89,21 @@ func (c *client) followPages(query string) (names []string, empty int) {
 }
 
 // followK2VPages is like followPages, for ReadBatch and ReadIndex.
-func (c *client) followK2VPages(s k2vclient.Search) (all []string, empty int) {
+func (c *client) followK2VPages(s k2vclient.Search) (all []string) {
 	c.t.Helper()
 	for {
 		keys, next := c.readK2VPage(s)
 		if all = append(all, keys...); next == "" {
 			slices.Sort(all)
-			return all, empty
+			return all
 		}
 		if s.Start != "" && (next == s.Start || next < s.Start != s.Reverse) {
 			c.t.Fatalf("the search %+v continues at %q", s, next)
 		}
-		if s.Start = next; len(keys) == 0 {
-			empty++
+		if len(keys) == 0 {
+			c.t.Errorf("the page of %+v is empty and truncated", s)
 		}
+		s.Start = next
 	}
 }
 
@@ -140,9 +147,66 @@ func TestK2VListingsContinueAfterEmptyPages(t *testing.T) {
 		c.loadRows(load, false, live...)
 		c.loadRows(load, true, append(numberedKeys("b", 0, 80), numberedKeys("x", 0, 80)...)...)
 		for _, s := range []k2vclient.Search{{PK: pk}, {PK: pk, Limit: 1}, {PK: pk, Reverse: true}} {
-			if got, empty := c.followK2VPages(s); !slices.Equal(got, live) || empty == 0 {
-				t.Errorf("%+v: got %q and %d empty pages, want %q", s, got, empty, live)
+			if got := c.followK2VPages(s); !slices.Equal(got, live) {
+				t.Errorf("%+v: got %q, want %q", s, got, live)
 			}
+		}
+
+		// The store's own page is empty, so the endpoint has had to skip some.
+		c.withItemStore(func(ctx context.Context, s *k2v.Store, b bucket.BucketID) error {
+			if pk == "" {
+				page, err := s.ReadIndex(ctx, b, k2v.KeyRange{Start: "b", Limit: 1})
+				if !page.More || len(page.Partitions) > 0 {
+					t.Errorf("the store's index page is not empty and truncated: %+v", page)
+				}
+				return err
+			}
+			found, err := s.ReadBatch(ctx, b, []k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: "b", Limit: 1}}})
+			if err == nil && (!found[0].More || len(found[0].Items) > 0) {
+				t.Errorf("the store's page is not empty and truncated: %+v", found[0])
+			}
+			return err
+		})
+		if got, _ := c.readK2VPage(k2vclient.Search{PK: pk, Start: "b", Limit: 1}); !slices.Equal(got, live[1:2]) {
+			t.Errorf("partition key %q: the first key after the deleted ones is %q", pk, got)
+		}
+	}
+}
+
+// TestListingThatFailsLateIsAborted takes the quorum away while a listing skips empty pages. Clients would read any
+// well-formed document after the status 200 as a listing without entries.
+func TestListingThatFailsLateIsAborted(t *testing.T) {
+	for query, load := range map[string]rowLoader{
+		"":            loadObjects,
+		"list-type=2": loadObjects,
+		"versions":    loadVersions,
+		"uploads":     loadUploads,
+	} {
+		w, c := tinyScanWorld(t, 10*time.Millisecond)
+		c.ok(w.SetVersioning("photos", bucket.Versioned))
+		c.loadRows(load, true, numberedKeys("old", 0, 30)...)
+		w.Sched.After(100*time.Millisecond, func() {
+			w.Crash(w.Machines[1])
+			w.Crash(w.Machines[2])
+		})
+		a := c.do("GET", "/photos?"+query, nil)
+		_, isMalformed := errors.AsType[*xml.SyntaxError](xml.Unmarshal(a.Body.Bytes(), new(struct{})))
+		if a.Code != 200 || !a.isAborted || !isMalformed || elementText(a, "Code") != "ServiceUnavailable" {
+			t.Errorf("%q: status %d, aborted: %v, body %q", query, a.Code, a.isAborted, a.Body)
+		}
+	}
+}
+
+func TestK2VListingThatFailsLateIsAborted(t *testing.T) {
+	for pk, load := range map[string]rowLoader{"pk": loadItems, "": loadPartitions} {
+		w, c := tinyScanWorld(t, 10*time.Millisecond)
+		c.loadRows(load, true, numberedKeys("old", 0, 80)...)
+		w.Sched.After(100*time.Millisecond, func() {
+			w.Crash(w.Machines[1])
+			w.Crash(w.Machines[2])
+		})
+		if _, _, err := c.tryK2VPage(k2vclient.Search{PK: pk, Limit: 1}); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("partition key %q: got %v, want a broken connection", pk, err)
 		}
 	}
 }
@@ -218,7 +282,7 @@ func TestDigestsDoNotReviveDeletedKeys(t *testing.T) {
 			})
 		})
 		objects, _ := c.followPages("list-type=2")
-		items, _ := c.followK2VPages(k2vclient.Search{PK: "pk"})
+		items := c.followK2VPages(k2vclient.Search{PK: "pk"})
 		if revived := mutant != ""; len(objects) > 0 != revived || len(items) > 0 != revived {
 			t.Errorf("mutant %q: listed the objects %q and the items %q", mutant, objects, items)
 		}
@@ -246,7 +310,7 @@ func TestPageDigestsDoNotHideNewerRows(t *testing.T) {
 				t.Errorf("mutant %q: %s lists an object of %s bytes", mutant, query, size)
 			}
 		}
-		if items, _ := stale.followK2VPages(k2vclient.Search{PK: "pk"}); (len(items) != 1) != (mutant != "") {
+		if items := stale.followK2VPages(k2vclient.Search{PK: "pk"}); (len(items) != 1) != (mutant != "") {
 			t.Errorf("mutant %q: listed the items %q", mutant, items)
 		}
 	}

@@ -110,6 +110,13 @@ func numberedKeys(prefix string, from, to int) (keys []string) {
 // readK2VPage sends one ReadBatch request or, without a partition key, one ReadIndex request.
 func (c *client) readK2VPage(s k2vclient.Search) (keys []string, next string) {
 	c.t.Helper()
+	keys, next, err := c.tryK2VPage(s)
+	c.ok(err)
+	return keys, next
+}
+
+// tryK2VPage is readK2VPage for a request that may fail.
+func (c *client) tryK2VPage(s k2vclient.Search) (keys []string, next string, err error) {
 	k := &k2vclient.Client{
 		HTTP:     c.w.K2VHTTPClient(c.at),
 		Endpoint: "http://sim",
@@ -119,7 +126,7 @@ func (c *client) readK2VPage(s k2vclient.Search) (keys []string, next string) {
 		Secret:   auth.Secret(c.key.Secret),
 		Now:      c.w.Env.Wall,
 	}
-	c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {
+	err = c.w.Do(time.Minute, func(ctx context.Context) error {
 		if s.PK == "" {
 			page, err := k.ReadIndex(ctx, s)
 			for _, p := range page.Partitions {
@@ -137,8 +144,8 @@ func (c *client) readK2VPage(s k2vclient.Search) (keys []string, next string) {
 		}
 		next = found[0].NextStart
 		return nil
-	}))
-	return keys, next
+	})
+	return keys, next, err
 }
 
 // threeNodes returns the options of three nodes in three zones, which are connected by the given path.

@@ -42,6 +42,8 @@ type answer struct {
 	env  *sched.Sched
 	from time.Duration
 	took time.Duration
+
+	isAborted bool // the node has broken the connection
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -114,7 +116,9 @@ func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL
 	env.Go("http", func() {
 		defer done.Set(struct{}{}, nil)
 		defer func() {
-			if v := recover(); v != nil && v != http.ErrAbortHandler {
+			v := recover()
+			rec.isAborted = v == http.ErrAbortHandler
+			if v != nil && !rec.isAborted {
 				panic(v)
 			}
 		}()

@@ -89,8 +89,12 @@ func listUploads(w *response.Writer, r *request.Request, a *access.Authorization
 
 	var page object.UploadsPage
 	if maxUploads > 0 {
-		page, err = a.Objects.Uploads().ListUploads(r.Context, a.Bucket.ID, prefix, delimiter, keyMarker, uploadMarker,
-			maxUploads)
+		page.NextKey, page.NextUpload = keyMarker, uploadMarker
+		err = w.SkipEmptyPages(func() (_ int, _ bool, err error) {
+			page, err = a.Objects.Uploads().ListUploads(r.Context, a.Bucket.ID, prefix, delimiter, page.NextKey,
+				page.NextUpload, maxUploads)
+			return len(page.Uploads) + len(page.Prefixes), page.Truncated, err
+		})
 		if err != nil {
 			return err
 		}

@@ -37,18 +37,22 @@ func parseListing(r *request.Request) (l listParams, err error) {
 // elements.
 func (h *Handlers) serveListing(w *response.Writer, r *request.Request, a *access.Authorization, l *listParams,
 	root string, markers func(*s3xml.Writer, *object.ListPage)) error {
+	w.SetHeader("X-Amz-Bucket-Region", h.Region)
 	var page object.ListPage
 	if l.maxKeys > 0 {
-		var err error
-		if page, err = a.Objects.Lister().List(r.Context, a.Bucket.ID, l.query); err != nil {
-			return err
-		}
-		if page, err = h.Imports.MergeListing(r, a, page, l.query); err != nil {
+		next := l.query
+		err := w.SkipEmptyPages(func() (_ int, _ bool, err error) {
+			if page, err = a.Objects.Lister().List(r.Context, a.Bucket.ID, next); err == nil {
+				page, err = h.Imports.MergeListing(r, a, page, next)
+			}
+			next.Token = page.NextToken
+			return len(page.Entries) + len(page.Prefixes), page.Truncated, err
+		})
+		if err != nil {
 			return err
 		}
 	}
 
-	w.SetHeader("X-Amz-Bucket-Region", h.Region)
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.URLEncoded = l.urlEncoded
 		d.OpenRoot(root)
@@ -163,7 +167,13 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 			"A version-id-marker requires a key-marker.")
 	}
 
-	page, err := a.Objects.Lister().ListVersions(r.Context, a.Bucket.ID, q)
+	var page object.VersionsPage
+	next := q
+	err = w.SkipEmptyPages(func() (_ int, _ bool, err error) {
+		page, err = a.Objects.Lister().ListVersions(r.Context, a.Bucket.ID, next)
+		next.KeyMarker, next.VersionMarker = page.NextKey, page.NextVersion
+		return len(page.Versions) + len(page.Prefixes), page.Truncated, err
+	})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package response
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -22,7 +23,7 @@ const (
 
 // RunWithKeepAlive runs work that grows with the size or number of objects, and returns its error. After
 // keepAliveDelay it starts the response with status 200, and then sends a space every keepAliveInterval. The
-// result or error document follows the spaces.
+// result or error document follows the spaces; see abortWithError.
 //
 // Source: CopyObject, UploadPartCopy and CompleteMultipartUpload in the S3 API reference.
 func (w *Writer) RunWithKeepAlive(work func() error) error {
@@ -38,6 +39,22 @@ func (w *Writer) RunWithKeepAlive(work func() error) error {
 	return g.Wait()
 }
 
+// SkipEmptyPages calls readNextPage until a page of a listing has an entry or is the last. The store truncates a page
+// after a few seconds among deleted keys, and clients such as s3cmd and pyarrow take an empty page for the end. Each
+// skipped page sends keep-alive output instead, so the response must have its headers already.
+func (w *Writer) SkipEmptyPages(readNextPage func() (entries int, truncated bool, err error)) error {
+	for {
+		entries, truncated, err := readNextPage()
+		if err != nil {
+			return err
+		}
+		if entries > 0 || !truncated {
+			return nil
+		}
+		w.sendKeepAlive()
+	}
+}
+
 // sendKeepAlive sends the XML declaration on the first call and a space on later calls. Write errors are
 // ignored, because a broken connection also cancels the request's context.
 func (w *Writer) sendKeepAlive() {
@@ -50,4 +67,16 @@ func (w *Writer) sendKeepAlive() {
 	n, _ := io.WriteString(w.HTTP, text)
 	w.Sent += int64(n)
 	http.NewResponseController(w.HTTP).Flush()
+}
+
+// abortWithError sends an error document after keep-alive output, and aborts the response, because some clients would
+// believe its status 200. For a listing, the document stays unclosed: rclone and boto3 take a well-formed one for a
+// page without entries, and a proxy that speaks HTTP/1.0 to the node hides the abort.
+func (w *Writer) abortWithError(document []byte) error {
+	if !w.request.Op.Writes() {
+		document = bytes.TrimSuffix(document, []byte("</Error>"))
+	}
+	_, _ = w.Write(document) // the response is aborted either way
+	http.NewResponseController(w.HTTP).Flush()
+	return ErrAborted
 }

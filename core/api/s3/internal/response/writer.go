@@ -100,6 +100,9 @@ func (w *Writer) SendXML(status int, d *s3xml.Writer) error {
 	text := d.Buf
 	if w.keepAliveStarted {
 		w.Status, text = status, text[len(s3xml.Declaration):]
+		if status != http.StatusOK {
+			return w.abortWithError(text)
+		}
 	} else {
 		w.SetHeader("Content-Type", "application/xml")
 		w.WriteHeader(status, int64(len(text)))
