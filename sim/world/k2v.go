@@ -2,6 +2,7 @@ package world
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 
@@ -31,7 +32,7 @@ type K2VHTTPClient struct {
 }
 
 // Do runs the request in a task of the machine's node and waits for the complete response. It fails if the
-// machine is down.
+// machine is down, or if the handler aborts the response.
 func (c *K2VHTTPClient) Do(req *http.Request) (*http.Response, error) {
 	m := c.w.Machines[c.i]
 	if m.Down() {
@@ -42,6 +43,13 @@ func (c *K2VHTTPClient) Do(req *http.Request) (*http.Response, error) {
 	r.RequestURI = r.URL.RequestURI()
 	done := rt.NewFuture[*http.Response](c.w.Env)
 	env.Go("k2v", func() {
+		defer func() {
+			if v := recover(); v == http.ErrAbortHandler {
+				done.Set(nil, io.ErrUnexpectedEOF)
+			} else if v != nil {
+				panic(v)
+			}
+		}()
 		rec := httptest.NewRecorder()
 		handler.ServeHTTP(rec, r)
 		done.Set(rec.Result(), nil)

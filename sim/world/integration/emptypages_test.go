@@ -200,8 +200,8 @@ func TestListingThatFailsLateIsAborted(t *testing.T) {
 func TestK2VListingThatFailsLateIsAborted(t *testing.T) {
 	for pk, load := range map[string]rowLoader{"pk": loadItems, "": loadPartitions} {
 		w, c := tinyScanWorld(t, 10*time.Millisecond)
-		c.loadRows(load, true, numberedKeys("old", 0, 80)...)
-		w.Sched.After(100*time.Millisecond, func() {
+		c.loadRows(load, true, numberedKeys("old", 0, 400)...)
+		w.Sched.After(70*time.Millisecond, func() {
 			w.Crash(w.Machines[1])
 			w.Crash(w.Machines[2])
 		})
@@ -324,9 +324,12 @@ func TestListingAdvancesOnSlowLinks(t *testing.T) {
 	c.missWrites(func() { c.loadRows(loadObjects, true, numberedKeys(strings.Repeat("k", 1000), 0, 1500)...) })
 	for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
 		c.ok(w.SetConsistency("photos", level))
-		if got, empty := c.from(2).followPages("list-type=2"); !slices.Equal(got, []string{"z"}) || empty == 0 {
+		stale, began := c.from(2), w.Sched.Now()
+		stale.silenceMax = 15 * time.Second // the shortest timeout of a client
+		if got, empty := stale.followPages("list-type=2"); !slices.Equal(got, []string{"z"}) || empty == 0 {
 			t.Errorf("%v: got %.20q and %d empty pages", level, got, empty)
 		}
+		t.Logf("%v: the listing took %v", level, w.Sched.Now()-began)
 	}
 }
 

@@ -34,6 +34,8 @@ type client struct {
 	key identity.Key
 	// hangUp is the time after which the client disconnects; 0: never.
 	hangUp time.Duration
+	// silenceMax, if not 0, limits the pauses of a response, which may then take five minutes instead of one.
+	silenceMax time.Duration
 }
 
 // answer is the response, with the time of its first byte.
@@ -44,6 +46,16 @@ type answer struct {
 	took time.Duration
 
 	isAborted bool // the node has broken the connection
+
+	flushed time.Duration // the time of the latest keep-alive output, since the request
+	silence time.Duration // the longest time without output
+}
+
+// Flush implements http.Flusher.
+func (a *answer) Flush() {
+	now := a.env.Now() - a.from
+	a.flushed, a.silence = now, max(a.silence, now-a.flushed)
+	a.ResponseRecorder.Flush()
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -60,11 +72,19 @@ func (c *client) do(method, target string, body []byte, header ...string) *answe
 		c.t.Fatal(err)
 	}
 	rec := &answer{ResponseRecorder: httptest.NewRecorder(), env: c.w.Sched, from: c.w.Sched.Now()}
-	err = c.w.Do(time.Minute, func(ctx context.Context) error {
+	limit := time.Minute
+	if c.silenceMax > 0 {
+		limit = 5 * time.Minute
+	}
+	err = c.w.Do(limit, func(ctx context.Context) error {
 		return c.ask(ctx, rec, method, u, body, header)
 	})
 	if err != nil {
 		c.t.Fatalf("%s %s: %v", method, target, err)
+	}
+	silence := max(rec.silence, c.w.Sched.Now()-rec.from-rec.flushed)
+	if c.silenceMax > 0 && silence > c.silenceMax {
+		c.t.Errorf("%s %s: the response paused for %v", method, target, silence)
 	}
 	return rec
 }
