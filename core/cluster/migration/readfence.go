@@ -69,7 +69,7 @@ func (s *RoutingState) isReadable(newest layout.QuorumSet, step int) bool {
 //
 // A step qualifies when all of its replica sets in the newest version are readable, every Paxos register that
 // may have been decided without the new voters has been transferred to them, and no straggler is still being
-// waited for.
+// waited for. If a partition moves to a single node, no step qualifies before all do.
 func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID) bool) (step int) {
 	switch {
 	case s.Node(self).ReadFenced >= s.NewestNumber():
@@ -86,6 +86,10 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 			len(view.Live) > 1 && !s.canReadFence(view, reachable, waitsFor) {
 			first = view.Step
 		}
+	}
+
+	if first <= layout.LastStep && slices.ContainsFunc(s.Partitions, View.movesToSingleNode) {
+		return 0
 	}
 
 	step = min(first-1, s.replacementFenceLimit(self, s.Node(self)))

@@ -25,6 +25,12 @@ func (v View) ReadSet() layout.QuorumSet { return v.Live[v.Read] }
 // is retired while some node is not yet in sync.
 func (v View) MayHaveFormerReplicas() bool { return len(v.Live) == 1 && v.Step > 0 }
 
+// movesToSingleNode reports whether the partition is migrating to a single node that is not among its old replicas.
+// Once those are read-fenced, they miss its writes and drop it, so the loss of that node would lose the partition.
+func (v View) movesToSingleNode() bool {
+	return len(v.Live) > 1 && len(v.Live[1].Nodes) == 1 && !slices.Contains(v.Live[0].Nodes, v.Live[1].Nodes[0])
+}
+
 // Plan returns the Plan to send with requests based on this view, which replicas check against their guards.
 func (v View) Plan() Plan {
 	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step, Emergency: v.ReadSet().Emergency}
