@@ -216,6 +216,7 @@ type Store struct {
 	log            *wal.Log
 	position       logPosition
 	loggedSegment  uint64    // see LogState.Segment
+	loggedEnd      int64     // see LogState.End
 	checkpointTask *rt.Group // the most recent checkpoint
 	closed         bool
 	oldestWrite    time.Duration // lower bound on the time of the writes since the last checkpoint

@@ -18,13 +18,17 @@ import (
 const metaBytesMax = 2 * 64 << 10
 
 // FailIfFilesChanged fails the store with durable.ErrChanged if its files have been rolled back or replaced. Commits
-// and checkpoints notice that by themselves, so it skips a file that one of them is using. The store must be open.
+// and checkpoints notice that by themselves, so it skips a file that one of them is using. It also restores a deleted
+// log. The store must be open.
 //
-// Cost: three small reads from the page cache.
+// Cost: three small reads from the page cache, and a few lookups.
 func (s *Store) FailIfFilesChanged() {
 	var err error
 	if s.commitMu.TryLock() {
 		err = s.log.CheckUnchanged()
+		if err == nil && !s.closed {
+			_ = s.log.RestoreDeletedFiles() // the next commit reports an error, and until then Close can save the writes
+		}
 		s.commitMu.Unlock()
 	}
 	if err == nil && s.treeMu.TryLock() {
@@ -37,6 +41,15 @@ func (s *Store) FailIfFilesChanged() {
 	if err != nil {
 		s.commits.Fail(err)
 	}
+}
+
+// onLogDeleted implements wal.Log.OnDeleted. Without its tree, the whole store is being deleted, and needs no log.
+func (s *Store) onLogDeleted(path string) (shouldRestore bool) {
+	if _, err := s.dir.Stat(s.path); err != nil {
+		return false
+	}
+	s.env.Warn("restoring a deleted file of the metadata store; it holds recent writes, so never delete it", "file", path)
+	return true
 }
 
 // checkTreeUnchanged returns durable.ErrChanged if the meta pages of the file at the store's path are not those of its

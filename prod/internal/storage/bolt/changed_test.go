@@ -145,6 +145,26 @@ func TestReplacedLogFailsTheStore(t *testing.T) {
 	}
 }
 
+// The next check or commit restores a deleted log, unless the tree is gone too.
+func TestDeletedLogIsRestored(t *testing.T) {
+	for _, step := range []func(*model){
+		func(m *model) { m.store.FailIfFilesChanged() },
+		func(m *model) { m.write(1) },
+	} {
+		m := newModel(t, 1, fast())
+		m.write(20)
+		m.must(wal.RemoveFiles(m.store.path))
+		step(m)
+		m.store, _ = open(t, m.crash(), m.opts)
+		m.verify()
+
+		m.must(errors.Join(os.Remove(m.store.path), wal.RemoveFiles(m.store.path)))
+		if err := put(m.store, "late", ""); !errors.Is(err, durable.ErrChanged) {
+			t.Errorf("without the tree: got %v, want ErrChanged", err)
+		}
+	}
+}
+
 func TestDeletedTreeFailsTheStore(t *testing.T) {
 	m := newModel(t, 1, fast())
 	m.must(os.Remove(m.store.path))

@@ -68,7 +68,7 @@ func (e *commitEngine) openLog(previous previousLog, mayResume bool) (err error)
 	if err != nil {
 		return err
 	}
-	e.log.MakeRoom = e.opts.MakeRoom
+	e.log.MakeRoom, e.log.OnDeleted = e.opts.MakeRoom, (*Store)(e).onLogDeleted
 	return e.views.init(e.db, recent)
 }
 
@@ -94,6 +94,9 @@ func (e *commitEngine) resumeLog(at logPosition) (recent pendingWrites, err erro
 	e.unpacedBytes = size + startupBytes
 	e.position = logPosition{log: at.log, applied: segment - 1}
 	e.loggedSegment = segment
+	if e.opts.Fsync {
+		e.loggedEnd = size
+	}
 	e.oldestWrite = e.env.Now()
 	e.logged.Store(size)
 	e.rowsLogged.Store(true)

@@ -160,7 +160,7 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	// The writes become visible only after the sync. Otherwise a reader could act on a commit that a power failure
 	// undoes.
 	e.views.addWrites(stored)
-	e.classifyWrites(stored)
+	isBookkeeping := e.classifyWrites(stored)
 	if err := failpoint.Pass("bolt/published"); err != nil {
 		return err
 	}
@@ -171,6 +171,11 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 		e.opts.LogAdvanced()
 	}
 
+	if !isBookkeeping && e.opts.Fsync {
+		e.loggedEnd = used
+	} else if segment != e.loggedSegment {
+		e.loggedEnd = 0
+	}
 	e.loggedSegment = segment
 	e.lastCommitTime = e.env.Now() - began
 	e.env.Observe("metadata_commit_seconds", e.lastCommitTime.Seconds())
@@ -187,16 +192,17 @@ func (e *commitEngine) GatherTime() time.Duration {
 }
 
 // classifyWrites records whether a commit's sorted writes call for a checkpoint soon, and for a new snapshot.
-func (e *commitEngine) classifyWrites(writes []overlay.Write) {
+func (e *commitEngine) classifyWrites(writes []overlay.Write) (isBookkeeping bool) {
 	if (*Store)(e).isRow(writes[len(writes)-1].Key) {
 		e.rowsLogged.Store(true)
 	}
 	for _, w := range slices.Backward(writes) {
 		if e.opts.IsBookkeeping == nil || !e.opts.IsBookkeeping(w.Key) {
 			e.revision.Add(1)
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // commitCheckpointBatch applies a prefix of writes in one durable bbolt transaction, and returns its length n. If the

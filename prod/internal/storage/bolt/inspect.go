@@ -22,13 +22,16 @@ type LogState struct {
 	ID      uint64   // changes at every Open that does not resume the log; 0 means no log
 	Segment uint64   // the last segment with a record
 	Sizes   [2]int64 // of the log files, in bytes
+	// End is the size of that segment after its last commit that was more than bookkeeping, or 0. Damage to the last
+	// records would otherwise pass for an interrupted append. Options.LogAdvanced does not announce its changes.
+	End int64
 }
 
 // LogState returns the current state of the log. Options.LogAdvanced announces its changes.
 func (s *Store) LogState() LogState {
 	s.commitMu.Lock() // so that the sizes are durable
 	defer s.commitMu.Unlock()
-	state := LogState{ID: s.position.log, Segment: s.loggedSegment}
+	state := LogState{ID: s.position.log, Segment: s.loggedSegment, End: s.loggedEnd}
 	for i, path := range wal.FilePaths(s.path) {
 		state.Sizes[i], _ = fileSize(s.dir, path) // an unknown size is 0, which promises nothing
 	}
@@ -54,6 +57,10 @@ func (s LogState) checkFiles(path string, log previousLog) error {
 		isOld := n == s.Segment && log.Last < n
 		if isTruncated || isOld {
 			return fmt.Errorf("%w: the write-ahead log %s is missing, truncated or old", ErrOutdated, file)
+		}
+		if n == s.Segment && log.Last == n && log.LastSize < s.End {
+			return fmt.Errorf("%w: the last %d bytes of the write-ahead log %s are damaged", ErrOutdated,
+				s.End-log.LastSize, file)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package bolt
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -22,7 +23,7 @@ func TestViewFileNoticesLostLog(t *testing.T) {
 	env := sched.New(rt.NodeID{1}, sched.Options{})
 	defer env.Stop(time.Minute)
 	opts, announced := DefaultOptions(), 0
-	opts.Fsync, opts.LogAdvanced = false, func() { announced++ }
+	opts.LogAdvanced = func() { announced++ }
 	path := filepath.Join(t.TempDir(), "store")
 	s, err := Open(env, path, opts)
 	must(err)
@@ -47,6 +48,9 @@ func TestViewFileNoticesLostLog(t *testing.T) {
 		t.Errorf("LogAdvanced was called %d times, want once for each segment", announced)
 	}
 
+	torn := bytes.Clone(states[2][2])
+	torn[s.LogState().End-4] ^= 1 // in the last record, before its padding
+
 	const (
 		tree      = 0
 		unusedLog = 1
@@ -62,6 +66,7 @@ func TestViewFileNoticesLostLog(t *testing.T) {
 		{name: "empty log that was applied", file: unusedLog},
 		{name: "empty log", file: log, want: ErrOutdated},
 		{name: "truncated log", file: log, content: states[2][log][:512], want: ErrOutdated},
+		{name: "damaged end", file: log, content: torn, want: ErrOutdated},
 		{name: "older log", file: log, content: states[0][log], want: ErrOutdated},
 		{name: "older tree", file: tree, content: states[0][tree], want: ErrOutdated},
 	} {
@@ -75,6 +80,25 @@ func TestViewFileNoticesLostLog(t *testing.T) {
 		if !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
 		}
+	}
+}
+
+// An idle node renews a few records, which must not make it rewrite its record of the log.
+func TestBookkeepingLeavesLogEnd(t *testing.T) {
+	opts := fast()
+	opts.Fsync, opts.IsBookkeeping = true, func(key []byte) bool { return string(key) == "clock" }
+	m := newModel(t, 1, opts)
+	m.must(put(m.store, "row", "a"))
+	before := m.store.LogState()
+	m.must(put(m.store, "clock", "b"))
+	if after := m.store.LogState(); before.End == 0 || after != before {
+		t.Errorf("%+v became %+v", before, after)
+	}
+
+	m.must((*commitEngine)(m.store).checkpointAndWait())
+	m.must(put(m.store, "clock", "c"))
+	if end := m.store.LogState().End; end != 0 {
+		t.Errorf("the next segment inherits the end %d", end)
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/prod/internal/storage/wal"
+	"granary/prod/internal/system/durable"
 	"granary/prod/internal/system/powercut"
 	"granary/prod/internal/system/sched"
 	"granary/sim/testtier"
@@ -264,5 +266,20 @@ func TestPowerCutsInResumedLog(t *testing.T) {
 		t.Error("the log was not resumed")
 	}
 	s.must(s.store.Close())
+	s.Verify()
+}
+
+func TestPowerCutsAfterDeletedLog(t *testing.T) {
+	s := newRecordedStore(t, filepath.Join(powercut.TempDir(t), "kv"), nil)
+	s.open()
+	s.set("a", "first")
+	s.Promise("a deleted log keeps nothing", func() error { return nil })
+	s.must(wal.RemoveFiles(s.path))
+	s.must(durable.SyncDir(filepath.Dir(s.path)))
+
+	s.store.FailIfFilesChanged()
+	s.promise("the restored log is durable", maps.Clone(s.want))
+	s.set("b", "second")
+	s.abandon()
 	s.Verify()
 }

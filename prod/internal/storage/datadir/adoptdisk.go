@@ -23,16 +23,12 @@ var ErrUnsuitableCopy = errors.New("this disk cannot fill a new node")
 // ErrNotMounted means that a block directory has lost its own file system, and is now on the one around it.
 var ErrNotMounted = errors.New("no file system is mounted")
 
-// AllowUnmountedMarker is the entry of a diskfs.ReplacementMarker that stands for the argument allowUnmounted of
-// AdoptDisk.
-const AllowUnmountedMarker = "allow-unmounted"
-
 // AdoptDisk makes a configured block directory a disk of the stopped node, whatever the disk's DISK file and the data
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
 // repeated after a crash. If the disk has blocks that may be another node's, it begins a recovery hold.
 //
 // Errors: path is not configured, ErrNotDataDir, or those of diskfs.Adopt. Unless allowUnmounted is set, also
-// ErrNotMounted, and the refusal of a new directory that does not exist.
+// ErrNotMounted, and the refusal of a new directory whose disk seems not to be mounted.
 func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 	if err := in.requireDataDir(); err != nil {
 		return err
@@ -43,7 +39,7 @@ func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 	}
 	if !allowUnmounted {
 		disk := in.disks.configured[i]
-		if err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirExists(disk)); err != nil {
+		if err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirIsMounted(disk)); err != nil {
 			return err
 		}
 	}
@@ -67,7 +63,7 @@ func (in *Inspection) adoptMarkedDisks(ctx context.Context, log *telemetry.Log) 
 			continue
 		}
 		marker := filepath.Join(root, diskfs.ReplacementMarker)
-		if err := in.AdoptDisk(root, hasAnyEntry(marker, AllowUnmountedMarker)); err != nil {
+		if err := in.AdoptDisk(root, hasAnyEntry(marker, diskfs.AllowUnmountedMarker)); err != nil {
 			log.Warn("failed to adopt the replacement of a disk", "path", root, "err", err)
 			continue
 		}

@@ -157,8 +157,21 @@ func TestAddedDiskMustExist(t *testing.T) {
 		t.Errorf("disk adopt: %v", err)
 	}
 
+	// A bare mount point exists, but is on the disk around it.
 	mustSucceed(t, os.Mkdir(added, 0o700))
+	expectFailedStart(t, s.opts, codeDiskMissing, "shares the disk of")
+	if err := runAdopt(s.opts.Config, added); refusal.CodeOf(err) != codeDiskMissing {
+		t.Errorf("disk adopt of a bare mount point: %v", err)
+	}
+
+	allowUnmounted(t, added)
 	s.run(s.want)
+}
+
+// allowUnmounted lets a node add a block directory that has no disk of its own, and returns that directory.
+func allowUnmounted(t *testing.T, dir string) string {
+	mustSucceed(t, os.MkdirAll(filepath.Join(dir, diskfs.AllowUnmountedMarker), 0o700))
+	return dir
 }
 
 func TestDisksInOnePoolAreReported(t *testing.T) {

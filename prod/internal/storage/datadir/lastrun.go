@@ -48,6 +48,9 @@ const blockDirPrefix = "block-dir "
 // onlySourceLine follows the block directory if isOnlySource is set. Versions up to 0.3.0 ignore it.
 const onlySourceLine = "only-source\n"
 
+// logEndLineFormat is the format of the next line, which is absent if log.End is 0. Versions up to 0.7.0 ignore it.
+const logEndLineFormat = "log-end %d\n"
+
 // mountLineFormat is the format of an entry of lastRun.mounts. These lines end the file.
 const mountLineFormat = "mount %q %q\n"
 
@@ -58,6 +61,9 @@ func (r lastRun) encode() string {
 		r.log.Sizes[1], r.hasPeers, r.hasReplicas) + blockDirPrefix + r.blockDir + "\n"
 	if r.isOnlySource {
 		text += onlySourceLine
+	}
+	if r.log.End > 0 {
+		text += fmt.Sprintf(logEndLineFormat, r.log.End)
 	}
 	for _, path := range slices.Sorted(maps.Keys(r.mounts)) {
 		text += fmt.Sprintf(mountLineFormat, path, r.mounts[path])
@@ -82,6 +88,7 @@ func readLastRun(dir string) (r lastRun) {
 		if _, err := fmt.Sscanf(line, mountLineFormat, &path, &mount); err == nil {
 			r.mounts[path] = mount
 		}
+		_, _ = fmt.Sscanf(line, logEndLineFormat, &r.log.End) // any other line leaves it unchanged
 	}
 	return r
 }
@@ -148,6 +155,11 @@ func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err e
 		now.hasPeers = summary.HasPeers
 		now.hasReplicas = summary.HasReplicas
 		now.isOnlySource = summary.IsOnlySource
+	}
+
+	// Other replicas notice lost commits, and the node then repairs itself. That is better than a refusal to start.
+	if now.hasReplicas && !now.isOnlySource {
+		now.log.End = 0
 	}
 	return now, summary, err
 }

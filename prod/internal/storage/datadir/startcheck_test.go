@@ -44,6 +44,34 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 	}
 }
 
+// Nobody would correct a single node that answers that a row does not exist, so it counts the rows of a large store too.
+func TestSingleNodeCountsRowsBeforeItServes(t *testing.T) {
+	opts := newPopulatedStore(t)
+	deleteObjectRows(t, opts, "large")
+	opts.Tuning.VerifyBytes = 1
+	expectFailedStart(t, opts, codeRowsMissing, "")
+}
+
+// Damage to the last records of the log looks like an interrupted append, but LASTRUN knows that they were durable.
+func TestDamagedEndOfLog(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.Data.Fsync = true
+	d := start(t, opts)
+	putKeys(t, d, "last")
+	mustSucceed(t, d.watchStore())
+	opts.Config.Data.Dir = filepath.Join(t.TempDir(), "killed")
+	mustSucceed(t, copyRunningNode(d, opts.Config.Data.Dir))
+
+	state := readLastRun(opts.Config.Data.Dir).log
+	path := bolt.FilePaths(filepath.Join(opts.Config.Data.Dir, metadataName))[1+state.Segment%2]
+	raw, err := os.ReadFile(path)
+	clear(raw[state.End-8:])
+	mustSucceed(t, err, os.WriteFile(path, raw, 0o600))
+
+	followAdvice(t, opts, expectRefusal(t, opts, codeMetadataOutdated))
+	start(t, opts)
+}
+
 // A node that finds rows missing while it runs stops even if it is the only replica, because it would otherwise list
 // objects as lost for good that salvage can still recover.
 func TestSingleNodeStopsWhenRowsAreMissing(t *testing.T) {

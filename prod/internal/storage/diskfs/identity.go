@@ -53,6 +53,32 @@ func FindMountPoint(path string) (string, error) {
 	return dir, nil
 }
 
+// FindNeighbor names what a directory shares its disk with: "the system", or the first such directory of others. It
+// returns "" if the directory has a disk of its own, or would have if it were created.
+func FindNeighbor(path string, others []string) (string, error) {
+	mount, err := FindMountPoint(path)
+	if err != nil {
+		return "", err
+	}
+	if sharesSpace("/", mount) {
+		return "the system", nil
+	}
+	if i := slices.IndexFunc(others, func(other string) bool { return sharesSpace(other, mount) }); i >= 0 {
+		return others[i], nil
+	}
+	return "", nil
+}
+
+// sharesSpace reports whether two directories exist, and are on one file system or in one pool.
+func sharesSpace(a, b string) bool {
+	var first, second syscall.Stat_t
+	if syscall.Stat(a, &first) != nil || syscall.Stat(b, &second) != nil {
+		return false
+	}
+	pool := FindFileSystem(a).Pool
+	return first.Dev == second.Dev || (pool != "" && pool == FindFileSystem(b).Pool)
+}
+
 // MountPoint returns the result of FindMountPoint from the time of Open, or "" if that has failed. It needs no I/O.
 func (d *Disk) MountPoint() string { return d.mount }
 

@@ -187,10 +187,14 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 // ScratchPrefix begins the names of the temporary directories with which a start tests a file system.
 const ScratchPrefix = ".granary-check-"
 
+// AllowUnmountedMarker is the entry of a new block directory, or of its ReplacementMarker, that permits it to be on no
+// disk of its own.
+const AllowUnmountedMarker = "allow-unmounted"
+
 // IsIgnorable reports whether a directory counts as empty in spite of an entry with the given name. That is so for
-// lost+found, and for a scratch directory, which a process leaves behind if it is killed during a test.
+// lost+found, AllowUnmountedMarker, and a scratch directory, which a process leaves behind if it is killed in a test.
 func IsIgnorable(name string) bool {
-	return name == "lost+found" || strings.HasPrefix(name, ScratchPrefix)
+	return name == "lost+found" || name == AllowUnmountedMarker || strings.HasPrefix(name, ScratchPrefix)
 }
 
 // checkNoUnrelatedFiles rejects a directory without a DISK file, unless it contains only files from an interrupted

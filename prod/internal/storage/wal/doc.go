@@ -16,7 +16,7 @@
 //  4. A page that the drive cannot read never ends the log. It is an error if it may hold a record, and is ignored if
 //     the readable pages show that the segment ends before it.
 //  5. Append fails if the previous record is gone from its file, as after a rollback of the file system, or if
-//     another file has taken the place of the one that it writes to.
+//     another file has taken the place of the one that it writes to. If that was deleted, Append restores it or fails.
 //
 // A record is a header followed by the payload, padded to 4 bytes. The header holds the payload's length, its
 // CRC-32C, and a CRC-32C over those two fields, the log ID, the segment number and the record's offset. All

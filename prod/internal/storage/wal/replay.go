@@ -25,6 +25,8 @@ var ErrDamaged = errors.New("damaged log")
 type Summary struct {
 	// Last is the last segment of which Replay has seen a record, or else the applied one.
 	Last uint64
+	// LastSize is the size of that segment's intact records, in bytes. It is 0 for the applied one.
+	LastSize int64
 	// Foreign lists the files that begin with neither a replayed segment nor an applied one. They belong to another
 	// log, or to a later state of this one, and may be the only copy of their records.
 	Foreign []string
@@ -79,6 +81,9 @@ func Replay(dir durable.Dir, path string, id, applied uint64,
 		}
 		if err != nil {
 			return found, fmt.Errorf("%s: %w", segmentPath(path, n), err)
+		}
+		if found.Last == n {
+			found.LastSize = end
 		}
 		found.UnusedPartErr = cmp.Or(found.UnusedPartErr, file.checkReadable(0, int64(len(b))))
 		found.contents[n-applied-1] = b[:min(end, int64(len(b)))] // a truncated file may lack the last padding

@@ -72,6 +72,8 @@ type Log struct {
 	// MakeRoom, if not nil, is called with the error of a write, and reports whether to repeat that write once. A sync
 	// is never repeated.
 	MakeRoom func(error) bool
+	// OnDeleted, if not nil, is called with the path of a file that was deleted, and reports whether to restore it.
+	OnDeleted func(path string) bool
 
 	segmentID
 	dir      durable.Dir
@@ -170,21 +172,31 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	l.lastFile, l.lastOffset = f, l.used
 	l.lastHeader = [headerSize]byte(b)
 	l.used += int64(len(b))
-	return cmp.Or(l.CheckUnchanged(), failpoint.Pass("wal/synced"))
+	isDeleted, err := l.checkNamedFile()
+	if err == nil && isDeleted {
+		err = l.RestoreDeletedFiles()
+	}
+	return cmp.Or(err, failpoint.Pass("wal/synced"))
 }
 
 // CheckUnchanged returns durable.ErrChanged if the file that Replay would read lacks the latest record. It opens that
 // file anew, because another may have taken the place of the open one. That also makes an NFS client ask its server.
+// A deleted file is no error, because the records in the caller's memory can still be saved.
 func (l *Log) CheckUnchanged() error {
+	_, err := l.checkNamedFile()
+	return err
+}
+
+func (l *Log) checkNamedFile() (isDeleted bool, _ error) {
 	if l.lastFile == nil {
-		return nil
+		return false, nil
 	}
 	f, err := l.dir.Open(l.lastFile.Name())
 	if err != nil { // this is no evidence about the content
-		return l.checkOpenFile()
+		return errors.Is(err, os.ErrNotExist), l.checkOpenFile()
 	}
 	defer f.Close()
-	return durable.CheckContent(f, l.lastOffset, l.lastHeader[:])
+	return false, durable.CheckContent(f, l.lastOffset, l.lastHeader[:])
 }
 
 // checkOpenFile is like CheckUnchanged, for the file to which the record was written.

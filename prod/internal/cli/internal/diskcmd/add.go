@@ -53,6 +53,8 @@ func (cmd addCmd) Run(a *app.App) error {
 		if err := c.planConfiguration(path); err != nil {
 			return err
 		}
+	} else if c.AllowUnmounted && disk == nil {
+		c.addStep(func() error { return c.createNewDir(path) }, "Let the node use that directory without a disk of its own.")
 	}
 	willRun := disk != nil
 	if !willRun {
@@ -137,10 +139,21 @@ func (c *chore) planConfiguration(path string) error {
 			"command to raise its capacity", err, list)
 	}
 
-	c.addStep(func() error { return c.node.CreateDir(path) }, "Create that directory for the node's user.")
+	c.addStep(func() error { return c.createNewDir(path) }, "Create that directory for the node's user.")
 	c.addStep(func() error { return c.configureDisks(file, disks) }, "Change the section [data] of %s to:\ndisks = %s",
 		file, list)
 	return nil
+}
+
+// createNewDir creates a block directory that the node's next start accepts.
+func (c *chore) createNewDir(path string) error {
+	if err := c.node.CreateDir(path); err != nil {
+		return err
+	}
+	if !c.AllowUnmounted {
+		return nil
+	}
+	return c.node.CreateDir(filepath.Join(path, diskfs.AllowUnmountedMarker))
 }
 
 // checkNewDir returns an error unless a directory can become a new block disk.

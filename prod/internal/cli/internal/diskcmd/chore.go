@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"granary/core/api/admin"
@@ -188,21 +187,17 @@ func (c *chore) checkOwnDisk(path string) error {
 	if c.AllowUnmounted {
 		return nil
 	}
-	mount, err := diskfs.FindMountPoint(path)
-	if err != nil {
-		return err
-	}
-
-	neighbor := ""
-	if sharesSpace("/", mount) {
-		neighbor = "the system"
-	}
+	var others []string
 	for _, other := range append([]config.BlockDisk{{Path: c.node.Data.Dir}}, c.configured...) {
 		disk := findDisk(c.running, other.Path)
 		mayHang := disk != nil && disk.State.HasFailed()
-		if filepath.Clean(other.Path) != path && !mayHang && sharesSpace(other.Path, mount) {
-			neighbor = cmp.Or(neighbor, other.Path)
+		if filepath.Clean(other.Path) != path && !mayHang {
+			others = append(others, other.Path)
 		}
+	}
+	neighbor, err := diskfs.FindNeighbor(path, others)
+	if err != nil {
+		return err
 	}
 	if neighbor == "" {
 		return nil
@@ -218,16 +213,6 @@ func guessMountPoint(path string) string {
 		return filepath.Dir(path)
 	}
 	return path
-}
-
-// sharesSpace reports whether two directories exist, and are on one file system or in one pool.
-func sharesSpace(a, b string) bool {
-	var first, second syscall.Stat_t
-	if syscall.Stat(a, &first) != nil || syscall.Stat(b, &second) != nil {
-		return false
-	}
-	pool := diskfs.FindFileSystem(a).Pool
-	return first.Dev == second.Dev || (pool != "" && pool == diskfs.FindFileSystem(b).Pool)
 }
 
 // checkInterruption returns an error if the node must not stop at present. It sets isSafe to false if the node

@@ -108,7 +108,7 @@ func (c *chore) markReplacement(path string) error {
 	marker := filepath.Join(path, diskfs.ReplacementMarker)
 	dirs := []string{path, marker}
 	if c.AllowUnmounted {
-		dirs = append(dirs, filepath.Join(marker, datadir.AllowUnmountedMarker))
+		dirs = append(dirs, filepath.Join(marker, diskfs.AllowUnmountedMarker))
 	}
 	for _, dir := range dirs {
 		if err := c.node.CreateDir(dir); err != nil {
