@@ -20,11 +20,14 @@ type StagedChanges struct {
 
 // StagedRole is the requested role of one node, or a request to remove it.
 type StagedRole struct {
-	// Remove requests that the node be removed from the layout. The other fields must then be zero.
+	// Remove requests that the node be removed from the layout. Zone, Capacity and Tags must then be zero.
 	Remove   bool     `cbor:"1,keyasint,omitempty"`
 	Zone     ZoneName `cbor:"2,keyasint,omitempty"`
 	Capacity uint64   `cbor:"3,keyasint,omitempty"`
 	Tags     []string `cbor:"4,keyasint,omitempty"`
+	// Departure, if not zero, is a version without the node that an operator has approved, together with the node's
+	// removal from the cluster. It counts only with Remove.
+	Departure Hash `cbor:"5,keyasint,omitzero"`
 }
 
 // Validate checks the staged role of node and reports all problems at once.
@@ -61,6 +64,13 @@ func (s StagedChanges) WithRole(stamp hlc.Stamp, r Role) StagedChanges {
 // WithoutRole returns s with the removal of node staged.
 func (s StagedChanges) WithoutRole(stamp hlc.Stamp, node rt.NodeID) StagedChanges {
 	s.Roles = s.Roles.JoinKey(node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{Remove: true}})
+	return s
+}
+
+// WithDeparture returns s with the removal of node staged, and with v approved; see StagedRole.Departure.
+func (s StagedChanges) WithDeparture(stamp hlc.Stamp, node rt.NodeID, v *Version) StagedChanges {
+	role := StagedRole{Remove: true, Departure: v.Hash()}
+	s.Roles = s.Roles.JoinKey(node, crdt.LWW[StagedRole]{Stamp: stamp, Value: role})
 	return s
 }
 

@@ -94,6 +94,20 @@ func (n *Node) checkDataFits(ctx context.Context, next *layout.Version) error {
 	return n.health.CheckRowsFit(ctx, next)
 }
 
+// checkDrained implements membership.Config.CheckDrained.
+func (n *Node) checkDrained(ctx context.Context, id rt.NodeID) error {
+	survey, err := n.health.Survey(ctx)
+	if err != nil {
+		return err
+	}
+	for _, member := range n.cluster.Status().Nodes {
+		if member.ID == id && survey.DependsOnFormerReplica(member) {
+			return membership.ErrHasData
+		}
+	}
+	return nil
+}
+
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.
 func (n *Node) storedBytes() (sum uint64, err error) {
 	all, err := n.buckets.LocalBuckets()

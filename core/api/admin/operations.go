@@ -87,6 +87,10 @@ var (
 	InviteNode = route.JSON(route.ScopeAdmin, "POST /v1/nodes", (*clusterapi.Handler).InviteNode)
 	// RemoveNode removes a node that stores no data.
 	RemoveNode = route.Resource(route.ScopeAdmin, "DELETE /v1/nodes/{node}", (*clusterapi.Handler).RemoveNode)
+	// ScheduleRemoval makes the cluster remove a node as soon as the others have its data. It also applies the staged
+	// layout without that node, after any running migration. Staging a role for the node cancels the removal.
+	ScheduleRemoval = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/schedule-removal",
+		(*layoutapi.Handler).ScheduleRemoval)
 	// RemoveNodeNow removes a node immediately, and treats its replicas as lost.
 	RemoveNodeNow = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/remove-now",
 		(*clusterapi.Handler).RemoveNodeNow)

@@ -48,11 +48,13 @@ type LayoutChanger struct {
 
 	applyMu *rt.Mutex // held by applyVersion
 
-	// The fields below need no lock, because only the gossip loop accesses them, through applyDueChanges.
+	// The fields below need no lock, because only the gossip loop accesses them.
 	// undecidedSince is when this node first noticed that a version it accepted is undecided, or 0.
 	undecidedSince time.Duration
 	// nextAutoApply is the earliest time at which this node may next apply a layout automatically.
 	nextAutoApply time.Duration
+	// nextDeparture is the same for Cluster.continueDepartures.
+	nextDeparture time.Duration
 }
 
 // applyDueChanges makes the layout changes that need no operator. It completes a decision that its proposer abandoned,
@@ -318,17 +320,10 @@ func (l *LayoutChanger) reassignRemovedNodes(ctx context.Context) (uint64, error
 }
 
 // maybeReassignRemovedNodes calls reassignRemovedNodes in the background if RemoveNow could not, because a
-// migration was running or the operator's node stopped. Only the first reachable storage node does this.
+// migration was running or the operator's node stopped.
 func (l *LayoutChanger) maybeReassignRemovedNodes(doc document) {
 	now := l.env.Now()
-	if !doc.layoutUsesRemovedNode() || doc.Migrating() || now < l.nextAutoApply {
-		return
-	}
-
-	first := slices.IndexFunc(doc.Layout.StorageNodes(), func(id rt.NodeID) bool {
-		return !doc.isRemoved(id) && l.isReachable(id)
-	})
-	if first < 0 || doc.Layout.StorageNodes()[first] != l.env.Self() {
+	if !doc.layoutUsesRemovedNode() || doc.Migrating() || now < l.nextAutoApply || !l.isFirstStorageNode(doc) {
 		return
 	}
 
@@ -341,4 +336,11 @@ func (l *LayoutChanger) maybeReassignRemovedNodes(doc document) {
 		}
 		return nil
 	})
+}
+
+// isFirstStorageNode reports whether this is the first reachable storage node, which finishes what operators have begun.
+func (l *LayoutChanger) isFirstStorageNode(doc document) bool {
+	nodes := doc.Layout.StorageNodes()
+	first := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !doc.progressOf(id).Lost && l.isReachable(id) })
+	return first >= 0 && nodes[first] == l.env.Self()
 }

@@ -163,6 +163,7 @@ func (c *Cluster) addMemberParts(config Config) {
 		consents:       c.consents,
 		updateDocument: c.updateDocument,
 		reassign:       c.layouts.reassignRemovedNodes,
+		checkDrained:   config.CheckDrained,
 		inProgress:     map[rt.NodeID]bool{},
 		notified:       map[rt.NodeID]bool{},
 	}

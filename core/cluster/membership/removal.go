@@ -27,7 +27,8 @@ type Remover struct {
 	gossip         *gossiper
 	consents       *removalConsents
 	updateDocument updateFunc
-	reassign       func(context.Context) (uint64, error) // see LayoutChanger.reassignRemovedNodes
+	reassign       func(context.Context) (uint64, error)  // see LayoutChanger.reassignRemovedNodes
+	checkDrained   func(context.Context, rt.NodeID) error // see Config.CheckDrained
 
 	// inProgress holds the removed members that are being notified, and notified holds the ones that need no
 	// further notice. Both are guarded by docs.lock.

@@ -110,6 +110,8 @@ type NodeStatus struct {
 	KeyShared bool
 	// Lost is true if an operator has marked the node as lost.
 	Lost bool
+	// Leaving is true if the member's removal is scheduled.
+	Leaving bool
 	// Since and Synced are the oldest and newest layout versions for which the node holds all of its data.
 	// Both are 0 for a new node, a node that lost its store, and a gateway.
 	Since, Synced uint64
@@ -191,6 +193,7 @@ func (c *Cluster) Status() Status {
 			RegistersTransferred: m.Progress.RegistersTransferred,
 			ReadFenced:           m.Progress.ReadFenced,
 		}
+		_, n.Leaving = doc.approvedVersion(id)
 		n.Connected = c.isReachable(id)
 		n.TooOld = !n.Removed && !n.Lost && c.endpoint.IsTooOld(id)
 		n.Disks = c.disks.DiskStateOf(id)

@@ -218,17 +218,26 @@ func TestReplacementWithoutQuorum(t *testing.T) {
 	s.nodes["new"].awaitOutput("has been replaced")
 }
 
-// Both commands that ask to replace a single node say that its only copy moves, and offer the safe way.
-func TestReplacementOfSingleNodeWarns(t *testing.T) {
+// A single node is replaced by a command that is killed during the migration. The cluster finishes without it.
+func TestInterruptedReplacement(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t)
 	s.startSingleNode("oak")
-	const warning = `(?s)MOVE the only copy.*are lost.*granary backup create.*Move a single node.*confirm with --yes`
-	s.find(warning, "! granary node invite --replace oak")
-
+	s.run(withBuckets("photos") + "head -c 3000000 /dev/urandom >files/film\n" + withObjects)
 	s.startNode("elm", "granary join TOKEN --zone lyon")
 	s.at = "elm"
-	s.find(warning, "! granary join --replace oak")
+	s.run("granary job pause rebalance")
+	command := s.start("exec granary join --replace oak --yes")
+	command.awaitOutput("the cluster finishes by itself")
+	command.signal(syscall.SIGKILL)
+	s.find("leaving +oak is being removed", "granary status")
+
+	s.run("granary job resume rebalance")
+	s.awaitStatus(func(status statusapi.Status) bool {
+		return !slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return !n.Self && !n.Removed })
+	})
+	s.stopNode("oak")
+	s.find("intact: every verified object has 1 replica", "granary verify --full --wait")
 }
 
 // Root's commands leave no file that the node could not use, and cannot be led to files that it could not reach itself.

@@ -20,7 +20,8 @@ import (
 const handoverObjects, handoverSize = 12, 50_000
 
 // moveToFullNode fills a single node, and starts to move its data to one that has room for a third of it.
-func moveToFullNode(t *testing.T, configure func(*world.Options)) (c *client, from, to *world.Machine) {
+func moveToFullNode(t *testing.T, configure func(*world.Options), mutants ...string) (c *client, from,
+	to *world.Machine) {
 	testtier.SkipSlow(t)
 	o := world.DefaultOptions(1,
 		netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
@@ -29,7 +30,7 @@ func moveToFullNode(t *testing.T, configure func(*world.Options)) (c *client, fr
 	o.Partitions = 16
 	o.GC = table.GCForRequestMax(time.Minute)
 	configure(&o)
-	w, c := withBucket(t, o)
+	w, c := withBucket(t, o, mutants...)
 	for i := range handoverObjects {
 		c.store(fmt.Sprint(i), handoverSize)
 	}

@@ -148,31 +148,64 @@ func uniqueNodeNames(c membership.Status) map[rt.NodeID]string {
 
 // ApplyLayout serves POST /v1/layout/apply.
 func (h *Handler) ApplyLayout(r route.Request, in ApplyRequest) (ApplyResult, error) {
-	if err := h.Cluster.SyncWithVoters(r.Ctx); err != nil {
-		return ApplyResult{}, err
-	}
-	c, err := h.statusForPlanning(r)
+	c, next, err := h.checkStagedLayout(r, in)
 	if err != nil {
 		return ApplyResult{}, err
+	}
+	if next == nil {
+		return ApplyResult{Version: c.Layout.Number, Unchanged: true}, nil
+	}
+	return ApplyResult{Version: next.Number}, h.applyProtectedLayout(r, c, next)
+}
+
+// ScheduleRemoval serves POST /v1/nodes/{node}/schedule-removal.
+func (h *Handler) ScheduleRemoval(r route.Request, in ScheduleRemovalRequest) (route.EmptyResponse, error) {
+	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	if err != nil {
+		return route.EmptyResponse{}, err
+	}
+	var next *layout.Version
+	op := lockapi.Operation{Text: "wait for the migration"}
+	if in.Version != 0 {
+		var c membership.Status
+		if c, next, err = h.checkStagedLayout(r, ApplyRequest(in)); err != nil {
+			return route.EmptyResponse{}, err
+		}
+		if next != nil {
+			op = describeApplication(c, next)
+		}
+	}
+	op.Text += ", and then remove node " + members.DisplayName(n)
+	op.Arguments = []any{op.Arguments, n.ID.String()}
+	return route.EmptyResponse{}, h.Delays.RunProtected(r, op,
+		func() error { return h.Cluster.ScheduleRemoval(r.Ctx, n.ID, next) })
+}
+
+// checkStagedLayout returns the version that the staged changes lead to, if the request allows it. next is nil if no
+// changes are staged.
+func (h *Handler) checkStagedLayout(r route.Request, in ApplyRequest) (c membership.Status, next *layout.Version,
+	err error) {
+	if err := h.Cluster.SyncWithVoters(r.Ctx); err != nil {
+		return c, nil, err
+	}
+	if c, err = h.statusForPlanning(r); err != nil {
+		return c, nil, err
 	}
 	report, err := makePlan(r, h.plannerInputWithDataSize(r, c))
 	if err != nil {
-		return ApplyResult{}, err
+		return c, nil, err
 	}
 
 	if in.Version != 0 && in.Version != report.Number {
-		return ApplyResult{}, errVersionMismatch(report, in.Version)
+		return c, nil, errVersionMismatch(report, in.Version)
 	}
 	if noStagedChanges(c) {
-		return ApplyResult{Version: c.Layout.Number, Unchanged: true}, nil
+		return c, nil, nil
 	}
 	if c.Layout == nil && planRefusedFor(report, plan.TooFewNodes, plan.TooFewZones) {
-		return ApplyResult{}, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
+		return c, nil, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
 	}
-	if err := in.checkPlan(report); err != nil {
-		return ApplyResult{}, err
-	}
-	return ApplyResult{Version: report.Number}, h.applyProtectedLayout(r, c, report.Next)
+	return c, report.Next, in.checkPlan(report)
 }
 
 func planRefusedFor(r *plan.Report, codes ...plan.NoticeCode) bool {
@@ -283,7 +316,11 @@ func (h *Handler) applyProtectedLayout(r route.Request, c membership.Status, nex
 	if c.Layout == nil || preservesRedundancy(c.Layout, next) {
 		return adopt()
 	}
+	return h.Delays.RunProtected(r, describeApplication(c, next), adopt)
+}
 
+// describeApplication describes the application of a layout for RunProtected.
+func describeApplication(c membership.Status, next *layout.Version) lockapi.Operation {
 	var names, roles []string
 	for _, role := range next.Roles {
 		roles = append(roles, fmt.Sprintf("%s %q %d", role.Node.String(), role.Zone, role.Capacity))
@@ -297,8 +334,7 @@ func (h *Handler) applyProtectedLayout(r route.Request, c membership.Status, nex
 	if next.Params.HasCode() {
 		text += " and the erasure code " + next.Params.CodeName()
 	}
-	return h.Delays.RunProtected(r, lockapi.Operation{Text: text, Arguments: []any{roles, paramsOf(next.Params)}},
-		adopt)
+	return lockapi.Operation{Text: text, Arguments: []any{roles, paramsOf(next.Params)}}
 }
 
 // preservesRedundancy reports whether the next layout has the same storage nodes in the same zones, the same

@@ -115,6 +115,14 @@ type ApplyRequest struct {
 // BodyIsOptional implements [route.OptionalBody].
 func (ApplyRequest) BodyIsOptional() {}
 
+// ScheduleRemovalRequest is a request to remove a node once the others have its data.
+type ScheduleRemovalRequest struct {
+	// Version approves the staged changes, and is the number of their plan. With 0, they remain staged, and the node
+	// must already be without a role.
+	Version uint64 `json:"version,omitempty"`
+	Confirmation
+}
+
 // Confirmation acknowledges the planner's warnings about a layout.
 type Confirmation struct {
 	Confirm []string `json:"confirm,omitempty"` // codes of the confirmed warnings

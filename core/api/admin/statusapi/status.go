@@ -219,6 +219,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 			RTTMillis:        float64(n.RTT) / float64(time.Millisecond),
 			Removed:          n.Removed,
 			Lost:             n.Lost,
+			Leaving:          n.Leaving,
 			Syncing:          n.Partitions > 0 && n.Synced < c.Layout.Number,
 			Encrypted:        n.Member.Encrypted,
 			NoOpenPort:       n.NoOpenPort,

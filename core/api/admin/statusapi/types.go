@@ -211,6 +211,8 @@ type Node struct {
 	StagedCapacity *uint64 `json:"staged_capacity_bytes,omitempty"`
 	// Draining is set if the node has no capacity, but holds data until the current migration has finished.
 	Draining bool `json:"draining,omitempty"`
+	// Leaving is set if the cluster will remove the node once the others have its data.
+	Leaving bool `json:"leaving,omitempty"`
 	// Connecting is set if the responding node has just started and has not connected to this node yet.
 	Connecting bool    `json:"connecting,omitempty"`
 	RTTMillis  float64 `json:"rtt_ms,omitempty"`

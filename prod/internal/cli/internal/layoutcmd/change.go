@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
 )
 
 // Change is a change of the layout that another command makes as one of its steps.
@@ -21,15 +22,19 @@ type Change struct {
 	Params *layoutapi.Params
 	// Confirm has the codes of the plan's warnings that the operator has accepted.
 	Confirm []string
+	// Leaving, if not empty, is the ID of a node that the cluster is to remove after the change.
+	Leaving string
 }
 
 // Apply waits for a running migration to end, and then stages and applies the change. The operator must confirm the
 // plan if it has serious warnings, or includes changes that somebody else has staged. Otherwise the change stays
-// staged.
+// staged. With Leaving, it is the cluster that waits.
 func (c Change) Apply(a *app.App, server *app.Client) error {
-	notice := "Waiting for the previous change of the layout to finish. If it makes no progress, see granary status"
-	if err := AwaitMigration(a, server, notice); err != nil {
-		return err
+	if c.Leaving == "" {
+		notice := "Waiting for the previous change of the layout to finish. If it makes no progress, see granary status"
+		if err := AwaitMigration(a, server, notice); err != nil {
+			return err
+		}
 	}
 	if err := c.Stage(); err != nil {
 		return err
@@ -42,6 +47,9 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 	var p layoutapi.Plan
 	if err := admin.PlanLayout.Call(a.Ctx, server, layoutapi.PlanQuery{}, &p); err != nil {
 		return err
+	}
+	if p.Unchanged && c.Leaving != "" {
+		return admin.ScheduleRemoval.For(c.Leaving).Call(a.Ctx, server, layoutapi.ScheduleRemovalRequest{}, nil)
 	}
 	if p.Unchanged {
 		return nil
@@ -68,10 +76,21 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 	for _, warning := range p.Warnings {
 		request.Confirm = append(request.Confirm, string(warning.Code))
 	}
-	if err := admin.ApplyLayout.Call(a.Ctx, server, request, nil); err != nil {
+	var err error
+	if c.Leaving == "" {
+		err = admin.ApplyLayout.Call(a.Ctx, server, request, nil)
+	} else {
+		err = admin.ScheduleRemoval.For(c.Leaving).Call(a.Ctx, server, layoutapi.ScheduleRemovalRequest(request), nil)
+	}
+	if err != nil {
 		return err
 	}
-	a.PrintfUnlessJSON("Layout version %d is live, and %s.\n", p.Number, p.Headline())
+	var live layoutapi.Layout
+	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
+		return err
+	}
+	state := display.Choose(live.Version < p.Number, "will follow the running migration", "is live")
+	a.PrintfUnlessJSON("Layout version %d %s, and %s.\n", p.Number, state, p.Headline())
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -74,17 +75,55 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 		return err
 	}
 
-	if change.Stage != nil {
-		if err := change.Apply(d.a, d.server); err != nil {
-			return err
-		}
-	}
-	notice := "The other nodes are taking over the data. If you interrupt this command, that continues; repeat the " +
-		"command to complete the removal. If it makes no progress, see granary status"
-	if err := layoutcmd.AwaitMigration(d.a, d.server, notice); err != nil {
+	repeat := "granary node remove " + display.ShortID(d.old.ID) + d.a.FormatDataDirFlag()
+	return retireNode(d.a, d.server, d.old, change, repeat)
+}
+
+// retireNode applies the change that takes a node out of the layout, unless it has no Stage, and returns when the node
+// has been removed. The cluster continues without this process. Before the end of an upgrade it cannot, and an
+// interruption needs the command repeat.
+func retireNode(a *app.App, server *app.Client, old statusapi.Node, change layoutcmd.Change, repeat string) error {
+	var s statusapi.Status
+	err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s)
+	if err != nil {
 		return err
 	}
-	return removeWhenUnneeded(d.a, d.server, d.old.ID)
+	notice := "The other nodes are taking over the data, while clients go on working. If that makes no progress, see " +
+		"granary status\nIf you interrupt this command, "
+	if old.Removed || (s.Cluster != nil && s.Cluster.FeatureLevel >= uint32(membership.FeatureScheduledRemoval)) {
+		notice += "the cluster finishes by itself."
+		change.Leaving = display.Choose(old.Removed, "", old.ID)
+	} else {
+		notice += "the copying continues. To remove the old node then, run:\n  " + repeat
+	}
+
+	if change.Stage != nil {
+		err = change.Apply(a, server)
+	} else if change.Leaving != "" {
+		err = admin.ScheduleRemoval.For(old.ID).Call(a.Ctx, server, layoutapi.ScheduleRemovalRequest{}, nil)
+	}
+	if err != nil {
+		return err
+	}
+
+	const quietAttempts = 30 // the reports of the nodes lag behind the end of a migration
+	for attempt := 1; ; attempt++ {
+		// The migration of this change may follow another.
+		if err := layoutcmd.AwaitMigration(a, server, notice); err != nil {
+			return err
+		}
+		if old.Removed {
+			return nil
+		}
+		err := admin.RemoveNode.For(old.ID).Call(a.Ctx, server, nil, nil)
+		if !isStillNeeded(err) {
+			return err
+		}
+		if attempt == quietAttempts {
+			a.PrintfUnlessJSON("Waiting until the old node can be removed: %v\n", err)
+		}
+		a.SleepPollInterval()
+	}
 }
 
 // DescribeLeavingNode names a node in the plan of its removal or replacement.
@@ -202,8 +241,6 @@ func (d *departure) checkRelay(nodes []statusapi.Node) error {
 func describeProtection(live layoutapi.Layout, next layoutapi.Params) string {
 	const alternative = "\nTo keep the replicas, replace the node instead: see granary node invite --replace."
 	switch {
-	case live.Replicas == 1:
-		return "\nThe only copy of that data MOVES, so make a backup first."
 	case next.Replicas == live.Replicas:
 		return ""
 	case next.Replicas == 1:

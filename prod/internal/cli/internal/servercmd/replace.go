@@ -215,23 +215,11 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 		a.PrintfUnlessJSON("%s\n", a.PrefixSudo(AdviseOnLoss(a, old)))
 	}
 
+	change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
 	if !isHandoverApplied(live, self, old.ID) {
-		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
 		change.Stage = func() error { return stageHandover(a, server, self, old.ID, repeat) }
-		if err := change.Apply(a, server); err != nil {
-			return err
-		}
 	}
-
-	notice := "This node is copying its data from the others, while clients go on working. If you interrupt this " +
-		"command, the copying continues. To complete the replacement then, run:\n  " + repeat
-	if err := layoutcmd.AwaitMigration(a, server, notice); err != nil {
-		return err
-	}
-	if old.Removed {
-		return nil
-	}
-	return removeWhenUnneeded(a, server, old.ID)
+	return retireNode(a, server, old, change, repeat)
 }
 
 // AdviseOnLoss returns the step that must precede the replacement or the removal of a node with LossRestoresQuorum.
@@ -242,7 +230,7 @@ func AdviseOnLoss(a *app.App, old statusapi.Node) string {
 }
 
 // stageHandover stages the removal of the old node's role, if that is still necessary. It reads the state
-// again, because it follows a wait for an earlier migration. Meanwhile, somebody may have reverted the
+// again, because it may follow a wait for an earlier migration. Meanwhile, somebody may have reverted the
 // successor's role, or have accepted the loss of the old node, which also stages the removal.
 func stageHandover(a *app.App, server *app.Client, self, oldID, repeat string) error {
 	successor, err := FindNode(a, server, self)
@@ -284,10 +272,7 @@ func ListReplacementSteps(old statusapi.Node, replicas int) []string {
 	}
 	transfer := "Copy its data from the other nodes, while clients go on working."
 	if replicas == 1 {
-		transfer = "MOVE the only copy of its data, while clients go on working. The old node deletes each part\n" +
-			"that has arrived, so if the new machine fails or is wiped, even halfway, those parts are lost.\n" +
-			"Make a backup first, with granary backup create. It is safer to stop the old node and copy its\n" +
-			"directories instead: see \"Move a single node\" in docs/how-to/change-layout.md."
+		transfer = "Copy the old node's data, while clients go on working. They need both machines meanwhile."
 	}
 	return []string{takePlace, transfer, "Remove the old node from the cluster, for good."}
 }
@@ -310,22 +295,6 @@ func awaitConnections(a *app.App, server *app.Client, old string) error {
 		a.SleepPollInterval()
 	}
 	return nil
-}
-
-// removeWhenUnneeded removes a node from the cluster, as soon as the others have confirmed that they have all its
-// blocks.
-func removeWhenUnneeded(a *app.App, server *app.Client, id string) error {
-	const quietAttempts = 30 // the reports of the nodes lag behind the end of a migration
-	for attempt := 1; ; attempt++ {
-		err := admin.RemoveNode.For(id).Call(a.Ctx, server, nil, nil)
-		if !isStillNeeded(err) {
-			return err
-		}
-		if attempt == quietAttempts {
-			a.PrintfUnlessJSON("Waiting until the old node can be removed: %v\n", err)
-		}
-		a.SleepPollInterval()
-	}
 }
 
 // isStillNeeded reports whether err is the refusal to remove a node that stores data.

@@ -67,6 +67,7 @@ func printBriefStatus(a *app.App, s statusapi.Status) {
 		PrintFaultTolerance(a, s.FaultTolerance)
 		printMigration(a, s.Cluster.Migration)
 		printEndpoint(a, s)
+		printLeavingNodes(a, s)
 		printIncompleteNodes(a, s.Nodes)
 		a.Printf("more     for the causes, all advice and the nodes, see granary status --details\n")
 	}

@@ -109,6 +109,7 @@ func printStatus(a *app.App, s statusapi.Status, withDetails bool) {
 		} else {
 			printSummary(a, s)
 		}
+		printLeavingNodes(a, s)
 		printIncompleteNodes(a, s.Nodes)
 	})
 

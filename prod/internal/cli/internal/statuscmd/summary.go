@@ -134,6 +134,21 @@ func printIncompleteNodes(a *app.App, nodes []statusapi.Node) {
 	}
 }
 
+// printLeavingNodes prints the removals that the cluster has yet to finish.
+func printLeavingNodes(a *app.App, s statusapi.Status) {
+	for _, n := range s.Nodes {
+		if !n.Leaving {
+			continue
+		}
+		wait := "the other nodes have all of its data"
+		if n.Capacity > 0 && s.Cluster.Migration == nil {
+			wait = "the staged layout is applied: see granary layout plan"
+		}
+		a.Printf("leaving  %s is being removed, but remains a trusted member until %s\n",
+			cmp.Or(n.Name, display.ShortID(n.ID)), wait)
+	}
+}
+
 // printMigration prints how much of a layout migration is left, if one is running.
 func printMigration(a *app.App, m *statusapi.MigrationProgress) {
 	if m == nil {
