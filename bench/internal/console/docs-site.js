@@ -20,13 +20,13 @@ const searches = {
   "disk full": "how-to/disk-space.html",
   "restore a file": "how-to/backup.html",
   MinIO: "how-to/replace-minio.html",
-  "shrink the cluster": "how-to/when-things-change.html",
-  "friend leaves": "how-to/when-things-change.html",
-  "move node to another home": "how-to/when-things-change.html",
-  "rename bucket": "how-to/when-things-change.html",
-  "bucket another owner": "how-to/when-things-change.html",
-  "stolen laptop": "how-to/when-things-change.html",
-  "leave granary": "how-to/when-things-change.html",
+  "shrink the cluster": "how-to/change-layout.html",
+  "friend leaves": "how-to/change-layout.html",
+  "move node to another home": "how-to/change-layout.html",
+  "rename bucket": "how-to/change-layout.html",
+  "bucket another owner": "how-to/change-layout.html",
+  "stolen laptop": "how-to/change-layout.html",
+  "leave granary": "how-to/change-layout.html",
 };
 
 // The site is served below a prefix, as on GitHub Pages, so that a link that begins with a slash fails.

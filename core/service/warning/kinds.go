@@ -33,7 +33,7 @@ var (
 	})
 	DiskUnion = declare("disk-union", Spec{
 		Severity: Normal,
-		Summary:  "A node keeps data on [a union of disks](../how-to/file-systems.md#unions-of-disks).",
+		Summary:  "A node keeps data on [a union of disks](../how-to/disks.md#unions-of-disks).",
 	})
 	RowsReadErrors = declare("rows-read-errors", Spec{
 		Severity: Critical,

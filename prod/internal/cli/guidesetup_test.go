@@ -189,13 +189,15 @@ var guides = map[string]guide{
 			"node remove lyon": (*sandbox).awaitSettled,
 		},
 	},
-	"replace-open-node": replaceOpenNodeGuide,
-	"when-things-change": {
+	"change-layout#Replace the node with the open port": replaceOpenNodeGuide,
+
+	"change-layout#Stop a node": {start: (*sandbox).startCluster, also: []string{"Rolling restart"}},
+	"change-layout#Move a node to another home": {
+		also:  []string{"When other things change"},
 		start: (*sandbox).startCluster,
 		setup: withBuckets("photos") + withObjects + "granary key create ben; granary key create laptop",
 		before: hooks{
-			"node remove": defines("remove lyon", "remove beta --yes", "assign lille", "assign gamma",
-				"--with-contents", "--with-contents --yes"),
+			"layout assign": defines("assign lille", "assign gamma", "--with-contents", "--with-contents --yes"),
 			"granary import": func(s *sandbox) {
 				vars := s.clientSettings("ben")
 				defines("http://127.0.0.1:3900", vars["AWS_ENDPOINT_URL"], "KEY", vars["AWS_ACCESS_KEY_ID"])(s)
@@ -213,7 +215,7 @@ var guides = map[string]guide{
 		setup:  withBuckets("videos") + "granary import files videos",
 		before: hooks{"layout assign": defines("2T", "3G")},
 	},
-	"disk-errors": {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
+	"recover#Disk errors": {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
 	"disks": {
 		// make check-kernel runs the last of these, and make check-package the others.
 		omit: []string{"Replace a failed disk", "Replace the disk of the data directory",
@@ -233,8 +235,8 @@ var guides = map[string]guide{
 			useOwnKey(s)
 		}},
 	},
-	"file-systems": fileSystemsGuide,
-	"expand-single-node": {before: hooks{
+	"disks#Move a node off a union": fileSystemsGuide,
+	"../tutorial/cluster#Expand a single node": {before: hooks{
 		"granary init": func(s *sandbox) {
 			s.startNode("node1", "granary server --dev")
 			s.stopNode("node1")
@@ -342,10 +344,9 @@ var guides = map[string]guide{
 	},
 	"plan-layout#Erasure coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
 
-	"recover":       recoverGuide,
-	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
-	"restart-nodes": {start: (*sandbox).startCluster},
-	"run-at-home":   {start: noNodes},
+	"recover":     recoverGuide,
+	"replication": {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
+	"run-at-home": {start: noNodes},
 
 	"recover#A log that was set aside": logSetAsideGuide,
 	"run-at-home#Offline reads":        {setup: withBuckets("photos")},
@@ -388,7 +389,8 @@ var guides = map[string]guide{
 		s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
 	}}},
 	"upgrade": {start: (*sandbox).startCluster},
-	"verify": {
+	"recover#Verify objects": {
+		also:  []string{"Scrub disks", "Check a data directory"},
 		setup: withBuckets("photos") + withObjects,
 		before: hooks{
 			"granary check": func(s *sandbox) { s.stopNode("oak") },

@@ -14,7 +14,7 @@ import (
 	"granary/prod/internal/network/inbound"
 )
 
-// These times govern a requested restart. docs/how-to/restart-nodes.md states them for operators.
+// These times govern a requested restart. docs/how-to/change-layout.md states them for operators.
 const (
 	// balancerNotice is how long a node reports that it is not ready before it stops serving, if its readiness was
 	// probed within probeMemory. With its default settings, HAProxy needs six seconds to react.

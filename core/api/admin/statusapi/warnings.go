@@ -394,7 +394,7 @@ func newAddressRemedy(c membership.Status, n membership.NodeStatus) string {
 	}
 	return fmt.Sprintf("If it is running but no longer at %s, run `granary node connect %s ADDRESS`.\n"+
 		"If the only node with an open port is gone, the others may only be cut off from each other: see "+
-		"docs/how-to/replace-open-node.md before you accept any loss.\n",
+		"docs/how-to/change-layout.md before you accept any loss.\n",
 		n.Member.Addr, n.ID.Short())
 }
 

@@ -102,7 +102,7 @@ func (st *Storage) fileSystemWarnings() (list health.Warnings) {
 			Kind:   warning.DiskUnion,
 			Title:  "this node keeps data on a union of disks, in " + strings.Join(onUnion, " and "),
 			Cause:  fscheck.UnionDanger,
-			Remedy: "Move it to the disks themselves: see \"Move a node off a union\" in docs/how-to/file-systems.md.",
+			Remedy: "Move it to the disks themselves: see \"Move a node off a union\" in docs/how-to/disks.md.",
 		})
 	}
 	return list

@@ -72,7 +72,7 @@ func checkEntriesReadable(dir string) error {
 
 const writeFailureAdvice = "The disk has failed to store data. Check its cable and power supply, look for errors in " +
 	"sudo dmesg, and if it is a thin volume, make sure that its pool has free space. Then start the node again: see " +
-	"docs/how-to/disk-errors.md."
+	"docs/how-to/recover.md."
 
 // readFailureAdvice has the steps that lose nothing. A remount is among them because, after a failed write to a new
 // part of a file, ext4 can fail all reads of that part until then, without asking the drive.
@@ -81,13 +81,13 @@ var readFailureAdvice = []string{
 		"errors in sudo dmesg, and start the node again. If the error repeats, mount the file system anew or reboot, " +
 		"because the kernel can remember a fault that has passed.",
 	"If the error stays, copy the disk with ddrescue before you change anything on it, and continue with the copy: " +
-		"see docs/how-to/disk-errors.md.",
+		"see docs/how-to/recover.md.",
 }
 
 // fileServerAdvice replaces the advice about drives for an error on a network share.
 const fileServerAdvice = "The file server has failed to answer, or has lost the node's file locks, so the data may " +
 	"well be intact. Check the server and the network, mount the share anew, and start the node again: see " +
-	"docs/how-to/file-systems.md."
+	"docs/how-to/disks.md."
 
 // isFileServerFailure reports whether err is a disk failure on a network share. A failed sync may name no file, and is
 // then put down to the data directory.

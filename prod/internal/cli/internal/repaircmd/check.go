@@ -77,7 +77,7 @@ func (c Check) Run(a *app.App) error {
 		return found.Refusal
 	}
 	if err == nil && r.Faulty > 0 {
-		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", display.Count(int(r.Faulty), "error"),
+		err = fmt.Errorf("%s in %s: see docs/how-to/recover.md", display.Count(int(r.Faulty), "error"),
 			node.Data.Dir)
 	}
 	return err

@@ -61,7 +61,7 @@ func ExplainError(err error, dataDir string, blockDirs []string) error {
 			return refusal.New(codeFileSystemUnsupported, err,
 				fmt.Sprintf("The file system of %s lacks %s.", dir, strings.Join(missing, " and ")),
 				"Move that directory to a file system such as ext4 or XFS, or change the options of its mount: see "+
-					"docs/how-to/file-systems.md.")
+					"docs/how-to/disks.md.")
 		}
 		features = blockDirFeatures
 	}
@@ -87,7 +87,7 @@ func RefuseUnion(dir string) error {
 	return refusal.New(codeFileSystemUnsupported, fmt.Errorf("%s is on a union of disks, such as mergerfs", dir),
 		UnionDanger, "Use directories on the disks themselves, such as those in "+examples+": one for the data "+
 			"directory, and one on each disk in data.disks. For a container, mount those as its volumes. See "+
-			"docs/how-to/file-systems.md.")
+			"docs/how-to/disks.md.")
 }
 
 // fileSystemFeature is something that a node needs from a file system.
