@@ -39,7 +39,7 @@ func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 	}
 	if !allowUnmounted {
 		disk := in.disks.configured[i]
-		if err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirIsMounted(disk)); err != nil {
+		if err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirExists(disk), in.checkOwnDisk(disk)); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,8 @@ func TestAdoptDisk(t *testing.T) {
 	a := filepath.Join(base, "a")
 	b := filepath.Join(base, "b")
 	key := base + "/key"
-	mustSucceed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)+"\n"), 0o600), os.Mkdir(b, 0o700))
+	mustSucceed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)+"\n"), 0o600))
+	allowUnmounted(t, b)
 	s := &multiDiskStore{t: t, opts: options(data), data: make([]byte, 100_000)}
 	rand.Read(s.data)
 	s.opts.Config.Encryption.KeyFile, s.opts.Config.Data.BlockDir = key, a

@@ -104,7 +104,7 @@ func TestAdoptAtPathOfMovedDisk(t *testing.T) {
 	opts.Config.Data.Disks = []string{a}
 	s := storeOneBlock(t, opts)
 	s.opts.Config.Data.Disks = []string{a, c}
-	mustSucceed(t, os.Rename(a, c), os.Mkdir(a, 0o700), runAdopt(s.opts.Config, a))
+	mustSucceed(t, os.Rename(a, c), runAdopt(s.opts.Config, allowUnmounted(t, a)))
 	s.run(s.want)
 }
 
@@ -113,7 +113,7 @@ func TestDiskWithUnknownPath(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Data.BlockDir = t.TempDir()
 	s := storeOneBlock(t, opts)
-	s.opts.Config.Data.BlockDir, s.opts.Config.Data.Disks = "", []string{t.TempDir()}
+	s.opts.Config.Data.BlockDir, s.opts.Config.Data.Disks = "", []string{allowUnmounted(t, t.TempDir())}
 	mustSucceed(t, os.Remove(filepath.Join(opts.Config.Data.Dir, lastRunName)))
 	followAdvice(t, s.opts, expectRefusal(t, s.opts, codeDiskUnlisted))
 	s.run(func(context.Context, *testNode, *minio.Client) {})

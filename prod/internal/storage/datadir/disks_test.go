@@ -113,8 +113,7 @@ func TestSeveralDisks(t *testing.T) {
 	}
 	s.run(func(ctx context.Context, d *testNode, cl *minio.Client) { s.put(ctx, d, cl) })
 
-	mustSucceed(t, os.Mkdir(b, 0o700), os.Mkdir(c, 0o700))
-	s.opts.Config.Data.Disks = []string{a + "=1T", b + "=1T", c + "=1T"}
+	s.opts.Config.Data.Disks = []string{a + "=1T", allowUnmounted(t, b) + "=1T", allowUnmounted(t, c) + "=1T"}
 	s.run(func(ctx context.Context, d *testNode, cl *minio.Client) {
 		moved := int64(0)
 		for _, disk := range s.settle(ctx, d).Current.Disks {

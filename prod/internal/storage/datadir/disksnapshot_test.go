@@ -184,8 +184,8 @@ func TestDiskSnapshotScheduleAndPlacement(t *testing.T) {
 			t.Errorf("a date in the future was not reset: %v", err)
 		}
 
-		b, sameDevice := diskSnapshot(filepath.Join(mount, "b")), diskSnapshot(t.TempDir())
-		mustSucceed(t, os.Mkdir(string(b), 0o700))
+		b, sameDevice := diskSnapshot(filepath.Join(mount, "b")), diskSnapshot(allowUnmounted(t, t.TempDir()))
+		allowUnmounted(t, string(b))
 		opts.Config.Data.Disks = []string{string(sameDevice), string(a) + "=0", string(b)}
 		for _, enabled := range []bool{true, false} {
 			opts.Config.Metadata.DiskSnapshot = enabled
@@ -356,7 +356,7 @@ func TestDrainKeepsDiskSnapshot(t *testing.T) {
 	onSmallDisk(t, func(mount string) {
 		opts, a := diskSnapshotOptions(t, mount)
 		b := diskSnapshot(filepath.Join(mount, "b"))
-		mustSucceed(t, os.Mkdir(string(b), 0o700))
+		allowUnmounted(t, string(b))
 		run := func(update, wantA, wantB bool, disks ...string) {
 			t.Helper()
 			opts.Config.Data.Disks = disks

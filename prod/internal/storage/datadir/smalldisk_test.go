@@ -109,7 +109,7 @@ func TestAddDiskToFullNode(t *testing.T) {
 		_, free, err := diskfs.UsableSpace(dir, -1)
 		mustSucceed(t, err)
 		opts.Config.Data.Reserve = config.Size(free + 2<<20)
-		opts.Config.Data.Disks = []string{d.dir.filePath(blocksName) + "=1000T", t.TempDir() + "=1G"}
+		opts.Config.Data.Disks = []string{d.dir.filePath(blocksName) + "=1000T", allowUnmounted(t, t.TempDir()) + "=1G"}
 		d = start(t, opts)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*waitMax)
 		defer cancel()

@@ -55,7 +55,7 @@ func TestSingleNodeCountsRowsBeforeItServes(t *testing.T) {
 // Damage to the last records of the log looks like an interrupted append, but LASTRUN knows that they were durable.
 func TestDamagedEndOfLog(t *testing.T) {
 	opts := options(t.TempDir())
-	opts.Config.Data.Fsync = true
+	opts.Config.Metadata.Fsync = true
 	d := start(t, opts)
 	putKeys(t, d, "last")
 	mustSucceed(t, d.watchStore())

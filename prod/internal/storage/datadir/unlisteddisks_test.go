@@ -44,7 +44,7 @@ func TestUnlistedDiskWithBlocks(t *testing.T) {
 			before := options(t.TempDir())
 			after := before
 			tt.before(&before.Config.Data, t.TempDir())
-			tt.after(&after.Config.Data, t.TempDir())
+			tt.after(&after.Config.Data, allowUnmounted(t, t.TempDir()))
 			s, old := storeOneBlock(t, before), listBlockDirs(before.Config.Data)[0]
 
 			advice := expectRefusal(t, after, codeDiskUnlisted)
@@ -66,7 +66,7 @@ func TestUnlistedDiskWithBlocks(t *testing.T) {
 func TestUnlistedDiskIsAbsent(t *testing.T) {
 	opts := options(t.TempDir())
 	old := filepath.Join(t.TempDir(), "old")
-	next := t.TempDir()
+	next := allowUnmounted(t, t.TempDir())
 	opts.Config.Data.BlockDir = old
 	s := storeOneBlock(t, opts)
 	s.opts.Config.Data.BlockDir, s.opts.Config.Data.Disks = "", []string{next}
@@ -87,7 +87,7 @@ func TestUnlistedDiskIsAbsent(t *testing.T) {
 }
 
 func TestUnlistedDiskIsDrained(t *testing.T) {
-	s, next := storeOneBlock(t, options(t.TempDir())), t.TempDir()
+	s, next := storeOneBlock(t, options(t.TempDir())), allowUnmounted(t, t.TempDir())
 	s.opts.Config.Data.Disks = []string{next, singleDiskPath(s.opts.Config.Data) + "=0"}
 	s.run(func(ctx context.Context, d *testNode, _ *minio.Client) { s.settle(ctx, d) })
 	s.opts.Config.Data.Disks = []string{next}
