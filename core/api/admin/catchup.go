@@ -24,7 +24,7 @@ func init() {
 	route.ExemptFromCatchUp(
 		// Nodes and layouts.
 		FinishUpgrade, RestartNode, CheckRestart, RequestStopPermit,
-		StageRole, StageRoleRemoval, StageParams, StageRevert, ApplyLayout, RebalanceLayout,
+		StageRole, StageRoleRemoval, StageParams, StageRevert, ApplyLayout, RebalanceLayout, ScheduleRemoval,
 		// Maintenance.
 		StartVerification, CancelVerification, StartScrub, ExpediteGC, CreateSnapshot, PauseJob, ResumeJob, ThrottleJob,
 		TestAlertDestination,

@@ -23,8 +23,8 @@ const departureInterval = 10 * time.Second
 // running migration has ended, provided that the staged changes still lead to it. Staging a role for the member cancels
 // its removal.
 //
-// Errors: ErrUpgradeUnfinished, ErrNotMember, ErrNoLayout, ErrHasData, and those of ApplyVersion except ErrMigrating.
-// The removal may be scheduled despite an error in the choice of the version.
+// Errors: ErrUpgradeUnfinished, ErrNotMember, ErrNoLayout, ErrHasData, ErrUnsuitable, ErrChanged. If another version
+// is chosen meanwhile, the removal stays scheduled despite the error.
 func (c *Cluster) ScheduleRemoval(ctx context.Context, node rt.NodeID, next *layout.Version) error {
 	if err := c.RequireFeature(FeatureScheduledRemoval); err != nil {
 		return err
@@ -55,12 +55,12 @@ func (c *Cluster) ScheduleRemoval(ctx context.Context, node rt.NodeID, next *lay
 		return nil
 	}
 
-	// continueDepartures may have been faster, on this node or another.
+	// continueDepartures may be proposing the same version, and repeats a failed attempt. Only another version is final.
 	err = c.layouts.ApplyVersion(ctx, next)
-	if err != nil && c.gossip.syncWithVoters(ctx) == nil && c.docs.current().Layout.Hash() == next.Hash() {
-		return nil
+	if live := c.docs.current().Layout; live.Number >= next.Number && live.Hash() != next.Hash() {
+		return err
 	}
-	return err
+	return nil
 }
 
 // approvedVersion returns the hash of the version with which a member's removal was scheduled. isLeaving is false if it

@@ -165,12 +165,13 @@ func TestReducingCopiesWaitsWithObjectLock(t *testing.T) {
 	thief.mustWait("POST", "/v1/nodes/"+victim+"/accept-loss", `{"yes":true}`)
 	thief.mustWait("POST", "/v1/blocks/mark-lost", `{"yes":true,"blocks":["`+strings.Repeat("ab", 32)+`"]}`)
 	thief.mustWait("POST", "/v1/nodes/"+victim+"/remove-now", "")
+	thief.mustWait("POST", "/v1/nodes/"+victim+"/schedule-removal", "{}")
 	thief.mustWait("POST", "/v1/merge", `{"yes":true}`)
 	thief.mustWait("POST", "/v1/merge/confirm", "")
 	thief.request(200, "", "PUT", "/v1/object-lock", `{"max_retention_days":30}`)
 	thief.mustWait("PUT", "/v1/object-lock", `{"max_retention_days":31}`)
-	if ids := c.warnedRequests(); len(ids) != 8 {
-		t.Fatalf("status warns about the requests %v, want 8", ids)
+	if ids := c.warnedRequests(); len(ids) != 9 {
+		t.Fatalf("status warns about the requests %v, want 9", ids)
 	}
 	w.mustRun(t, lockDelay)
 	thief.mustWait("POST", "/v1/nodes/"+w.Machines[2].Name+"/remove-now", "")

@@ -89,7 +89,7 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
 		return err
 	}
-	state := display.Choose(live.Version < p.Number, "will follow the running migration", "is live")
+	state := display.Choose(live.Version < p.Number, "is scheduled", "is live")
 	a.PrintfUnlessJSON("Layout version %d %s, and %s.\n", p.Number, state, p.Headline())
 	return nil
 }
