@@ -338,7 +338,7 @@ func (l *LayoutChanger) maybeReassignRemovedNodes(doc document) {
 	})
 }
 
-// isFirstStorageNode reports whether this is the first reachable storage node, which finishes what operators have begun.
+// isFirstStorageNode reports whether this is the first reachable storage node, which finishes operators' changes.
 func (l *LayoutChanger) isFirstStorageNode(doc document) bool {
 	nodes := doc.Layout.StorageNodes()
 	first := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !doc.progressOf(id).Lost && l.isReachable(id) })

@@ -44,7 +44,8 @@ func (c *Cluster) ScheduleRemoval(ctx context.Context, node rt.NodeID, next *lay
 			approved, isDue = next, !doc.Migrating()
 		}
 		if _, hasRole := approved.Role(node); hasRole {
-			return doc, fmt.Errorf("node %s has a role in layout version %d: %w", node.Short(), approved.Number, ErrHasData)
+			return doc, fmt.Errorf("node %s has a role in layout version %d: %w", node.Short(), approved.Number,
+				ErrHasData)
 		}
 		return document{Staged: layout.StagedChanges{}.WithDeparture(stamp, node, approved)}, nil
 	})
@@ -55,7 +56,8 @@ func (c *Cluster) ScheduleRemoval(ctx context.Context, node rt.NodeID, next *lay
 		return nil
 	}
 
-	// continueDepartures may be proposing the same version, and repeats a failed attempt. Only another version is final.
+	// continueDepartures may be proposing the same version, and repeats a failed attempt.
+	// Only the choice of another version is final.
 	err = c.layouts.ApplyVersion(ctx, next)
 	if live := c.docs.current().Layout; live.Number >= next.Number && live.Hash() != next.Hash() {
 		return err

@@ -62,12 +62,15 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		{want: "unrelated files", change: func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
 		{want: "", change: func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
 		{want: "shares the disk", change: func(c *config.Config) { c.Data.Disks = []string{blocks, t.TempDir()} }},
-		{want: "", change: func(c *config.Config) {
-			c.Data.Disks = []string{blocks, t.TempDir()}
-			if err := os.Mkdir(filepath.Join(c.Data.Disks[1], "allow-unmounted"), 0o700); err != nil {
-				t.Fatal(err)
-			}
-		}},
+		{
+			want: "",
+			change: func(c *config.Config) {
+				c.Data.Disks = []string{blocks, t.TempDir()}
+				if err := os.Mkdir(filepath.Join(c.Data.Disks[1], "allow-unmounted"), 0o700); err != nil {
+					t.Fatal(err)
+				}
+			},
+		},
 		{want: "data.disks is empty", change: func(*config.Config) {}},
 	} {
 		next := opts

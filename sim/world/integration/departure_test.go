@@ -80,34 +80,57 @@ func TestScheduledRemoval(t *testing.T) {
 		isMember, isLeaving bool
 		wantVersion         uint64
 	}{
-		{name: "all restart", wantVersion: 3, meanwhile: func(c *client, _ *world.Machine) {
-			for _, m := range c.w.Machines {
-				c.w.Crash(m)
-			}
-			c.w.mustRun(t, time.Second)
-			for _, m := range c.w.Machines {
-				c.w.Boot(m)
-			}
-			c.w.mustRun(t, time.Second)
-		}},
-		{name: "the operator's node stops", wantVersion: 3, meanwhile: func(c *client, _ *world.Machine) {
-			c.w.Kill(c.w.Machines[c.at])
-			c.at = 2
-		}},
-		{name: "the node is lost", wantVersion: 3, meanwhile: func(c *client, leaving *world.Machine) {
-			c.w.Destroy(leaving)
-			c.w.mustRun(t, 15*time.Second)
-			c.ok(c.w.operateOnLayout(c.w.Machines[c.at], func(ctx context.Context, cluster *membership.Cluster) error {
-				return cluster.MarkNodeLost(ctx, leaving.ID)
-			}))
-		}},
-		{name: "reverted", isMember: true, wantVersion: 2, meanwhile: func(c *client, _ *world.Machine) {
-			c.w.runAsClient(t, c.w.DiscardStaged)
-		}},
-		{name: "more is staged", isMember: true, isLeaving: true, wantVersion: 2,
+		{
+			name:        "all restart",
+			wantVersion: 3,
+			meanwhile: func(c *client, _ *world.Machine) {
+				for _, m := range c.w.Machines {
+					c.w.Crash(m)
+				}
+				c.w.mustRun(t, time.Second)
+				for _, m := range c.w.Machines {
+					c.w.Boot(m)
+				}
+				c.w.mustRun(t, time.Second)
+			},
+		},
+		{
+			name:        "the operator's node stops",
+			wantVersion: 3,
+			meanwhile: func(c *client, _ *world.Machine) {
+				c.w.Kill(c.w.Machines[c.at])
+				c.at = 2
+			},
+		},
+		{
+			name:        "the node is lost",
+			wantVersion: 3,
+			meanwhile: func(c *client, leaving *world.Machine) {
+				c.w.Destroy(leaving)
+				c.w.mustRun(t, 15*time.Second)
+				at := c.w.Machines[c.at]
+				c.ok(c.w.operateOnLayout(at, func(ctx context.Context, cluster *membership.Cluster) error {
+					return cluster.MarkNodeLost(ctx, leaving.ID)
+				}))
+			},
+		},
+		{
+			name:        "reverted",
+			isMember:    true,
+			wantVersion: 2,
+			meanwhile: func(c *client, _ *world.Machine) {
+				c.w.runAsClient(t, c.w.DiscardStaged)
+			},
+		},
+		{
+			name:        "more is staged",
+			isMember:    true,
+			isLeaving:   true,
+			wantVersion: 2,
 			meanwhile: func(c *client, _ *world.Machine) {
 				c.ok(c.w.stage(c.w.Machines[c.at], c.w.Machines[2], 1<<30))
-			}},
+			},
+		},
 	} {
 		o := optionsWithSpare(3)
 		o.Topology = netsim.UniformTopology("five", 5, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})

@@ -27,7 +27,7 @@ func (s *Store) FailIfFilesChanged() {
 	if s.commitMu.TryLock() {
 		err = s.log.CheckUnchanged()
 		if err == nil && !s.closed {
-			_ = s.log.RestoreDeletedFiles() // the next commit reports an error, and until then Close can save the writes
+			_ = s.log.RestoreDeletedFiles() // the next commit reports an error; until then Close can save the writes
 		}
 		s.commitMu.Unlock()
 	}
@@ -48,7 +48,8 @@ func (s *Store) onLogDeleted(path string) (shouldRestore bool) {
 	if _, err := s.dir.Stat(s.path); err != nil {
 		return false
 	}
-	s.env.Warn("restoring a deleted file of the metadata store; it holds recent writes, so never delete it", "file", path)
+	s.env.Warn("restoring a deleted file of the metadata store; it holds recent writes, so never delete it",
+		"file", path)
 	return true
 }
 

@@ -39,7 +39,8 @@ func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 	}
 	if !allowUnmounted {
 		disk := in.disks.configured[i]
-		if err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirExists(disk), in.checkOwnDisk(disk)); err != nil {
+		err := cmp.Or(in.checkStillMounted(disk.path), in.checkNewDirExists(disk), in.checkOwnDisk(disk))
+		if err != nil {
 			return err
 		}
 	}

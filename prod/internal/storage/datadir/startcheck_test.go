@@ -44,7 +44,7 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 	}
 }
 
-// Nobody would correct a single node that answers that a row does not exist, so it counts the rows of a large store too.
+// Nobody would correct a single node that answers that a row does not exist, so even a large one counts its rows.
 func TestSingleNodeCountsRowsBeforeItServes(t *testing.T) {
 	opts := newPopulatedStore(t)
 	deleteObjectRows(t, opts, "large")

@@ -54,7 +54,7 @@ func (cmd addCmd) Run(a *app.App) error {
 			return err
 		}
 	} else if c.AllowUnmounted && disk == nil {
-		c.addStep(func() error { return c.createNewDir(path) }, "Let the node use that directory without a disk of its own.")
+		c.addStep(func() error { return c.createNewDir(path) }, "Allow that directory to share a disk.")
 	}
 	willRun := disk != nil
 	if !willRun {
