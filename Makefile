@@ -141,7 +141,7 @@ sim-fixed: ## Run the fixed seeds that must reach every rare state
 	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
 	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -rare -list sim/seeds/$$topic.txt; done
 
-sim-cover: ## Choose new seeds for sim-fixed
+sim-cover: ## Add seeds to those of sim-fixed until they reach every rare state again
 	$(SIM) -rare -first $(FIRST) -seeds $(COVER_SEEDS) -cover sim/seeds/store.txt
 	$(MAIL_SIM) -rare -first $(FIRST) -seeds $(MAIL_SEEDS) -cover sim/seeds/mail.txt
 	set -e; for topic in $(TOPICS); do \

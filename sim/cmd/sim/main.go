@@ -18,8 +18,9 @@
 // -shrink minimizes a failing seed or plan. -out DIR writes a full report: a summary, the plan, the nodes'
 // log, porcupine's visualization, a space-time diagram of the messages and a trace.
 //
-// With -rare, a campaign fails unless it reaches all required rare states. With -cover FILE it writes a small
-// subset of its seeds that reaches them all, for use with -list.
+// With -rare, a campaign fails unless it reaches all required rare states. With -cover FILE it runs the seeds
+// of that file, and then its own until they have reached them all. It replaces the file with a small subset that still
+// does, for use with -list.
 //
 // A seed and a commit fully determine a run, which has the same trace hash on every machine.
 package main
@@ -79,7 +80,7 @@ func parseFlags() (f flags) {
 	flag.StringVar(&f.plan, "plan", "", "replay the plan in this file")
 	flag.Int64Var(&f.first, "first", -1, "first seed of a campaign; -1 picks a random seed")
 	flag.StringVar(&f.list, "list", "", "run the seeds in this file, one per line")
-	flag.StringVar(&f.cover, "cover", "", "write a small set of seeds that reaches all rare states to this file")
+	flag.StringVar(&f.cover, "cover", "", "extend and thin out the seeds in this file, so that they reach all rare states")
 	flag.Uint64Var(&f.seeds, "seeds", 100, "number of seeds of a campaign")
 	flag.StringVar(&f.shard, "shard", "1/1", "run shard i of n of the campaign's seeds, written as i/n")
 	flag.BoolVar(&f.verbose, "v", false, "print the nodes' log lines (with -seed or -plan)")

@@ -3,8 +3,10 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -52,10 +54,21 @@ func runCampaign(f flags) error {
 	if err != nil {
 		return err
 	}
+	var covering []uint64
+	if f.cover != "" {
+		if covering, err = readSeeds(f.cover); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		seeds = append(covering, seeds...)
+	}
+
 	s := &campaignRun{flags: f, summary: campaign.NewSummary()}
 	runSeed := func(seed uint64) *campaign.Result { return campaign.RunSeed(seed, f.campaignOptions()) }
 	for r := range explore.RunSeeds(slices.Values(seeds), f.workers, runSeed) {
 		s.recordResult(r)
+		if f.cover != "" && s.summary.Seeds >= len(covering) && len(s.summary.UnreachedGoals()) == 0 {
+			break
+		}
 	}
 	if s.lastErr != nil {
 		return s.lastErr
