@@ -95,6 +95,18 @@ func (f *folderHistory) expirationEventsOf(key string) (events []event[folderSta
 			return !e.Hides && ownMarker && !slices.Contains(created, e.Version.Created)
 		})
 	}
+
+	// A version is hidden again if a client deletes the marker that a rule has put on it.
+	for _, op := range f.ops {
+		isMarker := func(v model.Version) bool { return v.Key == key && v.ID == op.VersionID && v.Marker }
+		isOwn := func(w *Operation) bool { return w.Response.Version.ID == op.VersionID }
+		if op.Key == key && op.Kind == model.DeleteObject && op.mayHaveEffect() &&
+			slices.ContainsFunc(f.seen, isMarker) && !slices.ContainsFunc(writes, isOwn) {
+			hides := func(e model.Expiration) bool { return e.Hides }
+			events = append(events, event[folderState]{nil, f.ops[0].Call, never,
+				func(s folderState) []folderState { return f.expire(s, key, hides, []string{op.VersionID}) }})
+		}
+	}
 	return events
 }
 

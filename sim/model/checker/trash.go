@@ -151,7 +151,8 @@ func (f *folderHistory) relaxTrash(r *request) (events []event[folderState]) {
 			ids = addOnce(ids, v.ID)
 		}
 	}
-	if op.Response.Error == model.NoTrash || !slices.Contains(f.possibleTrash(op.Call, op.end()), true) {
+	isRefused := op.Response.Error == model.NoTrash && op.Outcome != Unknown // otherwise only a later page was
+	if isRefused || !slices.Contains(f.possibleTrash(op.Call, op.end()), true) {
 		return nil
 	}
 	for _, id := range ids {
