@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -108,6 +109,8 @@ func (s *fakeStore) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *b
 
 // silentEnv is an environment that only takes log lines.
 type silentEnv struct{ rt.Env }
+
+func (silentEnv) Rand(string) *rand.Rand { return rand.New(rand.NewPCG(1, 1)) }
 
 func (silentEnv) Warn(string, ...any) {}
 
