@@ -13,6 +13,8 @@ type File struct {
 	// Buffer, if not nil, is the memory behind Data. A disk whose write outlives its call then needs no copy of Data,
 	// but must call Buffer.Abandon before that call returns.
 	Buffer *Buffer
+	// IsRewrite is a hint that the node already has the block, which the caller may not have read.
+	IsRewrite bool
 }
 
 // BatchWriter is a Disk that can write several files at a lower cost than that of a Write for each.

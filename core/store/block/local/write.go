@@ -120,6 +120,7 @@ func (b putBatch) storeFiles(ctx context.Context) {
 		var needsWrite bool
 		needsWrite, p.err = p.prepareWrite(ctx, s)
 		if needsWrite {
+			p.IsRewrite = p.hadFile
 			writing = append(writing, p)
 			files = append(files, p.File)
 		}

@@ -106,9 +106,13 @@ func (d *Disk) belongsInPack(h block.Hash) bool {
 	return d.writesPacks() || d.packs.MayRecover(h)
 }
 
-// hasRecordOf reports whether a block's record already has the given data. A node that has lost its metadata writes all
-// of its blocks again, during a recovery hold, in which new records would double their space.
-func (d *Disk) hasRecordOf(dir durable.Dir, h block.Hash, data []byte) bool {
+// hasHeldRecordOf reports whether a recovery hold is active, and a block's record already has the given data. A node
+// that has lost its metadata writes all of its blocks again, and new records would double their space during the hold.
+// At other times no write is skipped, because its speed would tell a client that somebody else has stored the content.
+func (d *Disk) hasHeldRecordOf(dir durable.Dir, h block.Hash, data []byte) bool {
+	if d.opts.IsHeld == nil || !d.opts.IsHeld() {
+		return false
+	}
 	return d.packs.HasContent(dir, h, func(content io.Reader, size int64) bool {
 		return size == int64(d.storedSize(len(data))) && d.decodesTo(h, content, data)
 	})
@@ -136,8 +140,8 @@ func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {
 		}
 
 		// Looking for a block file would cost every write a seek in a large directory. But a caller who replaces a
-		// block has just read it. A file that is missed here only takes space until its block is removed.
-		if d.recentFiles.contains(h) {
+		// block says so, or has just read it. A file that is missed here only takes space until its block is removed.
+		if files[i].IsRewrite || d.recentFiles.contains(h) {
 			_ = d.removeHiddenFile(dir, h)
 		}
 		errs[i] = d.failureErr()

@@ -229,6 +229,29 @@ func TestRewritesTakeNoSpace(t *testing.T) {
 	}
 }
 
+// Outside a hold, the same content is written again, and takes the place of its unread file or of its record.
+func TestRewriteReplacesSameContent(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync, m.opts.IsHeld = true, func() bool { return false }
+	m.usePacks(false)
+	_, d, stop := m.open()
+	defer stop()
+	file := local.File{Hash: block.Hash{1}, Data: []byte("the same content")}
+	var previous pack.Location
+	for i := range 3 {
+		d.opts.UsePacks, file.IsRewrite = i > 0, i > 0
+		mustSucceed(t, d.WriteAll(t.Context(), []local.File{file})...)
+		all, err := LocateBlocks(m.opts.Root)
+		if err != nil || len(all) != 1 || all[0] == previous {
+			t.Fatalf("write %d: the block has moved from %v to %v (%v)", i, previous, all, err)
+		}
+		if raw, _ := os.ReadFile(previous.Path); bytes.Count(raw, file.Data) > 1 {
+			t.Errorf("write %d: the replaced record has not been erased", i)
+		}
+		previous = all[0]
+	}
+}
+
 // A pack that belongs to another user neither holds up removals nor makes the disk read-only. Their directory does.
 func TestPacksWithoutPermission(t *testing.T) {
 	if rerunIfRoot(t) {

@@ -69,7 +69,7 @@ func (d *Disk) writeBlocks(files []local.File) []error {
 			errs[i] = fmt.Errorf("%w: a block of %d bytes exceeds the maximum of %d", block.ErrDisk, size, FileMax)
 			continue
 		}
-		if d.hasRecordOf(dir, f.Hash, f.Data) {
+		if d.hasHeldRecordOf(dir, f.Hash, f.Data) {
 			continue
 		}
 
