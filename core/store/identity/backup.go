@@ -82,8 +82,8 @@ func (b *Backup) backupTokens(keys []namedRow) (all []BackupEntry, failed error)
 	return all, errors.Join(err, failed)
 }
 
-// DescribeCredential returns the kind and the name of the credential that restoring the entry revives. The kind is
-// empty if there is none.
+// DescribeCredential returns the kind and the name of the credential or group that restoring the entry revives. The
+// kind is empty if there is none.
 func (e BackupEntry) DescribeCredential() (kind, name string) {
 	switch {
 	case e.Provider != "":
@@ -95,7 +95,7 @@ func (e BackupEntry) DescribeCredential() (kind, name string) {
 
 	row, _ := codec.Load[keyRow](e.Row, kindKey)
 	switch k, live := row.toKey(e.Key); {
-	case !live || k.Kind() == KindGroup:
+	case !live:
 		return "", ""
 	case k.Share != nil:
 		return k.Kind().String(), fmt.Sprintf("%s to %q", k.ID, k.Share.Bucket+"/"+k.Share.Prefix)

@@ -2,9 +2,11 @@ package identity
 
 import (
 	"reflect"
+	"slices"
 	"time"
 
 	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
 )
 
 // noSigningKeys is a key set with which no token can be verified.
@@ -34,6 +36,31 @@ func (e BackupEntry) IsRevokedBy(later BackupEntry) bool {
 	return !reflect.DeepEqual(old.describeAccess(), now.describeAccess()) || now.Credential.revokes(old.Credential)
 }
 
+// RevokedGroups holds the groups that later backups lack or have changed. A value is set if the policy has changed.
+type RevokedGroups map[KeyID]bool
+
+// Add records an entry that later revokes, if it is a group.
+func (g RevokedGroups) Add(e, later BackupEntry) {
+	if e.Key.Kind() == KindGroup {
+		old, _ := codec.Load[keyRow](e.Row, kindKey)
+		now, _ := codec.Load[keyRow](later.Row, kindKey) // a missing or undecodable row has no policy
+		g[e.Key] = g[e.Key] || old.Policy.Value != now.Policy.Value
+	}
+}
+
+// Revokes reports whether an entry must be disabled because of its groups. A member would get an outdated policy, which
+// cannot be dropped because it may deny something. A member by a trust rule would escape every Deny for the group,
+// which is restored without its rules.
+func (g RevokedGroups) Revokes(e BackupEntry) bool {
+	row, _ := codec.Load[keyRow](e.Row, kindKey) // other kinds of rows have no groups
+	k, _ := row.toKey(e.Key)
+	return slices.ContainsFunc(k.Groups, func(id KeyID) bool { return g[id] }) ||
+		slices.ContainsFunc(row.Claimed.Value.Groups, func(c claimedGroup) bool {
+			_, isRevoked := g[c.Group]
+			return isRevoked
+		})
+}
+
 // describeAccess returns the key of a row, without the fields that decide nothing about its access.
 func (k keyRow) describeAccess() Key {
 	key, _ := k.toKey("")
@@ -54,7 +81,8 @@ func (c credential) revokes(earlier credential) bool {
 }
 
 // DisabledRow returns the entry's Row with its credential disabled. An identity provider keeps its trust rules, but has
-// no signing keys until it is set again. The result is nil for an admin token, which can only be left out.
+// no signing keys until it is set again. A group loses its scope and its trust rules. The result is nil for an admin
+// token, which can only be left out.
 //
 // Errors: those of codec.Load.
 func (e BackupEntry) DisabledRow() ([]byte, error) {
@@ -77,6 +105,10 @@ func (e BackupEntry) DisabledRow() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	row.Disabled = row.Disabled.Set(row.MaxStamp()+1, true)
+	if e.Key.Kind() == KindGroup {
+		row.Scope, row.Trust = crdt.LWW[string]{}, crdt.Map[RuleID, crdt.LWW[*TrustRule]]{}
+	} else {
+		row.Disabled = row.Disabled.Set(row.MaxStamp()+1, true)
+	}
 	return codec.Seal(kindKey, 1, row)
 }

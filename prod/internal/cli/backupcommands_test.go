@@ -192,6 +192,27 @@ func TestRecoveryAppliesLaterRevocations(t *testing.T) {
 	}
 }
 
+// A recovery from an older run lists a group whose policy has changed since, and disables its members.
+func TestRecoveryDisablesMembersOfChangedGroup(t *testing.T) {
+	t.Parallel()
+	lost := startBackedUpNode(t)
+	policy := filepath.Join(lost.dir, "policy.json")
+	writeTestFile(t, policy, `{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"s3:*","Resource":"*"}]}`)
+	lost.s.runLines(`granary group create staff
+		granary user create anna
+		granary group add staff user/anna`)
+	lost.run(0, "Saved run 3", "backup create DIR/backup")
+	manifest := filepath.Join(lost.dir, "groups.toml")
+	writeTestFile(t, manifest, "groups.staff.policy = 'policy.json'")
+	lost.run(0, "Changes applied", "apply --yes -f "+manifest)
+	lost.run(0, "Saved run 4", "backup create DIR/backup")
+	lost.destroy()
+
+	c := startBackupCluster(t, 1, "granary init --at 3 --from "+filepath.Join(lost.dir, "backup"))
+	c.s.nodes[c.s.at].awaitOutput(`(?s)without scope.*group staff.*restored disabled.*user anna.*Restored`)
+	c.run(0, `"disabled": true`, "user list --json")
+}
+
 // Each command that stores a destination refuses plain HTTP to a public host before it sends anything.
 func TestPlainHTTPDestinationNeedsFlag(t *testing.T) {
 	t.Parallel()

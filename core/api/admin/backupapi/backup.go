@@ -53,7 +53,7 @@ func (b *Backup) Origin(run string) *clusterapi.BackupOrigin {
 	return &clusterapi.BackupOrigin{Run: run, Clusters: append(strings.Fields(b.Cluster), b.RestoredFrom...)}
 }
 
-// Credential names an access key, user, role, share link, admin token or identity provider.
+// Credential names an access key, user, group, role, share link, admin token or identity provider.
 type Credential struct{ Kind, Name string }
 
 // Credentials returns the credentials that a restore of b revives.
@@ -67,10 +67,12 @@ func (b *Backup) Credentials() (all []Credential) {
 }
 
 // DisableRevoked disables the credentials in b that one of the later backups lacks or has changed, and returns them.
+// See identity.RevokedGroups for the members of such a group.
 //
 // Errors: those of identity.BackupEntry.DisabledRow.
 func (b *Backup) DisableRevoked(later []*Backup) (disabled []Credential, err error) {
 	isRevoked := make([]bool, len(b.Entries))
+	groups := identity.RevokedGroups{}
 	for _, backup := range later {
 		entries := map[[3]string]identity.BackupEntry{}
 		for _, e := range backup.Entries {
@@ -78,12 +80,16 @@ func (b *Backup) DisableRevoked(later []*Backup) (disabled []Credential, err err
 		}
 		for i, e := range b.Entries {
 			now := entries[[3]string{e.Provider, e.Key, e.Token}]
-			isRevoked[i] = isRevoked[i] || e.toIdentityEntry().IsRevokedBy(now)
+			if old := e.toIdentityEntry(); old.IsRevokedBy(now) {
+				isRevoked[i] = true
+				groups.Add(old, now)
+			}
 		}
 	}
 
 	var kept []BackupEntry
 	for i, e := range b.Entries {
+		isRevoked[i] = isRevoked[i] || groups.Revokes(e.toIdentityEntry())
 		if isRevoked[i] {
 			kind, name := e.toIdentityEntry().DescribeCredential()
 			disabled = append(disabled, Credential{kind, name})

@@ -18,6 +18,7 @@ import (
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/store/identity"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -245,9 +246,19 @@ func (r *Recovery) printCredentials(a *app.App) {
 		slices.DeleteFunc(r.Config.Credentials(), func(c backupapi.Credential) bool {
 			return slices.Contains(r.disabled, c)
 		}))
-	printList("A later run lacks these credentials or has changed them, so they are restored disabled, with their "+
-		"old secrets. To use one, replace its secret, and run granary key enable or granary user enable. Create "+
-		"tokens and set identity providers again:", r.disabled)
+	var groups, others []backupapi.Credential
+	for _, c := range r.disabled {
+		if c.Kind == identity.KindGroup.String() {
+			groups = append(groups, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	printList("A later run lacks these groups or has changed them, so they are restored with their old policies, "+
+		"but without scope and trust rules. Correct them before people sign in or you enable their members:", groups)
+	printList("A later run lacks these credentials or has changed them or their groups, so they are restored "+
+		"disabled, with their old secrets. To use one, replace its secret, and run granary key enable or granary "+
+		"user enable. Create tokens and set identity providers again:", others)
 }
 
 func (r *Recovery) saveNodeConfig(a *app.App, dataDir string) error {
