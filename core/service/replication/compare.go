@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	s3client "granary/core/s3/client"
@@ -35,7 +36,8 @@ func (br *bucketReplicator) compareRegularly(ctx context.Context) error {
 // compareListings queues the keys whose current objects are absent from the destination's listing, or differ there.
 // Unlike a backfill, it delays no changes, and leaves the tags and holds of the other objects alone.
 //
-// Cost: one request to each side per 1,000 keys.
+// Cost: one request to each side per 1,000 keys, and one per key that differs only in its ETag, until the
+// destination is known to have opaque ETags.
 func (br *bucketReplicator) compareListings(ctx context.Context) error {
 	br.lock.Lock()
 	dest, isBackfilling := br.dest, br.backfilling
@@ -48,7 +50,9 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		return nil // a backfill is running, or will follow
 	}
 
-	remote := remoteListing{dest: dest}
+	remote := remoteListing{dest: dest, headSource: func(k object.Key) (object.Info, error) {
+		return br.w.Objects.Head(ctx, br.id, k, "")
+	}}
 	query := object.ListQuery{Max: br.w.Env.BatchLimit("replication: keys per comparison", object.PageMax)}
 	for {
 		page, err := br.w.Objects.Lister().List(ctx, br.id, query)
@@ -74,6 +78,7 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 // remoteListing is a position in the listing of a destination.
 type remoteListing struct {
 	dest       *destination
+	headSource func(object.Key) (object.Info, error)
 	page       s3client.ListPage // its objects from the position on
 	isLastPage bool
 }
@@ -85,7 +90,7 @@ func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (foun
 	for {
 		for ; len(l.page.Versions) > 0; l.page.Versions = l.page.Versions[1:] {
 			if v := l.page.Versions[0]; v.Key >= key {
-				return v.Key == key && v.Size == e.Size && (v.ETag == e.ETag || l.dest.opaqueETags.Load()), nil
+				return v.Key == key && v.Size == e.Size && (v.ETag == e.ETag || l.hasOpaqueETags(ctx, e.Key)), nil
 			}
 		}
 		if l.isLastPage {
@@ -96,4 +101,25 @@ func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (foun
 		}
 		l.isLastPage = l.page.NextKey == ""
 	}
+}
+
+// hasOpaqueETags reports whether the destination's ETags are known to differ for the same content. A restart forgets
+// that, so it examines k, whose ETags differ. After an error the key is queued, and its replication reports the cause.
+func (l *remoteListing) hasOpaqueETags(ctx context.Context, k object.Key) bool {
+	if l.dest.opaqueETags.Load() {
+		return true
+	}
+	h, size, err := l.dest.Head(ctx, l.dest.target.Prefix+string(k), "")
+	if err != nil {
+		return false
+	}
+	if !s3client.HasOpaqueETag(h) {
+		// The ETags can be equal by now, if the key has been replicated since it was listed.
+		info, err := l.headSource(k)
+		if err != nil || strings.Trim(h.Get("Etag"), `"`) == info.ETag || !hasSameContent(&info, h, size) {
+			return false
+		}
+	}
+	l.dest.opaqueETags.Store(true)
+	return true
 }
