@@ -200,6 +200,14 @@ func (p *applyPlan) addProblem(format string, args ...any) {
 	p.problems = append(p.problems, fmt.Sprintf(format, args...))
 }
 
+// checkTransport adds a problem for a new destination that route.CheckTransport would refuse after the earlier steps.
+func (p *applyPlan) checkTransport(section, url string, allowHTTP bool) {
+	if host := route.FindExposedHost(url); host != "" && !allowHTTP {
+		p.addProblem("%s: %s would be reached without TLS, and is not a private address: use HTTPS, or set "+
+			"allow_http = true beside its url", section, host)
+	}
+}
+
 // joinProblems returns all problems of the manifest as one error, or nil.
 func (p *applyPlan) joinProblems() error {
 	if len(p.problems) == 0 {

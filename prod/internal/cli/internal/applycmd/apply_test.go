@@ -4,9 +4,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
 )
 
@@ -83,5 +85,33 @@ func TestApplyChangesOnlyWebhooksThatDiffer(t *testing.T) {
 		"change webhook narrowed: https://example.org/ for app-*\n"
 	if steps != want {
 		t.Errorf("the steps are\n%s", steps)
+	}
+}
+
+// The plan refuses new destinations with plain HTTP on a public host. No step is executed here.
+func TestPlanRefusesPlainHTTP(t *testing.T) {
+	const url = "http://example.org"
+	a := &app.App{}
+	a.Env = []string{"SECRET=secret"}
+	for _, c := range []struct {
+		allowHTTP, isStored bool
+		problems            int
+	}{{problems: 3}, {allowHTTP: true}, {isStored: true, problems: 1}} {
+		p := settingsPlan{applyPlan: &applyPlan{a: a}, want: bucketManifest{
+			Notify:    &[]webhookSpec{{URL: url + "/new", AllowHTTP: c.allowHTTP}},
+			Replicate: &replicationSpec{URL: url, Key: "key", SecretEnv: "SECRET", AllowHTTP: c.allowHTTP},
+		}}
+		var stored []bucketapi.Webhook
+		if c.isStored {
+			stored = []bucketapi.Webhook{{Name: "audit", URL: url, Buckets: []string{"other"}}}
+			p.now.Replication = &bucketapi.ReplicationTarget{Endpoint: url}
+		}
+		webhooks := map[string]webhookManifest{"audit": {URL: url, AllowHTTP: c.allowHTTP}}
+		p.planWebhooks(applyManifest{Webhooks: webhooks}, stored)
+		p.planNotifications()
+		p.planReplication()
+		if len(p.problems) != c.problems || strings.Count(strings.Join(p.problems, ""), "allow_http") != c.problems {
+			t.Errorf("%+v: the problems are %q", c, p.problems)
+		}
 	}
 }

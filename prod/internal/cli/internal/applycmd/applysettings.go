@@ -400,6 +400,7 @@ func (p *settingsPlan) planNotifications() {
 		want[name] = w
 	}
 
+	isKept := map[string]bool{}
 	for _, to := range now.Destinations {
 		name := to.URL + to.Webhook
 		w, declared := want[name]
@@ -413,12 +414,15 @@ func (p *settingsPlan) planNotifications() {
 		} else if !declared || len(to.Rules) > 1 || to.Rules[0].ID != w.Webhook { // S3 clients set these rules
 			addChange(p, admin.RemoveNotification, bucketapi.RemoveNotificationRequest{Destination: name},
 				"remove the rules and the backlog of the webhook %s", name)
+		} else {
+			isKept[name] = true
 		}
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		const text = "send the events %s of %s*%s to %s"
 		if w := want[name]; w.URL != "" {
+			p.checkTransport("buckets."+p.now.Name+".notify", w.URL, w.AllowHTTP || isKept[name])
 			addChange(p, admin.SetNotification, bucketapi.SetNotificationRequest{
 				URL:       w.URL,
 				AllowHTTP: w.AllowHTTP,
@@ -467,6 +471,11 @@ func (p *settingsPlan) planReplication() {
 	if spec.URL == "" || spec.Key == "" || want.Secret == "" {
 		p.isValid("replicate", fmt.Errorf("it needs a url, a key, and a secret in the environment variable that "+
 			"secret_env names (%q)", spec.SecretEnv))
+	}
+	for _, url := range []string{spec.URL, spec.K2VEndpoint} {
+		if now == nil || (url != now.Endpoint && url != now.K2VEndpoint) {
+			p.checkTransport("buckets."+p.now.Name+".replicate", url, spec.AllowHTTP)
+		}
 	}
 	addChange(p, admin.SetReplication, want, "replicate %s", bucketcmd.FormatReplicationTarget(want))
 }

@@ -42,6 +42,9 @@ func (p *applyPlan) planWebhooks(d applyManifest, existing []bucketapi.Webhook) 
 			continue
 		}
 
+		if i < 0 || existing[i].URL != want.URL {
+			p.checkTransport("webhooks."+name, want.URL, want.AllowHTTP)
+		}
 		in := bucketapi.SetWebhookRequest{URL: want.URL, Buckets: want.Buckets, AllowHTTP: want.AllowHTTP}
 		buckets := cmp.Or(strings.Join(want.Buckets, ", "), "all buckets")
 		p.addStep(func() error { return app.Call(p.a, admin.SetWebhook.For(name), in, nil) },
