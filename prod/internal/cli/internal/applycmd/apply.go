@@ -147,6 +147,7 @@ func newPlan(a *app.App, file string, d applyManifest, state clusterState, o pla
 	p.planIdentities(d, state.identities)
 	p.planKeys(d, state.keys, true)
 	p.planWebhooks(d, state.webhooks)
+	p.resolveOwners(d, state.keys)
 	p.planBuckets(d, state.buckets)
 	return p
 }
@@ -237,6 +238,16 @@ func (p *applyPlan) indexKey(k accessapi.Key) {
 		p.ids[k.Name] = k.ID
 	}
 	p.ids[k.ID], p.names[k.ID] = k.ID, k.Name
+}
+
+// resolveOwners replaces each owner that is an undeclared key of a user with that user, whom the node records instead.
+func (p *applyPlan) resolveOwners(d applyManifest, keys []accessapi.Key) {
+	for name, b := range d.Buckets {
+		if k, ok := findKey(keys, b.Owner); ok && k.User != "" && p.suppliedKeys[k.ID] == "" {
+			b.Owner = string(identity.UserID(k.User))
+			d.Buckets[name], p.ids[b.Owner] = b, b.Owner
+		}
+	}
 }
 
 // planBuckets plans the creation of missing buckets, and the grants and settings of every declared

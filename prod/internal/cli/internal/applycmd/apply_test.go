@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
@@ -112,6 +113,22 @@ func TestPlanRefusesPlainHTTP(t *testing.T) {
 		p.planReplication()
 		if len(p.problems) != c.problems || strings.Count(strings.Join(p.problems, ""), "allow_http") != c.problems {
 			t.Errorf("%+v: the problems are %q", c, p.problems)
+		}
+	}
+}
+
+// A bucket that was created for the key of a user belongs to that user, and still matches the file.
+func TestOwnerIsKeyOfUser(t *testing.T) {
+	for owner, matches := range map[string]bool{"user/anna": true, "user/ben": false} {
+		grants := []bucketapi.Grant{{Key: owner, Read: true, Write: true, Owner: true}}
+		state := clusterState{
+			keys:    []accessapi.Key{{ID: "laptop", User: "anna"}},
+			buckets: []bucketapi.Bucket{{Name: "photos", Owner: owner, Grants: grants}},
+		}
+		d := applyManifest{Buckets: map[string]bucketManifest{"photos": {Owner: "laptop"}}}
+		p := newPlan(nil, "f.toml", d, state, planOptions{})
+		if err := p.joinProblems(); (err == nil) != matches || (matches && len(p.steps) > 0) {
+			t.Errorf("owned by %s: %v, with the steps %+v", owner, err, p.steps)
 		}
 	}
 }
