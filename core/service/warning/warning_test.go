@@ -43,8 +43,8 @@ const referenceIntroduction = `# Warnings
 
 <!-- Generated from core/service/warning/kinds.go by: go test ./core/service/warning -update -->
 
-This page lists every warning that 'granary status', the console and [alerts](../how-to/monitoring.md#alerts) can show, by the
-code in its field 'kind'. The codes never change. The status itself gives the details and says what to do; see
+This page lists every warning that 'granary status', the console and [alerts](../how-to/monitoring.md#alerts) can show,
+by the code in its field 'kind'. The codes never change. The status itself gives the details and says what to do; see
 [Monitor a cluster](../how-to/monitoring.md).
 
 If one cause has several symptoms, the status describes them within the warning about the cause. The last column

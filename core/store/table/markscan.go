@@ -51,12 +51,14 @@ func (m *MarkScan[T]) Advance(ctx context.Context) error {
 	if !needsMarks(view) {
 		return m.reset(ctx)
 	}
-	if m.isReset = false; m.isFinished || !t.canMarkAllRows() {
+	m.isReset = false
+	if m.isFinished || !m.canMarkAllRows() {
 		return nil
 	}
 
 	cursor, _, err := m.loadCursor()
-	if m.isFinished = cursor.Tables >= len(m.Rows); err != nil || m.isFinished {
+	m.isFinished = cursor.Tables >= len(m.Rows)
+	if err != nil || m.isFinished {
 		return err
 	}
 	for page := 0; page < markScanPages && cursor.Tables < len(m.Rows); page++ {
@@ -88,8 +90,8 @@ func (m *MarkScan[T]) reset(ctx context.Context) error {
 }
 
 // canMarkAllRows reports whether every partition has stopped moving, and has a write quorum that is not silent.
-func (t *Tables) canMarkAllRows() bool {
-	ok := true
+func (m *MarkScan[T]) canMarkAllRows() bool {
+	t, ok := m.Tables, true
 	t.topology.EachView(func(_, _ layout.Prefix, v migration.View) {
 		set := v.ReadSet()
 		ok = ok && len(v.Live) == 1 && v.Step == 0 && len(set.Nodes)-t.voters.countSilent(set.Nodes) >= set.Write

@@ -44,7 +44,7 @@ func TestRebuildLostDataDirectory(t *testing.T) {
 	s.run("granary import files photos; granary snapshot create")
 	s.stopNode("oak")
 
-	s.run("umask 077; cat new key > both; mv both key; mkdir " + disks + "/b")
+	s.run("umask 077; cat new key > both; mv both key; mkdir -p " + disks + "/b/allow-unmounted")
 	s.env[len(s.env)-1] += "," + disks + "/b"
 	s.startNode("oak", "granary server")
 	s.nodes["oak"].awaitOutput("the older keys can be removed")

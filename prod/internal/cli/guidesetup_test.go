@@ -281,7 +281,7 @@ var guides = map[string]guide{
 				s.at = "remote"
 				s.run("granary mail user list")
 			},
-			"replicate mail-ID": func(s *sandbox) { defineRemoteStore(s, "replica"); s.at = "node2" }, // the --dev store
+			"replicate mail-ID": func(s *sandbox) { defineRemoteStore(s, "replica"); s.at = "node2" }, // the dev store
 			"key delete replica": func(s *sandbox) {
 				s.at = "remote"
 				s.run("granary mail user add carol@example.org") // in place of replicating the bucket mail too
@@ -385,9 +385,12 @@ var guides = map[string]guide{
 		before: hooks{"provider add": defines("--client-id granary", "--audience granary --jwks jwks.json",
 			"add github", "add --jwks jwks.json github")},
 	},
-	"tls": {setup: withBuckets("vault"), before: hooks{"env --key": func(s *sandbox) {
-		s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
-	}}},
+	"tls": {
+		setup: withBuckets("vault"),
+		before: hooks{"env --key": func(s *sandbox) {
+			s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
+		}},
+	},
 	"upgrade": {start: (*sandbox).startCluster},
 	"recover#Verify objects": {
 		also:  []string{"Scrub disks", "Check a data directory"},

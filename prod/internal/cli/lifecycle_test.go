@@ -43,6 +43,6 @@ func TestLifecycleRulesThatDeleteNeedConfirmation(t *testing.T) {
 	s.run(0, "^RULE", "bucket lifecycle demo --prefix log/ --expire 10d --abort-uploads 1d")
 	s.run(1, "at least 2 existing objects", "bucket lifecycle demo --prefix log/ --expire 1d")
 
-	writeTestFile(t, filepath.Join(s.dir, "m"), "[buckets.demo]\nowner = 'anna'\nlifecycle = [{ expire = '1d' }]")
+	writeTestFile(t, filepath.Join(s.dir, "m"), "[buckets.demo]\nowner = 'dev'\nlifecycle = [{ expire = '1d' }]")
 	s.run(0, "(?s)at least 4 existing objects.*No changes were made", "apply -f DIR/m")
 }

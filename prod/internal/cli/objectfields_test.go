@@ -20,6 +20,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	objectmodel "granary/core/store/object/model"
 	"granary/prod/internal/cli/internal/app"
 	"granary/sim/model"
@@ -289,7 +290,9 @@ func checkAllFieldsOccur(t *testing.T, states map[string]bucketState) {
 		if cmp.Or(err, h.UnmarshalCBOR(raw)) != nil {
 			break
 		}
-		wanted.addHeader(h.Name, h.Value)
+		if h.Name != importstate.HeaderMark { // it names the import that wrote an object, so no copy may keep it
+			wanted.addHeader(h.Name, h.Value)
+		}
 	}
 	if _, ok := wanted[fieldACL]; !ok {
 		t.Errorf("the stored headers were not all found: %v", wanted)

@@ -80,7 +80,7 @@ func parseFlags() (f flags) {
 	flag.StringVar(&f.plan, "plan", "", "replay the plan in this file")
 	flag.Int64Var(&f.first, "first", -1, "first seed of a campaign; -1 picks a random seed")
 	flag.StringVar(&f.list, "list", "", "run the seeds in this file, one per line")
-	flag.StringVar(&f.cover, "cover", "", "extend and thin out the seeds in this file, so that they reach all rare states")
+	flag.StringVar(&f.cover, "cover", "", "add seeds to this file until they reach all rare states")
 	flag.Uint64Var(&f.seeds, "seeds", 100, "number of seeds of a campaign")
 	flag.StringVar(&f.shard, "shard", "1/1", "run shard i of n of the campaign's seeds, written as i/n")
 	flag.BoolVar(&f.verbose, "v", false, "print the nodes' log lines (with -seed or -plan)")

@@ -121,7 +121,7 @@ func (c *client) storeKeysBesideFullNode() []string {
 	return c.from(1).storeKeys(20)
 }
 
-// expectReadsBesideFullNode stops the last node, which leaves no write quorum, and requires the others to serve the keys.
+// expectReadsBesideFullNode stops the last node, which leaves no write quorum. The others must still serve the keys.
 func (c *client) expectReadsBesideFullNode(keys []string) {
 	c.w.mustRun(c.t, noticeTime)
 	c.w.crashLast()

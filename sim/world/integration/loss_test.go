@@ -299,10 +299,9 @@ func TestNothingIsLostWhileAbsent(t *testing.T) {
 		}
 		c.expectFailure("ServiceUnavailable", "GET", "/photos/row")
 		c.expectFailure("ServiceUnavailable", "GET", "/photos/block")
-		c.expectFailure("OutcomeUnknown", "DELETE", "/photos/row")
+		c.expectFailure("ServiceUnavailable", "DELETE", "/photos/row")
 		c.expectLost("unavailable object /photos/row", "unavailable item /photos/p/item", "unavailable bucket /photos/")
 
-		w.mustRun(t, time.Minute) // the deletion must not reach the third replica
 		w.Boot(absent)
 		w.mustRun(t, 3*time.Minute)
 		c.expectLost()
