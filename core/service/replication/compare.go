@@ -61,7 +61,7 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		}
 		for _, e := range page.Entries {
 			found, err := remote.hasObject(ctx, e)
-			if err == nil && !found {
+			if err == nil && !found && !br.isRetrying(e.Key) {
 				err = br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, e.Key, "")
 			}
 			if err != nil {
@@ -73,6 +73,13 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		}
 		query.Token = page.NextToken
 	}
+}
+
+// isRetrying reports whether a key has failed, and so is still in the change feed.
+func (br *bucketReplicator) isRetrying(k object.Key) bool {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	return br.failed[k] != nil
 }
 
 // remoteListing is a position in the listing of a destination.
