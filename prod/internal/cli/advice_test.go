@@ -184,6 +184,8 @@ func TestStatusAdvice(t *testing.T) {
 	f.followed = append(f.followed, "granary layout remove NODE") // TestMoveToFullNode runs it
 	f.run("granary group create family; granary place create group/family")
 	f.follow("granary place trash empty family")
+	f.run("granary user create lodger")
+	f.follow("granary user disable lodger")
 	f.followed = append(f.followed, "granary bucket delete-old-versions BUCKET") // TestPurgeCommands runs it
 	f.followed = append(f.followed, "granary mail purge ADDRESS")                // TestMailOnFullDisk runs it
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {

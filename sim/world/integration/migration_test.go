@@ -455,7 +455,7 @@ func TestBlockMarkedLost(t *testing.T) {
 	}
 	got := c.do("GET", "/photos/"+lost[0].Refs[0].Key, nil)
 	if body := got.Body.String(); got.Code != 500 || !strings.Contains(body, "<Code>BlockLost</Code>") ||
-		!strings.Contains(body, h.String()) {
+		strings.Contains(body, h.String()) { // only the log has the details
 		t.Errorf("the object that lost a block: %d %s", got.Code, body)
 	}
 	c.expect(200, "HEAD", "/photos/"+lost[0].Refs[0].Key, nil)
