@@ -306,7 +306,7 @@ func TestMultipart(t *testing.T) {
 	list := fmt.Sprintf("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag></Part>"+
 		"<Part><PartNumber>2</PartNumber><ETag>%s</ETag></Part></CompleteMultipartUpload>",
 		p1.Header().Get("ETag"), p2.Header().Get("ETag"))
-	done := c.must(200, 1, "POST", "/bucket/multi?uploadId="+id, []byte(list))
+	done := c.must(200, 2, "POST", "/bucket/multi?uploadId="+id, []byte(list))
 	again := c.must(200, 2, "POST", "/bucket/multi?uploadId="+id, []byte(list))
 	if done.Body.String() != again.Body.String() {
 		t.Errorf("a repeated Complete answers\n%s, the first\n%s", again.Body, done.Body)

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"granary/netsim"
+	"granary/sim/sched"
 	"granary/sim/world"
 )
 
@@ -75,7 +77,14 @@ func TestSkewedClocks(t *testing.T) {
 // TestWritesBeyondMaxSkewAreRejected checks that writes from a node whose timestamps are ten minutes ahead are
 // rejected, without affecting other nodes' writes.
 func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
-	w, c := flatWorld(t, 4)
+	o, isExplained := world.DefaultOptions(4, presetTopology(t, "3dc-100ms-flat")), false
+	o.Sched.Log = func(l sched.LogLine) {
+		line := l.String()
+		if strings.Contains(line, "request failed") && strings.Contains(line, "check the clocks") {
+			isExplained = true
+		}
+	}
+	w, c := warmWorld(t, o)
 	c.expect(200, "PUT", "/bucket", nil)
 	w.Machines[3].SetWallOffset(10 * time.Minute)
 	clock := w.Machines[3].Node.Clock()
@@ -83,8 +92,7 @@ func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
 	w.Machines[3].Node.Tables().StoreLocallyFirstForTest()
 	wrong, right := c.from(3), c.from(0)
 	right.expect(200, "PUT", "/bucket/before", []byte("one"))
-	if a := wrong.do("PUT", "/bucket/ahead", []byte("x")); a.Code != http.StatusServiceUnavailable ||
-		!bytes.Contains(a.Body.Bytes(), []byte("check the clocks")) {
+	if a := wrong.do("PUT", "/bucket/ahead", []byte("x")); a.Code != http.StatusServiceUnavailable || !isExplained {
 		t.Errorf("the write from the future: %d %s", a.Code, a.Body)
 	}
 	if err := w.Sched.Run(time.Minute); err != nil {

@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/kv/keyspace"
 	"granary/core/service/rebalance"
 	"granary/core/store/block/repair"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
 	"granary/sim/world"
@@ -126,6 +127,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 		for i := range 40 {
 			m.put(8*i, 1) // in a block
 		}
+		c.setConsistency("photos", table.ReadAfterWrite) // a monotonic read needs a quorum of the old set too
 		stays := w.Machines[1]
 		added := w.Machines[3]
 		lags := w.Machines[5]

@@ -17,6 +17,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/core/service/rebalance"
 	"granary/core/service/verify"
@@ -337,6 +338,7 @@ func TestReportIsSigned(t *testing.T) {
 // A failed write that reached one replica does not exempt the object from verification.
 func TestVerifyAfterFailedWrite(t *testing.T) {
 	o := threeSites(7)
+	o.FeatureLevel = membership.LevelMin             // later, such a write fails before it is sent
 	far := netsim.Path{Delay: 50 * time.Millisecond} // so that quorum reads do not see that write
 	o.Topology.Links = []netsim.Link{{From: "c", To: "a", Path: far}}
 	w, c := withBucket(t, o)
