@@ -82,6 +82,7 @@ func measureWaitingCosts(t *testing.T, blocks int) (costs []waitingCost) {
 		netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
 	o.Replicas = 1
 	o.Gateways = []string{"b1"}
+	o.Sched.Seed = 3 // only the last disk is probed, so the first goes offline only if a request meets it in time
 	o.Partitions = 16
 	o.GC = table.GCForRequestMax(12 * time.Hour)
 	o.GC.Interval = time.Minute // also the interval of handovers
