@@ -2,7 +2,7 @@
 //
 // The document is generated from the operations of package admin, their Go types and their doc comments. The
 // generator is part of this package's tests, because it reads the source code, and so that the binary does not
-// contain a schema library. To regenerate the document and the table in docs/reference/admin-api.md, run:
+// contain a schema library. To regenerate the document and docs/reference/admin-operations.md, run:
 //
 //	go test ./prod/internal/daemon/openapi -update
 package openapi

@@ -22,8 +22,6 @@ import (
 const (
 	budgetsFile     = "budgets.txt"
 	ceilingsHeading = "\n[ceilings]\n"
-	// generatedRest begins the comment that ends the hand-written part of a page.
-	generatedRest = "<!-- The rest of this page is generated"
 )
 
 var resetCeilings = flag.Bool("reset-ceilings", false, "with -update: also raise and add the ceilings of pages")
@@ -160,8 +158,7 @@ func countWordsOfPages(t *testing.T, root string) map[string]int {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		byHand, _, _ := strings.Cut(string(text), generatedRest)
-		words[page] = len(strings.Fields(byHand))
+		words[page] = len(strings.Fields(string(text)))
 	}
 	return words
 }
