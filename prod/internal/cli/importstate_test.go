@@ -103,6 +103,11 @@ func testImportPrune(c importCase, f *fakeSource) {
 	f.update(func() { f.versions = []fakeVersion{all[1], all[2], renamed} })
 	c.expectImport(1, "object gone .*could not be copied", prune...)
 
+	// A rename that keeps the date passes for a key that a client has deleted, and so is not copied.
+	renamed.day, renamed.unreadable = 2, false
+	f.update(func() { f.versions = []fakeVersion{all[1], all[2], renamed} })
+	c.expectImport(1, "object gone .*could not be copied", prune...)
+
 	f.update(func() { f.versions = all[1:3] })
 	const named = "left the source: object gone\nprune: left the source: object restored \\(--prune keeps it[^\n]*\n" +
 		"prune: left the source: object tagged \\(--prune keeps it"
@@ -119,6 +124,11 @@ func testImportPrune(c importCase, f *fakeSource) {
 
 	c.expectImport(1, "removed: object gone.*still here: 2", prune...)
 	c.expectImport(0, "all found", "--apply-rules", "--skip", "departed")
+
+	// After the move, the old store is emptied.
+	all[1].unlisted = false
+	f.update(func() { f.versions = all[1:2] })
+	c.expectImport(1, "object kept .*has finished", prune...)
 	c.expectVersions(others)
 }
 

@@ -380,9 +380,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.tallyKey(m, p, plan)
-	if isMissing := m.observePlan(listed, plan, len(p.to) > 0); isMissing || err != nil {
-		m.tally.failedKeys++
-	}
+	m.observePlan(listed, plan, len(p.to) > 0)
 	r := &m.report
 	switch {
 	case err != nil:
@@ -414,6 +412,9 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 
 	if reason == "" {
 		return nil
+	}
+	if reason != string(keptNewer) {
+		m.tally.failedKeys++
 	}
 	cause := i.errorsByKey[m.To.Name+"/"+p.key]
 	if cause != "" && !strings.HasSuffix(reason, cause) && plan.kept == "" {

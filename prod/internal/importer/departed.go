@@ -128,6 +128,8 @@ func (i *Importer) pruneDepartures(ctx context.Context, tasks []BucketTask) erro
 			d := &m.report.Departed[k]
 			switch {
 			case d.Kept != "":
+			case m.isFinished: // the old store may be on its way out
+				d.Kept = reasonFinished
 			case m.tally.failedKeys > 0: // the object may have been renamed to one of these
 				d.Kept = "some keys could not be copied or compared"
 			case d.Kind == "object" && m.tally.keys == 0:

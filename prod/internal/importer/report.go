@@ -149,7 +149,7 @@ type tally struct {
 	copied       int64 // versions copied by this run, without delete markers
 	otherDates   int64 // versions that have another date in the destination, without delete markers
 	nullsWithID  int64 // current null versions of a suspended source whose copies have version IDs
-	failedKeys   int64 // could not be copied or compared
+	failedKeys   int64 // not copied or not compared, unless a client has written them
 	hasWork      bool  // the first pass has found something to copy
 	lostClasses  []string
 	tagsProbed   bool

@@ -54,9 +54,9 @@ func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
 	if m.state != importstate.Running || i.Shared {
 		return nil
 	}
-	if m.objectWatermark.isHeldBack() {
-		m.report.addNote("the bucket refuses deletions until the missing keys have been copied, or you run granary "+
-			"bucket end-import %s", m.To.Name)
+	if m.objectWatermark.isHeldBack() || m.objectWatermark.hasLaterCopy {
+		m.report.addNote("the bucket refuses deletions until another run finds no key missing or newly written, or you "+
+			"run granary bucket end-import %s", m.To.Name)
 		return nil
 	}
 	return i.setState(ctx, m, "")

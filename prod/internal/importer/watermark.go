@@ -38,6 +38,7 @@ type watermark struct {
 
 	// The observations of this run, which Importer.mu guards. They are zero until there is such a key.
 	newestPresent, oldestMissing time.Time
+	hasLaterCopy                 bool // a key that the source has written during this run has been copied
 }
 
 // covers reports whether an earlier run may have seen a key of the given date in the destination.
@@ -54,7 +55,11 @@ func (w *watermark) isHeldBack() bool {
 func (w *watermark) observeKey(date time.Time, isPresent bool) {
 	// A listing is no snapshot. The date of a key that was written during this run would also cover the keys that were
 	// written just before it, in a range that had already been listed.
-	if w.covers(date) || date.After(w.began) {
+	if w.covers(date) {
+		return
+	}
+	if date.After(w.began) {
+		w.hasLaterCopy = w.hasLaterCopy || (isPresent && !isInFuture(date))
 		return
 	}
 	if isPresent && date.After(w.newestPresent) {
@@ -65,17 +70,14 @@ func (w *watermark) observeKey(date time.Time, isPresent bool) {
 	}
 }
 
-// observePlan passes the listed source versions of a key to the watermark, and reports whether any has yet to be
-// copied. exists is set if the destination has the key.
-func (t *BucketTask) observePlan(listed []s3client.Version, plan keyPlan, exists bool) (isIncomplete bool) {
+// observePlan passes the listed source versions of a key to the watermark. exists is set if the destination has the key.
+func (t *BucketTask) observePlan(listed []s3client.Version, plan keyPlan, exists bool) {
 	for s, v := range listed {
 		isMissing := s >= len(listed)-len(plan.missing) && !plan.deleted[s]
-		isIncomplete = isIncomplete || isMissing
 		// No watermark keeps an outdated or a lost copy from being replaced.
 		isAwaited := t.versions && isMissing && plan.copies[s] < 0 && !plan.lost[s]
 		t.objectWatermark.observeKey(v.LastModified, exists && !isAwaited)
 	}
-	return isIncomplete
 }
 
 // reachedDate returns the watermark that this run's observations support. It precedes every key that has yet to be

@@ -25,6 +25,9 @@ func TestWatermarkCoversOnlyCopiedKeys(t *testing.T) {
 		for year, isPresent := range test.isPresent {
 			w.observeKey(inYear(year), isPresent)
 		}
+		if want := test.isPresent[2011]; w.hasLaterCopy != want {
+			t.Errorf("%s: a copy lies beyond the watermark: %v, want %v", name, w.hasLaterCopy, want)
+		}
 		next := watermark{saved: w.reachedDate()}
 		if !next.covers(inYear(test.lastCovered)) || next.covers(inYear(test.lastCovered+1)) {
 			t.Errorf("%s: the watermark is %v, want one in %d", name, next.saved, test.lastCovered)
