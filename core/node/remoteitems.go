@@ -23,13 +23,14 @@ func remoteItemsDialer(env rt.Env) func(bucket.ReplicationTarget, outbound.Clien
 	return func(to bucket.ReplicationTarget, http outbound.Client) replication.RemoteItems {
 		http = outbound.WithStallTimeout(env, http, outbound.StallTimeout)
 		return &remoteItems{client.Client{
-			HTTP:     http,
-			Endpoint: to.K2VEndpoint,
-			Bucket:   to.Bucket,
-			Region:   cmp.Or(to.Region, "us-east-1"),
-			Key:      auth.KeyID(to.Key),
-			Secret:   auth.Secret(to.Secret),
-			Now:      env.Wall,
+			HTTP:       http,
+			Endpoint:   to.K2VEndpoint,
+			Bucket:     to.Bucket,
+			Region:     cmp.Or(to.Region, "us-east-1"),
+			Key:        auth.KeyID(to.Key),
+			Secret:     auth.Secret(to.Secret),
+			Now:        env.Wall,
+			Replicates: true,
 		}}
 	}
 }
@@ -39,6 +40,9 @@ func (r *remoteItems) Replace(ctx context.Context, pk string, items []k2v.Item) 
 	entries := make([]client.Entry, len(items))
 	for i, item := range items {
 		entries[i] = client.Entry{PK: pk, SK: item.SortKey}
+		for _, dot := range item.Context {
+			entries[i].Time = max(entries[i].Time, dot.Time)
+		}
 		for _, v := range item.Values {
 			entries[i].Values = append(entries[i].Values, v.Bytes) // nil for a tombstone
 		}

@@ -128,6 +128,7 @@ func (r *request) toWrite(in insertBatchEntry) (w k2v.Write, err error) {
 		return w, err
 	}
 	w.Value.Deleted = in.V == nil
+	w.IsCopy = r.http.Header.Get(ReplicationHeader) == "true"
 	if in.CT != nil {
 		if w.Seen, err = k2v.ParseToken(*in.CT); err != nil {
 			return w, badRequest("ct: %v", err)
@@ -234,15 +235,16 @@ type readBatchResult struct {
 }
 
 type itemJSON struct {
-	SK string    `json:"sk"`
-	CT string    `json:"ct"`
-	V  []*string `json:"v"`
+	SK           string    `json:"sk"`
+	CT           string    `json:"ct"`
+	V            []*string `json:"v"`
+	OriginalTime uint64    `json:"originalTime,omitempty"`
 }
 
 func encodeItems(items []k2v.Item) []itemJSON {
 	list := make([]itemJSON, len(items))
 	for i, item := range items {
-		list[i] = itemJSON{item.SortKey, k2v.EncodeToken(item.Context), encodeValues(item.Values)}
+		list[i] = itemJSON{item.SortKey, k2v.EncodeToken(item.Context), encodeValues(item.Values), item.OriginalTime}
 	}
 	return list
 }
@@ -252,6 +254,7 @@ func (r *request) readBatch() error {
 	var searches []k2v.Search
 	err := decodeJSONArray(r, "searches", func(s readBatchQuery) error {
 		q, err := s.toStoreSearch()
+		q.OriginalTimes = r.http.Header.Get(ReplicationHeader) == "true"
 		list, searches = append(list, s), append(searches, q)
 		return err
 	})

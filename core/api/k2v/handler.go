@@ -37,6 +37,10 @@ const CausalityTokenHeader = "X-Garage-Causality-Token"
 // It is ignored unless Config.ReserveKey has signed the request.
 const UseReserveHeader = "X-Granary-Use-Reserve"
 
+// ReplicationHeader, with the value "true", identifies the batches of bucket replication. InsertBatch then marks its
+// values as copies, and ReadBatch reports the time of each item's newest other value.
+const ReplicationHeader = "X-Granary-Replication"
+
 // FeatureLevelHeader carries the cluster's feature level in the responses to authenticated requests. It tells a mail
 // server outside the cluster that an upgrade has finished.
 const FeatureLevelHeader = "X-Granary-Feature-Level"

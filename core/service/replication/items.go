@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/crdt"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
@@ -20,7 +21,7 @@ import (
 // items with the destination.
 
 const (
-	// itemCompareInterval is how often all items are compared again, which repairs changes made at the
+	// itemCompareInterval is how often all items are compared again, which repairs losses at the
 	// destination and delayed writes of a node that replicated the bucket earlier.
 	itemCompareInterval = 24 * time.Hour
 	itemPageSize        = 500
@@ -28,7 +29,8 @@ const (
 
 // RemoteItems is the K2V API of a destination bucket. Its methods have their own timeouts.
 type RemoteItems interface {
-	// Replace gives items exactly the given live values, and deletes those that have none.
+	// Replace gives items exactly the given live values, and deletes those that have none. It fails at an item
+	// that an application has written at the destination after the last write in its Context.
 	Replace(ctx context.Context, pk string, items []k2v.Item) error
 	// ListSortKeys returns a page of the live items' keys from start on, and the start of the next page or "".
 	ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error)
@@ -233,7 +235,7 @@ func (br *bucketReplicator) comparePartition(ctx context.Context, dest itemDesti
 		}
 		searches := make([]k2v.Search, len(keys))
 		for i, sk := range keys {
-			searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true}
+			searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true, Tombstones: true}
 		}
 		found, err := br.w.Items.ReadBatch(ctx, br.id, searches)
 		if err != nil {
@@ -244,6 +246,8 @@ func (br *bucketReplicator) comparePartition(ctx context.Context, dest itemDesti
 		for i, f := range found {
 			if len(f.Items) == 0 {
 				deleted = append(deleted, k2v.Item{SortKey: keys[i]})
+			} else if !f.Items[0].Live() {
+				deleted = append(deleted, f.Items[0]) // the tombstone dates the deletion
 			}
 		}
 		if err := br.sendItems(ctx, dest, pk, deleted); err != nil {
@@ -334,5 +338,7 @@ func (w *Worker) checkItemDestination(ctx context.Context, b *bucket.Bucket, to 
 	} else if errors.Is(err, k2v.ErrNoSuchItem) {
 		err = nil
 	}
-	return errors.Join(err, dest.Replace(ctx, name, []k2v.Item{{SortKey: name}}))
+	// An earlier version may have left a probe, which is not marked as a copy.
+	deletion := k2v.Item{SortKey: name, Context: crdt.Context{{Time: uint64(w.Env.Wall().UnixMilli())}}}
+	return errors.Join(err, dest.Replace(ctx, name, []k2v.Item{deletion}))
 }

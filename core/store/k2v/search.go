@@ -18,6 +18,7 @@ type Search struct {
 	Single        bool
 	ConflictsOnly bool // only items with more than one value
 	Tombstones    bool // include deleted items
+	OriginalTimes bool // set Item.OriginalTime
 	// Nearest reads from the nearest replica instead of a quorum. It suits immutable items, for which any
 	// result that is found is current.
 	Nearest bool
@@ -85,6 +86,11 @@ func (s *searchState) addPage(page table.RangeResult[itemRow], left *int) (done 
 		item := itemOf(sk, page.Rows[i].State)
 		if !s.matchesItem(item) {
 			continue
+		}
+		for _, v := range page.Rows[i].State.AllValues {
+			if s.OriginalTimes && !v.Deleted && string(v.ID[:len(copyIDPrefix)]) != copyIDPrefix {
+				item.OriginalTime = max(item.OriginalTime, v.Time)
+			}
 		}
 		size := itemOverhead + len(sk) + 16*len(item.Context)
 		for _, v := range item.Values {

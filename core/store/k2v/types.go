@@ -69,6 +69,9 @@ type Item struct {
 	SortKey string
 	Values  []Value
 	Context crdt.Context
+	// OriginalTime is the time of the newest live value that was written without Write.IsCopy, in Unix milliseconds.
+	// It is 0 if there is none, or without Search.OriginalTimes.
+	OriginalTime uint64
 }
 
 // Live reports whether the item has a value other than a deletion.

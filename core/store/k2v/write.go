@@ -29,7 +29,13 @@ type Write struct {
 	UseReserve bool
 	// FromBackup limits the value only by ItemMax, because a cluster with other replicas and settings has accepted it.
 	FromBackup bool
+	// IsCopy marks a plain write as that of bucket replication; see Item.OriginalTime.
+	IsCopy bool
 }
+
+// copyIDPrefix replaces the first half of the random ID of a write with IsCopy, so the mark needs no field in the row.
+// The other half suffices, because an ID need only be unique within its item.
+const copyIDPrefix = "replica:"
 
 // writeItemsRequest asks a replica to write a set of values that all have the same replicas.
 type writeItemsRequest struct {
@@ -127,6 +133,9 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 			Bytes:      w.Value.Bytes,
 			UseReserve: w.UseReserve,
 			FromBackup: w.FromBackup,
+		}
+		if w.IsCopy {
+			copy(b.writes[i].ID[:], copyIDPrefix)
 		}
 	}
 

@@ -203,6 +203,24 @@ func TestComparisonRefillsReplica(t *testing.T) {
 	}
 }
 
+// The comparison is repeated after 30 days, and no earlier.
+func TestComparisonIsRepeatedMonthly(t *testing.T) {
+	w, c, e := newSingleSource(t, false)
+	c.putVersion("a", "text")
+	c.setDestination(e.target())
+	w.mustRun(t, 6*time.Minute)
+
+	replica := &client{t: t, w: w, key: e.key}
+	replica.expect(204, "DELETE", "/there/a", nil)
+	for want, days := range []time.Duration{29, 1} {
+		c.ok(w.SkipTime(days * 24 * time.Hour))
+		w.mustRun(t, time.Minute)
+		if got := w.describeObjects(t, "there"); len(got) != want {
+			t.Errorf("after %d more days, the replica has %q", days, got)
+		}
+	}
+}
+
 // A version whose metadata has no room for its ID is matched by position, which is no evidence for deleting it.
 func TestVersionWithoutRecordIsKept(t *testing.T) {
 	w, c, e := newSingleSource(t, true)

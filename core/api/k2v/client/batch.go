@@ -43,15 +43,16 @@ type SearchResult struct {
 
 // itemJSON is the JSON representation of an item in a response.
 type itemJSON struct {
-	SK string         `json:"sk"`
-	CT CausalityToken `json:"ct"`
-	V  []Value        `json:"v"`
+	SK           string         `json:"sk"`
+	CT           CausalityToken `json:"ct"`
+	V            []Value        `json:"v"`
+	OriginalTime uint64         `json:"originalTime"`
 }
 
 func toItems(list []itemJSON) []Item {
 	out := make([]Item, len(list))
 	for i, f := range list {
-		out[i] = Item{f.SK, f.CT, f.V}
+		out[i] = Item{f.SK, f.CT, f.V, f.OriginalTime}
 	}
 	return out
 }

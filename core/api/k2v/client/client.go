@@ -40,6 +40,8 @@ type Client struct {
 	Now func() time.Time
 	// UseReserve is optional, and makes Insert and InsertIf send k2v.UseReserveHeader.
 	UseReserve bool
+	// Replicates is optional, and sends k2v.ReplicationHeader. Replace then keeps the newer values of other clients.
+	Replicates bool
 }
 
 // CausalityToken is an opaque causality token that identifies the values a client has read. It is empty if the client
@@ -54,6 +56,8 @@ type Item struct {
 	SortKey string
 	Token   CausalityToken
 	Values  []Value
+
+	OriginalTime uint64 // Unix milliseconds, or 0; see k2v.ReplicationHeader
 }
 
 // Error is an error response from the server.
@@ -103,6 +107,9 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 	}
 	if c.UseReserve && method == http.MethodPut {
 		header.Set(k2v.UseReserveHeader, "true")
+	}
+	if c.Replicates {
+		header.Set(k2v.ReplicationHeader, "true")
 	}
 	req := (&http.Request{
 		Method:        method,

@@ -39,7 +39,8 @@ func (c *Client) Export(ctx context.Context, w io.Writer) (n int, err error) {
 				return n, err
 			}
 			for _, item := range items {
-				if err := out.Encode(exportLine{Entry: &Entry{pk, item.SortKey, item.LiveValues()}}); err != nil {
+				entry := Entry{PK: pk, SK: item.SortKey, Values: item.LiveValues()}
+				if err := out.Encode(exportLine{Entry: &entry}); err != nil {
 					return n, err
 				}
 				n++

@@ -14,6 +14,8 @@ type Entry struct {
 	PK     string  `json:"pk"`
 	SK     string  `json:"sk"`
 	Values []Value `json:"values"` // the concurrent values; empty for a deleted item
+	// Time is the item's last write in Unix milliseconds, or 0 if it is unknown. Only Client.Replicates uses it.
+	Time uint64 `json:"-"`
 }
 
 // LiveValues returns the item's distinct values other than tombstones, sorted.
@@ -36,6 +38,7 @@ const (
 // another is never absent from both. An item that the server has lost is overwritten.
 //
 // Replace is idempotent but not atomic. A value that is written concurrently is kept next to the entry's.
+// With Client.Replicates, it fails at the first item that another client has given a value after Entry.Time.
 // Cost: a read and at most two writes for every 500 entries.
 func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 	var deletions []BatchWrite
@@ -50,6 +53,10 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 			want := Item{Values: e.Values}.LiveValues()
 			if !current[i].lost && slices.EqualFunc(want, current[i].LiveValues(), equalValues) {
 				continue
+			}
+			if current[i].OriginalTime > e.Time {
+				return fmt.Errorf("the item %.80q is newer at the destination, and is kept: copy it back, delete it "+
+					"there, or write it again at the source", e.SK)
 			}
 			w := BatchWrite{PK: e.PK, SK: e.SK}
 			if current[i].Token != "" {

@@ -92,7 +92,7 @@ type k2vItemJSON struct {
 }
 
 func printK2VItem(a *app.App, i k2v.Item) error {
-	return a.PrintResult(k2vItemJSON(i), func() {
+	return a.PrintResult(k2vItemJSON{i.SortKey, i.Token, i.Values}, func() {
 		a.Printf("token    %s\n", i.Token)
 		for _, v := range i.Values {
 			a.Printf("%s\n", formatK2VValue(v))
@@ -268,7 +268,7 @@ func (c k2vListCmd) Run(a *app.App) error {
 
 	items := make([]k2vItemJSON, len(page.Items))
 	for i, item := range page.Items {
-		items[i] = k2vItemJSON(item)
+		items[i] = k2vItemJSON{item.SortKey, item.Token, item.Values}
 	}
 
 	return a.PrintResult(map[string]any{"items": items, "more": page.More, "next_start": page.NextStart}, func() {
