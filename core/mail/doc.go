@@ -27,6 +27,7 @@
 //	                       usage       total message size, for the quota
 //	                       swept       time of the last garbage collection
 //	         K2V receipts  HASH        time of a vacation reply, or of a partial delivery to an alias
+//	         K2V imports   GEN/ID    * receipts of imported messages and mailboxes
 //	         K2V keys      ID          content key, wrapped to the public key
 //	         K2V summary/X BLOB      * header, MIME structure, key and chunk offsets of a message
 //	         K2V box/ID    m…        * UID claim, later rewritten with its messages

@@ -2,6 +2,8 @@ package integration
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -80,7 +82,9 @@ func TestReplicationAndPromotion(t *testing.T) {
 			configured.Set(struct{}{}, err)
 		})
 		must(configured.Get(s.ctx))
-		must(replica.Insert(s.ctx, "other", "only there", "", client.Value("x")))
+		copier := replica
+		copier.Replicates = true
+		check(copier.Replace(s.ctx, []client.Entry{{PK: "other", SK: "stale", Values: []client.Value{{1}}}}))
 		export := func(c client.Client) string {
 			var b strings.Builder
 			must(c.Export(s.ctx, &b))
@@ -119,13 +123,98 @@ func TestReplicationAndPromotion(t *testing.T) {
 
 		down = true
 		_, before := s.readAllMail(a)
+		check(a.AddImportReceipts(s.ctx, []mail.ImportReceipt{{1}}))
+		s.want("import receipts", len(must(a.ListImportReceipts(s.ctx))), 1)
 		check(s.deliver(s.newServer(), "three"))
 		keys, _, err := source.ReadPage(s.ctx, "keys", "")
 		check(err)
 		check(source.Replace(s.ctx, []client.Entry{{PK: "keys", SK: keys[len(keys)-1].SortKey}}))
 		inbox.Close()
 		problems := must(s.newServer().Promote(s.ctx))[0].Problems
-		got, after := s.readAllMail(s.loginAtNewServer())
+		promoted := s.loginAtNewServer()
+		s.want("import receipts after the promotion", len(must(promoted.ListImportReceipts(s.ctx))), 0)
+		got, after := s.readAllMail(promoted)
 		s.want("promoted", []any{len(problems), got, after > before}, []any{1, []string{"one ", "two "}, true})
 	}, "replication: items do not wait for objects")
+}
+
+// A source that returns after a failover neither overwrites nor deletes the items that applications have written at
+// the replica. It still replaces its own copies, however late they have arrived.
+func TestFailoverKeepsNewerItems(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		c := s.MailConfig(s.Env, 1, s.Key)
+		source, replica := c.K2V, c.K2V
+		source.Bucket, replica.Bucket = "source", "replica"
+		for _, c.S3.Name = range []string{"source", "replica"} {
+			check(c.S3.CreateBucket(s.ctx))
+		}
+		write := func(c client.Client, pk, sk string, values ...client.Value) {
+			check(c.Replace(s.ctx, []client.Entry{{PK: pk, SK: sk, Values: values}}))
+		}
+		expectReplica := func(want string) {
+			s.sleep(3 * time.Minute)
+			var got []string
+			for _, pk := range []string{"added", "copied", "deleted", "overwritten"} {
+				items, _, err := replica.ReadPage(s.ctx, pk, "")
+				check(err)
+				for _, item := range items {
+					got = append(got, fmt.Sprintf("%s/%s%s", pk, item.SortKey, item.LiveValues()))
+				}
+			}
+			s.want("the replica", strings.Join(got, " "), want)
+		}
+		down, overtakes := false, true
+		s.Outside["s3.example.org"] = forwardTo(c.S3.HTTP, func(*http.Request) bool { return false })
+		s.Outside["k2v.example.org"] = forwardTo(c.K2V.HTTP, func(r *http.Request) bool {
+			if overtakes && r.URL.RawQuery == "" { // the copy of the first value arrives after the second was written
+				overtakes = false
+				write(source, "copied", "a", client.Value("2"))
+				s.sleep(2 * time.Second)
+			}
+			return down
+		})
+		setTarget := func(path string) { // a changed target is compared in full, as after a restart
+			m, done := s.Machines[0], rt.NewFuture[struct{}](s.Env)
+			m.Env.Go("configure replication", func() {
+				b, err := m.Node.Buckets().ByName(m.Env.Background(), "source")
+				done.Set(struct{}{}, errors.Join(err, m.Node.Buckets().SetReplication(m.Env.Background(), b,
+					&bucket.ReplicationTarget{
+						Endpoint:    "http://s3.example.org",
+						K2VEndpoint: "http://k2v.example.org" + path,
+						Bucket:      "replica",
+						Region:      world.Region,
+						Key:         string(s.Key.ID),
+						Secret:      s.Key.Secret,
+					})))
+			})
+			must(done.Get(s.ctx))
+		}
+		write(source, "copied", "a", client.Value("1"))
+		setTarget("")
+		expectReplica("copied/a[2]")
+		for _, pk := range []string{"added", "deleted", "overwritten"} {
+			write(source, pk, "a", client.Value("1"))
+		}
+		expectReplica("added/a[1] copied/a[2] deleted/a[1] overwritten/a[1]")
+
+		down = true
+		write(source, "copied", "a")
+		write(source, "deleted", "a")
+		write(source, "overwritten", "a", client.Value("backlog"))
+		s.sleep(10 * time.Second)
+		write(replica, "added", "b", client.Value("new"))
+		write(replica, "deleted", "a", client.Value("new"))
+		write(replica, "overwritten", "a", client.Value("new"))
+		down = false
+		const kept = "added/a[1] added/b[new] deleted/a[new] overwritten/a[new]"
+		expectReplica(kept)
+		setTarget("/")
+		expectReplica(kept)
+
+		// Later writes at the source win.
+		write(source, "overwritten", "a", client.Value("again"))
+		write(source, "deleted", "a", client.Value("new"))
+		write(source, "deleted", "a")
+		expectReplica("added/a[1] added/b[new] overwritten/a[again]")
+	})
 }

@@ -18,14 +18,17 @@ const (
 )
 
 // Importer copies the mailboxes of an ImportSource into an account, preserving dates, flags and
-// subscriptions. It adds only missing messages and never changes or deletes any, so it is safe to run
-// repeatedly.
+// subscriptions. It adds only missing messages that no earlier run has imported, and never changes or deletes
+// any, so it is safe to run repeatedly.
 type Importer struct {
 	From       *ImportSource
 	To         *mail.Account
 	MessageMax int64 // the destination store's maximum message size
+	CopyAbsent bool  // ignore the receipts of earlier runs
 	// Copied counts the messages copied so far, for progress reporting.
 	Copied atomic.Int64
+
+	receipts map[mail.ImportReceipt]bool // of earlier runs
 }
 
 // ImportResult reports the outcome of importing one source mailbox.
@@ -33,7 +36,7 @@ type ImportResult struct {
 	Source   string `json:"source"`
 	Mailbox  string `json:"mailbox"`
 	Messages int    `json:"messages"` // number of messages in the source mailbox
-	Present  int    `json:"present"`  // number already in the destination
+	Present  int    `json:"present"`  // number already in the destination, or imported earlier
 	Copied   int    `json:"copied"`
 	Bytes    int64  `json:"bytes"` // total size of the copied messages
 	// DroppedKeywords lists the keywords that exceeded a limit. Their messages were copied without them.
@@ -48,8 +51,13 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list source mailboxes: %w", err)
 	}
+	if !im.CopyAbsent {
+		if im.receipts, err = im.To.ListImportReceipts(ctx); err != nil {
+			return nil, err
+		}
+	}
 	for _, box := range boxes {
-		r := ImportResult{Source: box.sourceName, Mailbox: box.localName}
+		r := ImportResult{Source: box.sourceName, Mailbox: mail.NormalizeName(box.localName)}
 		if err := im.importMailbox(ctx, box, &r); err != nil {
 			r.Errors = append(r.Errors, err.Error())
 		}
@@ -95,6 +103,13 @@ type dateAndSize struct{ seconds, size int64 }
 
 func (m sourceMessage) dateAndSize() dateAndSize { return dateAndSize{m.date.Unix(), m.size} }
 
+// receiptFor returns the receipt of a message in a source mailbox, or that of the mailbox for the zero message. It
+// leaves out the server, whose name often changes during a move.
+func receiptFor(mailbox string, m sourceMessage) mail.ImportReceipt {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %d %d", mailbox, m.uid, m.date.Unix(), m.size))
+	return mail.ImportReceipt(sum[:])
+}
+
 // importMailbox copies the missing messages of one source mailbox and records the outcome in r.
 func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *ImportResult) error {
 	list, count, err := im.From.listMessages(box.sourceName)
@@ -104,6 +119,18 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	r.Messages = max(count, len(list))
 	if len(list) < count {
 		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list), count))
+	}
+
+	// An imported message stays in the list if it resembles a new one, which could otherwise be taken for its copy.
+	hasNew := map[dateAndSize]bool{}
+	for _, m := range list {
+		hasNew[m.dateAndSize()] = hasNew[m.dateAndSize()] || !im.receipts[receiptFor(r.Source, m)]
+	}
+	listed := len(list)
+	list = slices.DeleteFunc(list, func(m sourceMessage) bool { return !hasNew[m.dateAndSize()] })
+	r.Present = listed - len(list)
+	if len(list) == 0 && im.receipts[receiptFor(r.Source, sourceMessage{})] {
+		return nil // the user may have deleted or renamed the mailbox
 	}
 
 	info, err := im.ensureMailbox(ctx, box)
@@ -129,12 +156,10 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		o := dateAndSize{m.Date().Unix(), int64(m.Size)}
 		existing.unhashed[o] = append(existing.unhashed[o], m.Blob)
 	}
-	listed := len(list)
-	if list, err = existing.selectPossiblyMissing(ctx, views[0].Messages.Slice(), list); err != nil {
+	if err := im.To.AddImportReceipts(ctx, []mail.ImportReceipt{receiptFor(r.Source, sourceMessage{})}); err != nil {
 		return err
 	}
 
-	r.Present = listed - len(list)
 	for len(list) > 0 {
 		n, size := 0, int64(0)
 		for ; n < min(len(list), batchMessages) && size < batchBytes; n++ {
@@ -148,7 +173,8 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	return nil
 }
 
-// importBatch downloads the listed messages and appends any that the destination mailbox does not have.
+// importBatch downloads the listed messages and appends any that the destination mailbox does not have. It
+// stores their receipts last: after an interruption, the next run finds the messages and stores them.
 func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, existing *existingMessages,
 	r *ImportResult) error {
 	bodies, err := im.From.fetchMessages(list, im.MessageMax+1)
@@ -157,6 +183,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 	}
 
 	var missing []mail.MessageToAppend
+	var receipts []mail.ImportReceipt
 	var size int64
 	for _, m := range list {
 		body := bodies[m.uid]
@@ -164,20 +191,22 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 		switch {
 		case err != nil:
 			return err
+		case present || im.receipts[receiptFor(r.Source, m)]:
+			r.Present++
+			receipts = append(receipts, receiptFor(r.Source, m))
 		case body == nil:
 			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not return the message", m.uid))
 		case int64(len(body)) > im.MessageMax:
 			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: larger than mail.max_message_size", m.uid))
-		case present:
-			r.Present++
 		default:
 			missing = append(missing, mail.MessageToAppend{Bytes: body, Flags: m.flags, Date: m.date})
 			size += int64(len(body))
+			receipts = append(receipts, receiptFor(r.Source, m))
 		}
 	}
 
 	if len(missing) == 0 {
-		return nil
+		return im.To.AddImportReceipts(ctx, receipts)
 	}
 	kept, dropped := mail.LimitKeywords(existing.keywords, missing)
 	existing.keywords, r.DroppedKeywords = kept, mail.FlagsOf(append(r.DroppedKeywords, dropped...)...).List()
@@ -187,7 +216,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 
 	r.Copied, r.Bytes = r.Copied+len(missing), r.Bytes+size
 	im.Copied.Add(int64(len(missing)))
-	return nil
+	return im.To.AddImportReceipts(ctx, receipts)
 }
 
 // existingMessages indexes the messages that the destination mailbox held before the import, for duplicate
@@ -203,43 +232,6 @@ type existingMessages struct {
 type messageFingerprint struct {
 	dateAndSize
 	sum [sha256.Size]byte
-}
-
-// selectPossiblyMissing returns the source messages that may be missing locally, so that a repeated import
-// downloads little. It drops a message if its date, size and Message-ID occur at least as often locally as in
-// the source. Date and size alone are not enough, because an earlier migration may have given all messages
-// the same date.
-func (em *existingMessages) selectPossiblyMissing(ctx context.Context, local []mail.Message, remote []sourceMessage) (
-	[]sourceMessage, error) {
-	type label struct {
-		dateAndSize
-		id string
-	}
-
-	lacking := map[label]int{}
-	for _, m := range remote {
-		lacking[label{m.dateAndSize(), m.id}]++
-	}
-
-	for part := range slices.Chunk(local, 1000) {
-		blobs := make([]mail.BlobID, len(part))
-		for i, m := range part {
-			blobs[i] = m.Blob
-		}
-		summaries, err := em.account.Summaries(ctx, blobs)
-		if err != nil {
-			return nil, err
-		}
-		for i, s := range summaries {
-			if s != nil {
-				lacking[label{dateAndSize{part[i].Date().Unix(), s.Size}, messageID(s.Header)}]--
-			}
-		}
-	}
-
-	return slices.DeleteFunc(remote, func(m sourceMessage) bool {
-		return m.id != "" && lacking[label{m.dateAndSize(), m.id}] <= 0
-	}), nil
 }
 
 // consumeMatch reports whether the destination mailbox has a message with the same date and content. Each

@@ -1,7 +1,6 @@
 package mail
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -9,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	netmail "net/mail"
 	"net/url"
 	"slices"
 	"strings"
@@ -150,17 +148,6 @@ type sourceMessage struct {
 	size  int64 // as reported by the server; may be an estimate
 	date  time.Time
 	flags mail.Flags
-	id    string // the Message-ID, or empty
-}
-
-// messageID returns the Message-ID field of a header, or "" if the field is missing or the header is
-// malformed.
-func messageID(header []byte) string {
-	m, err := netmail.ReadMessage(bytes.NewReader(header))
-	if err != nil {
-		return ""
-	}
-	return m.Header.Get("Message-Id")
 }
 
 // listMessages selects a mailbox read-only and lists its messages in UID order. count is the number of
@@ -176,21 +163,11 @@ func (s *ImportSource) listMessages(name string) (list []sourceMessage, count in
 		Flags:        true,
 		InternalDate: true,
 		RFC822Size:   true,
-		BodySection: []*imap.FetchItemBodySection{{
-			Peek:         true,
-			Specifier:    imap.PartSpecifierHeader,
-			HeaderFields: []string{"Message-ID"},
-		}},
 	})
 	for next := fetch.Next(); next != nil; next = fetch.Next() {
 		m, err := next.Collect()
 		if err != nil {
 			return nil, 0, errors.Join(err, fetch.Close())
-		}
-
-		var id string
-		for _, section := range m.BodySection {
-			id = messageID(section.Bytes)
 		}
 
 		var flags []string
@@ -201,8 +178,7 @@ func (s *ImportSource) listMessages(name string) (list []sourceMessage, count in
 		}
 
 		if !m.InternalDate.IsZero() { // skip unsolicited flag updates caused by other clients
-			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...),
-				id})
+			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...)})
 		}
 	}
 	slices.SortFunc(list, func(a, b sourceMessage) int { return cmp.Compare(a.uid, b.uid) })

@@ -141,7 +141,7 @@ func TestImportMissesNothing(t *testing.T) {
 		"Hiding": {note, note},
 		"INBOX":  {"Message-ID: <1@a>\r\n" + note, "Message-ID: <2@a>\r\n" + note},
 		"Junk":   {note + "one", note + "two"},
-		"Sent":   {"Message-ID: <1@a>\r\n\r\none", "Message-ID: <1@a>\r\n\r\ntwo"}, // so it is not fetched
+		"Sent":   {"Message-ID: <1@a>\r\n\r\none", "Message-ID: <1@a>\r\n\r\ntwo"},
 	} {
 		account.CreateMailbox(t.Context(), mailbox, "") // it may exist
 		_, _, err := account.Append(t.Context(), mailbox,
@@ -166,7 +166,7 @@ func TestImportMissesNothing(t *testing.T) {
 		got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Errors))
 	}
 	want := []string{"Hiding 2 1 0 [the source listed only 1 of its 2 messages]", "INBOX 1 0 1 []",
-		"Junk 1 0 1 []", "Sent 1 1 0 []"}
+		"Junk 1 0 1 []", "Sent 1 0 1 []"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("receipts (-want +got):\n%s", diff)
 	}
@@ -255,4 +255,67 @@ func TestImportOfInboxInMixedCase(t *testing.T) {
 			t.Errorf("run %d: %+v", run+1, got)
 		}
 	}
+}
+
+// TestRepeatedImportKeepsChanges checks that an import brings back no message or mailbox that the user has moved or
+// deleted, unless it is told to.
+func TestRepeatedImportKeepsChanges(t *testing.T) {
+	r := newRig(t, nil)
+	addr, old := oldServer(t)
+	add := func(mailbox, text string) {
+		w := old.Append(mailbox, int64(len(note+text)), &imap.AppendOptions{Time: time.Unix(1e9, 0)})
+		io.WriteString(w, note+text)
+		w.Close()
+		must(w.Wait())
+	}
+	check := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(copyAbsent bool, want string) {
+		t.Helper()
+		source := must(mail.ParseImportURL("imap://" + addr))
+		im := mail.Importer{
+			From:       must(mail.OpenImportSource(t.Context(), source, "old", "secret")),
+			To:         must(r.store.Login(t.Context(), alice, password)),
+			MessageMax: messageMax,
+			CopyAbsent: copyAbsent,
+		}
+		defer im.From.Close()
+		defer im.To.Close()
+		var got []string
+		for _, one := range must(im.Run(t.Context())) {
+			got = append(got, fmt.Sprint(one.Mailbox, " ", one.Present, one.Copied, one.Errors))
+		}
+		if got := strings.Join(got, ", "); got != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	}
+	for _, mailbox := range []string{"Empty", "INBOX", "Work"} {
+		old.Create(mailbox, nil).Wait() // it may exist
+	}
+	for _, text := range []string{"moved", "twins", "twins", "deleted"} {
+		add("INBOX", text)
+	}
+	add("Work", "report")
+	run(false, "Empty 0 0 [], INBOX 0 4 [], Work 0 1 []")
+
+	here := r.imap(alice)
+	must(here.Select("INBOX", nil).Wait())
+	deleted := &imap.StoreFlags{Flags: []imap.Flag{imap.FlagDeleted}}
+	check(here.Store(imap.SeqSetNum(2, 4), deleted, nil).Close(), here.Expunge().Close())
+	must(here.Move(imap.SeqSetNum(1), "Trash").Wait())
+	check(here.Delete("Empty").Wait(), here.Delete("Work").Wait())
+
+	add("INBOX", "twins")
+	run(false, "Empty 0 0 [], INBOX 4 1 [], Work 1 0 []")
+	run(false, "Empty 0 0 [], INBOX 5 0 [], Work 1 0 []")
+	for _, l := range must(here.List("", "*", nil).Collect()) {
+		if l.Mailbox == "Empty" || l.Mailbox == "Work" {
+			t.Errorf("the mailbox %s has returned", l.Mailbox)
+		}
+	}
+	run(true, "Empty 0 0 [], INBOX 2 3 [], Work 0 1 []")
 }

@@ -239,6 +239,7 @@ type mailImportCmd struct {
 	mailLoginArgs
 	From             string `required:"" placeholder:"URL" help:"Source server: imaps://[USER@]HOST."`
 	FromPasswordFile string `placeholder:"FILE" help:"File with the source password (default: prompt)."`
+	CopyAbsent       bool   `help:"Also copy the messages that were imported earlier, and moved or deleted here."`
 }
 
 // Run imports a user's mail from another IMAP server.
@@ -264,7 +265,7 @@ func (c mailImportCmd) Run(a *app.App) error {
 		}
 		defer source.Close()
 
-		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax()}
+		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax(), CopyAbsent: c.CopyAbsent}
 		stop := a.ShowProgress(func() string { return "copied " + display.Count(int(im.Copied.Load()), "message") })
 		receipts, err := im.Run(a.Ctx)
 		stop()
@@ -278,7 +279,7 @@ func (c mailImportCmd) Run(a *app.App) error {
 // printMailImportResults prints the result of a mail import. It returns an error if any message was not imported.
 func printMailImportResults(a *app.App, all []mailserver.ImportResult) error {
 	err := a.PrintResult(all, func() {
-		t := a.NewTable("SOURCE", "MAILBOX", "MESSAGES", "ALREADY PRESENT", "COPIED", "SIZE")
+		t := a.NewTable("SOURCE", "MAILBOX", "MESSAGES", "ALREADY IMPORTED", "COPIED", "SIZE")
 		for _, r := range all {
 			t.AddRow(r.Source, r.Mailbox, r.Messages, r.Present, r.Copied, display.Size(r.Bytes))
 		}
