@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -87,7 +88,11 @@ func FolderSid(prefix, key string, access Access) string {
 //
 // Errors: ErrMalformed.
 func (p *Policy) WithStatements(bucket string, statements ...Statement) (*Policy, error) {
-	return p.editStatements(bucket, statements, func(s *statement) bool {
+	var added []any
+	for _, s := range statements {
+		added = append(added, s)
+	}
+	return p.editStatements(bucket, added, func(s *statement) bool {
 		return slices.ContainsFunc(statements, func(add Statement) bool { return add.Sid == s.sid })
 	})
 }
@@ -174,6 +179,41 @@ func removePrincipal(raw json.RawMessage, key string) (json.RawMessage, error) {
 	return marshalCompact(elements)
 }
 
+// RestrictedTo returns a policy that allows nothing that p or other refuses: it has the Allow statements that are in
+// both, and the Deny statements of either. It returns p itself if that is no change.
+//
+// Errors: ErrMalformed, for example if the result is too large.
+func (p *Policy) RestrictedTo(bucket string, other *Policy) (*Policy, error) {
+	var denials []any
+	collect := func(s *statement, raw json.RawMessage) (json.RawMessage, error) {
+		if s.deny && !p.hasStatement(s) {
+			denials = append(denials, raw)
+		}
+		return nil, nil
+	}
+	if _, err := other.rewriteStatements(bucket, nil, collect); err != nil {
+		return nil, err
+	}
+	isWithdrawn := func(s statement) bool { return !s.deny && !other.hasStatement(&s) }
+	if len(denials) == 0 && (p == nil || !slices.ContainsFunc(p.statements, isWithdrawn)) {
+		return p, nil
+	}
+	return p.editStatements(bucket, denials, func(s *statement) bool { return isWithdrawn(*s) })
+}
+
+func (p *Policy) hasStatement(s *statement) bool {
+	isSameCondition := func(a, b condition) bool {
+		name := a.key.name
+		a.key = b.key // the key of a tag holds a new function, which never compares as equal
+		return name == b.key.name && reflect.DeepEqual(a, b)
+	}
+	return p != nil && slices.ContainsFunc(p.statements, func(own statement) bool {
+		conditions := own.conditions
+		own.conditions = s.conditions
+		return reflect.DeepEqual(&own, s) && slices.EqualFunc(conditions, s.conditions, isSameCondition)
+	})
+}
+
 // rawDocument is the JSON form of a policy, with each statement preserved as written.
 type rawDocument struct {
 	Version   string
@@ -194,8 +234,9 @@ func (s *rawStatements) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*[]json.RawMessage)(s))
 }
 
-// editStatements returns a new policy without the statements selected by drop and with the statements in add.
-func (p *Policy) editStatements(bucket string, add []Statement, drop func(*statement) bool) (*Policy, error) {
+// editStatements returns a new policy without the statements selected by drop and with the statements in add,
+// which are encoded as JSON.
+func (p *Policy) editStatements(bucket string, add []any, drop func(*statement) bool) (*Policy, error) {
 	return p.rewriteStatements(bucket, add, func(s *statement, raw json.RawMessage) (json.RawMessage, error) {
 		if drop(s) {
 			return nil, nil
@@ -206,7 +247,7 @@ func (p *Policy) editStatements(bucket string, add []Statement, drop func(*state
 
 // rewriteStatements is like editStatements, but replaces each statement with the result of rewrite, or drops it if
 // that is nil.
-func (p *Policy) rewriteStatements(bucket string, add []Statement,
+func (p *Policy) rewriteStatements(bucket string, add []any,
 	rewrite func(*statement, json.RawMessage) (json.RawMessage, error)) (*Policy, error) {
 	d := rawDocument{Version: "2012-10-17"}
 	if p != nil {

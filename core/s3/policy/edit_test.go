@@ -72,3 +72,32 @@ func TestRemovalDoesNotLengthenPolicy(t *testing.T) {
 		t.Errorf("%s became %s, %v", p.Document(), rest.Document(), err)
 	}
 }
+
+func TestRestrictedTo(t *testing.T) {
+	statement := func(effect, key string) string {
+		return `{"Effect":"` + effect + `","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::b/` + key +
+			`","Condition":{"StringEquals":{"s3:ExistingObjectTag/a":"b"},"Bool":{"aws:SecureTransport":"true"}}}`
+	}
+	policyOf := func(letters string) *Policy { // a capital letter is a Deny
+		var list []string
+		for _, c := range letters {
+			list = append(list, statement(map[bool]string{true: "Deny", false: "Allow"}[c < 'a'], string(c)))
+		}
+		if list == nil {
+			return nil
+		}
+		p, err := Parse("b", `{"Version":"2012-10-17","Statement":[`+strings.Join(list, ",")+`]}`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	for _, c := range [][3]string{{"", "", ""}, {"", "a", ""}, {"a", "", ""}, {"aX", "Xba", "aX"}, {"abX", "b", "bX"},
+		{"aX", "aY", "aXY"}, {"", "aY", "Y"}} {
+		p := policyOf(c[0])
+		got, err := p.RestrictedTo("b", policyOf(c[1]))
+		if err != nil || got.Document() != policyOf(c[2]).Document() || (got == p) != (c[0] == c[2]) {
+			t.Errorf("%q: got %s, %v", c, got.Document(), err)
+		}
+	}
+}

@@ -82,7 +82,7 @@ func (c credential) revokes(earlier credential) bool {
 
 // DisabledRow returns the entry's Row with its credential disabled. An identity provider keeps its trust rules, but has
 // no signing keys until it is set again. A group loses its scope and its trust rules. The result is nil for an admin
-// token, which can only be left out.
+// token or a share link, which nobody could enable again.
 //
 // Errors: those of codec.Load.
 func (e BackupEntry) DisabledRow() ([]byte, error) {
@@ -104,6 +104,9 @@ func (e BackupEntry) DisabledRow() ([]byte, error) {
 	row, err := codec.Load[keyRow](e.Row, kindKey)
 	if err != nil {
 		return nil, err
+	}
+	if row.State.Value.Share != nil {
+		return nil, nil
 	}
 	if e.Key.Kind() == KindGroup {
 		row.Scope, row.Trust = crdt.LWW[string]{}, crdt.Map[RuleID, crdt.LWW[*TrustRule]]{}

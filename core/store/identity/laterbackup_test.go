@@ -5,6 +5,8 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+	"granary/core/lib/password"
 )
 
 func TestLaterBackupRevokesGroup(t *testing.T) {
@@ -52,5 +54,31 @@ func TestLaterBackupRevokesGroup(t *testing.T) {
 	row, _ := codec.Load[keyRow](sealed, kindKey)
 	if k, _ := row.toKey(id); err != nil || k.Policy != "wide" || k.Scope != "" || len(k.Trust) > 0 || k.Disabled {
 		t.Errorf("the group is restored as %+v, %v", row, err)
+	}
+}
+
+func TestLaterBackupRevokesPassword(t *testing.T) {
+	userWith := func(hash password.Hash, stamp hlc.Stamp) BackupEntry {
+		var row keyRow
+		row.State = row.State.Set(1, keyState{Live: true})
+		row.Credential.Password = row.Credential.Password.Set(stamp, hash)
+		sealed, err := codec.Seal(kindKey, 1, row)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return BackupEntry{Key: UserID("anna"), Row: sealed}
+	}
+	for _, c := range []struct {
+		old, later password.Hash
+		want       bool
+	}{{"a", "a", false}, {"a", "b", true}, {"a", "", true}, {"", "b", false}} {
+		if got := userWith(c.old, 1).IsRevokedBy(userWith(c.later, 2)); got != c.want {
+			t.Errorf("password %q, later %q: revoked is %t", c.old, c.later, got)
+		}
+	}
+
+	sealed, err := userWith("a", 1).DisabledRow()
+	if row, _ := codec.Load[keyRow](sealed, kindKey); err != nil || !row.Disabled.Value {
+		t.Errorf("the user is restored as %+v, %v", row, err)
 	}
 }

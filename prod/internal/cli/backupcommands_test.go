@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -9,7 +10,9 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -211,6 +214,41 @@ func TestRecoveryDisablesMembersOfChangedGroup(t *testing.T) {
 	c := startBackupCluster(t, 1, "granary init --at 3 --from "+filepath.Join(lost.dir, "backup"))
 	c.s.nodes[c.s.at].awaitOutput(`(?s)without scope.*group staff.*restored disabled.*user anna.*Restored`)
 	c.run(0, `"disabled": true`, "user list --json")
+}
+
+// A recovery from an older run revives no grant, public access, share link or provider that a later run lacks.
+func TestRecoveryAppliesLaterWithdrawals(t *testing.T) {
+	t.Parallel()
+	lost := startBackedUpNode(t)
+	lost.s.runLines(`granary provider add gone https://127.0.0.1/gone --audience a --skip-check
+		granary provider add kept https://127.0.0.1/kept --audience a --skip-check
+		granary share create photos/kept --file --expires 7d
+		granary share create photos/edited --file --expires 7d`)
+	lost.run(0, "Saved run 3", "backup create DIR/backup")
+	var links []peopleapi.ShareLink
+	lost.must(json.Unmarshal([]byte(lost.run(0, "", "share list --json")), &links))
+	lost.run(0, "", "share delete "+links[0].ID)
+	lost.s.runLines(`granary provider remove gone
+		granary bucket deny photos --key leaked --read
+		granary bucket policy photos --delete`)
+	lost.run(0, "Saved run 4", "backup create DIR/backup")
+	lost.destroy()
+
+	c := startBackupCluster(t, 1, "granary init --at 3 --from "+filepath.Join(lost.dir, "backup"))
+	c.s.nodes[c.s.at].awaitOutput(`(?s)restored disabled.*/gone.*` + links[0].ID +
+		`.*withdrawn.*photos: the grant of key .*photos: the policy.*Restored `)
+	c.connect()
+	c.expectAnonymous("kept", http.StatusForbidden)
+	var b bucketapi.Bucket
+	c.must(json.Unmarshal([]byte(c.run(0, "", "bucket info photos --json")), &b))
+	if len(b.Grants) != 1 || b.Grants[0].Key != b.Owner || !strings.Contains(string(b.Policy), "Deny") {
+		t.Errorf("the bucket has the grants %v and the policy %s", b.Grants, b.Policy)
+	}
+	if got := c.run(0, links[1].ID, "share list"); strings.Contains(got, links[0].ID) {
+		t.Errorf("the deleted link has returned:\n%s", got)
+	}
+	c.run(0, `(?s)/gone[^}]*"jwks": "{\\"keys\\":\[\]}"`, "provider list --json")
+	c.run(0, `kept .* fetched`, "provider list")
 }
 
 // Each command that stores a destination refuses plain HTTP to a public host before it sends anything.

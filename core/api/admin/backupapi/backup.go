@@ -56,6 +56,9 @@ func (b *Backup) Origin(run string) *clusterapi.BackupOrigin {
 // Credential names an access key, user, group, role, share link, admin token or identity provider.
 type Credential struct{ Kind, Name string }
 
+// KindBucket is the Kind of a Credential that names a grant, the policy or the public access of a bucket.
+const KindBucket = "bucket"
+
 // Credentials returns the credentials that a restore of b revives.
 func (b *Backup) Credentials() (all []Credential) {
 	for _, e := range b.Entries {
@@ -67,19 +70,31 @@ func (b *Backup) Credentials() (all []Credential) {
 }
 
 // DisableRevoked disables the credentials in b that one of the later backups lacks or has changed, and returns them.
-// See identity.RevokedGroups for the members of such a group.
+// See identity.RevokedGroups for the members of such a group. It likewise removes the access to buckets that a later
+// backup lacks. A bucket that has been deleted keeps its access, because a recovery is often meant to undo that.
 //
-// Errors: those of identity.BackupEntry.DisabledRow.
+// Errors: those of identity.BackupEntry.DisabledRow and bucket.BackupEntry.WithoutWithdrawnAccess.
 func (b *Backup) DisableRevoked(later []*Backup) (disabled []Credential, err error) {
 	isRevoked := make([]bool, len(b.Entries))
 	groups := identity.RevokedGroups{}
 	for _, backup := range later {
-		entries := map[[3]string]identity.BackupEntry{}
+		entries := map[[4]string]BackupEntry{}
 		for _, e := range backup.Entries {
-			entries[[3]string{e.Provider, e.Key, e.Token}] = e.toIdentityEntry()
+			entries[[4]string{e.Provider, e.Key, e.Token, e.Bucket}] = e
 		}
 		for i, e := range b.Entries {
-			now := entries[[3]string{e.Provider, e.Key, e.Token}]
+			laterEntry := entries[[4]string{e.Provider, e.Key, e.Token, e.Bucket}]
+			if laterEntry.Bucket != "" {
+				row, changed, err := e.toStoreEntry().WithoutWithdrawnAccess(laterEntry.toStoreEntry())
+				if err != nil {
+					return nil, fmt.Errorf("bucket %s: %w", e.Bucket, err)
+				}
+				b.Entries[i].Row = row
+				for _, part := range changed {
+					disabled = append(disabled, Credential{KindBucket, e.Bucket + ": " + part})
+				}
+			}
+			now := laterEntry.toIdentityEntry()
 			if old := e.toIdentityEntry(); old.IsRevokedBy(now) {
 				isRevoked[i] = true
 				groups.Add(old, now)

@@ -46,7 +46,7 @@ type Recovery struct {
 
 	flags RecoveryFlags
 	id    string // of the run or file
-	// disabled lists the credentials that a later run has revoked or changed.
+	// disabled lists the credentials, and the access to buckets, that a later run has revoked or changed.
 	disabled []backupapi.Credential
 	// The remaining fields are nil for a file.
 	repo *repository.Repository
@@ -93,8 +93,8 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 	return r, nil
 }
 
-// applyLaterRevocations disables the credentials that any later run lacks or has changed. It takes nothing else from
-// those runs, because a thief may have made the change.
+// applyLaterRevocations disables the credentials that any later run lacks or has changed, and the access to buckets
+// that it lacks. It takes nothing else from those runs, because a thief may have made the change.
 func (r *Recovery) applyLaterRevocations(a *app.App) error {
 	var later []*backupapi.Backup
 	for _, run := range slices.Backward(r.runs) {
@@ -246,10 +246,12 @@ func (r *Recovery) printCredentials(a *app.App) {
 		slices.DeleteFunc(r.Config.Credentials(), func(c backupapi.Credential) bool {
 			return slices.Contains(r.disabled, c)
 		}))
-	var groups, others []backupapi.Credential
+	var groups, buckets, others []backupapi.Credential
 	for _, c := range r.disabled {
 		if c.Kind == identity.KindGroup.String() {
 			groups = append(groups, c)
+		} else if c.Kind == backupapi.KindBucket {
+			buckets = append(buckets, c)
 		} else {
 			others = append(others, c)
 		}
@@ -258,7 +260,9 @@ func (r *Recovery) printCredentials(a *app.App) {
 		"but without scope and trust rules. Correct them before people sign in or you enable their members:", groups)
 	printList("A later run lacks these credentials or has changed them or their groups, so they are restored "+
 		"disabled, with their old secrets. To use one, replace its secret, and run granary key enable or granary "+
-		"user enable. Create tokens and set identity providers again:", others)
+		"user enable. Create tokens and share links, and set identity providers again:", others)
+	printList("A later run has withdrawn or changed this access, so only what all those runs allow is restored. "+
+		"Review it with granary bucket info:", buckets)
 }
 
 func (r *Recovery) saveNodeConfig(a *app.App, dataDir string) error {
