@@ -1,6 +1,9 @@
 package s3_test
 
 import (
+	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +11,9 @@ import (
 
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
+	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
 
@@ -256,4 +261,45 @@ func FuzzTaggingXML(f *testing.F) {
 			t.Fatalf("%q came back as %q, %v", tags, again, err)
 		}
 	})
+}
+
+// While an import is running, no kind of request deletes an object that the import would bring back.
+func TestRunningImportRefusesDeletions(t *testing.T) {
+	w := newWorld(t)
+	setState := func(state string) {
+		w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+			return w.host.Node.Buckets().SetTags(ctx, b, tagging.Set{{Key: importstate.TagPrefix + "1", Value: state}})
+		})
+	}
+	w.put("a", "text")
+	w.put("b", "text")
+	const list = "<Delete><Object><Key>a</Key></Object></Delete>"
+	sum := md5.Sum([]byte(list))
+	batch := ask{
+		method:  "POST",
+		target:  "/bucket?delete",
+		body:    list,
+		headers: []string{"Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:])},
+	}
+	move := ask{
+		method:  "PUT",
+		target:  "/bucket/c",
+		headers: []string{"X-Amz-Copy-Source: bucket/b", "X-Amz-Metadata-Directive: MOVE"},
+	}
+
+	setState(importstate.Running)
+	if _, body := w.must(200, batch); !strings.Contains(body, "<Code>InvalidBucketState</Code>") {
+		t.Errorf("DeleteObjects: %s", body)
+	}
+	w.refused(409, "InvalidBucketState", move)
+	if got := w.keys(); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("during the import, the bucket has %q", got)
+	}
+
+	setState(importstate.Finished)
+	w.must(200, batch)
+	w.must(200, move)
+	if got := w.keys(); !slices.Equal(got, []string{"c"}) {
+		t.Errorf("after the import, the bucket has %q", got)
+	}
 }
