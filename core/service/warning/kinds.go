@@ -482,7 +482,7 @@ var (
 	})
 	InitSecret = declare("init-secret", Spec{
 		Severity: Normal,
-		Summary:  "`GRANARY_INIT_SECRET` differs from the secret of the key that it has created.",
+		Summary:  "`GRANARY_INIT_SECRET`, or a secret in `GRANARY_INIT_APPLY_FILE`, differs from that of its key.",
 	})
 	PlainHTTPDestination = declare("plain-http-destination", Spec{
 		Severity:          Normal,

@@ -77,6 +77,7 @@ func (l *loader) loadInit(env []string) {
 
 	// A changed secret is applied even after InitVariable has been removed.
 	l.out.Init = Init{KeyID: valueOf("GRANARY_INIT_KEY_ID"), Secret: valueOf("GRANARY_INIT_SECRET")}
+	l.out.Init.ApplyFile = vars["GRANARY_INIT_APPLY_FILE"]
 	switch mode := vars[InitVariable]; mode {
 	case "":
 	case InitSingleNode:
@@ -85,7 +86,7 @@ func (l *loader) loadInit(env []string) {
 			l.addError(initObjectLockVariable, "%.40q: must be true or false", vars[initObjectLockVariable])
 		}
 		l.out.Init.Requested, l.out.Init.EnableObjectLock = true, enableObjectLock
-		l.out.Init.Bucket, l.out.Init.ApplyFile = valueOf("GRANARY_INIT_BUCKET"), vars["GRANARY_INIT_APPLY_FILE"]
+		l.out.Init.Bucket = valueOf("GRANARY_INIT_BUCKET")
 	default:
 		l.addError(InitVariable, "%.40q: must be %s or empty; create a cluster of several nodes with granary init "+
 			"and granary join", mode, InitSingleNode)

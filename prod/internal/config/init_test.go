@@ -8,6 +8,13 @@ import (
 	"testing"
 )
 
+func TestApplyFileOutlivesInitVariable(t *testing.T) {
+	loaded, err := Load(Sources{Env: []string{"GRANARY_INIT_APPLY_FILE=/init.toml"}})
+	if err != nil || loaded.Init.Requested || loaded.Init.ApplyFile != "/init.toml" {
+		t.Errorf("got %+v, %v", loaded.Init, err)
+	}
+}
+
 func TestInitVariables(t *testing.T) {
 	dir := t.TempDir()
 	for name, content := range map[string]string{"secret": "from a file\r\n", "empty": "\n"} {

@@ -60,4 +60,7 @@ func TestApplyDoesNotReviveDeletedKey(t *testing.T) {
 	if err := applyText("keys.app.secret = 'password'"); err != nil {
 		t.Error(err)
 	}
+	if err := applyText("keys.app.secret = 'another-password'"); !strings.Contains(fmt.Sprint(err), "key rotate") {
+		t.Errorf("apply with a changed secret: %v", err)
+	}
 }

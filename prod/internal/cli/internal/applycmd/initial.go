@@ -3,6 +3,7 @@ package applycmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -68,6 +69,26 @@ func (m InitialManifest) Check(initial provision.Content) error {
 		}
 	}
 	return p.joinProblems()
+}
+
+// ListSecrets returns the supplied secrets of the manifest's keys.
+func (m InitialManifest) ListSecrets() (all []provision.Secret, failed error) {
+	d, err := m.read()
+	if err != nil {
+		return nil, err
+	}
+	p := applyPlan{a: m.newApp(context.Background(), nil), file: m.File}
+	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
+		if k := d.Keys[name]; k.countSecrets() > 0 {
+			secret, err := p.readSecret(k)
+			if err == nil {
+				id := identity.KeyID(cmp.Or(k.ID, name))
+				all = append(all, provision.Secret{Key: id, Value: secret, InFile: true})
+			}
+			failed = errors.Join(failed, err)
+		}
+	}
+	return all, failed
 }
 
 // Apply makes the changes of granary apply --yes, without printing them.

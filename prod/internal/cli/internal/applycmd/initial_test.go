@@ -154,3 +154,55 @@ func checkIsApplied(a *app.App, file string, wantKeys int) error {
 	}
 	return err
 }
+
+// A start applies a secret that has changed in the manifest, and an unchanged one undoes no rotation.
+func TestChangedSecretInManifestIsApplied(t *testing.T) {
+	manifest := writeManifest(t, `
+keys.worker.secret_file = "secret"
+keys.initial = { id = "app", secret = "password", create_buckets = true }
+`)
+	opts := daemon.Options{Config: config.Default(), InitManifest: manifest, Log: io.Discard}
+	opts.Init = config.Init{
+		Requested: true,
+		KeyID:     config.InitValue{Text: "app"},
+		Secret:    config.InitValue{Text: "password"},
+		ApplyFile: manifest.File,
+	}
+	opts.Config.Data.Dir = t.TempDir()
+	opts.Config.Node.Capacity = 100 << 20
+	opts.Config.S3.Listen, opts.Config.Peers.Listen = "127.0.0.1:0", "127.0.0.1:0"
+	opts.Config.Data.Fsync, opts.Config.Metadata.Fsync = false, false
+	client := &app.App{Ctx: t.Context(), GlobalFlags: app.GlobalFlags{Data: opts.Config.Data.Dir}}
+
+	// restart returns the secrets after a start, and then optionally rotates the worker's.
+	restart := func(rotates bool) (secrets string) {
+		t.Helper()
+		d, err := daemon.Start(t.Context(), opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var initial, worker accessapi.Key
+		err = errors.Join(app.Call(client, admin.GetKeySecret.For("app"), nil, &initial),
+			app.Call(client, admin.GetKeySecret.For("worker"), nil, &worker))
+		if rotates {
+			err = errors.Join(err, app.Call(client, admin.RotateKey.For("worker"), accessapi.RotateKeyRequest{}, nil))
+		}
+		if err := errors.Join(err, d.StopWithShortTimeout()); err != nil {
+			t.Fatal(err)
+		}
+		return initial.Secret + " " + worker.Secret
+	}
+	restart(false)
+
+	file := filepath.Join(filepath.Dir(manifest.File), "secret")
+	if err := os.WriteFile(file, []byte("new-hush"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	opts.Init.Requested, opts.Init.Secret.Text = false, "new-password"
+	if got := restart(true); got != "new-password new-hush" {
+		t.Errorf("after the change, the secrets are %s", got)
+	}
+	if got := restart(false); !strings.HasPrefix(got, "new-password ") || strings.Contains(got, "hush") {
+		t.Errorf("after the rotation, the secrets are %s", got)
+	}
+}

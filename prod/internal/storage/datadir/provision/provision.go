@@ -65,6 +65,8 @@ type Manifest interface {
 	Check(Content) error
 	// ListUndeclared describes the parts of the store that neither the Content nor the file declares.
 	ListUndeclared(context.Context, http.Handler, Content) ([]string, error)
+	// ListSecrets returns the secrets that the file supplies. Despite an error, it returns those that can be read.
+	ListSecrets() ([]Secret, error)
 	// Apply makes the store match the file, which must exist. It can be repeated after an interruption.
 	Apply(context.Context, http.Handler) error
 }
@@ -205,7 +207,7 @@ func (r Request) Finish(ctx context.Context, n Node) error {
 	case !requested:
 		n.Env.Warn("abandoning an unfinished creation of the store, because " + config.InitVariable + " is not set")
 	case !file.Creating && len(n.Cluster.Status().ID) > 0:
-		n.Env.Info("the store exists, so " + config.InitVariable + " creates no key or bucket, and applies no file")
+		n.Env.Info("the store exists, so " + config.InitVariable + " creates no key or bucket")
 		return nil
 	case !file.Creating || n.IsRecovering:
 		return refuse(fmt.Errorf("%s was used before, and may belong to a node that must rejoin its cluster", dir),
