@@ -98,10 +98,11 @@ func TestPlanRefusesPlainHTTP(t *testing.T) {
 		allowHTTP, isStored bool
 		problems            int
 	}{{problems: 3}, {allowHTTP: true}, {isStored: true, problems: 1}} {
-		p := settingsPlan{applyPlan: &applyPlan{a: a}, want: bucketManifest{
+		want := bucketManifest{
 			Notify:    &[]webhookSpec{{URL: url + "/new", AllowHTTP: c.allowHTTP}},
 			Replicate: &replicationSpec{URL: url, Key: "key", SecretEnv: "SECRET", AllowHTTP: c.allowHTTP},
-		}}
+		}
+		p := settingsPlan{applyPlan: &applyPlan{a: a}, want: want}
 		var stored []bucketapi.Webhook
 		if c.isStored {
 			stored = []bucketapi.Webhook{{Name: "audit", URL: url, Buckets: []string{"other"}}}
