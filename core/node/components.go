@@ -406,6 +406,7 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 		Items:         n.items,
 		Changes:       n.changes,
 		Buckets:       n.buckets,
+		Keys:          n.identities,
 		Topology:      n.cluster,
 		Watcher:       signals,
 		Endpoint:      n.endpoint,

@@ -84,14 +84,19 @@ const HeaderDateRestored = "X-Granary-Date-Restored"
 const HeaderSourceVersion = "X-Amz-Meta-Granary-Version"
 
 // HeaderOriginalDate is the user metadata field in which bucket replication records the modification date of an object,
-// in RFC 3339 format, if the destination does not accept HeaderModified.
+// in RFC 3339 format, if the destination does not accept HeaderModified. A fraction of a second is a checksum, and no
+// part of the date.
 const HeaderOriginalDate = "X-Amz-Meta-Granary-Modified"
 
 // OriginalDate returns the date in HeaderOriginalDate. ok is false if that is absent or invalid.
 func OriginalDate(h http.Header) (date time.Time, ok bool) {
 	date, err := time.Parse(time.RFC3339, h.Get(HeaderOriginalDate))
-	return date, err == nil
+	return date.Truncate(time.Second), err == nil
 }
+
+// HeaderReplicatesTo names a bucket in a HeadBucket request. If the addressed bucket is replicated to one of that name,
+// a granary endpoint responds with the same header, which then has the ID of the access key that it uses there.
+const HeaderReplicatesTo = "X-Granary-Replicates-To"
 
 // HeaderTrash is "true" in a granary endpoint's response to GetBucketVersioning if the bucket is a place with a trash.
 // Renames leave no version there, so the history of a key also consists of the FormerVersions of other keys.

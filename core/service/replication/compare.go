@@ -2,11 +2,13 @@ package replication
 
 import (
 	"context"
+	"net/http"
 	"strings"
 	"time"
 
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -41,7 +43,7 @@ func (br *bucketReplicator) compareRegularly(ctx context.Context) error {
 func (br *bucketReplicator) compareListings(ctx context.Context) error {
 	br.lock.Lock()
 	dest, isBackfilling := br.dest, br.backfilling
-	err := br.err
+	name, err := br.b.Name, br.err
 	br.lock.Unlock()
 	if err != nil {
 		return err
@@ -49,10 +51,18 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 	if dest == nil || isBackfilling || dest.target.Restored {
 		return nil // a backfill is running, or will follow
 	}
+	if dest.isGranary {
+		h, err := dest.HeadBucket(ctx, http.Header{s3client.HeaderReplicatesTo: {name}})
+		if err != nil {
+			return err
+		}
+		if key, _ := br.w.Keys.LocalKey(identity.KeyID(h.Get(s3client.HeaderReplicatesTo))); key.ID != "" {
+			return nil // the destination is replicated back, so it is in use, and has deleted what it lacks
+		}
+	}
 
-	remote := remoteListing{dest: dest, headSource: func(k object.Key) (object.Info, error) {
-		return br.w.Objects.Head(ctx, br.id, k, "")
-	}}
+	headSource := func(k object.Key) (object.Info, error) { return br.w.Objects.Head(ctx, br.id, k, "") }
+	remote := remoteListing{dest: dest, headSource: headSource}
 	query := object.ListQuery{Max: br.w.Env.BatchLimit("replication: keys per comparison", object.PageMax)}
 	for {
 		page, err := br.w.Objects.Lister().List(ctx, br.id, query)

@@ -1,9 +1,13 @@
 package replication
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	s3client "granary/core/s3/client"
@@ -65,6 +69,32 @@ func dateAbsence(absence error, changes []changefeed.Change) sourceTimes {
 	return t
 }
 
+// checksumLayout is RFC 3339 with all digits of the fraction, which holds the result of checksumCopy.
+const checksumLayout = "2006-01-02T15:04:05.000000000Z07:00"
+
+// checksumCopy returns a positive fraction of a second that identifies a destination object. etag is empty if the
+// destination's ETag cannot be predicted. The result is odd if it covers one.
+func checksumCopy(key string, size int64, etag string) time.Duration {
+	sum := crc32.ChecksumIEEE(fmt.Appendf(nil, "%q %d %s", key, size, etag))>>4 + 1
+	return time.Duration(2*int(sum) + min(len(etag), 1))
+}
+
+// Head is like s3client.Bucket.Head, but omits replication's metadata if an application has carried it over from
+// another object.
+func (d *destination) Head(ctx context.Context, key, id string) (http.Header, int64, error) {
+	h, size, err := d.Bucket.Head(ctx, key, id)
+	date, _ := time.Parse(time.RFC3339, h.Get(s3client.HeaderOriginalDate))
+	sum := time.Duration(date.Nanosecond())
+	isCheckable := sum != 0 && (sum%2 == 0 || !s3client.HasOpaqueETag(h))
+	isSame := sum == checksumCopy(key, size, "") || sum == checksumCopy(key, size, strings.Trim(h.Get("Etag"), `"`))
+	lacksDate := d.setsDates && !hasSourceDate(h) && hasRoomForDate(h)
+	if (isCheckable && !isSame) || lacksDate {
+		h.Del(s3client.HeaderOriginalDate)
+		h.Del(s3client.HeaderSourceVersion)
+	}
+	return h, size, err
+}
+
 // hasSourceDate reports whether a destination object with headers h has the date of an original.
 func hasSourceDate(h http.Header) bool {
 	return h.Get(s3client.HeaderOriginalDate) != "" || h.Get(s3client.HeaderModified) != ""
@@ -97,7 +127,7 @@ func (d *destination) checkNotNewer(h http.Header, size int64, info *object.Info
 }
 
 // hasArrivedAfter reports whether a destination object was stored too late to be the copy of a state that had ended by
-// the given time. Its metadata cannot tell, because applications carry that over to the objects that they write.
+// the given time. That finds the writes of applications which Head cannot tell from copies.
 func hasArrivedAfter(h http.Header, size int64, end time.Time) bool {
 	if h.Get(s3client.HeaderModified) != "" { // Last-Modified is then the date of the original
 		return false

@@ -81,11 +81,13 @@ func (d *destination) recordSourceVersion(h http.Header, info *object.Info) {
 }
 
 // recordDate adds a modification date to the headers of a new replica. If the destination does not accept dates, it
-// is recorded as metadata, provided that there is room.
-func (d *destination) recordDate(h http.Header, modified time.Time) {
+// is recorded as metadata, provided that there is room. So is checksum, as its fraction of a second.
+func (d *destination) recordDate(h http.Header, modified time.Time, checksum time.Duration) {
 	modified = time.Unix(max(modified.Unix(), 1), 0).UTC() // the range that granary accepts
 	if d.setsDates {
 		h.Set(s3client.HeaderModified, modified.Format(http.TimeFormat))
+	} else if spareMetadataBytes(h) >= len(s3client.HeaderOriginalDate)+len(checksumLayout) {
+		h.Set(s3client.HeaderOriginalDate, modified.Add(checksum).Format(checksumLayout))
 	} else if hasRoomForDate(h) {
 		h.Set(s3client.HeaderOriginalDate, modified.Format(time.RFC3339))
 	}

@@ -34,10 +34,10 @@ func setLockHeaders(h http.Header, l object.LockState, now time.Time) {
 }
 
 // syncMetadata updates the tags and lock of a destination object to match the source. id is its version ID at the
-// destination, or empty, and h holds its headers.
+// destination, or empty, and h holds its headers. isChanged is set if a change of the source's object is pending.
 func (br *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
-	h http.Header) error {
-	return errors.Join(dest.syncTags(ctx, info, id), br.syncLock(ctx, dest, info, id, h))
+	h http.Header, isChanged bool) error {
+	return errors.Join(dest.syncTags(ctx, info, id, isChanged), br.syncLock(ctx, dest, info, id, h))
 }
 
 // lacksFeature reports whether a request for tags or a lock failed because the destination does not support them.
@@ -45,8 +45,9 @@ func lacksFeature(err error) bool {
 	return s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrUnexpectedDocument)
 }
 
-// syncTags replaces the tags of a destination object if they differ from the source's.
-func (d *destination) syncTags(ctx context.Context, info *object.Info, id string) error {
+// syncTags replaces the tags of a destination object if they differ from the source's. Tags have no date, and an
+// application may have set them after a failover, so existing ones are kept unless isChanged is set.
+func (d *destination) syncTags(ctx context.Context, info *object.Info, id string, isChanged bool) error {
 	key := d.target.Prefix + string(info.Key)
 	want, err := tagging.Parse(object.TaggingOf(info.Headers))
 	if err == nil && !d.noTags.Load() {
@@ -54,6 +55,10 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 		got, err = d.Tags(ctx, key, id)
 		differs := func(t tagging.Tag) bool { return !slices.Contains(got, t) }
 		if err == nil && (len(got) != len(want) || slices.ContainsFunc(want, differs)) {
+			if len(got) > 0 && !isChanged {
+				d.noteOmitted("tags of objects that have other tags there")
+				return nil
+			}
 			err = d.SetTags(ctx, key, id, want)
 		}
 	}

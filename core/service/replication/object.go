@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
@@ -112,7 +113,8 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	case err != nil:
 		return copied, false, err
 	case found && matchesSource(&info, h, size):
-		return copied, false, br.syncMetadata(ctx, dest, &info, "", h)
+		isChanged := slices.ContainsFunc(changes, func(c changefeed.Change) bool { return c.Kind != model.BackfillKey })
+		return copied, false, br.syncMetadata(ctx, dest, &info, "", h, isChanged)
 	case found && s3client.HasOpaqueETag(h):
 		dest.opaqueETags.Store(true)
 	}
@@ -157,7 +159,12 @@ func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o 
 	// what becomes of the date.
 	simple := len(h) == 1 && tags == "" && info.Parts == 0 && info.Lock == object.LockState{} && dest.confirmed.Load()
 	dest.recordSourceVersion(h, &info)
-	dest.recordDate(h, info.Modified())
+	var etag string // other stores differ in the ETags of multipart uploads, and some in all
+	isRegular := strings.Contains(info.ETag, "-") == (info.Parts > 0)
+	if isRegular && !dest.opaqueETags.Load() && (dest.isGranary || (info.Parts == 0 && dest.confirmed.Load())) {
+		etag = info.ETag
+	}
+	dest.recordDate(h, info.Modified(), checksumCopy(dest.target.Prefix+string(info.Key), info.Size, etag))
 	if tags != "" && !dest.noTags.Load() {
 		h.Set(object.HeaderTagging, tags)
 	}
@@ -211,7 +218,7 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 	if info.Parts == 0 && object.TaggingOf(info.Headers) == "" {
 		return br.syncLock(ctx, dest, info, id, h)
 	}
-	return br.syncMetadata(ctx, dest, info, id, h)
+	return br.syncMetadata(ctx, dest, info, id, h, true)
 }
 
 // noteDroppedHeaders records the headers of a new object that the destination does not return, or returns with another

@@ -341,11 +341,11 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		delete(r.changed, object.NullVersion)
 	}
 
-	if r.changed[name] || (r.fullScan && at >= 0) {
+	if isChanged := r.changed[name]; isChanged || (r.fullScan && at >= 0) {
 		if !isNull || r.nullRemovedAt.IsZero() {
 			delete(r.changed, name)
 		}
-		err = r.applyVersionChange(ctx, v, sourceID)
+		err = r.applyVersionChange(ctx, v, sourceID, isChanged)
 	} else if at < 0 {
 		err = r.applyLaterDeletion(ctx, v, sourceID)
 	}
@@ -406,7 +406,7 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 			delete(r.created, between[i].Version)
 			between = between[:i]
 			if info != nil && (r.fullScan || len(r.changed) > 0) {
-				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
+				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header, len(r.changed) > 0)
 			}
 		case r.foundForeign && v.date.After(dateState(time.Time{}, r.changes).changed):
 			// An application may have deleted its own version with this marker.
@@ -460,13 +460,14 @@ func isVersionGone(err error) bool {
 }
 
 // applyVersionChange deletes or amends a destination version to match the current state of its source version.
-func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string) error {
+func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string,
+	isChanged bool) error {
 	info, found, err := r.source.readVersion(ctx, sourceID)
 	switch {
 	case err != nil:
 		return err
 	case found:
-		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header)
+		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header, isChanged)
 	case !r.deleted, strings.HasPrefix(sourceID, object.NullVersion+".") && !r.mayHaveRemovedNull(v):
 		return nil
 	case hasArrivedAfter(v.header, v.size, dateState(time.Time{}, r.changes).changed):
@@ -524,7 +525,7 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		}
 		h := http.Header{}
 		if r.dest.setsDates { // a delete marker has no metadata
-			r.dest.recordDate(h, time.Unix(v.Date, 0).UTC())
+			r.dest.recordDate(h, time.Unix(v.Date, 0).UTC(), 0)
 		}
 		return r.dest.PutDeleteMarker(ctx, r.key, h)
 	}

@@ -36,6 +36,7 @@ import (
 	"granary/core/rt/outbound"
 	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/object/changefeed"
@@ -70,6 +71,7 @@ type Config struct {
 	Objects  *object.Store
 	Changes  *changefeed.Feed
 	Buckets  *bucket.Store
+	Keys     *identity.Store
 	Topology bucketworker.Topology
 	Watcher  bucketworker.Watcher
 	Endpoint *rpc.Endpoint

@@ -78,7 +78,6 @@ func (h *failoverHistory) run(e *externalStore) (violations []string) {
 		e.setReachable(i < 4)
 		h.step(h.source, false)
 	}
-	e.w.mustRun(t, 16*time.Minute)
 	for range 5 {
 		h.step(h.replica, h.r.IntN(2) == 0)
 	}
@@ -126,6 +125,90 @@ func TestFailoverKeepsNewerWrites(t *testing.T) {
 		if mutant != "" && !detected {
 			t.Errorf("the mutant %q was not detected", mutant)
 		}
+	}
+}
+
+// A write at the replica is kept although it has the metadata and the size of a copy, and closely follows the source's.
+func TestWriteWithMetadataOfCopyIsKept(t *testing.T) {
+	for variant := range 4 {
+		w, c, e := newSingleSource(t, variant&1 > 0)
+		replica := &client{t: t, w: w, key: e.key}
+		if variant&2 > 0 {
+			replica.allowDates()
+		}
+		for _, key := range []string{"a", "b", "c"} {
+			c.putVersion(key, "old "+key)
+		}
+		c.setDestination(e.target())
+		e.setReachable(false)
+		for _, key := range []string{"a", "b", "c"} {
+			c.putVersion(key, "source")
+		}
+		w.mustRun(t, 5*time.Second)
+
+		var metadata []string
+		for name, values := range replica.do("HEAD", "/there/a", nil).Header() { //det:ok the order has no effect
+			if strings.HasPrefix(strings.ToLower(name), "x-amz-meta-") {
+				metadata = append(metadata, name, values[0])
+			}
+		}
+		replica.do("PUT", "/there/a", []byte("new a"), metadata...)
+		replica.do("PUT", "/there/b", nil, "X-Amz-Copy-Source", "there/c")
+		e.setReachable(true)
+		w.mustRun(t, 11*time.Minute)
+		for key, want := range map[string]string{"a": "new a", "b": "old c", "c": "source"} { //det:ok only reads
+			if got := replica.currentContent("/there/" + key); got != want {
+				t.Errorf("variant %d: %s is %q at the replica, want %q", variant, key, got, want)
+			}
+		}
+	}
+}
+
+// Comparing all keys keeps and reports the tags that were set at the replica. A change at the source replaces them.
+func TestTagsAtReplicaAreKept(t *testing.T) {
+	for _, versioned := range []bool{false, true} {
+		w, c, e := newSingleSource(t, versioned)
+		replica := &client{t: t, w: w, key: e.key}
+		tagging := func(value string) []byte {
+			return []byte("<Tagging><TagSet><Tag><Key>k</Key><Value>" + value + "</Value></Tag></TagSet></Tagging>")
+		}
+		expectTag := func(want string) {
+			t.Helper()
+			e.settle(t)
+			if got := replica.currentContent("/there/a?tagging"); !strings.Contains(got, want) {
+				t.Errorf("versioned=%v: the replica has %s, want %s", versioned, got, want)
+			}
+		}
+		c.do("PUT", "/photos/a", []byte("x"), "X-Amz-Tagging", "k=first")
+		c.setDestination(e.target())
+		replica.expect(200, "PUT", "/there/a?tagging", tagging("second"))
+		c.setDestination(e.target())
+		expectTag("second")
+		if s := w.replicationBacklog(t); !strings.Contains(fmt.Sprint(s.Unsupported), "other tags") {
+			t.Errorf("versioned=%v: the difference is not reported: %+v", versioned, s)
+		}
+		c.expect(200, "PUT", "/photos/a?tagging", tagging("third"))
+		expectTag("third")
+	}
+}
+
+// The regular comparison does not return a deleted object to a bucket that is replicated in both directions.
+func TestComparisonRevivesNothing(t *testing.T) {
+	w, c, e := newSingleSource(t, false)
+	forth, back := e.target(), e.target()
+	back.Bucket, back.Key = "photos", string(c.key.ID)
+	back.Secret = c.key.Secret
+	forth.Deletions, back.Deletions = false, false
+	c.putVersion("a", "text")
+	c.setDestination(forth)
+	c.ok(w.WithBucket("there", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		return s.SetReplication(ctx, b, back)
+	}))
+	w.mustRun(t, 30*time.Second)
+	c.expect(204, "DELETE", "/photos/a", nil)
+	w.mustRun(t, 10*time.Minute)
+	if got := c.currentContent("/photos/a"); got != "" {
+		t.Errorf("the deleted object has returned as %q", got)
 	}
 }
 

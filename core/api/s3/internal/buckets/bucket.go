@@ -15,6 +15,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/limit"
 	"granary/core/s3/auth"
+	s3client "granary/core/s3/client"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
@@ -273,7 +274,11 @@ func (h *Handlers) configureNewBucket(r *request.Request, b bucket.Bucket, s *in
 }
 
 // headBucket handles the S3 HeadBucket operation.
-func (h *Handlers) headBucket(w *response.Writer, _ *request.Request, _ *access.Authorization) error {
+func (h *Handlers) headBucket(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	to := a.Bucket.Replication
+	if to != nil && !r.IsAnonymous() && r.Headers.Get(s3client.HeaderReplicatesTo) == to.Bucket {
+		w.SetHeader(s3client.HeaderReplicatesTo, to.Key)
+	}
 	w.SetHeader("X-Amz-Bucket-Region", h.Region)
 	return w.SendEmpty(http.StatusOK)
 }
