@@ -309,11 +309,12 @@ func (r *request) authenticateAndAuthorize() error {
 func (r *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error {
 	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
 	asked := policy.Request{
-		Action: policy.K2VRead,
-		Peer:   from.Addr().Unmap().WithZone(""),
-		TLS:    r.http.TLS != nil,
-		Time:   r.Env.Wall(),
-		Header: r.http.Header,
+		Action:      policy.K2VRead,
+		Peer:        from.Addr().Unmap().WithZone(""),
+		TLS:         r.http.TLS != nil,
+		Time:        r.Env.Wall(),
+		Header:      r.http.Header,
+		PeerIsProxy: policy.IsFromProxy(r.http),
 	}
 	if r.op.writes {
 		asked.Action = policy.K2VWrite

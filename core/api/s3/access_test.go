@@ -182,6 +182,38 @@ func TestPolicyConditions(t *testing.T) {
 	}
 }
 
+// The address of a local proxy that is not trusted gives its clients no access, and posing as one escapes no Deny.
+func TestSourceAddressBehindProxy(t *testing.T) {
+	const statement = `{"Effect":"%s","Principal":"*","Action":"s3:ListBucket","Resource":"*"%s}`
+	for _, tt := range []struct {
+		effect, operator, peer string
+		direct, forwarded      int
+	}{
+		{"Allow", "IpAddress", "10.0.0.2:1234", 200, 403},
+		{"Allow", "IpAddressIfExists", "10.0.0.2:1234", 200, 403},
+		{"Allow", "IpAddress", "10.0.0.2:0", 200, 200}, // reported by a trusted proxy
+		{"Allow", "IpAddress", "192.0.2.9:1234", 200, 200},
+		{"Allow", "NotIpAddress", "10.0.0.2:1234", 403, 403},
+		{"Deny", "NotIpAddress", "10.0.0.2:1234", 200, 403},
+		{"Deny", "IpAddress", "10.0.0.2:1234", 403, 403},
+		{"Deny", "IpAddress", "192.168.0.2:1234", 200, 200},
+	} {
+		w := newWorld(t)
+		document := fmt.Sprintf(statement, tt.effect,
+			`,"Condition":{"`+tt.operator+`":{"aws:SourceIp":["10.0.0.0/8","192.0.2.0/24"]}}`)
+		if tt.effect == "Deny" {
+			document += "," + fmt.Sprintf(statement, "Allow", "")
+		}
+		w.setPolicy(document)
+		a := ask{method: "GET", target: "/bucket", key: "-", tamper: from(tt.peer)}
+		direct := w.do(a).StatusCode
+		a.headers = []string{"X-Forwarded-For: 198.51.100.9"}
+		if forwarded := w.do(a).StatusCode; direct != tt.direct || forwarded != tt.forwarded {
+			t.Errorf("%+v: status %d, and %d with the header", tt, direct, forwarded)
+		}
+	}
+}
+
 // TestPolicyOperations checks that the owner can put, get and delete a policy regardless of its Deny
 // statements, and that errors name unsupported elements.
 func TestPolicyOperations(t *testing.T) {

@@ -11,13 +11,14 @@ import (
 	"strconv"
 	"strings"
 
+	"granary/core/s3/policy"
 	"granary/core/s3/website"
 )
 
 // The request headers that are forwarded to the S3 endpoint.
 var (
 	// policyHeaders can decide whether an object is public, so every request has them.
-	policyHeaders = []string{"Referer", "User-Agent"}
+	policyHeaders = append([]string{"Referer", "User-Agent"}, policy.ProxyHeaders...)
 	// selectingHeaders hold the conditions and the range for the requested page.
 	selectingHeaders = []string{"If-Match", "If-Modified-Since", "If-None-Match", "If-Range", "If-Unmodified-Since",
 		"Range"}

@@ -30,6 +30,8 @@ type Request struct {
 	TLS    bool
 	Time   time.Time
 	Header http.Header // keyed by canonical name
+	// PeerIsProxy is the result of IsFromProxy.
+	PeerIsProxy bool
 	// TLSVersion is the protocol version of the connection, such as "1.3", or empty if it is unknown.
 	TLSVersion string
 	Signature  Signature
@@ -140,7 +142,7 @@ func (s *statement) appliesTo(r *Request, action, resource string) bool {
 		return false
 	}
 	for i := range s.conditions {
-		if !s.conditions[i].evaluate(r) {
+		if !s.isConditionMet(&s.conditions[i], r) {
 			return false
 		}
 	}

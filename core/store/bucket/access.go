@@ -143,7 +143,7 @@ func (b *Bucket) decidePublicAccess(r *policy.Request, by string) AccessDecision
 }
 
 // IsFullyReadableBy reports whether the caller has the read permission, and no policy can refuse it any object
-// or version. Only r.Peer and r.TLS are used. Access through Allow statements is not considered.
+// or version. Only the peer and r.TLS are used. Access through Allow statements is not considered.
 func (b *Bucket) IsFullyReadableBy(c *identity.Caller, r policy.Request) bool {
 	c.Identify(b.Name, &r)
 	has, _ := b.findGrant(c, policy.Read)

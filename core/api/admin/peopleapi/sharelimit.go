@@ -55,10 +55,11 @@ func (l ShareLimits) DescribeLifetime() string {
 func (h *Handler) describeConnection(r route.Request) policy.Request {
 	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
 	return policy.Request{
-		Peer:   from.Addr().Unmap().WithZone(""),
-		TLS:    r.HTTP.TLS != nil,
-		Time:   h.Env.Wall(),
-		Header: r.HTTP.Header,
+		Peer:        from.Addr().Unmap().WithZone(""),
+		TLS:         r.HTTP.TLS != nil,
+		Time:        h.Env.Wall(),
+		Header:      r.HTTP.Header,
+		PeerIsProxy: policy.IsFromProxy(r.HTTP),
 	}
 }
 

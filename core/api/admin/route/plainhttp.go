@@ -5,13 +5,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"granary/core/s3/policy"
 )
 
 // privateSuffixes end the host names that the public DNS does not resolve.
 var privateSuffixes = []string{".localhost", ".local", ".localdomain", ".lan", ".home.arpa", ".internal", ".svc"}
-
-// sharedAddresses is the range of RFC 6598, which VPNs such as Tailscale use.
-var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 
 // FindExposedHost returns the host of a destination that is reached by plain HTTP and may lie beyond a private network,
 // and otherwise "". It judges a name by its form, because the nodes may resolve it differently, now or later.
@@ -25,8 +24,7 @@ func FindExposedHost(destination string) string {
 	isPrivate := !strings.Contains(host, ".") ||
 		slices.ContainsFunc(privateSuffixes, func(suffix string) bool { return strings.HasSuffix(host, suffix) })
 	if a, err := netip.ParseAddr(host); err == nil {
-		a = a.Unmap()
-		isPrivate = a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast() || sharedAddresses.Contains(a)
+		isPrivate = policy.IsLocalAddress(a)
 	}
 	if isPrivate {
 		return ""

@@ -72,10 +72,11 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 		Trash:  trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b},
 		person: person,
 		connection: policy.Request{
-			Peer:   from.Addr().Unmap().WithZone(""),
-			TLS:    r.HTTP.TLS != nil,
-			Time:   h.Env.Wall(),
-			Header: r.HTTP.Header,
+			Peer:        from.Addr().Unmap().WithZone(""),
+			TLS:         r.HTTP.TLS != nil,
+			Time:        h.Env.Wall(),
+			Header:      r.HTTP.Header,
+			PeerIsProxy: policy.IsFromProxy(r.HTTP),
 		},
 	}, nil
 }

@@ -27,7 +27,8 @@ func (p TrustedProxies) IsLocalOrTrusted(r *http.Request) bool {
 
 // ApplyForwardedHeaders sets r.RemoteAddr and r.TLS to describe the original client if the request comes from a trusted
 // proxy. The client is the last address in X-Forwarded-For that is not a trusted proxy, or the first address
-// if all are. It used TLS if X-Forwarded-Proto is https. Other requests are not modified.
+// if all are. It used TLS if X-Forwarded-Proto is https. Other requests are not modified. The client gets the port 0,
+// by which policies tell it from a proxy that is not trusted.
 func (p TrustedProxies) ApplyForwardedHeaders(r *http.Request) {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {

@@ -160,8 +160,8 @@ func (a *Authorization) CheckExpectedOwner(b bucket.Bucket, header string) error
 // whatever the signing key may do.
 func (a *Authorization) MayDeduplicate() bool {
 	r := a.request
-	return r.Signature.Mechanism == auth.ByHeader &&
-		a.Bucket.IsFullyReadableBy(a.Caller, policy.Request{Peer: request.ClientAddr(r.HTTP), TLS: r.HTTP.TLS != nil})
+	connection := r.DescribeForPolicy(policy.Request{Peer: request.ClientAddr(r.HTTP), TLS: r.HTTP.TLS != nil})
+	return r.Signature.Mechanism == auth.ByHeader && a.Bucket.IsFullyReadableBy(a.Caller, connection)
 }
 
 // BypassesGovernance reports whether the request asks to bypass governance retention on a version and is
