@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +18,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/s3/cors"
+	"granary/core/s3/policy"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -30,6 +32,7 @@ type fakeStore struct {
 	objects map[string]string      // content by key
 	headers map[string]http.Header // kept with it
 	secret  map[string]bool        // keys that need a signature
+	dates   map[string]time.Time
 	rates   *limit.ClientRateLimiter
 	lists   int
 }
@@ -56,9 +59,9 @@ func (s *fakeStore) ByNameLocal(_ context.Context, name string) (bucket.Bucket, 
 
 func (s *fakeStore) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (p object.ListPage, _ error) {
 	s.lists++
-	for key := range s.objects {
+	for _, key := range slices.Sorted(maps.Keys(s.objects)) {
 		if strings.HasPrefix(key, q.Prefix) {
-			p.Entries = append(p.Entries, object.ListEntry{Key: object.Key(key)})
+			p.Entries = append(p.Entries, object.ListEntry{Key: object.Key(key), Modified: s.dates[key]})
 		}
 	}
 	return p, nil
@@ -333,6 +336,39 @@ func TestPlainErrors(t *testing.T) {
 		if !strings.Contains(body, want) {
 			t.Errorf("%q is missing in %s", want, body)
 		}
+	}
+}
+
+// A variant is served if it may belong to the deployment of its original, and not if it is left from an earlier one.
+func TestOutdatedVariantIsSkipped(t *testing.T) {
+	now := time.Date(2026, 3, 4, 0, 0, 0, 0, time.UTC)
+	for want, ages := range map[string][2]time.Duration{
+		"BR":  {10 * time.Second, 0},
+		"GZ":  {time.Hour, -time.Hour},
+		"css": {time.Hour, 2 * time.Minute},
+	} {
+		s := newFakeStore()
+		s.dates = map[string]time.Time{
+			"style.css":    now,
+			"style.css.br": now.Add(-ages[0]),
+			"style.css.gz": now.Add(-ages[1]),
+		}
+		r, w := httptest.NewRequest("GET", "http://blog/style.css", nil), httptest.NewRecorder()
+		r.Header.Set("Accept-Encoding", "gzip, br")
+		New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s}).ServeHTTP(w, r)
+		if got := w.Body.String(); got != want {
+			t.Errorf("with variants that are older by %v: %q, want %q", ages, got, want)
+		}
+	}
+}
+
+// The S3 endpoint must learn that a visitor comes through a proxy, or a policy would take the proxy's address.
+func TestProxyIsPassedOn(t *testing.T) {
+	r := httptest.NewRequest("GET", "http://blog/", nil)
+	r.RemoteAddr = "10.0.0.2:1234"
+	r.Header.Set("X-Forwarded-For", "192.0.2.7")
+	if p := (pageRequest{http: r}); !policy.IsFromProxy(p.newS3Request("GET", "index.html")) {
+		t.Error("the request to S3 does not reveal the proxy")
 	}
 }
 

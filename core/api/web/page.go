@@ -5,6 +5,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"time"
 
 	"granary/core/store/object"
 	"granary/core/store/table"
@@ -40,6 +41,10 @@ var contentCodings = []struct{ name, extension string }{{"br", ".br"}, {"zstd", 
 
 // variantsMax is the number of objects that are listed when looking for precompressed variants.
 const variantsMax = 32
+
+// variantLeadMax is how much older than its original a variant may be, because one deployment uploads the two in any
+// order. An older one is left from a previous original.
+const variantLeadMax = time.Minute
 
 // serveObject responds with an object, or with a precompressed variant that the browser accepts. On failure
 // it sends no response and returns the error.
@@ -97,11 +102,15 @@ func (p *pageRequest) choosePrecompressedVariant(key string) (coding int, vary b
 
 	// only a hint; the object itself is read with the usual consistency
 	objects := p.h.Objects(table.ReadOptions{Consistency: table.Eventual, Offline: p.offline != nil})
-	variants, err := objects.List(p.http.Context(), p.bucket.ID, object.ListQuery{Prefix: key + ".", Max: variantsMax})
+	variants, err := objects.List(p.http.Context(), p.bucket.ID, object.ListQuery{Prefix: key, Max: variantsMax})
 	if err != nil {
 		return -1, false // fetching the original will report the error
 	}
 
+	var outdated time.Time
+	if len(variants.Entries) > 0 && string(variants.Entries[0].Key) == key {
+		outdated = variants.Entries[0].Modified.Add(-variantLeadMax)
+	}
 	wanted, best := parseAcceptEncoding(p.http.Header["Accept-Encoding"]), 0.0
 	coding = -1
 	for i, c := range contentCodings {
@@ -110,7 +119,7 @@ func (p *pageRequest) choosePrecompressedVariant(key string) (coding int, vary b
 				continue
 			}
 			vary = true
-			if wanted[c.name] > best && wanted[c.name] >= wanted["identity"] {
+			if wanted[c.name] > best && wanted[c.name] >= wanted["identity"] && !e.Modified.Before(outdated) {
 				coding, best = i, wanted[c.name]
 			}
 		}

@@ -121,11 +121,15 @@ func listWebsiteFiles(folder string) (keys []string, err error) {
 	return keys, err
 }
 
-func uploadPhase(key string) int {
+// uploadPhase returns a number from 0 to 3. A precompressed file follows its original, or it could seem outdated.
+func uploadPhase(key string) (phase int) {
 	if strings.Contains(path.Base(key), ".htm") {
-		return 1
+		phase = 2
 	}
-	return 0
+	if contentEncodings[path.Ext(key)] != "" {
+		phase++
+	}
+	return phase
 }
 
 // websitePublisher holds the state of one run of granary website publish.
@@ -153,7 +157,7 @@ func (p *websitePublisher) run(a *app.App) error {
 		return err
 	}
 
-	for _, phase := range []int{0, 1} {
+	for phase := range 4 {
 		keys := slices.DeleteFunc(slices.Clone(p.files), func(key string) bool { return uploadPhase(key) != phase })
 		if err := forEachKeyConcurrently(ctx, keys, p.uploadFile); err != nil {
 			return err

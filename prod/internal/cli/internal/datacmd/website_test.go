@@ -45,3 +45,12 @@ func TestPublishedArchivesHaveNoContentEncoding(t *testing.T) {
 		}
 	}
 }
+
+// A precompressed file is uploaded after its original, and pages after everything that they refer to.
+func TestUploadOrder(t *testing.T) {
+	for want, key := range []string{"app.js", "app.js.gz", "index.html", "index.html.br"} {
+		if got := uploadPhase(key); got != want {
+			t.Errorf("%s is uploaded in phase %d, want %d", key, got, want)
+		}
+	}
+}
