@@ -47,10 +47,6 @@ func TestUserImport(t *testing.T) {
 	explain(`"allowed": *false`, "anna-old", "s3:PutObject")
 	explain(`"allowed": *false`, "ben", "s3:PutObject")
 
-	// An entry that MinIO has disabled must not count as imported while it works here.
-	granary("", "user", "enable", "ben")
-	granary("left out user/ben: it exists[^\n]* keeps its access", "user", "import", export, "--yes")
-
 	// A repetition must not revive a credential that was revoked here.
 	granary("", "key", "delete", "anna-phone")
 	granary("left out anna-phone: its name was deleted here", "user", "import", export, "--yes")
@@ -91,6 +87,45 @@ func TestUserImport(t *testing.T) {
 		})
 		granary(c[1], "user", "import", "job.zip", "--yes")
 	}
+}
+
+// A repetition disables what MinIO has disabled, and fails while keys work here that MinIO has changed or deleted.
+func TestUserImportAppliesRevocations(t *testing.T) {
+	testtier.SkipSlow(t)
+	dir := t.TempDir()
+	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").awaitOutput(`eval "\$\(granary env\)"`)
+	granary := func(code int, want, command string) {
+		t.Helper()
+		got, text := startGranary(t, dir, strings.Fields(command)...).awaitExit()
+		if got != code || !regexp.MustCompile("(?s)"+want).MatchString(text) {
+			t.Fatalf("%s: exit %d: %s; want %d: %s", command, got, text, code, want)
+		}
+	}
+	user := func(name, secret, status string) string {
+		return fmt.Sprintf(`%q:{"secretKey":"example-secret-%s","status":%q}`, name, secret, status)
+	}
+	export := func(jobStatus string, users ...string) {
+		writeExport(t, filepath.Join(dir, "iam.zip"), map[string]string{
+			"users": strings.Join(users, ","),
+			"svcaccts": `"job":{"parent":"dan","secretKey":"example-secret-job","status":"` + jobStatus + `",` +
+				`"claims":{"sa-policy":"inherited-policy"}}`,
+		})
+	}
+	dan := user("dan", "1", "enabled")
+	export("on", user("ann", "1", "enabled"), user("bob", "1", "enabled"), user("cat", "1", "enabled"), dan)
+	granary(0, "imported 9", "user import iam.zip --yes")
+	granary(0, "", "key create later --user dan")
+	granary(0, "", "user create eve")
+
+	// The local user eve is only a namesake.
+	export("off", user("ann", "1", "disabled"), user("bob", "2", "enabled"), dan, user("eve", "1", "disabled"))
+	const outdated = "outdated bob:[^\n]*\noutdated cat:[^\n]*\n\n"
+	granary(0, "would disable user/ann\nwould disable job\n"+outdated, "user import iam.zip")
+	granary(1, "\ndisabled user/ann\ndisabled job\n"+outdated, "user import iam.zip --yes")
+	granary(0, "status +disabled", "user info ann")
+	granary(0, "", "key delete bob")
+	granary(0, "", "user disable cat")
+	granary(0, "left out eve:[^\n]*\n\nimported 6", "user import iam.zip --yes")
 }
 
 // writeExport writes an export of MinIO, given the members of the JSON object in each file.

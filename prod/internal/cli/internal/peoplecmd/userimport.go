@@ -34,6 +34,9 @@ type userImportResult struct {
 	Imported []string            `json:"imported"`
 	Omitted  []minioiam.Omission `json:"omitted"`
 	Losses   []accessLoss        `json:"losses"`
+	Disabled []string            `json:"disabled,omitempty"`
+	// Outdated has the enabled keys from MinIO that the export lacks, or that have other access there.
+	Outdated []string `json:"outdated,omitempty"`
 }
 
 // accessLoss lists the imported access keys that a loss of access may affect.
@@ -53,7 +56,8 @@ func (r *userImportResult) addImported(id identity.KeyID, losses []minioiam.Loss
 	}
 }
 
-// Run imports the groups, users and service accounts of MinIO. It changes nothing that exists, and can be repeated.
+// Run imports the groups, users and service accounts of MinIO. A repetition also disables what MinIO has disabled, and
+// changes nothing else that exists.
 func (c userImportCmd) Run(a *app.App) error {
 	plan, err := readExport(c.File)
 	if err != nil {
@@ -71,6 +75,17 @@ func (c userImportCmd) Run(a *app.App) error {
 		Losses:   []accessLoss{},
 	}
 	for _, k := range plan.Entries {
+		if k.Disabled && destination.fromMinIO[k.ID] && !destination.disabled[k.ID] {
+			change := peopleapi.IdentityChange{Disabled: new(true)}
+			if c.Yes {
+				if err := app.Call(a, admin.UpdateIdentity.For(string(k.ID)), change, nil); err != nil {
+					return fmt.Errorf("disable %s: %w", k.ID, err)
+				}
+			}
+			destination.disabled[k.ID] = true
+			result.Disabled = append(result.Disabled, string(k.ID))
+		}
+
 		// Only admitEntry leaves entries out, so that a preview and an import agree.
 		isNew, err := destination.admitEntry(k)
 		if reason, ok := errors.AsType[refusal](err); ok {
@@ -95,7 +110,16 @@ func (c userImportCmd) Run(a *app.App) error {
 				"MinIO: review it with granary %s info", noun)
 		}
 	}
-	return a.PrintResult(result, func() { printUserImport(a, result) })
+	for _, k := range destination.earlierKeys {
+		id := identity.KeyID(k.ID)
+		if !destination.admitted[id] && !destination.disabled[id] && !destination.disabled[identity.UserID(k.User)] {
+			result.Outdated = append(result.Outdated, k.ID)
+		}
+	}
+	if len(result.Outdated) > 0 && c.Yes {
+		err = errors.New("some keys are outdated: make the same changes here, or disable or delete them")
+	}
+	return errors.Join(a.PrintResult(result, func() { printUserImport(a, result) }), err)
 }
 
 // readExport converts the export in a file, which may be a pipe.
@@ -118,6 +142,12 @@ func printUserImport(a *app.App, r userImportResult) {
 	}
 	for _, o := range r.Omitted {
 		a.Printf("left out %s: %s\n", o.Name, o.Reason)
+	}
+	for _, id := range r.Disabled {
+		a.Printf("%s %s\n", map[bool]string{true: "would disable", false: "disabled"}[r.DryRun], id)
+	}
+	for _, id := range r.Outdated {
+		a.Printf("outdated %s: it works here, but is absent from the export or differs there\n", id)
 	}
 	if len(r.Losses) > 0 {
 		a.Printf("\nThe access of some keys may differ from that in MinIO:\n")
@@ -148,6 +178,11 @@ type importDestination struct {
 	// localKeys has, by its aws:username, the ID of an existing access key that is not among the imported ones.
 	localKeys      map[string]string
 	bucketPolicies []*policy.Policy
+
+	// earlierKeys has the unexpired keys that seem to be from MinIO, because they belong to a user and have an ID that
+	// granary does not generate. fromMinIO has those that the export gives to the same user, and those users.
+	earlierKeys         []accessapi.Key
+	fromMinIO, disabled map[identity.KeyID]bool
 }
 
 // readImportDestination reads what the cluster has before an import of the given entries.
@@ -175,9 +210,11 @@ func readImportDestination(a *app.App, entries []identity.Key, reuseNames bool) 
 		keyCounts:  map[identity.KeyID]int{},
 
 		localKeys: map[string]string{},
+		fromMinIO: map[identity.KeyID]bool{},
+		disabled:  map[identity.KeyID]bool{},
 	}
 	for _, i := range identities {
-		d.existing[identity.KeyID(i.ID)] = true
+		d.existing[identity.KeyID(i.ID)], d.disabled[identity.KeyID(i.ID)] = true, i.Disabled
 		d.kindCounts[identity.KeyID(i.ID).Kind()]++
 	}
 	exportedOwners := map[string]string{} // by the ID of an access key
@@ -185,9 +222,14 @@ func readImportDestination(a *app.App, entries []identity.Key, reuseNames bool) 
 		exportedOwners[string(k.ID)] = k.Parent.Name()
 	}
 	for _, k := range keys {
-		d.existing[identity.KeyID(k.ID)] = true
+		d.existing[identity.KeyID(k.ID)], d.disabled[identity.KeyID(k.ID)] = true, k.Disabled
 		if k.User == "" || k.User != exportedOwners[k.ID] {
 			d.localKeys[cmp.Or(k.User, k.ID)] = k.ID
+		} else {
+			d.fromMinIO[identity.KeyID(k.ID)], d.fromMinIO[identity.UserID(k.User)] = true, true
+		}
+		if k.User != "" && !strings.HasPrefix(k.ID, "GK") && (k.Expires.IsZero() || time.Until(k.Expires) > 0) {
+			d.earlierKeys = append(d.earlierKeys, k)
 		}
 	}
 	for _, b := range buckets {
@@ -267,7 +309,6 @@ func (d *importDestination) compareExisting(k identity.Key) error {
 		add(old.Scope != "", "scope")
 		add(old.CreateBuckets, "permission to create buckets")
 		add(old.EnableObjectLock, "permission to enable object lock")
-		add(k.Disabled && !old.Disabled, "not disabled")
 	} else {
 		var old accessapi.Key
 		if err := app.Call(d.app, admin.GetKeySecret.For(string(k.ID)), nil, &old); err != nil {
@@ -280,8 +321,8 @@ func (d *importDestination) compareExisting(k identity.Key) error {
 		add(!old.OldSecretExpires.IsZero(), "previous secret")
 		add(old.User != k.Parent.Name(), "user")
 		add(old.Limit != k.Limit, "limit")
-		add(k.Disabled && !old.Disabled, "not disabled")
 	}
+	add(k.Disabled && !d.disabled[k.ID], "not disabled")
 	for _, name := range d.bucketsOf[k.ID] {
 		differences = append(differences, "access to bucket "+name)
 	}
