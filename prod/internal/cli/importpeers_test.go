@@ -195,6 +195,8 @@ func TestImportFromOtherStores(t *testing.T) {
 		"not-suspended": testImportSuspensionRefused,
 		"state":         testImportState,
 		"finished":      testImportFinished,
+		"retagged":      testImportChangedTags,
+		"removed":       testImportRemovedSettings,
 		"prune":         testImportPrune,
 		"only-null":     testImportAvoidsSuspension,
 		"options":       testImportVersioningOptions,
@@ -309,7 +311,8 @@ func testImportRevokedGrant(c importCase, f *fakeSource) {
 	}
 	c.expectImport(1, "has finished.*--reopen", "--apply-rules")
 	c.expectSetting("policy", "")
-	c.expectImport(0, "imported settings: policy", "--apply-rules", "--reopen")
+	c.expectImport(1, "policy: it has been removed here", "--apply-rules", "--reopen")
+	c.expectImport(0, "imported settings: policy", "--apply-rules", "--replace")
 	c.expectSetting("policy", c.to.Key)
 }
 
@@ -496,7 +499,7 @@ func testImportOfEmptySource(c importCase, f *fakeSource) {
 	}
 
 	f.update(func() { f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true}} })
-	c.expectImport(1, "may have been revoked here.*--apply-rules")
+	c.expectImport(1, "policy: it has been removed here")
 	c.expectSetting("policy", "")
 	c.expectVersions("a:1@1")
 }

@@ -75,6 +75,37 @@ func testImportFinished(c importCase, f *fakeSource) {
 	}
 }
 
+// Rules, which may depend on tags, wait until the copies have the source's present tags.
+func testImportChangedTags(c importCase, f *fakeSource) {
+	const tag = "<Tag><Key>temporary</Key><Value>yes</Value></Tag>"
+	f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true, tags: tag}}
+	f.settings = map[string]string{"lifecycle": "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter>" + tag +
+		"</Filter><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>"}
+	c.expectImport(1, "confirm with --apply-rules")
+	f.update(func() { f.versions[0].tags = "" })
+	c.expectImport(1, "retagged/a: other tags.*--sync-tags", "--apply-rules")
+	c.expectSetting("lifecycle", "")
+	c.expectImport(0, "all found", "--apply-rules", "--sync-tags")
+	c.expectSetting("lifecycle", "temporary")
+}
+
+// A repetition applies the settings that are new in the source, but none that the owner has removed here.
+func testImportRemovedSettings(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true}}
+	f.settings = map[string]string{"cors": "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>" +
+		"<AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>"}
+	c.expectImport(0, "all found")
+	c.mustRun("bucket", "cors", "removed", "--delete")
+	f.update(func() {
+		f.settings["tagging"] = "<Tagging><TagSet><Tag><Key>team</Key><Value>web</Value></Tag></TagSet></Tagging>"
+	})
+	c.expectImport(1, "not imported: cors: it has been removed here")
+	c.expectSetting("cors", "")
+	c.expectSetting("tagging", "team")
+	c.expectImport(0, "all found", "--replace")
+	c.expectSetting("cors", "AllowedOrigin")
+}
+
 // The last import names the objects that have left the source, and --prune removes only its own unchanged copies.
 func testImportPrune(c importCase, f *fakeSource) {
 	for _, key := range []string{"gone", "hidden", "kept", "rewritten", "tagged"} {

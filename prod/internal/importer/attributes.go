@@ -174,18 +174,26 @@ func (i *Importer) syncLock(ctx context.Context, m *BucketTask, from, to *s3clie
 	return "", m.To.OverrideRetention(ctx, to.Key, to.VersionId, want.Mode, until)
 }
 
-// syncTags is syncAttributes for the tags of one version. Without SyncTags, it only reads the tags of one
-// version per bucket, so that every report states whether the source denies reading them.
+// verifiesTags reports whether rules that may act on tags are about to take effect. In the first run with read-through,
+// other tags can only be those of clients.
+func (i *Importer) verifiesTags(m *BucketTask) bool {
+	return i.ApplyRules && !m.isFinished && (m.isRepetition || !i.Shared)
+}
+
+// syncTags is syncAttributes for the tags of one version. Without SyncTags, it changes none, and compares them only
+// if rules are about to act on them. It always reads the tags of one version per bucket, so that every report states
+// whether the source denies reading them.
 func (i *Importer) syncTags(ctx context.Context, m *BucketTask, from, to *s3client.Version, repair bool) (string,
 	error) {
 	probed := false
 	i.updateTally(m, func(t *tally) { probed, t.tagsProbed = t.tagsProbed, true })
-	if probed && !i.SyncTags {
+	compares := i.SyncTags || (i.verifiesTags(m) && !repair)
+	if probed && !compares {
 		return "", nil
 	}
 
 	want, known, err := i.readSourceTags(ctx, m, from)
-	if !known || !i.SyncTags {
+	if !known || !compares {
 		return "", err
 	}
 
@@ -200,7 +208,7 @@ func (i *Importer) syncTags(ctx context.Context, m *BucketTask, from, to *s3clie
 	case slices.Equal(want, have):
 		return "", nil
 	case !repair:
-		return "other tags in the destination", nil
+		return "other tags in the destination (--sync-tags replaces them, and --skip tags keeps them)", nil
 	}
 	return "", m.To.SetTags(ctx, to.Key, to.VersionId, want)
 }

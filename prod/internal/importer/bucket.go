@@ -101,7 +101,7 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy))
+	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy), i.saveAppliedSettings(ctx, m))
 }
 
 // prepareVersioning gives the destination, whose versioning status is current, the status for copying versions.
@@ -236,5 +236,5 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 		err = i.finishGarageBucket(ctx, m)
 	}
 	m.report.Complete = i.objectsMatch(&m.report) && len(m.report.NotImported) == 0
-	return err
+	return errors.Join(err, i.saveAppliedSettings(ctx, m))
 }

@@ -87,7 +87,8 @@ func (i *Importer) importQuota(ctx context.Context, m *BucketTask, here bucketap
 	}
 
 	if here.Quota != want {
-		if err := i.checkSettingMayChange(m, afterComparison, here.Quota != bucketapi.Quota{}); err != nil {
+		hasQuota := here.Quota != bucketapi.Quota{}
+		if err := i.checkSettingMayChange(m, propertyQuota, afterComparison, hasQuota); err != nil {
 			return err
 		}
 		in := bucketapi.SetQuotaRequest{Bytes: &want.Bytes, Objects: &want.Objects}
@@ -120,7 +121,7 @@ func (i *Importer) publishWebsite(ctx context.Context, m *BucketTask, here bucke
 
 	var err error
 	if !slices.ContainsFunc(here.PublicPrefixes, func(p bucketapi.PublicPrefix) bool { return p.Prefix == "" }) {
-		err = i.checkSettingMayChange(m, afterConfirmation, false)
+		err = i.checkSettingMayChange(m, settingPolicy, afterConfirmation, false)
 		if err == nil {
 			err = admin.MakePublic.For(t.name).Call(ctx, t.move.Cluster, bucketapi.PublicPrefix{}, nil)
 		}

@@ -82,10 +82,11 @@ type BucketTask struct {
 	nulls *nullVersionCopier
 
 	objectWatermark, itemWatermark watermark
-	copyAbsent                     bool   // also copy the keys that the watermarks cover
-	state                          string // importstate.Running or Finished, or "" between two runs
-	isFinished                     bool   // the run only compares
-	isRepetition                   bool   // an earlier run has left a tag
+	copyAbsent                     bool     // also copy the keys that the watermarks cover
+	state                          string   // importstate.Running or Finished, or "" between two runs
+	isFinished                     bool     // the run only compares
+	isRepetition                   bool     // an earlier run has left a tag
+	appliedSettings                []string // the names of the settings that have been imported, sorted
 
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // for each extra key that has been compared, whether the source has it

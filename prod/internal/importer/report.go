@@ -197,7 +197,7 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	earlier := t.stored - t.copied
 	if earlier > 0 && m.remote != nil {
 		what := "headers and metadata"
-		if !i.SyncTags && !i.skips(propertyTags) {
+		if !i.SyncTags && !i.verifiesTags(m) && !i.skips(propertyTags) {
 			what = "headers, metadata and tags (see --sync-tags)"
 		}
 		r.addUnverified("the %s of objects that this run did not copy: %d", what, earlier)

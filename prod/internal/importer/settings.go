@@ -230,7 +230,7 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 	if have.canonical == want.canonical {
 		return nil
 	}
-	if err := i.checkSettingMayChange(m, s.stage, have.canonical != ""); err != nil {
+	if err := i.checkSettingMayChange(m, s.name, s.stage, have.canonical != ""); err != nil {
 		return err
 	}
 	if risk != "" && !i.ApplyRules {
@@ -252,12 +252,14 @@ func postpone(reason string) error { return permanentError{pendingError{errors.N
 
 // checkSettingMayChange returns a permanent error with the reason why a setting of the given stage must not be
 // applied now. exists is set if the destination has another value for it.
-func (i *Importer) checkSettingMayChange(m *BucketTask, stage settingStage, exists bool) error {
+func (i *Importer) checkSettingMayChange(m *BucketTask, name string, stage settingStage, exists bool) error {
 	switch {
 	case m.isFinished:
 		return refuse(reasonFinished)
 	case exists && !i.Replace:
 		return refuse("the destination has a different one, which --replace overwrites")
+	case slices.Contains(m.appliedSettings, name) && !i.Replace:
+		return refuse("it has been removed here since an earlier run: set it again, or add --skip " + name)
 	case stage != beforeCopy && !i.objectsMatch(&m.report):
 		return postpone("it is applied only when all objects match")
 	case stage == afterConfirmation && !i.ApplyRules:

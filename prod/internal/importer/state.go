@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
@@ -12,9 +13,10 @@ import (
 
 // The tags of a source are named by BucketTask.watermarkTag, with these suffixes.
 const (
-	suffixItems  = "-k2v"
-	suffixState  = "-state"
-	suffixAccess = "-access"
+	suffixItems    = "-k2v"
+	suffixState    = "-state"
+	suffixAccess   = "-access"
+	suffixSettings = "-settings"
 )
 
 // reasonFinished explains why a run has changed nothing.
@@ -34,6 +36,21 @@ func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) er
 			"(with --skip state, a repeated import can bring back deleted keys): %w", err)
 	}
 	m.state = state
+	return nil
+}
+
+// saveAppliedSettings records the settings that have been imported, so that a later run can tell one that the owner has
+// removed from a new one. It returns only transient errors, because the imported policy may deny the request.
+func (i *Importer) saveAppliedSettings(ctx context.Context, m *BucketTask) error {
+	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.appliedSettings, m.report.Settings))))
+	if len(names) == len(m.appliedSettings) || i.skips(propertyState) {
+		return nil
+	}
+	m.appliedSettings = names
+	err := i.setTag(ctx, m, m.objectWatermark.tag+suffixSettings, strings.Join(names, " "))
+	if !IsPermanentError(err) {
+		return err
+	}
 	return nil
 }
 

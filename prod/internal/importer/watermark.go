@@ -142,6 +142,8 @@ func (t *BucketTask) loadState(ctx context.Context) error {
 		return nil
 	}
 	t.state, _ = tags.Get(name + suffixState)
+	applied, _ := tags.Get(name + suffixSettings)
+	t.appliedSettings = strings.Fields(applied)
 	_, t.isRepetition = tags.Get(name)
 	t.isRepetition = t.isRepetition || t.state != ""
 	for _, w := range []*watermark{&t.objectWatermark, &t.itemWatermark} {
