@@ -88,6 +88,34 @@ func expectFailedStart(t *testing.T, opts NodeOptions, code refusal.Code, text s
 	}
 }
 
+// A first start refuses the directories whose disk is listed in fstab, but not mounted.
+func TestFirstStartNeedsListedMounts(t *testing.T) {
+	original := diskfs.Fstab
+	t.Cleanup(func() { diskfs.Fstab = original })
+	diskfs.Fstab = filepath.Join(t.TempDir(), "fstab")
+	bare := filepath.Join(t.TempDir(), "disk 1")
+	mustSucceed(t, os.Mkdir(bare, 0o700))
+	listed := strings.ReplaceAll(bare, " ", `\040`)
+	mustSucceed(t, os.WriteFile(diskfs.Fstab, []byte("UUID=1 "+listed+"/ ext4 nofail 0 2\n"), 0o600))
+
+	asDisk, asBlockDir := options(t.TempDir()), options(t.TempDir())
+	asDisk.Config.Data.Disks = []string{filepath.Join(bare, "granary")}
+	asBlockDir.Config.Data.BlockDir = bare
+	for _, opts := range []NodeOptions{asDisk, asBlockDir, options(filepath.Join(bare, "data"))} {
+		expectFailedStart(t, opts, codeDiskMissing, "disk 1, which is not mounted")
+	}
+	if entries, _ := os.ReadDir(bare); len(entries) > 0 {
+		t.Errorf("the refused starts have created %v", entries)
+	}
+
+	mounted, err := diskfs.FindMountPoint(bare)
+	mustSucceed(t, err)
+	harmless := fmt.Sprintf("UUID=0 %s ext4 defaults\n#1 %s xfs rw\n/srv %[2]s none ro,bind\n2 %s xfs rw\n",
+		mounted, listed, strings.TrimSuffix(listed, "1"))
+	mustSucceed(t, os.WriteFile(diskfs.Fstab, []byte(harmless), 0o600))
+	start(t, asDisk)
+}
+
 // A union is refused for as long as it holds no data. Other FUSE file systems are not.
 func TestUnionIsRefused(t *testing.T) {
 	unjoined := startUnjoined(t)

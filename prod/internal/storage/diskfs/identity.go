@@ -131,6 +131,26 @@ func (fs FileSystem) IsRemote() bool {
 // MountTable is the file that lists the mounts of this process. Tests replace it, since mounting needs root.
 var MountTable = "/proc/self/mountinfo"
 
+// Fstab is the file that lists the mounts that the machine should have. Tests replace it.
+var Fstab = "/etc/fstab"
+
+// FindFstabMount returns the innermost mount point that Fstab lists at or above a clean, absolute path, or "". It
+// ignores bind mounts, as FindMountPoint does. Source of the format: fstab(5).
+func FindFstabMount(path string) (mount string) {
+	table, _ := os.ReadFile(Fstab) // containers often have none
+	for line := range strings.Lines(string(table)) {
+		fields := strings.Fields(line)
+		if len(fields) < 4 || strings.HasPrefix(fields[0], "#") || strings.Contains(fields[3], "bind") {
+			continue
+		}
+		point := filepath.Clean(mountPathDecoder.Replace(fields[1]))
+		if strings.HasPrefix(path+"/", point+"/") && len(point) > len(mount) {
+			mount = point
+		}
+	}
+	return mount
+}
+
 var mountPathDecoder = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
 // LookUpMount returns the innermost mount around an absolute path. Unlike FindFileSystem, it follows no symbolic links,

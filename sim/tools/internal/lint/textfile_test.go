@@ -20,7 +20,6 @@ var otherFileReaders = map[string]string{
 	"prod/internal/cli/internal/backupcmd/passphrase.go":       "backup.env",
 	"prod/internal/cli/internal/backupcmd/defaults.go":         "backup.env",
 	"prod/internal/cli/internal/datacmd/k2vexport.go":          "a stream, through textfile.NewReader",
-	"prod/internal/cli/internal/diskcmd/chore.go":              "/etc/fstab, as mount reads it",
 	"prod/internal/cli/internal/localnode/path.go":             "directories",
 	"prod/internal/daemon/dev.go":                              "credentials that the node wrote",
 	"prod/internal/network/tcp/key.go":                         "the key that the node wrote",

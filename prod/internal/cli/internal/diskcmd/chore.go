@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"granary/core/api/admin"
@@ -375,15 +374,8 @@ func (c *chore) checkStagedRole(live layoutapi.Role) error {
 // remindOfFstab warns if the disk of a directory may not be mounted after a reboot.
 func (c *chore) remindOfFstab(path string) {
 	mount, err := diskfs.FindMountPoint(path)
-	if err != nil || mount == "/" || c.node.Service == nil {
+	if err != nil || mount == "/" || c.node.Service == nil || diskfs.FindFstabMount(mount) == mount {
 		return
-	}
-	fstab, _ := os.ReadFile("/etc/fstab") // without the file, the reminder applies too
-	for line := range strings.Lines(string(fstab)) {
-		fields := strings.Fields(line)
-		if len(fields) > 1 && !strings.HasPrefix(fields[0], "#") && filepath.Clean(fields[1]) == mount {
-			return
-		}
 	}
 	c.a.PrintfUnlessJSON("/etc/fstab has no line for %s. Make sure that the disk is mounted after a reboot.\n", mount)
 }
