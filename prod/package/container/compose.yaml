@@ -6,8 +6,8 @@ services:
     image: granary:0.7.0
     hostname: granary
     environment:
-      # These apply only while the store is being created. Afterwards, remove GRANARY_INIT, so that a volume that has
-      # failed to mount does not become a new, empty store.
+      # These create the store. Later starts apply only a changed secret, which replaces the key's. Remove GRANARY_INIT
+      # after the first start, so that a volume that has failed to mount does not become a new, empty store.
       GRANARY_INIT: single-node
       GRANARY_INIT_KEY_ID: ${GRANARY_INIT_KEY_ID:-app}
       GRANARY_INIT_SECRET: ${GRANARY_INIT_SECRET:-}
