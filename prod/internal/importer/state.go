@@ -72,8 +72,8 @@ func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
 		return nil
 	}
 	if m.objectWatermark.isHeldBack() || m.objectWatermark.hasLaterCopy {
-		m.report.addNote("the bucket refuses deletions until another run finds no key missing or newly written, or you "+
-			"run granary bucket end-import %s", m.To.Name)
+		m.report.addNote("the bucket refuses deletions until another run finds no key missing or newly written, or "+
+			"you run granary bucket end-import %s", m.To.Name)
 		return nil
 	}
 	return i.setState(ctx, m, "")

@@ -70,7 +70,7 @@ func (w *watermark) observeKey(date time.Time, isPresent bool) {
 	}
 }
 
-// observePlan passes the listed source versions of a key to the watermark. exists is set if the destination has the key.
+// observePlan passes the listed source versions of a key to the watermark. exists is set if the destination has it.
 func (t *BucketTask) observePlan(listed []s3client.Version, plan keyPlan, exists bool) {
 	for s, v := range listed {
 		isMissing := s >= len(listed)-len(plan.missing) && !plan.deleted[s]
