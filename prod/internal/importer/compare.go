@@ -230,7 +230,7 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 		return keptNewer, err
 	case k.replace:
 		return "", err
-	case order < 0 && !imported && isInFuture(source.LastModified):
+	case order < 0 && !imported && time.Until(source.LastModified) > time.Minute: // it cannot have been written later
 		return keptFuture, err
 	case order < 0:
 		return "", err

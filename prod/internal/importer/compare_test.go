@@ -87,6 +87,7 @@ func newHistoryTask(from, to *Bucket, lost ...string) *BucketTask {
 // TestPlanKey checks that an import continues the destination's history without repeating it, replaces its own
 // stale copies, and keeps whatever may be newer.
 func TestPlanKey(t *testing.T) {
+	inAnHour := fmt.Sprint("b", time.Now().Add(time.Hour).Unix())
 	bucket := newHistoryBucket(t)
 	reasons := map[keepReason]string{
 		keptNewer:     "newer",
@@ -120,7 +121,7 @@ func TestPlanKey(t *testing.T) {
 		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
 		{name: "overwritten in the same second", from: "b5", to: "a5", sharedSince: 0, want: "b5", replace: "b5"},
 		{name: "another source's copy of the same second", from: "b5", to: "a5~", want: "tie", replace: "b5"},
-		{name: "source dated in the future", from: "b9999999999", to: "a5*", want: "future", replace: "b9999999999"},
+		{name: "source dated in the future", from: inAnHour, to: "a5*", want: "future", replace: inAnHour},
 		{name: "overwritten with new metadata", from: "a6", to: "a5", sharedSince: 0, want: "a6", replace: "a6"},
 		{name: "source clock ahead", from: "b90", to: "a80", sharedSince: 50, want: "uncertain", replace: "uncertain"},
 		{name: "outdated before read-through", from: "b90", to: "a40", sharedSince: 50, want: "b90", replace: "b90"},

@@ -24,8 +24,8 @@ const clockSkewMax = 24 * time.Hour
 func isInFuture(date time.Time) bool { return time.Until(date) > clockSkewMax }
 
 // reasonAbsent is reported for a key that a watermark keeps from being copied.
-const reasonAbsent = "absent here, and may have been deleted since an earlier import (delete it in the source " +
-	"too, or copy it with --copy-absent)"
+const reasonAbsent = "absent here: deleted since an earlier import, or added or renamed in the source with an old " +
+	"date (if it was deleted, delete it in the source too, and otherwise copy it with --copy-absent)"
 
 // watermark is the date up to which earlier runs have found all objects, or all K2V items, of a source in the
 // destination. Such a key that is absent now was most likely deleted there. The date is that of a key in the source,

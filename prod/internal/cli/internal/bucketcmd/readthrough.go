@@ -41,6 +41,6 @@ func (c bucketEndImportCmd) Run(a *app.App) error {
 	if err := app.Call(a, admin.DisableReadThrough.For(c.Name), nil, nil); err != nil {
 		return err
 	}
-	a.PrintfUnlessJSON("%s has no running import; granary import --reopen continues one that was ended\n", c.Name)
+	a.PrintfUnlessJSON("Any import into %s has ended; granary import --reopen continues it\n", c.Name)
 	return nil
 }
