@@ -1,6 +1,7 @@
 package table
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -376,10 +377,12 @@ func (f *FetchResult) isContainedIn(have []replica.Row) (bool, error) {
 
 		value, ok := values[rowKey{row.Table, string(row.Sort)}]
 		switch {
+		case ok && bytes.Equal(value, row.Value): // the usual case, which needs no decoding
+			continue
 		case s.Derived() || s.BelowPurgeMark(row.Value, f.purged):
 			continue
 		case !s.Voted():
-			ok = ok && string(value) == string(row.Value)
+			return false, nil
 		default:
 			var a, b replica.Head
 			if ok {
