@@ -174,7 +174,7 @@ func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 	if err := os.RemoveAll(filepath.Join(n.DataDir, "blocks")); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(disk, 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(disk, "allow-unmounted"), 0o700); err != nil { // it may share a disk
 		return err
 	}
 	n.Setenv("GRANARY_DATA_DISKS=" + disk)
