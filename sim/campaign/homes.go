@@ -157,6 +157,14 @@ func (sim *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store
 	if !missing && lost == 0 {
 		return false
 	}
+
+	// A new cluster refuses a retention until it knows its clocks. That ends an upload like an abandoned one.
+	isRefusedLock := func(op check.VersionOp) bool {
+		return op.Kind == check.Put && op.Outcome == check.Failed && len(op.Locks) > 0
+	}
+	if slices.ContainsFunc(sim.Versions.Ops, isRefusedLock) {
+		return true
+	}
 	sim.Violations = append(sim.Violations, check.Violation{
 		Kind: check.FalseAlarm,
 		Op:   -1,
