@@ -44,7 +44,7 @@ var mutants = []mutant{
 	{
 		name: "kv: acknowledged before the sync",
 		by:   []check.ViolationKind{check.Lost},
-		ends: "this node's copy may be out of date",
+		ends: "not enough replicas answered",
 	},
 	{"block: not verified", 0, Options{}, []check.ViolationKind{check.WrongBytes}, ""},
 	{"object: guessed block not compared", 0, Options{}, []check.ViolationKind{check.WrongBytes}, ""},
@@ -157,7 +157,10 @@ type detection struct {
 }
 
 // firstSeeds lets the campaign of a mutant that few seeds reveal begin near one of them. All others begin at 0.
-var firstSeeds = map[string]uint64{"membership: a rolled-back store serves": 368}
+var firstSeeds = map[string]uint64{
+	"membership: a rolled-back store serves":    368,
+	"replication: a failed key is acknowledged": 8, // the comparison of listings repairs all but a deletion
+}
 
 // findViolation runs a mutant's campaign until a checker finds a violation.
 func (m mutant) findViolation(t *testing.T) (f detection, ok bool) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/rt"
@@ -146,6 +147,9 @@ func (r *run) worldOptions(o Options) world.Options {
 	}
 	options.PingInterval = 1500 * time.Millisecond // the longest allowed, because pings dominate the cost of waiting
 	options.Intercept = r.interceptCall
+	if r.PreviousLevel {
+		options.FeatureLevel = membership.LevelMin
+	}
 	return options
 }
 

@@ -63,7 +63,7 @@ func TestPastDefects(t *testing.T) {
 		{
 			mutant:   "conditional: a newer row blocks recovery",
 			want:     check.NotInSync,
-			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d",
+			scenario: "replicas=4 subject=object state=purged previous-level; wipe ab; isolate ab; put a; create d",
 		},
 		{
 			mutant:   "revert: a ballot needs votes",

@@ -133,6 +133,8 @@ type Setup struct {
 	State    State
 	// ReadAfterWrite selects that consistency level instead of the default.
 	ReadAfterWrite bool
+	// PreviousLevel leaves the cluster at the feature level of the previous release.
+	PreviousLevel bool
 	// MoreKeys is the number of further keys in the same state, on which only loads operate.
 	MoreKeys int
 	// Seed determines the schedule, the loads and the noise.
@@ -141,7 +143,7 @@ type Setup struct {
 
 // level returns the chosen consistency level, which is empty for the default.
 func (s Setup) level() check.ConsistencyLevel {
-	if s.ReadAfterWrite {
+	if s.ReadAfterWrite || s.PreviousLevel {
 		return check.ReadAfterWrite
 	}
 	return ""
@@ -155,6 +157,9 @@ func (s Setup) String() string {
 	text := fmt.Sprintf("replicas=%d subject=%s state=%s", s.Replicas, s.Subject, s.State)
 	if s.ReadAfterWrite {
 		text += " read-after-write"
+	}
+	if s.PreviousLevel {
+		text += " previous-level"
 	}
 	if s.MoreKeys > 0 {
 		text += fmt.Sprint(" more-keys=", s.MoreKeys)
@@ -184,6 +189,8 @@ func parseSetup(text string) (s Setup, err error) {
 			s.Seed, err = seed, errors.Join(err, malformed)
 		case word == "read-after-write":
 			s.ReadAfterWrite = true
+		case word == "previous-level":
+			s.PreviousLevel = true
 		default:
 			err = errors.Join(err, fmt.Errorf("unknown setting %q", word))
 		}

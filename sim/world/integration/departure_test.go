@@ -33,7 +33,7 @@ func TestOnlyReplicaStaysUntilAllHasMoved(t *testing.T) {
 		c.moveRole(from, to)
 		c.ok(w.pollUntil(5*time.Minute, func() bool {
 			p := from.Node.Cluster().Status().Change
-			return p == nil || p.Readable > 4
+			return p == nil || p.Readable > 11
 		}))
 		resync.Pause()
 		w.mustRun(t, 10*time.Second)
