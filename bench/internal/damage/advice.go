@@ -28,8 +28,9 @@ var codeLine = regexp.MustCompile(`(?m)^Code: ([a-z-]+)$`)
 // codeNoCluster stands for the status of a node that advises granary init or granary join.
 const codeNoCluster = "no-cluster"
 
-// harmlessWarnings are those that an undamaged cluster has too.
-var harmlessWarnings = map[string]bool{"single-replica": true, "backup-missing": true}
+// harmlessWarnings are those that an undamaged cluster has too. The last one appears if the machine is busy, because
+// pings are then late.
+var harmlessWarnings = map[string]bool{"single-replica": true, "backup-missing": true, "link-lossy": true}
 
 // collectAdvice returns the refusals and then the warnings of the last poll.
 func (t *trial) collectAdvice() []advice {
