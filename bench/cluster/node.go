@@ -174,7 +174,8 @@ func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 	if err := os.RemoveAll(filepath.Join(n.DataDir, "blocks")); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Join(disk, "allow-unmounted"), 0o700); err != nil { // it may share a disk
+	// Without this marker, the node takes a folder on its own file system for a disk that is not mounted.
+	if err := os.MkdirAll(filepath.Join(disk, "allow-unmounted"), 0o700); err != nil {
 		return err
 	}
 	n.Setenv("GRANARY_DATA_DISKS=" + disk)

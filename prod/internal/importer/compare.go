@@ -230,7 +230,9 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 		return keptNewer, err
 	case k.replace:
 		return "", err
-	case order < 0 && !imported && time.Until(source.LastModified) > time.Minute: // it cannot have been written later
+	case order < 0 && !imported && time.Until(source.LastModified) > time.Minute:
+		// A date that has not come yet does not show that the source's object is the later write. The margin is
+		// far below clockSkewMax, because a wrong answer here overwrites a client's object.
 		return keptFuture, err
 	case order < 0:
 		return "", err
