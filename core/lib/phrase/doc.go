@@ -1,4 +1,5 @@
-// Package phrase formats the counts, sizes, lists and commands in messages for people.
+// Package phrase formats the counts, sizes, lists and commands in messages for people, and reads the sizes that
+// people type.
 //
 // This package is not public API, and may change at any time.
 package phrase

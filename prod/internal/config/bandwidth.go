@@ -18,7 +18,7 @@ func (p Peers) BandwidthLimits() (upload, download pace.Timetable, err error) {
 }
 
 func parseBandwidthLimit(text string) (pace.Timetable, error) {
-	return pace.ParseTimetable(text, time.Local, parseRate)
+	return pace.ParseTimetable(text, time.Local, ParseRate)
 }
 
 func checkBandwidthLimit(text string) error {
@@ -28,16 +28,16 @@ func checkBandwidthLimit(text string) error {
 	return nil
 }
 
-// parseRate converts a rate to bytes per second. It is a Size followed by "bit/s", or by an optional "/s" for
-// bytes.
-func parseRate(text string) (int64, error) {
+// ParseRate converts a rate to bytes per second. It is a Size followed by "bit/s", or by an optional "/s" for
+// bytes. It refuses "Mb", which can mean either.
+func ParseRate(text string) (int64, error) {
 	amount, inBits := strings.CutSuffix(text, "bit/s")
 	if !inBits {
 		amount = strings.TrimSuffix(text, "/s")
 	}
 	size, err := ParseSize(amount)
 	switch {
-	case err != nil || (inBits && strings.HasSuffix(amount, "B")):
+	case err != nil || strings.HasSuffix(strings.TrimSpace(amount), "b") || (inBits && strings.HasSuffix(amount, "B")):
 		return 0, fmt.Errorf("rate %.40q: expected bits or bytes per second, such as 8Mbit/s or 1MB/s, or off", text)
 	case inBits:
 		return int64(size) / 8, nil

@@ -67,8 +67,8 @@ func TestValidationErrors(t *testing.T) {
 				"FILE:4: s3.max_connections: \"many\": expected an integer",
 				"FILE:5: s3.idle_timeout: \"soon\": expected a duration such as 30s or 2m",
 				"FILE:7: metadata.fsync: \"yes\": expected true or false",
-				"FILE:9: node.capacity: size \"1X\": not a number; expected a number of bytes or a size such as " +
-					"500G, 1.5T, 64Mi",
+				"FILE:9: node.capacity: size \"1X\": unknown unit \"X\"; expected a number of bytes or a size " +
+					"such as 500G, 1.5T, 64Mi",
 			},
 		},
 		{
@@ -349,6 +349,15 @@ func TestSize(t *testing.T) {
 		"0x10", "B"} {
 		if got, err := ParseSize(text); err == nil {
 			t.Errorf("ParseSize(%q) = %d, want an error", text, got)
+		}
+	}
+}
+
+// TestAmbiguousRates checks that a rate is refused if it could be meant in bits or in bytes.
+func TestAmbiguousRates(t *testing.T) {
+	for _, text := range []string{"20Mb", "20 mb/s", "20MBbit/s"} {
+		if got, err := ParseRate(text); err == nil {
+			t.Errorf("ParseRate(%q) = %d, want an error", text, got)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func ParseJobSpeed(text string) (int64, error) {
 	if text == "0" || text == "unlimited" {
 		return 0, nil
 	}
-	speed, err := parseRate(text)
+	speed, err := ParseRate(text)
 	if err != nil || speed < jobSpeedMin {
 		return 0, errors.New("expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited")
 	}

@@ -1,9 +1,7 @@
 package config
 
 import (
-	"fmt"
 	"strconv"
-	"strings"
 
 	"granary/core/lib/phrase"
 )
@@ -20,62 +18,10 @@ var units = []struct {
 	{"P", 1e15}, {"T", 1e12}, {"G", 1e9}, {"M", 1e6}, {"K", 1e3},
 }
 
-// ParseSize parses a size. A decimal fraction is allowed before a unit, as in "1.5T".
+// ParseSize parses a size; see phrase.ParseSize. Use ParseRate for bytes per second.
 func ParseSize(s string) (Size, error) {
-	bad := func(why string) (Size, error) {
-		return 0, fmt.Errorf("size %.40q: %s; expected a number of bytes or a size such as 500G, 1.5T, 64Mi", s, why)
-	}
-	text, factor := strings.TrimSpace(s), int64(1)
-	if len(text) > 1 {
-		text = strings.TrimSuffix(text, "B")
-	}
-
-	for _, u := range units {
-		if head, ok := cutSuffixFold(text, u.name); ok {
-			text, factor = strings.TrimSpace(head), u.bytes
-			break
-		}
-	}
-
-	whole, fraction, decimal := strings.Cut(text, ".")
-	n, err := strconv.ParseUint(whole, 10, 63)
-	if err != nil {
-		return bad("not a number")
-	}
-	if n > uint64(1<<63-1)/uint64(factor) {
-		return bad("too large")
-	}
-
-	size := int64(n) * factor
-	if !decimal {
-		return Size(size), nil
-	}
-	if factor == 1 || fraction == "" || len(fraction) > 6 {
-		return bad("not a whole number of bytes")
-	}
-
-	f, err := strconv.ParseUint(fraction, 10, 32)
-	if err != nil {
-		return bad("not a number")
-	}
-
-	scale := int64(1)
-	for range fraction {
-		scale *= 10
-	}
-
-	part := factor/scale*int64(f) + factor%scale*int64(f)/scale
-	if size > 1<<63-1-part {
-		return bad("too large")
-	}
-	return Size(size + part), nil
-}
-
-func cutSuffixFold(s, suffix string) (string, bool) {
-	if n := len(s) - len(suffix); n > 0 && strings.EqualFold(s[n:], suffix) {
-		return s[:n], true
-	}
-	return s, false
+	bytes, err := phrase.ParseSize(s)
+	return Size(bytes), err
 }
 
 // String formats the size for ParseSize, in the largest unit that represents it exactly.

@@ -87,11 +87,11 @@ func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
 		return o, app.UsageError(err)
 	}
 	if d.Rate != "" {
-		rate, err := config.ParseSize(d.Rate)
+		rate, err := config.ParseRate(d.Rate)
 		if err != nil {
 			return o, app.UsageError(fmt.Errorf("--rate: %w", err))
 		}
-		o.RateLimit = int64(rate)
+		o.RateLimit = rate
 	}
 	o.Secret = cmp.Or(d.secrets.secretKey, o.Secret)
 	if o.IsS3() && o.Secret == "" {

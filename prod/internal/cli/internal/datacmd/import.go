@@ -66,10 +66,10 @@ func (imp Import) Run(a *app.App) error {
 				strings.Join(importer.Properties(), ", ")))
 		}
 	}
-	rate := config.Size(0)
+	var rate int64
 	if imp.Rate != "" {
 		var err error
-		if rate, err = config.ParseSize(imp.Rate); err != nil || rate < importer.RateMin {
+		if rate, err = config.ParseRate(imp.Rate); err != nil || rate < importer.RateMin {
 			return app.UsageError(errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", imp.Rate,
 				config.Size(importer.RateMin))))
 		}
@@ -85,7 +85,7 @@ func (imp Import) Run(a *app.App) error {
 	}
 	to.NoReadThrough = true
 
-	i := importer.New(to.Env, int64(rate))
+	i := importer.New(to.Env, rate)
 	i.Latest = imp.Latest
 	i.Replace = imp.Replace
 	i.Shared = imp.ReadThrough

@@ -26,7 +26,7 @@ func (f bandwidthFlag) parseBandwidth() (uint64, error) {
 	if f.Bandwidth == "" {
 		return 0, nil
 	}
-	size, err := config.ParseSize(f.Bandwidth)
+	size, err := config.ParseRate(f.Bandwidth)
 	if err != nil {
 		return 0, app.UsageError(fmt.Errorf("--bandwidth: %w", err))
 	}
