@@ -52,7 +52,7 @@ func (n *Node) createAdminComponents(c Config) {
 		ListCatchingUp:      n.tables.Repairer.NodesCatchingUp,
 		SyncFailure:         n.tables.Repairer.SyncFailure,
 		ListDataFaults:      func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },
-		CheckRepairLimits:   n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
+		Space:               n.space,
 	})
 	n.verifier = verify.New(verify.Config{
 		Env:             env,
@@ -107,19 +107,6 @@ func (n *Node) listDataFaults(metadataFaults func() int64) (health.DataFaults, e
 		DiskReadErrors:    rowReadErrors > 0 || slices.ContainsFunc(n.repair.CorruptDisks(), hasReadErrors),
 		RowsAwaitDisk:     rowsAwaitDisk,
 	}, err
-}
-
-// freeSpaceCheck returns a function that fails if the node cannot accept more data. It checks the node's
-// capacity first, and then calls disk if that is not nil.
-func (n *Node) freeSpaceCheck(capacity func(*health.Monitor) error, disk func() error) func() error {
-	return func() error {
-		if disk != nil { // first, because only its error can wrap replica.ErrReserveLow
-			if err := disk(); err != nil {
-				return err
-			}
-		}
-		return capacity(n.health)
-	}
 }
 
 // Admin returns the node's admin API. The handler that was created last also answers the admin APIs of other nodes.

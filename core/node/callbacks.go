@@ -16,16 +16,6 @@ import (
 // The methods in this file are the callbacks of the node's components. Most reach a component that is created after the
 // caller, so a method value of that component itself would be bound to a nil pointer.
 
-func (n *Node) checkRepairSpace() error { return n.health.CheckRepairSpace() }
-
-func (n *Node) checkRowFits(pk []byte) error { return n.health.CheckRowFits(pk) }
-
-func (n *Node) checkContentFits(pk []byte) error { return n.health.CheckContentFits(pk) }
-
-func (n *Node) checkUploadFits(ctx context.Context, size int64, coded bool) error {
-	return n.health.CheckUploadFits(ctx, size, coded)
-}
-
 func (n *Node) isBlockLost(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) }
 
 func (n *Node) lookUpBucket(ctx context.Context, name string) (bucket.Bucket, error) {

@@ -13,7 +13,6 @@ import (
 	"granary/core/mail"
 	"granary/core/service/bucketworker"
 	"granary/core/service/expiration"
-	"granary/core/service/health"
 	"granary/core/service/merge"
 	"granary/core/service/notification"
 	"granary/core/service/pause"
@@ -43,6 +42,7 @@ func (n *Node) createComponents(c Config) error {
 	if err := n.createEndpoint(c); err != nil {
 		return err
 	}
+	n.createSpaceAdmission(c)
 	n.quorum = quorum.New(c.Env, n.group)
 	n.jobs = job.NewRegistry(c.Env)
 	n.loadJobSchedule()
@@ -76,31 +76,29 @@ func (n *Node) createComponents(c Config) error {
 // createTables creates the replicated tables, which hold all metadata.
 func (n *Node) createTables(c Config, registry *replica.Registry) {
 	n.tables = table.New(table.Config{
-		Env:              c.Env,
-		Store:            n.kv,
-		UncountedStore:   c.KV,
-		Registry:         registry,
-		Clock:            n.clock,
-		ComplianceClock:  n.cluster.Clocks().ComplianceTime,
-		PutClocks:        n.putClocksAndSchedule,
-		Topology:         n.cluster,
-		Quorum:           n.quorum,
-		Endpoint:         n.endpoint,
-		Group:            n.group,
-		Jobs:             n.jobs,
-		Scan:             c.Scan,
-		GC:               c.GC,
-		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
-		CheckRepairSpace: n.checkRepairSpace,
-		IsConfirmedBy:    n.cluster.RollbackDetector().IsConfirmedBy,
-		IsCongested:      c.IsCongested,
-		Features:         n.cluster.RequireFeature,
+		Env:             c.Env,
+		Store:           n.kv,
+		UncountedStore:  c.KV,
+		Registry:        registry,
+		Clock:           n.clock,
+		ComplianceClock: n.cluster.Clocks().ComplianceTime,
+		PutClocks:       n.putClocksAndSchedule,
+		Topology:        n.cluster,
+		Quorum:          n.quorum,
+		Endpoint:        n.endpoint,
+		Group:           n.group,
+		Jobs:            n.jobs,
+		Scan:            c.Scan,
+		GC:              c.GC,
+		Space:           n.space,
+		IsConfirmedBy:   n.cluster.RollbackDetector().IsConfirmedBy,
+		IsCongested:     c.IsCongested,
+		Features:        n.cluster.RequireFeature,
 	})
 }
 
 // createBlockStore creates the store of this node's own blocks, and the replicated block store above it.
 func (n *Node) createBlockStore(c Config, refs *local.RefTable) {
-	checkSpace := n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)
 	keepUnreferenced := func() bool {
 		isHeld := c.KeepUnreferenced != nil && c.KeepUnreferenced()
 		return isHeld || n.reclaimer.IsRestoringReferences()
@@ -118,7 +116,8 @@ func (n *Node) createBlockStore(c Config, refs *local.RefTable) {
 		CodedSizeMin:     c.CodedSizeMin,
 		RemoveDelay:      c.RemoveDelay,
 		TrimDelay:        c.TrimDelay,
-		CheckSpace:       n.blockAdmissionCheck(checkSpace),
+		Space:            n.space,
+		IsMetadataHung:   n.IsMetadataHung,
 		KeepUnreferenced: keepUnreferenced,
 	})
 
@@ -171,22 +170,20 @@ func (n *Node) createObjectStore(c Config, rows *model.Tables) {
 	})
 
 	n.objects = object.New(object.Config{
-		Env:              c.Env,
-		Tables:           n.tables,
-		Rows:             rows,
-		Blocks:           n.blocks,
-		Clock:            n.clock,
-		Topology:         n.cluster,
-		Group:            n.group,
-		Jobs:             n.jobs,
-		BlockSize:        int64(c.BlockSize),
-		PartSizeMin:      int64(c.PartSizeMin),
-		LookUpBucket:     n.lookUpBucket,
-		CheckRowFits:     n.checkRowFits,
-		CheckContentFits: n.checkContentFits,
-		CheckUploadFits:  n.checkUploadFits,
-		IsBlockLost:      n.isBlockLost,
-		OnSuspectedLoss:  n.reportSuspectedLoss,
+		Env:             c.Env,
+		Tables:          n.tables,
+		Rows:            rows,
+		Blocks:          n.blocks,
+		Clock:           n.clock,
+		Topology:        n.cluster,
+		Group:           n.group,
+		Jobs:            n.jobs,
+		BlockSize:       int64(c.BlockSize),
+		PartSizeMin:     int64(c.PartSizeMin),
+		LookUpBucket:    n.lookUpBucket,
+		Space:           n.space,
+		IsBlockLost:     n.isBlockLost,
+		OnSuspectedLoss: n.reportSuspectedLoss,
 	})
 }
 
@@ -218,35 +215,35 @@ func (n *Node) createObjectScanners(c Config, rows *model.Tables) {
 // createBlockRepair creates the jobs that fetch, scrub, trim and remove blocks.
 func (n *Node) createBlockRepair(c Config) {
 	n.repair = repair.New(repair.Config{
-		Env:                c.Env,
-		KV:                 n.kv,
-		Blocks:             n.blocks,
-		Topology:           n.cluster,
-		Endpoint:           n.endpoint,
-		Group:              n.group,
-		CheckOwners:        n.reclaimer.FindUnusedOwners,
-		CheckMetadataSpace: c.CheckRepairSpace,
-		HasFailedDisk:      n.hasFailedDisk,
+		Env:           c.Env,
+		KV:            n.kv,
+		Blocks:        n.blocks,
+		Topology:      n.cluster,
+		Endpoint:      n.endpoint,
+		Group:         n.group,
+		CheckOwners:   n.reclaimer.FindUnusedOwners,
+		Space:         n.space,
+		HasFailedDisk: n.hasFailedDisk,
 	})
 }
 
 // createItemStore creates the store of K2V items.
 func (n *Node) createItemStore(c Config, rows *k2v.Tables) {
 	n.items = k2v.New(k2v.Config{
-		Env:              c.Env,
-		KV:               n.kv,
-		StoreID:          n.storeID.ID,
-		Tables:           n.tables,
-		Rows:             rows,
-		Clock:            n.clock,
-		Topology:         n.cluster,
-		Quorum:           n.quorum,
-		Endpoint:         n.endpoint,
-		Group:            n.group,
-		ValueMax:         c.ValueMax,
-		ThrottleScrub:    n.jobs.Find(rowrepair.ScrubJob).Rest,
-		ListBuckets:      n.listBucketIDs,
-		CheckContentFits: n.checkContentFits,
+		Env:           c.Env,
+		KV:            n.kv,
+		StoreID:       n.storeID.ID,
+		Tables:        n.tables,
+		Rows:          rows,
+		Clock:         n.clock,
+		Topology:      n.cluster,
+		Quorum:        n.quorum,
+		Endpoint:      n.endpoint,
+		Group:         n.group,
+		ValueMax:      c.ValueMax,
+		ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Rest,
+		ListBuckets:   n.listBucketIDs,
+		Space:         n.space,
 	})
 	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)
 }

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/core/store/block/local"
+	"granary/core/store/space"
 )
 
 // hungStoreInterval is how often an update checks whether a hung metadata disk has returned.
@@ -79,15 +79,19 @@ func (n *Node) IsMetadataHung() bool {
 	return n.commits.isHung() || (n.dataDirWatchdog != nil && n.dataDirWatchdog.Err() != nil)
 }
 
-// blockAdmissionCheck extends a check of the free space for a block. Each block that a node accepted without its
-// metadata disk would leave a task waiting to record it.
-func (n *Node) blockAdmissionCheck(checkSpace func() error) func() error {
-	return func() error {
-		if n.IsMetadataHung() {
-			return fmt.Errorf("metadata: %w: %w", local.ErrDiskUnavailable, stall.ErrHung)
-		}
-		return checkSpace()
-	}
+// createSpaceAdmission creates the component that all stores ask whether there is room for a write.
+func (n *Node) createSpaceAdmission(c Config) {
+	n.space = space.New(space.Config{
+		Env:              c.Env,
+		CheckDisk:        c.CheckFreeSpace,
+		CheckDiskReserve: c.CheckRepairSpace,
+		Topology:         n.cluster,
+		BlockSizeMax:     local.SizeMax,
+		MeasureBlockDisks: func(ctx context.Context) (int64, error) {
+			usage, err := c.Disk.Usage(ctx)
+			return usage.Free, err
+		},
+	})
 }
 
 // checkDisksRespond returns an error if hung disks keep the node from serving requests. It can do without its block

@@ -198,6 +198,9 @@ func (c *Cluster) addMemberParts(config Config) {
 // Disks returns the part that holds the disk states of the members.
 func (c *Cluster) Disks() *DiskTracker { return c.disks }
 
+// IsFull reports whether a member is known to have no room for new data.
+func (c *Cluster) IsFull(id rt.NodeID) bool { return c.disks.DiskStateOf(id).Full() }
+
 // Clocks returns the part that compares and persists the clocks.
 func (c *Cluster) Clocks() *Clocks { return c.clocks }
 

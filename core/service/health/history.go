@@ -96,7 +96,7 @@ func (m *Monitor) recordUsageSample(ctx context.Context, h usageHistory) (usageH
 	if err != nil || m.isMigrating() || lacks || !m.counted.Load() {
 		return h, err
 	}
-	h = h.withSample(usageSample{m.Env.Wall().Unix(), m.usedBytes(), m.Cluster.LayoutNumber()})
+	h = h.withSample(usageSample{m.Env.Wall().Unix(), m.Space.UsedBytes(), m.Cluster.LayoutNumber()})
 	raw, err := codec.Seal(kindHistory, 1, h)
 	if err != nil {
 		return h, err

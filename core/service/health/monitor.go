@@ -1,5 +1,6 @@
-// Package health monitors the free space of nodes and the redundancy of partitions, and enforces each node's
-// capacity. It also compares the quorums that nodes reach, for their readiness. DESIGN.md has the arguments.
+// Package health monitors the free space of nodes and the redundancy of partitions, and sets the capacity that
+// package space enforces. It also compares the quorums that nodes reach, for their readiness. DESIGN.md has the
+// arguments.
 //
 // Each node measures its own usage. Other nodes request its report only when an operator, the metrics or the
 // alerts need it, so an idle cluster without alerts sends no monitoring traffic.
@@ -10,7 +11,6 @@ package health
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -26,8 +26,8 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
+	"granary/core/store/space"
 	"granary/core/store/table/merkle"
-	"granary/core/store/table/replica"
 )
 
 const (
@@ -35,8 +35,6 @@ const (
 	measureInterval = 2 * time.Second
 	// recountInterval is how often a node recounts the size of its blocks.
 	recountInterval = 24 * time.Hour
-	// refusalMemory is how long a refused row counts as a lack of room. A migration retries its copy sooner.
-	refusalMemory = time.Minute
 	// reportTTL is how long node reports are cached. reportTimeout is the timeout for collecting them.
 	reportTTL     = time.Second
 	reportTimeout = 2 * time.Second
@@ -51,14 +49,13 @@ type Config struct {
 	Disk     block.Disk
 	Blocks   *block.Store
 	Repair   *repair.Service
+	Space    *space.Admission
 	Cluster  *membership.Cluster
 	Endpoint *rpc.Endpoint
 	// Group runs the requests for the warnings of peers.
 	Group *rt.Group
 	// ListOwnWarnings returns the warnings that this node sends to its peers. After an error, the list is incomplete.
 	ListOwnWarnings func(context.Context) (Warnings, error)
-	// CheckRepairLimits fails if the capacity or the disk has no room for the rows of other replicas.
-	CheckRepairLimits func() error
 	// MeasureMetadataDisk returns the zero value if it fails, or if the context ends first.
 	MeasureMetadataDisk func(context.Context) MetadataDisk
 	// MerkleView is replica.Store.MerkleView.
@@ -79,12 +76,9 @@ type Config struct {
 // concurrent use.
 type Monitor struct {
 	Config
-	limit    atomic.Int64 // enforced capacity in bytes; 0 means no limit
 	metadata atomic.Int64 // bytes
 	growth   atomic.Int64 // bytes per day
 	counted  atomic.Bool
-
-	refusesRowsUntil atomic.Int64 // on the Env.Now clock
 
 	guestSpace      atomic.Int64 // the bytes that guests may still upload through this node
 	guestSpaceUntil atomic.Int64 // on the Env.Now clock
@@ -98,9 +92,6 @@ type Monitor struct {
 
 	comparisonMu rt.Locker
 	comparison   quorumComparison
-
-	scarceMu rt.Locker
-	scarce   map[rt.NodeID]int64 // free bytes of the nodes that have less than ampleSpace
 
 	fetchesMu rt.Locker
 	fetches   map[rt.NodeID]*warningsFetch
@@ -119,8 +110,6 @@ func New(c Config) *Monitor {
 	m := &Monitor{
 		Config:       c,
 		surveyMu:     rt.NewMutex(c.Env),
-		scarceMu:     c.Env.NewLock(),
-		scarce:       map[rt.NodeID]int64{},
 		transfersMu:  c.Env.NewLock(),
 		transfers:    map[rt.NodeID]transferState{},
 		comparisonMu: c.Env.NewLock(),
@@ -142,26 +131,6 @@ func (m *Monitor) Start(g *rt.Group) {
 	g.Keep("growth", m.runUsageSampler)
 }
 
-func (m *Monitor) usedBytes() int64 { return m.Blocks.Local.Index.UsedBytes() + m.metadata.Load() }
-
-// CheckCapacity returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
-// progress may exceed the capacity. It does not block.
-func (m *Monitor) CheckCapacity() error { return m.checkCapacityPlus(0) }
-
-// CheckRepairCapacity is like CheckCapacity, but for rows of other replicas, which may exceed the capacity by 5 % or
-// by 64 MiB, whichever is more; see replica.StoreConfig.CheckRepairSpace.
-func (m *Monitor) CheckRepairCapacity() error {
-	return m.checkCapacityPlus(max(m.limit.Load()/20, 64<<20))
-}
-
-func (m *Monitor) checkCapacityPlus(allowance int64) error {
-	if limit := m.limit.Load(); limit > 0 && m.usedBytes()-allowance >= limit {
-		return fmt.Errorf("%w: the node has reached its capacity of %d bytes: see granary usage",
-			replica.ErrFull, limit)
-	}
-	return nil
-}
-
 // isMigrating reports whether a layout migration may be moving data to or from this node.
 func (m *Monitor) isMigrating() bool {
 	_, pending := m.Cluster.PendingMigration()
@@ -178,9 +147,9 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context, g *rt.Group) error {
 	for {
 		stats, layouts := m.KV.Stats(), m.Cluster.Layouts()
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
-		m.limit.Store(limiter.updateLimit(layouts))
+		m.Space.Update(limiter.updateLimit(layouts), m.metadata.Load())
 		m.Cluster.Disks().SetSpaceState(m.spaceState())
-		m.measureFreeSpace(ctx)
+		m.Space.MeasureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)
 		m.startTransferTests(g)
 		m.startQuorumQueries(g)
@@ -192,22 +161,12 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context, g *rt.Group) error {
 	}
 }
 
-// CheckRepairSpace implements replica.StoreConfig.CheckRepairSpace. It remembers a refusal, because a node that hovers
-// around its limit cannot catch up either, even if every periodic measurement finds a little room.
-func (m *Monitor) CheckRepairSpace() error {
-	err := m.CheckRepairLimits()
-	if errors.Is(err, replica.ErrFull) {
-		m.refusesRowsUntil.Store(int64(m.Env.Now() + refusalMemory))
-	}
-	return err
-}
-
 // spaceState returns the limits that this node has reached.
 func (m *Monitor) spaceState() (s membership.DiskState) {
-	if m.CheckCapacity() != nil {
+	if m.Space.IsAtCapacity() {
 		s |= membership.AtCapacity
 	}
-	if errors.Is(m.CheckRepairLimits(), replica.ErrFull) || int64(m.Env.Now()) < m.refusesRowsUntil.Load() {
+	if m.Space.RefusesRows() {
 		s |= membership.NoRoomForRows
 	}
 	return s

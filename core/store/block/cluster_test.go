@@ -20,6 +20,7 @@ import (
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
+	"granary/core/store/space"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/netsim"
@@ -153,6 +154,12 @@ func (tn *testNode) compose() {
 		Jobs:     tn.Jobs,
 		GC:       tn.c.gc,
 	})
+	checkDisk := func() error {
+		if tn.full {
+			return block.ErrDiskFull
+		}
+		return nil
+	}
 	files := local.New(local.Config{
 		Env:              tn.Env,
 		KV:               tn.local,
@@ -166,12 +173,7 @@ func (tn *testNode) compose() {
 		CodedSizeMin:     codedSizeMin,
 		TrimDelay:        trimDelay,
 		KeepUnreferenced: func() bool { return tn.keepUnreferenced },
-		CheckSpace: func() error {
-			if tn.full {
-				return block.ErrDiskFull
-			}
-			return nil
-		},
+		Space:            space.New(space.Config{Env: tn.Env, CheckDiskReserve: checkDisk}),
 	})
 	blocks := block.New(block.Config{
 		Env:      tn.Env,

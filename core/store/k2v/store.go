@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/space"
 	"granary/core/store/table"
 )
 
@@ -34,9 +35,8 @@ type Config struct {
 	ThrottleScrub func(context.Context, job.Work) error
 	// ListBuckets returns the IDs of all buckets.
 	ListBuckets func(context.Context) ([]bucket.BucketID, error)
-	// CheckContentFits returns an error that wraps replica.ErrFull if a value should not be sent to the replicas of a
-	// partition key, because too many of them are full.
-	CheckContentFits func(pk []byte) error
+	// Space refuses values for which the replicas have no room, before they are sent.
+	Space *space.Admission
 	// ValueMax is the maximum size of a value in bytes. Zero selects the package's ValueMax constant.
 	ValueMax int
 }
@@ -58,7 +58,7 @@ type Store struct {
 	subscriptions *subscriptions
 	journal       *changeJournal
 
-	checkContentFits func(pk []byte) error
+	space            *space.Admission
 	throttleScrub    func(context.Context, job.Work) error
 	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
 	listBuckets      func(context.Context) ([]bucket.BucketID, error)
@@ -68,20 +68,20 @@ type Store struct {
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
 	s := &Store{
-		env:              c.Env,
-		store:            c.KV,
-		tables:           c.Tables,
-		rows:             c.Rows,
-		clock:            c.Clock,
-		topology:         c.Topology,
-		quorum:           c.Quorum,
-		endpoint:         c.Endpoint,
-		group:            c.Group,
-		valueMax:         c.ValueMax,
-		actor:            actorOf(c.Env.Self(), c.StoreID),
-		throttleScrub:    c.ThrottleScrub,
-		listBuckets:      c.ListBuckets,
-		checkContentFits: c.CheckContentFits,
+		env:           c.Env,
+		store:         c.KV,
+		tables:        c.Tables,
+		rows:          c.Rows,
+		clock:         c.Clock,
+		topology:      c.Topology,
+		quorum:        c.Quorum,
+		endpoint:      c.Endpoint,
+		group:         c.Group,
+		valueMax:      c.ValueMax,
+		actor:         actorOf(c.Env.Self(), c.StoreID),
+		throttleScrub: c.ThrottleScrub,
+		listBuckets:   c.ListBuckets,
+		space:         c.Space,
 	}
 	s.valueMax = cmp.Or(s.valueMax, ValueMax)
 	s.watchers = newPollRegistry(c.Env)

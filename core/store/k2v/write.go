@@ -260,7 +260,7 @@ func (s *Store) admitValue(w Write) error {
 	if w.Value.Deleted {
 		return nil
 	}
-	full := s.checkContentFits(itemPK(w.Bucket, w.PK))
+	full := s.space.CheckContentFits(itemPK(w.Bucket, w.PK))
 	if full == nil || !w.UseReserve {
 		return full
 	}

@@ -31,7 +31,7 @@ func (c Copier) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	opts WriteOptions) (Info, error) {
 	opts.Cause = model.CauseCopy
 	w := newObjectWrite(b, k, opts)
-	if err := cmp.Or(CheckKey(k), c.s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
+	if err := cmp.Or(CheckKey(k), c.s.space.CheckRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 

@@ -107,7 +107,7 @@ func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags
 	cause := model.CauseTagging
 	if tags == "" {
 		cause = model.CauseUntagging
-	} else if err := s.checkRowFits(model.PartitionKeyOf(b.ID)); err != nil {
+	} else if err := s.space.CheckRowFits(model.PartitionKeyOf(b.ID)); err != nil {
 		return "", err
 	}
 	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *model.Version) {

@@ -67,7 +67,7 @@ func (m MoveRequest) IsRename(b *bucket.Bucket, size int64) bool {
 // ErrPrecondition to the target.
 // Source: DESIGN.md, "Moves".
 func (c Copier) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info, error) {
-	if err := cmp.Or(CheckKey(m.To), c.s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
+	if err := cmp.Or(CheckKey(m.To), c.s.space.CheckRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 

@@ -39,7 +39,7 @@ func (s *Store) Uploads() Uploads { return Uploads{s} }
 // Errors: ErrBadKey, *quorum.Error.
 func (u Uploads) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
 	typ string, key *ssec.Key, opts UploadOptions) (UploadID, error) {
-	if err := cmp.Or(CheckKey(k), u.s.checkRowFits(model.PartitionKeyOf(b))); err != nil {
+	if err := cmp.Or(CheckKey(k), u.s.space.CheckRowFits(model.PartitionKeyOf(b))); err != nil {
 		return UploadID{}, err
 	}
 	id := UploadID(u.s.env.Secret(len(UploadID{}))).WithCoding(u.s.shouldCode(headers))
@@ -171,7 +171,7 @@ func (u Uploads) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
 	}
-	if err := u.s.checkUploadFits(ctx, max(size, 1), ref.Coded); err != nil {
+	if err := u.s.space.CheckUploadFits(ctx, max(size, 1), ref.Coded); err != nil {
 		return PartInfo{}, err
 	}
 	w, err := u.s.newUploadWriter(ctx, b, ref, key, size, opts.Deduplicate)

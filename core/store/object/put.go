@@ -49,7 +49,7 @@ func (s *Store) putBody(ctx context.Context, w objectWrite, headers []Header, si
 	// Refuse an upload that cannot fit before reading any of it. If its size is unknown, the first buffer
 	// decides whether it is stored inline after all, and only that much is checked.
 	if size > 0 {
-		if err := s.checkUploadFits(ctx, size, s.shouldCode(headers)); err != nil {
+		if err := s.space.CheckUploadFits(ctx, size, s.shouldCode(headers)); err != nil {
 			return Info{}, err
 		}
 	}
@@ -66,7 +66,7 @@ func (s *Store) putBody(ctx context.Context, w objectWrite, headers []Header, si
 		return s.putInline(ctx, w, v, data, body)
 	}
 	if size < 0 {
-		if err := s.checkUploadFits(ctx, int64(len(first.Data)), false); err != nil {
+		if err := s.space.CheckUploadFits(ctx, int64(len(first.Data)), false); err != nil {
 			first.Release()
 			return Info{}, err
 		}
@@ -101,9 +101,9 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, d
 	b, k := w.bucket, w.key
 	sums, err := body.Sums()
 	if err == nil && len(data) == 0 {
-		err = s.checkRowFits(model.PartitionKeyOf(b))
-	} else if err == nil && s.checkContentFits != nil {
-		err = s.checkContentFits(model.PartitionKeyOf(b))
+		err = s.space.CheckRowFits(model.PartitionKeyOf(b))
+	} else if err == nil {
+		err = s.space.CheckContentFits(model.PartitionKeyOf(b))
 	}
 	if err != nil {
 		return Info{}, err

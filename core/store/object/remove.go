@@ -159,7 +159,7 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 // results of the others. A full store admits a marker only for an existing object, which bounds their number.
 func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) []int {
-	full := s.checkRowFits(model.PartitionKeyOf(b))
+	full := s.space.CheckRowFits(model.PartitionKeyOf(b))
 	if full == nil {
 		return indexes
 	}

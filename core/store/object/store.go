@@ -19,6 +19,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/space"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -59,15 +60,8 @@ type Config struct {
 	BlockSize int64
 	// PartSizeMin is the minimum size in bytes of every part but the last. Zero means that of S3, PartSizeMin.
 	PartSizeMin int64
-	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
-	// blocks. If it is nil, only the replicas refuse blocks.
-	CheckUploadFits func(ctx context.Context, size int64, coded bool) error
-	// CheckRowFits, if not nil, returns such an error if the replicas of a partition key are full. They still
-	// accept rows without content, so this keeps empty objects, copies, uploads, tags and needless delete markers
-	// out of their reserve.
-	CheckRowFits func(pk []byte) error
-	// CheckContentFits, if not nil, takes the place of CheckRowFits for objects with inline content.
-	CheckContentFits func(pk []byte) error
+	// Space refuses writes for which the replicas have no room, before they are sent.
+	Space *space.Admission
 	// IsBlockLost, if not nil, reports whether every member has searched all its disks for a block in vain.
 	IsBlockLost func(context.Context, block.Hash) bool
 	// OnSuspectedLoss, if not nil, is called when a read finds content on no node. It must not block.
@@ -100,10 +94,8 @@ type sharedState struct {
 	failedUploads *failedUploadReleaser
 	versions      *versionRepairJob
 
-	lookUpBucket     func(ctx context.Context, name string) (bucket.Bucket, error)
-	checkUploadFits  func(ctx context.Context, size int64, coded bool) error
-	checkRowFits     func(pk []byte) error
-	checkContentFits func(pk []byte) error // may be nil
+	lookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
+	space        *space.Admission
 
 	blockSize   int64
 	partSizeMin int64
@@ -129,6 +121,7 @@ func New(c Config) *Store {
 		clock:        c.Clock,
 		group:        c.Group,
 		topology:     c.Topology,
+		space:        c.Space,
 		lookUpBucket: c.LookUpBucket,
 		copies:       limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention:    retentionClock{clock: c.Clock, topology: c.Topology},
@@ -144,14 +137,6 @@ func New(c Config) *Store {
 		readMax:     cmp.Or(c.Tables.GC().ReadMax, table.RequestMax),
 	}}
 	s.versions = newVersionRepairJob(s, c.Jobs)
-	s.checkUploadFits = c.CheckUploadFits
-	if s.checkUploadFits == nil {
-		s.checkUploadFits = func(context.Context, int64, bool) error { return nil }
-	}
-	s.checkRowFits, s.checkContentFits = c.CheckRowFits, c.CheckContentFits
-	if s.checkRowFits == nil {
-		s.checkRowFits = func([]byte) error { return nil }
-	}
 	s.rows.ReadClocks = s.retention.readClocks
 	s.wideDeletion = rt.NewSemaphore(c.Env, 1)
 

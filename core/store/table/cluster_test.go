@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/kv/memkv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/space"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	simnet "granary/sim/net"
@@ -131,6 +132,7 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		if full { // it runs its jobs
 			collect = GCConfig{}
 		}
+		checkDisk := func() error { return n.full }
 		n.tables = New(Config{
 			Env:             n.Env,
 			Features:        c.requireFeature,
@@ -142,7 +144,7 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 			Registry:        reg,
 			Group:           n.Group,
 			Jobs:            n.Jobs,
-			CheckSpace:      func() error { return n.full },
+			Space:           space.New(space.Config{Env: n.Env, CheckDisk: checkDisk, CheckDiskReserve: checkDisk}),
 			GC:              collect,
 			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited },
 		})

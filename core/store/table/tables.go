@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/space"
 	"granary/core/store/table/gc"
 	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/repair"
@@ -48,11 +49,8 @@ type Config struct {
 	PutClocks func(kv.Writer)
 	// Jobs is the registry in which background work is reported and controlled.
 	Jobs *job.Registry
-	// CheckSpace returns an error that wraps replica.ErrFull if the node has no free space for more data. It
-	// must not block. If it is nil, space is unlimited.
-	CheckSpace func() error
-	// CheckRepairSpace is optional; see replica.StoreConfig.
-	CheckRepairSpace func() error
+	// Space admits the rows that this node stores.
+	Space *space.Admission
 	// IsCongested reports whether the disk of Store cannot keep up with the writes. It must not block. Nil means never.
 	IsCongested func() bool
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
@@ -134,18 +132,17 @@ func New(c Config) *Tables {
 	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
 	throttle := newThrottle(c)
 	rows := replica.NewStore(replica.StoreConfig{
-		Env:              c.Env,
-		KV:               c.Store,
-		Clock:            c.Clock,
-		Registry:         c.Registry,
-		CheckSpace:       c.CheckSpace,
-		MinAge:           c.GC.WriteMax,
-		PurgeDelay:       c.GC.purgeDelay(),
-		ComplianceClock:  c.ComplianceClock,
-		OnUnreadable:     unreadable.Add,
-		CheckRepairSpace: c.CheckRepairSpace,
-		IsAnyCongested:   throttle.isAnyCongested,
-		Features:         c.Features,
+		Env:             c.Env,
+		KV:              c.Store,
+		Clock:           c.Clock,
+		Registry:        c.Registry,
+		Space:           c.Space,
+		MinAge:          c.GC.WriteMax,
+		PurgeDelay:      c.GC.purgeDelay(),
+		ComplianceClock: c.ComplianceClock,
+		OnUnreadable:    unreadable.Add,
+		IsAnyCongested:  throttle.isAnyCongested,
+		Features:        c.Features,
 	})
 	repairer := repair.New(repair.Config{
 		Env:           c.Env,

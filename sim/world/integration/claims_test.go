@@ -285,8 +285,8 @@ func TestLoweredCapacityWaitsForSurplus(t *testing.T) {
 				t.Helper()
 				c.ok(w.SkipTime(65 * time.Minute))
 				w.mustRun(t, 10*time.Second)
-				monitor := shrunk.Node.Health()
-				free, err := *monitor.ScarceSpace(), monitor.CheckCapacity()
+				admission := shrunk.Node.Health().Space
+				free, err := *admission.ScarceSpace(), admission.CheckContent()
 				if err != nil || (free < 3_000_000) != wantLowered {
 					t.Fatalf("%d bytes are free beside %d blocks: %v", free, len(shrunk.Disk.Files()), err)
 				}

@@ -89,7 +89,7 @@ func TestLoweredCapacityCountsRunningTime(t *testing.T) {
 	for day, wantLowered := range []bool{false, false, true, true} {
 		c.ok(w.SkipTime(25 * time.Minute))
 		w.mustRun(t, 10*time.Second)
-		if free := *shrunk.Node.Health().ScarceSpace(); (free < 3_000_000) != wantLowered {
+		if free := *shrunk.Node.Health().Space.ScarceSpace(); (free < 3_000_000) != wantLowered {
 			t.Errorf("day %d: %d bytes are free", day+1, free)
 		}
 		w.switchOffFor(t, 23*time.Hour)

@@ -38,11 +38,12 @@ func newIndex(c Config) *Index {
 		tables:    c.Tables,
 		rows:      c.Rows,
 		Placement: placement,
+		used:      byteTotal{space: c.Space},
 		Repairs: &RepairQueue{
 			QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair),
 			tables:       c.Tables,
 			placement:    placement,
-			checkSpace:   c.CheckSpace,
+			checkSpace:   c.admitBlock,
 		},
 		Deletions: &DeleteQueue{
 			QueueBacklog: newBacklog(c, c.Jobs.Removal, keyDelete),

@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -10,7 +11,9 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/limit"
+	"granary/core/lib/stall"
 	"granary/core/rt"
+	"granary/core/store/space"
 	"granary/core/store/table/replica"
 )
 
@@ -34,12 +37,22 @@ type Config struct {
 	CodedSizeMin int
 	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
-	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
-	// block. If nil, only the disk's capacity applies.
-	CheckSpace func() error
+	// Space admits blocks, and is told their total size.
+	Space *space.Admission
+	// IsMetadataHung, if not nil, reports whether the disk of KV has stopped responding. It must not block.
+	IsMetadataHung func() bool
 	// KeepUnreferenced suspends the removal of unreferenced blocks while it returns true. After a loss of metadata,
 	// such blocks may be all that is left of some objects. It must not block.
 	KeepUnreferenced func() bool
+}
+
+// admitBlock returns an error if the node must accept no block now. Each block that it accepted without its metadata
+// disk would leave a task waiting to record it.
+func (c *Config) admitBlock() error {
+	if c.IsMetadataHung != nil && c.IsMetadataHung() {
+		return fmt.Errorf("metadata: %w: %w", ErrDiskUnavailable, stall.ErrHung)
+	}
+	return c.Space.CheckBlock()
 }
 
 // Jobs holds the background jobs that drain the queues of a Store. The store wakes them and reports their
@@ -86,9 +99,6 @@ type Store struct {
 // New returns a node's local block store, and attaches it to the hooks of the reference table. The caller must
 // call Index.LoadBacklogs before it uses a metadata store that is not empty.
 func New(c Config) *Store {
-	if c.CheckSpace == nil {
-		c.CheckSpace = func() error { return nil }
-	}
 	if c.KeepUnreferenced == nil {
 		c.KeepUnreferenced = func() bool { return false }
 	}
@@ -113,7 +123,7 @@ func New(c Config) *Store {
 		tables:           c.Tables,
 		rows:             c.Rows,
 		disk:             c.Disk,
-		checkSpace:       c.CheckSpace,
+		checkSpace:       c.admitBlock,
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(),

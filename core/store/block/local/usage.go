@@ -3,6 +3,8 @@ package local
 import (
 	"context"
 	"sync/atomic"
+
+	"granary/core/store/space"
 )
 
 // byteTotal tracks the sum of a size over the present blocks. It is kept only in memory so that it adds no
@@ -13,14 +15,20 @@ type byteTotal struct {
 	// shards splits the total by the first byte of the hash, so that each shard can be recounted quickly,
 	// with few concurrent changes.
 	shards [256]atomic.Int64
+	space  *space.Admission // if not nil, follows total
 }
 
 func (t *byteTotal) add(h Hash, size int64) {
 	t.shards[h[0]].Add(size)
-	t.total.Add(size)
+	t.addToTotal(size)
 }
 
-func (t *byteTotal) setShard(shard int, size int64) { t.total.Add(size - t.shards[shard].Swap(size)) }
+func (t *byteTotal) setShard(shard int, size int64) { t.addToTotal(size - t.shards[shard].Swap(size)) }
+
+func (t *byteTotal) addToTotal(change int64) {
+	t.total.Add(change)
+	t.space.AddBlockBytes(change)
+}
 
 // countChange updates the totals when a block's presence record changes. The zero value stands for no record.
 func (ix *Index) countChange(h Hash, from, to presence) {

@@ -12,6 +12,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/block/transfer"
+	"granary/core/store/space"
 )
 
 // Config holds the dependencies of a Service. Only the functions are optional.
@@ -26,8 +27,7 @@ type Config struct {
 	// usually leaves blocks with too few fragments, and their references stay until they are garbage collected a
 	// day later. If nil, every owner counts as used.
 	CheckOwners OwnerChecker
-	// CheckMetadataSpace is the part of local.Config.CheckSpace that concerns the free space of the metadata disk.
-	CheckMetadataSpace func() error
+	Space       *space.Admission
 	// HasFailedDisk reports whether a member is known to have a failed or hung disk. It must not block.
 	HasFailedDisk func(rt.NodeID) bool
 }
@@ -46,9 +46,9 @@ type Service struct {
 	checkOwners OwnerChecker
 	resyncing   *local.SizedPool // blocks that resync fetches
 
-	checkMetadataSpace func() error
-	hasFailedDisk      func(rt.NodeID) bool
-	gaps               *surveyGaps
+	space         *space.Admission
+	hasFailedDisk func(rt.NodeID) bool
+	gaps          *surveyGaps
 
 	resync  *resyncJob
 	removal *removalJob
@@ -74,19 +74,19 @@ func New(c Config) *Service {
 	}
 	store := c.Blocks.Local
 	r := &Service{
-		env:                c.Env,
-		local:              store,
-		index:              store.Index,
-		fetcher:            c.Blocks.Fetcher,
-		blocks:             c.Blocks,
-		topology:           c.Topology,
-		endpoint:           c.Endpoint,
-		group:              c.Group,
-		checkOwners:        c.CheckOwners,
-		hasFailedDisk:      c.HasFailedDisk,
-		gaps:               newSurveyGaps(c.Env),
-		resyncing:          store.Memory.NewSizedPool("healing", windowBytes),
-		checkMetadataSpace: c.CheckMetadataSpace,
+		env:           c.Env,
+		local:         store,
+		index:         store.Index,
+		fetcher:       c.Blocks.Fetcher,
+		blocks:        c.Blocks,
+		topology:      c.Topology,
+		endpoint:      c.Endpoint,
+		group:         c.Group,
+		checkOwners:   c.CheckOwners,
+		hasFailedDisk: c.HasFailedDisk,
+		gaps:          newSurveyGaps(c.Env),
+		resyncing:     store.Memory.NewSizedPool("healing", windowBytes),
+		space:         c.Space,
 	}
 	r.resync = &resyncJob{
 		s:      r,
@@ -165,6 +165,5 @@ func (s *Service) CountRecoverable(first, last layout.Prefix) (int64, error) {
 // IsOutOfSpace reports whether resync has stopped because the disks are full. With a full metadata disk it
 // attempts no write, and so sees no error. The node's capacity does not count, because a migration lifts it.
 func (s *Service) IsOutOfSpace() bool {
-	isMetadataFull := s.checkMetadataSpace != nil && errors.Is(s.checkMetadataSpace(), local.ErrDiskFull)
-	return isMetadataFull || s.resync.outOfSpace.Load()
+	return s.space.IsMetadataDiskFull() || s.resync.outOfSpace.Load()
 }

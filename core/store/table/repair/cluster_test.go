@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
+	"granary/core/store/space"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
@@ -95,12 +96,13 @@ func bootNode(h *testcluster.Host) *node {
 		n.voted = replica.Register(registry, def)
 		n.registerObjects(registry)
 		queue := NewUnreadableQueue(n.Env, n.Jobs)
+		checkDisk := func() error { return n.full }
 		rows := replica.NewStore(replica.StoreConfig{
 			Env:          n.Env,
 			KV:           memkv.Open(n.Env, n.image, memkv.Options{}),
 			Clock:        n.Clock,
 			Registry:     registry,
-			CheckSpace:   func() error { return n.full },
+			Space:        space.New(space.Config{Env: n.Env, CheckDisk: checkDisk, CheckDiskReserve: checkDisk}),
 			OnUnreadable: queue.Add,
 		})
 		n.Repairer = New(Config{

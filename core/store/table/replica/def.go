@@ -189,7 +189,7 @@ type TxHooks[T any] struct {
 
 // SpaceHooks account for the storage that rows use. Each is optional.
 type SpaceHooks[T any] struct {
-	// Data reports whether a row carries content, which a client cannot add while StoreConfig.CheckSpace fails.
+	// Data reports whether a row carries content, which a client cannot add while the node is full.
 	Data func(T) bool
 	// Growth classifies an incoming row for a node that is out of space. stored is nil if the row is missing. By
 	// default, a row with content is AddsData, and any other is AddsRecord if it is missing, and otherwise InPlace.

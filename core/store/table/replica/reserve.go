@@ -1,7 +1,7 @@
 package replica
 
 // HasRoomForRepair reports whether a disk with the given free space and reserve, both in bytes, admits the rows that
-// are subject to StoreConfig.CheckRepairSpace. They may use half of the reserve.
+// are subject to space.Admission.CheckRow. They may use half of the reserve.
 func HasRoomForRepair(free, reserve int64) bool { return free > reserve/2 }
 
 // HasRoomForAllowances reports whether such a disk may renew its allowances; see ErrReserveLow. That takes a quarter

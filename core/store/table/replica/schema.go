@@ -10,9 +10,9 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
-	"granary/core/lib/errcode"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/store/space"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/rowkey"
 )
@@ -200,7 +200,7 @@ var (
 	ErrUnknownTable = fmt.Errorf("%w: unknown table", ErrUnsupportedRow)
 	ErrMalformedRow = errors.New("malformed row")
 	// ErrFull means that a node has too little free space for more data. The operation had no effect.
-	ErrFull = errcode.Register("table.disk_full", errors.New("disk full"))
+	ErrFull = space.ErrFull
 )
 
 // Row is the wire form of a row. Value is the codec encoding of the table's row type.

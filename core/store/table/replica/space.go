@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+
+	"granary/core/store/space"
 )
 
 // AllowanceBytes is the size of each of the three allowances from which a node admits rows after a space check has
@@ -13,7 +15,7 @@ const AllowanceBytes = 8 << 20
 // catchUpContentMax is the size of the largest row with content that anti-entropy may take from an allowance.
 const catchUpContentMax = 256 << 10
 
-// ErrReserveLow accompanies ErrFull in the result of StoreConfig.CheckRepairSpace if the disk has no room for new
+// ErrReserveLow accompanies ErrFull in the result of space.Admission.CheckRow if the disk has no room for new
 // allowances.
 var ErrReserveLow = errors.New("the reserve is nearly used up")
 
@@ -59,7 +61,7 @@ func (a *allowance) charge(bytes int64, full error) error {
 //
 // Source: DESIGN.md, "Space".
 type spaceAdmission struct {
-	checkSpace, checkRepairSpace func() error // see StoreConfig
+	node *space.Admission
 
 	values  allowance // for content in a transaction that has called UseReserve
 	records allowance // for AddsRecord rows
@@ -68,28 +70,17 @@ type spaceAdmission struct {
 	coordinated allowance // see ChargeCoordinatedValue
 }
 
-func newSpaceAdmission(c StoreConfig) *spaceAdmission {
-	a := &spaceAdmission{checkSpace: c.CheckSpace, checkRepairSpace: c.CheckRepairSpace}
-	if a.checkSpace == nil {
-		a.checkSpace = func() error { return nil }
-	}
-	if a.checkRepairSpace == nil {
-		a.checkRepairSpace = a.checkSpace
-	}
-	return a
-}
-
 // checkFreeSpace runs the check for new content or for any other row. If that succeeds, the rows that were admitted
 // beyond it fit by now, so their allowances are renewed.
 func (a *spaceAdmission) checkFreeSpace(isNewContent bool) error {
 	if isNewContent {
-		err := a.checkSpace()
+		err := a.node.CheckContent()
 		if err == nil {
 			a.values.renew()
 		}
 		return err
 	}
-	err := a.checkRepairSpace()
+	err := a.node.CheckRow()
 	if err == nil {
 		a.records.renew()
 		a.catchUp.renew()
@@ -99,7 +90,7 @@ func (a *spaceAdmission) checkFreeSpace(isNewContent bool) error {
 
 // renewAllowances renews all allowances at an operator's request, if the disk has room for them.
 func (a *spaceAdmission) renewAllowances() {
-	if !errors.Is(a.checkRepairSpace(), ErrReserveLow) {
+	if !errors.Is(a.node.CheckRow(), ErrReserveLow) {
 		a.values.renew()
 		a.records.renew()
 		a.catchUp.renew()

@@ -3,9 +3,14 @@ package replica
 import (
 	"errors"
 	"testing"
+
+	"granary/core/rt"
+	"granary/core/store/space"
+	"granary/sim/sched"
 )
 
 func TestAllowanceIsRenewedOnlyWithRoom(t *testing.T) {
+	env := sched.New(sched.Options{}).NewEnv(rt.NodeID{1}, "node")
 	for _, test := range []struct {
 		space               error
 		byOperator, renewed bool
@@ -15,7 +20,8 @@ func TestAllowanceIsRenewedOnlyWithRoom(t *testing.T) {
 		{ErrFull, true, true},
 		{errors.Join(ErrFull, ErrReserveLow), true, false},
 	} {
-		a := newSpaceAdmission(StoreConfig{CheckSpace: func() error { return test.space }})
+		check := func() error { return test.space }
+		a := &spaceAdmission{node: space.New(space.Config{Env: env, CheckDiskReserve: check})}
 		if err := a.records.charge(AllowanceBytes, ErrFull); err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +36,7 @@ func TestAllowanceIsRenewedOnlyWithRoom(t *testing.T) {
 }
 
 func TestRollbackRefundsAllowance(t *testing.T) {
-	a := newSpaceAdmission(StoreConfig{})
+	a := &spaceAdmission{}
 	for _, result := range []error{nil, ErrFull} {
 		_ = a.refundOnError(func() error { return errors.Join(a.records.charge(100, ErrFull), result) })
 		if used := a.records.used.Load(); used != 100 {

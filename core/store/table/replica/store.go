@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/space"
 	"granary/core/store/table/merkle"
 )
 
@@ -20,13 +21,7 @@ type StoreConfig struct {
 	KV       kv.Store
 	Clock    *hlc.Clock
 	Registry *Registry
-	// CheckSpace returns an error that wraps ErrFull if the node has no free space for more data. It must not
-	// block. If it is nil, space is unlimited.
-	CheckSpace func() error
-	// CheckRepairSpace, if not nil, replaces CheckSpace for rows that have no content or that some replica has already
-	// accepted, and should fail later. GC rounds need identical replicas, and listings and migrations must complete
-	// pending conditional writes. Its error may also wrap ErrReserveLow.
-	CheckRepairSpace func() error
+	Space    *space.Admission
 	// MinAge is the minimum age at which a tombstone may be collected. Zero disables collection.
 	MinAge time.Duration
 	// PurgeDelay is the time between raising the GC watermark and purging the tombstones below it, measured
@@ -107,7 +102,7 @@ func NewStore(c StoreConfig) *Store {
 		clock:           c.Clock,
 		registry:        c.Registry,
 		features:        c.Features,
-		space:           newSpaceAdmission(c),
+		space:           &spaceAdmission{node: c.Space},
 		minAge:          c.MinAge,
 		closed:          newClosedStampSummary(c.Env, c.Clock, c.MinAge),
 		complianceClock: c.ComplianceClock,
