@@ -19,16 +19,15 @@ import (
 )
 
 // createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
-// verifier, the loss tracker and the restart permits.
+// verifier, the loss tracker, the restart permits and the diagnosis.
 func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
-	status := n.lazyStatus(c)
-	n.createAlertWorker(c, status)
+	n.createAlertWorker(c)
 	listOwnWarnings := func(ctx context.Context) (health.Warnings, error) {
 		if c.ProcessInfo == nil { // the node runs without a host that could describe it
 			return nil, nil
 		}
-		return status().OwnWarnings(ctx)
+		return n.diagnosis.OwnWarnings(ctx)
 	}
 	isServing := func() bool {
 		isStopping := c.IsStopping != nil && c.IsStopping()
@@ -87,6 +86,7 @@ func (n *Node) createAdminComponents(c Config) {
 		Restart:   c.Restart,
 		Check:     c.CheckRestart,
 	})
+	n.createDiagnosis(c)
 }
 
 func (n *Node) reportSuspectedLoss(l object.SuspectedLoss) { n.losses.ReportSuspect(l) }
@@ -120,49 +120,36 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 }
 
 func (n *Node) adminComponents() admin.Components {
-	losses := &loss.Inventory{
-		Env:         n.Env(),
-		Tables:      n.tables,
-		Buckets:     n.buckets,
-		Inspector:   n.inspector,
-		Items:       n.items,
-		Verifier:    n.verifier,
-		Tracker:     n.losses,
-		IsBlockLost: n.repair.IsLost,
-	}
 	return admin.Components{
-		Env:          n.Env(),
-		Clock:        n.clock,
-		Cluster:      n.cluster,
-		Tables:       n.tables,
-		Blocks:       n.repair,
-		Keys:         n.identities,
-		Buckets:      n.buckets,
-		Objects:      n.objects,
-		Usage:        n.quotas,
-		Previews:     n.lifecycle,
-		Lifecycle:    n.expirer,
-		Webhooks:     n.notifier,
-		Replicator:   n.replicator,
-		Health:       n.health,
-		Verifier:     n.verifier,
-		Losses:       losses,
-		Alerts:       n.alerts,
-		Permits:      n.permits,
-		Merger:       n.merger,
-		Passwords:    n.passwords,
-		OIDC:         n.oidc,
-		Jobs:         n.jobs,
-		Pause:        n.pause,
-		Backups:      n.BackupLog(),
-		PolicyScan:   &n.policyScan,
-		Items:        n.items,
-		Tracer:       n.tracer,
-		Peers:        n.adminPeers,
-		CodeEnabled:  n.blocks.CodeEnabled,
-		GarbageBytes: n.reclaimer.GarbageBytes,
-		CheckPort:    n.transport.CheckPort,
-		MailKey:      mailReservation.Owner,
+		Env:         n.Env(),
+		Clock:       n.clock,
+		Cluster:     n.cluster,
+		Tables:      n.tables,
+		Blocks:      n.repair,
+		Keys:        n.identities,
+		Buckets:     n.buckets,
+		Objects:     n.objects,
+		Usage:       n.quotas,
+		Previews:    n.lifecycle,
+		Lifecycle:   n.expirer,
+		Webhooks:    n.notifier,
+		Replicator:  n.replicator,
+		Health:      n.health,
+		Verifier:    n.verifier,
+		Losses:      n.diagnosis.Losses,
+		Alerts:      n.alerts,
+		Permits:     n.permits,
+		Merger:      n.merger,
+		OIDC:        n.oidc,
+		Jobs:        n.jobs,
+		Pause:       n.pause,
+		Backups:     n.BackupLog(),
+		Diagnosis:   &n.diagnosis,
+		Items:       n.items,
+		Tracer:      n.tracer,
+		Peers:       n.adminPeers,
+		CodeEnabled: n.blocks.CodeEnabled,
+		CheckPort:   n.transport.CheckPort,
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/node"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/netsim"

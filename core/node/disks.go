@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/lib/stall"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/block/local"
 	"granary/core/store/space"
 )

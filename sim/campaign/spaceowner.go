@@ -19,6 +19,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/rebalance"
 	"granary/core/store/table/replica"
@@ -134,7 +135,7 @@ func (sr *spaceRun) awaitRecovery(patience time.Duration) (status statusapi.Stat
 			return status, false, errors.New("the status is unavailable")
 		}
 		isFull := func(w health.Warning) bool { return w.Kind == "node-nearly-full" }
-		if status.Health.State != statusapi.Healthy || status.Cluster.Migration != nil ||
+		if status.Health.State != diagnosis.Healthy || status.Cluster.Migration != nil ||
 			slices.ContainsFunc(status.Warnings, isFull) {
 			continue
 		}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/service/alert"
+	"granary/core/service/nodeinfo"
 )
 
 // processInfoOf returns the function that describes the process of m to its admin API and its alerts.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/block"
 	"granary/core/store/table/replica"
 	"granary/sim/disk"

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/block/local"
@@ -84,7 +85,7 @@ func (w *World) CheckHangReported(m *Machine, name string) error {
 
 		hangs := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Kind != warning.DiskHung })
 		isNamed := len(hangs) == 1 && hangs[0].Node == m.ID.String() && strings.Contains(hangs[0].Text, name)
-		if (name == "" && len(hangs) > 0) || (name != "" && (!isNamed || s.Health.State == statusapi.Healthy)) {
+		if (name == "" && len(hangs) > 0) || (name != "" && (!isNamed || s.Health.State == diagnosis.Healthy)) {
 			return fmt.Errorf("%s is %s and reports the hangs %q, want %q of %s", at.Name, s.Health.State, hangs, name,
 				m.Name)
 		}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/http"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/sim/check"

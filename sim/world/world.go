@@ -14,7 +14,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/audit"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
@@ -28,6 +27,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/bucket"

@@ -22,9 +22,9 @@ import (
 
 	"granary/bench/internal/harness"
 	"granary/core/api/admin"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/audit"
 	"granary/core/api/console"
+	"granary/core/service/nodeinfo"
 	"granary/sim/world"
 )
 

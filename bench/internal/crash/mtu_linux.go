@@ -9,6 +9,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/netsim"
 	"granary/netsim/wan"
 )
@@ -66,7 +67,7 @@ func CheckMTUBlackHole(ctx context.Context, o Options) (err error) {
 func checkFailingNode(ctx context.Context, nodes []*cluster.Node, want string) error {
 	for _, asked := range nodes {
 		status, statusErr := askJSON[statusapi.Status](ctx, asked, "status")
-		stop, stopErr := askJSON[statusapi.StopCheck](ctx, asked, "node", "ok-to-stop", "--dry-run")
+		stop, stopErr := askJSON[diagnosis.StopCheck](ctx, asked, "node", "ok-to-stop", "--dry-run")
 		if err := errors.Join(statusErr, stopErr); err != nil {
 			return err
 		}
@@ -77,7 +78,7 @@ func checkFailingNode(ctx context.Context, nodes []*cluster.Node, want string) e
 				failing += n.Name
 			}
 		}
-		isHealthy := status.Health.State == statusapi.Healthy
+		isHealthy := status.Health.State == diagnosis.Healthy
 		if failing != want || isHealthy != (want == "") || stop.OKToStop != isHealthy {
 			return fmt.Errorf("%s is %v with the stop check %+v, want failing transfers for %q", asked.Name,
 				status.Health, stop, want)

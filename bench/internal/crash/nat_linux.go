@@ -15,6 +15,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/internal/harness"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/netsim"
 	"granary/netsim/wan"
 )
@@ -140,11 +141,11 @@ func (t *natTest) checkAnswers(ctx context.Context) error {
 			return fmt.Errorf("status at %s: %+v and %q, want %q", asked.Name, s.FaultTolerance, s.Warnings, want)
 		}
 		for i, n := range t.cluster.Nodes {
-			check, err := askJSON[statusapi.StopCheck](ctx, asked, "node", "ok-to-stop", n.Name, "--dry-run")
+			check, err := askJSON[diagnosis.StopCheck](ctx, asked, "node", "ok-to-stop", n.Name, "--dry-run")
 			if err != nil {
 				return err
 			}
-			closed := slices.ContainsFunc(s.Nodes, func(o statusapi.Node) bool {
+			closed := slices.ContainsFunc(s.Nodes, func(o diagnosis.Node) bool {
 				return o.Name == n.Name &&
 					o.NoOpenPort
 			})

@@ -21,6 +21,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/verify"
 	"granary/core/service/warning"
@@ -202,13 +203,13 @@ func (m *machine) isReady() bool { return m.status != nil && m.status.Ready }
 func (m *machine) hasSettled() bool {
 	return m.isReady() && !slices.ContainsFunc(m.status.Warnings, func(w health.Warning) bool {
 		followsStart := w.Kind == warning.BlocksUnconfirmed || w.Kind == warning.NodeCatchingUp
-		isIntactSubject := func(n statusapi.Node) bool { return n.ID == w.Subject && n.Disks == "" }
+		isIntactSubject := func(n diagnosis.Node) bool { return n.ID == w.Subject && n.Disks == "" }
 		return followsStart && slices.ContainsFunc(m.status.Nodes, isIntactSubject)
 	})
 }
 
 func (m *machine) isHealthy() bool {
-	return m.status != nil && m.status.Health.State == statusapi.Healthy
+	return m.status != nil && m.status.Health.State == diagnosis.Healthy
 }
 
 // putProbe stores a new object that needs a block file, and one that needs a record in a pack.
@@ -231,7 +232,7 @@ func (m *machine) verifyAll(ctx context.Context) (report *verify.Report, err err
 	}
 	var callErr error
 	err = cluster.Poll(ctx, pollInterval, func() error {
-		var now statusapi.Integrity
+		var now diagnosis.Integrity
 		if callErr = admin.GetIntegrity.Call(ctx, client, nil, &now); callErr == nil && now.Full.Running() {
 			return errors.New("the verification is still running")
 		}

@@ -9,6 +9,7 @@ import (
 
 	"granary/bench/internal/harness"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // storageStack is a way to put a file system on a partition. Its scripts find the partition in $partition.
@@ -83,7 +84,7 @@ func (t *trial) awaitDiskWarning() {
 	t.awaitStatus(t.node, timeout, "the warning disk-failed", func(s statusapi.Status) bool {
 		for _, w := range s.Warnings {
 			if w.Kind == "disk-failed" {
-				return s.Health.State != statusapi.Healthy
+				return s.Health.State != diagnosis.Healthy
 			}
 		}
 		return false

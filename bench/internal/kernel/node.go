@@ -18,6 +18,7 @@ import (
 	"granary/bench/internal/lights3"
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // Paths in the guest.
@@ -161,7 +162,7 @@ func (t *trial) awaitStatus(n *cluster.Node, timeout time.Duration, event string
 
 func (t *trial) awaitHealthy() {
 	t.awaitStatus(t.node, stepTimeout, "a healthy node", func(s statusapi.Status) bool {
-		return s.Ready && s.Health.State == statusapi.Healthy
+		return s.Ready && s.Health.State == diagnosis.Healthy
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/internal/harness"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 const (
@@ -55,7 +56,7 @@ func checkPause(t *trial) {
 		sendLastByte()
 		for _, peer := range t.cluster.Nodes[1:] {
 			t.awaitStatus(peer, stepTimeout, "the loss of the connection", func(s statusapi.Status) bool {
-				return slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return !n.Self && !n.Connected })
+				return slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return !n.Self && !n.Connected })
 			})
 		}
 		t.must(t.putObject(1, abandonedKey, blockObjectSize))

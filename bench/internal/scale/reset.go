@@ -13,6 +13,7 @@ import (
 	"granary/bench/internal/lights3"
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 const (
@@ -67,7 +68,7 @@ func (t *trial) awaitRedundancy(ctx context.Context, n *cluster.Node) error {
 	return cluster.Poll(ctx, time.Second, func() error {
 		var s statusapi.Status
 		err := admin.GetStatus.Call(ctx, n.AdminClient(lights3.Timeout), statusapi.StatusQuery{}, &s)
-		if err == nil && (s.Health.State != statusapi.Healthy || s.Backlog != nil) {
+		if err == nil && (s.Health.State != diagnosis.Healthy || s.Backlog != nil) {
 			err = fmt.Errorf("%s is %v", n.Name, s.Health)
 		}
 		return err

@@ -16,12 +16,12 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/clusterapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 )
 
 // TestGuardedRequiresToken checks that every TCP request needs a token, except health probes and local

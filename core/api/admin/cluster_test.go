@@ -14,11 +14,11 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/world"

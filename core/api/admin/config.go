@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/mailapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
-	"granary/core/api/admin/statusapi"
 	"granary/core/api/audit"
 	"granary/core/api/s3"
 	"granary/core/api/tracing"
@@ -20,14 +18,15 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/oidc"
-	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/service/alert"
 	"granary/core/service/backuplog"
+	"granary/core/service/diagnosis"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
 	"granary/core/service/loss"
 	"granary/core/service/merge"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/notification"
 	"granary/core/service/pause"
 	"granary/core/service/quota"
@@ -67,20 +66,15 @@ type Components struct {
 	Merger     *merge.Merger
 	Pause      *pause.Gate
 	Backups    *backuplog.Log
-	Passwords  *password.Hasher
 	OIDC       *oidc.Client
 	Jobs       *job.Registry
 	Tracer     *tracing.Tracer
-	PolicyScan *statusapi.PolicyScanCache
+	Diagnosis  *diagnosis.Service
 	Peers      *peer.Endpoint
 	// CodeEnabled reports whether the newest layout has an erasure code.
 	CodeEnabled func() bool
-	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space.
-	GarbageBytes func() int64
 	// CheckPort asks a member to dial this node back.
 	CheckPort func(ctx context.Context, by rt.NodeID) (nat.PortCheck, error)
-	// MailKey is the access key of the mail server.
-	MailKey identity.KeyID
 }
 
 // Config holds the settings and services of the process that hosts the node. Only ProcessInfo and Ready are required.
@@ -103,8 +97,7 @@ type Config struct {
 	// lock. Zero means [lockapi.DefaultObjectLockDelay].
 	ObjectLockDelay time.Duration
 
-	// The daemon sets all of the remaining fields for its listeners. Simulated nodes, and the handler from which
-	// alerts get their warnings, run without them.
+	// The daemon sets all of the remaining fields for its listeners. Simulated nodes run without them.
 
 	// Audit, if not nil, receives an entry for every request except health probes and metrics.
 	Audit audit.Sink

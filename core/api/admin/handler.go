@@ -1,13 +1,11 @@
 package admin
 
 import (
-	"context"
 	"net/http"
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
-	"granary/core/service/health"
 )
 
 // Handler serves the admin API of one node. It is safe for concurrent use.
@@ -60,20 +58,3 @@ func (h *Handler) WithTokenAuth() http.Handler { return h.router.WithTokenAuth()
 
 // ForMembers returns a handler for a listener that faces the Internet; see [route.Router.ForMembers].
 func (h *Handler) ForMembers() http.Handler { return h.router.ForMembers() }
-
-// OwnWarnings returns the warnings that this node sends to its peers; see [statusapi.Handler.OwnWarnings].
-func (h *Handler) OwnWarnings(ctx context.Context) (health.Warnings, error) {
-	return h.subjects.status.OwnWarnings(ctx)
-}
-
-// LocalWarnings returns the warnings of the status that rest on this node's own observation. It sends no
-// messages. After an error, the list is incomplete.
-func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
-	return h.subjects.status.LocalWarnings(ctx)
-}
-
-// StatusWarnings returns the warnings of the status, without those that only a peer can observe. It costs a round trip
-// to every node. After an error, the list is incomplete.
-func (h *Handler) StatusWarnings(ctx context.Context) (health.Warnings, error) {
-	return h.subjects.status.StatusWarnings(ctx)
-}

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"granary/core/api/admin/monitorapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
 	"granary/core/lib/job"
+	"granary/core/service/nodeinfo"
 )
 
 // servePeer performs a request of the admin API of any member, including this node.
@@ -24,7 +24,7 @@ func (s *subjects) servePeer(ctx context.Context, req *peer.Request) (out any, e
 			NodeRef:       self,
 			UptimeSeconds: f.Uptime.Seconds(),
 			Disks:         f.Disks,
-			GarbageBytes:  new(s.status.GarbageBytes()),
+			GarbageBytes:  new(s.status.Diagnosis.GarbageBytes()),
 		}
 	case peer.ActionJobs:
 		out = monitorapi.NodeJobs{NodeRef: self, Jobs: s.monitor.LocalJobs()}

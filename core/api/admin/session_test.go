@@ -8,8 +8,8 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
+	"granary/core/service/nodeinfo"
 )
 
 // newConsoleCluster returns a cluster that serves the console.

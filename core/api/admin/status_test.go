@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/nodeinfo"
-	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/table/gc"
 )
 
@@ -84,7 +84,7 @@ func TestStopCheckSelectsNodes(t *testing.T) {
 		"?zone=Lyon":  "[c] true",
 		"?zone=paris": "[a b] false",
 	} {
-		var got statusapi.StopCheck
+		var got diagnosis.StopCheck
 		w.must("GET", "/v1/ok-to-stop"+query, "", &got)
 		if fmt.Sprint(slices.Sorted(slices.Values(got.Nodes)), got.OKToStop) != want {
 			t.Errorf("%s: %+v, want %s", query, got, want)
@@ -117,7 +117,7 @@ func TestStatusOfRemovedNode(t *testing.T) {
 		w.at = 3
 		h := w.status().Health
 		reasons := strings.Join(h.Reasons, "; ")
-		if h.State != statusapi.Offline || !strings.Contains(reasons, want) || strings.Contains(reasons, "offline") {
+		if h.State != diagnosis.Offline || !strings.Contains(reasons, want) || strings.Contains(reasons, "offline") {
 			t.Errorf("notified %v: %+v", isNotified, h)
 		}
 	}

@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/trashapi"
 	"granary/core/api/audit"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"

@@ -28,6 +28,9 @@ type DelayedRequest struct {
 	Reading time.Duration `cbor:"6,keyasint"`
 }
 
+// ShortID returns the prefix of the ID that operators see.
+func (d DelayedRequest) ShortID() string { return fmt.Sprintf("%.12s", d.ID) }
+
 // DelayedRequests returns the unexpired delayed requests in this node's copy, sorted by ID.
 func (s *ClusterStore) DelayedRequests() (all []DelayedRequest, err error) {
 	names, err := s.ListFiles(delayedRequestPrefix)

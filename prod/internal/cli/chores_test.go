@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // TestChores adds a disk, replaces it, and replaces a node whose successor has joined with an ordinary token. The guide
@@ -55,7 +56,7 @@ func TestChores(t *testing.T) {
 		"mkdir new; ! granary disk replace new/blocks --allow-unmounted --yes -d new; rmdir new")
 
 	s.stopNode("gamma")
-	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != diagnosis.Healthy })
 
 	for _, command := range []string{"node invite --replace ''", "join --replace=", "status --acknowledge ''"} {
 		s.find("the value is empty", "! granary "+command)
@@ -94,7 +95,7 @@ func TestChores(t *testing.T) {
 		s.find(`Node gamma \S+ has been replaced`, "granary join --yes --replace "+old)
 	}
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Removed })
+		return slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return n.Removed })
 	})
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
 }
@@ -109,7 +110,7 @@ func TestReplacementOfOnlyBlockDisk(t *testing.T) {
 	s.startNode("gamma", "granary join TOKEN --zone lille")
 	s.awaitSettled()
 	s.run(withBuckets("photos") + "head -c 99999 /dev/urandom >files/film\n" + withObjects + "mv disk dead")
-	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != diagnosis.Healthy })
 	s.find("copying its blocks back", "granary disk replace disk --allow-unmounted --yes")
 	s.awaitSettled()
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
@@ -130,7 +131,7 @@ func TestDiskIsAddedDuringOutage(t *testing.T) {
 	s.startCluster()
 	s.stopNode("alpha")
 	s.startNode("alpha", "granary server --set data.reserve=1000T")
-	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == statusapi.Degraded })
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == diagnosis.Degraded })
 	s.stopNode("gamma")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.FaultTolerance.ReadsWork })
 	s.run("! granary node ok-to-stop --dry-run 2>told; grep 'gamma is online' told; ! grep 'alpha has' told")
@@ -152,7 +153,7 @@ func TestDeparture(t *testing.T) {
 	s.find(`"code":"node_has_data"`, "! granary node remove gamma --json")
 
 	s.stopNode("gamma")
-	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != diagnosis.Healthy })
 	s.find("node gamma is offline.*nothing was changed", "! granary node remove beta --yes")
 	s.run("granary layout show >shown; ! grep staged shown")
 
@@ -169,7 +170,7 @@ func TestDeparture(t *testing.T) {
 	s.find("such as alpha; nothing was changed", "! granary node remove beta --yes")
 	s.at = "alpha"
 	s.stopNode("beta")
-	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != diagnosis.Healthy })
 	s.find("(?s)nothing was changed.*Bring it back.*node accept-loss", "! granary node remove beta --yes")
 	s.startNode("beta", "granary server")
 	s.awaitSettled()
@@ -209,7 +210,7 @@ func TestReplacementWithoutQuorum(t *testing.T) {
 	s.run(invite + " >told; ! grep -e FIRST -e 'only copy' told")
 
 	s.stopNode("beta")
-	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != diagnosis.Healthy })
 	s.run(invite + " >told")
 	accept := s.find(`granary node accept-loss \w+`, "cat told")
 	s.find("(?s)may be undone.*confirm with --yes", "! "+accept)
@@ -234,7 +235,7 @@ func TestInterruptedReplacement(t *testing.T) {
 
 	s.run("granary job resume rebalance")
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return !slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return !n.Self && !n.Removed })
+		return !slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return !n.Self && !n.Removed })
 	})
 	s.stopNode("oak")
 	s.find("intact: every verified object has 1 replica", "granary verify --full --wait")

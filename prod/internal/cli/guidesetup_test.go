@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 type hooks = map[string]func(*sandbox)
@@ -82,7 +83,7 @@ func requestDelayedOperation(s *sandbox) string {
 func loseNode(s *sandbox, name string) {
 	s.stopNode(name)
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Name == name && !n.Connected })
+		return slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return n.Name == name && !n.Connected })
 	})
 }
 

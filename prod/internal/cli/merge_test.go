@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // TestMergeAfterAllNodesWereRestored restores three nodes from snapshots of different times, and follows the status
@@ -53,7 +54,7 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	f.find("gamma .* is offline", "! "+advice[0]+" --yes")
 	start("gamma")
 	f.awaitStatus(func(s statusapi.Status) bool {
-		return !slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return !n.Connected || !n.Syncing })
+		return !slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return !n.Connected || !n.Syncing })
 	})
 	f.follow(advice...)
 	f.awaitSettled()

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // replaceOpenNodeGuide replaces alpha, the only node with an open port. The other two advertise ports at which they do
@@ -26,7 +27,7 @@ var replaceOpenNodeGuide = guide{
 			s.define("ID", s.nodes["node3"].awaitOutput(`granary node connect (\w+) `)[1])
 		},
 		"node remove": func(s *sandbox) {
-			s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == statusapi.Degraded })
+			s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State == diagnosis.Degraded })
 		},
 	},
 	check: func(s *sandbox) {
@@ -44,13 +45,13 @@ const inviteAtCommand = "granary node invite --at paris.example.org"
 func loseOnlyOpenNode(s *sandbox) {
 	s.at = "beta"
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Relay != "" && n.NoOpenPort })
+		return slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return n.Relay != "" && n.NoOpenPort })
 	})
 	s.find("alpha has the only open port", "! granary node remove alpha --yes")
 
 	s.nodes["alpha"].signal(syscall.SIGKILL)
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return !slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Connected && !n.Self })
+		return !slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return n.Connected && !n.Self })
 	})
 
 	address, token := freePort(s.t), s.find(`granary-join-\S+`, "granary node invite")

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/rebalance"
 	"granary/core/service/warning"
@@ -310,7 +311,7 @@ func (o *owner) recoverCluster() {
 			isChoice := w.Kind == warning.BackupMissing || w.Kind == warning.SingleReplica
 			return w.PartOf != "" || w.Severity == warning.Note || isChoice
 		})
-		if len(list) == 0 && s.Health.State == statusapi.Healthy && s.Cluster.Migration == nil {
+		if len(list) == 0 && s.Health.State == diagnosis.Healthy && s.Cluster.Migration == nil {
 			return
 		}
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/sim/testtier"
 )
@@ -59,12 +59,12 @@ func TestRollingRestart(t *testing.T) {
 	if code != ExitFailed || !regexp.MustCompile(`no node was restarted:\nb: .*audit.file`).MatchString(text) {
 		t.Fatalf("with an invalid configuration: exit %d: %s", code, text)
 	}
-	var nodes []statusapi.Node
+	var nodes []diagnosis.Node
 	server := app.NewSocketClient(filepath.Join(dir, "b"))
 	if err := admin.ListNodes.Call(t.Context(), server, nil, &nodes); err != nil {
 		t.Fatal(err)
 	}
-	self := nodes[slices.IndexFunc(nodes, func(n statusapi.Node) bool { return n.Self })]
+	self := nodes[slices.IndexFunc(nodes, func(n diagnosis.Node) bool { return n.Self })]
 	if err := admin.RestartNode.For(self.ID).Call(t.Context(), server, nil, nil); err == nil ||
 		!strings.Contains(err.Error(), "audit.file") {
 		t.Fatalf("a node must repeat the check before it stops: %v", err)

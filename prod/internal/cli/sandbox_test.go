@@ -15,6 +15,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/sim/testtier"
 )
@@ -141,7 +142,7 @@ func (s *sandbox) startNode(name, command string) string {
 	if s.at = cmp.Or(s.at, name); joins {
 		s.awaitStatus(func(status statusapi.Status) bool {
 			return slices.ContainsFunc(status.Nodes,
-				func(n statusapi.Node) bool { return n.Address == address && n.Connected })
+				func(n diagnosis.Node) bool { return n.Address == address && n.Connected })
 		})
 	}
 	return address
@@ -189,7 +190,7 @@ func (s *sandbox) awaitStatus(done func(statusapi.Status) bool) statusapi.Status
 func (s *sandbox) awaitSettled() {
 	s.t.Helper()
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return status.Health.State == statusapi.Healthy && status.Cluster.Migration == nil
+		return status.Health.State == diagnosis.Healthy && status.Cluster.Migration == nil
 	})
 }
 

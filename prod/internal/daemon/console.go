@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/audit"
 	"granary/core/api/console"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/config"
 )
 

@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"granary/core/api/admin/nodeinfo"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/certfile"
 	"granary/prod/internal/daemon/internal/edge"

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 
-	"granary/core/api/admin/nodeinfo"
 	coremail "granary/core/mail"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
 	"granary/prod/internal/network/inbound"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/config"
 	"granary/prod/internal/network/inbound"
 )
@@ -136,7 +136,7 @@ func (d *Daemon) holdInheritedListeners() {
 	}
 
 	resume := inbound.Pause(held)
-	deadline := time.Now().Add(statusapi.ConnectGracePeriod)
+	deadline := time.Now().Add(diagnosis.ConnectGracePeriod)
 	go func() {
 		defer resume()
 		for !d.stopping.Load() && time.Now().Before(deadline) && d.CheckReady() != nil {

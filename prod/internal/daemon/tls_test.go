@@ -22,7 +22,6 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/api/admin"
 	"granary/core/store/identity"
 	"granary/prod/internal/config"
 )
@@ -216,8 +215,7 @@ func TestExpiringCertificateCausesAWarning(t *testing.T) {
 	d := start(t, opts)
 	expectWarnings := func(want int) {
 		t.Helper()
-		api := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.CheckReady})
-		list, err := api.LocalWarnings(t.Context())
+		list, err := d.node.Diagnosis().LocalWarnings(t.Context())
 		if err != nil || strings.Count(list.String(), cert+" expires on") != want {
 			t.Errorf("warnings %q, %v; want %d about the certificate", list, err, want)
 		}

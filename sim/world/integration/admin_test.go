@@ -11,8 +11,8 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 	"granary/core/service/restart"
 	"granary/sim/sched"
 	"granary/sim/world"
@@ -27,7 +27,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		var may []int
 		w.runAsClient(t, func(ctx context.Context) error {
 			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
-				rec, s := httptest.NewRecorder(), statusapi.StopCheck{}
+				rec, s := httptest.NewRecorder(), diagnosis.StopCheck{}
 				err := w.ServeAdminForTest(ctx, w.Machines[i], rec,
 					httptest.NewRequest("POST", "/v1/stop-permits", nil))
 				if json.Unmarshal(rec.Body.Bytes(), &s); s.OKToStop {
@@ -42,7 +42,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		first, second := w.Machines[may[0]], w.Machines[(may[0]+1)%3]
 		asks := func(method, path string, waitsFor *world.Machine) {
 			t.Helper()
-			s := answerOf[statusapi.StopCheck](c, method, path, "")
+			s := answerOf[diagnosis.StopCheck](c, method, path, "")
 			if s.OKToStop != (waitsFor == nil) ||
 				(!s.OKToStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name)) {
 				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/alert"
+	"granary/core/service/nodeinfo"
 	"granary/sim/sched"
 	"granary/sim/testtier"
 	"granary/sim/world"

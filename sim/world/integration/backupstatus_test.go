@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/backupapi"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // disableBackupReminder is for tests that store data, and expect only the warnings that they provoke.
@@ -71,7 +71,7 @@ func TestBackupFindings(t *testing.T) {
 		c.post("/v1/backup/findings", backupapi.FindingsReport{
 			Destination: destination,
 			Repository:  repository,
-			Findings:    []statusapi.BackupFinding{{Topic: topic, Text: text}},
+			Findings:    []diagnosis.BackupFinding{{Topic: topic, Text: text}},
 		}, "")
 	}
 	failEverything := func() {

@@ -15,6 +15,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/node"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/block/local"
@@ -111,7 +112,7 @@ func TestHandoverWaitsForFailedDisk(t *testing.T) {
 				to.Disk.Dead, to.Disk.Hung = false, false
 				c.bootAndWait(to)
 				w.mustRun(t, 2*time.Minute)
-				c.expectHealth(statusapi.Healthy)
+				c.expectHealth(diagnosis.Healthy)
 				if left, lost := len(from.Disk.Files()), c.countUnreadable(objects); left > 0 || lost > 0 {
 					t.Errorf("%d blocks are left on the old machine, and %d objects are unreadable", left, lost)
 				}
@@ -197,7 +198,7 @@ func TestRestartedReplicaCountsAfterSearch(t *testing.T) {
 	}
 
 	w.mustRun(t, 20*time.Second)
-	c.expectHealth(statusapi.Healthy)
+	c.expectHealth(diagnosis.Healthy)
 }
 
 // A failed upload has left a block on one node only, whose disk then hangs. Nothing waits for that block.
@@ -377,13 +378,13 @@ func TestReturnedNodeIsIncompleteUntilCaughtUp(t *testing.T) {
 		if losesHints {
 			c.ok(w.pollUntil(time.Minute, func() bool { return countRows() > objects/2 }))
 		}
-		if s := c.expectWarningKind(warning.NodeCatchingUp, true); s.Health.State != statusapi.Degraded {
+		if s := c.expectWarningKind(warning.NodeCatchingUp, true); s.Health.State != diagnosis.Degraded {
 			t.Errorf("%+v with %d of %d objects", s.Health, countRows(), objects)
 		}
 
 		c.ok(w.pollUntil(5*time.Minute, func() bool { return countRows() == objects }))
 		w.mustRun(t, time.Minute)
-		c.expectHealth(statusapi.Healthy)
+		c.expectHealth(diagnosis.Healthy)
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/lib/erasure"
+	"granary/core/service/diagnosis"
 	"granary/core/store/block"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
@@ -200,7 +201,7 @@ func (c *client) lostKeys() (keys []string) {
 	}
 	for i, m := range c.w.Machines {
 		s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status", "")
-		if (s.Health.State == statusapi.Healthy) != (keys == nil) {
+		if (s.Health.State == diagnosis.Healthy) != (keys == nil) {
 			c.t.Errorf("%s is %+v, and the lost objects are %q", m.Name, s.Health, keys)
 		}
 	}
@@ -417,8 +418,8 @@ func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last
 	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2",
 		"c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
 	w.mustRun(t, 2*time.Second)
-	return answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop", "").OKToStop,
-		answerOf[statusapi.StopCheck](c.from(2), "GET", "/v1/ok-to-stop", "").OKToStop
+	return answerOf[diagnosis.StopCheck](c, "GET", "/v1/ok-to-stop", "").OKToStop,
+		answerOf[diagnosis.StopCheck](c.from(2), "GET", "/v1/ok-to-stop", "").OKToStop
 }
 
 // TestStopCheckNeedsKReplicas checks that a node may not stop while it holds one of the last k fragments of a block.

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // TestClusterReports checks that a report of the whole cluster holds each node's own state, and names every node
@@ -63,7 +64,7 @@ func TestClusterReports(t *testing.T) {
 
 	var s statusapi.Status
 	sendAdminRequest(t, w, 0, "GET", "/v1/status", "", &s)
-	if s.Health.State != statusapi.Degraded {
+	if s.Health.State != diagnosis.Degraded {
 		t.Errorf("health: %+v", s.Health)
 	}
 	for _, n := range s.Nodes {

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	k2vclient "granary/core/api/k2v/client"
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/warning"
 	"granary/core/store/table/rowkey"
 	"granary/netsim"

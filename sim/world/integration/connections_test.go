@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 	"granary/netsim"
 	"granary/sim/world"
 )
@@ -50,7 +51,7 @@ func (c *client) expectFailingNode(kind, cause string) {
 		}
 	}
 	for _, m := range c.w.Machines[:2] {
-		s := answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop?node="+m.Name, "")
+		s := answerOf[diagnosis.StopCheck](c, "GET", "/v1/ok-to-stop?node="+m.Name, "")
 		if s.OKToStop || s.Until == "" {
 			c.t.Errorf("stopping %s: %+v", m.Name, s)
 		}
@@ -62,7 +63,7 @@ func (c *client) expectAnyNodeMayStop() {
 	c.t.Helper()
 	for i, m := range c.w.Machines {
 		s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status?brief=true", "")
-		if s.Health.State != statusapi.Healthy || !s.Stop.OKToStop {
+		if s.Health.State != diagnosis.Healthy || !s.Stop.OKToStop {
 			c.t.Errorf("%s is %v, with the stop check %+v: %s", m.Name, s.Health, s.Stop, s.Warnings)
 		}
 	}
@@ -127,7 +128,7 @@ func TestFailingAntiEntropyIsReported(t *testing.T) {
 	c.expectAnyNodeMayStop()
 	w.mustRun(t, 3*time.Minute)
 	c.expectFailingNode("anti-entropy-failing", "input/output error")
-	if s := answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop?node=c1", ""); !s.OKToStop {
+	if s := answerOf[diagnosis.StopCheck](c, "GET", "/v1/ok-to-stop?node=c1", ""); !s.OKToStop {
 		t.Errorf("stopping the failing node itself: %+v", s)
 	}
 
@@ -159,7 +160,7 @@ func catchUpOverSlowLink(t *testing.T, seed uint64) {
 
 	for range 60 {
 		w.mustRun(t, 5*time.Second)
-		for _, n := range answerOf[[]statusapi.Node](c, "GET", "/v1/nodes", "") {
+		for _, n := range answerOf[[]diagnosis.Node](c, "GET", "/v1/nodes", "") {
 			if n.TransfersFailing {
 				t.Fatalf("%s is reported as failing", n.Name)
 			}

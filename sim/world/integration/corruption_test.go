@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/node"
+	"granary/core/service/diagnosis"
 	"granary/core/store/table/replica"
 	"granary/sim/machine"
 	"granary/sim/sched"
@@ -75,7 +75,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		b := w.Machines[1]
 		late := w.Machines[2]
 		backup := overwriteWithoutThird(t, w, c)
-		w.mustRun(t, statusapi.ConnectGracePeriod+10*time.Second) // b stores its record of a
+		w.mustRun(t, diagnosis.ConnectGracePeriod+10*time.Second) // b stores its record of a
 		if hasWarning(t, w, 0, warning) {
 			t.Error("a node that has not restarted warns")
 		}

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/service/diagnosis"
 	"granary/core/service/rebalance"
 	"granary/core/store/block/repair"
 	"granary/netsim"
@@ -154,7 +154,7 @@ func TestScheduledRemoval(t *testing.T) {
 		}
 		_ = w.pollUntil(wait, func() bool { return !w.isMember(leaving) }) // the result is checked below
 
-		n := answerOf[statusapi.Node](c, "GET", "/v1/nodes/"+leaving.ID.String(), "")
+		n := answerOf[diagnosis.Node](c, "GET", "/v1/nodes/"+leaving.ID.String(), "")
 		version := w.Machines[c.at].Node.Cluster().LayoutNumber()
 		if w.isMember(leaving) != tc.isMember || n.Leaving != tc.isLeaving || version != tc.wantVersion {
 			t.Errorf("%s: member: %v, leaving: %v, version %d: %s", tc.name, w.isMember(leaving), n.Leaving, version,

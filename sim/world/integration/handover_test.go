@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/lib/kv/memkv"
+	"granary/core/service/diagnosis"
 	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/sched"
@@ -315,7 +316,7 @@ func TestReplicaLackingRowsBlocksNoOtherBucket(t *testing.T) {
 			t.Errorf("%s still has the deleted block", m.Name)
 		}
 	}
-	if i := answerOf[statusapi.Integrity](c, "GET", "/v1/verify", ""); i.Degraded == 0 {
+	if i := answerOf[diagnosis.Integrity](c, "GET", "/v1/verify", ""); i.Degraded == 0 {
 		t.Errorf("the missing rows do not count against the redundancy: %s", i.Text)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
 	"granary/core/service/alert"
+	"granary/core/service/diagnosis"
 	"granary/netsim"
 	"granary/sim/testtier"
 	"granary/sim/world"
@@ -106,7 +107,7 @@ func TestHungDisk(t *testing.T) {
 			*isHung = false
 			w.mustRun(t, 2*time.Minute)
 			c.ok(m.Node.CheckServing())
-			c.expectHealth(statusapi.Healthy)
+			c.expectHealth(diagnosis.Healthy)
 			if lost := c.countUnreadable(objects); lost > 0 || len(m.Node.BlockRepair().CorruptDisks()) > 0 {
 				t.Errorf("%d objects are unreadable, or a block was taken for corrupt", lost)
 			}
@@ -151,7 +152,7 @@ func TestDiskSpinsUp(t *testing.T) {
 		w.Sched.After(30*time.Second, func() { m.Disk.Hung = false })
 		w.mustRun(t, time.Second)
 		c.ok(w.CheckHangReported(m, ""))
-		c.expectHealth(statusapi.Healthy)
+		c.expectHealth(diagnosis.Healthy)
 		err := c.startUploads(0)
 		w.mustRun(t, 2*time.Minute)
 		if *err != nil || c.alerts != "" || w.Sched.Counter("disk_failures_total") > 0 {
@@ -168,13 +169,13 @@ func TestOnlyDiskCannotWrite(t *testing.T) {
 		m.Disk.ReadOnly, m.Disk.Dead = isReadOnly, !isReadOnly
 		c.startUploads(0)
 		c.w.mustRun(t, time.Minute)
-		c.expectHealth(statusapi.Offline)
+		c.expectHealth(diagnosis.Offline)
 		if !strings.Contains(c.alerts, m.DiskName()) {
 			t.Errorf("alerts: %q", c.alerts)
 		}
 		m.Disk.ReadOnly, m.Disk.Dead = false, false
 		c.putBlockObjects(1)
 		c.w.mustRun(t, 10*time.Second)
-		c.expectHealth(statusapi.Healthy)
+		c.expectHealth(diagnosis.Healthy)
 	}
 }

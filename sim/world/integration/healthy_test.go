@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/service/alert"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/store/block"
 	blockrepair "granary/core/store/block/repair"
@@ -41,7 +42,7 @@ func (c *client) countWarningNodes(kind string) (n int) {
 	for i := range c.w.Machines {
 		s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status", "")
 		warns := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
-		if warns && s.Health.State != statusapi.Healthy {
+		if warns && s.Health.State != diagnosis.Healthy {
 			n++
 		}
 	}

@@ -14,11 +14,11 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/lockapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )

@@ -22,6 +22,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/service/diagnosis"
 	"granary/core/service/loss"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
@@ -153,7 +154,7 @@ func (c *client) expectRecovery() {
 	c.w.mustRun(c.t, 5*time.Second)
 	for i, m := range c.w.Machines {
 		c.from(i).expectLost()
-		if s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status", ""); s.Health.State != statusapi.Healthy {
+		if s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status", ""); s.Health.State != diagnosis.Healthy {
 			c.t.Errorf("%s: %+v: %v", m.Name, s.Health, s.Warnings)
 		}
 		c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/service/diagnosis"
 	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/testtier"
@@ -68,7 +69,7 @@ func TestStopCheckIsTrueBehindNAT(t *testing.T) {
 				t.Errorf("%s: the status is %q, want %q", zones, report, want)
 			}
 			check := agreedAnswer(c, "/v1/ok-to-stop?node="+m.Name,
-				func(s statusapi.StopCheck) statusapi.StopCheck { return s })
+				func(s diagnosis.StopCheck) diagnosis.StopCheck { return s })
 			if check.OKToStop == slices.Contains(needed, i) || check.OKToStop != (check.Remedy == "") {
 				t.Errorf("%s: stopping %s: %+v", zones, m.Name, check)
 			}
@@ -93,10 +94,10 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.mustRun(t, 20*time.Second)
-	if s := answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop", ""); s.OKToStop || s.Until == "" {
+	if s := answerOf[diagnosis.StopCheck](c, "GET", "/v1/ok-to-stop", ""); s.OKToStop || s.Until == "" {
 		t.Errorf("stopping the node in the middle: %+v", s)
 	}
-	if s := answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop?node="+w.Machines[1].Name, ""); !s.OKToStop {
+	if s := answerOf[diagnosis.StopCheck](c, "GET", "/v1/ok-to-stop?node="+w.Machines[1].Name, ""); !s.OKToStop {
 		t.Errorf("stopping a node at the cut: %+v", s)
 	}
 	if s := answerOf[statusapi.Status](c, "GET", "/v1/status", ""); len(s.Warnings) != 1 ||

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/warning"
 	"granary/sim/sched"
 	"granary/sim/world"

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/node"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/loss"
 	"granary/core/store/bucket"
@@ -88,7 +89,7 @@ func TestReadErrorsCostNoData(t *testing.T) {
 		}
 		status := answerOf[statusapi.Status](c, "GET", "/v1/status", "")
 		text := fmt.Sprintf("%+v", status.Warnings) + strings.Join(c.warningKinds(), " ")
-		if status.Health.State == statusapi.Healthy || strings.Contains(text, "corrupt") ||
+		if status.Health.State == diagnosis.Healthy || strings.Contains(text, "corrupt") ||
 			strings.Contains(text, "discard") || !strings.HasPrefix(status.Warnings[0].Remedy, health.ReadErrorRemedy) {
 			t.Errorf("%+v: %s", status.Health, text)
 		}

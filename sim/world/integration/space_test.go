@@ -8,6 +8,7 @@ import (
 
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/world"
@@ -115,7 +116,7 @@ func TestRepairRespectsCapacity(t *testing.T) {
 		c.store(fmt.Sprint(i), 500_000)
 	}
 	w.mustRun(t, 3*time.Minute)
-	if i := answerOf[statusapi.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
+	if i := answerOf[diagnosis.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
 		len(small.Disk.Files()) != 2 || c.usageReport().LimitedBy != small.Name {
 		t.Errorf("%d blocks on the small node; %s", len(small.Disk.Files()), i.Text)
 	}

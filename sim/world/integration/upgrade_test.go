@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/node"
+	"granary/core/service/diagnosis"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
 	"granary/sim/sched"
@@ -101,7 +101,7 @@ func knowsVersions(t *testing.T, w *testWorld) {
 		want[m.Name] = m.Program.Version
 	}
 	for at := range w.Machines {
-		var nodes []statusapi.Node
+		var nodes []diagnosis.Node
 		sendAdminRequest(t, w, at, "GET", "/v1/nodes", "", &nodes)
 		for _, n := range nodes {
 			if n.Version != want[n.Name] {

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin/statusapi"
 	"granary/core/lib/pace"
 	"granary/core/rt"
 	"granary/core/s3/auth"
+	"granary/core/service/diagnosis"
 	"granary/core/store/block"
 	"granary/core/store/block/repair"
 	"granary/netsim"
@@ -133,7 +133,7 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 		t.Fatal("no node has a backlog")
 	}
 	path := "/v1/ok-to-stop?node=" + w.Machines[forwarder].Name
-	if s := answerOf[statusapi.StopCheck](c, "GET", path, ""); !s.OKToStop {
+	if s := answerOf[diagnosis.StopCheck](c, "GET", path, ""); !s.OKToStop {
 		t.Errorf("with two copies: %+v", s)
 	}
 	w.Machines[0].Node.Jobs().Find(repair.ResyncJob).Pause()
@@ -141,7 +141,7 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 	c.hangUp = time.Second
 	c.do("GET", "/photos/k", nil) // finds the damage
 	w.mustRun(t, 3*time.Second)
-	if s := answerOf[statusapi.StopCheck](c, "GET", path, ""); s.OKToStop {
+	if s := answerOf[diagnosis.StopCheck](c, "GET", path, ""); s.OKToStop {
 		t.Errorf("with one copy: %+v", s)
 	}
 	if n := w.Sched.Counter("block_resync_total") + w.Sched.Counter("block_forwards_dropped_total"); n > 0 {

@@ -19,6 +19,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/node"
+	"granary/core/service/diagnosis"
 	"granary/core/service/rebalance"
 	"granary/core/service/verify"
 	"granary/core/store/block"
@@ -75,7 +76,7 @@ func (c *client) awaitVerification() *verify.Report {
 		spot, full := c.w.Machines[c.at].Node.Verifier().LocalReports()
 		return !spot.Running() && !full.Running()
 	}))
-	return answerOf[statusapi.Integrity](c, "GET", "/v1/verify", "").Last
+	return answerOf[diagnosis.Integrity](c, "GET", "/v1/verify", "").Last
 }
 
 // expectReport compares a report with its verdict and counts, then its nodes, then its worst objects.
@@ -242,7 +243,7 @@ func TestSpotCheck(t *testing.T) {
 	if !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Started) > time.Minute {
 		t.Errorf("slowly: %+v", r)
 	}
-	if i := answerOf[statusapi.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
+	if i := answerOf[diagnosis.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
 		t.Errorf("a sample counts as complete: %s", i.Verified)
 	}
 	c.expectReport(c.from(1).verify(""), "intact, 600 with 3 in 3")
@@ -390,7 +391,7 @@ func TestStopPermitsKeepLastCopy(t *testing.T) {
 	c.verify("")
 	w.mustRun(t, 5*time.Second)
 	for i, want := range []bool{true, false, true} {
-		if s := answerOf[statusapi.StopCheck](c.from(i), "POST", "/v1/stop-permits", ""); s.OKToStop != want {
+		if s := answerOf[diagnosis.StopCheck](c.from(i), "POST", "/v1/stop-permits", ""); s.OKToStop != want {
 			t.Errorf("node %d: %+v", i, s)
 		}
 	}

@@ -3,11 +3,11 @@ package accessapi
 import (
 	"context"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
 	"granary/core/api/s3"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"

@@ -8,11 +8,11 @@ import (
 	"unicode"
 
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
 	"granary/core/service/backuplog"
+	"granary/core/service/diagnosis"
 )
 
-// The values of statusapi.BackupFinding.Topic.
+// The values of diagnosis.BackupFinding.Topic.
 const (
 	TopicCheck     = backuplog.TopicCheck
 	TopicPrune     = backuplog.TopicPrune
@@ -30,7 +30,7 @@ type FindingsReport struct {
 	// Repository identifies the backup. It is absent if the command could not open it.
 	Repository string `json:"repository,omitempty"`
 	// Findings replace the earlier ones of the same topics. Other topics remain unchanged.
-	Findings []statusapi.BackupFinding `json:"findings,omitempty"`
+	Findings []diagnosis.BackupFinding `json:"findings,omitempty"`
 	// RoundRuns is the number of runs that it takes to verify all saved data, or 0 if runs verify nothing. Only a run
 	// reports it. Without it, a report about an unknown destination is ignored.
 	RoundRuns *int `json:"round_runs,omitempty"`
@@ -96,10 +96,10 @@ func (h *Handler) RecordBackupFindings(r route.Request, in FindingsReport) (RunR
 	return RunReceipt{Recorded: true}, h.Log.RecordFindings(r.Ctx, in.Destination, report)
 }
 
-func describeFindings(d backuplog.Destination, repository string) (list []statusapi.BackupFinding) {
+func describeFindings(d backuplog.Destination, repository string) (list []diagnosis.BackupFinding) {
 	for _, f := range d.Findings {
 		if f.Repository == repository || f.Repository == "" || repository == "" {
-			list = append(list, statusapi.BackupFinding{Topic: f.Topic, Text: f.Text})
+			list = append(list, diagnosis.BackupFinding{Topic: f.Topic, Text: f.Text})
 		}
 	}
 	return list

@@ -5,11 +5,11 @@ import (
 
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/monitorapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/alert"
 	"granary/core/service/backuplog"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/bucket"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // The values of RunReport.Event.
@@ -43,7 +43,7 @@ type RunReceipt struct {
 type Destinations struct {
 	// Recorded is always true.
 	Recorded     bool                          `json:"recorded"`
-	Destinations []statusapi.BackupDestination `json:"destinations"`
+	Destinations []diagnosis.BackupDestination `json:"destinations"`
 }
 
 // ForgetRequest is a request to remove the cluster's record of a destination.
@@ -81,10 +81,10 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 	if err := h.Buckets.CatchUp(r.Ctx); err != nil {
 		return Destinations{}, err
 	}
-	out := Destinations{Recorded: true, Destinations: []statusapi.BackupDestination{}}
+	out := Destinations{Recorded: true, Destinations: []diagnosis.BackupDestination{}}
 	all, err := h.Log.Destinations()
 	for _, d := range all {
-		e := statusapi.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}
+		e := diagnosis.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}
 		if len(d.Runs) == 0 {
 			e.Findings = describeFindings(d, "")
 			out.Destinations = append(out.Destinations, e)

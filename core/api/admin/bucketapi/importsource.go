@@ -3,6 +3,7 @@ package bucketapi
 import (
 	"granary/core/api/admin/route"
 	"granary/core/s3/importstate"
+	"granary/core/service/diagnosis"
 	"granary/core/store/bucket"
 )
 
@@ -66,7 +67,7 @@ func (h *Handler) DisableReadThrough(r route.Request, _ route.NoBody) (route.Emp
 func (h *Handler) updateImportSource(r route.Request, s *bucket.ImportSource, allowHTTP bool) error {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	if err == nil && s != nil {
-		err = route.CheckTransport(s.Endpoint, allowHTTP, ListDestinationURLs(&b)...)
+		err = route.CheckTransport(s.Endpoint, allowHTTP, diagnosis.ListDestinationURLs(&b)...)
 	}
 	if err != nil {
 		return err

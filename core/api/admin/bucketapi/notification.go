@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/service/diagnosis"
 	"granary/core/store/bucket"
 )
 
@@ -84,7 +85,7 @@ func (h *Handler) GetNotifications(r route.Request, _ route.NoBody) (Notificatio
 func (h *Handler) SetNotification(r route.Request, in SetNotificationRequest) (NotificationDestination, error) {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	if err == nil {
-		err = route.CheckTransport(in.URL, in.AllowHTTP, ListDestinationURLs(&b)...)
+		err = route.CheckTransport(in.URL, in.AllowHTTP, diagnosis.ListDestinationURLs(&b)...)
 	}
 	if err != nil {
 		return NotificationDestination{}, err

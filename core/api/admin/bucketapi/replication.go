@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/service/diagnosis"
 	"granary/core/store/bucket"
 )
 
@@ -67,20 +68,6 @@ func ReplicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 		AllowDotSegments: c.AllowDotSegments,
 		K2VEndpoint:      c.K2VEndpoint,
 	}
-}
-
-// ListDestinationURLs returns the URLs of a bucket's replication, read-through and private webhooks. Some may be empty.
-func ListDestinationURLs(b *bucket.Bucket) (urls []string) {
-	if b.Replication != nil {
-		urls = append(urls, b.Replication.Endpoint, b.Replication.K2VEndpoint)
-	}
-	if b.Source != nil {
-		urls = append(urls, b.Source.Endpoint)
-	}
-	for _, feed := range b.NotificationFeeds().Split() {
-		urls = append(urls, b.RulesOfFeed(feed)[0].URL)
-	}
-	return urls
 }
 
 // GetReplication returns a bucket's replication target and backlog.
@@ -151,7 +138,7 @@ func (h *Handler) DisableReplication(r route.Request, _ route.NoBody) (route.Emp
 func (h *Handler) updateReplication(r route.Request, to *bucket.ReplicationTarget, allowHTTP bool) error {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	if err == nil && to != nil {
-		stored := ListDestinationURLs(&b)
+		stored := diagnosis.ListDestinationURLs(&b)
 		err = cmp.Or(route.CheckTransport(to.Endpoint, allowHTTP, stored...),
 			route.CheckTransport(to.K2VEndpoint, allowHTTP, stored...))
 	}

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"net/http"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/members"
 )
 
 // ConnectRequest gives the responding node the new address of another member.
@@ -25,7 +25,7 @@ type ConnectResult struct {
 
 // ConnectNode serves POST /v1/nodes/{node}/connect.
 func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult, error) {
-	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	n, err := route.FindNode(h.Cluster.Status(), r.HTTP.PathValue("node"))
 	connect := h.Cluster.Joiner().ConnectAt
 	if err != nil {
 		id, isFullID := rt.ParseNodeID(r.HTTP.PathValue("node"))

@@ -4,13 +4,13 @@ import (
 	"context"
 
 	"granary/core/api/admin/lockapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/nat"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/merge"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/pause"
 	"granary/core/service/restart"
 )

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
@@ -16,6 +15,8 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
+	"granary/core/service/members"
 )
 
 // hostAndPort matches a host name, an IPv4 address or an IPv6 address in brackets, followed by a port.
@@ -180,9 +181,9 @@ func (h *Handler) JoinCluster(r route.Request, in JoinRequest) (statusapi.Status
 }
 
 // checkOwnPort has a member dial this node back.
-func (h *Handler) checkOwnPort(r route.Request, by rt.NodeID) *statusapi.PortCheck {
+func (h *Handler) checkOwnPort(r route.Request, by rt.NodeID) *diagnosis.PortCheck {
 	check, err := h.CheckPort(r.Ctx, by)
-	out := &statusapi.PortCheck{By: members.Namer(h.Cluster.Status())(by), Address: check.Addr, Result: "open"}
+	out := &diagnosis.PortCheck{By: members.Namer(h.Cluster.Status())(by), Address: check.Addr, Result: "open"}
 	switch {
 	case err != nil:
 		out.Result, out.Reason = "unknown", err.Error()

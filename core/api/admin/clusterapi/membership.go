@@ -6,18 +6,18 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/service/diagnosis"
+	"granary/core/service/members"
 )
 
 // RemoveNode serves DELETE /v1/nodes/{node}.
 func (h *Handler) RemoveNode(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
 	status := h.Cluster.Status()
-	n, err := members.Find(status, r.HTTP.PathValue("node"))
+	n, err := route.FindNode(status, r.HTTP.PathValue("node"))
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
@@ -70,7 +70,7 @@ func (h *Handler) checkBlocksHandedOver(r route.Request, n membership.NodeStatus
 // RemoveNodeNow serves POST /v1/nodes/{node}/remove-now.
 func (h *Handler) RemoveNodeNow(r route.Request, _ route.NoBody) (RemovalResult, error) {
 	status := h.Cluster.Status()
-	n, err := members.Find(status, r.HTTP.PathValue("node"))
+	n, err := route.FindNode(status, r.HTTP.PathValue("node"))
 	if err != nil {
 		return RemovalResult{}, err
 	}
@@ -105,14 +105,14 @@ func (h *Handler) RemoveNodeNow(r route.Request, _ route.NoBody) (RemovalResult,
 
 // AcceptNodeLoss serves POST /v1/nodes/{node}/accept-loss.
 func (h *Handler) AcceptNodeLoss(r route.Request, in AcceptLossRequest) (route.EmptyResponse, error) {
-	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	n, err := route.FindNode(h.Cluster.Status(), r.HTTP.PathValue("node"))
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
 	if !in.Yes {
 		e := route.BadRequest("data held only by node %s would be lost permanently, and recent writes, deletions and "+
 			"revocations may be undone: confirmation is required", members.DisplayName(n))
-		e.Hint = statusapi.DescribeLossBenefit(h.Cluster.Status(), n.ID)
+		e.Hint = diagnosis.DescribeLossBenefit(h.Cluster.Status(), n.ID)
 		return route.EmptyResponse{}, e
 	}
 	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("accept the loss of node %s", n),

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"errors"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
+	"granary/core/service/members"
 )
 
 // MergeRequest is a request to merge the replicas of a cluster in which too many nodes were rolled back or emptied.
@@ -30,7 +30,7 @@ type MergeResult struct {
 func (h *Handler) MergeReplicas(r route.Request, in MergeRequest) (out MergeResult, err error) {
 	if !in.Yes {
 		e := route.BadRequest("%s that no node has any more would be lost permanently: confirmation is required%s",
-			statusapi.MergeLosses, statusapi.CodedMergeCaveat(h.Cluster.Status()))
+			diagnosis.MergeLosses, diagnosis.CodedMergeCaveat(h.Cluster.Status()))
 		e.Hint = "if a node has a newer copy of its data, restore that instead; otherwise repeat with --yes"
 		return out, e
 	}

@@ -3,12 +3,11 @@ package clusterapi
 import (
 	"net/http"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 )
 
 // StopCheckQuery selects the nodes to stop. Without a node or a zone, it selects the responding node.
@@ -20,13 +19,13 @@ type StopCheckQuery struct {
 // CheckStop reports whether a node, or all nodes of a zone, can stop now without failing requests. It
 // defaults to the local node. If the check passes, a POST also reserves stop permits, which keep conflicting
 // nodes from stopping.
-func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (statusapi.StopCheck, error) {
+func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (diagnosis.StopCheck, error) {
 	c := h.Health.Status(r.Ctx)
 	nodes, err := h.nodesToStop(c, q.Node, q.Zone)
 	if err != nil {
-		return statusapi.StopCheck{}, err
+		return diagnosis.StopCheck{}, err
 	}
-	out := h.Status.EvaluateStop(r, c, nodes)
+	out := diagnosis.EvaluateStop(h.ProcessInfo(r.Ctx), c, nodes)
 	if !out.OKToStop || c.Layout == nil {
 		return out, nil
 	}
@@ -35,13 +34,13 @@ func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (statusapi.StopCh
 }
 
 // RestartNode restarts a node if both the local node and the target node consider it safe to stop.
-func (h *Handler) RestartNode(r route.Request, _ route.NoBody) (statusapi.StopCheck, error) {
+func (h *Handler) RestartNode(r route.Request, _ route.NoBody) (diagnosis.StopCheck, error) {
 	c := h.Health.Status(r.Ctx)
 	nodes, err := h.nodesToStop(c, r.HTTP.PathValue("node"), "")
 	if err != nil {
-		return statusapi.StopCheck{}, err
+		return diagnosis.StopCheck{}, err
 	}
-	out := h.Status.EvaluateStop(r, c, nodes)
+	out := diagnosis.EvaluateStop(h.ProcessInfo(r.Ctx), c, nodes)
 	if !out.OKToStop {
 		return out, nil
 	}
@@ -66,7 +65,7 @@ func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []r
 	case node != "" && zone != "":
 		return nil, route.BadRequest("specify either a node or a zone, not both")
 	case node != "":
-		n, err := members.Find(c, node)
+		n, err := route.FindNode(c, node)
 		return []rt.NodeID{n.ID}, err
 	case zone == "":
 		return []rt.NodeID{h.Env.Self()}, nil

@@ -4,12 +4,12 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 )
 
 // plannerInputWithDiskSizes is plannerInput plus the sizes of the disks of the nodes that respond.

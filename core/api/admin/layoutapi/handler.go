@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"granary/core/api/admin/lockapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 )
 
 // Handler serves the operations on the layout. Its fields must not change once it is in use. It is safe for

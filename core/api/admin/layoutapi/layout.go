@@ -6,10 +6,10 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/service/members"
 )
 
 // GetLayout serves GET /v1/layout.
@@ -86,7 +86,7 @@ func (h *Handler) StageRole(r route.Request, in AssignRoleRequest) (Layout, erro
 	if err != nil {
 		return Layout{}, err
 	}
-	n, err := members.Find(c, in.Node)
+	n, err := route.FindNode(c, in.Node)
 	if err != nil {
 		return Layout{}, err
 	}
@@ -118,7 +118,7 @@ func (h *Handler) StageRoleRemoval(r route.Request, in RetireRequest) (Layout, e
 	if err != nil {
 		return Layout{}, err
 	}
-	n, err := members.Find(c, in.Node)
+	n, err := route.FindNode(c, in.Node)
 	if err != nil {
 		return Layout{}, err
 	}

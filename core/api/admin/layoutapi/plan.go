@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
 	"granary/core/rt"
+	"granary/core/service/members"
 )
 
 // PlanQuery holds the assumptions of a layout plan.
@@ -160,7 +160,7 @@ func (h *Handler) ApplyLayout(r route.Request, in ApplyRequest) (ApplyResult, er
 
 // ScheduleRemoval serves POST /v1/nodes/{node}/schedule-removal.
 func (h *Handler) ScheduleRemoval(r route.Request, in ScheduleRemovalRequest) (route.EmptyResponse, error) {
-	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	n, err := route.FindNode(h.Cluster.Status(), r.HTTP.PathValue("node"))
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
@@ -291,7 +291,7 @@ func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanat
 		return e, nil
 	}
 
-	n, err := members.Find(c, nameOrID)
+	n, err := route.FindNode(c, nameOrID)
 	if err != nil {
 		return LayoutExplanation{}, err
 	}

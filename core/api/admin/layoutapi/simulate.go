@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
@@ -49,7 +48,7 @@ func (h *Handler) SimulateLayout(r route.Request, in SimulateRequest) (LayoutSim
 
 // findRole returns the index of a node's role in roles. nameOrID identifies the node as in Find.
 func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID string) (int, error) {
-	n, err := members.Find(c, nameOrID)
+	n, err := route.FindNode(c, nameOrID)
 	if err != nil {
 		return 0, err
 	}
@@ -90,7 +89,7 @@ func (h *Handler) simulateResize(c membership.Status, to *plan.ReportInput, in S
 func (h *Handler) simulateAdd(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
 	for _, added := range in.Add {
 		id := layout.NodeIDFromName(added.Name)
-		if n, err := members.Find(c, added.Name); err == nil { // an existing member without a role
+		if n, err := route.FindNode(c, added.Name); err == nil { // an existing member without a role
 			id = n.ID
 		} else {
 			to.Encrypted = append(to.Encrypted, id) // assume that a new node gets an encryption key

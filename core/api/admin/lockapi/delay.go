@@ -11,8 +11,6 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/cluster/quorum"
-	"granary/core/service/health"
-	"granary/core/service/warning"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
@@ -25,8 +23,6 @@ const (
 	usablePeriods = 7
 	// delayedRequestsMax limits the delayed requests in a cluster, and thus the status warnings about them.
 	delayedRequestsMax = 32
-	// shortIDLen is the length of the delayed request IDs shown to operators.
-	shortIDLen = 12
 )
 
 // localHint is the remedy for a request that is not allowed over the network.
@@ -87,7 +83,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 			Status: http.StatusConflict,
 			Code:   "waiting_period",
 			Message: fmt.Sprintf("a bucket has object lock, so the request %s to %s must wait until %s", d.ID,
-				op.Text, h.describeEndOfWait(delayed)),
+				op.Text, h.Diagnosis.DescribeEndOfWait(delayed)),
 			Hint: "repeat the request after that time with the same token, or " + localHint,
 		}
 	}
@@ -161,52 +157,11 @@ func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequ
 
 func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest {
 	return DelayedRequest{
-		ID:        fmt.Sprintf("%.*s", shortIDLen, d.ID),
+		ID:        d.ShortID(),
 		Token:     d.Token,
 		Operation: d.Operation,
 		NotBefore: time.UnixMilli(d.Ready).UTC(),
 		Expires:   time.UnixMilli(d.Expires).UTC(),
 		Ready:     h.Env.Wall().UnixMilli() >= d.Ready && h.Cluster.RetentionTime() >= d.Reading,
 	}
-}
-
-// describeEndOfWait returns the date at which a waiting period ends, and says so if downtime has extended it.
-func (h *Handler) describeEndOfWait(d bucket.DelayedRequest) string {
-	date := time.UnixMilli(d.Ready).UTC()
-	reached := h.Cluster.RetentionTime()
-	untilDate, runningTime := max(date.Sub(h.Env.Wall()), 0), d.Reading-reached
-	if reached == 0 || runningTime-untilDate < time.Minute {
-		return date.Format(time.RFC3339)
-	}
-	return fmt.Sprintf("%s plus the cluster's downtime (only running time counts, of which %v remain; the request "+
-		"expires at %s)", date.Format(time.RFC3339), runningTime.Round(time.Minute),
-		time.UnixMilli(d.Expires).UTC().Format(time.RFC3339))
-}
-
-// DelayedRequestWarnings returns a status warning for each admin request that is waiting because of object
-// lock, so that an operator can cancel an unexpected one.
-func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
-	all, err := h.Buckets.Cluster().DelayedRequests()
-	if err != nil {
-		warnings.Add(health.Warning{
-			Kind:   warning.RequestDelayed,
-			Title:  "the admin requests that object lock has delayed cannot be read",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
-		return warnings
-	}
-	for _, stored := range all {
-		d := h.describeDelayedRequest(stored)
-		warnings.Add(health.Warning{
-			Kind:    warning.RequestDelayed,
-			Subject: d.ID,
-			Title:   fmt.Sprintf("token %s has asked to %s", d.Token, d.Operation),
-			Cause: fmt.Sprintf("This puts locked data at risk, so the request has to wait. The token may carry "+
-				"it out from %s.", h.describeEndOfWait(stored)),
-			Remedy: fmt.Sprintf("If this is unexpected, run `granary object-lock cancel %s` and delete the "+
-				"token.", d.ID),
-		})
-	}
-	return warnings
 }

@@ -3,9 +3,9 @@ package mailapi
 import (
 	"context"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
+	"granary/core/service/nodeinfo"
 )
 
 // Handler serves the operations on mail. Its fields must not change once it is in use. It is safe for concurrent

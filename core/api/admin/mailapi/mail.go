@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"strings"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
+	"granary/core/service/nodeinfo"
 )
 
 // MailProxyPath is the path prefix for proxied requests to the mail buckets. It is followed by s3 or k2v, and then

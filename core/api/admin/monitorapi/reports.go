@@ -1,10 +1,10 @@
 package monitorapi
 
 import (
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
+	"granary/core/service/nodeinfo"
 )
 
 // NodeDetails describes the process and the disks of one node.

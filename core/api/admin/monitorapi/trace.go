@@ -5,7 +5,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
 	"granary/core/api/tracing"
 	"granary/core/rt"
@@ -40,7 +39,7 @@ func (h *Handler) TraceRequests(r route.Request, q TraceQuery) (batch tracing.Tr
 
 	var nodes []rt.NodeID
 	if q.Node != "" {
-		n, err := members.Find(h.Cluster.Status(), q.Node)
+		n, err := route.FindNode(h.Cluster.Status(), q.Node)
 		if err != nil {
 			return batch, err
 		}

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/members"
 )
 
 // A report of the whole cluster queries peerConcurrency nodes at a time, and waits peerTimeout for all of them.
@@ -170,7 +170,7 @@ func AskNamed[T any](ctx context.Context, c *Client, name string, req Request) (
 	if name == "" {
 		return Ask[T](ctx, c, membership.NodeStatus{ID: c.Env.Self()}, req)
 	}
-	n, err := members.Find(c.Members(), name)
+	n, err := route.FindNode(c.Members(), name)
 	if err != nil {
 		return out, err
 	}

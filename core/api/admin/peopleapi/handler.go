@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"granary/core/api/admin/accessapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/lib/oidc"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"

@@ -19,10 +19,6 @@ type Acknowledgement struct {
 	ReturnsIf string `json:"returns_if"`
 }
 
-func (h *Handler) acknowledgements() health.Acknowledgements {
-	return health.Acknowledgements{Cluster: h.Cluster, Files: h.Buckets.Cluster()}
-}
-
 // checkAcknowledgeable returns an error unless a kind of warning can be acknowledged.
 func checkAcknowledgeable(kind string) error {
 	var allowed []string
@@ -46,7 +42,7 @@ func (h *Handler) AcknowledgeWarning(r route.Request, _ route.NoBody) (Acknowled
 		return Acknowledgement{}, err
 	}
 
-	list, err := h.listWarnings(r.Ctx, h.Health.RequestPeerWarnings())
+	list, err := h.Diagnosis.AllWarnings(r.Ctx)
 	if err != nil {
 		return Acknowledgement{}, err
 	}
@@ -59,10 +55,10 @@ func (h *Handler) AcknowledgeWarning(r route.Request, _ route.NoBody) (Acknowled
 		}
 	}
 
-	if err := h.acknowledgements().Add(r.Ctx, kind, list); err != nil {
+	if err := h.Diagnosis.Acknowledgements().Add(r.Ctx, kind, list); err != nil {
 		return Acknowledgement{}, err
 	}
-	h.acknowledgements().Apply(list)
+	h.Diagnosis.Acknowledgements().Apply(list)
 	return Acknowledgement{Warnings: list, ReturnsIf: warning.Lookup(kind).AcknowledgedUntil}, nil
 }
 
@@ -72,5 +68,5 @@ func (h *Handler) UnacknowledgeWarning(r route.Request, _ route.NoBody) (route.E
 	if err := checkAcknowledgeable(kind); err != nil {
 		return route.EmptyResponse{}, err
 	}
-	return route.EmptyResponse{}, h.acknowledgements().Remove(r.Ctx, kind)
+	return route.EmptyResponse{}, h.Diagnosis.Acknowledgements().Remove(r.Ctx, kind)
 }

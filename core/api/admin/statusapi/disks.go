@@ -3,8 +3,8 @@ package statusapi
 import (
 	"slices"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
+	"granary/core/service/nodeinfo"
 )
 
 // DiskList describes where the responding node stores its data.

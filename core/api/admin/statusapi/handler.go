@@ -2,26 +2,14 @@ package statusapi
 
 import (
 	"context"
-	"sync/atomic"
 
 	"granary/core/api/admin/bucketapi"
-	"granary/core/api/admin/lockapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
-	"granary/core/lib/job"
-	"granary/core/lib/password"
 	"granary/core/rt"
-	"granary/core/service/alert"
-	"granary/core/service/backuplog"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
-	"granary/core/service/loss"
-	"granary/core/service/merge"
-	"granary/core/service/notification"
-	"granary/core/service/pause"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/quota"
-	"granary/core/service/replication"
-	"granary/core/service/verify"
-	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
@@ -30,32 +18,16 @@ import (
 // Handler serves the operations on the status. Its fields must not change once it is in use. It is safe for
 // concurrent use.
 type Handler struct {
-	Env          rt.Env
-	Cluster      *membership.Cluster
-	Buckets      *bucket.Store
-	Keys         *identity.Store
-	Blocks       *repair.Service
-	Tables       *table.Tables
-	Usage        *quota.Enforcer
-	Webhooks     *notification.Worker
-	Replicator   *replication.Worker
-	Health       *health.Monitor
-	Verifier     *verify.Verifier
-	Losses       *loss.Inventory
-	Alerts       *alert.Worker
-	Merger       *merge.Merger
-	Pause        *pause.Gate
-	Backups      *backuplog.Log
-	Passwords    *password.Hasher
-	Jobs         *job.Registry
-	PolicyScan   *PolicyScanCache
-	ProcessInfo  func(context.Context) nodeinfo.Process
-	Delays       *lockapi.Handler
-	BucketInfo   *bucketapi.Handler
-	GarbageBytes func() int64            // returns the space that overwritten and deleted objects still occupy
-	Ready        func() error            // returns the reason why S3 requests are not served, or nil
-	Console      nodeinfo.ConsoleOrigins // an empty URL means that no console is served
-	MailKey      identity.KeyID          // owns the buckets of the mail server
-
-	garbage atomic.Pointer[garbageSample]
+	Env         rt.Env
+	Cluster     *membership.Cluster
+	Buckets     *bucket.Store
+	Keys        *identity.Store
+	Tables      *table.Tables
+	Usage       *quota.Enforcer
+	Health      *health.Monitor
+	Diagnosis   *diagnosis.Service
+	BucketInfo  *bucketapi.Handler
+	ProcessInfo func(context.Context) nodeinfo.Process
+	Ready       func() error            // returns the reason why S3 requests are not served, or nil
+	Console     nodeinfo.ConsoleOrigins // an empty URL means that no console is served
 }

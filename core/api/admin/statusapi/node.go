@@ -3,17 +3,26 @@ package statusapi
 import (
 	"slices"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/route"
+	"granary/core/service/diagnosis"
 )
 
 // GetNode serves GET /v1/nodes/{node}.
-func (h *Handler) GetNode(r route.Request, _ route.NoBody) (Node, error) {
+func (h *Handler) GetNode(r route.Request, _ route.NoBody) (diagnosis.Node, error) {
 	c := h.Health.Status(r.Ctx)
-	found, err := members.Find(c, r.HTTP.PathValue("node"))
+	found, err := route.FindNode(c, r.HTTP.PathValue("node"))
 	if err != nil {
-		return Node{}, err
+		return diagnosis.Node{}, err
 	}
-	list := h.describeNodes(h.ProcessInfo(r.Ctx), c)
-	return list[slices.IndexFunc(list, func(n Node) bool { return n.ID == found.ID.String() })], nil
+	list := h.Diagnosis.DescribeNodes(h.ProcessInfo(r.Ctx), c)
+	return list[slices.IndexFunc(list, func(n diagnosis.Node) bool { return n.ID == found.ID.String() })], nil
+}
+
+// ListNodes serves GET /v1/nodes.
+func (h *Handler) ListNodes(r route.Request, _ route.NoBody) ([]diagnosis.Node, error) {
+	list := h.Diagnosis.DescribeNodes(h.ProcessInfo(r.Ctx), h.Health.Status(r.Ctx))
+	if list == nil {
+		list = []diagnosis.Node{}
+	}
+	return list, nil
 }

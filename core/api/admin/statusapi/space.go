@@ -3,16 +3,17 @@ package statusapi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"granary/core/api/admin/bucketapi"
-	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/cluster/membership"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -50,43 +51,10 @@ type UsageEntry struct {
 }
 
 const (
-	// diskFullWarningDays is the forecast time until a node is full, in days, at which the status starts to warn.
-	diskFullWarningDays = 14
 	// A usage report queries usageConcurrency buckets at a time, and takes at most usageReportTimeout.
 	usageConcurrency   = 64
 	usageReportTimeout = 20 * time.Second
 )
-
-// addHealthToStatus adds space usage and data integrity to a status. It returns the estimate for a running migration.
-func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) (health.MigrationEstimate, error) {
-	s, err := h.Health.Survey(ctx)
-	if errors.Is(err, membership.ErrNoLayout) {
-		return health.MigrationEstimate{}, nil
-	}
-	if err != nil {
-		return health.MigrationEstimate{}, err
-	}
-
-	to.Space = s.Space()
-	to.Integrity = h.describeIntegrity(s)
-	to.Coding = s.Coding()
-	corrupt := s.CorruptBlocks()
-	for i, n := range to.Nodes {
-		to.Nodes[i].CorruptBlocks = corrupt[n.ID]
-	}
-
-	if b := s.ForwardBacklog(); b.Blocks > 0 {
-		to.Backlog = &CopyBacklog{
-			Blocks:      b.Blocks,
-			Bytes:       b.Bytes,
-			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second),
-		}
-	}
-	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
-		to.Integrity.Text = "not known yet"
-	}
-	return s.EstimateMigration(), nil
-}
 
 // GetUsage serves GET /v1/usage.
 func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, err error) {
@@ -104,7 +72,8 @@ func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, er
 		if n.ID == h.Env.Self().String() {
 			process = new(h.ProcessInfo(r.Ctx))
 		}
-		out.Warnings = append(out.Warnings, spaceWarnings(h.Cluster.Status(), []health.NodeSpace{n}, process)...)
+		warnings := diagnosis.SpaceWarnings(h.Cluster.Status(), []health.NodeSpace{n}, process)
+		out.Warnings = append(out.Warnings, warnings...)
 	}
 	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
@@ -241,4 +210,21 @@ func (h *Handler) totalUsage(ctx context.Context, exceedsMemory bool) *TotalUsag
 		return &TotalUsage{Buckets: len(all), Error: err.Error()}
 	}
 	return &TotalUsage{Buckets: len(all), Usage: bucketapi.UsageOf(sum)}
+}
+
+// estimateClusterGarbage returns the size of the garbage in all buckets. Each replica of a bucket counts it, so the sum
+// of the nodes that respond is divided by the number of replicas that they hold between them.
+func (h *Handler) estimateClusterGarbage(ctx context.Context) (int64, error) {
+	reports, _, err := peer.AskAll[monitorapi.NodeDetails](ctx, h.BucketInfo.Peers,
+		peer.Request{Action: peer.ActionDetails})
+	c := h.Cluster.Status()
+	var sum, replicas float64
+	for _, report := range reports {
+		n, err := route.FindNode(c, report.ID)
+		if err == nil && n.Partitions > 0 && report.GarbageBytes != nil {
+			sum += float64(*report.GarbageBytes)
+			replicas += float64(n.Partitions) / float64(c.Layout.Params.Partitions)
+		}
+	}
+	return int64(sum / max(1, replicas)), err
 }

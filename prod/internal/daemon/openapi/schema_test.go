@@ -91,11 +91,12 @@ func (set *schemaSet) refine(t reflect.Type, s *jsonschema.Schema, d direction, 
 	return s
 }
 
-// componentName returns the name of a struct's schema. Types from outside the admin API start with their
-// package's name.
+// componentName returns the name of a struct's schema. Types from outside the admin API and the diagnosis start
+// with their package's name.
 func componentName(t reflect.Type, d direction) string {
 	name, pkg := t.Name(), path.Base(t.PkgPath())
-	if !strings.HasPrefix(t.PkgPath(), module+"/core/api/admin/") && !strings.HasPrefix(strings.ToLower(name), pkg) {
+	isOwn := strings.HasPrefix(t.PkgPath(), module+"/core/api/admin/") || pkg == "diagnosis" || pkg == "nodeinfo"
+	if !isOwn && !strings.HasPrefix(strings.ToLower(name), pkg) {
 		name = strings.ToUpper(pkg[:1]) + pkg[1:] + name
 	}
 	if d == request && !strings.HasSuffix(name, "Request") && !strings.HasSuffix(name, "Query") {

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/stall"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/service/warning"
 	"granary/prod/internal/storage/datadir/fscheck"
 	"granary/prod/internal/storage/datadir/internal/freespace"

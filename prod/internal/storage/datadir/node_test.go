@@ -15,8 +15,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/layout"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/config"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"

@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/block/local"
 	"granary/prod/internal/storage/diskfs"
 	"granary/prod/internal/storage/refusal"

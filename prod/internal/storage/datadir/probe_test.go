@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/store/block/local"
 	"granary/prod/internal/storage/refusal"
@@ -42,7 +43,7 @@ func awaitDiskWarning(ctx context.Context, t *testing.T, d *testNode, path, kind
 		mustSucceed(t, json.Unmarshal([]byte(text), &s))
 
 		// A disk that has returned is searched before its blocks count again, so health follows the warning later.
-		isHealthy := s.Health.State == statusapi.Healthy
+		isHealthy := s.Health.State == diagnosis.Healthy
 		list := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Subject != path })
 		if (kind == "" && len(list) == 0 && isHealthy) || (len(list) == 1 && list[0].Kind == kind) {
 			if isHealthy != (kind == "") || strings.Contains(list.String(), "other nodes") {

@@ -14,7 +14,7 @@ import (
 // exposedPackages are not public API, although public signatures name some of their types. A change to one of those
 // types changes the public API, so the list should not grow.
 var exposedPackages = []string{
-	"core/api/admin/nodeinfo",
+	"core/service/nodeinfo",
 	"core/api/admin/route",
 	"core/api/audit",
 	"core/cluster/membership",

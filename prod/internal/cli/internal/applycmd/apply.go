@@ -18,6 +18,7 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
+	"granary/core/service/diagnosis"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
@@ -203,7 +204,7 @@ func (p *applyPlan) addProblem(format string, args ...any) {
 
 // checkTransport adds a problem for a new destination that route.CheckTransport would refuse after the earlier steps.
 func (p *applyPlan) checkTransport(section, url string, allowHTTP bool) {
-	if host := route.FindExposedHost(url); host != "" && !allowHTTP {
+	if host := diagnosis.FindExposedHost(url); host != "" && !allowHTTP {
 		p.addProblem("%s: %s would be reached without TLS, and is not a private address: use HTTPS, or set "+
 			"allow_http = true beside its url", section, host)
 	}

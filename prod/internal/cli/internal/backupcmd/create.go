@@ -12,8 +12,8 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -132,7 +132,7 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 func (c createCmd) explainNoBackup(a *app.App, cause error) error {
 	var recorded backupapi.Destinations
 	err := app.Call(a, admin.ListBackupDestinations, nil, &recorded)
-	isKnown := slices.ContainsFunc(recorded.Destinations, func(d statusapi.BackupDestination) bool {
+	isKnown := slices.ContainsFunc(recorded.Destinations, func(d diagnosis.BackupDestination) bool {
 		return d.Destination == recordName(c.Location)
 	})
 	if err != nil || isKnown || c.source.Restored {
@@ -143,7 +143,7 @@ func (c createCmd) explainNoBackup(a *app.App, cause error) error {
 
 // isRunning reports whether the cluster knows of a run to a destination that is in progress.
 func isRunning(a *app.App, destination string) bool {
-	return slices.ContainsFunc(listDestinations(a), func(d statusapi.BackupDestination) bool {
+	return slices.ContainsFunc(listDestinations(a), func(d diagnosis.BackupDestination) bool {
 		return d.Destination == destination && d.Running
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -104,7 +105,7 @@ func TestRecordedDestination(t *testing.T) {
 		a.AdminHandler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			json.NewEncoder(w).Encode(statusapi.Status{
 				Node:   statusapi.LocalNode{Name: "oak"},
-				Backup: &statusapi.BackupSummary{Destination: "/recorded", Node: node},
+				Backup: &diagnosis.BackupSummary{Destination: "/recorded", Node: node},
 			})
 		})
 		d := Destination{Location: "photos/2026"}

@@ -12,7 +12,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -36,7 +36,7 @@ func newFindings(location string) *findings {
 
 // setProblem raises the warning about a topic, or ends it if the text is empty.
 func (f *findings) setProblem(topic, text string) {
-	f.Findings = append(f.Findings, statusapi.BackupFinding{Topic: topic, Text: fmt.Sprintf("%.300s", text)})
+	f.Findings = append(f.Findings, diagnosis.BackupFinding{Topic: topic, Text: fmt.Sprintf("%.300s", text)})
 }
 
 // setOutcome records the result of a check or a prune. A command that was mistyped, was interrupted or had to give way

@@ -20,8 +20,8 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/service/nodeinfo"
 	"granary/netsim"
 	"granary/prod/internal/backup/repository"
 	"granary/sim/model/driver"

@@ -9,7 +9,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -175,7 +175,7 @@ func (c checkCmd) checkBackup(a *app.App, f *findings) error {
 }
 
 // listDestinations returns the cluster's records of runs, or none if it cannot be asked.
-func listDestinations(a *app.App) []statusapi.BackupDestination {
+func listDestinations(a *app.App) []diagnosis.BackupDestination {
 	var recorded backupapi.Destinations
 	err := callDespiteSignal(a, admin.ListBackupDestinations, nil, &recorded)
 	if err != nil && !errors.Is(err, app.ErrNoServer) {
@@ -186,10 +186,10 @@ func listDestinations(a *app.App) []statusapi.BackupDestination {
 
 // checkLastRun returns an error if a backup lacks the last run that the cluster has recorded for it. It reports whether
 // there is such a record.
-func checkLastRun(records []statusapi.BackupDestination, name, id string, runs []repository.Run) (bool, error) {
-	isOwn := func(r statusapi.BackupDestination) bool { return r.Repository == id }
+func checkLastRun(records []diagnosis.BackupDestination, name, id string, runs []repository.Run) (bool, error) {
+	isOwn := func(r diagnosis.BackupDestination) bool { return r.Repository == id }
 	isKnown := slices.ContainsFunc(records, isOwn) // disks may take turns at one path
-	var last statusapi.BackupDestination
+	var last diagnosis.BackupDestination
 	for _, r := range records {
 		matchesByName := !isKnown && r.Destination == name
 		if (isOwn(r) || matchesByName) && r.LastComplete.After(last.LastComplete) {

@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/warning"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -55,9 +56,9 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 
 	return a.PrintResult(t, func() {
 		// The token is valid even if this call fails, which only costs the further advice.
-		var nodes []statusapi.Node
+		var nodes []diagnosis.Node
 		_ = admin.ListNodes.Call(a.Ctx, server, nil, &nodes)
-		isEncrypted := slices.ContainsFunc(nodes, func(n statusapi.Node) bool { return n.Encrypted && !n.Removed })
+		isEncrypted := slices.ContainsFunc(nodes, func(n diagnosis.Node) bool { return n.Encrypted && !n.Removed })
 		if c.Replace != "" || isEncrypted {
 			printInstallation(a, isEncrypted)
 		}
@@ -74,7 +75,7 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 
 // warnIfNoQuorum prints the prerequisite of a replacement if too few nodes are online. This is no reason to refuse the
 // token, with which the old node itself could rejoin.
-func warnIfNoQuorum(a *app.App, s statusapi.Status, old statusapi.Node) {
+func warnIfNoQuorum(a *app.App, s statusapi.Status, old diagnosis.Node) {
 	if old.LossRestoresQuorum {
 		a.Printf("%s\n\n", a.PrefixSudo(servercmd.AdviseOnLoss(a, old)))
 	} else if s.Warnings.HasKind(warning.NoQuorum) {

@@ -10,6 +10,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 )
@@ -22,7 +23,7 @@ type nodeRestartCmd struct {
 // Run restarts this node or, with --rolling, all nodes in turn, each once it is safe to stop. No node is
 // stopped unless all have checked their configuration. It aborts at the first node that fails to come back.
 func (c nodeRestartCmd) Run(a *app.App) error {
-	var all, todo []statusapi.Node
+	var all, todo []diagnosis.Node
 	if err := app.Call(a, admin.ListNodes, nil, &all); err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func (c nodeRestartCmd) Run(a *app.App) error {
 }
 
 // checkRestarts has each node check that it would start again, and returns the errors of all that would not.
-func checkRestarts(a *app.App, nodes []statusapi.Node, deadline time.Time) error {
+func checkRestarts(a *app.App, nodes []diagnosis.Node, deadline time.Time) error {
 	var errs []error
 	for _, n := range nodes {
 		if n.TooOld { // it cannot connect, however long the command waits

@@ -9,7 +9,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/restart"
 	"granary/prod/internal/cli/internal/app"
 )
@@ -47,10 +47,10 @@ func (c nodeOKToStopCmd) Run(a *app.App) error {
 
 // AwaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
 // It reports each new reason for waiting on standard error.
-func AwaitSafeToStop[In any](a *app.App, op route.Operation[In, statusapi.StopCheck], in In,
-	deadline time.Time) (statusapi.StopCheck, error) {
+func AwaitSafeToStop[In any](a *app.App, op route.Operation[In, diagnosis.StopCheck], in In,
+	deadline time.Time) (diagnosis.StopCheck, error) {
 	for lastReason := ""; ; a.SleepPollInterval() {
-		var s statusapi.StopCheck
+		var s diagnosis.StopCheck
 		err := app.Call(a, op, in, &s)
 		if err != nil || s.OKToStop || s.Until == "" || !time.Now().Before(deadline) {
 			return s, err
@@ -63,7 +63,7 @@ func AwaitSafeToStop[In any](a *app.App, op route.Operation[In, statusapi.StopCh
 }
 
 // UnsafeStopReason explains why stopping the nodes is unsafe, and under which condition it becomes safe.
-func UnsafeStopReason(s statusapi.StopCheck) string {
+func UnsafeStopReason(s diagnosis.StopCheck) string {
 	reason := fmt.Sprintf("not safe: %s would stop without %s", s.Impact, strings.Join(s.Nodes, ", "))
 	if s.Remedy != "" {
 		return reason + ", because " + s.Remedy

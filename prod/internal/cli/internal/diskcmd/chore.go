@@ -14,6 +14,7 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/clustercmd"
 	"granary/prod/internal/cli/internal/display"
@@ -225,7 +226,7 @@ func (c *chore) reserveStop() error {
 	return err
 }
 
-func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, statusapi.StopCheck]) (isSafe bool, err error) {
+func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, diagnosis.StopCheck]) (isSafe bool, err error) {
 	if c.status.Cluster == nil || c.acceptsFailures {
 		return false, nil
 	}
@@ -257,7 +258,7 @@ func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, statusap
 // isPartOfOutage reports whether requests are failing, and this node is full or has a failed disk. Waiting would then
 // only delay the repair. If several nodes are full, they would even wait for each other.
 func isPartOfOutage(s statusapi.Status) bool {
-	needsDisk := func(n statusapi.Node) bool { return n.Self && (n.Full || n.Disks != "") }
+	needsDisk := func(n diagnosis.Node) bool { return n.Self && (n.Full || n.Disks != "") }
 	return s.FaultTolerance != nil && s.FaultTolerance.Stopped && slices.ContainsFunc(s.Nodes, needsDisk)
 }
 

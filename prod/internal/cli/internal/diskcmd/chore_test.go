@@ -6,27 +6,28 @@ import (
 	"testing"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 )
 
 // A node restarts without a permit only if it needs a disk during an outage, and both are still true at that time.
 func TestRestartWithoutPermit(t *testing.T) {
-	statusOf := func(isOutage bool, self statusapi.Node) statusapi.Status {
+	statusOf := func(isOutage bool, self diagnosis.Node) statusapi.Status {
 		self.Self = true
 		return statusapi.Status{
-			Cluster:        &statusapi.ClusterStatus{Replicas: 3},
-			FaultTolerance: &statusapi.FaultTolerance{Stopped: isOutage},
-			Nodes:          []statusapi.Node{self, {Full: true}},
+			Cluster:        &diagnosis.ClusterStatus{Replicas: 3},
+			FaultTolerance: &diagnosis.FaultTolerance{Stopped: isOutage},
+			Nodes:          []diagnosis.Node{self, {Full: true}},
 		}
 	}
-	full := statusapi.Node{Full: true}
+	full := diagnosis.Node{Full: true}
 	for name, tc := range map[string]struct {
 		now         statusapi.Status
 		needsPermit bool
 	}{
 		"full":             {now: statusOf(true, full)},
-		"failed disk":      {now: statusOf(true, statusapi.Node{Disks: "failed"})},
-		"healthy node":     {now: statusOf(true, statusapi.Node{}), needsPermit: true},
+		"failed disk":      {now: statusOf(true, diagnosis.Node{Disks: "failed"})},
+		"healthy node":     {now: statusOf(true, diagnosis.Node{}), needsPermit: true},
 		"outage has ended": {now: statusOf(false, full), needsPermit: true},
 	} {
 		hasAsked := false
@@ -36,7 +37,7 @@ func TestRestartWithoutPermit(t *testing.T) {
 		})
 		node.HandleFunc("POST /v1/stop-permits", func(w http.ResponseWriter, _ *http.Request) {
 			hasAsked = true
-			json.NewEncoder(w).Encode(statusapi.StopCheck{OKToStop: true})
+			json.NewEncoder(w).Encode(diagnosis.StopCheck{OKToStop: true})
 		})
 		a := &app.App{Ctx: t.Context()}
 		a.AdminHandler = node

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/storage/datadir"
@@ -120,7 +121,7 @@ func (c *chore) markReplacement(path string) error {
 
 // describeLoss returns the sentences of a plan about giving up the blocks of a disk. cluster is nil if the node is
 // stopped, in which case the number of replicas is unknown.
-func describeLoss(cluster *statusapi.ClusterStatus) string {
+func describeLoss(cluster *diagnosis.ClusterStatus) string {
 	const keep = "Keep the old disk until the status is healthy, in case no other node has some of them."
 	const loss = "every object with a block on the old disk becomes UNREADABLE\nuntil you restore it from a backup. " +
 		"If the old disk still works, do not continue:\nmount it again instead, and restart the node."

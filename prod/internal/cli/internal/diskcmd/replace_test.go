@@ -4,12 +4,12 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 )
 
 // The plan warns of unreadable objects unless the cluster is known to have further replicas.
 func TestPlanWarnsOfLoss(t *testing.T) {
-	for cluster, wantsWarning := range map[*statusapi.ClusterStatus]bool{
+	for cluster, wantsWarning := range map[*diagnosis.ClusterStatus]bool{
 		nil:           true,
 		{Replicas: 1}: true,
 		{Replicas: 2}: false,
@@ -22,7 +22,7 @@ func TestPlanWarnsOfLoss(t *testing.T) {
 
 // During a migration, a leaving node may still have the blocks, but the warning remains in case it has not.
 func TestLossDuringMigration(t *testing.T) {
-	text := describeLoss(&statusapi.ClusterStatus{Replicas: 1, Migration: &statusapi.MigrationProgress{}})
+	text := describeLoss(&diagnosis.ClusterStatus{Replicas: 1, Migration: &diagnosis.MigrationProgress{}})
 	if !strings.Contains(text, "leaving") || !strings.Contains(text, "UNREADABLE") {
 		t.Errorf("the plan says %q", text)
 	}

@@ -13,11 +13,11 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/mailapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/mail"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/daemon"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/nodeinfo"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/daemon"

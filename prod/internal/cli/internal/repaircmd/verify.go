@@ -8,7 +8,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/repairapi"
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/verify"
 	"granary/prod/internal/cli/internal/app"
@@ -76,7 +76,7 @@ func (v Verify) awaitResult(a *app.App, started *verify.Report) error {
 		fmt.Fprintln(a.Err, "reading and comparing replicas…")
 	}
 	for ; ; a.SleepPollInterval() {
-		var now statusapi.Integrity
+		var now diagnosis.Integrity
 		if err := app.Call(a, admin.GetIntegrity, nil, &now); err != nil {
 			return err
 		}
@@ -108,7 +108,7 @@ var verdictAdvice = map[verify.Verdict]string{
 }
 
 func printLastVerifications(a *app.App) error {
-	return app.CallAndPrint(a, admin.GetIntegrity, nil, func(now statusapi.Integrity) {
+	return app.CallAndPrint(a, admin.GetIntegrity, nil, func(now diagnosis.Integrity) {
 		a.Printf("replicas %s\nverified %s\n", now.Text, now.Verified)
 		shown := map[string]bool{}
 		for _, r := range append([]*verify.Report{now.Last, now.Complete, now.Full}, now.Unresolved...) {
@@ -146,9 +146,9 @@ func verdictLine(r *verify.Report) string {
 	}
 	switch r.Verdict {
 	case verify.Intact:
-		return "intact: every verified " + one + " has " + statusapi.FormatReplicas(r.Replicas)
+		return "intact: every verified " + one + " has " + diagnosis.FormatReplicas(r.Replicas)
 	case verify.Degraded:
-		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", statusapi.FormatReplicas(r.Replicas),
+		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", diagnosis.FormatReplicas(r.Replicas),
 			count(r.ObjectsWithFewerCopies(r.Replicas)))
 	case verify.Unreadable:
 		return "UNREADABLE: no complete replica is reachable for " + count(r.ObjectsWithFewerCopies(1))
@@ -175,7 +175,7 @@ func printVerifyReport(a *app.App, r *verify.Report) {
 	a.Printf("%s\nread     %s, %s, of %s\n", verdictLine(r), read, display.Size(r.Bytes), scope)
 
 	for _, c := range r.Classes {
-		a.Printf("         %d with %s in %s", c.Objects, statusapi.FormatReplicas(c.Copies),
+		a.Printf("         %d with %s in %s", c.Objects, diagnosis.FormatReplicas(c.Copies),
 			display.Count(c.Zones, "zone"))
 		if c.Needed > 0 {
 			a.Printf(", erasure-coded: %d needed, %d to spare", c.Needed, c.Copies-c.Needed)

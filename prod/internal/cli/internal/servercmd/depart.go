@@ -11,6 +11,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/layoutcmd"
@@ -49,7 +50,7 @@ func RemoveNode(a *app.App, nameOrID string, isConfirmed bool) error {
 type departure struct {
 	a      *app.App
 	server *app.Client
-	old    statusapi.Node
+	old    diagnosis.Node
 	live   layoutapi.Layout
 }
 
@@ -82,7 +83,7 @@ func (d *departure) run(nameOrID string, isConfirmed bool) (err error) {
 // retireNode applies the change that takes a node out of the layout, unless it has no Stage, and returns when the node
 // has been removed. The cluster continues without this process. Before the end of an upgrade it cannot, and an
 // interruption needs the command repeat.
-func retireNode(a *app.App, server *app.Client, old statusapi.Node, change layoutcmd.Change, repeat string) error {
+func retireNode(a *app.App, server *app.Client, old diagnosis.Node, change layoutcmd.Change, repeat string) error {
 	var s statusapi.Status
 	err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s)
 	if err != nil {
@@ -127,14 +128,14 @@ func retireNode(a *app.App, server *app.Client, old statusapi.Node, change layou
 }
 
 // DescribeLeavingNode names a node in the plan of its removal or replacement.
-func DescribeLeavingNode(n statusapi.Node) string {
+func DescribeLeavingNode(n diagnosis.Node) string {
 	state := display.Choose(n.Connected, "must keep running until the last step", "is offline")
 	return fmt.Sprintf("node %s (%s), which %s", n.Name, display.ShortID(n.ID), state)
 }
 
 // planLayoutChange returns the change that takes the node out of the layout, and its description. It stages nothing.
 func (d *departure) planLayoutChange() (change layoutcmd.Change, step string, err error) {
-	var nodes []statusapi.Node
+	var nodes []diagnosis.Node
 	if err := admin.ListNodes.Call(d.a.Ctx, d.server, nil, &nodes); err != nil {
 		return change, "", err
 	}
@@ -192,7 +193,7 @@ func (d *departure) planLayoutChange() (change layoutcmd.Change, step string, er
 }
 
 // fitParams returns the parameters of a layout, lowered as far as a set of storage nodes cannot satisfy them.
-func fitParams(p layoutapi.Params, nodes []statusapi.Node) layoutapi.Params {
+func fitParams(p layoutapi.Params, nodes []diagnosis.Node) layoutapi.Params {
 	zones, regions := map[string]bool{}, map[string]bool{}
 	for _, n := range nodes {
 		zones[n.Zone], regions[layout.ZoneName(n.Zone).Region()] = true, true
@@ -204,13 +205,13 @@ func fitParams(p layoutapi.Params, nodes []statusapi.Node) layoutapi.Params {
 }
 
 // checkRemainingNodes returns an error if the departure could not finish, or would stop a working cluster.
-func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layoutapi.Params) error {
-	offline := slices.IndexFunc(remaining, func(n statusapi.Node) bool { return !n.Connected })
+func (d *departure) checkRemainingNodes(remaining []diagnosis.Node, params layoutapi.Params) error {
+	offline := slices.IndexFunc(remaining, func(n diagnosis.Node) bool { return !n.Connected })
 	switch {
 	case len(remaining) == 0:
 		return fmt.Errorf("node %s is the only storage node, so no other can take over its data; nothing was changed",
 			d.old.Name)
-	case !slices.ContainsFunc(remaining, func(n statusapi.Node) bool { return n.Self }):
+	case !slices.ContainsFunc(remaining, func(n diagnosis.Node) bool { return n.Self }):
 		return fmt.Errorf("only a storage node that stays can remove another, so run this command on one of those, "+
 			"such as %s; nothing was changed", remaining[0].Name)
 	case !d.old.Connected && !d.old.Lost && d.live.Replicas == 1:
@@ -227,9 +228,9 @@ func (d *departure) checkRemainingNodes(remaining []statusapi.Node, params layou
 }
 
 // checkRelay returns an error if this node reaches another through the one that leaves, and none could relay instead.
-func (d *departure) checkRelay(nodes []statusapi.Node) error {
-	isRelayed := func(n statusapi.Node) bool { return n.Relay == cmp.Or(d.old.Name, display.ShortID(d.old.ID)) }
-	canRelay := func(n statusapi.Node) bool { return n.Connected && !n.NoOpenPort && !n.Self && n.ID != d.old.ID }
+func (d *departure) checkRelay(nodes []diagnosis.Node) error {
+	isRelayed := func(n diagnosis.Node) bool { return n.Relay == cmp.Or(d.old.Name, display.ShortID(d.old.ID)) }
+	canRelay := func(n diagnosis.Node) bool { return n.Connected && !n.NoOpenPort && !n.Self && n.ID != d.old.ID }
 	if !slices.ContainsFunc(nodes, isRelayed) || slices.ContainsFunc(nodes, canRelay) {
 		return nil
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 )
 
@@ -12,7 +12,7 @@ import (
 func TestRepeatedDepartureAdvisesNothingNeedless(t *testing.T) {
 	f := newFakeNode(0)
 	f.nodes[oldIndex].Draining = true
-	f.migration = &statusapi.MigrationProgress{Parts: 1}
+	f.migration = &diagnosis.MigrationProgress{Parts: 1}
 	f.onWait = func() { f.migration = nil }
 	err := f.runCommand(t, func(a *app.App) error { return RemoveNode(a, "old", true) })
 

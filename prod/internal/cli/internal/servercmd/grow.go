@@ -1,6 +1,9 @@
 package servercmd
 
-import "granary/core/api/admin/statusapi"
+import (
+	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
+)
 
 // isGrowingFromSingleNode reports whether a cluster that began as a single-node store, and needs three nodes
 // to keep three replicas, has been joined by at least one more node.
@@ -10,7 +13,7 @@ func isGrowingFromSingleNode(s statusapi.Status) bool {
 
 // growthAdvice describes the state of a single-node store that is growing to three replicas, and the
 // operator's next step.
-func growthAdvice(c *statusapi.ClusterStatus) string {
+func growthAdvice(c *diagnosis.ClusterStatus) string {
 	if c.KeyMissing {
 		return "The data stays at one replica because it is encrypted and a new node lacks the key. Next: " +
 			"granary status"

@@ -22,6 +22,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/accesscmd"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
@@ -456,7 +457,7 @@ func awaitLayoutAndPrintMembership(a *app.App, server *app.Client, s statusapi.S
 
 // faultToleranceAfterJoin returns the fault tolerance of a cluster that this node has just entered. A node that has
 // been running for a while counts the members to which it has no connection as offline, although they are new to it.
-func faultToleranceAfterJoin(s statusapi.Status) *statusapi.FaultTolerance {
+func faultToleranceAfterJoin(s statusapi.Status) *diagnosis.FaultTolerance {
 	var names []string
 	for _, n := range s.Nodes {
 		if n.Partitions > 0 && !n.Connected && !n.Lost && !n.Removed {
@@ -466,7 +467,7 @@ func faultToleranceAfterJoin(s statusapi.Status) *statusapi.FaultTolerance {
 	if len(names) == 0 {
 		return s.FaultTolerance
 	}
-	return &statusapi.FaultTolerance{Text: "not known yet; still connecting to " + strings.Join(names, ", ")}
+	return &diagnosis.FaultTolerance{Text: "not known yet; still connecting to " + strings.Join(names, ", ")}
 }
 
 // awaitLayout polls briefly until the node is ready and has computed the cluster's fault tolerance. It
@@ -484,7 +485,7 @@ func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.S
 		known := tolerance == nil || tolerance.Survives != ""
 
 		// The status is not one snapshot. A node that became ready while it was collected still lacks its partitions.
-		hasLayout := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Partitions > 0 })
+		hasLayout := slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Partitions > 0 })
 		if (s.Ready && known && hasLayout) || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
 			break
 		}
@@ -513,7 +514,7 @@ const (
 // printNextStep prints the state of the cluster after init or join, and the operator's next step.
 func printNextStep(a *app.App, s statusapi.Status) error {
 	return a.PrintResult(s, func() {
-		unassigned := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool {
+		unassigned := slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool {
 			return n.Self && capacityAfterStaging(n) > 0 && n.Partitions == 0
 		})
 		endpoint := app.PublicS3URL(s)
@@ -525,7 +526,7 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 				"share, and granary layout apply assigns it.\n", old.Name, id, old.Zone, id, a.FormatDataDirFlag())
 			return
 		}
-		statuscmd.PrintWarnings(a, statusapi.DuplicateNameWarnings(s.Nodes))
+		statuscmd.PrintWarnings(a, diagnosis.DuplicateNameWarnings(s.Nodes))
 		a.Printf("\n")
 		switch {
 		case s.Ready && a.FromDev:
@@ -536,13 +537,13 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 		case s.Ready && unassigned:
 			a.Printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
 				"its share, and granary layout apply assigns it\n", endpoint)
-		case slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Syncing }) && inUse:
+		case slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Self && n.Syncing }) && inUse:
 			a.Printf("This node is syncing its data from the other nodes. Next: granary status shows the progress\n")
 		case s.Ready && inUse:
 			a.Printf("S3 is available at %s\n", endpoint)
 		case s.Ready:
 			a.Printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", endpoint)
-		case unassigned && slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Partitions > 0 }):
+		case unassigned && slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Partitions > 0 }):
 			a.Printf("This node serves no requests yet: %s. Next: granary status\n", s.NotReadyReason)
 		default:
 			a.Printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)

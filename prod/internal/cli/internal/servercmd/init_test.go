@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 )
 
@@ -26,13 +27,13 @@ func TestInitPromptsForZones(t *testing.T) {
 }
 
 func TestNextStepAfterJoin(t *testing.T) {
-	for want, n := range map[string]statusapi.Node{
+	for want, n := range map[string]diagnosis.Node{
 		"Next: granary key create":  {Self: true, Capacity: 1, Partitions: 1},
 		"Next: granary layout plan": {Self: true, Capacity: 1},
 		"Next: granary status":      {Self: true, Capacity: 1, Partitions: 1, Syncing: true},
 	} {
 		var said strings.Builder
-		s := statusapi.Status{Ready: true, Nodes: []statusapi.Node{n}}
+		s := statusapi.Status{Ready: true, Nodes: []diagnosis.Node{n}}
 		if n.Syncing {
 			s.Stored = &statusapi.TotalUsage{Buckets: 1}
 		}
@@ -47,8 +48,8 @@ func TestNextStepAfterJoin(t *testing.T) {
 func TestFaultToleranceAfterJoin(t *testing.T) {
 	for connected, want := range map[bool]string{true: "reported", false: "not known yet; still connecting to lyon"} {
 		s := statusapi.Status{
-			FaultTolerance: &statusapi.FaultTolerance{Text: "reported"},
-			Nodes: []statusapi.Node{
+			FaultTolerance: &diagnosis.FaultTolerance{Text: "reported"},
+			Nodes: []diagnosis.Node{
 				{Name: "lille", Partitions: 1, Connected: true}, {Name: "lyon", Partitions: 1, Connected: connected},
 				{Name: "gateway"}},
 		}
@@ -89,8 +90,8 @@ func TestInitAwaitsFirstLayout(t *testing.T) {
 	statusWith := func(partitions int) statusapi.Status {
 		return statusapi.Status{
 			Ready:   true,
-			Cluster: &statusapi.ClusterStatus{Replicas: 1},
-			Nodes:   []statusapi.Node{{Self: true, Connected: true, Capacity: 1, Partitions: partitions}},
+			Cluster: &diagnosis.ClusterStatus{Replicas: 1},
+			Nodes:   []diagnosis.Node{{Self: true, Connected: true, Capacity: 1, Partitions: partitions}},
 		}
 	}
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
@@ -104,7 +105,7 @@ func (j Join) join(a *app.App, server *app.Client, token membership.JoinToken, r
 	if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 		return s, err
 	}
-	isInviter := func(n statusapi.Node) bool { return n.ID == token.Node.String() }
+	isInviter := func(n diagnosis.Node) bool { return n.ID == token.Node.String() }
 	if j.Replace != "" && slices.ContainsFunc(s.Nodes, isInviter) {
 		// An earlier attempt may have joined, and been interrupted during the replacement.
 		return s, j.refuseSelfReplacement(a, server)
@@ -127,7 +128,7 @@ func (j Join) join(a *app.App, server *app.Client, token membership.JoinToken, r
 	}
 
 	check := s.PortCheck
-	members := slices.DeleteFunc(slices.Clone(s.Nodes), func(n statusapi.Node) bool { return n.Removed })
+	members := slices.DeleteFunc(slices.Clone(s.Nodes), func(n diagnosis.Node) bool { return n.Removed })
 	s = awaitLayoutAndPrintMembership(a, server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
 		display.Count(len(members), "node"))
 	s.PortCheck = check

@@ -2,11 +2,12 @@ package servercmd
 
 import (
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 )
 
 // printPortCheck prints whether the inviting node could connect to this node after it joined.
-func printPortCheck(a *app.App, c *statusapi.PortCheck) {
+func printPortCheck(a *app.App, c *diagnosis.PortCheck) {
 	switch {
 	case c == nil:
 	case c.Result == "open":

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/layoutcmd"
@@ -47,7 +48,7 @@ func splitReplacement(word string) (token string, r Replacement, err error) {
 }
 
 // FindNode returns the member with a name, an ID or a prefix of one.
-func FindNode(a *app.App, server *app.Client, nameOrID string) (n statusapi.Node, err error) {
+func FindNode(a *app.App, server *app.Client, nameOrID string) (n diagnosis.Node, err error) {
 	err = admin.GetNode.For(nameOrID).Call(a.Ctx, server, nil, &n)
 	return n, err
 }
@@ -108,7 +109,7 @@ func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
 
 // checkSuccessor returns an error unless the node behind server can take the place of old. The replacement would
 // otherwise remove a node, and add none.
-func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
+func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old diagnosis.Node, repeat string) error {
 	n, err := FindNode(a, server, self)
 	if err != nil {
 		return err
@@ -137,7 +138,7 @@ func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old st
 }
 
 // checkHasCapacity returns an error if a successor would store nothing once the staged changes are applied.
-func checkHasCapacity(a *app.App, successor statusapi.Node, repeat string) error {
+func checkHasCapacity(a *app.App, successor diagnosis.Node, repeat string) error {
 	if capacityAfterStaging(successor) > 0 {
 		return nil
 	}
@@ -148,7 +149,7 @@ func checkHasCapacity(a *app.App, successor statusapi.Node, repeat string) error
 
 // checkEnoughNodesRemain returns an error if the storage nodes other than old are too few for the replicas. The command
 // has then been run on one of the former nodes instead of a new machine.
-func checkEnoughNodesRemain(a *app.App, server *app.Client, old statusapi.Node) error {
+func checkEnoughNodesRemain(a *app.App, server *app.Client, old diagnosis.Node) error {
 	var s statusapi.Status
 	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
 		return err
@@ -163,14 +164,14 @@ func checkEnoughNodesRemain(a *app.App, server *app.Client, old statusapi.Node) 
 }
 
 // listRemainingNodes returns the nodes other than old that store data once the staged changes are applied.
-func listRemainingNodes(nodes []statusapi.Node, old statusapi.Node) []statusapi.Node {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n statusapi.Node) bool {
+func listRemainingNodes(nodes []diagnosis.Node, old diagnosis.Node) []diagnosis.Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n diagnosis.Node) bool {
 		return n.ID == old.ID || n.Removed || capacityAfterStaging(n) == 0
 	})
 }
 
 // capacityAfterStaging returns the capacity that a node has once the staged changes are applied.
-func capacityAfterStaging(n statusapi.Node) uint64 { return *cmp.Or(n.StagedCapacity, &n.Capacity) }
+func capacityAfterStaging(n diagnosis.Node) uint64 { return *cmp.Or(n.StagedCapacity, &n.Capacity) }
 
 // hasRole reports whether a node has a role in the live layout.
 func hasRole(live layoutapi.Layout, id string) bool {
@@ -183,7 +184,7 @@ func isHandoverApplied(live layoutapi.Layout, successor, old string) bool {
 }
 
 // confirmReplacement asks for confirmation, unless the token has given it or nothing remains to be changed.
-func (j Join) confirmReplacement(a *app.App, server *app.Client, self string, old statusapi.Node) error {
+func (j Join) confirmReplacement(a *app.App, server *app.Client, self string, old diagnosis.Node) error {
 	var live layoutapi.Layout
 	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
 		return err
@@ -197,7 +198,7 @@ func (j Join) confirmReplacement(a *app.App, server *app.Client, self string, ol
 	return a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old, live.Replicas))
 }
 
-func (j Join) handOverData(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
+func (j Join) handOverData(a *app.App, server *app.Client, self string, old diagnosis.Node, repeat string) error {
 	if err := awaitConnections(a, server, old.ID); err != nil {
 		return err
 	}
@@ -223,7 +224,7 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 }
 
 // AdviseOnLoss returns the step that must precede the replacement or the removal of a node with LossRestoresQuorum.
-func AdviseOnLoss(a *app.App, old statusapi.Node) string {
+func AdviseOnLoss(a *app.App, old diagnosis.Node) string {
 	return fmt.Sprintf("The cluster cannot go on without node %s while it might return. If it is gone for good, "+
 		"FIRST run this, in another terminal if necessary:\n  granary node accept-loss %s%s", old.Name,
 		display.ShortID(old.ID), a.FormatDataDirFlag())
@@ -265,7 +266,7 @@ func stageRoleRemoval(a *app.App, server *app.Client, oldID string) error {
 }
 
 // ListReplacementSteps returns the plan of a member that replaces a node, in a layout with that many replicas.
-func ListReplacementSteps(old statusapi.Node, replicas int) []string {
+func ListReplacementSteps(old diagnosis.Node, replicas int) []string {
 	takePlace := "Take the old node's place in the layout."
 	if old.Capacity > 0 {
 		takePlace += fmt.Sprintf(" It asks first if it is too small to replace %s.", display.Size(old.Capacity))
@@ -280,12 +281,12 @@ func ListReplacementSteps(old statusapi.Node, replicas int) []string {
 // awaitConnections gives a new member some seconds to reach the storage nodes other than the old one. Its plan would
 // otherwise warn that they are offline.
 func awaitConnections(a *app.App, server *app.Client, old string) error {
-	isMissing := func(n statusapi.Node) bool {
+	isMissing := func(n diagnosis.Node) bool {
 		isStorageNode := n.Partitions > 0 || (capacityAfterStaging(n) > 0 && !n.Removed)
 		return isStorageNode && !n.Connected && !n.Lost && n.ID != old
 	}
 	for range 15 {
-		var nodes []statusapi.Node
+		var nodes []diagnosis.Node
 		if err := admin.ListNodes.Call(a.Ctx, server, nil, &nodes); err != nil {
 			return err
 		}
@@ -305,8 +306,8 @@ func isStillNeeded(err error) bool {
 
 // findPredecessor returns an offline storage node that this node may have been meant to replace: one with its name, or
 // else one in its zone.
-func findPredecessor(nodes []statusapi.Node) (old statusapi.Node, found bool) {
-	i := slices.IndexFunc(nodes, func(n statusapi.Node) bool { return n.Self })
+func findPredecessor(nodes []diagnosis.Node) (old diagnosis.Node, found bool) {
+	i := slices.IndexFunc(nodes, func(n diagnosis.Node) bool { return n.Self })
 	if i < 0 {
 		return old, false
 	}

@@ -16,6 +16,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/storage/datadir/adminsock"
 )
@@ -37,9 +38,9 @@ func TestReplacementToken(t *testing.T) {
 
 // fakeNode is the admin API of a node in a cluster with two replicas. A change of the layout fails the test.
 type fakeNode struct {
-	nodes        []statusapi.Node // the inviter, the old node, and the successor
+	nodes        []diagnosis.Node // the inviter, the old node, and the successor
 	isMember     bool
-	migration    *statusapi.MigrationProgress
+	migration    *diagnosis.MigrationProgress
 	staged       []layoutapi.RoleChange
 	onLayoutRead func()
 	onWait       func() // if nil, the command is interrupted once it waits
@@ -58,7 +59,7 @@ var inviterID = rt.NodeID{1}
 // newFakeNode returns the member with the given index.
 func newFakeNode(self int) *fakeNode {
 	f := &fakeNode{
-		nodes: []statusapi.Node{
+		nodes: []diagnosis.Node{
 			{ID: inviterID.String(), Name: "inviter", Capacity: 1, Partitions: 1, Connected: true},
 			{ID: rt.NodeID{2}.String(), Name: "old", Capacity: 1, Partitions: 1},
 			{ID: rt.NodeID{3}.String(), Name: "successor", StagedCapacity: new(uint64(1))},
@@ -116,12 +117,12 @@ func (f *fakeNode) respond(r *http.Request) (response any, ok bool) {
 }
 
 func (f *fakeNode) status() (s statusapi.Status) {
-	s.Node.ID = f.nodes[slices.IndexFunc(f.nodes, func(n statusapi.Node) bool { return n.Self })].ID
+	s.Node.ID = f.nodes[slices.IndexFunc(f.nodes, func(n diagnosis.Node) bool { return n.Self })].ID
 	if !f.isMember {
 		return s
 	}
 	s.Ready, s.Nodes = true, f.nodes
-	s.Cluster = &statusapi.ClusterStatus{Replicas: 2, Migration: f.migration}
+	s.Cluster = &diagnosis.ClusterStatus{Replicas: 2, Migration: f.migration}
 	return s
 }
 
@@ -177,7 +178,7 @@ func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
 	for _, isOnline := range []bool{false, true} {
 		f := newFakeNode(successorIndex)
 		f.nodes[oldIndex].Connected, f.nodes[oldIndex].LossRestoresQuorum = isOnline, !isOnline
-		f.migration = &statusapi.MigrationProgress{Parts: 1}
+		f.migration = &diagnosis.MigrationProgress{Parts: 1}
 		err := f.run(t, Join{Replace: "old", Yes: true})
 
 		output := f.output.String()
@@ -191,7 +192,7 @@ func TestWaitForEarlierMigrationHasRemedy(t *testing.T) {
 // That remedy stages the removal of the old node's role, which cannot be staged twice.
 func TestLossIsAcceptedDuringWait(t *testing.T) {
 	f := newFakeNode(successorIndex)
-	f.migration = &statusapi.MigrationProgress{Parts: 1}
+	f.migration = &diagnosis.MigrationProgress{Parts: 1}
 	f.onWait = func() {
 		f.migration, f.nodes[oldIndex].Lost = nil, true
 		f.staged = []layoutapi.RoleChange{{Node: f.nodes[oldIndex].ID}}

@@ -3,13 +3,13 @@ package statuscmd
 import (
 	"time"
 
-	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 )
 
 // printCopyBacklog prints the line of granary status about copies that are still being forwarded.
-func printCopyBacklog(a *app.App, b *statusapi.CopyBacklog) {
+func printCopyBacklog(a *app.App, b *diagnosis.CopyBacklog) {
 	if b == nil {
 		return
 	}

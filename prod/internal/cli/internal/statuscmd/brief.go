@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/prod/internal/cli/internal/app"
 )
@@ -27,9 +28,9 @@ func omitConnectionErrors(s *statusapi.Status) {
 		s.Stored.Error = replicaErrors.ReplaceAllString(s.Stored.Error, "$1")
 	}
 	for i, w := range s.Warnings {
-		if n := slices.IndexFunc(s.Nodes, func(n statusapi.Node) bool { return n.ID == w.Subject }); n >= 0 {
-			quotation := statusapi.OfflineReason(s.Nodes[n].ConnectionError)
-			s.Warnings[i].Cause = strings.Replace(w.Cause, quotation, statusapi.OfflineReason(""), 1)
+		if n := slices.IndexFunc(s.Nodes, func(n diagnosis.Node) bool { return n.ID == w.Subject }); n >= 0 {
+			quotation := diagnosis.OfflineReason(s.Nodes[n].ConnectionError)
+			s.Warnings[i].Cause = strings.Replace(w.Cause, quotation, diagnosis.OfflineReason(""), 1)
 		}
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"unicode/utf8"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/cli/internal/display"
@@ -57,7 +58,7 @@ func (status Status) Run(a *app.App) error {
 }
 
 // PrintFaultTolerance prints which zone or node failures the cluster can currently survive.
-func PrintFaultTolerance(a *app.App, s *statusapi.FaultTolerance) {
+func PrintFaultTolerance(a *app.App, s *diagnosis.FaultTolerance) {
 	if s == nil {
 		return
 	}
@@ -75,7 +76,7 @@ func PrintFaultTolerance(a *app.App, s *statusapi.FaultTolerance) {
 const maxBucketsShown = 10
 
 // printHealth prints the cluster's health in one word, with the reasons.
-func printHealth(a *app.App, h statusapi.Health) {
+func printHealth(a *app.App, h diagnosis.Health) {
 	verdict := cmp.Or(h.Verdict, h.State)
 	if len(h.Reasons) > 0 {
 		a.Printf("health   %s: %s\n", verdict, strings.Join(h.Reasons, "; "))
@@ -86,7 +87,7 @@ func printHealth(a *app.App, h statusapi.Health) {
 
 // IsSingleNode reports whether the cluster has a layout, and only one member.
 func IsSingleNode(s statusapi.Status) bool {
-	hasPeer := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return !n.Self && !n.Removed })
+	hasPeer := slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return !n.Self && !n.Removed })
 	return s.Cluster != nil && s.Cluster.Layout > 0 && s.Cluster.Replicas == 1 && !hasPeer
 }
 
@@ -114,7 +115,7 @@ func printStatus(a *app.App, s statusapi.Status, withDetails bool) {
 	})
 
 	// The members refuse a removed node, so its table would show all of them as offline.
-	if slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Removed }) {
+	if slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Self && n.Removed }) {
 		s.Cluster = nil
 	}
 	if s.Cluster != nil && withDetails {
@@ -225,7 +226,7 @@ func printDisk(a *app.App, d nodeinfo.Disk) {
 }
 
 // printMigrationSteps prints the state of the protocol of a layout migration, if one is running.
-func printMigrationSteps(a *app.App, c *statusapi.MigrationProgress) {
+func printMigrationSteps(a *app.App, c *diagnosis.MigrationProgress) {
 	if c == nil {
 		return
 	}
@@ -242,7 +243,7 @@ func printMigrationSteps(a *app.App, c *statusapi.MigrationProgress) {
 }
 
 // PrintNodes prints a table of the members of the cluster.
-func PrintNodes(a *app.App, list []statusapi.Node) { printNodeTable(a, formatNodeRows(list), 0) }
+func PrintNodes(a *app.App, list []diagnosis.Node) { printNodeTable(a, formatNodeRows(list), 0) }
 
 // dropColumn removes the column with a heading from a table, if it is there.
 func dropColumn(rows [][]string, heading string) {
@@ -288,7 +289,7 @@ func measureTable(rows [][]string) (width int) {
 }
 
 // formatNodeRows returns the headings of the node table, followed by a row for each node.
-func formatNodeRows(list []statusapi.Node) [][]string {
+func formatNodeRows(list []diagnosis.Node) [][]string {
 	rows := [][]string{{"NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION"}}
 	for _, n := range list {
 		capacity := formatNodeCapacity(n)
@@ -333,7 +334,7 @@ func formatNodeRows(list []statusapi.Node) [][]string {
 }
 
 // formatNodeCapacity returns a node's capacity in the live layout, followed by any staged change.
-func formatNodeCapacity(n statusapi.Node) string {
+func formatNodeCapacity(n diagnosis.Node) string {
 	text := display.Choose(n.Capacity > 0, display.Size(n.Capacity), display.Choose(n.Draining, "draining", "gateway"))
 	if staged := n.StagedCapacity; staged != nil {
 		text += " (staged: " + display.Choose(*staged > 0, display.Size(*staged), "none") + ")"

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/core/service/warning"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -78,7 +79,7 @@ func printSpaceSummary(a *app.App, s statusapi.Status) {
 }
 
 // summarizeBackup describes the last complete backup, without the schedule of its verification. Failures have warnings.
-func summarizeBackup(b *statusapi.BackupSummary) string {
+func summarizeBackup(b *diagnosis.BackupSummary) string {
 	if b.Destination == "" {
 		return b.Text
 	}
@@ -94,7 +95,7 @@ func summarizeBackup(b *statusapi.BackupSummary) string {
 
 // printVerification prints the result of the last verification, unless the health contradicts it.
 func printVerification(a *app.App, s statusapi.Status) {
-	isUnreadable := s.Health.Verdict == statusapi.DataLost || s.Health.Verdict == statusapi.DataUnavailable
+	isUnreadable := s.Health.Verdict == diagnosis.DataLost || s.Health.Verdict == diagnosis.DataUnavailable
 	if isUnreadable && s.Integrity.Last != nil && len(s.Integrity.Unresolved) == 0 {
 		a.Printf("verified not since data became unreadable\n")
 		return
@@ -121,7 +122,7 @@ func printAlerts(a *app.App, s statusapi.Status) {
 }
 
 // printIncompleteNodes names the nodes whose warnings may be missing.
-func printIncompleteNodes(a *app.App, nodes []statusapi.Node) {
+func printIncompleteNodes(a *app.App, nodes []diagnosis.Node) {
 	var names []string
 	for _, n := range nodes {
 		if n.WarningsIncomplete {
@@ -150,7 +151,7 @@ func printLeavingNodes(a *app.App, s statusapi.Status) {
 }
 
 // printMigration prints how much of a layout migration is left, if one is running.
-func printMigration(a *app.App, m *statusapi.MigrationProgress) {
+func printMigration(a *app.App, m *diagnosis.MigrationProgress) {
 	if m == nil {
 		return
 	}
@@ -193,8 +194,8 @@ func formatTimeLeft(seconds int64) string {
 }
 
 // summarizeNodes returns the table of the current members, with only the columns that have something to say.
-func summarizeNodes(list []statusapi.Node) [][]string {
-	list = slices.DeleteFunc(slices.Clone(list), func(n statusapi.Node) bool { return n.Removed })
+func summarizeNodes(list []diagnosis.Node) [][]string {
+	list = slices.DeleteFunc(slices.Clone(list), func(n diagnosis.Node) bool { return n.Removed })
 	rows := formatNodeRows(list)
 	dropColumn(rows, "PARTITIONS")
 

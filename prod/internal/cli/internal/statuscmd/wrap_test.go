@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 )
 
@@ -22,7 +23,7 @@ func TestWrapLine(t *testing.T) {
 }
 
 func TestNodeTableFitsTerminal(t *testing.T) {
-	nodes := []statusapi.Node{{ID: "aaaabbbb", Name: "attic", Zone: "paris", Address: "attic.example.org:3901"}}
+	nodes := []diagnosis.Node{{ID: "aaaabbbb", Name: "attic", Zone: "paris", Address: "attic.example.org:3901"}}
 	for width := 50; width < 100; width++ {
 		var out strings.Builder
 		a := new(app.App)
@@ -36,12 +37,12 @@ func TestNodeTableFitsTerminal(t *testing.T) {
 }
 
 func TestRemovedNodeShowsNoNodeTable(t *testing.T) {
-	nodes := []statusapi.Node{{ID: "aaaabbbb", Self: true, Removed: true}, {ID: "ccccdddd", Partitions: 1}}
+	nodes := []diagnosis.Node{{ID: "aaaabbbb", Self: true, Removed: true}, {ID: "ccccdddd", Partitions: 1}}
 	for _, withDetails := range []bool{false, true} {
 		var out strings.Builder
 		a := new(app.App)
 		a.Out = &out
-		printStatus(a, statusapi.Status{Cluster: &statusapi.ClusterStatus{}, Nodes: nodes}, withDetails)
+		printStatus(a, statusapi.Status{Cluster: &diagnosis.ClusterStatus{}, Nodes: nodes}, withDetails)
 		if strings.Contains(out.String(), "offline") {
 			t.Errorf("with details %v:\n%s", withDetails, &out)
 		}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/api/admin/nodeinfo"
+	"granary/core/service/nodeinfo"
 	"granary/prod/internal/telemetry"
 	"granary/prod/textfile"
 )

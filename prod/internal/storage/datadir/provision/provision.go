@@ -14,10 +14,10 @@ import (
 
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/layoutapi"
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/nodeinfo"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/prod/internal/config"

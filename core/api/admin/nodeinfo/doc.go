@@ -1,5 +1,0 @@
-// Package nodeinfo describes the process that hosts a node: its version, listeners, certificates and disks. The
-// host fills in these types, and the admin API reports on them.
-//
-// This package is not public API, and may change at any time.
-package nodeinfo

@@ -1,0 +1,148 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/service/health"
+	"granary/core/service/warning"
+	"granary/core/store/bucket"
+	"granary/core/store/table/merkle"
+)
+
+// policyWarningsMax limits each kind of warning about policies. The others appear once these are resolved.
+const policyWarningsMax = 10
+
+// policyWarnings returns a warning for each bucket policy that allows access to a deleted user, group, role or key.
+func (h *Service) policyWarnings() (list health.Warnings) {
+	stale, err := h.Buckets.StaleStatements()
+	if err != nil {
+		list.Add(unreadableWarning(warning.StalePolicy, "", "the bucket policies cannot be checked", err))
+	}
+	for _, s := range stale[:min(len(stale), policyWarningsMax)] {
+		state := "which has been deleted"
+		if s.Inherited {
+			state = "but was written for an earlier holder of that name"
+		}
+		list.Add(health.Warning{
+			Kind:    warning.StalePolicy,
+			Subject: s.Bucket + " " + string(s.Principal),
+			Title:   fmt.Sprintf("the policy of bucket %s is out of date", s.Bucket),
+			Cause:   fmt.Sprintf("It allows access to %s, %s.", s.Principal.Describe(), state),
+			Remedy:  fmt.Sprintf("Review it with `granary bucket policy %s`, and set it again.", s.Bucket),
+		})
+	}
+	return list
+}
+
+// conditionWarnings returns a warning for each stored policy with a condition key that its actions lack. Such policies
+// are refused now, but an earlier version may have stored them, or a backup restored them.
+func (h *Service) conditionWarnings() health.Warnings {
+	list, err := h.bucketConditionWarnings()
+	if err != nil {
+		list.Add(unreadableWarning(warning.PolicyCondition, "buckets", "the bucket policies cannot be checked", err))
+	}
+
+	problems, err := h.Keys.MisplacedConditionKeys(policyWarningsMax)
+	if err != nil {
+		list.Add(unreadableWarning(warning.PolicyCondition, "identities", "the identity policies cannot be checked",
+			err))
+	}
+	for _, p := range problems {
+		list.Add(misplacedKeyWarning(p.ID.Describe(), p.Problem))
+	}
+	return list
+}
+
+func misplacedKeyWarning(subject, problem string) health.Warning {
+	return health.Warning{
+		Kind:    warning.PolicyCondition,
+		Subject: subject,
+		Title:   fmt.Sprintf("the policy of %s may not do what was intended", subject),
+		Cause:   fmt.Sprintf("The reason is that %s.", problem),
+		Remedy:  "Correct or remove the statement. See docs/reference/bucket-policies.md.",
+	}
+}
+
+// policyScan is the result of reading all bucket policies. Alerts collect the warnings every few seconds, so a scan is
+// repeated only after a bucket has changed, and rarely if there are many buckets.
+type policyScan struct {
+	settings merkle.Digest // of the buckets, before the scan
+	began    time.Duration // on the Env.Now clock
+	buckets  []string      // those with a misplaced condition key, at most policyWarningsMax
+	// exposedBuckets has the buckets with a destination that is reached without TLS, up to the same number.
+	exposedBuckets []string
+}
+
+const (
+	policyScanPageSize = 1000
+	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup or an
+	// operator's flag can add what it would find.
+	policyScanCheapMax = 50
+	policyScanPause    = time.Hour
+)
+
+// bucketConditionWarnings reads the buckets that the last scan has found again, so that a correction ends its warning
+// at once.
+func (h *Service) bucketConditionWarnings() (list health.Warnings, err error) {
+	scan, err := h.scanBuckets()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range scan.buckets {
+		found, err := h.Buckets.Search(bucket.SearchQuery{From: name, Limit: 1})
+		if err != nil {
+			return nil, err
+		}
+		if len(found) == 1 && found[0].Name == name {
+			subject, problem := "bucket "+name, found[0].Policy.DescribeMisplacedKey()
+			if problem != "" {
+				list.Add(misplacedKeyWarning(subject, problem))
+			}
+		}
+	}
+	return list, nil
+}
+
+// scanBuckets returns the last policyScan, which it repeats first if that is due.
+func (h *Service) scanBuckets() (*policyScan, error) {
+	settings, err := h.Buckets.SettingsDigest()
+	if err != nil {
+		return nil, err
+	}
+	count, err := h.Buckets.CountBuckets(bucket.Set{})
+	if err != nil {
+		return nil, err
+	}
+	last := h.policyScan.Load()
+	if last != nil &&
+		(last.settings == settings || (count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause)) {
+		return last, nil
+	}
+
+	scan := &policyScan{settings: settings, began: h.Env.Now()}
+	query := bucket.SearchQuery{Limit: h.Env.BatchLimit("policy scan page", policyScanPageSize)}
+	for {
+		page, err := h.Buckets.Search(query)
+		if err != nil {
+			return nil, err
+		}
+		for i := range page {
+			if page[i].Policy.DescribeMisplacedKey() != "" && len(scan.buckets) < policyWarningsMax {
+				scan.buckets = append(scan.buckets, page[i].Name)
+			}
+			isExposed := func(url string) bool { return FindExposedHost(url) != "" }
+			urls := ListDestinationURLs(&page[i])
+			if slices.ContainsFunc(urls, isExposed) && len(scan.exposedBuckets) < policyWarningsMax {
+				scan.exposedBuckets = append(scan.exposedBuckets, page[i].Name)
+			}
+		}
+		if len(page) < query.Limit {
+			break
+		}
+		query.From = page[len(page)-1].Name + "\x00"
+	}
+	h.policyScan.Store(scan)
+	return scan, nil
+}
