@@ -197,6 +197,8 @@ func (r *run) createBucket() error {
 	}
 	if r.ReadAfterWrite {
 		err = r.w.SetConsistency(bucketName, table.ReadAfterWrite)
+	} else if r.PreviousLevel {
+		err = r.w.SetConsistency(bucketName, table.Monotonic)
 	}
 	if r.Subject == Versioned || r.listsVersions() {
 		err = errors.Join(err, r.w.SetVersioning(bucketName, bucket.Versioned))

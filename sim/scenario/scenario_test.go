@@ -58,17 +58,14 @@ func TestPastDefects(t *testing.T) {
 			mutant:          "conditional: a newer row blocks recovery",
 			want:            check.NotInSync,
 			oldCoordinators: true,
-			scenario:        "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b",
+			scenario: "replicas=2 subject=object state=purged read-after-write previous-level; wipe a; wait 300ms; " +
+				"isolate a; put a; create b",
 		},
 		{
-			mutant:   "conditional: a newer row blocks recovery",
-			want:     check.NotInSync,
-			scenario: "replicas=4 subject=object state=purged previous-level; wipe ab; isolate ab; put a; create d",
-		},
-		{
-			mutant:   "revert: a ballot needs votes",
-			want:     check.FailedAfterHealing,
-			scenario: "replicas=2" + missing + "create a; get c; restart a at reply 1 of table.paxos a>a",
+			mutant: "conditional: a newer row blocks recovery",
+			want:   check.NotInSync,
+			scenario: "replicas=4 subject=object state=purged read-after-write previous-level; wipe ab; isolate ab; " +
+				"put a; create d",
 		},
 		{
 			mutant:   "revert: a ballot has an event",
@@ -113,7 +110,7 @@ func TestPastDefects(t *testing.T) {
 			mutant:          "revert: a new replica repeats an old change",
 			want:            check.Diverged,
 			oldCoordinators: true,
-			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=43; " +
+			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=43 read-after-write previous-level; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
 				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
 				"heal; clear; wait purge; lose 40% of requests of " +
@@ -167,6 +164,23 @@ func TestPastDefects(t *testing.T) {
 		if (mutants[0] == "" && result.Failed()) || (mutants[0] != "" && !found) {
 			t.Errorf("mutant %q, scenario %q: violations %v, error %v", mutants[0], c.scenario, result.Violations,
 				result.Err)
+		}
+	}
+}
+
+// A read that has only one of two replies writes its result back. Replicas do not vote on a row that holds only a
+// ballot, so the read must not wait for votes. From feature level 8, such a row needs no write-back.
+func TestBallotNeedsNoVotes(t *testing.T) {
+	const text = "replicas=2 subject=object state=missing previous-level; create a; " +
+		"restart a at reply 1 of table.paxos a>a; wait 22s; lose 100% of requests of table.fetch c>b; get c"
+	for _, mutant := range sched.MutantsToTest("revert: a ballot needs votes") {
+		isServed := false
+		log := func(line sched.LogLine) {
+			isServed = isServed || strings.Contains(line.Msg, `client 4 get "if/key" absent ok`)
+		}
+		result := play(t, Options{Mutants: []string{mutant}, Log: log}, text)
+		if isServed != (mutant == "") || (mutant == "" && result.Failed()) {
+			t.Errorf("mutant %q: served %v, violations %v, error %v", mutant, isServed, result.Violations, result.Err)
 		}
 	}
 }

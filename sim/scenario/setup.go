@@ -133,7 +133,7 @@ type Setup struct {
 	State    State
 	// ReadAfterWrite selects that consistency level instead of the default.
 	ReadAfterWrite bool
-	// PreviousLevel leaves the cluster at the feature level of the previous release.
+	// PreviousLevel leaves the cluster at the feature level of the previous release. The bucket is monotonic there too.
 	PreviousLevel bool
 	// MoreKeys is the number of further keys in the same state, on which only loads operate.
 	MoreKeys int
@@ -143,7 +143,7 @@ type Setup struct {
 
 // level returns the chosen consistency level, which is empty for the default.
 func (s Setup) level() check.ConsistencyLevel {
-	if s.ReadAfterWrite || s.PreviousLevel {
+	if s.ReadAfterWrite {
 		return check.ReadAfterWrite
 	}
 	return ""
