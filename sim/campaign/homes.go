@@ -3,6 +3,7 @@ package campaign
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/pace"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/check"
@@ -157,13 +159,8 @@ func (sim *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store
 	if !missing && lost == 0 {
 		return false
 	}
-
-	// A new cluster refuses a retention until it knows its clocks. That ends an upload like an abandoned one.
-	isRefusedLock := func(op check.VersionOp) bool {
-		return op.Kind == check.Put && op.Outcome == check.Failed && len(op.Locks) > 0
-	}
-	if slices.ContainsFunc(sim.Versions.Ops, isRefusedLock) {
-		return true
+	if sim.lacksOnlyRefusedBlocks(blocks.Local.Index) {
+		return false
 	}
 	sim.Violations = append(sim.Violations, check.Violation{
 		Kind: check.FalseAlarm,
@@ -174,6 +171,26 @@ func (sim *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store
 			sim.w.Sched.Now()),
 	})
 	return true
+}
+
+// lacksOnlyRefusedBlocks reports whether the blocks that a node reports as missing belong to uploads whose lock was
+// refused. A new cluster refuses a retention until it knows its clocks, which ends an upload like an abandoned one.
+func (sim *simulation) lacksOnlyRefusedBlocks(index *local.Index) bool {
+	isRefused := func(ref local.Ref) bool {
+		return slices.ContainsFunc(sim.Versions.Ops, func(op check.VersionOp) bool {
+			return op.Kind == check.Put && op.Outcome == check.Failed && len(op.Locks) > 0 && op.Key == ref.Key
+		})
+	}
+	queued, err := index.Repairs.ListAfter(nil, math.MaxInt)
+	var refused int64
+	for _, h := range queued {
+		refs, refsErr := index.LiveRefs(h)
+		if err = errors.Join(err, refsErr); slices.ContainsFunc(refs, isRefused) {
+			refused++
+		}
+	}
+	missing, countErr := index.Repairs.CountMissing(0, ^layout.Prefix(0))
+	return err == nil && countErr == nil && refused > 0 && missing <= refused
 }
 
 // checkNoDuplicates records a violation if replicas received more blocks that they already had than hedged
