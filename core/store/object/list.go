@@ -64,13 +64,6 @@ func (l Lister) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	if res.More {
 		page.NextToken = base64.RawURLEncoding.EncodeToString(res.Next.Encode())
 	}
-	if res.More && len(res.Items) == 0 {
-		key, prefix := res.Next.After()
-		page.NextKey = string(key)
-		if !prefix {
-			page.NextKey = markerAtDeadKey(page.NextKey, q.Prefix, q.Delimiter)
-		}
-	}
 	return page, nil
 }
 

@@ -32,7 +32,7 @@ func (p ListPage) Merge(o ListPage, maxEntries int) ListPage {
 	}
 
 	end, _, _ := ListQuery{Token: p.NextToken}.StartAfter() // cannot fail: the token came from List
-	out := ListPage{Truncated: p.Truncated || o.Truncated || len(all) > maxEntries, NextKey: p.NextKey}
+	out := ListPage{Truncated: p.Truncated || o.Truncated || len(all) > maxEntries}
 	token := p.NextToken
 	for n, name := range slices.Sorted(maps.Keys(all)) {
 		if n == maxEntries || (p.Truncated && name > end) || (o.Truncated && name > o.NextKey) {
