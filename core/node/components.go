@@ -237,6 +237,7 @@ func (n *Node) createItemStore(c Config, rows *k2v.Tables) {
 		Rows:          rows,
 		Clock:         n.clock,
 		Topology:      n.cluster,
+		Features:      n.cluster.RequireFeature,
 		Quorum:        n.quorum,
 		Endpoint:      n.endpoint,
 		Group:         n.group,

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -16,6 +17,9 @@ const MarkerMax = 2 << 20
 // markedNodesMax limits the number of nodes in each causal context of a marker, because joining contexts
 // takes quadratic time.
 const markedNodesMax = 256
+
+// featureShortMarkers lets a marker forget a superseded conditional write. An older replica would report it again.
+const featureShortMarkers feature.Feature = 8
 
 var kindMarker = codec.Register(0x73, 1, "k2v marker")
 
@@ -44,6 +48,28 @@ type seenItem struct {
 }
 
 func seenItemOf(sk string, seen crdt.Context) seenItem { return seenItem{sk, seen.WithoutAllNodes()} }
+
+// hasConditionalValue reports whether an item has the value of a conditional write.
+//
+// No replica answers for the conditional writes, so a marker has to list each such item. Once the value is superseded,
+// the plain write that did so stands for it.
+func hasConditionalValue(state crdt.DVVS) bool {
+	return slices.ContainsFunc(state.Entries, func(e crdt.DVVSEntry) bool {
+		return e.Node == conditionalActor && len(e.Values) > 0
+	})
+}
+
+// polledContext returns the writes of an item that a marker must cover.
+func polledContext(state crdt.DVVS) crdt.Context {
+	if hasConditionalValue(state) {
+		return state.Context()
+	}
+	return withoutConditionalWrites(state.Context())
+}
+
+func withoutConditionalWrites(c crdt.Context) crdt.Context {
+	return slices.DeleteFunc(slices.Clone(c), func(d crdt.Dot) bool { return d.Node == conditionalActor })
+}
 
 func (m pollMarker) findItem(sk string) (int, bool) {
 	return slices.BinarySearchFunc(m.Items, sk, func(t seenItem, sk string) int {

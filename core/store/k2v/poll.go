@@ -154,8 +154,7 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 		return s.eachPossiblyChangedRow(r, req, resp.Cursor, func(row replica.Row) bool {
 			var state crdt.DVVS
 			state, failed = decodeItemState(row)
-			if failed == nil &&
-				req.Marker.hasUnseenWrites(string(row.Sort), state.Context()) {
+			if failed == nil && req.Marker.hasUnseenWrites(string(row.Sort), polledContext(state)) {
 				page.addRow(row, state.Context())
 			}
 			return failed == nil
@@ -287,7 +286,26 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 		}
 	}
 	next, more = changes.advanceMarker(m)
+
+	// Without a write-back, a later poll could return the superseded value, and never the write that has replaced it.
+	if s.features.Has(featureShortMarkers) && changes.hasWriteQuorum(view.ReadSet()) {
+		next.Items = changes.forgetSupersededWrites(next.Items)
+	}
 	return items, next, more, nil
+}
+
+// forgetSupersededWrites removes from a marker's list the conditional writes that the returned items have superseded.
+func (c *polledChanges) forgetSupersededWrites(listed []seenItem) (kept []seenItem) {
+	for _, entry := range listed {
+		item := c.items[entry.SK]
+		if item != nil && !item.deferred && !item.isConditional && !hasConditionalValue(item.value.State) {
+			entry.Seen = withoutConditionalWrites(entry.Seen)
+		}
+		if len(entry.Seen) > 0 {
+			kept = append(kept, entry)
+		}
+	}
+	return kept
 }
 
 // gatherChanges sends a poll request to the replicas, and returns the answers of at least a read quorum.

@@ -20,6 +20,8 @@ type polledItem struct {
 	holders []rt.NodeID // replicas that are known to have all of it
 	// deferred is set if the item is left to the next poll, because the response would be too large.
 	deferred bool
+	// isConditional is set if any answer has the value of a conditional write. That replica would return it again.
+	isConditional bool
 }
 
 // joinCopy joins a copy into an item, and reports whether that has changed the item.
@@ -55,6 +57,7 @@ func (s *Store) addPolledRow(found map[string]*polledItem, from rt.NodeID, row r
 	if bytes.Equal(row.Value, item.row.Value) {
 		item.holders = append(item.holders, from)
 	}
+	item.isConditional = item.isConditional || hasConditionalValue(value.State)
 	return value, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
@@ -27,6 +28,7 @@ type Config struct {
 	Rows     *Tables
 	Clock    *hlc.Clock
 	Topology table.Topology
+	Features feature.Gates
 	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group // the node's task group
@@ -49,6 +51,7 @@ type Store struct {
 	rows          *Tables
 	clock         *hlc.Clock
 	topology      table.Topology
+	features      feature.Gates
 	quorum        *quorum.RoundRunner
 	endpoint      *rpc.Endpoint
 	group         *rt.Group
@@ -74,6 +77,7 @@ func New(c Config) *Store {
 		rows:          c.Rows,
 		clock:         c.Clock,
 		topology:      c.Topology,
+		features:      c.Features,
 		quorum:        c.Quorum,
 		endpoint:      c.Endpoint,
 		group:         c.Group,

@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,6 +47,46 @@ func TestK2VPollPages(t *testing.T) {
 			}
 		}
 		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A marker forgets the conditional writes that have been superseded, and polls do not return those items again.
+func TestK2VMarkerForgetsSupersededConditions(t *testing.T) {
+	w, _ := flatWorld(t, 7)
+	key, err := w.MakeBucket("bucket")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := k2vClient(w, 0, key)
+	marker := ""
+	expect := func(ctx context.Context, s k2v.Search, want int) error {
+		news, err := c.PollRange(ctx, s, marker, 0)
+		if marker = news.Marker; err == nil && len(news.Items) != want {
+			err = fmt.Errorf("a poll returned %d items, want %d", len(news.Items), want)
+		}
+		return err
+	}
+	err = w.Do(time.Hour, func(ctx context.Context) error {
+		var sizes []int
+		for i := range 40 {
+			sk := fmt.Sprint("claim", i)
+			token, err := c.InsertIf(ctx, "p", sk, k2v.Condition{Absent: true}, k2v.Value("v"))
+			err = errors.Join(err, expect(ctx, k2v.Search{PK: "p"}, 1))
+			_, deleteErr := c.Insert(ctx, "p", sk, token, nil)
+			if err = errors.Join(err, deleteErr, expect(ctx, k2v.Search{PK: "p"}, 1)); err != nil {
+				return err
+			}
+			sizes = append(sizes, len(marker))
+		}
+		if slices.Max(sizes) > 2*sizes[0] {
+			return fmt.Errorf("the marker grows: %v", sizes)
+		}
+
+		// Another range makes the replicas scan all items, instead of their journals.
+		return expect(ctx, k2v.Search{PK: "p", Prefix: "claim"}, 0)
 	})
 	if err != nil {
 		t.Fatal(err)
