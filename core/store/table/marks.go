@@ -81,14 +81,18 @@ func (t *Tables) handleMark(ctx context.Context, _ rt.NodeID, req *markRequest) 
 
 // MarkRows sends the marks of rows that have reached a write quorum of every live replica set. It does not wait.
 func (t *Tables) MarkRows(pk []byte, rows []replica.Row) {
-	if round := t.sendMarks(pk, rows); round != nil {
+	t.sendMarksInBackground(pk, t.Store.Registry().MarksOf(rows))
+}
+
+func (t *Tables) sendMarksInBackground(pk []byte, marks []replica.Mark) {
+	if round := t.sendMarks(pk, marks); round != nil {
 		round.FinishInBackground(0)
 	}
 }
 
 // awaitMarks is like MarkRows, but waits until the replicas that are online have stored the marks.
 func (t *Tables) awaitMarks(ctx context.Context, pk []byte, rows []replica.Row) error {
-	round := t.sendMarks(pk, rows)
+	round := t.sendMarks(pk, t.Store.Registry().MarksOf(rows))
 	if round == nil {
 		return nil
 	}
@@ -102,9 +106,9 @@ func (t *Tables) awaitMarks(ctx context.Context, pk []byte, rows []replica.Row) 
 }
 
 // sendMarks returns nil if there is nothing to send.
-func (t *Tables) sendMarks(pk []byte, rows []replica.Row) *quorum.Round[*markResponse] {
+func (t *Tables) sendMarks(pk []byte, marks []replica.Mark) *quorum.Round[*markResponse] {
 	view, err := t.viewOfPK(pk)
-	req := &markRequest{PK: pk, Marks: t.Store.Registry().MarksOf(rows)}
+	req := &markRequest{PK: pk, Marks: marks}
 	if err != nil || len(req.Marks) == 0 || !t.features.Has(replica.FeatureLinearizable) {
 		return nil
 	}
@@ -127,14 +131,18 @@ type writeMarker struct {
 func (m *writeMarker) noteMiss(t *Tables, pk []byte) {
 	m.isNeeded.Store(true)
 	if rows := m.acknowledged.Swap(nil); rows != nil {
-		t.MarkRows(pk, *rows)
+		t.queueMarks(pk, t.Store.Registry().MarksOf(*rows))
 	}
 }
 
 // markAcknowledged passes the rows of an attempt's acknowledged items to its marker.
 func (t *Tables) markAcknowledged(a *writeAttempt, rows []replica.Row) {
+	if needsMarks(a.view) { // reads depend on these marks as soon as one replica fails, so they are not delayed
+		t.MarkRows(a.PK, rows)
+		return
+	}
 	a.marker.acknowledged.Store(&rows)
-	if a.marker.isNeeded.Load() || needsMarks(a.view) || t.voters.countSilent(a.view.ReadSet().Nodes) > 0 {
+	if a.marker.isNeeded.Load() || t.voters.countSilent(a.view.ReadSet().Nodes) > 0 {
 		a.marker.noteMiss(t, a.PK)
 	}
 }

@@ -92,6 +92,7 @@ type Tables struct {
 	scan            ScanLimits
 	features        feature.Gates
 	voters          *voterTracker
+	markQueue       markQueue
 	tombstoneBudget *limit.Limiter
 	throttle        *Throttle
 
@@ -174,6 +175,7 @@ func New(c Config) *Tables {
 		scan:            c.Scan.withDefaults(),
 		features:        c.Features,
 		voters:          newVoterTracker(c.Env, c.Endpoint.Connected),
+		markQueue:       markQueue{lock: c.Env.NewLock(), waiting: map[string][]replica.Mark{}},
 	}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.throttle = throttle

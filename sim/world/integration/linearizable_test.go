@@ -158,6 +158,26 @@ func TestReadsWithoutWriteQuorum(t *testing.T) {
 	})
 }
 
+// Concurrent writes share the messages that mark them.
+func TestMarksAreBatched(t *testing.T) {
+	o, messages := replicaPerZone(3), 0
+	o.Intercept = func(ctx context.Context, _ rt.NodeID, _ *world.Machine, method string,
+		handle func(context.Context) error) error {
+		if method == "table.mark" {
+			messages++
+		}
+		return handle(ctx)
+	}
+	w, c := withBucket(t, o)
+	w.crashLast()
+	w.mustRun(t, noticeTime)
+	keys := c.storeKeys(300)
+	w.mustRun(t, time.Second)
+	if messages == 0 || messages > len(keys)/2 {
+		t.Errorf("%d messages have marked %d writes on two replicas", messages, len(keys))
+	}
+}
+
 // Rows from before the upgrade have no marks.
 func TestInheritedRowsAreRead(t *testing.T) {
 	for name, age := range map[string]time.Duration{"recent": 0, "old": 2 * time.Hour} {
