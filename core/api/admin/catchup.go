@@ -10,6 +10,9 @@ func init() {
 	// A stale plan could omit a replication that passes the deletions on.
 	route.RequireCatchUp(PlanPurge)
 
+	// Whoever deletes an alias may mean to remove only that name.
+	route.RequireOwnName(DeleteBucket, PlanPurge, PurgeBucket)
+
 	// Commands that form or recover a cluster, and the operator's way into the console of a node that is cut off.
 	route.ExemptFromCatchUp(InitCluster, JoinCluster, ConnectNode, AcceptNodeLoss, MergeReplicas,
 		ConfirmMerge, ConfirmDate, MarkBlocksLost, DiscardLostRows, CreateSignInLink, SignIn)

@@ -168,6 +168,11 @@ var (
 	// TransferBucket gives a bucket to another owner, and revokes the grant of the former one.
 	TransferBucket = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/owner",
 		(*bucketapi.Handler).TransferBucket)
+	// AddAlias gives a bucket a further name, for S3, K2V, websites and the paths of this API.
+	AddAlias = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/aliases", (*bucketapi.Handler).AddAlias)
+	// RemoveAlias removes a further name of a bucket.
+	RemoveAlias = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/aliases/remove",
+		(*bucketapi.Handler).RemoveAlias)
 	// SetCORS replaces a bucket's CORS rules.
 	SetCORS = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/cors", (*bucketapi.Handler).SetCORS)
 	// PutCORSRule adds a CORS rule, or replaces the one with the same origins.

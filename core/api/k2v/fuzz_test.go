@@ -96,8 +96,8 @@ func (n nothing) ValueMax() int { return 1 << 10 }
 // ConfirmExists implements Buckets.
 func (n nothing) ConfirmExists(context.Context, bucket.Bucket) error { return nil }
 
-// ByName implements Buckets.
-func (n nothing) ByName(_ context.Context, name string) (bucket.Bucket, error) {
+// Resolve implements Buckets.
+func (n nothing) Resolve(_ context.Context, name string) (bucket.Bucket, error) {
 	return bucket.Bucket{Name: name, Grants: []bucket.Grant{{Key: "GK", Read: true, Write: true}}}, nil
 }
 

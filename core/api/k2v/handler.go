@@ -77,8 +77,8 @@ type ItemStore interface {
 
 // Buckets provides the bucket operations behind the K2V API. Errors are those of package bucket.
 type Buckets interface {
-	// ByName looks up a bucket by name.
-	ByName(ctx context.Context, name string) (bucket.Bucket, error)
+	// Resolve looks up a bucket by name.
+	Resolve(ctx context.Context, name string) (bucket.Bucket, error)
 	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
 	CORS(ctx context.Context, name string) (cors.Rules, error)
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrWriteLocked. It returns nil if
@@ -232,7 +232,7 @@ func (r *request) auditEntry() audit.Entry {
 		API:       "k2v",
 		From:      r.http.RemoteAddr,
 		Operation: r.opName(),
-		Bucket:    r.bucketName,
+		Bucket:    cmp.Or(r.bucket.Name, r.bucketName),
 		Object:    r.pk,
 		Status:    r.status,
 		Sent:      int64(r.sent),
@@ -296,7 +296,7 @@ func (r *request) authenticateAndAuthorize() error {
 		r.w.Header()[FeatureLevelHeader] = []string{strconv.Itoa(r.FeatureLevel())}
 	}
 
-	if r.bucket, err = r.Buckets.ByName(r.ctx, r.bucketName); err != nil {
+	if r.bucket, err = r.Buckets.Resolve(r.ctx, r.bucketName); err != nil {
 		return err
 	}
 	if !cors.HasOrigin(r.http.Header) { // for cross-origin requests, setCORSHeaders has already done this

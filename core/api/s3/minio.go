@@ -62,7 +62,7 @@ func (exc *exchange) serveHealthCheck() error {
 	}
 
 	// A public object at this path is served instead of the empty response, which a client would take for its content.
-	if _, err := c.Buckets.ByNameLocal(exc.r.Context, minioBucket); errors.Is(err, bucket.ErrNoSuchBucket) {
+	if _, err := c.Buckets.ResolveLocal(exc.r.Context, minioBucket); errors.Is(err, bucket.ErrNoSuchBucket) {
 		return exc.sendHealth(http.StatusOK)
 	}
 	err := exc.serve(nil)

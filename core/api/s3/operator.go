@@ -109,9 +109,9 @@ func (operatorKeys) IssueSession(identity.Key, identity.Session) (identity.Crede
 		"Operators have no temporary credentials: use an access key.")
 }
 
-// ByName looks up a bucket, and adds the operator's grant.
-func (o operatorBuckets) ByName(ctx context.Context, name string) (bucket.Bucket, error) {
-	b, err := o.Buckets.ByName(ctx, name)
+// Resolve looks up a bucket, and adds the operator's grant.
+func (o operatorBuckets) Resolve(ctx context.Context, name string) (bucket.Bucket, error) {
+	b, err := o.Buckets.Resolve(ctx, name)
 	return withOperatorGrant(b, operatorOf(ctx)), err
 }
 
@@ -135,7 +135,7 @@ func (o operatorBuckets) CreateWithObjectLock(ctx context.Context, name string, 
 // counts as already owned.
 func (o operatorBuckets) createForStoredKey(ctx context.Context, name string,
 	create func(context.Context, string, identity.KeyID) (bucket.Bucket, error)) (bucket.Bucket, error) {
-	if b, err := o.ByName(ctx, name); err == nil {
+	if b, err := o.Resolve(ctx, name); err == nil {
 		return b, fmt.Errorf("bucket %q: %w", name, bucket.ErrBucketOwned)
 	} else if !errors.Is(err, bucket.ErrNoSuchBucket) {
 		return bucket.Bucket{}, err

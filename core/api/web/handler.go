@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -23,8 +24,8 @@ import (
 
 // Buckets looks up the buckets of websites.
 type Buckets interface {
-	// ByNameLocal looks up a bucket in this node's local state, for an anonymous request.
-	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
+	// ResolveLocal looks up a bucket in this node's local state, for an anonymous request.
+	ResolveLocal(ctx context.Context, name string) (bucket.Bucket, error)
 	// AdmitOfflineRead returns nil unless this node is cut off and serves the bucket from its own copy.
 	AdmitOfflineRead(ctx context.Context, name string) *bucket.OfflineRead
 }
@@ -77,6 +78,7 @@ type pageRequest struct {
 	http      *http.Request
 	w         http.ResponseWriter
 	bucket    bucket.Bucket
+	name      string // under which the bucket was found, and an offline read admitted; possibly an alias
 	site      *website.Config
 	key       string // key from the URL path; empty or ending in a slash for a directory
 	status    int    // status of a response that did not come from S3
@@ -156,7 +158,7 @@ func (p *pageRequest) auditRequest() {
 			API:       "web",
 			From:      p.http.RemoteAddr,
 			Operation: p.http.Method,
-			Bucket:    p.h.bucketNameForHost(p.http.Host),
+			Bucket:    cmp.Or(p.bucket.Name, p.h.bucketNameForHost(p.http.Host)),
 			Object:    p.key,
 			Status:    p.status,
 			Error:     p.w.Header().Get("X-Amz-Error-Code"),
@@ -172,7 +174,7 @@ var ErrNoWebsite = errors.New("no website is hosted under this name")
 //
 // Errors: ErrNoWebsite; *quorum.Error.
 func (h *Handler) BucketForHost(ctx context.Context, host string) (bucket.Bucket, error) {
-	return h.findWebsiteBucket(ctx, host, h.Buckets.ByNameLocal)
+	return h.findWebsiteBucket(ctx, host, h.Buckets.ResolveLocal)
 }
 
 func (h *Handler) findWebsiteBucket(ctx context.Context, host string,
@@ -235,10 +237,10 @@ func (p *pageRequest) resolveWebsite() pageError {
 	}
 
 	name := p.h.bucketNameForHost(p.http.Host)
-	ctx, byName := p.http.Context(), p.h.Buckets.ByNameLocal
+	ctx, byName := p.http.Context(), p.h.Buckets.ResolveLocal
 	p.offline = p.h.Buckets.AdmitOfflineRead(ctx, name)
 	if p.offline != nil {
-		byName = p.offline.ByNameLocal
+		byName = p.offline.ResolveLocal
 		// Redirects and error pages, which do not come from S3, are marked too.
 		p.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(p.offline.Age() / time.Second))}
 	}
@@ -262,6 +264,7 @@ func (p *pageRequest) resolveWebsite() pageError {
 		}
 	}
 	p.bucket, p.site = b, b.Website
+	p.name = name
 	if p.http.Method != http.MethodOptions { // the S3 endpoint answers preflight requests
 		b.CORS.Or(p.h.DefaultCORS).SetResponseHeaders(p.w.Header(), p.http.Header, p.http.Method)
 	}

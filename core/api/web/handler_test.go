@@ -41,7 +41,7 @@ func (*fakeStore) AdmitOfflineRead(context.Context, string) *bucket.OfflineRead 
 
 func (s *fakeStore) withOptions(table.ReadOptions) Objects { return s }
 
-func (s *fakeStore) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
+func (s *fakeStore) ResolveLocal(_ context.Context, name string) (bucket.Bucket, error) {
 	switch name {
 	case "blog", "www.example.net":
 		return bucket.Bucket{
@@ -68,7 +68,7 @@ func (s *fakeStore) List(_ context.Context, _ bucket.BucketID, q object.ListQuer
 }
 
 func (s *fakeStore) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *bucket.OfflineRead) {
-	key := strings.TrimPrefix(r.URL.Path, "/blog/")
+	_, key, _ := strings.Cut(r.URL.Path[1:], "/")
 	data, ok := s.objects[key]
 	status, code := 0, ""
 	_, err := s.rates.AdmitByAddress(r.Context())

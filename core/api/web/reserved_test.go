@@ -13,8 +13,8 @@ import (
 // squatter has created a site under every bucket name.
 type squatter struct{ *fakeStore }
 
-func (s squatter) ByNameLocal(ctx context.Context, _ string) (bucket.Bucket, error) {
-	return s.fakeStore.ByNameLocal(ctx, "blog")
+func (s squatter) ResolveLocal(ctx context.Context, _ string) (bucket.Bucket, error) {
+	return s.fakeStore.ResolveLocal(ctx, "blog")
 }
 
 func get(h *Handler, page string) *httptest.ResponseRecorder {

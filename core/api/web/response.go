@@ -38,8 +38,8 @@ func (p *pageRequest) newS3Request(method, key string, headers ...string) *http.
 	r.Trailer = nil
 	r.Form = nil
 	r.PostForm = nil
-	r.RequestURI = "/" + p.bucket.Name + website.URLPath(key)
-	r.URL = &url.URL{Path: "/" + p.bucket.Name + "/" + key}
+	r.RequestURI = "/" + p.name + website.URLPath(key)
+	r.URL = &url.URL{Path: "/" + p.name + "/" + key}
 	r.Header = http.Header{}
 	for _, name := range slices.Concat(policyHeaders, headers) {
 		if values := p.http.Header[name]; len(values) > 0 {

@@ -52,7 +52,11 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		return nil // a backfill is running, or will follow
 	}
 	if dest.isGranary {
-		h, err := dest.HeadBucket(ctx, http.Header{s3client.HeaderReplicatesTo: {name}})
+		aliases, err := br.w.Buckets.Aliases(br.id)
+		if err != nil {
+			return err
+		}
+		h, err := dest.HeadBucket(ctx, http.Header{s3client.HeaderReplicatesTo: append([]string{name}, aliases...)})
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"granary/core/lib/codec"
@@ -61,6 +62,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 		if err == nil && failed == nil {
 			err = s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
 				if row.Incarnation.Value.Live {
+					row.SavedAliases = listAliases(r, row.Incarnation.Value.bucketID())
 					names, rows = append(names, string(name)), append(rows, row)
 				}
 				return true
@@ -95,9 +97,9 @@ func (s *Store) withoutObsoleteAccess(name string, row bucketRow) bucketRow {
 	return row
 }
 
-// RestoreEntry recreates an entry of a backup, in the case of a bucket without its objects. If the bucket
-// already exists with the same owner, its settings are updated. It returns the restored replication target, if any.
-// RestoreEntry is idempotent. It undoes later revocations, so it is only for a cluster that is being restored.
+// RestoreEntry recreates an entry of a backup, in the case of a bucket without its objects and aliases. If the
+// bucket already exists with the same owner, its settings are updated. It returns the restored replication target, if
+// any. RestoreEntry is idempotent. It undoes later revocations, so it is only for a cluster that is being restored.
 //
 // Errors: identity.ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
@@ -187,6 +189,30 @@ func (e BackupEntry) DecodeBucket() (Bucket, error) {
 	row, err := codec.Load[bucketRow](e.Row, kindBucket)
 	b, _ := row.toBucket(e.Bucket, nil)
 	return b, err
+}
+
+// RestoreAliases gives the restored bucket of an entry its aliases. refused has an error for each name that is taken,
+// or that the cluster cannot store yet.
+//
+// Errors: ErrNoSuchBucket; those of codec.Load; *quorum.Error, after which the call can be repeated.
+func (s *Store) RestoreAliases(ctx context.Context, entry BackupEntry) (refused []error, err error) {
+	row, err := loadSavedRow(entry)
+	if err != nil {
+		return nil, err
+	}
+	for _, alias := range row.SavedAliases {
+		b, err := s.ByName(ctx, entry.Bucket)
+		if err != nil {
+			return nil, err
+		}
+		err = s.AddAlias(ctx, b, alias)
+		if errors.Is(err, ErrBucketExists) || (err != nil && !s.features.Has(FeatureAliases)) {
+			refused = append(refused, fmt.Errorf("alias %s: %w", alias, err))
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return refused, nil
 }
 
 // loadSavedRow decodes the entry of a bucket.

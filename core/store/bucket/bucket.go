@@ -13,7 +13,7 @@
 // [Store] holds the buckets, and [ClusterStore] the settings, files and locks of the whole cluster.
 //
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
-// succeeds. The decision is then published to the bucket's row.
+// succeeds. The decision is then published to the bucket's row. The name can also be an alias; see [Store.AddAlias].
 //
 // The register is also the authority on the settings that govern writes: versioning, whether object lock is enabled,
 // the change feeds and the write lock. Replicas enforce a copy in the write lock row, and clients see a copy in the
@@ -78,6 +78,8 @@ type Bucket struct {
 	Owner   identity.KeyID
 	Created time.Time // UTC, in milliseconds; differs from that of every earlier bucket of the name, unless restored
 	Grants  []Grant   // sorted by Key
+	// AliasOf is set only in a list with aliases. Such an entry has nothing else but Name and Created.
+	AliasOf string
 	// ReservedFor is the application of the Reservation that protects the owner's buckets, or empty.
 	ReservedFor string
 	// Place is set if CreatePlace created the bucket. A place does not count toward the quota of its owner.

@@ -40,6 +40,8 @@ const (
 	setWebhook
 	setDestinations
 	setObjectLock
+	setAliases // has the names of all aliases, including void ones, and not those of buckets
+	setAliasOf // the same for one bucket ID
 )
 
 // Set identifies a set of buckets that Search finds without reading any others. The zero Set has all buckets.
@@ -91,6 +93,9 @@ func parseIndexEntry(key []byte) (s Set, name string) {
 func (b *bucketRow) indexedSets(name string) []Set {
 	if b == nil || len(keyIndex)+setSize+len(name) > kv.KeyMax { // only a forged row has such a name
 		return nil
+	}
+	if i := b.Incarnation.Value; i.AliasOf != "" {
+		return []Set{{kind: setAliases}, {setAliasOf, i.bucketID()}}
 	}
 	v, live := b.toBucket(name, nil)
 	if !live {

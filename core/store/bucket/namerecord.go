@@ -213,6 +213,16 @@ func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, er
 	return n, s.publishName(ctx, name, n)
 }
 
+// readLatestRecord is like readNameRecord, but allows for a register that is behind; see nameRecord.orNewer.
+func (s *Store) readLatestRecord(ctx context.Context, name string) (nameRecord, error) {
+	published, err := s.readPublishedRecord(name)
+	if err != nil {
+		return nameRecord{}, err
+	}
+	decided, err := s.readNameRecord(ctx, name)
+	return decided.orNewer(published), err
+}
+
 // publishName writes a decided name record to the bucket's row: locally before it returns, and to the other
 // nodes in the background. If that fails, the sweep on a node that accepted the record publishes it later.
 func (s *Store) publishName(ctx context.Context, name string, n nameRecord) error {

@@ -65,37 +65,34 @@ func (s *Store) AdmitOfflineRead(ctx context.Context, name string) *OfflineRead 
 // Age returns the time since the node's last lease.
 func (o *OfflineRead) Age() time.Duration { return o.s.tables.LeaseAge() }
 
-// ByName looks up the admitted bucket. Any other name takes the ordinary path, as does a bucket that has been
+// Resolve looks up the admitted bucket. Any other name takes the ordinary path, as does a bucket that has been
 // deleted since its admission.
-func (o *OfflineRead) ByName(ctx context.Context, name string) (Bucket, error) {
+func (o *OfflineRead) Resolve(ctx context.Context, name string) (Bucket, error) {
 	if b, ok := o.readAdmittedBucket(name); ok {
 		return b, nil
 	}
-	return o.s.ByName(ctx, name)
+	return o.s.Resolve(ctx, name)
 }
 
-// ByNameLocal is like ByName for an anonymous request.
-func (o *OfflineRead) ByNameLocal(ctx context.Context, name string) (Bucket, error) {
+// ResolveLocal is like Resolve for an anonymous request.
+func (o *OfflineRead) ResolveLocal(ctx context.Context, name string) (Bucket, error) {
 	if b, ok := o.readAdmittedBucket(name); ok {
 		return b, nil
 	}
-	return o.s.ByNameLocal(ctx, name)
+	return o.s.ResolveLocal(ctx, name)
 }
 
 func (o *OfflineRead) readAdmittedBucket(name string) (Bucket, bool) {
-	row, err := o.s.buckets.ReadLocal(o.s.global, o.s.rows.buckets, o.bucket)
-	if err != nil {
-		return Bucket{}, false
-	}
 	if name != o.bucket {
 		return Bucket{}, false
 	}
-	return o.s.toBucket(row, name)
+	b, ok, _ := o.s.resolveRow(name, true, o.s.readLocalRow) // the ordinary path reports an error
+	return b, ok
 }
 
 // CORS returns the CORS rules of the admitted bucket.
 func (o *OfflineRead) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := o.ByNameLocal(ctx, name)
+	b, err := o.ResolveLocal(ctx, name)
 	return b.CORS, err
 }
 
@@ -119,11 +116,10 @@ func (s *Store) checkOfflineRead(name string, margin time.Duration) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
-	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
+	b, ok, err := s.resolveRow(name, true, s.readLocalRow)
 	if err != nil {
 		return err
 	}
-	b, ok := s.toBucket(row, name)
 	if !ok || s.tables.LeaseAge() >= b.OfflineReads.MaxAge-margin {
 		return table.ErrOffline
 	}

@@ -21,7 +21,7 @@ import (
 
 var kindBucket = codec.Register(0x50, 1, "bucket row")
 
-// bucketIncarnation is the latest creation or deletion of a bucket name.
+// bucketIncarnation is the latest creation or deletion of a bucket or an alias under one name.
 type bucketIncarnation struct {
 	Live    bool           `cbor:"1,keyasint,omitempty"`
 	ID      []byte         `cbor:"2,keyasint,omitempty"`
@@ -35,12 +35,21 @@ type bucketIncarnation struct {
 	OwnerEnd uint64 `cbor:"7,keyasint,omitempty"`
 	// NoOwnerGrant is set if a restore has created the bucket without that grant.
 	NoOwnerGrant bool `cbor:"8,keyasint,omitempty"`
+	// AliasOf is set if the name is an alias of the bucket that has this name and ID. Live is then false.
+	AliasOf string `cbor:"9,keyasint,omitempty"`
 }
+
+func (i bucketIncarnation) bucketID() (id BucketID) {
+	copy(id[:], i.ID)
+	return id
+}
+
+func (i bucketIncarnation) isAliasOf(id BucketID) bool { return i.AliasOf != "" && i.bucketID() == id }
 
 func (i bucketIncarnation) equal(o bucketIncarnation) bool {
 	return i.Live == o.Live && bytes.Equal(i.ID, o.ID) && i.Owner == o.Owner && i.Created == o.Created &&
 		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash && i.OwnerEnd == o.OwnerEnd &&
-		i.NoOwnerGrant == o.NoOwnerGrant
+		i.NoOwnerGrant == o.NoOwnerGrant && i.AliasOf == o.AliasOf
 }
 
 // ownerPermissions returns the permission bits that the owner gets with the bucket.
@@ -128,6 +137,8 @@ type bucketRow struct {
 	PolicyBindings crdt.LWW[[]identity.Binding] `cbor:"25,keyasint,omitzero"`
 	// Owner overrides bucketIncarnation.Owner once the bucket has been transferred.
 	Owner crdt.LWW[identity.KeyID] `cbor:"26,keyasint,omitzero"`
+	// SavedAliases is set only in a backup. In the table, each alias has a row of its own.
+	SavedAliases []string `cbor:"27,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice.

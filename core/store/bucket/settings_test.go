@@ -20,7 +20,7 @@ func TestEverySettingIsDeclared(t *testing.T) {
 	}}
 	defaults, _ := empty.toBucket("name", nil)
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[bucketRow]()) {
-		if field.Name == "Incarnation" || field.Name == "Grants" {
+		if field.Name == "Incarnation" || field.Name == "Grants" || field.Name == "SavedAliases" {
 			continue
 		}
 		t.Run(field.Name, func(t *testing.T) {

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,6 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/internal/global"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // Config holds the dependencies of a Store. All fields except Features and Reservations are required.
@@ -122,30 +122,31 @@ func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow
 	return row, stamp, err
 }
 
-// ByName looks up a bucket.
+// ByName looks up a bucket by its own name. The requests of clients use Resolve instead.
 //
 // Errors: ErrInvalidName; ErrNoSuchBucket, once confirmed by the name's register; *quorum.Error.
 // Cost: no round trip if the bucket is in this node's copy and the node holds its lease, and otherwise one.
 func (s *Store) ByName(ctx context.Context, name string) (Bucket, error) {
-	return s.findBucket(ctx, name, func() error { return nil })
+	return s.findBucket(ctx, name, false, nil)
 }
 
-// CORS returns a bucket's CORS rules for an unauthenticated request. The quorum read that confirms that a
-// bucket does not exist is rate limited.
+// CORS returns the CORS rules under a name or an alias, for an unauthenticated request. The quorum read that confirms
+// that a bucket does not exist is rate limited.
 func (s *Store) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := s.findBucket(ctx, name, func() error { return s.global.AdmitLookupMiss(ctx, "bucket", name) })
+	b, err := s.findBucket(ctx, name, true, func() error { return s.global.AdmitLookupMiss(ctx, "bucket", name) })
 	return b.CORS, err
 }
 
 // ByNameLocal looks up a bucket in this node's copy only, so that anonymous requests cost no round trip. It
 // may miss a bucket that was just created.
 func (s *Store) ByNameLocal(ctx context.Context, name string) (Bucket, error) {
-	return s.findBucket(ctx, name, func() error { return fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket) })
+	return s.findBucket(ctx, name, false, func() error { return errNoSuchBucket(name) })
 }
 
 // findBucket looks up a bucket in this node's copy and, if it is missing there, in the Paxos register of its
-// name. It first calls beforeConfirm, which can return an error to skip that quorum read.
-func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func() error) (Bucket, error) {
+// name. It first calls beforeConfirm, unless that is nil, which can return an error to skip that quorum read.
+func (s *Store) findBucket(ctx context.Context, name string, acceptsAlias bool, beforeConfirm func() error) (Bucket,
+	error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
@@ -153,28 +154,38 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
 
-	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
+	b, ok, err := s.resolveRow(name, acceptsAlias, s.readLocalRow)
 	if err != nil {
 		return Bucket{}, err
 	}
+	if ok {
+		return b, nil
+	}
 
-	b, ok := s.toBucket(row, name)
-	if !ok {
+	if beforeConfirm != nil {
 		if err := beforeConfirm(); err != nil {
 			return Bucket{}, err
 		}
-		decided, err := s.readNameRecord(ctx, name)
-		if err != nil {
-			return Bucket{}, err
-		}
-		b, ok = s.toBucket(row.Join(decided.toBucketRow()), name)
 	}
-
+	b, ok, err = s.resolveRow(name, acceptsAlias, func(name string) (bucketRow, error) {
+		row, err := s.readLocalRow(name)
+		if err != nil {
+			return row, err
+		}
+		decided, err := s.readNameRecord(ctx, name)
+		return row.Join(decided.toBucketRow()), err
+	})
 	if !ok {
-		return Bucket{}, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
+		return Bucket{}, cmp.Or(err, errNoSuchBucket(name))
 	}
 	return b, nil
 }
+
+func (s *Store) readLocalRow(name string) (bucketRow, error) {
+	return s.buckets.ReadLocal(s.global, s.rows.buckets, name)
+}
+
+func errNoSuchBucket(name string) error { return fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket) }
 
 // Create creates a bucket and grants owner all permissions. The bucket gets a new ID, so it contains nothing
 // from an earlier bucket with the same name.
@@ -198,11 +209,8 @@ func (s *Store) CreateWithObjectLock(ctx context.Context, name string, owner ide
 // the creation time. If its PlaceBytes is not 0, the bucket is a place with that quota and possibly a trash.
 func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) (Bucket, error) {
 	owner := with.Incarnation.Owner
-	if err := CheckName(name); err != nil {
+	if err := s.checkNewName(name, owner); err != nil {
 		return Bucket{}, err
-	}
-	if r, reserved := findReservedName(s.reservations, name); reserved && owner != r.Owner {
-		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for %s", name, ErrInvalidName, r.Application)
 	}
 
 	var err error
@@ -222,39 +230,7 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 		}
 	}
 
-	var announced hlc.Stamp // of the name's latest deletion that every node knows; a new name has none
-	claim := func(now nameRecord) (nameRecord, error) {
-		switch live := now.Incarnation.Live; {
-		case now.isBucket(BucketID(id)):
-			return now, nil // an interrupted attempt succeeded
-		case live:
-			return now, ErrBucketExists
-		case !ready: // the name has become free in the meantime
-			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errLockChanged)
-		case now.Stamp != announced:
-			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errUnannouncedDeletion)
-		}
-		return with, nil
-	}
-
-	// This node usually knows the deletion already. Otherwise the register reveals it, and the claim is repeated.
-	n, err := s.readPublishedRecord(name)
-	if err != nil {
-		return Bucket{}, err
-	}
-	for range 2 {
-		if !n.Incarnation.Live && n.Stamp != announced {
-			if err := s.announceDeletion(ctx, name, n); err != nil {
-				// Whatever the outcome of that write, the bucket has definitely not been created.
-				return Bucket{}, fmt.Errorf("bucket %q: %w: %v", name, quorum.ErrUnavailable, err)
-			}
-			announced = n.Stamp
-		}
-		if n, err = s.changeNameRecord(ctx, name, claim); !errors.Is(err, errUnannouncedDeletion) {
-			break
-		}
-	}
-
+	n, err := s.claimName(ctx, name, with, ready)
 	if errors.Is(err, ErrBucketExists) {
 		return s.explainTakenName(name, n, owner)
 	}
@@ -278,30 +254,10 @@ func (s *Store) explainTakenName(name string, n nameRecord, owner identity.KeyID
 		existing.Owner = row.Owner
 	}
 	b, _ := s.toBucket(existing, name)
-	if b.Owner == owner {
+	if n.Incarnation.Live && b.Owner == owner {
 		return b, fmt.Errorf("bucket %q: %w", name, ErrBucketOwned)
 	}
-	return b, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
-}
-
-// errUnannouncedDeletion means that a name cannot be reused yet, because some node may still resolve it to the deleted
-// bucket.
-var errUnannouncedDeletion = errors.New("a bucket of this name has just been deleted")
-
-// announceDeletion returns once every node has the decided record of a bucket's deletion, or has lost its lease.
-//
-// findBucket confirms a miss with the name's register, but not a hit. A node that still had the deleted bucket would
-// therefore serve it, empty and with its old permissions, in place of its successor.
-func (s *Store) announceDeletion(ctx context.Context, name string, deletion nameRecord) error {
-	row, err := s.rows.buckets.EncodeRow([]byte(name), deletion.toBucketRow())
-	if err != nil {
-		return err
-	}
-	barrier, err := s.tables.WriteToAll(ctx, fmt.Sprintf("deletion of bucket %q", name), []replica.Row{row})
-	if err != nil {
-		return err
-	}
-	return barrier.AwaitAll(ctx)
+	return b, n.errTaken(name)
 }
 
 // Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before

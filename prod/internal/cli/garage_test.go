@@ -156,7 +156,7 @@ func TestImportFromGarage(t *testing.T) {
 		`data: not imported: buckets: Garage's bucket `+wikiData.ID[:16],
 		`photos: not imported: buckets: Garage's bucket `+wikiPhotos.ID[:16],
 		`orphan: not imported: buckets: .*no key may read it`,
-		`photos: note: .*stop using pictures`, `notes: imported settings: cors`, `notes: compared 1 K2V item`,
+		`photos: note: it is also named pictures`, `notes: imported settings: cors`, `notes: compared 1 K2V item`,
 		`notes: note: the owner is .*gets all permissions \(in Garage: owner\)`,
 		`blog.example.org: not imported: website: .*--apply-rules`, `blog.example.org: note: .*anonymous S3 reads`,
 		`blog.example.org: not imported: cors: .*garage bucket allow`)
@@ -169,7 +169,8 @@ func TestImportFromGarage(t *testing.T) {
 		cloudData.ID))
 	for range 2 { // the names that were chosen are found again
 		c.expectImport(0, "--apply-rules --skip buckets,cors", `blog.example.org: imported settings: website, policy`,
-			`orphan: note: .* was left out`, `photos: imported settings: quota`)
+			`orphan: note: .* was left out`, `photos: imported settings: quota`,
+			`wiki-data: note: .*stop using its name "data": in Garage, other keys`)
 	}
 
 	c.expectBuckets("blog.example.org imported-buckets [app:rw imported-buckets:rwo] {0 0}",
@@ -177,6 +178,8 @@ func TestImportFromGarage(t *testing.T) {
 		"photos app [app:rwo reader:r] {1000000 100}", "wiki-data wiki [wiki:rwo] {0 0}",
 		"wiki-photos wiki [wiki:rwo] {0 0}")
 	c.expectOrigin(garageReader, "photos", photos)
+	c.expectOrigin(garageReader, "pictures", photos)
+	c.expectOrigin(garageApp, "blog", blog)
 	c.expectOrigin(garageCloud, "files", g.bucket(garageCloud, "files"))
 	c.expectOrigin(garageReader, "notes", notes) // which in Garage has no name for this key
 	c.expectOrigin(garageCloud, "data", cloudData)

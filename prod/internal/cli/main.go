@@ -42,6 +42,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	command, err := g.parseWithSynonyms(w, expandHelpAndVersionArgs(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\n", err)
+		fmt.Fprint(w.Err, pointFromGarage(err))
 		printUsage(w.Err, findFailedCommand(err, nil))
 		backupcmd.ReportUnparsedJob(&app.App{Invocation: w, Version: Version(), Ctx: ctx})
 		return ExitUsage

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/alecthomas/kong"
@@ -24,6 +25,26 @@ var commandSynonyms = map[string][]string{
 	"webhook set":  {"create", "add"},
 	"alert add":    {"set"},
 	"provider add": {"set"},
+}
+
+// garageCommands tells the users of Garage what takes the place of its commands.
+var garageCommands = map[string]string{
+	"repair": "Repairs run by themselves. To look for damage now, see granary scrub and granary verify.\n",
+	"worker": "The background workers are called jobs: see granary job list.\n",
+}
+
+// pointFromGarage returns the line of garageCommands for a command that the parser has not recognized, or "".
+func pointFromGarage(err error) string {
+	parseErr, ok := errors.AsType[*kong.ParseError](err)
+	if !ok || parseErr.Context == nil || parseErr.Context.Selected() != nil {
+		return ""
+	}
+	for _, arg := range parseErr.Context.Args {
+		if line := garageCommands[arg]; line != "" {
+			return line
+		}
+	}
+	return ""
 }
 
 // parseWithSynonyms parses a command line that may contain synonyms. The help, the manual and the documentation use

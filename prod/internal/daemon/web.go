@@ -194,7 +194,7 @@ func (d *Daemon) findHostOwner(ctx context.Context, host string) (string, error)
 	for _, domain := range c.S3.Domains {
 		name, ok := strings.CutSuffix(strings.ToLower(host), "."+strings.ToLower(domain))
 		if ok && errors.Is(err, web.ErrNoWebsite) {
-			b, err = d.node.Buckets().ByNameLocal(ctx, name)
+			b, err = d.node.Buckets().ResolveLocal(ctx, name)
 		}
 	}
 	return string(b.Owner), err

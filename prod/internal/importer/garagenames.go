@@ -2,11 +2,13 @@ package importer
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
 )
 
@@ -85,6 +87,9 @@ func assignNames(all []placement, existing []bucketapi.Bucket) {
 	for _, b := range existing {
 		if id := b.Tags[garageBucketTag]; id != "" {
 			origins[b.Name], earlier[id] = id, append(earlier[id], b.Name)
+			for _, alias := range b.Aliases {
+				origins[alias] = id
+			}
 		}
 	}
 
@@ -119,6 +124,35 @@ func assignNames(all []placement, existing []bucketapi.Bucket) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b placement) int { return strings.Compare(a.name, b.name) })
+}
+
+// importAliases gives the bucket its other names, except one that the operator has replaced. A local name becomes a
+// global one only if no key knows another bucket by it. The names that stay behind are reported.
+func (t *garageTask) importAliases(ctx context.Context, here bucketapi.Bucket, r *Report) error {
+	for _, name := range t.aliases() {
+		isRival := func(b *garageBucket) bool { return b.ID != t.ID && slices.Contains(b.aliases(), name) }
+		var problem string
+		switch {
+		case name == here.Name || slices.Contains(here.Aliases, name):
+			continue
+		case name == t.alias:
+			problem = "it was renamed"
+		case !t.hasGlobalAlias(name) && slices.ContainsFunc(t.move.buckets, isRival):
+			problem = "in Garage, other keys know another bucket by that name"
+		default:
+			err := admin.AddAlias.For(here.Name).Call(ctx, t.move.Cluster, bucketapi.AliasRequest{Alias: name}, nil)
+			if err == nil {
+				r.addNote("it is also named %s", name)
+				continue
+			}
+			if !IsPermanentError(err) {
+				return err
+			}
+			problem = oneLine(err)
+		}
+		r.addNote("applications and websites must stop using its name %q: %s", name, problem)
+	}
+	return nil
 }
 
 func (b *garageBucket) renameAdvice() string {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
@@ -44,14 +43,10 @@ func (t *garageTask) readSetting(ctx context.Context, reader *Bucket, s *bucketS
 	return parseSetting(s, raw)
 }
 
-// finishGarageBucket imports the quota and the public access of a bucket whose other settings have been imported,
-// and names what granary cannot represent.
+// finishGarageBucket imports the aliases, the quota and the public access of a bucket whose other settings have been
+// imported, and names what granary cannot represent.
 func (i *Importer) finishGarageBucket(ctx context.Context, m *BucketTask) error {
 	t, r := m.garage, &m.report
-	if others := slices.DeleteFunc(t.aliases(), func(name string) bool { return name == t.name }); len(others) > 0 {
-		r.addNote("a bucket has one name here, so applications and websites must stop using %s",
-			strings.Join(others, ", "))
-	}
 	if t.UnfinishedMultipartUploads > 0 {
 		r.addNote("incomplete uploads that stay in Garage: %d", t.UnfinishedMultipartUploads)
 	}
@@ -62,6 +57,9 @@ func (i *Importer) finishGarageBucket(ctx context.Context, m *BucketTask) error 
 
 	var here bucketapi.Bucket
 	if err := admin.GetBucket.For(t.name).Call(ctx, t.move.Cluster, nil, &here); err != nil {
+		return err
+	}
+	if err := t.importAliases(ctx, here, r); err != nil {
 		return err
 	}
 	if (t.Quotas.MaxSize != nil || t.Quotas.MaxObjects != nil) && !i.skipsSetting(propertyQuota) {

@@ -275,7 +275,10 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 	if in.Bucket == "" || in.Prepare {
 		return RestoreResult{}, nil
 	}
-	var out RestoreResult
+	out, err := h.restoreAliases(r, in)
+	if err != nil {
+		return out, err
+	}
 	if target != nil {
 		out.ReplicatedTo = new(bucketapi.ReplicationTargetOf(target))
 		out.Notes = append(out.Notes, fmt.Sprintf("%s may be newer than the restored bucket %s, so replication will "+
@@ -286,6 +289,16 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 	if saved.Source != nil {
 		out.Notes = append(out.Notes, fmt.Sprintf("Bucket %s reads through to the source of its import again. If that "+
 			"is retired, run granary bucket read-through %[1]s --disable.", in.Bucket))
+	}
+	return out, err
+}
+
+// restoreAliases gives a restored bucket its aliases, and returns a note about each that it cannot have.
+func (h *Handler) restoreAliases(r route.Request, in BackupEntry) (out RestoreResult, err error) {
+	refused, err := h.Buckets.RestoreAliases(r.Ctx, in.toStoreEntry())
+	for _, reason := range refused {
+		out.Notes = append(out.Notes,
+			fmt.Sprintf("Bucket %s lacks its %v. See granary bucket alias.", in.Bucket, reason))
 	}
 	return out, err
 }

@@ -130,10 +130,14 @@ func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult
 		}
 	}
 
+	out, err := h.restoreAliases(r, in)
+	if err != nil {
+		return out, fmt.Errorf("the bucket was recreated without its aliases: %w", err)
+	}
 	note := fmt.Sprintf("Bucket %s was recreated without grants, Allow statements, ACL, website, share links, "+
 		"lifecycle rules, notifications, replication, read-through and offline reads. Give access with granary "+
 		"bucket allow.", in.Bucket)
-	return RestoreResult{Notes: []string{note}}, nil
+	return RestoreResult{Notes: append(out.Notes, note)}, nil
 }
 
 // extractDenials returns a policy with the Deny statements of a bucket, or nil if it has none. They matter even without

@@ -2,6 +2,7 @@ package bucketapi
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -29,6 +30,9 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 		if in.Prefix != "" {
 			e.Policy = string(b.Policy)
 		}
+	case AliasRequest:
+		change, _ := json.Marshal(in) // a string cannot fail
+		e.Change = string(change)
 	case SetTrashRequest:
 		e.Change = fmt.Sprintf(`{"enabled":%t}`, in.Enabled != nil && *in.Enabled)
 	case SetTrashEmptierRequest:

@@ -16,6 +16,8 @@ type Bucket struct {
 	Owner   string    `json:"owner"`
 	Created time.Time `json:"created"`
 	Grants  []Grant   `json:"grants"`
+	// Aliases lists the further names of the bucket.
+	Aliases []string `json:"aliases,omitempty"`
 	// OwnerName is the name of the owning access key. It is absent if the key has none, or was deleted.
 	OwnerName string `json:"owner_name,omitempty"`
 	// PrefixGrants holds the permissions on key prefixes, which are stored in the policy.

@@ -193,7 +193,7 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 		return ShareLink{}, err
 	}
 
-	b, err := h.Buckets.ByName(r.Ctx, in.Bucket)
+	b, err := h.Buckets.Resolve(r.Ctx, in.Bucket)
 	if err == nil {
 		err = h.checkShareable(r, owner, &b, in.ShareSettings)
 	}
@@ -205,7 +205,7 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 	}
 
 	s := &identity.Share{
-		Bucket:        in.Bucket,
+		Bucket:        b.Name,
 		BucketCreated: b.Created.UnixMilli(),
 		Prefix:        in.Prefix,
 		File:          in.File,
@@ -233,7 +233,7 @@ func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (S
 	id, err := h.Access.ResolveKeyID(in.Owner)
 	if err == nil && id == "" {
 		var b bucket.Bucket
-		b, err = h.Buckets.ByName(r.Ctx, in.Bucket)
+		b, err = h.Buckets.Resolve(r.Ctx, in.Bucket)
 		id = b.Owner
 	}
 	if err != nil {

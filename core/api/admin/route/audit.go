@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"net/http"
+	"strings"
 
 	"granary/core/api/audit"
 )
@@ -50,6 +51,11 @@ func (router *Router) auditOperation(handler any, o Outcome, failure *Error) {
 		return
 	}
 	e := auditEntry(o.HTTP, router.scopes[o.HTTP.Pattern] != ScopeNone, failure)
+	if strings.Contains(o.HTTP.Pattern, bucketPattern) {
+		if name := o.HTTP.PathValue("name"); !strings.Contains(o.HTTP.URL.Path+"/", "/buckets/"+name+"/") {
+			e.Bucket = name // the path has an alias
+		}
+	}
 	if annotator, ok := handler.(AuditAnnotator); ok {
 		annotator.AnnotateAudit(&e, o)
 	}

@@ -44,6 +44,8 @@ var errorKinds = []struct {
 }{
 	{bucket.ErrRecreated, http.StatusServiceUnavailable, "unavailable", "try again"},
 	{bucket.ErrNoSuchBucket, http.StatusNotFound, "no_such_bucket", "see granary bucket list"},
+	{bucket.ErrNoSuchAlias, http.StatusNotFound, "no_such_alias",
+		"see granary bucket info; a bucket keeps its own name"},
 	{bucket.ErrBucketExists, http.StatusConflict, "bucket_exists", "choose another name"},
 	{bucket.ErrBucketOwned, http.StatusConflict, "bucket_exists", ""},
 	{bucket.ErrBucketNotEmpty, http.StatusConflict, "bucket_not_empty",

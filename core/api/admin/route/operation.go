@@ -36,6 +36,8 @@ type Description struct {
 	CatchesUp bool
 	// ExemptsOperator is set by ExemptOperatorFromCatchUp.
 	ExemptsOperator bool
+	// NeedsOwnName is set if the path must not name its bucket by an alias.
+	NeedsOwnName bool
 	// Query lists the query parameters. Requests with any other parameter are rejected, unless Unparsed is set.
 	Query []QueryParam
 	// Body is the type of the JSON request body, or nil if there is none. BodyOptional allows an empty body.
@@ -145,6 +147,9 @@ func Raw[Out, H, In any](scope Scope, pattern, mediaType string,
 			err = router.catchUp(r.Context(), d, r, in)
 		}
 		if err == nil {
+			err = router.resolveAlias(r.Context(), d, r)
+		}
+		if err == nil {
 			err = handle(handler.(H), w, r, in)
 		}
 		if err != nil {
@@ -231,6 +236,9 @@ func (router *Router) runJSONOperation(d *Description, r *http.Request, in any, 
 		ctx, cancel := withTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		if err := router.catchUp(ctx, d, r, reflect.ValueOf(in).Elem().Interface()); err != nil {
+			return err
+		}
+		if err := router.resolveAlias(ctx, d, r); err != nil {
 			return err
 		}
 		return handle(Request{ctx, r})

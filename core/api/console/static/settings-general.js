@@ -1,4 +1,4 @@
-// The bucket settings for limits, reads, events and tags.
+// The bucket settings for limits, reads, events, tags and aliases.
 
 import { get, hasScope, path } from "./api.js";
 import {
@@ -36,6 +36,7 @@ export const generalSettings = async b => [
   offlineReads(b),
   await notifications(b),
   tags(b),
+  aliases(b),
   readThrough(b),
 ];
 
@@ -256,6 +257,32 @@ function tags(b) {
     "Labels for your own use.",
     items(Object.entries(b.tags ?? {}).map(row), "None"),
     action("Add tag", () => edit()),
+  );
+}
+
+// setting: aliases
+/** @param {{name: string, aliases?: string[]}} b */
+function aliases(b) {
+  const add = () =>
+    formDialog("Alias of " + b.name, [field("Alias", "alias")], {
+      submitLabel: "Add",
+      cliCommand: v => command`granary bucket alias ${b.name} ${v.alias || "ALIAS"}`,
+      run: v => updateBucket(b, "POST", "/aliases", { alias: v.alias }),
+    });
+  const remove = alias =>
+    confirmChange(
+      `Remove the alias ${alias}?`,
+      "Applications and websites that use this name stop working. The bucket keeps its contents.",
+      "Remove",
+      command`granary bucket unalias ${alias}`,
+      () => updateBucket(b, "POST", "/aliases/remove", { alias }),
+    );
+  const row = alias => [h("code", alias), action("Remove", () => remove(alias))];
+  return setting(
+    "Aliases",
+    "Further names of the bucket, such as the domains of its website.",
+    items((b.aliases ?? []).map(row), "None"),
+    action("Add alias", add),
   );
 }
 

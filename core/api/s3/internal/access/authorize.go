@@ -103,7 +103,7 @@ func (a *Authorization) RunWhileAllowed(use bucket.RequestAuthorization, work fu
 
 // FindOtherBucket looks up a second bucket that the request names. The caller must check its own action there.
 func (a *Authorization) FindOtherBucket(name string) (bucket.Bucket, error) {
-	return a.gate.bucketsFor(a.request).ByName(a.request.Context, name)
+	return a.gate.bucketsFor(a.request).Resolve(a.request.Context, name)
 }
 
 // authorizeBucket looks up the request's bucket, authorizes the request, and applies the bucket's versioning
@@ -117,6 +117,7 @@ func (a *Authorization) authorizeBucket() error {
 	if err != nil {
 		return err
 	}
+	r.ResolvedBucket = b.Name
 
 	// the copy keeps the source's tags, so the policy must not see the tagging header
 	if r.Op == operation.CopyObject && !r.ReplacesTags() {
@@ -153,7 +154,18 @@ func (a *Authorization) authorizeBucket() error {
 func (a *Authorization) authorizeWithoutBucket() error {
 	a.Bucket.Name = a.request.BucketName
 	a.Tags = &ObjectTags{} // there is no object, but stillAllowed needs a value
-	return a.Check(&a.Bucket, a.request.Op.Action, "")
+	err := a.Check(&a.Bucket, a.request.Op.Action, "")
+	if err == nil || a.request.Op != operation.CreateBucket || a.Caller == nil {
+		return err
+	}
+
+	// Clients such as rclone create their bucket before every upload. Garage lets them if their key may write to it,
+	// and they tolerate only this refusal.
+	b, _ := a.gate.config.Buckets.ResolveLocal(a.request.Context, a.Bucket.Name)
+	if g, _ := b.Grant(a.Caller.ID()); g.Write && !b.Place && !a.Caller.HasLimits() && b.IsVisibleTo(a.Caller) {
+		return s3err.New("BucketAlreadyOwnedByYou", "The bucket already exists, and you have access to it.")
+	}
+	return err
 }
 
 // findBucket looks up the request's bucket. For anonymous requests it reads only local state, so that denying
@@ -161,7 +173,7 @@ func (a *Authorization) authorizeWithoutBucket() error {
 func (a *Authorization) findBucket() (bucket.Bucket, error) {
 	r := a.request
 	if !r.IsAnonymous() {
-		return a.gate.bucketsFor(r).ByName(r.Context, r.BucketName)
+		return a.gate.bucketsFor(r).Resolve(r.Context, r.BucketName)
 	}
 
 	// do not read a body that may be denied entirely
@@ -171,7 +183,7 @@ func (a *Authorization) findBucket() (bucket.Bucket, error) {
 	if website.IsDomainValidationKey(string(r.Key)) && r.VirtualHostBucket() != "" {
 		return bucket.Bucket{}, errAnonymousDenied()
 	}
-	b, err := a.gate.bucketsFor(r).ByNameLocal(r.Context, r.BucketName)
+	b, err := a.gate.bucketsFor(r).ResolveLocal(r.Context, r.BucketName)
 	if errors.Is(err, bucket.ErrNoSuchBucket) {
 		err = errAnonymousDenied()
 	}

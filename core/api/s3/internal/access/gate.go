@@ -18,10 +18,10 @@ import (
 
 // Authorizer provides the lookups that authorize a request. *bucket.Store and *bucket.OfflineRead implement it.
 type Authorizer interface {
-	// ByName looks up a bucket by name.
-	ByName(ctx context.Context, name string) (bucket.Bucket, error)
-	// ByNameLocal looks up a bucket in this node's local state only. It is used for anonymous requests.
-	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
+	// Resolve looks up a bucket by its name or an alias.
+	Resolve(ctx context.Context, name string) (bucket.Bucket, error)
+	// ResolveLocal looks up a bucket in this node's local state only. It is used for anonymous requests.
+	ResolveLocal(ctx context.Context, name string) (bucket.Bucket, error)
 	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
 	CORS(ctx context.Context, name string) (cors.Rules, error)
 	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"granary/core/api/s3/internal/access"
@@ -49,6 +50,7 @@ func (h *Handlers) listBuckets(w *response.Writer, r *request.Request, a *access
 			d.WriteText("Name", b.Name)
 			d.WriteTime("CreationDate", b.Created)
 			d.WriteText("BucketRegion", h.Region)
+			d.WriteTextIfNotEmpty("AliasOf", b.AliasOf)
 			d.Close("Bucket")
 		}
 		d.Close("Buckets")
@@ -66,7 +68,7 @@ func (h *Handlers) readBucketPage(r *request.Request, a *access.Authorization, p
 		return nil, "", nil
 	}
 	page, err = h.Buckets.BucketsVisibleTo(r.Context, a.Caller,
-		bucket.Page{From: after + "\x00", Prefix: prefix, Limit: maxBuckets + 1})
+		bucket.Page{From: after + "\x00", Prefix: prefix, Limit: maxBuckets + 1, WithAliases: true})
 	if len(page) > maxBuckets {
 		page, next = page[:maxBuckets], page[maxBuckets-1].Name
 	}
@@ -87,7 +89,8 @@ func (h *Handlers) checkBucketLimit(r *request.Request, a *access.Authorization,
 		return nil
 	}
 
-	same, err := h.Buckets.BucketsVisibleTo(r.Context, a.Caller, bucket.Page{Prefix: r.BucketName, Limit: 1})
+	same, err := h.Buckets.BucketsVisibleTo(r.Context, a.Caller,
+		bucket.Page{Prefix: r.BucketName, Limit: 1, WithAliases: true})
 	if err != nil {
 		return err
 	}
@@ -276,7 +279,7 @@ func (h *Handlers) configureNewBucket(r *request.Request, b bucket.Bucket, s *in
 // headBucket handles the S3 HeadBucket operation.
 func (h *Handlers) headBucket(w *response.Writer, r *request.Request, a *access.Authorization) error {
 	to := a.Bucket.Replication
-	if to != nil && !r.IsAnonymous() && r.Headers.Get(s3client.HeaderReplicatesTo) == to.Bucket {
+	if to != nil && !r.IsAnonymous() && slices.Contains(r.Headers[s3client.HeaderReplicatesTo], to.Bucket) {
 		w.SetHeader(s3client.HeaderReplicatesTo, to.Key)
 	}
 	w.SetHeader("X-Amz-Bucket-Region", h.Region)
@@ -285,6 +288,10 @@ func (h *Handlers) headBucket(w *response.Writer, r *request.Request, a *access.
 
 // deleteBucket handles the S3 DeleteBucket operation.
 func (h *Handlers) deleteBucket(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	if r.BucketName != a.Bucket.Name { // in Garage, this would remove only the name
+		return s3err.New("InvalidRequest", "This name is an alias of the bucket "+a.Bucket.Name+
+			": delete that bucket, or remove the name with granary bucket unalias.")
+	}
 	err := h.Buckets.Delete(r.Context, a.Bucket)
 
 	// MinIO's header makes no difference for an empty bucket, so clients that always send it can still delete one.

@@ -81,7 +81,8 @@ func (h *Handlers) checkDestinations(r *request.Request, rules []bucket.Notifica
 		if len(checked) > bucket.DestinationsMax {
 			break // SetNotificationRules refuses the rules
 		}
-		if _, err := h.Buckets.WebhookFor(r.Context, r.BucketName, n.Webhook); errors.Is(err, bucket.ErrNoSuchWebhook) {
+		_, err := h.Buckets.WebhookFor(r.Context, r.ResolvedBucket, n.Webhook)
+		if errors.Is(err, bucket.ErrNoSuchWebhook) {
 			missing = append(missing, n.ARN)
 		} else if err != nil {
 			return err

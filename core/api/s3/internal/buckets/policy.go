@@ -32,7 +32,7 @@ func (h *Handlers) putPolicy(w *response.Writer, r *request.Request, a *access.A
 	if err != nil {
 		return err
 	}
-	p, err := policy.Parse(r.BucketName, string(b))
+	p, err := policy.Parse(a.Bucket.Name, string(b))
 	if err != nil {
 		return err
 	}

@@ -81,7 +81,7 @@ func (h *Handlers) completeUpload(w *response.Writer, r *request.Request, a *acc
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.OpenRoot("CompleteMultipartUploadResult")
 		d.WriteText("Location", r.URL())
-		d.WriteText("Bucket", a.Bucket.Name)
+		d.WriteText("Bucket", r.BucketName)
 		d.WriteText("Key", string(r.Key))
 		d.WriteETag(info.ETag)
 		d.WriteChecksums(info.Checksums)

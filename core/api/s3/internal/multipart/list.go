@@ -41,7 +41,7 @@ func (h *Handlers) listParts(w *response.Writer, r *request.Request, a *access.A
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.URLEncoded = urlEncoded
 		d.OpenRoot("ListPartsResult")
-		d.WriteText("Bucket", a.Bucket.Name)
+		d.WriteText("Bucket", r.BucketName)
 		d.WriteKey("Key", string(r.Key))
 		d.WriteText("UploadId", id.String())
 		d.WriteOwner("Initiator", string(a.Bucket.Owner))
@@ -103,7 +103,7 @@ func listUploads(w *response.Writer, r *request.Request, a *access.Authorization
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.URLEncoded = urlEncoded
 		d.OpenRoot("ListMultipartUploadsResult")
-		d.WriteText("Bucket", a.Bucket.Name)
+		d.WriteText("Bucket", r.BucketName)
 		d.WriteKey("KeyMarker", keyMarker)
 		d.WriteText("UploadIdMarker", uploadMarker)
 		if n := len(page.Uploads); !page.Truncated && n > 0 { // S3 names the last upload even on the last page

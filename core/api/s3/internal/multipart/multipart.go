@@ -56,7 +56,7 @@ func (h *Handlers) createUpload(w *response.Writer, r *request.Request, a *acces
 	}
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.OpenRoot("InitiateMultipartUploadResult")
-		d.WriteText("Bucket", a.Bucket.Name)
+		d.WriteText("Bucket", r.BucketName)
 		d.WriteText("Key", string(r.Key))
 		d.WriteText("UploadId", id.String())
 		d.Close("InitiateMultipartUploadResult")

@@ -56,7 +56,7 @@ func (h *Handlers) serveListing(w *response.Writer, r *request.Request, a *acces
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.URLEncoded = l.urlEncoded
 		d.OpenRoot(root)
-		d.WriteText("Name", a.Bucket.Name)
+		d.WriteText("Name", r.BucketName)
 		d.WriteKey("Prefix", l.query.Prefix)
 		markers(d, &page)
 		l.writeEntries(d, &page)
@@ -181,7 +181,7 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.URLEncoded = l.urlEncoded
 		d.OpenRoot("ListVersionsResult")
-		d.WriteText("Name", a.Bucket.Name)
+		d.WriteText("Name", r.BucketName)
 		d.WriteKey("Prefix", q.Prefix)
 		d.WriteKey("KeyMarker", q.KeyMarker)
 		d.WriteText("VersionIdMarker", q.VersionMarker)

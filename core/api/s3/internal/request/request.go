@@ -43,7 +43,7 @@ type Request struct {
 	Headers    http.Header // includes the headers that a presigned URL carries as parameters
 	hoisted    bool        // some of Headers came from the query
 	Level      operation.Level
-	BucketName string
+	BucketName string // as the client has given it, so possibly an alias
 	Key        object.Key
 	Offline    *bucket.OfflineRead // nil unless the node is cut off, and serves the request from its own copy
 
@@ -59,6 +59,9 @@ type Request struct {
 	// Parsed before authorization, which depends on them.
 	ACLGrants []ACLGrant   // the entries in x-amz-grant-* headers
 	OtherKeys []object.Key // keys that the request may write instead of Key
+
+	// ResolvedBucket is the own name of the bucket, once authorization has found it.
+	ResolvedBucket string
 
 	// Parsed once the operation is authorized.
 	Version          string    // empty for the current version

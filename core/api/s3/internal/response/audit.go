@@ -15,7 +15,7 @@ func (w *Writer) AuditEntry() audit.Entry {
 		RequestID: r.ID,
 		From:      r.HTTP.RemoteAddr,
 		Operation: r.OpName,
-		Bucket:    r.BucketName,
+		Bucket:    cmp.Or(r.ResolvedBucket, r.BucketName),
 		Object:    string(cmp.Or(w.StoredKey, r.Key)),
 		Version:   r.Params.Get("versionId"),
 		Source:    r.Headers.Get("X-Amz-Copy-Source"),

@@ -149,6 +149,7 @@ func newPlan(a *app.App, file string, d applyManifest, state clusterState, o pla
 	p.planKeys(d, state.keys, true)
 	p.planWebhooks(d, state.webhooks)
 	p.resolveOwners(d, state.keys)
+	p.freeAliases(d, state.buckets)
 	p.planBuckets(d, state.buckets)
 	return p
 }
@@ -321,7 +322,7 @@ func (p *applyPlan) createBucket(name, owner string) error {
 	if err := app.Call(p.a, admin.GetBucket.For(name), nil, &existing); err != nil {
 		return err
 	}
-	if existing.Owner != owner {
+	if existing.Name != name || existing.Owner != owner {
 		return err
 	}
 	return nil

@@ -36,7 +36,8 @@ type bucketManifest struct {
 	Read  []string `toml:"read"`
 	Write []string `toml:"write"`
 
-	Versioning *bool `toml:"versioning"`
+	Aliases    *[]string `toml:"aliases"`
+	Versioning *bool     `toml:"versioning"`
 	ObjectLock *struct {
 		Mode      string   `toml:"mode"`
 		Retention app.Days `toml:"retention"`
@@ -137,6 +138,7 @@ func (p *settingsPlan) planAll() {
 	p.planReplication()
 	p.planLimits()
 	p.planTags()
+	p.planAliases()
 	if want := p.want.BlockSSEC; want != nil && *want != p.now.BlockSSEC {
 		addChange(p, admin.SetEncryption, bucketapi.SetEncryptionRequest{BlockSSEC: *want}, "%s SSE-C uploads",
 			display.Choose(*want, "block", "allow"))

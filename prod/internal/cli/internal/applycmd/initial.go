@@ -164,6 +164,7 @@ func findUndeclaredSettings(b bucketapi.Bucket, want bucketManifest) map[string]
 	declaresPolicy := want.Public != nil || want.PolicyFile != nil || isPublicForWebsite
 	declaresVersioning := want.Versioning != nil || want.ObjectLock != nil
 	return map[string]bool{
+		"aliases":         want.Aliases == nil && len(b.Aliases) > 0,
 		"versioning":      !declaresVersioning && b.Versioning == bucketapi.VersioningEnabled,
 		"object_lock":     want.ObjectLock == nil && b.ObjectLock,
 		"max_retention":   want.MaxRetention == nil && b.MaxRetentionDays != 0,

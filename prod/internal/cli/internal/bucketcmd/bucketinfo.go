@@ -66,6 +66,9 @@ func printSettings(a *app.App, b bucketapi.Bucket, views ...settingView) {
 func printBucket(a *app.App, b bucketapi.Bucket) {
 	a.Printf("bucket   %s\nid       %s\nowner    %s\ncreated  %s\n", b.Name, b.ID,
 		accesscmd.FormatKey(b.OwnerName, b.Owner), display.Time(b.Created))
+	if len(b.Aliases) > 0 {
+		a.Printf("aliases  %s\n", strings.Join(b.Aliases, ", "))
+	}
 	printBucketUsage(a, b)
 	a.Printf("\n")
 	printSettings(a, b, allSettingViews...)

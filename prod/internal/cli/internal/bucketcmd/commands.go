@@ -6,6 +6,8 @@ type Bucket struct {
 	Create      bucketCreateCmd      `cmd:"" help:"Create a bucket."`
 	Delete      bucketDeleteCmd      `cmd:"" help:"Delete a bucket."`
 	Transfer    bucketTransferCmd    `cmd:"" help:"Give a bucket to another owner."`
+	Alias       bucketAliasCmd       `cmd:"" help:"Give a bucket a further name."`
+	Unalias     bucketUnaliasCmd     `cmd:"" help:"Remove a further name of a bucket."`
 	Info        bucketInfoCmd        `cmd:"" help:"Show a bucket's settings, usage and permissions."`
 	Allow       bucketAllowCmd       `cmd:"" help:"Grant an access key permissions on a bucket."`
 	Deny        bucketDenyCmd        `cmd:"" help:"Revoke an access key's permissions on a bucket."`

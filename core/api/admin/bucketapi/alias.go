@@ -1,0 +1,28 @@
+package bucketapi
+
+import "granary/core/api/admin/route"
+
+// AliasRequest is a request to add or remove a further name of a bucket.
+type AliasRequest struct {
+	Alias string `json:"alias"`
+}
+
+// AddAlias serves POST /v1/buckets/{name}/aliases.
+func (h *Handler) AddAlias(r route.Request, in AliasRequest) (Bucket, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return Bucket{}, err
+	}
+	err = h.Buckets.AddAlias(r.Ctx, b, in.Alias)
+	return h.bucketOf(b), err
+}
+
+// RemoveAlias serves POST /v1/buckets/{name}/aliases/remove.
+func (h *Handler) RemoveAlias(r route.Request, in AliasRequest) (Bucket, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return Bucket{}, err
+	}
+	err = h.Buckets.RemoveAlias(r.Ctx, b, in.Alias)
+	return h.bucketOf(b), err
+}
