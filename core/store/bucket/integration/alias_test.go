@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -94,6 +95,37 @@ func TestMovedAliasIsNeverStale(t *testing.T) {
 	if b, err := w.resolve(2, "site"); err != nil || b.ID != to.ID {
 		t.Errorf("after its return, it finds %q, %v", b.Name, err)
 	}
+}
+
+func TestAliasWaitsForUpgrade(t *testing.T) {
+	w := newTestClusterAt(t, 3, membership.Level7)
+	err := w.addAlias(0, w.mustCreate("photos", "ann"), "pictures")
+	if !errors.Is(err, membership.ErrUpgradeUnfinished) {
+		t.Errorf("an alias that the previous release could not read: %v", err)
+	}
+}
+
+func TestAliasIsServedOffline(t *testing.T) {
+	w := newTestCluster(t, 4)
+	b := w.mustCreate("blog", "ann")
+	w.expectOK(w.addAlias(0, b, "example.org"))
+	w.must(0, func(ctx context.Context, s *bucket.Store) error {
+		return s.SetOfflineReads(ctx, b, bucket.OfflineReads{MaxAge: time.Hour})
+	})
+	w.run(time.Minute)
+	w.isolate(2)
+	w.run(time.Minute)
+	w.must(2, func(ctx context.Context, s *bucket.Store) error {
+		offline := s.AdmitOfflineRead(ctx, "example.org")
+		if offline == nil {
+			return errors.New("the read was not admitted")
+		}
+		found, err := offline.ResolveLocal(ctx, "example.org")
+		if found.ID != b.ID {
+			t.Errorf("the alias leads to %q", found.Name)
+		}
+		return err
+	})
 }
 
 // contestedNames serve as the names of both buckets and aliases.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/store/bucket"
@@ -28,11 +29,18 @@ type testCluster struct {
 
 func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	t.Helper()
+	return newTestClusterAt(t, seed, 0, mutants...)
+}
+
+// newTestClusterAt forms the cluster at a feature level, or at the highest if that is 0.
+func newTestClusterAt(t *testing.T, seed uint64, level membership.FeatureLevel, mutants ...string) *testCluster {
+	t.Helper()
 	testtier.SkipSlow(t, "TestBuckets", "TestKeys", "TestPolicy", "TestOneCreatorWins")
 	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50
 	o.Sched.Mutants = slices.DeleteFunc(mutants, func(name string) bool { return name == "" })
+	o.FeatureLevel = level
 	tc := &testCluster{t: t}
 	o.Intercept = tc.intercept
 	w, err := world.New(o)
