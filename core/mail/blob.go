@@ -35,8 +35,8 @@ type BlobID [16]byte
 // String returns the ID in hexadecimal.
 func (id BlobID) String() string { return hex.EncodeToString(id[:]) }
 
-// creationTime returns the time at which newID generated the ID.
-func (id BlobID) creationTime() time.Time {
+// CreationTime returns the time at which newID generated the ID.
+func (id BlobID) CreationTime() time.Time {
 	var ms int64
 	for _, b := range id[:6] {
 		ms = ms<<8 | int64(b)

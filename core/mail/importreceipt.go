@@ -3,6 +3,7 @@ package mail
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/api/k2v/client"
 )
@@ -56,4 +57,19 @@ func (a *Account) AddImportReceipts(ctx context.Context, receipts []ImportReceip
 	}
 	_, err = a.bucket.insertItem(ctx, importPartition, key, "", sealed)
 	return err
+}
+
+// HasRemovedMail reports whether a message may ever have left one of the account's mailboxes, or a mailbox has been
+// deleted. It also returns the views of all mailboxes.
+func (a *Account) HasRemovedMail(ctx context.Context) (bool, []*View, error) {
+	_, views, err := a.syncAllMailboxes(ctx)
+	if err != nil {
+		return false, nil, err
+	}
+	t, err := a.readTree(ctx)
+	if err != nil {
+		return false, nil, err
+	}
+	hasGaps := slices.ContainsFunc(views, func(v *View) bool { return int(v.UIDNext)-1 > v.Messages.Len() })
+	return hasGaps || int(t.LastID) > len(views), views, nil
 }

@@ -55,7 +55,7 @@ func (a *Account) ListUnreferenced(ctx context.Context) ([]UnreferencedMessage, 
 }
 
 func (a *Account) describeUnreferenced(ctx context.Context, blob BlobID) (UnreferencedMessage, error) {
-	m := UnreferencedMessage{Blob: blob, Stored: blob.creationTime()}
+	m := UnreferencedMessage{Blob: blob, Stored: blob.CreationTime()}
 	s, err := a.readSummary(ctx, blob)
 	if errors.Is(err, ErrNoMessage) || isDamaged(err) {
 		return m, nil
@@ -125,7 +125,7 @@ func (a *Account) PurgeUnreferenced(ctx context.Context) (purged, kept int, err 
 		return 0, 0, err
 	}
 	total := len(blobs)
-	blobs = slices.DeleteFunc(blobs, func(blob BlobID) bool { return !blob.creationTime().Before(before) })
+	blobs = slices.DeleteFunc(blobs, func(blob BlobID) bool { return !blob.CreationTime().Before(before) })
 	if err := a.bucket.deleteBlobs(ctx, blobs); err != nil {
 		return 0, 0, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"granary/core/mail"
 )
@@ -29,6 +30,7 @@ type Importer struct {
 	Copied atomic.Int64
 
 	receipts map[mail.ImportReceipt]bool // of earlier runs
+	cutoff   time.Time                   // the end of the imports that have left no receipts, or zero
 }
 
 // ImportResult reports the outcome of importing one source mailbox.
@@ -39,6 +41,8 @@ type ImportResult struct {
 	Present  int    `json:"present"`  // number already in the destination, or imported earlier
 	Copied   int    `json:"copied"`
 	Bytes    int64  `json:"bytes"` // total size of the copied messages
+	// Absent counts the messages that were not copied, because an import without receipts may have done so before.
+	Absent int `json:"absent,omitempty"`
 	// DroppedKeywords lists the keywords that exceeded a limit. Their messages were copied without them.
 	DroppedKeywords []string `json:"dropped_keywords,omitempty"`
 	// Errors explains why the remaining messages were not copied.
@@ -51,15 +55,23 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list source mailboxes: %w", err)
 	}
-	if !im.CopyAbsent {
-		if im.receipts, err = im.To.ListImportReceipts(ctx); err != nil {
-			return nil, err
-		}
+	if im.receipts, err = im.To.ListImportReceipts(ctx); err != nil {
+		return nil, err
+	}
+	if err := im.loadCutoff(ctx, boxes); err != nil {
+		return nil, err
+	}
+	if im.CopyAbsent {
+		im.receipts = nil
 	}
 	for _, box := range boxes {
 		r := ImportResult{Source: box.sourceName, Mailbox: mail.NormalizeName(box.localName)}
 		if err := im.importMailbox(ctx, box, &r); err != nil {
 			r.Errors = append(r.Errors, err.Error())
+		}
+		if r.Absent > 0 {
+			r.Errors = append(r.Errors, fmt.Sprintf("messages that are absent here, and may have been moved or deleted "+
+				"since an import of which there is no record: %d. --copy-absent copies them", r.Absent))
 		}
 		all = append(all, r)
 	}
@@ -67,8 +79,8 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 }
 
 // ensureMailbox finds or creates the destination for a source mailbox. A special-use mailbox maps to the
-// local mailbox with the same attribute, such as "Sent Items" to Sent.
-func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.MailboxInfo, error) {
+// local mailbox with the same attribute, such as "Sent Items" to Sent. Without mayCreate, the result can be zero.
+func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox, mayCreate bool) (mail.MailboxInfo, error) {
 	existing, err := im.To.Mailboxes(ctx)
 	if err != nil {
 		return mail.MailboxInfo{}, err
@@ -88,6 +100,8 @@ func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.
 	if at >= 0 {
 		info = existing[at]
 		box.subscribed = box.subscribed || info.Subscribed
+	} else if !mayCreate {
+		return info, nil
 	} else if info, err = im.To.CreateMailbox(ctx, box.localName, box.specialUse); err != nil {
 		return info, err
 	}
@@ -133,9 +147,14 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		return nil // the user may have deleted or renamed the mailbox
 	}
 
-	info, err := im.ensureMailbox(ctx, box)
+	isNew := func(m sourceMessage) bool { return !im.mayBeRemoved(m) }
+	info, err := im.ensureMailbox(ctx, box, len(list) == 0 || slices.ContainsFunc(list, isNew))
 	if err != nil {
 		return err
+	}
+	if info.Name == "" {
+		r.Absent = len(list)
+		return nil
 	}
 
 	r.Mailbox = info.Name
@@ -194,6 +213,8 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 		case present || im.receipts[receiptFor(r.Source, m)]:
 			r.Present++
 			receipts = append(receipts, receiptFor(r.Source, m))
+		case im.mayBeRemoved(m):
+			r.Absent++
 		case body == nil:
 			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not return the message", m.uid))
 		case int64(len(body)) > im.MessageMax:

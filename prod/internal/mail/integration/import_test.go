@@ -319,3 +319,60 @@ func TestRepeatedImportKeepsChanges(t *testing.T) {
 	}
 	run(true, "Empty 0 0 [], INBOX 2 3 [], Work 0 1 []")
 }
+
+// TestImportAfterUnrecordedImport checks that what the user has removed stays away although the import that copied it
+// has left no receipts, and that newer mail is still copied.
+func TestImportAfterUnrecordedImport(t *testing.T) {
+	r := newRig(t, nil)
+	addr, old := oldServer(t)
+	account := must(r.store.Login(t.Context(), alice, password))
+	defer account.Close()
+	add := func(mailbox, text string, date time.Time, isCopied bool) {
+		old.Create(mailbox, nil).Wait() // it may exist
+		w := old.Append(mailbox, int64(len(note+text)), &imap.AppendOptions{Time: date})
+		io.WriteString(w, note+text)
+		w.Close()
+		must(w.Wait())
+		if isCopied {
+			account.CreateMailbox(t.Context(), mailbox, "") // it may exist
+			message := coremail.MessageToAppend{Bytes: []byte(note + text), Date: date}
+			if _, _, err := account.Append(t.Context(), mailbox, message); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	run := func(copyAbsent bool, want string) {
+		t.Helper()
+		source := must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))
+		defer source.Close()
+		im := mail.Importer{From: source, To: account, MessageMax: messageMax, CopyAbsent: copyAbsent}
+		var got []string
+		for _, one := range must(im.Run(t.Context())) {
+			got = append(got, fmt.Sprint(one.Mailbox, " ", one.Present, one.Copied, one.Absent, len(one.Errors)))
+		}
+		if got := strings.Join(got, ", "); got != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	}
+	add("INBOX", "kept", time.Unix(1e9, 0), true)
+	add("INBOX", "deleted", time.Unix(1e9+1, 0), true)
+	add("Work", "report", time.Unix(1e9+2, 0), true)
+
+	here := r.imap(alice)
+	must(here.Select("INBOX", nil).Wait())
+	deleted := &imap.StoreFlags{Flags: []imap.Flag{imap.FlagDeleted}}
+	err := errors.Join(here.Store(imap.SeqSetNum(2), deleted, nil).Close(), here.Expunge().Close(),
+		here.Delete("Work").Wait())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	add("INBOX", "later", time.Now().Add(time.Hour), false)
+	run(false, "INBOX 1 1 1 1, Work 0 0 1 1")
+	run(false, "INBOX 2 0 1 1, Work 0 0 1 1")
+	if all := must(here.List("", "Work", nil).Collect()); len(all) > 0 {
+		t.Error("the deleted mailbox has returned")
+	}
+	run(true, "INBOX 2 1 0 0, Work 0 1 0 0")
+	run(false, "INBOX 3 0 0 0, Work 1 0 0 0")
+}
