@@ -178,6 +178,7 @@ func (n *Node) createObjectStore(c Config, rows *model.Tables) {
 		Topology:        n.cluster,
 		Group:           n.group,
 		Jobs:            n.jobs,
+		Features:        n.cluster.RequireFeature,
 		BlockSize:       int64(c.BlockSize),
 		PartSizeMin:     int64(c.PartSizeMin),
 		LookUpBucket:    n.lookUpBucket,

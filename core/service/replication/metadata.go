@@ -11,6 +11,8 @@ import (
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 )
 
 // S3 Object Lock headers, and the time layout of the retain-until date.
@@ -34,10 +36,10 @@ func setLockHeaders(h http.Header, l object.LockState, now time.Time) {
 }
 
 // syncMetadata updates the tags and lock of a destination object to match the source. id is its version ID at the
-// destination, or empty, and h holds its headers. isChanged is set if a change of the source's object is pending.
+// destination, or empty, and h holds its headers. changes are those of the source's version that are pending.
 func (br *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
-	h http.Header, isChanged bool) error {
-	return errors.Join(dest.syncTags(ctx, info, id, isChanged), br.syncLock(ctx, dest, info, id, h))
+	h http.Header, changes []changefeed.Change) error {
+	return errors.Join(dest.syncTags(ctx, info, id, changes), br.syncLock(ctx, dest, info, id, h))
 }
 
 // lacksFeature reports whether a request for tags or a lock failed because the destination does not support them.
@@ -46,8 +48,8 @@ func lacksFeature(err error) bool {
 }
 
 // syncTags replaces the tags of a destination object if they differ from the source's. Tags have no date, and an
-// application may have set them after a failover, so existing ones are kept unless isChanged is set.
-func (d *destination) syncTags(ctx context.Context, info *object.Info, id string, isChanged bool) error {
+// application may have set them after a failover, so existing ones are kept unless one of the changes supersedes them.
+func (d *destination) syncTags(ctx context.Context, info *object.Info, id string, changes []changefeed.Change) error {
 	key := d.target.Prefix + string(info.Key)
 	want, err := tagging.Parse(object.TaggingOf(info.Headers))
 	if err == nil && !d.noTags.Load() {
@@ -55,7 +57,7 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 		got, err = d.Tags(ctx, key, id)
 		differs := func(t tagging.Tag) bool { return !slices.Contains(got, t) }
 		if err == nil && (len(got) != len(want) || slices.ContainsFunc(want, differs)) {
-			if len(got) > 0 && !isChanged {
+			if len(got) > 0 && !supersedesTags(changes, got) {
 				d.noteOmitted("tags of objects that have other tags there")
 				return nil
 			}
@@ -75,6 +77,18 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 		return nil
 	}
 	return err
+}
+
+// supersedesTags reports whether one of the changes has written the whole object, or has replaced exactly these tags.
+// A retagging below feature level 8 does not record what it has replaced.
+func supersedesTags(changes []changefeed.Change, tags tagging.Set) bool {
+	return slices.ContainsFunc(changes, func(c changefeed.Change) bool {
+		if c.Kind != model.MetadataChanged {
+			return c.Kind != model.BackfillKey
+		}
+		isRetagging := c.Cause == model.CauseTagging || c.Cause == model.CauseUntagging
+		return isRetagging && (c.FormerTags == 0 || c.FormerTags == model.ChecksumTags(tags.String()))
+	})
 }
 
 // syncLock updates the object lock at the destination to match the source. It removes a legal hold only if

@@ -113,8 +113,7 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	case err != nil:
 		return copied, false, err
 	case found && matchesSource(&info, h, size):
-		isChanged := slices.ContainsFunc(changes, func(c changefeed.Change) bool { return c.Kind != model.BackfillKey })
-		return copied, false, br.syncMetadata(ctx, dest, &info, "", h, isChanged)
+		return copied, false, br.syncMetadata(ctx, dest, &info, "", h, changes)
 	case found && s3client.HasOpaqueETag(h):
 		dest.opaqueETags.Store(true)
 	}
@@ -218,7 +217,7 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 	if info.Parts == 0 && object.TaggingOf(info.Headers) == "" {
 		return br.syncLock(ctx, dest, info, id, h)
 	}
-	return br.syncMetadata(ctx, dest, info, id, h, true)
+	return br.syncMetadata(ctx, dest, info, id, h, []changefeed.Change{{Kind: model.Created}})
 }
 
 // noteDroppedHeaders records the headers of a new object that the destination does not return, or returns with another

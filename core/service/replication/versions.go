@@ -341,11 +341,11 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		delete(r.changed, object.NullVersion)
 	}
 
-	if isChanged := r.changed[name]; isChanged || (r.fullScan && at >= 0) {
+	if r.changed[name] || (r.fullScan && at >= 0) {
 		if !isNull || r.nullRemovedAt.IsZero() {
 			delete(r.changed, name)
 		}
-		err = r.applyVersionChange(ctx, v, sourceID, isChanged)
+		err = r.applyVersionChange(ctx, v, sourceID)
 	} else if at < 0 {
 		err = r.applyLaterDeletion(ctx, v, sourceID)
 	}
@@ -406,7 +406,7 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 			delete(r.created, between[i].Version)
 			between = between[:i]
 			if info != nil && (r.fullScan || len(r.changed) > 0) {
-				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header, len(r.changed) > 0)
+				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header, r.changesOf(info))
 			}
 		case r.foundForeign && v.date.After(dateState(time.Time{}, r.changes).changed):
 			// An application may have deleted its own version with this marker.
@@ -454,20 +454,27 @@ func (r *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 	return -1, nil, nil
 }
 
+// changesOf returns the pending amendments of a source version.
+func (r *versionReconciler) changesOf(info *object.Info) []changefeed.Change {
+	return slices.DeleteFunc(slices.Clone(r.changes), func(c changefeed.Change) bool {
+		return c.Kind != model.MetadataChanged ||
+			cmp.Or(c.Version, object.NullVersion) != cmp.Or(info.VersionName, object.NullVersion)
+	})
+}
+
 // isVersionGone reports whether reading a source version failed because it no longer has content.
 func isVersionGone(err error) bool {
 	return errors.Is(err, object.ErrNoSuchVersion) || errors.Is(err, object.ErrDeleteMarker)
 }
 
 // applyVersionChange deletes or amends a destination version to match the current state of its source version.
-func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string,
-	isChanged bool) error {
+func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string) error {
 	info, found, err := r.source.readVersion(ctx, sourceID)
 	switch {
 	case err != nil:
 		return err
 	case found:
-		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header, isChanged)
+		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header, r.changesOf(&info))
 	case !r.deleted, strings.HasPrefix(sourceID, object.NullVersion+".") && !r.mayHaveRemovedNull(v):
 		return nil
 	case hasArrivedAfter(v.header, v.size, dateState(time.Time{}, r.changes).changed):

@@ -18,6 +18,7 @@ var notExported = map[string]string{
 	"Began":           "storage",
 	"RequestID":       "describes a request",
 	"Cause":           "describes a request",
+	"FormerTags":      "describes a request",
 	"Bypass":          "describes a request",
 	"SourceAmended":   "protocol state",
 	"SourceHasBallot": "protocol state",

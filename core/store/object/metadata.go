@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -84,6 +85,9 @@ func (s *Store) fetchedContent(f *table.FetchResult, v model.Version) (rows []re
 	return rows, err
 }
 
+// featureFormerTags enables model.Version.FormerTags.
+const featureFormerTags feature.Feature = 8
+
 // TaggingOf returns the value of HeaderTagging in headers, or "" if the header is absent.
 func TaggingOf(headers []Header) string { return model.HeaderValue(headers, HeaderTagging) }
 
@@ -111,6 +115,10 @@ func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags
 		return "", err
 	}
 	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *model.Version) {
+		v.FormerTags = 0
+		if b.Replication != nil && s.features.Has(featureFormerTags) {
+			v.FormerTags = model.ChecksumTags(TaggingOf(v.Headers))
+		}
 		v.Headers, v.Cause = WithTagging(v.Headers, tags), cause
 		changed = v.S3VersionID()
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -54,6 +55,7 @@ type Config struct {
 	Topology Topology
 	Group    *rt.Group // the node's task group, which runs background work
 	Jobs     *job.Registry
+	Features feature.Gates
 	// LookUpBucket returns a bucket's current settings without a round trip, or bucket.ErrNoSuchBucket.
 	LookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
@@ -80,6 +82,7 @@ type Store struct {
 // sharedState is common to all Stores of a node, whatever their options.
 type sharedState struct {
 	env      rt.Env
+	features feature.Gates
 	tables   *table.Tables
 	rows     *model.Tables
 	blocks   *block.Store
@@ -115,6 +118,7 @@ const copiesMax = 8
 func New(c Config) *Store {
 	s := &Store{sharedState: &sharedState{
 		env:          c.Env,
+		features:     c.Features,
 		tables:       c.Tables,
 		rows:         c.Rows,
 		blocks:       c.Blocks,

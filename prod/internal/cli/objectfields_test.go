@@ -243,6 +243,7 @@ var fieldsOfTypes = map[reflect.Type]map[string]string{
 		"SourceHasBallot": internalField,
 		"Original":        internalField,
 		"LockChanged":     internalField,
+		"FormerTags":      internalField,
 		"Bypass":          internalField,
 		"Pending":         internalField,
 		"Coded":           internalField,

@@ -164,7 +164,7 @@ func TestWriteWithMetadataOfCopyIsKept(t *testing.T) {
 	}
 }
 
-// Comparing all keys keeps and reports the tags that were set at the replica. A change at the source replaces them.
+// Tags that were set at the replica are kept and reported, even if the source changes its own. Others follow the source.
 func TestTagsAtReplicaAreKept(t *testing.T) {
 	for _, versioned := range []bool{false, true} {
 		w, c, e := newSingleSource(t, versioned)
@@ -181,6 +181,12 @@ func TestTagsAtReplicaAreKept(t *testing.T) {
 		}
 		c.do("PUT", "/photos/a", []byte("x"), "X-Amz-Tagging", "k=first")
 		c.setDestination(e.target())
+		e.setReachable(false)
+		c.expect(200, "PUT", "/photos/a?tagging", tagging("skipped"))
+		c.expect(200, "PUT", "/photos/a?tagging", tagging("followed"))
+		e.setReachable(true)
+		expectTag("followed")
+
 		replica.expect(200, "PUT", "/there/a?tagging", tagging("second"))
 		c.setDestination(e.target())
 		expectTag("second")
@@ -188,6 +194,9 @@ func TestTagsAtReplicaAreKept(t *testing.T) {
 			t.Errorf("versioned=%v: the difference is not reported: %+v", versioned, s)
 		}
 		c.expect(200, "PUT", "/photos/a?tagging", tagging("third"))
+		expectTag("second")
+		replica.expect(204, "DELETE", "/there/a?tagging", nil)
+		c.setDestination(e.target())
 		expectTag("third")
 	}
 }

@@ -58,6 +58,9 @@ type Change struct {
 	// ExplicitDate is the modification date that the writer of a deleted version specified, in Unix seconds, or 0.
 	// Only bucket replication receives it.
 	ExplicitDate int64
+	// FormerTags is the model.ChecksumTags of the tags that the version's last retagging has replaced, or 0 if they are
+	// unknown. Only bucket replication receives it.
+	FormerTags uint32
 
 	row model.ChangeRow // the stored row, as read from the feed
 }
@@ -104,6 +107,7 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 			Sequence:     row.Sequence,
 			Provisional:  row.Provisional,
 			ExplicitDate: row.Modified,
+			FormerTags:   row.FormerTags,
 			row:          row,
 		}
 		if row.ETag != nil {
@@ -116,6 +120,28 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 		next = page[len(page)-1].Position
 	}
 	return page, next, nil
+}
+
+// MayHaveDeletions reports whether consumer c has yet to acknowledge a deletion, or has too many changes to tell.
+//
+// Errors: *quorum.Error. Cost: up to ten round trips.
+func (f *Feed) MayHaveDeletions(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (bool, error) {
+	const pagesMax = 10
+	isDeletion := func(c Change) bool {
+		return c.Kind == model.Deleted || c.Kind == model.MarkerCreated || c.Kind == model.VersionDeleted
+	}
+	var from []byte
+	for range pagesMax {
+		page, next, err := f.ListChanges(ctx, b, c, from)
+		if err != nil {
+			return false, err
+		}
+		if found := slices.ContainsFunc(page, isDeletion); found || next == nil {
+			return found, nil
+		}
+		from = next
+	}
+	return true, nil
 }
 
 // AckChanges records that consumer c has processed up to one page of changes, which removes them from its

@@ -81,6 +81,8 @@ type ChangeRow struct {
 	// Modified is the explicit date of a deleted version in Unix seconds, or 0. It is set only for bucket replication,
 	// together with Size and ETag. The destination knows an imported version by these, and not by its ID.
 	Modified int64 `cbor:"13,keyasint,omitempty"`
+	// FormerTags is Version.FormerTags. It is set only for bucket replication.
+	FormerTags uint32 `cbor:"14,keyasint,omitempty"`
 }
 
 var kindChange = codec.Register(0x35, 1, "change row")
@@ -94,7 +96,7 @@ func (c ChangeRow) Join(o ChangeRow) ChangeRow {
 		j = o
 	}
 	j.Acked, j.Published = max(c.Acked, o.Acked), max(c.Published, o.Published)
-	j.Retracted = max(c.Retracted, o.Retracted)
+	j.Retracted, j.FormerTags = max(c.Retracted, o.Retracted), max(c.FormerTags, o.FormerTags)
 	return j
 }
 
@@ -242,6 +244,9 @@ func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, ol
 			row.Size = now.Size
 			row.ETag = now.ETag
 			row.Modified = now.Modified
+		}
+		if consumer == bucket.Replicator && c.Kind == MetadataChanged {
+			row.FormerTags = now.FormerTags
 		}
 		if err := t.Changes.Merge(tx, ChangeSortKey(consumer, c.Stamp, head.ID), row); err != nil {
 			return err

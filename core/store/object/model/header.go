@@ -2,6 +2,8 @@ package model
 
 import (
 	"fmt"
+	"hash/crc32"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -83,6 +85,12 @@ const HeaderClass = "X-Amz-Storage-Class"
 
 // HeaderTagging is the stored header that holds an object's tags, URL-encoded as "key=value&…".
 const HeaderTagging = "X-Amz-Tagging"
+
+// ChecksumTags returns a checksum of a value of HeaderTagging. It is never 0, and ignores the order and the encoding.
+func ChecksumTags(tags string) uint32 {
+	parsed, _ := url.ParseQuery(tags) // stored tags are valid
+	return crc32.ChecksumIEEE([]byte(parsed.Encode())) | 1
+}
 
 // HeaderACL is the stored header that holds an object's canned ACL.
 const HeaderACL = "X-Amz-Acl"
