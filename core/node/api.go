@@ -36,6 +36,7 @@ func (n *Node) createAPIHandlers(c Config) {
 		Objects:      s3.AdaptObjectStore(n.objects),
 		Buckets:      n.buckets,
 		Keys:         n.identities,
+		Changes:      n.changes,
 		Region:       c.Region,
 		SigV2:        c.SigV2,
 		Domain:       c.Domains,

@@ -34,6 +34,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
+	"granary/core/store/object/changefeed"
 )
 
 // Config holds the dependencies and settings of a Handler. Env, Objects, Buckets, Keys and Region are required.
@@ -42,6 +43,8 @@ type Config struct {
 	Objects backend.Objects
 	Buckets Buckets
 	Keys    Keys
+	// Changes is required if any bucket is replicated.
+	Changes *changefeed.Feed
 	// Region is the region that the endpoint reports. Requests must name it or "auto", unless AnyRegion is set.
 	Region    string
 	AnyRegion bool
@@ -174,6 +177,7 @@ func (h *Handler) collectRoutes() []access.Route {
 	return slices.Concat(
 		(&buckets.Handlers{
 			Buckets:    c.Buckets,
+			Changes:    c.Changes,
 			Region:     c.Region,
 			AnyRegion:  c.AnyRegion,
 			WebsiteURL: c.WebsiteURL,

@@ -27,6 +27,9 @@ func (exc *exchange) applyOptions() error {
 	if err := exc.applyWriteCondition(); err != nil {
 		return err
 	}
+	if err := exc.readImportMark(); err != nil {
+		return err
+	}
 	return exc.readModifiedDate()
 }
 
@@ -119,8 +122,7 @@ const featureImportMarks feature.Feature = 8
 
 // readModifiedDate authorizes and parses the request's explicit modification date. It needs a permission that
 // only an operator can grant, because a false date defeats lifecycle rules, caches and restores to a point in
-// time. Presigned URLs are excluded, since their holder could add the header. The mark of an import is
-// accepted only with a date.
+// time. Presigned URLs are excluded, since their holder could add the header.
 func (exc *exchange) readModifiedDate() error {
 	values := exc.r.Headers[s3client.HeaderModified]
 	if len(values) == 0 {
@@ -136,12 +138,17 @@ func (exc *exchange) readModifiedDate() error {
 			"The value must be one HTTP date after the start of 1970, in a request without a version ID.")
 	}
 	exc.r.Modified = date.Unix()
+	return nil
+}
 
+// readImportMark accepts the mark of an import. It needs no permission, because it only lets an import replace or
+// prune the object that this request writes.
+func (exc *exchange) readImportMark() error {
 	mark := exc.r.Headers.Get(importstate.HeaderMark)
 	if len(mark) > importstate.MarkMax {
 		return s3err.InvalidArgument(importstate.HeaderMark, s3err.Sanitize(mark), "The value is too long.")
 	}
-	if exc.h.config.Features.Has(featureImportMarks) {
+	if exc.r.BypassesReadThrough() && exc.h.config.Features.Has(featureImportMarks) {
 		exc.r.ImportMark = mark
 	}
 	return nil

@@ -98,6 +98,10 @@ func OriginalDate(h http.Header) (date time.Time, ok bool) {
 // a granary endpoint responds with the same header, which then has the ID of the access key that it uses there.
 const HeaderReplicatesTo = "X-Granary-Replicates-To"
 
+// HeaderPendingDeletions is "true" in such a response if the request bypasses read-through, and replication may have
+// deletions left to send.
+const HeaderPendingDeletions = "X-Granary-Pending-Deletions"
+
 // HeaderTrash is "true" in a granary endpoint's response to GetBucketVersioning if the bucket is a place with a trash.
 // Renames leave no version there, so the history of a key also consists of the FormerVersions of other keys.
 const HeaderTrash = "X-Granary-Trash"

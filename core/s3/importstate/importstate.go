@@ -22,10 +22,12 @@ const (
 	Running = "running"
 	// Finished means that the move has ended, so that another run only compares.
 	Finished = "finished"
+	// Stopped is like Finished, but the import was still Running, so any absent key may be a deleted copy.
+	Stopped = "stopped"
 )
 
-// HeaderMark is the header that identifies an object as the copy of a particular import. It is stored only together
-// with an explicit modification date, and only the importer interprets its value.
+// HeaderMark is the header that identifies an object as the copy of a particular import. It is stored only from a
+// request that bypasses read-through, and only the importer interprets its value.
 const HeaderMark = "X-Granary-Import"
 
 // MarkMax is the maximum length of HeaderMark in bytes.
@@ -47,12 +49,12 @@ func isRunningTag(tag tagging.Tag) bool { return IsTag(tag) && tag.Value == Runn
 // IsRunning reports whether a bucket's tags record a running import.
 func IsRunning(tags tagging.Set) bool { return slices.ContainsFunc(tags, isRunningTag) }
 
-// Finish returns a bucket's tags with all running imports recorded as finished.
+// Finish returns a bucket's tags with all running imports recorded as stopped.
 func Finish(tags tagging.Set) tagging.Set {
 	tags = slices.Clone(tags)
 	for n, tag := range tags {
 		if isRunningTag(tag) {
-			tags[n].Value = Finished
+			tags[n].Value = Stopped
 		}
 	}
 	return tags

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"testing"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 	"granary/prod/internal/importer"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -87,7 +89,8 @@ func runImportHistory(t *testing.T, to s3client.Bucket, seed uint64) error {
 			return fmt.Errorf("seed %d: %w, after\n%s", seed, err, strings.Join(h.log, "\n"))
 		}
 		for range 2 {
-			steps := []func(string){h.writeSource, h.writeSource, h.deleteInSource, h.put, h.delete, h.delete}
+			steps := []func(string){h.writeSource, h.writeSource, h.deleteInSource, h.put, h.delete, h.delete,
+				h.endImport}
 			steps[h.random.IntN(len(steps))](h.drawKey())
 		}
 	}
@@ -129,6 +132,21 @@ func (h *importHistory) deleteInSource(key string) {
 	h.source.update(func() {
 		h.source.versions = slices.DeleteFunc(h.source.versions, func(v fakeVersion) bool { return v.key == key })
 	})
+}
+
+// endImport does what granary bucket end-import does.
+func (h *importHistory) endImport(string) {
+	h.record("the operator ends the import")
+	asImporter := h.to
+	asImporter.NoReadThrough = true
+	doc, _, err := asImporter.GetSubresource(h.Context(), "tagging")
+	if err == nil {
+		doc = bytes.ReplaceAll(doc, []byte(importstate.Running), []byte(importstate.Stopped))
+		_, err = asImporter.PutSubresource(h.Context(), "tagging", doc)
+	}
+	if !s3client.IsAbsent(err) {
+		h.must(err)
+	}
 }
 
 // put may run outside the test's goroutine.

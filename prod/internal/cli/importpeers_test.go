@@ -194,6 +194,8 @@ func TestImportFromOtherStores(t *testing.T) {
 		"null-with-id":  testImportNullVersionsWithIDs,
 		"not-suspended": testImportSuspensionRefused,
 		"state":         testImportState,
+		"hidden":        testImportDeletedUnlisted,
+		"ahead":         testImportFromClockAhead,
 		"finished":      testImportFinished,
 		"retagged":      testImportChangedTags,
 		"removed":       testImportRemovedSettings,

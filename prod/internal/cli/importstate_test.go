@@ -5,9 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	s3client "granary/core/s3/client"
 	"granary/core/s3/tagging"
@@ -53,10 +57,111 @@ func testImportState(c importCase, f *fakeSource) {
 	f.update(func() { f.versions[0].unreadable = false })
 	c.expectImport(1, "state/b: missing.*has finished.*--reopen")
 	c.expectVersions("c:1@3")
-	c.expectImport(0, "all found", "--reopen")
+
+	// Nothing tells the key that was never copied from the deleted one.
+	c.expectImport(1, "state/b: absent here", "--reopen")
+	f.update(func() { f.versions = append(f.versions, fakeVersion{key: "d", content: "1", day: 4, latest: true}) })
+	c.expectImport(1, "all but 2 keys")
+	c.expectVersions("c:1@3 d:1@4")
+	c.expectImport(0, "all found", "--copy-absent")
 	c.expectDeletion("b", "")
 	c.expectImport(1, "state/b: read-through would serve this key", "--read-through")
-	c.expectVersions("a:1@1 c:1@3")
+	c.expectVersions("a:1@1 c:1@3 d:1@4")
+}
+
+// A key that the source does not list stays deleted like any other.
+func testImportDeletedUnlisted(c importCase, f *fakeSource) {
+	f.server, f.versions = "MinIO", hiddenObjects
+	writeFiles(c.T, c.dir, map[string]string{"hidden-keys": "docs/a\n"})
+	c.expectImport(0, "all found", "--keys", "hidden-keys", "--apply-rules")
+	c.expectDeletion("docs/a", "")
+	c.expectImport(1, "docs/a: absent here", "--keys", "hidden-keys", "--reopen")
+	c.expectVersions("docs:1@1")
+}
+
+// A client's write is kept although the source's date is later and has passed. A copy is replaced even without a date.
+func testImportFromClockAhead(c importCase, f *fakeSource) {
+	tomorrow := int(time.Since(fakeVersion{}.date()).Hours()/24) + 2
+	f.versions = []fakeVersion{{key: "client", content: "1", day: 1, latest: true},
+		{key: "copy", content: "1", day: 1, latest: true}}
+	c.expectImport(0, "all found", "--skip", "dates")
+	if _, err := c.to.Put(c.Context(), "client", nil, strings.NewReader("333"), 3); err != nil {
+		c.Fatal(err)
+	}
+	f.update(func() {
+		for n := range f.versions {
+			f.versions[n].content, f.versions[n].day = "22", tomorrow
+		}
+	})
+	c.expectImport(1, "ahead/client: differs in the destination, where no import has written it", "--skip", "dates")
+	c.expectVersions("client:3 copy:2")
+}
+
+// An import from the bucket's own replica waits until that has received all deletions, and then takes its newer writes.
+func TestFailbackAwaitsDeletions(t *testing.T) {
+	here, ctx := t.TempDir(), t.Context()
+	primary, _ := startDevStore(t, here, "photos")
+	replica, _ := startDevStore(t, t.TempDir(), "photos-copy")
+	target, err := url.Parse(replica.Endpoint)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mayDelete, copied := make(chan struct{}), make(chan string, 10)
+	pass := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(target)
+		r.Out.Host = r.In.Host
+	}}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isChange := r.URL.RawQuery == "" && (r.Method == http.MethodPut || r.Method == http.MethodDelete)
+		if isChange && r.Method == http.MethodDelete {
+			select {
+			case <-mayDelete:
+			case <-ctx.Done():
+			}
+		}
+		pass.ServeHTTP(w, r)
+		if isChange {
+			copied <- r.URL.Path
+		}
+	}))
+	t.Cleanup(proxy.Close)
+	check := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put := func(b *s3client.Bucket, key, text string, h http.Header) error {
+		_, err := b.Put(ctx, key, h, strings.NewReader(text), int64(len(text)))
+		return err
+	}
+	run := func(args ...string) (int, string) {
+		return startGranaryWithInput(t, here, replica.Secret+"\n", append(args, "--key", replica.Key)...).awaitExit()
+	}
+
+	check(primary.CreateBucket(ctx), replica.CreateBucket(ctx), put(primary, "deleted", "1", nil),
+		put(primary, "replaced", "22", nil))
+	if code, text := run("bucket", "replicate", "photos", proxy.URL, "--bucket", "photos-copy", "--deletions"); code != 0 {
+		t.Fatalf("exit %d: %s", code, text)
+	}
+	<-copied
+	<-copied
+	later := http.Header{s3client.HeaderModified: {time.Now().Add(time.Minute).UTC().Format(http.TimeFormat)}}
+	check(put(replica, "replaced", "333", later), primary.Delete(ctx, "deleted", ""))
+
+	code, text := run("import", replica.Endpoint, "photos-copy:photos")
+	if code != 1 || !strings.Contains(text, "has not received all deletions") {
+		t.Errorf("with a backlog: exit %d: %s", code, text)
+	}
+	close(mayDelete)
+	<-copied
+	for code != 0 && strings.Contains(text, "has not received all deletions") { // until it is acknowledged
+		code, text = run("import", replica.Endpoint, "photos-copy:photos")
+	}
+	page, err := primary.List(ctx, "", "")
+	if code != 0 || err != nil || len(page.Versions) != 1 || page.Versions[0].Size != 3 {
+		t.Errorf("exit %d: %s\nThe bucket has %+v, %v; want only the replica's write", code, text, page.Versions, err)
+	}
 }
 
 // A finished import neither publishes the bucket again nor serves what clients have deleted.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	s3client "granary/core/s3/client"
-	"granary/core/s3/importstate"
 	"granary/prod/internal/storage/otherstore"
 )
 
@@ -16,7 +16,7 @@ import (
 // (Importer.Shared), because they would read those versions.
 var ErrVersionedSource = errors.New("clients would read old versions while they are copied")
 
-// inspectSource reads the source's software, versioning state and object lock state.
+// inspectSource reads the source's software, clock, versioning state and object lock state.
 func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 	m.remote, _ = m.From.(*Bucket)
 	if m.remote == nil {
@@ -29,6 +29,9 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 		return err
 	}
 
+	if date, err := http.ParseTime(h.Get("Date")); err == nil {
+		m.clockLead = max(time.Until(date), 0)
+	}
 	m.server = h.Get("Server")
 	m.remote.isVersitygw = m.server == versitygwServer
 	m.versioning, err = m.remote.VersioningStatus(ctx)
@@ -84,10 +87,13 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	if err == nil {
 		err = m.loadState(ctx)
 	}
-	if err == nil && i.Reopen && m.state == importstate.Finished {
-		err = i.setState(ctx, m, "")
+	if err == nil {
+		err = m.detectFailback(ctx)
 	}
-	m.isFinished = m.state == importstate.Finished && !m.copyAbsent && !i.Reopen
+	if err == nil && i.Reopen && m.hasEnded() {
+		err = i.reopenMove(ctx, m)
+	}
+	m.isFinished = m.hasEnded() && !m.copyAbsent && !i.Reopen
 
 	if err == nil && (m.versions || m.locks) && !m.isFinished {
 		err = i.prepareVersioning(ctx, m, current)
@@ -227,7 +233,7 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 	}
 	// The state precedes the rules, so that no later run applies them again, however this one ends.
 	if err == nil && i.ApplyRules && i.objectsMatch(&m.report) {
-		err = i.setState(ctx, m, importstate.Finished)
+		err = i.finishMove(ctx, m)
 	}
 	if err == nil {
 		err = i.importSettings(ctx, m, afterComparison, afterConfirmation, never)
@@ -236,5 +242,8 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 		err = i.finishGarageBucket(ctx, m)
 	}
 	m.report.Complete = i.objectsMatch(&m.report) && len(m.report.NotImported) == 0
+	if err == nil && i.Shared && m.report.Complete { // the caller then disables read-through
+		err = i.finishMove(ctx, m)
+	}
 	return errors.Join(err, i.saveAppliedSettings(ctx, m))
 }

@@ -41,9 +41,10 @@ type keyPlan struct {
 type keepReason string
 
 const (
-	keptNewer  keepReason = "newer in the destination"
-	keptTie    keepReason = "differs in the destination, but has the same date, so either may be newer"
-	keptFuture keepReason = "differs in the destination, and has a date in the future in the source"
+	keptNewer keepReason = "newer in the destination"
+	keptTie   keepReason = "differs in the destination, but has the same date, so either may be newer"
+	// keptForeign has the earlier date, which proves nothing: the source's clock may have been ahead.
+	keptForeign keepReason = "differs in the destination, where no import has written it (--replace overwrites it)"
 	// keptImport is a copy of a version that the source has deleted, or comes from another source or from a backup.
 	keptImport keepReason = "newer in the destination, where an import or a restore has written it (--replace goes " +
 		"back to the source's older version)"
@@ -75,7 +76,7 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (k
 	// The watermark refers to the listed dates, which the alignment may replace.
 	covered := make([]bool, len(p.from))
 	for s, v := range p.from {
-		covered[s] = m.versions && !m.copyAbsent && !p.unlisted && m.objectWatermark.covers(v.LastModified)
+		covered[s] = m.versions && m.wasCopied(p, v.LastModified)
 	}
 	plan, err := alignVersions(ctx, m, p, replace)
 	plan.findDeletedVersions(p, covered)
@@ -176,11 +177,9 @@ func alignVersions(ctx context.Context, m *BucketTask, p keyVersions, replace bo
 }
 
 // mayBeLaterWrite reports whether destination version d, which matches the old source version s, may instead be a
-// client's return to that state. That is so if it matches only by its content, and is newer than the source's current
-// version.
+// client's return to that state. That is so if it matches only by its content.
 func (k *keyMatcher) mayBeLaterWrite(s, d int) bool {
-	last, date := len(k.from)-1, keptDate(&k.to[d])
-	return k.m.dates && s < last && !date.Equal(keptDate(&k.from[s])) && date.After(keptDate(&k.from[last]))
+	return k.m.dates && s < len(k.from)-1 && !keptDate(&k.to[d]).Equal(keptDate(&k.from[s]))
 }
 
 // findCopy returns the first destination version, from the index start on, that is a readable copy of source version
@@ -230,14 +229,14 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 		return keptNewer, err
 	case k.replace:
 		return "", err
-	case order < 0 && !imported && time.Until(source.LastModified) > time.Minute:
-		// A date that has not come yet does not show that the source's object is the later write. The margin is
-		// far below clockSkewMax, because a wrong answer here overwrites a client's object.
-		return keptFuture, err
-	case order < 0:
+	case order < 0 && (imported || k.m.isReplacedAtReplica(current, source)):
 		return "", err
-	case imported && order == 0 && err == nil:
-		return k.resolveTie(ctx, current)
+	case order < 0 && err == nil:
+		return k.keepUnlessCopy(ctx, current, keptForeign)
+	case imported && order == 0 && current.IsDeleteMarker():
+		return "", err
+	case imported && order == 0 && err == nil: // its original may have been overwritten within the same second
+		return k.keepUnlessCopy(ctx, current, keptTie)
 	case imported:
 		return keptImport, err
 	case order == 0:
@@ -246,19 +245,18 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 	return keptNewer, err
 }
 
-// resolveTie decides about a destination version whose kept date is that of the source's current version. Only a copy
-// from this source is superseded: its original was overwritten within the same second.
-func (k *keyMatcher) resolveTie(ctx context.Context, v *s3client.Version) (keepReason, error) {
+// keepUnlessCopy returns reason, unless a destination version has the mark of an unchanged copy from this source.
+func (k *keyMatcher) keepUnlessCopy(ctx context.Context, v *s3client.Version, reason keepReason) (keepReason, error) {
 	if v.IsDeleteMarker() {
-		return "", nil
+		return reason, nil
 	}
 	h, _, err := k.m.To.Head(ctx, v.Key, v.VersionId)
 	if err != nil {
-		return keptTie, err
+		return reason, err
 	}
 	isCopy, err := k.m.isUnchangedCopy(ctx, v.Key, v.VersionId, h)
 	if !isCopy {
-		return keptTie, err
+		return reason, err
 	}
 	return "", nil
 }

@@ -21,11 +21,11 @@ import (
 // parseHistory returns the versions of a key from words such as "a10": a letter for the content, which also
 // determines the size, and a date. A trailing * marks a version that a client wrote, and "-" is a delete marker.
 // A + after the date marks a version with other headers, and a trailing ^ a client's write after a recovery. A
-// trailing ~ marks a copy from another source.
+// trailing ~ marks a copy from another source, and = one without a kept date.
 func parseHistory(words string) (all []s3client.Version) {
 	for word := range strings.FieldsSeq(words) {
 		var date int64
-		fmt.Sscan(strings.TrimRight(word[1:], "+*^~"), &date)
+		fmt.Sscan(strings.TrimRight(word[1:], "+*^~="), &date)
 		v := s3client.Version{
 			Key:          "k",
 			VersionId:    word,
@@ -56,10 +56,10 @@ func formatHistory(all []s3client.Version) string {
 func newHistoryBucket(t *testing.T) *Bucket {
 	return newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		id := r.URL.Query().Get("versionId")
-		if !strings.HasSuffix(id, "*") {
+		if !strings.ContainsAny(id, "*=") {
 			w.Header().Set(s3client.HeaderModified, "kept")
 		}
-		if !strings.HasSuffix(id, "~") {
+		if !strings.ContainsAny(id, "~*^") {
 			w.Header().Set(importstate.HeaderMark, new(BucketTask).markOf("k", w.Header()))
 		}
 		if strings.HasSuffix(id, "^") {
@@ -93,12 +93,13 @@ func TestPlanKey(t *testing.T) {
 		keptNewer:     "newer",
 		keptTie:       "tie",
 		keptImport:    "import",
-		keptFuture:    "future",
+		keptForeign:   "foreign",
 		keptUncertain: "uncertain",
 	}
 	for _, tt := range []struct {
 		name, from, to string
 		sharedSince    int64
+		isFailback     bool // the source's clock is then 3 seconds ahead
 		lost           string
 		want, replace  string
 	}{
@@ -121,16 +122,19 @@ func TestPlanKey(t *testing.T) {
 		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
 		{name: "overwritten in the same second", from: "b5", to: "a5", sharedSince: 0, want: "b5", replace: "b5"},
 		{name: "another source's copy of the same second", from: "b5", to: "a5~", want: "tie", replace: "b5"},
-		{name: "source dated in the future", from: inAnHour, to: "a5*", want: "future", replace: inAnHour},
+		{name: "source dated in the future", from: inAnHour, to: "a5*", want: "foreign", replace: inAnHour},
 		{name: "overwritten with new metadata", from: "a6", to: "a5", sharedSince: 0, want: "a6", replace: "a6"},
 		{name: "source clock ahead", from: "b90", to: "a80", sharedSince: 50, want: "uncertain", replace: "uncertain"},
 		{name: "outdated before read-through", from: "b90", to: "a40", sharedSince: 50, want: "b90", replace: "b90"},
 		{name: "newer client write", from: "a1 b2", to: "a1 x9*", sharedSince: 0, want: "newer", replace: "b2"},
 		{name: "client's return to old content", from: "a1 b2", to: "a9*", want: "newer", replace: "b2"},
 		{name: "client's deletion of an expired history", from: "-1 b2", to: "-9*", want: "newer", replace: "b2"},
-		{name: "equal client write before the next version", from: "a1 b9", to: "a5*", want: "b9", replace: "b9"},
+		{name: "equal client write before the next version", from: "a1 b9", to: "a5*", want: "foreign", replace: "b9"},
 		{name: "client deletion", from: "a1", to: "a1 -9*", sharedSince: 0, want: "newer", replace: "a1"},
-		{name: "older client write", from: "a5", to: "x1*", sharedSince: 0, want: "a5", replace: "a5"},
+		{name: "older client write", from: "a5", to: "x1*", sharedSince: 0, want: "foreign", replace: "a5"},
+		{name: "older copy without a date", from: "a5", to: "x1=", want: "a5", replace: "a5"},
+		{name: "failback", from: "a9", to: "x1*", isFailback: true, want: "a9", replace: "a9"},
+		{name: "failback, clock ahead", from: "a9", to: "x7*", isFailback: true, want: "foreign", replace: "a9"},
 		{
 			name:        "client write during read-through",
 			from:        "a90",
@@ -140,7 +144,7 @@ func TestPlanKey(t *testing.T) {
 			replace:     "newer",
 		},
 		{name: "copied without dates", from: "a1 b2", to: "a8* b9*", sharedSince: 0, want: ""},
-		{name: "client's write rewritten with new metadata", from: "a5+", to: "a1*", want: "a5+", replace: "a5+"},
+		{name: "client's write rewritten with new metadata", from: "a5+", to: "a1*", want: "foreign", replace: "a5+"},
 		{name: "new metadata from a client", from: "a1", to: "a5+*", want: "newer", replace: "a1"},
 		{name: "twins", from: "a1 a1+", to: "a1 a1+", sharedSince: 0, want: ""},
 		{name: "current twin deleted", from: "a1", to: "a1 a1+", sharedSince: 0, want: "a1", replace: "a1"},
@@ -171,6 +175,7 @@ func TestPlanKey(t *testing.T) {
 	} {
 		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
 			m := newHistoryTask(bucket, bucket, tt.lost)
+			m.isFailback, m.clockLead = tt.isFailback, 3*time.Second
 			if tt.sharedSince > 0 {
 				m.SharedSince = time.Unix(tt.sharedSince, 0)
 			}

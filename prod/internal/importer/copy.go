@@ -188,9 +188,7 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 	if err != nil {
 		return blameSource(err)
 	}
-	if m.dates {
-		h.Set(importstate.HeaderMark, m.markOf(v.Key, h))
-	}
+	h.Set(importstate.HeaderMark, m.markOf(v.Key, h))
 
 	var etag string
 	if part > 0 {

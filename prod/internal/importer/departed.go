@@ -79,7 +79,7 @@ func (t *BucketTask) findDepartedObject(ctx context.Context, key string) (d *Dep
 	// A copy without a mark is recognized by its date alone, which is enough to name it.
 	date, dateErr := http.ParseTime(h.Get(s3client.HeaderModified))
 	mark := h.Get(importstate.HeaderMark)
-	isMarked := dateErr == nil && strings.HasPrefix(mark, t.markPrefix())
+	isMarked := strings.HasPrefix(mark, t.markPrefix())
 	mayBeCopy := dateErr == nil && mark == "" && h.Get(s3client.HeaderDateRestored) == "" &&
 		t.objectWatermark.covers(date)
 	if !isMarked && !mayBeCopy {

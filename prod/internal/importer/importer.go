@@ -68,6 +68,10 @@ type BucketTask struct {
 	server     string  // the source's Server header
 	versioning string  // the source's versioning status
 	versions   bool    // copy all versions, not only the latest
+	// clockLead is how far the source's clock is ahead of this machine's, to within a second.
+	clockLead time.Duration
+	// isFailback is set if the destination is replicated to the source, with the access key that reads the source.
+	isFailback bool
 	// staysUnversioned is set if the destination needs no versioning, although the source has it suspended.
 	staysUnversioned bool
 	dates            bool // keep modification dates
@@ -83,7 +87,8 @@ type BucketTask struct {
 
 	objectWatermark, itemWatermark watermark
 	copyAbsent                     bool     // also copy the keys that the watermarks cover
-	state                          string   // importstate.Running or Finished, or "" between two runs
+	coversUnlisted                 bool     // objectWatermark also applies to keys that the source does not list
+	state                          string   // one of package importstate, or "" between two runs
 	isFinished                     bool     // the run only compares
 	isRepetition                   bool     // an earlier run has left a tag
 	appliedSettings                []string // the names of the settings that have been imported, sorted

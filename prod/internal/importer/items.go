@@ -309,10 +309,12 @@ func (i *Importer) mustCopyItem(m *BucketTask, from, to k2v.Item) bool {
 		return !m.wasItemImported(from)
 	case m.items.shared:
 		return false
-	case i.Replace || lastWriteTime(to) < lastWriteTime(from):
+	case i.Replace:
 		return true
-	case m.wasItemImported(from): // a client may have resolved its concurrent values
+	case m.wasItemImported(from): // the difference is a client's change
 		return false
+	case lastWriteTime(to)+uint64(m.clockLead.Milliseconds()) < lastWriteTime(from):
+		return true
 	}
 	// An interrupted run can have written only some of the concurrent values.
 	return len(have) > 0 && hasSameValues(from, k2v.Item{Values: slices.Concat(from.Values, have)})

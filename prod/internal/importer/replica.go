@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"net/http"
 
 	s3client "granary/core/s3/client"
 )
@@ -38,4 +39,43 @@ func hasListedDates(p keyVersions) bool {
 		}
 	}
 	return found == len(p.from)
+}
+
+// askAboutReplica returns the destination's answer to whether it is replicated to a bucket of the source's name. The
+// header is nil if the source is a directory, or if the access key may not ask.
+func (t *BucketTask) askAboutReplica(ctx context.Context) (h http.Header, err error) {
+	if t.remote == nil {
+		return nil, nil
+	}
+	err = retry(ctx, t.To.Env, func() (err error) {
+		h, err = t.To.HeadBucket(ctx, http.Header{s3client.HeaderReplicatesTo: {t.remote.Name}})
+		return err
+	})
+	if IsPermanentError(err) {
+		return nil, nil
+	}
+	return h, err
+}
+
+func (t *BucketTask) detectFailback(ctx context.Context) error {
+	h, err := t.askAboutReplica(ctx)
+	key := h.Get(s3client.HeaderReplicatesTo)
+	t.isFailback = key != "" && key == t.remote.Key
+	return err
+}
+
+// isReplacedAtReplica reports whether the source is a replica at which an application has written a key after the
+// destination's clients did. The replica has received their writes, or has refused them by the same comparison.
+func (t *BucketTask) isReplacedAtReplica(here, there *s3client.Version) bool {
+	return t.isFailback && keptDate(here).Add(t.clockLead).Before(keptDate(there))
+}
+
+// checkDeletionsAreReplicated refuses to copy from a replica that still has what clients have deleted here.
+func (t *BucketTask) checkDeletionsAreReplicated(ctx context.Context) error {
+	h, err := t.askAboutReplica(ctx)
+	if h.Get(s3client.HeaderPendingDeletions) == "" || t.copyAbsent {
+		return err
+	}
+	return refuse("its replica has not received all deletions yet, and this import would undo them: run it again " +
+		"once granary bucket replicate " + t.To.Name + " shows that the backlog has drained")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
@@ -17,6 +18,7 @@ const (
 	suffixState    = "-state"
 	suffixAccess   = "-access"
 	suffixSettings = "-settings"
+	suffixUnlisted = "-unlisted"
 )
 
 // reasonFinished explains why a run has changed nothing.
@@ -54,12 +56,72 @@ func (i *Importer) saveAppliedSettings(ctx context.Context, m *BucketTask) error
 	return nil
 }
 
-// beginCopies records the import as running, which makes the destination refuse deletions.
-func (i *Importer) beginCopies(ctx context.Context, m *BucketTask) error {
-	if m.state == importstate.Finished {
+// hasEnded reports whether the recorded state is that of a move that is over.
+func (t *BucketTask) hasEnded() bool {
+	return t.state == importstate.Finished || t.state == importstate.Stopped
+}
+
+// finishMove records that the move is over.
+func (i *Importer) finishMove(ctx context.Context, m *BucketTask) error {
+	switch {
+	case m.hasEnded():
+		return nil
+	case m.state == importstate.Running && !m.objectWatermark.coversAllCopies():
+		return i.setState(ctx, m, importstate.Stopped)
+	}
+	return i.setState(ctx, m, importstate.Finished)
+}
+
+// reopenMove continues a move that is over. If it was stopped, nothing shows which keys it had copied, and clients may
+// have deleted any of them since. The watermark then has to cover all that the source has.
+func (i *Importer) reopenMove(ctx context.Context, m *BucketTask) error {
+	if w := &m.objectWatermark; m.state == importstate.Stopped && !m.copyAbsent {
+		for v, err := range m.listSource(ctx) {
+			if err != nil {
+				return err
+			}
+			if v.LastModified.After(w.saved) && !isInFuture(v.LastModified) {
+				w.saved = v.LastModified
+			}
+		}
+		w.isTagged = true
+		err := errors.Join(i.setTag(ctx, m, w.tag, w.saved.UTC().Format(time.RFC3339Nano)), i.coverUnlistedKeys(ctx, m))
+		if err != nil {
+			return err
+		}
+	}
+	return i.setState(ctx, m, "")
+}
+
+// coverUnlistedKeys extends the watermark to the keys that the source does not list. Until a run has met one, they
+// cannot have been copied, however old they are.
+func (i *Importer) coverUnlistedKeys(ctx context.Context, m *BucketTask) error {
+	if m.coversUnlisted || i.skips(propertyState) {
 		return nil
 	}
-	return i.setState(ctx, m, importstate.Running)
+	m.coversUnlisted = true
+	return i.setTag(ctx, m, m.objectWatermark.tag+suffixUnlisted, "covered")
+}
+
+// beginCopies records that copies may lie beyond the watermark. Unless the move is over, that makes the destination
+// refuse deletions.
+func (i *Importer) beginCopies(ctx context.Context, m *BucketTask) error {
+	if m.isFinished {
+		return nil
+	}
+	if m.hasEnded() {
+		return i.setState(ctx, m, importstate.Stopped)
+	}
+
+	// The check follows the change of state, so that no deletion can slip between the two.
+	before := m.state
+	if err := i.setState(ctx, m, importstate.Running); err != nil {
+		return err
+	}
+	if err := m.checkDeletionsAreReplicated(ctx); err != nil {
+		return errors.Join(err, i.setState(ctx, m, before))
+	}
+	return nil
 }
 
 // endCopies saves the watermark, and allows deletions again if that protects all copies. With read-through, the import
@@ -68,12 +130,17 @@ func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
 	if err := i.saveWatermark(ctx, m, &m.objectWatermark); err != nil {
 		return err
 	}
+	if m.tally.unlistedKeys > 0 && !m.isFinished {
+		if err := i.coverUnlistedKeys(ctx, m); err != nil {
+			return err
+		}
+	}
 	if m.state != importstate.Running || i.Shared {
 		return nil
 	}
-	if m.objectWatermark.isHeldBack() || m.objectWatermark.hasLaterCopy {
-		m.report.addNote("the bucket refuses deletions until another run finds no key missing or newly written, or "+
-			"you run granary bucket end-import %s", m.To.Name)
+	if !m.objectWatermark.coversAllCopies() {
+		m.report.addNote("the bucket refuses deletions until another run finds no key missing, newly written or dated "+
+			"ahead, or you run granary bucket end-import %s", m.To.Name)
 		return nil
 	}
 	return i.setState(ctx, m, "")

@@ -18,10 +18,11 @@ import (
 // importTagsMax is the number of tags of imports at which a bucket accepts no further source.
 const importTagsMax = 40
 
-// clockSkewMax is how far a source's clock may be ahead. A later date says nothing about the time of a write.
-const clockSkewMax = 24 * time.Hour
+// moveDurationMax exceeds the time for which an import is repeated. A date that is further ahead says nothing about the
+// time of a write, and will not come. Any nearer one keeps the import running until a watermark can cover it.
+const moveDurationMax = 365 * 24 * time.Hour
 
-func isInFuture(date time.Time) bool { return time.Until(date) > clockSkewMax }
+func isInFuture(date time.Time) bool { return time.Until(date) > moveDurationMax }
 
 // reasonAbsent is reported for a key that a watermark keeps from being copied.
 const reasonAbsent = "absent here: deleted since an earlier import, or added or renamed in the source with an old " +
@@ -34,7 +35,7 @@ type watermark struct {
 	tag      string
 	isTagged bool      // an earlier run has saved the tag
 	saved    time.Time // zero if no finished run has found a key
-	began    time.Time // the start of this run, by this machine's clock
+	began    time.Time // the start of this run, by the source's clock
 
 	// The observations of this run, which Importer.mu guards. They are zero until there is such a key.
 	newestPresent, oldestMissing time.Time
@@ -50,6 +51,9 @@ func (w *watermark) covers(date time.Time) bool {
 func (w *watermark) isHeldBack() bool {
 	return !w.oldestMissing.IsZero() && !w.oldestMissing.After(w.newestPresent)
 }
+
+// coversAllCopies reports whether the date that this run has reached protects every key that it has found present.
+func (w *watermark) coversAllCopies() bool { return !w.isHeldBack() && !w.hasLaterCopy }
 
 // observeKey records whether the destination has a key of the source.
 func (w *watermark) observeKey(date time.Time, isPresent bool) {
@@ -89,11 +93,14 @@ func (w *watermark) reachedDate() time.Time {
 	return w.newestPresent
 }
 
-// mayBeDeleted reports whether a key is absent from the destination although an earlier run must have copied it. That
-// run may not have known of a key that the source does not list.
+// mayBeDeleted reports whether a key is absent from the destination although an earlier run may have copied it.
 func (t *BucketTask) mayBeDeleted(p keyVersions) bool {
-	return len(p.from) > 0 && len(p.to) == 0 && !p.unlisted && !t.copyAbsent &&
-		t.objectWatermark.covers(p.from[len(p.from)-1].LastModified)
+	return len(p.from) > 0 && len(p.to) == 0 && t.wasCopied(p, p.from[len(p.from)-1].LastModified)
+}
+
+// wasCopied reports whether an earlier run may have copied the version of a key that has the given date.
+func (t *BucketTask) wasCopied(p keyVersions, date time.Time) bool {
+	return !t.copyAbsent && (!p.unlisted || t.coversUnlisted) && t.objectWatermark.covers(date)
 }
 
 // findDeletedVersions marks the versions that a plan would append although an earlier run must have copied them. A
@@ -131,7 +138,7 @@ func (t *BucketTask) loadState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	now := time.Now()
+	now := time.Now().Add(t.clockLead)
 	t.objectWatermark = watermark{tag: name, began: now}
 	t.itemWatermark = watermark{tag: name + suffixItems, began: now}
 
@@ -142,6 +149,7 @@ func (t *BucketTask) loadState(ctx context.Context) error {
 		return nil
 	}
 	t.state, _ = tags.Get(name + suffixState)
+	_, t.coversUnlisted = tags.Get(name + suffixUnlisted)
 	applied, _ := tags.Get(name + suffixSettings)
 	t.appliedSettings = strings.Fields(applied)
 	_, t.isRepetition = tags.Get(name)

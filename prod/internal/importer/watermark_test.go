@@ -37,7 +37,7 @@ func TestWatermarkCoversOnlyCopiedKeys(t *testing.T) {
 
 // A date in the future does not show whether a key is new, so it counts as copied once any run has ended.
 func TestWatermarkCoversFutureDates(t *testing.T) {
-	future := time.Now().AddDate(1, 0, 0)
+	future := time.Now().AddDate(2, 0, 0)
 	if (&watermark{}).covers(future) || !(&watermark{isTagged: true}).covers(future) {
 		t.Error("want a future date to be covered after the first run, and not before")
 	}

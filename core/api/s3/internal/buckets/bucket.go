@@ -281,6 +281,15 @@ func (h *Handlers) headBucket(w *response.Writer, r *request.Request, a *access.
 	to := a.Bucket.Replication
 	if to != nil && !r.IsAnonymous() && slices.Contains(r.Headers[s3client.HeaderReplicatesTo], to.Bucket) {
 		w.SetHeader(s3client.HeaderReplicatesTo, to.Key)
+		if to.SendsDeletions() && r.BypassesReadThrough() {
+			isPending, err := h.Changes.MayHaveDeletions(r.Context, a.Bucket.ID, bucket.Replicator)
+			if err != nil {
+				return err
+			}
+			if isPending {
+				w.SetHeader(s3client.HeaderPendingDeletions, "true")
+			}
+		}
 	}
 	w.SetHeader("X-Amz-Bucket-Region", h.Region)
 	return w.SendEmpty(http.StatusOK)

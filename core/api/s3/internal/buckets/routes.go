@@ -13,6 +13,7 @@ import (
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/core/store/object/changefeed"
 )
 
 // Store provides the operations on buckets. *bucket.Store implements it, and the errors are those of its package.
@@ -63,6 +64,8 @@ type Store interface {
 type Handlers struct {
 	Buckets Store
 	Region  string
+	// Changes has the backlogs of replication.
+	Changes *changefeed.Feed
 	// AnyRegion lets every region in a request stand for Region.
 	AnyRegion bool
 	// WebsiteURL is the URL of a bucket's static website, with BUCKET in place of its name, or empty.
