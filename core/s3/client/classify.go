@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"net/http"
+	"strings"
 )
 
 // ErrorClass describes why a request has failed. Only a Transient failure is worth a retry. Each caller chooses how
@@ -33,6 +34,8 @@ func Classify(err error) ErrorClass {
 	switch {
 	case isResponse && e.Status == http.StatusMethodNotAllowed && e.Header.Get("X-Amz-Delete-Marker") == "true":
 		return Refused // a request for the tags of a delete marker, which concerns only that key
+	case isResponse && e.Code == "InvalidArgument" && strings.HasPrefix(e.Message, "Unsupported header"):
+		return Unsupported // Backblaze B2
 	case isResponse:
 		return ClassifyResponse(e.Status, e.Code)
 	case errors.Is(err, errIgnoredSubresource):

@@ -1,8 +1,9 @@
 // Package client is an S3 client for the endpoints of other object stores.
 //
-// A [Bucket] makes path-style requests signed with Signature Version 4. It streams request bodies, and
-// verifies each upload against the MD5 or CRC-64/NVME in the response. It never retries, because only the
-// caller knows which requests are safe to repeat, and when. [Classify] decides which errors are worth a retry.
+// A [Bucket] makes requests signed with Signature Version 4, in the path style unless the store refuses that. It streams
+// request bodies, and verifies each upload against the MD5 or CRC-64/NVME in the response. It repeats only a request
+// that was refused for its address, because only the caller knows which others are safe to repeat, and when. [Classify]
+// decides which errors are worth a retry, and [Traits] records what a store can do.
 // A request may take any time, but fails with [outbound.ErrStalled] if it stops making progress.
 //
 // Some stores ignore a sub-resource that they lack, and apply the request to the object or bucket itself. Every
@@ -40,9 +41,12 @@ type Bucket struct {
 	HTTP     outbound.Client
 	Endpoint string // http://host or https://host, with an optional port
 	Name     string
-	Region   string // defaults to us-east-1
+	Region   string // defaults to the one that the store asks for, or us-east-1
 	Key      string // access key ID; if empty, requests are anonymous
 	Secret   string
+	Token    string // the session token of temporary credentials
+	// Traits is what has been learned about the store. If it is nil, each request learns anew.
+	Traits *Traits
 	// NoReadThrough asks a granary endpoint to serve only its own data, without reading through to the source
 	// of an import.
 	NoReadThrough bool
@@ -113,15 +117,32 @@ type Error struct {
 	Code    string      `xml:"Code"` // S3 error code; empty if the response has none
 	Message string      `xml:"Message"`
 	Header  http.Header `xml:"-"` // of the response; may be nil
+	// Region is the bucket's region, if the request was refused because it was signed for another.
+	Region string `xml:"Region"`
 }
 
-// Error formats the request, the HTTP status, and the S3 error code and message, each cut to 200 characters.
+// remedies holds the advice for error codes.
+var remedies = map[string]string{
+	"SignatureDoesNotMatch": "check the secret",
+	"InvalidAccessKeyId":    "check the access key and the endpoint",
+	"RequestTimeTooSkewed":  "correct this machine's clock",
+	"ExpiredToken":          "renew the temporary credentials",
+	"InvalidObjectState":    "the provider has archived this: restore it there, and remove the lifecycle rule",
+}
+
+// Error formats the request, the HTTP status, the S3 error code and message, each cut to 200 characters, and a remedy.
 func (e *Error) Error() string {
 	text := fmt.Sprintf("%s: status %d", e.Op, e.Status)
 	for _, s := range []string{e.Code, e.Message} {
 		if s != "" {
 			text += fmt.Sprintf(": %.200s", s)
 		}
+	}
+	if e.Region != "" {
+		return fmt.Sprintf("%s (the bucket is in the region %.40s: use its endpoint, and --region)", text, e.Region)
+	}
+	if remedy := remedies[e.Code]; remedy != "" {
+		return text + " (" + remedy + ")"
 	}
 	return text
 }
@@ -149,6 +170,38 @@ func (b *Bucket) doRequest(ctx context.Context, q request, handle func(*http.Res
 	if b.RefuseDotSegments && hasDotSegment(q.key) {
 		return fmt.Errorf("%s: %w", b.describeRequest(q), ErrDotSegment)
 	}
+	if b.Traits == nil {
+		b = new(*b)
+		b.Traits = new(Traits)
+	}
+	for repetitions := 0; ; repetitions++ { // one for the style, and one for the region
+		err := b.sendRequest(ctx, q, handle)
+		e, ok := errors.AsType[*Error](err)
+		if !ok {
+			return err
+		}
+		b.explainRefusal(ctx, q, e)
+		if !b.learnAddress(e) || q.body != nil || repetitions == 2 {
+			return err
+		}
+	}
+}
+
+// explainRefusal adds the reason to the refusal of a HEAD request for an object. Only a response to GET has one.
+func (b *Bucket) explainRefusal(ctx context.Context, q request, e *Error) {
+	isRefusal := e.Status == http.StatusBadRequest || e.Status == http.StatusForbidden
+	if q.method != http.MethodHead || q.key == "" || !isRefusal || e.Code != "" {
+		return
+	}
+	q.method = http.MethodGet
+	if get, ok := errors.AsType[*Error](b.sendRequest(ctx, q, nil)); ok && get.Status == e.Status {
+		e.Code, e.Message = get.Code, get.Message
+		e.Region = get.Region
+	}
+}
+
+// sendRequest makes one attempt of doRequest.
+func (b *Bucket) sendRequest(ctx context.Context, q request, handle func(*http.Response) error) error {
 	r, sent, err := b.newSignedRequest(ctx, q)
 	if err != nil {
 		return err
@@ -172,6 +225,9 @@ func (b *Bucket) doRequest(ctx context.Context, q request, handle func(*http.Res
 
 // describeRequest returns the method and target of a request, for error messages.
 func (b *Bucket) describeRequest(q request) string {
+	if setting := strings.TrimSuffix(q.query.Encode(), "="); q.key == "" && settingRoots[setting] != "" {
+		return fmt.Sprintf("%s the %s setting of bucket %q", q.method, setting, b.Name)
+	}
 	if q.key == "" {
 		return fmt.Sprintf("%s bucket %q", q.method, b.Name)
 	}
@@ -191,6 +247,12 @@ func (b *Bucket) handleResponse(q request, resp *http.Response, handle func(*htt
 	if raw, err := readBody(resp); err != nil || xml.Unmarshal(raw, e) != nil || resp.StatusCode/100 == 3 {
 		e.Message = resp.Header.Get("Location") // a redirect to another region or host is not followed
 	}
+	// Some stores name their region in every response.
+	e.Region = cmp.Or(resp.Header.Get("X-Amz-Bucket-Region"), e.Region)
+	isMisaddressed := e.Code == "AuthorizationHeaderMalformed" || resp.StatusCode/100 == 3
+	if !isMisaddressed || e.Region == b.SigningRegion() {
+		e.Region = ""
+	}
 	return e
 }
 
@@ -198,8 +260,13 @@ func (b *Bucket) handleResponse(q request, resp *http.Response, handle func(*htt
 // reading the body.
 func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Request, sent *rt.Future[struct{}],
 	err error) {
-	target := strings.TrimSuffix(b.Endpoint, "/") + "/" + auth.EscapePath(b.Name)
-	if q.key != "" {
+	endpoint := strings.TrimSuffix(b.Endpoint, "/")
+	target := endpoint + "/" + auth.EscapePath(b.Name)
+	isVirtualHosted := b.Name != "" && b.Traits.virtualHosted.Load()
+	if isVirtualHosted {
+		target = strings.Replace(endpoint, "://", "://"+url.QueryEscape(b.Name)+".", 1)
+	}
+	if q.key != "" || isVirtualHosted {
 		target += "/" + auth.EscapePath(q.key)
 	}
 
@@ -224,11 +291,11 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 		body.Close()
 	}
 
-	region := cmp.Or(b.Region, "us-east-1")
 	signer := auth.Signer{
 		Key:     auth.KeyID(b.Key),
 		Secret:  auth.Secret(b.Secret),
-		Region:  region,
+		Token:   b.Token,
+		Region:  b.SigningRegion(),
 		Service: "s3",
 	}
 	_, err = signer.Sign(&auth.Request{

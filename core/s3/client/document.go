@@ -129,7 +129,7 @@ func (b *Bucket) GetSubresource(ctx context.Context, name string) (doc []byte, h
 			return err
 		}
 		if name != "policy" || !json.Valid(raw) {
-			err = b.checkRoot(q, resp, raw, root)
+			err = b.checkRoot(q, resp, raw, root, "Block"+root) // Ceph 16 misnames the public access block
 		}
 		if err == nil {
 			doc = raw

@@ -139,13 +139,16 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page 
 
 	// Versions and delete markers have different element names. They are decoded as one list, which keeps
 	// their order.
+	isMarkerPlain := false
 	for _, v := range doc.All {
 		if kind := v.XMLName.Local; kind != "Version" && kind != "Contents" && !v.IsDeleteMarker() {
 			continue
 		}
+		encoded := v.Key
 		if err := v.unescapeKeys(unescape); err != nil {
 			return page, err
 		}
+		isMarkerPlain = doc.NextKeyMarker == v.Key && doc.NextKeyMarker != encoded
 		v.ETag = strings.Trim(v.ETag, `"`)
 		page.Versions = append(page.Versions, v)
 	}
@@ -156,6 +159,8 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page 
 	case !doc.IsTruncated:
 	case doc.NextContinuationToken != "":
 		page.NextKey = doc.NextContinuationToken
+	case isMarkerPlain: // Ceph 16 encodes the keys, but not the marker
+		page.NextKey, page.NextVersion = doc.NextKeyMarker, doc.NextVersionIdMarker
 	default:
 		page.NextVersion = doc.NextVersionIdMarker
 		if page.NextKey, err = unescape(doc.NextKeyMarker); err == nil && page.NextKey == "" {

@@ -87,12 +87,30 @@ func (b *Bucket) HeadFirstPart(ctx context.Context, key, id string) (h http.Head
 }
 
 func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (h http.Header, size int64, err error) {
-	err = b.doRequest(ctx, request{method: http.MethodHead, key: key, query: query},
+	err = b.readObject(ctx, request{method: http.MethodHead, key: key, query: query, header: http.Header{}},
 		func(answer *http.Response) error {
 			h, size = answer.Header, answer.ContentLength
+			removeDerivedExpiry(h)
 			return nil
 		})
 	return h, size, err
+}
+
+// readObject is like doRequest, but gets an object as it is stored. It accepts gzip only after a response has been
+// transcoded, because Cloudflare R2 would otherwise compress other objects. q.header must not be nil.
+func (b *Bucket) readObject(ctx context.Context, q request, handle func(*http.Response) error) error {
+	mustRepeat := false
+	err := b.doRequest(ctx, q, func(answer *http.Response) error {
+		if mustRepeat = isTranscoded(answer); mustRepeat {
+			return nil
+		}
+		return handle(answer)
+	})
+	if !mustRepeat {
+		return err
+	}
+	q.header.Set("Accept-Encoding", "gzip")
+	return b.doRequest(ctx, q, handle)
 }
 
 // ErrLength means that the length of a response differs from the length requested.
@@ -111,7 +129,7 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 	}
 
 	q := request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h}
-	return b.doRequest(ctx, q, func(answer *http.Response) error {
+	return b.readObject(ctx, q, func(answer *http.Response) error {
 		// SeaweedFS would evaluate If-Match against the current version, and not against the requested one.
 		if v.VersionId == "null" && v.ETag != "" && parsePutResult(answer.Header).ETag != v.ETag {
 			return &Error{

@@ -69,10 +69,22 @@ type taggingDocument struct {
 
 type tagElement struct{ Key, Value string }
 
+// withTags calls request, unless the store is known to have no tags. The error then satisfies IsUnsupported.
+func (b *Bucket) withTags(request func() error) error {
+	if b.Traits != nil && b.Traits.NoTags.Load() {
+		return errIgnoredSubresource
+	}
+	err := request()
+	if b.Traits != nil && IsUnsupported(err) {
+		b.Traits.NoTags.Store(true)
+	}
+	return err
+}
+
 // Tags returns the tags of an object, or of a version.
 func (b *Bucket) Tags(ctx context.Context, key, id string) (tags tagging.Set, err error) {
 	var doc taggingDocument
-	if err := b.readSubresource(ctx, objectTags, key, id, &doc); err != nil {
+	if err := b.withTags(func() error { return b.readSubresource(ctx, objectTags, key, id, &doc) }); err != nil {
 		return nil, err
 	}
 	for _, t := range doc.Tags {
@@ -85,13 +97,13 @@ func (b *Bucket) Tags(ctx context.Context, key, id string) (tags tagging.Set, er
 // and needs the permission to read what it writes.
 func (b *Bucket) SetTags(ctx context.Context, key, id string, tags tagging.Set) error {
 	if len(tags) == 0 {
-		return b.writeSubresource(ctx, objectTags, key, id, nil, nil)
+		return b.withTags(func() error { return b.writeSubresource(ctx, objectTags, key, id, nil, nil) })
 	}
 	var doc taggingDocument
 	for _, t := range tags {
 		doc.Tags = append(doc.Tags, tagElement(t))
 	}
-	return b.writeSubresource(ctx, objectTags, key, id, nil, doc)
+	return b.withTags(func() error { return b.writeSubresource(ctx, objectTags, key, id, nil, doc) })
 }
 
 // VersionLock is the Object Lock state of a version. The zero value does not protect it.
