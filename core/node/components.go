@@ -411,6 +411,7 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 		Endpoint:      n.endpoint,
 		HTTP:          c.Outbound,
 		Jobs:          n.jobs,
+		Features:      n.cluster.RequireFeature,
 		DialItems:     remoteItemsDialer(n.Env()),
 		DepartedNodes: n.cluster.DepartedNodes,
 		CheckResumed:  n.pause.CheckReplication,

@@ -127,7 +127,7 @@ func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (foun
 // hasOpaqueETags reports whether the destination's ETags are known to differ for the same content. A restart forgets
 // that, so it examines k, whose ETags differ. After an error the key is queued, and its replication reports the cause.
 func (l *remoteListing) hasOpaqueETags(ctx context.Context, k object.Key) bool {
-	if l.dest.opaqueETags.Load() {
+	if l.dest.Traits.OpaqueETags.Load() {
 		return true
 	}
 	h, size, err := l.dest.Head(ctx, l.dest.target.Prefix+string(k), "")
@@ -141,6 +141,6 @@ func (l *remoteListing) hasOpaqueETags(ctx context.Context, k object.Key) bool {
 			return false
 		}
 	}
-	l.dest.opaqueETags.Store(true)
+	l.dest.Traits.OpaqueETags.Store(true)
 	return true
 }

@@ -42,11 +42,10 @@ func TestComparisonRecognizesOpaqueETags(t *testing.T) {
 		} {
 			remote := &uniformDestination{header: http.Header{"Etag": {`"` + c.etag + `"`}}}
 			remote.header.Set(c.header, c.value)
+			client := s3client.Bucket{Env: env, HTTP: remote, Endpoint: "http://127.0.0.1", Name: "backup"}
+			client.Traits = new(s3client.Traits)
 			l := remoteListing{
-				dest: &destination{
-					Bucket:       s3client.Bucket{Env: env, HTTP: remote, Endpoint: "http://127.0.0.1", Name: "backup"},
-					observations: &observations{},
-				},
+				dest:       &destination{Bucket: client, observations: &observations{}},
 				headSource: func(object.Key) (object.Info, error) { return source, nil },
 			}
 			for _, key := range []object.Key{"a", "b"} {

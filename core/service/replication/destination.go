@@ -24,7 +24,7 @@ type destination struct {
 	probedAt time.Duration  // when its capabilities were probed
 	source   sourceFeatures // the source bucket's features at that time
 	// versions is set if both the source and the destination are versioned, and locks if object locks are
-	// replicated too. requiresMD5 is set if the destination has Object Lock enabled, and therefore requires a
+	// replicated too. requiresMD5 is set if the destination may have Object Lock enabled, which requires a
 	// Content-MD5 header.
 	versions, locks, requiresMD5 bool
 	// plain is set if the destination identifies itself as MinIO, which has crashed while it was a destination.
@@ -34,15 +34,11 @@ type destination struct {
 	// isGranary is set if the destination identifies itself as granary, and setsDates if it also lets the access key
 	// set the modification dates of objects.
 	isGranary, setsDates bool
-	// noTags is set once the destination has rejected or ignored a request for tags.
-	noTags atomic.Bool
 }
 
 // observations holds the properties of a destination that only show when objects are written. They outlast a
 // probe, and are safe for concurrent use.
 type observations struct {
-	// opaqueETags is set once an ETag of the destination has differed from that of the source.
-	opaqueETags atomic.Bool
 	// confirmed is set once an object has been read back from the destination.
 	confirmed atomic.Bool
 
@@ -105,6 +101,7 @@ func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.Re
 			Region:            to.Region,
 			Key:               to.Key,
 			Secret:            to.Secret,
+			Traits:            new(s3client.Traits),
 			RefuseDotSegments: !to.AllowDotSegments,
 		},
 		observations: &observations{
@@ -124,6 +121,9 @@ func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.Re
 	if err == nil {
 		dest.requiresMD5, err = dest.ObjectLockEnabled(ctx)
 		dest.locks = dest.requiresMD5 && dest.versions && source.locks
+		if e, ok := errors.AsType[*s3client.Error](err); ok && e.Status == http.StatusForbidden && !source.locks {
+			dest.requiresMD5, err = true, nil // a key that is confined to objects may not ask
+		}
 	}
 	if err == nil && dest.isGranary {
 		dest.setsDates, err = dest.acceptsDates(ctx)
@@ -160,7 +160,8 @@ func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Buck
 		return err
 	}
 	if sameTarget && !br.mustProbe {
-		dest.observations = old.observations
+		dest.observations, dest.Traits = old.observations, old.Traits
+		dest.Traits.NoTags.Store(false) // a provider may add them
 	}
 
 	// SetDestination starts a backfill too, but it may have failed to, and this node's settings can lag behind the

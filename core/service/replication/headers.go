@@ -75,7 +75,7 @@ func spareMetadataBytes(h http.Header) int {
 // recordSourceVersion adds the source version to the headers of a new replica, if the replica could not be
 // recognized by its ETag alone and its metadata has room.
 func (d *destination) recordSourceVersion(h http.Header, info *object.Info) {
-	if (d.versions || d.opaqueETags.Load()) && hasRoomForSourceVersion(h) {
+	if (d.versions || d.Traits.OpaqueETags.Load()) && hasRoomForSourceVersion(h) {
 		h.Set(s3client.HeaderSourceVersion, sourceVersionID(info.VersionName, info.Version))
 	}
 }
@@ -108,8 +108,8 @@ func hasSameContent(info *object.Info, h http.Header, size int64) bool {
 }
 
 // hasSameHeaders reports whether a destination object with headers h has the replicated headers of the source
-// object, and no others.
-func hasSameHeaders(info *object.Info, h http.Header) bool {
+// object, and no others but those that the destination adds by itself.
+func (d *destination) hasSameHeaders(info *object.Info, h http.Header) bool {
 	want := replicatedHeaders(info)
 	for name := range want { //det:ok each is compared
 		if !isSameValue(h.Get(name), want.Get(name)) {
@@ -117,7 +117,7 @@ func hasSameHeaders(info *object.Info, h http.Header) bool {
 		}
 	}
 	for name := range h { //det:ok each is compared
-		if isReplicatedHeader(name) && want[name] == nil {
+		if isReplicatedHeader(name) && want[name] == nil && !d.Traits.IsDefaultHeader(name, h.Get(name)) {
 			return false
 		}
 	}
@@ -132,6 +132,6 @@ func isSameValue(got, want string) bool {
 
 // matchesSource reports whether a destination object with headers h and the given size has the same content
 // and headers as the source object.
-func matchesSource(info *object.Info, h http.Header, size int64) bool {
-	return hasSameContent(info, h, size) && hasSameHeaders(info, h)
+func (d *destination) matchesSource(info *object.Info, h http.Header, size int64) bool {
+	return hasSameContent(info, h, size) && d.hasSameHeaders(info, h)
 }

@@ -52,7 +52,7 @@ func lacksFeature(err error) bool {
 func (d *destination) syncTags(ctx context.Context, info *object.Info, id string, changes []changefeed.Change) error {
 	key := d.target.Prefix + string(info.Key)
 	want, err := tagging.Parse(object.TaggingOf(info.Headers))
-	if err == nil && !d.noTags.Load() {
+	if err == nil {
 		var got tagging.Set
 		got, err = d.Tags(ctx, key, id)
 		differs := func(t tagging.Tag) bool { return !slices.Contains(got, t) }
@@ -64,13 +64,10 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 			err = d.SetTags(ctx, key, id, want)
 		}
 	}
-	if s3client.IsUnsupported(err) {
-		d.noTags.Store(true)
-	}
 
 	// An unexpected document concerns only this object. Its tags are not set blindly, because a store that ignores the
 	// sub-resource would take the request for an upload.
-	if (d.noTags.Load() || lacksFeature(err)) && len(want) > 0 {
+	if lacksFeature(err) && len(want) > 0 {
 		d.noteOmitted("tags")
 	}
 	if lacksFeature(err) {

@@ -112,10 +112,10 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 		return copied, true, dest.PutDeleteMarker(ctx, key, dest.requireUnchanged(h))
 	case err != nil:
 		return copied, false, err
-	case found && matchesSource(&info, h, size):
+	case found && dest.matchesSource(&info, h, size):
 		return copied, false, br.syncMetadata(ctx, dest, &info, "", h, changes)
 	case found && s3client.HasOpaqueETag(h):
-		dest.opaqueETags.Store(true)
+		dest.Traits.OpaqueETags.Store(true)
 	}
 	if found {
 		if err := dest.checkNotNewer(h, size, &info, changes); err != nil {
@@ -160,11 +160,11 @@ func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o 
 	dest.recordSourceVersion(h, &info)
 	var etag string // other stores differ in the ETags of multipart uploads, and some in all
 	isRegular := strings.Contains(info.ETag, "-") == (info.Parts > 0)
-	if isRegular && !dest.opaqueETags.Load() && (dest.isGranary || (info.Parts == 0 && dest.confirmed.Load())) {
+	if isRegular && !dest.Traits.OpaqueETags.Load() && (dest.isGranary || (info.Parts == 0 && dest.confirmed.Load())) {
 		etag = info.ETag
 	}
 	dest.recordDate(h, info.Modified(), checksumCopy(dest.target.Prefix+string(info.Key), info.Size, etag))
-	if tags != "" && !dest.noTags.Load() {
+	if tags != "" && !dest.Traits.NoTags.Load() {
 		h.Set(object.HeaderTagging, tags)
 	}
 	if dest.locks {
@@ -173,7 +173,7 @@ func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o 
 
 	err := br.uploadObject(ctx, dest, o, h, condition)
 	if s3client.IsUnsupported(err) && h.Get(object.HeaderTagging) != "" {
-		dest.noTags.Store(true)
+		dest.Traits.NoTags.Store(true)
 		h.Del(object.HeaderTagging)
 		err = br.uploadObject(ctx, dest, o, h, condition)
 	}
@@ -205,7 +205,7 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 		if size != info.Size || recorded != "" || etagMustMatch {
 			return errNotStored
 		}
-		dest.opaqueETags.Store(true)
+		dest.Traits.OpaqueETags.Store(true)
 	}
 
 	dest.noteDroppedHeaders(sent, h)
@@ -235,6 +235,7 @@ func (d *destination) noteDroppedHeaders(sent, stored http.Header) {
 			d.noteOmitted(name)
 		}
 	}
+	d.Traits.LearnDefaultHeaders(sent, stored)
 	d.confirmed.Store(true)
 }
 
@@ -261,7 +262,7 @@ func (br *bucketReplicator) uploadObject(ctx context.Context, dest *destination,
 	source := &sourceReader{Reader: body}
 	stored, err := dest.Put(ctx, key, h, br.w.paceBody(ctx, source), info.Size)
 	if err == nil && stored.ETag != info.ETag {
-		dest.opaqueETags.Store(true)
+		dest.Traits.OpaqueETags.Store(true)
 	}
 	return source.explain(err)
 }

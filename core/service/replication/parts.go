@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -28,7 +29,12 @@ type uploadRecord struct {
 	// WithMD5 is set if every part is sent with a Content-MD5 header, so that the destination stores only intact
 	// parts. Otherwise the parts of a resumed upload must be verified by their ETags.
 	WithMD5 bool `cbor:"4,keyasint,omitempty"`
+	// EqualParts is set if the upload has the parts of splitEqually instead of those of the source.
+	EqualParts bool `cbor:"5,keyasint,omitempty"`
 }
+
+// featureEqualParts enables storing uploadRecord.EqualParts.
+const featureEqualParts feature.Feature = 8
 
 var (
 	prefixUpload = []byte(keyspace.ReplicationUpload)
@@ -47,16 +53,38 @@ func decodeUploadRecord(raw []byte) uploadRecord {
 	return record
 }
 
-// uploadMultipart uploads an object with the same part boundaries as the source, so that both have the same ETag.
+// hasEqualParts reports whether every store accepts an upload with these parts.
+func hasEqualParts(parts []object.PartInfo) bool {
+	for i, p := range parts {
+		isShortEnd := i == len(parts)-1 && p.Size < parts[0].Size
+		if p.Number > s3client.EqualPartsMax || (p.Size != parts[0].Size && !isShortEnd) {
+			return false
+		}
+	}
+	return true
+}
+
+// splitEqually returns parts for an object of the given size that satisfy hasEqualParts.
+func splitEqually(size int64) (parts []object.PartInfo) {
+	partSize := max(16<<20, (size+s3client.EqualPartsMax-1)/s3client.EqualPartsMax)
+	for off := int64(0); off == 0 || off < size; off += partSize {
+		parts = append(parts, object.PartInfo{Number: len(parts) + 1, Size: min(partSize, size-off)})
+	}
+	return parts
+}
+
+// uploadMultipart uploads an object with the same part boundaries as the source, so that both have the same ETag,
+// unless the destination refuses those.
 func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
 	h, condition http.Header) error {
 	info := o.Info()
 	record, up, err := br.resumeUpload(ctx, dest, &info)
 	if err == nil && up == nil {
 		record = &uploadRecord{
-			Version: info.Version,
-			To:      dest.target.String(),
-			WithMD5: dest.requiresMD5 || dest.opaqueETags.Load(),
+			Version:    info.Version,
+			To:         dest.target.String(),
+			WithMD5:    dest.requiresMD5 || dest.Traits.OpaqueETags.Load(),
+			EqualParts: dest.Traits.EqualParts.Load() && !hasEqualParts(o.Parts()),
 		}
 		if record.ID, err = dest.CreateUpload(ctx, dest.target.Prefix+string(info.Key), h); err == nil {
 			up, err = &transfer.Upload{ID: record.ID}, br.saveUploadRecord(ctx, info.Key, record)
@@ -67,12 +95,19 @@ func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinati
 	}
 
 	err = br.finishUpload(ctx, dest, o, record, up, condition)
-	if record.WithMD5 || (!errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts)) {
+	refusal, ok := errors.AsType[*s3client.Error](err)
+	isRefused := ok && (refusal.Code == "InvalidPart" || refusal.Code == "InvalidArgument")
+	isUnconfirmed := errors.Is(err, s3client.ErrUnconfirmed) || errors.Is(err, transfer.ErrStaleParts)
+	mustSplit := isRefused && !record.EqualParts && !hasEqualParts(o.Parts())
+	if !mustSplit && (record.WithMD5 || !isUnconfirmed) {
 		return err
 	}
 
-	// The parts' ETags do not confirm them, so start again and let the destination check each part.
-	dest.opaqueETags.Store(true)
+	// The ETags cannot confirm the copy, so start again and let the destination check each part.
+	dest.Traits.OpaqueETags.Store(true)
+	if mustSplit {
+		dest.Traits.EqualParts.Store(true)
+	}
 	dest.recordSourceVersion(h, &info)
 	if err := br.abortUpload(ctx, dest, info.Key, record); err != nil {
 		return err
@@ -84,8 +119,12 @@ func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinati
 func (br *bucketReplicator) finishUpload(ctx context.Context, dest *destination, o *object.Object, record *uploadRecord,
 	up *transfer.Upload, condition http.Header) error {
 	info := o.Info()
+	parts := o.Parts()
+	if record.EqualParts {
+		parts = splitEqually(info.Size)
+	}
 	var off int64
-	for _, p := range o.Parts() {
+	for _, p := range parts {
 		if err := up.AddPart(p.Number, p.Size, func() (s3client.Part, error) {
 			return br.uploadPart(ctx, dest, o, record, p.Number, off, p.Size)
 		}); err != nil {
@@ -179,7 +218,11 @@ func (br *bucketReplicator) saveUploadRecord(ctx context.Context, k object.Key, 
 			w.Delete(uploadRecordKey(br.id, k))
 			return nil
 		}
-		raw, err := codec.Seal(kindUpload, 1, *up)
+		stored := *up
+		if up.EqualParts && !br.w.Features.Has(featureEqualParts) {
+			stored = uploadRecord{ID: up.ID, To: up.To} // it matches no version, and so is aborted instead of resumed
+		}
+		raw, err := codec.Seal(kindUpload, 1, stored)
 		w.Put(uploadRecordKey(br.id, k), raw)
 		return err
 	})

@@ -94,7 +94,7 @@ func (r *versionReconciler) hasOriginal(ctx context.Context, info *object.Info) 
 	h, size, err := r.dest.Head(ctx, r.key, original)
 	if err != nil && !s3client.IsPermanentError(err) {
 		return false, err
-	} else if err != nil || !matchesSource(info, h, size) {
+	} else if err != nil || !r.dest.matchesSource(info, h, size) {
 		return false, nil
 	}
 

@@ -441,7 +441,7 @@ func (r *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 				return -1, nil, err
 			}
 			sameContent := hasSameContent(&info, v.header, v.size) || s3client.HasOpaqueETag(v.header)
-			if found && sameContent && hasSameHeaders(&info, v.header) {
+			if found && sameContent && r.dest.hasSameHeaders(&info, v.header) {
 				return i, &info, nil
 			}
 		}

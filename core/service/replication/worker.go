@@ -29,6 +29,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
@@ -77,6 +78,7 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	HTTP     outbound.Client
 	Jobs     *job.Registry
+	Features feature.Gates
 	Items    *k2v.Store
 	// DialItems returns a client for the K2V endpoint of a destination, without making a request.
 	DialItems func(bucket.ReplicationTarget, outbound.Client) RemoteItems

@@ -26,6 +26,7 @@ func TestMatchesSource(t *testing.T) {
 			{Name: "Content-Type", Value: "text/plain"}, {Name: object.HeaderClass, Value: "GLACIER"},
 			{Name: object.HeaderTagging, Value: "a=b"}, {Name: "x-amz-meta-color", Value: "red"}},
 	}
+	dest := &destination{Bucket: s3client.Bucket{Traits: new(s3client.Traits)}}
 	there := http.Header{
 		"Etag":                       {`"00"`},
 		"Content-Type":               {"text/plain"},
@@ -33,7 +34,7 @@ func TestMatchesSource(t *testing.T) {
 		s3client.HeaderSourceVersion: {"v1"},
 		"Server":                     {"other"},
 	}
-	if !matchesSource(&info, there, 3) {
+	if !dest.matchesSource(&info, there, 3) {
 		t.Error("an equal object counts as another one")
 	}
 	for name, value := range map[string]string{
@@ -44,12 +45,21 @@ func TestMatchesSource(t *testing.T) {
 		"Cache-Control":    "no-store",
 	} {
 		h := there.Clone()
-		if h.Set(name, value); matchesSource(&info, h, 3) {
+		if h.Set(name, value); dest.matchesSource(&info, h, 3) {
 			t.Errorf("%s %s makes no difference", name, value)
 		}
 	}
-	if matchesSource(&info, there, 4) {
+	if dest.matchesSource(&info, there, 4) {
 		t.Error("the size makes no difference")
+	}
+
+	there.Set("Cache-Control", "private")
+	dest.Traits.LearnDefaultHeaders(http.Header{}, there)
+	if !dest.matchesSource(&info, there, 3) {
+		t.Error("a header that the destination adds makes a difference")
+	}
+	if there.Set("Cache-Control", "no-store"); dest.matchesSource(&info, there, 3) {
+		t.Error("another value of that header makes no difference")
 	}
 }
 
