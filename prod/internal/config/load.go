@@ -292,7 +292,8 @@ func dottedKey(p *unstable.Parser, it unstable.Iterator) (name string, line int)
 var reservedEnv = append([]string{"GRANARY_CONFIG", "GRANARY_JOIN_TOKEN", "GRANARY_ADMIN_URL", "GRANARY_ADMIN_TOKEN",
 	"GRANARY_PASSPHRASE", "GRANARY_BACKUP_DESTINATION", "GRANARY_BACKUP_FLAGS", "GRANARY_BACKUP_KEEP",
 	"GRANARY_BACKUP_ALLOW_LOCAL", "GRANARY_BACKUP_KEEP_MONTHLY",
-	"GRANARY_BACKUP_KEY", "GRANARY_BACKUP_REGION", "GRANARY_BACKUP_SECRET", ImageVariable}, initEnv...)
+	"GRANARY_BACKUP_KEY", "GRANARY_BACKUP_REGION", "GRANARY_BACKUP_SECRET", "GRANARY_BACKUP_SESSION_TOKEN",
+	"GRANARY_IMPORT_SESSION_TOKEN", ImageVariable}, initEnv...)
 
 // ImageVariable is the environment variable that the container image sets, so that commands can adapt to a container.
 const ImageVariable = "GRANARY_IN_CONTAINER"

@@ -52,6 +52,8 @@ func openBucket(o Options, limiter *rateLimiter) (backend, error) {
 		Region:   o.Region,
 		Key:      o.Key,
 		Secret:   o.Secret,
+		Token:    o.Token,
+		Traits:   new(s3client.Traits),
 	}
 	if o.ReadOnly {
 		return b, nil

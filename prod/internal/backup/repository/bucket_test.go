@@ -24,7 +24,7 @@ func TestEndpoint(t *testing.T) {
 	if len(f) != 4 {
 		t.Skip("BACKUP_TEST_S3 is not set")
 	}
-	o := Options{Destination: Destination{f[0] + "/" + randomID(), f[1], f[2], f[3]}, Passphrase: passphrase}
+	o := Options{Destination: Destination{f[0] + "/" + randomID(), f[1], f[2], f[3], ""}, Passphrase: passphrase}
 	testLifecycle(t, o)
 	o.Location = f[0]
 	wantError(t, errorOf(Create(ctx, o)), ErrNotEmpty)

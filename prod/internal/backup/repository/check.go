@@ -1,14 +1,18 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 
 	"github.com/kopia/kopia/repo/blob"
 	"github.com/kopia/kopia/repo/content"
+
+	s3client "granary/core/s3/client"
 )
 
 // CheckReport is the result of Check.
@@ -54,9 +58,9 @@ func (r *Repository) Check(ctx context.Context, progress func(doneBytes, totalBy
 		err = ErrNoRuns
 	}
 	if len(report.Problems)+len(report.Damaged) > 0 {
-		err = errors.Join(err, ErrDamaged)
+		return report, errors.Join(err, ErrDamaged, r.refusal)
 	}
-	return report, err
+	return report, cmp.Or(r.refusal, err)
 }
 
 // checkPacks verifies every live chunk, and returns those that are unreadable.
@@ -84,6 +88,9 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 			if !r.isReachable(ctx) {
 				return nil, err
 			}
+			if r.noteRefusal(err) {
+				continue
+			}
 			d.problem = fmt.Sprintf("is unreadable: %v", explainUnreadable(err))
 			for _, c := range packs[pack] {
 				d.lost[c.id] = true
@@ -94,7 +101,7 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 			report.Problems = append(report.Problems, r.storage.backend.path(pack)+" "+d.problem)
 		}
 		maps.Copy(lost, d.lost)
-		if len(r.suspects) == 0 { // a check that continues must find the damage again
+		if len(r.suspects) == 0 && r.refusal == nil { // a check that continues must find the damage again
 			r.advanceCheckPosition(ctx, &position, pack)
 		}
 		report.Bytes += listed[pack].Length
@@ -117,7 +124,28 @@ func (r *Repository) isReachable(ctx context.Context) bool {
 	return err == nil
 }
 
+// isRefusal reports whether the provider will not serve a file, for example because it is archived. That says nothing
+// about its content.
+func isRefusal(err error) bool {
+	e, ok := errors.AsType[*s3client.Error](err)
+	return ok && s3client.IsPermanentError(err) && (e.Status == http.StatusForbidden || e.Status == http.StatusBadRequest)
+}
+
+// noteRefusal reports whether err is a refusal, and keeps the first one.
+func (r *Repository) noteRefusal(err error) bool {
+	if isRefusal(err) && r.refusal == nil {
+		r.refusal = fmt.Errorf("the destination refuses to serve files that a restore needs: %w", err)
+	}
+	return isRefusal(err)
+}
+
+// Refusal returns the reason why a verification has passed over files of the backup, or nil.
+func (r *Repository) Refusal() error { return r.refusal }
+
 func explainUnreadable(err error) error {
+	if isRefusal(err) {
+		return err
+	}
 	return fmt.Errorf("%w; if that persists, move the file out of the backup", err)
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +15,8 @@ import (
 	"github.com/kopia/kopia/repo/format"
 
 	"granary/sim/testtier"
+
+	s3client "granary/core/s3/client"
 )
 
 // TestEveryBlobDamaged damages each blob in turn. Check must name it, every run must stay listed, only a pack may
@@ -321,4 +324,31 @@ func TestFailedListingEndsRun(t *testing.T) {
 	m.hook = func(op string, _ blob.ID) error { return map[string]error{"list": errInjected}[op] }
 	m.advance(time.Hour)
 	wantError(t, errorOf(w.Commit(ctx, Outcome{})), errInjected)
+}
+
+// Packs that the provider has archived are no damage, and prevent no run.
+func TestArchivedPacks(t *testing.T) {
+	m, f := newMemory(), files{"b/a": "1"}
+	m.backUp(f)
+	archived := m.names("p")
+	refusal := &s3client.Error{Status: http.StatusForbidden, Code: "InvalidObjectState"}
+	m.hook = func(op string, id blob.ID) error {
+		if op == "read" && slices.Contains(archived, id) {
+			return refusal
+		}
+		return nil
+	}
+
+	report, err := m.open().Check(ctx, nil)
+	if !errors.Is(err, refusal) || errors.Is(err, ErrDamaged) || len(report.Problems)+len(report.Damaged) > 0 {
+		t.Errorf("the check ended with %+v, %v", report, err)
+	}
+	r := m.open()
+	check(t, errorOf(r.VerifyShare(ctx, Share{Parts: 1})))
+	wantError(t, r.Refusal(), refusal)
+	later := files{"b/a": "1", "b/b": "2"}
+	check(t, errorOf(backUp(r, later, Outcome{Complete: true})))
+
+	m.hook = noFaults
+	check(t, verifyAll(m.open(), []files{f, later}, requiredRuns{1, 2}))
 }

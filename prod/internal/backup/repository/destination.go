@@ -17,7 +17,8 @@ type Destination struct {
 	Location string // a directory, or https://HOST/BUCKET[/PREFIX]
 	Key      string // the access key, for S3 only
 	Secret   string
-	Region   string // defaults to us-east-1
+	Region   string // defaults to the one that the store asks for
+	Token    string // the session token of temporary credentials
 }
 
 // IsS3 reports whether the location is a URL.

@@ -63,6 +63,7 @@ type Repository struct {
 	fileLists sync.Map     // from RunID to fileList
 	badCopies []string     // the problems of redundant files, for Check
 	repairErr error        // a failure to rewrite a redundant file, or to read a record
+	refusal   error        // the first reason why the destination has not served a pack
 	close     func() error
 
 	isReceiptRevoked atomic.Bool // saves repeated requests

@@ -149,12 +149,15 @@ func (r *Repository) saveShareProgress(ctx context.Context, s Share, v Verificat
 	return r.saveSigned(ctx, signedBlob{shareProgressBlob, r.location}, shareProgress{s.PreviousRun, s.Parts, v})
 }
 
-// inspectPack verifies a pack. Unless it is intact, it becomes a suspect, which is durable before the position of the
-// verification can move past it.
+// inspectPack verifies a pack. Unless it is intact or refused, it becomes a suspect, which is durable before the
+// position of the verification can move past it.
 func (r *Repository) inspectPack(ctx context.Context, pack blob.ID, chunks []packedChunk) error {
 	d, err := r.verifyPack(ctx, pack, chunks)
 	if err != nil && !r.isReachable(ctx) {
 		return err
+	}
+	if r.noteRefusal(err) {
+		return nil
 	}
 	if isIntact := err == nil && d.problem == ""; isIntact {
 		return nil

@@ -40,7 +40,7 @@ type Backup struct {
 type Destination struct {
 	Location string `arg:"" optional:"" name:"dest" help:"Directory or https://HOST/BUCKET (default: the job's)."`
 	Key      string `placeholder:"KEY" help:"Access key of an S3 destination (default: GRANARY_BACKUP_KEY)."`
-	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or us-east-1)."`
+	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or detected)."`
 	Rate     string `placeholder:"SIZE" help:"Bytes per second to or from the destination, such as 20M."`
 
 	secrets *secrets // nil unless the command needs them after it has opened the backup
@@ -82,6 +82,7 @@ func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
 	if o.IsS3() {
 		o.Key, o.Secret = d.lookUpCredentials(a)
 		o.Region = cmp.Or(d.Region, d.lookUpSetting(a, "GRANARY_BACKUP_REGION"))
+		o.Token = a.Getenv("GRANARY_BACKUP_SESSION_TOKEN") // it expires, so the job's file cannot have it
 	}
 	if err := o.Destination.Validate(); err != nil {
 		return o, app.UsageError(err)

@@ -194,6 +194,10 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 		return err
 	}
 	c.findings.reviewRun(run, report)
+	if refusal := repo.Refusal(); refusal != nil {
+		printWarning(a, refusal.Error())
+		c.findings.setOutcome(backupapi.TopicCheck, refusal)
+	}
 	c.findings.reviewPassphrase(c.secrets)
 	c.findings.reviewShrinkages(a, runs)
 	c.reviewLocation(a, report.AllowLocal)
