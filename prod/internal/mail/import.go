@@ -1,13 +1,19 @@
 package mail
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/emersion/go-imap/v2"
 
 	"granary/core/mail"
 )
@@ -26,11 +32,16 @@ type Importer struct {
 	To         *mail.Account
 	MessageMax int64 // the destination store's maximum message size
 	CopyAbsent bool  // ignore the receipts of earlier runs
+	// Exclude names the mailboxes that are left out with their children, as the source or the destination spells them.
+	Exclude []string
 	// Copied counts the messages copied so far, for progress reporting.
 	Copied atomic.Int64
 
 	receipts map[mail.ImportReceipt]bool // of earlier runs
-	cutoff   time.Time                   // the end of the imports that have left no receipts, or zero
+	// seen holds the messages of the mailboxes so far, other than Trash and Junk, which a view may not show.
+	seen      map[dateAndSize]bool
+	hasFailed bool      // a message of those mailboxes has not been copied
+	cutoff    time.Time // the end of the imports that have left no receipts, or zero
 }
 
 // ImportResult reports the outcome of importing one source mailbox.
@@ -47,6 +58,11 @@ type ImportResult struct {
 	DroppedKeywords []string `json:"dropped_keywords,omitempty"`
 	// Errors explains why the remaining messages were not copied.
 	Errors []string `json:"faults,omitempty"`
+	// IsInterrupted is set if one of the errors may not recur in another run.
+	IsInterrupted bool `json:"interrupted,omitempty"`
+	// EscapedKeywords lists the keywords in which forbidden characters were replaced, as they are spelled here.
+	EscapedKeywords []string `json:"escaped_keywords,omitempty"`
+	IsExcluded      bool     `json:"excluded,omitempty"`
 }
 
 // Run imports all mailboxes. A failure in one mailbox is recorded in its result and does not stop the others.
@@ -55,6 +71,12 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list source mailboxes: %w", err)
 	}
+	for _, name := range im.Exclude {
+		if !slices.ContainsFunc(boxes, func(box sourceMailbox) bool { return box.isWithin(name) }) {
+			return nil, fmt.Errorf("the source has no mailbox %q to exclude", name)
+		}
+	}
+	im.seen, im.hasFailed = map[dateAndSize]bool{}, false
 	if im.receipts, err = im.To.ListImportReceipts(ctx); err != nil {
 		return nil, err
 	}
@@ -66,9 +88,11 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 	}
 	for _, box := range boxes {
 		r := ImportResult{Source: box.sourceName, Mailbox: mail.NormalizeName(box.localName)}
-		if err := im.importMailbox(ctx, box, &r); err != nil {
-			r.Errors = append(r.Errors, err.Error())
+		r.IsExcluded = slices.ContainsFunc(im.Exclude, box.isWithin)
+		if err := im.importMailbox(ctx, box, &r); err != nil && !r.IsExcluded {
+			r.Errors, r.IsInterrupted = append(r.Errors, err.Error()), isTransient(err)
 		}
+		im.hasFailed = im.hasFailed || len(r.Errors) > 0
 		if r.Absent > 0 {
 			r.Errors = append(r.Errors, fmt.Sprintf("messages that are absent here, and may have been moved or deleted "+
 				"since an import of which there is no record: %d. --copy-absent copies them", r.Absent))
@@ -76,6 +100,19 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 		all = append(all, r)
 	}
 	return all, ctx.Err()
+}
+
+// isWithin reports whether a mailbox has the given name, or is below one that has.
+func (box sourceMailbox) isWithin(name string) bool {
+	local := mail.NormalizeName(box.localName) + mail.Separator
+	return box.sourceName == name || strings.HasPrefix(local, mail.NormalizeName(name)+mail.Separator)
+}
+
+// isTransient reports whether another run may get past the error of a mailbox without any other step.
+func isTransient(err error) bool {
+	isRefused := errors.As(err, new(*imap.Error)) && !errors.Is(err, errSourceLost)
+	return !isRefused && !errors.Is(err, mail.ErrQuota) && !errors.Is(err, mail.ErrLimit) &&
+		!errors.Is(err, mail.ErrInvalid)
 }
 
 // ensureMailbox finds or creates the destination for a source mailbox. A special-use mailbox maps to the
@@ -124,15 +161,65 @@ func receiptFor(mailbox string, m sourceMessage) mail.ImportReceipt {
 	return mail.ImportReceipt(sum[:])
 }
 
+// escapedByte matches what escapeKeywords writes.
+var escapedByte = regexp.MustCompile(`=[0-9A-F]{2}`)
+
+// listMailbox returns the messages that are to be imported from a mailbox, and records the others in r.
+func (im *Importer) listMailbox(ctx context.Context, box sourceMailbox, r *ImportResult) ([]sourceMessage, error) {
+	listing, err := im.From.listMessages(box.sourceName)
+	if err != nil {
+		return nil, err
+	}
+	counts := map[dateAndSize]int{}
+	for _, m := range listing.messages {
+		counts[m.dateAndSize()]++
+	}
+
+	// A view shows each message once. If only one of its messages resembles another mailbox's, it is that message.
+	var own []sourceMessage
+	var shown []mail.ImportReceipt
+	for _, m := range listing.messages {
+		if box.view == 0 || counts[m.dateAndSize()] > 1 || !im.seen[m.dateAndSize()] {
+			own = append(own, m)
+		} else if receipt := receiptFor(r.Source, m); !im.receipts[receipt] && !im.hasFailed {
+			shown = append(shown, receipt) // the source may later have it only in the view
+		}
+		if box.specialUse != string(imap.MailboxAttrTrash) && box.specialUse != string(imap.MailboxAttrJunk) {
+			im.seen[m.dateAndSize()] = true
+		}
+	}
+
+	listed := len(listing.messages) + len(listing.failures)
+	r.Messages = max(listing.count, listed)
+	if r.IsExcluded {
+		return nil, nil
+	}
+	r.Present = len(listing.messages) - len(own)
+	if listed < listing.count {
+		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", listed, listing.count))
+	}
+	for _, uid := range slices.Sorted(maps.Keys(listing.failures)) {
+		r.addUnreadable(uid, listing.failures[uid])
+	}
+	for some := range slices.Chunk(shown, batchMessages) {
+		if err := im.To.AddImportReceipts(ctx, some); err != nil {
+			return nil, err
+		}
+	}
+	return own, nil
+}
+
+// addUnreadable records a message that the source has not sent. cause may be nil.
+func (r *ImportResult) addUnreadable(uid imap.UID, cause error) {
+	cause = cmp.Or(cause, errors.New("the response is empty"))
+	r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not return the message: %v", uid, cause))
+}
+
 // importMailbox copies the missing messages of one source mailbox and records the outcome in r.
 func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *ImportResult) error {
-	list, count, err := im.From.listMessages(box.sourceName)
+	list, err := im.listMailbox(ctx, box, r)
 	if err != nil {
 		return err
-	}
-	r.Messages = max(count, len(list))
-	if len(list) < count {
-		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list), count))
 	}
 
 	// An imported message stays in the list if it resembles a new one, which could otherwise be taken for its copy.
@@ -142,9 +229,10 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	}
 	listed := len(list)
 	list = slices.DeleteFunc(list, func(m sourceMessage) bool { return !hasNew[m.dateAndSize()] })
-	r.Present = listed - len(list)
-	if len(list) == 0 && im.receipts[receiptFor(r.Source, sourceMessage{})] {
-		return nil // the user may have deleted or renamed the mailbox
+	r.Present += listed - len(list)
+	wasCreated := im.receipts[receiptFor(r.Source, sourceMessage{})] // the user may have deleted or renamed it since
+	if len(list) == 0 && (wasCreated || r.IsExcluded || box.view > 0) {
+		return nil
 	}
 
 	isNew := func(m sourceMessage) bool { return !im.mayBeRemoved(m) }
@@ -158,7 +246,16 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	}
 
 	r.Mailbox = info.Name
-	views, err := im.To.SyncMailboxes(ctx, []mail.MailboxInfo{info})
+	compared := []mail.MailboxInfo{info}
+	if box.view > 0 { // its messages can be in any mailbox
+		all, err := im.To.Mailboxes(ctx)
+		if err != nil {
+			return err
+		}
+		others := slices.DeleteFunc(all, func(i mail.MailboxInfo) bool { return i.ID == 0 || i.ID == info.ID })
+		compared = append(compared, others...)
+	}
+	views, err := im.To.SyncMailboxes(ctx, compared)
 	if err != nil {
 		return err
 	}
@@ -171,9 +268,11 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		sums:     map[messageFingerprint]int{},
 		keywords: views[0].Keywords,
 	}
-	for _, m := range views[0].Messages.All() {
-		o := dateAndSize{m.Date().Unix(), int64(m.Size)}
-		existing.unhashed[o] = append(existing.unhashed[o], m.Blob)
+	for _, v := range views {
+		for _, m := range v.Messages.All() {
+			o := dateAndSize{m.Date().Unix(), int64(m.Size)}
+			existing.unhashed[o] = append(existing.unhashed[o], m.Blob)
+		}
 	}
 	if err := im.To.AddImportReceipts(ctx, []mail.ImportReceipt{receiptFor(r.Source, sourceMessage{})}); err != nil {
 		return err
@@ -196,7 +295,7 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 // stores their receipts last: after an interruption, the next run finds the messages and stores them.
 func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, existing *existingMessages,
 	r *ImportResult) error {
-	bodies, err := im.From.fetchMessages(list, im.MessageMax+1)
+	bodies, failures, err := im.From.fetchMessages(list, im.MessageMax+1)
 	if err != nil {
 		return err
 	}
@@ -207,21 +306,39 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 	for _, m := range list {
 		body := bodies[m.uid]
 		present, err := existing.consumeMatch(ctx, dateAndSize{m.date.Unix(), int64(len(body))}, body)
+		isReturned := len(body) > 0 || (body != nil && m.size == 0)
 		switch {
 		case err != nil:
 			return err
-		case present || im.receipts[receiptFor(r.Source, m)]:
+		case im.receipts[receiptFor(r.Source, m)]:
 			r.Present++
-			receipts = append(receipts, receiptFor(r.Source, m))
+			continue
+		case !isReturned:
+			r.addUnreadable(m.uid, failures[m.uid])
+			continue
+		case present:
+			r.Present++
 		case im.mayBeRemoved(m):
 			r.Absent++
-		case body == nil:
-			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not return the message", m.uid))
+			continue
 		case int64(len(body)) > im.MessageMax:
 			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: larger than mail.max_message_size", m.uid))
+			continue
 		default:
 			missing = append(missing, mail.MessageToAppend{Bytes: body, Flags: m.flags, Date: m.date})
 			size += int64(len(body))
+			for _, keyword := range m.flags.List() {
+				if escapedByte.MatchString(keyword) && !slices.Contains(r.EscapedKeywords, keyword) {
+					r.EscapedKeywords = append(r.EscapedKeywords, keyword)
+				}
+			}
+		}
+
+		// Some servers only estimate sizes, so the copy is kept. Without a receipt, the next run fetches it again.
+		if int64(len(body)) < m.size*3/4 {
+			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source lists %d bytes, but has sent only %d, so the "+
+				"copy may be incomplete", m.uid, m.size, len(body)))
+		} else {
 			receipts = append(receipts, receiptFor(r.Source, m))
 		}
 	}

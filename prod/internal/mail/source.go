@@ -3,15 +3,16 @@ package mail
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
@@ -22,9 +23,16 @@ import (
 
 // ImportSource is an account on another IMAP server. Access is read-only and changes no flags there.
 type ImportSource struct {
-	client *imapclient.Client
-	stop   func() bool
+	connect func() error // replaces client
+	client  *imapclient.Client
+	stop    func() bool
+
+	mailbox     string // the selected one
+	uidValidity uint32
 }
+
+// errSourceLost means that the connection has broken, and that a later run may get further.
+var errSourceLost = errors.New("the connection to the source was lost")
 
 // ParseImportURL validates the URL of an import source and adds the default port. imaps:// uses implicit TLS,
 // and imap:// requires STARTTLS except on loopback.
@@ -45,30 +53,53 @@ func ParseImportURL(text string) (*url.URL, error) {
 // OpenImportSource connects and logs in to a URL returned by ParseImportURL. The connection stays open until Close is
 // called or ctx is done.
 func OpenImportSource(ctx context.Context, u *url.URL, user, password string) (*ImportSource, error) {
-	dial := imapclient.DialStartTLS
-	if u.Scheme == config.IMAPS {
-		dial = imapclient.DialTLS
-	} else if config.IsLoopback(u.Host) {
-		dial = imapclient.DialInsecure
-	}
+	s := &ImportSource{}
+	s.connect = func() error {
+		conn, err := dialSource(ctx, u)
+		if err != nil {
+			return fmt.Errorf("connect to %s: %w", u.Host, err)
+		}
+		c := imapclient.New(conn, nil)
+		s.client, s.stop = c, context.AfterFunc(ctx, func() { c.Close() })
+		if err := c.Login(user, password).Wait(); err != nil {
+			s.Close()
+			return fmt.Errorf("log in to %s as %s: %w", u.Host, user, err)
+		}
 
-	c, err := dial(u.Host, &imapclient.Options{TLSConfig: &tls.Config{ServerName: u.Hostname()}})
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", u.Host, err)
+		// If the server advertises IMAP4rev2, the client library encodes mailbox names for it even though it was
+		// never enabled. Hide the capability.
+		if caps := c.Caps(); caps.Has(imap.CapIMAP4rev1) {
+			delete(caps, imap.CapIMAP4rev2)
+		}
+		return nil
 	}
-
-	s := &ImportSource{c, context.AfterFunc(ctx, func() { c.Close() })}
-	if err := c.Login(user, password).Wait(); err != nil {
-		s.Close()
-		return nil, fmt.Errorf("log in to %s as %s: %w", u.Host, user, err)
-	}
-
-	// If the server advertises IMAP4rev2, the client library encodes mailbox names for it even though it was
-	// never enabled. Hide the capability.
-	if caps := c.Caps(); caps.Has(imap.CapIMAP4rev1) {
-		delete(caps, imap.CapIMAP4rev2)
+	if err := s.connect(); err != nil {
+		return nil, err
 	}
 	return s, nil
+}
+
+// reconnect opens a new connection unless the present one still works. Servers close it when they cannot read a
+// message. With reselect, the new one has the same mailbox selected.
+func (s *ImportSource) reconnect(reselect bool) error {
+	if s.client.Noop().Wait() == nil {
+		return nil
+	}
+	s.Close()
+	if err := s.connect(); err != nil {
+		return fmt.Errorf("%w: %w", errSourceLost, err)
+	}
+	if !reselect {
+		return nil
+	}
+	box, err := s.client.Select(s.mailbox, &imap.SelectOptions{ReadOnly: true}).Wait()
+	if err != nil {
+		return fmt.Errorf("%w: %w", errSourceLost, err)
+	}
+	if box.UIDValidity != s.uidValidity {
+		return fmt.Errorf("%w, and it has renumbered the mailbox", errSourceLost)
+	}
+	return nil
 }
 
 // Close closes the connection.
@@ -83,14 +114,19 @@ type sourceMailbox struct {
 	localName  string // name with the local delimiter and without the namespace prefix
 	specialUse string
 	subscribed bool
+	// view is the position in viewUses, counted from 1, or 0 for a mailbox that has messages of its own.
+	view int
 }
+
+// viewUses lists the attributes of the mailboxes that show the messages of others (RFC 6154 and RFC 8457).
+var viewUses = []imap.MailboxAttr{imap.MailboxAttrAll, imap.MailboxAttrFlagged, imap.MailboxAttrImportant}
 
 // specialUses lists the special-use attributes that an import preserves (RFC 6154).
 var specialUses = []imap.MailboxAttr{imap.MailboxAttrArchive, imap.MailboxAttrDrafts, imap.MailboxAttrJunk,
 	imap.MailboxAttrSent, imap.MailboxAttrTrash}
 
-// listMailboxes returns the selectable mailboxes, sorted by local name. If the server does not support
-// LIST-EXTENDED, all are treated as subscribed.
+// listMailboxes returns the selectable mailboxes, sorted by local name, and views last. If the server does not
+// support LIST-EXTENDED, all are treated as subscribed.
 func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 	caps, prefix := s.client.Caps(), ""
 	if caps.Has(imap.CapNamespace) {
@@ -117,6 +153,7 @@ func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 			sourceName: l.Mailbox,
 			localName: localMailboxName(strings.TrimPrefix(l.Mailbox, prefix),
 				l.Delim),
+			view:       slices.IndexFunc(viewUses, has) + 1,
 			subscribed: !extended || has(imap.MailboxAttrSubscribed),
 		}
 		if i := slices.IndexFunc(specialUses, has); i >= 0 {
@@ -124,22 +161,29 @@ func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 		}
 		list = append(list, m)
 	}
-	slices.SortFunc(list, func(a, b sourceMailbox) int { return cmp.Compare(a.localName, b.localName) })
+	slices.SortFunc(list, func(a, b sourceMailbox) int {
+		return cmp.Or(cmp.Compare(a.view, b.view), cmp.Compare(a.localName, b.localName))
+	})
 	return list, err
 }
 
-// localMailboxName converts a mailbox name to the local hierarchy delimiter. Where the local delimiter occurs as an
-// ordinary character, it is replaced by a hyphen.
+// localMailboxName converts a mailbox name to the local hierarchy delimiter. A hyphen replaces what a name cannot
+// have here: that delimiter as an ordinary character, a control character, and an empty level.
 func localMailboxName(name string, separator rune) string {
-	return strings.Map(func(r rune) rune {
+	name = strings.Map(func(r rune) rune {
 		switch {
 		case r == separator:
 			return rune(mail.Separator[0])
-		case string(r) == mail.Separator:
+		case string(r) == mail.Separator, unicode.IsControl(r):
 			return '-'
 		}
 		return r
 	}, name)
+	levels := strings.Split(name, mail.Separator)
+	for i := range levels {
+		levels[i] = cmp.Or(levels[i], "-")
+	}
+	return strings.Join(levels, mail.Separator)
 }
 
 // sourceMessage describes a message in the selected mailbox of an ImportSource.
@@ -150,63 +194,114 @@ type sourceMessage struct {
 	flags mail.Flags
 }
 
-// listMessages selects a mailbox read-only and lists its messages in UID order. count is the number of
-// messages that the server reported.
-func (s *ImportSource) listMessages(name string) (list []sourceMessage, count int, err error) {
+// fetchFailures holds the reasons why the source has not sent some messages.
+type fetchFailures map[imap.UID]error
+
+// sourceListing is the content of a mailbox.
+type sourceListing struct {
+	messages []sourceMessage // in UID order
+	failures fetchFailures
+	count    int // as reported by the server
+}
+
+// listMessages selects a mailbox read-only and lists its messages.
+func (s *ImportSource) listMessages(name string) (l sourceListing, err error) {
+	if err := s.reconnect(false); err != nil {
+		return l, err
+	}
 	box, err := s.client.Select(name, &imap.SelectOptions{ReadOnly: true}).Wait()
 	if err != nil || box.NumMessages == 0 {
-		return nil, 0, err
+		return l, err
 	}
+	s.mailbox, s.uidValidity = name, box.UIDValidity
+	l.count, l.failures = int(box.NumMessages), fetchFailures{}
 
-	fetch := s.client.Fetch(imap.UIDSet{{Start: 1}}, &imap.FetchOptions{
-		UID:          true,
-		Flags:        true,
-		InternalDate: true,
-		RFC822Size:   true,
-	})
-	for next := fetch.Next(); next != nil; next = fetch.Next() {
-		m, err := next.Collect()
-		if err != nil {
-			return nil, 0, errors.Join(err, fetch.Close())
+	// A server has the UIDs in its index, but may need to read a message for its size.
+	all, err := s.client.Fetch(imap.UIDSet{{Start: 1}}, &imap.FetchOptions{UID: true}).Collect()
+	if err != nil {
+		return l, err
+	}
+	uids := map[imap.UID]bool{}
+	for _, m := range all {
+		uids[m.UID] = true
+	}
+	delete(uids, 0)
+
+	options := &imap.FetchOptions{UID: true, Flags: true, InternalDate: true, RFC822Size: true}
+	read := func(response *imapclient.FetchMessageData) (imap.UID, error) {
+		m, err := response.Collect()
+		if err != nil || m.InternalDate.IsZero() { // skip unsolicited flag updates caused by other clients
+			return 0, err
 		}
-
 		var flags []string
 		for _, f := range m.Flags {
 			if !strings.EqualFold(string(f), `\Recent`) {
 				flags = append(flags, string(f))
 			}
 		}
-
-		if !m.InternalDate.IsZero() { // skip unsolicited flag updates caused by other clients
-			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...)})
+		l.messages = append(l.messages, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...)})
+		return m.UID, nil
+	}
+	const uidsPerCommand = 700 // keeps a command below the 8 KB of RFC 7162
+	for some := range slices.Chunk(slices.Sorted(maps.Keys(uids)), uidsPerCommand) {
+		if err := s.fetchEach(some, options, read, l.failures); err != nil {
+			return l, err
 		}
 	}
-	slices.SortFunc(list, func(a, b sourceMessage) int { return cmp.Compare(a.uid, b.uid) })
-	return list, int(box.NumMessages), fetch.Close()
+	slices.SortFunc(l.messages, func(a, b sourceMessage) int { return cmp.Compare(a.uid, b.uid) })
+	return l, nil
 }
 
-// fetchMessages downloads messages, truncating each at maxSize bytes. Expunged messages are absent from the
-// result.
-func (s *ImportSource) fetchMessages(list []sourceMessage, maxSize int64) (map[imap.UID][]byte, error) {
-	var uids imap.UIDSet
+// fetchEach passes the responses for some messages to read, which returns the UID that it has dealt with, or 0. If the
+// command fails, it repeats it for each half of the rest, until only the failures of single messages remain.
+//
+// Errors: errSourceLost.
+func (s *ImportSource) fetchEach(uids []imap.UID, options *imap.FetchOptions,
+	read func(*imapclient.FetchMessageData) (imap.UID, error), failures fetchFailures) error {
+	fetch := s.client.Fetch(imap.UIDSetNum(uids...), options)
+	rest := slices.Clone(uids)
+	var cause error
+	for response := fetch.Next(); response != nil; response = fetch.Next() {
+		uid, err := read(response)
+		cause = cmp.Or(cause, err)
+		rest = slices.DeleteFunc(rest, func(u imap.UID) bool { return u == uid })
+	}
+	if cause = cmp.Or(fetch.Close(), cause); cause == nil {
+		return nil
+	}
+
+	if err := s.reconnect(true); err != nil {
+		return err
+	}
+	if len(uids) == 1 && len(rest) == 1 {
+		failures[uids[0]] = cause
+		return nil
+	}
+	for half := range slices.Chunk(rest, max(1, (len(rest)+1)/2)) {
+		if err := s.fetchEach(half, options, read, failures); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fetchMessages downloads messages, truncating each at maxSize bytes. Expunged messages are absent from both results.
+func (s *ImportSource) fetchMessages(list []sourceMessage, maxSize int64) (map[imap.UID][]byte, fetchFailures, error) {
+	var uids []imap.UID
 	for _, m := range list {
-		uids.AddNum(m.uid)
+		uids = append(uids, m.uid)
 	}
-	fetch := s.client.Fetch(uids, &imap.FetchOptions{
-		UID:         true,
-		BodySection: []*imap.FetchItemBodySection{{Peek: true}},
-	})
-	found := map[imap.UID][]byte{}
-	for m := fetch.Next(); m != nil; m = fetch.Next() {
-		uid, body, err := readFetchResponse(m, maxSize)
-		if err != nil {
-			return nil, errors.Join(err, fetch.Close())
+	options := &imap.FetchOptions{UID: true, BodySection: []*imap.FetchItemBodySection{{Peek: true}}}
+	found, failures := map[imap.UID][]byte{}, fetchFailures{}
+	err := s.fetchEach(uids, options, func(response *imapclient.FetchMessageData) (imap.UID, error) {
+		uid, body, err := readFetchResponse(response, maxSize)
+		if err != nil || body == nil {
+			return 0, err
 		}
-		if body != nil {
-			found[uid] = body
-		}
-	}
-	return found, fetch.Close()
+		found[uid] = body
+		return uid, nil
+	}, failures)
+	return found, failures, err
 }
 
 // readFetchResponse reads one FETCH response. body is nil if the response has no body section.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"time"
 
 	"granary/core/mail"
@@ -45,8 +46,11 @@ func (im *Importer) findUnrecordedImport(ctx context.Context, boxes []sourceMail
 		}
 	}
 	for _, box := range boxes {
-		list, _, _ := im.From.listMessages(box.sourceName) // the import of that mailbox reports an error
-		for _, m := range list {
+		listing, err := im.From.listMessages(box.sourceName)
+		if errors.Is(err, errSourceLost) { // the import of the mailbox reports any other error
+			return last, err
+		}
+		for _, m := range listing.messages {
 			if at := stored[m.dateAndSize()]; at.After(last) {
 				last = at
 			}

@@ -240,6 +240,8 @@ type mailImportCmd struct {
 	From             string `required:"" placeholder:"URL" help:"Source server: imaps://[USER@]HOST."`
 	FromPasswordFile string `placeholder:"FILE" help:"File with the source password (default: prompt)."`
 	CopyAbsent       bool   `help:"Also copy the messages that were imported earlier, and moved or deleted here."`
+
+	Exclude []string `sep:"none" placeholder:"MAILBOX" help:"Leave out this mailbox and those below it; repeatable."`
 }
 
 // Run imports a user's mail from another IMAP server.
@@ -266,6 +268,7 @@ func (c mailImportCmd) Run(a *app.App) error {
 		defer source.Close()
 
 		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax(), CopyAbsent: c.CopyAbsent}
+		im.Exclude = c.Exclude
 		stop := a.ShowProgress(func() string { return "copied " + display.Count(int(im.Copied.Load()), "message") })
 		receipts, err := im.Run(a.Ctx)
 		stop()
@@ -281,21 +284,31 @@ func printMailImportResults(a *app.App, all []mailserver.ImportResult) error {
 	err := a.PrintResult(all, func() {
 		t := a.NewTable("SOURCE", "MAILBOX", "MESSAGES", "ALREADY IMPORTED", "COPIED", "SIZE")
 		for _, r := range all {
+			if r.IsExcluded {
+				r.Mailbox = "(excluded)"
+			}
 			t.AddRow(r.Source, r.Mailbox, r.Messages, r.Present, r.Copied, display.Size(r.Bytes))
 		}
 		t.Flush("the source has no mailboxes")
 		for _, r := range all {
+			name := app.EscapeTerminalLine(r.Source)
 			if len(r.DroppedKeywords) > 0 {
-				a.Printf("%s: these keywords exceed the limits and were not copied: %q\n", r.Source, r.DroppedKeywords)
+				a.Printf("%s: these keywords exceed the limits and were not copied: %q\n", name, r.DroppedKeywords)
+			}
+			if len(r.EscapedKeywords) > 0 {
+				a.Printf("%s: keywords with characters that IMAP forbids are now %q\n", name, r.EscapedKeywords)
 			}
 			for _, fault := range r.Errors {
-				a.Printf("%s: %s\n", r.Source, fault)
+				a.Printf("%s: %s\n", name, app.EscapeTerminalLine(fault))
 			}
 		}
 	})
 
-	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
+	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return r.IsInterrupted }) {
 		return errors.New("the import is incomplete: run the same command again to resume it")
+	}
+	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
+		return errors.New("everything was imported but what is listed: resolve that, or leave a mailbox out with --exclude")
 	}
 	a.PrintfUnlessJSON("All messages were imported.\n")
 	return err
