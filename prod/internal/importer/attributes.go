@@ -83,16 +83,18 @@ func (i *Importer) updateTally(m *BucketTask, update func(*tally)) {
 // always requests them, because many stores omit the tag count from their responses.
 func (i *Importer) readSourceTags(ctx context.Context, m *BucketTask, v *s3client.Version) (tags tagging.Set,
 	known bool, err error) {
-	if m.remote == nil || i.skips(propertyTags) || m.remote.lacksTags.Load() {
+	if m.remote == nil || i.skips(propertyTags) {
 		return nil, false, nil
 	}
 	tags, err = m.remote.Tags(ctx, v.Key, v.VersionId)
 	switch e := new(s3client.Error); {
 	case s3client.IsUnsupported(err):
-		m.remote.lacksTags.Store(true)
 		return nil, false, nil
 	case errors.As(err, &e) && e.Status == http.StatusForbidden:
 		i.updateTally(m, func(t *tally) { t.tagsDenied = true })
+		return nil, false, nil
+	case errors.Is(err, s3client.ErrUnexpectedDocument): // Ceph 16, for the tags with which an upload was created
+		i.updateTally(m, func(t *tally) { t.tagsUnreadable = v.Key })
 		return nil, false, nil
 	}
 	return tags, err == nil, err

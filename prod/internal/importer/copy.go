@@ -126,7 +126,7 @@ func (i *Importer) appendVersions(ctx context.Context, m *BucketTask, p *keyVers
 			}
 		case s == len(p.from)-1:
 			return err
-		case IsPermanentError(err) && !isQuotaExceeded(err) && !errors.Is(err, errVersioningChange):
+		case IsPermanentError(err) && !hasCode(err, "QuotaExceeded") && !errors.Is(err, errVersioningChange):
 			i.recordError(m, p.key, fmt.Errorf("version %s: %w", v.VersionId, err))
 		default:
 			return fmt.Errorf("version %s, for which the newer ones wait: %w", v.VersionId, err)
@@ -135,10 +135,10 @@ func (i *Importer) appendVersions(ctx context.Context, m *BucketTask, p *keyVers
 	return nil
 }
 
-// isQuotaExceeded reports whether the destination has refused a write that may succeed once it has room.
-func isQuotaExceeded(err error) bool {
+// hasCode reports whether err is a response with the given error code.
+func hasCode(err error, code string) bool {
 	e, ok := errors.AsType[*s3client.Error](err)
-	return ok && e.Code == "QuotaExceeded"
+	return ok && e.Code == code
 }
 
 // preconditions returns the conditional headers that make a copy supersede only the destination's object that this run

@@ -1,18 +1,21 @@
 package importer
 
 import (
+	"cmp"
 	"context"
+	"encoding/xml"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"iter"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	s3client "granary/core/s3/client"
 )
@@ -23,71 +26,87 @@ type DirectorySource struct {
 	Root string
 	// Headers returns the HTTP headers for a file, given its key and its first bytes.
 	Headers func(key string, head []byte) http.Header
+	// Exclude holds valid patterns of path.Match for the files and directories to leave out. A pattern without a slash
+	// applies to names at any depth, and any other to the path from Root.
+	Exclude []string
+}
+
+// oddElement is the XML name of a listed entry that is no readable file. Source.Current returns the reason.
+const oddElement = "Odd"
+
+func (s *DirectorySource) isExcluded(key string) bool {
+	return slices.ContainsFunc(s.Exclude, func(pattern string) bool {
+		pattern = path.Clean(pattern)
+		isPath, _ := path.Match(strings.TrimPrefix(pattern, "/"), key)
+		isName, _ := path.Match(pattern, path.Base(key))
+		return isPath || isName
+	})
 }
 
 // Current implements Source.
 func (s *DirectorySource) Current(_ context.Context, key string) (*s3client.Version, error) {
-	info, err := os.Stat(s.filePath(key))
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || (err == nil && info.IsDir()) {
+	entry, err := os.Lstat(s.filePath(key))
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		return nil, nil
-	} else if err != nil {
+	case err != nil:
 		return nil, err
+	case entry.IsDir() && strings.HasSuffix(key, "/"):
+		_, err = os.ReadDir(s.filePath(key))
+		return nil, cmp.Or(err, refuse("the directory could not be listed"))
+	case entry.IsDir():
+		return nil, nil
+	}
+
+	info, err := os.Stat(s.filePath(key))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, refuse("a symbolic link that leads nowhere: remove it, or leave it out with --exclude")
+	case err != nil:
+		return nil, err
+	case info.IsDir():
+		return nil, refuse("a symbolic link to a directory: import that directory, and leave the link out with --exclude")
+	case !info.Mode().IsRegular():
+		return nil, refuse("not a regular file: leave it out with --exclude")
 	}
 	return &s3client.Version{Key: key, Size: info.Size(), LastModified: info.ModTime()}, nil
 }
 
-// ListObjects implements Source. It follows symbolic links to files, and fails on anything that is neither a regular
-// file nor a directory.
+// ListObjects implements Source. It follows symbolic links to files, and fails only if Root cannot be read.
 func (s *DirectorySource) ListObjects(context.Context, bool) iter.Seq2[s3client.Version, error] {
-	return func(yield func(s3client.Version, error) bool) {
-		if err := s.listDir("", yield); err != nil && err != errStopListing {
-			yield(s3client.Version{}, err)
-		}
-	}
+	return func(yield func(s3client.Version, error) bool) { s.listDir("", yield) }
 }
 
-// errStopListing aborts a directory walk after the consumer has stopped iterating.
-var errStopListing = fmt.Errorf("enough")
-
-// listDir yields the files below dir, which is empty or ends with a slash.
-func (s *DirectorySource) listDir(dir string, yield func(s3client.Version, error) bool) error {
+// listDir yields the entries below dir, which is empty or ends with a slash. It reports whether yield wants more.
+func (s *DirectorySource) listDir(dir string, yield func(s3client.Version, error) bool) bool {
 	entries, err := os.ReadDir(s.filePath(dir))
-	if err != nil {
-		return err
+	if err != nil && dir == "" {
+		return yield(s3client.Version{}, err)
+	} else if err != nil { // its files can have any date
+		return yield(s3client.Version{XMLName: xml.Name{Local: oddElement}, Key: dir, LastModified: time.Unix(1, 0)}, nil)
 	}
 
-	var names []string
 	for _, e := range entries {
-		name := e.Name()
-		if e.IsDir() {
-			name += "/"
+		v := s3client.Version{Key: dir + e.Name()}
+		if s.isExcluded(v.Key) {
+			continue
 		}
-		names = append(names, name)
-	}
-
-	slices.Sort(names) // in key order: a-b before a/b
-	for _, name := range names {
-		key := dir + name
-		if strings.HasSuffix(name, "/") {
-			if err := s.listDir(key, yield); err != nil {
-				return err
+		if e.IsDir() {
+			if !s.listDir(v.Key+"/", yield) {
+				return false
 			}
 			continue
 		}
-
-		info, err := os.Stat(s.filePath(key))
-		if err != nil {
-			return err
+		if info, err := os.Stat(s.filePath(v.Key)); err == nil && info.Mode().IsRegular() {
+			v.Size, v.LastModified = info.Size(), info.ModTime()
+		} else {
+			v.XMLName.Local = oddElement
 		}
-		if !info.Mode().IsRegular() {
-			return fmt.Errorf("%s is neither a regular file nor a directory: move it elsewhere, or replace it "+
-				"with a copy of its target", s.filePath(key))
-		}
-		if !yield(s3client.Version{Key: key, Size: info.Size(), LastModified: info.ModTime()}, nil) {
-			return errStopListing
+		if !yield(v, nil) {
+			return false
 		}
 	}
-	return nil
+	return true
 }
 
 func (s *DirectorySource) filePath(key string) string {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	s3client "granary/core/s3/client"
 )
@@ -66,6 +67,11 @@ func (i *Importer) resolveKey(ctx context.Context, m *BucketTask, p *keyVersions
 		switch {
 		case len(listed) > 0 && m.versions:
 			err = m.resolveHistory(ctx, p, listed)
+		case len(listed) == 1 && listed[0].XMLName.Local == oddElement:
+			p.from, err = m.lookUpSource(ctx, p.key)
+			if strings.HasSuffix(p.key, "/") && err != nil {
+				p.from = listed // so that the watermark does not pass the files of an unreadable directory
+			}
 		case len(listed) > 1: // SeaweedFS also lists the object that a key had before versioning was enabled
 			p.from, err = m.lookUpSource(ctx, p.key)
 		case len(listed) == 0 && m.mayBeUnlisted(p.key):

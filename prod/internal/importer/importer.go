@@ -340,7 +340,8 @@ func (p permanentError) Unwrap() error { return p.error }
 // classifyError extends s3client.Classify to the errors of the admin API, of K2V, and of the importer itself.
 func classifyError(err error) s3client.ErrorClass {
 	// An unreadable file or a malformed response belongs in the receipt, and must not hold up the other keys.
-	isMalformed := errors.Is(err, s3client.ErrNoMarker) || errors.Is(err, s3client.ErrUnexpectedDocument)
+	isMalformed := errors.Is(err, s3client.ErrNoMarker) || errors.Is(err, s3client.ErrUnexpectedDocument) ||
+		errors.Is(err, s3client.ErrLength)
 	if isMalformed || errors.As(err, new(permanentError)) || errors.As(err, new(*fs.PathError)) {
 		return s3client.Refused
 	}

@@ -52,7 +52,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestFolder checks that files are listed in key order, and that a symbolic link to a directory is rejected.
+// TestFolder checks that all entries are listed, and that a symbolic link to a directory fails by itself.
 func TestFolder(t *testing.T) {
 	root := t.TempDir()
 	for _, name := range []string{"a/x", "a-b", "a.b", "a0", "b/c/d"} {
@@ -64,8 +64,9 @@ func TestFolder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	source := &DirectorySource{Root: root}
 	list := func() (keys string, err error) {
-		for v, err := range (&DirectorySource{Root: root}).ListObjects(t.Context(), false) {
+		for v, err := range sortListing(source.ListObjects(t.Context(), false), sortRunMax) {
 			if err != nil {
 				return keys, err
 			}
@@ -79,7 +80,10 @@ func TestFolder(t *testing.T) {
 	if err := os.Symlink(root, filepath.Join(root, "link")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := list(); err == nil || !strings.Contains(err.Error(), "link is neither") {
+	if keys, err := list(); !strings.HasSuffix(keys, "b/c/d link ") || err != nil {
+		t.Errorf("with a link: %s, %v", keys, err)
+	}
+	if _, err := source.Current(t.Context(), "link"); !IsPermanentError(err) {
 		t.Errorf("a link to a folder: %v", err)
 	}
 }

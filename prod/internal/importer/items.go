@@ -43,11 +43,14 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 	g := t.move
 	s := &itemStores{shared: here.ReadThrough != nil, hadItems: t.hadItems}
 	client := outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout)
+	if from.Region == "" { // Garage names its region when it refuses an S3 request
+		_, _ = from.Probe(ctx, "") // the import of the objects reports an error
+	}
 	s.from = &k2v.Client{
 		HTTP:     serverCheck{client, false},
 		Endpoint: g.FromK2V,
 		Bucket:   from.Name,
-		Region:   cmp.Or(from.Region, "us-east-1"),
+		Region:   from.SigningRegion(),
 		Key:      auth.KeyID(from.Key),
 		Secret:   auth.Secret(from.Secret),
 		Now:      time.Now,

@@ -14,6 +14,7 @@ func TestOriginalDates(t *testing.T) {
 	requests := 0
 	replica := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		requests++
+		w.Header().Set("Content-Length", "1")
 		original := map[string]int64{"a50": 1, "b50": 2}[r.URL.Query().Get("versionId")]
 		w.Header().Set(s3client.HeaderOriginalDate, time.Unix(original, 0).UTC().Format(time.RFC3339))
 	})

@@ -154,7 +154,9 @@ type tally struct {
 	lostClasses  []string
 	tagsProbed   bool
 	tagsDenied   bool
-	eventHolds   bool // a version in the source has an event hold
+	// tagsUnreadable is a key for whose tags the source has sent no valid document, or "".
+	tagsUnreadable string
+	eventHolds     bool // a version in the source has an event hold
 }
 
 func (t *tally) addLostClass(class string) {
@@ -192,6 +194,10 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	}
 	if t.tagsDenied {
 		r.addOmission(propertyTags, "the source denies reading object tags. Allow it, and add --sync-tags")
+	}
+	if t.tagsUnreadable != "" {
+		r.addOmission(propertyTags, "the source does not return the tags of some objects, such as %q. Set them "+
+			"there again, and add --sync-tags", t.tagsUnreadable)
 	}
 
 	earlier := t.stored - t.copied

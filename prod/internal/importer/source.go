@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
 	"granary/core/lib/job"
 	s3client "granary/core/s3/client"
@@ -46,8 +45,7 @@ type Bucket struct {
 	// Prefix selects the keys of a source that start with it, and is removed from them. A destination has none.
 	Prefix string
 
-	lacksTags   atomic.Bool // the store does not implement object tags
-	isVersitygw bool        // set before the first listing
+	isVersitygw bool // set before the first listing
 }
 
 // ListObjects implements Source.

@@ -49,6 +49,7 @@ func (imp Import) prepareGarageMove(a *app.App, i *importer.Importer, to *s3clie
 		Owner:   imp.Owner,
 		Log:     func(line string) { fmt.Fprintln(a.Err, app.EscapeTerminalLine(line)) },
 	}
+	move.From.Traits = new(s3client.Traits)
 	tasks, leftOut, err := move.Prepare(a.Ctx, i)
 	if errors.Is(err, importer.ErrBucketArgument) {
 		err = app.UsageError(err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -26,7 +27,7 @@ type Import struct {
 	Buckets []string `arg:"" name:"bucket" optional:"" help:"Buckets to import (default: all), as OLD[/PREFIX][:NEW]."`
 	Key     string   `placeholder:"KEY" help:"Source access key; its secret is read from standard input."`
 	Owner   string   `placeholder:"KEY" help:"Access key that owns new buckets (default: the only key)."`
-	Region  string   `placeholder:"REGION" help:"Source region (default: us-east-1)."`
+	Region  string   `placeholder:"REGION" help:"Source region (default: detected)."`
 	Rate    string   `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
 	Latest  bool     `help:"Import only the latest version of each object."`
 	Replace bool     `help:"Overwrite objects that are newer here than in the source, and settings that differ."`
@@ -39,6 +40,7 @@ type Import struct {
 	SyncTags   bool     `help:"Also compare and update the tags of objects that were imported earlier."`
 	Keys       string   `placeholder:"FILE" help:"Also import these keys, one per line, which the source may not list."`
 	Skip       []string `placeholder:"WHAT" help:"Do not import these properties, such as dates, locks or settings."`
+	Exclude    []string `sep:"none" placeholder:"PATTERN" help:"Leave out these files of a directory, such as '*.tmp'; repeatable."`
 
 	ReadThrough bool   `help:"Serve objects from the source until they are imported."`
 	GarageAdmin string `placeholder:"URL" help:"Import all of a Garage cluster (set GARAGE_ADMIN_TOKEN)."`
@@ -75,6 +77,12 @@ func (imp Import) Run(a *app.App) error {
 		}
 	}
 
+	for _, pattern := range imp.Exclude {
+		if _, err := path.Match(pattern, ""); err != nil || strings.Contains(imp.Source, "://") {
+			return app.UsageError(fmt.Errorf("--exclude %s: requires a valid pattern, and a directory as the source",
+				pattern))
+		}
+	}
 	newClient := a.NewS3Client
 	if imp.GarageAdmin != "" { // the environment may well name Garage, and the keys need the admin API anyway
 		newClient = a.NewOperatorS3Client
@@ -167,8 +175,8 @@ func (imp Import) checkReceipts(receipts []importer.Report) error {
 	// Skipping these would give exit code 0 too, but leave a public bucket private, for example.
 	slices.Sort(pending)
 	if len(pending) > 0 {
-		problems = append(problems, "these settings wait for an import with --apply-rules in which all objects "+
-			"match: "+strings.Join(slices.Compact(pending), ", "))
+		problems = append(problems, "the move has not ended yet: these settings wait for an import with --apply-rules "+
+			"in which all objects match: "+strings.Join(slices.Compact(pending), ", "))
 	}
 	if len(problems) == 0 {
 		return nil
@@ -216,7 +224,7 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 				imp.Source))
 		}
 		return []importer.BucketTask{{
-			From: &importer.DirectorySource{Root: imp.Source, Headers: fileHeaders},
+			From: &importer.DirectorySource{Root: imp.Source, Headers: fileHeaders, Exclude: imp.Exclude},
 			To:   bucket(*to, imp.Buckets[0]),
 		}}, nil
 	}
@@ -237,6 +245,10 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 	from.Key = imp.Key
 	from.Secret = secret
 	from.Region = imp.Region
+	from.Token, from.Traits = a.Getenv("GRANARY_IMPORT_SESSION_TOKEN"), new(s3client.Traits)
+	if from.Token != "" && imp.ReadThrough {
+		return nil, app.UsageError(errors.New("--read-through needs a permanent access key, because the nodes keep it"))
+	}
 	from.HTTP, from.NoReadThrough = prodoutbound.NewHTTPClient(), false
 	if len(names) == 0 {
 		var listed []s3client.ListedBucket
@@ -258,7 +270,7 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 				"because settings and read-through apply to the source's full keys", name))
 		}
 		source := bucket(from, sourceName)
-		source.Prefix = prefix
+		source.Prefix, source.Traits = prefix, new(s3client.Traits) // each bucket can have another region
 		moves = append(moves, importer.BucketTask{From: source, To: bucket(*to, targetName)})
 	}
 	return moves, err
@@ -292,8 +304,10 @@ func (imp Import) printImportReports(a *app.App, all []importer.Report) {
 
 	t.Flush("the access key cannot list any buckets in the source")
 	for _, r := range all {
-		printReceiptDetails(a, r)
+		printDifferences(a, r)
 	}
+	printSharedLines(a, all, listOmissions)
+	printSharedLines(a, all, listRemarks)
 
 	if len(all) > 0 && imp.GarageAdmin == "" {
 		a.Printf("\nPermissions are not imported. Grant them to each additional key with:\n")
@@ -303,8 +317,8 @@ func (imp Import) printImportReports(a *app.App, all []importer.Report) {
 	}
 }
 
-// printReceiptDetails prints everything in a receipt but its totals.
-func printReceiptDetails(a *app.App, r importer.Report) {
+// printDifferences prints the keys that a receipt names.
+func printDifferences(a *app.App, r importer.Report) {
 	line := func(format string, args ...any) {
 		a.Printf("%s: %s\n", app.EscapeTerminalLine(r.Bucket), app.EscapeTerminalLine(fmt.Sprintf(format, args...)))
 	}
@@ -326,7 +340,43 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 			line("left the source: %s %s", d.Kind, d.Name)
 		}
 	}
+}
 
+// printSharedLines prints each of the receipts' lines once, after the names of all buckets that have it.
+func printSharedLines(a *app.App, all []importer.Report, linesOf func(importer.Report) []string) {
+	var lines []string
+	buckets := map[string][]string{}
+	for _, r := range all {
+		for _, line := range linesOf(r) {
+			if buckets[line] == nil {
+				lines = append(lines, line)
+			}
+			buckets[line] = append(buckets[line], r.Bucket)
+		}
+	}
+	if len(lines) > 0 {
+		a.Printf("\n")
+	}
+	for _, line := range lines {
+		names := strings.Join(slices.Compact(buckets[line]), ", ")
+		if len(all) > 1 && len(buckets[line]) == len(all) {
+			names = "all buckets"
+		}
+		a.Printf("%s\n", app.EscapeTerminalLine(names+": "+line))
+	}
+}
+
+// listOmissions returns the lines of a receipt that need a decision.
+func listOmissions(r importer.Report) (lines []string) {
+	for _, o := range r.NotImported {
+		lines = append(lines, fmt.Sprintf("not imported: %s: %s", o.Property, o.Reason))
+	}
+	return lines
+}
+
+// listRemarks returns the lines of a receipt that need no action.
+func listRemarks(r importer.Report) (lines []string) {
+	line := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if r.Items > 0 {
 		line("compared %s", display.Count(int(r.Items), "K2V item"))
 	}
@@ -342,16 +392,13 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 	if len(r.Skipped) > 0 {
 		line("skipped on request: %s", strings.Join(r.Skipped, ", "))
 	}
-
-	for _, o := range r.NotImported {
-		line("not imported: %s: %s", o.Property, o.Reason)
-	}
 	for _, text := range r.Unverified {
 		line("not verified: %s", text)
 	}
 	for _, text := range r.Notes {
 		line("note: %s", text)
 	}
+	return lines
 }
 
 // enableReadThrough enables read-through on the destination buckets if --read-through is set, so that they
@@ -373,7 +420,7 @@ func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) err
 		if err := app.Call(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{
 			Endpoint:         from.Endpoint,
 			Bucket:           from.Name,
-			Region:           from.Region,
+			Region:           from.SigningRegion(),
 			Key:              from.Key,
 			Secret:           from.Secret,
 			AllowDotSegments: imp.AllowDotSegments,
