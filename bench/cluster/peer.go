@@ -54,6 +54,15 @@ func StartVersitygw(ctx context.Context, o Options) (*Cluster, error) {
 	})
 }
 
+// StartCeph starts Ceph's S3 gateway, and waits until it stores objects. o.Binary is the path of a script that takes a
+// directory and the addresses of the gateway and of a monitor. The cluster's key is an ordinary user.
+func StartCeph(ctx context.Context, o Options) (*Cluster, error) {
+	return startPeer(ctx, o, "ceph", func(c *Cluster, n *Node) ([]string, error) {
+		n.env = append(n.env, "ACCESS_KEY="+c.Key.ID, "SECRET_KEY="+c.Key.Secret)
+		return []string{n.DataDir, n.S3, n.Peers}, nil
+	})
+}
+
 // startPeer starts another S3 store as a cluster of one node. configure sets the node's environment and
 // returns its command line.
 func startPeer(ctx context.Context, o Options, name string,

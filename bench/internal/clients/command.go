@@ -118,7 +118,7 @@ func allTrials() (all []trial) {
 	for i := range importTrials {
 		all = append(all, &importTrials[i])
 	}
-	all = append(all, accessTrial{}, writesTrial{})
+	all = append(all, accessTrial{}, writesTrial{}, mailImportTrial{}, &backupTrial{minioPeer}, &backupTrial{cephPeer})
 	for i := range mailClients {
 		all = append(all, &mailClients[i])
 	}

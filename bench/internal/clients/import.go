@@ -49,6 +49,7 @@ var importTrials = []importTrial{
 		importLocks}},
 	{seaweedfsPeer, []importStep{importObjects, importSettings, importVersions, importLocks}},
 	{garagePeer, []importStep{importObjects, importSettings}},
+	{cephPeer, []importStep{importObjects, importSettings, importVersions, importLocks}},
 	{versitygwPeer, []importStep{importObjects, importVersions, importNull, importLocks}},
 }
 

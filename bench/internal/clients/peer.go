@@ -23,6 +23,7 @@ var (
 	minioPeer     = peerStore{"minio", "2025-01-20", "minio", cluster.StartMinIO}
 	seaweedfsPeer = peerStore{"seaweedfs", "4.18", "weed", cluster.StartSeaweedFS}
 	garagePeer    = peerStore{"garage", "2.2.0", "garage", startGarageNode}
+	cephPeer      = peerStore{"ceph", "16.2.15", "ceph.sh", cluster.StartCeph}
 	versitygwPeer = peerStore{"versitygw", "1.8.0", "versitygw", cluster.StartVersitygw}
 )
 

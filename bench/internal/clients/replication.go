@@ -33,7 +33,8 @@ type replicationTrial struct {
 	locked bool // the store supports versioning and object lock, so a bucket with both is replicated too
 }
 
-var replicationTrials = []replicationTrial{{minioPeer, true}, {seaweedfsPeer, true}, {garagePeer, false}}
+var replicationTrials = []replicationTrial{{minioPeer, true}, {seaweedfsPeer, true}, {garagePeer, false},
+	{cephPeer, true}}
 
 func (t *replicationTrial) label() string { return "replicate-" + t.peer.name }
 
