@@ -1,6 +1,6 @@
 // Package client is an S3 client for the endpoints of other object stores.
 //
-// A [Bucket] makes requests signed with Signature Version 4, in the path style unless the store refuses that. It streams
+// A [Bucket] makes requests signed with Signature Version 4, in the path style unless that is refused. It streams
 // request bodies, and verifies each upload against the MD5 or CRC-64/NVME in the response. It repeats only a request
 // that was refused for its address, because only the caller knows which others are safe to repeat, and when. [Classify]
 // decides which errors are worth a retry, and [Traits] records what a store can do.

@@ -141,7 +141,8 @@ func TestFailbackAwaitsDeletions(t *testing.T) {
 
 	check(primary.CreateBucket(ctx), replica.CreateBucket(ctx), put(primary, "deleted", "1", nil),
 		put(primary, "replaced", "22", nil))
-	if code, text := run("bucket", "replicate", "photos", proxy.URL, "--bucket", "photos-copy", "--deletions"); code != 0 {
+	code, text := run("bucket", "replicate", "photos", proxy.URL, "--bucket", "photos-copy", "--deletions")
+	if code != 0 {
 		t.Fatalf("exit %d: %s", code, text)
 	}
 	<-copied
@@ -149,7 +150,7 @@ func TestFailbackAwaitsDeletions(t *testing.T) {
 	later := http.Header{s3client.HeaderModified: {time.Now().Add(time.Minute).UTC().Format(http.TimeFormat)}}
 	check(put(replica, "replaced", "333", later), primary.Delete(ctx, "deleted", ""))
 
-	code, text := run("import", replica.Endpoint, "photos-copy:photos")
+	code, text = run("import", replica.Endpoint, "photos-copy:photos")
 	if code != 1 || !strings.Contains(text, "has not received all deletions") {
 		t.Errorf("with a backlog: exit %d: %s", code, text)
 	}

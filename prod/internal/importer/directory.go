@@ -65,7 +65,7 @@ func (s *DirectorySource) Current(_ context.Context, key string) (*s3client.Vers
 	case err != nil:
 		return nil, err
 	case info.IsDir():
-		return nil, refuse("a symbolic link to a directory: import that directory, and leave the link out with --exclude")
+		return nil, refuse("a symbolic link to a directory: import that separately, and --exclude the link")
 	case !info.Mode().IsRegular():
 		return nil, refuse("not a regular file: leave it out with --exclude")
 	}
@@ -83,7 +83,8 @@ func (s *DirectorySource) listDir(dir string, yield func(s3client.Version, error
 	if err != nil && dir == "" {
 		return yield(s3client.Version{}, err)
 	} else if err != nil { // its files can have any date
-		return yield(s3client.Version{XMLName: xml.Name{Local: oddElement}, Key: dir, LastModified: time.Unix(1, 0)}, nil)
+		v := s3client.Version{XMLName: xml.Name{Local: oddElement}, Key: dir, LastModified: time.Unix(1, 0)}
+		return yield(v, nil)
 	}
 
 	for _, e := range entries {

@@ -164,7 +164,7 @@ func TestWriteWithMetadataOfCopyIsKept(t *testing.T) {
 	}
 }
 
-// Tags that were set at the replica are kept and reported, even if the source changes its own. Others follow the source.
+// Tags that were set at the replica are kept and reported, even if the source changes its own.
 func TestTagsAtReplicaAreKept(t *testing.T) {
 	for _, versioned := range []bool{false, true} {
 		w, c, e := newSingleSource(t, versioned)

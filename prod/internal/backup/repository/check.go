@@ -128,7 +128,8 @@ func (r *Repository) isReachable(ctx context.Context) bool {
 // about its content.
 func isRefusal(err error) bool {
 	e, ok := errors.AsType[*s3client.Error](err)
-	return ok && s3client.IsPermanentError(err) && (e.Status == http.StatusForbidden || e.Status == http.StatusBadRequest)
+	isDenied := ok && (e.Status == http.StatusForbidden || e.Status == http.StatusBadRequest)
+	return isDenied && s3client.IsPermanentError(err)
 }
 
 // noteRefusal reports whether err is a refusal, and keeps the first one.

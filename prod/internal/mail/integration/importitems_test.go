@@ -140,7 +140,8 @@ func TestImportPassesOverBadMessages(t *testing.T) {
 
 		r := newRig(t, nil)
 		account := must(r.store.Login(t.Context(), alice, password))
-		source := must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+server.listen(t))), "u", "p"))
+		address := must(mail.ParseImportURL("imap://" + server.listen(t)))
+		source := must(mail.OpenImportSource(t.Context(), address, "u", "p"))
 		for run := range 2 {
 			im := mail.Importer{From: source, To: account, MessageMax: messageMax, Exclude: []string{"Public"}}
 			var named, escaped []string
@@ -156,7 +157,7 @@ func TestImportPassesOverBadMessages(t *testing.T) {
 			}
 			slices.Sort(named)
 			if !slices.Equal(named, wantNamed) || (run == 0 && fmt.Sprint(escaped) != "[=C3=80_lire [todo=5D]") {
-				t.Errorf("seed %d, run %d: named %q, want %q; escaped keywords: %q", seed, run, named, wantNamed, escaped)
+				t.Errorf("seed %d, run %d: named %q, want %q; escaped: %q", seed, run, named, wantNamed, escaped)
 			}
 		}
 		source.Close()

@@ -40,7 +40,7 @@ type Import struct {
 	SyncTags   bool     `help:"Also compare and update the tags of objects that were imported earlier."`
 	Keys       string   `placeholder:"FILE" help:"Also import these keys, one per line, which the source may not list."`
 	Skip       []string `placeholder:"WHAT" help:"Do not import these properties, such as dates, locks or settings."`
-	Exclude    []string `sep:"none" placeholder:"PATTERN" help:"Leave out these files of a directory, such as '*.tmp'; repeatable."`
+	Exclude    []string `sep:"none" placeholder:"PATTERN" help:"Leave out matching files of a directory."`
 
 	ReadThrough bool   `help:"Serve objects from the source until they are imported."`
 	GarageAdmin string `placeholder:"URL" help:"Import all of a Garage cluster (set GARAGE_ADMIN_TOKEN)."`

@@ -308,7 +308,7 @@ func printMailImportResults(a *app.App, all []mailserver.ImportResult) error {
 		return errors.New("the import is incomplete: run the same command again to resume it")
 	}
 	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
-		return errors.New("everything was imported but what is listed: resolve that, or leave a mailbox out with --exclude")
+		return errors.New("all was imported but what is listed: resolve that, or omit a mailbox with --exclude")
 	}
 	a.PrintfUnlessJSON("All messages were imported.\n")
 	return err
