@@ -90,7 +90,7 @@ func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (
 	err = b.readObject(ctx, request{method: http.MethodHead, key: key, query: query, header: http.Header{}},
 		func(answer *http.Response) error {
 			h, size = answer.Header, answer.ContentLength
-			removeDerivedExpiry(h)
+			b.Traits.removeDerivedExpiry(h)
 			return nil
 		})
 	return h, size, err

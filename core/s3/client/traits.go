@@ -69,15 +69,19 @@ func (t *Traits) IsDefaultHeader(name, value string) bool {
 }
 
 // removeDerivedExpiry removes an Expires header that follows from the time of the response, and so is not the object's.
-// Google Cloud Storage adds one.
-func removeDerivedExpiry(h http.Header) {
+// Google Cloud Storage adds one, which also gives its default for Cache-Control away. t may be nil.
+func (t *Traits) removeDerivedExpiry(h http.Header) {
 	_, maxAge, found := strings.Cut(h.Get("Cache-Control"), "max-age=")
 	maxAge, _, _ = strings.Cut(maxAge, ",")
 	seconds, _ := strconv.Atoi(maxAge)
 	expires, err := http.ParseTime(h.Get("Expires"))
 	now, _ := http.ParseTime(h.Get("Date"))
-	if found && err == nil && (expires.Sub(now)-time.Duration(seconds)*time.Second).Abs() <= time.Second {
-		h.Del("Expires")
+	if !found || err != nil || (expires.Sub(now)-time.Duration(seconds)*time.Second).Abs() > time.Second {
+		return
+	}
+	h.Del("Expires")
+	if value := h.Get("Cache-Control"); t != nil && (value == "private, max-age=0" || value == "public, max-age=3600") {
+		t.cacheControl.Store(&value)
 	}
 }
 

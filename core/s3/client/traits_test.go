@@ -95,7 +95,11 @@ func TestTranscodedObject(t *testing.T) {
 		h.Set("Content-Length", fmt.Sprint(len(body)))
 		io.WriteString(w, body)
 	}, func(ctx context.Context, b *Bucket) {
+		b.Traits = new(Traits)
 		h, size, err := b.Head(ctx, "k", "")
+		if !b.Traits.IsDefaultHeader("Cache-Control", h.Get("Cache-Control")) {
+			t.Error("the default of Cache-Control was not learned")
+		}
 		if err != nil || size != 3 || h.Get("Content-Encoding") != "gzip" || h.Get("Expires") != "" {
 			t.Errorf("HEAD: %v, %d bytes, %v", h, size, err)
 		}

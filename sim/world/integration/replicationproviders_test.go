@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 )
@@ -15,6 +16,7 @@ func TestReplicationInEqualParts(t *testing.T) {
 	e.fails = func(r *http.Request) (int, bool) {
 		return map[bool]int{true: http.StatusForbidden}[r.URL.Query().Has("object-lock")], false
 	}
+	e.respond = func(r *httptest.ResponseRecorder) { r.Header().Del("Server") }
 	w.Outside["s3.example.org"] = http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("partNumber") == "1001" {
 			out.WriteHeader(http.StatusBadRequest)
