@@ -179,6 +179,9 @@ func (s *importSession) describeObject(ctx context.Context, c *minio.Client, key
 		}
 		h = head.Metadata
 	}
+	if s.peer == cephPeer.name && s.bucket == "locks" { // a new retention changes the date, but not in listings
+		info.LastModified = time.Time{}
+	}
 	content, err := io.ReadAll(body)
 	until, _ := time.Parse(time.RFC3339, h.Get("X-Amz-Object-Lock-Retain-Until-Date"))
 	return fmt.Sprintln(info.ETag, info.LastModified, info.ContentType, info.UserMetadata, info.UserTagCount,
@@ -207,6 +210,9 @@ func (s *importSession) checkObjects(ctx context.Context) error {
 	rich := minio.PutObjectOptions{ContentType: "text/x", UserMetadata: map[string]string{"Color": "red"}}
 	if s.peer != garagePeer.name { // which has neither
 		rich.UserTags, rich.StorageClass = map[string]string{"kind": "rich"}, "REDUCED_REDUNDANCY"
+	}
+	if s.peer == cephPeer.name { // which has only the classes that its operator defines
+		rich.StorageClass = ""
 	}
 	_, richErr := s.put(ctx, "rich", "content", rich)
 	_, largeErr := s.put(ctx, "large", strings.Repeat("0123456789", 1_100_000),
