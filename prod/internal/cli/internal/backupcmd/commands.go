@@ -75,6 +75,18 @@ func recordName(location string) string {
 	return cmp.Or(absolute, location)
 }
 
+// formatArguments returns the arguments with which another command opens the same backup.
+func (d Destination) formatArguments() string {
+	text := display.ShellQuoteIfNeeded(d.Location)
+	if d.Key != "" {
+		text += " --key " + display.ShellQuoteIfNeeded(d.Key)
+	}
+	if d.Region != "" {
+		text += " --region " + display.ShellQuoteIfNeeded(d.Region)
+	}
+	return text
+}
+
 // readOptions returns the options for opening the backup, without the passphrase. d.secrets must not be nil.
 func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
 	o.Destination = repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region}

@@ -254,7 +254,7 @@ func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error
 	// The status shows only the first 300 characters, so the location comes last.
 	return fmt.Errorf("no space left: add space, exclude new data, or release %s. Prune daily until that frees "+
 		"space: granary backup prune %s%s", describeReleasable(runs, shortening), pruneFlags,
-		display.ShellQuoteIfNeeded(c.Location))
+		c.formatArguments())
 }
 
 // describeReleasable lists the runs that a prune could remove, with the flags that make it do so. The argument

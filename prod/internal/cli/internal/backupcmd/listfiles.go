@@ -58,7 +58,7 @@ func printFile(a *app.App, f backup.File) {
 
 func (d Destination) explainMissingPath(run repository.Run, path backup.Selector) error {
 	return fmt.Errorf("%s has no %s: if it had been deleted by then, choose an earlier run with --at. To find one: "+
-		"granary backup list %s %s", describeRun(run), path, display.ShellQuoteIfNeeded(d.Location),
+		"granary backup list %s %s", describeRun(run), path, d.formatArguments(),
 		display.ShellQuoteIfNeeded(path.String()))
 }
 

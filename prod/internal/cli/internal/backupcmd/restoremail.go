@@ -13,7 +13,7 @@ import (
 
 func (c restoreCmd) explainMail(r *backup.Restore) string {
 	return fmt.Sprintf("mail is restored for one user at a time, with the user's password: granary backup restore %s "+
-		"mail/ADDRESS --at %d", display.ShellQuoteIfNeeded(c.Location), r.Run.Number)
+		"mail/ADDRESS --at %d", c.formatArguments(), r.Run.Number)
 }
 
 // checkMailSelection returns an error unless the command names a user whose mail the run has.

@@ -39,7 +39,7 @@ func (d Destination) printKeptRuns(a *app.App, runs []repository.Run) {
 	for _, run := range runs {
 		if run.Kept {
 			a.Printf("Run %d has data since removed or excluded. It is kept until you run: granary backup prune %s "+
-				"--release %[1]d\n", run.Number, display.ShellQuoteIfNeeded(d.Location))
+				"--release %[1]d\n", run.Number, d.formatArguments())
 		}
 	}
 }
