@@ -3,6 +3,7 @@ package local
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -27,6 +28,8 @@ type Index struct {
 	rows   *RefTable
 
 	used, saved byteTotal // the sums of presence.size and presence.saved
+
+	nextMissingWarning atomic.Int64 // on the Env.Now clock
 }
 
 func newIndex(c Config) *Index {
@@ -252,6 +255,9 @@ func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 	})
 }
 
+// missingWarningInterval is the minimum interval between warnings about corrupt or missing blocks.
+const missingWarningInterval = 10 * time.Minute
+
 // recordMissing deletes the presence record of a corrupt or missing block, and queues its repair if it has a
 // live reference. The caller must hold the hash lock.
 //
@@ -261,7 +267,12 @@ func (ix *Index) recordMissing(ctx context.Context, h Hash, isReadError bool) er
 	if isReadError {
 		ix.env.Warn("the disk cannot read a block, which will be fetched if another copy exists", "block", h)
 	} else {
-		ix.env.Warn("a block is corrupt or missing, and will be repaired if another copy exists", "block", h)
+		log := ix.env.Debug // the loss of a disk would flood the log
+		if now := ix.env.Now(); now >= time.Duration(ix.nextMissingWarning.Load()) {
+			ix.nextMissingWarning.Store(int64(now + missingWarningInterval))
+			log = ix.env.Warn
+		}
+		log("a block is corrupt or missing, and will be repaired if another copy exists", "block", h)
 		ix.env.Count("block_corrupt_total", 1)
 	}
 	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
