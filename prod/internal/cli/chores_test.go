@@ -42,7 +42,7 @@ func TestChores(t *testing.T) {
 	s.find(`(?s)/second .* offline\n.*granary disk replace \S+/second`, "granary disk list")
 	s.run("cp -a beta/blocks second")
 	s.find("has blocks, so it is not a new one", "! "+replace)
-	s.find(`(?s)Restart the node.*capacity is now 2.5 GB.*copying its blocks back`,
+	s.find(`(?s)Wait until the node uses it.*capacity is now 2.5 GB.*copying its blocks back`,
 		"rm -r second; "+replace+" --capacity 2500M")
 	s.awaitSettled()
 	s.find("second is in use", replace)
@@ -100,7 +100,7 @@ func TestChores(t *testing.T) {
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
 }
 
-// A node whose only block disk has failed restarts with the new one.
+// A node whose only block disk has failed adopts the new one while it runs, and recognizes it at its next start.
 func TestReplacementOfOnlyBlockDisk(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t)
@@ -111,7 +111,12 @@ func TestReplacementOfOnlyBlockDisk(t *testing.T) {
 	s.awaitSettled()
 	s.run(withBuckets("photos") + "head -c 99999 /dev/urandom >files/film\n" + withObjects + "mv disk dead")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != diagnosis.Healthy })
+	s.stopNode("gamma") // so that alpha could not restart safely
 	s.find("copying its blocks back", "granary disk replace disk --allow-unmounted --yes")
+	s.startNode("gamma", "granary server")
+	s.awaitSettled()
+	s.stopNode("alpha")
+	s.startNode("alpha", "granary server")
 	s.awaitSettled()
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
 }

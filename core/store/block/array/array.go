@@ -16,7 +16,6 @@ import (
 // Array is a local.MultiDisk that distributes blocks over several disks. It is safe for concurrent use.
 type Array struct {
 	env rt.Env
-	ids []string
 
 	onLateReadError func(block.Hash)
 
@@ -28,6 +27,7 @@ type Array struct {
 
 	lock     rt.Locker
 	members  []local.MemberDisk // replaced rather than modified, so that it can be read without the lock
+	indexes  map[string]int     // of members, by their present and former IDs
 	onChange func()
 }
 
@@ -40,14 +40,15 @@ var (
 // Disk or the health that local.UnopenedDisk returns.
 func New(env rt.Env, members []local.MemberDisk) (*Array, error) {
 	a := &Array{env: env, lock: env.NewLock(), onChange: func() {}, onLateReadError: func(block.Hash) {}}
-	for _, p := range members {
-		if slices.Contains(a.ids, p.ID) {
+	a.indexes = map[string]int{}
+	for i, p := range members {
+		if _, isKnown := a.indexes[p.ID]; isKnown {
 			return nil, fmt.Errorf("disk %s at %s is listed twice", p.ID, p.Name)
 		}
 		if p.Disk == nil && p.IsOnline() {
 			p.DiskHealth = local.UnopenedDisk(block.ErrDisk, 0)
 		}
-		a.ids, a.members = append(a.ids, p.ID), append(a.members, p)
+		a.indexes[p.ID], a.members = i, append(a.members, p)
 	}
 	return a, nil
 }
@@ -56,7 +57,7 @@ func New(env rt.Env, members []local.MemberDisk) (*Array, error) {
 // home of its blocks while it is read-only.
 func (a *Array) HomeDisk(h block.Hash) int {
 	if disks := a.rankOnlineDisks(h); len(disks) > 0 {
-		return slices.Index(a.ids, disks[0].ID)
+		return a.indexOf(disks[0].ID)
 	}
 	return -1
 }
@@ -64,14 +65,15 @@ func (a *Array) HomeDisk(h block.Hash) int {
 // rankOnlineDisks returns the disks in use, starting with the block's home disk.
 func (a *Array) rankOnlineDisks(h block.Hash) []local.MemberDisk {
 	members := a.currentMembers()
-	weights := make([]int64, len(members))
+	ids, weights := make([]string, len(members)), make([]int64, len(members))
 	for i, m := range members {
+		ids[i] = m.ID
 		if !m.IsDraining() {
 			weights[i] = m.Weight
 		}
 	}
 	ranked := make([]local.MemberDisk, 0, len(members))
-	for _, i := range rankDisks(a.ids, weights, h) {
+	for _, i := range rankDisks(ids, weights, h) {
 		if members[i].IsOnline() {
 			ranked = append(ranked, members[i])
 		}

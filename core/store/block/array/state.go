@@ -33,10 +33,13 @@ func (a *Array) OnDiskChange(f func()) {
 	a.onChange = f
 }
 
-// indexOf returns the position of a disk in a.members, which never changes. The disk must exist.
+// indexOf returns the position of a disk in a.members, which never changes. The disk must exist, or have been
+// replaced. The caller must not hold a.lock.
 func (a *Array) indexOf(id string) int {
-	i := slices.Index(a.ids, id)
-	if i < 0 {
+	a.lock.Lock()
+	i, isKnown := a.indexes[id]
+	a.lock.Unlock()
+	if !isKnown {
 		rt.Break("array: no disk %q", id)
 	}
 	return i
@@ -119,7 +122,7 @@ func (a *Array) logTransition(before, after local.MemberDisk) {
 // online. handle is the one on which the event was observed, or nil if the event concerns the disk as such.
 func (a *Array) applyEvent(id string, handle block.Disk, e local.DiskEvent) (m local.MemberDisk, hasOthers bool) {
 	i := a.indexOf(id)
-	isOtherOnline := func(other local.MemberDisk) bool { return other.ID != id && other.IsOnline() }
+	isOtherOnline := func(other local.MemberDisk) bool { return other.ID != m.ID && other.IsOnline() }
 
 	// The other disks are examined under the same lock as the change. Otherwise two disks that fail together could
 	// each count on the other, and neither would be treated as the last one.
@@ -187,12 +190,24 @@ func (a *Array) BringOnline(id string, d block.Disk, weight int64) {
 	// Operations on the former handle may still hang. That is part of the same change, so that the disk does not
 	// appear to be usable in between.
 	if a.watchdogs != nil {
-		m.DiskHealth = m.After(a.watchdogEvent(id), a.env.Now())
+		m.DiskHealth = m.After(a.watchdogEvent(i), a.env.Now())
 	}
 	change := a.storeMember(i, m)
 	a.lock.Unlock()
 
 	a.announceChange(change)
+}
+
+// Replace gives the place of an offline disk to another one, which stays offline until BringOnline. The former ID then
+// refers to the new disk.
+func (a *Array) Replace(id, newID string) {
+	i := a.indexOf(id)
+
+	a.lock.Lock()
+	defer a.lock.Unlock()
+	m := a.members[i]
+	m.ID, a.indexes[newID] = newID, i
+	a.storeMember(i, m) // an offline disk is in no use that could change
 }
 
 // SetPressure sets MemberDisk.Pressure of a disk.

@@ -57,21 +57,58 @@ func isMarkedReplacement(root string) bool {
 }
 
 // adoptMarkedDisks adopts the disks that granary disk replace has marked, and renews the inspection. A disk that cannot
-// be adopted stays offline. The marker is removed last, so the next start completes an interrupted adoption.
+// be adopted stays offline.
 func (in *Inspection) adoptMarkedDisks(ctx context.Context, log *telemetry.Log) error {
 	for _, root := range listBlockDirs(in.opts.Config.Data) {
 		if !isMarkedReplacement(root) {
 			continue
 		}
-		marker := filepath.Join(root, diskfs.ReplacementMarker)
-		if err := in.AdoptDisk(root, hasAnyEntry(marker, diskfs.AllowUnmountedMarker)); err != nil {
+		if err := in.adoptMarkedDisk(root); err != nil {
 			log.Warn("failed to adopt the replacement of a disk", "path", root, "err", err)
 			continue
 		}
-		if err := errors.Join(os.RemoveAll(marker), in.lockAndInspect(ctx)); err != nil {
+		if err := in.lockAndInspect(ctx); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// adoptMarkedDisk removes the marker last, so that the next attempt completes an interrupted adoption.
+func (in *Inspection) adoptMarkedDisk(root string) error {
+	marker := filepath.Join(root, diskfs.ReplacementMarker)
+	if err := in.AdoptDisk(root, hasAnyEntry(marker, diskfs.AllowUnmountedMarker)); err != nil {
+		return err
+	}
+	return os.RemoveAll(marker)
+}
+
+// adoptReplacement gives the place of an offline disk of the running node to the marked one at its path.
+func (st *Storage) adoptReplacement(s *diskSlot) error {
+	st.adoptMu.Lock()
+	defer st.adoptMu.Unlock()
+	_ = s.close() // an error could only concern the lock file of the old disk
+	if err := st.dir.checkPresence(); err != nil {
+		return err
+	}
+
+	// The start, and any earlier adoption, have changed the record of the disks.
+	in := *st.dir
+	in.recorded = in.readDiskRecord()
+	in.disks = in.planDisks()
+	if err := in.recorded.err(); err != nil {
+		return err
+	}
+	if err := in.adoptMarkedDisk(s.opts.Root); err != nil {
+		return err
+	}
+	id, err := diskfs.ReadDiskID(s.opts.Root)
+	if err != nil {
+		return err
+	}
+	st.log.Info("adopted the replacement of a disk, and fetching its blocks", "path", s.opts.Root)
+	st.disk.Replace(s.opts.ID.String(), id.String())
+	s.opts.ID = id
 	return nil
 }
 

@@ -51,8 +51,9 @@ func fileDisk(m local.MemberDisk) *diskfs.Disk {
 func (b *blockDisks) attachProbes(env *sched.Env, grace time.Duration) {
 	b.WatchForHangs()
 	for _, s := range b.slots {
-		s.onAbsent = func(cause error) { b.MarkAbsent(s.opts.ID.String(), cause, grace) }
-		s.attachWatchdog(b.Watchdog(s.opts.ID.String()))
+		id := s.opts.ID.String()
+		s.onAbsent = func(cause error) { b.MarkAbsent(id, cause, grace) }
+		s.attachWatchdog(b.Watchdog(id))
 	}
 	b.expendable = newSampler(env, func() int64 { return b.snapshots.expendableBytes() })
 	b.ballast = newSampler(env, func() int64 { return freespace.BallastSize(b.snapshots.dataDir) })
@@ -206,7 +207,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
-			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
+			if b.Array == nil || !b.TakeOffline(parts[i].ID, cause) {
 				failed(cause)
 			}
 		}

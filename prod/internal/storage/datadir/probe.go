@@ -64,7 +64,7 @@ func (dd *dataDir) checkPresence() error {
 	return fmt.Errorf("the data directory %s has been unmounted, moved or emptied: %w", dd.path, err)
 }
 
-// reopenOfflineDisks tries to open each offline disk for which an attempt is due.
+// reopenOfflineDisks tries to open each offline disk for which an attempt is due, or else its replacement.
 func (st *Storage) reopenOfflineDisks(tasks *rt.Group) {
 	for i, s := range st.disk.slots {
 		if s.isReopening.Load() { // tested first, so that the state below includes the result of the last attempt
@@ -80,6 +80,12 @@ func (st *Storage) reopenOfflineDisks(tasks *rt.Group) {
 		s.isReopening.Store(true)
 		tasks.Go("reopen disk", func(context.Context) error {
 			defer s.isReopening.Store(false)
+			if isMarkedReplacement(m.Name) {
+				if err := st.adoptReplacement(s); err != nil {
+					st.disk.KeepOffline(m.ID, err, st.dir.tuning.AbsentDiskGrace)
+					return nil
+				}
+			}
 			if disk, weight, err := s.reopen(st.env, m.State()); err != nil {
 				st.disk.KeepOffline(m.ID, err, st.dir.tuning.AbsentDiskGrace)
 			} else {

@@ -292,19 +292,22 @@ func (c *chore) planRestart(path string) (isPlanned bool, err error) {
 		return c.checkDiskInUse(path)
 	}
 	if service != nil {
-		// Only systemd can apply a change of the sandbox, which the new disk may have needed.
-		restart = func() error {
-			if err := c.node.RunCommand("config", "check"); err != nil {
-				return err
-			}
-			if err := c.reserveStop(); err != nil {
-				return err
-			}
-			return c.startService(path)
-		}
+		restart = func() error { return c.restartService(path) }
 	}
 	c.addStep(restart, "Restart the node. %s", describeInterruption(isSafe))
 	return true, nil
+}
+
+// restartService restarts the running service once that is safe. Only systemd can apply a change of the sandbox, which
+// the new disk at path may have needed.
+func (c *chore) restartService(path string) error {
+	if err := c.node.RunCommand("config", "check"); err != nil {
+		return err
+	}
+	if err := c.reserveStop(); err != nil {
+		return err
+	}
+	return c.startService(path)
 }
 
 // startService starts or restarts the service, and checks that it uses the disk at path.

@@ -30,6 +30,8 @@ const (
 	blockDirName = "granary"
 	// safeStopWait is how long a command waits until its node may stop. That covers another node's recent restart.
 	safeStopWait = 30 * time.Second
+	// adoptionWait is how long a running node gets to begin using a replaced disk.
+	adoptionWait = 30 * time.Second
 	// startWait is how long a command waits for its node to serve requests again.
 	startWait = 10 * time.Minute
 )

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
@@ -48,9 +49,12 @@ func (cmd replaceCmd) Run(a *app.App) error {
 		if err := c.checkEmptyDisk(path, disk); err != nil {
 			return err
 		}
-		c.addStep(func() error { return c.markReplacement(path) }, "Mark the empty disk, so that the node uses it "+
-			"from its next start, and gives up the blocks of the old one.\n%s", describeLoss(c.status.Cluster))
-		if willRun, err = c.planRestart(path); err != nil {
+		c.addStep(func() error { return c.markReplacement(path) }, "Mark the empty disk, so that the node uses it, "+
+			"and gives up the blocks of the old one.\n%s", describeLoss(c.status.Cluster))
+		if disk != nil {
+			c.addStep(func() error { return c.awaitAdoption(path) }, "Wait until the node uses it.%s", display.Choose(
+				c.node.Service != nil, " Restart the service only if its sandbox hides the new disk.", ""))
+		} else if willRun, err = c.planRestart(path); err != nil {
 			return err
 		}
 	}
@@ -104,7 +108,7 @@ func (c *chore) findConfiguredDir(argument string) (string, error) {
 		"one, and name that directory", path, strings.Join(paths, ", "))
 }
 
-// markReplacement creates the block directory at path, with the marker that makes the next start adopt it.
+// markReplacement creates the block directory at path, with the marker that makes the node adopt it.
 func (c *chore) markReplacement(path string) error {
 	marker := filepath.Join(path, diskfs.ReplacementMarker)
 	dirs := []string{path, marker}
@@ -117,6 +121,18 @@ func (c *chore) markReplacement(path string) error {
 		}
 	}
 	return nil
+}
+
+// awaitAdoption waits until the running node uses the marked disk at path.
+func (c *chore) awaitAdoption(path string) error {
+	err := c.checkDiskInUse(path)
+	for end := time.Now().Add(adoptionWait); err != nil && time.Now().Before(end); err = c.checkDiskInUse(path) {
+		c.a.SleepPollInterval()
+	}
+	if err == nil || c.node.Service == nil || c.a.Ctx.Err() != nil {
+		return err
+	}
+	return c.restartService(path)
 }
 
 // describeLoss returns the sentences of a plan about giving up the blocks of a disk. cluster is nil if the node is
