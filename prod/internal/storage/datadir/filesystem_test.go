@@ -113,6 +113,11 @@ func TestFirstStartNeedsListedMounts(t *testing.T) {
 	harmless := fmt.Sprintf("UUID=0 %s ext4 defaults\n#1 %s xfs rw\n/srv %[2]s none ro,bind\n2 %s xfs rw\n",
 		mounted, listed, strings.TrimSuffix(listed, "1"))
 	mustSucceed(t, os.WriteFile(diskfs.Fstab, []byte(harmless), 0o600))
+
+	unit := filepath.Join(filepath.Dir(diskfs.Fstab), "systemd/system/local-fs.target.wants/disk.mount")
+	mustSucceed(t, os.MkdirAll(filepath.Dir(unit), 0o700), os.WriteFile(unit, []byte("[Mount]\nWhere = "+bare), 0o600))
+	expectFailedStart(t, asDisk, codeDiskMissing, "disk 1, which is not mounted")
+	mustSucceed(t, os.Remove(unit))
 	start(t, asDisk)
 }
 

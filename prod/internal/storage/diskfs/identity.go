@@ -134,19 +134,32 @@ var MountTable = "/proc/self/mountinfo"
 // Fstab is the file that lists the mounts that the machine should have. Tests replace it.
 var Fstab = "/etc/fstab"
 
-// FindFstabMount returns the innermost mount point that Fstab lists at or above a clean, absolute path, or "". It
-// ignores bind mounts, as FindMountPoint does. Source of the format: fstab(5).
+// FindFstabMount returns the innermost mount point at or above a clean, absolute path that Fstab or an enabled mount
+// unit of systemd lists, or "". It ignores bind mounts, as FindMountPoint does. Sources of the formats: fstab(5) and
+// systemd.mount(5).
 func FindFstabMount(path string) (mount string) {
-	table, _ := os.ReadFile(Fstab) // containers often have none
-	for line := range strings.Lines(string(table)) {
-		fields := strings.Fields(line)
-		if len(fields) < 4 || strings.HasPrefix(fields[0], "#") || strings.Contains(fields[3], "bind") {
-			continue
-		}
-		point := filepath.Clean(mountPathDecoder.Replace(fields[1]))
-		if strings.HasPrefix(path+"/", point+"/") && len(point) > len(mount) {
+	consider := func(point, options string) {
+		point = filepath.Clean(point)
+		if !strings.Contains(options, "bind") && strings.HasPrefix(path+"/", point+"/") && len(point) > len(mount) {
 			mount = point
 		}
+	}
+	table, _ := os.ReadFile(Fstab) // containers often have none
+	for line := range strings.Lines(string(table)) {
+		if fields := strings.Fields(line); len(fields) >= 4 && !strings.HasPrefix(fields[0], "#") {
+			consider(mountPathDecoder.Replace(fields[1]), fields[3])
+		}
+	}
+
+	units, _ := filepath.Glob(filepath.Join(filepath.Dir(Fstab), "systemd/system/*.target.*/*.mount"))
+	for _, unit := range units {
+		text, _ := os.ReadFile(unit) // the link may have outlived its unit
+		settings := map[string]string{}
+		for line := range strings.Lines(string(text)) {
+			key, value, _ := strings.Cut(line, "=")
+			settings[strings.TrimSpace(key)] = strings.TrimSpace(value)
+		}
+		consider(settings["Where"], settings["Options"])
 	}
 	return mount
 }
