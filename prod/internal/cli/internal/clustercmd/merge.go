@@ -7,6 +7,8 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/statuscmd"
 )
@@ -47,7 +49,7 @@ const incompleteRestoreWarning = "files that had been deleted or replaced can be
 	"buckets and share links, because their histories are only partly restored.\nThe restore cannot be resumed, the " +
 	"settings of replication and read-through are erased, and backups need a new destination"
 
-// Run resumes the jobs that a merge, a restore or the loss of a node has paused.
+// Run resumes the jobs that a merge, a restore or the loss of a node has paused, and verifies all data.
 func (c nodeConfirmCmd) Run(a *app.App) error {
 	if c.Incomplete {
 		if !c.Yes && !a.AskToContinue(incompleteRestoreWarning) {
@@ -59,7 +61,17 @@ func (c nodeConfirmCmd) Run(a *app.App) error {
 				"Set bucket replication and read-through again, and check quotas and notifications\n"+
 				"Background jobs stay paused until you run granary node confirm-recovery\n")
 	}
-	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n"+
-		"Replication sends only changes. To compare all objects, repeat the command that set each destination\n"+
-		"That can overwrite newer objects there, so first copy those back with granary import --copy-absent\n")
+	if err := app.Call(a, admin.ConfirmMerge, nil, nil); err != nil {
+		return err
+	}
+	verification := "All data is being verified: see granary verify --last"
+	if err := app.Call(a, admin.StartVerification, repairapi.VerifyRequest{Full: true}, nil); err != nil {
+		verification = fmt.Sprintf("The verification has not started: %v. Run granary verify --full", err)
+	}
+	return a.PrintResult(route.EmptyResponse{}, func() {
+		a.Printf("lifecycle rules and bucket replication are resumed\n%s\n"+
+			"Replication sends only changes. To compare all objects, repeat the command that set each destination\n"+
+			"That can overwrite newer objects there, so first copy those back with granary import --copy-absent\n",
+			verification)
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/route"
 	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/verify"
@@ -41,7 +42,16 @@ func (v Verify) Run(a *app.App) error {
 
 	var r *verify.Report
 	in := repairapi.VerifyRequest{Bucket: v.Bucket, Full: v.Full}
-	if err := app.Call(a, admin.StartVerification, in, &r); err != nil {
+	err := app.Call(a, admin.StartVerification, in, &r)
+	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "verification_running" && v.Full && v.Bucket == "" {
+		// node confirm-recovery starts one by itself.
+		var now diagnosis.Integrity
+		if app.Call(a, admin.GetIntegrity, nil, &now) == nil && now.Full != nil && now.Full.Bucket == "" {
+			fmt.Fprintln(a.Err, "a verification of all data is already running, so no other was started")
+			r, err = now.Full, nil
+		}
+	}
+	if err != nil {
 		return err
 	}
 
