@@ -25,9 +25,9 @@ type StagedRole struct {
 	Zone     ZoneName `cbor:"2,keyasint,omitempty"`
 	Capacity uint64   `cbor:"3,keyasint,omitempty"`
 	Tags     []string `cbor:"4,keyasint,omitempty"`
-	// Departure, if not zero, is a version without the node that an operator has approved, together with the node's
-	// removal from the cluster. It counts only with Remove.
-	Departure Hash `cbor:"5,keyasint,omitzero"`
+	// Approved, if not zero, is a version with this change that an operator has approved, and that the cluster is to
+	// apply. With Remove, the approval includes the node's removal from the cluster.
+	Approved Hash `cbor:"5,keyasint,omitzero"`
 }
 
 // Validate checks the staged role of node and reports all problems at once.
@@ -67,9 +67,11 @@ func (s StagedChanges) WithoutRole(stamp hlc.Stamp, node rt.NodeID) StagedChange
 	return s
 }
 
-// WithDeparture returns s with the removal of node staged, and with v approved; see StagedRole.Departure.
-func (s StagedChanges) WithDeparture(stamp hlc.Stamp, node rt.NodeID, v *Version) StagedChanges {
-	role := StagedRole{Remove: true, Departure: v.Hash()}
+// WithApproval returns s with the role that node has in v staged, or else its removal, and with v approved; see
+// StagedRole.Approved.
+func (s StagedChanges) WithApproval(stamp hlc.Stamp, node rt.NodeID, v *Version) StagedChanges {
+	r, hasRole := v.Role(node)
+	role := StagedRole{Remove: !hasRole, Zone: r.Zone, Capacity: r.Capacity, Tags: r.Tags, Approved: v.Hash()}
 	s.Roles = s.Roles.JoinKey(node, crdt.LWW[StagedRole]{Stamp: stamp, Value: role})
 	return s
 }
@@ -81,7 +83,8 @@ func (s StagedChanges) WithParams(stamp hlc.Stamp, p Params) StagedChanges {
 }
 
 // DesiredRoles returns the roles, sorted by node, and the parameters that result from applying the staged changes
-// to current. A nil current has no roles and DefaultParams.
+// to current. A nil current has no roles and DefaultParams. Parameters that Params.FitTo has lowered rise again as soon
+// as the roles allow it.
 func (s StagedChanges) DesiredRoles(current *Version) ([]Role, Params) {
 	params := DefaultParams()
 	var roles []Role
@@ -103,7 +106,7 @@ func (s StagedChanges) DesiredRoles(current *Version) ([]Role, Params) {
 		}
 	}
 	slices.SortFunc(roles, compareRoles)
-	return roles, params
+	return roles, params.restoreOn(roles)
 }
 
 // NextVersion computes the version that results from applying the staged changes to current, which is nil before the

@@ -123,20 +123,14 @@ type Params struct {
 	// Data is the number of data fragments, k, of the erasure code k+m, where k + m = Replicas and 1 ≤ m ≤ k.
 	// Zero and 1 mean that there is no code.
 	Data int `cbor:"6,keyasint,omitempty"`
+	// WantedReplicas and WantedRegions are the values of Replicas and MinRegions that the owner chose, if FitTo has had
+	// to lower those. Otherwise they are zero. They have no effect on the placement.
+	WantedReplicas int `cbor:"7,keyasint,omitempty"`
+	WantedRegions  int `cbor:"8,keyasint,omitempty"`
 }
 
 // DefaultParams returns the defaults: 256 partitions, each with three replicas in as many zones as possible.
 func DefaultParams() Params { return Params{Replicas: 3, Partitions: 256} }
-
-// FitMinZones returns the value of Params.MinZones for replicas that can span only a number of zones. A minimum that
-// cannot hold, or cannot fail, becomes zero instead of that number, which would stay in force when the cluster grows
-// and let replicas share a zone.
-func FitMinZones(minZones, possible int) int {
-	if minZones > possible || possible == 1 {
-		return 0
-	}
-	return minZones
-}
 
 // Validate checks p and reports all problems at once.
 //
@@ -163,6 +157,8 @@ func (p Params) Validate() error {
 			"replicas %d: an erasure code with %d data fragments needs %d to %d, one for each fragment",
 			p.Replicas, p.Data, p.Data+1, 2*p.Data)
 	}
+	check(p.WantedReplicas == 0 || (p.WantedReplicas > p.Replicas && p.WantedReplicas <= ReplicasMax && !p.HasCode()),
+		"wanted replicas %d: want 0 or, without an erasure code, %d to %d", p.WantedReplicas, p.Replicas+1, ReplicasMax)
 	check(p.Data >= 0, "data fragments %d: want 0 or more", p.Data)
 	return errors.Join(faults...)
 }

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,13 +20,14 @@ import (
 	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/rebalance"
+	"granary/core/service/warning"
 	"granary/core/store/table/replica"
 	"granary/sim/check"
 	"granary/sim/wire"
 	"granary/sim/world"
 )
 
-// The remedies for a full node, in the words by which the owner recognizes them in the status.
+// The remedies for a full node, as plans name the owner's preferences.
 const (
 	remedyDelete  = "delete data"
 	remedyAddDisk = "add a disk"
@@ -47,10 +46,20 @@ const (
 	adviceRoundsMax = 12
 )
 
-var (
-	advisedZone     = regexp.MustCompile(`in zone (\w+)`)
-	advisedCapacity = regexp.MustCompile(`add a node [^.;]* --capacity (\d+)K`)
-)
+// actionsOfRemedy has the kinds of action with which a warning offers each remedy.
+var actionsOfRemedy = map[string][]string{
+	remedyDelete:  {warning.DeleteData, warning.DeleteSmallData},
+	remedyAddDisk: {warning.AddDisk},
+	remedyMove:    {warning.MoveMetadata, warning.MoveAllData},
+	remedyAddNode: {warning.AddNode},
+	remedyReplace: {warning.ReplaceNode},
+	remedyRaise:   {warning.RaiseCapacity},
+}
+
+func offers(w health.Warning, kind string) bool {
+	_, found := w.FindAction(kind)
+	return found
+}
 
 func shuffledRemedies(r *rand.Rand) []string {
 	list := []string{remedyDelete, remedyAddDisk, remedyMove, remedyAddNode, remedyReplace, remedyRaise}
@@ -199,7 +208,8 @@ func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bo
 
 	// Without a quorum, the status says that the layout cannot be changed, and a new node would not be admitted.
 	hasQuorum := !slices.ContainsFunc(status.Warnings, func(w health.Warning) bool { return w.Kind == "no-quorum" })
-	if mayChangeLayout && hasQuorum && strings.Contains(status.Warnings.String(), "`granary layout revert`") {
+	offersRevert := func(w health.Warning) bool { return offers(w, warning.RevertLayout) }
+	if mayChangeLayout && hasQuorum && slices.ContainsFunc(status.Warnings, offersRevert) {
 		sr.discardRefusedChanges()
 	}
 	for _, w := range status.Warnings {
@@ -208,25 +218,25 @@ func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bo
 			m := sr.findMachine(w.Subject)
 			found = found || m.Down()
 			if m.Down() && (round > 1 || sr.random.IntN(2) == 0) {
-				err = sr.handleOfflineNode(m, w.Text, mayChangeLayout)
+				err = sr.handleOfflineNode(m, mayChangeLayout && offers(w, warning.ReplaceNode))
 			}
 		case "node-nearly-full":
-			remedy := sr.chooseRemedy(w.Text)
-			found = found || remedy != ""
+			a := sr.chooseAction(w)
+			found = found || a.Kind != ""
 			switch m := sr.findMachine(w.Node); {
-			case remedy == remedyDelete && !hasDeleted:
-				hasDeleted, err = true, sr.deleteSome(strings.Contains(w.Text, "beginning with"))
-				if strings.Contains(w.Text, "gc --now") {
+			case slices.Contains(actionsOfRemedy[remedyDelete], a.Kind) && !hasDeleted:
+				hasDeleted, err = true, sr.deleteSome(a.Kind == warning.DeleteSmallData)
+				if a.Kind == warning.DeleteSmallData {
 					runCommand(sr, admin.ExpediteGC, repairapi.ExpediteGCRequest{Yes: true})
 				}
-			case remedy == remedyMove:
-				sr.w.MoveDataDirectory(m, ampleDiskSize, strings.Contains(w.Text, "and blocks"))
-				err = sr.awaitNewDisk(m, w.Text)
-			case remedy == remedyAddDisk:
+			case slices.Contains(actionsOfRemedy[remedyMove], a.Kind):
+				sr.w.MoveDataDirectory(m, ampleDiskSize, a.Kind == warning.MoveAllData)
+				err = sr.awaitNewDisk(m, a)
+			case a.Kind == warning.AddDisk:
 				sr.w.AddDisk(m, ampleDiskSize)
-				err = sr.awaitNewDisk(m, w.Text)
+				err = sr.awaitNewDisk(m, a)
 			case mayChangeLayout && hasQuorum:
-				err = sr.stageRemedy(m, remedy, w.Text)
+				err = sr.stageAction(m, a)
 			}
 		}
 		if err != nil {
@@ -250,53 +260,49 @@ func (sr *spaceRun) discardRefusedChanges() {
 }
 
 // awaitNewDisk waits for the restart of a machine that has got a disk, and raises its capacity if that is advised.
-func (sr *spaceRun) awaitNewDisk(m *world.Machine, text string) error {
-	if err := sr.w.Sched.Run(reconnectTime); err != nil || !strings.Contains(text, "a higher capacity") {
+func (sr *spaceRun) awaitNewDisk(m *world.Machine, a warning.Action) error {
+	if err := sr.w.Sched.Run(reconnectTime); err != nil || a.Kind == warning.MoveMetadata {
 		return err
 	}
-	return sr.stageRemedy(m, remedyRaise, text)
+	return sr.stageAction(m, warning.Action{Kind: warning.RaiseCapacity})
 }
 
-// chooseRemedy returns the remedy that the owner prefers among those in the text of a warning, or "".
-func (sr *spaceRun) chooseRemedy(text string) string {
+// chooseAction returns the action that the owner prefers among those of a warning, which is zero if there is none.
+func (sr *spaceRun) chooseAction(w health.Warning) warning.Action {
 	preferences := sr.plan.Config.SmallDisks.Preferences
 	if len(preferences) == 0 {
 		preferences = shuffledRemedies(sr.random)
 	}
 	for _, remedy := range preferences {
-		if strings.Contains(text, remedy) {
-			sr.w.Env.Sometimes("the owner chose to "+remedy, true)
-			sr.w.Env.Info("the owner follows a remedy", "remedy", remedy)
-			return remedy
+		for _, kind := range actionsOfRemedy[remedy] {
+			if a, found := w.FindAction(kind); found {
+				sr.w.Env.Sometimes("the owner chose to "+remedy, true)
+				sr.w.Env.Info("the owner follows a remedy", "remedy", remedy)
+				return a
+			}
 		}
 	}
-	return ""
+	return warning.Action{}
 }
 
-// stageRemedy stages the layout change of a remedy for m, if it has one.
-func (sr *spaceRun) stageRemedy(m *world.Machine, remedy, text string) error {
-	if remedy == remedyRaise {
+// stageAction stages the layout change of an action for m, if it has one.
+func (sr *spaceRun) stageAction(m *world.Machine, a warning.Action) error {
+	if a.Kind == warning.RaiseCapacity {
 		room := m.Node.Tables().Store.KV().Stats().SizeBytes
 		for _, d := range m.Disks() {
 			room += d.Capacity - spaceReserve
 		}
 		sr.stageCapacity(m, room)
 	}
-	if remedy != remedyAddNode && remedy != remedyReplace {
-		return nil
-	}
-
-	for _, match := range advisedZone.FindAllStringSubmatch(text, -1) {
-		if err := sr.extendZone(match[1]); err != nil {
+	for _, zone := range a.Zones {
+		if err := sr.extendZone(zone); err != nil {
 			return err
 		}
 	}
-	if remedy == remedyReplace {
+	if a.Kind == warning.ReplaceNode {
 		sr.stageRemoval(m)
-	} else if match := advisedCapacity.FindStringSubmatch(text); match != nil {
-		kilobytes, err := strconv.ParseInt(match[1], 10, 64)
-		sr.stageCapacity(m, 1000*kilobytes)
-		return err
+	} else if a.Kind == warning.AddNode && a.Capacity > 0 {
+		sr.stageCapacity(m, max(1, a.Capacity/1000)*1000) // as the printed command rounds it
 	}
 	return nil
 }
@@ -312,12 +318,12 @@ func (sr *spaceRun) extendZone(zone string) error {
 }
 
 // handleOfflineNode starts a machine again, or replaces it if it is dead.
-func (sr *spaceRun) handleOfflineNode(m *world.Machine, text string, mayChangeLayout bool) error {
+func (sr *spaceRun) handleOfflineNode(m *world.Machine, mayReplace bool) error {
 	switch {
 	case m != sr.dead:
 		sr.w.BootIfDown(m)
 		return sr.w.Sched.Run(reconnectTime)
-	case mayChangeLayout && strings.Contains(text, "granary node invite --replace"):
+	case mayReplace:
 		// These are the steps that the new machine takes with such a token.
 		sr.w.Env.Sometimes("the owner replaced a dead node", true)
 		err := sr.extendZone(m.Zone)

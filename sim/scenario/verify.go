@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 	"granary/sim/check"
 	"granary/sim/internal/enumerate"
@@ -61,7 +61,10 @@ func (r *run) playAndRecover(ctx context.Context) error {
 // mergeIfAdvised plays an operator who asks each node for its status, and merges the replicas if it names that command.
 // Errors are only logged, because the operator tries again until the cluster has recovered.
 func (r *run) mergeIfAdvised(ctx context.Context) {
-	namesMerge := func(w health.Warning) bool { return strings.Contains(w.Text, "granary node merge-replicas") }
+	namesMerge := func(w health.Warning) bool {
+		_, found := w.FindAction(warning.MergeReplicas)
+		return found
+	}
 	for _, m := range r.w.Machines {
 		var status statusapi.Status
 		err := admin.GetStatus.Call(ctx, r.w.AdminClient(m), statusapi.StatusQuery{}, &status)

@@ -28,6 +28,7 @@ func init() {
 		// Nodes and layouts.
 		FinishUpgrade, RestartNode, CheckRestart, RequestStopPermit,
 		StageRole, StageRoleRemoval, StageParams, StageRevert, ApplyLayout, RebalanceLayout, ScheduleRemoval,
+		ScheduleRole,
 		// Maintenance.
 		StartVerification, CancelVerification, StartScrub, ExpediteGC, CreateSnapshot, PauseJob, ResumeJob, ThrottleJob,
 		TestAlertDestination,

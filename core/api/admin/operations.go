@@ -91,6 +91,14 @@ var (
 	// layout without that node, after any running migration. Staging a role for the node cancels the removal.
 	ScheduleRemoval = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/schedule-removal",
 		(*layoutapi.Handler).ScheduleRemoval)
+	// ScheduleRole makes the cluster apply the staged layout, which changes a node's role, after any running migration.
+	ScheduleRole = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/schedule-role",
+		(*layoutapi.Handler).ScheduleRole)
+	// PlanRemoval describes how the other nodes would take over the data of a node, or why they cannot.
+	PlanRemoval = route.Resource(route.ScopeRead, "GET /v1/nodes/{node}/removal-plan", (*layoutapi.Handler).PlanRemoval)
+	// PlanReplacement describes how a new machine would replace a node, or why it cannot.
+	PlanReplacement = route.Resource(route.ScopeRead, "GET /v1/nodes/{node}/replacement-plan",
+		(*layoutapi.Handler).PlanReplacement)
 	// RemoveNodeNow removes a node immediately, and treats its replicas as lost.
 	RemoveNodeNow = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/remove-now",
 		(*clusterapi.Handler).RemoveNodeNow)

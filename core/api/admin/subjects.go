@@ -79,6 +79,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		Cluster:     n.Cluster,
 		ProcessInfo: c.ProcessInfo,
 		Health:      n.Health,
+		Diagnosis:   n.Diagnosis,
 		Delays:      s.lock,
 	}
 	s.status = &statusapi.Handler{

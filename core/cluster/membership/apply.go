@@ -248,6 +248,13 @@ func (l *LayoutChanger) recomputeAndCompareLayout(theirs, ours *layout.Version) 
 // the storage nodes as in sync, since no data exists yet.
 func (d document) layoutDelta(v *layout.Version, stamp hlc.Stamp) document {
 	delta := document{Layouts: d.SuccessorDelta(v, stamp)}
+
+	// Parameters that have risen again must not fall by themselves when a node is next staged for removal, or lost.
+	staged := d.Staged.Params.Value
+	if _, desired := d.effectiveStaged().DesiredRoles(d.Layout); staged != desired && desired == v.Params &&
+		staged.WantedReplicas+staged.WantedRegions > 0 {
+		delta.Staged = delta.Staged.WithParams(stamp, desired)
+	}
 	if delta.NewestNumber() == 1 {
 		for _, id := range v.StorageNodes() {
 			s := d.progressOf(id)
@@ -339,8 +346,15 @@ func (l *LayoutChanger) maybeReassignRemovedNodes(doc document) {
 }
 
 // isFirstStorageNode reports whether this is the first reachable storage node, which finishes operators' changes.
+// If all are lost, the nodes that have a staged role take their place.
 func (l *LayoutChanger) isFirstStorageNode(doc document) bool {
 	nodes := doc.Layout.StorageNodes()
+	if !slices.ContainsFunc(doc.remainingRoles(), layout.Role.IsStorageNode) {
+		roles, _ := doc.effectiveStaged().DesiredRoles(doc.Layout)
+		for _, r := range roles {
+			nodes = append(slices.Clip(nodes), r.Node)
+		}
+	}
 	first := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !doc.progressOf(id).Lost && l.isReachable(id) })
 	return first >= 0 && nodes[first] == l.env.Self()
 }

@@ -30,6 +30,8 @@ type MemberInfo struct {
 	Name string `cbor:"2,keyasint"` // display name
 	// Encrypted is true if the node encrypts data at rest.
 	Encrypted bool `cbor:"3,keyasint,omitempty"`
+	// Services is zero until the node has announced them, which needs FeatureServices.
+	Services Services `cbor:"4,keyasint,omitempty"`
 }
 
 // Validate checks m and reports all problems at once.

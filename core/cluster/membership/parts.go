@@ -24,6 +24,7 @@ type localNode struct {
 	group     *rt.Group
 	identity  rpc.Identity
 	self      MemberInfo
+	services  Services
 	storeID   []byte
 	program   BuildInfo
 	endpoint  *rpc.Endpoint // nil before Start
@@ -39,6 +40,7 @@ func newLocalNode(c Config) *localNode {
 		group:     c.Group,
 		identity:  c.Identity,
 		self:      c.Self,
+		services:  c.Services,
 		storeID:   c.StoreID,
 		program:   c.Program,
 		docs:      &documentReplica{writeMu: rt.NewMutex(c.Env), lock: c.Env.NewLock()},

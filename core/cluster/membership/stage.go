@@ -82,20 +82,26 @@ func (l *LayoutChanger) StageRevert(ctx context.Context, number uint64) error {
 			}
 		}
 
-		var delta layout.StagedChanges
-		wanted, wantedParams := doc.effectiveStaged().DesiredRoles(doc.Layout)
-		for _, change := range layout.DiffRoles(wanted, roles) {
-			switch {
-			case change.To == nil:
-				delta = delta.WithoutRole(stamp, change.Node)
-			case doc.isMember(change.Node):
-				delta = delta.WithRole(stamp, *change.To)
-			}
-		}
-
-		if params != wantedParams {
-			delta = delta.WithParams(stamp, params)
-		}
-		return document{Staged: delta}, nil
+		return doc.stagingDelta(roles, params, stamp), nil
 	})
+}
+
+// stagingDelta returns the document delta after which the given roles and parameters are the desired ones.
+func (d document) stagingDelta(roles []layout.Role, params layout.Params, stamp hlc.Stamp) document {
+	var delta layout.StagedChanges
+	wanted, wantedParams := d.effectiveStaged().DesiredRoles(d.Layout)
+	for _, change := range layout.DiffRoles(wanted, roles) {
+		switch {
+		case change.To == nil:
+			delta = delta.WithoutRole(stamp, change.Node)
+		case d.isMember(change.Node):
+			delta = delta.WithRole(stamp, *change.To)
+		}
+	}
+
+	// Lowered parameters depend on the roles, so the desired ones may change with those.
+	if params != wantedParams || params.WantedReplicas+params.WantedRegions > 0 {
+		delta = delta.WithParams(stamp, params)
+	}
+	return document{Staged: delta}
 }

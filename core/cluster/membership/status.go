@@ -68,6 +68,8 @@ type Status struct {
 	Uplink      rpc.UplinkStatus
 	// FailingLinks is set only by a health survey, whose Needs treat those pairs of nodes as disconnected.
 	FailingLinks []FailingLink
+
+	formerRoles []layout.Role // of the members whose only replica the live layout has given to others
 }
 
 // FailingLink is one node's report that its transfers to another running node keep failing.
@@ -165,10 +167,10 @@ func (c *Cluster) Status() Status {
 		func(id rt.NodeID) bool { return c.disks.DiskStateOf(id).AcceptsWrites() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
 	staged := doc.effectiveStaged()
-	roles, params := staged.DesiredRoles(doc.Layout)
-	s.Roles, s.Params = roles, params
+	desired := doc.layoutStatus()
+	s.Roles, s.Params, s.formerRoles = desired.Roles, desired.Params, desired.formerRoles
 	s.Pending, s.PendingParams = staged.Pending(doc.Layout)
-	for _, r := range roles {
+	for _, r := range s.Roles {
 		capacity[r.Node] = r.Capacity
 	}
 

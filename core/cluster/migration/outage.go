@@ -38,6 +38,11 @@ func (s *RoutingState) QuorumRequirements(reachable, hasSpace func(rt.NodeID) bo
 		nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 	}
 	c := outage.ClusterQuorums{Global: requirementsOf(s.Global, nodes, false), Zones: outage.NodeZones(live...)}
+	for _, id := range s.StandIns() {
+		if _, hasZone := c.Zones[id]; !hasZone { // it has left the layout, but its loss counts all the same
+			c.Zones[id] = layout.ZoneName(id.Short())
+		}
+	}
 	for _, view := range s.Partitions {
 		c.Partitions = append(c.Partitions, requirementsOf(view, nodes, true))
 	}

@@ -49,7 +49,7 @@ type Run struct {
 	Repository string `cbor:"1,keyasint"`
 	ID         string `cbor:"2,keyasint"`
 	Ended      int64  `cbor:"3,keyasint"` // Unix seconds
-	// Node names the node on whose machine the command has written to a directory. It is empty if that is unknown.
+	// Node names the node on whose machine the command has run. It is empty if that is unknown.
 	Node string `cbor:"4,keyasint,omitempty"`
 }
 

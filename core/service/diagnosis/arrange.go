@@ -149,5 +149,6 @@ func absorbSymptom(main, symptom *health.Warning, copies warning.Texts) {
 			main.Remedy = cmp.Or(main.Remedy, main.Spec().GeneralRemedy)
 		}
 		main.Remedy = strings.TrimPrefix(main.Remedy+"\n"+remedy, "\n")
+		main.Actions = slices.Concat(main.Actions, symptom.Actions)
 	}
 }

@@ -186,7 +186,7 @@ func (h *Service) backupWarnings() (list health.Warnings) {
 				Title:   fmt.Sprintf("the backup at %s is not being checked for damage", d.Name),
 				Cause:   "Its runs do not read back any stored data, and there has been no recent check.",
 				Remedy: fmt.Sprintf("Stop passing --reread 0, or run `granary backup check %s` at least every "+
-					"%.0f days.", quoted, backuplog.CheckAgeMax.Hours()/24),
+					"%.0f days.", formatDestination(d), backuplog.CheckAgeMax.Hours()/24),
 			})
 		}
 		list = append(list, findingWarnings(d)...)
@@ -231,12 +231,20 @@ func describeBackupStart(d backuplog.Destination, isOnlyDestination bool, failed
 		where = " on " + d.Runs[0].Node
 	}
 	return fmt.Sprintf("%s: with its scheduled job if it has one (for the package's timer, `sudo systemctl start "+
-		"granary-backup`), or else with `granary backup create %s`", where, phrase.QuoteForShell(d.Name))
+		"granary-backup`), or else with `granary backup create %s`", where, formatDestination(d))
+}
+
+// formatDestination returns the arguments of a command that opens a backup. The cluster does not know its access key.
+func formatDestination(d backuplog.Destination) string {
+	if strings.Contains(d.Name, "://") {
+		return phrase.QuoteForShell(d.Name) + " --key KEY"
+	}
+	return phrase.QuoteForShell(d.Name)
 }
 
 // findingWarnings returns a warning for the newest finding of each topic.
 func findingWarnings(d backuplog.Destination) (list health.Warnings) {
-	quoted, seen := phrase.QuoteForShell(d.Name), map[string]bool{}
+	quoted, seen := formatDestination(d), map[string]bool{}
 	for _, f := range d.Findings {
 		if seen[f.Topic] {
 			continue

@@ -6,7 +6,6 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/phrase"
 	"granary/core/service/health"
-	"granary/core/service/members"
 	"granary/core/service/nodeinfo"
 	"granary/core/service/warning"
 	"granary/core/store/block/repair"
@@ -44,8 +43,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
 				Remedy: fmt.Sprintf("Check its cable or file server, its path and permissions, and mount it. The node "+
 					"then uses it without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run "+
-					"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(f, c, d.Path),
+					"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(c, d.Path),
 					phrase.QuoteForShell(d.Path)),
+				Actions: []warning.Action{replaceDisk(d.Path)},
 			})
 		case nodeinfo.DiskBroken:
 			list.Add(health.Warning{
@@ -55,7 +55,8 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
 				Remedy: "Check the disk, and its cable or file server. The node uses it again once it passes a test, " +
 					"but waits longer after each failure; to try it at once, restart the node.\n" +
-					diskReplacementRemedy(f, c, d.Path),
+					diskReplacementRemedy(c, d.Path),
+				Actions: []warning.Action{replaceDisk(d.Path)},
 			})
 		case nodeinfo.DiskHung:
 			list.Add(health.Warning{
@@ -80,7 +81,8 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Title:   fmt.Sprintf("writes to the disk at %s fail", d.Path),
 				Cause:   cause,
 				Remedy: "Check the disk and its file system. The next successful write clears this warning.\n" +
-					diskReplacementRemedy(f, c, d.Path),
+					diskReplacementRemedy(c, d.Path),
+				Actions: []warning.Action{replaceDisk(d.Path)},
 			})
 		case nodeinfo.DiskReadOnly:
 			list.Add(health.Warning{
@@ -132,21 +134,14 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 }
 
 // diskReplacementRemedy returns the steps that replace the block disk at path.
-func diskReplacementRemedy(f nodeinfo.Process, c membership.Status, path string) string {
-	remedy := fmt.Sprintf("If the disk is dead, mount an empty one in its place, and run `granary disk replace %s`",
-		phrase.QuoteForShell(path))
+func diskReplacementRemedy(c membership.Status, path string) string {
+	remedy := "If the disk is dead, mount an empty one in its place, and run " + replaceDisk(path).Quoted()
 	if !isReplicated(c) {
 		// The caveat ends the same sentence, so that a shortened alert cannot have the command without it.
 		remedy += ", but keep the old disk: without it, its objects can only be restored from a backup"
 		if c.Before != nil && c.Before.Params.Replicas > 1 {
 			remedy += ", or from the nodes that are leaving, so keep those online"
 		}
-	}
-
-	// A node without a working disk already fails the requests that need it, so waiting would only delay the repair.
-	offline := members.NamesWhere(c, func(n membership.NodeStatus) bool { return n.Partitions > 0 && isOffline(n) })
-	if len(offline) > 0 && isReplicated(c) && !f.NoWritableDisk {
-		remedy += fmt.Sprintf(". That restarts this node, so first bring back or replace %s", phrase.JoinNames(offline))
 	}
 	return remedy + "."
 }
@@ -210,4 +205,8 @@ func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
 		})
 	}
 	return list
+}
+
+func replaceDisk(path string) warning.Action {
+	return warning.Action{Kind: warning.ReplaceDisk, Command: "granary disk replace " + phrase.QuoteForShell(path)}
 }

@@ -58,26 +58,6 @@ func TestDiskWarnings(t *testing.T) {
 	}
 }
 
-// disk replace does not restart a node that the cluster needs, so the advice names what must come first.
-func TestDiskReplacementAdviceWithOfflineNode(t *testing.T) {
-	for _, test := range []struct{ isPeerOffline, isLastDisk, wantWait bool }{
-		{},
-		{isPeerOffline: true, wantWait: true},
-		{isPeerOffline: true, isLastDisk: true},
-	} {
-		c := clusterOf(t, 3, "paris", "lyon", "nice")
-		c.Nodes[1].Connected = !test.isPeerOffline
-		f := nodeinfo.Process{
-			DiskFaults:     []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: nodeinfo.DiskBroken}},
-			NoWritableDisk: test.isLastDisk,
-		}
-		got := diskWarnings(f, c).String()
-		if strings.Contains(got, "first bring back or replace "+c.Nodes[1].Member.Name) != test.wantWait {
-			t.Errorf("%+v: %s", test, got)
-		}
-	}
-}
-
 // While a cluster shrinks to one replica, a backup is not the only source of the blocks of a dead disk.
 func TestDiskReplacementAdviceWhileShrinking(t *testing.T) {
 	f := nodeinfo.Process{DiskFaults: []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: nodeinfo.DiskBroken}}}

@@ -1,6 +1,8 @@
 package diagnosis
 
 import (
+	"fmt"
+
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
 	"granary/core/service/members"
@@ -54,6 +56,37 @@ func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 	// Running a single node is a choice, not a fault. If it lacks a recent backup, another warning reports that.
 	if len(members.NamesWhere(c, func(n membership.NodeStatus) bool { return !n.Removed })) == 1 {
 		w.Severity = warning.Note
+	}
+	list.Add(w)
+	return list
+}
+
+// reducedReplicaWarnings reports a layout that has fewer replicas than its owner chose, or than its nodes should keep.
+func reducedReplicaWarnings(c membership.Status) (list health.Warnings) {
+	live := c.Layout.Params
+	w := health.Warning{
+		Kind:  warning.FewReplicas,
+		Title: fmt.Sprintf("the data has %s instead of %d", FormatReplicas(live.Replicas), live.WantedReplicas),
+		Cause: "Too few nodes remained when one was removed.",
+	}
+	switch nodes := len(listStorageNodes(c, c.Roles)); {
+	case canRestoreReplicas(c):
+		w.Kind = warning.ReplicasRestorable
+		w.Cause += fmt.Sprintf(" There are enough for %d now.", c.Params.Replicas)
+		w.Remedy = fmt.Sprintf("See with `granary layout plan` whether they have room, and then run %s. To keep fewer "+
+			"for good, first run `granary layout params --replicas %d`.", applyLayout.Quoted(), live.Replicas)
+		w.Actions = []warning.Action{applyLayout}
+	case live.Replicas == 1: // singleReplicaWarnings reports it
+		return nil
+	case live.WantedReplicas > 0:
+		w.Remedy = fmt.Sprintf("To restore them, add nodes with %s.", addNode.Quoted())
+		w.Actions = []warning.Action{addNode}
+	case live.Replicas == 2 && c.Params.Replicas == 2 && nodes > 2 && !live.HasCode():
+		w.Title = fmt.Sprintf("%d nodes keep only two replicas", nodes)
+		w.Cause = "Some writes fail while any of them is off."
+		w.Remedy = "To survive that, run `granary layout params --replicas 3`, and then `granary layout plan`."
+	default:
+		return nil
 	}
 	list.Add(w)
 	return list

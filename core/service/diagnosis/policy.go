@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
@@ -66,19 +67,19 @@ func misplacedKeyWarning(subject, problem string) health.Warning {
 }
 
 // policyScan is the result of reading all bucket policies. Alerts collect the warnings every few seconds, so a scan is
-// repeated only after a bucket has changed, and rarely if there are many buckets.
+// repeated only after policyScanPause or, if there are few buckets, after one has changed.
 type policyScan struct {
 	settings merkle.Digest // of the buckets, before the scan
 	began    time.Duration // on the Env.Now clock
 	buckets  []string      // those with a misplaced condition key, at most policyWarningsMax
 	// exposedBuckets has the buckets with a destination that is reached without TLS, up to the same number.
 	exposedBuckets []string
+	needed         membership.Services // for the content of the buckets
 }
 
 const (
 	policyScanPageSize = 1000
-	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup or an
-	// operator's flag can add what it would find.
+	// With more than policyScanCheapMax buckets, a change does not repeat the scan.
 	policyScanCheapMax = 50
 	policyScanPause    = time.Hour
 )
@@ -116,8 +117,8 @@ func (h *Service) scanBuckets() (*policyScan, error) {
 		return nil, err
 	}
 	last := h.policyScan.Load()
-	if last != nil &&
-		(last.settings == settings || (count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause)) {
+	isRecent := last != nil && h.Env.Now() < last.began+policyScanPause
+	if isRecent && (last.settings == settings || count > policyScanCheapMax) {
 		return last, nil
 	}
 
@@ -132,6 +133,11 @@ func (h *Service) scanBuckets() (*policyScan, error) {
 			if page[i].Policy.DescribeMisplacedKey() != "" && len(scan.buckets) < policyWarningsMax {
 				scan.buckets = append(scan.buckets, page[i].Name)
 			}
+			needed, err := h.findNeededServices(&page[i])
+			if err != nil {
+				return nil, err
+			}
+			scan.needed |= needed
 			isExposed := func(url string) bool { return FindExposedHost(url) != "" }
 			urls := ListDestinationURLs(&page[i])
 			if slices.ContainsFunc(urls, isExposed) && len(scan.exposedBuckets) < policyWarningsMax {

@@ -30,7 +30,7 @@ func (h *Service) Diagnose(ctx context.Context, f nodeinfo.Process, q Query) (Re
 		collectPeers = h.Health.RequestPeerWarnings()
 	}
 
-	c := h.Health.Status(ctx)
+	c := h.ClusterStatus(ctx)
 	s := Report{Ready: true, Nodes: h.DescribeNodes(f, c)}
 	if q.Brief {
 		s.GarbageBytes = h.recentGarbage()
@@ -196,6 +196,8 @@ func (h *Service) DescribeNodes(f nodeinfo.Process, c membership.Status) []Node 
 			Relay:            relayName(c, n),
 			TransfersFailing: len(failingLinks[n.ID]) > 0,
 			Version:          versionOf(n),
+			Services:         nameServices(n.Member.Services),
+			SoleServices:     listSoleServices(c, n),
 			Link:             describeLink(n),
 			Full:             h.currentDiskState(f, n).Full(),
 		})

@@ -41,6 +41,7 @@ func (h *Service) rollbackWarnings(ctx context.Context, c membership.Status) (li
 			Cause: "Too many nodes were rolled back or emptied for any of them to catch up from the others.",
 			Remedy: fmt.Sprintf("Start all nodes, then run `granary node merge-replicas`, which keeps all "+
 				"data that any node still has, although %s may be lost%s.", MergeLosses, CodedMergeCaveat(c)),
+			Actions: []warning.Action{{Kind: warning.MergeReplicas, Command: "granary node merge-replicas"}},
 		})
 	case c.Deadlocked:
 		list.Add(health.Warning{
@@ -92,8 +93,9 @@ func (h *Service) pauseWarnings(ctx context.Context) (list health.Warnings) {
 		w.Remedy = "Repeat the lost changes"
 	}
 	w.Cause += "\nAs things stand, " + outcome + "."
-	w.Remedy += ", copy back any data that only a replication destination has, and then run `granary node " +
-		"confirm-recovery`."
+	w.Actions = []warning.Action{{Kind: warning.ConfirmRecovery, Command: "granary node confirm-recovery"}}
+	w.Remedy += ", copy back any data that only a replication destination has, and then run " +
+		w.Actions[0].Quoted() + "."
 	list.Add(w)
 	return list
 }

@@ -66,6 +66,12 @@ type fullNode struct {
 	isMetadataAffected bool
 }
 
+// remedy is a way to make room, for people and for programs.
+type remedy struct {
+	text   string
+	action warning.Action
+}
+
 func (n fullNode) buildWarning() health.Warning {
 	w := health.Warning{Kind: warning.NodeNearlyFull, Node: n.ID, Title: n.describe()}
 
@@ -75,7 +81,8 @@ func (n fullNode) buildWarning() health.Warning {
 	if lacksDisk && hasSpareCapacity && !n.needsRoomForMetadata() {
 		w.Variant = warning.VariantDiskMissing
 		w.Cause = "One of its disks is out of service."
-		w.Remedy = "First mount, repair or replace that disk. " + askNodeRemedy + n.caveats()
+		w.Remedy = "First mount, repair or replace that disk. " + askNodeRemedy
+		n.addCaveats(&w)
 		return w
 	}
 
@@ -84,8 +91,16 @@ func (n fullNode) buildWarning() health.Warning {
 		w.Cause = "The disk of its data directory holds the metadata, objects of up to 32 KiB, K2V items and mail. " +
 			"Once it is full, the node rejects those, however much space it has for blocks."
 	}
-	remedies := strings.Join(n.remedies(), "; or\n- ")
-	w.Remedy = n.explainUsage() + "Make room in one of these ways:\n- " + remedies + "." + n.caveats()
+	var texts []string
+	for _, r := range n.remedies() {
+		r.action.Node = n.ID
+		texts, w.Actions = append(texts, r.text), append(w.Actions, r.action)
+	}
+	if len(texts) == 0 {
+		texts = []string{"first make room on the node that is still syncing, and then look at the status again"}
+	}
+	w.Remedy = n.explainUsage() + "Make room in one of these ways:\n- " + strings.Join(texts, "; or\n- ") + "."
+	n.addCaveats(&w)
 	return w
 }
 
@@ -235,20 +250,22 @@ func (n fullNode) otherFilesRemedy() string {
 }
 
 // deletionRemedy returns the advice to delete stored data.
-func (n fullNode) deletionRemedy() string {
-	remedy := "delete data (`granary usage` lists the largest buckets)"
+func (n fullNode) deletionRemedy() remedy {
+	r := remedy{"delete data (`granary usage` lists the largest buckets)", warning.Action{Kind: warning.DeleteData}}
 	if n.anyLacksRows() || n.needsRoomForMetadata() {
-		remedy += ", beginning with objects of up to 32 KiB, K2V items and mail, and run `granary gc --now --yes`"
+		r.action.Kind = warning.DeleteSmallData
+		r.text += ", beginning with objects of up to 32 KiB, K2V items and mail, and run `granary gc --now --yes`"
 	}
 	if n.Unreferenced*block.SizeMax > n.Used/20 && !n.IsLimitedByMetadata {
-		remedy = fmt.Sprintf("it is about to free up to %s, so look again in ten minutes; if it is still full, %s",
-			phrase.Count(n.Unreferenced, "block"), remedy)
+		r.text = fmt.Sprintf("it is about to free up to %s, so look again in ten minutes; if it is still full, %s",
+			phrase.Count(n.Unreferenced, "block"), r.text)
 	}
-	return remedy
+	return r
 }
 
 // remedies returns the alternative ways to make room. Those that cost no data and no hardware come first.
-func (n fullNode) remedies() (list []string) {
+func (n fullNode) remedies() (list []remedy) {
+	add := func(kind, text string) { list = append(list, remedy{text, warning.Action{Kind: kind}}) }
 	isLimitedByDisks := n.isLimitedByDisks()
 	isStalled := n.isStalled()
 	mayChangeLayout := !isStalled && (n.cluster.Change == nil || !n.anyLacksRows()) // a migration may be unable to end
@@ -256,17 +273,17 @@ func (n fullNode) remedies() (list []string) {
 		list = append(list, n.capacityRemedy())
 	}
 	if n.hasLargeReserve() {
-		list = append(list, fmt.Sprintf("lower data.reserve, which keeps %s free, and restart it",
+		add(warning.FreeDiskSpace, fmt.Sprintf("lower data.reserve, which keeps %s free, and restart it",
 			phrase.Size(n.fileSystems[0].ConfiguredReserve)))
 	}
 	for _, fs := range n.fileSystems {
 		if fs.SnapshotCommand != "" && (isLimitedByDisks || n.needsRoomForMetadata()) {
-			list = append(list, fmt.Sprintf("delete snapshots of the file system at %s, which keep the space of "+
-				"deleted data (see `%s`)", fs.MountPoint, fs.SnapshotCommand))
+			add(warning.FreeDiskSpace, fmt.Sprintf("delete snapshots of the file system at %s, which keep the "+
+				"space of deleted data (see `%s`)", fs.MountPoint, fs.SnapshotCommand))
 		}
 	}
-	if remedy := n.otherFilesRemedy(); remedy != "" {
-		list = append(list, remedy)
+	if text := n.otherFilesRemedy(); text != "" {
+		add(warning.FreeDiskSpace, text)
 	}
 	if !isStalled {
 		list = append(list, n.deletionRemedy())
@@ -278,52 +295,55 @@ func (n fullNode) remedies() (list []string) {
 	isMetadataCrowdedOut := n.isMetadataAffected && n.isFilledByOthers()
 	switch {
 	case n.needsRoomForMetadata():
-		list = append(list, "stop it and move its data directory to a larger disk")
+		add(warning.MoveMetadata, "stop it and move its data directory to a larger disk")
 	case isLimitedByDisks && (isMostlyMetadata || isMetadataCrowdedOut):
-		list = append(list, "stop it, move its data directory and blocks to a larger disk, and assign it a higher "+
-			"capacity")
+		add(warning.MoveAllData, "stop it, move its data directory and blocks to a larger disk, and assign it a "+
+			"higher capacity")
 	case isLimitedByDisks:
-		list = append(list, "add a disk: mount an empty one, and run `granary disk add PATH` on that node with its "+
-			"mount point, which also gives the node a higher capacity")
+		add(warning.AddDisk, "add a disk: mount an empty one, and run `granary disk add PATH` on that node with "+
+			"its mount point, which also gives the node a higher capacity")
 	}
 
 	if mayChangeLayout {
 		list = append(list, n.newNodeRemedy())
 	}
-	if len(list) == 0 {
-		return []string{"first make room on the node that is still syncing, and then look at the status again"}
-	}
 	return list
 }
 
 // capacityRemedy returns the advice to let the node use the free space of its disks.
-func (n fullNode) capacityRemedy() string {
-	remedy := fmt.Sprintf("raise its capacity with `granary layout assign %.8s --capacity %s`", n.ID,
-		formatCapacity(n.Used+n.DiskFree))
+func (n fullNode) capacityRemedy() remedy {
+	a := warning.Action{Kind: warning.RaiseCapacity, Capacity: n.Used + n.DiskFree}
+	a.Command = fmt.Sprintf("granary layout assign %.8s --capacity %s", n.ID, formatCapacity(a.Capacity))
 
 	// A second layout would have to wait for the migration to the first one.
+	then := " and "
 	if len(n.cluster.Nodes) > 1 {
-		return remedy + ", do the same for any other node with this warning, and run `granary layout apply`"
+		then = ", do the same for any other node with this warning, and run "
 	}
-	return remedy + " and `granary layout apply`"
+	return remedy{"raise its capacity with " + a.Quoted() + then + applyLayout.Quoted(), a}
 }
 
 // newNodeRemedy returns the way to make room with further machines.
-func (n fullNode) newNodeRemedy() string {
+func (n fullNode) newNodeRemedy() remedy {
+	a := addNode
+
 	// The rows of a bucket stay together, so a further node may take none of them.
 	if n.Metadata > n.Used/2 || n.needsRoomForMetadata() || n.disks&membership.NoRoomForRows != 0 {
-		return fmt.Sprintf("replace it with a larger node in zone %s (`granary node invite`), then run `granary "+
-			"layout remove %.8s` and `granary layout apply`", n.Zone, n.ID)
+		a.Kind, a.Zones = warning.ReplaceNode, []string{n.Zone}
+		return remedy{fmt.Sprintf("replace it with a larger node in zone %s (%s), then run "+
+			"`granary layout remove %.8s` and %s", n.Zone, a.Quoted(), n.ID, applyLayout.Quoted()), a}
 	}
 
 	// The layout goes by capacities, and must not leave this node more data than it has room for.
-	commands := "`granary layout apply`"
+	commands := applyLayout.Quoted()
 	if room := n.Used + n.Free; room < n.Capacity-n.Capacity/20 {
-		commands = fmt.Sprintf("`granary layout assign %.8s --capacity %s` and %s",
-			n.ID, formatCapacity(room), commands)
+		a.Capacity = room
+		commands = fmt.Sprintf("`granary layout assign %.8s --capacity %s` and %s", n.ID,
+			formatCapacity(room), commands)
 	}
-	return fmt.Sprintf("add a node in zone %s (`granary node invite`), then run %s",
-		strings.Join(n.zonesToExtend(), " and one in zone "), commands)
+	a.Zones = n.zonesToExtend()
+	return remedy{fmt.Sprintf("add a node in zone %s (%s), then run %s", strings.Join(a.Zones, " and one in zone "),
+		a.Quoted(), commands), a}
 }
 
 // zonesToExtend returns the zones that need more capacity before this node is relieved. If every zone holds all data,
@@ -356,13 +376,16 @@ func (n fullNode) zonesToExtend() (zones []string) {
 	return zones
 }
 
-// caveats returns the sentences that follow the remedies.
-func (n fullNode) caveats() (text string) {
+// addCaveats adds the sentences that follow the remedies.
+func (n fullNode) addCaveats(w *health.Warning) {
 	if n.cluster.Change != nil {
-		text += "\nUntil the running migration has finished, no other layout can be applied, and deleting large " +
+		w.Remedy += "\nUntil the running migration has finished, no other layout can be applied, and deleting large " +
 			"objects frees no space."
 	}
-	return text + n.stagedChangesCaveat()
+	if caveat := n.stagedChangesCaveat(); caveat != "" {
+		w.Remedy += caveat
+		w.Actions = append(w.Actions, warning.Action{Kind: warning.RevertLayout, Command: "granary layout revert"})
+	}
 }
 
 // stagedChangesCaveat returns the advice on staged changes that would be applied along with a remedy, or "".

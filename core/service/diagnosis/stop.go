@@ -17,6 +17,7 @@ import (
 func EvaluateStop(f nodeinfo.Process, c membership.Status, nodes []rt.NodeID) StopCheck {
 	stopping := func(id rt.NodeID) bool { return slices.Contains(nodes, id) }
 	out := StopCheck{Nodes: members.NamesWhere(c, func(n membership.NodeStatus) bool { return stopping(n.ID) })}
+	out.StoppedServices = listStoppedServices(c, stopping)
 	switch names := connectingNodes(f, c); {
 	case len(names) > 0:
 		out.Impact, out.Until = "it is not yet known which requests", "this node is connected to "+phrase.JoinNames(

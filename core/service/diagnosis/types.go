@@ -83,6 +83,8 @@ type StopCheck struct {
 	Until string `json:"until,omitempty"`
 	// Remedy is set instead of Until if the obstacle is not the layout, but the lack of another open port.
 	Remedy string `json:"remedy,omitempty"`
+	// StoppedServices names the services besides S3 that no other online node offers. They do not affect OKToStop.
+	StoppedServices []string `json:"stopped_services,omitempty"`
 }
 
 // ClusterStatus describes the cluster's identity, live layout and feature level.
@@ -186,4 +188,7 @@ type Node struct {
 	Version string `json:"version,omitempty"`
 	// Encrypted is set if the node encrypts data at rest.
 	Encrypted bool `json:"encrypted,omitempty"`
+	// Services names what the node offers besides S3, and SoleServices the part of that which no other member does.
+	Services     []string `json:"services,omitempty"`
+	SoleServices []string `json:"sole_services,omitempty"`
 }

@@ -63,6 +63,7 @@ func (h *Service) clusterWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		h.conditionWarnings(),
 		h.shortSecretWarnings(),
 		h.plainDestinationWarnings(),
+		h.unservedWarnings(c),
 		h.Alerts.Warnings(),
 		handoverWarnings(c, getSurvey),
 		incompleteReplicaWarnings(c, getSurvey),
@@ -176,7 +177,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	if !hasCurrentLayout(f, c) {
 		return nil
 	}
-	list = append(singleReplicaWarnings(c), upgradeWarnings(c)...)
+	list = slices.Concat(singleReplicaWarnings(c), reducedReplicaWarnings(c), upgradeWarnings(c))
 
 	encrypted := slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
 		return n.Member.Encrypted && !n.Removed && !n.Lost && (n.Capacity > 0 || n.Partitions > 0)
@@ -210,13 +211,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 			})
 		}
 		if !starting && isOffline(n) && !n.TooOld {
-			list.Add(health.Warning{
-				Kind:    warning.NodeOffline,
-				Subject: n.ID.String(),
-				Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
-				Cause:   OfflineReason(connectionError(n)),
-				Remedy:  offlineRemedy(c, n, awaited),
-			})
+			list.Add(offlineNodeWarning(c, n, awaited))
 		}
 	}
 	if !starting {
@@ -243,12 +238,13 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	// with new nodes waiting for the switch to three replicas, applying the staged roles would only spread
 	// the single replica
 	joined := c.Growth != nil && c.Growth.Missing < 2
-	if !joined && hasDeliberateChanges(c) {
+	if !joined && hasDeliberateChanges(c) && !canRestoreReplicas(c) {
 		list.Add(health.Warning{
-			Kind:   warning.LayoutStaged,
-			Title:  "layout changes are staged but not applied",
-			Cause:  "Staged changes have no effect until they are applied.",
-			Remedy: "Review them with `granary layout plan`, and then apply or discard them.",
+			Kind:    warning.LayoutStaged,
+			Title:   "layout changes are staged but not applied",
+			Cause:   "Staged changes have no effect until they are applied.",
+			Remedy:  "Review them with `granary layout plan`, and then apply or discard them.",
+			Actions: []warning.Action{applyLayout},
 		})
 	}
 	return list
@@ -314,19 +310,24 @@ func lostNodeWarning(c membership.Status, n membership.NodeStatus) health.Warnin
 		Subject: n.ID.String(),
 		Title:   fmt.Sprintf("node %s is marked lost", members.DisplayName(n)),
 		Cause:   "Its loss has been accepted, but it is still a member of the cluster.",
-		Remedy:  fmt.Sprintf("Run `granary node remove %s`.", n.ID.Short()),
 	}
 	if n.Removed {
 		w.Title = fmt.Sprintf("node %s has been removed, but not replaced", members.DisplayName(n))
 		w.Cause = "Its replicas are missing until the layout assigns them to other nodes."
 	}
+	removal, isPossible := offerRemoval(c, n)
+	if isPossible {
+		w.Actions = []warning.Action{removal}
+	}
+	w.Remedy = "Run " + removal.Quoted() + "."
 	if n.Partitions > 0 {
 		joins := "let a new machine join for each lost node,"
-		if canOthersTakeOver(c, n.ID) {
+		if isPossible {
 			joins = "let all new machines join, if you have any,"
 		}
-		w.Remedy = fmt.Sprintf("First %s with `granary node invite`. Then run `granary node remove %s` on a storage "+
-			"node, which shows how the other nodes take over.", joins, n.ID.Short())
+		w.Actions = slices.Insert(w.Actions, 0, addNode)
+		w.Remedy = fmt.Sprintf("First %s with %s. Then run %s on a storage node, which shows how the other nodes take "+
+			"over.", joins, addNode.Quoted(), removal.Quoted())
 	}
 	return w
 }
@@ -346,7 +347,8 @@ func underReplicationRemedy(c membership.Status, awaited awaitedNodes) string {
 		return "Bring the offline nodes back online. To replace a permanently lost node, run " +
 			"`granary node invite --replace NODE`."
 	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
-		return "Add replacements for the nodes that are marked lost, then run `granary layout apply`."
+		return "Add replacements for the nodes that are marked lost, if you have any, then run " +
+			"`granary node remove NODE`."
 	case c.Deadlocked:
 		return "They stay unavailable until the replicas have been merged."
 	}
@@ -354,36 +356,44 @@ func underReplicationRemedy(c membership.Status, awaited awaitedNodes) string {
 		"run `granary job list` on those nodes."
 }
 
-// offlineRemedy returns the advice for an offline storage node. The commands use its ID, because a replacement may have
-// taken its name by the time they are run.
-func offlineRemedy(c membership.Status, n membership.NodeStatus, awaited awaitedNodes) string {
-	if remedy := RefusalRemedy(c); remedy != "" {
-		return remedy
+// offlineNodeWarning returns the warning about an offline storage node.
+func offlineNodeWarning(c membership.Status, n membership.NodeStatus, awaited awaitedNodes) health.Warning {
+	w := health.Warning{
+		Kind:    warning.NodeOffline,
+		Subject: n.ID.String(),
+		Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
+		Cause:   OfflineReason(connectionError(n)),
+		Remedy:  RefusalRemedy(c),
 	}
-	remedy := "Bring it back online.\n" + newAddressRemedy(c, n)
+	if names := listSoleServices(c, n); len(names) > 0 {
+		w.Cause += fmt.Sprintf(" It is the only node for %s.", phrase.JoinNames(names))
+	}
+	if w.Remedy != "" {
+		return w
+	}
+
+	w.Remedy = "Bring it back online.\n" + newAddressRemedy(c, n)
 	if awaited.contains(n.ID) { // no replacement could finish
-		return remedy + awaited.lossRemedy()
+		w.Remedy += awaited.lossRemedy()
+		for _, lost := range awaited {
+			w.Actions = append(w.Actions, nodeAction(warning.AcceptLoss, "granary node accept-loss", lost))
+		}
+		return w
 	}
-	remedy += fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with `granary node "+
-		"invite --replace %s`.", n.ID.Short())
-	if canOthersTakeOver(c, n.ID) {
-		remedy += fmt.Sprintf(" To let the other nodes take over instead, run `granary node remove %s` on a storage "+
-			"node.", n.ID.Short())
+	if replacement, isPossible := offerReplacement(c, n); isPossible {
+		w.Remedy += fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with %s.",
+			replacement.Quoted())
+		w.Actions = append(w.Actions, replacement)
+	}
+	if removal, isPossible := offerRemoval(c, n); isPossible {
+		w.Remedy += fmt.Sprintf(" To let the other nodes take over instead, run %s on a storage node.",
+			removal.Quoted())
+		w.Actions = append(w.Actions, removal)
 	}
 	if c.Change != nil { // only the job knows whether this node may have the last copy of a block
-		remedy += "\nIf the migration makes no progress, `granary job list` on the syncing nodes shows why."
+		w.Remedy += "\nIf the migration makes no progress, `granary job list` on the syncing nodes shows why."
 	}
-	return remedy
-}
-
-// canOthersTakeOver reports whether granary node remove needs no new machine in place of a node. It lowers the number
-// of replicas only if no erasure code depends on that, and all remaining nodes are online.
-func canOthersTakeOver(c membership.Status, id rt.NodeID) bool {
-	remaining := slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool {
-		return n.ID == id || n.Capacity == 0 || n.Lost || n.Removed
-	})
-	canLowerReplicas := !c.Layout.Params.HasCode() && !slices.ContainsFunc(remaining, isOffline)
-	return len(remaining) >= c.Layout.Params.Replicas || canLowerReplicas
+	return w
 }
 
 // newAddressRemedy returns the advice for an offline node that may only have moved, or have lost its relay. A node with

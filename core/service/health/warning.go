@@ -37,6 +37,8 @@ type Warning struct {
 	// Remedy says what to do, in sentences. Each line is a paragraph or, after "- ", an item of a list. Commands are
 	// enclosed in backquotes.
 	Remedy string `json:"remedy,omitempty" cbor:"-"`
+	// Actions has those remedies that change nodes, disks or the layout, or that end a recovery.
+	Actions []warning.Action `json:"actions,omitempty" cbor:"-"`
 	// PartOf is set if this is a symptom that another warning of the list covers, and identifies that one as
 	// KIND/NODE/SUBJECT. Symptoms are listed for programs that watch for their kind, and are not shown to people.
 	PartOf string `json:"part_of,omitempty" cbor:"-"`
@@ -75,6 +77,14 @@ func Sentence(clause string) string {
 	}
 	first, size := utf8.DecodeRuneInString(clause)
 	return string(unicode.ToUpper(first)) + strings.TrimSuffix(clause[size:], ".") + "."
+}
+
+// FindAction returns the first action of a kind.
+func (w Warning) FindAction(kind string) (a warning.Action, found bool) {
+	if i := slices.IndexFunc(w.Actions, func(a warning.Action) bool { return a.Kind == kind }); i >= 0 {
+		return w.Actions[i], true
+	}
+	return a, false
 }
 
 // Key returns the warning's identity as one string.

@@ -476,6 +476,20 @@ var (
 		Severity: Normal,
 		Summary:  "The data has only one replica. For a single node, this is a note.",
 	})
+	ReplicasRestorable = declare("replicas-restorable", Spec{
+		Severity: Normal,
+		Summary:  "A removal has lowered the number of replicas, and enough nodes have joined to raise it again.",
+		Fault:    "the data has fewer replicas than were chosen",
+	})
+	FewReplicas = declare("few-replicas", Spec{
+		Severity: Note,
+		Summary:  "Too few nodes remain for the chosen number of replicas, or three or more nodes keep only two.",
+	})
+	NotServed = declare("not-served", Spec{
+		Severity:          Normal,
+		Summary:           "The cluster stores websites, K2V items or mail, but no node serves them.",
+		AcknowledgedUntil: "something else is stored but not served",
+	})
 	SingleZone = declare("single-zone", Spec{
 		Severity: Normal,
 		Summary:  "All replicas are in one zone.",

@@ -31,7 +31,7 @@ func TestDeclarations(t *testing.T) {
 // A mistake in this list would let an operator, or somebody with a stolen token, hide a danger for good.
 func TestOnlyChoicesCanBeAcknowledged(t *testing.T) {
 	choices := []string{DisksSharePool, MetadataDiskSlow, NodeUnencrypted, PlainHTTP, PlainHTTPDestination,
-		SingleRelay}
+		SingleRelay, NotServed}
 	for _, spec := range All() {
 		if spec.AcknowledgedUntil != "" && !slices.Contains(choices, spec.Code) {
 			t.Errorf("list %s here only if it is about neither data at risk nor a pending request", spec.Code)

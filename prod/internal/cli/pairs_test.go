@@ -334,9 +334,18 @@ func (o *owner) findMachine(id string) *world.Machine {
 	return o.Machines[slices.IndexFunc(o.Machines, func(m *world.Machine) bool { return m.ID.String() == id })]
 }
 
-// findAdvice returns the command in a remedy that begins with the given words, or "".
-func findAdvice(w health.Warning, words string) string {
-	return regexp.MustCompile("granary " + words + "[^`]*").FindString(w.Remedy)
+// findAdvice returns the command of a kind of action, which the remedy must also show, or "".
+func (o *owner) findAdvice(w health.Warning, kind string) string {
+	a, found := w.FindAction(kind)
+	if found && a.Command != "" && kind != warning.ApplyLayout && !strings.Contains(w.Remedy, a.Quoted()) {
+		o.t.Errorf("the remedy lacks %s: %s", a.Quoted(), w.Remedy)
+	}
+	return a.Command
+}
+
+func offers(w health.Warning, kind string) bool {
+	_, found := w.FindAction(kind)
+	return found
 }
 
 // followWarning follows the remedy of a warning, and reports whether that had anything to do.
@@ -345,16 +354,19 @@ func (o *owner) followWarning(w health.Warning) bool {
 	case warning.NodeOffline:
 		return o.giveUpNode(o.findMachine(w.Subject), w)
 	case warning.NodeLost:
-		for findAdvice(w, "node invite") != "" && !o.shrinks && o.replacements < len(o.dead) {
+		for offers(w, warning.AddNode) && !o.shrinks && o.replacements < len(o.dead) {
 			o.joinSpare(o.dead[o.replacements].Zone)
 			o.replacements++
 		}
-		o.run(o.Machines[0], findAdvice(w, "node remove")+" --yes")
+		if !offers(w, warning.RemoveNode) { // the next status does, if the new machines suffice
+			return false
+		}
+		o.run(o.Machines[0], o.findAdvice(w, warning.RemoveNode)+" --yes")
 	case warning.LayoutStaged:
-		o.run(o.Machines[0], findAdvice(w, "layout plan"))
-		o.run(o.Machines[0], "granary layout apply")
+		o.run(o.Machines[0], "granary layout plan")
+		o.run(o.Machines[0], o.findAdvice(w, warning.ApplyLayout))
 	case warning.RecoveryUnconfirmed:
-		o.run(o.Machines[0], findAdvice(w, "node confirm-recovery"))
+		o.run(o.Machines[0], o.findAdvice(w, warning.ConfirmRecovery))
 	case warning.DiskFailed, warning.DiskFull, warning.NodeNearlyFull:
 		o.changeDisk(o.findMachine(w.Node), w)
 	default:
@@ -369,21 +381,20 @@ func (o *owner) giveUpNode(m *world.Machine, w health.Warning) bool {
 		return false
 	}
 	at := o.Machines[0]
-	switch acceptLoss := findAdvice(w, "node accept-loss"); {
-	case strings.Contains(w.Remedy, acceptLoss+"` lets the cluster continue"):
-		o.run(at, acceptLoss+" --yes")
-	case strings.Contains(w.Remedy, acceptLoss+"` for all of them lets the cluster continue"):
-		if len(o.dead) < 2 {
+	switch {
+	case offers(w, warning.AcceptLoss):
+		mayReturn := func(a warning.Action) bool { return !slices.Contains(o.dead, o.findMachine(a.Node)) }
+		if slices.ContainsFunc(w.Actions, mayReturn) {
 			return false
 		}
-		for _, dead := range o.dead {
-			o.run(at, strings.Replace(acceptLoss, "NODE", dead.Name, 1)+" --yes")
+		for _, a := range w.Actions {
+			o.run(at, a.Command+" --yes")
 		}
 	case o.shrinks:
-		o.run(at, findAdvice(w, "node remove")+" --yes")
+		o.run(at, o.findAdvice(w, warning.RemoveNode)+" --yes")
 		return true
 	default:
-		if output := o.run(at, findAdvice(w, "node invite --replace")+" --yes"); strings.Contains(output, "FIRST") {
+		if output := o.run(at, o.findAdvice(w, warning.ReplaceNode)+" --yes"); strings.Contains(output, "FIRST") {
 			o.t.Fatal("the replacement needs a step that the status has not named")
 		}
 		o.run(o.joinSpare(m.Zone), "granary join --yes --replace "+m.Name)
@@ -406,15 +417,15 @@ func (o *owner) changeDisk(m *world.Machine, w health.Warning) {
 	}
 
 	switch {
-	case findAdvice(w, "disk replace") != "":
+	case offers(w, warning.ReplaceDisk):
 		image := disk.NewImage()
 		image.Capacity = ownerDiskSize
 		m.ReplaceLastDiskForTest(image)
 		o.Restart(m, m.Env)
-	case findAdvice(w, "disk add") != "":
+	case offers(w, warning.AddDisk):
 		o.AddDisk(m, ownerDiskSize)
-	case strings.Contains(w.Remedy, "move its data directory"):
-		o.MoveDataDirectory(m, ownerDiskSize, strings.Contains(w.Remedy, "and blocks"))
+	case offers(w, warning.MoveMetadata), offers(w, warning.MoveAllData):
+		o.MoveDataDirectory(m, ownerDiskSize, offers(w, warning.MoveAllData))
 	default:
 		o.t.Fatalf("no disk is advised: %s", w.Remedy)
 	}

@@ -2,7 +2,6 @@ package backupapi
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -70,7 +69,7 @@ func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, er
 
 	// A command without a token has used this node's socket, so it runs on the same machine.
 	node := ""
-	if strings.HasPrefix(name, "/") && route.TokenOf(r.HTTP).Name == "" {
+	if route.TokenOf(r.HTTP).Name == "" {
 		node = h.ProcessInfo(r.Ctx).Name
 	}
 	return receipt, h.Log.RecordCompletion(r.Ctx, name, in.Repository, in.Run, node)

@@ -97,6 +97,8 @@ func (h *Handler) InitCluster(r route.Request, in InitRequest) (statusapi.Status
 		MinRegions: in.MinRegions,
 		Partitions: cmp.Or(in.Partitions, defaults.Partitions),
 		Tolerance:  in.Tolerance,
+
+		WantedReplicas: in.WantedReplicas,
 	}
 	if in.Code != "" {
 		var replicas *int

@@ -20,7 +20,7 @@ type StopCheckQuery struct {
 // defaults to the local node. If the check passes, a POST also reserves stop permits, which keep conflicting
 // nodes from stopping.
 func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (diagnosis.StopCheck, error) {
-	c := h.Health.Status(r.Ctx)
+	c := h.Status.Diagnosis.ClusterStatus(r.Ctx)
 	nodes, err := h.nodesToStop(c, q.Node, q.Zone)
 	if err != nil {
 		return diagnosis.StopCheck{}, err
@@ -35,7 +35,7 @@ func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (diagnosis.StopCh
 
 // RestartNode restarts a node if both the local node and the target node consider it safe to stop.
 func (h *Handler) RestartNode(r route.Request, _ route.NoBody) (diagnosis.StopCheck, error) {
-	c := h.Health.Status(r.Ctx)
+	c := h.Status.Diagnosis.ClusterStatus(r.Ctx)
 	nodes, err := h.nodesToStop(c, r.HTTP.PathValue("node"), "")
 	if err != nil {
 		return diagnosis.StopCheck{}, err

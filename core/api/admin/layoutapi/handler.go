@@ -6,6 +6,7 @@ import (
 	"granary/core/api/admin/lockapi"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
+	"granary/core/service/diagnosis"
 	"granary/core/service/health"
 	"granary/core/service/nodeinfo"
 )
@@ -17,5 +18,6 @@ type Handler struct {
 	Cluster     *membership.Cluster
 	Health      *health.Monitor
 	ProcessInfo func(context.Context) nodeinfo.Process
+	Diagnosis   *diagnosis.Service
 	Delays      *lockapi.Handler
 }

@@ -50,6 +50,8 @@ func paramsOf(p layout.Params) Params {
 		Partitions: p.Partitions,
 		Tolerance:  p.Tolerance,
 		Code:       p.CodeName(),
+
+		WantedReplicas: p.WantedReplicas,
 	}
 }
 
@@ -122,7 +124,11 @@ func (h *Handler) StageRoleRemoval(r route.Request, in RetireRequest) (Layout, e
 	if err != nil {
 		return Layout{}, err
 	}
-	if err := h.Cluster.LayoutChanger().StageRoleRemoval(r.Ctx, n.ID); err != nil {
+	stage := h.Cluster.LayoutChanger().StageRoleRemoval
+	if in.Fit {
+		stage = h.Cluster.LayoutChanger().StageDeparture
+	}
+	if err := stage(r.Ctx, n.ID); err != nil {
 		return Layout{}, err
 	}
 	return h.GetLayout(r, nil)
@@ -165,6 +171,12 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 //
 // Errors: the erasure code is invalid, or does not match the number of replicas.
 func (r StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
+	if r.Replicas != nil || r.Code != nil { // a new choice replaces the earlier one
+		p.WantedReplicas = 0
+	}
+	if r.MinRegions != nil {
+		p.WantedRegions = 0
+	}
 	p, err := WithCode(p, r.Code, r.Replicas)
 	p.MinZones = layout.FitMinZones(p.MinZones, p.Replicas)
 	p.MinRegions = min(p.MinRegions, p.Replicas) // zero would not spread the replicas over regions at all

@@ -158,29 +158,6 @@ func (h *Handler) ApplyLayout(r route.Request, in ApplyRequest) (ApplyResult, er
 	return ApplyResult{Version: next.Number}, h.applyProtectedLayout(r, c, next)
 }
 
-// ScheduleRemoval serves POST /v1/nodes/{node}/schedule-removal.
-func (h *Handler) ScheduleRemoval(r route.Request, in ScheduleRemovalRequest) (route.EmptyResponse, error) {
-	n, err := route.FindNode(h.Cluster.Status(), r.HTTP.PathValue("node"))
-	if err != nil {
-		return route.EmptyResponse{}, err
-	}
-	var next *layout.Version
-	op := lockapi.Operation{Text: "wait for the migration"}
-	if in.Version != 0 {
-		var c membership.Status
-		if c, next, err = h.checkStagedLayout(r, ApplyRequest(in)); err != nil {
-			return route.EmptyResponse{}, err
-		}
-		if next != nil {
-			op = describeApplication(c, next)
-		}
-	}
-	op.Text += ", and then remove node " + members.DisplayName(n)
-	op.Arguments = []any{op.Arguments, n.ID.String()}
-	return route.EmptyResponse{}, h.Delays.RunProtected(r, op,
-		func() error { return h.Cluster.ScheduleRemoval(r.Ctx, n.ID, next) })
-}
-
 // checkStagedLayout returns the version that the staged changes lead to, if the request allows it. next is nil if no
 // changes are staged.
 func (h *Handler) checkStagedLayout(r route.Request, in ApplyRequest) (c membership.Status, next *layout.Version,

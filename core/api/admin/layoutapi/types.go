@@ -20,6 +20,9 @@ type Params struct {
 	// Code is the erasure code, such as "2+1": the numbers of data and parity fragments, which add up to Replicas.
 	// It is absent if there is none.
 	Code string `json:"code,omitempty"`
+	// WantedReplicas is the number of replicas to which the cluster returns once it has enough nodes. It is absent
+	// unless the removal of a node has lowered Replicas.
+	WantedReplicas int `json:"wanted_replicas,omitempty"`
 }
 
 // Layout is the live layout, with the staged changes.
@@ -82,6 +85,8 @@ type StageParamsRequest struct {
 type RetireRequest struct {
 	// Node identifies the node as in AssignRoleRequest.
 	Node string `json:"node"`
+	// Fit also stages the other changes of the node's removal plan, such as fewer replicas. It can be repeated.
+	Fit bool `json:"fit,omitempty"`
 }
 
 // RevertRequest is a request to stage the roles and parameters of an earlier layout version.

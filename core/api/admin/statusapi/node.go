@@ -9,7 +9,7 @@ import (
 
 // GetNode serves GET /v1/nodes/{node}.
 func (h *Handler) GetNode(r route.Request, _ route.NoBody) (diagnosis.Node, error) {
-	c := h.Health.Status(r.Ctx)
+	c := h.Diagnosis.ClusterStatus(r.Ctx)
 	found, err := route.FindNode(c, r.HTTP.PathValue("node"))
 	if err != nil {
 		return diagnosis.Node{}, err
@@ -20,7 +20,7 @@ func (h *Handler) GetNode(r route.Request, _ route.NoBody) (diagnosis.Node, erro
 
 // ListNodes serves GET /v1/nodes.
 func (h *Handler) ListNodes(r route.Request, _ route.NoBody) ([]diagnosis.Node, error) {
-	list := h.Diagnosis.DescribeNodes(h.ProcessInfo(r.Ctx), h.Health.Status(r.Ctx))
+	list := h.Diagnosis.DescribeNodes(h.ProcessInfo(r.Ctx), h.Diagnosis.ClusterStatus(r.Ctx))
 	if list == nil {
 		list = []diagnosis.Node{}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/diagnosis"
 	"granary/core/service/warning"
@@ -116,31 +117,23 @@ func (c nodeInviteCmd) planReplacement(a *app.App, server *app.Client) (r server
 	if err != nil {
 		return r, err
 	}
+	var p layoutapi.NodePlan
+	if err := admin.PlanReplacement.For(old.ID).Call(a.Ctx, server, nil, &p); err != nil {
+		return r, err
+	}
+	if p.Refusal != "" {
+		return r, errors.New(p.Refusal)
+	}
 	var s statusapi.Status
 	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
 		return r, err
 	}
 
-	id := display.ShortID(old.ID)
-	switch {
-	case s.Cluster == nil || s.Cluster.Layout == 0:
-		return r, errors.New("the cluster has no layout yet, so there is no data to take over: omit --replace")
-	case old.Removed && old.Partitions == 0:
-		return r, fmt.Errorf("node %s has already been removed: omit --replace", id)
-	case old.Partitions == 0 && !old.Draining:
-		return r, fmt.Errorf("node %s stores no data: omit --replace, and remove it with granary node remove %s", id,
-			id)
-	case !old.Connected && !old.Lost && s.Cluster.Replicas == 1:
-		return r, fmt.Errorf("node %s is offline, and has the only replica of its data: bring it back, or see "+
-			"docs/how-to/last-resorts.md", id)
-	}
-
-	heading := "The machine that uses this token will replace " + servercmd.DescribeLeavingNode(old) + ". It will:"
+	heading := "The machine that uses this token will replace " + p.Subject + ". It will:"
 	join := fmt.Sprintf("Join the cluster in the zone %s. If it stands elsewhere, add --zone to its command.", old.Zone)
-	steps := servercmd.ListReplacementSteps(old, s.Cluster.Replicas)
-	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, steps...))
+	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, p.Steps...))
 	if err == nil && c.At == "" && !a.JSON { // a join with --at needs no quorum
 		warnIfNoQuorum(a, s, old)
 	}
-	return servercmd.Replacement{Node: id, Zone: old.Zone}, err
+	return servercmd.Replacement{Node: display.ShortID(old.ID), Zone: old.Zone}, err
 }

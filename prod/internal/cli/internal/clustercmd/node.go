@@ -78,7 +78,7 @@ func (c nodeAcceptLossCmd) acceptLoss(a *app.App, isConfirmed bool) error {
 			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
 			"Lifecycle rules and bucket replication are paused until you run granary node confirm-recovery\n"+
 			"The other nodes accept this within two minutes. Never start the lost node again\n"+
-			"If enough nodes remain, replace its replicas with granary layout plan and granary layout apply\n"+
+			"To let the other nodes take over, run: granary node remove %[2]s\n"+
 			"To replace it with a new machine, unless you already have a token, run: "+
-			"granary node invite --replace %s\n", c.Node, display.ShellQuoteIfNeeded(c.Node))
+			"granary node invite --replace %[2]s\n", c.Node, display.ShellQuoteIfNeeded(c.Node))
 }

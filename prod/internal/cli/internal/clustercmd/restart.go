@@ -86,11 +86,22 @@ func RestartNode(a *app.App, id string, deadline time.Time) error {
 	if err != nil {
 		return err
 	}
-	s, err := AwaitSafeToStop(a, admin.RestartNode.For(id), nil, deadline)
-	if err != nil {
+	var status statusapi.Status
+	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: true}, &status); err != nil {
 		return err
 	}
-	if !s.OKToStop {
+	patience := deadline
+	if status.IsPartOfOutage(id) {
+		patience = time.Now()
+	}
+	s, err := AwaitSafeToStop(a, admin.RestartNode.For(id), nil, patience)
+	switch {
+	case err != nil:
+		return err
+	case !s.OKToStop && status.IsPartOfOutage(id):
+		return fmt.Errorf("%s would stop without this node, which is full or has a failed disk. If a restart corrects "+
+			"that, stop and start it yourself", s.Impact)
+	case !s.OKToStop:
 		return errors.New(UnsafeStopReason(s))
 	}
 	_, err = awaitNodeStart(a, id, starts, deadline)

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/service/diagnosis"
 	"granary/core/service/restart"
 	"granary/prod/internal/cli/internal/app"
@@ -37,7 +38,11 @@ func (c nodeOKToStopCmd) Run(a *app.App) error {
 	}
 
 	return a.PrintResult(s, func() {
-		a.Printf("safe to stop %s: no requests will fail\n", strings.Join(s.Nodes, ", "))
+		outcome := "no requests will fail"
+		if len(s.StoppedServices) > 0 {
+			outcome = "no S3 requests will fail, but no other node takes over " + phrase.JoinNames(s.StoppedServices)
+		}
+		a.Printf("safe to stop %s: %s\n", strings.Join(s.Nodes, ", "), outcome)
 		if !c.DryRun {
 			a.Printf("Treated as stopped until restarted, for at most %.0f minutes. Use --dry-run to check only.\n",
 				restart.PermitTTL.Minutes())

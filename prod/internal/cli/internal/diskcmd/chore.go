@@ -14,6 +14,7 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/clustercmd"
@@ -236,7 +237,7 @@ func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, diagnosi
 	if err := admin.GetStatus.Call(c.a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &now); err != nil {
 		return false, err
 	}
-	if isPartOfOutage(now) {
+	if now.IsPartOfOutage(now.Node.ID) {
 		return false, nil
 	}
 
@@ -255,13 +256,6 @@ func (c *chore) askToStop(op route.Operation[clusterapi.StopCheckQuery, diagnosi
 	}
 	c.acceptsFailures = true
 	return false, nil
-}
-
-// isPartOfOutage reports whether requests are failing, and this node is full or has a failed disk. Waiting would then
-// only delay the repair. If several nodes are full, they would even wait for each other.
-func isPartOfOutage(s statusapi.Status) bool {
-	needsDisk := func(n diagnosis.Node) bool { return n.Self && (n.Full || n.Disks != "") }
-	return s.FaultTolerance != nil && s.FaultTolerance.Stopped && slices.ContainsFunc(s.Nodes, needsDisk)
 }
 
 // describeInterruption returns the sentence of a plan about the effect of a restart.
@@ -344,6 +338,9 @@ func (c *chore) adjustCapacity(choose func(present, suitable uint64) uint64) err
 		Nodes: []string{role.Node},
 		Stage: func() error { return admin.StageRole.Call(c.a.Ctx, c.server, request, nil) },
 	}
+	if s := c.status.Cluster; s != nil && s.FeatureLevel >= uint32(membership.FeatureScheduledRemoval) {
+		change.Staying = role.Node // so that this command need not outlast a running migration
+	}
 	if err := change.Apply(c.a, c.server); err != nil {
 		return err
 	}
@@ -351,6 +348,10 @@ func (c *chore) adjustCapacity(choose func(present, suitable uint64) uint64) err
 	var live layoutapi.Layout
 	if err := admin.GetLayout.Call(c.a.Ctx, c.server, nil, &live); err != nil {
 		return err
+	}
+	if len(live.Staged) > 0 {
+		c.a.PrintfUnlessJSON("The node's capacity becomes %s after the running migration.\n", display.Size(capacity))
+		return nil
 	}
 	c.a.PrintfUnlessJSON("The node's capacity is now %s, and the cluster can store %s. To see what limits that, run: "+
 		"granary usage\n", display.Size(capacity), display.Size(live.Usable))

@@ -13,8 +13,9 @@ import (
 // A node restarts without a permit only if it needs a disk during an outage, and both are still true at that time.
 func TestRestartWithoutPermit(t *testing.T) {
 	statusOf := func(isOutage bool, self diagnosis.Node) statusapi.Status {
-		self.Self = true
+		self.ID = "self"
 		return statusapi.Status{
+			Node:           statusapi.LocalNode{ID: self.ID},
 			Cluster:        &diagnosis.ClusterStatus{Replicas: 3},
 			FaultTolerance: &diagnosis.FaultTolerance{Stopped: isOutage},
 			Nodes:          []diagnosis.Node{self, {Full: true}},

@@ -24,13 +24,15 @@ type Change struct {
 	Confirm []string
 	// Leaving, if not empty, is the ID of a node that the cluster is to remove after the change.
 	Leaving string
+	// Staying is like Leaving for a node that only gets another role.
+	Staying string
 }
 
 // Apply waits for a running migration to end, and then stages and applies the change. The operator must confirm the
 // plan if it has serious warnings, or includes changes that somebody else has staged. Otherwise the change stays
-// staged. With Leaving, it is the cluster that waits.
+// staged. With Leaving or Staying, it is the cluster that waits.
 func (c Change) Apply(a *app.App, server *app.Client) error {
-	if c.Leaving == "" {
+	if c.Leaving == "" && c.Staying == "" {
 		notice := "Waiting for the previous change of the layout to finish. If it makes no progress, see granary status"
 		if err := AwaitMigration(a, server, notice); err != nil {
 			return err
@@ -77,10 +79,13 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 		request.Confirm = append(request.Confirm, string(warning.Code))
 	}
 	var err error
-	if c.Leaving == "" {
-		err = admin.ApplyLayout.Call(a.Ctx, server, request, nil)
-	} else {
+	switch {
+	case c.Leaving != "":
 		err = admin.ScheduleRemoval.For(c.Leaving).Call(a.Ctx, server, layoutapi.ScheduleRemovalRequest(request), nil)
+	case c.Staying != "":
+		err = admin.ScheduleRole.For(c.Staying).Call(a.Ctx, server, layoutapi.ScheduleRemovalRequest(request), nil)
+	default:
+		err = admin.ApplyLayout.Call(a.Ctx, server, request, nil)
 	}
 	if err != nil {
 		return err

@@ -69,6 +69,9 @@ func formatLayoutParams(p layoutapi.Params) string {
 	if p.MinRegions > 1 {
 		zones += " and " + display.Count(p.MinRegions, "region")
 	}
+	if p.WantedReplicas > 0 {
+		zones += fmt.Sprintf(" (%d replicas once the nodes suffice)", p.WantedReplicas)
+	}
 	text := fmt.Sprintf("%s in %s, %s", display.Count(p.Replicas, "replica"), zones,
 		display.Count(p.Partitions, "partition"))
 	if p.Code != "" {

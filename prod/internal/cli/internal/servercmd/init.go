@@ -23,6 +23,7 @@ import (
 	"granary/core/layout"
 	"granary/core/layout/plan"
 	"granary/core/service/diagnosis"
+	"granary/core/service/warning"
 	"granary/prod/internal/cli/internal/accesscmd"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
@@ -83,13 +84,13 @@ func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 // Init is the command granary init.
 type Init struct {
 	Replicas int  `default:"3" help:"Replicas of each object, on distinct nodes (default: ${default})."`
-	Zones    int  `xor:"zones,from" placeholder:"N" help:"Number of zones that the nodes will span."`
+	Zones    int  `xor:"zones" placeholder:"N" help:"Number of zones that the nodes will span."`
 	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
 	// Code overrides Replicas.
 	Code string `placeholder:"K+M" help:"Erasure code, such as 2+1; sets the replicas to K+M."`
 	// From is a backup, or a file with only the configuration. An unfinished restore of the same run resumes.
-	From    string   `xor:"from" placeholder:"DEST" help:"Restore a backup, by default with its number of replicas."`
+	From    string   `placeholder:"DEST" help:"Restore a backup, by default with its number of replicas."`
 	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
 	backupcmd.RecoveryFlags
 	app.ConfigFlags
@@ -100,7 +101,11 @@ const foregroundHelp = "Unless the node is running already, as the package's ser
 	"node, and runs until it is stopped. From then on, start the node with granary server."
 
 // Help implements kong.HelpProvider.
-func (Init) Help() string { return foregroundHelp }
+func (Init) Help() string {
+	return foregroundHelp + "\n\nWebsites, K2V and mail need listeners, such as --set " +
+		"web.listen=127.0.0.1:3902, --set k2v.listen=127.0.0.1:3904 or --set mail.imap_listen=127.0.0.1:1143." +
+		" See granary config example."
+}
 
 // Run creates a cluster with this machine as its first node, or converts the --dev store in the data
 // directory into one. If no server is running there, the command starts the node and runs until it is
@@ -534,6 +539,9 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 				endpoint)
 		case s.Ready && isGrowingFromSingleNode(s):
 			a.Printf("S3 is available at %s. %s\n", endpoint, growthAdvice(s.Cluster))
+		case s.Ready && s.Warnings.HasKind(warning.ReplicasRestorable):
+			a.Printf("S3 is available at %s. With this node, the data can have more replicas again. Next: granary "+
+				"layout plan previews that, and granary layout apply copies them\n", endpoint)
 		case s.Ready && unassigned:
 			a.Printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
 				"its share, and granary layout apply assigns it\n", endpoint)

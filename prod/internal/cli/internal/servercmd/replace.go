@@ -195,7 +195,7 @@ func (j Join) confirmReplacement(a *app.App, server *app.Client, self string, ol
 		return nil
 	}
 	heading := fmt.Sprintf("To replace node %s (%s), this node will:", old.Name, display.ShortID(old.ID))
-	return a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old, live.Replicas))
+	return a.ConfirmPlan(j.Yes, heading, diagnosis.ListReplacementSteps(old.Capacity, live.Replicas, old.SoleServices))
 }
 
 func (j Join) handOverData(a *app.App, server *app.Client, self string, old diagnosis.Node, repeat string) error {
@@ -263,19 +263,6 @@ func stageRoleRemoval(a *app.App, server *app.Client, oldID string) error {
 		return nil
 	}
 	return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: oldID}, nil)
-}
-
-// ListReplacementSteps returns the plan of a member that replaces a node, in a layout with that many replicas.
-func ListReplacementSteps(old diagnosis.Node, replicas int) []string {
-	takePlace := "Take the old node's place in the layout."
-	if old.Capacity > 0 {
-		takePlace += fmt.Sprintf(" It asks first if it is too small to replace %s.", display.Size(old.Capacity))
-	}
-	transfer := "Copy its data from the other nodes, while clients go on working."
-	if replicas == 1 {
-		transfer = "Copy the old node's data, while clients go on working. They need both machines meanwhile."
-	}
-	return []string{takePlace, transfer, "Remove the old node from the cluster, for good."}
 }
 
 // awaitConnections gives a new member some seconds to reach the storage nodes other than the old one. Its plan would

@@ -102,6 +102,8 @@ func (f *fakeNode) respond(r *http.Request) (response any, ok bool) {
 		return live, true
 	case "GET /v1/layout/plan":
 		return layoutapi.Plan{Unchanged: true}, true
+	case "GET /v1/nodes/" + f.nodes[oldIndex].ID + "/removal-plan":
+		return layoutapi.NodePlan{}, true
 	case "DELETE /v1/nodes/old":
 		return route.ToError(membership.ErrHasData), true
 	case "DELETE /v1/nodes/" + f.nodes[oldIndex].ID:

@@ -46,6 +46,13 @@ func (i Init) restoreCluster(a *app.App, loaded *config.Loaded, hasReplicas bool
 	if err := recovery.ConfirmRisks(a, s.Storage.Encrypted); err != nil {
 		return err
 	}
+	if i.Zones != 0 {
+		i.Replicas = params.Replicas
+		if i.MinZones, err = i.chooseMinZones(a, false); err != nil {
+			return err
+		}
+		params.MinZones = i.MinZones
+	}
 	if i.MinZones != 0 {
 		params.MinZones, params.MinRegions = i.MinZones, min(params.MinRegions, i.MinZones)
 	}
