@@ -291,3 +291,11 @@ func TestRetriedErrors(t *testing.T) {
 		}
 	}
 }
+
+func TestGuessPartSize(t *testing.T) {
+	for parts, want := range map[int64]int64{20: 5 << 20, 13: 8 << 20, 7: 16 << 20, 99: 0} {
+		if got := guessPartSize(100<<20, parts); got != want {
+			t.Errorf("%d parts: %d, want %d", parts, got, want)
+		}
+	}
+}

@@ -137,6 +137,10 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 		}
 	}
 
+	if parts > 1 && size == v.Size { // Ceph 16 ignores part numbers altogether
+		size = guessPartSize(v.Size, parts)
+	}
+
 	h := http.Header{}
 	for _, name := range copiedHeaders {
 		if value := all.Get(name); value != "" && value != "aws-chunked" {
@@ -157,6 +161,17 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 		size = partSizeFor(v.Size)
 	}
 	return h, size, nil
+}
+
+// guessPartSize returns a part size that common clients use, and that splits an object into the given number of parts,
+// or 0. A wrong guess only gives the copy another ETag.
+func guessPartSize(size, parts int64) int64 {
+	for _, mebibytes := range []int64{8, 5, 16, 15, 10, 32, 50, 64, 100, 128} {
+		if part := mebibytes << 20; (size+part-1)/part == parts {
+			return part
+		}
+	}
+	return 0
 }
 
 // headForCopy returns the headers of a version, and the size of its part 1 or, if it has none, its total size.
