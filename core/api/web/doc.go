@@ -11,7 +11,7 @@
 //     which is unaware of the website and handles ranges, conditional requests and authorization.
 //  3. Credentials in a request are ignored.
 //  4. An object KEY.br, KEY.zst or KEY.gz is a precompressed variant of KEY. For compressible file types, it
-//     is served to browsers that accept its encoding, unless it is over a minute older than KEY.
+//     is served to browsers that accept its encoding, unless it was written before KEY.
 //  5. Every response for a website has the headers of the bucket's CORS rules, including redirects and errors, and
 //     a Vary header with which a shared cache can store it.
 //

@@ -289,15 +289,18 @@ func (p *pageRequest) serve() {
 	}
 	document := p.site.ObjectKey(p.key)
 	failure := p.serveObject(document)
-	if failure.Status == 0 {
-		return
+	if failure.isNotFoundOrDenied() && document == p.key {
+		if p.headObject(p.site.ObjectKey(p.key + "/")).succeeded() {
+			p.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.URLPath(p.key + "/")})
+			return
+		}
+		// Site builders link to pages without the extension.
+		page := p.serveObject(p.key + ".html")
+		if !page.isNotFoundOrDenied() && page.Status != http.StatusBadRequest { // the key may have become too long
+			failure = page
+		}
 	}
-	if failure.isNotFoundOrDenied() && document == p.key && p.headObject(p.site.ObjectKey(p.key+"/"),
-		false).succeeded() {
-		p.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.URLPath(p.key + "/")})
-		return
-	}
-	if !p.applyRedirectRules(failure.Status) {
+	if failure.Status != 0 && !p.applyRedirectRules(failure.Status) {
 		p.sendErrorPage(failure)
 	}
 }

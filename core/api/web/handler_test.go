@@ -35,6 +35,8 @@ type fakeStore struct {
 	dates   map[string]time.Time
 	rates   *limit.ClientRateLimiter
 	lists   int
+
+	etagPrefix string // if set, listings show an earlier state of every object
 }
 
 func (*fakeStore) AdmitOfflineRead(context.Context, string) *bucket.OfflineRead { return nil }
@@ -61,7 +63,11 @@ func (s *fakeStore) List(_ context.Context, _ bucket.BucketID, q object.ListQuer
 	s.lists++
 	for _, key := range slices.Sorted(maps.Keys(s.objects)) {
 		if strings.HasPrefix(key, q.Prefix) {
-			p.Entries = append(p.Entries, object.ListEntry{Key: object.Key(key), Modified: s.dates[key]})
+			p.Entries = append(p.Entries, object.ListEntry{
+				Key:      object.Key(key),
+				ETag:     s.etagPrefix + key,
+				Modified: s.dates[key],
+			})
 		}
 	}
 	return p, nil
@@ -135,6 +141,10 @@ func newFakeStore() *fakeStore {
 			"index.html":      "home",
 			"docs/index.html": "docs",
 			"oops.html":       "oops",
+			"about.html":      "about",
+			"about.html.gz":   "ABOUT",
+			"docs.html":       "not the directory",
+			"draft.html":      "draft",
 			"a b+c.txt":       "odd",
 			"style.css":       "css",
 			"style.css.br":    "BR",
@@ -153,7 +163,7 @@ func newFakeStore() *fakeStore {
 			},
 			"moved": elsewhere("https://example.org/new"),
 		},
-		secret: map[string]bool{"secret.txt": true},
+		secret: map[string]bool{"secret.txt": true, "draft.html": true},
 	}
 }
 
@@ -182,6 +192,11 @@ func TestWebsites(t *testing.T) {
 		{ask: "HEAD blog.web.example/", status: 200, want: headers{"Content-Type": "text/html"}},
 		{ask: "GET blog.web.example/docs/", status: 200, body: "docs"},
 		{ask: "GET blog.web.example/docs?a=b", status: 302, want: headers{"Location": "/docs/?a=b"}},
+		{ask: "GET blog.web.example/about", status: 200, body: "about", want: headers{"X-Amz-Error-Code": ""}},
+		{ask: "GET blog.web.example/about", send: headers{"Accept-Encoding": "gzip"}, status: 200, body: "ABOUT"},
+		{ask: "GET blog.web.example/about", send: headers{"If-None-Match": `"about.html"`}, status: 304},
+		{ask: "GET blog.web.example/about/", status: 404, body: "oops"},
+		{ask: "GET blog.web.example/draft", status: 404, body: "oops"},
 		{ask: "GET blog.web.example/a%20b+c.txt", status: 200, body: "odd"},
 		{ask: "GET blog.web.example/", send: headers{"Authorization": "AWS4-HMAC-SHA256 x"}, status: 200, body: "home"},
 		{ask: "GET blog.web.example/?X-Amz-Signature=1&acl", status: 200, body: "home"},
@@ -339,25 +354,30 @@ func TestPlainErrors(t *testing.T) {
 	}
 }
 
-// A variant is served if it may belong to the deployment of its original, and not if it is left from an earlier one.
+// A variant is served only if it was written with or after the present original.
 func TestOutdatedVariantIsSkipped(t *testing.T) {
 	now := time.Date(2026, 3, 4, 0, 0, 0, 0, time.UTC)
-	for want, ages := range map[string][2]time.Duration{
-		"BR":  {10 * time.Second, 0},
-		"GZ":  {time.Hour, -time.Hour},
-		"css": {time.Hour, 2 * time.Minute},
+	for _, c := range []struct {
+		brAge, gzAge     time.Duration // before the original
+		etagPrefix, want string
+	}{
+		{want: "BR"},
+		{brAge: time.Millisecond, gzAge: -time.Hour, want: "GZ"},
+		{brAge: time.Hour, gzAge: time.Millisecond, want: "css"},
+		{etagPrefix: "replaced ", want: "css"},
 	} {
 		s := newFakeStore()
+		s.etagPrefix = c.etagPrefix
 		s.dates = map[string]time.Time{
 			"style.css":    now,
-			"style.css.br": now.Add(-ages[0]),
-			"style.css.gz": now.Add(-ages[1]),
+			"style.css.br": now.Add(-c.brAge),
+			"style.css.gz": now.Add(-c.gzAge),
 		}
 		r, w := httptest.NewRequest("GET", "http://blog/style.css", nil), httptest.NewRecorder()
 		r.Header.Set("Accept-Encoding", "gzip, br")
 		New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s}).ServeHTTP(w, r)
-		if got := w.Body.String(); got != want {
-			t.Errorf("with variants that are older by %v: %q, want %q", ages, got, want)
+		if got := w.Body.String(); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }
@@ -409,10 +429,10 @@ func TestRatesAndAudit(t *testing.T) {
 	for range 6 { // the first five are still waiting when the test ends
 		visit("blog/style.css")
 	}
-	want := []string{"200 1 [] true\n", "200 2 [] true\n", "404 2 [] true\n",
-		"web 192.0.2.1:1234 blog old/a 301 \n", "301 2 [] true\n",
-		"web 192.0.2.1:1234 other  404 NoSuchBucket\n", "404 2 [] false\n",
-		"web 192.0.2.1:1234 blog  503 SlowDown\n", "503 2 [1] true\n"}
+	want := []string{"200 1 [] true\n", "200 2 [] true\n", "404 3 [] true\n",
+		"web 192.0.2.1:1234 blog old/a 301 \n", "301 3 [] true\n",
+		"web 192.0.2.1:1234 other  404 NoSuchBucket\n", "404 3 [] false\n",
+		"web 192.0.2.1:1234 blog  503 SlowDown\n", "503 3 [1] true\n"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

@@ -35,9 +35,13 @@ func TestWebsitePublish(t *testing.T) {
 		t.Helper()
 		code, text := startGranary(t, dir, append([]string{"website", "publish", "pages", "blog"},
 			args...)...).awaitExit()
+		want += `, 1 skipped (hidden, or no file inside the directory), such as ".git"`
 		want += "\nhttp://blog.web.localhost:" + port + "/\n"
 		if code != 0 || !strings.HasPrefix(text, want+"This address works only on the node's own machine") {
 			t.Fatalf("publish %q: exit %d: %s; want %s", args, code, text, want)
+		}
+		if isFirst := strings.Contains(want, " 0 unchanged"); strings.Contains(text, "owned by key") != isFirst {
+			t.Errorf("only the first publication must name the owner: %s", text)
 		}
 	}
 	writeFiles(t, dir, map[string]string{
@@ -56,6 +60,7 @@ func TestWebsitePublish(t *testing.T) {
 	}{
 		{path: "/", status: 200, body: "<h1>home", kind: "text/html"},
 		{path: "/a%20b", status: 200, body: "<h1>a b", kind: "text/html"},
+		{path: "/404", status: 200, body: "none", kind: "text/html"},
 		{path: "/app.js", accept: "gzip", status: 200, body: "gz", kind: "text/javascript"},
 		{path: "/.git/config", status: 404, body: "none", kind: "text/html"},
 	} {
@@ -89,13 +94,6 @@ func TestWebsitePublish(t *testing.T) {
 	code, text := startGranary(t, dir, "website", "publish", "nowhere", "blog").awaitExit()
 	if code != 1 || !regexp.MustCompile("nowhere").MatchString(text) {
 		t.Errorf("no folder: exit %d: %s", code, text)
-	}
-	if err := os.Symlink(dir, filepath.Join(dir, "pages/link")); err != nil {
-		t.Fatal(err)
-	}
-	code, text = startGranary(t, dir, "website", "publish", "pages", "blog").awaitExit()
-	if code != 1 || !strings.Contains(text, "pages/link is a symbolic link to a directory") {
-		t.Errorf("a link to a folder: exit %d: %s", code, text)
 	}
 }
 

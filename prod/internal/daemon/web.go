@@ -222,8 +222,13 @@ func (d *Daemon) WebURL() string {
 		return ""
 	}
 	host := "BUCKET"
-	if domains := d.opts.Config.Web.Domains; len(domains) > 0 {
-		host += "." + strings.ToLower(domains[0])
+	isOnLoopback := config.IsLoopback(dialAddress(d.listeners.web.Addr()))
+	for _, domain := range d.opts.Config.Web.Domains {
+		domain = "." + strings.ToLower(domain)
+		if isOnLoopback || !strings.HasSuffix(domain, ".localhost") {
+			host += domain
+			break
+		}
 	}
 	return schemeOf(d.opts.Config.Web.TLS()) + host + d.webPortSuffix() + "/"
 }

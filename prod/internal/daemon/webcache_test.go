@@ -6,8 +6,10 @@ import (
 	"crypto/md5"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"os/exec"
 	"slices"
 	"strings"
@@ -73,7 +75,8 @@ func publishWebPages(t *testing.T, d *Daemon) {
 	buckets, client := d.node.Buckets(), s3Client(t, d)
 	for site, errorDocument := range map[string]string{"custom": "error.html", "default": ""} {
 		err := client.MakeBucket(t.Context(), site, minio.MakeBucketOptions{})
-		for key, content := range objects {
+		for _, key := range slices.Sorted(maps.Keys(objects)) { // originals before their variants
+			content := objects[key]
 			o := minio.PutObjectOptions{
 				ContentType:             "text/javascript",
 				CacheControl:            pageCacheControl,
@@ -360,3 +363,26 @@ func TestWebsitesFollowHTTP(t *testing.T) {
 	t.Run("direct", func(t *testing.T) { visitAll(t, direct, false) })
 	t.Run("nginx", func(t *testing.T) { visitAll(t, startCachingProxy(t, d), true) })
 }
+
+// Nothing listens at a name under localhost if the listener has another address.
+func TestWebURLIsServed(t *testing.T) {
+	for listen, want := range map[string]string{
+		"127.0.0.1:3902": "http://BUCKET.web.localhost:3902/",
+		"0.0.0.0:3902":   "http://BUCKET.web.localhost:3902/",
+		"192.0.2.1:80":   "http://BUCKET/",
+	} {
+		addr := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(listen))
+		d := &Daemon{opts: options(t.TempDir())}
+		d.listeners = &listeners{web: addressOnlyListener{addr: addr}}
+		if got := d.WebURL(); got != want {
+			t.Errorf("at %s: %s, want %s", listen, got, want)
+		}
+	}
+}
+
+type addressOnlyListener struct {
+	net.Listener
+	addr net.Addr
+}
+
+func (l addressOnlyListener) Addr() net.Addr { return l.addr }

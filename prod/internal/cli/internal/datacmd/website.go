@@ -9,19 +9,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
-	"mime"
-	"net/http"
+	"net/url"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 
+	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/policy"
+	"granary/core/s3/website"
+	"granary/prod/internal/cli/internal/accesscmd"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/system/parallel"
@@ -42,17 +43,22 @@ type websitePublishCmd struct {
 
 // publishResult is the --json output of granary website publish: the website's URL and the file counts.
 type publishResult struct {
-	Address   string `json:"address,omitempty"`
-	Uploaded  int    `json:"uploaded"`
-	Unchanged int    `json:"unchanged"`
-	Deleted   int    `json:"deleted"`
+	Address   string   `json:"address,omitempty"`
+	Owner     string   `json:"owner,omitempty"` // set if the bucket is new
+	Uploaded  int      `json:"uploaded"`
+	Unchanged int      `json:"unchanged"`
+	Deleted   int      `json:"deleted"`
+	Skipped   []string `json:"skipped,omitempty"`
 }
 
 // Run uploads new and changed files, enables public static website hosting on the bucket, and prints the URL.
 func (c websitePublishCmd) Run(a *app.App) error {
-	files, err := listWebsiteFiles(c.Folder)
+	site, err := listWebsiteFiles(c.Folder)
 	if err != nil {
 		return err
+	}
+	if len(site.files) == 0 {
+		return fmt.Errorf("%s contains no files to publish%s", c.Folder, describeSkipped(site.skipped))
 	}
 
 	to, err := a.NewS3Client(c.Bucket, c.Owner)
@@ -60,73 +66,57 @@ func (c websitePublishCmd) Run(a *app.App) error {
 		return err
 	}
 
-	p := websitePublisher{bucket: to, websitePublishCmd: c, files: files}
+	p := websitePublisher{bucket: to, websitePublishCmd: c, websiteFiles: site}
+	p.result.Skipped = site.skipped
 	if err := p.run(a); err != nil {
 		return err
 	}
 
 	return a.PrintResult(p.result, func() {
-		a.Printf("%d uploaded, %d unchanged, %d deleted\n", p.result.Uploaded, p.result.Unchanged, p.result.Deleted)
-		if p.result.Address == "" {
-			a.Printf("Static website hosting is not enabled on the server: set web.listen.\n")
-			return
-		}
-		a.Printf("%s\n", p.result.Address)
-		if app.IsLocalURL(p.result.Address) {
-			a.Printf("This address works only on the node's own machine. To share the website, set web.listen and " +
-				"web.domains: see docs/how-to/website.md\n")
+		r := p.result
+		a.Printf("%d uploaded, %d unchanged, %d deleted%s\n", r.Uploaded, r.Unchanged, r.Deleted,
+			describeSkipped(r.Skipped))
+		a.Printf("%s", describeAddress(r.Address, c.Bucket))
+		if r.Owner != "" {
+			a.Printf("The bucket %s is new, and owned by key %s.\n", c.Bucket, r.Owner)
 		}
 	})
 }
 
-// listWebsiteFiles returns the object keys for a directory's files in upload order. HTML pages come last, so
-// that their images and scripts already exist. Hidden files are skipped, except .well-known. A symbolic link
-// that leaves the directory is an error, which is detected before any upload.
-func listWebsiteFiles(folder string) (keys []string, err error) {
-	root, err := os.OpenRoot(folder)
-	if err != nil {
-		return nil, err
+func describeSkipped(keys []string) string {
+	if len(keys) == 0 {
+		return ""
 	}
-	defer root.Close()
-
-	err = filepath.WalkDir(folder, func(name string, e fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		hidden := name != folder && strings.HasPrefix(e.Name(), ".") && e.Name() != ".well-known"
-		if hidden && e.IsDir() {
-			return filepath.SkipDir
-		}
-		if !hidden && !e.IsDir() {
-			key, err := filepath.Rel(folder, name)
-			if err != nil {
-				return err
-			}
-			if to, err := os.Stat(name); err == nil && to.IsDir() {
-				return fmt.Errorf("%s is a symbolic link to a directory: replace it with a copy of the directory", name)
-			}
-			if _, err := root.Stat(key); err != nil {
-				return fmt.Errorf("%s cannot be published (symbolic links must be relative and stay inside %s): %w",
-					name, folder, err)
-			}
-			keys = append(keys, filepath.ToSlash(key))
-		}
-		return nil
-	})
-	if err == nil && len(keys) == 0 {
-		err = fmt.Errorf("%s contains no files", folder)
-	}
-
-	slices.SortStableFunc(keys, func(a, b string) int { return uploadPhase(a) - uploadPhase(b) })
-	return keys, err
+	return fmt.Sprintf(", %d skipped (hidden, or no file inside the directory), such as %q", len(keys), keys[0])
 }
 
-// uploadPhase returns a number from 0 to 3. A precompressed file follows its original, or it could seem outdated.
+// describeAddress returns the lines that say where a bucket's website is served.
+func describeAddress(address, bucket string) string {
+	u, err := url.Parse(address)
+	if err != nil || address == "" {
+		return "Static website hosting is not enabled on the server: set web.listen.\n"
+	}
+	text := address + "\n"
+	switch {
+	case u.Hostname() == bucket:
+		return text + "The name " + bucket + " must point at a node in DNS.\n"
+	case app.IsLocalURL(address):
+		text += "This address works only on the node's own machine. To share the website, see docs/how-to/website.md\n"
+	}
+	if strings.Contains(bucket, ".") {
+		text += "If the name " + bucket + " points at a node in DNS, the website is also at " +
+			strings.Replace(address, u.Hostname(), bucket, 1) + "\n"
+	}
+	return text
+}
+
+// uploadPhase returns a number from 0 to 3. Pages come last, so that their images and scripts already exist. A
+// precompressed file follows its original, or it would not be served.
 func uploadPhase(key string) (phase int) {
 	if strings.Contains(path.Base(key), ".htm") {
 		phase = 2
 	}
-	if contentEncodings[path.Ext(key)] != "" {
+	if _, coding := website.CutCoding(key); coding != "" {
 		phase++
 	}
 	return phase
@@ -135,9 +125,10 @@ func uploadPhase(key string) (phase int) {
 // websitePublisher holds the state of one run of granary website publish.
 type websitePublisher struct {
 	websitePublishCmd
-	bucket *s3client.Bucket
-	files  []string
-	etags  map[string]string // ETags of the bucket's existing objects, by key
+	*websiteFiles
+	bucket  *s3client.Bucket
+	objects map[string]s3client.Version // the bucket's objects before the run, by key
+	written sync.Map                    // the keys that the run has uploaded
 
 	mu     sync.Mutex
 	result publishResult
@@ -145,20 +136,21 @@ type websitePublisher struct {
 
 func (p *websitePublisher) run(a *app.App) error {
 	ctx := a.Ctx
-	if err := p.loadETags(ctx); err != nil {
+	err := p.listObjects(ctx)
+	if s3client.IsNotFound(err) {
+		err = p.createBucket(a)
+	}
+	if err != nil {
 		return err
 	}
-	others := maps.Clone(p.etags)
-	for _, key := range p.files {
-		delete(others, key)
-	}
-	stale := slices.Sorted(maps.Keys(others))
+	stale := slices.DeleteFunc(slices.Sorted(maps.Keys(p.objects)), p.hasFile)
 	if err := p.confirmOpening(a, stale); err != nil {
 		return err
 	}
 
 	for phase := range 4 {
-		keys := slices.DeleteFunc(slices.Clone(p.files), func(key string) bool { return uploadPhase(key) != phase })
+		isOfOtherPhase := func(key string) bool { return uploadPhase(key) != phase }
+		keys := slices.DeleteFunc(slices.Sorted(maps.Keys(p.files)), isOfOtherPhase)
 		if err := forEachKeyConcurrently(ctx, keys, p.uploadFile); err != nil {
 			return err
 		}
@@ -172,6 +164,8 @@ func (p *websitePublisher) run(a *app.App) error {
 	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
 }
 
+func (p *websitePublisher) hasFile(key string) bool { return p.files[key].path != "" }
+
 // forEachKeyConcurrently calls f for every key concurrently, and stops at the first error.
 func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.Context, string) error) error {
 	return parallel.ForEach(ctx, transferWorkers, parallel.Values(keys), func(ctx context.Context, key string) error {
@@ -182,30 +176,49 @@ func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.C
 	})
 }
 
-// loadETags lists the ETags of the bucket's objects, or creates the bucket if it does not exist.
-func (p *websitePublisher) loadETags(ctx context.Context) error {
-	p.etags = map[string]string{}
+func (p *websitePublisher) listObjects(ctx context.Context) error {
+	p.objects = map[string]s3client.Version{}
 	for marker := ""; ; {
 		page, err := p.bucket.List(ctx, "", marker)
-		if s3client.IsNotFound(err) {
-			return p.bucket.CreateBucket(ctx)
-		}
-		if err != nil {
-			return err
-		}
 		for _, o := range page.Versions {
-			p.etags[o.Key] = o.ETag
+			p.objects[o.Key] = o
 		}
 		marker = page.NextKey
-		if marker == "" {
-			return nil
+		if err != nil || marker == "" {
+			return err
 		}
 	}
 }
 
-// uploadFile uploads a file, unless its MD5 matches the ETag of the existing object.
+// createBucket creates the bucket, and records its owner, whom the server may have chosen.
+func (p *websitePublisher) createBucket(a *app.App) error {
+	p.result.Owner = p.bucket.Key
+	if err := p.bucket.CreateBucket(a.Ctx); err != nil {
+		return err
+	}
+	if p.result.Owner != "" {
+		return nil
+	}
+	var b bucketapi.Bucket
+	err := app.Call(a, admin.GetBucket.For(p.Bucket), nil, &b)
+	p.result.Owner = accesscmd.FormatKey(b.OwnerName, b.Owner)
+	return err
+}
+
+// mayPrecedeOriginal reports whether a key is a precompressed variant that is current in the directory, but may be
+// older than its original in the bucket, so that it is not served. A listing has only whole seconds.
+func (p *websitePublisher) mayPrecedeOriginal(key string) bool {
+	original, coding := website.CutCoding(key)
+	if coding == "" || !p.hasFile(original) || p.files[key].modified < p.files[original].modified {
+		return false
+	}
+	_, isWritten := p.written.Load(original)
+	return isWritten || !p.objects[key].LastModified.After(p.objects[original].LastModified)
+}
+
+// uploadFile uploads a file, unless the bucket already serves it.
 func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
-	f, err := os.OpenInRoot(p.Folder, filepath.FromSlash(key))
+	f, err := os.OpenInRoot(p.root, p.files[key].path) // it may have become a link since it was listed
 	if err != nil {
 		return err
 	}
@@ -216,9 +229,13 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	if p.etags[key] == hex.EncodeToString(etag.Sum(nil)) {
+	if p.objects[key].ETag != hex.EncodeToString(etag.Sum(nil)) {
+		p.incrementCounter(&p.result.Uploaded) // a failed run prints no counts
+	} else {
 		p.incrementCounter(&p.result.Unchanged)
-		return nil
+		if !p.mayPrecedeOriginal(key) {
+			return nil
+		}
 	}
 
 	head := make([]byte, 512)
@@ -229,9 +246,8 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err = p.bucket.Put(ctx, key, websiteHeaders(key, head[:n]), f, size); err == nil {
-		p.incrementCounter(&p.result.Uploaded)
-	}
+	p.written.Store(key, true)
+	_, err = p.bucket.Put(ctx, key, websiteHeaders(key, head[:n]), f, size)
 	return err
 }
 
@@ -249,48 +265,6 @@ func (p *websitePublisher) incrementCounter(n *int) {
 	p.mu.Unlock()
 }
 
-// extraContentTypes maps file extensions to media types that some systems' MIME databases lack.
-var extraContentTypes = map[string]string{
-	".ico":         "image/x-icon",
-	".map":         "application/json",
-	".md":          "text/markdown",
-	".txt":         "text/plain; charset=utf-8",
-	".webmanifest": "application/manifest+json",
-	".woff":        "font/woff",
-	".woff2":       "font/woff2",
-	".mp4":         "video/mp4",
-	".webm":        "video/webm",
-	".mp3":         "audio/mpeg",
-}
-
-// contentEncodings maps the extensions of compressed files to their Content-Encoding.
-var contentEncodings = map[string]string{".br": "br", ".gz": "gzip", ".zst": "zstd"}
-
-// websiteHeaders is like fileHeaders, but gives a precompressed file a Content-Encoding and the type of its
-// uncompressed content, so that browsers decompress it. A tar archive is a download, and must arrive unchanged.
-func websiteHeaders(key string, head []byte) http.Header {
-	coding := contentEncodings[path.Ext(key)]
-	original := strings.TrimSuffix(key, path.Ext(key))
-	kind := contentTypeOf(original)
-	if coding == "" || kind == "" || strings.EqualFold(path.Ext(original), ".tar") {
-		return fileHeaders(key, head)
-	}
-	return http.Header{"Content-Type": {kind}, "Content-Encoding": {coding}}
-}
-
-// fileHeaders returns the Content-Type header for a file, given its key and first bytes.
-func fileHeaders(key string, head []byte) http.Header {
-	return http.Header{"Content-Type": {cmp.Or(contentTypeOf(key), http.DetectContentType(head))}}
-}
-
-func contentTypeOf(key string) string {
-	ext := strings.ToLower(path.Ext(key))
-	if kind := extraContentTypes[ext]; kind != "" {
-		return kind
-	}
-	return mime.TypeByExtension(ext)
-}
-
 // websiteURLHeader is the response header that carries the URL of a bucket's website.
 const websiteURLHeader = "X-Granary-Website"
 
@@ -302,7 +276,7 @@ func (p *websitePublisher) configureWebsite(ctx context.Context) error {
 		index, errorDoc := p.Index, p.Error
 		index = cmp.Or(index, bucketcmd.DefaultIndexDocument)
 		for _, key := range []string{"404.html", "error.html"} {
-			if errorDoc == "" && slices.Contains(p.files, key) {
+			if errorDoc == "" && p.hasFile(key) {
 				errorDoc = key
 			}
 		}
