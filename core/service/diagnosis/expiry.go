@@ -17,15 +17,26 @@ const (
 	temporaryTokenLifetime = 25 * time.Hour
 )
 
-// certificateWarnings returns a warning for each certificate that has expired or is about to.
+// certificateWarnings returns a warning for each certificate that cannot be reloaded, has expired or is about to.
 func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (list health.Warnings) {
 	for _, c := range certificates {
+		if c.LoadError != "" {
+			list.Add(health.Warning{
+				Kind:    warning.CertificateUnusable,
+				Subject: c.Name,
+				Title:   fmt.Sprintf("the TLS certificate %s cannot be reloaded", c.Name),
+				Cause:   "This node serves the previous certificate, but cannot start again: " + c.LoadError + ".",
+				Remedy:  "Correct the files. They are loaded without a restart.",
+			})
+		}
 		// Short-lived certificates are renewed when a third of their lifetime is left, or earlier.
 		if c.NotAfter.Sub(now) > min(expiryNotice, c.NotAfter.Sub(c.NotBefore)/4) {
 			continue
 		}
-		remedy := "Replace the file and its key. If this warning stays, the log explains why they cannot be loaded."
-		if c.ACME {
+		remedy := "Replace the file and its key."
+		if c.IsIntermediate {
+			remedy = "That date is an intermediate certificate's. Get a current chain from the certificate authority."
+		} else if c.ACME {
 			remedy = "Check its DNS record, and look in the log for the reason why its renewal has not succeeded."
 		}
 		list.Add(health.Warning{

@@ -18,7 +18,9 @@ type ConsoleOrigins struct {
 type Certificate struct {
 	Name                string // the path of its file or, with ACME, its host name
 	ACME                bool
-	NotBefore, NotAfter time.Time
+	NotBefore, NotAfter time.Time // of the certificate in the chain that expires first
+	IsIntermediate      bool      // that one is not the server's own
+	LoadError           string    // why the present files are not in use, or empty
 }
 
 // Process describes the process that hosts a node: its version, listeners, settings and disks.

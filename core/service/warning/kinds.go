@@ -447,6 +447,10 @@ var (
 		Severity: Normal,
 		Summary:  "A TLS certificate expires within two weeks, or has expired.",
 	})
+	CertificateUnusable = declare("certificate-unusable", Spec{
+		Severity: Normal,
+		Summary:  "The changed files of a TLS certificate cannot be loaded.",
+	})
 	TokenExpiry = declare("token-expiry", Spec{
 		Severity: Normal,
 		Summary:  "An admin token expires within two weeks, or has expired.",

@@ -213,18 +213,21 @@ func TestExpiringCertificateCausesAWarning(t *testing.T) {
 	opts.Config.S3.TLSCert, opts.Config.S3.TLSKey = cert, key
 	opts.Config.Admin = config.Admin{Listen: "127.0.0.1:0", TLSCert: cert, TLSKey: key}
 	d := start(t, opts)
-	expectWarnings := func(want int) {
+	expectWarning := func(text string, want int) {
 		t.Helper()
 		list, err := d.node.Diagnosis().LocalWarnings(t.Context())
-		if err != nil || strings.Count(list.String(), cert+" expires on") != want {
+		if err != nil || strings.Count(list.String(), text) != want {
 			t.Errorf("warnings %q, %v; want %d about the certificate", list, err, want)
 		}
 	}
-	expectWarnings(1)
+	expectWarning(cert+" expires on", 1)
 	newCert, newKey, _ := selfSigned(t)
 	err := errors.Join(os.Rename(newCert, cert), os.Rename(newKey, key), os.Chtimes(cert, time.Time{}, time.Unix(1, 0)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectWarnings(0)
+	expectWarning(cert, 0)
+
+	mustSucceed(t, os.Chmod(key, 0o644))
+	expectWarning(cert+" cannot be reloaded", 1)
 }
