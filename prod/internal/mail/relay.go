@@ -50,7 +50,7 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 	case config.IsLoopback(r.URL.Host):
 		c = smtp.NewClient(conn)
 	default:
-		c, err = smtp.NewClientStartTLS(conn, tlsConfig)
+		c, err = smtp.NewClientStartTLS(namingConn{conn, host}, tlsConfig)
 	}
 	if err == nil {
 		c.CommandTimeout, c.SubmissionTimeout = relayTimeout, storeTimeout
@@ -70,6 +70,22 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 	return c, err
 }
 
+// namingConn puts this server's name into the greeting before STARTTLS, in which go-smtp always says "localhost". Some
+// relays hang up on that.
+type namingConn struct {
+	net.Conn
+	host string
+}
+
+// Write relies on go-smtp writing each command at once.
+func (c namingConn) Write(p []byte) (int, error) {
+	if string(p) != "EHLO localhost\r\n" {
+		return c.Conn.Write(p)
+	}
+	_, err := fmt.Fprintf(c.Conn, "EHLO %s\r\n", c.host)
+	return len(p), err
+}
+
 // relayTransaction forwards one submission to the relay. The relay's replies to MAIL, RCPT and DATA are
 // passed through to the user.
 type relayTransaction struct {
@@ -83,6 +99,16 @@ type relayTransaction struct {
 type relayClient struct {
 	*smtp.Client
 	release func()
+	hasUTF8 bool // the relay supports SMTPUTF8
+}
+
+// formatAddress returns an address for a command, or a permanent error if the relay cannot carry it.
+func (c *relayClient) formatAddress(address string) (string, error) {
+	address = mime.WithASCIIDomain(address)
+	if !c.hasUTF8 && !mime.IsASCII(address) {
+		return "", smtpError(553, 6, 7, "the server for outgoing mail supports only ASCII addresses")
+	}
+	return quoteAddress(address), nil
 }
 
 var errNoTransaction = errors.New("the relay transaction has ended")
@@ -99,9 +125,13 @@ func (r *relayTransaction) begin(ctx context.Context, user, from string, o *smtp
 		release()
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
-	r.client.Store(&relayClient{c, release})
-	from = mime.WithASCIIDomain(from)
-	if err = c.Mail(quoteAddress(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8}); err != nil {
+	hasUTF8, _ := c.Extension("SMTPUTF8") // some clients ask for it even for ASCII mail
+	relay := &relayClient{c, release, hasUTF8}
+	r.client.Store(relay)
+	if from, err = relay.formatAddress(from); err == nil {
+		err = c.Mail(from, &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8 && hasUTF8})
+	}
+	if err != nil {
 		r.abort()
 	}
 	return err
@@ -115,7 +145,11 @@ func (r *relayTransaction) addRecipient(to string) error {
 	if err := checkAddress(to); err != nil {
 		return err
 	}
-	return c.Rcpt(quoteAddress(mime.WithASCIIDomain(to)), nil)
+	to, err := c.formatAddress(to)
+	if err != nil {
+		return err
+	}
+	return c.Rcpt(to, nil)
 }
 
 func (r *relayTransaction) sendMessage(message []byte) error {

@@ -234,7 +234,8 @@ func TestRelay(t *testing.T) {
 	s := r.smtp(r.dial(config.Submission, near), "EHLO")
 	s.say(authPlainCommand(alice, password), 235)
 	secrets <- "secret"
-	s.say("MAIL FROM:<"+alice+">", 250)
+	s.say("MAIL FROM:<"+alice+"> SMTPUTF8", 250) // which the relay lacks
+	s.say("RCPT TO:<zoë@example.net>", 553)
 	s.say("RCPT TO:<nobody@example.net>", 554)
 	s.say("RCPT TO:<carol@example.net>", 250)
 	s.say("DATA", 354)

@@ -175,6 +175,9 @@ func normalizeURL(u *url.URL) {
 		u.Path = path.Clean("/" + u.Path)
 	}
 	query, normalized := u.Query(), url.Values{}
+	if u.Scheme == smtp.Scheme {
+		normalized.Set("clienthost", "auto") // the machine's name; some relays hang up on the default, "localhost"
+	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		value := query.Get(name)
 		name = strings.ToLower(name)
