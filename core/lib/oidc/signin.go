@@ -18,8 +18,7 @@ import (
 type Application struct {
 	Provider
 	ClientID, ClientSecret string
-	// Scopes are requested in addition to openid. The default is profile and email, and groups if the provider
-	// lists that scope: Keycloak refuses scopes that it does not know.
+	// Scopes are requested in addition to openid. If there are none, defaultScopes apply.
 	Scopes      []string
 	RedirectURL string
 }
@@ -46,6 +45,18 @@ func (c *Client) signInMetadata(ctx context.Context, app Application, verifier s
 	return c.cachedMetadata(ctx, app.Provider, func(*metadata) bool { return true })
 }
 
+// keycloakIssuer matches the issuer URL of a Keycloak realm.
+var keycloakIssuer = regexp.MustCompile(`/realms/[^/]+/?$`)
+
+// defaultScopes returns profile and email, and groups if the provider offers it. Keycloak offers the scopes of all its
+// clients, refuses those of another client, and applies a client's default scopes without being asked.
+func defaultScopes(issuer string, offered []string) []string {
+	if slices.Contains(offered, "groups") && !keycloakIssuer.MatchString(issuer) {
+		return []string{"profile", "email", "groups"}
+	}
+	return []string{"profile", "email"}
+}
+
 // StartSignIn returns the provider's URL at which a person signs in, and the state with which the provider will
 // redirect the browser back. verifier is a random secret that the browser keeps for FinishSignIn.
 //
@@ -61,10 +72,7 @@ func (c *Client) StartSignIn(ctx context.Context, app Application, verifier stri
 
 	scopes := slices.DeleteFunc(slices.Clone(app.Scopes), func(s string) bool { return s == "openid" })
 	if len(app.Scopes) == 0 {
-		scopes = []string{"profile", "email"}
-		if slices.Contains(m.Scopes, "groups") {
-			scopes = append(scopes, "groups")
-		}
+		scopes = defaultScopes(app.Issuer, m.Scopes)
 	}
 
 	state, separator := hashVerifier(labelState, verifier), "?"

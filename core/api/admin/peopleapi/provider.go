@@ -18,7 +18,8 @@ type ProviderSettings struct {
 	Audience string `json:"audience,omitempty"`
 	// ClientID enables sign-in to the console. Only one provider can have it, and it must differ from Audience.
 	ClientID string `json:"client_id,omitempty"`
-	// Scopes are requested at sign-in. The default is profile, email and, if the provider lists it, groups.
+	// Scopes are requested at sign-in. The default is profile, email and, if listed by a provider other
+	// than Keycloak, groups.
 	Scopes []string `json:"scopes,omitempty"`
 	// UsernameClaim is the claim that names a new user. The default is preferred_username.
 	UsernameClaim string `json:"username_claim,omitempty"`

@@ -23,7 +23,7 @@ type providerAddCmd struct {
 	Audience      string   `help:"Let tokens with this audience assume roles."`
 	ClientID      string   `name:"client-id" placeholder:"ID" help:"Client for sign-in to the console."`
 	PublicClient  bool     `help:"The client has no secret. Otherwise it is read from standard input."`
-	Scopes        []string `placeholder:"SCOPE" help:"Sign-in scopes (default: profile, email, groups if offered)."`
+	Scopes        []string `placeholder:"SCOPE" help:"Sign-in scopes (default: profile, email, usually groups)."`
 	UsernameClaim string   `placeholder:"CLAIM" help:"Claim that names new users (default: preferred_username)."`
 	JWKS          string   `name:"jwks" placeholder:"FILE" help:"Use the keys in this file instead of fetching them."`
 	SkipCheck     bool     `help:"Do not contact the provider now."`
