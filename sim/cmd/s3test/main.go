@@ -23,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	s3client "granary/core/s3/client"
 	"granary/sim/s3test"
 )
 
@@ -220,15 +221,10 @@ func writeHistory(c *s3test.Cluster, path string) error {
 	return nil
 }
 
-// conflictingVariables could take precedence over those of the cluster, and send the program to a real account.
-var conflictingVariables = []string{"AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN",
-	"AWS_CREDENTIAL_EXPIRATION", "AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ENDPOINT", "AWS_S3_ENDPOINT",
-	"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL_STS"}
-
 func programEnvironment(c *s3test.Cluster) []string {
 	inherited := slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return slices.Contains(conflictingVariables, name)
+		return slices.Contains(s3client.OverridingVariables, name)
 	})
 	return append(inherited,
 		"AWS_ENDPOINT_URL="+c.URL(s3test.AnyNode),

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"slices"
+	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/statusapi"
+	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
@@ -59,10 +62,21 @@ func (e Env) Run(a *app.App) error {
 	}
 
 	return a.PrintResult(e.selectShown(vars, "AWS_SECRET_ACCESS_KEY"), func() {
+		if names := findOverridingVariables(a.Getenv); len(names) > 0 {
+			a.Printf("unset %s\n", strings.Join(names, " "))
+		}
 		for _, v := range vars {
 			a.Printf("export %s=%s\n", v.name, display.ShellQuote(v.value))
 		}
 	})
+}
+
+// findOverridingVariables returns the variables of another store that the caller's shell may have. Through sudo, SSH
+// or a container, that shell's environment is not visible.
+func findOverridingVariables(getenv func(string) string) []string {
+	isHidden := getenv("SUDO_USER")+getenv("SSH_CONNECTION")+getenv(config.ImageVariable) != ""
+	return slices.DeleteFunc(append([]string{"K2V_ENDPOINT"}, s3client.OverridingVariables...),
+		func(name string) bool { return !isHidden && getenv(name) == "" })
 }
 
 // variable is a setting of a client.
