@@ -159,7 +159,7 @@ func (h *Handler) PurgeBucket(r route.Request, in PurgeRequest) (PurgeResult, er
 	}
 
 	if done.Files > 0 { // the audit log is off by default
-		h.Env.Warn("bucket purged", "bucket", b.Name, "step", in.Step, "token", route.TokenOf(r.HTTP).Name,
+		h.Env.Warn("bucket purged", "bucket", b.Name, "step", in.Step, "token_name", route.TokenOf(r.HTTP).Name,
 			"deleted", done.Files, "bytes", done.Bytes)
 	}
 	return PurgeResult{Deleted: done.Files, Bytes: done.Bytes, Locked: done.Kept, Next: done.Next}, convertError(err)

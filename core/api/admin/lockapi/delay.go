@@ -106,7 +106,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 	if err := run(); err != nil {
 		return err
 	}
-	h.Env.Warn("delayed admin request executed", "token", token.Name, "operation", op.Text)
+	h.Env.Warn("delayed admin request executed", "token_name", token.Name, "operation", op.Text)
 	if err := h.Buckets.Cluster().DeleteDelayedRequest(r.Ctx, delayed.ID); err != nil {
 		return fmt.Errorf("%w: the waiting period could not be closed: %w", quorum.ErrUnknown, err)
 	}
@@ -150,7 +150,7 @@ func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequ
 		return d, fmt.Errorf("%w: start of the waiting period: %w", quorum.ErrUnavailable, err)
 	}
 
-	h.Env.Warn("admin request delayed because of object lock", "token", d.Token, "operation",
+	h.Env.Warn("admin request delayed because of object lock", "token_name", d.Token, "operation",
 		d.Operation, "until", ready)
 	return d, h.Buckets.Cluster().PutDelayedRequest(r.Ctx, d)
 }

@@ -14,7 +14,10 @@ var errInterrupted = errors.New("stopped by a signal before the node was ready; 
 // TrapSignals makes SIGINT and SIGTERM cancel a.ctx, so that a node that is still starting shuts down
 // cleanly. release restores the context and returns errInterrupted if a signal arrived. Otherwise, later
 // signals are queued in a.signals for the running node.
+//
+// From then on, the process also outlives the reader of its output. Ignoring SIGPIPE instead would be inherited.
 func (a *App) TrapSignals() (release func() error) {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	parent, signals := a.Ctx, make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	firstSignal := make(chan os.Signal, 1)
