@@ -160,8 +160,8 @@ func TestTokens(t *testing.T) {
 	}
 	for body, want := range map[string]string{
 		`{"name":"x","scope":"root"}`:                                     "invalid scope",
-		`{"name":"x","scope":"read","valid_seconds":-1}`:                  "valid for -1 seconds",
-		`{"name":"x","scope":"read","valid_seconds":9000000000000000000}`: "want 1 to",
+		`{"name":"x","scope":"read","valid_seconds":-1}`:                  "within the next 100 years",
+		`{"name":"x","scope":"read","valid_seconds":9000000000000000000}`: "within the next 100 years",
 	} {
 		code, text := w.do("POST", "/v1/tokens", body, nil)
 		if code != 400 || !strings.Contains(text, want) {

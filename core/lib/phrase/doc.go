@@ -1,5 +1,5 @@
-// Package phrase formats the counts, sizes, lists and commands in messages for people, and reads the sizes that
-// people type.
+// Package phrase formats the counts, sizes, lists and commands in messages for people, and reads the sizes and
+// durations that people type.
 //
 // This package is not public API, and may change at any time.
 package phrase

@@ -1,6 +1,7 @@
 package phrase
 
 import (
+	"errors"
 	"fmt"
 	"math/big"
 	"regexp"
@@ -16,9 +17,12 @@ var (
 // ParseSize reads a number of bytes with an optional unit, in any case. K, M, G, T and P are powers of 1000, as in
 // disk sizes; Ki, Mi, Gi, Ti and Pi are powers of 1024. A B may follow. Before such a unit, the number can have up to
 // six decimals, as in "1.5 TB". Rates need more care, because their "Mb" can mean megabits.
+//
+// An error wraps the bare reason.
 func ParseSize(text string) (int64, error) {
 	refuse := func(reason string) (int64, error) {
-		return 0, fmt.Errorf("size %.40q: %s; expected a number of bytes or a size such as 500G, 1.5T, 64Mi", text, reason)
+		return 0, fmt.Errorf("size %.40q: %w; expected a number of bytes or a size such as 500G, 1.5T, 64Mi", text,
+			errors.New(reason))
 	}
 	parts := sizePattern.FindStringSubmatch(strings.TrimSpace(text))
 	switch {

@@ -371,8 +371,10 @@ func TestGolden(t *testing.T) {
 			answers: map[string]string{"GET /v1/keys/GKA/secret": secretJSON},
 		},
 		"key-create-expires": {
-			args:    "key create ci --expires 90d",
-			answers: map[string]string{"POST /v1/keys": secretJSON},
+			args: "key create ci --expires 90d",
+			answers: map[string]string{
+				"POST /v1/keys": `{"id":"GKA","name":"ci","secret":"s3cr3t","expires":"2026-04-01T12:00:00Z"}`,
+			},
 		},
 		"key-create-expires-bad": {args: "key create ci --expires soon"},
 		"key-rotate": {

@@ -33,8 +33,8 @@ func TestBandwidthLimitUnits(t *testing.T) {
 func TestInvalidBandwidthLimitIsRefused(t *testing.T) {
 	for _, key := range []string{"peers.upload_limit", "peers.download_limit"} {
 		for text, want := range map[string]string{
-			"20Mb":       "expected bits or bytes",
-			"20Mbps":     "expected bits or bytes",
+			"20Mb":       "can mean bits or bytes",
+			"20Mbaud":    `unknown unit "Mbaud"`,
 			"2MBbit/s":   "expected bits or bytes",
 			"20":         "out of range",
 			"0":          "out of range",

@@ -83,7 +83,7 @@ type S3 struct {
 	MaxConnections int
 	// RequestRate and ByteRate are per-client limits, in requests and bytes per second. 0 means unlimited.
 	RequestRate int
-	ByteRate    Size
+	ByteRate    Rate
 	MaxBuckets  int // per access key; 0: unlimited
 }
 

@@ -65,7 +65,7 @@ func TestValidationErrors(t *testing.T) {
 				"FILE:2: s3.listen: 3900: expected a quoted string",
 				"FILE:3: s3.domains: \"a\": expected a list of strings",
 				"FILE:4: s3.max_connections: \"many\": expected an integer",
-				"FILE:5: s3.idle_timeout: \"soon\": expected a duration such as 30s or 2m",
+				"FILE:5: s3.idle_timeout: \"soon\": expected a duration such as 90d, 12h or 30s",
 				"FILE:7: metadata.fsync: \"yes\": expected true or false",
 				"FILE:9: node.capacity: size \"1X\": unknown unit \"X\"; expected a number of bytes or a size " +
 					"such as 500G, 1.5T, 64Mi",
@@ -358,6 +358,29 @@ func TestAmbiguousRates(t *testing.T) {
 	for _, text := range []string{"20Mb", "20 mb/s", "20MBbit/s"} {
 		if got, err := ParseRate(text); err == nil {
 			t.Errorf("ParseRate(%q) = %d, want an error", text, got)
+		}
+	}
+}
+
+func TestRatesAndDurationsAsTyped(t *testing.T) {
+	for text, want := range map[string]Rate{
+		"20M":        20e6,
+		"20M/s":      20e6,
+		"20 MB/sec":  20e6,
+		"20MBps":     20e6,
+		"1MiB/s":     1 << 20,
+		"20Mbit":     25e5,
+		"20 mbit/s":  25e5,
+		"20Mbps":     25e5,
+		"20 MBits/s": 25e5,
+		"1.5Gbit/s":  1875e5,
+	} {
+		flags := []FlagSetting{{"s3.byte_rate", text, "--set"}, {"mail.keep_deleted", "2 weeks", "--set"}}
+		loaded, err := Load(Sources{Flags: flags})
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+		} else if loaded.S3.ByteRate != want || loaded.Mail.KeepDeleted.Hours() != 14*24 {
+			t.Errorf("%q is %d, want %d; two weeks are %v", text, loaded.S3.ByteRate, want, loaded.Mail.KeepDeleted)
 		}
 	}
 }

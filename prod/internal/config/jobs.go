@@ -59,8 +59,8 @@ func ParseJobSpeed(text string) (int64, error) {
 		return 0, nil
 	}
 	speed, err := ParseRate(text)
-	if err != nil || speed < jobSpeedMin {
+	if text == "" || (err == nil && speed < jobSpeedMin) {
 		return 0, errors.New("expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited")
 	}
-	return speed, nil
+	return speed, err
 }

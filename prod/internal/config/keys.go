@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"granary/core/lib/phrase"
 )
 
 // keySpec describes a configuration key and the Config field that it sets.
 type keySpec struct {
 	name   string // section.key
-	target any    // pointer to a Config field: *string, *bool, *int, *Size, *time.Duration or *[]string
+	target any    // pointer to a Config field: *string, *bool, *int, *Size, *Rate, *time.Duration or *[]string
 	doc    string // comment in the example file
 }
 
@@ -273,10 +275,16 @@ func (k keySpec) setFromText(text string) error {
 			return err
 		}
 		*t = size
-	case *time.Duration:
-		d, err := time.ParseDuration(text)
+	case *Rate:
+		rate, err := ParseRate(text)
 		if err != nil {
-			return fmt.Errorf("%.40q: expected a duration such as 30s or 2m", text)
+			return err
+		}
+		*t = Rate(rate)
+	case *time.Duration:
+		d, err := phrase.ParseDuration(text)
+		if err != nil {
+			return err
 		}
 		*t = d
 	case *[]string:
@@ -326,7 +334,7 @@ func (k keySpec) setFromTOML(value any) error {
 			}
 			*t = append(*t, s)
 		}
-	case *Size:
+	case *Size, *Rate:
 		if n, ok := value.(int64); ok {
 			value = strconv.FormatInt(n, 10)
 		}
@@ -364,6 +372,8 @@ func (k keySpec) formatTOML() string {
 		return quoteTOML(*t)
 	case *Size:
 		return quoteTOML(t.String())
+	case *Rate:
+		return quoteTOML(Size(*t).String())
 	case *time.Duration:
 		return quoteTOML(shortDuration(*t))
 	case *[]string:

@@ -143,7 +143,7 @@ func (l *loader) validateS3(s S3) {
 
 	l.recordKeyError("s3.request_rate", checkRange(s.RequestRate, 0, requestRateMax))
 	if s.ByteRate != 0 {
-		l.recordKeyError("s3.byte_rate", checkRange(s.ByteRate, byteRateMin, byteRateMax))
+		l.recordKeyError("s3.byte_rate", checkRange(Size(s.ByteRate), byteRateMin, byteRateMax))
 	}
 	l.recordKeyError("s3.max_buckets", checkRange(s.MaxBuckets, 0, bucketsMax))
 }

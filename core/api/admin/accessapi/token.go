@@ -11,8 +11,7 @@ import (
 // the zero time, which means no expiry.
 func (h *Handler) ExpiryAfter(seconds int64) (time.Time, error) {
 	if seconds < 0 || seconds > validitySecondsMax {
-		return time.Time{}, route.BadRequest("cannot be valid for %d seconds: want 1 to %d, or 0 for no expiry",
-			seconds, int64(validitySecondsMax))
+		return time.Time{}, route.BadRequest("the expiry must be within the next 100 years; omit it for no expiry")
 	}
 	if seconds == 0 {
 		return time.Time{}, nil

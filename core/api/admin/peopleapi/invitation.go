@@ -63,7 +63,7 @@ func (h *Handler) invitationOrigin() string { return cmp.Or(h.Console.Members, h
 func (h *Handler) checkInviteRequest(r route.Request, in InviteUserRequest) error {
 	switch {
 	case in.ValidSeconds < 0 || in.ValidSeconds > invitationSecondsMax:
-		return route.BadRequest("an invitation cannot be valid for %d seconds: want at most 30 days", in.ValidSeconds)
+		return route.BadRequest("an invitation must expire within the next 30 days")
 	case h.invitationOrigin() == "":
 		return route.ErrNoConsole()
 	case in.ReplaceOpenID:

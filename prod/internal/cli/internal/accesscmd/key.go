@@ -114,12 +114,17 @@ func (c keyCreateCmd) Run(a *app.App) error {
 		if k.User != "" {
 			name = k.ID
 		}
-		a.Printf("key id   %s\nsecret   %s\n\nTo print the settings for an S3 client: granary env --key %s\n",
-			k.ID, k.Secret, name)
+		a.Printf("key id   %s\nsecret   %s\n%s\nTo print the settings for an S3 client: granary env --key %s\n",
+			k.ID, k.Secret, expiryLine(k.Expires), name)
 		if !k.CreateBuckets && k.User == "" {
 			a.Printf("To grant access to a bucket: granary bucket allow BUCKET --key %s --read --write\n", name)
 		}
 	})
+}
+
+// expiryLine returns a line with an expiry, so that a mistaken unit is noticed at once, or "" if there is none.
+func expiryLine(t time.Time) string {
+	return display.Choose(t.IsZero(), "", "expires  "+display.Time(t)+" UTC\n")
 }
 
 type keyImportCmd struct {
@@ -152,7 +157,7 @@ func (c keyImportCmd) Run(a *app.App) error {
 		AllowShortSecret: c.AllowShortSecret,
 	}
 	return app.CallAndPrint(a, admin.ImportKey, in, func(k accessapi.Key) {
-		a.Printf("imported key %s\n", FormatKey(k.Name, k.ID))
+		a.Printf("imported key %s\n%s", FormatKey(k.Name, k.ID), expiryLine(k.Expires))
 	})
 }
 

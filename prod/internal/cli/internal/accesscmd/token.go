@@ -19,8 +19,8 @@ type tokenCreateCmd struct {
 func (c tokenCreateCmd) Run(a *app.App) error {
 	in := accessapi.CreateTokenRequest{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.Seconds()}
 	return app.CallAndPrint(a, admin.CreateToken, in, func(t accessapi.Token) {
-		a.Printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
-			"granary --admin URL.\n", t.Secret)
+		a.Printf("%s\n\n%sThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
+			"granary --admin URL.\n", t.Secret, expiryLine(t.Expires))
 	})
 }
 

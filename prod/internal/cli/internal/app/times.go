@@ -3,7 +3,6 @@ package app
 import (
 	"errors"
 	"fmt"
-	"math"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -11,109 +10,89 @@ import (
 	"time"
 
 	"github.com/alecthomas/kong"
+
+	"granary/core/lib/phrase"
 )
 
 // This file parses the times and durations of all flags, and of the manifest of granary apply.
 
 const oneDay = 24 * time.Hour
 
-// durationUnits maps the names of units to their length. Months are missing, because they have no fixed length.
-var durationUnits = map[string]time.Duration{
-	"ms":      time.Millisecond,
-	"s":       time.Second,
-	"sec":     time.Second,
-	"second":  time.Second,
-	"seconds": time.Second,
-	"m":       time.Minute,
-	"min":     time.Minute,
-	"minute":  time.Minute,
-	"minutes": time.Minute,
-	"h":       time.Hour,
-	"hour":    time.Hour,
-	"hours":   time.Hour,
-	"d":       oneDay,
-	"day":     oneDay,
-	"days":    oneDay,
-	"w":       7 * oneDay,
-	"week":    7 * oneDay,
-	"weeks":   7 * oneDay,
-	"y":       365 * oneDay,
-	"year":    365 * oneDay,
-	"years":   365 * oneDay,
+// The accepted forms of a date and of a time of day. Only a month's name or a leading year makes the order certain.
+var (
+	dateLayouts = []string{"2006-1-2", "2006/1/2", "2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006"}
+	timeLayouts = []string{"", " 15:04", " 15:04:05", " 15:04Z07:00", " 15:04:05Z07:00"}
+)
+
+var (
+	// dateStart matches what is meant as a date and not as a duration.
+	dateStart = regexp.MustCompile(`(?i)^\d+([-/]|\.\d+\.)|\b(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)`)
+	// isoSeparator matches the T between a date and a time of day.
+	isoSeparator = regexp.MustCompile(`(\d)T(\d)`)
+)
+
+// relativeDays maps words to the number of days after today.
+var relativeDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
+
+// errNoDate means that a text does not resemble a date.
+var errNoDate = errors.New("not a date")
+
+// parsePointInTime parses a date with an optional time of day, and reports whether that is missing. Without an offset
+// it is in UTC, so that the times that commands print can be pasted.
+func parsePointInTime(text string, now time.Time) (at time.Time, isWholeDay bool, err error) {
+	if days, ok := relativeDays[strings.ToLower(text)]; ok {
+		return now.UTC().Truncate(oneDay).AddDate(0, 0, days), true, nil
+	}
+	if strings.EqualFold(text, "now") {
+		return now, false, nil
+	}
+	plain := strings.NewReplacer(" UTC", "", ", ", " ").Replace(strings.TrimSpace(text))
+	if !dateStart.MatchString(plain) {
+		return at, false, errNoDate
+	}
+	plain = isoSeparator.ReplaceAllString(plain, "$1 $2")
+	reason := "expected a date such as 2026-12-26, or a time such as '2026-12-26 14:30' (UTC)"
+	for _, date := range dateLayouts {
+		for _, clock := range timeLayouts {
+			if at, err = time.Parse(date+clock, plain); err == nil {
+				return at, clock == "", nil
+			}
+			if e, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(e.Message, "out of range") {
+				reason = strings.TrimPrefix(e.Message, ": ")
+			}
+		}
+	}
+	return at, false, fmt.Errorf("%.40q: %s", text, reason)
 }
 
-// durationTerm matches the first number and unit of a duration. Upper case is not accepted, because 1M could
-// mean a month.
-var durationTerm = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?([a-z]+) ?`)
-
-var errDurationTooLong = errors.New("the longest duration is 292 years")
-
-// parseDuration parses a sum of terms, such as 90m, 1d12h or "2 weeks". Only 0 needs no unit.
-func parseDuration(text string) (sum time.Duration, err error) {
-	if text == "0" {
-		return 0, nil
+// parsePastTime implements ParsePastTime, and reports whether the text names a whole day.
+func parsePastTime(text string, now time.Time) (at time.Time, isWholeDay bool, err error) {
+	if at, isWholeDay, err = parsePointInTime(text, now); !errors.Is(err, errNoDate) {
+		return at, isWholeDay, err
 	}
-	for rest := text; ; {
-		term := durationTerm.FindStringSubmatch(rest)
-		if term == nil || durationUnits[term[2]] == 0 {
-			return 0, fmt.Errorf("%.40q: expected a duration such as 90d, 12h or 30s", text)
-		}
-		n, _ := strconv.ParseFloat(term[1], 64) // infinite if it is out of range
-		millis := math.Round(n * float64(durationUnits[term[2]]/time.Millisecond))
-		if millis > float64((math.MaxInt64-sum)/time.Millisecond) {
-			return 0, fmt.Errorf("%.40q: %w", text, errDurationTooLong)
-		}
-		sum += time.Duration(millis) * time.Millisecond
-		rest = rest[len(term[0]):]
-		if rest == "" {
-			return sum, nil
-		}
-	}
+	ago, err := phrase.ParseDuration(strings.TrimSuffix(text, " ago"))
+	return now.Add(-ago), false, suggestDate(err)
 }
 
-// timeLayouts lists the accepted forms of a point in time, with a T between the date and the time of day.
-var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04",
-	time.DateOnly}
-
-// parsePointInTime parses a date with an optional time of day. Without an offset it is in UTC, so that the times
-// that commands print can be pasted.
-func parsePointInTime(text string, now time.Time) (time.Time, bool) {
-	switch text {
-	case "now":
-		return now, true
-	case "today":
-		return now.UTC().Truncate(oneDay), true
-	case "yesterday":
-		return now.UTC().Truncate(oneDay).Add(-oneDay), true
+// suggestDate completes the error of a duration where a date is allowed too.
+func suggestDate(err error) error {
+	if err == nil || errors.Is(err, phrase.ErrDurationTooLong) {
+		return err
 	}
-	text = strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1)
-	for _, layout := range timeLayouts {
-		if at, err := time.Parse(layout, text); err == nil {
-			return at, true
-		}
-	}
-	return time.Time{}, false
+	return fmt.Errorf("%w, or a date such as 2026-12-26", err)
 }
 
 // ParsePastTime parses a point in time, or a duration before now with an optional "ago".
 func ParsePastTime(text string, now time.Time) (time.Time, error) {
-	if at, ok := parsePointInTime(text, now); ok {
-		return at, nil
-	}
-	ago, err := parseDuration(strings.TrimSuffix(text, " ago"))
-	if err != nil {
-		return time.Time{}, fmt.Errorf("invalid time %.40q: expected a date such as 2026-12-26, a time such as "+
-			"'2026-12-26 14:30' (UTC), or a duration ago such as 90m or 1d", text)
-	}
-	return now.Add(-ago), nil
+	at, _, err := parsePastTime(text, now)
+	return at, err
 }
 
 // ParseUpperTimeLimit is ParsePastTime for selecting the last backup up to a time. A day without a time stands for its
 // end in UTC, so that it includes the backups that are listed with that date.
 func ParseUpperTimeLimit(text string, now time.Time) (time.Time, error) {
-	at, err := ParsePastTime(text, now)
-	isDate := strings.TrimSuffix(text, " UTC") == at.Format(time.DateOnly)
-	if isDate || text == "today" || text == "yesterday" {
+	at, isWholeDay, err := parsePastTime(text, now)
+	if isWholeDay {
 		at = at.Add(oneDay - time.Nanosecond)
 	}
 	return at, err
@@ -126,7 +105,7 @@ var DurationMapper = kong.TypeMapper(reflect.TypeFor[time.Duration](),
 		if err := ctx.Scan.PopValueInto("duration", &text); err != nil {
 			return err
 		}
-		d, err := parseDuration(text)
+		d, err := phrase.ParseDuration(text)
 		target.SetInt(int64(d))
 		return err
 	}))
@@ -137,7 +116,7 @@ type Duration struct{ d time.Duration }
 
 // UnmarshalText parses a duration, and rejects fractions of a second.
 func (dur *Duration) UnmarshalText(text []byte) error {
-	d, err := parseDuration(string(text))
+	d, err := phrase.ParseDuration(string(text))
 	if err == nil && d%time.Second != 0 {
 		err = fmt.Errorf("%.40q: expected whole seconds", text)
 	}
@@ -154,12 +133,15 @@ type Expiry struct{ Duration }
 // UnmarshalText parses a duration, or a point in the future.
 func (e *Expiry) UnmarshalText(text []byte) error {
 	now := time.Now()
-	at, ok := parsePointInTime(string(text), now)
-	if !ok {
-		err := e.Duration.UnmarshalText(text)
+	at, _, err := parsePointInTime(string(text), now)
+	if errors.Is(err, errNoDate) {
+		err := suggestDate(e.Duration.UnmarshalText(text))
 		if err == nil && e.d == 0 { // it would read as "now", but mean "never"
 			err = fmt.Errorf("%.40q is not in the future", text)
 		}
+		return err
+	}
+	if err != nil {
 		return err
 	}
 	if !at.After(now) {
@@ -178,8 +160,8 @@ func (days *Days) UnmarshalText(text []byte) error {
 		*days = Days(n)
 		return nil
 	}
-	d, err := parseDuration(string(text))
-	if errors.Is(err, errDurationTooLong) {
+	d, err := phrase.ParseDuration(string(text))
+	if errors.Is(err, phrase.ErrDurationTooLong) {
 		return err
 	} else if err != nil || d%oneDay != 0 {
 		return fmt.Errorf("%.40q: expected whole days, such as 30d, 2w or 1y", text)

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"granary/core/lib/phrase"
 )
 
 func TestParsePastTime(t *testing.T) {
@@ -17,6 +19,13 @@ func TestParsePastTime(t *testing.T) {
 		"1d":                        "2026-12-25 22:30:00",
 		"1d12h":                     "2026-12-25 10:30:00",
 		"2 weeks 1 day ago":         "2026-12-11 22:30:00",
+		"2 Hrs 30 mins":             "2026-12-26 20:00:00",
+		"7D":                        "2026-12-19 22:30:00",
+		"2026-2-8":                  "2026-02-08 00:00:00",
+		"2026/2/8 9:05":             "2026-02-08 09:05:00",
+		"8 feb 2026":                "2026-02-08 00:00:00",
+		"February 8, 2026":          "2026-02-08 00:00:00",
+		"2026-12-24T14:30:05.250Z":  "2026-12-24 14:30:05",
 		"1y":                        "2025-12-26 22:30:00",
 		"2026-12-24":                "2026-12-24 00:00:00",
 		"2026-12-24 14:30":          "2026-12-24 14:30:00",
@@ -45,6 +54,7 @@ func TestUpperTimeLimitIncludesTheDay(t *testing.T) {
 	for text, want := range map[string]string{
 		"2026-12-24":       "2026-12-24 23:59:59",
 		"2026-12-24 UTC":   "2026-12-24 23:59:59",
+		"2026-2-8":         "2026-02-08 23:59:59",
 		"today":            "2026-12-27 23:59:59",
 		"yesterday":        "2026-12-26 23:59:59",
 		"2026-12-24 00:00": "2026-12-24 00:00:00",
@@ -66,7 +76,7 @@ func FuzzParseDuration(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		got, err := parseDuration(text)
+		got, err := phrase.ParseDuration(text)
 		want, stdErr := time.ParseDuration(text)
 		if got < 0 || (err == nil && stdErr == nil && (got-want).Abs() > time.Duration(len(text))*time.Millisecond) {
 			t.Errorf("%q: %v, want %v", text, got, want)
@@ -82,6 +92,13 @@ func TestTimeFlagsStateWhyTheyRefuse(t *testing.T) {
 	}{
 		{parse: new(Days).UnmarshalText, text: "300y", want: "the longest duration is 292 years"},
 		{parse: new(Days).UnmarshalText, text: "36h", want: "expected whole days"},
+		{parse: new(Expiry).UnmarshalText, text: "2099-2-30", want: "day out of range"},
+		{parse: new(Expiry).UnmarshalText, text: "2099-13-01", want: "month out of range"},
+		{parse: new(Expiry).UnmarshalText, text: "2099-1-1 25:00", want: "hour out of range"},
+		{parse: new(Expiry).UnmarshalText, text: "8/2/2099", want: "expected a date such as 2026-12-26"},
+		{parse: new(Expiry).UnmarshalText, text: "8.2.2099", want: "expected a date such as 2026-12-26"},
+		{parse: new(Expiry).UnmarshalText, text: "6 months", want: `unknown unit "months"`},
+		{parse: new(Expiry).UnmarshalText, text: "6M", want: `unknown unit "M"`},
 		{parse: new(Expiry).UnmarshalText, text: "0", want: "not in the future"},
 		{parse: new(Expiry).UnmarshalText, text: "0s", want: "not in the future"},
 	} {
