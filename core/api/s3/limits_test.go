@@ -6,7 +6,7 @@ import "granary/core/s3/cors"
 const (
 	corsBodyMax           = 4 * cors.SizeMax
 	websiteBodyMax        = 256 << 10
-	lifecycleBodyMax      = 256 << 10
+	lifecycleBodyMax      = 1 << 20
 	completeUploadBodyMax = 4 << 20
 	formFieldBytesMax     = 64 << 10
 	formFieldsMax         = 200

@@ -69,18 +69,17 @@ func readValue(d *json.Decoder, depth int) (any, error) {
 
 // readObject reads the members of a JSON object after its opening brace.
 func readObject(d *json.Decoder, depth int) (any, error) {
-	o := jsonObject{}
+	o, seen := jsonObject{}, map[string]bool{}
 	for d.More() {
 		name, err := nextToken(d)
 		if err != nil {
 			return nil, err
 		}
 		m := jsonMember{name: name.(string)} // the decoder accepts only strings as names
-		for _, before := range o {
-			if before.name == m.name {
-				return nil, fmt.Errorf("%.80q is there twice in one object", m.name)
-			}
+		if seen[m.name] {
+			return nil, fmt.Errorf("%.80q is there twice in one object", m.name)
 		}
+		seen[m.name] = true
 		if m.value, err = readValue(d, depth+1); err != nil {
 			return nil, err
 		}

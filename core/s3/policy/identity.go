@@ -12,7 +12,9 @@ import (
 // credentials; see AllowsIssuing and DeniesIssuing.
 //
 // Errors: ErrMalformed.
-func ParseIdentity(document string) (*Policy, error) { return parse(parser{identity: true}, document) }
+func ParseIdentity(document string) (*Policy, error) {
+	return parse(parser{identity: true}, document, SizeMax)
+}
 
 // ParseIdentityOrDenyAll is like ParseOrDenyAll, for a document that ParseIdentity accepted earlier.
 func ParseIdentityOrDenyAll(document string) *Policy {

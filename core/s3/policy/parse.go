@@ -1,14 +1,44 @@
 package policy
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 )
 
-// SizeMax is the maximum size of a policy document in bytes, as in S3.
-const SizeMax = 20 << 10
+// Limits on the size of a policy, in bytes.
+const (
+	// SizeMax applies to an identity policy without its white space, as in S3.
+	SizeMax = 20 << 10
+	// BucketSizeMax applies likewise to a bucket policy. It holds 100 folder grants, even with long names.
+	BucketSizeMax = 160 << 10
+	// TextMax limits a document with its white space.
+	TextMax = 1 << 20
+)
+
+// SizeError is the ErrMalformed of a policy that is too large.
+type SizeError struct{ Size, Max int }
+
+// Error implements error.
+func (e SizeError) Error() string {
+	return fmt.Sprintf("the policy would have %d bytes without white space; at most %d. For many folders, use places, "+
+		"or one statement with ${aws:username}", e.Size, e.Max)
+}
+
+// Unwrap returns ErrMalformed.
+func (SizeError) Unwrap() error { return ErrMalformed }
+
+// Compact returns the form in which a document is stored: as written, or without white space if it exceeds SizeMax.
+func Compact(document string) string {
+	var compact bytes.Buffer
+	if len(document) <= SizeMax || json.Compact(&compact, []byte(document)) != nil {
+		return document
+	}
+	return compact.String()
+}
 
 // ErrMalformed means that a document is not a valid policy or uses an unsupported element.
 var ErrMalformed = errors.New("malformed policy")
@@ -21,7 +51,7 @@ type Policy struct {
 	unparsable bool
 }
 
-// Document returns the policy's original JSON text, or "" for a nil policy.
+// Document returns the policy's JSON text in the form of Compact, or "" for a nil policy.
 func (p *Policy) Document() string {
 	if p == nil {
 		return ""
@@ -46,11 +76,14 @@ func ParseOrDenyAll(bucket, document string) *Policy {
 // Parse parses and validates the policy document of a bucket.
 //
 // Errors: ErrMalformed, listing up to 8 problems and the elements concerned.
-func Parse(bucket, document string) (*Policy, error) { return parse(parser{bucket: bucket}, document) }
+func Parse(bucket, document string) (*Policy, error) {
+	return parse(parser{bucket: bucket}, document, BucketSizeMax)
+}
 
-func parse(r parser, document string) (*Policy, error) {
-	if len(document) > SizeMax {
-		return nil, fmt.Errorf("%w: %d bytes; at most %d", ErrMalformed, len(document), SizeMax)
+func parse(r parser, document string, sizeMax int) (*Policy, error) {
+	document = Compact(document)
+	if len(document) > sizeMax {
+		return nil, SizeError{len(document), sizeMax}
 	}
 	root, err := readJSON([]byte(document))
 	if err != nil {

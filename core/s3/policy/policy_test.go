@@ -324,7 +324,7 @@ func TestParseRejectsUnsupportedElements(t *testing.T) {
 			policy: with(`"Condition":{"StringEquals":{"s3:prefix":"x"}},"Action":["s3:ListBucket","s3:GetObject"]`),
 			fault:  "Condition s3:prefix: applies only to listings: move s3:getobject to a separate statement",
 		},
-		{policy: with(`"Sid":"` + strings.Repeat("x", SizeMax) + `"`), fault: "at most 20480"},
+		{policy: with(`"Sid":"` + strings.Repeat("x", BucketSizeMax) + `"`), fault: "at most 163840"},
 		{policy: strings.Repeat(`{"Statement":`, 20), fault: "too deep"},
 	}
 	for _, tt := range tests {

@@ -131,6 +131,10 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, err
 	}
 
+	if err := s.checkPolicySize(row.Policy.Value); err != nil {
+		return nil, err
+	}
+
 	// The objects are restored between a call with Prepare and one without. Meanwhile no quota may refuse
 	// them, and they must not be announced or replicated as new writes, or be looked up at the source of an
 	// import.

@@ -6,11 +6,15 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 )
+
+// FeatureLargePolicy allows a bucket policy above policy.SizeMax, with which version 0.7.0 denies every request.
+const FeatureLargePolicy feature.Feature = 8
 
 // SetPolicy replaces a bucket's policy; nil removes it. It allows access to the current holders of the names in it, so
 // a policy that is derived from the stored one must go through EditPolicy instead.
@@ -48,6 +52,9 @@ func (s *Store) checkPolicy(ctx context.Context, b *Bucket, p *policy.Policy) er
 	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
 	}
+	if err := s.checkPolicySize(p.Document()); err != nil {
+		return err
+	}
 
 	// The name of each user first misses as the ID of an access key. An unknown name ends the loop.
 	ctx = limit.WithTrust(ctx)
@@ -67,6 +74,15 @@ func (s *Store) checkPolicy(ctx context.Context, b *Bucket, p *policy.Policy) er
 		} else if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkPolicySize checks that every node can read a policy of this size.
+func (s *Store) checkPolicySize(document string) error {
+	if err := s.features.Require(FeatureLargePolicy); err != nil && len(document) > policy.SizeMax {
+		return fmt.Errorf("%w. The limit rises after the upgrade: %w",
+			policy.SizeError{Size: len(document), Max: policy.SizeMax}, err)
 	}
 	return nil
 }

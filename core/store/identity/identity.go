@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/s3/policy"
 	"granary/core/store/table/replica"
 )
 
@@ -136,6 +137,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.ID.Kind() == KindAccessKey {
 		return k, fmt.Errorf("%.70q: %w: want user/NAME, role/NAME or group/NAME", k.ID, ErrInvalidKey)
 	}
+	k.Policy = policy.Compact(k.Policy)
 	if err := k.validateIdentity(); err != nil {
 		return k, err
 	}
@@ -201,7 +203,7 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	}
 
 	k := old
-	k.Policy = want.Policy
+	k.Policy = policy.Compact(want.Policy)
 	k.Groups = want.Groups
 	k.Trust = want.Trust
 	k.Scope = want.Scope
@@ -389,7 +391,8 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 	return err
 }
 
-// attachToParent checks that k.Parent exists and can have another key or link, and returns a reference to it.
+// attachToParent checks that k.Parent exists and can have another key or link, and returns a reference to it. If
+// necessary, it makes room by deleting the link that expired first.
 func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
 	row, err := s.keys.readQuorumRow(ctx, k.Parent)
 	if err != nil {
@@ -406,9 +409,19 @@ func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
 	}
 
 	children, err := s.Children(k.Parent)
-	if err == nil && len(children) >= ChildrenMax {
-		err = fmt.Errorf("%w: %s has %d access keys and share links; delete one first", ErrTooMany,
+	if err != nil || len(children) < ChildrenMax {
+		return row.reference(), err
+	}
+
+	isExpiredLink := func(k Key) bool { return k.Share != nil && hasExpired(k.Expires, s.clock.Confirmed()) }
+	expired := slices.DeleteFunc(children, func(k Key) bool { return !isExpiredLink(k) })
+	if len(expired) == 0 {
+		return reference{}, fmt.Errorf("%w: %s has %d access keys and valid share links; delete one first", ErrTooMany,
 			parent.Describe(), len(children))
 	}
-	return row.reference(), err
+	oldest := slices.MinFunc(expired, func(a, b Key) int { return a.Expires.Compare(b.Expires) })
+	return row.reference(), s.deleteKeyIf(ctx, oldest.ID, func(current keyRow) bool {
+		k, _ := current.toKey(oldest.ID) // this node's copy may be out of date
+		return isExpiredLink(k)
+	})
 }

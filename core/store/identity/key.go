@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
+	"granary/core/s3/policy"
 )
 
 // KeyID is an access key ID, the public part of a key that appears in the Authorization header.
@@ -324,6 +325,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		k.ID, k.Secret = KeyID(prefix+hex.EncodeToString(s.env.Secret(12))), NewSecret(s.env)
 	}
 
+	k.Policy, k.Limit = policy.Compact(k.Policy), policy.Compact(k.Limit)
 	err := errors.Join(k.Validate(), k.validateIdentity())
 	if k.Share != nil {
 		err = errors.Join(err, s.checkBucketName(k.Share.Bucket))

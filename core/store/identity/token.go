@@ -119,7 +119,7 @@ type AdminTokens struct {
 // Create creates an admin token and returns it with its random secret, which cannot be retrieved later.
 // Two concurrent calls with the same name may both succeed; Delete then deletes both tokens.
 //
-// Errors: ErrTokenExists, ErrInvalidToken; *quorum.Error.
+// Errors: ErrTokenExists, ErrInvalidToken, ErrTooMany; *quorum.Error.
 func (ts *AdminTokens) Create(ctx context.Context, t AdminToken) (created AdminToken, secret string, err error) {
 	if !isPrintable(t.Name) || len(t.Name) > tokenNameMax {
 		return t, "", fmt.Errorf("token %.70q: %w: the name must have 1 to %d printable characters", t.Name,
@@ -140,8 +140,8 @@ func (ts *AdminTokens) Create(ctx context.Context, t AdminToken) (created AdminT
 		}
 	}
 
-	if len(all) >= TokensMax {
-		return t, "", fmt.Errorf("token %q: %w: the limit of %d tokens is reached", t.Name, ErrInvalidToken, len(all))
+	if err := ts.makeRoom(ctx, all); err != nil {
+		return t, "", err
 	}
 	secret = tokenPrefix + base64.RawURLEncoding.EncodeToString(ts.env.Secret(32))
 	stamp, err := ts.clock.Now(ctx)
@@ -207,6 +207,21 @@ func (ts *AdminTokens) checkOwner(owner TokenOwner) error {
 		return ErrNoSuchToken
 	}
 	return nil
+}
+
+// makeRoom deletes the token that expired first, if all has no room for another.
+func (ts *AdminTokens) makeRoom(ctx context.Context, all []AdminToken) error {
+	if len(all) < TokensMax {
+		return nil
+	}
+	expired := slices.DeleteFunc(all, func(t AdminToken) bool { return !hasExpired(t.Expires, ts.clock.Confirmed()) })
+	if len(expired) == 0 {
+		return fmt.Errorf("%w: the cluster has %d valid admin tokens; delete one first", ErrTooMany, len(all))
+	}
+	oldest := slices.MinFunc(expired, func(a, b AdminToken) int { return a.Expires.Compare(b.Expires) })
+	_, err := ts.deleteMatching(ctx,
+		func(t tokenState) bool { return t.Name == oldest.Name && t.Expires == toMillis(oldest.Expires) })
+	return err
 }
 
 // Delete revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in lookups that

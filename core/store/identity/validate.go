@@ -81,6 +81,7 @@ func (k Key) validateIdentity() error {
 		if document != "" {
 			_, err := policy.ParseIdentity(document)
 			faults = append(faults, err)
+			refuse(document != policy.Compact(document), "a policy of this size must be stored without white space")
 		}
 	}
 	return errors.Join(faults...)

@@ -218,7 +218,7 @@ func TestTokensMax(t *testing.T) {
 			t.Fatalf("token %d: %v", i, err)
 		}
 	}
-	if err := create("another"); !errors.Is(err, identity.ErrInvalidToken) {
+	if err := create("another"); !errors.Is(err, identity.ErrTooMany) {
 		t.Errorf("one more than %d: %v", identity.TokensMax, err)
 	}
 	w.must(0, func(ctx context.Context, s *identity.Store) error { return s.AdminTokens.Delete(ctx, "token 7") })

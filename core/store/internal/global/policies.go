@@ -7,7 +7,7 @@ import (
 
 // policyCacheBytesMax limits the total size of the documents in a PolicyCache. A parsed policy takes a small
 // multiple of its document.
-const policyCacheBytesMax = 256 * policy.SizeMax
+const policyCacheBytesMax = 64 * policy.BucketSizeMax
 
 // PolicyCache caches parsed policies, because every request needs those of its bucket and its caller. A nil cache
 // is valid and caches no entries.

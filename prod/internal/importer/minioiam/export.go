@@ -240,7 +240,7 @@ func convertIdentityPolicy(statements []statement, selectBuckets bucketSelector,
 	if err != nil {
 		return "", err
 	}
-	return document, cmp.Or(p.CheckOwnActions(), p.CheckConditionKeys(nil))
+	return p.Document(), cmp.Or(p.CheckOwnActions(), p.CheckConditionKeys(nil))
 }
 
 // convertUserPolicy converts a user's own statements. all also has those of their groups.

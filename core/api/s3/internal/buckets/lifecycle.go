@@ -20,7 +20,7 @@ import (
 
 // lifecycleBodyMax limits the body of PutBucketLifecycleConfiguration, in bytes. Every node stores the rules, and
 // every request reads them.
-const lifecycleBodyMax = 256 << 10
+const lifecycleBodyMax = 1 << 20
 
 // setTransitionMinimumHeader reports the operation.HeaderTransitionMinimum with which the rules were written. rules
 // must not be empty.

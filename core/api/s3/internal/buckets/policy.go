@@ -28,7 +28,7 @@ func getPolicy(w *response.Writer, r *request.Request, a *access.Authorization) 
 
 // putPolicy handles the S3 PutBucketPolicy operation.
 func (h *Handlers) putPolicy(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(policy.SizeMax, request.DigestsChecked)
+	b, err := a.ReadDocument(policy.TextMax, request.DigestsChecked)
 	if err != nil {
 		return err
 	}

@@ -24,8 +24,9 @@ const (
 // access.Authorization.ReadDocument, because their permissions may change while the client is sending.
 func (r *Request) ReadVerifiedBody(maxBytes int64, mode DigestMode) ([]byte, error) {
 	errTooLong := func() error {
-		return s3err.New("MaxMessageLengthExceeded", "").AddDetail("MaxMessageLengthBytes",
-			strconv.FormatInt(maxBytes, 10))
+		most := strconv.FormatInt(maxBytes, 10)
+		return s3err.New("MaxMessageLengthExceeded", "The document is larger than "+most+" bytes.").
+			AddDetail("MaxMessageLengthBytes", most)
 	}
 
 	parts := r.bodyRequest()

@@ -108,7 +108,7 @@ func ReadIdentityPolicy(file string) (string, error) {
 	if _, err := policy.ParseIdentity(string(text)); err != nil {
 		return "", app.ConfigError(fmt.Errorf("file %s: %w", file, err))
 	}
-	return string(text), nil
+	return policy.Compact(string(text)), nil
 }
 
 type identityListCmd struct{ kind identity.Kind }
