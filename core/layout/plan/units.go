@@ -10,16 +10,10 @@ import (
 	"granary/core/lib/phrase"
 )
 
-var byteUnits = []string{"B", "kB", "MB", "GB", "TB", "PB", "EB"}
-
-// formatBytes formats n in decimal units with three significant digits, such as "14.9 TB".
+// formatBytes is like phrase.Size, but has three significant digits, so that similar layouts can be told apart.
 func formatBytes(n uint64) string {
-	value, unit := float64(n), 0
-	for value >= 999.5 && unit < len(byteUnits)-1 {
-		value /= 1000
-		unit++
-	}
-	return formatNumber(value) + " " + byteUnits[unit]
+	size, unit := phrase.ScaleSize(n)
+	return formatNumber(size) + " " + unit
 }
 
 // formatNumber formats a value between 0 and about 1000 with three significant digits and no trailing zeros.

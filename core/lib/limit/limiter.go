@@ -7,6 +7,20 @@ import (
 	"granary/core/rt"
 )
 
+// TokenBucket is one rate limit. Its value is the monotonic time at which it is full again, so the zero value is full.
+type TokenBucket time.Duration
+
+// Take removes the tokens that the bucket regains in cost, and returns how long the caller must wait for them. A full
+// bucket holds those of burst. If the wait would exceed maxWait, it takes none and ok is false.
+func (b *TokenBucket) Take(now, cost, burst, maxWait time.Duration) (wait time.Duration, ok bool) {
+	full := max(time.Duration(*b), now) + cost
+	wait = max(0, full-now-burst)
+	if wait <= maxWait {
+		*b = TokenBucket(full)
+	}
+	return wait, wait <= maxWait
+}
+
 // Limiter is a rate limiter with a separate token bucket for each client name (an address or a credential). A
 // nil Limiter imposes no limit.
 type Limiter struct {
@@ -14,9 +28,8 @@ type Limiter struct {
 	lock  rt.Locker
 	rate  int64 // units per second
 	burst time.Duration
-	// fullAt maps each name to the monotonic time at which its token bucket is full again. A sweep deletes
-	// the entries of full buckets.
-	fullAt         map[string]time.Duration
+	// fullAt maps each name to its token bucket. A sweep deletes the entries of full buckets.
+	fullAt         map[string]TokenBucket
 	sweepThreshold int
 }
 
@@ -31,7 +44,7 @@ func NewLimiter(env rt.Env, rate int64, burst time.Duration) *Limiter {
 		lock:           env.NewLock(),
 		rate:           rate,
 		burst:          burst,
-		fullAt:         map[string]time.Duration{},
+		fullAt:         map[string]TokenBucket{},
 		sweepThreshold: sweepThresholdMin,
 	}
 }
@@ -45,14 +58,13 @@ func (l *Limiter) Reserve(name string, n int, maxWait time.Duration) (wait time.
 	now := l.env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
-	full := max(l.fullAt[name], now) + time.Duration(int64(n)*int64(time.Second)/l.rate)
-	wait = max(0, full-now-l.burst)
-	if wait > maxWait {
+	bucket := l.fullAt[name]
+	if wait, ok = bucket.Take(now, time.Duration(int64(n)*int64(time.Second)/l.rate), l.burst, maxWait); !ok {
 		return wait, false
 	}
-	l.fullAt[name] = full
+	l.fullAt[name] = bucket
 	if len(l.fullAt) >= l.sweepThreshold {
-		maps.DeleteFunc(l.fullAt, func(_ string, full time.Duration) bool { return full <= now })
+		maps.DeleteFunc(l.fullAt, func(_ string, b TokenBucket) bool { return b <= TokenBucket(now) })
 		l.sweepThreshold = max(sweepThresholdMin, 2*len(l.fullAt))
 	}
 	return wait, true

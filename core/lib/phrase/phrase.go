@@ -55,9 +55,15 @@ func Size(bytes int64) string {
 	if bytes < 1000 {
 		return fmt.Sprintf("%d B", bytes)
 	}
-	size, units := float64(bytes)/1000, "KMGTPE"
-	for size >= 999.95 {
+	size, unit := ScaleSize(uint64(bytes))
+	return fmt.Sprintf("%.1f %s", size, unit)
+}
+
+// ScaleSize converts bytes to the decimal unit in which they have at most three digits before the point.
+func ScaleSize(bytes uint64) (size float64, unit string) {
+	size, units := float64(bytes), []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
+	for size >= 999.5 {
 		size, units = size/1000, units[1:]
 	}
-	return fmt.Sprintf("%.1f %cB", size, units[0])
+	return size, units[0]
 }

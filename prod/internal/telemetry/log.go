@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -50,13 +51,14 @@ type Log struct {
 	level  slog.Level
 	isJSON bool
 	now    func() time.Time
+	start  time.Time
 
 	outMu sync.Mutex // separate from mu, so that suppressed lines do not wait for a slow output
 	out   io.Writer
 
 	mu          sync.Mutex
 	kinds       map[messageKey]*messageLimits
-	sharedBytes tokenBucket
+	sharedBytes limit.TokenBucket
 }
 
 type messageKey struct {
@@ -66,22 +68,15 @@ type messageKey struct {
 
 // messageLimits is the state of the rate limits of one message.
 type messageLimits struct {
-	lines, bytes tokenBucket
+	lines, bytes limit.TokenBucket
 	suppressed   int
 }
 
-// tokenBucket is a rate limit. Its state is the time at which it is full again, so the zero value is full.
-type tokenBucket struct{ fullAt time.Time }
-
-// take removes n tokens and returns true, if the bucket has that many. It holds up to capacity tokens, and regains that
+// take removes n tokens and returns true, if a bucket has that many. It holds up to capacity tokens, and regains that
 // many per period.
-func (b *tokenBucket) take(now time.Time, n, capacity int, period time.Duration) bool {
-	refill := max(b.fullAt.Sub(now), 0) + period/time.Duration(capacity)*time.Duration(n)
-	if refill > period {
-		return false
-	}
-	b.fullAt = now.Add(refill)
-	return true
+func (l *Log) take(b *limit.TokenBucket, n, capacity int, period time.Duration) bool {
+	_, ok := b.Take(l.now().Sub(l.start), period/time.Duration(capacity)*time.Duration(n), period, 0)
+	return ok
 }
 
 var _ rt.Logger = (*Log)(nil)
@@ -95,6 +90,7 @@ func NewLog(o LogOptions) (*Log, error) {
 	if l.now == nil {
 		l.now = time.Now
 	}
+	l.start = l.now()
 	if o.Level != "" {
 		if err := l.level.UnmarshalText([]byte(o.Level)); err != nil {
 			return nil, fmt.Errorf("log level %q: %w", o.Level, err)
@@ -183,10 +179,9 @@ func (l *Log) writeLine(line []byte) {
 // suppressed, together with the earlier ones that the line would have reported.
 func (l *Log) allowBytes(limits *messageLimits, size, suppressed int) bool {
 	const day = 24 * time.Hour
-	now := l.now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if limits.bytes.take(now, size, messageBytesPerDay, day) || l.sharedBytes.take(now, size, sharedBytesPerDay, day) {
+	if l.take(&limits.bytes, size, messageBytesPerDay, day) || l.take(&l.sharedBytes, size, sharedBytesPerDay, day) {
 		return true
 	}
 	limits.suppressed += suppressed + 1
@@ -196,7 +191,6 @@ func (l *Log) allowBytes(limits *messageLimits, size, suppressed int) bool {
 // allowLine returns the limits of a message, how many of its lines were suppressed since the last one written, and
 // whether the limit of lines per second allows another.
 func (l *Log) allowLine(k messageKey) (_ *messageLimits, suppressed int, ok bool) {
-	now := l.now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.kinds[k]
@@ -211,7 +205,7 @@ func (l *Log) allowLine(k messageKey) (_ *messageLimits, suppressed int, ok bool
 		}
 	}
 
-	if !a.lines.take(now, 1, logBurst, logBurst*logInterval) {
+	if !l.take(&a.lines, 1, logBurst, logBurst*logInterval) {
 		a.suppressed++
 		return a, 0, false
 	}

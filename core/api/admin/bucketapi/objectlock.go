@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/phrase"
 	"granary/core/store/bucket"
 )
 
@@ -51,10 +52,7 @@ func (r Retention) String() string {
 	if r.Years > 0 {
 		n, unit = r.Years, "year"
 	}
-	if n != 1 {
-		unit += "s"
-	}
-	return fmt.Sprintf("%s mode for %d %s", r.Mode, n, unit)
+	return fmt.Sprintf("%s mode for %s", r.Mode, phrase.Count(n, unit))
 }
 
 func retentionOf(l *bucket.ObjectLock) Retention {

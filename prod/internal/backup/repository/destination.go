@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
+
+	"granary/core/lib/limit"
+	"granary/core/rt"
+	"granary/prod/internal/system/sched"
 )
 
 // Destination is the place that holds a repository.
@@ -63,7 +67,8 @@ func openBackend(o Options, create bool) (backend, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	limiter := &rateLimiter{bytesPerSecond: o.RateLimit}
+	const burst = 100 * time.Millisecond
+	limiter := &rateLimiter{o.RateLimit, limit.NewLimiter(sched.New(rt.NodeID{}, sched.Options{}), o.RateLimit, burst)}
 	if o.IsS3() {
 		return openBucket(o, limiter)
 	}
@@ -73,25 +78,16 @@ func openBackend(o Options, create bool) (backend, error) {
 // rateLimiter limits the combined rate of its readers.
 type rateLimiter struct {
 	bytesPerSecond int64 // 0 means no limit
-
-	mu  sync.Mutex
-	due time.Time // when the bytes read so far are paid for
+	*limit.Limiter
 }
 
 func (l *rateLimiter) limitReader(ctx context.Context, r io.Reader) io.Reader {
 	if l.bytesPerSecond <= 0 {
 		return r
 	}
-	const burst = 100 * time.Millisecond
 	return readerFunc(func(p []byte) (int, error) {
 		n, err := r.Read(p[:min(int64(len(p)), l.bytesPerSecond, 64<<10)])
-		l.mu.Lock()
-		if earliest := time.Now().Add(-burst); l.due.Before(earliest) {
-			l.due = earliest
-		}
-		l.due = l.due.Add(time.Duration(n) * time.Second / time.Duration(l.bytesPerSecond))
-		delay := time.Until(l.due)
-		l.mu.Unlock()
+		delay, _ := l.Reserve("", n, math.MaxInt64)
 		if err := sleep(ctx, delay); err != nil {
 			return n, err
 		}
