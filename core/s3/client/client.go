@@ -106,6 +106,9 @@ const HeaderReplicatesTo = "X-Granary-Replicates-To"
 // deletions left to send.
 const HeaderPendingDeletions = "X-Granary-Pending-Deletions"
 
+// HeaderAliasOf has the bucket's own name in a granary endpoint's response to a signed request that has used an alias.
+const HeaderAliasOf = "X-Granary-Alias-Of"
+
 // HeaderTrash is "true" in a granary endpoint's response to GetBucketVersioning if the bucket is a place with a trash.
 // Renames leave no version there, so the history of a key also consists of the FormerVersions of other keys.
 const HeaderTrash = "X-Granary-Trash"

@@ -172,27 +172,13 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page 
 
 // ListBuckets returns the names of the buckets visible to the access key. It ignores b.Name.
 func (b *Bucket) ListBuckets(ctx context.Context) (names []string, err error) {
-	listed, err := b.ListBucketsAndAliases(ctx)
-	for _, l := range listed {
-		if l.AliasOf == "" {
-			names = append(names, l.Name)
-		}
-	}
-	return names, err
-}
-
-// ListedBucket is an entry of a list of buckets. AliasOf is granary's mark for a further name of another entry.
-type ListedBucket struct{ Name, AliasOf string }
-
-// ListBucketsAndAliases is like ListBuckets, but includes the names that the server marks as aliases.
-func (b *Bucket) ListBucketsAndAliases(ctx context.Context) ([]ListedBucket, error) {
 	all := *b
 	all.Name = ""
 	var doc struct {
-		Listed []ListedBucket `xml:"Buckets>Bucket"`
+		Name []string `xml:"Buckets>Bucket>Name"`
 	}
-	err := all.getBucketXML(ctx, nil, "ListAllMyBucketsResult", &doc)
-	return doc.Listed, err
+	err = all.getBucketXML(ctx, nil, "ListAllMyBucketsResult", &doc)
+	return doc.Name, err
 }
 
 // CreateBucket creates the bucket.

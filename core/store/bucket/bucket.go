@@ -78,8 +78,6 @@ type Bucket struct {
 	Owner   identity.KeyID
 	Created time.Time // UTC, in milliseconds; differs from that of every earlier bucket of the name, unless restored
 	Grants  []Grant   // sorted by Key
-	// AliasOf is set only in a list with aliases. Such an entry has nothing else but Name and Created.
-	AliasOf string
 	// ReservedFor is the application of the Reservation that protects the owner's buckets, or empty.
 	ReservedFor string
 	// Place is set if CreatePlace created the bucket. A place does not count toward the quota of its owner.

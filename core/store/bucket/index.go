@@ -40,8 +40,7 @@ const (
 	setWebhook
 	setDestinations
 	setObjectLock
-	setAliases // has the names of all aliases, including void ones, and not those of buckets
-	setAliasOf // the same for one bucket ID
+	setAliasOf // has the names of the aliases of a bucket ID, and not those of buckets
 )
 
 // Set identifies a set of buckets that Search finds without reading any others. The zero Set has all buckets.
@@ -95,7 +94,7 @@ func (b *bucketRow) indexedSets(name string) []Set {
 		return nil
 	}
 	if i := b.Incarnation.Value; i.AliasOf != "" {
-		return []Set{{kind: setAliases}, {setAliasOf, i.bucketID()}}
+		return []Set{{setAliasOf, i.bucketID()}}
 	}
 	v, live := b.toBucket(name, nil)
 	if !live {

@@ -58,8 +58,6 @@ type Page struct {
 	From   string // lowest name to return
 	Prefix string // prefix of the name
 	Limit  int    // maximum number of results
-	// WithAliases adds the aliases of those buckets; see Bucket.AliasOf. That reads all aliases in the range.
-	WithAliases bool
 }
 
 // BucketsVisibleTo returns a page of the buckets that a caller can see, sorted by name; see Bucket.IsVisibleTo.
@@ -87,9 +85,6 @@ func (s *Store) searchByCaller(ctx context.Context, c *identity.Caller, p Page,
 	for _, pattern := range c.BucketPatterns(&r) {
 		prefix, wildcard := strings.CutSuffix(pattern, "*")
 		ranges = append(ranges, nameRange{prefix: prefix, exact: !wildcard})
-	}
-	if p.WithAliases {
-		ranges = append(ranges, nameRange{set: Set{kind: setAliases}})
 	}
 	return s.readRanges(ranges, SearchQuery{From: p.From, Prefix: p.Prefix, Limit: p.Limit}, keep)
 }
@@ -121,10 +116,6 @@ func (n *nameRange) seek(r kv.Reader, from string, q *SearchQuery) {
 // readRanges merges the ranges, and returns the buckets that keep accepts. It ignores q.In and q.Key.
 func (s *Store) readRanges(ranges []nameRange, q SearchQuery, keep func(*Bucket) bool) (found []Bucket, err error) {
 	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		readRow := func(name string) (bucketRow, error) {
-			row, _, err := s.rows.buckets.Get(r, []byte(name))
-			return row, err
-		}
 		for name, from := "", q.From; q.Limit == 0 || len(found) < q.Limit; from = name + "\x00" {
 			// Several ranges may have the bucket that was just read, and all of them must move past it.
 			for i := range ranges {
@@ -138,17 +129,13 @@ func (s *Store) readRanges(ranges []nameRange, q SearchQuery, keep func(*Bucket)
 			}
 
 			name = slices.MinFunc(ranges, func(a, b nameRange) int { return strings.Compare(a.name, b.name) }).name
-			b, ok, err := s.resolveRow(name, true, readRow)
+			row, _, err := s.rows.buckets.Get(r, []byte(name))
 			if err != nil {
 				return err
 			}
-			if !ok || !keep(&b) {
-				continue
+			if b, live := s.toBucket(row, name); live && keep(&b) {
+				found = append(found, b)
 			}
-			if b.Name != name {
-				b = Bucket{Name: name, AliasOf: b.Name, Created: b.Created}
-			}
-			found = append(found, b)
 		}
 		return nil
 	})

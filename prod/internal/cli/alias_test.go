@@ -53,15 +53,11 @@ func TestAliasNamesOneBucket(t *testing.T) {
 	}
 	c.expectItem(c.k2vClient(garageApp, "blog"), "p", "s", "v")
 
-	listed, err := notes.ListBucketsAndAliases(ctx)
-	want := []s3client.ListedBucket{
-		{Name: "blog"},
-		{Name: "blog.example.org", AliasOf: "blog"},
-		{Name: "notes", AliasOf: "blog"},
-	}
-	if !slices.Equal(listed, want) {
+	if listed, err := notes.ListBuckets(ctx); !slices.Equal(listed, []string{"blog"}) {
 		t.Errorf("the buckets are %v, %v", listed, err)
 	}
+	c.expectFailure("notes is an alias of the bucket blog",
+		"printf %064d 1 | granary import "+notes.Endpoint+" blog:notes --key "+notes.Key)
 
 	// A policy names the bucket, whatever name has set it or is used by a request.
 	deny := `{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:GetObject",` +

@@ -197,6 +197,8 @@ func TestImportFromGarage(t *testing.T) {
 	// Neither a rotated key nor a raised quota is undone.
 	c.run("granary key rotate reader --overlap 24h")
 	c.run("granary bucket quota photos --size 1G")
+	c.runLines("granary bucket unalias pictures\ngranary bucket alias photos images")
+	c.expectImport(1, "photos", `not imported: aliases: "pictures"`, "Garage does not know it as images")
 	c.expectImport(1, "photos --reopen", "not imported: keys: .*different secret",
 		"not imported: quota: .*different one")
 }

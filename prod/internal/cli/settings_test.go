@@ -246,7 +246,6 @@ var blockPublicCase = settingCase{
 
 // notSettings gives the reason why each remaining field of bucket.Bucket has no settingCase.
 var notSettings = map[string]string{
-	"AliasOf":           "marks an entry of a list",
 	"ID":                "fixed",
 	"Name":              "fixed",
 	"Owner":             "fixed",

@@ -75,6 +75,8 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	exists := !s3client.IsNotFound(err)
 	if !exists {
 		err = m.To.CreateBucket(ctx)
+	} else if err == nil {
+		err = refuseAlias(ctx, m.To)
 	}
 	if err == nil && current == "" {
 		err = m.avoidSuspension(ctx)
@@ -110,6 +112,24 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		return err
 	}
 	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy), i.saveAppliedSettings(ctx, m))
+}
+
+// refuseAlias fails if the destination's name is an alias. It may stand for the source, which would then pass for its
+// own copy.
+func refuseAlias(ctx context.Context, to *Bucket) error {
+	_, h, err := to.GetSubresource(ctx, "versioning")
+	if own := h.Get(s3client.HeaderAliasOf); own != "" {
+		return errAliasAsDestination(to.Name, own)
+	}
+	if s3client.IsUnsupported(err) {
+		return nil
+	}
+	return err
+}
+
+func errAliasAsDestination(alias, own string) error {
+	return permanentError{fmt.Errorf("%s is an alias of the bucket %s here: import into that bucket, or free the "+
+		"name with granary bucket unalias %[1]s", alias, own)}
 }
 
 // prepareVersioning gives the destination, whose versioning status is current, the status for copying versions.

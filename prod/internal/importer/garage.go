@@ -309,6 +309,9 @@ func (t *garageTask) createBucket(ctx context.Context) (here bucketapi.Bucket, e
 	if err != nil && !missing {
 		return here, err
 	}
+	if !missing && here.Name != t.name {
+		return here, errAliasAsDestination(t.name, here.Name)
+	}
 	if here.Tags[garageBucketTag] == t.ID {
 		return here, err
 	}

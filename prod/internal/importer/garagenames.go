@@ -126,31 +126,55 @@ func assignNames(all []placement, existing []bucketapi.Bucket) {
 	slices.SortStableFunc(all, func(a, b placement) int { return strings.Compare(a.name, b.name) })
 }
 
-// importAliases gives the bucket its other names, except one that the operator has replaced. A local name becomes a
-// global one only if no key knows another bucket by it. The names that stay behind are reported.
-func (t *garageTask) importAliases(ctx context.Context, here bucketapi.Bucket, r *Report) error {
+// selectAliases returns the names that the bucket is to have besides its own, and reports the others. A local name
+// becomes a global one only if no key knows another bucket by it.
+func (t *garageTask) selectAliases(here bucketapi.Bucket, r *Report) (names []string) {
+	for _, name := range here.Aliases {
+		if !slices.Contains(t.aliases(), name) {
+			r.addNote("Garage does not know it as %s: to remove that name, run granary bucket unalias %[1]s", name)
+		}
+	}
 	for _, name := range t.aliases() {
 		isRival := func(b *garageBucket) bool { return b.ID != t.ID && slices.Contains(b.aliases(), name) }
-		var problem string
+		const advice = "applications and websites must stop using its name %q: %s"
 		switch {
-		case name == here.Name || slices.Contains(here.Aliases, name):
-			continue
+		case name == here.Name:
+		case slices.Contains(here.Aliases, name):
+			names = append(names, name)
 		case name == t.alias:
-			problem = "it was renamed"
+			r.addNote(advice, name, "it was renamed")
 		case !t.hasGlobalAlias(name) && slices.ContainsFunc(t.move.buckets, isRival):
-			problem = "in Garage, other keys know another bucket by that name"
+			r.addNote(advice, name, "in Garage, other keys know another bucket by that name")
 		default:
-			err := admin.AddAlias.For(here.Name).Call(ctx, t.move.Cluster, bucketapi.AliasRequest{Alias: name}, nil)
-			if err == nil {
-				r.addNote("it is also named %s", name)
-				continue
-			}
-			if !IsPermanentError(err) {
-				return err
-			}
-			problem = oneLine(err)
+			names = append(names, name)
 		}
-		r.addNote("applications and websites must stop using its name %q: %s", name, problem)
+	}
+	return names
+}
+
+// importAliases adds the names that the bucket lacks, or returns a permanent error with the reasons why it cannot.
+func (i *Importer) importAliases(ctx context.Context, m *BucketTask, here bucketapi.Bucket, names []string) error {
+	var problems []string
+	for _, name := range names {
+		if slices.Contains(here.Aliases, name) {
+			continue
+		}
+		err := i.checkSettingMayChange(m, propertyAliases, beforeCopy, false)
+		if err == nil {
+			in := bucketapi.AliasRequest{Alias: name}
+			err = admin.AddAlias.For(here.Name).Call(ctx, m.garage.move.Cluster, in, nil)
+		}
+		switch {
+		case err == nil:
+			m.report.addNote("it is also named %s", name)
+		case IsPermanentError(err):
+			problems = append(problems, fmt.Sprintf("%q: %s", name, oneLine(err)))
+		default:
+			return err
+		}
+	}
+	if len(problems) > 0 {
+		return refuse(strings.Join(problems, "; "))
 	}
 	return nil
 }

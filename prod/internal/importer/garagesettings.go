@@ -59,18 +59,21 @@ func (i *Importer) finishGarageBucket(ctx context.Context, m *BucketTask) error 
 	if err := admin.GetBucket.For(t.name).Call(ctx, t.move.Cluster, nil, &here); err != nil {
 		return err
 	}
-	if err := t.importAliases(ctx, here, r); err != nil {
-		return err
-	}
 	if (t.Quotas.MaxSize != nil || t.Quotas.MaxObjects != nil) && !i.skipsSetting(propertyQuota) {
 		if err := r.recordSetting(propertyQuota, i.importQuota(ctx, m, here)); err != nil {
 			return err
 		}
 	}
-	if t.WebsiteConfig == nil || i.skipsSetting(settingWebsite) {
+	if t.WebsiteConfig != nil && !i.skipsSetting(settingWebsite) {
+		if err := i.publishWebsite(ctx, m, here); err != nil {
+			return err
+		}
+	}
+	names := t.selectAliases(here, r)
+	if len(names) == 0 || i.skipsSetting(propertyAliases) {
 		return nil
 	}
-	return i.publishWebsite(ctx, m, here)
+	return r.recordSetting(propertyAliases, i.importAliases(ctx, m, here, names))
 }
 
 // importQuota gives the bucket its quota, or returns a permanent error with the reason why it must not. The quota waits

@@ -32,9 +32,10 @@ const (
 
 // The properties that only a GarageMove imports.
 const (
-	propertyItems = "k2v"
-	propertyKeys  = "keys"
-	propertyQuota = "quota"
+	propertyItems   = "k2v"
+	propertyKeys    = "keys"
+	propertyQuota   = "quota"
+	propertyAliases = "aliases"
 	// propertyBuckets stands for the buckets that cannot be imported at all.
 	propertyBuckets = "buckets"
 )
@@ -43,7 +44,7 @@ const (
 func Properties() []string {
 	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
 		propertyStoreCheck, propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning,
-		propertyQuota, propertyListing, propertyNamedKeys, propertyDeparted, propertyState}
+		propertyQuota, propertyAliases, propertyListing, propertyNamedKeys, propertyDeparted, propertyState}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}

@@ -137,6 +137,9 @@ func (a *Authorization) authorizeBucket() error {
 	}
 
 	a.Bucket = b
+	if b.Name != r.BucketName && !r.IsAnonymous() {
+		a.response.SetHeader(s3client.HeaderAliasOf, b.Name)
+	}
 	if !cors.HasOrigin(r.HTTP.Header) { // for cross-origin requests, the endpoint has already done this
 		b.CORS.SetResponseHeaders(a.response.HTTP.Header(), r.HTTP.Header, r.HTTP.Method)
 	}

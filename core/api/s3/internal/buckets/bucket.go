@@ -25,7 +25,8 @@ import (
 // bucketsPageMax is the maximum number of buckets in a ListBuckets page.
 const bucketsPageMax = 10_000
 
-// listBuckets handles ListBuckets. It lists the buckets that the caller can see.
+// listBuckets handles ListBuckets. It lists the buckets that the caller can see. It omits their aliases, which a tool
+// that mirrors all buckets would copy twice, or empty as surplus buckets.
 func (h *Handlers) listBuckets(w *response.Writer, r *request.Request, a *access.Authorization) error {
 	maxBuckets, err := r.ParseNumberParam("max-buckets", bucketsPageMax, bucketsPageMax)
 	if err != nil {
@@ -50,7 +51,6 @@ func (h *Handlers) listBuckets(w *response.Writer, r *request.Request, a *access
 			d.WriteText("Name", b.Name)
 			d.WriteTime("CreationDate", b.Created)
 			d.WriteText("BucketRegion", h.Region)
-			d.WriteTextIfNotEmpty("AliasOf", b.AliasOf)
 			d.Close("Bucket")
 		}
 		d.Close("Buckets")
@@ -68,7 +68,7 @@ func (h *Handlers) readBucketPage(r *request.Request, a *access.Authorization, p
 		return nil, "", nil
 	}
 	page, err = h.Buckets.BucketsVisibleTo(r.Context, a.Caller,
-		bucket.Page{From: after + "\x00", Prefix: prefix, Limit: maxBuckets + 1, WithAliases: true})
+		bucket.Page{From: after + "\x00", Prefix: prefix, Limit: maxBuckets + 1})
 	if len(page) > maxBuckets {
 		page, next = page[:maxBuckets], page[maxBuckets-1].Name
 	}
@@ -89,8 +89,7 @@ func (h *Handlers) checkBucketLimit(r *request.Request, a *access.Authorization,
 		return nil
 	}
 
-	same, err := h.Buckets.BucketsVisibleTo(r.Context, a.Caller,
-		bucket.Page{Prefix: r.BucketName, Limit: 1, WithAliases: true})
+	same, err := h.Buckets.BucketsVisibleTo(r.Context, a.Caller, bucket.Page{Prefix: r.BucketName, Limit: 1})
 	if err != nil {
 		return err
 	}

@@ -251,15 +251,7 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 	}
 	from.HTTP, from.NoReadThrough = prodoutbound.NewHTTPClient(), false
 	if len(names) == 0 {
-		var listed []s3client.ListedBucket
-		listed, err = from.ListBucketsAndAliases(a.Ctx)
-		for _, b := range listed {
-			if b.AliasOf == "" {
-				names = append(names, b.Name)
-			} else {
-				a.PrintfUnlessJSON("%q is only an alias of %q: add it with granary bucket alias\n", b.Name, b.AliasOf)
-			}
-		}
+		names, err = from.ListBuckets(a.Ctx)
 	}
 
 	var moves []importer.BucketTask
