@@ -30,7 +30,7 @@ func New(n Components, c Config) *Handler {
 		Sessions:      route.NewSessions(n.Env),
 		AwaitLease:    n.Buckets.AwaitLease,
 		CatchUp:       n.Buckets.CatchUp,
-		OwnBucketName: n.Buckets.OwnName,
+		OwnBucketName: n.Buckets.Names().OwnName,
 		CheckRestored: n.Cluster.CheckRestored,
 		Origins:       []string{c.Console.URL, c.Console.Members},
 

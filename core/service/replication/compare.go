@@ -52,7 +52,7 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		return nil // a backfill is running, or will follow
 	}
 	if dest.isGranary {
-		aliases, err := br.w.Buckets.Aliases(br.id)
+		aliases, err := br.w.Buckets.Names().Aliases(br.id)
 		if err != nil {
 			return err
 		}

@@ -199,18 +199,18 @@ func (e BackupEntry) DecodeBucket() (Bucket, error) {
 // or that the cluster cannot store yet.
 //
 // Errors: ErrNoSuchBucket; those of codec.Load; *quorum.Error, after which the call can be repeated.
-func (s *Store) RestoreAliases(ctx context.Context, entry BackupEntry) (refused []error, err error) {
+func (ns NameStore) RestoreAliases(ctx context.Context, entry BackupEntry) (refused []error, err error) {
 	row, err := loadSavedRow(entry)
 	if err != nil {
 		return nil, err
 	}
 	for _, alias := range row.SavedAliases {
-		b, err := s.ByName(ctx, entry.Bucket)
+		b, err := ns.s.ByName(ctx, entry.Bucket)
 		if err != nil {
 			return nil, err
 		}
-		err = s.AddAlias(ctx, b, alias)
-		if errors.Is(err, ErrBucketExists) || (err != nil && !s.features.Has(FeatureAliases)) {
+		err = ns.AddAlias(ctx, b, alias)
+		if errors.Is(err, ErrBucketExists) || (err != nil && !ns.s.features.Has(FeatureAliases)) {
 			refused = append(refused, fmt.Errorf("alias %s: %w", alias, err))
 		} else if err != nil {
 			return nil, err

@@ -13,7 +13,7 @@
 // [Store] holds the buckets, and [ClusterStore] the settings, files and locks of the whole cluster.
 //
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
-// succeeds. The decision is then published to the bucket's row. The name can also be an alias; see [Store.AddAlias].
+// succeeds. The decision is then published to the bucket's row. The name can also be an alias; see [NameStore].
 //
 // The register is also the authority on the settings that govern writes: versioning, whether object lock is enabled,
 // the change feeds and the write lock. Replicas enforce a copy in the write lock row, and clients see a copy in the

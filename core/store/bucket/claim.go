@@ -11,9 +11,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// NameStore is the part of a Store that decides which bucket a name stands for. It is safe for concurrent use.
+type NameStore struct{ s *Store }
+
+// Names returns the part of the store that holds the aliases of buckets.
+func (s *Store) Names() NameStore { return NameStore{s} }
+
 // checkNewName checks that a name is valid, and not reserved for another owner.
-func (s *Store) checkNewName(name string, owner identity.KeyID) error {
-	if r, reserved := findReservedName(s.reservations, name); reserved && owner != r.Owner {
+func (ns NameStore) checkNewName(name string, owner identity.KeyID) error {
+	if r, reserved := findReservedName(ns.s.reservations, name); reserved && owner != r.Owner {
 		return fmt.Errorf("bucket name %q: %w: it is reserved for %s", name, ErrInvalidName, r.Application)
 	}
 	return CheckName(name)
@@ -23,7 +29,7 @@ func (s *Store) checkNewName(name string, owner identity.KeyID) error {
 // only finds out that the name is taken.
 //
 // Errors: ErrBucketExists, with the record of the holder; *quorum.Error.
-func (s *Store) claimName(ctx context.Context, name string, with nameRecord, ready bool) (nameRecord, error) {
+func (ns NameStore) claimName(ctx context.Context, name string, with nameRecord, ready bool) (nameRecord, error) {
 	id := BucketID(with.Incarnation.ID)
 	var prepared hlc.Stamp // of the latest result of prepareReuse; a new name has none
 	claim := func(now nameRecord) (nameRecord, error) {
@@ -43,19 +49,19 @@ func (s *Store) claimName(ctx context.Context, name string, with nameRecord, rea
 	}
 
 	// This node usually knows the deletion already. Otherwise the register reveals it, and the claim is repeated.
-	n, err := s.readPublishedRecord(name)
+	n, err := ns.s.readPublishedRecord(name)
 	if err != nil {
 		return nameRecord{}, err
 	}
 	for range 2 {
 		if !n.Incarnation.Live && n.Stamp != prepared {
-			if n, err = s.prepareReuse(ctx, name, n); err != nil {
+			if n, err = ns.prepareReuse(ctx, name, n); err != nil {
 				// Whatever the outcome of those writes, the name has definitely not been claimed.
 				return nameRecord{}, fmt.Errorf("bucket %q: %w: %v", name, quorum.ErrUnavailable, err)
 			}
 			prepared = n.Stamp
 		}
-		if n, err = s.changeNameRecord(ctx, name, claim); !errors.Is(err, errUnannouncedDeletion) {
+		if n, err = ns.s.changeNameRecord(ctx, name, claim); !errors.Is(err, errUnannouncedDeletion) {
 			break
 		}
 	}
@@ -64,20 +70,20 @@ func (s *Store) claimName(ctx context.Context, name string, with nameRecord, rea
 
 // prepareReuse takes the record of a deletion or of an alias, and removes the alias if it is void. It returns either
 // the record of a holder, or that of a deletion which every node knows.
-func (s *Store) prepareReuse(ctx context.Context, name string, n nameRecord) (nameRecord, error) {
+func (ns NameStore) prepareReuse(ctx context.Context, name string, n nameRecord) (nameRecord, error) {
 	if alias := n.Incarnation; alias.AliasOf != "" {
-		isInUse, err := s.confirmBucket(ctx, alias.AliasOf, alias.bucketID())
+		isInUse, err := ns.confirmBucket(ctx, alias.AliasOf, alias.bucketID())
 		if err != nil {
 			return n, err
 		}
 		if isInUse {
 			return n, nil
 		}
-		if n, err = s.endAlias(ctx, name, n); err != nil {
+		if n, err = ns.endAlias(ctx, name, n); err != nil {
 			return n, err
 		}
 	}
-	return n, s.announceDeletion(ctx, name, n)
+	return n, ns.announceDeletion(ctx, name, n)
 }
 
 // errTaken returns the error for a claim of a name that has the record n.
@@ -96,12 +102,12 @@ var errUnannouncedDeletion = errors.New("a bucket of this name has just been del
 //
 // findBucket confirms a miss with the name's register, but not a hit. A node that still had the deleted bucket would
 // therefore serve it, empty and with its old permissions, in place of its successor.
-func (s *Store) announceDeletion(ctx context.Context, name string, deletion nameRecord) error {
-	row, err := s.rows.buckets.EncodeRow([]byte(name), deletion.toBucketRow())
+func (ns NameStore) announceDeletion(ctx context.Context, name string, deletion nameRecord) error {
+	row, err := ns.s.rows.buckets.EncodeRow([]byte(name), deletion.toBucketRow())
 	if err != nil {
 		return err
 	}
-	barrier, err := s.tables.WriteToAll(ctx, fmt.Sprintf("deletion of bucket %q", name), []replica.Row{row})
+	barrier, err := ns.s.tables.WriteToAll(ctx, fmt.Sprintf("deletion of bucket %q", name), []replica.Row{row})
 	if err != nil {
 		return err
 	}

@@ -214,12 +214,12 @@ func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, er
 }
 
 // readLatestRecord is like readNameRecord, but allows for a register that is behind; see nameRecord.orNewer.
-func (s *Store) readLatestRecord(ctx context.Context, name string) (nameRecord, error) {
-	published, err := s.readPublishedRecord(name)
+func (ns NameStore) readLatestRecord(ctx context.Context, name string) (nameRecord, error) {
+	published, err := ns.s.readPublishedRecord(name)
 	if err != nil {
 		return nameRecord{}, err
 	}
-	decided, err := s.readNameRecord(ctx, name)
+	decided, err := ns.s.readNameRecord(ctx, name)
 	return decided.orNewer(published), err
 }
 

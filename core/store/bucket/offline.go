@@ -86,7 +86,7 @@ func (o *OfflineRead) readAdmittedBucket(name string) (Bucket, bool) {
 	if name != o.bucket {
 		return Bucket{}, false
 	}
-	b, ok, _ := o.s.resolveRow(name, true, o.s.readLocalRow) // the ordinary path reports an error
+	b, ok, _ := o.s.Names().resolveRow(name, true, o.s.Names().readLocalRow) // the ordinary path reports an error
 	return b, ok
 }
 
@@ -116,7 +116,7 @@ func (s *Store) checkOfflineRead(name string, margin time.Duration) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
-	b, ok, err := s.resolveRow(name, true, s.readLocalRow)
+	b, ok, err := s.Names().resolveRow(name, true, s.Names().readLocalRow)
 	if err != nil {
 		return err
 	}

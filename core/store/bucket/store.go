@@ -127,34 +127,35 @@ func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow
 // Errors: ErrInvalidName; ErrNoSuchBucket, once confirmed by the name's register; *quorum.Error.
 // Cost: no round trip if the bucket is in this node's copy and the node holds its lease, and otherwise one.
 func (s *Store) ByName(ctx context.Context, name string) (Bucket, error) {
-	return s.findBucket(ctx, name, false, nil)
+	return s.Names().findBucket(ctx, name, false, nil)
 }
 
 // CORS returns the CORS rules under a name or an alias, for an unauthenticated request. The quorum read that confirms
 // that a bucket does not exist is rate limited.
 func (s *Store) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := s.findBucket(ctx, name, true, func() error { return s.global.AdmitLookupMiss(ctx, "bucket", name) })
+	admitMiss := func() error { return s.global.AdmitLookupMiss(ctx, "bucket", name) }
+	b, err := s.Names().findBucket(ctx, name, true, admitMiss)
 	return b.CORS, err
 }
 
 // ByNameLocal looks up a bucket in this node's copy only, so that anonymous requests cost no round trip. It
 // may miss a bucket that was just created.
 func (s *Store) ByNameLocal(ctx context.Context, name string) (Bucket, error) {
-	return s.findBucket(ctx, name, false, func() error { return errNoSuchBucket(name) })
+	return s.Names().findBucket(ctx, name, false, func() error { return errNoSuchBucket(name) })
 }
 
 // findBucket looks up a bucket in this node's copy and, if it is missing there, in the Paxos register of its
 // name. It first calls beforeConfirm, unless that is nil, which can return an error to skip that quorum read.
-func (s *Store) findBucket(ctx context.Context, name string, acceptsAlias bool, beforeConfirm func() error) (Bucket,
+func (ns NameStore) findBucket(ctx context.Context, name string, acceptsAlias bool, beforeConfirm func() error) (Bucket,
 	error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
-	if err := s.tables.AwaitLease(ctx); err != nil {
+	if err := ns.s.tables.AwaitLease(ctx); err != nil {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
 
-	b, ok, err := s.resolveRow(name, acceptsAlias, s.readLocalRow)
+	b, ok, err := ns.resolveRow(name, acceptsAlias, ns.readLocalRow)
 	if err != nil {
 		return Bucket{}, err
 	}
@@ -167,12 +168,12 @@ func (s *Store) findBucket(ctx context.Context, name string, acceptsAlias bool, 
 			return Bucket{}, err
 		}
 	}
-	b, ok, err = s.resolveRow(name, acceptsAlias, func(name string) (bucketRow, error) {
-		row, err := s.readLocalRow(name)
+	b, ok, err = ns.resolveRow(name, acceptsAlias, func(name string) (bucketRow, error) {
+		row, err := ns.readLocalRow(name)
 		if err != nil {
 			return row, err
 		}
-		decided, err := s.readNameRecord(ctx, name)
+		decided, err := ns.s.readNameRecord(ctx, name)
 		return row.Join(decided.toBucketRow()), err
 	})
 	if !ok {
@@ -181,8 +182,8 @@ func (s *Store) findBucket(ctx context.Context, name string, acceptsAlias bool, 
 	return b, nil
 }
 
-func (s *Store) readLocalRow(name string) (bucketRow, error) {
-	return s.buckets.ReadLocal(s.global, s.rows.buckets, name)
+func (ns NameStore) readLocalRow(name string) (bucketRow, error) {
+	return ns.s.buckets.ReadLocal(ns.s.global, ns.s.rows.buckets, name)
 }
 
 func errNoSuchBucket(name string) error { return fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket) }
@@ -209,7 +210,7 @@ func (s *Store) CreateWithObjectLock(ctx context.Context, name string, owner ide
 // the creation time. If its PlaceBytes is not 0, the bucket is a place with that quota and possibly a trash.
 func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) (Bucket, error) {
 	owner := with.Incarnation.Owner
-	if err := s.checkNewName(name, owner); err != nil {
+	if err := s.Names().checkNewName(name, owner); err != nil {
 		return Bucket{}, err
 	}
 
@@ -230,9 +231,9 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 		}
 	}
 
-	n, err := s.claimName(ctx, name, with, ready)
+	n, err := s.Names().claimName(ctx, name, with, ready)
 	if errors.Is(err, ErrBucketExists) {
-		return s.explainTakenName(name, n, owner)
+		return s.Names().explainTakenName(name, n, owner)
 	}
 	if err == nil && with.ObjectLock {
 		// Versions 0.1 and 0.2 do not derive object lock from the record, so they need the row.
@@ -244,8 +245,8 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 
 // explainTakenName returns the existing bucket of a name, and the error for an attempt of owner to create it. The
 // name's record has only the creator, so it also takes the row to tell the owner.
-func (s *Store) explainTakenName(name string, n nameRecord, owner identity.KeyID) (Bucket, error) {
-	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
+func (ns NameStore) explainTakenName(name string, n nameRecord, owner identity.KeyID) (Bucket, error) {
+	row, err := ns.s.buckets.ReadLocal(ns.s.global, ns.s.rows.buckets, name)
 	if err != nil {
 		return Bucket{}, err
 	}
@@ -253,7 +254,7 @@ func (s *Store) explainTakenName(name string, n nameRecord, owner identity.KeyID
 	if row.Incarnation.Stamp == n.Stamp {
 		existing.Owner = row.Owner
 	}
-	b, _ := s.toBucket(existing, name)
+	b, _ := ns.s.toBucket(existing, name)
 	if n.Incarnation.Live && b.Owner == owner {
 		return b, fmt.Errorf("bucket %q: %w", name, ErrBucketOwned)
 	}

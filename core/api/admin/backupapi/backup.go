@@ -295,7 +295,7 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 
 // restoreAliases gives a restored bucket its aliases, and returns a note about each that it cannot have.
 func (h *Handler) restoreAliases(r route.Request, in BackupEntry) (out RestoreResult, err error) {
-	refused, err := h.Buckets.RestoreAliases(r.Ctx, in.toStoreEntry())
+	refused, err := h.Buckets.Names().RestoreAliases(r.Ctx, in.toStoreEntry())
 	for _, reason := range refused {
 		out.Notes = append(out.Notes,
 			fmt.Sprintf("Bucket %s lacks its %v. See granary bucket alias.", in.Bucket, reason))

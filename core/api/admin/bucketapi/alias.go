@@ -13,7 +13,7 @@ func (h *Handler) AddAlias(r route.Request, in AliasRequest) (Bucket, error) {
 	if err != nil {
 		return Bucket{}, err
 	}
-	err = h.Buckets.AddAlias(r.Ctx, b, in.Alias)
+	err = h.Buckets.Names().AddAlias(r.Ctx, b, in.Alias)
 	return h.bucketOf(b), err
 }
 
@@ -23,6 +23,6 @@ func (h *Handler) RemoveAlias(r route.Request, in AliasRequest) (Bucket, error) 
 	if err != nil {
 		return Bucket{}, err
 	}
-	err = h.Buckets.RemoveAlias(r.Ctx, b, in.Alias)
+	err = h.Buckets.Names().RemoveAlias(r.Ctx, b, in.Alias)
 	return h.bucketOf(b), err
 }

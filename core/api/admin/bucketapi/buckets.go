@@ -27,7 +27,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 		Quota:                Quota{b.Quota.Bytes, b.Quota.Objects},
 	}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
-	out.Aliases, _ = h.Buckets.Aliases(b.ID) // the store has just returned the bucket
+	out.Aliases, _ = h.Buckets.Names().Aliases(b.ID) // the store has just returned the bucket
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
 	h.describeStorageClass(&b, &out)
 	out.ACLs, out.PublicList = b.Ownership.EnablesACLs(), b.PublicRead && b.HonorsPublicACLs()

@@ -27,7 +27,7 @@ type Authenticator struct {
 	AwaitLease func(context.Context) error
 	// CatchUp blocks until this node has seen all changes of access that were acknowledged before the call.
 	CatchUp func(context.Context) error
-	// OwnBucketName is bucket.Store.OwnName.
+	// OwnBucketName is bucket.NameStore.OwnName.
 	OwnBucketName func(ctx context.Context, name string) (string, error)
 	// CheckRestored fails while the cluster is being restored from a backup.
 	CheckRestored func() error

@@ -32,11 +32,11 @@ func (tc *testCluster) mustCreate(name string, owner identity.KeyID) bucket.Buck
 }
 
 func (tc *testCluster) addAlias(i int, b bucket.Bucket, name string) error {
-	return tc.on(i, func(ctx context.Context, s *bucket.Store) error { return s.AddAlias(ctx, b, name) })
+	return tc.on(i, func(ctx context.Context, s *bucket.Store) error { return s.Names().AddAlias(ctx, b, name) })
 }
 
 func (tc *testCluster) removeAlias(i int, b bucket.Bucket, name string) error {
-	return tc.on(i, func(ctx context.Context, s *bucket.Store) error { return s.RemoveAlias(ctx, b, name) })
+	return tc.on(i, func(ctx context.Context, s *bucket.Store) error { return s.Names().RemoveAlias(ctx, b, name) })
 }
 
 func (tc *testCluster) resolve(i int, name string) (b bucket.Bucket, err error) {
@@ -186,10 +186,10 @@ func (c *nameChecker) step(ctx context.Context, s *bucket.Store, kind int, name,
 	case kind < 5:
 		c.requested[claim] = true
 		before := c.countChallenges(claim)
-		c.recordClaim(claim, before, s.AddAlias(ctx, b, name))
+		c.recordClaim(claim, before, s.Names().AddAlias(ctx, b, name))
 	case kind == 5 && b.Name != other:
 		c.challenges[nameClaim{other, b.ID}]++
-		_ = s.RemoveAlias(ctx, b, other)
+		_ = s.Names().RemoveAlias(ctx, b, other)
 	default:
 		c.challenges[nameClaim{id: b.ID}]++
 		_ = s.Delete(ctx, b)
@@ -242,7 +242,8 @@ func TestAliasesUnderFaults(t *testing.T) {
 func runNameRound(w *testCluster, c *nameChecker, random *rand.Rand) {
 	running := make([]bool, len(w.Machines))
 	for i, m := range w.Machines {
-		kind, name, other := random.IntN(7), contestedNames[random.IntN(3)], contestedNames[random.IntN(3)]
+		kind := random.IntN(7)
+		name, other := contestedNames[random.IntN(3)], contestedNames[random.IntN(3)]
 		running[i] = true
 		m.Env.Go("test", func() {
 			c.step(m.Env.Background(), m.Node.Buckets(), kind, name, other)
@@ -268,7 +269,7 @@ func checkNamesRecover(w *testCluster) {
 		w.run(time.Second)
 		w.expectOK(errors.Join(w.runOnNodes([]int{0, 1, 2}, func(ctx context.Context, s *bucket.Store) error {
 			got, _ := s.ResolveLocal(ctx, name)
-			aliases, err := s.Aliases(want.ID)
+			aliases, err := s.Names().Aliases(want.ID)
 			isAlias := want.Name != "" && want.Name != name
 			if got.ID != want.ID || slices.Contains(aliases, name) != isAlias {
 				w.t.Errorf("%s: a node has %q with the aliases %q, want %q", name, got.Name, aliases, want.Name)
