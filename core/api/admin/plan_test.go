@@ -166,3 +166,23 @@ func TestSimulationFieldsAreStable(t *testing.T) {
 		}
 	}
 }
+
+// TestApplyNamesItsPlan checks that a change that is staged after a review is not applied unseen.
+func TestApplyNamesItsPlan(t *testing.T) {
+	w := halved(t)
+	apply := func(p layoutapi.Plan) (int, string) {
+		return w.do("POST", "/v1/layout/apply", `{"version":2,"yes":true,"plan":"`+p.ID+`"}`, nil)
+	}
+	var reviewed, current layoutapi.Plan
+	w.must("GET", "/v1/layout/plan", "", &reviewed)
+	w.stageCapacity(10e9)
+	if status, text := apply(reviewed); !strings.Contains(text, "layout_changed") || w.layout().Number != 1 {
+		t.Fatalf("the outdated plan: %d %s", status, text)
+	}
+
+	w.must("GET", "/v1/layout/plan?bandwidth=1000", "", &current)
+	w.at = 1 // every node derives the same ID
+	if status, text := apply(current); status != http.StatusOK {
+		t.Fatalf("the current plan: %d %s", status, text)
+	}
+}

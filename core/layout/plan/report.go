@@ -14,6 +14,9 @@ type Report struct {
 	Confirm bool `json:"confirm"`
 	// Number is the version number that the layout would get.
 	Number uint64 `json:"version"`
+	// ID identifies the planned layout, so that applying it can be refused if the staged changes have become others.
+	// Only the admin API sets it.
+	ID string `json:"id,omitempty"`
 	// Survives summarizes the failures that the layout survives once all nodes are up and in sync, in the
 	// format of outage.FaultTolerance.Text. SurvivesBefore is the same for the live version, or empty if there is
 	// none.

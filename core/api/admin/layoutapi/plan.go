@@ -2,6 +2,7 @@ package layoutapi
 
 import (
 	"cmp"
+	"encoding/hex"
 	"fmt"
 	"net/http"
 	"slices"
@@ -41,7 +42,12 @@ func (h *Handler) PlanLayout(r route.Request, q PlanQuery) (Plan, error) {
 // makePlan runs the layout planner, and interrupts it when the request times out or the client disconnects.
 func makePlan(r route.Request, in plan.ReportInput) (*plan.Report, error) {
 	in.Interrupt = r.Ctx.Err
-	return plan.BuildReport(in)
+	report, err := plan.BuildReport(in)
+	if err == nil && report.Next != nil {
+		hash := report.Next.Hash()
+		report.ID = hex.EncodeToString(hash[:6])
+	}
+	return report, err
 }
 
 // statusForPlanning returns the cluster status, or an error if the node is not in a cluster.
@@ -173,8 +179,8 @@ func (h *Handler) checkStagedLayout(r route.Request, in ApplyRequest) (c members
 		return c, nil, err
 	}
 
-	if in.Version != 0 && in.Version != report.Number {
-		return c, nil, errVersionMismatch(report, in.Version)
+	if err := in.checkUnchanged(report); err != nil {
+		return c, nil, err
 	}
 	if noStagedChanges(c) {
 		return c, nil, nil
@@ -183,6 +189,17 @@ func (h *Handler) checkStagedLayout(r route.Request, in ApplyRequest) (c members
 		return c, nil, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
 	}
 	return c, report.Next, in.checkPlan(report)
+}
+
+// checkUnchanged returns an error if the request names another version or plan than that of the report.
+func (in ApplyRequest) checkUnchanged(r *plan.Report) error {
+	switch {
+	case in.Version != 0 && in.Version != r.Number:
+		return fmt.Errorf("the next layout is version %d, not %d: %w", r.Number, in.Version, membership.ErrChanged)
+	case in.Plan != "" && in.Plan != r.ID:
+		return fmt.Errorf("plan %.20s is no longer the current one, and was not applied: %w", in.Plan, membership.ErrChanged)
+	}
+	return nil
 }
 
 func planRefusedFor(r *plan.Report, codes ...plan.NoticeCode) bool {
@@ -212,7 +229,7 @@ func (c Confirmation) checkPlan(r *plan.Report) error {
 		Status:  http.StatusConflict,
 		Code:    route.CodeConfirmationRequired,
 		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
-		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ","),
+		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ",") + " --plan " + r.ID,
 		Notices: unconfirmed,
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/layout/plan"
 )
 
 // RebalanceLayout computes a better balanced layout from the live roles and parameters, ignoring staged
@@ -49,9 +48,9 @@ func (h *Handler) RebalanceLayout(r route.Request, in RebalanceRequest) (Rebalan
 	}
 
 	done := RebalanceResult{ApplyResult: ApplyResult{Version: report.Number}, Report: report}
-	switch {
-	case in.Version != 0 && in.Version != report.Number:
-		return RebalanceResult{}, errVersionMismatch(report, in.Version)
+	switch err := in.checkUnchanged(report); {
+	case err != nil:
+		return RebalanceResult{}, err
 	case next.CountMovesFrom(c.Layout) == 0:
 		done.ApplyResult = ApplyResult{Version: c.Layout.Number, Unchanged: true}
 		return done, nil
@@ -62,9 +61,4 @@ func (h *Handler) RebalanceLayout(r route.Request, in RebalanceRequest) (Rebalan
 		return RebalanceResult{}, err
 	}
 	return done, h.applyProtectedLayout(r, c, next)
-}
-
-// errVersionMismatch returns the error for a plan with a version number other than the requested one.
-func errVersionMismatch(r *plan.Report, asked uint64) error {
-	return fmt.Errorf("the next layout is version %d, not %d: %w", r.Number, asked, membership.ErrChanged)
 }

@@ -114,6 +114,9 @@ type LayoutHistoryEntry struct {
 type ApplyRequest struct {
 	// Version is the expected number of the new version. 0 accepts any.
 	Version uint64 `json:"version,omitempty"`
+	// Plan is the ID of the plan that was reviewed. If the staged changes now lead to another layout, the request fails
+	// with the code layout_changed. If it is empty, any plan is applied.
+	Plan string `json:"plan,omitempty"`
 	Confirmation
 }
 
@@ -125,6 +128,9 @@ type ScheduleRemovalRequest struct {
 	// Version approves the staged changes, and is the number of their plan. With 0, they remain staged, and the node
 	// must already be without a role.
 	Version uint64 `json:"version,omitempty"`
+	// Plan is the ID of the plan that was reviewed. If the staged changes now lead to another layout, the request fails
+	// with the code layout_changed. If it is empty, any plan is applied.
+	Plan string `json:"plan,omitempty"`
 	Confirmation
 }
 

@@ -42,12 +42,13 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 		return err
 	}
 
-	var staged layoutapi.Layout
-	if err := admin.GetLayout.Call(a.Ctx, server, nil, &staged); err != nil {
-		return err
-	}
+	// The plan is read first. A change that somebody stages meanwhile then cannot be in it without being listed.
 	var p layoutapi.Plan
 	if err := admin.PlanLayout.Call(a.Ctx, server, layoutapi.PlanQuery{}, &p); err != nil {
+		return err
+	}
+	var staged layoutapi.Layout
+	if err := admin.GetLayout.Call(a.Ctx, server, nil, &staged); err != nil {
 		return err
 	}
 	if p.Unchanged && c.Leaving != "" {
@@ -68,13 +69,12 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 		}
 		if !a.AskToContinue(concern) {
 			return fmt.Errorf("the new layout is staged, but was not applied, because %s. To accept it, run this, "+
-				"and then repeat the command:\n  granary layout apply --version %d%s%s\nTo discard all staged "+
-				"changes instead, run:\n  %s", concern, p.Number, formatConfirmFlag(&p.Report), a.FormatDataDirFlag(),
-				revert)
+				"and then repeat the command:\n  granary layout apply %s%s\nTo discard all staged "+
+				"changes instead, run:\n  %s", concern, formatApplyFlags(&p.Report), a.FormatDataDirFlag(), revert)
 		}
 	}
 
-	request := layoutapi.ApplyRequest{Version: p.Number}
+	request := layoutapi.ApplyRequest{Version: p.Number, Plan: p.ID}
 	for _, warning := range p.Warnings {
 		request.Confirm = append(request.Confirm, string(warning.Code))
 	}

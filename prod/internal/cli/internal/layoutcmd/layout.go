@@ -224,6 +224,7 @@ func (layoutHistoryCmd) Run(a *app.App) error {
 // layoutApplyFlags holds the preconditions and confirmations for applying a new layout version.
 type layoutApplyFlags struct {
 	Version uint64   `placeholder:"N" help:"Fail unless the new layout gets this version number."`
+	Plan    string   `placeholder:"ID" help:"Fail unless the plan is still the one that was shown with this ID."`
 	Confirm []string `placeholder:"CODE" help:"Confirm the plan's warnings with these codes."`
 	Yes     bool     `help:"Confirm all of the plan's warnings."`
 }
@@ -231,6 +232,7 @@ type layoutApplyFlags struct {
 func (f layoutApplyFlags) applyRequest() layoutapi.ApplyRequest {
 	return layoutapi.ApplyRequest{
 		Version: f.Version,
+		Plan:    f.Plan,
 		Confirmation: layoutapi.Confirmation{
 			Confirm: f.Confirm,
 			Yes:     f.Yes,

@@ -65,7 +65,7 @@ func (c layoutPlanCmd) Run(a *app.App) error {
 		default:
 			a.Printf("%s\nSee the full report with granary layout plan --details\n", p.BriefText())
 		}
-		a.Printf("Apply it with granary layout apply --version %d%s\n", p.Number, formatConfirmFlag(&p.Report))
+		a.Printf("Apply it with granary layout apply %s\n", formatApplyFlags(&p.Report))
 	})
 	if err == nil && len(p.Refusals) > 0 {
 		err = errors.New("the staged changes cannot be applied")
@@ -73,9 +73,12 @@ func (c layoutPlanCmd) Run(a *app.App) error {
 	return err
 }
 
-// formatConfirmFlag returns the --confirm flag that acknowledges a plan's warnings, or "" if none needs
-// confirmation.
-func formatConfirmFlag(r *plan.Report) string {
+// formatApplyFlags returns the flags that apply this plan and no other, and acknowledge its warnings.
+func formatApplyFlags(r *plan.Report) string {
+	flags := fmt.Sprint("--version ", r.Number)
+	if r.ID != "" { // the node may be of an earlier release
+		flags += " --plan " + r.ID
+	}
 	var codes []string
 	for _, n := range r.Warnings {
 		if n.Confirm && !slices.Contains(codes, string(n.Code)) {
@@ -83,9 +86,9 @@ func formatConfirmFlag(r *plan.Report) string {
 		}
 	}
 	if len(codes) == 0 {
-		return ""
+		return flags
 	}
-	return " --confirm " + strings.Join(codes, ",")
+	return flags + " --confirm " + strings.Join(codes, ",")
 }
 
 type layoutExplainCmd struct {
@@ -120,8 +123,8 @@ func (c layoutRebalanceCmd) Run(a *app.App) error {
 		case done.Unchanged:
 			a.Printf("no improvement found: the layout remains at version %d\n", done.Version)
 		case c.DryRun:
-			a.Printf("%s\nApply it with granary layout rebalance --budget %s --version %d%s\n",
-				done.Report.Text(), c.Budget, done.Version, formatConfirmFlag(done.Report))
+			a.Printf("%s\nApply it with granary layout rebalance --budget %s %s\n",
+				done.Report.Text(), c.Budget, formatApplyFlags(done.Report))
 		default:
 			a.Printf("%s\nlayout version %d is live\n", done.Report.Text(), done.Version)
 		}
