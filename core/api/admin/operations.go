@@ -252,6 +252,9 @@ var (
 	MakePublic = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/public", (*bucketapi.Handler).MakePublic)
 	// MakePrivate revokes public access to a prefix, or all public access.
 	MakePrivate = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/private", (*bucketapi.Handler).MakePrivate)
+	// PreviewPrivate returns the public access that MakePrivate with the same input would leave.
+	PreviewPrivate = route.Resource(route.ScopeRead, "GET /v1/buckets/{name}/private/preview",
+		(*bucketapi.Handler).PreviewPrivate)
 	// SetPublicAccessBlock replaces a bucket's public access block. If no option is set, it removes the block.
 	SetPublicAccessBlock = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/public-access-block",
 		(*bucketapi.Handler).SetPublicAccessBlock)
@@ -448,6 +451,8 @@ var (
 	// SignIn exchanges the code of a sign-in link for a console session. The code is sent as the bearer token.
 	SignIn = route.Raw[accessapi.Token](route.ScopeNone, "POST /v1/session", route.MediaJSON,
 		(*accessapi.Handler).SignIn)
+	// ParseSize reads a size as the commands do, for the forms of the console.
+	ParseSize = route.JSON(route.ScopeNone, "GET /v1/size", (*accessapi.Handler).ParseSize).ForMembers()
 	// GetSession returns the name and scope of the request's token or session.
 	GetSession = route.JSON(route.ScopeRead, "GET /v1/session", (*accessapi.Handler).GetSession)
 	// SignOut ends the request's console session. For a person, it equals EndMySession, which needs no scope.

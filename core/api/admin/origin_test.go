@@ -41,7 +41,7 @@ func TestOtherPagesCannotSignIn(t *testing.T) {
 			continue
 		}
 		if d.Method != "POST" {
-			if !slices.Contains([]string{"GET /livez", "GET /readyz", "GET /v1/login"}, d.Pattern()) {
+			if !slices.Contains([]string{"GET /livez", "GET /readyz", "GET /v1/login", "GET /v1/size"}, d.Pattern()) {
 				t.Errorf("any page can send %s, for example as an image: check that it has no limit", d.Pattern())
 			}
 			continue

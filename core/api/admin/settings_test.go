@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -141,4 +142,20 @@ func TestPrefixGrantToNameKeptByUser(t *testing.T) {
 	}
 	w.must("POST", "/v1/buckets/photos/deny", first, nil)
 	w.must("POST", "/v1/buckets/photos/allow", second, nil)
+}
+
+func TestInputOfForms(t *testing.T) {
+	w := newCluster(t)
+	for _, c := range []struct{ method, path, body, want string }{
+		{"GET", "/v1/size?text=10+mb", "", `"bytes": 10000000`},
+		{"GET", "/v1/size?text=10+mx", "", "unknown unit"},
+		{"POST", "/v1/keys", `{"name":" "}`, "cannot consist of spaces"},
+		{"POST", "/v1/share-links", `{"bucket":"photos","upload":true,"valid_seconds":60,"max_file_bytes":10000000000}`,
+			"at most 5 GiB"},
+	} {
+		_, text := w.do(c.method, c.path, c.body, nil)
+		if !strings.Contains(strings.ReplaceAll(text, " ", ""), strings.ReplaceAll(c.want, " ", "")) {
+			t.Errorf("%s %s: %s, want %s", c.path, c.body, text, c.want)
+		}
+	}
 }

@@ -51,6 +51,8 @@ type Request struct {
 	// NamedOnly ignores Allow statements that do not name Key explicitly, such as statements for the
 	// principal "*".
 	NamedOnly bool
+	// Bound, unless it is Exact, makes Object the prefix of a range of keys or listings.
+	Bound Bound
 
 	matcher wildcardMatcher
 }
@@ -138,7 +140,12 @@ func (s *statement) displayName(i int) string {
 
 // appliesTo reports whether a request matches the statement's principals, actions, resources and conditions.
 func (s *statement) appliesTo(r *Request, action, resource string) bool {
-	if !s.appliesToSender(r) || !s.actions.contains(r, action) || !s.resources.contains(r, resource) {
+	switch {
+	case !s.appliesToSender(r) || !s.actions.contains(r, action):
+		return false
+	case r.Bound != Exact:
+		return s.appliesToRange(r)
+	case !s.resources.contains(r, resource):
 		return false
 	}
 	for i := range s.conditions {

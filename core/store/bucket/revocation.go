@@ -62,6 +62,7 @@ func (b *Bucket) ListLastingSettings(c *identity.Caller) (names []string) {
 		add(len(b.Lifecycle) > 0, "expiration rules")
 		add(len(b.NotificationRules) > 0, "webhooks")
 		add(b.Website != nil, "website")
+		add(len(b.CORS) > 0, "CORS rules")
 	}
 	add(mayWrite && b.Ownership.EnablesACLs(), "object ACLs")
 	return names

@@ -107,6 +107,17 @@ func (c *Caller) Folders(r *policy.Request) (prefixes []string, named bool) {
 	return prefixes, named
 }
 
+// Prefixes combines the results of policy.Policy.Prefixes for the caller's identity policies and limits.
+func (c *Caller) Prefixes(r *policy.Request) (prefixes []string) {
+	if c == nil {
+		return nil
+	}
+	for _, p := range slices.Concat(c.policies, c.limits) {
+		prefixes = append(prefixes, p.Prefixes(r)...)
+	}
+	return prefixes
+}
+
 // MayConfigure reports whether policy.Policy.MayConfigure holds for one of the caller's identity policies.
 func (c *Caller) MayConfigure(r *policy.Request) bool {
 	return slices.ContainsFunc(c.policies, func(p namedPolicy) bool { return !p.denyOnly && p.MayConfigure(r) })

@@ -126,6 +126,17 @@ func (s *Store) CallerIfEnabled(ctx context.Context, id KeyID) (*Caller, error) 
 	return r.resolve(namedRow{id, row}, nil, "")
 }
 
+// LocalCaller returns the caller that a row would be according to this node's copy, or else the reason why its
+// requests are refused. Both are zero if the copy cannot be read. It is for reports, and must not authorize a request.
+func (s *Store) LocalCaller(id KeyID) (c *Caller, inactiveReason string) {
+	r := resolver{s: s}
+	c, err := r.refresh(&Caller{Key: Key{ID: id}})
+	if errors.Is(err, ErrDenied) {
+		return nil, err.Error()
+	}
+	return c, ""
+}
+
 // RefreshCaller resolves the caller of a running request again. As at AWS, the expiry of its session is ignored.
 //
 // Errors: as for ResolveCaller.

@@ -22,8 +22,8 @@ func CheckIdentityName(name string) error {
 	if identityName.MatchString(name) {
 		return nil
 	}
-	return invalidError(fmt.Sprintf("the name %.70q is not valid: want 1 to 64 lower-case letters, digits and "+
-		"the characters . _ @ -, starting with a letter or digit", name))
+	return invalidError(fmt.Sprintf("the name %.70q is not valid: use up to 64 lower-case letters, digits and "+
+		"the characters . _ @ -, without spaces, and start with a letter or digit", name))
 }
 
 // invalidError is ErrInvalidKey with a message that does not mention access keys.

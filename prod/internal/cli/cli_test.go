@@ -241,7 +241,8 @@ func TestGolden(t *testing.T) {
 		"bucket-public": {
 			args: "bucket public photos --list",
 			answers: map[string]string{
-				"POST /v1/buckets/photos/public": `{"public_prefixes":[{"prefix":"","list":true}]}`},
+				"POST /v1/buckets/photos/public": `{"public_access":[{"allowed":["list"],"conditional":["read"],
+"rules":["statement 1 of the policy"]},{"prefix":"drafts/"}]}`},
 		},
 		"bucket-private": {
 			args: "bucket private photos",

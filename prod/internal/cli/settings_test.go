@@ -124,7 +124,7 @@ var settingCases = []settingCase{
 		name:     "policy",
 		fields:   []string{"Policy"},
 		path:     "public",
-		info:     `public +anonymous reads and listings under web/`,
+		info:     `public +anybody can read and list under web/`,
 		commands: []string{"bucket public B --prefix web/ --list"},
 		manifest: `public = [{ prefix = "web/", list = true }]`,
 	},

@@ -122,6 +122,7 @@ func (h *Handler) DescribeKey(k identity.Key) Key {
 		Limit:            k.Limit,
 		Disabled:         k.Disabled,
 	}
+	_, out.InactiveReason = h.Keys.LocalCaller(k.ID)
 	if k.PreviousSecretUntil.After(h.Env.Wall()) {
 		out.OldSecretExpires = k.PreviousSecretUntil
 	}
@@ -153,6 +154,9 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	if in.ID != "" || in.Secret != "" {
 		return Key{}, route.BadRequest(
 			"the node generates the ID and secret of a new key; use import to supply your own")
+	}
+	if in.Name != "" && strings.TrimSpace(in.Name) == "" {
+		return Key{}, route.BadRequest("the name of a key cannot consist of spaces")
 	}
 	if err := ValidateNewKey(in); err != nil {
 		return Key{}, err
@@ -454,6 +458,8 @@ type Key struct {
 	// Limit is the JSON text of a policy that narrows the user's rights for this key.
 	Limit    string `json:"limit,omitempty"`
 	Disabled bool   `json:"disabled,omitempty"`
+	// InactiveReason is present if the key's requests are refused, for example because its user is disabled.
+	InactiveReason string `json:"inactive_reason,omitempty"`
 	// SettingsToReview lists the bucket settings that whoever holds the key may have made, and that stay in effect
 	// after its rotation or deletion. It is set only in the description of a single key.
 	SettingsToReview []BucketSettings `json:"settings_to_review,omitempty"`
@@ -462,7 +468,8 @@ type Key struct {
 // BucketSettings names some settings of a bucket.
 type BucketSettings struct {
 	Bucket string `json:"bucket"`
-	// Settings has any of "public access", "policy", "expiration rules", "webhooks", "website" and "object ACLs".
+	// Settings has any of "public access", "policy", "expiration rules", "webhooks", "website", "CORS rules" and
+	// "object ACLs".
 	Settings []string `json:"settings"`
 }
 

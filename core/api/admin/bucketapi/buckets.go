@@ -35,6 +35,8 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	out.OwnerName, out.Versioning = h.Keys.KeyName(b.Owner), VersioningNames[b.Versioning]
 	out.DefaultRetention, out.Tags = retentionOf(b.ObjectLock), tagsOf(b.Tags)
 	out.BlockSSEC, out.Notifications = b.Encryption.Blocked == bucket.BlockedSSEC, summarizeNotifications(&b)
+	_, out.OwnerInactiveReason = h.Keys.LocalCaller(b.Owner)
+	out.PublicAccess = b.DescribeAccess(nil)
 	h.describePrefixGrants(&b, &out)
 	if b.Replication != nil {
 		to := ReplicationTargetOf(b.Replication)

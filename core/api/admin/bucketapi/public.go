@@ -177,6 +177,28 @@ func (h *Handler) MakePrivate(r route.Request, in MakePrivateRequest) (Bucket, e
 	})
 }
 
+// PreviewPrivateQuery has the fields of a MakePrivateRequest.
+type PreviewPrivateQuery struct {
+	Prefix string `query:"prefix" json:"-"` // the public prefix to remove
+	All    bool   `query:"all" json:"-"`    // removes all public access instead
+}
+
+// PreviewPrivate serves GET /v1/buckets/{name}/private/preview.
+func (h *Handler) PreviewPrivate(r route.Request, in PreviewPrivateQuery) ([]bucket.FolderAccess, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return nil, err
+	}
+	if in.All {
+		b.Ownership = bucket.OwnerEnforced
+		b.Policy, err = b.Policy.WithoutPublicAccess(b.Name)
+	} else {
+		b.Policy, err = b.Policy.WithoutStatements(b.Name, policy.FolderSid(in.Prefix, "", policy.AccessRead),
+			policy.FolderSid(in.Prefix, "", policy.AccessList))
+	}
+	return b.DescribeAccess(nil), err
+}
+
 // changePrefixGrant grants or revokes an access key's permissions on a prefix, by editing the bucket policy.
 func (h *Handler) changePrefixGrant(r route.Request, id identity.KeyID, in Grant, allow bool) (Bucket, error) {
 	var kinds []policy.Access

@@ -7,6 +7,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
+	"granary/core/store/bucket"
 )
 
 // Bucket is a bucket with its grants and settings.
@@ -20,6 +21,12 @@ type Bucket struct {
 	Aliases []string `json:"aliases,omitempty"`
 	// OwnerName is the name of the owning access key. It is absent if the key has none, or was deleted.
 	OwnerName string `json:"owner_name,omitempty"`
+	// OwnerInactiveReason is present if the owner's requests are refused, for example because it was deleted.
+	OwnerInactiveReason string `json:"owner_inactive_reason,omitempty"`
+	// PublicAccess is what requests without a key may do, given the policy, the ACLs and the public access block.
+	PublicAccess []bucket.FolderAccess `json:"public_access,omitempty"`
+	// CallerAccess is what the caller that a search has named may do.
+	CallerAccess []bucket.FolderAccess `json:"caller_access,omitempty"`
 	// PrefixGrants holds the permissions on key prefixes, which are stored in the policy.
 	PrefixGrants []Grant `json:"prefix_grants,omitempty"`
 	// Versioning is off, enabled or suspended.
@@ -42,7 +49,7 @@ type Bucket struct {
 	CORS
 	// Policy is the S3 bucket policy; empty for none.
 	Policy json.RawMessage `json:"policy,omitempty"`
-	// Public is set if the policy grants access to everybody.
+	// Public is set if the policy has statements for everybody, even if they have no effect; see PublicAccess.
 	Public bool `json:"public,omitempty"`
 	// PublicPrefixes lists the prefixes that were made public through this API. Statements that were written by
 	// hand count only for Public.

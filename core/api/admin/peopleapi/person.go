@@ -47,6 +47,8 @@ type MyBucket struct {
 	TrashDays int `json:"trash_days,omitempty"`
 	// Shared is set if the bucket is the place of a group.
 	Shared bool `json:"shared,omitempty"`
+	// PublicAccess is what requests without a key may do.
+	PublicAccess []bucket.FolderAccess `json:"public_access,omitempty"`
 }
 
 // CreateMyKeyRequest is a request for an access key that acts as the person who has signed in.
@@ -108,11 +110,12 @@ func (h *Handler) ListMyBuckets(r route.Request, c *identity.Caller, _ route.NoB
 			folders = []string{""}
 		}
 		out = append(out, MyBucket{
-			Name:       b.Name,
-			Versioning: bucketapi.VersioningNames[b.Versioning],
-			Folders:    folders,
-			TrashDays:  bucketapi.TrashDaysOf(&b),
-			Shared:     b.Place && b.Owner.Kind() == identity.KindGroup,
+			Name:         b.Name,
+			Versioning:   bucketapi.VersioningNames[b.Versioning],
+			Folders:      folders,
+			TrashDays:    bucketapi.TrashDaysOf(&b),
+			Shared:       b.Place && b.Owner.Kind() == identity.KindGroup,
+			PublicAccess: b.DescribeAccess(nil),
 		})
 	}
 	return out, err
@@ -188,7 +191,7 @@ func (h *Handler) ListMyKeys(_ route.Request, c *identity.Caller, _ route.NoBody
 // CreateMyKey serves POST /v1/my/keys.
 func (h *Handler) CreateMyKey(r route.Request, c *identity.Caller, in CreateMyKeyRequest) (accessapi.Key, error) {
 	expires, err := h.Access.ExpiryAfter(in.ValidSeconds)
-	if err == nil && (in.Name == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
+	if err == nil && (strings.TrimSpace(in.Name) == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
 		err = route.BadRequest("the key needs a name without control characters")
 	}
 	denial := c.CheckIssuing(h.describeConnection(r), c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)

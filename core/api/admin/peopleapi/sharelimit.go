@@ -97,6 +97,19 @@ func (h *Handler) describeLink(k identity.Key, b *bucket.Bucket) (link ShareLink
 	link.BucketDeleted = b == nil || !k.OpensBucket(b.Created)
 	link.Blocked = !link.BucketDeleted && b.BlocksShareLinks()
 	link.Expires, err = h.Accounts.LinkExpiry(k)
+	link.Expired = !h.Env.Wall().Before(link.Expires)
+	switch guest, reason := h.Accounts.LocalCaller(k.ID); {
+	case link.Expired:
+		link.InactiveReason = "it has expired"
+	case link.BucketDeleted:
+		link.InactiveReason = "its bucket was deleted"
+	case link.Blocked:
+		link.InactiveReason = "its bucket blocks public access"
+	case guest != nil && len(b.DescribeAccess(guest)) == 0:
+		link.InactiveReason = "its owner has lost access to the files"
+	default:
+		link.InactiveReason = reason
+	}
 	return link, err
 }
 

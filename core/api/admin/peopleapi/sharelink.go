@@ -47,6 +47,10 @@ type ShareLink struct {
 	Blocked bool `json:"blocked,omitempty"`
 	// BucketDeleted is set if the link has ended with its bucket. A new bucket of the same name does not revive it.
 	BucketDeleted bool `json:"bucket_deleted,omitempty"`
+	// InactiveReason is present if the link does not work now, for these or any other reasons.
+	InactiveReason string `json:"inactive_reason,omitempty"`
+	// Expired is set if the link has reached its expiry, by the node's clock.
+	Expired bool `json:"expired,omitempty"`
 }
 
 // CreateMyShareLinkRequest is a request for a share link of the person who has signed in.
@@ -98,7 +102,7 @@ func (in CreateMyShareLinkRequest) validate() error {
 	case in.FileBytesMax != 0 && !in.Upload:
 		return route.BadRequest("only a link for uploads can limit the size of files")
 	case in.FileBytesMax < 0 || in.FileBytesMax > share.FileBytesMax:
-		return route.BadRequest("max_file_bytes=%d: want at most %d", in.FileBytesMax, int64(share.FileBytesMax))
+		return route.BadRequest("the size limit of each uploaded file can be at most %d GiB", share.FileBytesMax>>30)
 	}
 	return nil
 }

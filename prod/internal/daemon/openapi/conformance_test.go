@@ -272,7 +272,7 @@ func (n *checkedNode) readEverything(mustSucceed bool) {
 	names := strings.NewReplacer("buckets/{name}/trash", "buckets/family/trash",
 		"buckets/{name}", "buckets/photos", "{id}", "GKTEST", "{node}", "alpha",
 		"contents/versions", "contents/versions?bucket=photos", "contents/items", "contents/items?bucket=photos",
-		"/presign", "/presign?op=list&key=GKTEST")
+		"/presign", "/presign?op=list&key=GKTEST", "/v1/size", "/v1/size?text=1G")
 	for _, d := range admin.Operations() {
 		if d.Method != http.MethodGet || (d.MediaType != route.MediaJSON && d.MediaType != route.MediaText) {
 			continue

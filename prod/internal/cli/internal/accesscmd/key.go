@@ -294,6 +294,8 @@ func (c keyInfoCmd) Run(a *app.App) error {
 		}
 		if k.Disabled {
 			a.Printf("status          disabled\n")
+		} else if k.InactiveReason != "" {
+			a.Printf("status          inactive: %s\n", k.InactiveReason)
 		}
 		if k.EnableObjectLock {
 			a.Printf("object lock     can enable\n")

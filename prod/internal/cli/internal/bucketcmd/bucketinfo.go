@@ -8,9 +8,11 @@ import (
 	"strings"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/lib/phrase"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
+	"granary/core/store/bucket"
 	"granary/prod/internal/cli/internal/accesscmd"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -66,6 +68,9 @@ func printSettings(a *app.App, b bucketapi.Bucket, views ...settingView) {
 func printBucket(a *app.App, b bucketapi.Bucket) {
 	a.Printf("bucket   %s\nid       %s\nowner    %s\ncreated  %s\n", b.Name, b.ID,
 		accesscmd.FormatKey(b.OwnerName, b.Owner), display.Time(b.Created))
+	if b.OwnerInactiveReason != "" {
+		a.Printf("warning  the owner is inactive: %s\n", b.OwnerInactiveReason)
+	}
 	if len(b.Aliases) > 0 {
 		a.Printf("aliases  %s\n", strings.Join(b.Aliases, ", "))
 	}
@@ -162,25 +167,29 @@ func FormatPublicPrefix(p bucketapi.PublicPrefix) string {
 }
 
 func describePublicAccess(b bucketapi.Bucket) []string {
-	lines := FormatEach(b.PublicPrefixes, FormatPublicPrefix)
-	if hasOtherPublicStatements(b) {
-		lines = append(lines, "anonymous access by other statements; see granary bucket policy "+b.Name)
-	}
-	if len(lines) > 0 && b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets {
-		lines = append(lines, "but the public access block disables this access")
+	lines := FormatEach(b.PublicAccess, formatPublicAccess)
+	switch {
+	case b.Public && b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets:
+		return append(lines, "the public access block disables the policy's statements for everybody")
+	case b.Public && len(lines) == 0: // also the answer of an earlier release
+		return []string{"the policy has statements for everybody; see granary access explain"}
 	}
 	return lines
 }
 
-// hasOtherPublicStatements reports whether the bucket's policy would be public without its public prefixes.
-func hasOtherPublicStatements(b bucketapi.Bucket) bool {
-	var sids []string
-	for _, p := range b.PublicPrefixes {
-		sids = append(sids, policy.FolderSid(p.Prefix, "", policy.AccessRead),
-			policy.FolderSid(p.Prefix, "", policy.AccessList))
+func formatPublicAccess(a bucket.FolderAccess) string {
+	place := "under " + a.Prefix
+	if a.Prefix == "" {
+		place = "in the whole bucket"
+	} else if !strings.HasSuffix(a.Prefix, "/") {
+		place = "at every key that starts with " + a.Prefix
 	}
-	rest, err := policy.ParseOrDenyAll(b.Name, string(b.Policy)).WithoutStatements(b.Name, sids...)
-	return b.Public && (err != nil || rest.IsPublic())
+	if len(a.Rules) == 0 {
+		return "but nothing " + place
+	}
+	abilities := slices.Concat(lineIfSet(phrase.JoinNames(a.Allowed)),
+		lineIf(len(a.Conditional) > 0, "in some cases %s", phrase.JoinNames(a.Conditional)))
+	return fmt.Sprintf("anybody can %s %s, by %s", strings.Join(abilities, ", and "), place, phrase.JoinNames(a.Rules))
 }
 
 func describePublicAccessBlock(b bucketapi.Bucket) []string {
@@ -210,7 +219,7 @@ func DescribeWebsite(b bucketapi.Bucket) []string {
 	default:
 		return slices.Concat([]string{fmt.Sprintf("index %s, error page %s", w.Index, cmp.Or(w.Error, "none"))},
 			lineIf(w.RedirectRules > 0, "%s", display.Count(w.RedirectRules, "redirect rule")),
-			lineIf(!b.Public && !b.ACLs, "but no object is public; see granary bucket public"))
+			lineIf(len(b.PublicAccess) == 0, "but no object is public; see granary bucket public"))
 	}
 }
 

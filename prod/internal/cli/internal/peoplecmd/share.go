@@ -78,10 +78,8 @@ func (shareListCmd) Run(a *app.App) error {
 		t := a.NewTable("ID", "PATH", "ACCESS", "OWNER", "EXPIRES", "PASSWORD")
 		for _, l := range all {
 			access := map[bool]string{false: "read", true: "upload"}[l.Upload]
-			if l.Blocked {
-				access += " (blocked)"
-			} else if l.BucketDeleted {
-				access = "none (bucket deleted)"
+			if l.InactiveReason != "" {
+				access = "none (" + l.InactiveReason + ")"
 			}
 			t.AddRow(l.ID, l.Bucket+"/"+l.Prefix, access, l.Owner,
 				display.Time(l.Expires), map[bool]string{false: "no", true: "yes"}[l.HasPassword])
