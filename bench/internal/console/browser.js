@@ -1,28 +1,34 @@
 // The Chromium instance and the helpers that the Playwright scripts share.
 
-import { bin, require, start } from "./processes.js";
+import { bin, plainHost, require, start } from "./processes.js";
 
 export const browser = await require("playwright-core").chromium.launch({
   executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-  args: ["--disable-gpu"],
+  args: ["--disable-gpu", "--no-proxy-server", `--host-resolver-rules=MAP ${plainHost} 127.0.0.1`],
 });
+
+// In every page of every profile, uncaught errors and breaches of the content security policy end the script.
+const newContext = browser.newContext.bind(browser);
+browser.newContext = async options => {
+  const context = await newContext(options);
+  context.on("weberror", failure => {
+    throw failure.error();
+  });
+  context.on("console", message => {
+    if (message.text().includes("Content Security Policy")) throw new Error(message.text());
+  });
+  return context;
+};
 
 // phone holds the options of open for a check that repeats the steps of another on a small touch screen.
 export const phone = { viewport: { width: 360, height: 800 }, hasTouch: true };
 
-// open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the
-// script.
+// open visits a URL in a new profile.
 export async function open(url, options) {
   const viewport = { width: 1280, height: 800 },
     page = await browser.newPage({ viewport, timezoneId: "Europe/Paris", ...options });
   page.setDefaultTimeout(120_000); // only a failing check waits this long, unless the machine is overloaded
   page.isPhone = options === phone;
-  page.on("pageerror", error => {
-    throw error;
-  });
-  page.on("console", message => {
-    if (message.text().includes("Content Security Policy")) throw new Error(message.text());
-  });
   // SOURCES=1 loads the scripts and styles from the source tree, so that a change needs no new binary.
   if (process.env.SOURCES) {
     await page.route("**/console/*/*", route =>

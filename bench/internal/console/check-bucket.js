@@ -96,8 +96,11 @@ export async function checkBackupBucket(page, remote) {
     "Access key ID": variable("AWS_ACCESS_KEY_ID"),
     "Secret access key": variable("AWS_SECRET_ACCESS_KEY"),
   });
-  await change(page, "Public access", "Make public", "Make public", { Folder: "shared" }, "Anyone can read shared/");
-  const publicURL = await setting(page, "Public access").getByText(/^http/).innerText();
+  await press(page, "Make public");
+  await submit(page, "Make public", { Folder: "shared" });
+  await submit(page, "Publish anyway");
+  await expectText(page, "Anyone can read in shared/");
+  const publicURL = (await page.getByText("Each file is at").innerText()).match(/(http\S+)FILE/)[1];
 
   await followLink(page, "Objects");
   await fillFolder(page, "shared", { "menu.txt": "soup" });
@@ -205,7 +208,7 @@ export async function checkOtherSettings(page, granary) {
   for (const args of [
     ["Maximum retention", "Edit", "Save", { Days: "90" }, "90 days"],
     ["Lifecycle rules", "Add rule", "Save", { "Abort uploads": "2" }, "uploads after 2 days"],
-    ["Permissions", "Grant access", "Grant", { Folder: "drafts" }, "drafts/"],
+    ["Permissions", "Grant access", "Grant", { "Key or person": { option: { index: 1 } }, Folder: "drafts" }, "drafts/"],
     ["Website", "Enable", "Save", { "Error document": "404.html", "whole bucket public": true }, "404.html"],
     ["CORS", "Add origin", "Save", { Origins: origin, PUT: true }, "GET, HEAD, PUT"],
     ["ACLs", "Edit", "Save", { "Let S3 clients": true }, "Enabled"],

@@ -17,7 +17,7 @@ export async function checkLinkLimits({ child, granary, link }) {
   await operator.getByLabel("Days, or 0").fill("3");
   await press(operator, "Save");
   await expectText(operator, "at most 3 days");
-  await expectText(operator, "blocked");
+  await expectText(operator, "Its bucket blocks public access");
   await checkScreen(operator, "link-limits");
   await operator.close();
 

@@ -19,7 +19,8 @@ async function startSecureNode(startNode) {
   execFileSync("openssl", [...request.split(" "), "-out", cert, "-keyout", key], { stdio: "pipe" });
   const settings = { GRANARY_ADMIN_LISTEN: "[::1]:0", GRANARY_ADMIN_TLS_CERT: cert, GRANARY_ADMIN_TLS_KEY: key };
   Object.assign(process.env, settings);
-  return startNode("attic").finally(() => Object.keys(settings).forEach(name => delete process.env[name]));
+  const forget = () => Object.keys(settings).forEach(name => delete process.env[name]);
+  return startNode("attic", { loopback: true }).finally(forget);
 }
 
 // attachAuthenticator returns a function that decides whether the device recognizes its owner.

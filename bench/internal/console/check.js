@@ -2,6 +2,7 @@
 // Each screen must pass the axe accessibility checks and fit three viewport widths. Screenshots are saved in
 // bin/screenshots. UPDATE=1 rewrites the golden overview texts in testdata.
 
+import { checkChangedPlan, checkMember, checkOwner, checkSHA256 } from "./check-safety.js";
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { browser, firstBucket, open, phone, press, rowAction, scene } from "./browser.js";
@@ -110,6 +111,11 @@ async function checkOfflineNodes(page) {
   await page.getByRole("row", { name: /lyon-1.*offline.*\d\d:\d\d/ }).waitFor();
   await page.getByRole("row", { name: /lille-1.* free of .* (seconds|minutes) .*now/ }).waitFor();
   await checkScreen(page, "nodes");
+  await press(page.getByRole("row", { name: /lyon-1/ }), "What to do");
+  await expectText(page.getByRole("dialog"), "Node lyon-1 (zone lyon) is offline");
+  assert.doesNotMatch(await page.getByRole("dialog").innerText(), /Stopping this node/);
+  await checkScreen(page, "offline-node");
+  await press(page, "Close");
   for (const name of ["Jobs", "Traffic"]) {
     await visitPage(page, name);
     await expectText(page, "lyon-1 and lyon-2: offline");
@@ -289,7 +295,7 @@ async function checkReadOnly(link, granary) {
 
 // checkNewUser uses only the consoles of two new stores on one machine.
 async function checkNewUser() {
-  const [home, away] = [await startNode("attic"), await startNode("cellar")];
+  const [home, away] = [await startNode("attic"), await startNode("cellar", { loopback: true })];
   const [page, remote] = [await open(home.link), await open(away.link)];
   await checkBackupBucket(page, remote);
   for (const p of [page, remote]) await p.close();
@@ -305,7 +311,7 @@ async function checkSettings() {
 }
 
 async function checkRealNode() {
-  const { child, folder, granary, link } = await startNode("attic"),
+  const { child, folder, granary, link } = await startNode("attic", { loopback: true }),
     page = await open(link);
   assert.doesNotMatch(page.url(), /code/);
   await firstBucket(page);
@@ -341,19 +347,23 @@ const scenes = {
   coded: checkErasureCoding,
 };
 const real = {
+  sha256: async () => checkSHA256(),
+  owner: () => atBothWidths(checkOwner),
+  member: () => atBothWidths(checkMember),
+  "changed-plan": () => scene("healthy", checkChangedPlan),
   zip: () => startNode("attic").then(checkZip),
   real: checkRealNode,
   status: checkSingleNodeStatus,
   files: () => startNode("attic").then(checkFiles),
   browsing: () => startNode("attic").then(checkBrowsing),
   thumbnails: () => startNode("attic").then(checkThumbnails),
-  uploads: () => startNode("attic", { restartable: true }).then(checkUploads),
+  uploads: () => startNode("attic", { loopback: true, restartable: true }).then(checkUploads),
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
   sessions: () => startNode("attic").then(checkSessions),
   passkeys: () => checkPasskeys(startNode),
   "link-limits": () => startNode("porch").then(checkLinkLimits),
-  places: () => startNode("attic").then(checkPlaces),
+  places: () => startNode("attic", { loopback: true }).then(checkPlaces),
   trash: () => atBothWidths(checkTrash),
   "large-trash": () => startNode("attic").then(checkLargeTrash),
   undo: () => atBothWidths(checkUndo),
@@ -361,10 +371,10 @@ const real = {
   settings: checkSettings,
   share: () => startNode("attic").then(checkShare),
   "link-endings": () => startNode("attic").then(checkLinkEndings),
-  people: () => startNode("attic").then(checkPeople),
+  people: () => startNode("attic", { loopback: true }).then(checkPeople),
 };
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys({ ...real, ...scenes })) {
-  console.log("==", name);
+  console.log("==", name, `(after ${Math.round(process.uptime())} s)`);
   await (real[name]?.() ?? scene(name, page => checkOverview(page, name).then(() => scenes[name]?.(page))));
 }
 await browser.close();

@@ -235,7 +235,7 @@ let photos; // the folder, which the first journey generates
 
 async function runJourney(name) {
   const [browserName, screen] = name.split("-"),
-    node = await startNode("attic", { restartable: true }),
+    node = await startNode("attic", { loopback: true, restartable: true }),
     browser = await launch(browserName);
   console.log("==", name, await browser.version());
 

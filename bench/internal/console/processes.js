@@ -1,6 +1,7 @@
 // Starts nodes and other processes that end with the script.
 
 import { execFileSync, spawn } from "node:child_process";
+import dns from "node:dns";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -13,6 +14,12 @@ export const bin = fileURLToPath(new URL("../../../bin/", import.meta.url));
 export const require = createRequire(bin + "browser/");
 
 process.setMaxListeners(0); // each child process and temporary folder adds a listener for the exit
+
+// plainHost is the name of the nodes. Browsers treat only HTTPS and loopback as secure, so under this name the pages
+// lack what they lack on a home network. This process and its browser resolve it to loopback.
+export const plainHost = "granary.test";
+const lookup = dns.lookup;
+dns.lookup = (host, ...rest) => lookup(host === plainHost ? "127.0.0.1" : host, ...rest);
 
 // start runs a program of bin, and returns it with the first line that it prints. A panic in its log ends the
 // script.
@@ -38,17 +45,23 @@ async function freeAddresses(count) {
   return addresses;
 }
 
-// startNode starts and initializes a node, and returns the link that init prints. A restartable node keeps its
-// addresses after kill and restart. Any other has no setting for the console.
-export async function startNode(name, { restartable, initFlags = [] } = {}) {
+// startNode starts and initializes a node, and returns the link that init prints. It serves plain HTTP at plainHost,
+// and keeps its addresses after kill and restart. With loopback, other programs can resolve its name, and unless it is
+// also restartable, it has no setting for the console.
+export async function startNode(name, { loopback, restartable, initFlags = [] } = {}) {
   const folder = mkdtempSync(tmpdir() + "/console-"),
     data = ["--data", folder + "/data"],
-    [s3, peers, admin] = restartable ? await freeAddresses(3) : ["127.0.0.1:0", "127.0.0.1:0"],
+    [s3, peers, admin] = restartable || !loopback ? await freeAddresses(3) : ["127.0.0.1:0", "127.0.0.1:0"],
     options = ["--name=" + name, "--log-level=error", "--s3-listen=" + s3, "--peers-listen=" + peers];
   if (admin) options.push("--admin-listen=" + admin);
+  if (!loopback) {
+    const urlOf = address => "http://" + address.replace("127.0.0.1", plainHost),
+      settings = [`console_url=${urlOf(admin)}`, `s3_url=${urlOf(s3)}`, "allow_http=true", "allow_http_passwords=true"];
+    options.push(...settings.map(setting => "--set=admin." + setting), "--allow-http");
+  }
   const node = {
     folder,
-    s3URL: restartable && "http://" + s3,
+    s3URL: admin && "http://" + s3,
     granary: (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" }),
     kill: () => node.child.kill("SIGKILL") && once(node.child, "exit"),
     restart: async (...flags) => (node.child = (await start("granary", "server", ...data, ...options, ...flags)).child),

@@ -86,7 +86,7 @@ func NewHandler(s3 string, api http.Handler) http.Handler {
 	s3 = policySource(s3)
 	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob: " + s3 +
 		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action " + s3 + "; frame-ancestors 'none'; " +
-		"require-trusted-types-for 'script'; trusted-types 'none'; media-src " + s3
+		"require-trusted-types-for 'script'; trusted-types 'none'; media-src " + s3 + "; frame-src " + s3
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)

@@ -27,6 +27,7 @@ const textOf = (parent, tag) => parent?.querySelector(tag)?.textContent;
 // S3 words these errors for operators.
 const guestMessages = {
   AccessDenied: "This link no longer allows that. Ask the person who sent it.",
+  NoSuchKey: "This file has been moved or deleted.",
   QuotaExceeded: "The folder is full. Tell the person who sent the link.",
   InsufficientStorage: "The server has no room for this file. Tell the person who sent the link.",
   SlowDown: "The server is busy. Try again later.",
@@ -73,7 +74,15 @@ const signURL = async (op, path, from) => (await sign(op, { path, from })).url;
 
 // With the download attribute, an error response cannot replace the page.
 const saveURL = href => element("a", { href, download: "" }).click();
-const downloadFile = async file => saveURL(await signURL("download", file.path));
+
+// downloadFile first reads one byte, because the page cannot see why a download fails.
+async function downloadFile(file) {
+  const url = await signURL("download", file.path);
+  await send("GET", url, { headers: { Range: "bytes=0-0" } }).catch(error => {
+    if (error.code !== "InvalidRange") throw error; // an empty file has no first byte
+  });
+  saveURL(url);
+}
 
 async function downloadFolder(folder) {
   // The page cannot see why a download fails, so it first asks for a summary, which fails in the same cases.
@@ -175,10 +184,10 @@ function renderEntry(entry) {
 
 // A link to one file
 
-// describeFile returns the entry of the link's file. A download shows no errors, so it also precedes each of those.
+// describeFile returns the entry of the link's file.
 async function describeFile() {
   const response = await send("HEAD", await signURL("head", "")).catch(error => {
-    const message = { 403: guestMessages.AccessDenied, 404: "This file has been moved or deleted." }[error.status];
+    const message = { 403: guestMessages.AccessDenied, 404: guestMessages.NoSuchKey }[error.status];
     throw message ? new Error(message) : error;
   });
   const size = Number(response.getResponseHeader("Content-Length"));
@@ -197,16 +206,19 @@ async function showSingleFile() {
   Object.assign($("#download-all"), {
     textContent: "Download",
     hidden: false,
-    onclick: reporting(() => describeFile().then(downloadFile)),
+    onclick: reporting(() => downloadFile(file)),
   });
 }
 
 // Uploading
 
+const formatSizeLimit = () =>
+  link.max_file_bytes < 1000 ? link.max_file_bytes + " bytes" : formatFileSize(link.max_file_bytes);
+
 // uploadFile is the one step of a guest's upload. A guest cannot see whether an attempt without a response has stored
 // the file, so a retry may store it twice.
 async function uploadFile(file, { signal, progress }) {
-  if (file.size > link.max_file_bytes) throw new Error(`Larger than ${formatFileSize(link.max_file_bytes)}.`);
+  if (file.size > link.max_file_bytes) throw new Error(`Larger than ${formatSizeLimit()}.`);
   const { url, fields } = await sign("upload", { path: file.name, mtime: mtimeOf(file) }),
     body = new FormData(),
     onprogress = e => progress((file.size * e.loaded) / (e.total || 1));
@@ -224,8 +236,7 @@ async function uploadFile(file, { signal, progress }) {
 
 function showUploadForm() {
   document.title = $("h1").textContent = "Upload to " + folderName("");
-  const limit = formatFileSize(link.max_file_bytes);
-  $("#about").append(` Each file can have up to ${limit}. The link does not show any files.`);
+  $("#about").append(` Each file can have up to ${formatSizeLimit()}. The link does not show any files.`);
   $("#drop").hidden = false;
   const queue = new UploadQueue(),
     toUpload = file => ({ name: file.name, file, send: retry => retry(attempt => uploadFile(file, attempt)) });

@@ -1,10 +1,13 @@
 // The commands of the file browser. Each list has entries of the form [label, action, kind]; see menuButton.
 
 import { confirmDeletion, confirmUndeletion, showVersions } from "./deletion.js";
+import { download } from "./download.js";
+import { readFileName } from "./input.js";
 import { createLink } from "./links.js";
 import { formatFileSize } from "./listing.js";
 import { moveEntries, renameEntry } from "./move.js";
-import { download, shareObject } from "./preview.js";
+import { shareObject } from "./preview.js";
+import { listSharedFolders, loadLinks } from "./shared.js";
 import { command, field, formDialog, pluralize, showStatus } from "./ui.js";
 import { pickFolder } from "./upload.js";
 import { downloadZip } from "./zip.js";
@@ -62,13 +65,18 @@ async function downloadEntries({ s3, folder }, entries) {
 
 // createFolder stores an empty object whose key ends in a slash, as other S3 tools do.
 export function createFolder({ s3, folder }) {
-  const keyOf = name => `${folder}${name || "NAME"}/`;
-  formDialog("New folder", field("Name, without slashes", "name", { pattern: "[^\\/]+" }), {
+  formDialog("New folder", field("Name, without slashes", "name"), {
     submitLabel: "Create",
-    cliCommand: v => s3.key && command`aws s3api put-object --bucket ${s3.bucket} --key ${keyOf(v.name)}`,
-    async run({ name }) {
-      if (await s3.find(keyOf(name))) throw new Error(`The folder ${name} already exists.`);
-      await s3.send("put", keyOf(name));
+    cliCommand: v =>
+      s3.key && command`aws s3api put-object --bucket ${s3.bucket} --key ${`${folder}${v.name.trim() || "NAME"}/`}`,
+    async run(v) {
+      const name = readFileName("Name", v.name),
+        key = folder + name + "/",
+        isShared = listSharedFolders(await loadLinks(s3), folder).has(key);
+      if (isShared) throw new Error(`The folder ${name} already exists, and is shared by link.`);
+      if (await s3.first(key)) throw new Error(`The folder ${name} already exists.`);
+      await s3.checkNameUnused(key);
+      await s3.send("put", key);
     },
   });
 }

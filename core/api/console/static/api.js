@@ -35,7 +35,11 @@ export async function callAPI(method, target, body, token = secret()) {
   });
   const result = await response.json().catch(() => null);
   if (response.ok && result) return result;
-  if (response.status === 401 && token === secret()) clearSession();
+  if (response.status === 401 && token && token === secret()) {
+    clearSession();
+    const text = "You have been signed out. Sign in again, and if that fails, ask an administrator.";
+    throw Object.assign(new Error(text), { status: 401, code: result?.code });
+  }
   if (result?.code === "scope_expired" && token === secret()) dropScope();
   const isMember = (session()?.user && !session().scope) || target === "login/password";
   const plain = isMember && describeForMember(response.status);

@@ -1,19 +1,12 @@
 // The settings with which apps use a new key. bench/internal/console/check-places.js runs them with the real programs.
 
 import { loopbackWarning } from "./preview.js";
-import { button, command, dialog, h, setChildren } from "./ui.js";
+import { command, copyButton, dialog, h } from "./ui.js";
 
 // snippet renders an instruction and the text to which it refers. Lines are strings, or the results of command.
 function snippet(instruction, ...lines) {
   const text = h("pre", { tabindex: 0 }, lines.map(line => line.textContent ?? line).join("\n"));
-  const copy = button("Copy", async () => {
-    // Pages without HTTPS have no access to the clipboard.
-    if (!navigator.clipboard) return getSelection().selectAllChildren(text);
-    await navigator.clipboard.writeText(text.textContent);
-    setChildren(copy, "Copied");
-  });
-  if (!navigator.clipboard) setChildren(copy, "Select");
-  return h("div.snippet", h("p", instruction), copy, text);
+  return h("div.snippet", h("p", instruction), copyButton(text), text);
 }
 
 // Without no_check_bucket, rclone tries to create the bucket before an upload, which most people may not do.

@@ -1,11 +1,25 @@
 // The application shell: sign-in, and routing by URL fragment, such as #bucket?name=photos.
-// Each page is a module. Its default export takes the query parameters and returns DOM elements. A page that
-// exports live = true is refreshed periodically.
+// Each page is a module. Its default export takes the query parameters and returns DOM elements. Every
+// page is loaded again periodically, with true as the second argument, and the elements that have changed are replaced.
+// An element with the attribute data-snapshot suspends that, for a list that is too long to load repeatedly.
 
 import { finishProviderSignIn, hasScope, session, signInWithLink, signOut } from "./api.js";
-import { button, flattenChildren, h, pageHeader, refresh, setChildren, showError, showStatus, timeZone } from "./ui.js";
+import {
+  button,
+  capitalize,
+  flattenChildren,
+  h,
+  link,
+  pageHeader,
+  refresh,
+  setChildren,
+  showError,
+  showStatus,
+  timeZone,
+} from "./ui.js";
 
 const refreshInterval = 5000; // ms
+const idleFactor = 4; // a page that loads slowly waits this many times as long before the next load
 const parentPages = new Map([
   ["bucket", "buckets"],
   ["key", "keys"],
@@ -18,10 +32,11 @@ const focusableElements = () => [...view.querySelectorAll("h1, a, button, input,
 let latestLoad = 0,
   timer,
   renderedHash,
+  renderedMarkup = [],
   renderedScope,
   renderedSecret = session()?.secret;
 
-async function loadPage() {
+async function loadPage(isPeriodic) {
   let [name, query] = location.hash.slice(1).split("?");
   const params = Object.fromEntries(new URLSearchParams(query));
   if (name === "sign-in") {
@@ -42,34 +57,46 @@ async function loadPage() {
     a.ariaCurrent = a.hash === "#" + (parentPages.get(name) ?? name) ? "page" : null;
   try {
     const page = await import(`./${name}.js`);
-    return { content: await page.default(params), live: page.live };
+    return { content: await page.default(params, isPeriodic), live: true };
   } catch (error) {
     if (error.code === "scope_expired" && name !== "files") {
       showError(new Error("An operator's rights end after 12 hours. To use them, sign out and sign in again."));
       history.replaceState(null, "", "#files");
       return loadPage();
     }
-    return error.status === 401 ? { content: await signInForm() } : { error, live: true };
+    if (error.status === 404) return { content: notFoundPage(error, parentPages.get(name)), live: true };
+    if (error.status !== 401) return { error, live: true };
+    showError(error);
+    return { content: await signInForm() };
   }
 }
 
+// The second line of an error is advice for the command line.
+const notFoundPage = (error, parent = "") => [
+  pageHeader("Not found"),
+  h("p.empty", capitalize(error.message.split("\n")[0]), ". It may have been deleted. ", link("#" + parent, "Go back")),
+];
+
 // showPage loads and renders the current page. It discards the result if a newer load has started since.
-async function showPage() {
-  const thisLoad = ++latestLoad;
+async function showPage(isPeriodic) {
+  const thisLoad = ++latestLoad,
+    start = performance.now();
   clearTimeout(timer);
+  if (!isPeriodic) view.ariaBusy = true;
   timer = setTimeout(() => markStale(new Error("The node is responding slowly.")), refreshInterval);
-  view.ariaBusy = true;
-  const { content, live, error } = await loadPage();
+  const { content, live, error } = await loadPage(isPeriodic);
   if (thisLoad !== latestLoad) return;
   // Modules that keep a person's data in memory discard it on this event.
   if (renderedSecret && renderedSecret !== session()?.secret) dispatchEvent(new Event("sessionchange"));
   renderedSecret = session()?.secret;
   clearTimeout(timer);
-  if (content || renderedHash !== location.hash) {
-    render(content ?? [pageHeader("Failed to load this page")], live);
+  const wouldInterrupt = isPeriodic && live && isInUse();
+  if ((content && !wouldInterrupt) || renderedHash !== location.hash) {
+    render(content ?? [pageHeader("Failed to load this page")], isPeriodic && live);
   }
   markStale(error);
-  if (live) timer = setTimeout(autoRefresh, refreshInterval);
+  const pause = error ? 0 : idleFactor * (performance.now() - start);
+  if (live) timer = setTimeout(autoRefresh, Math.max(refreshInterval, pause));
   view.ariaBusy = false;
 }
 
@@ -81,22 +108,28 @@ function markStale(error) {
   view.classList.toggle("stale", Boolean(error));
 }
 
-// autoRefresh reloads a live page, postponing the reload while the tab is hidden or a dialog is open.
+// isInUse reports whether the person is in a dialog or a menu, is typing, or is dragging files.
+const isInUse = () =>
+  Boolean(document.querySelector("dialog, #page .dragging, #page input:not([type=checkbox]):focus"));
+
+// autoRefresh loads the page again, as soon as somebody can see it and that does not disturb them.
 function autoRefresh() {
-  if (document.hidden || document.querySelector("dialog")) timer = setTimeout(autoRefresh, 500);
-  else showPage();
+  if (document.hidden || isInUse() || view.querySelector("[data-snapshot]")) timer = setTimeout(autoRefresh, 500);
+  else showPage(true);
 }
 
-// render replaces the page's content and preserves the keyboard focus. The unchanged parts of a live page are
-// kept, so that a refresh does not clear selected text.
-function render(content, live) {
+// render replaces the page's content and preserves the keyboard focus. With keepsUnchanged, a part stays if it would
+// be rendered as before, and with it any selected text, unfolded details and thumbnails.
+function render(content, keepsUnchanged) {
   const samePage = renderedHash === location.hash,
     focus = focusableElements().indexOf(document.activeElement);
   const parts = flattenChildren([content]),
+    markup = parts.map(p => p.outerHTML),
     old = [...view.children];
-  if (live && samePage && parts.length === old.length)
-    parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
+  if (keepsUnchanged && samePage && parts.length === old.length)
+    parts.forEach((p, i) => markup[i] === renderedMarkup[i] || old[i].replaceWith(p));
   else setChildren(view, parts);
+  renderedMarkup = markup;
   const current = !location.hash.startsWith("#invitation") && session();
   if (!samePage || menu.hidden === Boolean(current) || renderedScope !== current?.scope) {
     setChildren(
@@ -132,7 +165,7 @@ for (const part of [menu, document.getElementById("session")]) {
   part.addEventListener("click", () => (menuToggle.ariaExpanded = false));
 }
 
-addEventListener("refresh", showPage);
+addEventListener("refresh", () => showPage());
 addEventListener("click", () => showStatus(""));
 addEventListener("hashchange", () => {
   for (const open of document.querySelectorAll("dialog")) open.close();

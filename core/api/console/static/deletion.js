@@ -1,7 +1,7 @@
 // Deleting and undeleting objects and folders, and the versions of an object.
 
+import { download } from "./download.js";
 import { formatFileSize } from "./listing.js";
-import { download } from "./preview.js";
 import { take } from "./s3.js";
 import { affectedLinks } from "./shared.js";
 import { restoreFiles } from "./trash-api.js";
@@ -135,8 +135,6 @@ export async function confirmDeletion(s3, entries) {
       cliCommand: () =>
         s3.key && entries.length === 1 && command`aws s3 rm ${s3.uri(entries[0].key)} ${!single && "--recursive"}`,
       async run() {
-        await links.end();
-
         // A second attempt leaves the deleted keys alone, since somebody may have uploaded to them again.
         const failures = await s3
           .deleteAll(
@@ -145,6 +143,7 @@ export async function confirmDeletion(s3, entries) {
             (key, marker) => markers.set(key, marker),
           )
           .finally(() => showStatus(""));
+        await links.end(!failures.length);
         throwFailures(failures, "deleted");
         if (!modal.open) announce();
       },

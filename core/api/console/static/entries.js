@@ -1,12 +1,13 @@
 // The rows and tiles of the file browser, and the selection among them.
 
+import { findAccess } from "./access.js";
 import { entryActions, parentOf, selectionActions } from "./actions.js";
 import { fileDate } from "./dates.js";
 import { fileIcon, icon } from "./icons.js";
 import { ScrollingList, formatFileSize } from "./listing.js";
 import { menuButton } from "./menu.js";
 import { thumbnail } from "./preview.js";
-import { isShared } from "./shared.js";
+import { describeSharing, linksTo } from "./shared.js";
 import { badge, button, formatNumber, formatSize, h, link, setChildren, timeLabel, whenVisible } from "./ui.js";
 import { mediaKind } from "./viewer.js";
 
@@ -23,10 +24,11 @@ export const isPicture = e => !e.folder && !e.deleted && ["image", "video"].incl
 export const mark = (iconName, text) => h("small.mark", icon(iconName), text);
 
 function entryMarks({ bucket, folder, links }, e) {
-  const isPublic = key => bucket.public_prefixes?.some(p => key.startsWith(p.prefix ?? ""));
+  const isPublic = key => findAccess(bucket.public_access, key)?.allowed?.includes("read"),
+    own = linksTo(links, e.key);
   return [
     isPublic(e.key) && !isPublic(folder) && badge("warn", "public"),
-    isShared(links, e.key) && mark("link", "Shared by link"),
+    own.length && mark("link", describeSharing(own)),
   ];
 }
 

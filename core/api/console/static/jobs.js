@@ -21,8 +21,6 @@ import {
   unreachableNotice,
 } from "./ui.js";
 
-export const live = true;
-
 const isIdle = j => j.done === j.total && !j.error && !j.paused;
 
 export default async function ({ idle }) {

@@ -1,16 +1,20 @@
 // The access key page: permissions, secret, rotation and revocation.
 
+import { describeAccess, inactiveBadge } from "./access.js";
 import { callAPI, get, hasScope, path } from "./api.js";
-import { bucketLink, formatBucketSize, grantedPermissions } from "./buckets.js";
-import { showSecret } from "./keys.js";
+import { bucketLink, formatBucketSize } from "./buckets.js";
+import { principalLink, showSecret } from "./keys.js";
 import {
+  badge,
   button,
   command,
   displayName,
   dropdown,
+  flattenChildren,
   formDialog,
   formatTime,
   h,
+  link,
   pageHeader,
   pager,
   section,
@@ -18,9 +22,10 @@ import {
 } from "./ui.js";
 
 export default async function ({ id, from }) {
-  const [keys, page] = await Promise.all([get("keys"), get(path`bucket-search?key=${id}&cursor=${from}`)]);
+  const [keys, page] = await Promise.all([get("keys"), get(path`bucket-search?caller=${id}&cursor=${from}`)]);
   const key = keys.find(k => k.id === id);
-  if (!key) throw new Error("Access key not found.");
+  if (!key) throw Object.assign(new Error(`There is no access key ${id}`), { status: 404 });
+  const subject = key.inactive_reason ? "If active, it" : "It";
   return [
     pageHeader(
       displayName(key),
@@ -31,6 +36,7 @@ export default async function ({ id, from }) {
         button("Revoke", () => get(path`keys/${id}`).then(revokeKey)),
       ],
     ),
+    statusCard(key),
     section(
       "Bucket permissions",
       command`granary key info ${id}`,
@@ -38,17 +44,29 @@ export default async function ({ id, from }) {
         ["Bucket", "Permissions", "Size"],
         page.buckets.map(b => [
           bucketLink(b),
-          [
-            ...grantedPermissions(b.grants.find(g => g.key === id)),
-            ...(b.policy ? ["see the bucket policy"] : []),
-          ].join(", "),
+          h("div", b.caller_access?.map(a => describeAccess(subject, a)) ?? "None"),
           formatBucketSize(b),
         ]),
-        "This key has no permissions yet. Grant them on a bucket's page.",
+        `${key.user ? "Its user" : "This key"} has no permissions yet. Grant them on a bucket's page.`,
       ),
       pager(path`#key?id=${id}`, from, page.next),
     ),
   ];
+}
+
+// statusCard tells whose key it is, and whether it and its previous secret work.
+function statusCard({ user, limit, inactive_reason, expires, old_secret_expires }) {
+  const lines = flattenChildren([
+    inactiveBadge(inactive_reason),
+    user && h("p", "This key acts as ", principalLink("user/" + user), limit ? ", within a limit of its own." : "."),
+    !inactive_reason && expires && h("p", `It expires on ${formatTime(expires)}.`),
+    !inactive_reason &&
+      old_secret_expires && [
+        badge("warn", `The old secret still works until ${formatTime(old_secret_expires)}.`),
+        h("small", "To end it now, rotate again and choose “immediately”."),
+      ],
+  ]);
+  return lines.length && h("div.card", lines);
 }
 
 // settingsToReview lists the bucket settings that a thief could have made with the key, and that outlast it.
@@ -58,7 +76,9 @@ function settingsToReview(key) {
       h("p", "These bucket settings stay in effect. If the key was stolen, the thief may have made them:"),
       h(
         "ul",
-        key.settings_to_review.map(b => h("li", `${b.bucket}: ${b.settings.join(", ")}`)),
+        key.settings_to_review.map(b =>
+          h("li", link(path`#bucket?name=${b.bucket}&tab=settings`, b.bucket), ": " + b.settings.join(", ")),
+        ),
       ),
     ]
   );

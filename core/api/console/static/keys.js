@@ -1,5 +1,6 @@
 // The access key list.
 
+import { inactiveBadge } from "./access.js";
 import { callAPI, get, hasScope, path } from "./api.js";
 import { loopbackWarning } from "./preview.js";
 import {
@@ -23,7 +24,7 @@ const pageSize = 25;
 
 export default async function ({ text = "", from }) {
   const keys = (await get("keys"))
-    .filter(k => `${displayName(k)} ${k.id}`.toLowerCase().includes(text.toLowerCase()))
+    .filter(k => `${displayName(k)} ${k.id} ${k.user ?? ""}`.toLowerCase().includes(text.toLowerCase()))
     .sort((a, b) => (displayName(a) < displayName(b) ? -1 : 1));
   const first = Number(from ?? 0),
     next = first + pageSize;
@@ -37,12 +38,13 @@ export default async function ({ text = "", from }) {
       "section",
       searchForm("Filter by name or ID", text, text => path`#keys?text=${text.trim()}`),
       table(
-        ["Name", "ID", "Can create buckets", "Expires"],
+        ["Name", "ID", "User", "Can create buckets", "Expires"],
         keys
           .slice(first, next)
           .map(k => [
-            link(path`#key?id=${k.id}`, displayName(k)),
+            h("div", link(path`#key?id=${k.id}`, displayName(k)), inactiveBadge(k.inactive_reason)),
             h("code", k.id),
+            k.user && principalLink("user/" + k.user),
             k.create_buckets ? "yes" : "no",
             k.expires ? timeLabel(k.expires) : "never",
           ]),
@@ -53,11 +55,20 @@ export default async function ({ text = "", from }) {
   ];
 }
 
+// principalLink leads to the page of an access key, or to the row of a user, a group or a role.
+export function principalLink(id, keyName) {
+  const [kind, name] = id.split("/");
+  if (!name) return link(path`#key?id=${id}`, keyName || id);
+  return link(path`#people?kind=${kind}&text=${name}`, `${kind} ${name}`);
+}
+
 const createKey = () =>
   formDialog("New access key", [field("Name", "name"), checkbox("Allow creating buckets", "creates")], {
     submitLabel: "Create",
     cliCommand: v => command`granary key create ${v.name || "NAME"} ${v.creates && "--create-buckets"}`,
-    run: v => callAPI("POST", "keys", { name: v.name, create_buckets: Boolean(v.creates) }).then(showSecret),
+    run: v => callAPI("POST", "keys", { name: v.name.trim() || v.name, create_buckets: Boolean(v.creates) }),
+    show: showSecret,
+    undo: key => callAPI("DELETE", path`keys/${key.id}`),
   });
 
 export async function showSecret(key) {

@@ -1,6 +1,7 @@
 // The layout planner: shows the live layout, and previews staged or simulated changes.
 
 import { callAPI, get, hasScope, path } from "./api.js";
+import { readSize } from "./input.js";
 import { migrationCard } from "./overview.js";
 import {
   badge,
@@ -21,7 +22,6 @@ import {
   h,
   link,
   pageHeader,
-  parseSize,
   pluralize,
   scopeNotice,
   section,
@@ -194,10 +194,11 @@ const openSimulationDialog = (members, current) =>
 async function simulationSection(v) {
   let content;
   try {
+    const capacity_bytes = v.zone && (await readSize("Capacity", v.size));
     content = planPreview(
       (
         await callAPI("POST", "layout/simulate", {
-          add: v.zone ? [{ name: "new", zone: v.zone, capacity_bytes: parseSize(v.size) }] : [],
+          add: v.zone ? [{ name: "new", zone: v.zone, capacity_bytes }] : [],
           remove: v.remove ? [v.remove] : [],
           replicas: Number(v.replicas) || undefined,
           code: v.code || undefined,
@@ -247,7 +248,7 @@ const stageRoleChange = members =>
             ]}`,
       async run({ node, zone, size, remove }) {
         if (remove) await callAPI("POST", "layout/remove", { node });
-        else await callAPI("POST", "layout/assign", { node, zone, capacity_bytes: parseSize(size || "0") });
+        else await callAPI("POST", "layout/assign", { node, zone, capacity_bytes: await readSize("Capacity", size) });
         location.hash = "#layout?plan";
       },
     },
@@ -294,6 +295,7 @@ async function planSection() {
   return section(
     "Plan for version " + r.version,
     command`granary layout plan --details`,
+    r.id && h("small", "Plan ID: " + r.id),
     planPreview(r),
     !hasScope("admin")
       ? scopeNotice("admin", "Applying the plan")
@@ -324,7 +326,12 @@ const applyPlan = r =>
     ],
     {
       submitLabel: "Apply",
-      cliCommand: v => command`granary layout apply ${Object.keys(v).map(code => ["--confirm", code])}`,
-      run: v => submitLayoutAction("apply", { version: r.version, confirm: Object.keys(v) }),
+      cliCommand: v =>
+        command`granary layout apply ${["--plan", r.id, Object.keys(v).map(code => ["--confirm", code])]}`,
+      run: v =>
+        submitLayoutAction("apply", { version: r.version, plan: r.id, confirm: Object.keys(v) }).catch(error => {
+          if (error.code !== "layout_changed") throw error;
+          throw new Error("Somebody has changed the plan, so nothing was applied. Cancel, and review the new one.");
+        }),
     },
   );

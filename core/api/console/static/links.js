@@ -1,6 +1,8 @@
 // The share links of the person who has signed in.
 
+import { inactiveBadge } from "./access.js";
 import { callAPI, get, path } from "./api.js";
+import { readSize } from "./input.js";
 import { lifetimeField } from "./link-limits.js";
 import { loopbackWarning } from "./preview.js";
 import {
@@ -13,7 +15,6 @@ import {
   formatTime,
   h,
   pageHeader,
-  parseSize,
   table,
   timeLabel,
 } from "./ui.js";
@@ -42,10 +43,9 @@ const pathOf = l => `${l.bucket}/${l.prefix ?? ""}`;
 // describeLink returns the table cells for a link's path, access and expiry.
 export const describeLink = l => [
   pathOf(l),
-  l.blocked || l.bucket_deleted
-    ? badge("warn", l.blocked ? "blocked" : "place deleted")
-    : (l.upload ? "upload only" : "read") + (l.has_password ? ", with password" : ""),
-  new Date(l.expires) < Date.now() ? badge("plain", "expired") : timeLabel(l.expires),
+  (!l.expired && inactiveBadge(l.inactive_reason)) ||
+    (l.upload ? "upload only" : "read") + (l.has_password ? ", with password" : ""),
+  l.expired ? badge("plain", "expired") : timeLabel(l.expires),
 ];
 
 const showLink = l =>
@@ -87,15 +87,17 @@ export async function createLink(bucket, prefix) {
     ],
     {
       submitLabel: "Create link",
-      run({ access, days, size, password }) {
+      async run({ access, days, size, password }) {
         const upload = access === "upload",
-          max_file_bytes = upload && size ? parseSize(size) : 0;
+          max_file_bytes = upload ? await readSize("Size limit", size) : 0;
         const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: Math.round(days * 86400) };
         if (file) settings.file = true;
         if (password) settings.password = password.trimEnd() || password; // phones append a space
         if (!upload) settings.check_folder = true; // a folder for uploads may still be empty
-        return callAPI("POST", "my/share-links", settings).then(showLink);
+        return callAPI("POST", "my/share-links", settings);
       },
+      show: showLink,
+      undo: l => callAPI("DELETE", path`my/share-links/${l.id}`),
     },
   );
 }

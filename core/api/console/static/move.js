@@ -1,11 +1,14 @@
 // The dialogs for renaming and moving files and folders.
 
+import { mayRead } from "./access.js";
 import { icon } from "./icons.js";
+import { readFileName } from "./input.js";
 import { formatFileSize } from "./listing.js";
 import { Mover, checkMoves, isFolderMarker, listMoves } from "./mover.js";
 import { take } from "./s3.js";
-import { affectedLinks } from "./shared.js";
+import { affectedLinks, linkList, linksReading, loadLinks } from "./shared.js";
 import {
+  badge,
   button,
   dialog,
   dropdown,
@@ -66,9 +69,7 @@ export async function renameEntry(browser, entry) {
     [field("New name", "newName", { value: name }), links.notice, describeLimits(browser)],
     h("button.primary", "Rename"),
     ({ newName }) => {
-      const value = newName.value.trim();
-      if (!value || value.includes("/")) throw new Error("A name cannot be empty or contain a slash.");
-      const target = parentOf(entry.key) + value + (entry.folder ? "/" : "");
+      const target = parentOf(entry.key) + readFileName("New name", newName.value) + (entry.folder ? "/" : "");
       return prepareMoves({ from: browser.s3, to: browser.s3 }, [{ ...entry, target }], links);
     },
   );
@@ -121,23 +122,45 @@ export async function moveEntries(browser, entries) {
   open(folder).catch(showError);
 }
 
-// prepareMoves validates moves, and returns the function that starts them. Merging two folders cannot be undone, so
-// that function asks first.
+// prepareMoves validates moves, and returns the function that starts them. That function first asks about what cannot
+// be undone: merging two folders, and showing files to guests.
 async function prepareMoves(route, moves, links) {
   checkMoves(route, moves);
   const merged = [],
-    start = () => links.end().then(() => runMoves(route, moves));
+    start = () => runMoves({ ...route, links }, moves),
+    exposure = await describeExposure(route, moves);
   for (const { folder, target } of moves) if (folder && (await route.to.first(target))) merged.push(target);
-  if (!merged.length) return start;
+  if (moves.length === 1) await route.to.checkNameUnused(moves[0].target);
+  const askAboutExposure = () => ask("Let guests see this?", exposure, h("button.primary", "Move anyway"), () => start);
+  if (!merged.length) return exposure ? askAboutExposure : start;
   const content = [
     h("p", `${merged.length === 1 ? "This folder exists" : "These folders exist"} already:`),
     h("pre.keys", { tabindex: 0 }, merged.join("\n")),
     h("p", "Merging adds your files, and asks before it replaces any. It also finishes a move that was interrupted."),
+    exposure,
   ];
   return () => ask("Merge the folders?", content, h("button.primary", "Merge"), () => start);
 }
 
-// runMoves shows the progress in a dialog. Closing the dialog stops the work. earlierStop is the reason why the
+// describeExposure returns a warning if moves would show files to guests who cannot read them yet.
+async function describeExposure({ from, to }, moves) {
+  const [links, source, destination] = await Promise.all([loadLinks(to), from.settings(), to.settings()]);
+  const readsTarget = (l, m) => linksReading([l], m.target).length || (m.folder && l.prefix.startsWith(m.target)),
+    readsSource = (l, m) => from.bucket === to.bucket && linksReading([l], m.key).length,
+    gained = links.filter(l => !l.upload && moves.some(m => readsTarget(l, m) && !readsSource(l, m)));
+  const access = destination.public_access ?? [],
+    listFoldersIn = m => access.map(a => a.prefix).filter(prefix => m.folder && prefix.startsWith(m.target)),
+    isTargetPublic = m => [m.target, ...listFoldersIn(m)].some(key => mayRead(access, key)),
+    becomesPublic = moves.some(m => isTargetPublic(m) && !mayRead(source.public_access, m.key));
+  if (!gained.length && !becomesPublic) return null;
+  return [
+    becomesPublic && h("div.verdict", badge("warn", "The new place is public, so anyone may read the files there.")),
+    gained.length && [h("div.verdict", badge("warn", "Guests with these links will see the files:")), linkList(gained)],
+  ];
+}
+
+// runMoves shows the progress in a dialog, and ends the route's links to what has left.
+// Closing the dialog stops the work. earlierStop is the reason why the
 // rest of the user's selection has not been moved, if these moves only resolve its conflicts.
 async function runMoves(route, moves, earlierStop) {
   const bar = h("progress", { "aria-label": "Progress" }),
@@ -158,6 +181,7 @@ async function runMoves(route, moves, earlierStop) {
     total = (await take(listMoves(route.from, moves), countedMax, o => !isFolderMarker(o))).length;
     showProgress();
     await mover.run(moves);
+    await route.links.end().catch(error => mover.stop("The share links could not be ended: " + error.message));
   } finally {
     removeEventListener("beforeunload", preventUnload);
     modal.removeEventListener("close", stop);

@@ -1,5 +1,6 @@
 // The page "Connect an app": the access keys of the person who has signed in.
 
+import { inactiveBadge } from "./access.js";
 import { callAPI, get, path } from "./api.js";
 import { showAppSettings } from "./app-settings.js";
 import { loadUsage } from "./my-usage.js";
@@ -17,7 +18,7 @@ export default async function () {
     table(
       ["Device", "ID", "Created", "Expires", ""],
       keys.map(k => [
-        k.name || k.id,
+        h("div", k.name || k.id, inactiveBadge(k.inactive_reason)),
         h("code", k.id),
         timeLabel(k.created),
         k.expires ? timeLabel(k.expires) : "never",
@@ -48,10 +49,12 @@ async function createKey() {
     ],
     {
       submitLabel: "Create",
-      async run({ name, days, folder = folders[0] ?? "BUCKET/" }) {
-        const key = await callAPI("POST", "my/keys", { name, valid_seconds: days * 86400 });
-        showAppSettings(key, account, folder);
-      },
+      run: async ({ name, days, folder = folders[0] ?? "BUCKET/" }) => ({
+        key: await callAPI("POST", "my/keys", { name: name.trim(), valid_seconds: days * 86400 }),
+        folder,
+      }),
+      show: ({ key, folder }) => showAppSettings(key, account, folder),
+      undo: ({ key }) => callAPI("DELETE", path`my/keys/${key.id}`),
     },
   );
 }

@@ -18,15 +18,13 @@ import {
   unreachableNotice,
 } from "./ui.js";
 
-export const live = true;
-
 export default async function () {
   const [s, details] = await Promise.all([get("status?brief"), get("cluster/nodes")]);
   const nodes = groupByZone((s.nodes ?? []).filter(n => !n.removed)).flatMap(([, list]) => list);
   const row = n => {
     const report = details.nodes.find(d => d.id === n.id);
     return [
-      h("div", button(displayName(n), () => showNodeDetails(n), "link"), h("small", n.zone || "no role")),
+      h("div.node", button(displayName(n), () => showNodeDetails(s, n), "link"), h("small", n.zone || "no role")),
       h("div.badges", nodeBadges(s, n)),
       n.version ?? "unknown",
       report ? h("div.disks", report.disks.map(diskUsage)) : "unknown",
@@ -35,7 +33,7 @@ export default async function () {
         "div",
         n.connected ? "now" : n.last_contact ? timeLabel(n.last_contact) : `before ${displayName(s.node)} started`,
         h("small", n.self ? "this node" : n.connected && n.rtt_ms && "round trip " + formatDelay(n.rtt_ms)),
-        n.connection_error && h("small", n.connection_error),
+        !n.connected && !n.connecting && h("div", button("What to do", () => showNodeDetails(s, n), "link")),
       ),
     ];
   };

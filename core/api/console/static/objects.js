@@ -10,7 +10,7 @@ import { menuButton } from "./menu.js";
 import { openPDF, previewObject, viewMedia } from "./preview.js";
 import { BucketClient, compareKeys } from "./s3.js";
 import { searchNames } from "./search.js";
-import { isInShared, loadLinks } from "./shared.js";
+import { describeSharing, linksReading, linksTo, listSharedFolders, loadLinks } from "./shared.js";
 import {
   button,
   command,
@@ -40,6 +40,8 @@ const orderLabels = new Map([
 // shorter list would lose the scroll position.
 const firstWait = 300,
   refreshWait = 4000;
+
+const refreshedMax = 2000; // the most entries that are listed again periodically
 
 // visit holds what a refresh of the page must keep.
 let visit = { selected: new Set() };
@@ -88,7 +90,7 @@ export async function objectBrowser(bucket, key, params, options = {}) {
       h("div.usage", usage),
       h("div.extras", extras, sortMenu(browser), viewSwitch),
       contents,
-      key && h("small.signer", `Requests are signed with key ${displayName(key)}.`),
+      key && h("small.signer", "Requests are signed with key ", link(path`#key?id=${key.id}`, displayName(key)), "."),
     ),
   );
 }
@@ -138,7 +140,8 @@ function breadcrumbs({ s3, folder, query, url, links, roots = [""] }) {
     return roots.some(root => prefix.startsWith(root)) ? link(url({ prefix, q: "" }), text) : h("span", text);
   };
   const parts = crumbs.map((crumb, i) => [i && h("span", { "aria-hidden": true }, "›"), render(crumb, i)]);
-  const shared = !query && isInShared(links, folder) && mark("link", "Shared by link");
+  const own = [...linksTo(links, folder), ...linksReading(links, folder)],
+    shared = !query && own.length && mark("link", describeSharing(own));
   return h("nav.path", { "aria-label": "Path" }, parts, shared);
 }
 
@@ -164,6 +167,8 @@ async function renderContents(browser, viewSwitch) {
       if (!viewSwitch.hasChildNodes() && entries.some(isPicture)) viewSwitch.append(viewLink(browser, list.grid));
     }
     list.element.hidden = !entries.length;
+    const isRepeatable = state === "failed" || (state === "complete" && !query && entries.length <= refreshedMax);
+    element.toggleAttribute("data-snapshot", !isRepeatable);
     const text = describeProgress(browser, listing);
     if (status.textContent !== text) status.textContent = text;
     if (state === shownState) return;
@@ -181,16 +186,21 @@ async function renderContents(browser, viewSwitch) {
   const listing = new Listing(query ? searchNames(s3, roots, query) : listFolder(browser), update),
     timeout = new Promise(done => setTimeout(done, current.list ? refreshWait : firstWait));
   await Promise.race([listing.load(), timeout]);
-  current.list = list;
   phase = "rendering";
   update();
-  setTimeout(() => (phase = "shown")); // by then, the caller has put the element on the page or has discarded it
+
+  // By then, the caller has put the element on the page or has discarded it.
+  setTimeout(() => {
+    phase = "shown";
+    if (element.isConnected) current.list = list;
+  });
   return element;
 }
 
 // listFolder yields the entries of the open folder.
-async function* listFolder({ s3, prefix, folder, showsDeleted }) {
-  const live = s3.list(prefix);
+async function* listFolder({ s3, prefix, folder, showsDeleted, links }) {
+  const live = s3.list(prefix),
+    sharedFolders = listSharedFolders(links, prefix);
   let nextLive;
   for await (const e of showsDeleted ? s3.list(prefix, { versions: true }) : live) {
     // A folder is deleted if only the listing of versions has it. Both listings are in the order of keys.
@@ -198,9 +208,11 @@ async function* listFolder({ s3, prefix, folder, showsDeleted }) {
       while (!nextLive || (!nextLive.done && compareKeys(nextLive.value.key, e.key) < 0)) nextLive = await live.next();
       e.deleted = nextLive.value?.key !== e.key;
     }
+    sharedFolders.delete(e.key);
     // The empty object that represents the folder itself is not one of its entries.
     yield !e.noncurrent && (e.key !== folder || e.size) ? e : null;
   }
+  for (const key of sharedFolders) yield { key, folder: true };
 }
 
 function sortEntries(browser, entries) {

@@ -23,8 +23,6 @@ import {
   table,
 } from "./ui.js";
 
-export const live = true;
-
 export default async function () {
   // The page must work on a node that cannot read the alert destinations.
   const [s, alerts, stored] = await Promise.all([
@@ -337,7 +335,7 @@ async function sumBucketUsage() {
   hasManyBuckets ||= Boolean(page?.next);
   if (hasManyBuckets || !page?.buckets.every(b => b.usage)) return null;
   const sum = name => page.buckets.reduce((total, b) => total + (b.usage[name] ?? 0), 0);
-  return { objects: sum("objects"), bytes: sum("bytes") + sum("item_bytes") };
+  return { objects: sum("objects"), bytes: sum("charged_bytes") + sum("trash_bytes") };
 }
 
 function spaceSummary(s, stored) {
@@ -440,13 +438,23 @@ export const nodeBadges = (s, n) => [
 const nodeButton = (s, n) =>
   button(
     [displayName(n), nodeBadges(s, n), n.self && h("small", "this node")],
-    () => showNodeDetails(n),
+    () => showNodeDetails(s, n),
     nodeState(s, n)[0],
   );
 
-export async function showNodeDetails(n) {
+async function describeStopping(n) {
   const [tone, headline, ...reasons] = stopCheckSummary(await get(path`ok-to-stop?node=${n.id}`));
+  return [
+    h("div.row", h("h3", "Stopping this node"), badge(tone, headline)),
+    reasons.map(asParagraph),
+    command`granary node ok-to-stop --dry-run ${n.id.slice(0, 8)}`,
+  ];
+}
+
+export async function showNodeDetails(s, n) {
+  const warnings = s.warnings.filter(w => w.subject === n.id && w.title && w.severity !== "note");
   dialog("Node " + displayName(n), [
+    h("div.row", nodeBadges(s, n)),
     h(
       "p",
       [
@@ -460,8 +468,7 @@ export async function showNodeDetails(n) {
         .filter(Boolean)
         .join(" · "),
     ),
-    h("div.row", h("h3", "Stopping this node"), badge(tone, headline)),
-    reasons.map(asParagraph),
-    command`granary node ok-to-stop --dry-run ${n.id.slice(0, 8)}`,
+    warnings.length && h("ul.warnings", warnings.map(w => warningItem(w))),
+    n.connected ? await describeStopping(n) : !warnings.length && asParagraph(n.connection_error),
   ]);
 }

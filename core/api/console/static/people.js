@@ -2,8 +2,10 @@
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import { inviteUser, signInBadge } from "./invite.js";
+import { principalLink } from "./keys.js";
 import { lifetimeSection } from "./link-limits.js";
 import { describeLink, revokeLink } from "./links.js";
+import { editMemberships } from "./membership.js";
 import { createGroup, createUser, editPlace } from "./places.js";
 import {
   badge,
@@ -87,6 +89,7 @@ const identityTable = (list, kind) =>
         h(
           "div.row",
           kind === "user" && !i.disabled && button(i.password ? "Reset" : "Invite", () => inviteUser(i), "link"),
+          kind !== "role" && button(kind === "user" ? "Groups" : "Members", () => editMemberships(i.id), "link"),
           kind !== "role" && button("Place", () => editPlace(i.id), "link"),
           kind !== "group" && button("End sessions", () => endSessions(i, kind), "link"),
           kind === "user" && button(i.disabled ? "Enable" : "Disable", () => toggleUser(i), "link"),
@@ -106,6 +109,9 @@ const linkTable = list =>
     "No share links.",
   );
 
+// The server names a link after its folder.
+const describeChild = (id, name) => (name?.startsWith("link to ") ? name : principalLink(id, name));
+
 async function showIdentity({ id }, kind) {
   const i = await get(path`identities/${id}`),
     list = (heading, items) => items?.length && [h("h3", heading), h("ul", items.map(item => h("li", item)))],
@@ -113,7 +119,7 @@ async function showIdentity({ id }, kind) {
   dialog(nameOf(i), [
     list("Trust rules", i.trust?.map(r => (r.key ? displayID(r.key, i.names?.[r.key]) : describeRule(r)))),
     list("Members", i.members?.map(id => displayID(id, i.names?.[id]))),
-    list("Access keys and share links", i.keys?.map(id => i.names?.[id] ?? id)),
+    list("Access keys and share links", i.keys?.map(id => describeChild(id, i.names?.[id]))),
     list("Admin tokens", i.tokens),
     h("h3", "Policy"),
     i.policy ? h("pre", { tabindex: 0 }, JSON.stringify(JSON.parse(i.policy), null, 2)) : h("p", "None of its own."),

@@ -1,17 +1,18 @@
 // The operator's dialogs for new users and groups, and for their places.
 
 import { callAPI, get, hasScope, path } from "./api.js";
+import { readSize, toLowerName } from "./input.js";
 import { inviteNewUser } from "./invite.js";
-import { checkbox, command, dropdown, field, formatSize, formDialog, h, parseSize, showStatus } from "./ui.js";
+import { checkbox, command, dropdown, field, formatSize, formDialog, h, showStatus } from "./ui.js";
 
 const quotaText = bytes => (bytes ? formatSize(bytes).replace(".0 ", " ") : "");
 const quotaField = (bytes, required = true) =>
   field("Storage limit", "quota", { value: quotaText(bytes), placeholder: "100 GB", required });
 
 // parseQuota returns the quota in bytes. The field shows the initial value rounded, which must not change it.
-function parseQuota(text, initial) {
-  const bytes = text === quotaText(initial) ? initial : parseSize(text.toUpperCase().replace("I", "i"));
-  if (!bytes || !/[a-z]/i.test(text)) throw new Error("Enter a storage limit with its unit, such as 100 GB.");
+async function parseQuota(text, initial) {
+  const bytes = text === quotaText(initial) ? initial : await readSize("Storage limit", text);
+  if (!bytes) throw new Error("Enter a storage limit with its unit, such as 100 GB.");
   return bytes;
 }
 
@@ -25,7 +26,7 @@ const placeCommand = (owner, { quota, bucket }) =>
 // createFirstPlace creates the place of a new user or group. If that fails, it adds a field for another name.
 async function createFirstPlace(place, placeFields) {
   try {
-    await callAPI("POST", "places", place);
+    await callAPI("POST", "places", { ...place, bucket: toLowerName(place.bucket ?? "") });
   } catch (error) {
     if (place.bucket === undefined) placeFields.append(field("Name of the place", "bucket", { required: false }));
     throw new Error(`The ${place.owner.replace("/", " ")} was created, but not the place: ${error.message}`);
@@ -56,18 +57,20 @@ export async function createUser() {
     {
       submitLabel: "Create",
       cliCommand: v => [
-        !created && h("div", command`granary user create ${[v.name || "NAME", v.group && "--group=" + v.group]}`),
-        v.place && placeCommand("user/" + (v.name || "NAME"), v),
+        !created &&
+          h("div", command`granary user create ${[toLowerName(v.name) || "NAME", v.group && "--group=" + v.group]}`),
+        v.place && placeCommand("user/" + (toLowerName(v.name) || "NAME"), v),
       ],
       async run(v) {
-        const owner = "user/" + v.name,
-          quota_bytes = v.place && parseQuota(v.quota, initial);
+        const name = toLowerName(v.name),
+          owner = "user/" + name,
+          quota_bytes = v.place && (await parseQuota(v.quota, initial));
 
         // If the place fails, the dialog stays open, and submitting it again continues with the same user.
         if (!created) await callAPI("POST", "identities", { id: owner, add_groups: v.group ? [v.group] : [] });
         created = nameField.control.readOnly = groupField.control.disabled = true;
         if (v.place) await createFirstPlace({ owner, quota_bytes, bucket: v.bucket }, placeFields);
-        if (v.invite) await inviteNewUser(v.name);
+        if (v.invite) await inviteNewUser(name);
       },
     },
   );
@@ -96,19 +99,20 @@ export async function createGroup() {
     {
       submitLabel: "Create",
       cliCommand: v => [
-        !created && h("div", command`granary group create ${v.name || "NAME"}`),
-        membersToAdd().map(box => h("div", command`granary group add ${[v.name || "NAME", box.name]}`)),
-        v.place && placeCommand("group/" + (v.name || "NAME"), v),
+        !created && h("div", command`granary group create ${toLowerName(v.name) || "NAME"}`),
+        membersToAdd().map(box => h("div", command`granary group add ${[toLowerName(v.name) || "NAME", box.name]}`)),
+        v.place && placeCommand("group/" + (toLowerName(v.name) || "NAME"), v),
       ],
       async run(v) {
-        const owner = "group/" + v.name,
-          quota_bytes = v.place && parseQuota(v.quota, initial);
+        const name = toLowerName(v.name),
+          owner = "group/" + name,
+          quota_bytes = v.place && (await parseQuota(v.quota, initial));
 
         // Each step locks its field, so that submitting the dialog again after a failure continues with the next.
         if (!created) await callAPI("POST", "identities", { id: owner });
         created = nameField.control.readOnly = true;
         for (const box of membersToAdd()) {
-          await callAPI("POST", path`identities/${box.name}`, { add_groups: [v.name] });
+          await callAPI("POST", path`identities/${box.name}`, { add_groups: [name] });
           box.disabled = true;
         }
         if (v.place) await createFirstPlace({ owner, quota_bytes, bucket: v.bucket }, placeFields);
@@ -139,7 +143,9 @@ export async function editPlace(owner) {
       submitLabel: place ? "Save" : "Create place",
       cliCommand: v => placeCommand(owner, v),
       async run({ bucket, quota }) {
-        const saved = await callAPI("POST", "places", { owner, bucket, quota_bytes: parseQuota(quota, initial) });
+        if (place && quota === quotaText(initial)) return; // somebody else may have changed it
+        const quota_bytes = await parseQuota(quota, initial),
+          saved = await callAPI("POST", "places", { owner, bucket: toLowerName(bucket), quota_bytes });
         showStatus(`The place ${saved.bucket} can hold ${quotaText(saved.quota_bytes)}.`);
       },
     },

@@ -2,6 +2,7 @@
 // PDF viewer at the origin of S3, so it cannot run scripts in the console.
 
 import { session } from "./api.js";
+import { download } from "./download.js";
 import { fileIcon } from "./icons.js";
 import { formatFileSize } from "./listing.js";
 import { addThumbnail, forgetThumbnails } from "./thumbnails.js";
@@ -16,7 +17,6 @@ import {
   formatSize,
   formatTime,
   h,
-  link,
   timeZone,
 } from "./ui.js";
 import { closeOnBack, mediaKind, openViewer } from "./viewer.js";
@@ -40,8 +40,6 @@ export function thumbnail(s3, o) {
   addThumbnail(frame, { id: `${s3.uri(o.key)} ${o.etag}`, name: o.key, size: o.size, read });
   return frame;
 }
-
-export const download = async (s3, key, version) => link((await s3.sign("download", key, { version })).url).click();
 
 // viewMedia opens the viewer at one of the entries of a folder.
 export function viewMedia(s3, entries, current) {

@@ -1,6 +1,7 @@
 // An S3 client that uses URLs presigned by the admin API, so the admin token never reaches the S3 endpoint.
 
 import { get, memberFallback, path, session } from "./api.js";
+import { sha256 } from "./sha256.js";
 
 const batchSize = 1000; // the most keys that S3 lists or deletes in one request
 
@@ -151,6 +152,15 @@ export class BucketClient {
     return entry?.key === key ? entry : undefined;
   }
 
+  // checkNameUnused refuses a new file that has the name of a folder beside it, and the reverse. Apps that copy files
+  // to a disk could not store both.
+  async checkNameUnused(key) {
+    const isFolder = key.endsWith("/"),
+      kind = isFolder ? this.noun : "folder",
+      other = await (isFolder ? this.find(key.slice(0, -1)) : this.first(key + "/"));
+    if (other) throw new Error(`The ${kind} ${key.match(/([^/]*)\/?$/)[1]} is already there. Choose another name.`);
+  }
+
   // restore copies a version over its object. A copy has the storage class and the redirect only if it names them.
   async restore(key, version) {
     const head = await this.send("head", key, { version });
@@ -187,8 +197,7 @@ export class BucketClient {
       text ? `<${tag}>${text.replace(/[<>&]/g, c => `&#${c.charCodeAt(0)};`)}</${tag}>` : "";
     const objects = entries.map(e => `<Object>${element("Key", e.key)}${element("VersionId", e.version)}</Object>`);
     const body = new TextEncoder().encode(`<Delete>${objects.join("")}</Delete>`);
-    const sha256 = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", body))));
-    const { responseXML: xml } = await this.send("delete-many", "", { body, sha256 });
+    const { responseXML: xml } = await this.send("delete-many", "", { body, sha256: sha256(body) });
     if (xml?.documentElement.tagName !== "DeleteResult") {
       throw new Error(this.describeError(xml) ?? "The server did not confirm the deletion.");
     }

@@ -1,8 +1,11 @@
 // The bucket settings that control access.
 
-import { path } from "./api.js";
-import { grantedPermissions, keyOptions, permissions } from "./buckets.js";
+import { describeAccess, findAccess, inactiveBadge, mayRead } from "./access.js";
+import { get, path } from "./api.js";
+import { chooseSigner, grantedPermissions, keyOptions, permissions } from "./buckets.js";
+import { principalLink } from "./keys.js";
 import { loopbackWarning } from "./preview.js";
+import { BucketClient } from "./s3.js";
 import {
   action,
   confirmChange,
@@ -12,15 +15,17 @@ import {
   items,
   numberField,
   optionalField,
+  readFolder,
   setting,
+  settingDialog,
   splitList,
   updateBucket,
 } from "./settings.js";
-import { badge, checkbox, command, dropdown, field, formDialog, h, link } from "./ui.js";
+import { badge, checkbox, command, dropdown, field, formDialog, h } from "./ui.js";
 
 export const accessSettings = (b, keys, status) => [
   grants(b, keys),
-  publicAccess(b, status),
+  publicAccess(b, keys, status),
   website(b, status),
   cors(b),
   policy(b),
@@ -32,17 +37,22 @@ export const accessSettings = (b, keys, status) => [
 function grants(b, keys) {
   const row = g => [
     [
-      link(path`#key?id=${g.key}`, g.key_name || g.key),
+      principalLink(g.key, g.key_name),
       ": " + grantedPermissions(g).join(", "),
       g.prefix && [" in ", describePrefix(g.prefix)],
+      inactiveBadge(keys.find(k => k.id === g.key)?.inactive_reason),
     ],
-    action("Revoke", () => changeGrant(b, "deny", [{ id: g.key, name: g.key_name }], g)),
+    action("Revoke", () => changeGrant(b, "deny", [[g.key, g.key_name ?? g.key]], g)),
   ];
+  const grant = async () => {
+    const people = (await get("identities")).map(i => [i.id, i.id.replace("/", " ")]);
+    changeGrant(b, "allow", [["", "Choose…"], ...keyOptions(keys), ...people], { read: true });
+  };
   return setting(
     "Permissions",
-    "The access keys that can use the bucket.",
+    "The access keys and people that can use the bucket.",
     items([...b.grants, ...(b.prefix_grants ?? [])].map(row), "No key has access to this bucket."),
-    action("Grant access", () => changeGrant(b, "allow", keys, { read: true })),
+    action("Grant access", grant),
   );
 }
 
@@ -52,18 +62,18 @@ const permissionLabels = {
   owner: "Owner: delete the bucket and change its permissions",
 };
 
-function changeGrant(b, change, keys, preselected) {
+function changeGrant(b, change, options, preselected) {
   const verb = change === "allow" ? "Grant" : "Revoke",
     prefixOf = v => preselected.prefix ?? folderPrefix(v.folder ?? "");
   const flags = v => [
-    flag("key", keys.find(k => k.id === v.key)?.name || v.key),
+    flag("key", v.key || "KEY"),
     grantedPermissions(v).map(p => "--" + p),
     flag("prefix", prefixOf(v)),
   ];
   formDialog(
     `${verb} access to ${b.name}`,
     [
-      dropdown("Key", "key", keyOptions(keys)),
+      dropdown("Key or person", "key", options),
       permissions.map(p => checkbox(permissionLabels[p], p, { checked: preselected[p] })),
       change === "allow" && optionalField("Folder; empty for the whole bucket", "folder"),
     ],
@@ -73,61 +83,89 @@ function changeGrant(b, change, keys, preselected) {
         change === "allow"
           ? command`granary bucket allow ${b.name} ${flags(v)}`
           : command`granary bucket deny ${b.name} ${flags(v)}`,
-      run: v =>
-        updateBucket(b, "POST", "/" + change, {
+      run(v) {
+        if (!v.key) throw new Error("Choose a key or a person.");
+        return updateBucket(b, "POST", "/" + change, {
           key: v.key,
-          prefix: prefixOf(v),
+          prefix: preselected.prefix ?? readFolder(v.folder ?? ""),
           ...Object.fromEntries(grantedPermissions(v).map(p => [p, true])),
-        }),
+        });
+      },
     },
   );
 }
 
-const makePublic = b =>
+function makePublic(b, keys) {
+  const folderField = field("Folder", "folder"),
+    prefixOf = v => !v.all && (folderPrefix(v.folder ?? "") || "FOLDER");
+  const cliCommand = v => command`granary bucket public ${b.name} ${[flag("prefix", prefixOf(v)), v.list && "--list"]}`;
+  async function run(v) {
+    const prefix = readFolder(v.folder ?? ""),
+      signer = chooseSigner(b, keys),
+      publish = () => updateBucket(b, "POST", "/public", { prefix, list: Boolean(v.list) });
+    const findObject = () => new BucketClient(b.name, signer.id).first(prefix).catch(() => null);
+    if (!prefix || (signer && (await findObject()))) return publish();
+    const text = "No object was found there, so check the spelling. Whatever is stored there later will be public.";
+    confirmChange(`Publish the empty folder ${prefix}?`, text, "Publish anyway", cliCommand(v), publish);
+  }
   formDialog(
     "Allow public access to " + b.name,
     [
       h("p", "Anyone who can reach the S3 endpoint can then read these objects, without a key."),
-      optionalField("Folder; empty for the whole bucket", "folder"),
+      folderField,
+      checkbox("Publish the whole bucket instead", "all", {
+        onchange: event => (folderField.control.disabled = event.target.checked),
+      }),
       checkbox("Also let anyone list the objects", "list"),
     ],
+    { submitLabel: "Make public", cliCommand, run },
+  );
+}
+
+// revokePublicAccess removes the statements for one prefix or, without one, all public access.
+async function revokePublicAccess(b, prefix) {
+  const body = prefix === undefined ? { all: true } : { prefix },
+    left = await get(path`buckets/${b.name}/private/preview?` + new URLSearchParams(body)),
+    inherited = findAccess(left, prefix ?? ""),
+    remaining = left.filter(a => a.rules && (a === inherited || a.prefix.startsWith(prefix ?? "")));
+  const subject = body.all ? "all objects, and ACLs will be disabled" : describePrefix(prefix);
+  formDialog(
+    "Revoke public access?",
+    remaining.length
+      ? [badge("warn", "Other rules keep access open:"), remaining.map(a => describeAccess("Anyone", a))]
+      : h("p", "Requests without a key will be denied for ", subject, "."),
     {
-      submitLabel: "Make public",
-      cliCommand: v =>
-        command`granary bucket public ${b.name} ${[flag("prefix", folderPrefix(v.folder)), v.list && "--list"]}`,
-      run: v => updateBucket(b, "POST", "/public", { prefix: folderPrefix(v.folder), list: Boolean(v.list) }),
+      submitLabel: "Revoke",
+      cliCommand: () => prefix !== "" && command`granary bucket private ${b.name} ${flag("prefix", prefix)}`,
+      run: () => updateBucket(b, "POST", "/private", body),
     },
   );
+}
 
 // setting: policy
-function publicAccess(b, status) {
-  const prefixes = b.public_prefixes ?? [],
+function publicAccess(b, keys, status) {
+  const access = b.public_access ?? [],
+    published = (b.public_prefixes ?? []).map(p => p.prefix),
     endpoint = status.console.s3_url;
-  const revoke = (subject, body) =>
-    confirmChange(
-      "Revoke public access?",
-      ["Requests without a key will be denied for ", subject, "."],
-      "Revoke",
-      body.prefix !== "" && command`granary bucket private ${b.name} ${flag("prefix", body.prefix)}`,
-      () => updateBucket(b, "POST", "/private", body),
-    );
-  const row = ({ prefix = "", list }) => [
-    [
-      list ? "Anyone can read and list " : "Anyone can read ",
-      describePrefix(prefix),
-      h("small", `${endpoint}/${b.name}/${prefix.split("/").map(encodeURIComponent).join("/")}`),
-    ],
-    action("Revoke", () => revoke(describePrefix(prefix), { prefix })),
-  ];
+  const address = prefix => `${endpoint}/${b.name}/${prefix.split("/").map(encodeURIComponent).join("/")}`,
+    revokeAction = prefix => published.includes(prefix) && action("Revoke", () => revokePublicAccess(b, prefix));
+  const effective = access.map(a => [
+    [describeAccess("Anyone", a), mayRead(access, a.prefix) && h("small", `Each file is at ${address(a.prefix)}FILE`)],
+    revokeAction(a.prefix),
+  ]);
+  const withoutEffect = published
+    .filter(prefix => !access.some(a => a.prefix === prefix))
+    .map(p => [h("small", "The rule for ", describePrefix(p), " changes nothing now."), revokeAction(p)]);
   return setting(
     "Public access",
-    "Objects that anyone can read.",
+    "What anyone can do without a key.",
     [
-      items(prefixes.map(row), b.public ? badge("warn", "The policy grants public access") : "None"),
-      prefixes.length && loopbackWarning(endpoint),
+      !access.length && h("div", "None"),
+      items([...effective, ...withoutEffect]),
+      access.length && loopbackWarning(endpoint),
     ],
-    action("Make public", () => makePublic(b)),
-    b.public && action("Revoke all", () => revoke("all objects, and ACLs will be disabled", { all: true })),
+    action("Make public", () => makePublic(b, keys)),
+    (access.length || b.public) && action("Revoke all", () => revokePublicAccess(b)),
   );
 }
 
@@ -174,16 +212,17 @@ function publicAccessBlock(b) {
   const names = Object.keys(blockOptions),
     active = names.filter(name => b.public_access_block?.[name]);
   const edit = () =>
-    formDialog(
+    settingDialog(
+      b,
       "Block public access to " + b.name,
-      names.map(name => checkbox(blockOptions[name], name, { checked: active.includes(name) })),
+      bucket => names.map(name => checkbox(blockOptions[name], name, { checked: bucket.public_access_block?.[name] })),
       {
-        submitLabel: "Save",
         cliCommand(v) {
           const choice = { 0: "--disable", [names.length]: "--enable" }[Object.keys(v).length];
           return choice && command`granary bucket block-public ${b.name} ${choice}`;
         },
-        run: v => updateBucket(b, "PUT", "/public-access-block", Object.fromEntries(names.map(n => [n, n in v]))),
+        run: v =>
+          updateBucket(b, "PUT", "/public-access-block", Object.fromEntries(names.map(n => [n, Boolean(v[n])]))),
       },
     );
   return setting(
@@ -199,37 +238,40 @@ function publicAccessBlock(b) {
 // setting: acls
 function acls(b) {
   const edit = () =>
-    formDialog(
+    settingDialog(
+      b,
       "ACLs in " + b.name,
-      [
-        checkbox("Let S3 clients make objects public with the ACL public-read", "enabled", { checked: b.acls }),
-        checkbox("Let anyone list the bucket", "list", { checked: b.public_list }),
+      bucket => [
+        checkbox("Let S3 clients make objects public with the ACL public-read", "enabled", { checked: bucket.acls }),
+        checkbox("Let anyone list the bucket", "list", { checked: bucket.public_list }),
       ],
       {
-        submitLabel: "Save",
         cliCommand: v =>
           command`granary bucket acls ${b.name} ${v.enabled ? ["--enable", v.list && "--public-list"] : "--disable"}`,
-        run: v => updateBucket(b, "PUT", "/acls", { enabled: Boolean(v.enabled), public_list: Boolean(v.list) }),
+        run: v =>
+          updateBucket(b, "PUT", "/acls", { enabled: Boolean(v.enabled), public_list: Boolean(v.enabled && v.list) }),
       },
     );
   return setting(
     "ACLs",
     "Let clients publish single objects.",
-    [b.acls ? "Enabled " : "Disabled", b.public_list && badge("warn", "anyone can list the bucket")],
+    b.acls ? "Enabled" + (b.public_list ? ", and the bucket's own is public-read" : "") : "Disabled",
     action("Edit", edit),
   );
 }
 
 // setting: website
 function website(b, status) {
-  const site = b.website;
+  const site = b.website,
+    { BlockPublicPolicy, RestrictPublicBuckets } = b.public_access_block ?? {},
+    canPublish = !b.public && !BlockPublicPolicy && !RestrictPublicBuckets;
   const edit = () =>
     formDialog(
       "Website of " + b.name,
       [
         field("Index document", "index", { value: site?.index ?? "index.html" }),
         optionalField("Error document", "error", site?.error),
-        !b.public && checkbox("Make the whole bucket public, so that visitors can read it", "public"),
+        canPublish && checkbox("Make the whole bucket public, so that visitors can read it", "public"),
       ],
       {
         submitLabel: "Save",
@@ -263,7 +305,7 @@ function website(b, status) {
             ? h("code", status.web.replace("BUCKET", b.name))
             : badge("warn", "This node serves no websites: set web.listen"),
           h("small", site.redirect_all ? "Redirects to " + site.redirect_all : documents()),
-          !b.public && !b.acls && !site.redirect_all && badge("warn", "No object is public"),
+          !b.public_access && !site.redirect_all && badge("warn", "No object is public"),
         ]
       : "Off",
     !site?.redirect_all && action(site ? "Edit" : "Enable", edit),
@@ -303,26 +345,29 @@ function cors(b) {
 }
 
 // editCORSRule adds or changes a rule. The origins identify an existing rule, so they cannot be changed.
-function editCORSRule(b, rule) {
-  const methods = v => corsMethods.filter(m => v[m]);
-  formDialog(
+function editCORSRule(b, shownRule) {
+  const methods = v => corsMethods.filter(m => v[m]),
+    origins = shownRule.AllowedOrigins,
+    findRule = bucket => bucket.CORSRules?.find(r => r.AllowedOrigins.join() === origins?.join());
+  const renderFields = rule => [
+    field("Origins, such as https://example.org", "origins", {
+      value: origins?.join(", "),
+      readonly: Boolean(origins),
+    }),
+    h(
+      "div.row",
+      { role: "group", "aria-label": "Methods" },
+      corsMethods.map(m => checkbox(m, m, { checked: rule.AllowedMethods.includes(m) })),
+    ),
+    optionalField("Allowed request headers", "headers", rule.AllowedHeaders?.join(", ")),
+    optionalField("Response headers that scripts can read", "expose", rule.ExposeHeaders?.join(", ")),
+    numberField("Seconds for which browsers cache the rule", "age", null, { min: 0, value: rule.MaxAgeSeconds }),
+  ];
+  settingDialog(
+    b,
     "CORS rule of " + b.name,
-    [
-      field("Origins, such as https://example.org", "origins", {
-        value: rule.AllowedOrigins?.join(", "),
-        readonly: Boolean(rule.AllowedOrigins),
-      }),
-      h(
-        "div.row",
-        { role: "group", "aria-label": "Methods" },
-        corsMethods.map(m => checkbox(m, m, { checked: rule.AllowedMethods.includes(m) })),
-      ),
-      optionalField("Allowed request headers", "headers", rule.AllowedHeaders?.join(", ")),
-      optionalField("Response headers that scripts can read", "expose", rule.ExposeHeaders?.join(", ")),
-      numberField("Seconds for which browsers cache the rule", "age", null, { min: 0, value: rule.MaxAgeSeconds }),
-    ],
+    bucket => renderFields(bucket === b ? shownRule : (findRule(bucket) ?? shownRule)),
     {
-      submitLabel: "Save",
       // The command has no flags for the other fields.
       cliCommand: v =>
         v.headers === "*" &&
@@ -332,15 +377,17 @@ function editCORSRule(b, rule) {
           flag("allow", splitList(v.origins).join() || "ORIGIN"),
           flag("methods", methods(v).join()),
         ]}`,
-      run: v =>
-        updateBucket(b, "POST", "/cors/rules", {
-          ID: rule.ID,
-          AllowedOrigins: rule.AllowedOrigins ?? splitList(v.origins),
+      run(v, current) {
+        if (origins && !findRule(current)) throw new Error("Somebody has removed this rule meanwhile.");
+        return updateBucket(b, "POST", "/cors/rules", {
+          ID: shownRule.ID,
+          AllowedOrigins: origins ?? splitList(v.origins),
           AllowedMethods: methods(v),
           AllowedHeaders: splitList(v.headers),
           ExposeHeaders: splitList(v.expose),
           MaxAgeSeconds: v.age ? Number(v.age) : undefined,
-        }),
+        });
+      },
     },
   );
 }

@@ -1,6 +1,7 @@
 // The bucket settings for limits, reads, events, tags and aliases.
 
 import { get, hasScope, path } from "./api.js";
+import { readSize } from "./input.js";
 import {
   action,
   adminNotice,
@@ -10,6 +11,7 @@ import {
   numberField,
   optionalField,
   setting,
+  settingDialog,
   transitionClasses,
   updateBucket,
 } from "./settings.js";
@@ -25,7 +27,6 @@ import {
   formatDuration,
   formatSize,
   h,
-  parseSize,
   pluralize,
 } from "./ui.js";
 
@@ -60,7 +61,7 @@ function quota(b) {
         async run(v) {
           // Only edited limits are sent: the size is shown rounded, and somebody else may have changed the other.
           const edited = {};
-          if (v.size !== size) edited.quota_bytes = parseSize(v.size || "0");
+          if (v.size !== size) edited.quota_bytes = await readSize("Size", v.size);
           if (Number(v.objects) !== (b.quota_objects ?? 0)) edited.quota_objects = Number(v.objects);
           if (Object.keys(edited).length) await updateBucket(b, "PUT", "/quota", edited);
         },
@@ -82,9 +83,9 @@ const consistencyLevels = [
 
 // setting: consistency
 function consistency(b) {
+  const renderFields = bucket => dropdown("Default level", "level", consistencyLevels, bucket.consistency);
   const edit = () =>
-    formDialog("Consistency of " + b.name, dropdown("Default level", "level", consistencyLevels, b.consistency), {
-      submitLabel: "Save",
+    settingDialog(b, "Consistency of " + b.name, renderFields, {
       cliCommand: v => command`granary bucket consistency ${b.name} ${v.level}`,
       run: v => updateBucket(b, "PUT", "/consistency", v),
     });
@@ -97,10 +98,11 @@ function storageClass(b) {
     `${name}: ${name !== "STANDARD" && b.erasure_coding ? "erasure-coded" : "full copies"}`;
   const options = ["STANDARD", "REDUCED_REDUNDANCY", ...transitionClasses].map(name => [name, describe(name)]);
   const edit = () =>
-    formDialog(
+    settingDialog(
+      b,
       "Storage class of " + b.name,
-      [
-        dropdown("Class of new objects", "class", options, b.storage_class),
+      bucket => [
+        dropdown("Class of new objects", "class", options, bucket.storage_class),
         h(
           "small",
           b.erasure_coding
@@ -109,7 +111,6 @@ function storageClass(b) {
         ),
       ],
       {
-        submitLabel: "Save",
         cliCommand: v => command`granary bucket storage-class ${b.name} ${v.class}`,
         run: v => updateBucket(b, "PUT", "/storage-class", v),
       },
@@ -121,16 +122,19 @@ function storageClass(b) {
 function offlineReads(b) {
   const { max_age_seconds: age, listings } = b.offline_reads ?? {};
   const edit = () =>
-    formDialog(
+    settingDialog(
+      b,
       "Offline reads of " + b.name,
-      [
-        numberField("Hours after losing contact; empty to disable", "hours", age / 3600, { min: 0, step: "any" }),
+      ({ offline_reads: reads = {} }) => [
+        numberField("Hours after losing contact; empty to disable", "hours", reads.max_age_seconds / 3600, {
+          min: 0,
+          step: "any",
+        }),
         checkbox("Also serve listings. Sync tools may delete files that a stale listing lacks", "listings", {
-          checked: listings,
+          checked: reads.listings,
         }),
       ],
       {
-        submitLabel: "Save",
         cliCommand: v =>
           command`granary bucket offline-reads ${b.name} ${
             Number(v.hours) ? [flag("max-age", v.hours, "h"), v.listings && "--listings"] : "--disable"

@@ -10,6 +10,7 @@ import {
   numberField,
   optionalField,
   setting,
+  settingDialog,
   updateBucket,
 } from "./settings.js";
 import {
@@ -56,12 +57,33 @@ function versioning(b) {
   );
 }
 
-// setting: object-lock
-function objectLock(b) {
-  const { mode = "", days, years } = b.default_retention ?? {};
-  const cliCommand = v =>
-    command`granary bucket lock ${b.name} ${v.mode ? flag(v.mode, v.days, "d") : "--no-default-retention"}`;
-  // The node decides whether a change is irreversible, and describes it.
+const nameOfGrantee = g => (g.key.includes("/") ? g.key.replace("/", " ") : "key " + (g.key_name ?? g.key));
+
+// restrictGrantee leaves a key what an application needs, and takes away what could destroy a locked bucket.
+async function restrictGrantee(b, g) {
+  await updateBucket(b, "POST", "/deny", { key: g.key, owner: true });
+  await updateBucket(b, "POST", "/deny", { key: g.key, delete_versions: true });
+}
+
+const restrictionCommands = (b, g) => [
+  g.owner && command`granary bucket deny ${b.name} --key ${g.key} --owner`,
+  command`granary bucket deny ${b.name} --key ${g.key} --delete-versions`,
+];
+
+const restrictionEffect =
+  "A restricted key can still read, write and delete objects. It cannot destroy their versions or change settings, " +
+  "which the console still can. A program that deletes versions itself, such as Veeam, cannot work with it.";
+
+function editObjectLock(b) {
+  const candidates = b.object_lock ? [] : b.grants.filter(g => g.owner || g.write),
+    chosen = v => candidates.filter(g => v["restrict " + g.key]);
+  const cliCommand = v => [
+    chosen(v).map(g => restrictionCommands(b, g)),
+    command`granary bucket lock ${b.name} ${v.mode ? flag(v.mode, v.days, "d") : "--no-default-retention"}`,
+  ];
+
+  // The node decides whether a change is irreversible, and describes it. The keys are restricted before the lock is
+  // set, so that an interruption cannot leave a bucket that only looks safe.
   async function run(v) {
     const retention = v.mode ? { mode: v.mode, days: Number(v.days) } : {};
     await updateBucket(b, "PUT", "/object-lock", retention).catch(error => {
@@ -70,50 +92,60 @@ function objectLock(b) {
         submitLabel: "Lock permanently",
         kind: "danger",
         cliCommand: () => cliCommand(v),
-        run: () => updateBucket(b, "PUT", "/object-lock", { ...retention, confirm: true }),
+        async run() {
+          for (const g of chosen(v)) await restrictGrantee(b, g);
+          await updateBucket(b, "PUT", "/object-lock", { ...retention, confirm: true });
+        },
       });
     });
   }
-  const edit = () =>
-    formDialog(
-      "Object lock for " + b.name,
-      [
-        !b.object_lock && h("p", "Object lock also enables versioning. Neither can be disabled again."),
-        dropdown(
-          "Default retention of new versions",
-          "mode",
-          [
-            ["governance", "Governance"],
-            ["compliance", "Compliance"],
-            ["", "None"],
-          ],
-          b.object_lock ? mode : "governance",
-        ),
-        h("small", "The bucket's owner can override governance mode. Nobody can override compliance mode."),
-        numberField("Retention in days", "days", days ?? (years ? 365 * years : 30)),
-      ],
-      { submitLabel: "Save", cliCommand, run },
+  const modes = [
+    ["governance", "Governance"],
+    ["compliance", "Compliance"],
+    ["", "None"],
+  ];
+  const renderFields = ({ object_lock, default_retention: { mode = "", days, years } = {} }) => [
+    !object_lock && h("p", "Object lock also enables versioning. Neither can be disabled again."),
+    h("p", "The retention applies only to versions that are written from now on. Existing versions do not get it."),
+    dropdown("Default retention of new versions", "mode", modes, object_lock ? mode : "governance"),
+    h("small", "A key with the owner permission can override governance mode. Nobody can override compliance mode."),
+    numberField("Retention in days", "days", days ?? (years ? 365 * years : 30)),
+    candidates.map(g => checkbox("Restrict " + nameOfGrantee(g), "restrict " + g.key, { checked: true })),
+    candidates.length && h("small", restrictionEffect),
+  ];
+  settingDialog(b, "Object lock for " + b.name, renderFields, { cliCommand, run });
+}
+
+// setting: object-lock
+function objectLock(b) {
+  const { mode, days, years } = b.default_retention ?? {};
+  const restrict = g =>
+    confirmChange(`Restrict ${nameOfGrantee(g)}?`, restrictionEffect, "Restrict", restrictionCommands(b, g), () =>
+      restrictGrantee(b, g),
     );
+  const ownerRow = g => [
+    badge("warn", `${capitalize(nameOfGrantee(g))} can weaken this lock, so keep it away from applications.`),
+    action("Restrict", () => restrict(g)),
+  ];
+  const retention = mode
+    ? `${capitalize(mode)} mode for ${years ? pluralize(years, "year") : pluralize(days, "day")}`
+    : "Enabled, without a default retention";
   return setting(
     "Object lock",
     "Prevents the deletion of versions for a time.",
-    !b.object_lock
-      ? "Off"
-      : mode
-        ? `${capitalize(mode)} mode for ${years ? pluralize(years, "year") : pluralize(days, "day")}`
-        : "Enabled, without a default retention",
-    action(b.object_lock ? "Edit" : "Enable", edit),
+    b.object_lock ? [h("div", retention), items(b.grants.filter(g => g.owner).map(ownerRow))] : "Off",
+    action(b.object_lock ? "Edit" : "Enable", () => editObjectLock(b)),
   );
 }
 
 // setting: max-retention
 function maxRetention(b) {
   const edit = () =>
-    formDialog(
+    settingDialog(
+      b,
       "Maximum retention in " + b.name,
-      numberField("Days; empty for the cluster's maximum", "days", b.max_retention_days),
+      bucket => numberField("Days; empty for the cluster's maximum", "days", bucket.max_retention_days),
       {
-        submitLabel: "Save",
         cliCommand: v => command`granary object-lock limit ${v.days ? v.days + "d" : "0"} --bucket ${b.name}`,
         run: v => updateBucket(b, "PUT", "/max-retention", { max_retention_days: Number(v.days) }),
       },
@@ -125,6 +157,8 @@ function maxRetention(b) {
     action("Edit", edit),
   );
 }
+
+const noCodeNotice = "Erasure coding saves no space yet, because the layout has no erasure code.";
 
 // setting: lifecycle
 function lifecycle(b) {
@@ -141,7 +175,10 @@ function lifecycle(b) {
     "Delete or erasure-code old data automatically, once a day.",
     items(
       (b.lifecycle ?? []).map(rule => [
-        describeRule(rule),
+        [
+          describeRule(rule),
+          !b.erasure_coding && (rule.transitions || rule.noncurrent_transitions) && badge("warn", noCodeNotice),
+        ],
         action("Edit", () => editRule(b, rule)),
         action("Remove", () => remove(rule)),
       ]),
@@ -231,6 +268,7 @@ function editRule(b, rule) {
         transitionField("Erasure-code objects after (days)", "transitions"),
         transitionField("Erasure-code old versions after (days)", "noncurrent_transitions"),
       ),
+      !b.erasure_coding && h("small", noCodeNotice),
       checkbox("Remove delete markers that have no versions left", "markers", { checked: r.expire_delete_markers }),
       rule && checkbox("Disable this rule", "disabled", { checked: r.disabled }),
       h(
@@ -296,7 +334,7 @@ async function replication(b) {
         : "Off",
       adminNotice(),
     ],
-    action(to ? "Edit" : "Set up", () => editReplication(b, to ?? {}), "admin"),
+    action(to ? "Edit" : "Set up", () => editReplication(b), "admin"),
     to && action("Stop", disable, "admin"),
   );
 }
@@ -317,10 +355,11 @@ const describeBacklog = s => [
   s.unsupported && h("small", "The destination does not keep: " + s.unsupported.join(", ")),
 ];
 
-const editReplication = (b, to) =>
-  formDialog(
+const editReplication = b =>
+  settingDialog(
+    b,
     "Replicate " + b.name,
-    [
+    ({ replication: to = {} }) => [
       field("Endpoint URL", "endpoint", { type: "url", value: to.endpoint, placeholder: "https://s3.example.org" }),
       h(
         "div.fields",

@@ -18,8 +18,6 @@ import {
   unreachableNotice,
 } from "./ui.js";
 
-export const live = true;
-
 const charts = [
   ["Requests", "requests", formatNumber, "grain"],
   ["Denied", "denied", formatNumber, "warn"],

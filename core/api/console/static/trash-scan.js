@@ -13,6 +13,7 @@ export class TrashScan {
   files = []; // newest first, each with its time in Unix milliseconds as ms
   older; // the newest file that did not fit
   total = { files: 0, folders: 0, size: 0, ms: 0 }; // of the whole trash under the prefix; ms is the latest time
+  pages = 0;
   canEmpty = false;
   state = "loading"; // or complete, failed or stopped
   error;
@@ -39,6 +40,7 @@ export class TrashScan {
   async #read(s3, prefix, from) {
     for await (const page of listTrash(s3, prefix)) {
       if (this.state !== "loading") return;
+      this.pages++;
       this.canEmpty = page.can_empty;
       for (const file of page.files) {
         file.ms = Date.parse(file.time);

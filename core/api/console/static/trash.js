@@ -3,9 +3,9 @@
 import { parentOf } from "./actions.js";
 import { get, path } from "./api.js";
 import { deletionBursts, describeCount, throwFailures } from "./deletion.js";
+import { download } from "./download.js";
 import { fileIcon, icon } from "./icons.js";
 import { ScrollingList, formatFileSize } from "./listing.js";
-import { download } from "./preview.js";
 import { PersonalClient } from "./s3.js";
 import { deleteFromTrash, emptyTrash, listTrash, restoreFiles } from "./trash-api.js";
 import { TrashScan } from "./trash-scan.js";
@@ -26,6 +26,7 @@ import {
 } from "./ui.js";
 
 const firstWait = 300; // how long a scan may take before the page appears with a part of it, in ms
+const refreshedPagesMax = 2; // a scan that takes more requests is not repeated periodically
 
 // visit holds the scan and the list across refreshes of the page, because a scan reads the whole place.
 let visit = {};
@@ -39,15 +40,16 @@ const trashURL = (s3, prefix) => path`#trash?name=${s3.bucket}&prefix=${prefix}`
 const nameOf = file => file.key.slice(parentOf(file.key).length);
 
 // The parameters time and key are the position of the first file to show, if that is not the newest.
-export default async function ({ name, prefix = "", time, key = "" }) {
+export default async function ({ name, prefix = "", time, key = "" }, isPeriodic) {
   const current = visit,
     bucket = (await get("my/buckets")).find(b => b.name === name);
-  if (!bucket) throw new Error("This place does not exist, or you have no access to it.");
+  if (!bucket) throw Object.assign(new Error(`You have no place named ${name}`), { status: 404 });
   if (current !== visit) return []; // the user has moved on, and nothing would stop a scan
   const s3 = new PersonalClient(bucket),
-    scan = (current.scan ??= new TrashScan(s3, prefix, time && { ms: Number(time), key })),
+    startScan = () => new TrashScan(s3, prefix, time && { ms: Number(time), key }),
+    scan = isPeriodic ? startScan() : (current.scan ??= startScan()),
     trash = { s3, bucket, prefix, scan, skipsNewest: Boolean(time) };
-  await Promise.race([scan.finished, new Promise(done => setTimeout(done, firstWait))]);
+  await (isPeriodic ? scan.finished : Promise.race([scan.finished, new Promise(done => setTimeout(done, firstWait))]));
 
   const actions = h("div.row"),
     progress = h("p.trash-note", { role: "status" }),
@@ -56,9 +58,11 @@ export default async function ({ name, prefix = "", time, key = "" }) {
     blank = h("div");
   const count = current.scroller?.count,
     scroller = new ScrollingList({ render: file => renderRow(trash, file), parentOf: () => list, more, count });
-  current.scroller = scroller;
+  const page = h("div.stack.loose", h("div.spread", renderTitle(trash), actions), progress, list, more, blank);
+  setTimeout(() => page.isConnected && Object.assign(current, { scan, scroller })); // it is discarded if unchanged
   scan.onChange = () => {
     const isComplete = scan.state === "complete";
+    page.toggleAttribute("data-snapshot", scan.state === "loading" || scan.pages > refreshedPagesMax);
     scroller.show(scan.files);
     list.hidden = !scan.files.length;
     setChildren(blank, isComplete && !scan.total.files && emptyNotice(trash));
@@ -66,7 +70,7 @@ export default async function ({ name, prefix = "", time, key = "" }) {
     setChildren(actions, isComplete && renderActions(trash));
   };
   scan.onChange();
-  return [h("div.spread", renderTitle(trash), actions), progress, list, more, blank];
+  return page;
 }
 
 function renderTitle({ s3, prefix }) {

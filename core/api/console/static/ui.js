@@ -44,12 +44,6 @@ export function formatSize(bytes) {
   return power ? `${(bytes / 1000 ** power).toFixed(1)} ${" KMGTP"[power]}B` : `${Math.round(bytes)} B`;
 }
 
-export function parseSize(text) {
-  const [, digits, unit, binary] = /^(\d+(?:\.\d+)?) ?(?:([KMGTP])(i)?)?B?$/.exec(text.trim()) ?? [];
-  if (!digits) throw new Error(`Invalid size "${text}": expected a value such as 500G or 1.5T.`);
-  return Math.round(digits * (binary ? 1024 : 1000) ** " KMGTP".indexOf(unit ?? " "));
-}
-
 export function formatDuration(seconds) {
   const [unit, name] = [
     [86400, "day"],
@@ -252,33 +246,56 @@ export function dialog(heading, content, close = "Close", ...actions) {
 // formDialog opens a form or a confirmation prompt. Both callbacks receive the field values: run performs the
 // action on submit, and the optional cliCommand returns the equivalent command line. The page is refreshed even
 // if the action fails, because it may have been carried out in part. It returns the dialog element.
-export function formDialog(heading, content, { submitLabel, kind = "primary", cliCommand, run }) {
+//
+// While run works, the dialog can be canceled only if undo is given. The result of run goes to undo in that case, and
+// otherwise to show.
+/** @type {(heading: string, content: unknown, options: {run: Function, [name: string]: any}) => HTMLElement} */
+export function formDialog(heading, content, { submitLabel, kind = "primary", cliCommand, run, show, undo }) {
   const line = h("div"),
     submit = h("button." + kind, submitLabel);
-  const form = dialog(heading, [content, line], "Cancel", submit);
+  const form = dialog(heading, [content, line], "Cancel", submit),
+    modal = form.parentElement,
+    cancel = submit.previousElementSibling;
   const values = () => Object.fromEntries(new FormData(form));
+  const allowCanceling = isAllowed => {
+    cancel.disabled = !isAllowed;
+    modal.closedBy = isAllowed ? "closerequest" : "none";
+  };
+  modal.oncancel = event => cancel.disabled && event.preventDefault(); // for browsers without closedBy
   form.oninput = () => setChildren(line, cliCommand?.(values()));
   form.oninput();
   form.onsubmit = event => {
     event.preventDefault();
     runAction(submit, async () => {
+      allowCanceling(Boolean(undo));
       try {
-        await run(values());
-        form.parentElement.close();
+        const result = await run(values());
+        if (undo && !modal.open) return await undo(result);
+        modal.close();
+        await show?.(result);
       } finally {
+        allowCanceling(true);
         refresh();
       }
     });
   };
-  return form.parentElement;
+  return modal;
+}
+
+// copyButton copies the text of an element. Pages without HTTPS have no clipboard API, but can copy a selection.
+export function copyButton(element, kind) {
+  const copy = async () => {
+    getSelection().selectAllChildren(element);
+    if (navigator.clipboard) await navigator.clipboard.writeText(element.textContent);
+    else if (!document.execCommand("copy")) throw new Error("The browser has refused to copy. Copy the selected text.");
+    setChildren(control, "Copied");
+  };
+  const control = button("Copy", copy, kind);
+  return control;
 }
 
 // copyDialog shows text, such as a secret or a URL, with a button that copies it to the clipboard.
 export function copyDialog(heading, note, text, warning) {
-  const copy = button(
-    "Copy",
-    () => navigator.clipboard.writeText(text).then(() => setChildren(copy, "Copied")),
-    "primary",
-  );
-  dialog(heading, [h("p", note), h("pre", { tabindex: 0 }, text), warning], "Close", copy);
+  const shown = h("pre", { tabindex: 0 }, text);
+  dialog(heading, [h("p", note), shown, warning], "Close", copyButton(shown, "primary"));
 }

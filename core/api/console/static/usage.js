@@ -1,6 +1,7 @@
 // The usage page: space used by zone, node, bucket and access key.
 
 import { get, path } from "./api.js";
+import { principalLink } from "./keys.js";
 import { usageTone } from "./overview.js";
 import {
   bar,
@@ -66,6 +67,11 @@ export default async function () {
       ),
     ),
     rankingsView,
+    h(
+      "small",
+      "Size is what quotas count: objects, their old versions, unfinished uploads, K2V items and metadata. " +
+        "The trash of a place counts only under Old versions.",
+    ),
   ];
 }
 
@@ -87,11 +93,8 @@ const usageBar = (name, f) =>
 const rankings = usage => [
   usage.garbage_bytes > 0 && h("small", `${formatSize(usage.garbage_bytes)} of deleted data awaits collection.`),
   ranking("buckets", usage.buckets, b => path`#bucket?name=${b.name}`),
-  ranking("keys", usage.keys, k => path`#key?id=${k.id}`),
+  ranking("keys", usage.keys, k => principalLink(k.id).getAttribute("href")),
 ];
-
-// listSizes returns the current, old and available bytes. A trash with an allowance is not a part of bytes.
-const listSizes = s => [s.trash_bytes ? s.bytes : s.bytes - s.old_version_bytes, s.old_version_bytes, s.free_bytes];
 
 function ranking(kind, list, toURL) {
   const unknown = list.filter(s => s.error).length;
@@ -99,14 +102,14 @@ function ranking(kind, list, toURL) {
     "Largest " + kind,
     unknown && h("small", `${formatNumber(unknown)} could not be counted.`),
     table(
-      ["Name", "Objects", "Current", "Old versions", "Available"],
+      ["Name", "Objects", "Size", "Old versions", "Available"],
       list
         .slice(0, rankingSize)
         .map(s => [
           link(toURL(s), displayName(s)),
           ...(s.error
             ? ["unknown", "", "", ""]
-            : [formatNumber(s.objects), ...listSizes(s).map(n => formatSize(n))]),
+            : [formatNumber(s.objects), ...[s.bytes, s.old_version_bytes, s.free_bytes].map(formatSize)]),
         ]),
       `No ${kind} yet.`,
     ),

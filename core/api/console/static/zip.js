@@ -1,6 +1,6 @@
 // ZIP downloads. The S3 endpoint streams the archive, and the browser saves it like any other download.
 
-import { h } from "./ui.js";
+import { saveURL } from "./download.js";
 
 // downloadZip downloads the objects and folders with the given keys, which start with prefix, or else the whole
 // folder. It returns the {files, bytes} of the archive once the download has been handed to the browser.
@@ -10,17 +10,7 @@ export async function downloadZip(client, prefix, keys = []) {
   const summary = await checkDownload(client, await sign(), names);
 
   // The check of a large folder may have used up the lifetime of the first URL.
-  const { method, url } = await sign();
-  if (names) {
-    // A selection does not fit in a URL. The form stays in the document, since browsers submit it later.
-    const field = h("input", { type: "hidden", name: "names", value: names });
-    const form = h("form.zip-selection", { method, action: url, style: { display: "none" } }, field);
-    document.querySelector("form.zip-selection")?.remove();
-    document.body.append(form);
-    form.submit();
-  } else {
-    h("a", { href: url }).click();
-  }
+  saveURL((await sign()).url, names ? { names } : undefined); // a selection does not fit in a URL
   return summary;
 }
 

@@ -1,0 +1,61 @@
+// @ts-check
+// Shows the server's answers on who has access. No page derives them from grants, policies or ACLs.
+
+import { badge, capitalize, h, joinNames } from "./ui.js";
+
+/**
+ * FolderAccess is what somebody may do with the keys that start with a prefix. The longest prefix applies.
+ * @typedef {{prefix: string, allowed?: string[], conditional?: string[], rules?: string[]}} FolderAccess
+ */
+
+/**
+ * findAccess returns the entry that applies to a key or a folder.
+ * @param {FolderAccess[] | undefined} list
+ * @param {string} key
+ * @returns {FolderAccess | undefined}
+ */
+export const findAccess = (list, key) => list?.findLast(a => key.startsWith(a.prefix));
+
+/**
+ * mayRead reports whether at least some objects under a key or a folder can be read.
+ * @param {FolderAccess[] | undefined} list
+ * @param {string} key
+ * @returns {boolean}
+ */
+export function mayRead(list, key) {
+  const { allowed = [], conditional = [] } = findAccess(list, key) ?? {};
+  return [...allowed, ...conditional].includes("read");
+}
+
+/**
+ * describeAccess renders one entry as a sentence about a subject, followed by its reasons.
+ * @param {string} subject
+ * @param {FolderAccess} access
+ * @returns {HTMLElement}
+ */
+export function describeAccess(subject, { prefix, allowed, conditional, rules }) {
+  const place = prefix ? h("code", prefix) : "the whole bucket";
+  if (!rules) return h("div", "No access to ", place);
+  const abilities = [allowed && joinNames(allowed), conditional && "in some cases " + joinNames(conditional)];
+  return h(
+    "div",
+    `${subject} can ${abilities.filter(Boolean).join(", and ")} in `,
+    place,
+    h("small", `Allowed by ${joinNames(rules)}.`),
+  );
+}
+
+/**
+ * publicBadge marks a bucket in which requests without a key can do something.
+ * @param {FolderAccess[] | undefined} list
+ * @returns {HTMLElement | undefined}
+ */
+export const publicBadge = list => list && badge("warn", list.some(a => a.allowed) ? "public" : "public in some cases");
+
+/**
+ * inactiveBadge gives the reason why a key or a link does not work, if there is one.
+ * @param {string | undefined} reason
+ * @returns {HTMLElement | undefined}
+ */
+export const inactiveBadge = reason =>
+  reason ? h("div", badge("warn", "inactive"), h("small", capitalize(reason.replace(/^user\//, "user ")))) : undefined;
