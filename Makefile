@@ -102,7 +102,7 @@ schema-release: ## Freeze the formats of this build's feature level for good
 	$(GO) test -vet=off ./sim/tools/internal/lint -run TestSchema -release
 
 # Also lists long functions. 2 to 4 min.
-check: ## Run gofmt, vet, the determinism analyzer, staticcheck and, unless NO_SCAN=1, the vulnerability scan
+check: check-scripts ## Run gofmt, vet, the other linters and, unless NO_SCAN=1, the vulnerability scan
 	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
@@ -111,6 +111,11 @@ check: ## Run gofmt, vet, the determinism analyzer, staticcheck and, unless NO_S
 	$(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
 	$(GO) run ./sim/tools/detlint -funcs
 	$(if $(NO_SCAN),,@$(MAKE) --no-print-directory vulnerabilities)
+
+.PHONY: check-scripts
+check-scripts: $(BIN)/browser/node_modules ## Lint the scripts that begin with "// @ts-check", and check their types (needs Node.js)
+	$</.bin/oxlint --deny-warnings $$(git grep -l --untracked '^// @ts-check' -- '*.js')
+	$</.bin/tsc --project bench/internal/console
 
 vulnerabilities: ## Scan the binary for known vulnerabilities (GOVULNDB selects the database)
 vulnerabilities: DB := $(addprefix -db ,$(GOVULNDB))
@@ -334,6 +339,12 @@ $(BIN)/browser/node_modules: bench/internal/console/package.json bench/internal/
 check-console: $(BIN)/browser/node_modules ## Test the console in Chromium, with accessibility checks and screenshots
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
 	node bench/internal/console/check.js $(ONLY)
+
+.PHONY: console-sample
+# Needs Chromium. 1 min.
+console-sample: $(BIN)/browser/node_modules ## Run the main checks of the console in Chromium, without screenshots
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
+	QUICK=1 node bench/internal/console/check.js sha256 owner member changed-plan site-down
 
 check-journey: $(BIN)/browser/node_modules ## Follow a new user and a guest in Chromium and Firefox, with screenshots
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary

@@ -43,6 +43,10 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade test builds an earlier commit
+      - uses: actions/setup-node@v4
+        if: matrix.stage == 'check' || matrix.stage == 'console-sample'
+        with:
+          node-version: 26
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run "$STAGE"
