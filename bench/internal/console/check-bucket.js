@@ -159,7 +159,7 @@ async function checkVersions(page) {
   await press(dialog(page), "Delete…");
   await expectText(dialog(page), "This cannot be undone");
   await press(dialog(page), "Delete permanently");
-  await expectText(dialog(page).getByRole("alert"), /lock/i);
+  await expectText(dialog(page).getByRole("alert"), "keeps versions");
   await press(page, "Cancel");
   await rowAction(page, "2025.txt", "Versions");
   await press(dialog(page), "Restore");

@@ -359,7 +359,7 @@ const real = {
   thumbnails: () => startNode("attic").then(checkThumbnails),
   uploads: () => startNode("attic", { loopback: true, restartable: true }).then(checkUploads),
   "new-user": checkNewUser,
-  "sign-in": () => startNode("attic").then(checkSignIn),
+  "sign-in": () => startNode("attic", { loopback: true }).then(checkSignIn),
   sessions: () => startNode("attic").then(checkSessions),
   passkeys: () => checkPasskeys(startNode),
   "link-limits": () => startNode("porch").then(checkLinkLimits),

@@ -18,8 +18,10 @@ process.setMaxListeners(0); // each child process and temporary folder adds a li
 // plainHost is the name of the nodes. Browsers treat only HTTPS and loopback as secure, so under this name the pages
 // lack what they lack on a home network. This process and its browser resolve it to loopback.
 export const plainHost = "granary.test";
-const lookup = dns.lookup;
-dns.lookup = (host, ...rest) => lookup(host === plainHost ? "127.0.0.1" : host, ...rest);
+for (const resolver of [dns, dns.promises]) {
+  const { lookup } = resolver;
+  resolver.lookup = (host, ...rest) => lookup(host === plainHost ? "127.0.0.1" : host, ...rest);
+}
 
 // start runs a program of bin, and returns it with the first line that it prints. A panic in its log ends the
 // script.

@@ -50,8 +50,8 @@ async function send(method, url, { headers = {}, body, onprogress, signal, respo
     const { status } = request;
     if (status >= 200 && status < 300) return request;
 
-    // The upload queue has its own retries.
-    const xml = responseType ? null : request.responseXML,
+    // The upload queue has its own retries. The error of a HEAD request has no body to parse.
+    const xml = responseType || !request.responseText ? null : request.responseXML,
       code = textOf(xml, "Code");
     if (status !== 503 || body instanceof FormData || delay > 8000) {
       const message = guestMessages[code] ?? textOf(xml, "Message") ?? request.response?.message;

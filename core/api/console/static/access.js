@@ -37,11 +37,12 @@ export function describeAccess(subject, { prefix, allowed, conditional, rules })
   const place = prefix ? h("code", prefix) : "the whole bucket";
   if (!rules) return h("div", "No access to ", place);
   const abilities = [allowed && joinNames(allowed), conditional && "in some cases " + joinNames(conditional)];
+  const reasons = h("small", `Allowed by ${joinNames(rules)}.`);
   return h(
     "div",
-    `${subject} can ${abilities.filter(Boolean).join(", and ")} in `,
-    place,
-    h("small", `Allowed by ${joinNames(rules)}.`),
+    `${subject} can ${abilities.filter(Boolean).join(", and ")}`,
+    (prefix || !allowed?.includes("manage the bucket")) && [" in ", place],
+    rules.length > 1 ? h("details", h("summary", "Why"), reasons) : reasons,
   );
 }
 

@@ -24,6 +24,7 @@ function describeForMember(status) {
 }
 
 export async function callAPI(method, target, body, token = secret()) {
+  const usesSession = token && token === secret();
   const response = await fetch("/v1/" + target, {
     method,
     body: body && JSON.stringify(body),
@@ -35,8 +36,8 @@ export async function callAPI(method, target, body, token = secret()) {
   });
   const result = await response.json().catch(() => null);
   if (response.ok && result) return result;
-  if (response.status === 401 && token && token === secret()) {
-    clearSession();
+  if (response.status === 401 && usesSession) {
+    if (token === secret()) clearSession();
     const text = "You have been signed out. Sign in again, and if that fails, ask an administrator.";
     throw Object.assign(new Error(text), { status: 401, code: result?.code });
   }

@@ -67,6 +67,7 @@ async function loadPage(isPeriodic) {
     if (error.status === 404) return { content: notFoundPage(error, parentPages.get(name)), live: true };
     if (error.status !== 401) return { error, live: true };
     showError(error);
+    showStatus("");
     return { content: await signInForm() };
   }
 }

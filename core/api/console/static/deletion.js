@@ -253,7 +253,14 @@ async function undelete(s3, histories) {
     } else markers.push(...history.slice(0, newest));
   }
   const progress = done => showStatus(`Undeleting: ${formatNumber(done)} of ${formatNumber(markers.length)}`);
-  return failures.concat(await s3.deleteAll(markers, progress));
+  const kept = new Map((await s3.deleteAll(markers, progress)).map(failure => [failure.key, failure]));
+
+  // A restricted key may not remove markers, but it can copy a version over them.
+  for (const { key, version } of histories.map(all => all.find(v => !v.deleted))) {
+    if (kept.get(key)?.code !== "AccessDenied") continue;
+    await s3.restore(key, version).then(() => kept.delete(key), ({ message }) => kept.set(key, { key, message }));
+  }
+  return [...failures, ...kept.values()];
 }
 
 export async function showVersions(s3, key) {

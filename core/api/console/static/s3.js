@@ -171,7 +171,7 @@ export class BucketClient {
     });
   }
 
-  // deleteAll deletes the given {key, version} entries in order, and returns a {key, message} for each failure.
+  // deleteAll deletes the given {key, version} entries in order, and returns each failure as {key, message, code}.
   // An entry without a version deletes the object, and one with a version removes that version permanently. onDeleted
   // is called with the key of each success, and with the ID of its delete marker if the bucket keeps versions.
   async deleteAll(entries, progress = () => {}, onDeleted = () => {}) {
@@ -184,7 +184,7 @@ export class BucketClient {
       for (const { key, version } of batch.filter(e => !fitsXML(e))) {
         await this.send("delete", key, { version }).then(
           response => onDeleted(key, response.getResponseHeader("x-amz-version-id")),
-          ({ message }) => failures.push({ key, message }),
+          ({ message, code }) => failures.push({ key, message, code }),
         );
       }
     }
@@ -207,6 +207,7 @@ export class BucketClient {
     return [...xml.querySelectorAll("Error")].map(e => ({
       key: elementText(e, "Key"),
       message: this.describeError(e),
+      code: elementText(e, "Code"),
     }));
   }
 }

@@ -71,8 +71,8 @@ const restrictionCommands = (b, g) => [
 ];
 
 const restrictionEffect =
-  "A restricted key can still read, write and delete objects. It cannot destroy their versions or change settings, " +
-  "which the console still can. A program that deletes versions itself, such as Veeam, cannot work with it.";
+  "A restricted key can still read, write and delete objects. It cannot destroy their versions or change settings. " +
+  "A program that deletes versions itself, such as Veeam, cannot work with it.";
 
 function editObjectLock(b) {
   const candidates = b.object_lock ? [] : b.grants.filter(g => g.owner || g.write),
