@@ -120,15 +120,18 @@ function autoRefresh() {
 }
 
 // render replaces the page's content and preserves the keyboard focus. With keepsUnchanged, a part stays if it would
-// be rendered as before, and with it any selected text, unfolded details and thumbnails.
+// be rendered as before, and with it any selected text, unfolded details and thumbnails. A part whose markup
+// depends on scrolling has a method describeState, whose result is compared instead.
 function render(content, keepsUnchanged) {
   const samePage = renderedHash === location.hash,
     focus = focusableElements().indexOf(document.activeElement);
   const parts = flattenChildren([content]),
     markup = parts.map(p => p.outerHTML),
     old = [...view.children];
+  const isUnchanged = (part, i) =>
+    part.describeState ? part.describeState() === old[i].describeState?.() : markup[i] === renderedMarkup[i];
   if (keepsUnchanged && samePage && parts.length === old.length)
-    parts.forEach((p, i) => markup[i] === renderedMarkup[i] || old[i].replaceWith(p));
+    parts.forEach((p, i) => isUnchanged(p, i) || old[i].replaceWith(p));
   else setChildren(view, parts);
   renderedMarkup = markup;
   const current = !location.hash.startsWith("#invitation") && session();

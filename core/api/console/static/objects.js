@@ -79,7 +79,7 @@ export async function objectBrowser(bucket, key, params, options = {}) {
 
   const viewSwitch = h("span"),
     contents = await renderContents(browser, viewSwitch);
-  return dropZone(
+  const zone = dropZone(
     browser.upload,
     h(
       "section.browser",
@@ -93,6 +93,9 @@ export async function objectBrowser(bucket, key, params, options = {}) {
       key && h("small.signer", "Requests are signed with key ", link(path`#key?id=${key.id}`, displayName(key)), "."),
     ),
   );
+  const meters = usage?.map(meter => meter.textContent);
+  zone.describeState = () => JSON.stringify([bucket, key, places, meters, browser.links, contents.describeState()]);
+  return zone;
 }
 
 const iconLink = (name, label, href) => h("a.quiet", { href, "aria-label": label, title: label }, icon(name));
@@ -186,6 +189,7 @@ async function renderContents(browser, viewSwitch) {
   const listing = new Listing(query ? searchNames(s3, roots, query) : listFolder(browser), update),
     timeout = new Promise(done => setTimeout(done, current.list ? refreshWait : firstWait));
   await Promise.race([listing.load(), timeout]);
+  element.describeState = () => [listing.state, listing.entries.map(e => [e.key, e.etag, e.time, e.deleted])];
   phase = "rendering";
   update();
 
