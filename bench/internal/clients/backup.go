@@ -29,7 +29,8 @@ func (t *backupTrial) run(ctx context.Context, e *testEnv) (cells []string, err 
 		return nil, err
 	}
 	defer stop()
-	vault, store, node := s.from, s.to, s.destination.Nodes[0]
+	vault, store := s.from, s.to
+	node := s.destination.Nodes[0]
 	if err := errors.Join(vault.MakeBucket(ctx, "vault", minio.MakeBucketOptions{}),
 		store.MakeBucket(ctx, "photos", minio.MakeBucketOptions{})); err != nil {
 		return nil, err
@@ -47,7 +48,8 @@ func (t *backupTrial) run(ctx context.Context, e *testEnv) (cells []string, err 
 	put := func(key string, size int) error {
 		files[key] = make([]byte, size)
 		rand.Read(files[key])
-		_, err := store.PutObject(ctx, "photos", key, bytes.NewReader(files[key]), int64(size), minio.PutObjectOptions{})
+		body := bytes.NewReader(files[key])
+		_, err := store.PutObject(ctx, "photos", key, body, int64(size), minio.PutObjectOptions{})
 		return err
 	}
 	restored := filepath.Join(s.home, "restored")

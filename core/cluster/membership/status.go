@@ -168,7 +168,9 @@ func (c *Cluster) Status() Status {
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
 	staged := doc.effectiveStaged()
 	desired := doc.layoutStatus()
-	s.Roles, s.Params, s.formerRoles = desired.Roles, desired.Params, desired.formerRoles
+	s.Roles = desired.Roles
+	s.Params = desired.Params
+	s.formerRoles = desired.formerRoles
 	s.Pending, s.PendingParams = staged.Pending(doc.Layout)
 	for _, r := range s.Roles {
 		capacity[r.Node] = r.Capacity

@@ -101,7 +101,8 @@ func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (
 func (b *Bucket) readObject(ctx context.Context, q request, handle func(*http.Response) error) error {
 	mustRepeat := false
 	err := b.doRequest(ctx, q, func(answer *http.Response) error {
-		if mustRepeat = isTranscoded(answer); mustRepeat {
+		mustRepeat = isTranscoded(answer)
+		if mustRepeat {
 			return nil
 		}
 		return handle(answer)

@@ -38,7 +38,11 @@ func randomCluster(t *testing.T, r *rand.Rand) membership.Status {
 		case 0, 1:
 			changeNode(&c, i, down)
 		case 2:
-			changeNode(&c, i, func(n *membership.NodeStatus) { n.Connected, n.Lost, n.Capacity = false, true, 0 })
+			changeNode(&c, i, func(n *membership.NodeStatus) {
+				n.Connected = false
+				n.Lost = true
+				n.Capacity = 0
+			})
 			c.Roles = slices.DeleteFunc(c.Roles, func(role layout.Role) bool { return role.Node == c.Nodes[i].ID })
 		}
 	}

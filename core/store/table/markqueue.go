@@ -24,9 +24,8 @@ type markQueue struct {
 	waiting map[string][]replica.Mark
 }
 
-// queueMarks sends marks at once, or with the next message if their partition key has just had one.
-func (t *Tables) queueMarks(pk []byte, marks []replica.Mark) {
-	q := &t.markQueue
+// add sends marks at once, or with the next message if their partition key has just had one.
+func (q *markQueue) add(t *Tables, pk []byte, marks []replica.Mark) {
 	q.lock.Lock()
 	waiting, isSending := q.waiting[string(pk)]
 	q.waiting[string(pk)] = append(waiting, marks...)
@@ -38,7 +37,9 @@ func (t *Tables) queueMarks(pk []byte, marks []replica.Mark) {
 	t.group.Go("send marks", func(ctx context.Context) error {
 		for marks := q.take(pk); len(marks) > 0; marks = q.take(pk) {
 			for part := range slices.Chunk(marks, marksPerMessageMax) {
-				t.sendMarksInBackground(pk, part)
+				if round := t.sendMarks(pk, part); round != nil {
+					round.FinishInBackground(0)
+				}
 			}
 			if t.env.Sleep(ctx, markInterval) != nil {
 				break

@@ -81,11 +81,7 @@ func (t *Tables) handleMark(ctx context.Context, _ rt.NodeID, req *markRequest) 
 
 // MarkRows sends the marks of rows that have reached a write quorum of every live replica set. It does not wait.
 func (t *Tables) MarkRows(pk []byte, rows []replica.Row) {
-	t.sendMarksInBackground(pk, t.Store.Registry().MarksOf(rows))
-}
-
-func (t *Tables) sendMarksInBackground(pk []byte, marks []replica.Mark) {
-	if round := t.sendMarks(pk, marks); round != nil {
+	if round := t.sendMarks(pk, t.Store.Registry().MarksOf(rows)); round != nil {
 		round.FinishInBackground(0)
 	}
 }
@@ -131,7 +127,7 @@ type writeMarker struct {
 func (m *writeMarker) noteMiss(t *Tables, pk []byte) {
 	m.isNeeded.Store(true)
 	if rows := m.acknowledged.Swap(nil); rows != nil {
-		t.queueMarks(pk, t.Store.Registry().MarksOf(*rows))
+		t.markQueue.add(t, pk, t.Store.Registry().MarksOf(*rows))
 	}
 }
 

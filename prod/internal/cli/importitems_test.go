@@ -41,7 +41,8 @@ func expectItems(t *testing.T, p *process, to s3client.Bucket, good, bad []strin
 	t.Helper()
 	code, text := p.awaitExit()
 	var receipts []importer.Report
-	if err := json.NewDecoder(strings.NewReader(text[max(0, strings.Index(text, "[")):])).Decode(&receipts); err != nil {
+	list := text[max(0, strings.Index(text, "[")):]
+	if err := json.NewDecoder(strings.NewReader(list)).Decode(&receipts); err != nil {
 		t.Fatalf("%s: exit %d: %s", to.Name, code, text)
 	}
 	var named, copied []string

@@ -25,7 +25,9 @@ func TestClusterReturnsToItsReplicas(t *testing.T) {
 			t.Parallel()
 			o := newOwner(t, true)
 			o.causeFaults()
-			first, others, spareZones := o.Machines[0], []string{"b1", "c1"}, []string{"b", "c", "a"}
+			first := o.Machines[0]
+			others := []string{"b1", "c1"}
+			spareZones := []string{"b", "c", "a"}
 			for _, digit := range strings.Split(path, "") {
 				nodes, _ := strconv.Atoi(digit)
 				if nodes <= len(others) {

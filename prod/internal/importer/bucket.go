@@ -39,7 +39,8 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 	case err == nil && m.versioning == "":
 		return nil
 	case !i.Latest && hasCode(err, "AccessDenied"):
-		return fmt.Errorf("%w. Allow that, or import only the current versions with --latest --skip settings,locks", err)
+		return fmt.Errorf("%w. Allow that, or import only the current versions with --latest --skip settings,locks",
+			err)
 	case err != nil && (!i.Latest || !IsPermanentError(err) || s3client.IsNotFound(err)):
 		return err
 	case err != nil && !i.skipsSetting(propertyVersioning):

@@ -75,7 +75,8 @@ func (i *Importer) finishMove(ctx context.Context, m *BucketTask) error {
 // reopenMove continues a move that is over. If it was stopped, nothing shows which keys it had copied, and clients may
 // have deleted any of them since. The watermark then has to cover all that the source has.
 func (i *Importer) reopenMove(ctx context.Context, m *BucketTask) error {
-	if w := &m.objectWatermark; m.state == importstate.Stopped && !m.copyAbsent {
+	w := &m.objectWatermark
+	if m.state == importstate.Stopped && !m.copyAbsent {
 		for v, err := range m.listSource(ctx) {
 			if err != nil {
 				return err

@@ -94,8 +94,8 @@ func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 		}
 		im.hasFailed = im.hasFailed || len(r.Errors) > 0
 		if r.Absent > 0 {
-			r.Errors = append(r.Errors, fmt.Sprintf("messages that are absent here, and may have been moved or deleted "+
-				"since an import of which there is no record: %d. --copy-absent copies them", r.Absent))
+			r.Errors = append(r.Errors, fmt.Sprintf("messages that are absent here, and may have been moved or "+
+				"deleted since an import of which there is no record: %d. --copy-absent copies them", r.Absent))
 		}
 		all = append(all, r)
 	}

@@ -266,7 +266,8 @@ func (s *ImportSource) fetchEach(uids []imap.UID, options *imap.FetchOptions,
 		cause = cmp.Or(cause, err)
 		rest = slices.DeleteFunc(rest, func(u imap.UID) bool { return u == uid })
 	}
-	if cause = cmp.Or(fetch.Close(), cause); cause == nil {
+	cause = cmp.Or(fetch.Close(), cause)
+	if cause == nil {
 		return nil
 	}
 

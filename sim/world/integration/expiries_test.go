@@ -36,7 +36,8 @@ func TestLinkAndKeyExpireAfterAWeek(t *testing.T) {
 		key := answerOf[accessapi.Key](c, "GET", "/v1/keys/"+string(holder.key.ID), "")
 		link := answerOf[[]peopleapi.ShareLink](c, "GET", "/v1/share-links", "")[0]
 		for _, reason := range []string{key.InactiveReason, link.InactiveReason} {
-			if strings.HasSuffix(reason, "has expired") != (step.status == 403) || link.Expired != (step.status == 403) {
+			isDenied := step.status == 403
+			if strings.HasSuffix(reason, "has expired") != isDenied || link.Expired != isDenied {
 				t.Errorf("with status %d, the reason is %q and the link %+v", step.status, reason, link)
 			}
 		}

@@ -238,7 +238,7 @@ func TestOfflineReadIsAbortedAtMaximumAge(t *testing.T) {
 	cutOff(w, c)
 	c.ok(w.manage(w.Machines[0], func(ctx context.Context, s *bucket.Store) error {
 		offline := s.AdmitOfflineRead(ctx, "photos")
-		b, err := offline.ByName(ctx, "photos")
+		b, err := offline.Resolve(ctx, "photos")
 		if err != nil {
 			return err
 		}

@@ -21,8 +21,8 @@ type BucketSearchQuery struct {
 	Text   string `query:"text" json:"-"`   // part of the bucket name
 	Key    string `query:"key" json:"-"`    // ID of an access key that has a grant on the bucket
 	Cursor string `query:"cursor" json:"-"` // value of next in the previous page
-	// Caller is the ID of an access key, or user/NAME. It selects the buckets that this caller can see, and adds what it
-	// may do there while it is active. It excludes text and key.
+	// Caller is the ID of an access key, or user/NAME. It selects the buckets that this caller can see, and adds what
+	// it may do there while it is active. It excludes text and key.
 	Caller string `query:"caller" json:"-"`
 }
 

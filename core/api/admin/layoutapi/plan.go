@@ -197,7 +197,8 @@ func (in ApplyRequest) checkUnchanged(r *plan.Report) error {
 	case in.Version != 0 && in.Version != r.Number:
 		return fmt.Errorf("the next layout is version %d, not %d: %w", r.Number, in.Version, membership.ErrChanged)
 	case in.Plan != "" && in.Plan != r.ID:
-		return fmt.Errorf("plan %.20s is no longer the current one, and was not applied: %w", in.Plan, membership.ErrChanged)
+		return fmt.Errorf("plan %.20s is no longer the current one, and was not applied: %w", in.Plan,
+			membership.ErrChanged)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ var backupInventory = []struct{ treatment, names string }{
 	{"folders of the backup itself", "mail/ manifests/ versions/"},
 	{"not replicated files", `box/ box/%d bucket/ full/ generation/ granary-bulk/1 granary-meta/1 granary-tunnel/1
 		index/ invitation/ layout/%d lock/ message/ overwrite/%x raw/ registration/ role/ sample/ state/ summary/
-		vacation/`},
+		systemd/system/*.target.*/*.mount vacation/`},
 }
 
 // TestBackupInventory fails if the schema gains stored state that nobody has considered for backups.
