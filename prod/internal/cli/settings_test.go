@@ -124,7 +124,7 @@ var settingCases = []settingCase{
 		name:     "policy",
 		fields:   []string{"Policy"},
 		path:     "public",
-		info:     `public +anybody can read and list under web/`,
+		info:     `anybody can read and list under web/`,
 		commands: []string{"bucket public B --prefix web/ --list"},
 		manifest: `public = [{ prefix = "web/", list = true }]`,
 	},
@@ -400,7 +400,7 @@ func TestCommandsKeepOtherRules(t *testing.T) {
 	}
 	s.run(1, "has no lifecycle rule", "bucket lifecycle photos --id thiers --expire 5d")
 	s.run(0, "", "bucket lifecycle photos --expire 5d")
-	s.run(0, "under ours/\n.*other statements", "bucket public photos --prefix ours/")
+	s.run(0, "under ours/, by statement 2.*\n.*under theirs/, by statement 1", "bucket public photos --prefix ours/")
 	s.run(0, "anna .* write under ours/", "bucket allow photos --key anna --write --prefix ours/")
 	s.run(0, "", "bucket cors photos --allow https://ours.example")
 	s.run(0, "", "bucket tags photos ours=1")

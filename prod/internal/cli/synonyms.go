@@ -29,7 +29,7 @@ var commandSynonyms = map[string][]string{
 
 // garageCommands tells the users of Garage what takes the place of its commands.
 var garageCommands = map[string]string{
-	"repair": "Repairs run by themselves. To look for damage now, see granary scrub and granary verify.\n",
+	"repair": "Repairs run by themselves. To look for damage now, run granary scrub start, or granary verify --full.\n",
 	"worker": "The background workers are called jobs: see granary job list.\n",
 }
 

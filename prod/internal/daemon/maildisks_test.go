@@ -24,6 +24,7 @@ import (
 	coremail "granary/core/mail"
 	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
+	"granary/prod/internal/telemetry"
 )
 
 // openVault is the real vault with a cipher that encrypts nothing.
@@ -108,7 +109,7 @@ func onDisks(t *testing.T, ds [3]*Daemon, secrets map[string]string) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.scan([]byte(d.opts.Log.(*logBuffer).String()), 2)
+		s.scan([]byte(d.opts.Log.(*telemetry.StallGuard).Out.(*logBuffer).String()), 2)
 	}
 	return slices.Sorted(maps.Keys(s.found))
 }
