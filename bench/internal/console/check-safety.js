@@ -202,6 +202,8 @@ async function checkKeys(page, granary) {
 
   granary("key", "rotate", id, "--overlap=24h");
   await go(page, "#key?id=" + id);
+  await expectText(page, "Why");
+  for (const why of await page.getByText("Why", { exact: true }).all()) await why.click();
   for (const text of ["acts as user ben", "old secret still works until", "read permission of user/ben"]) {
     await expectText(page, text);
   }

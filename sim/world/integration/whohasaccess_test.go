@@ -89,7 +89,7 @@ func TestDescribedAccessMatchesRequests(t *testing.T) {
 		owner.change("POST", "identities/user%2Fanna", fmt.Sprintf(`{"policy":%q}`, onUser))
 		owner.change("POST", "buckets/photos/"+grant, `{"key":"user/anna","read":true}`)
 		owner.change("PUT", "buckets/photos/public-access-block",
-			fmt.Sprintf(`{"IgnorePublicAcls":%t,"RestrictPublicBuckets":%t}`, flip() && flip(), flip() && flip()))
+			fmt.Sprintf(`{"IgnorePublicAcls":%t,"RestrictPublicBuckets":%t}`, r.IntN(4) == 0, r.IntN(4) == 0))
 		w.mustRun(t, time.Second)
 
 		public := answerOf[bucketapi.Bucket](owner, "GET", "/v1/buckets/photos", "").PublicAccess
