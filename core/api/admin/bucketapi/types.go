@@ -23,9 +23,9 @@ type Bucket struct {
 	OwnerName string `json:"owner_name,omitempty"`
 	// OwnerInactiveReason is present if the owner's requests are refused, for example because it was deleted.
 	OwnerInactiveReason string `json:"owner_inactive_reason,omitempty"`
-	// PublicAccess is what requests without a key may do, given the policy, the ACLs and the public access block.
+	// PublicAccess lists the permissions of anonymous requests under the policy, ACLs and public access block.
 	PublicAccess []bucket.FolderAccess `json:"public_access,omitempty"`
-	// CallerAccess is what the caller that a search has named may do.
+	// CallerAccess lists the permissions of the caller named in a search.
 	CallerAccess []bucket.FolderAccess `json:"caller_access,omitempty"`
 	// PrefixGrants holds the permissions on key prefixes, which are stored in the policy.
 	PrefixGrants []Grant `json:"prefix_grants,omitempty"`

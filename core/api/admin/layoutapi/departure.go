@@ -79,7 +79,7 @@ func (h *Handler) ScheduleRole(r route.Request, in ScheduleRemovalRequest) (rout
 	return h.schedule(r, in, "keep", h.Cluster.ScheduleRole)
 }
 
-// schedule passes the staged layout to record. verb says what becomes of the node.
+// schedule passes the staged layout to record. verb names the action in the description of the operation.
 func (h *Handler) schedule(r route.Request, in ScheduleRemovalRequest, verb string,
 	record func(context.Context, rt.NodeID, *layout.Version) error) (route.EmptyResponse, error) {
 	n, err := route.FindNode(h.Cluster.Status(), r.HTTP.PathValue("node"))

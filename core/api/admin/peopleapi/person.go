@@ -47,7 +47,7 @@ type MyBucket struct {
 	TrashDays int `json:"trash_days,omitempty"`
 	// Shared is set if the bucket is the place of a group.
 	Shared bool `json:"shared,omitempty"`
-	// PublicAccess is what requests without a key may do.
+	// PublicAccess lists the permissions of anonymous requests.
 	PublicAccess []bucket.FolderAccess `json:"public_access,omitempty"`
 }
 
