@@ -168,12 +168,13 @@ func (br *bucketReplicator) run(ctx context.Context) {
 	}
 }
 
-// awaitChanges waits for the next poll of the change feed. An empty feed is not polled until the replicator is woken.
+// awaitChanges waits for a signal, or for the next poll of the change feed. An empty feed is not polled.
 //
 // A destination may refuse thousands of keys for weeks. The wait therefore grows with the changes that are waiting for
-// a retry, up to the longest backoff. A new change ends it, because it wakes the replicator, and a recent
+// a retry, up to the longest backoff. A new change ends it, though after up to pollInterval, and a recent
 // failure shortens it. scanStarted is the start of the scan that has just ended.
 func (br *bucketReplicator) awaitChanges(ctx context.Context, scanStarted time.Duration) {
+	pause := min(signalDelay*time.Duration(1+br.changesReadInVain/waitingChangesPerPoll), pollInterval)
 	br.lock.Lock()
 	isIdle, isEmpty := len(br.busy) == 0, br.oldest.IsZero()
 	if br.mustRescan {
@@ -193,8 +194,8 @@ func (br *bucketReplicator) awaitChanges(ctx context.Context, scanStarted time.D
 		interval = br.limitWait(interval, scanStarted)
 	}
 
-	if br.w.Env.Sleep(ctx, pollInterval) == nil && interval > pollInterval {
-		_ = br.wakeObjects.ParkFor(ctx, interval-pollInterval)
+	if br.w.Env.Sleep(ctx, pause) == nil {
+		_ = br.wakeObjects.ParkFor(ctx, max(interval, pollInterval)-pause)
 	}
 }
 
@@ -368,15 +369,15 @@ func (br *bucketReplicator) forgetRetries() {
 
 // startKeyReplication waits for a free slot and starts a task that replicates one key.
 func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.Group, it keyChanges) error {
-	if err := br.acquireSlots(ctx); err != nil {
+	release, err := br.admitKey(ctx, it.estimateSize())
+	if err != nil {
 		return err
 	}
 	br.lock.Lock()
 	br.busy[it.key] = true
 	br.lock.Unlock()
 	tasks.Go("copy object", func(ctx context.Context) error {
-		defer br.slots.Release(1)
-		defer br.w.nodeSlots.Release(1)
+		defer release()
 		err := rt.Guard(br.w.Env, "copy object", func() error {
 			it.changes = br.postponeSkippedVersions(ctx, it.changes)
 			if err := br.postponeUnsettledWrites(ctx, &it); err != nil {
@@ -395,37 +396,6 @@ func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.G
 		return nil
 	})
 	return nil
-}
-
-// acquireSlots waits until the per-bucket and per-node limits allow another key. If all recent attempts
-// failed, it returns the last failure instead.
-func (br *bucketReplicator) acquireSlots(ctx context.Context) error {
-	if err := br.w.job.WaitWhilePaused(ctx); err != nil {
-		return err
-	}
-	if err := br.slots.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	err := br.checkCircuitBreaker()
-	if err == nil {
-		err = br.w.nodeSlots.Acquire(ctx, 1)
-	}
-	if err != nil {
-		br.slots.Release(1)
-	}
-	return err
-}
-
-// checkCircuitBreaker is a circuit breaker: after keysPerBucketMax consecutive transient failures it returns the last
-// error, and then allows one more attempt.
-func (br *bucketReplicator) checkCircuitBreaker() error {
-	br.lock.Lock()
-	defer br.lock.Unlock()
-	if br.failureStreak < keysPerBucketMax {
-		return nil
-	}
-	br.failureStreak = keysPerBucketMax - 1
-	return fmt.Errorf("the last %d attempts failed: %w", keysPerBucketMax, br.lastErr)
 }
 
 // groupByKey groups a page of changes by key, skipping postponed changes and keys that are in progress or backing off.

@@ -35,6 +35,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
+	"granary/core/s3/transfer"
 	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -54,15 +55,17 @@ var jobSpec = job.Declare(job.Spec{
 
 const (
 	// pollInterval is the minimum interval between scans for buckets to replicate, and between polls of a change
-	// feed that yields no work.
+	// feed that yields no work and is not signaled.
 	pollInterval = 5 * time.Second
 	// idleCheckInterval is how often the destination of a bucket without changes is checked. Until then the bucket
 	// is left alone, unless bucketworker.Watcher reports a reason.
 	idleCheckInterval = 24 * time.Hour
-	// keysPerBucketMax is the number of keys replicated concurrently per bucket, and keysPerNodeMax the
-	// number across all buckets.
-	keysPerBucketMax = 16
-	keysPerNodeMax   = 32
+	// signalDelay is the shortest pause between two scans of a feed, during which further changes accumulate.
+	signalDelay = 100 * time.Millisecond
+	// keysPerBucketMax is the number of keys of any size that are replicated concurrently per bucket, and
+	// keysPerNodeMax the number across all buckets. Worker.window admits further small ones.
+	keysPerBucketMax = transfer.Workers
+	keysPerNodeMax   = 2 * keysPerBucketMax
 )
 
 // Config holds the dependencies of a Worker. All fields are required.
@@ -94,6 +97,7 @@ type Worker struct {
 	job       *job.Job
 	group     *rt.Group
 	nodeSlots *rt.Semaphore // limits the keys being replicated to keysPerNodeMax
+	window    transfer.Window
 
 	lock        rt.Locker
 	replicators map[bucket.BucketID]*bucketReplicator

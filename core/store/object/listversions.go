@@ -452,16 +452,19 @@ func VersionRank(id string) string {
 	return string(raw)
 }
 
-// ListVersionedKeys returns the key of each version and delete marker in one page of the keys that follow after, in
-// order. A key with several versions is repeated. The page is empty only if more is false.
+// ListVersionedKeys returns the keys in one page of the versions and delete markers that follow the key after, in
+// order. The page is empty only if more is false.
 //
 // Errors: *quorum.Error.
-func (l Lister) ListVersionedKeys(ctx context.Context, b bucket.BucketID, after Key) (keys []Key, more bool,
-	err error) {
+func (l Lister) ListVersionedKeys(ctx context.Context, b bucket.BucketID, after Key) (keys []model.SizedKey,
+	more bool, err error) {
 	q := VersionsQuery{KeyMarker: string(after), Max: l.s.env.BatchLimit("object: versioned keys per page", PageMax)}
 	versions, more, err := l.listVersionsAtLeast(ctx, b, q, 1)
 	for _, v := range versions {
-		keys = append(keys, v.Key)
+		if len(keys) == 0 || keys[len(keys)-1].Key != v.Key {
+			keys = append(keys, model.SizedKey{Key: v.Key})
+		}
+		keys[len(keys)-1].Size += v.Size
 	}
 	return keys, more, err
 }

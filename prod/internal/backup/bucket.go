@@ -12,6 +12,7 @@ import (
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/system/parallel"
 )
 
 // A run is one backup of the cluster. It has a manifest for each bucket, with a record for each version, in the
@@ -63,6 +64,8 @@ type step struct {
 	newest    *string
 	rereadErr error // why the cluster does not return the content that an earlier run has saved
 }
+
+func (s *step) size() int64 { return s.listed.Size }
 
 // keyState summarizes the steps of the key that is being appended.
 type keyState struct {
@@ -116,16 +119,21 @@ func (b *bucketBackup) saveVersions(parent context.Context) error {
 
 	var tasks sync.WaitGroup
 	window, fetches := make(chan *step, windowSize), make(chan *step, windowSize)
-	for range concurrency {
-		tasks.Go(func() {
+	tasks.Go(func() {
+		steps := func(yield func(*step, error) bool) {
 			for s := range fetches {
-				if ctx.Err() == nil {
-					fail(b.fetchVersion(ctx, s))
-				}
-				close(s.done)
+				yield(s, nil)
 			}
+		}
+		// The pool is never cancelled, because each step must be closed.
+		_ = parallel.ForEach(context.Background(), steps, (*step).size, func(_ context.Context, s *step) error {
+			if ctx.Err() == nil {
+				fail(b.fetchVersion(ctx, s))
+			}
+			close(s.done)
+			return nil
 		})
-	}
+	})
 	tasks.Go(func() {
 		for s := range window {
 			if s.done != nil {

@@ -15,9 +15,6 @@ import (
 	"granary/prod/internal/backup/contents"
 )
 
-// concurrency is the number of versions that are transferred at a time.
-const concurrency = 16
-
 // Cluster is the cluster that is backed up or restored into. It must be safe for concurrent use.
 type Cluster interface {
 	// ReadConfig returns the identities, buckets and settings.

@@ -18,7 +18,8 @@ import (
 func (r *Restore) RestoreAll(ctx context.Context, cluster Cluster) error {
 	for _, b := range r.SelectBuckets(Selector{}) {
 		target := cluster.OpenBucket(b.Name, "")
-		err := parallel.ForEach(ctx, concurrency, groupByKey(r.readRecords(ctx, Selector{Bucket: b.Name})),
+		err := parallel.ForEach(ctx, groupByKey(r.readRecords(ctx, Selector{Bucket: b.Name})),
+			func(h *history) int64 { return h.size },
 			func(ctx context.Context, h *history) error {
 				return r.skipFailure(ctx, cluster, r.restoreHistory(ctx, target, b.Name, h))
 			})
@@ -119,10 +120,12 @@ const historyChunk = 2000
 type history struct {
 	chunks [][]byte
 	tail   []*record
+	size   int64 // of all versions, in bytes
 }
 
 func (h *history) addRecord(v *record) error {
 	h.tail = append(h.tail, v)
+	h.size += v.Size
 	if len(h.tail) < historyChunk {
 		return nil
 	}

@@ -39,6 +39,18 @@ type versionPair struct {
 	saved  *record
 }
 
+func (p versionPair) size() (size int64) {
+	if p.listed != nil {
+		size = p.listed.Size
+	}
+	if p.saved != nil {
+		size += p.saved.Size
+	}
+	return size
+}
+
+func sizeOfEntry(e contents.Entry) int64 { return e.Size }
+
 // contentKey finds the saved content of a version even if its key or ID has changed. It is only a hint, because the
 // cluster verifies the content.
 type contentKey struct {
@@ -49,7 +61,7 @@ type contentKey struct {
 func contentKeyOf(e contents.Entry) contentKey { return contentKey{e.ETag, e.Size} }
 
 func (b *bucketRestore) restoreObjects(ctx context.Context) error {
-	err := parallel.ForEach(ctx, concurrency, b.pairVersions(ctx), func(ctx context.Context, p versionPair) error {
+	err := parallel.ForEach(ctx, b.pairVersions(ctx), versionPair.size, func(ctx context.Context, p versionPair) error {
 		if err := b.restorePair(ctx, p); err != nil {
 			return err
 		}
@@ -228,7 +240,7 @@ func (b *bucketRestore) repairBatch(ctx context.Context, batch []contents.Entry)
 	}
 
 	entries := parallel.Values(batch)
-	return parallel.ForEach(ctx, concurrency, entries, func(ctx context.Context, e contents.Entry) error {
+	return parallel.ForEach(ctx, entries, sizeOfEntry, func(ctx context.Context, e contents.Entry) error {
 		return b.skipFailureOf(ctx, e, b.repairFromAny(ctx, e, candidates[contentKeyOf(e)]))
 	})
 }

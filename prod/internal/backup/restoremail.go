@@ -82,7 +82,7 @@ func (r *Restore) RepairMail(ctx context.Context, cluster Cluster) error {
 			bucket:  r.Report.Buckets[i],
 		}
 		entries := b.target.List(ctx, "")
-		err := parallel.ForEach(ctx, concurrency, entries, func(ctx context.Context, e contents.Entry) error {
+		err := parallel.ForEach(ctx, entries, sizeOfEntry, func(ctx context.Context, e contents.Entry) error {
 			if e.Marker || !mail.OwnsObject(e.Key) {
 				return nil
 			}

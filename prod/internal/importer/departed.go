@@ -145,7 +145,8 @@ func (i *Importer) pruneDepartures(ctx context.Context, tasks []BucketTask) erro
 	}
 
 	i.beginPhase("removing what has left the source", int64(len(plan)))
-	return parallel.ForEach(ctx, workers, parallel.Values(plan), func(ctx context.Context, d *Departure) error {
+	departures := parallel.Values(plan)
+	return parallel.ForEach(ctx, departures, parallel.NoContent, func(ctx context.Context, d *Departure) error {
 		defer i.job.AddDone(1)
 		err := retry(ctx, i.env, func() error { return d.remove(ctx) })
 		d.Removed = err == nil

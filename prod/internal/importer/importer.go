@@ -26,12 +26,11 @@ import (
 	"granary/core/lib/job"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
+	"granary/core/s3/transfer"
 	"granary/prod/internal/config"
 )
 
 const (
-	// workers is the number of keys processed concurrently.
-	workers = 16
 	// objectOverhead is the fixed cost of copying an object, expressed in bytes for progress estimates.
 	objectOverhead = 128 << 10
 	// failuresMax is the number of objects that may fail with transient errors before the import stops.
@@ -45,7 +44,7 @@ var retryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
 // RateMin is the lowest supported rate limit, in bytes per second. Some stores disconnect a client
 // that reads more slowly than each worker then does.
-const RateMin = workers * 64 << 10
+const RateMin = transfer.Workers * 64 << 10
 
 // BucketTask describes the import of one bucket.
 type BucketTask struct {

@@ -97,7 +97,7 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 	partitions, err := m.items.listPartitions(ctx)
 	if err == nil && len(partitions) > 0 {
 		m.report.addUnverified("K2V partition keys that Garage's index, which lags behind writes, does not list")
-		err = parallel.ForEach(ctx, workers, parallel.Values(partitions),
+		err = parallel.ForEach(ctx, parallel.Values(partitions), parallel.UnknownSize,
 			func(ctx context.Context, pk string) error { return i.syncPartition(ctx, m, pk) })
 	}
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/transfer"
 	"granary/prod/internal/system/parallel"
 )
 
@@ -33,6 +34,17 @@ type keyWork struct {
 	keyVersions
 }
 
+// size returns the bytes that the key has in the source.
+func (w keyWork) size() (size int64) {
+	if len(w.from) == 0 { // the source may have it without listing it
+		return transfer.UnknownSize
+	}
+	for n := range w.from {
+		size += w.from[n].Size
+	}
+	return size
+}
+
 // keyVisitor processes one key. It is called concurrently.
 type keyVisitor func(context.Context, *BucketTask, keyVersions) error
 
@@ -54,7 +66,7 @@ func (i *Importer) forEachKey(ctx context.Context, tasks []BucketTask, visit key
 
 // visitKeys resolves and visits keys concurrently. It stops at the first error.
 func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error], visit keyVisitor) error {
-	return parallel.ForEach(ctx, workers, keys, func(ctx context.Context, w keyWork) error {
+	return parallel.ForEach(ctx, keys, keyWork.size, func(ctx context.Context, w keyWork) error {
 		err := i.resolveKey(ctx, w.m, &w.keyVersions)
 		if err == nil {
 			err = visit(ctx, w.m, w.keyVersions)

@@ -41,10 +41,8 @@ func (f *Feed) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket
 	var rows []model.ChangeRow
 	last := cursor.Key
 	for _, k := range keys {
-		if k != last {
-			rows = append(rows, model.ChangeRow{Key: []byte(k), Kind: model.BackfillKey, Stamp: now})
-		}
-		last = k
+		rows = append(rows, model.ChangeRow{Key: []byte(k.Key), Kind: model.BackfillKey, Size: k.Size, Stamp: now})
+		last = k.Key
 	}
 
 	// The cursor carries the running total in its size. Its later timestamp places it behind the keys of this page.

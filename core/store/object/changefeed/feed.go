@@ -21,7 +21,7 @@ type Config struct {
 	Rows   *model.Tables
 	Clock  *hlc.Clock
 	// ListKeys is object.Lister.ListVersionedKeys.
-	ListKeys func(ctx context.Context, b bucket.BucketID, after model.Key) (keys []model.Key, more bool, err error)
+	ListKeys func(ctx context.Context, b bucket.BucketID, after model.Key) ([]model.SizedKey, bool, error)
 }
 
 // Feed gives the consumers on a node access to the change feeds of all buckets. It keeps no state, and is safe for
@@ -31,7 +31,7 @@ type Feed struct {
 	tables   *table.Tables
 	rows     *model.Tables
 	clock    *hlc.Clock
-	listKeys func(context.Context, bucket.BucketID, model.Key) ([]model.Key, bool, error)
+	listKeys func(context.Context, bucket.BucketID, model.Key) ([]model.SizedKey, bool, error)
 }
 
 // New returns a node's Feed.

@@ -364,3 +364,9 @@ func consumerOfSortKey(sort []byte) bucket.ChangeConsumers { return 1 << (sort[0
 func ChangeSortKey(c bucket.ChangeConsumers, at hlc.Stamp, id VersionID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{FeedPrefix(c)}, uint64(at)), id[:]...)
 }
+
+// SizedKey is a key of a backfill.
+type SizedKey struct {
+	Key  Key
+	Size int64 // of its versions in one page of a listing, in bytes
+}

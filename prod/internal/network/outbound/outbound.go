@@ -14,7 +14,7 @@ import (
 const (
 	connectTimeout = 10 * time.Second // applies separately to the TCP connect and the TLS handshake
 	idleTimeout    = time.Minute      // how long an idle connection stays open
-	connsMax       = 32               // concurrent connections; further requests wait
+	connsMax       = 128              // concurrent connections; further requests wait
 	headerBytesMax = 64 << 10         // size of a response header
 )
 

@@ -1,2 +1,2 @@
-// Package parallel processes the elements of a sequence with a fixed number of goroutines.
+// Package parallel processes the elements of a sequence concurrently, as far as the line allows.
 package parallel

@@ -4,39 +4,53 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"time"
+
+	"granary/core/s3/transfer"
 )
 
-// ForEach calls f for each value, in up to the given number of goroutines, and returns the first error. An error of f
-// cancels the other calls, whereas an error of the sequence lets them finish.
+// ForEach calls f for each value concurrently, and returns the first error. An error of f cancels the other calls,
+// whereas an error of the sequence lets them finish.
+//
+// sizeOf estimates the bytes that a call transfers. Up to transfer.Workers calls of any size run at a time, and as many
+// small ones as a transfer.Window admits.
 func ForEach[T any](
-	parent context.Context, workers int, values iter.Seq2[T, error], f func(context.Context, T) error,
+	parent context.Context, values iter.Seq2[T, error], sizeOf func(T) int64, f func(context.Context, T) error,
 ) (err error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	var running sync.WaitGroup
-	queue := make(chan T)
-	for range workers {
-		running.Go(func() {
-			for value := range queue {
-				if err := f(ctx, value); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
+	var window transfer.Window
+	workers := make(chan struct{}, transfer.Workers)
 	for value, readErr := range values {
 		if err = readErr; err != nil || ctx.Err() != nil {
 			break
 		}
-		queue <- value
+		size, began := sizeOf(value), time.Now()
+		release := func() { window.End(size, time.Since(began)) }
+		if !window.TryBegin(size) {
+			workers <- struct{}{}
+			release = func() { <-workers }
+		}
+		running.Go(func() {
+			defer release()
+			if err := f(ctx, value); err != nil {
+				cancel(err)
+			}
+		})
 	}
-	close(queue)
 	running.Wait()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err
 }
+
+// NoContent is the size function of ForEach for calls that send only short requests.
+func NoContent[T any](T) int64 { return 0 }
+
+// UnknownSize is the size function of ForEach for calls that may transfer any amount.
+func UnknownSize[T any](T) int64 { return transfer.UnknownSize }
 
 // Values returns the elements of a slice as a sequence that never fails.
 func Values[T any](list []T) iter.Seq2[T, error] {

@@ -10,14 +10,15 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/s3/transfer"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/mailcmd"
 )
 
-// idleConnections exceeds the number of concurrent transfers, so that none of them has to reconnect.
-const idleConnections = 32
+// idleConnections is the number of concurrent transfers, so that none of them has to reconnect.
+const idleConnections = transfer.Workers + transfer.WindowTransfersMax
 
 // adminCluster implements backup.Cluster through a node's admin API.
 type adminCluster struct {

@@ -14,6 +14,7 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/system/parallel"
 )
 
 // restoreOmissions lists the properties that a restored object does not take from the version that it copies.
@@ -128,7 +129,7 @@ func findRestoredKeys(ctx context.Context, b *s3client.Bucket, p restorePlan, hi
 
 	restored := map[string]bool{}
 	var mu sync.Mutex
-	err := forEachKeyConcurrently(ctx, candidates, func(ctx context.Context, key string) error {
+	err := forEachKeyConcurrently(ctx, candidates, parallel.NoContent, func(ctx context.Context, key string) error {
 		want, wantErr := readCopiedProperties(ctx, b, p.copies[key])
 		have, haveErr := readCopiedProperties(ctx, b, histories[key].current)
 		if wantErr == nil && haveErr == nil && maps.Equal(want, have) { // after an error, the copy is attempted
@@ -165,7 +166,7 @@ func (c objectRestoreCmd) execute(ctx context.Context, b *s3client.Bucket, p res
 	result := restoreResult{Unchanged: p.unchanged + len(restored), Failed: maps.Clone(p.unknown)}
 	var mu sync.Mutex
 	changeEach := func(keys []string, succeeded *int, change func(context.Context, string) error) error {
-		return forEachKeyConcurrently(ctx, keys, func(ctx context.Context, key string) error {
+		return forEachKeyConcurrently(ctx, keys, parallel.NoContent, func(ctx context.Context, key string) error {
 			var err error
 			if !c.DryRun {
 				err = change(ctx, key)

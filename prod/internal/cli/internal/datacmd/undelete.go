@@ -10,6 +10,7 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/system/parallel"
 )
 
 type objectUndeleteCmd struct {
@@ -57,7 +58,7 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 	markers, skipped := selectHidingMarkers(all, since)
 	keys := slices.Sorted(maps.Keys(markers))
 	if !c.DryRun {
-		err = forEachKeyConcurrently(a.Ctx, keys, func(ctx context.Context, key string) error {
+		err = forEachKeyConcurrently(a.Ctx, keys, parallel.NoContent, func(ctx context.Context, key string) error {
 			for _, version := range markers[key] {
 				if err := b.Delete(ctx, key, version); err != nil {
 					return err

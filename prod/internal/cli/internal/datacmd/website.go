@@ -28,9 +28,6 @@ import (
 	"granary/prod/internal/system/parallel"
 )
 
-// transferWorkers is the number of concurrent requests that forEachKeyConcurrently makes.
-const transferWorkers = 8
-
 type websitePublishCmd struct {
 	Folder string `arg:"" name:"directory" help:"Directory that contains the website."`
 	Bucket string `arg:"" help:"Bucket name. The bucket is created if it does not exist."`
@@ -151,13 +148,13 @@ func (p *websitePublisher) run(a *app.App) error {
 	for phase := range 4 {
 		isOfOtherPhase := func(key string) bool { return uploadPhase(key) != phase }
 		keys := slices.DeleteFunc(slices.Sorted(maps.Keys(p.files)), isOfOtherPhase)
-		if err := forEachKeyConcurrently(ctx, keys, p.uploadFile); err != nil {
+		if err := forEachKeyConcurrently(ctx, keys, p.sizeOfFile, p.uploadFile); err != nil {
 			return err
 		}
 	}
 
 	if p.Delete {
-		if err := forEachKeyConcurrently(ctx, stale, p.deleteObject); err != nil {
+		if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, p.deleteObject); err != nil {
 			return err
 		}
 	}
@@ -166,9 +163,12 @@ func (p *websitePublisher) run(a *app.App) error {
 
 func (p *websitePublisher) hasFile(key string) bool { return p.files[key].path != "" }
 
-// forEachKeyConcurrently calls f for every key concurrently, and stops at the first error.
-func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.Context, string) error) error {
-	return parallel.ForEach(ctx, transferWorkers, parallel.Values(keys), func(ctx context.Context, key string) error {
+func (p *websitePublisher) sizeOfFile(key string) int64 { return p.files[key].size }
+
+// forEachKeyConcurrently is parallel.ForEach for keys. Its error names the key.
+func forEachKeyConcurrently(ctx context.Context, keys []string, sizeOf func(key string) int64,
+	f func(context.Context, string) error) error {
+	return parallel.ForEach(ctx, parallel.Values(keys), sizeOf, func(ctx context.Context, key string) error {
 		if err := f(ctx, key); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}

@@ -82,7 +82,7 @@ func TestUnchangedVariantIsUploadedAgain(t *testing.T) {
 		{bucketLag: -1, want: true},
 		{localLag: -1, bucketLag: -1, isWritten: true},
 	} {
-		files := map[string]websiteFile{"a.js": {"a.js", 9}, "a.js.gz": {"a.js.gz", 9 + c.localLag}}
+		files := map[string]websiteFile{"a.js": {"a.js", 9, 1}, "a.js.gz": {"a.js.gz", 9 + c.localLag, 1}}
 		p := websitePublisher{
 			websiteFiles: &websiteFiles{files: files},
 			objects: map[string]s3client.Version{

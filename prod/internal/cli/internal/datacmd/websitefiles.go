@@ -25,6 +25,7 @@ type websiteFiles struct {
 type websiteFile struct {
 	path     string // relative to the root, and without symbolic links
 	modified int64  // in seconds, because some compressors copy the original's time with that precision
+	size     int64
 }
 
 // listWebsiteFiles lists a directory and follows its symbolic links. It skips whatever is hidden, outside the
@@ -58,7 +59,7 @@ func (w *websiteFiles) addDirectory(prefix, dir string, parents []string) error 
 		case err != nil, isHidden(key), !filepath.IsLocal(target), isHidden(filepath.ToSlash(target)):
 			w.skipped = append(w.skipped, key)
 		case info.Mode().IsRegular():
-			w.files[key] = websiteFile{target, info.ModTime().Unix()}
+			w.files[key] = websiteFile{target, info.ModTime().Unix(), info.Size()}
 		case !info.IsDir() || slices.Contains(parents, target):
 			w.skipped = append(w.skipped, key)
 		default:
