@@ -15,6 +15,7 @@ import (
 
 const (
 	headerClass    = "X-Amz-Storage-Class"
+	headerTagCount = "X-Amz-Tagging-Count"
 	classStandard  = "STANDARD"
 	modeCompliance = "COMPLIANCE"
 	// retentionMargin is the remaining time below which a retention counts as expired, since the destination
@@ -51,11 +52,7 @@ func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client
 		i.updateTally(m, func(t *tally) { t.addLostClass(class) })
 	}
 
-	tags, _, err := i.readSourceTags(ctx, m, v)
-	if len(tags) > 0 {
-		h.Set("X-Amz-Tagging", tags.String())
-	}
-	if err != nil {
+	if err := i.addTags(ctx, m, v, h); err != nil {
 		return err
 	}
 	if !m.locks {
@@ -73,14 +70,38 @@ func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client
 	return err
 }
 
+// addTags replaces the count of a version's tags in h with the tags. Many stores omit the count, and others do if the
+// tags may not be read. Its absence therefore saves the request only if the source is known to do neither.
+func (i *Importer) addTags(ctx context.Context, m *BucketTask, v *s3client.Version, h http.Header) error {
+	hasCount := h.Get(headerTagCount) != ""
+	h.Del(headerTagCount)
+	i.probeTags(ctx, m, v)
+	if !hasCount && m.areTagsCounted {
+		return nil
+	}
+	tags, _, err := i.readSourceTags(ctx, m, v)
+	if len(tags) > 0 {
+		h.Set("X-Amz-Tagging", tags.String())
+	}
+	return err
+}
+
+// probeTags sets m.areTagsCounted by the tags of one version, unless an earlier call has tried to.
+func (i *Importer) probeTags(ctx context.Context, m *BucketTask, v *s3client.Version) {
+	m.tagProbe.Do(func() {
+		if m.isMinIO() || m.server == "granary" {
+			_, m.areTagsCounted, _ = i.readSourceTags(ctx, m, v) // after an error, the tags of every version are requested
+		}
+	})
+}
+
 func (i *Importer) updateTally(m *BucketTask, update func(*tally)) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	update(&m.tally)
 }
 
-// readSourceTags returns a version's tags. known is false if tags are skipped, unsupported or denied. It
-// always requests them, because many stores omit the tag count from their responses.
+// readSourceTags returns a version's tags. known is false if tags are skipped, unsupported or denied.
 func (i *Importer) readSourceTags(ctx context.Context, m *BucketTask, v *s3client.Version) (tags tagging.Set,
 	known bool, err error) {
 	if m.remote == nil || i.skips(propertyTags) {

@@ -319,6 +319,9 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if from.IsDeleteMarker() {
 		return true, nil
 	}
+	if k.trustsDates && k.m.dates && !datesDiffer {
+		return true, nil
+	}
 	if same, err := k.hasSameContent(ctx, from, to); !same {
 		return false, err
 	}
@@ -361,6 +364,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	var plan keyPlan
 	var reason string
 	var departure *Departure
+	p.trustsDates = m.isFileVerified(p)
 	listed := slices.Clone(p.from) // with the dates that planKey may replace
 	mayHaveDeparted := m.isRepetition && len(p.from) == 0 && len(p.to) > 0 && !p.to[len(p.to)-1].IsDeleteMarker()
 	err := retry(ctx, i.env, func() (err error) {

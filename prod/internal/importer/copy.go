@@ -38,11 +38,13 @@ func (i *Importer) copyKey(ctx context.Context, m *BucketTask, p keyVersions) er
 		var attempted bool
 		attempted, err = i.copyMissingVersions(ctx, m, &p, follows > 0)
 		hasFailed := err != nil && !isSourceChange(err)
-		if !attempted || m.versions || follows == followMax || hasFailed {
+		// The copy of an object is that of one state, and its date tells later runs which.
+		isDatedCopy := err == nil && m.dates && m.remote != nil
+		if !attempted || m.versions || follows == followMax || hasFailed || isDatedCopy {
 			break
 		}
 		// If the object was overwritten during its copy, the stale copy was written later than the new object.
-		// Without a kept date, another run would take it for a client's write.
+		// Without a kept date, another run would take it for a client's write. A file may even have been torn.
 		now, lookupErr := m.lookUpSource(ctx, p.key)
 		wasOverwritten := lookupErr == nil && len(now) > 0 && !isSameObject(&now[0], &p.from[0])
 		if !wasOverwritten {
@@ -77,6 +79,13 @@ func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *ke
 		}
 		stale = true // a failed request may have taken effect
 		plan, err := planKey(ctx, m, *p, i.Replace)
+		// The deferred call sees the error of the copy too.
+		defer func() {
+			isLeftOut := plan.kept != "" || (m.isFinished && len(plan.missing) > 0)
+			if m.remote == nil && (err != nil || isLeftOut) {
+				m.unverified.Store(p.key, true)
+			}
+		}()
 		if m.isFinished { // the plan has read the copies back
 			return err
 		}

@@ -56,7 +56,7 @@ func (t *BucketTask) markOf(key string, h http.Header) string {
 // h is the response to HEAD for that version.
 func (t *BucketTask) isUnchangedCopy(ctx context.Context, key, id string, h http.Header) (bool, error) {
 	state := http.Header{s3client.HeaderModified: h[s3client.HeaderModified]}
-	if h.Get("X-Amz-Tagging-Count") != "" {
+	if h.Get(headerTagCount) != "" {
 		tags, err := t.To.Tags(ctx, key, id)
 		if err != nil {
 			return false, err

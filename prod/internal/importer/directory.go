@@ -130,6 +130,16 @@ func (s *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string
 	return s3client.MultipartETag(parts), nil
 }
 
+// isFileVerified reports whether the pass that copies has compared or sent the present content of a listed file. A
+// file's date can have a precision of two seconds, so it shows no change that follows another so closely.
+func (t *BucketTask) isFileVerified(p keyVersions) bool {
+	if t.remote != nil || len(p.from) != 1 {
+		return false
+	}
+	_, isUnverified := t.unverified.Load(p.key)
+	return !isUnverified && t.objectWatermark.began.Sub(p.from[0].LastModified) > 2*time.Second
+}
+
 // CopyParams implements Source.
 func (s *DirectorySource) CopyParams(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
 	err = s.GetRange(ctx, v, 0, min(v.Size, 512), func(head io.Reader) error {

@@ -79,6 +79,11 @@ type BucketTask struct {
 	job              *job.Job
 	// unreadable maps the versionName of each copy that could not be read back to the error.
 	unreadable *sync.Map
+	// unverified has the keys of the files that the pass which copies has neither copied nor found equal.
+	unverified *sync.Map
+	// areTagsCounted is set if the source's headers show which versions have tags. tagProbe guards it.
+	areTagsCounted bool
+	tagProbe       *sync.Once
 	// versioningSent is the versioning status that this run has last given the destination, or "".
 	versioningSent string
 	// nulls is nil unless old versions are copied from a suspended source to a destination that can be suspended.
@@ -159,7 +164,8 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m.compared = map[string]bool{}
 		m.tally = tally{}
 		m.report = Report{Bucket: m.To.Name}
-		m.unreadable, m.versioningSent = new(sync.Map), ""
+		m.unreadable, m.unverified = new(sync.Map), new(sync.Map)
+		m.versioningSent, m.tagProbe = "", new(sync.Once)
 		m.nulls, m.staysUnversioned = nil, false
 		m.copyAbsent = i.CopyAbsent || i.Replace
 		if m.garage != nil {
@@ -227,6 +233,7 @@ func (i *Importer) measureWork(ctx context.Context, tasks []BucketTask) (objects
 	var objectsSeen, costSeen atomic.Int64
 	i.beginPhase("scanning for missing objects", 0)
 	err = i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
+		p.trustsDates = m.remote == nil
 		plan, planErr := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
 		m.nulls.observePlan(p, plan)
 		if len(plan.missing) > 0 || planErr != nil {

@@ -66,7 +66,10 @@ type versionName struct{ key, id string }
 func (k *keyMatcher) isReadable(ctx context.Context, v *s3client.Version) (bool, error) {
 	name := versionName{v.Key, v.VersionId}
 	if k.readBack != nil && !k.readBack[v.VersionId] && !v.IsDeleteMarker() {
-		_, err := k.hashContent(ctx, k.m.To, v)
+		var err error
+		if k.sums[v] == "" { // otherwise the comparison has just read it
+			err = copyRange(ctx, io.Discard, k.m.job, k.m.To, v, 0, v.Size)
+		}
 		if err == nil {
 			k.m.job.AddDone(v.Size + objectOverhead)
 			k.m.unreadable.Delete(name)

@@ -118,9 +118,9 @@ func (b *Bucket) Current(ctx context.Context, key string) (*s3client.Version, er
 	}, nil
 }
 
-// copiedHeaders lists the headers that are copied in addition to user metadata.
+// copiedHeaders lists the headers that CopyParams returns in addition to user metadata.
 var copiedHeaders = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding",
-	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location", headerClass}
+	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location", headerClass, headerTagCount}
 
 // CopyParams implements Source. A multipart object keeps its part size, so that the copy has the same ETag,
 // unless its parts differ in size or it has no part 1.
@@ -195,12 +195,18 @@ func partSizeFor(size int64) int64 {
 // nil.
 func md5Range(ctx context.Context, j *job.Job, s Source, v *s3client.Version, off, n int64) (string, error) {
 	h := md5.New()
-	err := s.GetRange(ctx, v, off, n, func(body io.Reader) error {
+	err := copyRange(ctx, h, j, s, v, off, n)
+	return hex.EncodeToString(h.Sum(nil)), err
+}
+
+// copyRange writes a byte range of a version to w. Reads are throttled by j unless it is nil.
+func copyRange(ctx context.Context, w io.Writer, j *job.Job, s Source, v *s3client.Version, off, n int64) error {
+	return s.GetRange(ctx, v, off, n, func(body io.Reader) error {
 		if j != nil {
 			body = transfer.Throttle(ctx, j, body)
 		}
-		_, err := io.Copy(h, body)
+		// The wrapper hides the ReadFrom method of io.Discard, whose buffer has only 8 KiB.
+		_, err := io.CopyBuffer(struct{ io.Writer }{w}, body, make([]byte, min(n+1, 256<<10)))
 		return err
 	})
-	return hex.EncodeToString(h.Sum(nil)), err
 }

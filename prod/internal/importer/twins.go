@@ -83,7 +83,7 @@ func normalizeHeaders(h http.Header) map[string]string {
 		isDefaultType := name == "Content-Type" &&
 			(value == "binary/octet-stream" || value == "application/octet-stream")
 		isReplicaRecord := name == s3client.HeaderOriginalDate || name == s3client.HeaderSourceVersion
-		if value != "" && name != headerClass && !isReplicaRecord && !isDefaultType {
+		if value != "" && name != headerClass && name != headerTagCount && !isReplicaRecord && !isDefaultType {
 			normal[name] = value
 		}
 	}

@@ -26,6 +26,8 @@ type keyVersions struct {
 	currentETag string
 	// readBack holds the IDs of the destination versions that have been read. It is nil in a pass that reads none.
 	readBack map[string]bool
+	// trustsDates is set if a file with the size and date of its copy need not be read.
+	trustsDates bool
 }
 
 // keyWork is a key of a task.
