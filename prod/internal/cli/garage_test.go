@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -277,7 +278,7 @@ func TestImportGarageItems(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, sk := range []string{"changed", "client's", "deleted", "gone"} {
+	for _, sk := range []string{"changed", "client's", "deleted", "gone", "both"} {
 		g.setItem(files, "p", sk, "old")
 	}
 	g.setItem(files, "p", "half", "1", "2")
@@ -286,22 +287,33 @@ func TestImportGarageItems(t *testing.T) {
 	c.env = append(c.env, "K2V_ENDPOINT="+g.url)
 	c.expectImport(1, "files", "not imported: k2v: .*does not identify itself as granary")
 	c.env = c.env[:len(c.env)-1]
-	c.expectImport(0, "files", "compared 5 K2V items")
+	c.expectImport(0, "files", "compared 6 K2V items")
 
 	write("client's", k2v.Value("mine"))
 	write("deleted", nil)
 	write("half", k2v.Value("1")) // resolves the concurrent values
 	g.setItemAt(files, "p", "changed", time.Now().Add(time.Hour), "new")
+	write("both", k2v.Value("mine"))
+	g.setItemAt(files, "p", "both", time.Now().Add(time.Hour), "new")
 	delete(files.items["p"], "gone")
-	c.expectImport(1, "files", `files +1 +64 B +all but 3 keys +1\n`, `K2V item "p" "client's": newer in the dest`,
-		`K2V item "p" "deleted": newer`)
+	c.expectImport(1, "files", `files +1 +64 B +all but 4 keys +1\n`, `K2V item "p" "client's": newer in the dest`,
+		`K2V item "p" "deleted": newer`, `K2V item "p" "both": differs in the destination, where no import`)
+	c.expectItem(here, "p", "both", "mine")
 	c.expectItem(here, "p", "changed", "new")
 	c.expectItem(here, "p", "client's", "mine")
 	c.expectItem(here, "p", "deleted")
 	c.expectItem(here, "p", "half", "1")
-	c.expectImport(1, "files --copy-absent", "all but 2 keys") // as after an interrupted first run
+	c.expectImport(1, "files --copy-absent", "all but 4 keys")
+	here.Replicates = true // as in an interrupted first run
+	if err := here.Replace(t.Context(), []k2v.Entry{
+		{PK: "p", SK: "half", Values: []k2v.Value{k2v.Value("2")}, Time: math.MaxInt64},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	here.Replicates = false
+	c.expectImport(1, "files --copy-absent", "all but 3 keys")
 	c.expectItem(here, "p", "half", "1", "2")
-	c.expectImport(1, "files --read-through", "needs all K2V items first.*newer here: 2") // they may be stale copies
+	c.expectImport(1, "files --read-through", "needs all K2V items first.*newer here: 3") // they may be stale copies
 	c.expectImport(0, "files --replace")
 	c.expectItem(here, "p", "client's", "old")
 
@@ -311,7 +323,7 @@ func TestImportGarageItems(t *testing.T) {
 	g.setItem(files, "many", "100 large", strings.Repeat("x", 1<<20+1))
 	g.setItem(files, "many", "", "v")
 	g.setItem(files, "", "s", "v")
-	c.expectImport(1, "files --read-through", "compared 257 K2V items", "all but 3 keys", `item "many" "100 large"`,
+	c.expectImport(1, "files --read-through", "compared 258 K2V items", "all but 3 keys", `item "many" "100 large"`,
 		`item "many" "": .*empty`, `item "" "s": .*empty`, "read-through remains enabled")
 	if items, _, err := here.ReadPage(t.Context(), "many", ""); len(items) != 250 || err != nil {
 		t.Errorf("%d items, %v; want 250", len(items), err)

@@ -79,6 +79,8 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 				Key:      auth.KeyID(k.ID),
 				Secret:   auth.Secret(k.Secret),
 				Now:      time.Now,
+				// The values are marked as copies, and reads tell those of clients from them.
+				Replicates: true,
 			}
 			return s, nil
 		}
@@ -190,7 +192,7 @@ func (i *Importer) syncPartition(ctx context.Context, m *BucketTask, pk string) 
 				m.report.Departed = append(m.report.Departed, Departure{
 					Kind: "K2V item",
 					Name: fmt.Sprintf("%q %q", pk, item.SortKey),
-					Kept: "an item does not show who wrote it",
+					Kept: "an item does not show which import wrote it",
 				})
 			}
 		}
@@ -301,8 +303,8 @@ func readItems(ctx context.Context, c *k2v.Client, pk string, items []k2v.Item) 
 	return states, err
 }
 
-// mustCopyItem reports whether a source item is to replace its state in the destination. As with objects, a later
-// write in the destination is kept.
+// mustCopyItem reports whether a source item is to replace its state in the destination. As with objects, a
+// client's value is kept whatever its date.
 func (i *Importer) mustCopyItem(m *BucketTask, from, to k2v.Item) bool {
 	have := to.LiveValues()
 	switch {
@@ -314,7 +316,7 @@ func (i *Importer) mustCopyItem(m *BucketTask, from, to k2v.Item) bool {
 		return false
 	case i.Replace:
 		return true
-	case m.wasItemImported(from): // the difference is a client's change
+	case to.OriginalTime != 0, m.wasItemImported(from): // the difference is a client's change
 		return false
 	case lastWriteTime(to)+uint64(m.clockLead.Milliseconds()) < lastWriteTime(from):
 		return true
@@ -363,6 +365,9 @@ func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item
 			d.Reason = "other values in the destination"
 		case copies[n].Token == "":
 			d.Reason = reasonAbsent
+			r.Newer++
+		case copies[n].OriginalTime != 0 && lastWriteTime(copies[n]) < lastWriteTime(item):
+			d.Reason = string(keptForeign)
 			r.Newer++
 		default:
 			d.Reason = "newer in the destination"
