@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 
 	s3client "granary/core/s3/client"
@@ -42,7 +43,7 @@ func hasListedDates(p keyVersions) bool {
 }
 
 // askAboutReplica returns the destination's answer to whether it is replicated to a bucket of the source's name. The
-// header is nil if the source is a directory, or if the access key may not ask.
+// header is nil if the source is a directory. A refusal is an error, since it does not rule out pending deletions.
 func (t *BucketTask) askAboutReplica(ctx context.Context) (h http.Header, err error) {
 	if t.remote == nil {
 		return nil, nil
@@ -51,10 +52,10 @@ func (t *BucketTask) askAboutReplica(ctx context.Context) (h http.Header, err er
 		h, err = t.To.HeadBucket(ctx, http.Header{s3client.HeaderReplicatesTo: {t.remote.Name}})
 		return err
 	})
-	if IsPermanentError(err) {
-		return nil, nil
+	if err != nil {
+		return nil, fmt.Errorf("ask whether the source is its replica: %w", err)
 	}
-	return h, err
+	return h, nil
 }
 
 func (t *BucketTask) detectFailback(ctx context.Context) error {
