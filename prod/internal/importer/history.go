@@ -62,6 +62,10 @@ func orderHistory(ctx context.Context, from Source, listed []s3client.Version) (
 // resolveKey turns the listing entries of a key into its true state in the source. It records a permanent
 // failure in p.err, and returns any other error.
 func (i *Importer) resolveKey(ctx context.Context, m *BucketTask, p *keyVersions) error {
+	if isOverfull(p.from) || isOverfull(p.to) {
+		p.err = errTooManyVersions
+		return nil
+	}
 	listed := p.from
 	err := retry(ctx, i.env, func() (err error) {
 		switch {
@@ -98,6 +102,9 @@ func (t *BucketTask) lookUpSource(ctx context.Context, key string) ([]s3client.V
 // lookUpDestination returns the versions of a key in the destination, oldest first.
 func (t *BucketTask) lookUpDestination(ctx context.Context, key string) ([]s3client.Version, error) {
 	for group, err := range groupByKey(t.To.list(ctx, key, t.versions)) {
+		if isOverfull(group) && group[0].Key == key {
+			return nil, errTooManyVersions
+		}
 		if err != nil || group[0].Key == key { // an exact match sorts first
 			return group, err
 		}

@@ -242,12 +242,17 @@ func TestTagsAfterDeletedObject(t *testing.T) {
 
 func TestVersionsPerKeyAreBounded(t *testing.T) {
 	for _, count := range []int{versionsMax, versionsMax + 1} {
-		var last error
-		for _, err := range groupByKey(listKeys(strings.Repeat("a ", count) + "b")) {
-			last = err
+		var failed []string
+		for p, err := range mergeListings(groupByKey(listKeys(strings.Repeat("a ", count)+"b")), groupByKey(listKeys(""))) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if isOverfull(p.from) && new(Importer).resolveKey(t.Context(), nil, &p) == nil && IsPermanentError(p.err) {
+				failed = append(failed, p.key)
+			}
 		}
-		if (last != nil) != (count > versionsMax) {
-			t.Errorf("%d versions: error %v", count, last)
+		if want := []string{"a"}[:count-versionsMax]; !slices.Equal(failed, want) {
+			t.Errorf("%d versions: the keys %q fail, want %q", count, failed, want)
 		}
 	}
 }

@@ -14,6 +14,16 @@ import (
 // versionsMax is the maximum number of versions per key.
 const versionsMax = 100_000
 
+// overfullElement is the XML name of the last entry in a group from which further versions were left out.
+const overfullElement = "Overfull"
+
+var errTooManyVersions = permanentError{fmt.Errorf("more than %d versions: expire the old ones, or import with --latest",
+	versionsMax)}
+
+func isOverfull(group []s3client.Version) bool {
+	return len(group) > 0 && group[len(group)-1].XMLName.Local == overfullElement
+}
+
 // keyVersions holds the versions of one key in the source and in the destination, oldest first.
 type keyVersions struct {
 	key       string
@@ -90,7 +100,8 @@ func groupByKey(all listing) iter.Seq2[[]s3client.Version, error] {
 			case len(group) > 0 && v.Key < group[0].Key:
 				err = fmt.Errorf("%q is listed after %q: the store does not list keys in order", v.Key, group[0].Key)
 			case len(group) == versionsMax && v.Key == group[0].Key:
-				err = fmt.Errorf("%q has more than %d versions", v.Key, versionsMax)
+				group[0].XMLName.Local = overfullElement
+				continue
 			}
 			if err != nil {
 				yield(nil, err)
