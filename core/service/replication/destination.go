@@ -41,6 +41,8 @@ type destination struct {
 type observations struct {
 	// confirmed is set once an object has been read back from the destination.
 	confirmed atomic.Bool
+	// heedsCase is set once the destination has had an object, but none with the same key in another case.
+	heedsCase atomic.Bool
 
 	lock    rt.Locker
 	omitted []string // the features and headers that the destination has failed to store, sorted

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode"
 
 	"golang.org/x/text/unicode/norm"
 
@@ -17,7 +18,7 @@ import (
 // errMergedKey means that a key was not sent, because the destination would store it under another name, where it
 // could overwrite or delete another object.
 var errMergedKey = errors.New("the destination would confuse this key with another, which differs in leading or " +
-	"repeated slashes or in the Unicode form of its letters: rename or delete the object")
+	"repeated slashes, or in the case or Unicode form of its letters: rename or delete the object")
 
 // isUnsendable reports whether err means that a key was not sent because of its name or its content. Such an
 // error is no sign of trouble at the destination.
@@ -73,6 +74,36 @@ func (br *bucketReplicator) checkSpelling(ctx context.Context, dest *destination
 	}
 	return nil
 }
+
+// checkCase returns errMergedKey if the object that the destination serves for k has a key in another case, as on a
+// file system that ignores case. It sends no request once the destination has told two such keys apart.
+func (d *destination) checkCase(ctx context.Context, k object.Key) error {
+	other := strings.ToUpper(string(k))
+	if other == string(k) {
+		other = strings.ToLower(other)
+	}
+	if d.isGranary || d.heedsCase.Load() || other == string(k) {
+		return nil
+	}
+	_, _, err := d.Head(ctx, d.target.Prefix+other, "")
+	if s3client.IsNotFound(err) && isASCII(string(k)) { // some stores ignore only the case of ASCII letters
+		d.heedsCase.Store(true)
+		return nil
+	}
+
+	key := d.target.Prefix + string(k)
+	page, err := d.List(ctx, key, "")
+	if err != nil {
+		return err
+	}
+	isKey := func(v s3client.Version) bool { return norm.NFC.String(v.Key) == norm.NFC.String(key) }
+	if !slices.ContainsFunc(page.Versions, isKey) {
+		return errMergedKey
+	}
+	return nil
+}
+
+func isASCII(s string) bool { return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII }) }
 
 // storesLiterally reports whether the destination stores a probe key under exactly that name. It finds out once,
 // with a temporary object. Trying a real key instead could destroy the object that it is merged with.

@@ -42,7 +42,8 @@ func (br *bucketReplicator) syncKey(ctx context.Context, it *keyChanges) error {
 			return err
 		}
 	}
-	if err = br.syncCurrent(ctx, dest, it); errors.Is(err, s3client.ErrDotSegment) {
+	err = br.syncCurrent(ctx, dest, it)
+	if errors.Is(err, s3client.ErrDotSegment) || errors.Is(err, errMergedKey) {
 		return br.unlessDeleted(ctx, dest, it.key, err)
 	}
 	return err
@@ -95,6 +96,11 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	found := headErr == nil
 	if !found && !s3client.IsNotFound(headErr) {
 		return copied, false, headErr
+	}
+	if found {
+		if err := dest.checkCase(ctx, k); err != nil {
+			return copied, false, err
+		}
 	}
 
 	info, err := br.w.monotonicObjects().Head(ctx, br.id, k, "")

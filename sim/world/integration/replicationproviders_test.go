@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
+	"time"
 )
 
 // An object whose parts the destination refuses arrives in equal ones, and is recognized afterwards. The destination
@@ -47,5 +49,39 @@ func TestReplicationInEqualParts(t *testing.T) {
 	c.setDestination(e.target())
 	if e.count("partNumber") > 0 {
 		t.Errorf("the object was sent again:\n%s", strings.Join(e.log, "\n"))
+	}
+}
+
+// A destination on a file system that ignores case must not lose an object to a key in another case.
+func TestKeysThatDifferInCase(t *testing.T) {
+	for _, ignoresCase := range []bool{false, true} {
+		w, c, e := newSingleSource(t, false)
+		e.respond = func(r *httptest.ResponseRecorder) { r.Header().Del("Server") }
+		if ignoresCase {
+			e.rewriteURLs(func(u *url.URL) { u.Path, u.RawPath = strings.ToLower(u.Path), "" })
+		}
+		c.putVersion("photo", "first")
+		c.setDestination(e.target())
+		c.putVersion("Photo", "other")
+		w.mustRun(t, 10*time.Second)
+		if s := w.replicationBacklog(t); (s.Failed == 1) != ignoresCase {
+			t.Errorf("ignoresCase=%v: with both keys at the source: %+v", ignoresCase, s)
+		}
+		c.expect(204, "DELETE", "/photos/Photo", nil)
+		e.expectSameVersions(t)
+		c.putVersion("photo", "second")
+		e.expectSameVersions(t)
+	}
+}
+
+// Each of several consecutive objects is sent when it is signaled, and not at the next poll.
+func TestReplicationStartsAtOnce(t *testing.T) {
+	w, c, e := newSingleSource(t, false)
+	c.setDestination(e.target())
+	replica := &client{t: t, w: w, key: e.key}
+	for _, key := range []string{"a", "b", "c"} {
+		c.putVersion(key, key)
+		w.mustRun(t, 300*time.Millisecond)
+		replica.expect(200, "HEAD", "/there/"+key, nil)
 	}
 }
