@@ -103,7 +103,9 @@ func (d *destination) checkCase(ctx context.Context, k object.Key) error {
 	return nil
 }
 
-func isASCII(s string) bool { return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII }) }
+func isASCII(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII })
+}
 
 // storesLiterally reports whether the destination stores a probe key under exactly that name. It finds out once,
 // with a temporary object. Trying a real key instead could destroy the object that it is merged with.
