@@ -50,6 +50,9 @@ type Bucket struct {
 	// NoReadThrough asks a granary endpoint to serve only its own data, without reading through to the source
 	// of an import.
 	NoReadThrough bool
+	// CountsTags asks a granary endpoint to state the number of an object's tags even if it is zero. A missing count
+	// can also mean that the tags may not be read.
+	CountsTags bool
 	// Consistency is the consistency level that a granary endpoint is asked for. If it is empty, the bucket's level
 	// applies.
 	Consistency string
@@ -71,6 +74,9 @@ func hasDotSegment(key string) bool {
 
 // HeaderReadThrough is the request header that implements Bucket.NoReadThrough, with the value "off".
 const HeaderReadThrough = "X-Granary-Read-Through"
+
+// HeaderCountTags is the request header that implements Bucket.CountsTags, with the value "true".
+const HeaderCountTags = "X-Granary-Count-Tags"
 
 // HeaderConsistency is the request header that selects the consistency level of one request.
 const HeaderConsistency = "X-Granary-Consistency"

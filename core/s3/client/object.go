@@ -87,7 +87,11 @@ func (b *Bucket) HeadFirstPart(ctx context.Context, key, id string) (h http.Head
 }
 
 func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (h http.Header, size int64, err error) {
-	err = b.readObject(ctx, request{method: http.MethodHead, key: key, query: query, header: http.Header{}},
+	header := http.Header{}
+	if b.CountsTags {
+		header.Set(HeaderCountTags, "true")
+	}
+	err = b.readObject(ctx, request{method: http.MethodHead, key: key, query: query, header: header},
 		func(answer *http.Response) error {
 			h, size = answer.Header, answer.ContentLength
 			b.Traits.removeDerivedExpiry(h)

@@ -70,13 +70,12 @@ func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client
 	return err
 }
 
-// addTags replaces the count of a version's tags in h with the tags. Many stores omit the count, and others do if the
-// tags may not be read. Its absence therefore saves the request only if the source is known to do neither.
+// addTags replaces the count of a version's tags in h with the tags. Only MinIO is known to omit the count for no other
+// reason than that it is zero. granary states that number.
 func (i *Importer) addTags(ctx context.Context, m *BucketTask, v *s3client.Version, h http.Header) error {
-	hasCount := h.Get(headerTagCount) != ""
+	count := h.Get(headerTagCount)
 	h.Del(headerTagCount)
-	i.probeTags(ctx, m, v)
-	if !hasCount && m.areTagsCounted {
+	if count == "0" || (count == "" && m.isMinIO()) {
 		return nil
 	}
 	tags, _, err := i.readSourceTags(ctx, m, v)
@@ -84,15 +83,6 @@ func (i *Importer) addTags(ctx context.Context, m *BucketTask, v *s3client.Versi
 		h.Set("X-Amz-Tagging", tags.String())
 	}
 	return err
-}
-
-// probeTags sets m.areTagsCounted by the tags of one version, unless an earlier call has tried to.
-func (i *Importer) probeTags(ctx context.Context, m *BucketTask, v *s3client.Version) {
-	m.tagProbe.Do(func() {
-		if m.isMinIO() || m.server == "granary" {
-			_, m.areTagsCounted, _ = i.readSourceTags(ctx, m, v) // after an error, the tags of every version are requested
-		}
-	})
 }
 
 func (i *Importer) updateTally(m *BucketTask, update func(*tally)) {

@@ -22,6 +22,7 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 	if m.remote == nil {
 		return nil
 	}
+	m.remote.CountsTags = true
 	h, err := m.remote.HeadBucket(ctx, nil)
 	if e := new(s3client.Error); errors.As(err, &e) && IsPermanentError(err) {
 		h = e.Header // the following requests report the reason, which a response to HEAD lacks

@@ -81,9 +81,6 @@ type BucketTask struct {
 	unreadable *sync.Map
 	// unverified has the keys of the files that the pass which copies has neither copied nor found equal.
 	unverified *sync.Map
-	// areTagsCounted is set if the source's headers show which versions have tags. tagProbe guards it.
-	areTagsCounted bool
-	tagProbe       *sync.Once
 	// versioningSent is the versioning status that this run has last given the destination, or "".
 	versioningSent string
 	// nulls is nil unless old versions are copied from a suspended source to a destination that can be suspended.
@@ -165,7 +162,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m.tally = tally{}
 		m.report = Report{Bucket: m.To.Name}
 		m.unreadable, m.unverified = new(sync.Map), new(sync.Map)
-		m.versioningSent, m.tagProbe = "", new(sync.Once)
+		m.versioningSent = ""
 		m.nulls, m.staysUnversioned = nil, false
 		m.copyAbsent = i.CopyAbsent || i.Replace
 		if m.garage != nil {

@@ -17,9 +17,9 @@ import (
 func setObjectHeaders(w *response.Writer, r *request.Request, a *access.Authorization, info *object.Info) {
 	h := w.HTTP.Header()
 	h["Content-Type"] = []string{"binary/octet-stream"}
+	setTagCountHeader(w, r, a, info)
 	for i := range info.Headers {
 		if info.Headers[i].Name == object.HeaderTagging {
-			setTagCountHeader(w, a, info)
 			continue
 		}
 		isHiddenMark := info.Headers[i].Name == importstate.HeaderMark && !r.BypassesReadThrough()

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
+	s3client "granary/core/s3/client"
 	"granary/core/s3/tagging"
 	"granary/core/service/quota"
 	"granary/core/store/object"
@@ -27,8 +28,10 @@ func headersWithTags(r *request.Request, tags string) http.Header {
 }
 
 // setTagCountHeader sets x-amz-tagging-count if the client is allowed to read the object's tags.
-func setTagCountHeader(w *response.Writer, a *access.Authorization, info *object.Info) {
-	if n := len(backend.TagsOf(info)); n > 0 && a.Allows("s3:GetObjectTagging", info) {
+func setTagCountHeader(w *response.Writer, r *request.Request, a *access.Authorization, info *object.Info) {
+	n := len(backend.TagsOf(info))
+	isWanted := n > 0 || len(r.Headers[s3client.HeaderCountTags]) > 0
+	if isWanted && a.Allows("s3:GetObjectTagging", info) {
 		w.SetHeader("X-Amz-Tagging-Count", strconv.Itoa(n))
 	}
 }
