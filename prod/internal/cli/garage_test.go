@@ -297,7 +297,7 @@ func TestImportGarageItems(t *testing.T) {
 	g.setItemAt(files, "p", "both", time.Now().Add(time.Hour), "new")
 	delete(files.items["p"], "gone")
 	c.expectImport(1, "files", `files +1 +64 B +all but 4 keys +1\n`, `K2V item "p" "client's": newer in the dest`,
-		`K2V item "p" "deleted": newer`, `K2V item "p" "both": differs in the destination, where no import`)
+		`K2V item "p" "deleted": newer`, `K2V item "p" "both": written here by a client`)
 	c.expectItem(here, "p", "both", "mine")
 	c.expectItem(here, "p", "changed", "new")
 	c.expectItem(here, "p", "client's", "mine")

@@ -384,7 +384,8 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.tallyKey(m, p, plan)
-	m.observePlan(listed, plan, len(p.to) > 0)
+	isHistoryKnown := err == nil || !m.versions
+	m.observePlan(listed, plan, len(p.to) > 0 && isHistoryKnown)
 	r := &m.report
 	switch {
 	case err != nil:

@@ -367,7 +367,7 @@ func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item
 			d.Reason = reasonAbsent
 			r.Newer++
 		case copies[n].OriginalTime != 0 && lastWriteTime(copies[n]) < lastWriteTime(item):
-			d.Reason = string(keptForeign)
+			d.Reason = "written here by a client, or by an import of version 0.7 or older (--replace overwrites it)"
 			r.Newer++
 		default:
 			d.Reason = "newer in the destination"
