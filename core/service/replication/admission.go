@@ -11,7 +11,8 @@ import (
 // estimateSize returns the bytes that the changes have written.
 func (it keyChanges) estimateSize() (size int64) {
 	for _, c := range it.changes {
-		if c.Kind == model.BackfillKey && c.Size == 0 {
+		mayUncoverObject := c.Kind == model.VersionDeleted
+		if mayUncoverObject || (c.Kind == model.BackfillKey && c.Size == 0) {
 			return transfer.UnknownSize
 		}
 		size += c.Size

@@ -87,8 +87,11 @@ func (d *destination) checkCase(ctx context.Context, k object.Key) error {
 	}
 	_, _, err := d.Head(ctx, d.target.Prefix+other, "")
 	if s3client.IsNotFound(err) && isASCII(string(k)) { // some stores ignore only the case of ASCII letters
-		d.heedsCase.Store(true)
-		return nil
+		_, _, err = d.Head(ctx, d.target.Prefix+string(k), "") // the object may have been deleted just now
+		if err == nil {
+			d.heedsCase.Store(true)
+		}
+		return err
 	}
 
 	key := d.target.Prefix + string(k)
