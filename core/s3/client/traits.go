@@ -71,6 +71,9 @@ func (t *Traits) IsDefaultHeader(name, value string) bool {
 // removeDerivedExpiry removes an Expires header that follows from the time of the response, and so is not the object's.
 // Google Cloud Storage adds one, which also gives its default for Cache-Control away. t may be nil.
 func (t *Traits) removeDerivedExpiry(h http.Header) {
+	if h.Get("X-Goog-Stored-Content-Encoding") == "" { // elsewhere, a client has just set both headers
+		return
+	}
 	_, maxAge, found := strings.Cut(h.Get("Cache-Control"), "max-age=")
 	maxAge, _, _ = strings.Cut(maxAge, ",")
 	seconds, _ := strconv.Atoi(maxAge)

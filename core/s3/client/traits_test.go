@@ -79,6 +79,18 @@ func TestUnsupportedHeaderOfBackblaze(t *testing.T) {
 	}
 }
 
+// Clients often set Expires to the end of max-age, and a replica is read back within the same second.
+func TestFreshExpiryIsKept(t *testing.T) {
+	now := time.Unix(1e9, 0).UTC()
+	h := http.Header{"Cache-Control": {"public, max-age=3600"}, "Date": {now.Format(http.TimeFormat)}}
+	h.Set("Expires", now.Add(time.Hour).Format(http.TimeFormat))
+	traits := new(Traits)
+	traits.removeDerivedExpiry(h)
+	if h.Get("Expires") == "" || traits.IsDefaultHeader("Cache-Control", h.Get("Cache-Control")) {
+		t.Errorf("the headers were taken for the store's own: %v", h)
+	}
+}
+
 // An object is read as it is stored, from a store that decompresses it and adds an Expires header, as Google's does.
 func TestTranscodedObject(t *testing.T) {
 	now := time.Unix(1e9, 0).UTC()
