@@ -175,6 +175,10 @@ func (im *Importer) listMailbox(ctx context.Context, box sourceMailbox, r *Impor
 		counts[m.dateAndSize()]++
 	}
 
+	// Excluding a folder excludes its messages from the views too, but excluding one view leaves the others whole.
+	isDiscarded := box.specialUse == string(imap.MailboxAttrTrash) || box.specialUse == string(imap.MailboxAttrJunk)
+	standsForMessages := !isDiscarded && (box.view == 0 || !r.IsExcluded)
+
 	// A view shows each message once. If only one of its messages resembles another mailbox's, it is that message.
 	var own []sourceMessage
 	var shown []mail.ImportReceipt
@@ -184,7 +188,7 @@ func (im *Importer) listMailbox(ctx context.Context, box sourceMailbox, r *Impor
 		} else if receipt := receiptFor(r.Source, m); !im.receipts[receipt] && !im.hasFailed {
 			shown = append(shown, receipt) // the source may later have it only in the view
 		}
-		if box.specialUse != string(imap.MailboxAttrTrash) && box.specialUse != string(imap.MailboxAttrJunk) {
+		if standsForMessages {
 			im.seen[m.dateAndSize()] = true
 		}
 	}
