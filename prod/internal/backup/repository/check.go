@@ -88,7 +88,7 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 			if !r.isReachable(ctx) {
 				return nil, err
 			}
-			if r.noteRefusal(err) {
+			if r.noteRefusal(pack, err) {
 				continue
 			}
 			d.problem = fmt.Sprintf("is unreadable: %v", explainUnreadable(err))
@@ -133,9 +133,10 @@ func isRefusal(err error) bool {
 }
 
 // noteRefusal reports whether err is a refusal, and keeps the first one.
-func (r *Repository) noteRefusal(err error) bool {
+func (r *Repository) noteRefusal(pack blob.ID, err error) bool {
 	if isRefusal(err) && r.refusal == nil {
 		r.refusal = fmt.Errorf("the destination refuses to serve files that a restore needs: %w", err)
+		r.refused = pack
 	}
 	return isRefusal(err)
 }

@@ -349,6 +349,13 @@ func TestArchivedPacks(t *testing.T) {
 	later := files{"b/a": "1", "b/b": "2"}
 	check(t, errorOf(backUp(r, later, Outcome{Complete: true})))
 
+	// A run whose share has no such pack repeats the warning, until the pack is served again.
+	r = m.open()
+	check(t, errorOf(backUp(r, later, Outcome{Complete: true})))
+	wantError(t, r.Refusal(), refusal)
 	m.hook = noFaults
-	check(t, verifyAll(m.open(), []files{f, later}, requiredRuns{1, 2}))
+	r = m.open()
+	check(t, errorOf(backUp(r, later, Outcome{Complete: true})))
+	check(t, r.Refusal())
+	check(t, verifyAll(m.open(), []files{f, later, later, later}, requiredRuns{1, 2, 3, 4}))
 }

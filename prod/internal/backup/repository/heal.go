@@ -133,6 +133,7 @@ func (r *Repository) saveSuspects(ctx context.Context) error {
 		lines = append(lines, pack+"\n"...)
 	}
 	r.damageMu.Unlock()
+	lines = append(lines, r.refused...)
 	if len(lines) == 0 {
 		return nil
 	}
@@ -193,6 +194,9 @@ func (r *Repository) healIndex(ctx context.Context) error {
 
 		d, err := r.confirmDamage(ctx, pack, packs[pack])
 		if err != nil && r.isReachable(ctx) {
+			if r.noteRefusal(pack, err) {
+				continue
+			}
 			return explainUnreadable(err)
 		}
 		if err == nil && d.problem != "" {
@@ -212,5 +216,5 @@ func (r *Repository) healIndex(ctx context.Context) error {
 	if !hasHints {
 		return nil
 	}
-	return r.storage.writeBlob(ctx, suspectsBlob, nil)
+	return r.storage.writeBlob(ctx, suspectsBlob, []byte(r.refused))
 }

@@ -64,6 +64,7 @@ type Repository struct {
 	badCopies []string     // the problems of redundant files, for Check
 	repairErr error        // a failure to rewrite a redundant file, or to read a record
 	refusal   error        // the first reason why the destination has not served a pack
+	refused   blob.ID      // that pack, which is saved with the suspects, so that later runs try it again
 	close     func() error
 
 	isReceiptRevoked atomic.Bool // saves repeated requests

@@ -156,15 +156,15 @@ func (r *Repository) inspectPack(ctx context.Context, pack blob.ID, chunks []pac
 	if err != nil && !r.isReachable(ctx) {
 		return err
 	}
-	if r.noteRefusal(err) {
-		return nil
-	}
-	if isIntact := err == nil && d.problem == ""; isIntact {
+	isIntact, isRefused := err == nil && d.problem == "", r.noteRefusal(pack, err)
+	if isIntact || (isRefused && pack != r.refused) {
 		return nil
 	}
 
-	r.suspects[pack] = true
-	r.storage.forgetBlob(pack)
+	if !isRefused {
+		r.suspects[pack] = true
+		r.storage.forgetBlob(pack)
+	}
 	if _, err := r.loadSuspects(ctx); err != nil { // so that saving does not drop those of a check
 		return err
 	}
