@@ -229,7 +229,23 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	if p.objects[key].ETag != hex.EncodeToString(etag.Sum(nil)) {
+	head := make([]byte, 512)
+	n, err := f.ReadAt(head, 0)
+	if err != nil && err != io.EOF {
+		return err
+	}
+	headers := websiteHeaders(key, head[:n])
+
+	// Another tool may have uploaded a compressed file without its encoding, and browsers then cannot read it.
+	isUnchanged := p.objects[key].ETag == hex.EncodeToString(etag.Sum(nil))
+	if coding := headers.Get("Content-Encoding"); isUnchanged && coding != "" {
+		served, _, err := p.bucket.Head(ctx, key, "")
+		if err != nil {
+			return err
+		}
+		isUnchanged = served.Get("Content-Encoding") == coding
+	}
+	if !isUnchanged {
 		p.incrementCounter(&p.result.Uploaded) // a failed run prints no counts
 	} else {
 		p.incrementCounter(&p.result.Unchanged)
@@ -238,16 +254,11 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 		}
 	}
 
-	head := make([]byte, 512)
-	n, err := f.ReadAt(head, 0)
-	if err != nil && err != io.EOF {
-		return err
-	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
 	p.written.Store(key, true)
-	_, err = p.bucket.Put(ctx, key, websiteHeaders(key, head[:n]), f, size)
+	_, err = p.bucket.Put(ctx, key, headers, f, size)
 	return err
 }
 
