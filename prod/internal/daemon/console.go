@@ -14,7 +14,7 @@ import (
 
 // listenAdmin opens the TCP listener of the console and the admin API, at the first of its addresses that is free.
 func (l *listeners) listenAdmin(c config.Config) (err error) {
-	limiter := l.newConnLimiter("admin", adminConnectionsMax)
+	limiter := l.newAdminLimiter("admin")
 	for _, addr := range adminAddresses(c) {
 		l.admin, err = l.listenTCP("the admin API", "admin.listen", addr, c.Admin.TLSCert, c.Admin.TLSKey, http1,
 			limiter)

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"granary/core/s3/transfer"
 	"granary/core/service/nodeinfo"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/certfile"
@@ -30,7 +31,10 @@ import (
 )
 
 // adminConnectionsMax is the connection limit of each admin API listener.
-const adminConnectionsMax = 256
+const adminConnectionsMax = 512
+
+// adminConnectionsNeeded lets one bulk command connect, since a client gets three quarters of the connections.
+const adminConnectionsNeeded = (transfer.Workers + transfer.WindowTransfersMax) * 3 / 2
 
 // listeners holds a node's client and admin listeners.
 type listeners struct {
@@ -130,7 +134,7 @@ func openListeners(c config.Config, sockets *handover.Sockets, log *telemetry.Lo
 		return l, err
 	}
 
-	limited := &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
+	limited := &inbound.Listener{Listener: socket, Limiter: l.newAdminLimiter("socket")}
 	l.socket = limited
 	l.allHTTP = append(l.allHTTP, limited)
 	l.cleanup = func() { os.Remove(socketPath) }
@@ -149,7 +153,17 @@ func (l *listeners) reserveDescriptors(limit, disks int) {
 
 // newConnLimiter returns the connection limiter for the named listener.
 func (l *listeners) newConnLimiter(name string, limit int) *inbound.ConnLimiter {
-	limiter := inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: limit, Log: l.log, Meter: l.meter})
+	return l.addLimiter(inbound.LimiterOptions{Listener: name, Max: limit})
+}
+
+// newAdminLimiter is newConnLimiter for a listener of the admin API.
+func (l *listeners) newAdminLimiter(name string) *inbound.ConnLimiter {
+	return l.addLimiter(inbound.LimiterOptions{Listener: name, Max: adminConnectionsMax, Needed: adminConnectionsNeeded})
+}
+
+func (l *listeners) addLimiter(o inbound.LimiterOptions) *inbound.ConnLimiter {
+	o.Log, o.Meter = l.log, l.meter
+	limiter := inbound.NewConnLimiter(o)
 	l.limiters = append(l.limiters, limiter)
 	return limiter
 }

@@ -24,6 +24,8 @@ type LimiterOptions struct {
 	Listener string
 	// Max is the maximum number of connections, at least 1.
 	Max int
+	// Needed is a number of connections below which FitLimits goes only if that exceeds a third of its total.
+	Needed int
 	// Log and Meter receive reports of open, evicted and refused connections. Either may be nil.
 	Log   rt.Logger
 	Meter rt.Meter
@@ -73,11 +75,12 @@ func FitLimits(limiters []*ConnLimiter, total int) (wanted int) {
 	for _, l := range limiters {
 		wanted += l.opts.Max
 	}
+	all := total
 	rest, least := wanted, max(usableMin, total/2)
 	for _, l := range limiters {
 		share := int64(l.opts.Max) * int64(total) / int64(rest)
 		rest -= l.opts.Max
-		l.opts.Max = min(l.opts.Max, max(least, int(share)))
+		l.opts.Max = min(l.opts.Max, max(least, int(share), min(l.opts.Needed, all/3)))
 		total, least = total-l.opts.Max, usableMin
 	}
 	return wanted

@@ -26,3 +26,13 @@ func TestFitLimitsPrefersFirstListener(t *testing.T) {
 		t.Errorf("the limits are %d and %d, want 100 and 20", first, last)
 	}
 }
+
+func TestFitLimitsKeepsNeededConnections(t *testing.T) {
+	for total, want := range map[int]int{90: 30, 768: 168} {
+		s3, admin := NewConnLimiter(LimiterOptions{Max: 4096}), NewConnLimiter(LimiterOptions{Max: 512, Needed: 168})
+		FitLimits([]*ConnLimiter{s3, admin}, total)
+		if admin.opts.Max != want {
+			t.Errorf("of %d connections, the admin API gets %d, want %d", total, admin.opts.Max, want)
+		}
+	}
+}
