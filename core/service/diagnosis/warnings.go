@@ -386,7 +386,7 @@ func offlineNodeWarning(c membership.Status, n membership.NodeStatus, awaited aw
 		w.Actions = append(w.Actions, replacement)
 	}
 	if removal, isPossible := offerRemoval(c, n); isPossible {
-		w.Remedy += fmt.Sprintf(" To let the other nodes take over instead, run %s on a storage node.",
+		w.Remedy += fmt.Sprintf(" To let the other nodes take over instead, if they have room, run %s on a storage node.",
 			removal.Quoted())
 		w.Actions = append(w.Actions, removal)
 	}

@@ -37,7 +37,7 @@ func (a *App) ConfirmPlan(isConfirmed bool, heading string, steps []string) erro
 		plan += fmt.Sprintf("  %d. %s\n", i+1, strings.ReplaceAll(step, "\n", "\n     "))
 	}
 
-	if isConfirmed || !a.canAsk() {
+	if isConfirmed || !a.CanAsk() {
 		a.PrintfUnlessJSON("%s\n", plan)
 		if isConfirmed {
 			return nil
@@ -52,10 +52,11 @@ func (a *App) ConfirmPlan(isConfirmed bool, heading string, steps []string) erro
 
 // AskToContinue shows a warning and asks for confirmation. It returns false if there is no terminal.
 func (a *App) AskToContinue(warning string) bool {
-	return a.canAsk() && a.ask("Warning: "+warning+".\n")
+	return a.CanAsk() && a.ask("Warning: "+warning+".\n")
 }
 
-func (a *App) canAsk() bool { return IsTerminal(a.In) && IsTerminal(a.Err) }
+// CanAsk reports whether there is a terminal on which to ask.
+func (a *App) CanAsk() bool { return IsTerminal(a.In) && IsTerminal(a.Err) }
 
 func (a *App) ask(text string) bool {
 	answer, _ := a.Ask(text + "Type yes to continue: ")
@@ -64,7 +65,7 @@ func (a *App) ask(text string) bool {
 
 // Ask shows a question, and returns the line that is typed in answer. ok is false if there is no terminal.
 func (a *App) Ask(question string) (answer string, ok bool) {
-	if !a.canAsk() {
+	if !a.CanAsk() {
 		return "", false
 	}
 	fmt.Fprint(a.Err, EscapeTerminalText(question))

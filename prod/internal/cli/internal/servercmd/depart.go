@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -28,6 +29,9 @@ func RemoveNode(a *app.App, nameOrID string, isConfirmed bool) error {
 	if err != nil {
 		return err
 	}
+	if err := confirmServiceLoss(a, server, nameOrID, isConfirmed); err != nil {
+		return err
+	}
 	err = admin.RemoveNode.For(nameOrID).Call(a.Ctx, server, nil, nil)
 
 	// A script that polls with --json relies on the code of the refusal, and would not be shown the plan.
@@ -40,6 +44,20 @@ func RemoveNode(a *app.App, nameOrID string, isConfirmed bool) error {
 	return a.PrintResult(route.EmptyResponse{}, func() {
 		a.Printf("removed node %s; it can rejoin only with an empty data directory\n%s", nameOrID, wipeAdvice)
 	})
+}
+
+// confirmServiceLoss names the services that end with a node without data, whose removal has no other plan. Without a
+// terminal, it does not ask.
+func confirmServiceLoss(a *app.App, server *app.Client, nameOrID string, isConfirmed bool) error {
+	n, err := FindNode(a, server, nameOrID)
+	if err != nil {
+		return nil // the removal reports that, with its own code
+	}
+	if n.Partitions > 0 || n.Draining || n.Removed || len(n.SoleServices) == 0 {
+		return nil
+	}
+	step := "Remove it from the cluster, for good. It is the ONLY node for " + phrase.JoinNames(n.SoleServices) + "."
+	return a.ConfirmPlan(isConfirmed || !a.CanAsk(), "To remove node "+nameOrID+", this command will:", []string{step})
 }
 
 // followRemovalPlan removes a node that the cluster still needs.
