@@ -22,9 +22,31 @@ export const findAccess = (list, key) => list?.findLast(a => key.startsWith(a.pr
  * @param {string} key
  * @returns {boolean}
  */
-export function mayRead(list, key) {
+export const mayRead = (list, key) => readLevel(list, key) > 0;
+
+/**
+ * readLevel returns 2 if all objects under a key or a folder can be read, 1 if they can in some cases, and otherwise 0.
+ * @param {FolderAccess[] | undefined} list
+ * @param {string} key
+ * @returns {number}
+ */
+export function readLevel(list, key) {
   const { allowed = [], conditional = [] } = findAccess(list, key) ?? {};
-  return [...allowed, ...conditional].includes("read");
+  return allowed.includes("read") ? 2 : Number(conditional.includes("read"));
+}
+
+/**
+ * mayExpose reports whether an object could become readable by moving from one key or folder to another. Two conditions
+ * can differ, so they count as equal only if the same rules of one bucket set them.
+ * @param {FolderAccess[] | undefined} from
+ * @param {string} fromKey
+ * @param {FolderAccess[] | undefined} to
+ * @param {string} toKey
+ * @returns {boolean}
+ */
+export function mayExpose(from, fromKey, to, toKey) {
+  const hasSameRules = from === to && findAccess(from, fromKey) === findAccess(to, toKey);
+  return mayRead(to, toKey) && readLevel(from, fromKey) < 2 && !hasSameRules;
 }
 
 /**

@@ -1,6 +1,6 @@
 // The rows and tiles of the file browser, and the selection among them.
 
-import { findAccess } from "./access.js";
+import { readLevel } from "./access.js";
 import { entryActions, parentOf, selectionActions } from "./actions.js";
 import { fileDate } from "./dates.js";
 import { fileIcon, icon } from "./icons.js";
@@ -24,10 +24,10 @@ export const isPicture = e => !e.folder && !e.deleted && ["image", "video"].incl
 export const mark = (iconName, text) => h("small.mark", icon(iconName), text);
 
 function entryMarks({ bucket, folder, links }, e) {
-  const isPublic = key => findAccess(bucket.public_access, key)?.allowed?.includes("read"),
+  const isMorePublic = readLevel(bucket.public_access, e.key) > readLevel(bucket.public_access, folder),
     own = linksTo(links, e.key);
   return [
-    isPublic(e.key) && !isPublic(folder) && badge("warn", "public"),
+    isMorePublic && badge("warn", "public"),
     own.length && mark("link", describeSharing(own)),
   ];
 }

@@ -1,6 +1,6 @@
 // The dialogs for renaming and moving files and folders.
 
-import { mayRead } from "./access.js";
+import { mayExpose } from "./access.js";
 import { icon } from "./icons.js";
 import { readFileName } from "./input.js";
 import { formatFileSize } from "./listing.js";
@@ -150,8 +150,8 @@ async function describeExposure({ from, to }, moves) {
     gained = links.filter(l => !l.upload && moves.some(m => readsTarget(l, m) && !readsSource(l, m)));
   const access = destination.public_access ?? [],
     listFoldersIn = m => access.map(a => a.prefix).filter(prefix => m.folder && prefix.startsWith(m.target)),
-    isTargetPublic = m => [m.target, ...listFoldersIn(m)].some(key => mayRead(access, key)),
-    becomesPublic = moves.some(m => isTargetPublic(m) && !mayRead(source.public_access, m.key));
+    before = from.bucket === to.bucket ? access : source.public_access,
+    becomesPublic = moves.some(m => [m.target, ...listFoldersIn(m)].some(key => mayExpose(before, m.key, access, key)));
   if (!gained.length && !becomesPublic) return null;
   return [
     becomesPublic && h("div.verdict", badge("warn", "The new place is public, so anyone may read the files there.")),
