@@ -29,7 +29,6 @@ import {
 
 export default async function (params) {
   const [layout, s] = await Promise.all([get("layout"), get("status?brief")]);
-  const members = groupByZone(s.nodes.filter(n => !n.removed)).flatMap(([, list]) => list);
   const head = pageHeader(
     "Layout",
     h(
@@ -38,11 +37,11 @@ export default async function (params) {
         `${layout.partitions} partitions · ${formatSize(layout.usable_bytes)} usable` +
         (layout.code ? `, or ${formatSize(layout.usable_coded_bytes)} with the erasure code ${layout.code}` : ""),
     ),
-    button("Simulate…", () => openSimulationDialog(members, params)),
+    button("Simulate…", async () => openSimulationDialog(await loadMembers(), params)),
     hasScope("admin") && [
       button("Invite a node", inviteNode),
       button("Erasure code…", () => stageCode(layout)),
-      button("Change a role", () => stageRoleChange(members), "primary"),
+      button("Change a role", async () => stageRoleChange(await loadMembers()), "primary"),
     ],
   );
   if ("if" in params) return [head, await simulationSection(params)];
@@ -167,6 +166,10 @@ const simulateCommand = v =>
     v.replicas && ["--replicas", v.replicas],
     v.code && ["--code", v.code],
   ]}`;
+// loadMembers is called as a dialog opens, because a refresh keeps the buttons of a header that looks the same.
+const loadMembers = async () =>
+  groupByZone((await get("status?brief")).nodes.filter(n => !n.removed)).flatMap(([, list]) => list);
+
 const nodeOptions = members => members.map(n => [n.id, `${displayName(n)} (${n.zone ?? "no role"})`]);
 
 const openSimulationDialog = (members, current) =>

@@ -45,8 +45,9 @@ function grants(b, keys) {
     action("Revoke", () => changeGrant(b, "deny", [[g.key, g.key_name ?? g.key]], g)),
   ];
   const grant = async () => {
-    const people = (await get("identities")).map(i => [i.id, i.id.replace("/", " ")]);
-    changeGrant(b, "allow", [["", "Choose…"], ...keyOptions(keys), ...people], { read: true });
+    const [identities, currentKeys] = await Promise.all([get("identities"), get("keys")]),
+      people = identities.map(i => [i.id, i.id.replace("/", " ")]);
+    changeGrant(b, "allow", [["", "Choose…"], ...keyOptions(currentKeys), ...people], { read: true });
   };
   return setting(
     "Permissions",

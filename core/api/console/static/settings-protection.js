@@ -74,8 +74,13 @@ const restrictionEffect =
   "A restricted key can still read, write and delete objects. It cannot destroy their versions or change settings. " +
   "A program that deletes versions itself, such as Veeam, cannot work with it.";
 
-function editObjectLock(b) {
-  const candidates = b.object_lock ? [] : b.grants.filter(g => g.owner || g.write),
+// The grants are read anew, because a refresh keeps a part of the page that looks the same. A deleted or expired key
+// needs no restriction, and cannot get one.
+async function editObjectLock({ name }) {
+  const [b, keys] = await Promise.all([get(path`buckets/${name}`), get("keys")]);
+  const hasExpired = k => k.expires && new Date(k.expires) < new Date(),
+    isInUse = g => g.key.includes("/") || keys.some(k => k.id === g.key && !hasExpired(k)),
+    candidates = b.object_lock ? [] : b.grants.filter(g => (g.owner || g.write) && isInUse(g)),
     chosen = v => candidates.filter(g => v["restrict " + g.key]);
   const cliCommand = v => [
     chosen(v).map(g => restrictionCommands(b, g)),
