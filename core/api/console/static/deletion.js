@@ -142,6 +142,10 @@ export async function confirmDeletion(s3, entries) {
             () => showStatus(`Deleting: ${formatNumber(markers.size)} of ${formatNumber(objects.length)}`),
             (key, marker) => markers.set(key, marker),
           )
+          .catch(async error => {
+            await links.end(false).catch(() => {}); // some files may be gone, and the first error says more
+            throw error;
+          })
           .finally(() => showStatus(""));
         await links.end(!failures.length);
         throwFailures(failures, "deleted");

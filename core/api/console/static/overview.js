@@ -16,6 +16,7 @@ import {
   formatTime,
   groupByZone,
   h,
+  joinNames,
   link,
   pageHeader,
   pluralize,
@@ -265,7 +266,9 @@ function faultToleranceSummary(s) {
   ];
 }
 
-function stopCheckSummary({ ok_to_stop, nodes, impact, until, remedy }) {
+function stopCheckSummary({ ok_to_stop, nodes, impact, until, remedy, stopped_services }) {
+  if (ok_to_stop && stopped_services)
+    return ["warn", "Safe only for S3", `no other node takes over ${joinNames(stopped_services)}`];
   if (ok_to_stop)
     return [
       "good",
