@@ -54,7 +54,8 @@ func (s flawedServer) serve(c net.Conn) {
 		switch words[2] {
 		case "LIST":
 			for name := range s {
-				fmt.Fprintf(c, "* LIST (%s) \"/\" %q\r\n", map[string]string{"All": `\All`}[name], name)
+				use := map[string]string{"All": `\All`, "Starred": `\Flagged`}[name]
+				fmt.Fprintf(c, "* LIST (%s) \"/\" %q\r\n", use, name)
 			}
 		case "EXAMINE":
 			selected = s[words[3]]
@@ -175,5 +176,23 @@ func TestImportPassesOverBadMessages(t *testing.T) {
 		if excluded := must(here.List("", "Public*", nil).Collect()); len(excluded) > 0 {
 			t.Errorf("seed %d: the excluded mailbox was created", seed)
 		}
+	}
+}
+
+// An archived message with a star is only in two views. Excluding one of them must not hide it in the other.
+func TestExcludedViewHidesNoMessage(t *testing.T) {
+	server := flawedServer{"INBOX": nil, "All": {{number: 1}, {number: 2}}, "Starred": {{number: 2}}}
+	r := newRig(t, nil)
+	account := must(r.store.Login(t.Context(), alice, password))
+	defer account.Close()
+	address := must(mail.ParseImportURL("imap://" + server.listen(t)))
+	source := must(mail.OpenImportSource(t.Context(), address, "u", "p"))
+	defer source.Close()
+
+	im := mail.Importer{From: source, To: account, MessageMax: messageMax, Exclude: []string{"All"}}
+	must(im.Run(t.Context()))
+	got := messagesOf(r.imap(alice), "Starred")
+	if len(got) != 1 || string(got[0].BodySection[0].Bytes) != server["Starred"][0].text() {
+		t.Errorf("Starred has %d messages, want the starred one", len(got))
 	}
 }
