@@ -333,6 +333,7 @@ func testImportServedUnlisted(c importCase, f *fakeSource) {
 func testImportOverwritten(c importCase, f *fakeSource) {
 	f.versions = []fakeVersion{{key: "k", content: "1", day: 1, latest: true}}
 	f.afterGet = func() { f.versions[0].content = "22" }
+	c.expectImport(1, "k: outdated in the destination") // only the comparison looks at the source again
 	c.expectImport(0, "all found")
 	f.update(func() { f.versions[0].content = "333" }) // within the same second
 	c.expectImport(0, "all found")

@@ -366,7 +366,7 @@ func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item
 		case copies[n].Token == "":
 			d.Reason = reasonAbsent
 			r.Newer++
-		case copies[n].OriginalTime != 0 && lastWriteTime(copies[n]) < lastWriteTime(item):
+		case !m.items.shared && copies[n].OriginalTime != 0 && lastWriteTime(copies[n]) < lastWriteTime(item):
 			d.Reason = "written here by a client, or by an import of version 0.7 or older (--replace overwrites it)"
 			r.Newer++
 		default:

@@ -18,6 +18,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
+	"granary/core/s3/transfer"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -226,7 +227,8 @@ func TestReplicationSkipsRejectedObject(t *testing.T) {
 	}
 	refused = false
 	e.settle(t)
-	if n := len(e.log); n > 2*many+50 {
+	const firstWave = transfer.Workers + transfer.WindowTransfersMax // these copies are read back
+	if n := len(e.log); n > 2*many+firstWave+34 {
 		t.Errorf("%d requests for %d objects", n, many)
 	}
 }
