@@ -3,6 +3,7 @@ package main
 import (
 	"math"
 	"testing"
+	"time"
 
 	"granary/core/lib/golden"
 	"granary/netsim"
@@ -42,5 +43,18 @@ func TestFullUplinkDoesNotCauseFallback(t *testing.T) {
 	}
 	if r.disk > 1.55 || r.putAllLinks > 1.25 {
 		t.Errorf("the upload stored %.2f and sent %.2f times its size, want about 1.5 and 1", r.disk, r.putAllLinks)
+	}
+}
+
+// TestFirstFragmentHasItsUplink checks that read-ahead does not delay the first block of a coded download. Its
+// fragment alone takes 210 ms at 20 Mbit/s.
+func TestFirstFragmentHasItsUplink(t *testing.T) {
+	testtier.SkipSlow(t)
+	r, err := measureTransfers(1, netsim.HomeTopology(1, 20*mbit, 20*mbit, 20*mbit), "STANDARD_IA", 8<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.get.First > 350*time.Millisecond {
+		t.Errorf("the first byte took %v", r.get.First)
 	}
 }

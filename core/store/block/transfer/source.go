@@ -203,5 +203,9 @@ func (l *Links) ReadAheadDepth(h local.Hash, opts ReadOptions) int {
 		return 2
 	}
 	rtt := l.endpoint.Estimate(nearest).RTT
-	return min(max(2, 1+int(rtt.Least/blockTime)), depthMax)
+	depth := min(max(2, 1+int(rtt.Least/blockTime)), depthMax)
+	if opts.Coded {
+		depth -= depth % 2 // two other zones share the fetches, and an odd one would delay the first block
+	}
+	return depth
 }
