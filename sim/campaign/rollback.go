@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/sim/check"
 	"granary/sim/machine"
 	"granary/sim/world"
@@ -284,14 +284,18 @@ func (rr *rollbackRun) crashDuringMerge(ctx context.Context, m *world.Machine) {
 	rr.w.Sched.After(time.Second, func() { rr.w.BootIfDown(m) })
 }
 
-// warningOn returns the text of a kind of warning in a machine's status, or "" if it has none or is down.
-func (rr *rollbackRun) warningOn(ctx context.Context, m *world.Machine, kind string) string {
+// warningOn returns a kind of warning in a machine's status, or the zero value if it has none or is down.
+func (rr *rollbackRun) warningOn(ctx context.Context, m *world.Machine, kind string) health.Warning {
 	var status statusapi.Status
 	_ = admin.GetStatus.Call(ctx, rr.w.AdminClient(m), statusapi.StatusQuery{Brief: true}, &status)
 	if i := slices.IndexFunc(status.Warnings, func(w health.Warning) bool { return w.Kind == kind }); i >= 0 {
-		return status.Warnings[i].Text
+		return status.Warnings[i]
 	}
-	return ""
+	return health.Warning{}
+}
+
+func offersAction(w health.Warning, kind string) bool {
+	return slices.ContainsFunc(w.Actions, func(a warning.Action) bool { return a.Kind == kind })
 }
 
 // followAdvice asks random nodes for their status until the cluster has recovered by itself, or until the merge that
@@ -303,7 +307,7 @@ func (rr *rollbackRun) followAdvice(ctx context.Context) (approved bool, err err
 			return false, errors.Join(errors.New("the status names no remedy that works"), refusal)
 		}
 		m := pick(rr.random, rr.w.Machines)
-		if !strings.Contains(rr.warningOn(ctx, m, "replicas-deadlocked"), "granary node merge-replicas") {
+		if !offersAction(rr.warningOn(ctx, m, "replicas-deadlocked"), warning.MergeReplicas) {
 			continue
 		}
 		if rr.Tolerated {
@@ -332,7 +336,7 @@ func (rr *rollbackRun) followAdvice(ctx context.Context) (approved bool, err err
 // confirmMerge checks that every node waits for the operator's confirmation, and gives it.
 func (rr *rollbackRun) confirmMerge(ctx context.Context) error {
 	for _, m := range rr.w.Machines {
-		if !strings.Contains(rr.warningOn(ctx, m, "merge-unconfirmed"), "granary node confirm-recovery") {
+		if !offersAction(rr.warningOn(ctx, m, "merge-unconfirmed"), warning.ConfirmRecovery) {
 			rr.report(check.MergedUnsafely, "%s does not wait for a confirmation", m.Name)
 		}
 	}
@@ -342,7 +346,7 @@ func (rr *rollbackRun) confirmMerge(ctx context.Context) error {
 // checkService checks the surviving data once more, and that the cluster accepts changes of every kind.
 func (rr *rollbackRun) checkService(ctx context.Context) error {
 	for _, m := range rr.w.Machines {
-		if text := rr.warningOn(ctx, m, "merge-unconfirmed"); text != "" {
+		if text := rr.warningOn(ctx, m, "merge-unconfirmed").Text; text != "" {
 			return fmt.Errorf("%s still warns: %s", m.Name, text)
 		}
 	}
