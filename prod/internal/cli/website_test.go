@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -116,4 +117,30 @@ func TestPublishNeedsConsentToOpenOtherObjects(t *testing.T) {
 			t.Fatalf("%s: exit %d: %s; want %q", step.command, code, text, step.want)
 		}
 	}
+}
+
+// An alias publishes its bucket, and a folder that has become a link to another place keeps its pages.
+func TestPublishByAliasBesideOutsideLink(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").awaitOutput(`eval "\$\(granary env\)"`)
+	run := func(command, want string) {
+		t.Helper()
+		code, text := startGranary(t, dir, strings.Fields(command)...).awaitExit()
+		if code != 0 || !strings.Contains(text, want) {
+			t.Fatalf("%s: exit %d: %s; want %q", command, code, text, want)
+		}
+	}
+	writeFiles(t, dir, map[string]string{"pages/index.html": "<h1>", "pages/p/1.html": "1", "pages/old": "", "pages/.a": ""})
+	run("bucket create blog", "")
+	run("bucket alias blog www.example.org", "")
+	run("website publish pages www.example.org", "3 uploaded")
+
+	folder, outside := filepath.Join(dir, "pages/p"), filepath.Join(dir, "p")
+	err := errors.Join(os.Rename(folder, outside), os.Symlink(outside, folder), os.Remove(filepath.Join(dir, "pages/old")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	run("website publish pages www.example.org --delete", `1 deleted, 2 skipped (hidden, or no file inside the `+
+		`directory), such as "p"`)
 }

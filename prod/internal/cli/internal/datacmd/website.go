@@ -84,7 +84,8 @@ func describeSkipped(keys []string) string {
 	if len(keys) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", %d skipped (hidden, or no file inside the directory), such as %q", len(keys), keys[0])
+	example := max(0, slices.IndexFunc(keys, func(key string) bool { return !isHidden(key) })) // the less expected kind
+	return fmt.Sprintf(", %d skipped (hidden, or no file inside the directory), such as %q", len(keys), keys[example])
 }
 
 // describeAddress returns the lines that say where a bucket's website is served.
@@ -140,8 +141,15 @@ func (p *websitePublisher) run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	stale := slices.DeleteFunc(slices.Sorted(maps.Keys(p.objects)), p.hasFile)
-	if err := p.confirmOpening(a, stale); err != nil {
+	var stale, kept []string
+	for _, key := range slices.DeleteFunc(slices.Sorted(maps.Keys(p.objects)), p.hasFile) {
+		if p.Delete && !p.isUnread(key) {
+			stale = append(stale, key)
+		} else {
+			kept = append(kept, key)
+		}
+	}
+	if err := p.confirmOpening(a, kept); err != nil {
 		return err
 	}
 
@@ -153,10 +161,8 @@ func (p *websitePublisher) run(a *app.App) error {
 		}
 	}
 
-	if p.Delete {
-		if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, p.deleteObject); err != nil {
-			return err
-		}
+	if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, p.deleteObject); err != nil {
+		return err
 	}
 	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
 }
@@ -313,7 +319,7 @@ func websiteConfigXML(index, errorDoc string) string {
 
 // confirmOpening asks for consent if the publication would make other objects than the directory's files public.
 func (p *websitePublisher) confirmOpening(a *app.App, others []string) error {
-	if len(others) == 0 || p.Delete {
+	if len(others) == 0 {
 		return nil
 	}
 	document, err := p.publicPolicy(a.Ctx)
@@ -342,9 +348,13 @@ func (p *websitePublisher) publicPolicy(ctx context.Context) (string, error) {
 	if err != nil && !s3client.IsNotFound(err) {
 		return "", err
 	}
-	before := string(raw)
-	after, err := policy.ParseOrDenyAll(p.Bucket, before).WithStatements(p.Bucket, policy.FolderStatement(p.Bucket,
-		"", "", policy.AccessRead))
+	h, err := p.bucket.HeadBucket(ctx, nil)
+	if err != nil {
+		return "", err
+	}
+	name, before := cmp.Or(h.Get(s3client.HeaderAliasOf), p.Bucket), string(raw) // a policy knows no aliases
+	after, err := policy.ParseOrDenyAll(name, before).WithStatements(name,
+		policy.FolderStatement(name, "", "", policy.AccessRead))
 	if err != nil || after.Document() == before {
 		return "", err
 	}

@@ -71,6 +71,14 @@ func (w *websiteFiles) addDirectory(prefix, dir string, parents []string) error 
 	return nil
 }
 
+// isUnread reports whether a key lies at or below a skipped entry that is not hidden, such as a link that leaves the
+// directory. Nothing then shows that its file is gone.
+func (w *websiteFiles) isUnread(key string) bool {
+	return slices.ContainsFunc(w.skipped, func(skipped string) bool {
+		return strings.HasPrefix(key+"/", skipped+"/") && !isHidden(skipped)
+	})
+}
+
 // resolve follows the symbolic links in a path. The path and the target are relative to the root.
 func (w *websiteFiles) resolve(name string) (target string, info os.FileInfo, err error) {
 	if target, err = filepath.EvalSymlinks(filepath.Join(w.root, name)); err != nil {
