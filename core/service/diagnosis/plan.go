@@ -164,7 +164,7 @@ func checkRemovalAt(c membership.Status, old membership.NodeStatus, remaining []
 func describeProtection(c membership.Status, next layout.Params) string {
 	advice := "\nTo keep the replicas, replace the node instead: see granary node invite --replace."
 	if next.WantedReplicas > 0 {
-		advice += fmt.Sprintf("\nThe cluster returns to %d replicas once enough nodes have joined.",
+		advice += fmt.Sprintf("\nThe cluster returns to %d replicas once enough nodes have joined the layout.",
 			next.WantedReplicas)
 	}
 	switch {

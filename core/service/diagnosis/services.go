@@ -92,12 +92,12 @@ func (h *Service) unservedWarnings(c membership.Status) (list health.Warnings) {
 
 	served := joinServices(c, func(membership.NodeStatus) bool { return true })
 	for _, s := range []struct {
-		service       membership.Services
-		data, setting string
+		service                   membership.Services
+		data, setting, companions string
 	}{
-		{membership.ServiceWebsites, "websites", "web.listen"},
-		{membership.ServiceK2V, "K2V items", "k2v.listen"},
-		{membership.ServiceIMAP, "mail", "mail.imaps_listen"},
+		{membership.ServiceWebsites, "websites", "web.listen", ""},
+		{membership.ServiceK2V, "K2V items", "k2v.listen", ""},
+		{membership.ServiceIMAP, "mail", "mail.imaps_listen", ", with mail.tls_cert and mail.tls_key,"},
 	} {
 		if scan.needed&^served&s.service != 0 {
 			list.Add(health.Warning{
@@ -105,7 +105,8 @@ func (h *Service) unservedWarnings(c membership.Status) (list health.Warnings) {
 				Subject: s.setting,
 				Title:   "the cluster stores " + s.data + ", but no node has a listener for that",
 				Cause:   "Each node has its own listeners, which no restore, import or replacement sets up.",
-				Remedy:  fmt.Sprintf("Set %s in the configuration of a node, and restart it.", s.setting),
+				Remedy: fmt.Sprintf("Set %s%s in the configuration of a node, and restart it.", s.setting,
+					s.companions),
 			})
 		}
 	}

@@ -38,8 +38,11 @@ func (d Destination) Validate() error {
 	}
 	u, err := url.Parse(d.Location)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || hasCredentials(d.Location) ||
-		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" || d.Key == "" {
+		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" {
 		return errors.New("a backup on an S3 endpoint needs https://HOST/BUCKET[/PREFIX] and --key")
+	}
+	if d.Key == "" {
+		return errors.New("a backup on an S3 endpoint needs its access key: add --key KEY, or set GRANARY_BACKUP_KEY")
 	}
 	return nil
 }
