@@ -29,6 +29,7 @@ func (h *Handler) ChooseOwner(ctx context.Context, bucketName, key string) (iden
 		if err != nil {
 			return "", err
 		}
+		keys = slices.DeleteFunc(keys, func(k identity.Key) bool { return k.ID == mailKeyID })
 		if len(keys) != 1 || keys[0].Parent != "" {
 			e := route.BadRequest("bucket %q: no owner specified, and there are %d access keys", bucketName, len(keys))
 			e.Hint = "choose the owner with --owner KEY (see granary key list), or create a key with granary " +
