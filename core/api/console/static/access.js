@@ -36,17 +36,23 @@ export function readLevel(list, key) {
 }
 
 /**
- * mayExpose reports whether an object could become readable by moving from one key or folder to another. Two conditions
- * can differ, so they count as equal only if the same rules of one bucket set them.
- * @param {FolderAccess[] | undefined} from
- * @param {string} fromKey
- * @param {FolderAccess[] | undefined} to
- * @param {string} toKey
- * @returns {boolean}
+ * listExposedKeys returns the target of a move, and the folders in it, if their objects could become readable by the
+ * move. Two conditions can differ, so they count as equal only if the same rules of one bucket set them.
+ * @param {FolderAccess[] | undefined} from the access to the source's bucket
+ * @param {FolderAccess[] | undefined} to the access to the target's bucket
+ * @param {{key: string, target: string, folder?: boolean}} move
+ * @returns {string[]}
  */
-export function mayExpose(from, fromKey, to, toKey) {
-  const hasSameRules = from === to && findAccess(from, fromKey) === findAccess(to, toKey);
-  return mayRead(to, toKey) && readLevel(from, fromKey) < 2 && !hasSameRules;
+export function listExposedKeys(from, to, { key, target, folder }) {
+  /** @type {(list: FolderAccess[] | undefined, parent: string) => string[]} */
+  const listSubfolders = (list, parent) =>
+    (list ?? []).filter(a => folder && a.prefix.startsWith(parent)).map(a => a.prefix.slice(parent.length));
+  /** @type {(rest: string) => boolean} */
+  const isExposed = rest => {
+    const hasSameRules = from === to && findAccess(from, key + rest) === findAccess(to, target + rest);
+    return mayRead(to, target + rest) && readLevel(from, key + rest) < 2 && !hasSameRules;
+  };
+  return ["", ...listSubfolders(from, key), ...listSubfolders(to, target)].filter(isExposed).map(rest => target + rest);
 }
 
 /**

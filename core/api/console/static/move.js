@@ -1,6 +1,6 @@
 // The dialogs for renaming and moving files and folders.
 
-import { mayExpose } from "./access.js";
+import { listExposedKeys, readLevel } from "./access.js";
 import { icon } from "./icons.js";
 import { readFileName } from "./input.js";
 import { formatFileSize } from "./listing.js";
@@ -149,12 +149,14 @@ async function describeExposure({ from, to }, moves) {
     readsSource = (l, m) => from.bucket === to.bucket && linksReading([l], m.key).length,
     gained = links.filter(l => !l.upload && moves.some(m => readsTarget(l, m) && !readsSource(l, m)));
   const access = destination.public_access ?? [],
-    listFoldersIn = m => access.map(a => a.prefix).filter(prefix => m.folder && prefix.startsWith(m.target)),
     before = from.bucket === to.bucket ? access : source.public_access,
-    becomesPublic = moves.some(m => [m.target, ...listFoldersIn(m)].some(key => mayExpose(before, m.key, access, key)));
-  if (!gained.length && !becomesPublic) return null;
+    exposed = moves.flatMap(m => listExposedKeys(before, access, m)),
+    warning = exposed.some(key => readLevel(access, key) === 2)
+      ? "The new place is public, so anyone may read the files there."
+      : "The new place is public in some cases, so anyone may be able to read the files there.";
+  if (!gained.length && !exposed.length) return null;
   return [
-    becomesPublic && h("div.verdict", badge("warn", "The new place is public, so anyone may read the files there.")),
+    exposed.length && h("div.verdict", badge("warn", warning)),
     gained.length && [h("div.verdict", badge("warn", "Guests with these links will see the files:")), linkList(gained)],
   ];
 }
