@@ -261,7 +261,8 @@ export function formDialog(heading, content, { submitLabel, kind = "primary", cl
     cancel.disabled = !isAllowed;
     modal.closedBy = isAllowed ? "closerequest" : "none";
   };
-  modal.oncancel = event => cancel.disabled && event.preventDefault(); // for browsers without closedBy
+  // This is for browsers without closedBy. Unlike a listener, an oncancel that returns false would cancel every Escape.
+  modal.addEventListener("cancel", event => cancel.disabled && event.preventDefault());
   form.oninput = () => setChildren(line, cliCommand?.(values()));
   form.oninput();
   form.onsubmit = event => {
