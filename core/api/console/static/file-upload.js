@@ -57,6 +57,7 @@ export class FileUpload {
         refresh(); // shows the sign-in form
         throw signedOut();
       }
+      if (error.code === "QuotaExceeded") this.discard(); // its parts would use up the rest of the quota, unseen
       if (error.code === "NoSuchUpload") {
         this.discard();
         error.message = "The server has discarded the unfinished upload.";
