@@ -1,7 +1,7 @@
 // The bucket settings for limits, reads, events, tags and aliases.
 
 import { get, hasScope, path } from "./api.js";
-import { readSize } from "./input.js";
+import { readSize, toLowerName } from "./input.js";
 import {
   action,
   adminNotice,
@@ -270,8 +270,8 @@ function aliases(b) {
   const add = () =>
     formDialog("Alias of " + b.name, [field("Alias", "alias")], {
       submitLabel: "Add",
-      cliCommand: v => command`granary bucket alias ${b.name} ${v.alias || "ALIAS"}`,
-      run: v => updateBucket(b, "POST", "/aliases", { alias: v.alias }),
+      cliCommand: v => command`granary bucket alias ${b.name} ${toLowerName(v.alias) || "ALIAS"}`,
+      run: v => updateBucket(b, "POST", "/aliases", { alias: toLowerName(v.alias) }),
     });
   const remove = alias =>
     confirmChange(

@@ -62,7 +62,9 @@ const nameOfGrantee = g => (g.key.includes("/") ? g.key.replace("/", " ") : "key
 // restrictGrantee leaves a key what an application needs, and takes away what could destroy a locked bucket.
 async function restrictGrantee(b, g) {
   await updateBucket(b, "POST", "/deny", { key: g.key, owner: true });
-  await updateBucket(b, "POST", "/deny", { key: g.key, delete_versions: true });
+  await updateBucket(b, "POST", "/deny", { key: g.key, delete_versions: true }).catch(error => {
+    if (!["no_such_key", "key_expired"].includes(error.code)) throw error; // such a key can destroy nothing
+  });
 }
 
 const restrictionCommands = (b, g) => [
