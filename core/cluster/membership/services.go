@@ -18,4 +18,5 @@ const (
 	ServiceSubmission
 	// ServiceBackups is not announced, because backups are made by a command. The diagnosis infers it from their runs.
 	ServiceBackups
+	ServiceMembers // the console for people, without the administration
 )

@@ -16,7 +16,8 @@ import (
 )
 
 // serviceNames has the services besides S3 in the order of their bits, as they are named to people and programs.
-var serviceNames = []string{"websites", "K2V", "mail (IMAP)", "incoming mail (LMTP)", "outgoing mail", "backups"}
+var serviceNames = []string{"websites", "K2V", "mail (IMAP)", "incoming mail (LMTP)", "outgoing mail", "backups",
+	"the members' console"}
 
 func nameServices(set membership.Services) (names []string) {
 	for i, name := range serviceNames {

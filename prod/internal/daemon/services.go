@@ -14,6 +14,7 @@ func listServices(c config.Config) membership.Services {
 		}
 	}
 	add(membership.ServiceWebsites, c.Web.Listen)
+	add(membership.ServiceMembers, c.Admin.MembersListen)
 	add(membership.ServiceK2V, c.K2V.Listen)
 	for _, l := range c.Mail.Listeners() {
 		switch l.Protocol {
