@@ -223,6 +223,13 @@ async function createKeyByKeyboard(page) {
   await page.keyboard.press("Escape");
   await page.getByRole("row", { name: /anna.*yes/ }).waitFor();
   await checkScreen(page, "keys");
+
+  // Escape also closes a form.
+  await visitPage(page, "Buckets");
+  await press(page, "New bucket");
+  await page.getByRole("dialog").waitFor();
+  await page.keyboard.press("Escape");
+  await page.getByRole("dialog").waitFor({ state: "hidden" });
 }
 
 async function checkAccessControl(page, granary) {
