@@ -37,7 +37,7 @@ const CausalityTokenHeader = "X-Garage-Causality-Token"
 // It is ignored unless Config.ReserveKey has signed the request.
 const UseReserveHeader = "X-Granary-Use-Reserve"
 
-// ReplicationHeader, with the value "true", identifies the batches of replication and imports. InsertBatch then marks its
+// ReplicationHeader, with the value "true", marks the batches of replication and imports. InsertBatch then marks its
 // values as copies, and ReadBatch reports the time of each item's newest other value.
 const ReplicationHeader = "X-Granary-Replication"
 

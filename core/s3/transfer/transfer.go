@@ -1,5 +1,6 @@
 // Package transfer provides resumable multipart uploads, a limit on concurrency and bandwidth throttling for copying
-// objects to an S3 endpoint. Callers decide which objects to copy, when to retry, and how to find an interrupted upload.
+// objects to an S3 endpoint. Callers decide which objects to copy, when to retry, and how to find an interrupted
+// upload.
 //
 // This package is not public API, and may change at any time.
 package transfer

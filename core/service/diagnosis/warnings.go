@@ -386,8 +386,8 @@ func offlineNodeWarning(c membership.Status, n membership.NodeStatus, awaited aw
 		w.Actions = append(w.Actions, replacement)
 	}
 	if removal, isPossible := offerRemoval(c, n); isPossible {
-		w.Remedy += fmt.Sprintf(" To let the other nodes take over instead, if they have room, run %s on a storage node.",
-			removal.Quoted())
+		w.Remedy += fmt.Sprintf(" To let the other nodes take over instead, if they have room, run %s on a storage "+
+			"node.", removal.Quoted())
 		w.Actions = append(w.Actions, removal)
 	}
 	if c.Change != nil { // only the job knows whether this node may have the last copy of a block

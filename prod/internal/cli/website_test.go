@@ -131,14 +131,14 @@ func TestPublishByAliasBesideOutsideLink(t *testing.T) {
 			t.Fatalf("%s: exit %d: %s; want %q", command, code, text, want)
 		}
 	}
-	writeFiles(t, dir, map[string]string{"pages/index.html": "<h1>", "pages/p/1.html": "1", "pages/old": "", "pages/.a": ""})
+	writeFiles(t, dir, map[string]string{"pages/index.html": "", "pages/p/1": "", "pages/old": "", "pages/.a": ""})
 	run("bucket create blog", "")
 	run("bucket alias blog www.example.org", "")
 	run("website publish pages www.example.org", "3 uploaded")
 
 	folder, outside := filepath.Join(dir, "pages/p"), filepath.Join(dir, "p")
-	err := errors.Join(os.Rename(folder, outside), os.Symlink(outside, folder), os.Remove(filepath.Join(dir, "pages/old")))
-	if err != nil {
+	old := filepath.Join(dir, "pages/old")
+	if err := errors.Join(os.Rename(folder, outside), os.Symlink(outside, folder), os.Remove(old)); err != nil {
 		t.Fatal(err)
 	}
 	run("website publish pages www.example.org --delete", `1 deleted, 2 skipped (hidden, or no file inside the `+

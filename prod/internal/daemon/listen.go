@@ -158,7 +158,8 @@ func (l *listeners) newConnLimiter(name string, limit int) *inbound.ConnLimiter 
 
 // newAdminLimiter is newConnLimiter for a listener of the admin API.
 func (l *listeners) newAdminLimiter(name string) *inbound.ConnLimiter {
-	return l.addLimiter(inbound.LimiterOptions{Listener: name, Max: adminConnectionsMax, Needed: adminConnectionsNeeded})
+	o := inbound.LimiterOptions{Listener: name, Max: adminConnectionsMax, Needed: adminConnectionsNeeded}
+	return l.addLimiter(o)
 }
 
 func (l *listeners) addLimiter(o inbound.LimiterOptions) *inbound.ConnLimiter {

@@ -244,7 +244,8 @@ func TestTagsAfterDeletedObject(t *testing.T) {
 func TestVersionsPerKeyAreBounded(t *testing.T) {
 	for _, count := range []int{versionsMax, versionsMax + 1} {
 		var failed []string
-		for p, err := range mergeListings(groupByKey(listKeys(strings.Repeat("a ", count)+"b")), groupByKey(listKeys(""))) {
+		source := groupByKey(listKeys(strings.Repeat("a ", count) + "b"))
+		for p, err := range mergeListings(source, groupByKey(listKeys(""))) {
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,7 +17,7 @@ const versionsMax = 100_000
 // overfullElement is the XML name of the last entry in a group from which further versions were left out.
 const overfullElement = "Overfull"
 
-var errTooManyVersions = permanentError{fmt.Errorf("more than %d versions: expire the old ones, or import with --latest",
+var errTooManyVersions = permanentError{fmt.Errorf("more than %d versions: expire old ones, or add --latest",
 	versionsMax)}
 
 func isOverfull(group []s3client.Version) bool {

@@ -208,7 +208,12 @@ var HeaderRules = []Rule{
 		Note:     "read-after-write, monotonic or eventual; defaults to the bucket's level",
 	},
 	{Name: "x-granary-read-through", Ops: All, Handling: Used, Note: "off: the request of an importer"},
-	{Name: "x-granary-count-tags", Ops: Of(GetObject, HeadObject), Handling: Used, Note: "also states a tag count of 0"},
+	{
+		Name:     "x-granary-count-tags",
+		Ops:      Of(GetObject, HeadObject),
+		Handling: Used,
+		Note:     "also states a tag count of 0",
+	},
 	{
 		Name:     "x-granary-import",
 		Ops:      withModifiedDate,
