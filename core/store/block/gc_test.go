@@ -157,3 +157,24 @@ func (tn *testNode) forgetGCStates() {
 		})
 	})
 }
+
+// A replica that is being rebuilt judges the age of a reference by its own clock. If that is ahead, its refusal must
+// not pass for an aborted upload, which would fail the write although the other replicas accept it.
+func TestSyncingReplicaWithFastClockOnlyAbstains(t *testing.T) {
+	c := collectingCluster(t, sched.Options{Seed: 72})
+	a, b := c.nodes[0], c.nodes[1]
+	data, plan := some(1, 4000)[0], c.View.Plan()
+	h, row := block.HashOf(data), a.newRefRow(1)
+	b.must(func(ctx context.Context, _ *testStore) error {
+		return b.local.Update(ctx, func(w kv.Writer) error {
+			migration.Guard{Newest: plan.Newest, Replacement: true}.Put(w)
+			return nil
+		})
+	})
+	b.Env.SetWallOffset(5 * time.Minute)
+
+	err := b.do(func(ctx context.Context, s *testStore) error { return s.putLocalRow(ctx, h, data, row, plan) })
+	if !errors.Is(err, migration.ErrSyncing) || errors.Is(err, block.ErrReferenceDeleted) || b.holds(h) {
+		t.Errorf("error %v; the block is held: %v", err, b.holds(h))
+	}
+}

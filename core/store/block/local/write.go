@@ -219,7 +219,7 @@ func (b putBatch) commit(ctx context.Context) {
 
 		// Only a refusal proves that nothing was committed. After any other error, the file has to stay.
 		if errors.Is(p.err, ErrReferenceDeleted) || errors.Is(p.err, migration.ErrOldLayout) ||
-			errors.Is(p.err, ErrDiskFull) {
+			errors.Is(p.err, ErrDiskFull) || errors.Is(p.err, migration.ErrSyncing) {
 			p.err = errors.Join(p.err, s.settleUnrecorded(ctx, p.Hash, *p.written))
 		}
 		if p.hadFile {
@@ -300,6 +300,10 @@ func (s *Store) commitReferences(ctx context.Context, puts ...*blockPut) error {
 		for _, p := range puts {
 			s.notifyWaiters(p.Hash, nil)
 		}
+	}
+
+	if replica.IsPrecaution(err) {
+		return fmt.Errorf("block %v: %w", puts[0].Hash, migration.ErrSyncing)
 	}
 
 	// A reference that is too old may have had a tombstone that has been collected, so it counts as deleted.

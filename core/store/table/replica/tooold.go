@@ -27,6 +27,8 @@ import (
 type tooOldError struct {
 	quorum.WriteAnswer
 	purged hlc.Stamp // the purge mark if the row is a tombstone below it, otherwise 0
+	// isPrecaution is set if the row is above the closed timestamp, and only below the floor of a syncing replica.
+	isPrecaution bool
 }
 
 // Error implements error.
@@ -39,6 +41,13 @@ func (o *tooOldError) Unwrap() error { return quorum.ErrTooOld }
 
 // IsTooOld reports whether err means that rows were refused because their timestamps are too old.
 func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
+
+// IsPrecaution reports whether err means that a replica which is not in sync has refused rows by its own clock alone.
+// That is no evidence that the others would refuse them too.
+func IsPrecaution(err error) bool {
+	e, ok := errors.AsType[*tooOldError](err)
+	return ok && e.isPrecaution
+}
 
 // checkAge returns the portion of an incoming row that may be stored, with its encoding, or a *tooOldError.
 // old is the encoded local row, or nil.
@@ -96,7 +105,7 @@ func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in 
 	// purge mark instead.
 	if t.def.Tombstone(incoming) && age <= g.Purged {
 		tx.closed.env.Sometimes("an old tombstone was left out", true)
-		return incoming, in, &tooOldError{quorum.WriteAnswer{Vote: quorum.Stored}, g.Purged}
+		return incoming, in, &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.Stored}, purged: g.Purged}
 	}
 
 	// All replicas had the same values up to the watermark, so those of a missing row were deleted. Keep the
@@ -146,6 +155,7 @@ func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, 
 	e := &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.TooOld, Head: g.Closed}}
 	if newest <= tx.unsyncedFloor {
 		e.Head = max(e.Head, tx.unsyncedFloor+tx.closed.slack)
+		e.isPrecaution = t.def.Oldest(incoming) > g.Closed
 	}
 	return e
 }
