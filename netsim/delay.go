@@ -74,6 +74,8 @@ type delayProcess struct {
 	band     int           // index of the band that the delay is descending through
 	bandEnd  time.Duration // when it reaches the bottom of that band; 0 before the first packet
 	lastSent time.Duration
+	// ownDraw, if not nil, drives the process without pauses, so that the delay does not depend on the traffic.
+	ownDraw RandFunc
 }
 
 // delayBand is the range of delays between two neighboring percentiles.
@@ -118,8 +120,11 @@ func (p *delayProcess) sample(now time.Duration, draw RandFunc) time.Duration {
 	if p == nil {
 		return 0
 	}
-	// After a pause in which any earlier packet has arrived, the delay need not depend on its past.
-	if spread := p.bands[len(p.bands)-1].high - p.bands[0].low; p.bandEnd == 0 || now-p.lastSent > spread {
+	spread := p.bands[len(p.bands)-1].high - p.bands[0].low
+	if p.ownDraw != nil {
+		draw = p.ownDraw
+	} else if p.bandEnd == 0 || now-p.lastSent > spread {
+		// After a pause in which any earlier packet has arrived, the delay need not depend on its past.
 		p.restart(now, draw)
 	}
 	p.lastSent = now

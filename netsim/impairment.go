@@ -53,20 +53,21 @@ type impairments struct {
 
 	slotEnd time.Duration // end of the latest slot in which a packet was sent
 	inBurst bool          // whether that slot is a burst
+	// burstDraw, if not nil, decides every slot in turn, so that the bursts do not depend on the traffic.
+	burstDraw RandFunc
 }
 
 // newImpairments returns nil for a zone without any.
 func newImpairments(z Zone) *impairments {
-	im := impairments{
+	if z.DelaySchedule == nil && z.Extra == nil && z.Bursts == (LossBursts{}) && z.Reorder == (Reordering{}) {
+		return nil
+	}
+	return &impairments{
 		delays:  newTimeline(z.DelaySchedule),
 		extra:   newDelayProcess(z.Extra),
 		bursts:  z.Bursts,
 		reorder: z.Reorder,
 	}
-	if im == (impairments{}) {
-		return nil
-	}
-	return &im
 }
 
 func (im *impairments) isLossy() bool { return im.bursts.Loss > 0 || im.reorder.Share > 0 }
@@ -75,17 +76,21 @@ func (im *impairments) isLossy() bool { return im.bursts.Loss > 0 || im.reorder.
 func (im *impairments) sampleDelay(now time.Duration, draw RandFunc) time.Duration {
 	delay := im.extra.sample(now, draw)
 	if im.delays != nil {
-		delay += im.delays.steps[im.delays.stepIndex(now)].Value
+		delay += im.delays.steps[im.delays.stepIndex(now+im.delays.shift)].Value
 	}
 	return delay
 }
 
 // sampleLossRate returns the loss rate of the bursts if now is in one, and otherwise zero. Slots are independent, so
-// only those with packets cost a random value.
+// without burstDraw only those with packets cost a random value.
 func (im *impairments) sampleLossRate(now time.Duration, draw RandFunc) LossRate {
 	b := im.bursts
-	if b.Loss > 0 && now >= im.slotEnd {
-		im.slotEnd = now - now%b.Length + b.Length
+	for b.Loss > 0 && now >= im.slotEnd {
+		if im.burstDraw != nil {
+			im.slotEnd, draw = im.slotEnd+b.Length, im.burstDraw
+		} else {
+			im.slotEnd = now - now%b.Length + b.Length
+		}
 		im.inBurst = randBelow(draw, uint64(b.Every)) < uint64(b.Length)
 	}
 	if im.inBurst {

@@ -32,6 +32,7 @@ type Model struct {
 	pairs     map[[2]string]*nodePair
 	zoneLinks map[[2]string]*sharedLink // shared links, by directed pair of zones
 	rules     []faultRule               // active faults, in order of creation
+	origin    *origin                   // nil until Synchronize is called
 }
 
 // nodeState is the model's state for a node.
@@ -227,6 +228,7 @@ func (m *Model) buildRoute(p *nodePair) {
 	}
 	if p.path.Extra != previous.Extra {
 		p.extraDelay = newDelayProcess(p.path.Extra)
+		m.origin.startPathDelay(p)
 	}
 	if crossZone {
 		p.appendLink(p.from.zone.up)

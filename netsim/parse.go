@@ -57,7 +57,7 @@ type (
 // settings to override. A zone link inherits its other settings from [between] or [inside], and a node link
 // inherits them from its zones, except for bandwidth.
 // Quantities are strings such as "50ms", "0.1%" and "200Mbit/s". The units are h, m, s, ms, us and ns; % and
-// ppm; and Gbit/s, Mbit/s, kbit/s and bit/s.
+// ppm; and Gbit/s, Mbit/s, kbit/s and bit/s. A rate or a queue may be "unlimited", but not 0.
 //
 // Errors: ErrTopology. One error lists all invalid values, and all unknown keys with their line numbers.
 func ParseTopology(data []byte) (Topology, error) {
@@ -170,7 +170,7 @@ func (v *topologyValidator) overridePath(what string, p filePath, base Path) Pat
 	readQuantity(v, what+": delay", p.Delay, timeUnits, &base.Delay)
 	readQuantity(v, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
 	readQuantity(v, what+": loss", p.Loss, lossUnits, &base.Loss)
-	readQuantity(v, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
+	readLimit(v, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
 	if p.Extra != nil {
 		base.Extra = v.convertPercentiles(what+": extra", p.Extra)
 	}
@@ -209,6 +209,9 @@ func (p Path) WithSetting(setting, value string) (Path, error) {
 	case "loss":
 		readQuantity(&c, setting, &value, lossUnits, &p.Loss)
 	case "bandwidth":
+		if value == noLimit {
+			value = "0"
+		}
 		readQuantity(&c, setting, &value, rateUnits, &p.Bandwidth)
 	default:
 		c.addProblem("setting %q: want delay, jitter, loss or bandwidth", setting)
@@ -227,4 +230,21 @@ func readQuantity[T ~int64](c *topologyValidator, what string, s *string, units 
 		return
 	}
 	*to = T(v)
+}
+
+// noLimit is the value of a rate or a queue without a limit.
+const noLimit = "unlimited"
+
+// readLimit is like readQuantity, for a setting whose zero value means unlimited. An explicit 0 reads like the
+// opposite, so it is refused.
+func readLimit[T ~int64](c *topologyValidator, what string, s *string, units []unit, to *T) {
+	if s != nil && *s == noLimit {
+		*to = 0
+		return
+	}
+	known := len(c.problems)
+	readQuantity(c, what, s, units, to)
+	if s != nil && *to == 0 && len(c.problems) == known {
+		c.addProblem("%s: %q, want more than 0, or %q; for an outage, use a schedule or a fault", what, *s, noLimit)
+	}
 }

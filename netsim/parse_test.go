@@ -95,7 +95,7 @@ cross_traffic = { uploads = 100, down = "1Mbit/s" }
 [[zone]]
 name = "c"
 queue = "1s"
-down_queue = "0"
+down_queue = "unlimited"
 schedule = [{ for = "0", delay = "1ms" }]
 `
 
@@ -160,7 +160,7 @@ link = [{from = "a", to = "q"}, {from = "n", to = "a"}, {from = "n", to = "n"},
 				`zone "b": cross_traffic: 100 uploads, want 0 to 64`,
 				`zone "b": cross_traffic: the zone's uplink needs a rate and a queue`,
 				`zone "b": cross_traffic: the zone's downlink needs a rate and a queue`,
-				`zone "c": up_queue or down_queue is 0`,
+				`zone "c": queue limits both directions`,
 				`zone "c": delay: step 1 lasts 0s`,
 			},
 		},
@@ -253,4 +253,19 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestLimitsAreNotZero(t *testing.T) {
+	for _, key := range []string{"up", "down", "queue", "up_queue", "down_queue"} {
+		if _, err := ParseTopology([]byte(`zone = [{ name = "a", ` + key + ` = "0" }]`)); err == nil {
+			t.Errorf("%s may be 0", key)
+		}
+		got, err := ParseTopology([]byte(`zone = [{ name = "a", ` + key + ` = "unlimited" }]`))
+		if err != nil || got.Zones[0] != (Zone{Name: "a"}) {
+			t.Errorf("an unlimited %s gives %v, %v", key, got, err)
+		}
+	}
+	if _, err := ParseTopology([]byte(`between.bandwidth = "0Mbit/s"`)); err == nil {
+		t.Error("bandwidth may be 0")
+	}
 }

@@ -50,14 +50,15 @@ type (
 func (v *topologyValidator) convertZone(f fileZone, readTrace readFunc) Zone {
 	what := fmt.Sprintf("zone %q", f.Name)
 	z := Zone{Name: f.Name, NAT: f.NAT}
-	readQuantity(v, what+": up", f.Up, rateUnits, &z.Up)
-	readQuantity(v, what+": down", f.Down, rateUnits, &z.Down)
-	readQuantity(v, what+": queue", f.Queue, timeUnits, &z.Queue)
-	readQuantity(v, what+": up_queue", f.UpQueue, timeUnits, &z.UpQueue)
-	readQuantity(v, what+": down_queue", f.DownQueue, timeUnits, &z.DownQueue)
+	readLimit(v, what+": up", f.Up, rateUnits, &z.Up)
+	readLimit(v, what+": down", f.Down, rateUnits, &z.Down)
+	readLimit(v, what+": queue", f.Queue, timeUnits, &z.Queue)
+	readLimit(v, what+": up_queue", f.UpQueue, timeUnits, &z.UpQueue)
+	readLimit(v, what+": down_queue", f.DownQueue, timeUnits, &z.DownQueue)
 	// A Zone cannot distinguish an unlimited queue in one direction from an absent key.
-	if z.Queue != 0 && ((f.UpQueue != nil && z.UpQueue == 0) || (f.DownQueue != nil && z.DownQueue == 0)) {
-		v.addProblem("%s: up_queue or down_queue is 0; for an unlimited queue, omit both that key and queue", what)
+	isUnlimited := func(queue *string) bool { return queue != nil && *queue == noLimit }
+	if z.Queue != 0 && (isUnlimited(f.UpQueue) || isUnlimited(f.DownQueue)) {
+		v.addProblem("%s: queue limits both directions; to leave one unlimited, set only up_queue or down_queue", what)
 	}
 
 	v.convertSchedule(what+": schedule", f.Schedule, &z)

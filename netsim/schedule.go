@@ -13,8 +13,9 @@ const (
 	PeriodMax = 24 * time.Hour // total duration of its steps
 )
 
-// Schedule is a rate or a delay that changes over time. Its steps follow each other from time 0, and repeat
-// after the last one. A Schedule must not be modified once a Model uses it.
+// Schedule is a rate or a delay that changes over time. Its steps follow each other from time 0, unless
+// Model.Synchronize has shifted them, and repeat after the last one.
+// A Schedule must not be modified once a Model uses it.
 type Schedule[T BitRate | time.Duration] struct {
 	Steps []Step[T]
 }
@@ -31,6 +32,7 @@ type timeline[T BitRate | time.Duration] struct {
 	steps  []Step[T]
 	starts []time.Duration // starts[i] is the offset of steps[i] in the period
 	period time.Duration
+	shift  time.Duration // converts the model's time to that of the steps; less than period
 }
 
 // newTimeline returns nil for a nil schedule.
@@ -46,7 +48,12 @@ func newTimeline[T BitRate | time.Duration](s *Schedule[T]) *timeline[T] {
 	return t
 }
 
-// stepIndex returns the index of the step that applies at the given time.
+// seek shifts the timeline, so that it has the given position at the time now. The position may be negative.
+func (t *timeline[T]) seek(now, position time.Duration) {
+	t.shift = ((position-now)%t.period + t.period) % t.period
+}
+
+// stepIndex returns the index of the step that applies at the given time, which includes the shift.
 func (t *timeline[T]) stepIndex(at time.Duration) int {
 	i, isStart := slices.BinarySearch(t.starts, at%t.period)
 	if isStart {
@@ -89,12 +96,15 @@ func (c *rateCurve) bitsIntoPeriod(at time.Duration) int64 {
 
 // bitsBetween returns the capacity of the interval from start to end.
 func (c *rateCurve) bitsBetween(start, end time.Duration) int64 {
+	start, end = start+c.shift, end+c.shift
 	periods := int64(end/c.period - start/c.period)
 	return periods*c.bitsPerPeriod() + c.bitsIntoPeriod(end) - c.bitsIntoPeriod(start)
 }
 
 // transmitEnd returns when n bytes have been transmitted, if their transmission begins at start.
 func (c *rateCurve) transmitEnd(start time.Duration, n int) time.Duration {
+	start += c.shift
+
 	// Count from the start of the current period, and find the period and the step that carry the last bit.
 	last := c.bitsIntoPeriod(start) + 8*int64(n)
 	periods := (last - 1) / c.bitsPerPeriod()
@@ -102,7 +112,7 @@ func (c *rateCurve) transmitEnd(start time.Duration, n int) time.Duration {
 	i := sort.Search(len(c.steps), func(i int) bool { return c.bitsBefore[i+1] >= last })
 
 	stepStart := (start/c.period+time.Duration(periods))*c.period + c.starts[i]
-	return stepStart + c.steps[i].Value.timeForBits(last-c.bitsBefore[i])
+	return stepStart - c.shift + c.steps[i].Value.timeForBits(last-c.bitsBefore[i])
 }
 
 // mulDiv returns a × b / c, rounded down, without overflow in the product. The arguments must not be negative,

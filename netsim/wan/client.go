@@ -113,6 +113,18 @@ func (c *Client) SetZoneRates(zone string, up, down netsim.BitRate) error {
 	return err
 }
 
+// HoldRates suspends the schedules of rates; see Network.HoldRates.
+func (c *Client) HoldRates() error {
+	_, _, err := c.sendRequest(controlRequest{Op: "hold-rates"})
+	return err
+}
+
+// Synchronize restarts all conditions that vary over time; see Network.Synchronize.
+func (c *Client) Synchronize(seed uint64, position time.Duration) error {
+	_, _, err := c.sendRequest(controlRequest{Op: "synchronize", Seed: seed, Position: position})
+	return err
+}
+
 // SetNATTimeout sets the idle timeout of a zone's NAT; see Network.SetNATTimeout.
 func (c *Client) SetNATTimeout(zone string, timeout time.Duration) error {
 	_, _, err := c.sendRequest(controlRequest{Op: "nat-timeout", A: zone, Timeout: timeout})

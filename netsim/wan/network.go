@@ -289,6 +289,16 @@ func (n *Network) SetZoneRates(zone string, up, down netsim.BitRate) error {
 	return n.updateModel(func(m *netsim.Model) error { return m.SetZoneRates(zone, up, down) })
 }
 
+// HoldRates suspends the schedules of rates; see netsim.Model.HoldRates.
+func (n *Network) HoldRates() error {
+	return n.updateModel(func(m *netsim.Model) error { m.HoldRates(); return nil })
+}
+
+// Synchronize restarts all conditions that vary over time; see netsim.Model.Synchronize.
+func (n *Network) Synchronize(seed uint64, position time.Duration) error {
+	return n.updateModel(func(m *netsim.Model) error { m.Synchronize(n.router.now(), seed, position); return nil })
+}
+
 // Path returns the directed path between two zones or two nodes. Errors: netsim.ErrUnknownName.
 func (n *Network) Path(from, to string) (netsim.Path, error) {
 	n.router.mu.Lock()

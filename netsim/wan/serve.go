@@ -37,6 +37,8 @@ type (
 		Reset    bool
 		Timeout  time.Duration  // for "nat-timeout"
 		Up, Down netsim.BitRate // for "rates"
+		Seed     uint64         // for "synchronize"
+		Position time.Duration  // for "synchronize"
 	}
 	controlResponse struct {
 		Error  string     `json:",omitempty"`
@@ -151,6 +153,10 @@ func (n *Network) handleRequest(q controlRequest, a *controlResponse, rights *[]
 		return n.SetLink(netsim.Link{From: q.A, To: q.B, Path: path})
 	case "rates":
 		return n.SetZoneRates(q.A, q.Up, q.Down)
+	case "hold-rates":
+		return n.HoldRates()
+	case "synchronize":
+		return n.Synchronize(q.Seed, q.Position)
 	case "nat-timeout":
 		return n.SetNATTimeout(q.A, q.Timeout)
 	case "renumber":
