@@ -84,6 +84,10 @@ func (s *Sched) resumeTask(t *task) {
 	t.running = true
 	t.steps = 0
 	s.cur = t
+	if s.opts.OnSwitch != nil {
+		s.opts.OnSwitch(t.env)
+		defer s.opts.OnSwitch(nil)
+	}
 	t.co.next()
 	s.cur = nil
 	t.running = false

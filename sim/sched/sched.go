@@ -50,6 +50,9 @@ type Options struct {
 	ClockStartMax time.Duration
 	// Log, if not nil, receives every log line.
 	Log func(LogLine)
+	// OnSwitch, if not nil, is called with a task's Env before the task gets control, and with nil afterwards. It must
+	// not use the scheduler.
+	OnSwitch func(*Env)
 	// Window selects the trace events numbered [Window[0], Window[1]) for detailed recording; see
 	// Sched.RecordedEvents.
 	Window [2]uint64

@@ -130,11 +130,11 @@ func (c Campaign) Shrink(p *Plan) (*Plan, error) {
 		Run: func(candidate *Plan) ([]check.Violation, error) {
 			// Removing a line changes the jitter of all later packets, so an irrelevant line can seem necessary.
 			// Other seeds give a small candidate more chances.
-			r := c.Run(candidate)
+			r := c.run(candidate, nil)
 			small := len(candidate.Faults)+len(candidate.Ops)+len(candidate.Late) <= reseedLinesMax
 			for i := 1; i < reseedTries && small && candidate != p && !r.Failed(); i++ {
 				candidate.Seed++
-				r = c.Run(candidate)
+				r = c.run(candidate, nil)
 			}
 			return r.Violations, r.Err
 		},

@@ -7,11 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/quorum"
-	"granary/core/lib/hlc"
 	"granary/core/lib/kv/memkv"
-	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/block"
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/disk"
@@ -99,7 +97,8 @@ type Cluster struct {
 	open          OpenFunc
 	intercept     interceptFunc
 	members       []rt.NodeID
-	routes        map[rt.NodeID]rpc.Route
+	addresses     []string // of the members
+	watchdog      *watchdog
 	running       map[string]process // by machine
 }
 
@@ -113,7 +112,7 @@ type process struct {
 //
 // Errors: netsim.ErrTopology, and the errors of open.
 func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
-	s := cfg.Settings
+	s, watch := cfg.Settings, &watchdog{}
 	o := machine.Options{
 		Net:        net.DefaultOptions(),
 		Topology:   topologyOrDefault(cfg.Topology),
@@ -126,6 +125,7 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 			Buggify:       s.Buggify,
 			ClockStartMax: s.ClockStartMax,
 			Mutants:       cfg.Mutants,
+			OnSwitch:      watch.noteSwitch,
 		},
 	}
 	if cfg.Recorder != nil {
@@ -135,17 +135,18 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	watch.start(machines.Env)
 	c := &Cluster{
 		Cluster:       machines,
 		Timeout:       DefaultTimeout,
 		commitLatency: s.CommitLatency,
 		open:          open,
 		intercept:     cfg.intercept,
-		routes:        map[rt.NodeID]rpc.Route{},
+		watchdog:      watch,
 		running:       map[string]process{},
 	}
 	for _, m := range c.Machines {
-		c.members, c.routes[m.ID] = append(c.members, m.ID), rpc.Route{Addr: c.Net.Addr(m.Name)}
+		c.members, c.addresses = append(c.members, m.ID), append(c.addresses, c.Net.Addr(m.Name))
 		m.Process = machine.Process{
 			Start:    func(env *sched.Env) error { return c.startStore(m, env) },
 			Stopping: func() { delete(c.running, m.Name) },
@@ -160,6 +161,12 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 	return c, nil
 }
 
+// Close stops all machines, and frees the cluster's resources.
+func (c *Cluster) Close() {
+	c.watchdog.stop()
+	c.Cluster.Close()
+}
+
 var errDeadDisk = errors.New("the disk is dead")
 
 // startStore opens the store of a new incarnation of m.
@@ -168,29 +175,13 @@ func (c *Cluster) startStore(m *machine.Machine, env *sched.Env) error {
 	if err != nil {
 		return err
 	}
-	route := func(peer rt.NodeID) (rpc.Route, bool) { r, ok := c.routes[peer]; return r, ok }
-	transport.Admit(func(peer rt.NodeID) bool { _, ok := route(peer); return ok })
-	cfg := rpc.DefaultConfig()
-	cfg.Clock = hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
+	var intercept func(context.Context, rt.NodeID, string, func(context.Context) error) error
 	if c.intercept != nil {
-		cfg.Intercept = func(ctx context.Context, from rt.NodeID, method string,
-			handle func(context.Context) error) error {
+		intercept = func(ctx context.Context, from rt.NodeID, method string, handle func(context.Context) error) error {
 			return c.intercept(ctx, c.Machines[slices.Index(c.members, from)], m, method, handle)
 		}
 	}
-	n := &Node{
-		Name:     m.Name,
-		Zone:     m.Zone,
-		Env:      env,
-		Endpoint: rpc.New(env, transport, cfg),
-		Members:  slices.Clone(c.members),
-		cluster:  c,
-		machine:  m,
-		tasks:    rt.NewGroup(env, env.Background()),
-	}
-	n.Endpoint.SetHooks(rpc.Hooks{Route: route})
-	n.Rounds = quorum.New(env, n.tasks)
-	n.KV = memkv.Open(env, m.KV, memkv.Options{
+	storage := memkv.Open(env, m.KV, memkv.Options{
 		Latency: func(int, int64) time.Duration { return c.commitLatency * time.Duration(max(m.Disk.Slow, 1)) },
 		Sync: func() error {
 			if m.Disk.Dead {
@@ -200,11 +191,21 @@ func (c *Cluster) startStore(m *machine.Machine, env *sched.Env) error {
 		},
 		OnFailure: func(error) { c.Restart(m, env) },
 	})
-	store, err := c.open(n)
+	store, err := Host{
+		Name:      m.Name,
+		Zone:      m.Zone,
+		Env:       env,
+		Transport: transport,
+		Members:   c.members,
+		Addresses: c.addresses,
+		KV:        storage,
+		OpenDisk:  func() (block.Disk, error) { return disk.Open(env, m.Disk) },
+		Fail:      c.Sched.Fail,
+		intercept: intercept,
+	}.Start(c.open)
 	if err != nil {
 		return err
 	}
-	n.startEndpoint()
 	c.running[m.Name] = process{env, store}
 	return nil
 }

@@ -17,6 +17,10 @@
 // have no mutable global variables either. Tasks run one at a time, but another task may run whenever a task
 // blocks or calls Env.Now, Env.Wall, Env.Rand or Unlock.
 //
+// The command sim/tools/detlint finds most violations of these rules. A campaign runs each failing plan twice, and
+// reports [ErrNotDeterministic] if the runs differ. If a task of a store waits for ten real seconds outside its Node,
+// as for a sync.Mutex, the program panics with the stack of that task.
+//
 // # Limits
 //
 // The membership is the fixed set of nodes in the topology. Nodes dial each other directly, so a node behind NAT

@@ -12,9 +12,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
-	"granary/sim/disk"
 	"granary/sim/internal/trace"
-	"granary/sim/machine"
 )
 
 // ErrNotFound is returned by Store.Get for a key that does not exist.
@@ -56,9 +54,8 @@ type Node struct {
 	// Rounds runs the calls of quorum.StartRound, for patterns that CallQuorum does not cover.
 	Rounds *quorum.RoundRunner
 
-	cluster *Cluster
-	machine *machine.Machine
-	tasks   *rt.Group
+	host  Host
+	tasks *rt.Group
 }
 
 // MemberIndex returns the index of the node in Members.
@@ -71,7 +68,7 @@ func (n *Node) Majority() int { return len(n.Members)/2 + 1 }
 func (n *Node) Go(name string, f func(ctx context.Context) error) {
 	n.tasks.Go(name, func(ctx context.Context) error {
 		if err := f(ctx); err != nil && !errors.Is(err, kv.ErrFailed) {
-			n.cluster.Sched.Fail(fmt.Errorf("task %s/%s: %w", n.Name, name, err))
+			n.host.Fail(fmt.Errorf("task %s/%s: %w", n.Name, name, err))
 		}
 		return nil
 	})
@@ -81,7 +78,7 @@ func (n *Node) Go(name string, f func(ctx context.Context) error) {
 // Torn writes, full disks and bit rot affect only this disk. Call it at most once, from the OpenFunc, which
 // should return its error.
 func (n *Node) OpenDisk() (block.Disk, error) {
-	d, err := disk.Open(n.Env, n.machine.Disk)
+	d, err := n.host.OpenDisk()
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,9 @@ package testbed
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -19,7 +21,8 @@ type Result struct {
 	Violations []check.Violation
 	// Undecided is the number of keys for which the checker reached no verdict.
 	Undecided int
-	// Err is set if the campaign or the plan is invalid, or if the store panicked or violated an rt.Env.Always.
+	// Err is set if the campaign or the plan is invalid, or if the store panicked, violated an rt.Env.Always or is
+	// not deterministic.
 	Err       error
 	Faults    map[fault.Kind]int // the faults that took effect
 	Sometimes map[string]int     // how often each state of rt.Env.Sometimes was reached
@@ -48,8 +51,22 @@ func (r *Result) String() string {
 //  3. The requests of Plan.Late are sent, and must succeed.
 //
 // The whole history must then satisfy the campaign's Checker. The result is a pure function of the campaign and
-// the plan.
-func (c Campaign) Run(p *Plan) *Result { return c.run(p, nil) }
+// the plan, provided that the store is deterministic. A plan that fails is run twice to check that.
+func (c Campaign) Run(p *Plan) *Result {
+	r := c.run(p, nil)
+	if !r.Failed() {
+		return r
+	}
+	if again := c.run(p, nil); again.Hash != r.Hash || !reflect.DeepEqual(again.History.Ops, r.History.Ops) {
+		r.Err = errors.Join(ErrNotDeterministic, r.Err)
+		r.report.Err = r.Err
+	}
+	return r
+}
+
+// ErrNotDeterministic means that two runs of a plan differed, so its failure can be neither replayed nor shrunk.
+var ErrNotDeterministic = errors.New("the store is not deterministic: a second run of this seed behaved differently; " +
+	"look for goroutines, clocks, global randomness and map order with sim/tools/detlint, and for global variables")
 
 func (c Campaign) run(p *Plan, recorder *explore.Recorder) *Result {
 	c = c.withDefaults()

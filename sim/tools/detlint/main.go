@@ -1,5 +1,7 @@
-// Command detlint runs the determinism analyzer of sim/tools/internal/lint as a vet tool, or lists overlong functions.
+// Command detlint runs the determinism analyzer of sim/tools/internal/lint on granary or on a store for sim/testbed,
+// or lists overlong functions.
 //
+//	detlint PACKAGES
 //	go vet -vettool=$(which detlint) ./...
 //	detlint -funcs
 //
@@ -10,7 +12,7 @@ import (
 	"fmt"
 	"os"
 
-	"golang.org/x/tools/go/analysis/unitchecker"
+	"golang.org/x/tools/go/analysis/singlechecker"
 
 	"granary/sim/tools/internal/lint"
 )
@@ -23,7 +25,7 @@ func main() {
 		}
 		return
 	}
-	unitchecker.Main(lint.Analyzer)
+	singlechecker.Main(lint.Analyzer)
 }
 
 func listFuncs() error {

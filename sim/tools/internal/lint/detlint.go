@@ -15,12 +15,13 @@ import (
 )
 
 // Analyzer reports code that could make two runs of the same seed differ. Its result is the package's
-// []Suppression. It skips packages for which [MustBeDeterministic] is false.
+// []Suppression. It skips those of granary's own packages for which [MustBeDeterministic] is false, and checks
+// every package of another module that it is given.
 var Analyzer = &analysis.Analyzer{
 	Name: "detlint",
 	Doc: "find goroutines, channels, clocks, global randomness, locks and map order in deterministic " +
-		"code\n\ncore, netsim and sim reach the outside world only through core/rt. //det:ok reason " +
-		"suppresses a finding.",
+		"code\n\ncore, netsim, sim and the stores of sim/testbed reach the outside world only through " +
+		"core/rt. //det:ok reason suppresses a finding.",
 	ResultType: reflect.TypeFor[[]Suppression](),
 	Run:        run,
 }
@@ -30,7 +31,8 @@ var (
 	checkedParts = []string{"core", "netsim", "sim"}
 	exemptParts  = []string{"netsim/wan", "netsim/loopback", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden",
 		"sim/s3test"} // connects the simulator to the goroutines and the clock of an application
-	exemptFiles = []string{"sim/sched/coro.go", "sim/explore/seeds.go"} // switch coroutines; run seeds in parallel
+	// These switch coroutines, run seeds in parallel, and observe a run from outside.
+	exemptFiles = []string{"sim/sched/coro.go", "sim/explore/seeds.go", "sim/testbed/watchdog.go"}
 	spawners    = []string{"core/rt", "sim/sched"}
 )
 
@@ -55,7 +57,9 @@ type determinismChecker struct {
 func run(pass *analysis.Pass) (any, error) {
 	c := &determinismChecker{pass: pass, path: relativePath(strings.TrimSuffix(pass.Pkg.Path(), "_test"))}
 	var suppressions []Suppression
-	if !MustBeDeterministic(pass.Pkg.Path()) {
+	path := strings.TrimSuffix(pass.Pkg.Path(), "_test")
+	isForeign := !inModule(path) && !strings.HasSuffix(path, ".test")
+	if !isForeign && !MustBeDeterministic(pass.Pkg.Path()) {
 		return suppressions, nil
 	}
 	for _, f := range pass.Files {

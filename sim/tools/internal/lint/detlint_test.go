@@ -21,7 +21,7 @@ func TestCanary(t *testing.T) {
 	testtier.SkipSlow(t)
 	results := analysistest.Run(t, analysistest.TestData(), Analyzer,
 		"granary/core/canary", "granary/core/rt", "granary/netsim/canary", "granary/netsim/wan",
-		"granary/sim/canary", "granary/sim/sched", "granary/prod/free")
+		"granary/sim/canary", "granary/sim/sched", "granary/prod/free", "lab")
 	var said []string
 	for _, r := range results {
 		for _, d := range r.Diagnostics {
