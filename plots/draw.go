@@ -8,9 +8,12 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/text/encoding/charmap"
 	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/font"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
+	"gonum.org/v1/plot/vg/vgpdf"
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
@@ -46,7 +49,8 @@ func DrawAll(root string) ([]string, error) {
 	return drawn, err
 }
 
-// Render renders the figure as SVG from its data file in dir. f must be valid; see Spec.ListProblems.
+// Render renders the figure from its data file in dir, in the format that f.File names. f must be valid; see
+// Spec.ListProblems.
 //
 // Errors: ErrData, or a file system error.
 func (f *Figure) Render(dir string) ([]byte, error) {
@@ -70,7 +74,7 @@ func (f *Figure) Render(dir string) ([]byte, error) {
 	if err := f.setAxisRanges(p); err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
-	return f.renderSVG(p, &legend)
+	return f.encode(p, &legend)
 }
 
 // resolveSeries returns a copy of the figure without the optional series that have no data. The
@@ -151,14 +155,43 @@ func (l *legend) add(name string, icons ...plot.Thumbnailer) {
 	}
 }
 
-// renderSVG draws the plot, with the legend on its right.
-func (f *Figure) renderSVG(p *plot.Plot, l *legend) ([]byte, error) {
-	side := func(length, otherwise float64) vg.Length {
-		length = cmp.Or(length, otherwise)
-		return vg.Points(length)
+// encode returns the content of the figure's file.
+func (f *Figure) encode(p *plot.Plot, l *legend) ([]byte, error) {
+	width, height := vg.Points(cmp.Or(f.Width, widthDefault)), vg.Points(cmp.Or(f.Height, heightDefault))
+	var b bytes.Buffer
+	if filepath.Ext(f.File) == ".pdf" {
+		pdf := &pdfCanvas{Canvas: vgpdf.New(width, height)}
+		drawWithLegend(draw.New(pdf), p, l)
+		if pdf.unencodable != "" {
+			return nil, fmt.Errorf("figure %q: %w: a PDF file has only Western European characters, but the text is %q",
+				f.File, ErrData, pdf.unencodable)
+		}
+		_, err := pdf.WriteTo(&b)
+		return b.Bytes(), err
 	}
-	svg := vgsvg.New(side(f.Width, widthDefault), side(f.Height, heightDefault))
-	all := draw.New(svg)
+	svg := vgsvg.New(width, height)
+	drawWithLegend(draw.New(svg), p, l)
+	_, err := svg.WriteTo(&b)
+	return []byte(fontFallbacks.Replace(b.String())), err
+}
+
+// pdfCanvas converts text to the encoding of vgpdf's fonts, which would otherwise show the bytes of UTF-8.
+type pdfCanvas struct {
+	*vgpdf.Canvas
+	unencodable string
+}
+
+// FillString implements vg.Canvas.
+func (c *pdfCanvas) FillString(face font.Face, at vg.Point, text string) {
+	encoded, err := charmap.Windows1252.NewEncoder().String(text)
+	if err != nil {
+		c.unencodable = text
+	}
+	c.Canvas.FillString(face, at, encoded)
+}
+
+// drawWithLegend draws the plot, with the legend on its right.
+func drawWithLegend(all draw.Canvas, p *plot.Plot, l *legend) {
 	all.SetColor(p.BackgroundColor)
 	all.Fill(all.Rectangle.Path())
 	area := draw.Crop(all, margin, -margin, margin, -margin)
@@ -169,9 +202,4 @@ func (f *Figure) renderSVG(p *plot.Plot, l *legend) ([]byte, error) {
 		area = draw.Crop(area, 0, -box.X-2*margin, 0, 0)
 	}
 	p.Draw(area)
-	var b bytes.Buffer
-	if _, err := svg.WriteTo(&b); err != nil {
-		return nil, err
-	}
-	return []byte(fontFallbacks.Replace(b.String())), nil
 }

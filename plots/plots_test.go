@@ -231,7 +231,7 @@ func TestBadSpec(t *testing.T) {
 		{
 			name: "more bars than colors",
 			spec: func(s string) string {
-				return s + strings.Repeat("[[figure.series]]\ny = \"mean\"\n", 7)
+				return s + strings.Repeat("[[figure.series]]\ny = \"mean\"\n", plots.Colors)
 			},
 			want: []string{"both have color 1"},
 		},

@@ -14,7 +14,8 @@ import (
 // point is one value of a series, with the ends of its error bar.
 type point struct {
 	x, y, low, high float64
-	line            int // line number in the data file
+	line            int  // line number in the data file
+	isGap           bool // the row has no value
 }
 
 // points holds the values of a series. It implements plotter.XYer and plotter.YErrorer.
@@ -29,6 +30,20 @@ func (p points) XY(i int) (x, y float64) { return p[i].x, p[i].y }
 // YError returns how far the error bar of point i extends below and above its value.
 func (p points) YError(i int) (low, high float64) { return p[i].y - p[i].low, p[i].high - p[i].y }
 
+// splitAtGaps returns the runs of points that have values.
+func (p points) splitAtGaps() (runs []points) {
+	for i, d := range p {
+		if d.isGap {
+			continue
+		}
+		if i == 0 || p[i-1].isGap {
+			runs = append(runs, nil)
+		}
+		runs[len(runs)-1] = append(runs[len(runs)-1], d)
+	}
+	return runs
+}
+
 // errNotShown is returned for a row in a category that the figure omits.
 var errNotShown = errors.New("not shown")
 
@@ -41,19 +56,25 @@ func (s *Series) selectRows(t *CSVTable) ([]Row, error) {
 	return slices.DeleteFunc(rows, func(row Row) bool { return t.isEmpty(row, s.Y) }), err
 }
 
-// readPoints reads the series' points from t, sorted by x. xOf returns the x coordinate of a row.
-func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points, error) {
-	rows, err := s.selectRows(t)
+// readPoints reads the series' points from t, including its gaps. xOf returns the x coordinate of a row. Unless the
+// axis is unsorted, they are sorted by x, which must be unique.
+func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error), isUnsorted bool) (points, error) {
+	rows, err := t.matchingRows(s.Where) // resolveSeries has checked that there are some
 	if err != nil {
 		return nil, err
 	}
 	var all points
 	for _, row := range rows {
 		d := point{line: row.Line}
-		if d.x, err = xOf(row); errors.Is(err, errNotShown) {
+		d.isGap = s.Optional && t.isEmpty(row, s.Y)
+		if d.x, err = xOf(row); errors.Is(err, errNotShown) || (d.isGap && err != nil) {
 			continue
 		} else if err != nil {
 			return nil, err
+		}
+		if d.isGap {
+			all = append(all, d)
+			continue
 		}
 		if d.y, err = t.parseNumber(row, s.Y); err != nil {
 			return nil, err
@@ -73,6 +94,9 @@ func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points
 		}
 		all = append(all, d)
 	}
+	if isUnsorted {
+		return all, nil
+	}
 	slices.SortStableFunc(all, func(a, b point) int {
 		switch {
 		case a.x < b.x:
@@ -91,55 +115,69 @@ func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points
 	return all, nil
 }
 
+// lineLayers holds the parts of a line chart, in the order in which they are drawn.
+type lineLayers struct{ bands, strokes, spreads, markers []plot.Plotter }
+
 // drawLines draws a line chart.
 func (f *Figure) drawLines(t *CSVTable, p *plot.Plot, l *legend) error {
-	var strokes, spreads, markers []plot.Plotter // drawn above all bands, in this order
+	var layers lineLayers
 	xOf := func(row Row) (float64, error) { return t.parseQuantity(row, f.X.Column, f.X.Unit) }
 	for i := range f.Series {
 		s := &f.Series[i]
-		all, err := s.readPoints(t, xOf)
+		all, err := s.readPoints(t, xOf, f.X.Unsorted)
 		if err != nil {
 			return err
 		}
-		look := styleOf(s, i)
+		for _, d := range all { // a gap at either end is visible only if the axis includes it
+			p.X.Min, p.X.Max = min(p.X.Min, d.x), max(p.X.Max, d.x)
+		}
 		var icons []plot.Thumbnailer
-		if s.Spread == Band {
-			band, err := newErrorBand(all, look)
-			if err != nil {
+		for _, run := range all.splitAtGaps() {
+			if icons, err = layers.add(s, run, styleOf(s, i)); err != nil {
 				return err
 			}
-			p.Add(band)
-			icons = append(icons, band)
-		} else if s.Low != "" {
-			bars, err := newErrorBars(all, look.lineStyle())
-			if err != nil {
-				return err
-			}
-			spreads = append(spreads, bars)
-		}
-		line, scatter, err := plotter.NewLinePoints(all)
-		if err != nil {
-			return err
-		}
-		line.LineStyle, scatter.GlyphStyle = look.lineStyle(), look.glyphStyle()
-		if s.Style == Dashed {
-			line.Dashes = []vg.Length{vg.Points(5), vg.Points(3)}
-		}
-		if s.Style == Steps {
-			line.StepStyle = plotter.PreStep
-		}
-		if s.Style != Points {
-			strokes, icons = append(strokes, line), append(icons, line)
-		}
-		if s.Style != Line && s.Style != Dashed && s.Style != Steps {
-			markers, icons = append(markers, scatter), append(icons, scatter)
 		}
 		l.add(s.Label, icons...)
 	}
-	p.Add(strokes...)
-	p.Add(spreads...)
-	p.Add(markers...)
+	p.Add(slices.Concat(layers.bands, layers.strokes, layers.spreads, layers.markers)...)
 	return nil
+}
+
+// add adds consecutive points of a series, and returns its icons for the legend.
+func (l *lineLayers) add(s *Series, run points, look seriesStyle) (icons []plot.Thumbnailer, err error) {
+	if s.Spread == Band {
+		band, err := newErrorBand(run, look)
+		if err != nil {
+			return nil, err
+		}
+		l.bands, icons = append(l.bands, band), append(icons, band)
+	} else if s.Low != "" {
+		bars, err := newErrorBars(run, look.lineStyle())
+		if err != nil {
+			return nil, err
+		}
+		l.spreads = append(l.spreads, bars)
+	}
+	line, scatter, err := plotter.NewLinePoints(run)
+	if err != nil {
+		return nil, err
+	}
+	line.LineStyle, scatter.GlyphStyle = look.lineStyle(), look.glyphStyle()
+	if s.Style == Dashed {
+		line.Dashes = []vg.Length{vg.Points(5), vg.Points(3)}
+	}
+	if s.Style == Steps {
+		line.StepStyle = plotter.PreStep
+	}
+	if s.Style != Points {
+		l.strokes, icons = append(l.strokes, line), append(icons, line)
+	}
+	if s.Style != Line && s.Style != Dashed && s.Style != Steps {
+		l.markers, icons = append(l.markers, scatter), append(icons, scatter)
+	} else if len(run) == 1 { // a line of one point is invisible
+		l.markers = append(l.markers, scatter)
+	}
+	return icons, nil
 }
 
 func newErrorBars(all points, style draw.LineStyle) (*plotter.YErrorBars, error) {
@@ -194,10 +232,11 @@ func (f *Figure) drawBars(t *CSVTable, p *plot.Plot, l *legend) error {
 	width := barFraction / float64(len(f.Series))
 	for i := range f.Series {
 		s := &f.Series[i]
-		all, err := s.readPoints(t, xOf)
+		all, err := s.readPoints(t, xOf, false)
 		if err != nil {
 			return err
 		}
+		all = slices.Concat(all.splitAtGaps()...)
 		look := styleOf(s, i)
 		for k := range all {
 			all[k].x += (float64(i)+0.5)*width - barFraction/2

@@ -43,7 +43,7 @@ type Figure struct {
 	File   string   `toml:"file"`
 	Data   string   `toml:"data"`
 	Kind   string   `toml:"kind"`
-	Title  string   `toml:"title"`
+	Title  string   `toml:"title"` // may be empty
 	X      XAxis    `toml:"x"`
 	Y      Axis     `toml:"y"`
 	Width  float64  `toml:"width"`  // in points; 0: widthDefault
@@ -75,6 +75,8 @@ type XAxis struct {
 	Category string `toml:"category"` // a template with {column} placeholders
 	// Only lists the categories to show, in this order. By default all are shown, in order of appearance.
 	Only []string `toml:"only"`
+	// Unsorted connects the points of a line in the order of their rows, so that it may turn back.
+	Unsorted bool `toml:"unsorted"`
 }
 
 // Series describes one data series, drawn in one color.
@@ -88,7 +90,7 @@ type Series struct {
 	Spread string `toml:"spread"` // bars, band; empty: bars
 	Style  string `toml:"style"`  // both, points, line, dashed, steps; empty: both
 	Color  int    `toml:"color"`  // 1-based palette index; 0: the series' position in the list
-	// Optional skips the rows without a value, and leaves the series out if it has no data.
+	// Optional leaves a gap for the rows without a value, and leaves the series out if it has no data.
 	Optional bool `toml:"optional"`
 }
 
@@ -155,14 +157,14 @@ func (f *Figure) listProblems() []string {
 	local := func(name, ending string) bool {
 		return filepath.Base(name) == name && strings.HasSuffix(name, ending) && name != ending
 	}
-	check(local(f.File, ".svg"), "file: want NAME.svg, without a directory")
+	check(local(f.File, ".svg") || local(f.File, ".pdf"), "file: want NAME.svg or NAME.pdf, without a directory")
 	check(local(f.Data, ".csv"), "data is %q, want NAME.csv, without a directory", f.Data)
 	check(f.Kind == Lines || f.Kind == Bars, "kind is %q, want %q or %q", f.Kind, Lines, Bars)
-	check(f.Title != "", "no title")
 	check(f.X.Label != "" && f.Y.Label != "", "an axis has no label")
 	check(f.Kind != Lines || (f.X.Column != "" && f.X.Category == ""), "lines want x.column, and no x.category")
 	check(f.Kind != Bars || (f.X.Category != "" && f.X.Column == ""), "bars want x.category, and no x.column")
 	check(f.Kind != Lines || f.X.Only == nil, "x.only is for categories")
+	check(f.Kind != Bars || !f.X.Unsorted, "x.unsorted is for lines")
 	check(f.Kind != Bars || (f.X.Min == nil && f.X.Max == nil), "x has categories, so neither min nor max")
 	check(f.Kind != Bars || !(f.X.Log || f.Y.Log || f.Marks != nil), "log and mark are for lines")
 	for _, m := range f.Marks {

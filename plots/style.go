@@ -28,12 +28,12 @@ const (
 )
 
 // Colors is the number of series with a label that a figure can distinguish.
-const Colors = 7
+const Colors = 8
 
 // seriesMax is the maximum number of series in a figure.
 const seriesMax = 14
 
-// palette is Okabe and Ito's palette without its yellow, which is hard to see on white.
+// palette is Okabe and Ito's palette with gray in place of its yellow, which is hard to see on white.
 //
 // Source: M. Okabe, K. Ito, "Color Universal Design", 2008.
 var palette = [Colors]color.RGBA{
@@ -44,12 +44,13 @@ var palette = [Colors]color.RGBA{
 	{R: 0xe6, G: 0x9f, B: 0x00, A: 0xff}, // orange
 	{R: 0x56, G: 0xb4, B: 0xe9, A: 0xff}, // sky
 	{R: 0x00, G: 0x00, B: 0x00, A: 0xff}, // black
+	{R: 0x99, G: 0x99, B: 0x99, A: 0xff}, // gray
 }
 
 // marks holds the marker shape for each palette color.
 var marks = []draw.GlyphDrawer{
 	draw.CircleGlyph{}, draw.BoxGlyph{}, draw.PyramidGlyph{}, draw.RingGlyph{}, draw.TriangleGlyph{},
-	draw.SquareGlyph{}, draw.CrossGlyph{},
+	draw.SquareGlyph{}, draw.CrossGlyph{}, draw.PlusGlyph{},
 }
 
 var (

@@ -63,9 +63,42 @@ func ReadCSV(name string) (*CSVTable, error) {
 		}
 	}
 	for i, texts := range all[1:] {
+		for k, text := range texts {
+			if looksLikeFormula(text) {
+				texts[k] = strings.TrimPrefix(text, "'")
+			}
+		}
 		t.Rows = append(t.Rows, Row{Line: lines[i+1], Texts: texts})
 	}
 	return t, nil
+}
+
+// FormatCSV returns the text of a data file. A cell that a spreadsheet would evaluate gets an apostrophe in front,
+// which ReadCSV removes.
+func FormatCSV(lines [][]string) []byte {
+	var text bytes.Buffer
+	w := csv.NewWriter(&text)
+	for _, line := range lines {
+		line = slices.Clone(line)
+		for i, cell := range line {
+			if looksLikeFormula(cell) {
+				line[i] = "'" + cell
+			}
+		}
+		w.Write(line) // a buffer does not fail
+	}
+	w.Flush()
+	return text.Bytes()
+}
+
+// looksLikeFormula ignores leading apostrophes, so that FormatCSV is reversible.
+func looksLikeFormula(cell string) bool {
+	cell = strings.TrimLeft(cell, "'")
+	if cell == "" || !strings.Contains("=+-@\t\r", cell[:1]) {
+		return false
+	}
+	_, err := strconv.ParseFloat(cell, 64)
+	return err != nil
 }
 
 // columnIndex returns the index of the named column.
@@ -137,7 +170,7 @@ func (t *CSVTable) matchingRows(where map[string]string) ([]Row, error) {
 	return rows, nil
 }
 
-// expandTemplate replaces each {column} in template with the row's value in that column.
+// expandTemplate replaces each {column} in template with the row's value in that column, and {{ with {.
 func (t *CSVTable) expandTemplate(template string, row Row) (string, error) {
 	var out strings.Builder
 	for {
@@ -145,6 +178,11 @@ func (t *CSVTable) expandTemplate(template string, row Row) (string, error) {
 		out.WriteString(before)
 		if !found {
 			return out.String(), nil
+		}
+		if after, isEscaped := strings.CutPrefix(rest, "{"); isEscaped {
+			out.WriteString("{")
+			template = after
+			continue
 		}
 		name, after, closed := strings.Cut(rest, "}")
 		if !closed {
