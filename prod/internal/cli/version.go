@@ -1,10 +1,9 @@
 package cli
 
 import (
-	"runtime/debug"
-
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
+	"granary/prod"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/storage/datadir"
 )
@@ -12,8 +11,7 @@ import (
 // Release is the number of the latest release. See docs/internals/releasing.md.
 const Release = "0.7.0"
 
-// The Makefile sets these at link time. Only then can a binary report a plain release number, so a
-// development build is never mistaken for the release that it follows.
+// The Makefile sets these at link time, so that a checkout without tags can build a release.
 var version, commit string
 
 // Version returns the program's version. That of a development build contains "+dev".
@@ -41,21 +39,9 @@ func currentBuild() buildDescription {
 		FeatureLevel:   int(membership.LevelMax),
 		SocketHandover: true,
 	}
-	if b.Version != "" {
-		return b
-	}
-
-	b.Version = Release + "+dev"
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			switch {
-			case s.Key == "vcs.revision":
-				b.Commit = s.Value
-				b.Version += "." + s.Value[:min(len(s.Value), 12)]
-			case s.Key == "vcs.modified" && s.Value == "true":
-				b.Version += ".modified"
-			}
-		}
+	if b.Version == "" {
+		build := prod.ReadBuild()
+		b.Version, b.Commit = build.Version, build.Commit
 	}
 	return b
 }

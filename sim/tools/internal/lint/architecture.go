@@ -31,7 +31,7 @@ func (ir *ImportRules) PackageTable(files []*File) string {
 		_, inside := docs[path.Dir(dir)]
 		_, private := docs[strings.TrimSuffix(path.Dir(dir), "/internal")]
 		hasOwnRank := dir == prodTree+"/"+ir.prodAncestor(dir)
-		if (!inside && !private) || hasOwnRank {
+		if (!inside && !private) || hasOwnRank || path.Dir(dir) == "prod" { // package prod is not their parent
 			packages = append(packages, dir)
 		}
 	}

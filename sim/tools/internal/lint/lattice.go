@@ -133,7 +133,7 @@ func (ir *ImportRules) checkImport(from, imp string, test bool) string {
 		return "" // package x_test
 	}
 	part := ir.partRuleFor(from)
-	if !isUnderAny(to, part.cols[1]) && !(test && isUnderAny(to, part.cols[2])) {
+	if !isUnderAny(to+"/.", part.cols[1]) && !(test && isUnderAny(to, part.cols[2])) {
 		return part.reason
 	}
 	for _, r := range ir.only {
