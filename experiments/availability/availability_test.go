@@ -23,10 +23,11 @@ func longestLatency(t *testing.T, file, system string) float64 {
 	return slices.Max(summary.Numbers("max_ms"))
 }
 
-// Without a leader, the failure of a zone neither fails nor delays a request in another zone.
-func TestZoneFailureDelaysNoRequest(t *testing.T) {
-	if ms := longestLatency(t, "study.toml", "granary"); ms > 150 {
-		t.Errorf("a request took %v ms, want no more than one round trip", ms)
+// Without a leader, the failure of a zone neither fails nor stalls a request in another zone. A write through a node
+// without a replica takes a second round trip meanwhile.
+func TestZoneFailureStallsNoRequest(t *testing.T) {
+	if ms := longestLatency(t, "study.toml", "granary"); ms > 250 {
+		t.Errorf("a request took %v ms, want no more than two round trips", ms)
 	}
 }
 
@@ -57,8 +58,8 @@ func TestDataSupportsVerdict(t *testing.T) {
 		t.Fatalf("%d and %d runs with %v failures, want at least 10 each without any", len(granary), len(raft),
 			runs.Sum("failed"))
 	}
-	if slices.Max(granary.Numbers("max_ms")) > 150 || slices.Min(raft.Numbers("max_ms")) < 1000 {
-		t.Errorf("longest latencies %v and %v: want one round, and an election", granary.Numbers("max_ms"),
+	if slices.Max(granary.Numbers("max_ms")) > 250 || slices.Min(raft.Numbers("max_ms")) < 1000 {
+		t.Errorf("longest latencies %v and %v: want two rounds, and an election", granary.Numbers("max_ms"),
 			raft.Numbers("max_ms"))
 	}
 

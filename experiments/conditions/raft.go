@@ -19,7 +19,8 @@ const (
 
 // openRaft starts a Raft member in each zone, with the leader in the first zone.
 func openRaft(r *run, t netsim.Topology) (*lockService, error) {
-	w, err := testbed.NewCluster(testbed.Config{Seed: r.seed, Topology: testbed.OneNodePerZone(t)}, raftlog.Open)
+	config := testbed.Config{Seed: r.seed, Topology: testbed.OneNodePerZone(t)}
+	w, err := testbed.NewCluster(config, raftlog.Options{}.Open)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,8 @@ import (
 
 	"granary/bench/report"
 	"granary/experiments/study"
+	"granary/sim/testbed"
+	"granary/sim/testbed/abd"
 )
 
 // tolerances are the largest accepted differences, in percent of the real latency.
@@ -26,7 +28,11 @@ var tolerances = []struct {
 // missesMax is the number of rows that may exceed a tolerance.
 const missesMax = 2
 
+// ownStores are the stores that are not built into studies, by the name of the study that measures them.
+var ownStores = map[string]map[string]testbed.OpenFunc{"abd": {"abd": abd.Open(true)}}
+
 func main() {
+	study.Init(ownStores["abd"])
 	bin := flag.String("bin", "bin", "`directory` with the binaries granary and wan, which also receives the results")
 	only := flag.String("only", "*", "`pattern` of the studies to run")
 	var o study.Options
@@ -62,6 +68,7 @@ func run(ctx context.Context, bin, only string, o study.Options) error {
 	misses := 0
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".toml")
+		o.Stores = ownStores[name]
 		summaries := map[string]study.Table{}
 		for _, mode := range []string{"real", "simulated"} {
 			o.Out, o.Real = filepath.Join(bin, "fidelity", name, mode), mode == "real"

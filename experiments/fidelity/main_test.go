@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -36,7 +37,8 @@ func TestStudiesAreValid(t *testing.T) {
 		t.Fatal("no studies")
 	}
 	for _, file := range files {
-		if _, err := study.Run(ctx, file, study.Options{Out: t.TempDir()}); !errors.Is(err, context.Canceled) {
+		o := study.Options{Out: t.TempDir(), Stores: ownStores[strings.TrimSuffix(file, ".toml")]}
+		if _, err := study.Run(ctx, file, o); !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v", file, err)
 		}
 	}

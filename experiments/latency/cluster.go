@@ -67,6 +67,7 @@ func (c *testCluster) measurePlan(machine int, plan s3lat.Plan) ([]s3lat.Row, er
 	}
 	var times s3lat.Latencies
 	err = c.world.Do(runTimeout, func(ctx context.Context) (err error) {
+		c.world.Net.Model().Synchronize(c.world.Sched.Now(), c.world.Sched.Seed(), 0)
 		times, err = s3lat.Measure(ctx, s3latAdapter{c.clients[machine]}, c.world.Env.Sleep, plan)
 		return err
 	})

@@ -62,12 +62,12 @@ func seriesLabel(row s3lat.Row) string {
 }
 
 func printMeans(out io.Writer, series [][]s3lat.Row) {
-	fmt.Fprintf(out, "%24s", "")
+	fmt.Fprintf(out, "%29s", "")
 	for _, op := range talkOperations {
 		fmt.Fprintf(out, "  %s", op)
 	}
 	for _, rows := range series {
-		fmt.Fprintf(out, "\n%-24s", seriesLabel(rows[0]))
+		fmt.Fprintf(out, "\n%-29s", seriesLabel(rows[0]))
 		for _, row := range rows {
 			fmt.Fprintf(out, "  %*.1f", len(row.Operation), report.Millis(row.Mean))
 		}

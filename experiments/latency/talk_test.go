@@ -39,11 +39,11 @@ func runTalk(t *testing.T, out io.Writer, args ...string) []s3lat.Row {
 	return readRows(t, filepath.Join(dir, "talk.csv"))
 }
 
-// checkReadme compares the README's sample with the output of the command, up to the row of Raft in another zone.
+// checkReadme compares the README's sample with the output of the command, up to the last row of Raft.
 func checkReadme(t *testing.T, output string) {
 	t.Helper()
 	const readme = "../../README.md"
-	sample := regexp.MustCompile(`(?s)^.*?\nRaft, another zone[^\n]*\n`).FindString(output)
+	sample := regexp.MustCompile(`(?s)^.*?\nRaft lease, another zone[^\n]*\n`).FindString(output)
 	before, rest, hasStart := strings.Cut(string(golden.Must(os.ReadFile(readme))), "$ make latency\n")
 	_, after, hasEnd := strings.Cut(rest, "...\n```")
 	if sample == "" || !hasStart || !hasEnd {
@@ -58,7 +58,7 @@ func TestCommittedLatenciesAreCurrent(t *testing.T) {
 	var output strings.Builder
 	committed, fresh := readRows(t, "data.csv"), runTalk(t, &output)
 	checkReadme(t, output.String())
-	if want := 5 * len(talkOperations); len(fresh) != want {
+	if want := 7 * len(talkOperations); len(fresh) != want {
 		t.Errorf("%d rows, want %d", len(fresh), want)
 	}
 	for _, row := range fresh {
@@ -72,7 +72,7 @@ func TestCommittedLatenciesAreCurrent(t *testing.T) {
 // With two replicas, a read needs only the client's zone, and a write needs both zones.
 func TestParametersTakeEffect(t *testing.T) {
 	rows := runTalk(t, io.Discard, "-rtt", "30", "-jitter", "0", "-replicas", "2")
-	if want := 3 * len(talkOperations); len(rows) != want {
+	if want := 5 * len(talkOperations); len(rows) != want {
 		t.Fatalf("%d rows, want %d: none is published", len(rows), want)
 	}
 	for op, want := range map[s3lat.Operation]float64{s3lat.GetObject: 0, s3lat.PutObject: 30} {

@@ -1,6 +1,7 @@
 package study
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -13,7 +14,8 @@ import (
 var blockPatterns = map[string]string{granary: "blocks*", garage: "data/[0-9a-f][0-9a-f]", minio: bucket}
 
 func (p *processes) listBlockDirs(node *cluster.Node) []string {
-	dirs, _ := filepath.Glob(filepath.Join(node.DataDir, blockPatterns[p.System.Type])) // the patterns are valid
+	pattern := cmp.Or(blockPatterns[p.System.Type], "blocks")      // of a store of the testbed
+	dirs, _ := filepath.Glob(filepath.Join(node.DataDir, pattern)) // the patterns are valid
 	return dirs
 }
 

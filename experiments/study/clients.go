@@ -1,16 +1,13 @@
 package study
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/csv"
 	"fmt"
 	"math"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // The operations of clients.
@@ -20,14 +17,16 @@ const (
 	remove      = "delete"
 	listObjects = "list"
 	listBuckets = "list-buckets"
+	head        = "head"
 	ping        = "ping"
 )
 
 var (
 	// keyOperations concern a single key, and so are part of the history that the checkers examine.
-	keyOperations = []string{get, put, remove}
-	mixOperations = []string{get, put, remove, listObjects, listBuckets}
-	operations    = append(slices.Clone(mixOperations), ping)
+	keyOperations   = []string{get, put, remove}
+	mixOperations   = []string{get, put, remove, listObjects, listBuckets}
+	operations      = append(slices.Clone(mixOperations), head, ping)
+	traceOperations = []string{get, put, remove, head}
 )
 
 // The kinds of content, other than random bytes that differ for each put.
@@ -51,6 +50,7 @@ type clientGroup struct {
 	Content            string
 	Trace              string
 	Ping               string
+	ByNode             bool `toml:"by_node" json:"-"`
 
 	sizes   []int
 	trace   []request
@@ -64,7 +64,7 @@ const (
 	keysMax = 1_000_000
 )
 
-// plainName matches the names of groups and keys, which must need no escaping in URLs and file names.
+// plainName matches the names of groups, which must need no escaping in file names.
 var plainName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]*$`)
 
 // checkClients checks the groups of clients of a variant, and fills in their defaults.
@@ -105,8 +105,9 @@ func (s *study) checkRequests(v *variant, g *clientGroup, path string) {
 	var unused []string
 	switch {
 	case g.Trace != "":
-		unused = slices.Concat(closedLoop, values, []string{"rate", "arrivals", "ping"})
-		s.accept(g.readTrace(v, s.resolvePath(g.Trace)), path+".trace")
+		unused = slices.Concat(closedLoop, values, []string{"rate", "ping"})
+		s.require(g.Arrivals != "poisson", path+".arrivals", `the arrivals of a trace can only be made "regular"`)
+		s.accept(s.readTrace(v, g), path+".trace")
 	case g.Ping != "":
 		unused = slices.Concat(closedLoop, values)
 		s.checkPings(v, g, path)
@@ -189,8 +190,11 @@ var sizeUnits = map[string]float64{"": 1, "B": 1, "kB": 1e3, "MB": 1e6, "KiB": 1
 // parseSize parses a number of bytes, such as "1000" or "1.5MiB".
 func parseSize(text string) (int, error) {
 	number, unit := splitQuantity(text)
+	if _, err := strconv.ParseFloat(text, 64); err == nil { // it may have an exponent
+		number, unit = text, ""
+	}
 	value, err := strconv.ParseFloat(number, 64)
-	if value *= sizeUnits[unit]; err != nil || sizeUnits[unit] == 0 || value > sizeMax {
+	if value *= sizeUnits[unit]; err != nil || sizeUnits[unit] == 0 || !(0 <= value && value <= sizeMax) {
 		return 0, fmt.Errorf(`%q is not a size of up to 1 GiB, such as 1000, "30kB", "4KiB" or "1.5MiB"`, text)
 	}
 	return int(math.Round(value)), nil
@@ -200,53 +204,4 @@ func parseSize(text string) (int, error) {
 func splitQuantity(text string) (number, unit string) {
 	unit = strings.TrimLeft(text, "0123456789.")
 	return strings.TrimSuffix(text, unit), strings.TrimSpace(unit)
-}
-
-const traceHeader = "start_s,node,operation,key,size"
-
-// readTrace reads the requests of a group from a CSV file. A key that is read before it is written is prefilled.
-func (g *clientGroup) readTrace(v *variant, path string) error {
-	data, err := v.readInput(path)
-	if err != nil {
-		return err
-	}
-	r := csv.NewReader(bytes.NewReader(data))
-	if header, _ := r.Read(); strings.Join(header, ",") != traceHeader {
-		return fmt.Errorf("%s:1: a trace must begin with the line %s", g.Trace, traceHeader)
-	}
-	records, err := r.ReadAll()
-	if err != nil {
-		return fmt.Errorf("%s: %w", g.Trace, err)
-	}
-	if len(records) == 0 {
-		return fmt.Errorf("%s has no requests", g.Trace)
-	}
-
-	isKnownKey, previous := map[string]bool{}, time.Duration(0)
-	for i, fields := range records {
-		size, err := parseSize(cmp.Or(fields[4], "0"))
-		q := g.newRequest(strings.ToLower(fields[2]), fields[3], max(size, sizeMin))
-		q.Node = cmp.Or(fields[1], g.At[i%len(g.At)])
-		start, startErr := time.ParseDuration(fields[0] + "s")
-		switch {
-		case startErr != nil || start < previous || start >= v.Duration.Duration:
-			err = fmt.Errorf("start_s must ascend from 0 to less than the study's duration of %v", v.Duration)
-		case !slices.Contains(g.At, q.Node):
-			err = fmt.Errorf("the node %q is not one of %v", q.Node, g.At)
-		case !slices.Contains(keyOperations, q.Operation):
-			err = fmt.Errorf("the operation %q is not one of %v", q.Operation, keyOperations)
-		case !plainName.MatchString(strings.ReplaceAll(fields[3], "/", "-")):
-			err = fmt.Errorf("the key %q may have only letters, digits, -, _, / and dots", fields[3])
-		}
-		if err != nil {
-			return fmt.Errorf("%s:%d: %w", g.Trace, i+2, err)
-		}
-		if q.Operation == get && !isKnownKey[q.Key] {
-			g.prefill = append(g.prefill, g.newRequest(put, fields[3], q.Size))
-		}
-		q.Start, previous = start, start
-		isKnownKey[q.Key] = true
-		g.trace, g.sizes = append(g.trace, q), append(g.sizes, q.Size)
-	}
-	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -23,9 +22,15 @@ import (
 type document struct {
 	name     string
 	text     []byte
-	lines    map[string]int   // by path, such as "clients.0.rate"
-	strings  []unstable.Range // all string values outside [sweep], in the order of the text
+	lines    map[string]int // by path, such as "clients.0.rate"
+	strings  []stringValue  // all string values outside [sweep], in the order of the text
 	problems []problem
+}
+
+// stringValue is a string of the file, and the place of its literal.
+type stringValue struct {
+	unstable.Range
+	text string
 }
 
 type problem struct {
@@ -34,7 +39,7 @@ type problem struct {
 }
 
 // durationPath matches the settings that are durations. The decoder would reject a number there without its line.
-var durationPath = regexp.MustCompile(`^(duration|warmup|timeout|clients\.\d+\.pause)$`)
+var durationPath = regexp.MustCompile(`^(duration|warmup|timeout|schedule_start|clients\.\d+\.pause)$`)
 
 // indexValues fills d.lines and d.strings. The text must be valid TOML.
 func (d *document) indexValues() {
@@ -57,7 +62,7 @@ func (d *document) indexValues() {
 		d.require(n.Kind == unstable.String || !durationPath.MatchString(path), path,
 			`a duration is a string with a unit, such as "30s"`)
 		if n.Kind == unstable.String && !strings.HasPrefix(path, "sweep.") {
-			d.strings = append(d.strings, n.Raw)
+			d.strings = append(d.strings, stringValue{n.Raw, string(n.Data)})
 		}
 		for i, child := 0, n.Children(); child.Next(); i++ {
 			if n.Kind == unstable.Array {
@@ -189,26 +194,41 @@ func formatValue(value any) string {
 	return fmt.Sprint(value)
 }
 
+// reference matches a variable in a string, and an escaped dollar sign. Any other dollar sign is text.
+var reference = regexp.MustCompile(`\$(\$|\{[^}]*\}|[A-Za-z_]\w*)`)
+
 // substitute returns the text with the variables in its strings replaced by values. A string that consists of one
 // variable is replaced as a whole, and so takes the type of the value. All lines keep their numbers.
 func (d *document) substitute(values map[string]any) (text []byte) {
 	unused, end := maps.Clone(values), uint32(0)
 	for _, r := range d.strings {
-		literal := string(d.text[r.Offset : r.Offset+r.Length])
-		var whole []byte
-		expanded := os.Expand(literal, func(name string) string {
+		if !reference.MatchString(r.text) {
+			continue
+		}
+		var whole any
+		expanded := reference.ReplaceAllStringFunc(r.text, func(match string) string {
+			if match == "$$" {
+				return "$"
+			}
+			name := strings.Trim(match, "${}")
 			value, ok := values[name]
 			if !ok {
 				line := 1 + bytes.Count(d.text[:r.Offset], []byte("\n"))
-				d.problems = append(d.problems, problem{line, fmt.Sprintf("[sweep] has no variable %q", name)})
+				d.problems = append(d.problems, problem{line, fmt.Sprintf(
+					"[sweep] has no variable %q; for a dollar sign, write $$", name)})
 			}
-			if inner := literal[1 : len(literal)-1]; inner == "$"+name || inner == "${"+name+"}" {
-				whole, _ = json.Marshal(value) // for strings, numbers and lists, JSON is also TOML
+			if match == r.text {
+				whole = value
 			}
 			delete(unused, name)
 			return formatValue(value)
 		})
-		text = append(append(text, d.text[end:r.Offset]...), cmp.Or(string(whole), expanded)...)
+		if whole == nil {
+			whole = expanded
+		}
+		literal, _ := json.Marshal(whole) // for strings, numbers and lists, JSON is also TOML
+		lineEnds := bytes.Repeat([]byte("\n"), bytes.Count(d.text[r.Offset:r.Offset+r.Length], []byte("\n")))
+		text = slices.Concat(text, d.text[end:r.Offset], literal, lineEnds)
 		end = r.Offset + r.Length
 	}
 	for name := range unused {

@@ -3,6 +3,7 @@ package study
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -25,6 +26,7 @@ func (s *study) planFigures(tables map[string]Table) []plots.Figure {
 		if name := fmt.Sprint(set.kind); !isPlanned[name] {
 			isPlanned[name] = true
 			set.addSweepFigures()
+			set.addLoadFigure()
 			set.addTimeFigures()
 			figures = append(figures, set.figures...)
 		}
@@ -66,6 +68,31 @@ func (f *figureSet) addSweepFigures() {
 	}
 }
 
+// addLoadFigure shows latency over throughput, if the first variable changes the load.
+func (f *figureSet) addLoadFigure() {
+	describeLoad := func(v *variant) (text string) {
+		for _, g := range v.Clients {
+			text += fmt.Sprintln(g.Rate, g.Concurrency, g.Pause)
+		}
+		return text
+	}
+	if len(f.variables) == 0 || !f.affects(0, describeLoad) {
+		return
+	}
+	figure := plots.Figure{Data: "summary.csv", Kind: plots.Lines, Title: "median latency over throughput"}
+	figure.X = plots.XAxis{Column: "ok_per_s", Unsorted: true}
+	figure.X.Axis = plots.Axis{Label: "successful requests", Unit: "1/s", Min: new(0.0)}
+	figure.Y = plots.Axis{Label: "median latency", Unit: "ms"}
+	figure.Y.Log = spansMagnitudes(f.tables[figure.Data].Where(f.kind).Numbers("p50_ms"))
+	like := plots.Series{Where: Row{"phase": wholeRun}, Y: "p50_ms"}
+	f.add("load", figure, slices.Delete(f.listVariantColumns(), 1, 2), like)
+}
+
+// spansMagnitudes reports whether a linear axis would flatten most of the values.
+func spansMagnitudes(values []float64) bool {
+	return len(values) > 0 && slices.Min(values) > 0 && slices.Max(values) > 30*slices.Min(values)
+}
+
 // planAxis returns a numeric axis if all values of a variable are numbers with the same unit, and otherwise an axis
 // of categories.
 func planAxis(v variable) plots.XAxis {
@@ -85,11 +112,9 @@ func (f *figureSet) addTimeFigures() {
 	figure := plots.Figure{Data: "timeline.csv", Kind: plots.Lines}
 	figure.X = plots.XAxis{Axis: plots.Axis{Label: "start of the request", Unit: "s"}, Column: "start_s"}
 
-	// A linear axis would flatten latencies that differ by orders of magnitude.
 	latency := plots.Axis{Label: "latency", Unit: "ms"}
-	if all := f.tables["distribution.csv"].Where(f.kind).Numbers("latency_ms"); len(all) > 0 {
-		latency.Log = slices.Max(all) > 30*slices.Min(all)
-	}
+	latencies := f.tables["distribution.csv"].Where(f.kind).Numbers("latency_ms")
+	latency.Log = spansMagnitudes(latencies)
 	figure.Title, figure.Y = "median and maximum latency", latency
 	f.add("time", figure, columns, plots.Series{
 		Y:      "p50_ms",
@@ -105,8 +130,50 @@ func (f *figureSet) addTimeFigures() {
 
 	figure = plots.Figure{Data: "distribution.csv", Kind: plots.Lines, Title: "distribution of latency"}
 	figure.X = plots.XAxis{Axis: latency, Column: "latency_ms"}
-	figure.Y = plots.Axis{Label: "requests at least this slow", Unit: "%", Log: true}
+	if latency.Log {
+		figure.X.Max = new(2 * slices.Max(latencies)) // the next power of ten may leave much of the figure empty
+	} else {
+		figure.X.Min = new(0.0)
+	}
+	figure.Y = plots.Axis{Label: "requests at least this slow", Unit: "%", Log: true, Max: new(100.0)}
+	if shares := f.tables[figure.Data].Where(f.kind).Numbers("percent_at_least"); slices.Min(append(shares, 100)) > 10 {
+		figure.Y.Min = new(10.0)
+	}
 	f.add("distribution", figure, columns, plots.Series{Y: "percent_at_least", Style: plots.Steps})
+}
+
+// planSeries returns the series like the given one to which a row belongs, and which the columns distinguish from the
+// others. ok is false if it would repeat another one, because a variable does not apply to its system.
+func (f *figureSet) planSeries(row Row, rows Table, columns []string, like plots.Series) (_ plots.Series, ok bool) {
+	where := maps.Clone(f.kind)
+	maps.Copy(where, like.Where)
+	like.Where, like.Optional = where, true
+
+	v := f.findVariant(row)
+	var labels []string
+	for i, column := range f.listVariantColumns() {
+		isIgnored, value := i > 0 && v.ignores[i-1], row[column]
+		if !slices.Contains(columns, column) {
+			if isIgnored {
+				labels = append(labels, "has no "+column)
+			}
+			continue
+		}
+		like.Where[column] = value
+		if isIgnored && v.repeats[i-1] {
+			return like, false
+		}
+		// A value is omitted if all series share it.
+		if isIgnored || (len(columns) > 1 && len(rows.Where(Row{column: value})) == len(rows)) {
+			continue
+		}
+		if number, _ := splitQuantity(value); number != "" && i > 0 { // a name explains itself
+			value = column + " " + value
+		}
+		labels = append(labels, value)
+	}
+	like.Label = strings.ReplaceAll(strings.Join(labels, ", "), "{", "{{")
+	return like, true
 }
 
 // add adds a figure with a series like the given one for each combination of values in the columns. It adds nothing if
@@ -117,21 +184,19 @@ func (f *figureSet) add(name string, figure plots.Figure, columns []string, like
 		return
 	}
 	var all []plots.Series
+	isSeen := map[*variant]bool{}
 	for _, row := range rows {
-		series, labels := like, []string(nil)
-		series.Where, series.Optional = maps.Clone(f.kind), true
-		maps.Copy(series.Where, like.Where)
-		for _, column := range columns {
-			series.Where[column] = row[column]
-			if number, _ := splitQuantity(row[column]); number != "" {
-				labels = append(labels, column+" "+row[column])
-			} else if len(columns) == 1 || len(rows.Where(Row{column: row[column]})) < len(rows) {
-				labels = append(labels, row[column]) // a name explains itself, and is omitted if all series share it
-			}
+		v := f.findVariant(row)
+		if isSeen[v] {
+			continue
 		}
-		series.Label = strings.Join(labels, ", ")
+		isSeen[v] = true
+		series, ok := f.planSeries(row, rows, columns, like)
+		if isOnAxis := len(v.ignores) > 0 && figure.X.Column == f.variables[0].name; isOnAxis && v.ignores[0] {
+			series.Style, series.Spread = plots.Dashed, plots.Band // markers would look like measurements
+		}
 		isSame := func(other plots.Series) bool { return maps.Equal(other.Where, series.Where) }
-		if !slices.ContainsFunc(all, isSame) {
+		if ok && !slices.ContainsFunc(all, isSame) {
 			all = append(all, series)
 		}
 	}
@@ -147,7 +212,7 @@ func (f *figureSet) add(name string, figure plots.Figure, columns []string, like
 			groups = slices.AppendSeq(groups, slices.Chunk(bySystem[system], plots.Colors))
 		}
 	}
-	name = fmt.Sprintf("%s-%s-%s", f.kind["clients"], f.kind["operation"], name)
+	name = fmt.Sprintf("%s-%s-%s", url.PathEscape(f.kind["clients"]), f.kind["operation"], name)
 	figure.Title = fmt.Sprintf("%s, %s: %s", f.kind["clients"], f.kind["operation"], figure.Title)
 	figure.Width = 640
 	for i, series := range groups {

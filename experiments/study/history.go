@@ -22,6 +22,9 @@ type request struct {
 	Stale bool
 	// WentBack is set for a read that returned an older value than a read which had ended before it began.
 	WentBack bool
+	// Value, Call and Return are those of the request's check.Op, and 0 if it has none.
+	Value        check.ValueID
+	Call, Return int64
 }
 
 // period is the time during which a fault was active or data was migrating or being repaired.
@@ -40,6 +43,7 @@ type catchUp struct {
 // run is the result of one variant with one seed.
 type run struct {
 	Requests    []request     // in the order of their starts, including those of the warm-up
+	Prefill     []request     // the writes before the warm-up
 	End         time.Duration // of the measured period
 	Faults      []period
 	ZoneBytes   int64
@@ -50,6 +54,7 @@ type run struct {
 	// Lateness is the 99th percentile of the delay that the emulator added to packets by mistake.
 	Lateness                     time.Duration
 	Linearizable, ReadAfterWrite verdict
+	Evidence                     *evidence // against the weakest guarantee that is violated, or nil
 
 	seed uint64
 }
@@ -58,12 +63,13 @@ type run struct {
 type verdict int
 
 const (
-	holds verdict = iota
+	unchecked verdict = iota // no read has succeeded
+	holds
 	undecided
 	violated
 )
 
-func (v verdict) String() string { return [...]string{"yes", "unknown", "no"}[v] }
+func (v verdict) String() string { return [...]string{"", "yes", "unknown", "no"}[v] }
 
 func newVerdict(violations, undecidedKeys int) verdict {
 	switch {
@@ -90,9 +96,11 @@ func describeFailure(err error) string {
 // operations, and a popular key has many more operations here than in a campaign.
 const checkerBudget = 200_000
 
-// checkHistory sets the verdicts of the run, and marks the anomalies in requests, which correspond to h.Ops.
-func (r *run) checkHistory(h *check.History, requests []request) error {
-	for _, v := range check.ReadAfterWriteDirect(h) {
+// checkHistory sets the verdicts of the run and their evidence, and marks the anomalies in requests, which correspond
+// to h.Ops. origin is the beginning of the measured period.
+func (r *run) checkHistory(h *check.History, requests []request, origin time.Duration) error {
+	direct := check.ReadAfterWriteDirect(h)
+	for _, v := range direct {
 		if v.Kind == check.Stale || v.Kind == check.Lost || v.Kind == check.Resurrected {
 			requests[v.Op].Stale = true
 		} else {
@@ -101,16 +109,29 @@ func (r *run) checkHistory(h *check.History, requests []request) error {
 	}
 	markReadsThatWentBack(h, requests)
 
-	wrong := 0
-	for _, q := range requests {
-		if q.Failure == errWrongContent.Error() {
-			wrong++
+	if i := slices.IndexFunc(requests, func(q request) bool { return q.Failure == errWrongContent.Error() }); i >= 0 {
+		r.ReadAfterWrite, r.Linearizable = violated, violated
+		r.Evidence = &evidence{
+			Guarantee:  readAfterWrite,
+			Key:        h.Ops[i].Key,
+			Text:       "#0 returned bytes that had not been written to this key",
+			Operations: []string{"#0 " + describeOperation(h.Ops[i], origin)},
 		}
+		return nil
 	}
+	if !slices.ContainsFunc(h.Ops, func(op check.Op) bool { return op.Kind == check.Get && op.Outcome == check.OK }) {
+		return nil
+	}
+
 	model := check.ReadAfterWriteModel(h, checkerBudget)
 	violations, undecidedKeys, err := check.Linearizable(h, checkerBudget)
-	r.ReadAfterWrite = newVerdict(wrong+len(model.Illegal), len(model.Unknown))
-	r.Linearizable = newVerdict(wrong+len(violations), undecidedKeys)
+	r.ReadAfterWrite = newVerdict(len(direct)+len(model.Illegal), len(model.Unknown))
+	r.Linearizable = newVerdict(len(direct)+len(violations), undecidedKeys)
+	if len(direct) > 0 {
+		r.Evidence = new(explainViolation(readAfterWrite, h, direct[0], origin))
+	} else if len(violations) > 0 {
+		r.Evidence = new(explainViolation(linearizable, h, violations[0], origin))
+	}
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"granary/core/lib/golden"
+	"granary/prod"
 	"granary/sim/fault"
 	"granary/sim/testtier"
 )
@@ -30,23 +31,33 @@ func TestTutorial(t *testing.T) {
 	testtier.SkipSlow(t)
 	page, example := docs.readText(t, "tutorial/run-a-study.md"), results("examples").readText(t, "loss.toml")
 	figure := regexp.MustCompile("(?s)```toml\n(\\[\\[figure.*?)```").FindStringSubmatch(page)[1]
-	commit := findCommit() // before -update modifies the checkout
+	release, _, _ := strings.Cut(prod.ReadBuild().Version, "+")
 	var progress strings.Builder
 	r := mustRun(t, writeStudy(t, example+figure), Options{Progress: &progress})
 
-	table := strings.Split(progress.String(), "\n\n")[1]
+	table := regexp.MustCompile(`\n.* put .*`).ReplaceAllString(strings.Split(progress.String(), "\n\n")[1], "")
 	page = replaceBlock(t, page, "study", "```toml\n"+example+"```\n")
 	page = replaceBlock(t, page, "table", "```text\n"+table+"\n```\n")
 	golden.Check(t, filepath.Join(string(docs), "tutorial/run-a-study.md"), page)
 	golden.Check(t, filepath.Join(string(docs), "tutorial/run-a-study.svg"), r.readText(t, "paper.svg"))
 
 	report := r.readText(t, "report.html")
-	for _, want := range []string{"s.toml", "seeds 1 to 5", commit, "home-get-p99.svg", "home-get-time-1.svg",
-		"home-get-distribution-2.svg"} {
+	for _, want := range []string{"s.toml", "seeds 1 to 5", release, "home-get-p99.svg", "home-get-time.svg",
+		"home-get-distribution.svg"} {
 		if !strings.Contains(report, want) {
 			t.Errorf("the report lacks %q", want)
 		}
 	}
+}
+
+// TestProtocolTutorial compares the study and the figure of docs/research.md with a run.
+func TestProtocolTutorial(t *testing.T) {
+	testtier.SkipSlow(t)
+	r := mustRun(t, "examples/load.toml", Options{Stores: abdStores})
+	listing := "```toml\n" + results("examples").readText(t, "load.toml") + "```\n"
+	page := replaceBlock(t, docs.readText(t, "research.md"), "study", listing)
+	golden.Check(t, filepath.Join(string(docs), "research.md"), page)
+	golden.Check(t, filepath.Join(string(docs), "research-load.svg"), r.readText(t, "clients-get-load.svg"))
 }
 
 const faultsPageStart = `# Faults in studies

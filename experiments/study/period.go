@@ -36,6 +36,12 @@ func (w *workload) runMeasuredPeriod(r *run) error {
 			}
 		}
 	}
+	for _, g := range w.Clients {
+		for _, node := range g.At {
+			zone := w.topology.ZoneOf(node).Name
+			r.UplinkBytes[g.nameAt(node)] = after[zone] - before[zone]
+		}
+	}
 	return errors.Join(planErr, sequenceErr, err)
 }
 

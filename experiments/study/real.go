@@ -33,7 +33,8 @@ func (s *study) checkRealSystem(v *variant, path string) {
 // checkRealFault checks that real processes can carry out a fault.
 func (s *study) checkRealFault(v *variant, e fault.Event, path string) {
 	s.require(slices.Contains(realFaults, e.Kind), path, "real processes support only the faults %v", realFaults)
-	s.require(e.Kind != fault.LostBlocks || v.System.Type != minio, path, "%s does not apply to minio", e.Kind)
+	s.require(e.Kind != fault.LostBlocks || (v.System.Type != minio && v.open == nil), path,
+		"%s does not apply to %s", e.Kind, v.System.Type)
 
 	// These faults cut only the paths between the system's nodes, so pings would fare better than in the simulator.
 	isCut := e.Kind.CutsPower() || e.Kind == fault.Isolate || e.Kind == fault.Partition

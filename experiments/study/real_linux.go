@@ -18,9 +18,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pelletier/go-toml/v2"
+
 	"granary/bench/cluster"
 	"granary/bench/report"
 	"granary/core/s3/auth"
+	"granary/netsim"
 	"granary/netsim/wan"
 	"granary/sim/fault"
 	"granary/sim/testbed"
@@ -38,22 +41,30 @@ func (s *study) prepareRealMode(ctx context.Context) (description string, err er
 	if err := wan.CheckPrivileges(); err != nil {
 		return "", err
 	}
+	if path := s.Programs["wan"]; path != "" {
+		if _, err := os.Stat(path); err != nil {
+			return "", fmt.Errorf("the emulator of -wan: %w", err)
+		}
+	}
 	binaries := map[report.System]*string{}
 	for _, v := range s.variants {
-		for _, name := range []string{"wan", v.System.Program} {
+		if (v.open != nil || s.Programs["wan"] == "") && !isInitialized.Load() {
+			return "", errors.New("real processes start this program again, so it must first call study.Init")
+		}
+		if name := v.System.Program; name != "" {
 			if _, err := os.Stat(s.Programs[name]); err != nil {
 				return "", fmt.Errorf("name the %s binary with -%[1]s FILE: %w", name, err)
 			}
+			binaries[realSystems[name]] = new(s.Programs[name])
 		}
-		binaries[realSystems[v.System.Program]] = new(s.Programs[v.System.Program])
 	}
 	programs, err := cluster.IdentifyPrograms(ctx, binaries, "")
 	if err != nil {
 		return "", err
 	}
-	description = "Real processes of"
+	description = "Real processes,"
 	for _, system := range slices.Sorted(maps.Keys(programs)) {
-		description += fmt.Sprintf(" %s %s,", system, programs[system].Version)
+		description += fmt.Sprintf(" with %s %s,", system, programs[system].Version)
 	}
 	machine, err := report.DescribeMachine(ctx, os.TempDir())
 	return fmt.Sprintf("%s on one machine (%s)", description, machine), err
@@ -75,12 +86,23 @@ type processes struct {
 // runProcesses performs one run on a new network and cluster.
 func (s *study) runProcesses(ctx context.Context, v *variant, seed uint64) (r *run, err error) {
 	p := &processes{variant: v, ctx: ctx, start: time.Now()}
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
 	err = cluster.WithTempFolder(false, func(folder string) (err error) {
 		defer func() { err = errors.Join(err, p.close(), cluster.CheckPanicsIn(folder)) }()
-		if err := p.startNetwork(s.Programs["wan"], folder, seed); err != nil {
+		emulator := s.Programs["wan"]
+		if emulator == "" {
+			emulator = filepath.Join(folder, emulatorName)
+			if err := os.Symlink(self, emulator); err != nil {
+				return err
+			}
+		}
+		if err := p.startNetwork(emulator, folder, seed); err != nil {
 			return fmt.Errorf("start the network: %w", err)
 		}
-		if err := p.startCluster(s.Programs[v.System.Program], folder); err != nil {
+		if err := p.startCluster(cmp.Or(s.Programs[v.System.Program], self), folder); err != nil {
 			return fmt.Errorf("start the cluster: %w", err)
 		}
 		p.sleep(settleTime)
@@ -99,16 +121,9 @@ func (s *study) runProcesses(ctx context.Context, v *variant, seed uint64) (r *r
 
 // startNetwork starts the emulator with the TCP settings of an untuned Linux host.
 func (p *processes) startNetwork(wanBinary, folder string, seed uint64) (err error) {
-	// The emulator reads files, so it gets a copy of the merged topology, with its traces in their relative places.
-	topology := p.topologyName
-	for path, data := range p.Inputs {
-		copied := filepath.Join(folder, "inputs", path)
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(copied), 0o700), os.WriteFile(copied, data, 0o600)); err != nil {
-			return err
-		}
-		if path == p.topologyName {
-			topology = copied
-		}
+	topology, err := p.copyTopology(folder)
+	if err != nil {
+		return err
 	}
 	// As in the simulator, a link drops packets only if the topology limits its queue.
 	p.emulator, err = cluster.StartEmulator(wanBinary, topology, "-seed", fmt.Sprint(seed), "-queue", "1m",
@@ -117,7 +132,7 @@ func (p *processes) startNetwork(wanBinary, folder string, seed uint64) (err err
 	if err != nil {
 		return err
 	}
-	if err := p.startEchoes(); err != nil {
+	if err := cmp.Or(p.emulator.HoldRates(), p.startEchoes()); err != nil {
 		return err
 	}
 	isBystander := func(n wan.NodeInfo) bool { return slices.Contains(p.bystanders, n.Name) }
@@ -126,8 +141,47 @@ func (p *processes) startNetwork(wanBinary, folder string, seed uint64) (err err
 	return p.emulator.SelectCongestionControl("cubic")
 }
 
+// copyTopology writes the merged topology for the emulator, with its traces in their relative places, and returns the
+// path. As in the simulator, the stores of the testbed get an open port in every zone.
+func (p *processes) copyTopology(folder string) (path string, err error) {
+	files, document := maps.Clone(p.Inputs), object{}
+	text, isFile := files[p.topologyName]
+	if !isFile {
+		text, err = netsim.PresetText(p.topologyName)
+	}
+	if err := cmp.Or(err, toml.Unmarshal(text, &document)); err != nil {
+		return "", err
+	}
+	for _, zone := range listEntries(document["zone"]) {
+		if !p.System.speaksS3() {
+			delete(zone, "nat")
+		}
+	}
+	files[p.topologyName], err = toml.Marshal(document)
+	for path, data := range files {
+		copied := filepath.Join(folder, "inputs", path)
+		err = cmp.Or(err, os.MkdirAll(filepath.Dir(copied), 0o700), os.WriteFile(copied, data, 0o600))
+	}
+	return filepath.Join(folder, "inputs", p.topologyName), err
+}
+
 // startCluster starts the system, and creates the bucket.
 func (p *processes) startCluster(binary, folder string) (err error) {
+	for i := range p.emulator.Places {
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			conn, err := p.emulator.Dial(i, p.cluster.Nodes[i].S3)
+			if err != nil {
+				return nil, testbed.ErrDown
+			}
+			return conn, nil
+		}
+		transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 1000, DisableCompression: true}
+		p.clients = append(p.clients, &http.Client{Transport: transport, Timeout: p.Timeout.Duration})
+	}
+	if p.open != nil {
+		return p.startStore(binary, folder)
+	}
+
 	sys := p.System
 	p.cluster, err = p.emulator.StartSystem(p.ctx, realSystems[sys.Type], cluster.Options{
 		Binary:            binary,
@@ -141,18 +195,6 @@ func (p *processes) startCluster(binary, folder string) (err error) {
 	if err != nil {
 		return err
 	}
-	for i := range p.cluster.Nodes {
-		dial := func(context.Context, string, string) (net.Conn, error) {
-			conn, err := p.cluster.DialS3(i)
-			if err != nil {
-				return nil, testbed.ErrDown
-			}
-			return conn, nil
-		}
-		transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 1000, DisableCompression: true}
-		p.clients = append(p.clients, &http.Client{Transport: transport, Timeout: p.Timeout.Duration})
-	}
-
 	if _, err := p.sendHTTP(0, http.MethodPut, "/"+bucket, "", nil); err != nil || sys.Type != granary {
 		return err
 	}
@@ -176,6 +218,9 @@ func (p *processes) close() (err error) {
 	}
 	for _, echo := range p.echoes {
 		echo.Close()
+	}
+	if p.cluster != nil && p.open != nil {
+		err = errors.Join(err, p.checkStoreExits())
 	}
 	if p.cluster != nil {
 		err = errors.Join(err, p.cluster.Close())
@@ -221,8 +266,10 @@ func (p *processes) sendHTTP(node int, method, path, query string, value []byte)
 	id, secret := auth.KeyID(p.cluster.Key.ID), auth.Secret(p.cluster.Key.Secret)
 	signer := auth.Signer{Key: id, Secret: secret, Region: cluster.Region, Service: "s3"}
 	signed := &auth.Request{Method: req.Method, Path: path, Query: query, Host: req.Host, Header: req.Header}
-	if _, err := signer.Sign(signed, time.Now(), auth.PayloadHash(auth.Unsigned, [32]byte{})); err != nil {
-		return nil, err
+	if p.open == nil {
+		if _, err := signer.Sign(signed, time.Now(), auth.PayloadHash(auth.Unsigned, [32]byte{})); err != nil {
+			return nil, err
+		}
 	}
 	resp, err := p.clients[node].Do(req)
 	if err != nil {
@@ -234,6 +281,10 @@ func (p *processes) sendHTTP(node int, method, path, query string, value []byte)
 		return nil, err
 	}
 	return content, nil
+}
+
+func (p *processes) synchronize(seed uint64, position time.Duration) error {
+	return p.emulator.Synchronize(seed, position)
 }
 
 // startFaults leaves its errors to close, because the plan continues until then.

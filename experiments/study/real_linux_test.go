@@ -61,8 +61,7 @@ func TestRealFaultEndsAfterMeasuredPeriod(t *testing.T) {
 	})
 }
 
-// prepareRealOptions builds the binaries for real processes, or skips the test if it cannot run them.
-func prepareRealOptions(t *testing.T) Options {
+func skipWithoutRealMode(t *testing.T) {
 	testtier.SkipSlow(t)
 	if err := wan.CheckPrivileges(); err != nil {
 		t.Skip(err)
@@ -70,14 +69,19 @@ func prepareRealOptions(t *testing.T) Options {
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip(err)
 	}
+}
+
+// prepareRealOptions builds granary for real processes, or skips the test if it cannot run them.
+func prepareRealOptions(t *testing.T) Options {
+	skipWithoutRealMode(t)
 	bin := t.TempDir()
-	build := exec.Command("go", "build", "-o", bin, "granary/prod/cmd/granary", "granary/netsim/cmd/wan")
+	build := exec.Command("go", "build", "-o", bin, "granary/prod/cmd/granary")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return Options{
 		Real:     true,
-		Programs: map[string]string{granary: filepath.Join(bin, "granary"), "wan": filepath.Join(bin, "wan")},
+		Programs: map[string]string{granary: filepath.Join(bin, "granary")},
 	}
 }
 
@@ -116,5 +120,29 @@ func TestRealRepairWithPings(t *testing.T) {
 	pings := r.readRows(t, "requests.csv", Row{"operation": "ping", "failure": ""})
 	if fastest := slices.Min(pings.Numbers("latency_ms")); fastest < 24 || upload["catch_up_s"] == "0.000" {
 		t.Errorf("a ping took %v ms and the repair %s s, want at least 24 and 0.25", fastest, upload["catch_up_s"])
+	}
+}
+
+// Stores of the testbed run from the same source: they reach a zone behind NAT, meet the schedule at the chosen
+// position, and keep their data when all their processes are killed.
+func TestRealStores(t *testing.T) {
+	skipWithoutRealMode(t)
+	r := mustRun(t, writeStudy(t, `topology = "homes"
+		duration = "9s"
+		warmup = "0s"
+		seeds = 1
+		expect = "linearizable"
+		schedule_start = "1h"
+		network.zone = [{ name = "a", schedule = [{ for = "1h", delay = "0s" }, { for = "1h", delay = "50ms" }] }]
+		faults = ["2s kill a1 for 1s", "2s kill b1 for 1s", "2s kill c1 for 1s"]
+		systems = [{ type = "abd" }, { type = "raft", reads = "lease", leader = "c1" }]
+		clients = [{ at = ["a1"], rate = 10, mix = { get = 80, put = 20 }, keys = 4 }]`),
+		Options{Real: true, Stores: abdStores, Parallel: 2})
+	for _, system := range []string{"abd", "raft"} {
+		r.readRows(t, "requests.csv", Row{"system": system, "failure": "the node is down"})
+		reads := r.readRows(t, "requests.csv", Row{"system": system, "operation": get, "phase": after, "failure": ""})
+		if fastest := slices.Min(reads.Numbers("latency_ms")); system == "abd" && fastest < 2*120 {
+			t.Errorf("a read took %v ms, want two round trips with the scheduled delay", fastest)
+		}
 	}
 }

@@ -5,6 +5,8 @@ package study
 import (
 	"context"
 	"errors"
+
+	"granary/sim/testbed"
 )
 
 var errNeedsLinux = errors.New("real processes need Linux")
@@ -14,3 +16,5 @@ func (*study) prepareRealMode(context.Context) (string, error) { return "", errN
 func (*study) runProcesses(context.Context, *variant, uint64) (*run, error) {
 	return nil, errNeedsLinux
 }
+
+func playRole(map[string]testbed.OpenFunc) {}

@@ -17,8 +17,8 @@ type resultFile struct {
 }
 
 var resultFiles = []resultFile{
-	{"requests.csv", "seed clients node operation key size phase start_s latency_ms failure stale went_back",
-		listRequests},
+	{"requests.csv", "seed clients node operation key size phase start_s latency_ms failure stale went_back " +
+		"value_id call_event return_event", listRequests},
 	{"runs.csv", "seed requests failed stale went_back max_ms zone_bytes migration_s catch_up_s " +
 		"read_after_write linearizable lateness_ms", listRuns},
 	{"summary.csv", "clients operation phase runs requests failed stale went_back read_after_write linearizable" +
@@ -79,9 +79,9 @@ func formatCell(value any) string {
 
 func listRequests(v *variant, addLine func(...any)) {
 	for _, r := range v.runs {
-		for _, q := range r.Requests {
+		for _, q := range slices.Concat(r.Prefill, r.Requests) {
 			addLine(r.seed, q.Clients, q.Node, q.Operation, q.Key, q.Size, r.phaseAt(q.Start), q.Start,
-				millis(q.Latency), q.Failure, q.Stale, q.WentBack)
+				millis(q.Latency), q.Failure, q.Stale, q.WentBack, uint64(q.Value), q.Call, q.Return)
 		}
 	}
 }
@@ -98,16 +98,34 @@ func listRuns(v *variant, addLine func(...any)) {
 	}
 }
 
-// forEachKind calls f for each group of clients and each operation, with the test for such requests.
+// forEachKind calls f for each group of clients and each operation, with the test for such requests. A group that is
+// reported by node counts as one group for each.
 func (v *variant) forEachKind(f func(clients, operation string, isSelected func(*request) bool)) {
 	for _, g := range v.Clients {
-		for _, operation := range operations {
-			f(g.Name, operation, func(q *request) bool { return q.Clients == g.Name && q.Operation == operation })
+		nodes := []string{""}
+		if g.ByNode {
+			nodes = g.At
+		}
+		for _, node := range nodes {
+			for _, operation := range operations {
+				f(g.nameAt(node), operation, func(q *request) bool {
+					return q.Clients == g.Name && q.Operation == operation && (node == "" || q.Node == node)
+				})
+			}
 		}
 	}
 }
 
+// nameAt returns the name in the results of a group's clients at one node, or at all if node is empty.
+func (g *clientGroup) nameAt(node string) string {
+	if node == "" {
+		return g.Name
+	}
+	return g.Name + "@" + node
+}
+
 func summarize(v *variant, addLine func(...any)) {
+	readAfterWrite, linearizable := v.combineVerdicts()
 	phases := []string{wholeRun}
 	if len(v.plan) > 0 {
 		phases = append(phases, before, during, after)
@@ -116,14 +134,12 @@ func summarize(v *variant, addLine func(...any)) {
 		for _, phase := range phases {
 			var samples []*sample
 			var total sample
-			var readAfterWrite, linearizable verdict
 			for _, r := range v.runs {
 				s := r.samplePhase(phase, isSelected)
 				s.uplinkBytes = r.UplinkBytes[clients]
 				samples = append(samples, s)
 				total.requests, total.failed = total.requests+s.requests, total.failed+s.failed
 				total.stale, total.wentBack = total.stale+s.stale, total.wentBack+s.wentBack
-				readAfterWrite, linearizable = max(readAfterWrite, r.ReadAfterWrite), max(linearizable, r.Linearizable)
 			}
 			if total.requests == 0 {
 				continue

@@ -29,9 +29,11 @@ type settings struct {
 	Topology                  string
 	Network                   map[string]any
 	Warmup, Duration, Timeout duration
+	ScheduleStart             *duration `toml:"schedule_start"`
 	Faults                    []string
 	Clients                   []clientGroup
 	Seeds                     int            `json:"-"`
+	Expect                    string         `json:"-"`
 	Systems                   []system       `json:"-"`
 	Sweep                     map[string]any `json:"-"`
 	Figure                    []plots.Figure `json:"-"`
@@ -57,8 +59,27 @@ type system struct {
 	Gateways, Mutants []string
 	Environment       []string
 	R, W              int
-	// Program is the key of the system's binary in Options.Programs.
+	Reads, Leader     string
+	Expect            string `json:"-"`
+	// Program is the key of the system's binary in Options.Programs. It is empty for a store of the testbed.
 	Program string `toml:"-"`
+}
+
+// speaksS3 reports whether the system is a program of its own, and not a store of the testbed.
+func (sys system) speaksS3() bool {
+	return sys.Type == granary || sys.Type == garage || sys.Type == minio
+}
+
+// findStore returns the function that opens a store of the testbed, or nil if there is none of the system's type. The
+// system must have its defaults.
+func (sys system) findStore(stores map[string]testbed.OpenFunc) testbed.OpenFunc {
+	switch sys.Type {
+	case raft:
+		return raftlog.Options{Reads: raftlog.ReadMode(sys.Reads), Leader: slices.Index(sys.Nodes, sys.Leader)}.Open
+	case quorum:
+		return quorumstore.Open(sys.R, sys.W)
+	}
+	return stores[sys.Type]
 }
 
 // The built-in types of systems.
@@ -73,10 +94,10 @@ const (
 // earlierBuild is the key in Options.Programs of a second binary of granary, and the name of the system that runs it.
 const earlierBuild = "before"
 
-// systemSettings lists the settings of each built-in type, besides name, type and nodes.
+// systemSettings lists the settings of each built-in type, besides name, type, nodes and expect.
 var systemSettings = map[string][]string{
 	granary: {"replicas", "consistency", "code", "gateways", "mutants", "environment"},
-	raft:    nil,
+	raft:    {"reads", "leader"},
 	quorum:  {"r", "w"},
 	garage:  {"replicas", "consistency", "gateways"},
 	minio:   nil,
@@ -89,7 +110,12 @@ type variant struct {
 	// Inputs holds the topology and the traces, by absolute path.
 	Inputs map[string][]byte
 
-	values       []string        // of the variables
+	values []string // of the variables
+	// ignores is set for each variable that does not apply to the system, and repeats if an earlier variant therefore
+	// has the same runs.
+	ignores, repeats []bool
+	digest           [32]byte // of the exported fields
+
 	topologyName string          // a preset, or a key of Inputs
 	network      netsim.Topology // with the bystanders
 	topology     netsim.Topology // with only the system's nodes
@@ -118,6 +144,14 @@ type study struct {
 	dir       string // the absolute path of the file's directory
 	variables []variable
 	variants  []*variant // ordered by the values of the variables, and then by system
+	warnings  []string
+}
+
+// warn adds a sentence to the report and to the output, once.
+func (s *study) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(s.warnings, text) {
+		s.warnings = append(s.warnings, text)
+	}
 }
 
 // load reads a study file, and checks every variant that o selects. The error lists all problems with their lines.
@@ -138,6 +172,10 @@ func load(file string, o Options) (s *study, err error) {
 	s.variables = s.readSweep(sweep)
 	if len(s.problems) == 0 {
 		s.addVariants(map[string]any{}, nil)
+	}
+	if len(s.problems) == 0 {
+		s.compareVariants()
+		s.checkComparison()
 	}
 	return s, s.joinProblems()
 }
@@ -165,6 +203,7 @@ func (s *study) addVariants(values map[string]any, labels []string) {
 	s.require(file.Duration.Duration > 0, "duration", `the study needs a duration, such as duration = "30s"`)
 	s.require(file.Timeout.Duration > 0, "timeout", "timeout must be positive")
 	s.require(len(file.Clients) > 0, "clients", "the study needs at least one table [[clients]]")
+	s.checkExpectation(file.Expect, "expect")
 	if problems := (&plots.Spec{Figures: file.Figure}).ListProblems(); len(file.Figure) > 0 {
 		s.require(problems == nil, "figure", "%s", strings.Join(problems, "; "))
 	}
@@ -177,6 +216,11 @@ func (s *study) addVariants(values map[string]any, labels []string) {
 			s.variants = append(s.variants, v)
 		}
 	}
+}
+
+func (s *study) checkExpectation(value, path string) {
+	s.require(slices.Contains([]string{"", linearizable, readAfterWrite, notLinearizable, anything}, value), path,
+		"expect must be %q, %q, %q or %q", linearizable, readAfterWrite, notLinearizable, anything)
 }
 
 // selectSystems yields the systems to run, with their paths in the file. The path is empty for a system that only the
@@ -220,7 +264,9 @@ func (s *study) selectSystems(listed []system) iter.Seq2[string, system] {
 
 // listBuilds returns a system, followed by its twin for the earlier build of granary if the options name one.
 func (s *study) listBuilds(sys system) []system {
-	sys.Program = sys.Type
+	if sys.speaksS3() {
+		sys.Program = sys.Type
+	}
 	if sys.Type != granary || s.Programs[earlierBuild] == "" {
 		return []system{sys}
 	}
@@ -234,13 +280,13 @@ func (s *study) listBuilds(sys system) []system {
 func (s *study) checkSystem(v *variant, path string) bool {
 	sys, known := &v.System, len(s.problems)
 	allowed, isBuiltIn := systemSettings[sys.Type]
-	v.open = s.Stores[sys.Type]
 	types := slices.Sorted(maps.Keys(s.Stores))
-	if !s.require(isBuiltIn != (v.open != nil), path+".type", "%q must be exactly one of the types %s", sys.Type,
+	isOwn := s.Stores[sys.Type] != nil
+	if !s.require(isBuiltIn != isOwn, path+".type", "%q must be exactly one of the types %s", sys.Type,
 		strings.Join(append([]string{granary, raft, quorum, garage, minio}, types...), ", ")) {
 		return false
 	}
-	for _, key := range slices.Concat(systemSettings[granary], systemSettings[quorum]) {
+	for _, key := range slices.Concat(systemSettings[granary], systemSettings[raft], systemSettings[quorum]) {
 		isSet := s.lines[path+"."+key] > 0
 		s.require(!isSet || slices.Contains(allowed, key), path+"."+key, "%s has no setting %s", sys.Type, key)
 	}
@@ -248,20 +294,18 @@ func (s *study) checkSystem(v *variant, path string) bool {
 		isSet := s.lines[path+"."+key] > 0
 		s.require(!isSet || value != 0, path+"."+key, "%s must be at least 1; omit it for the default", key)
 	}
-	isS3 := sys.Type == granary || sys.Type == garage || sys.Type == minio
-	s.require(!s.Real || isS3, path, "%s runs only in the simulator; choose others with -systems", sys.Type)
-	s.require(s.Real || !isS3 || sys.Type == granary, path,
+	s.checkExpectation(sys.Expect, path+".expect")
+	s.require(s.Real || !sys.speaksS3() || sys.Type == granary, path,
 		"%s runs only as real processes; add -real, or choose others with -systems", sys.Type)
 
 	s.restrictNodes(v, path+".nodes")
 	nodes := len(v.topology.Nodes)
 	switch sys.Type {
 	case raft:
-		v.open = raftlog.Open
+		s.checkRaft(v, path)
 	case quorum:
 		sys.R, sys.W = cmp.Or(sys.R, nodes/2+1), cmp.Or(sys.W, nodes/2+1)
 		s.require(min(sys.R, sys.W) > 0 && max(sys.R, sys.W) <= nodes, path+".r", "r and w must be 1 to %d", nodes)
-		v.open = quorumstore.Open(sys.R, sys.W)
 	case granary, garage:
 		params, err := layout.Params{Replicas: cmp.Or(sys.Replicas, 3)}.WithCode(sys.Code)
 		s.accept(err, path+".code")
@@ -286,10 +330,23 @@ func (s *study) checkSystem(v *variant, path string) bool {
 				"environment needs real processes, and entries of the form NAME=value")
 		}
 	}
-	if s.Real {
+	if v.open = sys.findStore(s.Stores); s.Real {
 		s.checkRealSystem(v, path)
 	}
 	return len(s.problems) == known
+}
+
+// checkRaft checks the settings of the Raft baseline, and fills in its defaults and its members.
+func (s *study) checkRaft(v *variant, path string) {
+	sys := &v.System
+	sys.Nodes = nil
+	for _, n := range v.topology.Nodes {
+		sys.Nodes, sys.Leader = append(sys.Nodes, n.Name), cmp.Or(sys.Leader, n.Name)
+	}
+	s.checkNodeNames(v, []string{sys.Leader}, path+".leader")
+	modes := []raftlog.ReadMode{raftlog.IndexReads, raftlog.LeaseReads, raftlog.LocalReads}
+	sys.Reads = cmp.Or(sys.Reads, string(raftlog.IndexReads))
+	s.require(slices.Contains(modes, raftlog.ReadMode(sys.Reads)), path+".reads", "reads must be one of %q", modes)
 }
 
 func (s *study) checkNodeNames(v *variant, names []string, path string) {

@@ -44,6 +44,8 @@ type = "granary"
 rate = [1, 2.5] # a $comment has no variables
 `
 
+const traceHeader = "start_s,node,operation,key,size"
+
 // writeStudy writes a study and the given other files to a new directory, and returns the path of the study.
 func writeStudy(t testing.TB, text string, others ...[2]string) string {
 	t.Helper()
@@ -70,7 +72,7 @@ func TestMistakesHaveLines(t *testing.T) {
 	const system, generator = `type = "granary"`, "concurrency = 2\nkeys = 5\n[clients.mix]\nget = 100"
 	const pingsThroughNAT = "rate = 1\nat = [\"a1\"]\nping = \"b1\"\n[network]\nzone = [{ name = \"b\", nat = true }]"
 	traces := [][2]string{
-		{"late.csv", traceHeader + "\n1,,get,k,\n10,,get,k,\n"},
+		{"late.csv", traceHeader + "\n1,,get,k,\nsoon,,get,k,\n"},
 		{"list.csv", traceHeader + "\n1,,list,k,\n"},
 		{"empty.csv", traceHeader + "\n"},
 		{"bare.csv", "1,,get,k,\n"},
@@ -107,7 +109,7 @@ func TestMistakesHaveLines(t *testing.T) {
 		{system, system + "\nenvironment = [\"A\"]", ":22: environment needs real processes, and entries of", true},
 		{system, system + "\nprogram = \"before\"", `:22: there is no setting "systems.program"`, true},
 		{`"second"`, `"first"`, `:14: two groups of clients have the name "first"`, false},
-		{generator, `trace = "late.csv"`, ":15: late.csv:3: start_s must ascend", false},
+		{generator, `trace = "late.csv"`, ":15: late.csv:3: start_s is \"soon\"", false},
 		{generator, `trace = "list.csv"`, `:15: list.csv:2: the operation "list"`, false},
 		{generator, `trace = "bare.csv"`, ":15: bare.csv:1: a trace must begin", false},
 		{generator, `trace = "empty.csv"`, ":15: empty.csv has no requests", false},
@@ -134,7 +136,14 @@ func TestMistakesHaveLines(t *testing.T) {
 		{system, "type = \"quorum\"\nw = 0", ":22: w must be at least 1", false},
 		{system, system + "\nreplicas = 0", ":22: replicas must be at least 1", false},
 		{system, `type = "garage"`, ":20: garage runs only as real processes", false},
-		{system, `type = "raft"`, ":20: raft runs only in the simulator", true},
+		{system, "type = \"raft\"\nreads = \"fast\"", ":22: reads must be one of", true},
+		{system, "type = \"raft\"\nleader = \"z1\"", `:22: raft has no node "z1"`, false},
+		{system, system + "\nreads = \"lease\"", ":22: granary has no setting reads", false},
+		{system, system + "\nexpect = \"serializable\"", ":22: expect must be", false},
+		{`duration`, "schedule_start = \"0s\"\nduration", ":2: schedule_start has no effect", false},
+		{"[sweep]", "[network]\nzone = [{ name = 'A', up = '1Mbit/s' }]\n[sweep]", `:24: the zone "A" has no`, false},
+		{"[sweep]", "[network]\nzone = [{ name = 'a', queue = '1s' }]\n[sweep]", ":24: queue has no effect", false},
+		{"[sweep]", "[network]\nzone = [{ name = 'a', up = '0Mbit/s' }]\n[sweep]", `or "unlimited"`, false},
 		{system, "type = \"garage\"\nconsistency = \"monotonic\"", ":22: garage has no consistency level", true},
 		{"partition b", "slow-disk b1 5", ":5: real processes support only the faults", true},
 	} {
@@ -222,6 +231,9 @@ func TestNetworkChangesPresets(t *testing.T) {
 			inside.delay = "3ms"
 			zone = [{ name = "ZONE", down = "7Mbit/s" }]
 			node = [{ name = "extra", zone = "ZONE" }]`), Options{}).variants[0].topology
+		for _, links := range [][]netsim.Link{want.Links, got.Links} {
+			slices.SortFunc(links, func(a, b netsim.Link) int { return strings.Compare(a.From+a.To, b.From+b.To) })
+		}
 		if !reflect.DeepEqual(want, got) {
 			t.Errorf("%s: got\n%+v, want\n%+v", name, got, want)
 		}

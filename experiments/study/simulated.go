@@ -53,9 +53,11 @@ func simulate(ctx context.Context, v *variant, seed uint64) (r *run, err error) 
 	if v.open == nil {
 		err = s.startGranary(seed)
 	} else if s.store, err = testbed.NewCluster(config, v.open); err == nil {
+		defer s.store.Close()
 		s.Cluster = s.store.Cluster
+		s.Net.Model().HoldRates()
 	}
-	if s.Cluster != nil {
+	if s.world != nil {
 		defer s.Close()
 	}
 	if err != nil {
@@ -85,6 +87,7 @@ func (s *simulation) startGranary(seed uint64) (err error) {
 		return err
 	}
 	s.Cluster = s.world.Cluster
+	s.Net.Model().HoldRates()
 	if err := s.world.FormCluster(); err != nil {
 		return err
 	}
@@ -149,7 +152,7 @@ func (s *simulation) sendToStore(node, operation, key string, value []byte) ([]b
 	var content []byte
 	err := s.store.RunOn(node, s.Timeout.Duration, func(ctx context.Context, store testbed.Store) (err error) {
 		switch deleter, canDelete := store.(testbed.Deleter); {
-		case operation == get:
+		case operation == get || operation == head:
 			content, err = store.Get(ctx, key)
 		case operation == put:
 			err = store.Put(ctx, key, value)
@@ -177,6 +180,11 @@ func (s *simulation) ping(from, to string) error {
 		s.sleep(arrival - s.now())
 		from, to = to, from
 	}
+	return nil
+}
+
+func (s *simulation) synchronize(seed uint64, position time.Duration) error {
+	s.Net.Model().Synchronize(s.now(), seed, position)
 	return nil
 }
 

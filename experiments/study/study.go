@@ -1,6 +1,6 @@
 // Package study measures what a workload sees of replicated stores on a given network, under faults. A study is one
 // TOML file that names the topology, the faults, the clients, the systems to compare and the values to sweep. It runs
-// in the simulator or on real processes, and yields CSV files, SVG figures and an HTML report.
+// in the simulator or on real processes, and yields CSV files, figures and an HTML report.
 //
 // docs/tutorial/run-a-study.md is a tutorial, and docs/reference/studies.md describes the file and the results. The
 // command experiments/cmd/study runs the built-in systems. To add a store of your own, call [Main] or [Run] with it.
@@ -14,7 +14,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/gob"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -39,7 +38,7 @@ import (
 type Options struct {
 	// Out is the directory of the results. The default for NAME.toml is NAME.results, next to it.
 	Out string
-	// Stores are further types of systems for the simulator, by name. If Systems is empty, a store that the file does
+	// Stores are further types of systems, by name. If Systems is empty, a store that the file does
 	// not list runs in addition to the file's systems. The runs of these stores are never saved or reused, because a
 	// function may have other settings in the next call.
 	Stores map[string]testbed.OpenFunc
@@ -48,28 +47,46 @@ type Options struct {
 	Systems []string
 	// Seeds, if not 0, replaces the file's number of seeds.
 	Seeds int
-	// Real selects real processes on an emulated network instead of the simulator. That needs Linux and root.
+	// Real selects real processes on an emulated network instead of the simulator. That needs Linux and root,
+	// and a call of [Init] unless Programs has a binary for the emulator and for every system.
 	Real bool
 	// Parallel is the number of runs at a time. The default is one per processor in the simulator, and 1 for real
 	// processes, whose clusters would compete for the processors unless their network is slow.
 	Parallel int
-	// Programs has the paths of the binaries for real processes: "wan", and "granary", "garage" or "minio". If it
-	// has "before", which is another build of granary, each system of that type also runs with this binary.
+	// Programs has the paths of the binaries for real processes: "granary", "garage" or "minio", and optionally the
+	// emulator "wan". If it has "before", which is another build of granary, each system of that type also runs with
+	// this binary.
 	Programs map[string]string
+	// PDF also writes each standard figure as a PDF file, without its title.
+	PDF bool
 	// Progress, if not nil, receives a line for each run, and a table of the results.
 	Progress io.Writer
 }
 
-// Main runs the study that the command line names, with the flags of experiments/cmd/study, and exits if that fails.
-// stores is as in [Options], and may be nil.
+// isInitialized is set once this program has called Init.
+var isInitialized atomic.Bool
+
+// Init lets real processes run the given stores and the built-in ones. [Run] starts the calling program again for each
+// of their nodes, and for the emulator, and in those processes Init never returns. Call it at the beginning of main or
+// TestMain, with the same stores as in [Options].
+func Init(stores map[string]testbed.OpenFunc) {
+	playRole(stores)
+	isInitialized.Store(true)
+}
+
+// Main calls [Init], and runs the study that the command line names, with the flags of experiments/cmd/study. It exits
+// with 3 after [ErrUnexpected], and with 1 after any other error. stores is as in [Options], and may be nil.
 func Main(stores map[string]testbed.OpenFunc) {
+	Init(stores)
 	o := Options{Stores: stores, Progress: os.Stdout, Programs: map[string]string{}}
 	flag.StringVar(&o.Out, "out", "", "`directory` of the results (default: NAME.results, next to the file)")
 	flag.IntVar(&o.Seeds, "seeds", 0, "`number` of seeds, instead of the file's")
 	flag.BoolVar(&o.Real, "real", false, "run real processes instead of the simulator; needs Linux and root")
 	flag.IntVar(&o.Parallel, "parallel", 0, "`number` of runs at a time (default: one per processor, or 1 with -real)")
+	flag.BoolVar(&o.PDF, "pdf", false, "also write the standard figures as PDF, without titles")
+	showsVersion := flag.Bool("version", false, "print the version of granary, and exit")
 	systems := flag.String("systems", "", "comma-separated `names` or types of systems, instead of the file's")
-	programs := map[string]*string{granary: new("bin/granary"), "wan": new("bin/wan"), garage: new(""), minio: new("")}
+	programs := map[string]*string{granary: new(findGranary()), "wan": new(""), garage: new(""), minio: new("")}
 	for name, path := range programs {
 		cluster.ProgramFlag(flag.CommandLine, path, name, *path, "`path` of the "+name+" binary, for -real")
 	}
@@ -81,6 +98,10 @@ func Main(stores map[string]testbed.OpenFunc) {
 		flag.PrintDefaults()
 	}
 	flag.Parse()
+	if *showsVersion {
+		fmt.Println("study of granary", describeBuild())
+		return
+	}
 	if flag.NArg() != 1 {
 		flag.Usage()
 		os.Exit(2)
@@ -94,8 +115,23 @@ func Main(stores map[string]testbed.OpenFunc) {
 	context.AfterFunc(ctx, stop) // a second signal ends the program at once
 	if _, err := Run(ctx, flag.Arg(0), o); err != nil {
 		fmt.Fprintln(os.Stderr, err)
+		if errors.Is(err, ErrUnexpected) {
+			os.Exit(3)
+		}
 		os.Exit(1)
 	}
+}
+
+// findGranary returns the default binary for real processes: that of a checkout, the one that was installed with this
+// program, or the name to look up in PATH.
+func findGranary() string {
+	self, _ := os.Executable()
+	for _, path := range []string{"bin/granary", filepath.Join(filepath.Dir(self), granary)} {
+		if info, err := os.Stat(path); err == nil && !info.IsDir() {
+			return path
+		}
+	}
+	return granary
 }
 
 // Check returns the mistakes that [Run] would report for a study file, without running it. It needs neither root nor
@@ -112,7 +148,8 @@ func Check(file string, o Options) error {
 // programs have changed. The runs of o.Stores are always repeated.
 //
 // Errors: if the file has mistakes, nothing runs, and the error lists them with their lines. If runs fail or ctx ends,
-// Run writes and returns the results of the finished runs, together with the error.
+// Run writes and returns the results of the finished runs, together with the error. If all have finished, a
+// verdict that differs from the setting expect is [ErrUnexpected].
 func Run(ctx context.Context, file string, o Options) (Table, error) {
 	o.Out = cmp.Or(o.Out, strings.TrimSuffix(file, ".toml")+".results")
 	o.Progress = cmp.Or(o.Progress, io.Discard)
@@ -120,7 +157,7 @@ func Run(ctx context.Context, file string, o Options) (Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	page := reportPage{Mode: "Simulated"}
+	page := reportPage{Mode: "Simulated", Warnings: s.warnings}
 	if o.Real {
 		if page.Mode, err = s.prepareRealMode(ctx); err != nil {
 			return nil, err
@@ -160,7 +197,10 @@ func Run(ctx context.Context, file string, o Options) (Table, error) {
 			lateness, filepath.Join(o.Out, "runs")))
 	}
 	summary, err := s.writeResults(page)
-	return summary, errors.Join(runErr, err)
+	if err := errors.Join(runErr, err); err != nil {
+		return summary, err
+	}
+	return summary, s.checkExpectations()
 }
 
 // latenessMax is the 99th percentile of the emulator's timing errors above which the report has a warning.
@@ -183,9 +223,9 @@ func (s *study) planJobs() (jobs []*job, err error) {
 	}
 	programs, digests := map[string]string{"": self}, map[string][32]byte{}
 	if s.Real {
-		programs["wan"] = s.Programs["wan"]
+		programs["wan"] = cmp.Or(s.Programs["wan"], self)
 		for _, v := range s.variants {
-			programs[v.System.Program] = s.Programs[v.System.Program]
+			programs[v.System.Program] = cmp.Or(s.Programs[v.System.Program], self)
 		}
 	}
 	for name, path := range programs {
@@ -202,10 +242,7 @@ func (s *study) planJobs() (jobs []*job, err error) {
 	}
 	byPath := map[string]*job{}
 	for _, v := range s.variants {
-		id, err := v.identify(sharing, digests[""], digests["wan"], digests[v.System.Program])
-		if err != nil {
-			return nil, err
-		}
+		id := v.identify(sharing, digests[""], digests["wan"], digests[v.System.Program])
 		for seed := 1; seed <= v.Seeds; seed++ {
 			path := filepath.Join(s.Out, "runs", fmt.Sprintf("%s-%d.gob", id, seed))
 			if byPath[path] == nil {
@@ -221,9 +258,8 @@ func (s *study) planJobs() (jobs []*job, err error) {
 
 // identify returns a digest of everything that determines the runs of a variant: its exported fields, the number of
 // real clusters that share the machine, and the digests of the programs.
-func (v *variant) identify(sharing int, programs ...[32]byte) (string, error) {
-	text, err := json.Marshal([]any{v, sharing, programs})
-	return fmt.Sprintf("%.12x", sha256.Sum256(text)), err
+func (v *variant) identify(sharing int, programs ...[32]byte) string {
+	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Append(nil, v.digest, sharing, programs)))
 }
 
 // runJobs performs the jobs in order until ctx ends. A failed run does not stop the others.
@@ -240,12 +276,7 @@ func (s *study) runJobs(ctx context.Context, jobs []*job) error {
 	ended, errs := 0, make([]error, len(jobs))
 	parallel.All(workers, func(int) error {
 		for i := started.Add(1) - 1; i < int64(len(jobs)); i = started.Add(1) - 1 {
-			name := jobs[i].variants[0].System.Name
-			for k, value := range jobs[i].variants[0].values {
-				name += fmt.Sprintf(", %s %s", s.variables[k].name, value)
-			}
-			name += fmt.Sprint(", seed ", jobs[i].seed)
-
+			name := fmt.Sprint(s.nameVariant(jobs[i].variants[0]), ", seed ", jobs[i].seed)
 			status, err := s.runJob(ctx, jobs[i])
 			if err != nil && ctx.Err() != nil {
 				continue // later jobs may have been saved

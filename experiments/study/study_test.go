@@ -120,7 +120,7 @@ func TestOpenAndClosedLoops(t *testing.T) {
 		t.Errorf("1,000 requests have a p99.9 of %s", light["p999_ms"])
 	}
 	// The first of nine keys has the share 1/H(9) = 35 %.
-	if n := len(r.readRows(t, "requests.csv", Row{"key": "light/1"})); n < 310 || n > 400 {
+	if n := len(r.readRows(t, "requests.csv", Row{"key": "light/1", "operation": "get"})); n < 310 || n > 400 {
 		t.Errorf("the most popular key had %d of 1,000 requests", n)
 	}
 
@@ -156,11 +156,13 @@ func TestTraceAndPhases(t *testing.T) {
 	r := mustRun(t, file, Options{Stores: localStores, Seeds: 1})
 
 	// b1 never receives the value that was prefilled through a1, so its read is stale.
-	want := `system,seed,clients,node,operation,key,size,phase,start_s,latency_ms,failure,stale,went_back
-local,1,t,a1,get,t/old,100,before,0.500000,10.100,,false,false
-local,1,t,a1,put,t/dir/new,2048,before,1.000000,10.100,,false,false
-local,1,t,b1,get,t/old,0,during,2.500000,0.100,the node is down,false,false
-local,1,t,b1,get,t/old,0,after,4.000000,10.100,,true,false
+	want := `system,seed,clients,node,operation,key,size,phase,start_s,latency_ms,failure,stale,went_back,` +
+		`value_id,call_event,return_event
+local,1,,a1,put,t/old,100,warmup,-0.010100,10.100,,false,false,1,1,2
+local,1,t,a1,get,t/old,100,before,0.500000,10.100,,false,false,1,3,4
+local,1,t,a1,put,t/dir/new,2048,before,1.000000,10.100,,false,false,3,5,6
+local,1,t,b1,get,t/old,0,during,2.500000,0.100,the node is down,false,false,0,7,8
+local,1,t,b1,get,t/old,0,after,4.000000,10.100,,true,false,0,9,10
 `
 	if diff := cmp.Diff(want, r.readText(t, "requests.csv")); diff != "" {
 		t.Errorf("requests.csv (-want +got):\n%s", diff)
@@ -373,7 +375,7 @@ func TestReadsThatWentBack(t *testing.T) {
 	h.End(0, begin(check.Get, 1), check.OK)
 
 	r, got := &run{}, make([]request, len(h.Ops))
-	if err := r.checkHistory(&h, got); err != nil {
+	if err := r.checkHistory(&h, got, 0); err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff([]request{4: {WentBack: true}}, got); diff != "" {

@@ -1,9 +1,6 @@
 package study
 
 import (
-	"bytes"
-	"encoding/csv"
-	"errors"
 	"math"
 	"os"
 	"slices"
@@ -83,6 +80,5 @@ func (t Table) Sum(column string) (sum float64) {
 }
 
 func writeCSV(path string, lines [][]string) error {
-	var text bytes.Buffer
-	return errors.Join(csv.NewWriter(&text).WriteAll(lines), os.WriteFile(path, text.Bytes(), 0o666))
+	return os.WriteFile(path, plots.FormatCSV(lines), 0o666)
 }

@@ -3,9 +3,11 @@ package study
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -16,7 +18,7 @@ import (
 var positionInError = regexp.MustCompile(`line \d+, column \d+: `)
 
 // loadTopology sets the topology of a variant, and reports whether it is valid. The table [network] is merged into the
-// topology as a TOML document, so this package need not know any of netsim's keys.
+// topology as a TOML document, which netsim then checks.
 func (s *study) loadTopology(v *variant) bool {
 	v.topologyName = v.Topology
 	isPreset := slices.Contains(netsim.PresetNames(), v.Topology)
@@ -46,10 +48,24 @@ func (s *study) loadTopology(v *variant) bool {
 	if !s.accept(cmp.Or(err, toml.Unmarshal(base, &merged)), "topology") {
 		return false
 	}
-	if v.Inputs[v.topologyName], err = toml.Marshal(mergeValues(merged, v.Network, "")); err == nil {
+	changeTopology(merged, v.Network)
+	if v.Inputs[v.topologyName], err = toml.Marshal(merged); err == nil {
 		v.topology, err = netsim.LoadTopology(v.topologyName, v.readInput)
 	}
+	if err == nil {
+		s.checkNetworkEffects(v)
+	}
 	return s.require(err == nil, "network", "%s", positionInError.ReplaceAllString(fmt.Sprint(err), ""))
+}
+
+// schedulePosition returns the time in the topology's schedules at which the measured period begins. By default, the
+// multiples of the golden ratio spread any number of seeds evenly over the longest schedule.
+func (v *variant) schedulePosition(seed uint64) time.Duration {
+	if v.ScheduleStart != nil {
+		return v.ScheduleStart.Duration
+	}
+	_, fraction := math.Modf(float64(seed-1) * math.Phi)
+	return time.Duration(fraction * float64(v.network.SchedulePeriod()))
 }
 
 // resolvePath returns the absolute path of a file that the study names.
@@ -58,38 +74,6 @@ func (s *study) resolvePath(name string) string {
 		return name
 	}
 	return filepath.Join(s.dir, name)
-}
-
-// mergeValues returns the TOML value base, which has the given key, with the changes applied. Tables are merged key by
-// key. So are the zones, nodes and links with the same name or the same ends. Any other value is replaced.
-func mergeValues(base, changes any, key string) any {
-	switch base := base.(type) {
-	case map[string]any:
-		if table, ok := changes.(map[string]any); ok {
-			for key, value := range table {
-				base[key] = mergeValues(base[key], value, key)
-			}
-			return base
-		}
-	case []any:
-		if list, ok := changes.([]any); ok && slices.Contains([]string{"zone", "node", "link"}, key) {
-			for _, entry := range list {
-				isSame := func(other any) bool { return identifyEntry(other) == identifyEntry(entry) }
-				if i := slices.IndexFunc(base, isSame); i >= 0 {
-					base[i] = mergeValues(base[i], entry, "")
-				} else {
-					base = append(base, entry)
-				}
-			}
-			return base
-		}
-	}
-	return changes
-}
-
-func identifyEntry(entry any) string {
-	table, _ := entry.(map[string]any)
-	return fmt.Sprintln(table["name"], table["from"], table["to"])
 }
 
 // restrictNodes reduces the topology of a variant to the nodes of its system.
@@ -111,6 +95,6 @@ func (s *study) restrictNodes(v *variant, path string) {
 
 	// The stores of the testbed dial each other directly, so they get an open port in every zone.
 	for i := range t.Zones {
-		t.Zones[i].NAT = t.Zones[i].NAT && (v.System.Type == granary || s.Real)
+		t.Zones[i].NAT = t.Zones[i].NAT && v.System.speaksS3()
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"granary/bench/content"
+	"granary/core/s3/auth"
 	"granary/sim/check"
 	"granary/sim/fault"
 	"granary/sim/testbed"
@@ -36,6 +37,8 @@ type target interface {
 	send(node int, operation, key string, value []byte) ([]byte, error)
 	// ping sends a datagram from one node to another and back. It fails if that takes longer than pingTimeout.
 	ping(from, to string) error
+	// synchronize restarts the network's varying conditions; see netsim.Model.Synchronize.
+	synchronize(seed uint64, position time.Duration) error
 	// startFaults starts a plan without layout changes. The plan continues until the end of the run, so a fault can
 	// end while the last requests are pending. check fails if a fault was skipped.
 	startFaults(plan []fault.Event) (check func() error)
@@ -65,7 +68,7 @@ func formatS3Request(operation, key string) (method, path, query string) {
 	case listObjects:
 		return http.MethodGet, "/" + bucket, "list-type=2&prefix=" + url.QueryEscape(key)
 	}
-	return strings.ToUpper(operation), "/" + bucket + "/" + key, ""
+	return strings.ToUpper(operation), "/" + bucket + "/" + auth.EscapePath(key), ""
 }
 
 // checkStatus converts the status of an S3 response to an error of target.send.
@@ -73,7 +76,7 @@ func checkStatus(method string, status int) error {
 	switch {
 	case status/100 == 2:
 		return nil
-	case status == http.StatusNotFound && method == http.MethodGet:
+	case status == http.StatusNotFound && (method == http.MethodGet || method == http.MethodHead):
 		return testbed.ErrNotFound
 	}
 	return fmt.Errorf("status %d", status)
@@ -93,7 +96,7 @@ type workload struct {
 	mu        sync.Mutex // never held while a task blocks, so simulated tasks do not contend for it
 	history   check.History
 	requests  []request // one for each operation of the history, with the target's times
-	unchecked []request // pings and listings, with the target's times
+	unchecked []request // pings, listings and heads, with the target's times
 	checksums map[check.ValueID]uint32
 }
 
@@ -107,6 +110,9 @@ func measure(ctx context.Context, t target, v *variant, seed uint64) (*run, erro
 		return nil, err
 	}
 	prefilled := len(w.requests)
+	if err := t.synchronize(seed, v.schedulePosition(seed)-v.Warmup.Duration); err != nil {
+		return nil, err
+	}
 	w.origin = t.now() + v.Warmup.Duration
 
 	var waits []func()
@@ -122,9 +128,13 @@ func measure(ctx context.Context, t target, v *variant, seed uint64) (*run, erro
 		return nil, err
 	}
 
-	err = r.checkHistory(&w.history, w.requests)
-	r.Requests = append(w.requests[prefilled:], w.unchecked...)
+	err = r.checkHistory(&w.history, w.requests, w.origin)
+	r.Prefill, r.Requests = w.requests[:prefilled], slices.Concat(w.requests[prefilled:], w.unchecked)
 	slices.SortStableFunc(r.Requests, func(a, b request) int { return cmp.Compare(a.Start, b.Start) })
+	for i := range r.Prefill {
+		r.Prefill[i].Clients = ""
+		r.Prefill[i].Start -= w.origin
+	}
 	for i := range r.Requests {
 		r.Requests[i].Start -= w.origin
 	}
@@ -330,7 +340,8 @@ func (w *workload) perform(q request, start time.Duration) error {
 	}
 	node := w.nodeIndex(q.Node)
 	w.mu.Lock()
-	i := w.history.Begin(w.now(), check.Op{Client: node, Kind: operationKinds[q.Operation], Key: q.Key, Size: -1})
+	kind := operationKinds[q.Operation]
+	i := w.history.Begin(w.now(), check.Op{Client: node, Node: q.Node, Kind: kind, Key: q.Key, Size: -1})
 	w.requests = append(w.requests, q)
 	w.mu.Unlock()
 
@@ -371,16 +382,21 @@ func (w *workload) perform(q request, start time.Duration) error {
 		outcome = check.Failed
 	}
 	w.history.End(w.now(), i, outcome)
+	q.Value = op.Value
+	q.Call, q.Return = op.Call, op.Return
 	w.requests[i] = q
 	return err
 }
 
-// performUnchecked is like perform, for a ping or a listing.
+// performUnchecked is like perform, for a ping, a listing or a head.
 func (w *workload) performUnchecked(q request, start time.Duration) (err error) {
 	if q.Operation == ping {
 		err = w.ping(q.Node, q.Key)
 	} else {
 		_, err = w.send(w.nodeIndex(q.Node), q.Operation, q.Key, nil)
+	}
+	if q.Operation == head && errors.Is(err, testbed.ErrNotFound) {
+		err = nil
 	}
 	q.Start, q.Latency = start, w.now()-start
 	q.Size = 0

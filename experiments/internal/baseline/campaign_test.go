@@ -19,7 +19,8 @@ var stores = []struct {
 	name string
 	open testbed.OpenFunc
 }{
-	{name: "raftlog", open: raftlog.Open},
+	{name: "raftlog", open: raftlog.Options{}.Open},
+	{name: "raftlog with leases", open: raftlog.Options{Reads: raftlog.LeaseReads}.Open},
 	{name: "lockstore", open: lockstore.Open},
 	{name: "fourround", open: fourround.Open},
 }
@@ -48,6 +49,13 @@ func TestLinearizable(t *testing.T) {
 		if 2*answered < all || answered == all {
 			t.Errorf("%s: %d of %d requests succeeded, want most but not all", s.name, answered, all)
 		}
+	}
+}
+
+func TestLocalReadsAreStale(t *testing.T) {
+	r := campaignFor(raftlog.Options{Reads: raftlog.LocalReads}.Open).Search(1, 20)
+	if r == nil || r.Err != nil || r.Violations[0].Kind != check.NotLinearizable {
+		t.Errorf("got %v, want a violation", r)
 	}
 }
 
@@ -95,8 +103,7 @@ func TestMutantsAreCaught(t *testing.T) {
 		{open: fourround.Open, name: "replica/read of one"},
 		{open: lockstore.Open, name: "lockstore/write without lock"},
 		{open: lockstore.Open, name: "replica/read of one"},
-		{open: raftlog.Open, name: "raftlog/local read"},
-		{open: raftlog.Open, name: "raftlog/apply twice"},
+		{open: raftlog.Options{}.Open, name: "raftlog/apply twice"},
 	} {
 		c := campaignFor(m.open)
 		c.Mutants = []string{m.name}

@@ -22,12 +22,15 @@ type System struct {
 	ClientZone int // index of the zone in the topology
 }
 
-// RaftSystems returns the Raft store twice: with a client in the first zone, which has the leader, and with a
-// client in the second.
+// RaftSystems returns the Raft store with reads by ReadIndex and by lease, each with a client in the first zone, which
+// has the leader, and with a client in the second.
 func RaftSystems() []System {
+	index, lease := raftlog.Options{}.Open, raftlog.Options{Reads: raftlog.LeaseReads}.Open
 	return []System{
-		{"Raft, leader's zone", raftlog.OpenWithFixedLeader, 0},
-		{"Raft, another zone", raftlog.OpenWithFixedLeader, 1},
+		{"Raft ReadIndex, leader's zone", index, 0},
+		{"Raft ReadIndex, another zone", index, 1},
+		{"Raft lease, leader's zone", lease, 0},
+		{"Raft lease, another zone", lease, 1},
 	}
 }
 
@@ -75,6 +78,7 @@ func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3l
 			return store.Put(ctx, bucketsKey, []byte("bench"))
 		})
 		if err == nil {
+			w.Net.Model().Synchronize(w.Sched.Now(), seed, 0)
 			times, err = s3lat.Measure(ctx, c, w.Env.Sleep, p)
 		}
 		return err

@@ -28,16 +28,19 @@ func measure(t *testing.T, seed uint64, preset string) []s3lat.Row {
 // Without jitter, the latency of a request equals the round trips that its design requires.
 func TestLatencyMatchesRoundTrips(t *testing.T) {
 	want := map[string][]int{ // ListBuckets, ListObjects, GetObject, PutObject, RemoveObject
-		"Raft, leader's zone": {1, 1, 1, 1, 1},
-		"Raft, another zone":  {2, 2, 2, 2, 2},
-		"lockstore":           {1, 1, 2, 2, 2},
-		"fourround":           {1, 1, 1, 4, 2},
+		"Raft ReadIndex, leader's zone": {1, 1, 1, 1, 1},
+		"Raft ReadIndex, another zone":  {2, 2, 2, 2, 2},
+		"Raft lease, leader's zone":     {0, 0, 0, 1, 1},
+		"Raft lease, another zone":      {1, 1, 1, 2, 2},
+		"lockstore":                     {1, 1, 2, 2, 2},
+		"fourround":                     {1, 1, 1, 4, 2},
 	}
 	order := []s3lat.Operation{s3lat.ListBuckets, s3lat.ListObjects, s3lat.GetObject, s3lat.PutObject,
 		s3lat.RemoveObject}
 	got := map[string][]int{}
+	rows := measure(t, 1, "3dc-100ms-flat")
 	for _, op := range order {
-		for _, r := range measure(t, 1, "3dc-100ms-flat") {
+		for _, r := range rows {
 			if r.Operation == op && r.Count == 10 {
 				rounds := r.Mean.Round(time.Millisecond) / (100 * time.Millisecond)
 				got[r.System] = append(got[r.System], int(rounds))

@@ -24,7 +24,6 @@ func TestPage(t *testing.T) {
 	testtier.SkipSlow(t)
 	steps := map[string]func(*testing.T){
 		"TestLinearizable":   TestLinearizable,
-		"TestLatency":        TestLatency,
 		"TestEnumerateBug":   TestEnumerateBug,
 		"TestEnumerateFixed": TestEnumerateFixed,
 		"TestWithoutWriteBack": func(t *testing.T) {
@@ -57,4 +56,11 @@ func readFile(t *testing.T, path string) string {
 	data, err := os.ReadFile(path)
 	must(t, err)
 	return string(data)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

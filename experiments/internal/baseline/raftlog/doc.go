@@ -2,9 +2,9 @@
 // go.etcd.io/raft.
 //
 // Every zone has one member, which forwards client requests to the leader. A write is appended to the log and
-// acknowledged once the leader has applied it. A read is served from the leader's state after a round of
-// heartbeats has confirmed its leadership (ReadIndex). Both therefore take one round trip to a majority, plus
-// another if the leader is in a different zone.
+// acknowledged once the leader has applied it. That takes one round trip to a majority, plus another if the leader is
+// in a different zone. By default a read takes as long; [ReadMode] has the alternatives. Messages travel in ordered
+// streams, and requests that wait together share a commit and a round of heartbeats.
 //
 // If the leader changes during a request, the request is resent to the new leader. Each entry carries its
 // request ID and takes effect once, even if it appears in the log several times.

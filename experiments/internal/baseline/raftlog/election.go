@@ -23,13 +23,16 @@ func (m *member) tick() {
 	if m.raw.BasicStatus().RaftState == raft.StateLeader {
 		m.election.reset(m.n.Env)
 		m.raw.Tick()
+		if m.readMode == LeaseReads {
+			m.requestReadIndex()
+		}
 		return
 	}
 	m.election.ticks++
 	if m.election.ticks == electionTicks {
 		_ = m.raw.ForgetLeader() // from now on this member grants pre-votes
 	}
-	if m.electable && m.election.ticks >= m.election.timeoutTicks {
+	if m.election.ticks >= m.election.timeoutTicks {
 		m.campaign()
 	}
 }

@@ -2,7 +2,6 @@ package raftlog
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +9,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
@@ -24,12 +22,15 @@ const (
 	electionTicks = 10
 )
 
+// firstLeaderTicks is the head start of Options.Leader, which must connect to its peers and win two rounds of votes.
+const firstLeaderTicks = 100
+
 // inboxMax bounds the inbox of a member's task.
 const inboxMax = 4096
 
 // member is one replica of the Raft log. It is owned by a single task, which takes its work from inbox. There
-// are two exceptions: request tasks read lead and modify attempts, and message tasks modify inFlight, in both
-// cases without blocking in between.
+// are two exceptions: request tasks read lead and state and modify attempts, and streams replace the outboxes of peers,
+// in both cases without blocking in between.
 type member struct {
 	n        *testbed.Node
 	raw      *raft.RawNode
@@ -40,51 +41,59 @@ type member struct {
 	applied  uint64
 	election electionTimer
 	lead     uint64 // ID of the last known leader; 0 if there is none
-	// pending holds the requests that await a response from this leader, by ID. Every attempt at a read has
-	// its own ID, because a retried read is a new read.
-	pending        map[uint64]*rt.Future[*response]
-	reads          map[uint64]*command
-	confirmedReads []raft.ReadState // reads whose index is confirmed but not yet applied
-	lastReadID     uint64           // last id given to a read
-	attempts       []*leaderCall
-	inFlight       []int // number of messages in flight to each member
-	electable      bool  // the member campaigns when its election timer expires
+	peers    []peer
+	// pending holds the writes that await a response from this leader, by ID.
+	pending  map[uint64]*rt.Future[*response]
+	attempts []*leaderCall
+
+	readMode       ReadMode
+	newReads       []pendingRead        // that no round of heartbeats covers yet
+	readBatches    map[uint64]readBatch // by ID
+	lastBatchID    uint64
+	confirmedReads []raft.ReadState // batches whose index is confirmed but not yet applied
+	leaseEnd       time.Duration
+	votesFrom      time.Duration // until then, a lease from before this member's restart may be valid
 }
 
-// Open starts a Raft member on a node. It is a testbed.OpenFunc. With a new log, the member in the first zone
-// campaigns immediately.
-func Open(n *testbed.Node) (testbed.Store, error) { return openMember(n, true) }
-
-// OpenWithFixedLeader is like Open, but only the member in the first zone ever campaigns. On a slow network,
-// another member could otherwise win the first election.
-func OpenWithFixedLeader(n *testbed.Node) (testbed.Store, error) {
-	return openMember(n, n.MemberIndex() == 0)
+// Options configure the members. The zero value has IndexReads, and the first member as the leader.
+type Options struct {
+	Reads ReadMode
+	// Leader is the index of the member that leads a new log. After a failure, any member may take over.
+	Leader int
 }
 
-func openMember(n *testbed.Node, electable bool) (testbed.Store, error) {
+// Open starts a Raft member on a node. It is a testbed.OpenFunc.
+func (o Options) Open(n *testbed.Node) (testbed.Store, error) {
 	log, fresh, err := loadLog(n)
 	if err != nil {
 		return nil, err
 	}
 	m := &member{
-		n:         n,
-		log:       log,
-		inbox:     rt.NewQueue[func()](n.Env, inboxMax),
-		state:     newStateMachine(),
-		electable: electable,
-		locks:     newLockTable(),
-		pending:   map[uint64]*rt.Future[*response]{},
-		reads:     map[uint64]*command{},
-		inFlight:  make([]int, len(n.Members)),
+		n:           n,
+		log:         log,
+		inbox:       rt.NewQueue[func()](n.Env, inboxMax),
+		state:       newStateMachine(),
+		locks:       newLockTable(),
+		pending:     map[uint64]*rt.Future[*response]{},
+		readMode:    o.Reads,
+		readBatches: map[uint64]readBatch{},
 	}
 	m.election.reset(n.Env)
+	switch {
+	case fresh && n.MemberIndex() == o.Leader:
+		m.inbox.TryPut(m.campaign)
+	case fresh:
+		m.election.timeoutTicks += firstLeaderTicks
+	case o.Reads == LeaseReads:
+		m.votesFrom = n.Env.Now() + electionTicks*tickInterval
+	}
 	m.raw, err = raft.NewRawNode(&raft.Config{
 		ID:              uint64(n.MemberIndex() + 1),
 		ElectionTick:    electionTicks,
 		HeartbeatTick:   1,
 		Storage:         log,
 		MaxSizePerMsg:   1 << 20,
-		MaxInflightMsgs: 256,
+		MaxInflightMsgs: 512,
 		CheckQuorum:     true,
 		PreVote:         true,
 		Logger:          quietLogger{},
@@ -93,11 +102,9 @@ func openMember(n *testbed.Node, electable bool) (testbed.Store, error) {
 		return nil, err
 	}
 	m.registerHandlers()
+	m.startStreams()
 	n.Go("raft", m.run)
 	n.Go("raft clock", m.runTicker)
-	if fresh && n.MemberIndex() == 0 {
-		m.inbox.TryPut(m.campaign)
-	}
 	return &store{m}, nil
 }
 
@@ -116,7 +123,8 @@ func (m *member) runTicker(ctx context.Context) error {
 	}
 }
 
-// run executes the inbox in order, and processes the library's Ready state after each item.
+// run executes the inbox in order. All items that are waiting form a batch, which shares one commit and one round of
+// heartbeats.
 func (m *member) run(ctx context.Context) error {
 	for {
 		f, err := m.inbox.Get(ctx)
@@ -124,6 +132,13 @@ func (m *member) run(ctx context.Context) error {
 			return err
 		}
 		f()
+		for range m.inbox.Len() {
+			next, _ := m.inbox.TryGet() // no other task takes items
+			next()
+		}
+		if len(m.newReads) > 0 {
+			m.requestReadIndex()
+		}
 		for m.raw.HasReady() {
 			if err := m.handleReady(ctx); err != nil {
 				return err
@@ -133,9 +148,18 @@ func (m *member) run(ctx context.Context) error {
 	}
 }
 
-// handleReady processes one raft.Ready in the required order: persist, send, apply.
+// handleReady processes one raft.Ready in the required order: persist, send, apply. As in etcd, a leader replicates
+// entries while it writes them to its own disk.
 func (m *member) handleReady(ctx context.Context) error {
 	r := m.raw.Ready()
+	var afterCommit []*raftpb.Message
+	for _, msg := range r.Messages {
+		if msg.GetType() == raftpb.MsgApp || msg.GetType() == raftpb.MsgHeartbeat {
+			m.sendMessage(msg)
+		} else {
+			afterCommit = append(afterCommit, msg)
+		}
+	}
 	if r.MustSync {
 		if err := m.n.KV.Update(ctx, func(tx kv.Writer) error { return saveReady(tx, &r) }); err != nil {
 			return err
@@ -149,10 +173,8 @@ func (m *member) handleReady(ctx context.Context) error {
 	if err := m.log.Append(r.Entries); err != nil {
 		return err
 	}
-	for _, msg := range r.Messages {
-		if err := m.sendMessage(msg); err != nil {
-			return err
-		}
+	for _, msg := range afterCommit {
+		m.sendMessage(msg)
 	}
 	for _, e := range r.CommittedEntries {
 		if err := m.applyEntry(e); err != nil {
@@ -194,18 +216,6 @@ func (m *member) respondTo(id uint64, a *response) {
 	}
 }
 
-// answerReads completes the reads whose read index has been applied.
-func (m *member) answerReads() {
-	for len(m.confirmedReads) > 0 && m.confirmedReads[0].Index <= m.applied {
-		id := binary.BigEndian.Uint64(m.confirmedReads[0].RequestCtx)
-		m.confirmedReads = m.confirmedReads[1:]
-		if c := m.reads[id]; c != nil {
-			delete(m.reads, id)
-			m.respondTo(id, m.state.read(c))
-		}
-	}
-}
-
 // setLeader records the current leader. Requests to the previous leader are cancelled so that they are
 // retried.
 func (m *member) setLeader(lead uint64) {
@@ -216,41 +226,11 @@ func (m *member) setLeader(lead uint64) {
 	for _, id := range slices.Sorted(maps.Keys(m.pending)) {
 		m.respondTo(id, &response{NotLeader: true})
 	}
-	clear(m.reads)
+	m.abandonReads()
 	for _, t := range m.attempts {
 		t.cancel()
 	}
 	m.attempts = nil
-}
-
-// message carries an encoded raftpb.Message between members.
-type message struct {
-	Bytes []byte `cbor:"1,keyasint"`
-}
-
-// sendMessage sends a Raft message in the background. Delivery is not guaranteed.
-func (m *member) sendMessage(msg *raftpb.Message) error {
-	bytes, err := proto.Marshal(msg)
-	if err != nil {
-		return err
-	}
-	to := int(msg.GetTo() - 1)
-	if m.inFlight[to] >= inFlightMax {
-		m.raw.ReportUnreachable(msg.GetTo())
-		return nil
-	}
-	m.inFlight[to]++
-	m.n.Go("raft message", func(ctx context.Context) error {
-		ctx, cancel := m.n.Env.WithTimeout(ctx, messageTimeout)
-		defer cancel()
-		_, err := stepMethodFor(len(bytes)).Call(ctx, m.n.Endpoint, m.n.Members[to], &message{Bytes: bytes})
-		m.inFlight[to]--
-		if err != nil {
-			m.inbox.TryPut(func() { m.raw.ReportUnreachable(uint64(to + 1)) })
-		}
-		return nil
-	})
-	return nil
 }
 
 // receiveMessage passes a message from another member to the Raft library.
@@ -261,8 +241,11 @@ func (m *member) receiveMessage(msg *raftpb.Message) {
 		if msg.GetTerm() >= term {
 			m.election.reset(m.n.Env)
 		}
-	case raftpb.MsgVote:
-		if msg.GetTerm() > term {
+	case raftpb.MsgVote, raftpb.MsgPreVote:
+		if m.n.Env.Now() < m.votesFrom {
+			return
+		}
+		if msg.GetType() == raftpb.MsgVote && msg.GetTerm() > term {
 			m.election.reset(m.n.Env)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"granary/sim/testtier"
 )
 
-func startCluster(t *testing.T, seed uint64, mutant string) *testbed.Cluster {
-	c, err := testbed.NewCluster(testbed.Config{Seed: seed, Mutants: []string{mutant}}, Open)
+func startCluster(t *testing.T, seed uint64, reads ReadMode, mutant string) *testbed.Cluster {
+	c, err := testbed.NewCluster(testbed.Config{Seed: seed, Mutants: []string{mutant}}, Options{Reads: reads}.Open)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,14 +20,16 @@ func startCluster(t *testing.T, seed uint64, mutant string) *testbed.Cluster {
 	return c
 }
 
-// A partitioned leader is unaware that a new leader has been elected. The ReadIndex heartbeats detect this;
-// without them its clients would read overwritten values.
+// A partitioned leader is unaware that a new leader has been elected. The heartbeats of a read, or the end of its
+// lease, reveal this; otherwise its clients would read overwritten values.
 func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, mutant := range sched.MutantsToTest("raftlog/read without index") {
 		stale := 0
 		for seed := range uint64(60) { // different phases of the leader's clock
-			if found, _, err := testbed.Linearizable(isolateLeader(t, seed, mutant)); found != nil || err != nil {
+			reads := []ReadMode{IndexReads, LeaseReads}[seed%2]
+			found, _, err := testbed.Linearizable(isolateLeader(t, seed, reads, mutant))
+			if found != nil || err != nil {
 				stale++
 			}
 		}
@@ -39,8 +41,8 @@ func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
 
 // isolateLeader isolates the leader for 3 s. Meanwhile one client writes in another zone, and one reads in the
 // leader's.
-func isolateLeader(t *testing.T, seed uint64, mutant string) *check.History {
-	c := startCluster(t, seed, mutant)
+func isolateLeader(t *testing.T, seed uint64, reads ReadMode, mutant string) *check.History {
+	c := startCluster(t, seed, reads, mutant)
 	err := c.Do(time.Hour, func(ctx context.Context) error {
 		c.Put("a1", "k", 1)
 		if err := c.Env.Sleep(ctx, time.Duration(seed)*17*time.Millisecond); err != nil {
@@ -70,7 +72,7 @@ func isolateLeader(t *testing.T, seed uint64, mutant string) *check.History {
 // After the leader crashes, a new one is elected within the maximum election timeout plus two voting rounds.
 // Acknowledged writes survive, even a restart of all members.
 func TestElection(t *testing.T) {
-	c := startCluster(t, 1, "")
+	c := startCluster(t, 1, IndexReads, "")
 	err := c.Do(time.Hour, func(ctx context.Context) error {
 		c.Put("a1", "k", 1)
 		c.Crash(c.Machines[0])
@@ -94,5 +96,35 @@ func TestElection(t *testing.T) {
 	})
 	if ok := c.History.CountOutcome(check.OK); err != nil || ok != len(c.History.Ops) {
 		t.Errorf("%v, %d of %d requests succeeded", err, ok, len(c.History.Ops))
+	}
+}
+
+// A follower that comes back under a heavy load of reads receives the missed entries about once.
+func TestCatchUpSendsTheLogOnce(t *testing.T) {
+	c := startCluster(t, 1, IndexReads, "")
+	const writes, size = 10, 50_000
+	c.ValueSize = size
+	err := c.Do(time.Hour, func(ctx context.Context) error {
+		c.Put("a1", "large", 1)
+		c.Crash(c.Machines[2])
+		if err := c.Env.Sleep(ctx, 5*time.Second); err != nil {
+			return err
+		}
+		for i := range check.ValueID(writes) {
+			c.Put("a1", "large", 2+i)
+		}
+		c.Net.Model().ResetTraffic()
+		c.BootIfDown(c.Machines[2])
+		for range 600 {
+			c.Env.Go("reader", func() { c.Get("a1", "absent") })
+			if err := c.Env.Sleep(ctx, 5*time.Millisecond); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	traffic, _ := c.Net.Model().Traffic("c")
+	if err != nil || traffic.Received < writes*size || traffic.Received > 3*writes*size {
+		t.Errorf("the follower has received %d bytes for a log of %d: %v", traffic.Received, writes*size, err)
 	}
 }

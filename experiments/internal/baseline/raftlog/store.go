@@ -2,13 +2,10 @@ package raftlog
 
 import (
 	"context"
-	"encoding/binary"
 	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
@@ -17,11 +14,9 @@ import (
 )
 
 const (
-	// largeMessageBytes is the size above which messages use a separate connection, so that they do not delay
+	// largeMessageBytes is the size above which commands use a separate connection, so that they do not delay
 	// heartbeats.
 	largeMessageBytes = 32 << 10
-	inFlightMax       = 256 // maximum number of messages in flight to one member
-	messageTimeout    = 5 * time.Second
 	// retryInterval is the pause before retrying a request that found no leader, or reached a member that was
 	// not yet aware of its leadership.
 	retryInterval = 10 * time.Millisecond
@@ -30,18 +25,9 @@ const (
 type empty struct{}
 
 var (
-	methodStep      = rpc.NewMethod[message, empty]("raftlog.step", rpc.Meta)
-	methodStepLarge = rpc.NewMethod[message, empty]("raftlog.step-large", rpc.Bulk)
-	methodDo        = rpc.NewMethod[command, response]("raftlog.do", rpc.Meta)
-	methodDoLarge   = rpc.NewMethod[command, response]("raftlog.do-large", rpc.Bulk)
+	methodDo      = rpc.NewMethod[command, response]("raftlog.do", rpc.Meta)
+	methodDoLarge = rpc.NewMethod[command, response]("raftlog.do-large", rpc.Bulk)
 )
-
-func stepMethodFor(size int) rpc.Method[message, empty] {
-	if size > largeMessageBytes {
-		return methodStepLarge
-	}
-	return methodStep
-}
 
 // commandMethodFor returns the RPC method for a command. Commands with potentially large responses share the
 // connection of large requests.
@@ -52,18 +38,9 @@ func commandMethodFor(c *command) rpc.Method[command, response] {
 	return methodDo
 }
 
-// registerHandlers registers the RPC handlers for Raft messages and forwarded client commands.
+// registerHandlers registers the RPC handlers for forwarded client commands.
 func (m *member) registerHandlers() {
-	step := func(ctx context.Context, _ rt.NodeID, in *message) (*empty, error) {
-		msg := new(raftpb.Message)
-		if err := proto.Unmarshal(in.Bytes, msg); err != nil {
-			return nil, err
-		}
-		return &empty{}, m.inbox.Put(ctx, func() { m.receiveMessage(msg) })
-	}
 	do := func(ctx context.Context, _ rt.NodeID, c *command) (*response, error) { return m.serveCommand(ctx, c) }
-	rpc.Handle(m.n.Endpoint, methodStep, step)
-	rpc.Handle(m.n.Endpoint, methodStepLarge, step)
 	rpc.Handle(m.n.Endpoint, methodDo, do)
 	rpc.Handle(m.n.Endpoint, methodDoLarge, do)
 }
@@ -102,15 +79,6 @@ func (m *member) propose(id uint64, data []byte, f *rt.Future[*response]) {
 	}
 }
 
-// startRead requests a read index. The log up to that index contains every write acknowledged before the read
-// began.
-func (m *member) startRead(c *command, f *rt.Future[*response]) {
-	m.lastReadID++
-	id := m.lastReadID<<1 | 1 // read IDs are odd, and client request IDs are even
-	m.pending[id], m.reads[id] = f, c
-	m.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, id))
-}
-
 // store implements testbed.Store and Locker on top of a member.
 type store struct{ m *member }
 
@@ -120,7 +88,10 @@ type leaderCall struct{ cancel context.CancelFunc }
 // submitCommand sends a command to the leader, and resends it to the new leader if leadership changes.
 func (s *store) submitCommand(ctx context.Context, c command) (*response, error) {
 	m := s.m
-	c.ID = m.n.Env.Rand("request").Uint64() &^ 1
+	c.ID = m.n.Env.Rand("request").Uint64() | 1 // 0 stands for no holder of a lock
+	if m.readMode == LocalReads && !c.Verb.isWrite() {
+		return m.state.read(&c), nil
+	}
 	for {
 		if m.lead != 0 {
 			a, err := m.callLeader(ctx, &c)
@@ -144,7 +115,7 @@ func (m *member) callLeader(ctx context.Context, c *command) (*response, error) 
 	return commandMethodFor(c).Call(ctx, m.n.Endpoint, m.n.Members[m.lead-1], c)
 }
 
-// List returns the sorted keys from the leader's state, after the leader has confirmed its leadership.
+// List returns the sorted keys, as the ReadMode prescribes.
 func (s *store) List(ctx context.Context) ([]string, error) {
 	a, err := s.submitCommand(ctx, command{Verb: list})
 	if err != nil {
@@ -153,8 +124,7 @@ func (s *store) List(ctx context.Context) ([]string, error) {
 	return a.Keys, nil
 }
 
-// Get reads a key from the leader's state, after the leader has confirmed its leadership. It returns
-// testbed.ErrNotFound if the key does not exist.
+// Get reads a key as the ReadMode prescribes. It returns testbed.ErrNotFound if the key does not exist.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	a, err := s.submitCommand(ctx, command{Verb: get, Key: key})
 	switch {
