@@ -46,13 +46,14 @@ func (rb *reportBuilder) fillMigration() {
 // listMoves returns the replicas that must be copied to new nodes, in partition order.
 func (rb *reportBuilder) listMoves() []replicaCopy {
 	var moves []replicaCopy
+	size := rb.fullReplicaBytes()
 	for p, after := range rb.nodeTable.after {
 		before := rb.nodeTable.before[p]
 		for _, to := range after {
 			if slices.Contains(before, to) {
 				continue
 			}
-			mv := replicaCopy{to: to, bytes: rb.Next.Size}
+			mv := replicaCopy{to: to, bytes: size}
 			if len(rb.in.PartitionBytes) > 0 {
 				mv.bytes = rb.in.partitionBytes(layout.Partition(p), rb.Next.Params.Partitions)
 			}
@@ -65,6 +66,19 @@ func (rb *reportBuilder) listMoves() []replicaCopy {
 		}
 	}
 	return moves
+}
+
+// fullReplicaBytes returns the size of a replica in the next layout if the cluster is as full as both layouts allow.
+func (rb *reportBuilder) fullReplicaBytes() uint64 {
+	prev, next := rb.in.Previous, rb.Next
+	size := float64(prev.Size) * float64(prev.Params.Partitions) / float64(next.Params.Partitions)
+	if prev.Params.HasCode() && prev.Params.Data != next.Params.Data {
+		size *= float64(prev.Params.Data) // full copies replace the fragments
+	}
+	if size >= float64(next.Size) {
+		return next.Size
+	}
+	return uint64(size)
 }
 
 // withFragmentSources sets the number of sources that a move needs, assuming that all data is erasure-coded if the

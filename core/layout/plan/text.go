@@ -198,7 +198,11 @@ func (e *MigrationEstimate) timeText() string {
 	if e.Method == byGreedy {
 		least = "about"
 	}
-	return fmt.Sprintf("%s %s; the link of %s is the slowest", least, formatSeconds(*e.Seconds), e.Bottleneck)
+	duration := formatSeconds(*e.Seconds)
+	if !e.Measured {
+		duration += " if the cluster is full"
+	}
+	return fmt.Sprintf("%s %s; the link of %s is the slowest", least, duration, e.Bottleneck)
 }
 
 func (d *Dispersion) text() string {

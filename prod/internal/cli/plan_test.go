@@ -77,5 +77,8 @@ func TestSimulateFiles(t *testing.T) {
 		if got.Usable != want.Usable || got.Moves != want.Moves {
 			t.Errorf("%s: usable %d, %d moves, want %d, %d", change, got.Usable, got.Moves, want.Usable, want.Moves)
 		}
+		if own, _ := simulateJSON(t, "--roles "+exampleRolesFile+" "+change); own.Moves != want.Moves {
+			t.Errorf("%s without --previous: %d moves, want %d", change, own.Moves, want.Moves)
+		}
 	}
 }

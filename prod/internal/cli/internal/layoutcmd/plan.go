@@ -9,6 +9,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/layoutapi"
+	"granary/core/layout"
 	"granary/core/layout/plan"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
@@ -204,7 +205,8 @@ func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err err
 }
 
 // simulateOffline computes the layout for the cluster in a roles file after the requested changes, without a
-// server. If previous is not empty, it starts from the layout saved in that file.
+// server. If previous is not empty, it starts from the layout saved in that file. Otherwise changes
+// start from the file's own layout, if it has one.
 func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s layoutapi.LayoutSimulation, err error) {
 	f, err := clusterfile.Read(path)
 	if err != nil {
@@ -219,6 +221,11 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 		}
 		if input.Previous, input.Names, err = clusterfile.ParsePreviousLayout(previous, raw, f); err != nil {
 			return s, app.ConfigError(err)
+		}
+	} else if len(in.Add)+len(in.Remove)+len(in.Resize) > 0 {
+		// A file with too few nodes describes no cluster yet, so the changes lead to a first layout.
+		if own, err := layout.Assign(f.Roles(), f.Params, nil); err == nil {
+			input.Previous, input.Names = own, f.NodeNames()
 		}
 	}
 
