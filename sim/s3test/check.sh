@@ -64,7 +64,7 @@ check_tutorial() {
 	sed 's/options, 50,/options, 500,/' "$data/ledger/ledger_test.go" >ledger_test.go
 	go test -vet=off -v >fixed || fail "the fixed program fails: $(grep -v 'RUN\|PASS' fixed)"
 	[ "$(grep -c 'PASS: TestLedger/seed=' fixed)" = 500 ] || fail "the test has not run 500 seeds"
-	grep '6 of 6 steps have passed' fixed || fail "the test has not run a whole sweep"
+	grep '8 of 8 steps have passed' fixed || fail "the test has not run a whole sweep"
 	echo "the fixed program has passed 500 seeds: $(tail -n 1 fixed)"
 }
 

@@ -21,7 +21,7 @@ import (
 const (
 	// Bucket is the name of the empty bucket with which a cluster starts.
 	Bucket = "bucket"
-	// Region is the region for which clients must sign their requests.
+	// Region is the region that the cluster reports. Clients may name any other.
 	Region = "us-east-1"
 	// Host is the endpoint for clients that use [Cluster.Transport]. Path-style requests may name any other host too.
 	Host = "s3.test"
@@ -37,8 +37,8 @@ const calmNode = -2
 //
 // Nodes are numbered from 0, and a method panics if it is given a node that does not exist.
 type Cluster struct {
-	// AccessKey and SecretKey belong to the owner of [Bucket], who may also create other buckets. They are derived from
-	// the seed, and so protect nothing.
+	// AccessKey and SecretKey belong to the owner of [Bucket], who may also create other buckets. Unless [Options] sets
+	// them, they are derived from the seed. They protect nothing.
 	AccessKey, SecretKey string
 	// Seed is the seed of this cluster, from which a test can derive its own random choices.
 	Seed uint64
@@ -139,7 +139,8 @@ func newSimulation(o Options, epoch time.Time) (s *simulation, err error) {
 	options.Partitions = 16 // enough for nodesMax, and cheaper than the default
 	options.GC = table.GCForRequestMax(table.RequestMax)
 	options.LifecycleDay = lifecycle.DayLength(o.LifecycleDay)
-	options.Region = Region
+	options.Region, options.AnyRegion = Region, true
+	options.Encrypted = true // so that requests may ask for AES256
 	options.Domains = []string{Host}
 	options.SigV2 = auth.SigV2Links // as in production, for the presigned URLs of boto3
 	options.CheckFreeSpace = s.checkFreeSpace
@@ -170,7 +171,7 @@ func (c *Cluster) form(until time.Duration) error {
 	if err := s.Sched.RunUntil(time.Minute, s.allNodesReady); err != nil {
 		return err
 	}
-	key, err := s.MakeBucket(Bucket)
+	key, err := s.MakeBucketFor(Bucket, s.options.AccessKey, s.options.SecretKey)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -37,6 +38,8 @@ type Options struct {
 	// LifecycleDay shortens the day of lifecycle rules, for tests in real time. It is a whole number of seconds; 0
 	// means 24 hours.
 	LifecycleDay time.Duration
+	// AccessKey and SecretKey choose the credentials, for a test suite that has fixed ones. Set both or neither.
+	AccessKey, SecretKey string
 }
 
 // Faults holds the probability, from 0 to 1, with which each request causes each kind of fault.
@@ -92,6 +95,11 @@ func (o Options) validate() error {
 	}
 	if o.LifecycleDay < 0 || o.LifecycleDay > day || o.LifecycleDay%time.Second != 0 {
 		report("LifecycleDay", o.LifecycleDay, "a whole number of seconds between 1s and 24h")
+	}
+	if o.AccessKey != "" || o.SecretKey != "" {
+		if err := (identity.Key{ID: identity.KeyID(o.AccessKey), Secret: o.SecretKey}).Validate(); err != nil {
+			problems = append(problems, fmt.Errorf("s3test: %w", err))
+		}
 	}
 	return errors.Join(append(problems, o.Faults.validate())...)
 }

@@ -117,7 +117,7 @@ var failures = []struct {
 	{"seeds", func(t *testing.T) { Run(t, Options{}, 0, nil) }, []string{"the number of seeds is 0"}},
 
 	{"sweep-error", func(t *testing.T) { Sweep(t, Options{Nodes: 1}, putWithAttempts(1)) },
-		[]string{"step 1 of 4, reset:1, PUT /bucket/k", "the program has failed: no response", "FAULT: response lost",
+		[]string{"step 1 of 5, reset:1, PUT /bucket/k", "the program has failed: no response", "FAULT: response lost",
 			`to repeat this step, run: go test -run '^TestFailures$/^sweep-error$/^step=reset:1$'`}},
 	{"sweep-baseline", func(t *testing.T) {
 		p := putWithAttempts(0)
@@ -129,6 +129,8 @@ var failures = []struct {
 		p.Timeout = 5 * time.Second
 		Sweep(t, Options{Nodes: 1}, p)
 	}, []string{"step=reset:1", "has not finished within 5s"}},
+	{"sweep-hang", func(t *testing.T) { Sweep(t, Options{Nodes: 1}, putWithAttempts(2)) },
+		[]string{"step=hang:1", "kept waiting for a response", "FAULT: never answered"}},
 	{"sweep-faults", func(t *testing.T) { Sweep(t, Options{Faults: DefaultFaults()}, putWithAttempts(1)) },
 		[]string{"a sweep has no random faults"}},
 

@@ -2,6 +2,7 @@ package s3test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -24,6 +25,9 @@ var (
 	errRefused = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	errReset   = &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}
 )
+
+// errUnanswered makes a client wait until it gives up, or until the step of its request ends.
+var errUnanswered = errors.New("unanswered")
 
 // request is the simulation's copy of a client's request.
 type request struct {
@@ -72,6 +76,10 @@ func (s *simulation) serve(from *client, r *request) (*response, error) {
 	isThrottled := false
 	if !s.Machines[node].Down() {
 		_, isThrottled = s.takeFault(slowDown, s.probabilities.SlowDown, r)
+	}
+	if r.trial != nil && r.trial.unanswered == r {
+		s.history.setOutcome(e, "FAULT: never answered")
+		return nil, errUnanswered
 	}
 	resp, err := s.exchange(node, r, isThrottled)
 	elapsed := (s.Sched.Now() - e.at).Round(time.Millisecond)
@@ -146,6 +154,7 @@ func (s *simulation) exchange(node int, r *request, isThrottled bool) (*response
 	var sentHeader http.Header
 	keepHeader := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		sentHeader = w.Header()
+		r.RemoteAddr = "127.0.0.1:49152" // SSE-C needs TLS or loopback
 		handler.ServeHTTP(w, r)
 	})
 	connection := wire.Client{Sched: s.Sched, Env: s.Env, Link: link}

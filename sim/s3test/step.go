@@ -13,8 +13,8 @@ import (
 //
 // Its name has the form FAULT:N. In "reset:N", "close:N" and "503:N", the response to the program's Nth successful
 // write is lost with one kind of [Loss]. In "break:N", its Nth successful download ends halfway. In "refuse:N", its Nth
-// request gets 503 SlowDown without being executed, and so does every repetition of that request. The run without a
-// fault is named "none".
+// request gets 503 SlowDown without being executed, and so does every repetition of that request. In "hang:N", its
+// Nth request is neither executed nor answered, but a repetition is. The run without a fault is named "none".
 type Step struct {
 	fault  stepFault
 	number int // counts from 1, among the requests that the fault fits
@@ -22,18 +22,20 @@ type Step struct {
 
 // stepFault is a kind of fault that a sweep applies.
 type stepFault struct {
-	name string
-	kind requestFault
-	loss Loss // for lostResponse
+	name  string
+	kind  requestFault
+	loss  Loss // for lostResponse
+	hangs bool // for slowDown: the request gets no response at all
 }
 
-// stepFaults is in the order of a sweep. Refusals are last, because they take as long as the client's retries.
+// stepFaults is in the order of a sweep. The last two take as long as the client's retries and timeouts.
 var stepFaults = []stepFault{
-	{"reset", lostResponse, ConnectionReset},
-	{"close", lostResponse, ConnectionClosed},
-	{"503", lostResponse, ServiceUnavailable},
+	{name: "reset", kind: lostResponse, loss: ConnectionReset},
+	{name: "close", kind: lostResponse, loss: ConnectionClosed},
+	{name: "503", kind: lostResponse, loss: ServiceUnavailable},
 	{name: "break", kind: brokenDownload},
 	{name: "refuse", kind: slowDown},
+	{name: "hang", kind: slowDown, hangs: true},
 }
 
 // ParseStep returns the step that has the given name.
@@ -45,8 +47,8 @@ func ParseStep(name string) (Step, error) {
 	i := slices.IndexFunc(stepFaults, func(f stepFault) bool { return f.name == fault })
 	number, err := strconv.Atoi(digits)
 	if i < 0 || err != nil || number < 1 {
-		return Step{}, fmt.Errorf("%q is not a step: want none, or reset:N, close:N, 503:N, break:N or refuse:N, "+
-			"where N is at least 1", name)
+		return Step{}, fmt.Errorf("%q is not a step: want none, or reset:N, close:N, 503:N, break:N, refuse:N or "+
+			"hang:N, where N is at least 1", name)
 	}
 	return Step{stepFaults[i], number}, nil
 }
@@ -59,7 +61,8 @@ func (s Step) String() string {
 	return fmt.Sprint(s.fault.name, ":", s.number)
 }
 
-// IsRefusal reports whether the step refuses a request for good, so that a correct program may fail or keep retrying.
+// IsRefusal reports whether the step refuses a request for good or never answers it, so that a correct program may
+// fail, or keep trying until its time is up.
 func (s Step) IsRefusal() bool { return s.fault.kind == slowDown }
 
 // Trace holds the requests that a program has sent during one step.
@@ -101,8 +104,10 @@ func (t *Trace) listSteps() (steps []Step) {
 // trial is the state of the step that a cluster is running.
 type trial struct {
 	Trace
-	refused    string // the description of the request that is refused for good, once it has arrived
-	openWrites int    // that have arrived, and have not been answered
+	refused    string        // the description of the request that is refused for good, once it has arrived
+	openWrites int           // that have arrived, and have not been answered
+	unanswered *request      // that hangs, once it has arrived
+	ended      chan struct{} // is closed at the end of the step
 }
 
 // takeFault notes a request that a kind of fault fits, and reports whether the step disturbs it.
@@ -112,7 +117,10 @@ func (t *trial) takeFault(kind requestFault, r *request) bool {
 		return false
 	}
 	isSelected := len(t.requests[kind]) == t.step.number
-	if kind != slowDown {
+	if isSelected && t.step.fault.hangs {
+		t.unanswered = r
+	}
+	if kind != slowDown || t.step.fault.hangs {
 		return isSelected
 	}
 	if isSelected {
@@ -157,7 +165,7 @@ func (r *request) outline() string {
 //
 // Most tests use [Sweep] instead. RunStep and [SweepSteps] are for a harness of your own, such as one in real time.
 func (c *Cluster) RunStep(step Step, program func()) *Trace {
-	t := &trial{Trace: Trace{step, map[requestFault][]string{}}}
+	t := &trial{Trace: Trace{step, map[requestFault][]string{}}, ended: make(chan struct{})}
 	c.control("begin step", func() { c.sim.trial = t })
 	defer c.endStep()
 	program()
@@ -170,6 +178,9 @@ func (c *Cluster) endStep() {
 	c.control("end step", func() {
 		t := c.sim.trial
 		c.sim.trial = nil
+		if t != nil {
+			close(t.ended)
+		}
 		for t != nil && t.openWrites > 0 {
 			c.sim.sleep(time.Millisecond)
 		}

@@ -25,7 +25,7 @@ type Program struct {
 	Check func(t *testing.T, c *Cluster, runErr error)
 
 	// Timeout is the virtual time after which the context of Run ends; 0 means [DefaultTimeout]. Reaching it fails the
-	// step, unless the step is a refusal.
+	// step, unless the step is a refusal. If a request is never answered, Run must return within another second.
 	Timeout time.Duration
 	// MaxSteps limits the number of runs with a fault; 0 means no limit.
 	MaxSteps int
@@ -86,14 +86,18 @@ func (p Program) runStep(t *testing.T, c *Cluster, step Step, traces chan<- *Tra
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	var err error
+	var ignoresContext bool
 	traces <- c.RunStep(step, func() {
 		// Ending the fault also lets a program finish that ignores its context.
-		defer time.AfterFunc(timeout+time.Second, c.endStep).Stop()
+		grace := time.AfterFunc(timeout+time.Second, c.endStep)
+		defer func() { ignoresContext = !grace.Stop() }()
 		err = p.Run(ctx, t, c)
 	})
 
 	mustSucceed := step == Step{} || (p.Check == nil && !step.IsRefusal())
 	switch {
+	case ignoresContext && step.fault.hangs:
+		t.Error("s3test: the program has kept waiting for a response after its context had ended")
 	case ctx.Err() != nil && !step.IsRefusal():
 		t.Errorf("s3test: the program has not finished within %v; raise Program.Timeout if it needs longer", timeout)
 	case err != nil && mustSucceed:

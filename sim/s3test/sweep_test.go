@@ -19,7 +19,8 @@ import (
 func TestSweep(t *testing.T) {
 	var runs []string
 	Sweep(t, Options{Nodes: 1}, Program{
-		SetUp: func(t *testing.T, c *Cluster) { wantText(t, connect(c, 0).send("PUT", "old", "ab"), "status 200") },
+		MaxSteps: 9, // the client has no timeout
+		SetUp:    func(t *testing.T, c *Cluster) { wantText(t, connect(c, 0).send("PUT", "old", "ab"), "status 200") },
 		Run: func(_ context.Context, _ *testing.T, c *Cluster) error {
 			client, calm := connect(c, 0), testClient{c, "http://" + Host, c.CalmTransport()}
 			results := []string{
@@ -92,8 +93,28 @@ func putWithAttempts(attempts int) Program {
 
 // Under a refusal, a program may give up, or keep retrying until the time limit.
 func TestSweepToleratesRefusals(t *testing.T) {
-	Sweep(t, Options{Nodes: 1}, putWithAttempts(2))
-	Sweep(t, Options{Nodes: 1}, putWithAttempts(1e9))
+	for _, p := range []Program{putWithAttempts(2), putWithAttempts(1e9)} {
+		p.MaxSteps = 4
+		Sweep(t, Options{Nodes: 1}, p)
+	}
+}
+
+// An unanswered request has no effect, and lasts until the client's timeout. Its repetition is served.
+func TestHangLastsUntilTheClientGivesUp(t *testing.T) {
+	Run(t, Options{Nodes: 1}, 1, func(t *testing.T, c *Cluster) {
+		step, err := ParseStep("hang:1")
+		must(t, err)
+		client := connect(c, 0)
+		c.RunStep(step, func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			r, _ := http.NewRequestWithContext(ctx, "PUT", client.endpoint+"/"+Bucket+"/k", nil)
+			_, err := client.transport.RoundTrip(signer.PreSignV4(*r, c.AccessKey, c.SecretKey, "", Region, 600))
+			wantText(t, err, "deadline exceeded")
+			wantText(t, client.send("GET", "k", ""), "status 404")
+			wantText(t, client.send("PUT", "k", "x"), "status 200")
+		})
+	})
 }
 
 // Some clients sign each attempt in its query, so that a repetition has another URL.
@@ -126,6 +147,7 @@ func TestRefusalCoversRepetitionsWithNewSignatures(t *testing.T) {
 
 func TestSweepLeavesErrorsToCheck(t *testing.T) {
 	p := putWithAttempts(1)
+	p.MaxSteps = 4
 	var errs []error
 	p.Check = func(_ *testing.T, _ *Cluster, err error) { errs = append(errs, err) }
 	Sweep(t, Options{Nodes: 1}, p)
@@ -138,12 +160,12 @@ func TestSweepSummary(t *testing.T) {
 		maxSteps int
 		want     string
 	}{
-		{[]string{"a b"}, 0, "s3test: 2 of 2 steps have passed\n"},
-		{[]string{"a b c"}, 1, "s3test: 1 of 3 steps have passed; 2 were not run\n"},
-		{[]string{"a?uploadId=1", "a?uploadId=2"}, 0, "s3test: 1 of 1 steps have passed\n"},
+		{[]string{"a b"}, 0, "s3test: 4 of 4 steps have passed\n"},
+		{[]string{"a b c"}, 1, "s3test: 1 of 6 steps have passed; 5 were not run\n"},
+		{[]string{"a?uploadId=1", "a?uploadId=2"}, 0, "s3test: 2 of 2 steps have passed\n"},
 		{[]string{"a b", "c"}, 0, "s3test: the requests differ between runs: in step refuse:1, the program has sent " +
 			"GET /bucket/c in place of GET /bucket/a. A step may therefore hit another request each time\n" +
-			"s3test: 1 of 2 steps have passed; 1 never got their request; the requests differed in 2, so some may " +
+			"s3test: 2 of 4 steps have passed; 2 never got their request; the requests differed in 4, so some may " +
 			"not have been disturbed\n"},
 	} {
 		var log strings.Builder
@@ -152,6 +174,7 @@ func TestSweepSummary(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := New(t, Options{Nodes: 1})
 				trace = c.RunStep(step, func() {
+					defer time.AfterFunc(time.Minute, c.endStep).Stop() // the client has no timeout
 					for key := range strings.FieldsSeq(test.keys[min(runs, len(test.keys)-1)]) {
 						connect(c, 0).send("GET", key, "")
 					}

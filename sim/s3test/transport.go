@@ -123,6 +123,14 @@ func (c *client) send(original *http.Request) (*response, error) {
 	var resp *response
 	var connectionErr error
 	err = driver.do(ctx, sortKey, func() { resp, connectionErr = sim.serve(c, r) })
+	if err == nil && connectionErr == errUnanswered {
+		select {
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		case <-r.trial.ended:
+			connectionErr = errReset
+		}
+	}
 	if err != nil {
 		sim.history.add(&event{
 			at:      driver.now(),

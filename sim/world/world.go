@@ -106,9 +106,12 @@ type Options struct {
 	Audit audit.Sink
 	// Region, if not empty, replaces the constant Region. The clients of this package still sign for that constant.
 	Region string
-	// Domains and SigV2 are passed to node.Config.
-	Domains []string
-	SigV2   auth.SigV2Mode
+	// AnyRegion, Domains and SigV2 are passed to node.Config.
+	AnyRegion bool
+	Domains   []string
+	SigV2     auth.SigV2Mode
+	// Encrypted is the initial value of Machine.Encrypted.
+	Encrypted bool
 	// CheckFreeSpace, if not nil, is the node.Config.CheckFreeSpace of the machines that are not in DiskSizes.
 	CheckFreeSpace func(*Machine) error
 	// WrapStore, if not nil, lets a test intercept a node's metadata store.
@@ -218,7 +221,7 @@ func New(o Options) (*World, error) {
 	o.Region = cmp.Or(o.Region, Region)
 	w := &World{Cluster: c, opts: o, Outside: outside.Servers{}}
 	for _, host := range c.Machines {
-		m := &Machine{Machine: host, watchesDisks: o.WatchDisks}
+		m := &Machine{Machine: host, Encrypted: o.Encrypted, watchesDisks: o.WatchDisks}
 		m.Program.Level = membership.LevelMax
 		if o.FeatureLevel != 0 && len(w.Machines) == 0 {
 			m.Program.Level = o.FeatureLevel // a cluster starts at the level of its founder
@@ -352,6 +355,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		RecordLevel:        m.RecordLevel,
 		Name:               m.Name,
 		Region:             w.opts.Region,
+		AnyRegion:          w.opts.AnyRegion,
 		Compress:           w.opts.Compress,
 		RPC:                &cfg,
 		Scan:               w.opts.Scan,
@@ -464,10 +468,15 @@ func keyWithAllRights(name string) identity.Key {
 
 // MakeBucket creates an access key and a bucket owned by it, through the first machine. It runs the
 // simulation until both exist.
-func (w *World) MakeBucket(name string) (key identity.Key, err error) {
+func (w *World) MakeBucket(name string) (identity.Key, error) { return w.MakeBucketFor(name, "", "") }
+
+// MakeBucketFor is like MakeBucket, for a key with the given ID and secret. If the ID is empty, both are random.
+func (w *World) MakeBucketFor(name, id, secret string) (key identity.Key, err error) {
+	key = keyWithAllRights("of the world")
+	key.ID, key.Secret = identity.KeyID(id), secret
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			if key, err = n.Identities().PutKey(ctx, keyWithAllRights("of the world")); err != nil {
+			if key, err = n.Identities().PutKey(ctx, key); err != nil {
 				return err
 			}
 			_, err = n.Buckets().Create(ctx, name, key.ID)

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/prod"
 	"granary/sim/s3test"
 )
 
@@ -49,6 +50,7 @@ and each fault that fits it, until a step fails. The steps are, in this order:
   503:N      the Nth write takes effect, and is answered with status 503
   break:N    the Nth download ends halfway
   refuse:N   the Nth request and all its repetitions get 503 SlowDown
+  hang:N     the Nth request is never answered; this counts as a refusal
 
 A step fails if the command of -check fails, which gets the program's exit code in
 S3TEST_EXIT_CODE. Without -check, that exit code decides, except in a refusal. A program that
@@ -81,12 +83,16 @@ func run(args []string, stdout, stderr io.Writer) int {
 	options := s3test.Options{Faults: s3test.DefaultFaults()}
 	flags := newFlagSet(&options, stderr)
 	historyPath := flags.String("history", "", "write all requests and faults to this `file` when the program exits")
+	showsVersion := flags.Bool("version", false, "print the version of granary, and exit")
 	sweep := newSweep(flags, stderr)
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return 0
 	case err != nil:
 		return exitFailure
+	case *showsVersion:
+		fmt.Fprintln(stdout, "s3test of granary", prod.ReadBuild())
+		return 0
 	case flags.NArg() == 0:
 		flags.Usage()
 		return exitFailure
@@ -128,6 +134,8 @@ func newFlagSet(o *s3test.Options, output io.Writer) *flag.FlagSet {
 	flags.BoolVar(&o.IgnoreInvocationID, "ignore-invocation-id", false,
 		"treat an AWS SDK's retry of a conditional write as a new request")
 	flags.DurationVar(&o.LifecycleDay, "lifecycle-day", 24*time.Hour, "the length of a day in lifecycle rules")
+	flags.StringVar(&o.AccessKey, "access-key", "", "the `ID` of the access key (default: derived from the seed)")
+	flags.StringVar(&o.SecretKey, "secret-key", "", "the `secret` of -access-key")
 	hasFaults := false
 	flags.Func("faults", "none, or a `list` of kinds with optional probabilities per request, such as "+
 		"crash,slow-down=0.1\n(default "+formatFaults(o.Faults)+")", func(list string) (err error) {

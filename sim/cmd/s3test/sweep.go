@@ -251,7 +251,8 @@ func (r *stepRun) execute(step s3test.Step) (trace *s3test.Trace, failure string
 		return trace, fmt.Sprint("the program ", program), nil
 	}
 	if program.isLate() {
-		fmt.Fprintf(r.log, "s3test: the program %v, which is no failure while a request is refused\n", program)
+		fmt.Fprintf(r.log, "s3test: the program %v, which is no failure while a request is refused or "+
+			"unanswered; to make it one, let -check reject the exit code 124\n", program)
 	}
 	if r.check == "" {
 		return trace, "", nil

@@ -63,13 +63,15 @@ func TestSweepVerdicts(t *testing.T) {
 		want   string // a regular expression
 	}{
 		// Without a check, the exit code decides, except under a refusal.
-		{"$S3 PUT k x", nil, 1, `step 1 of 4, reset:1, PUT /bucket/k\n.*connection reset.*` +
+		{"$S3 PUT k x", nil, 1, `step 1 of 5, reset:1, PUT /bucket/k\n.*connection reset.*` +
 			`step reset:1 has failed: the program exited with 3\n.*FAULT: response lost.* -step reset:1 `},
-		{retried, nil, 0, `reset:1.*close:1.*503:1.*refuse:1.*4 of 4 steps have passed\n$`},
-		{retried, []string{"-max-steps", "1"}, 0, "1 of 4 steps have passed; 3 were not run"},
+		{retried, []string{"-max-steps", "4"}, 0, `reset:1.*close:1.*503:1.*refuse:1.*4 of 5 steps have passed`},
+		{"$S3 PUT k x", []string{"-step", "hang:1", "-timeout", "5s", "-check", "[ $S3TEST_EXIT_CODE != 124 ]"}, 1,
+			"hang:1 has failed: the program was killed.*FAULT: never answered"},
+		{retried, []string{"-max-steps", "1"}, 0, "1 of 5 steps have passed; 4 were not run"},
 
 		// A check decides alone, and can fail a refusal that the program has hidden.
-		{"$S3 PUT k x", []string{"-check", `[ $S3TEST_EXIT_CODE != 0 ] || $S3 GET k`}, 0, "4 of 4 steps"},
+		{"$S3 PUT k x", []string{"-max-steps", "4", "-check", `[ $S3TEST_EXIT_CODE != 0 ] || $S3 GET k`}, 0, "4 of 5"},
 		{"$S3 PUT k x; true", []string{"-check", `[ $S3TEST_EXIT_CODE != 0 ] || $S3 GET k`}, 1,
 			"refuse:1 has failed: the program exited with 0, and the check exited with 4"},
 		{"$S3 PUT k x; exit 5", []string{"-check", "true"}, 1, "without a fault has failed: .* -step none "},
@@ -80,7 +82,7 @@ func TestSweepVerdicts(t *testing.T) {
 		{"exit 5", []string{"-step", "reset:1"}, exitFailure, "exited with 5.*nothing was disturbed"},
 		{"AWS_ENDPOINT_URL=$S3TEST_CALM_URL $S3 PUT k x", nil, exitFailure, "has sent no request"},
 		{"! mkdir " + filepath.Join(t.TempDir(), "done") + " || $S3 PUT k x", nil, exitFailure,
-			"4 never got their request.*no step has disturbed a request"},
+			"5 never got their request.*no step has disturbed a request"},
 		{"$S3 PUT $$ x; true", []string{"-max-steps", "1"}, 0, "the requests differ between runs"},
 		{retried, []string{"-setup", "echo why; exit 6"}, exitFailure, "why\n.*-setup exited with 6"},
 		{"kill -TERM $PPID; sleep 60", nil, 143, "the sweep was stopped"},
