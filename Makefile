@@ -551,13 +551,17 @@ record-release: build ## Record the last commit as the release that prod/interna
 
 is-release:
 	@[[ $(VERSION) != *+* ]] || { echo "$(VERSION) is not a release; see docs/internals/releasing.md"; exit 1; }
+	@git tag --points-at HEAD | grep -qxF v$(VERSION) || { echo "run git tag v$(VERSION) first"; exit 1; }
 
 # Refuses a development version. The release workflow runs it for a tag, and adds the container image and the Helm
 # chart. docs/internals/releasing.md has the procedure.
 release: is-release package ## Build binaries, also for macOS and FreeBSD, packages, bills of materials and checksums
 	set -e; for platform in $(OTHER_PLATFORMS); do GOOS=$${platform%-*} GOARCH=$${platform#*-} \
 		$(PUBLISH) $(STAMP) -o $(BIN)/release/granary-$$platform ./prod/cmd/granary; done
-	set -e; for program in $(PROGRAMS) $(OTHER_PLATFORMS:%=$(BIN)/release/granary-%); do \
+	set -e; for platform in $(ARCHS:%=linux-%) $(OTHER_PLATFORMS); do for tool in experiments/cmd/study sim/cmd/s3test; do \
+		GOOS=$${platform%-*} GOARCH=$${platform#*-} $(PUBLISH) -ldflags '$(STRIP)' \
+			-o $(BIN)/release/$${tool##*/}-$${platform#linux-} ./$$tool; done; done
+	set -e; for program in $(BIN)/release/{granary,study,s3test}-*; do \
 		GOFLAGS= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std \
 			-version v$(VERSION) -noserial -notimestamp -output $$program.cdx.json $$program; done
 	cp CHANGELOG.md LICENSE $(BIN)/release

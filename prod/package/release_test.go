@@ -112,7 +112,8 @@ func TestSetHome(t *testing.T) {
 		"README.md":                            "(https://MODULE/files)",
 		"CITATION.cff":                         "repository-artifact: https://MODULE/files\n",
 		"docs/how-to/install.md":               "(https://MODULE/files)",
-		"docs/research.md":                     "-require MODULE@v0.0.0 -replace MODULE=../granary",
+		"docs/research.md":                     "\ngo get MODULE@latest\n",
+		"docs/tutorial/run-a-study.md":         "\ngo install MODULE/experiments/cmd/study@latest",
 		"core/lib/crdt/testdata/encodings.txt": "[MODULE/core/rt.NodeID,MODULE/core/",
 		"core/lib/rpc/frame.go":                `= "granary"`, // the protocol's magic must not change
 		"prod/internal/cli/version.go":         `"MODULE/prod/internal/storage/datadir"`,

@@ -18,6 +18,13 @@ git grep -lzIF "$OLD" -- . ':!prod/compat/testdata' | xargs -0 perl -pi -e '
 	s{(-require |-replace )\Q$ENV{OLD}\E(?=[\@=])}{$1$ENV{NEW}}g;
 	s{^(module |const [Mm]odule = ")\Q$ENV{OLD}\E("?)$}{$1$ENV{NEW}$2}'
 
+# A module with an address needs no checkout, so the manual fetches it instead.
+git ls-files -z 'docs/*.md' README.md | xargs -0 perl -pi -e '
+	s{^go mod edit -require \S+ -replace \S+$}{go get $ENV{NEW}\@latest};
+	s{^go install -C \S+ \./(\S+)}{go install $ENV{NEW}/$1\@latest};
+	s{^(go get )\Q$ENV{OLD}\E(?=\@)}{$1$ENV{NEW}};
+	s{ You need a checkout.*<!-- checkout -->$}{}'
+
 # The analyzer's test packages are found by their import paths. One path may contain the other, hence the two moves.
 packages=sim/tools/internal/lint/testdata/src
 git mv "$packages/$OLD" "$packages/moving"
