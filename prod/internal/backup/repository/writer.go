@@ -121,7 +121,7 @@ func (w *Writer) noteFailure(err error) error {
 var copyBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
 func copyToObject(ctx context.Context, to *object.Manager, body io.Reader, size int64) (object.ID, error) {
-	out := to.NewWriter(ctx, object.WriterOptions{MetadataCompressor: compressor})
+	out := to.NewWriter(ctx, object.WriterOptions{Compressor: compressor, MetadataCompressor: compressor})
 	defer out.Close()
 	buffer := copyBuffers.Get().(*[64 << 10]byte)
 	defer copyBuffers.Put(buffer)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/object"
 )
 
 func TestBadBodies(t *testing.T) {
@@ -30,6 +31,24 @@ func TestBadBodies(t *testing.T) {
 	run := must(m.open().Runs(ctx))[0]
 	if run.Complete || run.Cluster != "cluster" || string(run.Summary) != `{"unsaved":3}` {
 		t.Errorf("stored %+v", run)
+	}
+}
+
+// Content is compressed, and has the ID under which an earlier version has stored it uncompressed.
+func TestContentIsCompressedUnderItsOldID(t *testing.T) {
+	m := newMemory()
+	r := m.open()
+	w := must(r.Begin(ctx, "cluster", m.now))
+	text := strings.Repeat("a line of text\n", 10_000)
+	out := r.hasher.NewWriter(ctx, object.WriterOptions{})
+	must(io.WriteString(out, text))
+	id := must(w.WriteContent(ctx, strings.NewReader(text), -1))
+	if old := must(out.Result()).String(); string(id) != old {
+		t.Errorf("the ID is %s, want %s", id, old)
+	}
+	chunk, _, _ := must(id.parse()).ContentID()
+	if stored := must(r.contents.ContentInfo(ctx, chunk)).PackedLength; int(stored) > len(text)/10 {
+		t.Errorf("%d bytes take %d", len(text), stored)
 	}
 }
 
