@@ -116,6 +116,37 @@ func TestDeletionDoesNotCopyContent(t *testing.T) {
 	check("delete marker", true, func() { a.removes("6", "") })
 }
 
+// A read whose caller does not want the content fetches none. It is judged by the quorum's version, even if this
+// node's copy is an unwanted one.
+func TestUnwantedContentIsNotRead(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	a, b := c.nodes[0], c.nodes[1]
+	a.writes("k", string(content(1, InlineMax)))
+	opts := GetOptions{IsUnwanted: func(info Info) bool { return info.Size == InlineMax }}
+	open := func(ctx context.Context, s *Store) error {
+		o, err := s.Get(ctx, plainBucket.ID, "k", opts)
+		if err != nil {
+			return err
+		}
+		defer o.Close()
+		body, err := o.Open(ctx, 0, 1)
+		if err != nil {
+			return err
+		}
+		return body.Close()
+	}
+	var err error
+	if cost := c.measure(func() { err = a.do(open) }); cost.readBytes >= InlineMax || err != errContentNotFetched {
+		t.Errorf("%+v, %v", cost, err)
+	}
+
+	c.isolate(a)
+	b.writes("k", "changed")
+	c.Run(time.Minute)
+	c.heal()
+	a.must(open)
+}
+
 // phaseCost is the number of records that one phase of a test has read.
 type phaseCost struct {
 	name  string

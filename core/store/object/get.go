@@ -49,6 +49,8 @@ type Object struct {
 	payload  []byte
 	segments []cachedSegment
 	prefetch *prefetchedBlock
+	// lacksContent is set if the object cannot be opened; see GetOptions.IsUnwanted.
+	lacksContent bool
 	// blocksRead, if not nil, collects the hashes of the blocks that are delivered; see trackBlocks.
 	blocksRead map[block.Hash]bool
 }
@@ -80,6 +82,15 @@ func (s *Store) Head(ctx context.Context, b bucket.BucketID, k Key, version stri
 //
 // Errors: as Head; ErrEncrypted, ErrNotEncrypted, ErrWrongKey.
 func (s *Store) Get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions) (*Object, error) {
+	if opts.IsUnwanted != nil && opts.Version == "" {
+		o, err := s.getIfUnwanted(ctx, b, k, opts)
+		if err != nil {
+			return nil, err
+		}
+		if o != nil {
+			return o, nil
+		}
+	}
 	return s.get(ctx, b, k, opts, true)
 }
 

@@ -141,6 +141,9 @@ func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) 
 	if n == 0 {
 		return &inlineReader{}, nil
 	}
+	if o.lacksContent {
+		return nil, errContentNotFetched
+	}
 	if o.version.Inline {
 		return &inlineReader{rest: o.payload[off : off+n]}, nil
 	}

@@ -63,6 +63,9 @@ type GetOptions struct {
 	Offset int64     // first byte to read; negative counts from the end; ObjectMax if no content will be read
 	Part   int       // part number to read, or 0 to use Offset
 	SSEC   *ssec.Key // SSE-C key; nil for an unencrypted object
+	// IsUnwanted, if not nil, reports whether the caller will not read the content of an object, for example because
+	// the client has it already. Get may then leave it on the disk, and Object.Open fail.
+	IsUnwanted func(Info) bool
 	// Length is the number of bytes to read, or 0 for all that follow the first.
 	Length int64
 	// Version is the version ID to read, or empty for the current version.

@@ -79,7 +79,12 @@ func getObject(w *response.Writer, r *request.Request, a *access.Authorization) 
 
 // metadataOnlyOptions returns options for a Get that reads the object's metadata and part list but no data.
 func metadataOnlyOptions(r *request.Request) object.GetOptions {
-	return object.GetOptions{Offset: object.ObjectMax, SSEC: r.SSEC, Version: r.Version}
+	return object.GetOptions{
+		Offset:     object.ObjectMax,
+		SSEC:       r.SSEC,
+		Version:    r.Version,
+		IsUnwanted: func(object.Info) bool { return true },
+	}
 }
 
 // headObject handles HeadObject. It opens the object only to locate a part or to check an SSE-C key.
@@ -198,6 +203,10 @@ func sendObjectResponseHeader(w *response.Writer, r *request.Request, a *access.
 // costs another round trip.
 func objectGetOptions(r *request.Request, s request.Range) object.GetOptions {
 	o := object.GetOptions{Offset: s.First, Part: s.Part, SSEC: r.SSEC, Version: r.Version}
+	if len(r.Headers[request.IfNoneMatch]) > 0 || len(r.Headers[request.IfModifiedSince]) > 0 {
+		conditions := r.ParsePreconditions("")
+		o.IsUnwanted = func(info object.Info) bool { return conditions.FailedHeader(&info, r.Env.Wall()) != "" }
+	}
 	if s.First == request.MaxOffset {
 		o.Offset = 0
 	}
