@@ -235,10 +235,10 @@ type readBatchResult struct {
 }
 
 type itemJSON struct {
-	SK           string    `json:"sk"`
-	CT           string    `json:"ct"`
-	V            []*string `json:"v"`
-	OriginalTime uint64    `json:"originalTime,omitempty"`
+	SK           string   `json:"sk"`
+	CT           string   `json:"ct"`
+	V            [][]byte `json:"v"`
+	OriginalTime uint64   `json:"originalTime,omitempty"`
 }
 
 func encodeItems(items []k2v.Item) []itemJSON {

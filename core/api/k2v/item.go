@@ -1,7 +1,6 @@
 package k2v
 
 import (
-	"encoding/base64"
 	"errors"
 	"net/http"
 	"strings"
@@ -87,12 +86,15 @@ func (r *request) sendItem(f acceptedFormats, item k2v.Item) error {
 }
 
 // encodeValues returns the JSON representation of values: base64, or null for a tombstone.
-func encodeValues(values []k2v.Value) []*string {
-	list := make([]*string, len(values))
+func encodeValues(values []k2v.Value) [][]byte {
+	list := make([][]byte, len(values))
 	for i, v := range values {
-		if !v.Deleted {
-			text := base64.StdEncoding.EncodeToString(v.Bytes)
-			list[i] = &text
+		switch {
+		case v.Deleted:
+		case v.Bytes == nil:
+			list[i] = []byte{}
+		default:
+			list[i] = v.Bytes
 		}
 	}
 	return list

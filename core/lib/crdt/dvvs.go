@@ -175,6 +175,14 @@ func (d DVVS) AllValues(yield func(node uint64, v DVVSValue) bool) {
 // DistinctValues returns the concurrent values, ordered by node and then by time. Values with equal IDs or equal
 // bytes are reported once, as are multiple tombstones.
 func (d DVVS) DistinctValues() (values []DVVSValue) {
+	for _, v := range d.AllValues {
+		values = append(values, v)
+	}
+	if len(values) < 2 { // the maps would copy the content
+		return values
+	}
+
+	values = values[:0]
 	ids, contents := map[WriteID]bool{}, map[string]bool{}
 	for _, v := range d.AllValues {
 		content := string(v.Bytes)

@@ -115,6 +115,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		Version: 1,
 		PKLen:   itemPKLen,
 		Join:    itemRow.Join,
+		View:    viewItemRow,
 		VoteHooks: replica.VoteHooks[itemRow]{
 			Last:    func(r itemRow) replica.Head { return r.Last },
 			Decided: func(r itemRow) replica.Ballot { return r.Decided },

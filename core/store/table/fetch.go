@@ -2,11 +2,11 @@ package table
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -475,23 +475,26 @@ func (f *FetchResult) rowsBelowWriteQuorum(id replica.TableID, match func(sort [
 }
 
 // DecodeRow decodes the row of table t with the given sort key from a read result. ok is false if no replica
-// returned such a row.
+// returned such a row. Byte strings in the result may be shared, and must not be modified.
 func DecodeRow[T any](f *FetchResult, t replica.Table[T], sort []byte) (v T, ok bool, err error) {
 	row, ok := f.rows[rowKey{t.ID(), string(sort)}]
 	if !ok {
 		return v, false, nil
 	}
-	v, err = t.Decode(row.Value)
+	v, err = t.View(row.Value)
 	return v, err == nil, err
 }
 
-// DecodeRows decodes all rows of table t in a read result, ordered by sort key.
+// DecodeRows is like DecodeRow for all rows of table t, ordered by sort key.
 func DecodeRows[T any](f *FetchResult, t replica.Table[T]) (sorts [][]byte, values []T, err error) {
 	for _, row := range f.sortedRows() {
 		if row.Table != t.ID() {
 			continue
 		}
-		v, err := t.Decode(row.Value)
+		if sorts == nil {
+			sorts, values = make([][]byte, 0, len(f.rows)), make([]T, 0, len(f.rows))
+		}
+		v, err := t.View(row.Value)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -505,9 +508,8 @@ func (f *FetchResult) sortedRows() []replica.Row {
 	for _, row := range f.rows {
 		rows = append(rows, row)
 	}
-	sort.Slice(rows, func(i, j int) bool {
-		a, b := rows[i], rows[j]
-		return a.Table < b.Table || (a.Table == b.Table && bytes.Compare(a.Sort, b.Sort) < 0)
+	slices.SortFunc(rows, func(a, b replica.Row) int {
+		return cmp.Or(cmp.Compare(a.Table, b.Table), bytes.Compare(a.Sort, b.Sort))
 	})
 	return rows
 }

@@ -392,7 +392,7 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 			view:          a.view,
 			pk:            a.req.Ranges[n].PK,
 			subject:       a.subject,
-			rows:          map[rowKey]replica.Row{},
+			rows:          make(map[rowKey]replica.Row, len(pages[0].Value.Rows)),
 			replies:       pages,
 			round:         emptyRound(t),
 			stampsChecked: true,
@@ -455,13 +455,17 @@ func (t *Tables) checkRangeStamps(resp *rangesResponse, accepted []quorum.Reply[
 		if len(accepted) > 0 && n < len(accepted[0].Value.Pages) {
 			checked = accepted[0].Value.Pages[n].Rows
 		}
-		for i, row := range page.Rows {
-			if i < len(checked) && row.Table == checked[i].Table && bytes.Equal(row.Value, checked[i].Value) {
+		unchecked := page.Rows[min(len(checked), len(page.Rows)):]
+		for i, row := range page.Rows[:len(page.Rows)-len(unchecked)] {
+			if row.Table == checked[i].Table && bytes.Equal(row.Value, checked[i].Value) {
 				continue
 			}
 			if err := t.Store.CheckStamp(row); err != nil {
 				return err
 			}
+		}
+		if err := t.Store.CheckStamps(unchecked); err != nil {
+			return err
 		}
 	}
 	return nil

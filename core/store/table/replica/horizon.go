@@ -31,22 +31,22 @@ func (t *typedTable[T]) hasStamps() bool {
 
 // checkStamp returns hlc.ErrAhead if an encoded row from another node has a timestamp so far in the future
 // that later writes could not exceed it.
-func (t *typedTable[T]) checkStamp(clock *hlc.Clock, row []byte) error {
+func (t *typedTable[T]) checkStamp(horizon hlc.Stamp, row []byte) error {
 	if !t.hasStamps() {
 		return t.CheckFormat(row)
 	}
-	v, err := t.Decode(row)
+	v, err := t.View(row)
 	if err != nil {
 		return err
 	}
-	return checkHorizon(clock, t.def.Name, t.maxStamp(v))
+	return checkHorizon(horizon, t.def.Name, t.maxStamp(v))
 }
 
 // checkHorizon returns hlc.ErrAhead if a timestamp from another node is beyond the clock's horizon, where
 // later writes could not exceed it.
-func checkHorizon(clock *hlc.Clock, subject string, at hlc.Stamp) error {
-	if limit := clock.Horizon(); at > limit {
-		return fmt.Errorf("%s: timestamp %v exceeds the local limit %v: %w", subject, at, limit, hlc.ErrAhead)
+func checkHorizon(horizon hlc.Stamp, subject string, at hlc.Stamp) error {
+	if at > horizon {
+		return fmt.Errorf("%s: timestamp %v exceeds the local limit %v: %w", subject, at, horizon, hlc.ErrAhead)
 	}
 	return nil
 }
@@ -55,13 +55,22 @@ func checkHorizon(clock *hlc.Clock, subject string, at hlc.Stamp) error {
 // is unknown.
 //
 // Errors: hlc.ErrAhead; ErrUnsupportedRow.
-func (s *Store) CheckStamp(row Row) error {
-	schema, err := s.registry.Schema(row.Table)
-	if err == nil {
-		err = schema.checkStamp(s.clock, row.Value)
+func (s *Store) CheckStamp(row Row) error { return s.CheckStamps([]Row{row}) }
+
+// CheckStamps is like CheckStamp for several rows, and reads the clock once.
+func (s *Store) CheckStamps(rows []Row) error {
+	horizon := s.clock.Horizon()
+	for _, row := range rows {
+		schema, err := s.registry.Schema(row.Table)
+		if err == nil {
+			err = schema.checkStamp(horizon, row.Value)
+		}
+		if err != nil {
+			s.ReportRowError(err)
+			return err
+		}
 	}
-	s.ReportRowError(err)
-	return err
+	return nil
 }
 
 // CheckBallot is like CheckStamp, but checks a ballot from another node and, if p is not nil, a proposal.
@@ -70,7 +79,7 @@ func (s *Store) CheckBallot(b Ballot, p *Proposal) error {
 		p = &Proposal{}
 	}
 	at := max(b.Stamp, p.Ballot.Stamp, p.Head.maxStamp())
-	if err := checkHorizon(s.clock, "conditional write", at); err != nil {
+	if err := checkHorizon(s.clock.Horizon(), "conditional write", at); err != nil {
 		return err
 	}
 	for _, row := range p.Rows {

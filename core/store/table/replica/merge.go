@@ -247,7 +247,7 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 
 	// A timestamp from the far future would win against every later write, including the row's deletion.
 	if tx.origin != Local && tx.closed != nil {
-		if err := checkHorizon(tx.closed.clock, t.def.Name, t.maxStamp(incoming)); err != nil {
+		if err := checkHorizon(tx.closed.clock.Horizon(), t.def.Name, t.maxStamp(incoming)); err != nil {
 			return quorum.WriteAnswer{}, err
 		}
 	}

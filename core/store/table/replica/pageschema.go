@@ -34,7 +34,7 @@ func (t *typedTable[T]) Visible(row []byte) (bool, error) {
 	if t.def.Live == nil {
 		return true, nil
 	}
-	v, err := t.Decode(row)
+	v, err := t.View(row)
 	return err == nil && t.def.Live(v), err
 }
 

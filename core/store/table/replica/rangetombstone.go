@@ -99,7 +99,7 @@ func (tx *Tx) applyRangeTombstone(sort []byte) error {
 	if added.First == 0 || added.First > added.Last {
 		return fmt.Errorf("range tombstone %x: %w", sort, ErrMalformedRow)
 	}
-	if err := checkHorizon(tx.closed.clock, "range tombstone", added.Last); err != nil {
+	if err := checkHorizon(tx.closed.clock.Horizon(), "range tombstone", added.Last); err != nil {
 		return err
 	}
 

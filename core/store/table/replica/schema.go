@@ -120,7 +120,7 @@ type Schema interface {
 	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.WriteAnswer, error)
 	checkProposed(tx *Tx, addressOf Address, in []byte) error
 	// checkStamp rejects a row from another node if its timestamps are beyond the clock's horizon.
-	checkStamp(clock *hlc.Clock, row []byte) error
+	checkStamp(horizon hlc.Stamp, row []byte) error
 	correctDependentMismatch(tx *Tx, key, stored []byte) error
 	dropMoved(tx *Tx, key, stored []byte) error
 	collectRow(tx *Tx, key []byte) error
@@ -236,6 +236,16 @@ func (t *typedTable[T]) Decode(value []byte) (T, error) {
 		t.largeRows.add(value, t.def.Clone(v))
 	}
 	return v, nil
+}
+
+// View implements Table.
+func (t *typedTable[T]) View(value []byte) (T, error) {
+	if t.def.View != nil {
+		if v, ok := t.def.View(value); ok {
+			return v, nil
+		}
+	}
+	return t.Decode(value)
 }
 
 // ID implements Table.

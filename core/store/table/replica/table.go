@@ -21,6 +21,9 @@ type Table[T any] interface {
 	// Decode decodes the Value of a Row.
 	Decode(value []byte) (T, error)
 
+	// View is like Decode, but the result may alias value.
+	View(value []byte) (T, error)
+
 	// Get returns the local row at sort. An unreadable row is reported as an error, never as missing.
 	Get(r *Reader, sort []byte) (v T, ok bool, err error)
 

@@ -58,9 +58,10 @@ type decodingReader struct {
 
 	skipReferences bool // see ViewOptions.SkipValueFiles
 
-	// Only the first chunk is pooled. The others are left to the garbage collector, so that a long scan does not
-	// hold all of its values in memory.
+	// Only the first chunk and the first larger buffer are pooled. The others are left to the garbage collector, so
+	// that a long scan does not hold all of its values in memory.
 	pooled *[chunkSize]byte
+	large  *[]byte
 	unused []byte // tail of the current chunk
 }
 
@@ -69,11 +70,25 @@ func (r *decodingReader) release() {
 	if r.pooled != nil {
 		chunkPool.Put(r.pooled)
 	}
+	if r.large != nil {
+		largeBufferPool.Put(r.large)
+	}
 	r.pooled, r.unused = nil, nil
+	r.large = nil
 }
+
+// largeBufferPool holds buffers for values that exceed a chunk.
+var largeBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
 // allocBuffer returns n bytes with arbitrary content.
 func (r *decodingReader) allocBuffer(n int) []byte {
+	if n > chunkSize && r.large == nil {
+		r.large = largeBufferPool.Get().(*[]byte)
+		if len(*r.large) < n {
+			*r.large = make([]byte, n)
+		}
+		return (*r.large)[:n:n]
+	}
 	if r.pooled == nil {
 		r.pooled = chunkPool.Get().(*[chunkSize]byte)
 		r.unused = r.pooled[:]
