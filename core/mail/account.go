@@ -34,8 +34,6 @@ type Account struct {
 	tree             *mailboxTree  // see cacheTree
 	treeExpiry       time.Duration // until then, only a newer version replaces tree
 	mailboxes        map[MailboxID]*Mailbox
-	summaries        map[BlobID]*Summary
-	summaryBytes     int
 	copiedSinceCheck int           // messages copied since the last full count
 	usageStale       bool          // the mailbox sizes changed after the usage row was written
 	nextGC           time.Duration // when to check next whether garbage collection is due
@@ -51,7 +49,6 @@ func newAccount(u *user, p *profile) *Account {
 		wrappedKeys: map[string][]byte{},
 		ciphers:     map[keyID]cipher.AEAD{},
 		mailboxes:   map[MailboxID]*Mailbox{},
-		summaries:   map[BlobID]*Summary{},
 		usageStale:  true,
 		treeMutex:   rt.NewMutex(u.env),
 	}

@@ -312,8 +312,8 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 
 	missing := slices.Sorted(maps.Keys(sizes))
 	copied, losses := make([]bool, len(missing)), make([]error, len(missing))
-	err = b.transferEach(ctx, len(missing), func(ctx context.Context, i int) (err error) {
-		copied[i], err = b.copyMessage(ctx, archive, missing[i], sizes[missing[i]])
+	err = b.transferWithSummaries(ctx, missing, func(ctx context.Context, i int, summary []byte) (err error) {
+		copied[i], err = b.copyMessage(ctx, archive, missing[i], sizes[missing[i]], summary)
 		if isContentLost(err) { // must not hold back the other messages
 			losses[i], err = err, nil
 		}
@@ -340,13 +340,37 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 	return err
 }
 
-// copyMessage uploads a message to the archive. It returns false if the summary or the object is missing.
-func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob string, size int64) (bool, error) {
-	summary, err := b.readImmutable(ctx, []client.Search{itemSearch(summaryPartition(blob), blob)})
-	if err != nil {
-		return false, err
+// transferWithSummaries is like transferEach, but passes f the stored summary of blobs[i], or nil if it has none.
+func (b *bucketClient) transferWithSummaries(ctx context.Context, blobs []string,
+	f func(ctx context.Context, i int, summary []byte) error) error {
+	batchSize := b.env.BatchLimit("mail: summaries per request of a backup", summariesPerRequest)
+	for first := 0; first < len(blobs); first += batchSize {
+		var searches []client.Search
+		for _, blob := range blobs[first:min(first+batchSize, len(blobs))] {
+			searches = append(searches, itemSearch(summaryPartition(blob), blob))
+		}
+		var summaries [][]byte
+		err := b.retryTransfer(ctx, func() (err error) {
+			summaries, err = b.readImmutable(ctx, searches)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		err = b.transferEach(ctx, len(summaries), func(ctx context.Context, i int) error {
+			return f(ctx, first+i, summaries[i])
+		})
+		if err != nil {
+			return err
+		}
 	}
-	if summary[0] == nil {
+	return nil
+}
+
+// copyMessage uploads a message to the archive. It returns false if the summary or the object is missing.
+func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob string, size int64, summary []byte) (
+	bool, error) {
+	if summary == nil {
 		return false, nil
 	}
 	content, err := b.getObjectRange(ctx, rawPrefix+blob, 0, size)
@@ -357,7 +381,7 @@ func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob st
 	}
 	f := archiveFile{
 		objects: []archivedObject{{rawPrefix + blob, content}},
-		items:   []client.Entry{{PK: summaryPartition(blob), SK: blob, Values: []client.Value{summary[0]}}},
+		items:   []client.Entry{{PK: summaryPartition(blob), SK: blob, Values: []client.Value{summary}}},
 	}
 	name := messageFile(b.name, blob)
 	err = archive.Put(ctx, name, f.encode(name))

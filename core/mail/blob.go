@@ -20,13 +20,15 @@ import (
 const (
 	// chunkSize is the number of message bytes that are compressed and encrypted as one unit.
 	chunkSize = 256 << 10
+	// chunkOverheadMax bounds the bytes that compression and encryption add to a chunk.
+	chunkOverheadMax = 64
 	// chunksPerRequest is the maximum number of chunks that a read holds at once, or fetches as one range.
 	chunksPerRequest = 8
-	// summaryHeaderMax is the largest message header stored in a Summary, and summaryCacheMax is the capacity
-	// of a server's summary cache. Both are in bytes.
+	// summaryHeaderMax is the largest message header stored in a Summary, in bytes.
 	summaryHeaderMax = 32 << 10
-	summaryCacheMax  = 64 << 20
-	rawPrefix        = "raw/"
+	// summariesPerRequest limits a read of summaries, each of which a hostile sender can make half a MiB large.
+	summariesPerRequest = 100
+	rawPrefix           = "raw/"
 )
 
 // BlobID identifies the stored content of a message. Copies of a message share one BlobID.
@@ -87,9 +89,12 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 
 	s.Preview = mime.Preview(message, s.Root)
 	name, c := id.String(), u.config.Vault.Cipher(s.Key)
-	var raw []byte
+	// Without spare capacity, Seal would copy the whole buffer for each chunk.
+	raw := make([]byte, 0, len(message)+(1+len(message)/chunkSize)*chunkOverheadMax)
+	var packed []byte
 	for chunk := range slices.Chunk(message, chunkSize) {
-		raw = c.Seal(raw, chunkNonce(int64(len(s.ChunkEnds))), u.coders.compress(chunk), []byte(rawPrefix+name))
+		packed = u.coders.appendCompressed(packed[:0], chunk)
+		raw = c.Seal(raw, chunkNonce(int64(len(s.ChunkEnds))), packed, []byte(rawPrefix+name))
 		s.ChunkEnds = append(s.ChunkEnds, int64(len(raw)))
 	}
 
@@ -137,15 +142,16 @@ func (b *bucketClient) deleteBlobs(ctx context.Context, blobs []BlobID) error {
 func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, error) {
 	list := make([]*Summary, len(blobs))
 	var missing []int
+	now := a.env.Now()
 	a.lock.Lock()
 	for i, id := range blobs {
-		list[i] = a.summaries[id]
+		list[i], _ = a.cache.get(cacheKey{account: a, blob: id}, now).(*Summary)
 		if list[i] == nil {
 			missing = append(missing, i)
 		}
 	}
 	a.lock.Unlock()
-	batches := slices.Collect(slices.Chunk(missing, a.env.BatchLimit("mail: summaries per request", 100)))
+	batches := slices.Collect(slices.Chunk(missing, a.env.BatchLimit("mail: summaries per request", summariesPerRequest)))
 	return list, rt.Each(ctx, a.env, "mail summaries", 10, len(batches),
 		func(ctx context.Context, b int) error {
 			return a.readSummaries(ctx, blobs, batches[b], list)
@@ -194,38 +200,10 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 			return err
 		}
 		list[i] = s
-		a.cacheSummary(s, 512+len(s.Header)+8*(len(plain)-len(s.Header))) // a decoded part is larger than its encoding
+		size := 640 + len(s.Header) + 8*(len(plain)-len(s.Header)) // a decoded part is larger than its encoding
+		a.addToCache(cacheKey{account: a, blob: s.blob}, s, size)
 	}
 	return nil
-}
-
-// cacheSummary caches a summary that occupies about size bytes. When the server's cache overflows, the
-// account with the largest share has all of its summaries evicted.
-func (a *Account) cacheSummary(s *Summary, size int) {
-	a.lock.Lock()
-	defer a.lock.Unlock()
-	if a.account != a || a.summaries[s.blob] != nil {
-		return
-	}
-	a.summaries[s.blob] = s
-	a.summaryBytes += size
-	a.cachedBytes += size
-	if a.cachedBytes <= summaryCacheMax {
-		return
-	}
-	largest := a
-	for _, name := range slices.Sorted(maps.Keys(a.users)) {
-		if other := a.users[name].account; other != nil && other.summaryBytes > largest.summaryBytes {
-			largest = other
-		}
-	}
-	largest.dropSummaries()
-}
-
-// dropSummaries evicts all of the account's cached summaries. The caller must hold server.lock.
-func (a *Account) dropSummaries() {
-	a.cachedBytes -= a.summaryBytes
-	a.summaries, a.summaryBytes = map[BlobID]*Summary{}, 0
 }
 
 // ReadMessage writes a whole message to w, in writes of up to 256 KiB. It reads from a quorum, so success shows that
@@ -284,6 +262,7 @@ func (s *server) decryptMessage(summary *Summary, offset, n int64, w io.Writer,
 	end := offset + min(n, summary.Size-offset)
 	name, c := rawPrefix+summary.blob.String(), s.config.Vault.Cipher(summary.Key)
 	starts := append([]int64{0}, summary.ChunkEnds...)
+	var buffers plainBuffers
 	for offset < end {
 		first := offset / chunkSize
 		limit := min(first+chunksPerRequest, (end+chunkSize-1)/chunkSize)
@@ -294,7 +273,7 @@ func (s *server) decryptMessage(summary *Summary, offset, n int64, w io.Writer,
 
 		for i := first; i < limit; i++ {
 			chunk, err := s.coders.decryptAndDecompress(c, name, chunkNonce(i),
-				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
+				raw[starts[i]-starts[first]:starts[i+1]-starts[first]], &buffers)
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {
 				err = fmt.Errorf("%s is %w: chunk %d is truncated", name, ErrDamaged, i)

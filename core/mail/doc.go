@@ -37,6 +37,7 @@
 //	         S3  raw/BLOB            * message content, in chunks
 //	         S3  state/ID/N          * checkpoint: a snapshot of the mailbox
 //	         S3  index/ID/N          * search index: the text filters of 256 UIDs
+//	             index/ID/N.headers  * their header keys, for SORT, THREAD and SEARCH
 //
 // Values marked * are encrypted, except for the UIDs, timestamps and sizes in log rows. DESIGN.md describes
 // the protocol.

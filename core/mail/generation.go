@@ -71,7 +71,7 @@ func (u *user) retire() {
 		delete(u.users, u.bucket.name)
 	}
 	if a := u.account; a != nil {
-		a.dropSummaries()
+		u.cache.removeAccount(a)
 		for _, id := range slices.Sorted(maps.Keys(a.mailboxes)) {
 			a.mailboxes[id].markDeleted()
 		}

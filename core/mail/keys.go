@@ -170,7 +170,7 @@ func (p coderPool) openSealed(location string, sealed []byte, cipherOf func(keyI
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return p.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
+	return p.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:], &plainBuffers{})
 }
 
 // decryptValue decrypts and decodes the output of encryptValue into v.
@@ -191,16 +191,21 @@ func decodeValue(location string, plain []byte, v any) error {
 	return nil
 }
 
-// decryptAndDecompress returns the plaintext of a value stored at location. Errors: ErrDamaged.
-func (p coderPool) decryptAndDecompress(c cipher.AEAD, location string, nonce, ciphertext []byte) ([]byte, error) {
-	plain, err := c.Open(nil, nonce, ciphertext, []byte(location))
+// plainBuffers holds the memory of decryptAndDecompress, which the chunks of a message share.
+type plainBuffers struct{ packed, plain []byte }
+
+// decryptAndDecompress returns the plaintext of a value stored at location, which is valid until the buffers are used
+// again. Errors: ErrDamaged.
+func (p coderPool) decryptAndDecompress(c cipher.AEAD, location string, nonce, ciphertext []byte, b *plainBuffers) (
+	_ []byte, err error) {
+	b.packed, err = c.Open(b.packed[:0], nonce, ciphertext, []byte(location))
 	if err == nil {
-		plain, err = p.decompress(plain)
+		b.plain, err = p.appendDecompressed(b.plain[:0], b.packed)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s is %w: %w", location, ErrDamaged, err)
 	}
-	return plain, nil
+	return b.plain, nil
 }
 
 // fetchContentKeys reads, in one round trip, the content keys of the sealed values that are not cached yet.
@@ -306,9 +311,11 @@ const (
 	compressed
 )
 
-func (p coderPool) compress(plain []byte) []byte {
+func (p coderPool) compress(plain []byte) []byte { return p.appendCompressed(nil, plain) }
+
+func (p coderPool) appendCompressed(dst, plain []byte) []byte {
 	if len(plain) < 128 {
-		return append([]byte{uncompressed}, plain...)
+		return append(append(dst, uncompressed), plain...)
 	}
 	c := rt.Reuse[zstdCoder](p.pool)
 	defer p.pool.Put(c)
@@ -317,14 +324,14 @@ func (p coderPool) compress(plain []byte) []byte {
 			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(chunkSize),
 			zstd.WithAllLitEntropyCompression(true)) // base64 has no repeated strings, but uses only 6 bits per byte
 	}
-	return c.encoder.EncodeAll(plain, append(make([]byte, 0, len(plain)/2), compressed))
+	return c.encoder.EncodeAll(plain, append(slices.Grow(dst, len(plain)/2), compressed))
 }
 
-func (p coderPool) decompress(packed []byte) ([]byte, error) {
+func (p coderPool) appendDecompressed(dst, packed []byte) ([]byte, error) {
 	if len(packed) == 0 || packed[0] > compressed {
 		return nil, errors.New("unknown compression format")
 	} else if packed[0] == uncompressed {
-		return packed[1:], nil
+		return append(dst, packed[1:]...), nil
 	}
 	c := rt.Reuse[zstdCoder](p.pool)
 	defer p.pool.Put(c)
@@ -332,5 +339,5 @@ func (p coderPool) decompress(packed []byte) ([]byte, error) {
 		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1),
 			zstd.WithDecoderMaxMemory(plaintextMax))
 	}
-	return c.decoder.DecodeAll(packed[1:], nil)
+	return c.decoder.DecodeAll(packed[1:], dst)
 }

@@ -23,7 +23,7 @@ func TestAttachmentsAreCompressed(t *testing.T) {
 	if len(stored) > len(attachment)*105/100 {
 		t.Errorf("an attachment of %d bytes takes %d", len(attachment), len(stored))
 	}
-	if got, err := coders.decompress(stored); err != nil || !bytes.Equal(got, encoded) {
+	if got, err := coders.appendDecompressed(nil, stored); err != nil || !bytes.Equal(got, encoded) {
 		t.Errorf("the attachment reads back differently: %v", err)
 	}
 }

@@ -124,7 +124,8 @@ func (s *accountScan) addMailbox(ctx context.Context, m *Mailbox) error {
 
 	s.objects[checkpointObjectKey(m.id, m.base.id)] = true
 	for _, p := range v.Messages.pages {
-		s.objects[indexObjectKey(m.id, p.messages[0].UID)] = true
+		s.objects[textIndex.objectKey(m.id, p.messages[0].UID)] = true
+		s.objects[headerIndex.objectKey(m.id, p.messages[0].UID)] = true
 	}
 	for _, msg := range v.Messages.All() {
 		s.addReferences(msg.Blob, blobReferences{live: true})

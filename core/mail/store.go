@@ -65,8 +65,8 @@ type server struct {
 	// guarded by it.
 	lock         rt.Locker
 	users        map[string]*user // keyed by bucket name
-	cachedBytes  int              // size of the cached summaries of all accounts
-	featureLevel int              // the highest that the cluster has reported
+	cache        *cache
+	featureLevel int // the highest that the cluster has reported
 }
 
 // New returns a Store. It makes no requests.
@@ -84,6 +84,7 @@ func New(env rt.Env, c Config) *Store {
 		coders: coderPool{pool: env.NewPool()},
 		lock:   env.NewLock(),
 		users:  map[string]*user{},
+		cache:  newCache(env.BatchLimit("mail: bytes in the cache", cacheBytesMax)),
 	}
 	s.config.K2V.HTTP = levelObserver{s, c.K2V.HTTP}
 	s.directory = &directory{server: s, addresses: map[string]cachedAddress{}}
@@ -122,7 +123,7 @@ func (s *server) evictIdleUsers() (accounts []*Account) {
 		case a != nil && (a.sessions > 0 || s.env.Now()-a.lastLogout < accountIdle):
 			accounts = append(accounts, a)
 		case a != nil:
-			a.dropSummaries()
+			s.cache.removeAccount(a)
 			u.account = nil
 		case s.env.Now()-u.lastActive > userIdle:
 			delete(s.users, name)

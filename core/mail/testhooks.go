@@ -58,7 +58,7 @@ func ExpungedRecordsForTest(v *View) int { return v.expunged.Len() }
 
 // DamageIndexForTest overwrites the index page of a message with bytes that cannot be decrypted.
 func DamageIndexForTest(ctx context.Context, m *Mailbox, uid UID) error {
-	return m.bucket.putObject(ctx, indexObjectKey(m.id, uid), make([]byte, 100))
+	return m.bucket.putObject(ctx, textIndex.objectKey(m.id, uid), make([]byte, 100))
 }
 
 // SweepAsOfForTest collects the garbage that is older than a time that lies ahead by the given duration.

@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	k2vclient "granary/core/api/k2v/client"
 	"granary/core/mail"
+	"granary/core/mail/imap"
 )
 
 // modelMessage is the searchable text of a message.
@@ -151,4 +154,43 @@ func TestIndexedSearchAgreesWithScan(t *testing.T) {
 			t.Errorf("a search for an absent word took %v of simulated time", took)
 		}
 	})
+}
+
+// A client that fetches one message after the other, without pipelining, causes few requests for summaries.
+func TestSequentialFetchesReadAhead(t *testing.T) {
+	const count = 60
+	c, requests := newCluster(t), 0
+	c.do(t, func(ctx context.Context) {
+		config := c.MailConfig(c.Env, 0, c.Key)
+		config.K2V.HTTP = countingDoer{config.K2V.HTTP, &requests}
+		c.servers[0] = imap.New(c.Env, c.StartMailServer(c.Env, config), imap.Options{})
+		client, command := c.login(ctx, 0), "APPEND INBOX"
+		for i := range count {
+			command += " " + literal(fmt.Sprintf("Subject: %d\r\n\r\ntext %d.", i, i))
+		}
+		client.ask(command)
+		client.ask("SELECT INBOX")
+
+		requests = 0
+		for i := range count {
+			got := client.ask(fmt.Sprintf("UID FETCH %d BODY.PEEK[]", i+1))
+			if !strings.Contains(got, fmt.Sprintf("text %d.", i)) {
+				t.Errorf("message %d: %q", i, got)
+			}
+		}
+	})
+	if requests > count/5 {
+		t.Errorf("%d K2V requests for %d messages", requests, count)
+	}
+}
+
+// countingDoer counts the requests that it passes on.
+type countingDoer struct {
+	next  k2vclient.HTTPDoer
+	count *int
+}
+
+func (d countingDoer) Do(r *http.Request) (*http.Response, error) {
+	*d.count++
+	return d.next.Do(r)
 }

@@ -35,6 +35,8 @@ func matchResultOf(b bool) matchResult {
 type searchCandidate struct {
 	box   *selectedMailbox
 	index int
+	// keys are the message's header keys, or empty until they are loaded.
+	keys mime.HeaderKeys
 	// hasHeader is true once header has been loaded.
 	hasHeader bool
 	header    []byte
@@ -55,10 +57,11 @@ type searchKey func(c *searchCandidate) matchResult
 // searchKeyParser parses search keys and records which features they use.
 type searchKeyParser struct {
 	*parser
-	charset     string // charset of the search strings
-	count       int
-	usesModSeq  bool
-	usesSeqNums bool // a key refers to sequence numbers
+	charset        string // charset of the search strings
+	count          int
+	usesModSeq     bool
+	usesHeaderKeys bool // mime.HeaderKeys can decide a key
+	usesSeqNums    bool // a key refers to sequence numbers
 	// needles holds the search strings of the BODY keys at index 0 and of the TEXT keys at index 1. One pass
 	// over a message searches for all strings of a kind.
 	needles [2][]string
@@ -117,14 +120,15 @@ func (p *searchKeyParser) readSearchKey() searchKey {
 	case "UID":
 		return sequenceSetKey(p.expectSpace().readSequenceSet(true))
 	case "BCC", "CC", "FROM", "SUBJECT", "TO":
-		return headerFieldKey(word, p.readSearchString())
+		return p.headerFieldKey(word, p.readSearchString())
 	case "HEADER":
-		return headerFieldKey(p.expectSpace().readAstring(), p.readSearchString())
+		return p.headerFieldKey(p.expectSpace().readAstring(), p.readSearchString())
 	case "BODY":
 		return p.fullTextKey(0, p.readSearchString())
 	case "TEXT":
 		return p.fullTextKey(1, p.readSearchString())
 	case "SENTBEFORE", "SENTON", "SENTSINCE":
+		p.usesHeaderKeys = true
 		return sentDateKey(p.readDateTest(strings.TrimPrefix(word, "SENT")))
 	default:
 		test := p.readAttributeKey(word)
@@ -211,16 +215,28 @@ func sequenceSetKey(s sequenceSet) searchKey {
 // older than all others.
 func sentDateKey(test func(time.Time) bool) searchKey {
 	return func(c *searchCandidate) matchResult {
-		if !c.hasHeader {
+		var t time.Time
+		switch {
+		case c.hasHeader:
+			t, _ = mime.SentDate(c.header)
+		case c.keys.IsComplete():
+			t, _ = c.keys.SentDate()
+		default:
 			return undecided
 		}
-		t, _ := mime.SentDate(c.header)
 		return matchResultOf(test(t))
 	}
 }
 
-func headerFieldKey(name, text string) searchKey {
+func (p *searchKeyParser) headerFieldKey(name, text string) searchKey {
+	search, isIndexed := mime.NewFieldSearch(name, text)
+	p.usesHeaderKeys = p.usesHeaderKeys || isIndexed
 	return func(c *searchCandidate) matchResult {
+		if isIndexed {
+			if found, isDecided := search.Match(c.keys); isDecided {
+				return matchResultOf(found)
+			}
+		}
 		if !c.hasHeader {
 			return undecided
 		}

@@ -123,6 +123,7 @@ func (f *fetchCommand) coveringRange(summary *mail.Summary) byteRange {
 // message, so it also prefetches the messages of the FETCH commands that are already buffered, and keeps them
 // in the session.
 func (f *fetchCommand) loadWithReadAhead(s *session, index int) ([]messageContent, error) {
+	s.readSummariesAhead(index)
 	if len(s.prefetched) == 0 || s.prefetched[0].blob != s.box.messages.At(index).Blob {
 		list, err := s.loadSummaries(append([]int{index}, s.peekPipelinedFetches()...))
 		if err != nil {
@@ -135,6 +136,32 @@ func (f *fetchCommand) loadWithReadAhead(s *session, index int) ([]messageConten
 	s.prefetched[0] = messageContent{}
 	s.prefetched = s.prefetched[1:]
 	return []messageContent{c}, nil
+}
+
+// sequentialFetches tracks a run of FETCH commands for one message after the other.
+type sequentialFetches struct {
+	first, next int // indexes of the run's first message, and of the one that would continue it
+	readUpTo    int // the summaries below this index have been read ahead
+}
+
+// readSummariesAhead must be called for each FETCH of a single message. If the client is going through the mailbox, it
+// loads the next summaries into the cache, in batches that grow with the run. Such a client may send each command only
+// after a response, so that none is ever buffered.
+func (s *session) readSummariesAhead(index int) {
+	run := &s.box.fetches
+	if index != run.next && index != run.next-1 { // a client may fetch the header and the body separately
+		*run = sequentialFetches{first: index}
+	}
+	run.next = index + 1
+	if index < run.readUpTo || index-run.first < 2 {
+		return
+	}
+	run.readUpTo = min(index+min(2*(index-run.first), summaryBatchSize), s.box.messages.Len())
+	var indexes []int
+	for i := index; i < run.readUpTo; i++ {
+		indexes = append(indexes, i)
+	}
+	_, _ = s.loadSummaries(indexes) // the command that needs a summary reports its error
 }
 
 // peekPipelinedFetches returns the message indexes of the consecutive single-message FETCH commands at the

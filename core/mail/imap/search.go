@@ -18,10 +18,11 @@ const searchConcurrency = 16
 
 // searchCommand holds the arguments of a SEARCH command.
 type searchCommand struct {
-	key         searchKey
-	usesModSeq  bool // a key tests MODSEQ, so the response must include it
-	usesSeqNums bool // a key refers to sequence numbers
-	usesIndex   bool // the search index can rule out one of the search strings
+	key            searchKey
+	usesModSeq     bool // a key tests MODSEQ, so the response must include it
+	usesSeqNums    bool // a key refers to sequence numbers
+	usesIndex      bool // the search index can rule out one of the search strings
+	usesHeaderKeys bool // mime.HeaderKeys can decide a key
 	// respond sends the response, given the indexes of the matches. It is different for SORT and THREAD.
 	respond func(s *session, found []int) error
 	// extended is true if the response is ESEARCH (RFC 4731). The following fields are its return options.
@@ -66,6 +67,7 @@ func (c *searchCommand) parseKeys(p *parser, charset string) commandFunc {
 	keys := searchKeyParser{parser: p.expectSpace(), charset: charset}
 	c.key = keys.readSearchKeys()
 	c.usesModSeq, c.usesSeqNums = keys.usesModSeq, keys.usesSeqNums
+	c.usesHeaderKeys = keys.usesHeaderKeys
 	c.usesIndex = slices.ContainsFunc(slices.Concat(keys.needles[:]...), func(needle string) bool {
 		return len(needle) >= mime.GramSize
 	})
@@ -163,13 +165,13 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 	}
 	spanAt := func(step int) mail.UID { return s.box.messages.At(indexAt(step)).UID / mail.IndexSpan }
 
-	// The messages that the view alone cannot decide are read in batches. With the index, a batch is one span of it.
+	// The messages that the view alone cannot decide are read in batches. With an index, a batch is one span of it.
 	var pending []int
 	endsBatch := func(step int) bool {
 		switch {
 		case step == total-1 || isFilled():
 			return true
-		case c.usesIndex:
+		case c.usesIndex || c.usesHeaderKeys:
 			return spanAt(step) != spanAt(step+1)
 		}
 		return len(pending) == summaryBatchSize
@@ -188,7 +190,7 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 			continue
 		}
 
-		matches, err := c.matchWithIndex(s, pending, limit)
+		matches, err := c.matchPending(s, pending, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -199,19 +201,25 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 	return found, nil
 }
 
-// matchWithIndex returns the indexes of the given messages that match. It skips the messages that the search
-// index rules out, and adds those that it reads to the index. If it finds enough matches, it may stop early,
-// since later messages cannot be among the first matches.
-func (c *searchCommand) matchWithIndex(s *session, indexes []int, enough int64) (found []int, err error) {
-	if !c.usesIndex {
-		return c.matchByContent(s, indexes, nil)
+// matchPending returns the indexes of the given messages that match. It reads only the messages that their header keys
+// and the search index do not decide, and adds those to the search index. If it finds enough matches among them, it may
+// stop early, since later messages cannot be among the first matches.
+func (c *searchCommand) matchPending(s *session, indexes []int, enough int64) (found []int, err error) {
+	keys := make([]mime.HeaderKeys, len(indexes))
+	if c.usesHeaderKeys {
+		if keys, err = s.box.HeaderKeys(s.ctx, s.box.messagesAt(indexes)); err != nil {
+			return nil, err
+		}
 	}
-	index := s.box.LoadIndex(s.ctx, s.box.uidList(indexes))
-	indexes = slices.DeleteFunc(indexes, func(i int) bool {
-		return c.key(&searchCandidate{box: s.box, index: i, filter: index.Filter(s.box.messages.At(i))}) == noMatch
-	})
+	matches, pending := c.matchByIndexes(s, indexes, keys, nil)
 
-	for batch := range slices.Chunk(indexes, summaryBatchSize) {
+	var index *mail.SearchIndex
+	if c.usesIndex && len(pending) > 0 {
+		index = s.box.LoadIndex(s.ctx, s.box.uidList(pending))
+		matches, pending = c.matchByIndexes(s, indexes, keys, index)
+	}
+
+	for batch := range slices.Chunk(pending, summaryBatchSize) {
 		more, err := c.matchByContent(s, batch, index)
 		if err != nil {
 			return nil, err
@@ -221,8 +229,39 @@ func (c *searchCommand) matchWithIndex(s *session, indexes []int, enough int64) 
 			break
 		}
 	}
-	index.Save(s.ctx)
-	return found, nil
+	if index != nil {
+		index.Save(s.ctx)
+	}
+	return append(found, matches...), nil
+}
+
+// matchByIndexes returns the given messages that match, and those that remain undecided, by their header keys and, if
+// index is not nil, their filters.
+func (c *searchCommand) matchByIndexes(s *session, indexes []int, keys []mime.HeaderKeys, index *mail.SearchIndex) (
+	found, pending []int) {
+	candidate := &searchCandidate{box: s.box}
+	for k, i := range indexes {
+		candidate.index, candidate.keys = i, keys[k]
+		if index != nil {
+			candidate.filter = index.Filter(candidate.message())
+		}
+		switch c.key(candidate) {
+		case definiteMatch:
+			found = append(found, i)
+		case undecided:
+			pending = append(pending, i)
+		}
+	}
+	return found, pending
+}
+
+// messagesAt returns the messages at the given indexes.
+func (m *selectedMailbox) messagesAt(indexes []int) []*mail.Message {
+	list := make([]*mail.Message, len(indexes))
+	for k, i := range indexes {
+		list[k] = m.messages.At(i)
+	}
+	return list
 }
 
 // uidList returns the UIDs of the messages at the given indexes.
@@ -300,6 +339,7 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 	}
 	defer s.searchMemory.Release(memory)
 
+	var filter mime.TextFilter
 	text, err := s.readMessageRange(ctx, m.summary, byteRange{0, size})
 	switch {
 	case errors.Is(err, mail.ErrNoMessage):
@@ -308,6 +348,7 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 		return noMatch, err
 	case index != nil:
 		index.Add(s.box.messages.At(m.index), m.summary, text)
+		filter = index.Filter(s.box.messages.At(m.index)) // usually spares a second pass over the text
 	}
 	return c.key(&searchCandidate{
 		box:       s.box,
@@ -316,6 +357,7 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 		header:    text,
 		text:      text,
 		root:      m.summary.Root,
+		filter:    filter,
 	}), nil
 }
 

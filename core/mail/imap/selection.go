@@ -32,6 +32,7 @@ type selectedMailbox struct {
 	modSeqPending bool
 	keywords      mail.Flags  // keywords in the last FLAGS response
 	saved         mail.UIDSet // the saved search result, $ (RFC 5182)
+	fetches       sequentialFetches
 }
 
 // starValue returns the value of * in a sequence set: the last UID or sequence number, or 0 in an empty

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/mail"
 	"granary/core/mail/mime"
 )
 
@@ -37,6 +38,7 @@ var sortOrders = map[string]func(a, b *sortItem) int{
 func parseSort(p *parser) commandFunc {
 	var names []string
 	var signs []int
+	var orders []func(a, b *sortItem) int
 	p.expectSpace().readList(func() {
 		sign := 1
 		if p.accept("REVERSE ") {
@@ -46,6 +48,7 @@ func parseSort(p *parser) commandFunc {
 			p.failUnknown("sort key", name)
 		} else if !slices.Contains(names, name) { // a repeated key cannot break a tie
 			names, signs = append(names, name), append(signs, sign)
+			orders = append(orders, sortOrders[name])
 		}
 	})
 	if len(names) == 0 {
@@ -61,8 +64,8 @@ func parseSort(p *parser) commandFunc {
 		}
 
 		slices.SortFunc(items, func(a, b *sortItem) int {
-			for i, name := range names {
-				if order := sortOrders[name](a, b); order != 0 {
+			for i, compare := range orders {
+				if order := compare(a, b); order != 0 {
 					return signs[i] * order
 				}
 			}
@@ -78,54 +81,46 @@ func parseSort(p *parser) commandFunc {
 	return c.parseKeys(p, p.expectSpace().readAstring())
 }
 
-// loadSortItems returns the sort keys of the messages at the given indexes. It reads their headers only if
+// loadSortItems returns the sort keys of the messages at the given indexes. It loads their header keys only if
 // needsHeader is true, and then also passes each to visit, if that is not nil. A message whose content no
 // longer exists has an empty header.
-func (s *session) loadSortItems(indexes []int, needsHeader bool, visit func(*sortItem, []byte) error) (
+func (s *session) loadSortItems(indexes []int, needsHeader bool, visit func(*sortItem, mime.HeaderKeys) error) (
 	[]*sortItem, error) {
 	if needsHeader && len(indexes) > sortMessagesMax {
 		return nil, statusNo("LIMIT", fmt.Sprintf("At most %d messages can be ordered by their headers.",
 			sortMessagesMax))
 	}
 
-	items := make([]*sortItem, len(indexes))
-	for k, i := range indexes {
-		m := s.box.messages.At(i)
+	messages := s.box.messagesAt(indexes)
+	items, storage := make([]*sortItem, len(indexes)), make([]sortItem, len(indexes))
+	for k, m := range messages {
 		arrival := m.Date().Unix()
-		items[k] = &sortItem{index: i, arrival: arrival, date: arrival, size: m.Size}
+		storage[k] = sortItem{index: indexes[k], arrival: arrival, date: arrival, size: m.Size}
+		items[k] = &storage[k]
 	}
 
-	for first := 0; needsHeader && first < len(items); first += summaryBatchSize {
-		list, err := s.loadSummaries(indexes[first:min(first+summaryBatchSize, len(items))])
+	for first, end := 0, 0; needsHeader && first < len(items); first = end {
+		for end < len(items) && messages[end].UID/mail.IndexSpan == messages[first].UID/mail.IndexSpan {
+			end++
+		}
+		list, err := s.box.HeaderKeys(s.ctx, messages[first:end])
 		if err != nil {
 			return nil, err
 		}
 
-		for k := range list {
-			header, err := s.readSortHeader(&list[k])
+		for k, keys := range list {
 			item := items[first+k]
-			item.SortKeys = mime.ParseSortKeys(header)
-			if date, ok := mime.SentDate(header); ok {
+			item.SortKeys = keys.SortKeys()
+			if date, ok := keys.SentDate(); ok {
 				item.date = date.Unix()
 			}
-			if err == nil && visit != nil {
-				err = visit(item, header)
+			if visit == nil {
+				continue
 			}
-			if err != nil {
+			if err := visit(item, keys); err != nil {
 				return nil, err
 			}
 		}
 	}
 	return items, nil
-}
-
-// readSortHeader returns up to prefetchMessageMax bytes of a message's header.
-func (s *session) readSortHeader(m *messageContent) ([]byte, error) {
-	switch {
-	case m.err != nil:
-		return nil, nil
-	case m.summary.Header != nil:
-		return m.summary.Header, nil
-	}
-	return s.readMessageRange(s.ctx, m.summary, byteRange{0, min(m.summary.Root.Body, prefetchMessageMax)})
 }

@@ -2,7 +2,6 @@ package imap
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"slices"
 
 	"granary/core/mail/mime"
@@ -31,7 +30,7 @@ func parseThread(p *parser) commandFunc {
 	}
 
 	c := &searchCommand{respond: func(s *session, found []int) error {
-		linker := threadLinker{byID: map[[16]byte]*threadNode{}}
+		linker := threadLinker{byID: make(map[mime.MessageID]*threadNode, len(found))}
 		visit := linker.linkMessage
 		if algorithm == "ORDEREDSUBJECT" {
 			visit = nil
@@ -114,28 +113,27 @@ func threadBySubject(items []*sortItem) (threads []*threadNode) {
 
 // threadLinker implements the REFERENCES algorithm. The step numbers are those of RFC 5256 §3.
 type threadLinker struct {
-	byID  map[[16]byte]*threadNode // by the hash of the message ID
+	byID  map[mime.MessageID]*threadNode
 	nodes []*threadNode
 	steps int
 }
 
-// nodeFor returns the node of a message ID. Each empty ID gets a new node.
-func (l *threadLinker) nodeFor(id string) *threadNode {
-	sum := sha256.Sum256([]byte(id))
-	n := l.byID[[16]byte(sum[:])]
-	if n == nil || id == "" {
+// nodeFor returns the node of a message ID. Each zero ID gets a new node.
+func (l *threadLinker) nodeFor(id mime.MessageID) *threadNode {
+	n := l.byID[id]
+	if n == nil || id == (mime.MessageID{}) {
 		n = &threadNode{}
-		l.byID[[16]byte(sum[:])], l.nodes = n, append(l.nodes, n)
+		l.byID[id], l.nodes = n, append(l.nodes, n)
 	}
 	return n
 }
 
 // linkMessage adds a message and links its references (step 1).
-func (l *threadLinker) linkMessage(item *sortItem, header []byte) error {
-	id, references := mime.ParseReferences(header)
+func (l *threadLinker) linkMessage(item *sortItem, keys mime.HeaderKeys) error {
+	id, references := keys.References()
 	n := l.nodeFor(id)
 	if n.item != nil { // only the first message with an ID can be referenced
-		n = l.nodeFor("")
+		n = l.nodeFor(mime.MessageID{})
 	}
 
 	n.item = item

@@ -89,8 +89,7 @@ func checkMessage(t *testing.T, message []byte) *Part {
 		g.end()
 	}
 	checkHeader(t, message[:root.Body])
-	ParseSortKeys(message)
-	ParseReferences(message)
+	checkHeaderKeys(t, message)
 	for text := range SearchTexts(message, root, true) {
 		if !utf8.ValidString(FoldForSearch(text)) || !utf8.ValidString(text) {
 			t.Fatalf("text %q", text)

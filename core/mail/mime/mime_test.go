@@ -290,7 +290,7 @@ func TestSentDate(t *testing.T) {
 	}
 }
 
-func binary(encoding, body string) (string, error) {
+func binarySection(encoding, body string) (string, error) {
 	root := Parse([]byte("Content-Transfer-Encoding: " + encoding + "\r\n\r\n" + body))
 	data, err := root.DecodeBinary([]int{1}, []byte(body))
 	return string(data), err
@@ -310,7 +310,7 @@ func TestBinary(t *testing.T) {
 		}
 		bodies := map[string]string{"Quoted-Printable": printable.String(), "base64": lines.String()}
 		for encoding, body := range bodies {
-			if got, err := binary(encoding, body); got != string(data) || err != nil {
+			if got, err := binarySection(encoding, body); got != string(data) || err != nil {
 				t.Fatalf("%s %q: got %q, %v", encoding, body, got, err)
 			}
 		}
@@ -322,11 +322,11 @@ func TestBinaryOfMalformedParts(t *testing.T) {
 		{"base64", "YQ==Y g!=\nYw", "abc"},
 		{"quoted-printable", "a \r\nb= \r\n=zz=3d=4", "a\r\nb=zz==4"},
 	} {
-		if got, err := binary(tt[0], tt[1]); got != tt[2] || err != nil {
+		if got, err := binarySection(tt[0], tt[1]); got != tt[2] || err != nil {
 			t.Errorf("%q: got %q, %v", tt, got, err)
 		}
 	}
-	if _, err := binary("x-uuencode", "a"); !errors.Is(err, ErrUnknownEncoding) {
+	if _, err := binarySection("x-uuencode", "a"); !errors.Is(err, ErrUnknownEncoding) {
 		t.Errorf("an unknown encoding: %v", err)
 	}
 }

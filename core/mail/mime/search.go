@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
@@ -14,11 +15,22 @@ import (
 // FoldForSearch returns text in the canonical form that SEARCH compares: case-folded and Unicode-decomposed (RFC
 // 5051). Both the search string and the searched text must be folded.
 func FoldForSearch(text string) string {
-	if IsASCII(text) {
-		return strings.ToUpper(text)
+	if !IsASCII(text) {
+		return strings.ToTitle(norm.NFKD.String(text))
 	}
-	return strings.ToTitle(norm.NFKD.String(text))
+	folded := []byte(text) // strings.ToUpper takes several times longer, because it branches on each letter
+	for i, c := range folded {
+		folded[i] = upperASCII[c]
+	}
+	return string(folded)
 }
+
+var upperASCII = func() (upper [256]byte) {
+	for c := range rune(utf8.RuneSelf) {
+		upper[c] = byte(unicode.ToUpper(c))
+	}
+	return upper
+}()
 
 // NeedleMax is the maximum length in bytes of a folded search string that is guaranteed to be found within
 // one chunk from FoldChunks.

@@ -27,8 +27,8 @@ type SortKeys struct {
 	DisplayFrom, DisplayTo string
 }
 
-// ParseSortKeys returns the sort keys of a message header.
-func ParseSortKeys(header []byte) (k SortKeys) {
+// parseSortKeys returns the sort keys of a message header.
+func parseSortKeys(header []byte) (k SortKeys) {
 	value := func(name string) []byte {
 		v := lookupField(header, name)
 		return v[:min(len(v), sortFieldMax)]
@@ -40,7 +40,7 @@ func ParseSortKeys(header []byte) (k SortKeys) {
 	return k
 }
 
-func truncateSortKey(key string) string { return strings.Clone(key[:min(len(key), sortKeyMax)]) }
+func truncateSortKey(key string) string { return key[:min(len(key), sortKeyMax)] }
 
 func addressSortKeys(value []byte) (mailbox, display string) {
 	list := appendAddresses(nil, value)
@@ -84,9 +84,9 @@ func baseSubject(subject string) (base string, isReply bool) {
 	}
 }
 
-// ParseReferences returns a message's ID, which is empty if it is missing or invalid, and the IDs of its
+// parseReferences returns a message's ID, which is empty if it is missing or invalid, and the IDs of its
 // ancestors, oldest first. Of a long list it returns the first and the most recent.
-func ParseReferences(header []byte) (id string, references []string) {
+func parseReferences(header []byte) (id string, references []string) {
 	if ids := parseMessageIDs(lookupField(header, "Message-ID")); len(ids) > 0 {
 		id = ids[0]
 	}

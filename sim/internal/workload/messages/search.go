@@ -29,4 +29,19 @@ func (s *session) verifyIndex(list []mail.Message) {
 		}
 	}
 	index.Save(s.ctx)
+	s.verifyHeaderKeys(list)
+}
+
+// verifyHeaderKeys checks that the header keys of each message are those of its content.
+func (s *session) verifyHeaderKeys(list []mail.Message) {
+	for _, m := range list {
+		keys, err := s.box.HeaderKeys(s.ctx, []*mail.Message{&m})
+		isGone := err == nil && keys[0] == ""
+		if err != nil || isGone { // verifyContent judges whether the message should be readable
+			return
+		}
+		if keys[0] != mime.NewHeaderKeys(messageContent(int(m.Size)), true) {
+			s.addViolation(check.MailUnreadable, s.info.Name, "UID %d has wrong header keys", m.UID)
+		}
+	}
 }

@@ -1,0 +1,45 @@
+package mail
+
+import (
+	"testing"
+	"time"
+)
+
+// scanCache uses n entries of one byte in order, adds those that are missing, and returns the number of hits.
+func scanCache(c *cache, a *Account, n int, now time.Duration) (hits int) {
+	for page := range UID(n) {
+		key := cacheKey{account: a, page: page}
+		if c.get(key, now) != nil {
+			hits++
+		} else {
+			c.put(key, page, 1, now)
+		}
+	}
+	return hits
+}
+
+func TestScanDoesNotEmptyCache(t *testing.T) {
+	c, anna, bob := newCache(80), &Account{}, &Account{}
+	for _, step := range []struct {
+		what          string
+		account       *Account
+		entries, hits int
+		at            time.Duration
+	}{
+		{"a first scan", anna, 200, 0, 0},
+		{"its repetition", anna, 200, 70, 0},
+		{"a repetition after an hour", anna, 200, 70, time.Hour},
+		{"a few entries in a full cache", bob, 10, 0, time.Hour},
+		{"their repetition", bob, 10, 10, time.Hour},
+		{"a scan that replaces idle entries", bob, 80, 10, 2 * time.Hour},
+		{"its repetition", bob, 80, 80, 2 * time.Hour},
+	} {
+		if hits := scanCache(c, step.account, step.entries, step.at); hits != step.hits || len(c.entries) > 80 {
+			t.Errorf("%s: %d hits, want %d; %d entries", step.what, hits, step.hits, len(c.entries))
+		}
+	}
+	c.removeAccount(bob)
+	if len(c.entries) != 0 || c.main.room+c.overflow.room != 80 {
+		t.Errorf("%d entries remain, and %d bytes are free", len(c.entries), c.main.room+c.overflow.room)
+	}
+}
