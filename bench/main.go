@@ -20,7 +20,6 @@ import (
 	"granary/bench/internal/erasure"
 	"granary/bench/internal/harness"
 	"granary/bench/internal/hostile"
-	"granary/bench/internal/k2v"
 	"granary/bench/internal/load"
 	"granary/bench/internal/model"
 	"granary/bench/internal/race"
@@ -35,8 +34,7 @@ var commands = []harness.Command{
 	{Name: "e2e", Main: e2e.Main, Summary: "run the end-to-end tests with real S3 and mail clients"},
 	{Name: "erasure", Main: erasure.Main, Summary: "compare the costs of the erasure code 2+1 and of three copies"},
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
-	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},
-	{Name: "load", Main: load.Main, Summary: "measure S3 throughput, latency, CPU time and memory"},
+	{Name: "load", Main: load.Main, Summary: "measure the cost of every feature, beside other programs"},
 	{Name: "model", Main: model.Main, Summary: "compare three nodes with the reference model"},
 	{Name: "race", Main: race.Main, Summary: "run three nodes under load with the race detector"},
 	{Name: "record", Main: record.Main, Summary: "proxy an S3 client and print its requests for replay in tests"},

@@ -42,6 +42,8 @@ type Options struct {
 	GarageNoSync bool
 	// GarageK2V enables Garage's K2V API, which not every build has.
 	GarageK2V bool
+	// GarageWeb, if not empty, is the address at which a single Garage node serves BUCKET.web.localhost.
+	GarageWeb string
 	// GarageConsistency is Garage's consistency_mode, or empty for its default.
 	GarageConsistency string
 	// MinIOOwnDrives means that each node's directory is a mount point, so a MinIO cluster needs no test mode.

@@ -111,6 +111,9 @@ func (g *GarageCluster) startNode(o Options, n *Node, replicas int) error {
 	if o.GarageK2V {
 		config = fmt.Appendf(config, "\n[k2v_api]\napi_bind_addr = %q\n", n.K2V)
 	}
+	if o.GarageWeb != "" {
+		config = fmt.Appendf(config, "\n[s3_web]\nbind_addr = %q\nroot_domain = \".web.localhost\"\n", o.GarageWeb)
+	}
 	if err := os.WriteFile(n.DataDir+".toml", config, 0o600); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,6 +41,24 @@ func processUsage(pid int) (ResourceUsage, error) {
 		}
 	}
 	return u, nil
+}
+
+// FamilyCPU returns the CPU time of a process and its children. Those that have ended count in steps of 10 ms.
+func FamilyCPU(pid int) (total time.Duration, err error) {
+	files, err := filepath.Glob("/proc/[0-9]*/stat")
+	for _, file := range files {
+		stat, _ := os.ReadFile(file) // the process may just have ended
+		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		id, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+		if len(fields) < 15 || (id != pid && fields[1] != strconv.Itoa(pid)) {
+			continue
+		}
+		usage, _ := processUsage(id)
+		userTicks, _ := strconv.Atoi(fields[13])
+		systemTicks, _ := strconv.Atoi(fields[14])
+		total += usage.CPU + time.Duration(userTicks+systemTicks)*10*time.Millisecond
+	}
+	return total, err
 }
 
 // cpuClockID returns the ID of a process's CPU-time clock, like clock_getcpuclockid(3). The times in /proc have

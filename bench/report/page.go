@@ -17,13 +17,6 @@ func listDistinct[T comparable](rows []Row, field func(Row) (value T, matches bo
 	return list
 }
 
-// ListOthers returns the systems besides the current build that have results.
-func (r *Results) ListOthers() []System {
-	return slices.DeleteFunc(slices.Clone(AllSystems[1:]), func(system System) bool {
-		return !slices.ContainsFunc(r.Rows, func(row Row) bool { return row.System == system })
-	})
-}
-
 // FormatSection returns the Markdown for one scenario: its targets, a table with a row for each measurement and a
 // column for each system, and its notes. It is empty if the scenario has never run. Targets that are relative to an
 // earlier build appear only if one was measured.
@@ -92,63 +85,4 @@ func (r *Results) FormatNotes(scenario string) (list string) {
 		return ""
 	}
 	return list + "\n"
-}
-
-// Overview is a table with a row for each scenario in which the current build has the first measurement. It suits
-// many scenarios with few measurements.
-type Overview struct {
-	Title   string   // of the column with the scenarios
-	Columns []string // the measurements
-	// Formats holds the formats of package fmt for the measurements that FormatNumber does not suit.
-	Formats map[string]string
-	// Others lists the systems that are compared. Each adds its value, and the current build's ratio to it.
-	Others []System
-	// Targets, if not nil, holds the targets by scenario, which are shown in a last column.
-	Targets map[string]Target
-}
-
-// FormatOverview returns an overview as Markdown.
-func (r *Results) FormatOverview(o Overview) string {
-	head := []string{o.Title}
-	for _, name := range o.Columns {
-		head = append(head, name)
-		for _, other := range o.Others {
-			head = append(head, string(other), "ratio")
-		}
-	}
-	if o.Targets != nil {
-		head = append(head, "target")
-	}
-
-	var lines [][]string
-	for _, scenario := range listDistinct(r.Rows, func(row Row) (string, bool) {
-		return row.Scenario, row.System == Current && row.Measurement == o.Columns[0]
-	}) {
-		line := []string{scenario}
-		for _, name := range o.Columns {
-			own, measured := r.Find(scenario, Current, name)
-			line = append(line, formatCell(o.Formats[name], own.Median, measured))
-			for _, system := range o.Others {
-				other, ok := r.Find(scenario, system, name)
-				line = append(line, formatCell(o.Formats[name], other.Median, ok),
-					formatCell("%.2f", own.Median/other.Median, measured && ok))
-			}
-		}
-		if t, ok := o.Targets[scenario]; ok {
-			j := r.judge(scenario, t)
-			line = append(line, fmt.Sprintf("%s %s: %s", j.name, j.bound, j.verdict))
-		}
-		lines = append(lines, append(line, make([]string, len(head)-len(line))...))
-	}
-	return MarkdownTable(head, lines)
-}
-
-func formatCell(format string, value float64, measured bool) string {
-	switch {
-	case !measured:
-		return ""
-	case format == "":
-		return FormatNumber(value)
-	}
-	return fmt.Sprintf(format, value)
 }

@@ -49,16 +49,10 @@ func TestTargetsJudgeTheMedianAtTheLastSize(t *testing.T) {
 
 func TestTables(t *testing.T) {
 	r := exampleResults(t)
-	got := r.FormatSection("s", "", []Target{AtMost("errors", 0)}) + r.FormatOverview(Overview{
-		Columns: []string{"rate", "syncs"},
-		Formats: map[string]string{"rate": "%.1f"},
-		Others:  []System{Garage},
-		Targets: map[string]Target{"s": AtMost("rate", 1)},
-	})
+	got := r.FormatSection("s", "", []Target{AtMost("errors", 0)})
 	for _, want := range []string{
 		"| errors |  | at most 0 | not measured |\n",
-		"| objects | 20 | 20 | 10 |\n| rate | 400 (300 to 9000) | 100 | 800 |\n| syncs | 0 | 0 |  |\n|  | rate |",
-		"| s | 400.0 | 800.0 | 0.50 | 0 |  |  | rate at most 1: **missed** |\n",
+		"| objects | 20 | 20 | 10 |\n| rate | 400 (300 to 9000) | 100 | 800 |\n| syncs | 0 | 0 |  |\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in\n%s", want, got)

@@ -1,163 +1,138 @@
-// Package load implements "bench load", which measures one node and three nodes under load: server CPU time
-// per operation, throughput, latency, memory and start-up time. Writes are durable, as they are by default.
-// It also measures the speed of the simulator. The results are written as Markdown and CSV.
+// Package load implements "bench load", which measures what each feature costs through each of its interfaces, beside
+// an earlier build and the peers that are present. All of them sync what they acknowledge.
 //
-// With -before, -garage or -minio it alternates between several binaries and prints the ratios of their results.
-// MinIO runs both with and without TLS. The comparison with -before includes the traffic between the nodes.
+// A suite is a series of tasks on a new store, with inputs from a seed. The systems take turns, because absolute times
+// drift by more than the effect of most changes, whereas ratios within a run are stable.
 package load
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
-	"time"
+	"strings"
 
 	"granary/bench/cluster"
-	"granary/bench/content"
 	"granary/bench/internal/harness"
 	"granary/bench/report"
 )
 
-// config sets the duration and size of the measurements.
-type config struct {
-	duration   time.Duration // minimum duration of one measurement
-	bigOps     int           // maximum number of operations on 64 MiB objects
-	deletes    int           // minimum number of deletions
-	listedKeys int
-	batches    int           // batches of 1,000 rows written before measuring startup
-	idle       time.Duration // idle period before memory is sampled
-	settle     time.Duration // pause for the background work of acknowledged writes to finish
-}
-
-var (
-	fullConfig = config{
-		duration:   5 * time.Second,
-		bigOps:     32,
-		deletes:    200,
-		listedKeys: 2000,
-		batches:    1000,
-		idle:       30 * time.Second,
-		settle:     500 * time.Millisecond,
-	}
-	quickConfig = config{
-		duration:   400 * time.Millisecond,
-		bigOps:     2,
-		deletes:    30,
-		listedKeys: 1100,
-		batches:    10,
-		idle:       2 * time.Second,
-		settle:     100 * time.Millisecond,
-	}
+// The peers that are looked up in $PATH.
+const (
+	dovecotPeer report.System = "Dovecot"
+	resticPeer  report.System = "restic"
+	rclonePeer  report.System = "rclone"
 )
 
-// benchmark holds the options and results of one run.
-type benchmark struct {
-	config
-	harness   *harness.Harness
-	binaries  map[report.System]*string
-	unsigned  bool // bodies are not covered by the signature
-	encrypted bool // granary encrypts at rest
-	cheapCPU  bool // the servers run with cluster.CheapProcessor
-	only      string
-	results   *report.Results
-	failed    error // the first failure of each workload
-
-	concurrency []int // the numbers of concurrent clients
-
-	workloadsOnly bool          // skip the memory and startup measurements
-	system        report.System // the one that is being measured
-	sources       []byte        // the archive from which compressible objects are cut
+// suite is a series of tasks.
+type suite struct {
+	name    string
+	peers   []report.System
+	measure func(*trial)
+	isLarge bool // selects the large input, or three nodes and 16 clients for single requests
 }
 
-// Main runs the load subcommand.
-func Main(ctx context.Context, h *harness.Harness) (err error) {
-	b := &benchmark{
-		config:      fullConfig,
-		harness:     h,
-		concurrency: []int{1, 16},
-		system:      report.Current,
-		results:     &report.Results{},
-		binaries:    cluster.SelectionFlags(h.Flags, report.AllSystems, nil).Binaries,
+var suites = []suite{
+	{"s3", []report.System{report.Garage, report.MinIO}, measureS3, false},
+	{"s3-three", []report.System{report.Garage, report.MinIO, report.MinIOWithTLS}, measureS3, true},
+	{"k2v", []report.System{report.Garage}, measureK2V, false},
+	{"k2v-three", []report.System{report.Garage}, measureK2V, true},
+	{"website", []report.System{report.Garage}, measureWebsite, false},
+	{"commands", []report.System{report.Garage}, measureCommands, false},
+	{"mail-small", []report.System{dovecotPeer}, measureMail, false},
+	{"mail-large", []report.System{dovecotPeer}, measureMail, true},
+	{"backup-small", []report.System{resticPeer}, measureBackup, false},
+	{"backup-large", []report.System{resticPeer}, measureBackup, true},
+	{"bulk-small", []report.System{rclonePeer}, measureBulk, false},
+	{"bulk-large", []report.System{rclonePeer}, measureBulk, true},
+}
+
+// settings holds what all trials share.
+type settings struct {
+	*cluster.Selection
+	seed      uint64
+	encrypted bool
+	cheapCPU  bool
+}
+
+// Main runs the load subcommand. A trial replaces only its own saved results, so a report can be built from several
+// runs.
+func Main(ctx context.Context, h *harness.Harness) (failed error) {
+	var names []string
+	for _, s := range suites {
+		names = append(names, s.name)
 	}
-	quick := h.Flags.Bool("quick", false, "measure for about a minute only, with rough results")
+	s := &settings{Selection: cluster.SelectionFlags(h.Flags, report.AllSystems, names)}
 	h.ResultsFlag()
-	h.Flags.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")
-	rounds := h.Flags.Int("rounds", 3, "in a comparison: turns of each binary")
-	clients := h.Flags.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
-	perCell := h.Flags.Duration("time", 0, "duration of one measurement (5s)")
-	h.Flags.BoolVar(&b.unsigned, "unsigned", false, "do not sign bodies")
-	h.Flags.BoolVar(&b.encrypted, "encrypted", false, "enable granary's encryption at rest")
-	h.Flags.BoolVar(&b.cheapCPU, "cheap-cpu", false, "switch off the AES and AVX instructions in servers written in Go")
+	rounds := h.Flags.Int("rounds", 3, "turns of each system, of which the median counts")
+	h.Flags.Uint64Var(&s.seed, "seed", 1, "seed of the inputs")
+	h.Flags.BoolVar(&s.encrypted, "encrypted", false, "enable granary's encryption at rest")
+	h.Flags.BoolVar(&s.cheapCPU, "cheap-cpu", false, "switch off the AES and AVX instructions in servers written in Go")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if *quick {
-		b.config = quickConfig
+	s.Binaries[report.MinIOWithTLS] = s.Binaries[report.MinIO]
+	for _, peer := range []report.System{dovecotPeer, resticPeer, rclonePeer} {
+		path, _ := exec.LookPath(strings.ToLower(string(peer))) // an absent peer is left out
+		s.Binaries[peer] = &path
 	}
-	b.duration = cmp.Or(*perCell, b.duration)
-	if *clients > 0 {
-		b.concurrency = []int{*clients}
-	}
-	if b.sources, err = content.GoSources(ctx, sourcesSize); err != nil {
-		return err
-	}
-	others := slices.DeleteFunc(slices.Clone(report.AllSystems[1:]), func(s report.System) bool {
-		return *b.binaries[s] == ""
-	})
-	if slices.Contains(others, report.MinIO) {
-		others = append(others, report.MinIOWithTLS)
-		b.binaries[report.MinIOWithTLS] = b.binaries[report.MinIO]
-	}
-	if len(others) > 0 {
-		return b.compareSystems(ctx, others, *rounds)
-	}
-
-	b.notef("machine", "%s", h.MachineInfo)
-	b.notef("duration of a workload", "%v", b.duration)
-	for _, part := range []func(context.Context) error{b.measureClusters, b.measureStartup, b.measureSimulator} {
-		if err := part(ctx); err != nil {
-			return err
-		}
-	}
-	if h.ResultsDir != "" {
-		err = b.results.Save(filepath.Join(h.ResultsDir, "load.csv"))
-	}
-	return errors.Join(err, h.WriteReport("load.md", formatPage(b.results, b.concurrency)), b.failed)
-}
-
-// measureClusters measures a single node, and then three nodes in three zones of this machine.
-func (b *benchmark) measureClusters(ctx context.Context) error {
-	return errors.Join(b.measureCluster(ctx, "one", 1), b.measureCluster(ctx, "three", 3))
-}
-
-// measureCluster starts a cluster, runs all measurements on it, and removes it.
-func (b *benchmark) measureCluster(ctx context.Context, name string, nodes int) (err error) {
-	if !b.isSelected(name) {
-		return nil
-	}
-	o := cluster.Options{Binary: *b.binaries[b.system], Folder: filepath.Join(b.harness.Dir, name)}
-	if b.cheapCPU {
-		o.Env = append(o.Env, cluster.CheapProcessor)
-	}
-	if b.encrypted {
-		if o, err = o.WithEncryption(o.Folder + ".key"); err != nil {
-			return err
-		}
-	}
-	s := &clusterBenchmark{benchmark: b, name: name}
-	isGranary := b.system == report.Current || b.system == report.Before
-	s.measuresTraffic = isGranary && nodes > 1 && *b.binaries[report.Before] != ""
-	if nodes == 1 && isGranary {
-		var took time.Duration
-		s.cluster, took, err = cluster.StartDev(ctx, o)
-		b.notef("start-up of one node, new folder", "%.0f ms", report.Millis(took))
-	} else {
-		s.cluster, err = cluster.StartSystem(ctx, b.system, o, nodes)
-	}
+	dataFile := filepath.Join(cmp.Or(h.ResultsDir, h.Dir), "load.csv")
+	results, err := report.Load(dataFile)
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.measureAll(ctx), s.cluster.Close(), b.harness.RemoveUnlessKept(o.Folder))
+
+	for _, suite := range suites {
+		for round := range *rounds {
+			for column, system := range append([]report.System{report.Current, report.Before}, suite.peers...) {
+				if !s.Includes(suite.name, system) || ctx.Err() != nil {
+					continue
+				}
+				dir := filepath.Join(h.Dir, fmt.Sprint(suite.name, "-", round, "-", column))
+				t := &trial{settings: s, ctx: ctx, isLarge: suite.isLarge, dir: dir}
+				t.Trial = report.Trial{Results: results, Scenario: suite.name, System: system}
+				if round == 0 {
+					t.DiscardEarlier()
+					t.Notef("seed %d, %d rounds; %s", s.seed, *rounds, h.MachineInfo)
+				}
+				failed = errors.Join(failed, t.run(suite.measure), results.Save(dataFile), h.RemoveUnlessKept(t.dir))
+			}
+		}
+	}
+	fmt.Print("\n", formatTable(results))
+	return errors.Join(failed, ctx.Err())
+}
+
+// formatTable returns each measurement of the current build, beside those of the earlier build and the best peer. It
+// leaves wall times to the data file.
+func formatTable(r *report.Results) string {
+	var lines [][]string
+	for _, s := range suites {
+		for _, own := range r.Rows {
+			isShown := own.Note == "" && !strings.HasSuffix(own.Measurement, wallTime)
+			if own.Scenario != s.name || own.System != report.Current || !isShown {
+				continue
+			}
+			line := []string{s.name, own.Measurement, report.FormatNumber(own.Median)}
+			for _, systems := range [][]report.System{{report.Before}, s.peers} {
+				others := slices.DeleteFunc(slices.Clone(r.Rows), func(row report.Row) bool {
+					isSameTask := row.Scenario == s.name && row.Measurement == own.Measurement
+					return !isSameTask || !slices.Contains(systems, row.System)
+				})
+				if len(others) == 0 {
+					line = append(line, "", "")
+					continue
+				}
+				best := slices.MinFunc(others, func(a, b report.Row) int { return cmp.Compare(a.Median, b.Median) })
+				line = append(line, fmt.Sprint(best.System, " ", report.FormatNumber(best.Median)),
+					fmt.Sprintf("%.2f", own.Median/best.Median))
+			}
+			lines = append(lines, line)
+		}
+	}
+	head := []string{"suite", "measurement", "granary", "earlier build", "ratio", "best peer", "ratio"}
+	return report.MarkdownTable(head, lines)
 }

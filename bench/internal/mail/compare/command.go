@@ -27,7 +27,7 @@ import (
 
 	"granary/bench/internal/dovecot"
 	"granary/bench/internal/harness"
-	"granary/bench/internal/mail/internal/client"
+	"granary/bench/internal/mail/client"
 )
 
 //go:embed known.txt

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/bench/internal/mail/internal/client"
+	"granary/bench/internal/mail/client"
 	"granary/core/mail/mime"
 )
 

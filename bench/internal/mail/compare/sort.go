@@ -13,7 +13,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/internal/dovecot"
 	"granary/bench/internal/harness"
-	"granary/bench/internal/mail/internal/client"
+	"granary/bench/internal/mail/client"
 	"granary/netsim/loopback"
 )
 
