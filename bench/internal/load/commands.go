@@ -78,21 +78,23 @@ func measureBackup(t *trial) {
 		c = t.startStore(t.System, 1, cluster.Options{})
 		check(t.cli(c, "import files "+bucket)(0))
 	}
-	for _, task := range []struct{ name, granary, restic string }{
+	env := []string{"RESTIC_REPOSITORY=saved", "RESTIC_PASSWORD=" + password, "PATH=" + os.Getenv("PATH")}
+	for i, task := range []struct{ name, granary, restic string }{
 		{"first run", "create saved --new", "init && restic backup files"},
 		{"unchanged run", "create saved", "backup files"},
 		{"restore to a folder", "restore saved --to restored", "restore latest --target restored"},
 		{"check", "check saved", "check --read-data"},
 		{"prune", "prune saved --keep 1", "forget --keep-last 1 --prune"},
 	} {
+		op := t.command(env, "sh", "-c", "restic "+task.restic)
 		if c != nil {
-			t.measure(task.name, 1, t.cli(c, "backup "+task.granary))
-			continue
+			op = t.cli(c, "backup "+task.granary)
 		}
-		env := []string{"RESTIC_REPOSITORY=saved", "RESTIC_PASSWORD=" + password, "PATH=" + os.Getenv("PATH")}
-		t.measure(task.name, 1, t.command(env, "sh", "-c", "restic "+task.restic))
+		t.measure(task.name, 1, op)
+		if i == 0 { // later runs add a reserve of free space
+			t.Record("stored, MB", float64(must(cluster.DirectoryBytes(t.dir+"/saved")))/1e6)
+		}
 	}
-	t.Record("stored, MB", float64(must(cluster.DirectoryBytes(t.dir+"/saved")))/1e6)
 }
 
 // measureBulk measures the commands and jobs that go through a whole bucket. rclone works between nodes of the current
