@@ -151,7 +151,8 @@ func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, er
 		}
 	}
 	a.lock.Unlock()
-	batches := slices.Collect(slices.Chunk(missing, a.env.BatchLimit("mail: summaries per request", summariesPerRequest)))
+	batchSize := a.env.BatchLimit("mail: summaries per request", summariesPerRequest)
+	batches := slices.Collect(slices.Chunk(missing, batchSize))
 	return list, rt.Each(ctx, a.env, "mail summaries", 10, len(batches),
 		func(ctx context.Context, b int) error {
 			return a.readSummaries(ctx, blobs, batches[b], list)

@@ -24,8 +24,9 @@ import (
 
 const user, password = "anna@example.org", "seven otters paint a quiet harbour"
 
-const mbsyncConfig = "FSync no\n\nIMAPStore far\nHost %s\nPort %s\nUser %s\nPass %q\nSSLType None\nAuthMechs LOGIN\n\n" +
-	"MaildirStore near\nInbox ./maildir\n\nChannel all\nFar :far:\nNear :near:\nCreate Near\nSyncState *\n"
+const mbsyncConfig = "FSync no\n\nIMAPStore far\nHost %s\nPort %s\nUser %s\nPass %q\nSSLType None\n" +
+	"AuthMechs LOGIN\n\nMaildirStore near\nInbox ./maildir\n\n" +
+	"Channel all\nFar :far:\nNear :near:\nCreate Near\nSyncState *\n"
 
 var progressLine = regexp.MustCompile(`^(\* OK [^\[].*\n)+`)
 
@@ -47,8 +48,8 @@ func (t *trial) drawMessage(words [][]byte, i, attachmentSize int) []byte {
 		m = fmt.Appendf(m, " %s\r\n", bytes.Join(line, []byte(" ")))
 	}
 	if attachmentSize > 0 || i%50 == 49 {
-		m = fmt.Appendf(m, "parsnip\r\n--B\r\nContent-Type: application/pdf\r\nContent-Transfer-Encoding: base64\r\n\r\n"+
-			"%s\r\n", encodeLines(cmp.Or(attachmentSize, 200_000), "\r\n"))
+		m = fmt.Appendf(m, "parsnip\r\n--B\r\nContent-Type: application/pdf\r\nContent-Transfer-Encoding: base64\r\n"+
+			"\r\n%s\r\n", encodeLines(cmp.Or(attachmentSize, 200_000), "\r\n"))
 	}
 	return append(m, "--B--\r\n"...)
 }

@@ -69,7 +69,12 @@ func measureS3(t *trial) {
 	for _, kind := range []struct {
 		name        string
 		size, count int
-	}{{"4 KiB", 4 << 10, requestCount}, {"1 MiB", 1 << 20, 64}, {"1 MiB of text", 1 << 20, 64}, {"64 MiB", 64 << 20, 3}} {
+	}{
+		{"4 KiB", 4 << 10, requestCount},
+		{"1 MiB", 1 << 20, 64},
+		{"1 MiB of text", 1 << 20, 64},
+		{"64 MiB", 64 << 20, 3},
+	} {
 		t.measure("PUT "+kind.name, kind.count, func(i int) error {
 			body := t.randomBytes(kind.name, i, kind.size)
 			if kind.name == "1 MiB of text" {
@@ -178,7 +183,8 @@ func measureWebsite(t *trial) {
 	check(os.WriteFile(t.dir+"/site/index.html", []byte("Hello"), 0o600))
 	setup := []string{"website publish site load"}
 	if !t.isGranary() {
-		setup = []string{"bucket create load", "bucket allow load --read --write --key bench", "bucket website --allow load"}
+		setup = []string{"bucket create load", "bucket allow load --read --write --key bench",
+			"bucket website --allow load"}
 	}
 	for _, line := range setup {
 		check(t.cli(c, line)(0))

@@ -37,7 +37,8 @@ func (s *scene) addSubjects(a *mail.Account, n int) (subjects []string) {
 // scanSubjects checks the header keys of INBOX at a new server, and returns its number of requests for summaries.
 func (s *scene) scanSubjects(want []string) (requests int) {
 	s.sleep(time.Second) // for the nearest replica to have all summaries
-	inbox := s.open(must(s.countingSummaries(&requests).Login(s.ctx, world.MailAddress, world.MailPassword)), mail.Inbox)
+	a := must(s.countingSummaries(&requests).Login(s.ctx, world.MailAddress, world.MailPassword))
+	inbox := s.open(a, mail.Inbox)
 	var list []*mail.Message
 	for _, m := range inbox.View().Messages.All() {
 		list = append(list, m)

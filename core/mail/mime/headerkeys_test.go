@@ -32,7 +32,8 @@ func checkHeaderKeys(t *testing.T, header []byte) {
 		}
 		for _, text := range append([]string{"", "@", "absent", strings.Join(values, "")}, values...) {
 			needle := FoldForSearch(text)
-			want := slices.ContainsFunc(values, func(v string) bool { return strings.Contains(FoldForSearch(v), needle) })
+			hasNeedle := func(v string) bool { return strings.Contains(FoldForSearch(v), needle) }
+			want := slices.ContainsFunc(values, hasNeedle)
 			search, _ := NewFieldSearch(strings.ToUpper(name), needle)
 			if found, isDecided := search.Match(keys); isDecided && found != want {
 				t.Fatalf("%q in %s: %v, want %v", needle, name, found, want)
