@@ -19,7 +19,8 @@ func scanCache(c *cache, a *Account, n int, now time.Duration) (hits int) {
 }
 
 func TestScanDoesNotEmptyCache(t *testing.T) {
-	c, anna, bob := newCache(80), &Account{}, &Account{}
+	c := newCache(80)
+	anna, bob := &Account{}, &Account{}
 	for _, step := range []struct {
 		what          string
 		account       *Account

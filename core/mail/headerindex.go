@@ -123,7 +123,7 @@ func (m *Mailbox) keepHeaderPages(pages []*headerPage) {
 		isLast := m.View().UIDNext-p.first < uidsPerPage
 		size := 256
 		m.lock.Lock()
-		for _, keys := range p.values { //det:ok a sum
+		for _, keys := range p.values {
 			size += 80 + len(keys)
 		}
 		isWorthSaving := p.unsaved >= unsavedKeysMax || (p.unsaved > 0 && !isLast)

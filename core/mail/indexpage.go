@@ -37,7 +37,7 @@ var (
 
 // objectKey returns the key of the page that holds the value of a message.
 func (k indexKind) objectKey(id MailboxID, uid UID) string {
-	return fmt.Sprintf("%s%016x/%06x%s", indexPrefix, uint64(id), uid/uidsPerPage, k.suffix)
+	return fmt.Sprintf("%s%016x/%06x", indexPrefix, uint64(id), uid/uidsPerPage) + k.suffix
 }
 
 // indexValue is the type of an index's values.
