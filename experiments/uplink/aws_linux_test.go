@@ -22,7 +22,7 @@ var binDir = flag.String("bin", "", "absolute path of the `directory` with the b
 // because it depends on the timeouts of that program.
 func TestAWSCLINeedsNoRetry(t *testing.T) {
 	if *binDir == "" {
-		t.Skip(`needs root, the AWS CLI and -bin; "make uplink" runs it`)
+		t.Skip(`needs root, the AWS CLI and -bin; run.sh runs it`)
 	}
 	c, network := startSlowCluster(t)
 	file := filepath.Join(t.TempDir(), "file")

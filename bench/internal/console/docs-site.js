@@ -1,5 +1,5 @@
 // Checks the site that "make docs" has built, in Chromium at the sizes of a desktop and a phone.
-// "make check-docs" runs it.
+// "make docs CHECK=1" runs it.
 //
 // Every page must load without a failed request or one to another host, fit the width of the screen, and link only to
 // pages and anchors that exist. The search must find the right pages. Screenshots go to bin/screenshots/docs.

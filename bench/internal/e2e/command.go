@@ -21,7 +21,7 @@ import (
 type testEnv struct {
 	binary        string
 	folder        string // directory for data, logs and client files
-	nextBinary    string // built by make next-level
+	nextBinary    string // built by make e2e
 	foreignBinary string // runs a build for another architecture; may be empty
 	oldRelease    string // a version before the previous one, from which to migrate; may be empty
 	seed          uint64
@@ -38,7 +38,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.GranaryFlag(&s.binary)
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	h.Flags.IntVar(&s.kills, "kills", 20, "how often a node is killed")
-	h.Flags.StringVar(&s.nextBinary, "next", "bin/granary-next", "`path` of the binary that make next-level builds")
+	h.Flags.StringVar(&s.nextBinary, "next", "bin/granary-next", "`path` of the binary that make e2e builds")
 	h.Flags.StringVar(&s.oldRelease, "old-release", "", "also migrate clusters of this old `version`, such as 0.1.0")
 	h.ProgramFlag(&s.foreignBinary, "foreign", "", "`path` of a script that runs a build for another architecture")
 	if err := h.Setup(ctx); err != nil {

@@ -24,7 +24,7 @@ func runUpgradeScenario(ctx context.Context, s *testEnv) {
 			_, err = os.Stat(s.nextBinary)
 		}
 		if err != nil {
-			return fmt.Errorf("%w: run make next-level", err)
+			return fmt.Errorf("%w: run make e2e", err)
 		}
 		return nil
 	}) {

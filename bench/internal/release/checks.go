@@ -11,13 +11,14 @@ import (
 	"strings"
 
 	"granary/bench/internal/clients"
+	"granary/bench/internal/dovecot"
 )
 
 // check is one row of the table: a command that must succeed before a release.
 type check struct {
 	// name has the form GROUP/PART if a long check is divided, so that an interruption loses only one part.
 	name    string
-	command []string
+	command string // for the shell
 	// requirements are the programs, and possibly rootRequirement, without which the command cannot start or would
 	// silently test less. A command that reports its own omissions with notCheckedPrefix need not list them.
 	requirements []string
@@ -28,42 +29,56 @@ const (
 	simulationShards = 4
 )
 
-// makeCheck returns a check that runs make with the given arguments, which are separated by spaces.
+func newCheck(name, command string, requirements ...string) check {
+	return check{name, command, requirements}
+}
+
+// makeCheck returns a check that runs make with the given arguments.
 func makeCheck(name, arguments string, requirements ...string) check {
-	return check{name, strings.Fields("make " + arguments), requirements}
+	return newCheck(name, "make "+arguments, requirements...)
+}
+
+// recipesCheck returns a check that runs the commands of the guides with a set of S3 clients.
+func recipesCheck(clients string, requirements ...string) check {
+	return newCheck("recipes/"+clients, "bench/internal/e2e/with-clients.sh "+clients+" bin/clients sh -ec "+
+		"'make e2e ONLY=dev,household; go test -count=1 -timeout 40m -run TestGuides ./prod/internal/cli'",
+		requirements...)
 }
 
 // allChecks returns the checks of a release, roughly with the quickest first.
 func allChecks(version string) []check {
 	all := []check{
-		makeCheck("check", "check NO_SCAN=1"),
+		makeCheck("check", "check NO_SCAN=1", "npm"),
 		makeCheck("vulnerabilities", "vulnerabilities"),
-		makeCheck("check-chart", "check-chart", "helm"),
+		newCheck("check-chart", "make build && prod/package/helm/check.sh bin/granary", "helm"),
+		newCheck("mail-compare", "go run ./bench mail-compare", dovecot.Binary),
+		newCheck("mail-sort", "go run ./bench mail-sort", dovecot.Binary),
 		makeCheck("consistency-real", "consistency-real", rootRequirement),
 		makeCheck("mutants", "mutants"),
 		makeCheck("e2e", "e2e"),
-		makeCheck("upgrades", "upgrades"),
+		makeCheck("migration", "e2e ONLY=upgrade FLAGS='-old-release 0.1.0'"),
 		makeCheck("reproducible", "reproducible"),
 		makeCheck("hostile", "hostile"),
-		makeCheck("check-arm64", "check-arm64", "qemu-aarch64"),
+		newCheck("check-arm64", "bench/internal/e2e/check-arm64.sh", "qemu-aarch64"),
 		makeCheck("check-console", "check-console", "node", "npm", "chromium"),
 		makeCheck("check-package", "check-package", "npm"),
 		makeCheck("check-containers", "check-containers", "npm"),
 		makeCheck("race", "race", "gcc"),
-		makeCheck("test-failpoints", "test-failpoints"),
+		makeCheck("failpoints", "test FAILPOINTS=1"),
 		makeCheck("crash", "crash", rootRequirement, "nft", "mkfs.xfs"),
+		makeCheck("crash-packs", "crash ONLY=packs", rootRequirement, "mkfs.xfs"),
 		makeCheck("test-long", "test-long",
 			rootRequirement, "python3", "zstd", "kopia", "nginx", "nft", "dpkg-deb", "aws", "curl", "rclone", "restic"),
 		// A missing proxy must show in the table, but must not keep the other tests from running.
 		makeCheck("proxy-recipes", "test-long TEST_PACKAGES=./prod/internal/daemon", "caddy", "nginx", "traefik"),
 		makeCheck("damage", "damage"),
-		makeCheck("spec", "spec ALL=1", "spin", "gcc"),
-		makeCheck("soak", "soak TIME=1h"),
+		newCheck("spec", "go run ./sim/cmd/spec -all", "spin", "gcc"),
+		newCheck("soak", "make build && go run ./bench soak && go run ./plots/cmd/plots bench/results/soak"),
 		makeCheck("fidelity", "fidelity", rootRequirement),
 		makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"),
-		makeCheck("check-docs", "check-docs", "cargo", "node", "npm", "chromium"),
-		makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"),
-		makeCheck("recipes/newest", "check-recipes CLIENTS=newest", "micromamba", "python3"),
+		makeCheck("check-docs", "docs CHECK=1", "cargo", "node", "npm", "chromium"),
+		recipesCheck("debian", rootRequirement, "apt-get"),
+		recipesCheck("newest", "micromamba", "python3"),
 		makeCheck("s3test/minio-go", "check-s3test ONLY=minio-go"),
 		makeCheck("s3test/aws", "check-s3test ONLY=aws"),
 		makeCheck("s3test/benchmark", "check-s3test ONLY=benchmark", "minio", "unshare", "ip"),

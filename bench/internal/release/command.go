@@ -32,7 +32,7 @@ var resultPaths = []string{"bench/results", "docs/reference/client-results.md"}
 // narrowingVariables would make a check do less than its command says. make passes the variables of its own command
 // line on, both by name and in MAKEFLAGS.
 var narrowingVariables = strings.Fields(`MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES ONLY FLAGS QUICK N KILLS FIRST
-	SEEDS MAIL_SEEDS TOPIC_SEEDS TOPICS ARM64_RUNS`)
+	SEEDS MAIL_SEEDS TOPIC_SEEDS TOPICS FIXED COVER SCRIPT`)
 
 // Main runs the release subcommand, in the root of a checkout.
 func Main(ctx context.Context, h *harness.Harness) error {
@@ -147,8 +147,8 @@ func (r runner) runCheck(ctx context.Context, c check) (result, error) {
 
 // runCommand runs a command in a process group of its own. When ctx ends, each of its processes thus gets exactly one
 // signal, and can clean up its nodes, mounts and namespaces.
-func runCommand(ctx context.Context, command []string, log *os.File) error {
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+func runCommand(ctx context.Context, command string, log *os.File) error {
+	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(setting string) bool {
 		name, _, _ := strings.Cut(setting, "=")

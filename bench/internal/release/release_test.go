@@ -16,7 +16,7 @@ import (
 
 // shellCheck returns a check that appends its name to bin/ran, and then runs a script.
 func shellCheck(name, script string, requirements ...string) check {
-	return check{name, []string{"sh", "-c", "echo " + name + " >>bin/ran; " + script}, requirements}
+	return newCheck(name, "echo "+name+" >>bin/ran; "+script, requirements...)
 }
 
 // newRunner changes into a new repository with one commit.
@@ -26,7 +26,7 @@ func newRunner(t *testing.T, checks ...check) runner {
 	const script = `git init -q && mkdir bin && echo /bin >.gitignore && touch main.go && git add . &&
 		git config maintenance.auto false && # it would run in the background while the directory is removed
 		git config user.name Test && git config user.email test@example.org && git commit -qm first`
-	if err := runCommand(t.Context(), []string{"sh", "-ec", script}, os.Stderr); err != nil {
+	if err := runCommand(t.Context(), script, os.Stderr); err != nil {
 		t.Fatal(err)
 	}
 	return runner{table{"bench/results/releases/1.0.0.md", checks}, "bin/logs", io.Discard}
@@ -130,19 +130,12 @@ func TestInterruptedCheckStaysPending(t *testing.T) {
 	expectOutcomes(t, r, "passed", "pending")
 }
 
-func TestChecksAreDistinctMakeTargets(t *testing.T) {
-	makefile, err := os.ReadFile("../../../Makefile")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestChecksHaveDistinctNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range allChecks("1.0.0") {
 		if seen[c.name] {
 			t.Errorf("two checks are named %s", c.name)
 		}
 		seen[c.name] = true
-		if target := c.command[1]; !strings.Contains(string(makefile), "\n"+target+":") {
-			t.Errorf("the Makefile has no target %s", target)
-		}
 	}
 }

@@ -81,7 +81,7 @@ func (t table) verify() error {
 }
 
 func rowPrefix(c check) string {
-	return fmt.Sprintf("| %s | `%s` | ", c.name, strings.Join(c.command, " "))
+	return fmt.Sprintf("| %s | `%s` | ", c.name, c.command)
 }
 
 // set gives some checks a result, and keeps the other rows. Runs in several checkouts may share one table.

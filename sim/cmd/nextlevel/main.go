@@ -3,7 +3,7 @@
 // index to other keys in the background. Upgrades can thus be tested before any real level depends on them.
 //
 // The overlay adds the files in testdata to their packages, and connects them with a few edits, so the released
-// code contains no trace of it. Run it from the repository root, or use make next-level:
+// code contains no trace of it. Run it from the repository root, as make e2e does:
 //
 //	go run ./sim/cmd/nextlevel
 //	go build -overlay bin/_nextlevel/overlay.json ./prod/cmd/granary

@@ -87,7 +87,7 @@ func runCampaign(f flags) error {
 	}
 	if missing := s.summary.UnreachedGoals(); f.rare && len(missing) > 0 {
 		return fmt.Errorf("no seed reached: %s\nIf these states are still reachable, choose new seeds with "+
-			"\"make sim-cover\"", strings.Join(missing, "; "))
+			"\"make sim COVER=1\"", strings.Join(missing, "; "))
 	}
 	if f.cover != "" {
 		return writeSeeds(f.cover, s.summary.CoveringSeeds())

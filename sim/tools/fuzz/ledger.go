@@ -38,7 +38,7 @@ func readCPUTimes(path string, targets []*target) error {
 // writeCPUTimes saves the accumulated CPU time of all targets as a Markdown table.
 func writeCPUTimes(path string, targets []*target) error {
 	var b strings.Builder
-	b.WriteString("# Fuzzing\n\n`make fuzz` writes this file and resumes from the CPU times recorded in it. " +
+	b.WriteString("# Fuzzing\n\n`sim/tools/fuzz` writes this file and resumes from the CPU times recorded in it. " +
 		"Parsers of unauthenticated input\n(`strangers`), which run before any signature check, have a " +
 		"longer goal than the rest (`others`).\n\n| target | time | goal | input from |\n| --- | --- | " +
 		"--- | --- |\n")

@@ -52,7 +52,7 @@ func TestSchema(t *testing.T) {
 	}
 	releases := read(filepath.Join(rootOf(t), "prod/package/releases.txt"))
 	if released == 0 && regexp.MustCompile(`(?m)^[0-9]\S* [0-9a-f]{7}`).MatchString(releases) {
-		t.Error("releases.txt names a commit, but no feature level is marked as released: run make schema-release")
+		t.Error("releases.txt names a commit, but no feature level is marked as released: run make schema FREEZE=1")
 	}
 }
 
