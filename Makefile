@@ -164,14 +164,21 @@ mutants: ## Check that the tests detect deliberately broken protocol steps
 
 NEXT_LEVEL := -overlay $(BIN)/_nextlevel/overlay.json
 
-# Also upgrades a cluster from the previous release to this build, and on to a test-only feature level. 4 min. It
-# reports missing clients: apt-get install awscli python3-boto3 rclone s3cmd restic isync swaks
-e2e: ## Test real processes with real clients while nodes are killed
+# Runs the Go tests in bench/internal/$1 with the binary $2; see bench/internal/proctest. ONLY selects tests by their
+# names without "Test", separated by commas. The tests $3 run only if it does.
+comma := ,
+run_process_tests = $(GO) test -vet=off -count=1 -v ./bench/internal/$1 -granary $2 \
+	$(if $(ONLY),-run '(?i)^Test($(subst $(comma),|,$(ONLY)))$$',-skip '^Test($3)$$')
+
+# Also upgrades a cluster from the previous release to this build, and on to a test-only feature level. 5 min. It
+# skips missing clients: apt-get install awscli python3-boto3 rclone s3cmd restic isync swaks
+# ONLY=migration migrates running clusters of 0.1.0, or of the version in FLAGS='-old-release X.Y.Z'.
+e2e: ## Test real processes with real clients while nodes are killed (ONLY selects tests, such as dev,mail)
 	$(GO) run ./sim/cmd/nextlevel
 	$(GO) build $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/granary-next ./prod/cmd/granary
-	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world/integration
+	$(if $(ONLY),,$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world/integration)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next $(if $(ONLY),-only $(ONLY)) $(FLAGS)
+	$(call run_process_tests,e2e,$(BIN)/granary,Architectures|Migration) -parallel 3 -timeout 30m $(FLAGS)
 
 # These tests do not run under the race detector:
 # - TestQuestions runs in the simulator, one task at a time.

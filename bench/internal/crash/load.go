@@ -135,6 +135,14 @@ func (l *Load) Failures() (int64, error) {
 	return l.failures.Load(), l.firstFailure
 }
 
+// CheckFailures returns an error if any operation failed through a node that was up.
+func (l *Load) CheckFailures() error {
+	if n, first := l.Failures(); n > 0 {
+		return fmt.Errorf("%d operations failed through nodes that were up, the first: %w", n, first)
+	}
+	return nil
+}
+
 // Summary returns the number of operations by kind and by outcome.
 func (l *Load) Summary() string {
 	s := countOps(l.recorder)

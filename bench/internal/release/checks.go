@@ -56,7 +56,7 @@ func allChecks(version string) []check {
 		makeCheck("consistency-real", "consistency-real", rootRequirement),
 		makeCheck("mutants", "mutants"),
 		makeCheck("e2e", "e2e"),
-		makeCheck("migration", "e2e ONLY=upgrade FLAGS='-old-release 0.1.0'"),
+		makeCheck("migration", "e2e ONLY=migration"),
 		makeCheck("reproducible", "reproducible"),
 		makeCheck("hostile", "hostile"),
 		newCheck("check-arm64", "bench/internal/e2e/check-arm64.sh", "qemu-aarch64"),

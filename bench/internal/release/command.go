@@ -5,7 +5,8 @@
 // table shows as passed.
 //
 // A check has passed only if all of it ran. A command that leaves something out, for example because a program is
-// missing, must print a line that consists of "not checked: " and the reason.
+// missing, must print a line that consists of "not checked: " and the reason. In the output of "go test -v", a
+// skipped test has the same effect.
 package release
 
 import (
@@ -16,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -159,10 +161,15 @@ func runCommand(ctx context.Context, command string, log *os.File) error {
 	return cmd.Run()
 }
 
+var skippedTest = regexp.MustCompile(`^ *--- SKIP: (\S+)`)
+
 // findOmissions returns the distinct reasons that a command's output gives for leaving something out.
 func findOmissions(output string) (reasons []string) {
 	for line := range strings.Lines(output) {
 		reason, found := strings.CutPrefix(line, notCheckedPrefix)
+		if match := skippedTest.FindStringSubmatch(line); match != nil {
+			reason, found = "skipped "+match[1], true
+		}
 		if reason = strings.TrimSpace(reason); found && !slices.Contains(reasons, reason) {
 			reasons = append(reasons, reason)
 		}

@@ -54,13 +54,14 @@ func TestOnlyCompleteChecksPass(t *testing.T) {
 		shellCheck("broken", "echo not checked: a part; exit 3"),
 		shellCheck("no-tool", "true", "sh", "granary-absent-tool"),
 		shellCheck("partial", "echo 'not checked: a | b'; echo not checked: c >&2"),
+		shellCheck("skipping", "echo '--- PASS: TestDev (9.00s)'; echo '    --- SKIP: TestDev/aws (0.00s)'"),
 		shellCheck("whole", `test -z "$ONLY" && touch bench/results/report.md`))
 	err := r.run(t.Context(), "", "")
-	if err == nil || !strings.Contains(err.Error(), "not passed: broken, no-tool, partial;") {
+	if err == nil || !strings.Contains(err.Error(), "not passed: broken, no-tool, partial, skipping;") {
 		t.Errorf("the run returned %v", err)
 	}
 	expectOutcomes(t, r, "failed: exit status 3", "not checked: needs granary-absent-tool", "not checked: a / b; c",
-		"passed")
+		"not checked: skipped TestDev/aws", "passed")
 }
 
 func TestRunResumes(t *testing.T) {
