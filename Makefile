@@ -212,7 +212,8 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 # 17 min with N=50. Power cuts, disk errors, full disks and packet loss need root; the first two use ext4 and XFS, and
-# need xfsprogs. FLAGS='-granary FILE' tests another binary, such as a release. ONLY selects a part:
+# need xfsprogs. FLAGS='-granary FILE' tests another binary, such as a release. ONLY selects tests:
+#   kills       kills nodes N times
 #   power       cuts the power N times
 #   errors      runs N histories of a failing drive, in 4 CPU s each, and prints how to repeat a failure (needs FUSE)
 #   mtu         drops only large packets
@@ -222,17 +223,19 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 #   erasure     kills nodes with a coded bucket
 #   conversion  converts a bucket and replaces a zone under load
 #   backup      interrupts the backup commands, and fills their destination
-#   leaks       checks for leaked blocks
+#   frozen, hang and full freeze a node, freeze a disk and fill one
+#   packs       cuts the power during the compaction of packs (only on request)
+#   leaks       checks for leaked blocks (20 min, only on request)
 crash: ## Kill real processes, cut their power and fail their disks N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
-	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) -cuts $(KILLS) \
-		-histories $(KILLS) $(if $(ONLY),-only $(ONLY)) $(FLAGS)
+	$(call run_process_tests,crash,$(BIN)/granary-failpoints,Packs|Leaks) -faults $(KILLS) -timeout 0 \
+		-parallel $$((3 * $$(getconf _NPROCESSORS_ONLN))) $(FLAGS)
 
 # Boots the kernels of Debian stable and sid, without KVM, and keeps the guests in bin/kernel. Needs Debian for amd64
-# and qemu-system-x86. About 10 CPU min. Examples: ONLY=usb, ONLY=stable/thin.
-check-kernel: build ## Suspend a node, pull its USB disks and fill its thin volume, in QEMU (ONLY is a regexp; needs root)
-	$(GO) run ./bench kernel -granary $(BIN)/granary $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
+# and qemu-system-x86. About 10 CPU min. Examples: ONLY='usb.*', FLAGS='-run Thin/stable'.
+check-kernel: build ## Suspend a node, pull its USB disks and fill its thin volume, in QEMU (ONLY selects tests; needs root)
+	$(call run_process_tests,kernel,$(BIN)/granary,) -timeout 0 $(FLAGS)
 
 # The script lists its parts and what they need. Example: ONLY='aws benchmark'. 4 CPU min, and the builds.
 check-s3test: ## Check sim/s3test from another module, against MinIO and with real programs (ONLY selects some)

@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"granary/bench/internal/console"
-	"granary/bench/internal/crash"
 	"granary/bench/internal/erasure"
 	"granary/bench/internal/harness"
 	"granary/bench/internal/hostile"
@@ -30,7 +29,6 @@ import (
 // commands lists the subcommands. main_linux.go adds those that need Linux.
 var commands = []harness.Command{
 	{Name: "console", Main: console.Main, Summary: "serve the web console of a simulated cluster"},
-	{Name: "crash", Main: crash.Main, Summary: "test durability under kills, freezes, full disks and packet loss"},
 	{Name: "erasure", Main: erasure.Main, Summary: "compare the costs of the erasure code 2+1 and of three copies"},
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},

@@ -20,7 +20,7 @@ type KillPlan struct {
 	// DownFor is how long the node stays down. UpFor is how long Load.KillAndRestart waits after the restart.
 	DownFor, UpFor time.Duration
 	// AfterRestart, if not nil, is called once the node is ready. The outage lasts until it returns.
-	AfterRestart func(context.Context) error
+	AfterRestart func()
 }
 
 // KillResult describes a completed kill and restart.
@@ -76,11 +76,11 @@ func (l *Load) KillAndRestart(ctx context.Context, k KillPlan) (KillResult, erro
 	}
 	d.Check = time.Since(began)
 	var err error
-	if d.Ready, err = n.Restart(ctx); err == nil && k.AfterRestart != nil {
-		err = k.AfterRestart(ctx)
-	}
-	if err != nil {
+	if d.Ready, err = n.Restart(ctx); err != nil {
 		return d, fmt.Errorf("after %s: %w", d.Cause, err)
+	}
+	if k.AfterRestart != nil {
+		k.AfterRestart()
 	}
 	l.outages.markUp()
 	err = harness.Sleep(ctx, k.UpFor)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +40,9 @@ type Load struct {
 
 const loadBucket = "under-load"
 
+// operationPause is the usual pause between two operations of a client.
+const operationPause = 20 * time.Millisecond
+
 // NewLoad creates a bucket and the clients for a load. Each client pauses for pace between operations, to
 // leave CPU time for the servers.
 func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Duration) (*Load, error) {
@@ -60,23 +62,6 @@ func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Dur
 	}
 	l.progress.Store(newSuccessTracker())
 	return l, l.clients[0].MakeBucket(ctx, loadBucket, minio.MakeBucketOptions{})
-}
-
-// startLoadedCluster starts three nodes in the named subdirectory and creates a Load for them.
-func (o Options) startLoadedCluster(ctx context.Context, name string, env ...string) (*cluster.Cluster, *Load, error) {
-	c, err := cluster.StartThreeNodes(ctx, cluster.Options{
-		Binary: o.Binary,
-		Folder: filepath.Join(o.Folder, name),
-		Env:    env,
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	l, err := NewLoad(ctx, c, o.Seed, operationPause)
-	if err != nil {
-		return nil, nil, errors.Join(err, c.Close())
-	}
-	return c, l, nil
 }
 
 // Start starts the workers. The returned function stops them and waits for them to finish.

@@ -19,12 +19,12 @@ func TestLimit(test *testing.T) {
 	c := t.StartThreeNodes(t.Options("GRANARY_PEERS_UPLOAD_LIMIT=16Mbit/s",
 		"GRANARY_PEERS_DOWNLOAD_LIMIT=08:00,50Mbit/s 23:00,off"))
 	client := t.Get(c.S3Client(0))
-	makeBucket(t, client, "limited")
+	makeBucket(t, client, "slow")
 
 	content := make([]byte, size)
 	rand.Read(content)
 	start := time.Now()
-	t.Get(client.Client.PutObject(t.Context(), "limited", "a", bytes.NewReader(content), size, minio.PutObjectOptions{}))
+	t.Get(client.Client.PutObject(t.Context(), "slow", "a", bytes.NewReader(content), size, minio.PutObjectOptions{}))
 	if took, least := time.Since(start), size*time.Second/bytesPerSecond*9/10; took < least {
 		t.Errorf("the upload took %v, want at least %v", took, least)
 	}

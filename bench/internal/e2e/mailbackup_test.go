@@ -36,7 +36,9 @@ func TestMailBackup(test *testing.T) {
 
 	t.Log("a backup succeeds while checkpoints are swept")
 	t.Must(run(lost.Nodes[2], passphrase, "backup", "create", backup, "--new", "--allow-local"))
-	t.Must(whileCheckpointing(session, func() error { return run(lost.Nodes[1], passphrase, "backup", "create", backup) }))
+	t.Must(whileCheckpointing(session, func() error {
+		return run(lost.Nodes[1], passphrase, "backup", "create", backup)
+	}))
 	t.Must(run(lost.Nodes[1], passphrase, "backup", "restore", backup, "mail", "--to", files))
 	snapshots := t.Get(filepath.Glob(filepath.Join(files, "_granary", "mail", "mail-*", "snapshots", "*")))
 	if len(snapshots) != 1 || !strings.Contains(string(t.Get(os.ReadFile(snapshots[0]))), "state/") {

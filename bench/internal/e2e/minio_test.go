@@ -148,7 +148,8 @@ func checkListings(t *proctest.T, client *minio.Core) {
 		keys, prefixes int
 		pages          int
 	}{{"", listPage, listedKeys, 0, 2}, {"", 77, listedKeys, 0, 20}, {"/", 7, 0, 30, 5}, {"/", 0, 0, 30, 1}} {
-		for _, got := range []listResult{listV2(t, client, c.delimiter, c.page), listV1(t, client, c.delimiter, c.page)} {
+		for _, list := range []func(*proctest.T, *minio.Core, string, int) listResult{listV2, listV1} {
+			got := list(t, client, c.delimiter, c.page)
 			if len(got.keys) != c.keys || got.prefixes != c.prefixes || got.pages != c.pages {
 				t.Errorf("by %q, pages of %d: %d keys, %d prefixes, %d pages, want %d, %d, %d",
 					c.delimiter, c.page, len(got.keys), got.prefixes, got.pages, c.keys, c.prefixes, c.pages)
@@ -213,7 +214,8 @@ func expectDownload(t *proctest.T, url string, want []byte) {
 
 // sendExpectingOK sends a request, requires status 200, and returns the body of the response.
 func sendExpectingOK(t *proctest.T, method, url string, body []byte) []byte {
-	resp := t.Get(http.DefaultClient.Do(t.Get(http.NewRequestWithContext(t.Context(), method, url, bytes.NewReader(body)))))
+	req := t.Get(http.NewRequestWithContext(t.Context(), method, url, bytes.NewReader(body)))
+	resp := t.Get(http.DefaultClient.Do(req))
 	defer resp.Body.Close()
 	answer := t.Get(io.ReadAll(resp.Body))
 	if resp.StatusCode != http.StatusOK {

@@ -77,11 +77,12 @@ func (c *populatedCluster) expectOldBinariesRefuse(binaries ...string) {
 		if len(snapshots) == 0 {
 			t.Fatalf("%s has no upgrade snapshot", n.Name)
 		}
+		snapshot := strings.TrimSuffix(filepath.Base(snapshots[0]), ".db")
 		for _, binary := range binaries {
 			n.SetBinary(binary)
 			expectRefusal(t, n, "too old", "server")
 			expectRefusal(t, n, "too old", "check")
-			expectRefusal(t, n, "too old", "snapshot", "restore", strings.TrimSuffix(filepath.Base(snapshots[0]), ".db"))
+			expectRefusal(t, n, "too old", "snapshot", "restore", snapshot)
 		}
 		if !maps.Equal(before, checksumDataDir(t, n)) {
 			t.Errorf("the directory of %s has changed", n.Name)

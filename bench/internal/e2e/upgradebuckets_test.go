@@ -50,7 +50,8 @@ func (c *populatedCluster) exerciseBuckets() {
 func expectListed(t *proctest.T, client *minio.Core, bucket string, want ...string) {
 	for _, withVersions := range []bool{false, true} {
 		var keys []string
-		for o := range client.Client.ListObjects(t.Context(), bucket, minio.ListObjectsOptions{WithVersions: withVersions}) {
+		options := minio.ListObjectsOptions{WithVersions: withVersions}
+		for o := range client.Client.ListObjects(t.Context(), bucket, options) {
 			t.Must(o.Err)
 			keys = append(keys, o.Key)
 		}

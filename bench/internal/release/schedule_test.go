@@ -27,7 +27,7 @@ var notChecks = []string{
 	"bench erasure", "bench harddisk", "bench k2v", "bench load", "bench s3lat", "bench scale",
 	// These are tools, or parts of other commands.
 	"bench console", "bench record", "bench release", "sim/cmd/s3test",
-	"prod/package/check-backup.sh", "prod/package/check-cluster.sh",
+	"prod/package/check-backup.sh", "prod/package/check-cluster.sh", "ONLY=architectures",
 }
 
 // TestEveryCheckIsScheduled fails if a check runs neither in CI, nor nightly, nor before a release.
@@ -71,11 +71,16 @@ func TestCitedTargetsExist(t *testing.T) {
 	}
 }
 
-// listCommands returns everything that can be a check: make targets, the subcommands of bench, the simulator's
-// programs, the browser's scripts, and the shell scripts that are named after checking.
+// listCommands returns everything that can be a check: make targets, the tests that they run only on request, the
+// subcommands of bench, the simulator's programs, the browser's scripts, and the shell scripts named after checking.
 func listCommands(t *testing.T) (commands []string) {
 	for _, target := range listTargets(t) {
 		commands = append(commands, "make "+target)
+	}
+	for _, names := range findAll(`call run_process_tests,.*,([\w|]+)\)`, readFile(t, "Makefile")) {
+		for name := range strings.SplitSeq(strings.ToLower(names), "|") {
+			commands = append(commands, "ONLY="+name)
+		}
 	}
 	for _, name := range findAll(`Name: "([\w-]+)"`, readFile(t, "bench/main.go")+readFile(t, "bench/main_linux.go")) {
 		commands = append(commands, "bench "+name)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/bench/internal/harness"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/diagnosis"
 )
@@ -64,7 +63,7 @@ func (s storageStack) checkUnplugging(t *trial) {
 	// cache, and the node's probe has had time to bring its own files back into it. No I/O error then gives
 	// the missing drive away.
 	t.shell("sync; echo 1 >/proc/sys/vm/drop_caches")
-	t.must(harness.Sleep(t.ctx, 5*time.Second))
+	t.Sleep(5 * time.Second)
 	t.awaitHealthy()
 
 	t.unplug(d)
@@ -120,7 +119,7 @@ func checkFullThinPool(t *trial) {
 
 	output, _ := t.tryShell("sync; dd if=/dev/zero of=/dev/mapper/thin1 bs=1M oflag=direct")
 	if !strings.Contains(output, "No space left") {
-		t.fatalf("the pool did not fill: %s", output)
+		t.Fatalf("the pool did not fill: %s", output)
 	}
 
 	// These objects fit into space that the log already has, but their checkpoint has to grow the tree. It
@@ -128,11 +127,11 @@ func checkFullThinPool(t *trial) {
 	// uploads fail.
 	for range 45 {
 		if err := t.putObject(0, rand.Text(), treeObjectSize); err != nil {
-			t.logf("the upload failed: %v", err)
+			t.record("the upload failed: %v", err)
 		}
 	}
 	if t.stopNode() == "0" {
-		t.fatalf("the node stopped without an error, although its last checkpoint had no space")
+		t.Fatalf("the node stopped without an error, although its last checkpoint had no space")
 	}
 
 	t.shell(withoutUdev + `dmsetup remove thin1
@@ -142,7 +141,7 @@ func checkFullThinPool(t *trial) {
 	t.startNode()
 	t.expectRecovery()
 	if code := t.stopNode(); code != "0" {
-		t.fatalf("the node stopped with exit code %s, although the pool has space again", code)
+		t.Fatalf("the node stopped with exit code %s, although the pool has space again", code)
 	}
 
 	t.shell("umount " + dataDir + "; " + mount) // for the file system, this is a reboot

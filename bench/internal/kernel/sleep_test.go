@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"granary/bench/cluster"
-	"granary/bench/internal/harness"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/diagnosis"
 )
@@ -30,13 +29,13 @@ func checkSuspension(t *trial) {
 	t.configureNode(dataDir + "/blocks")
 	t.startNode()
 	t.initSingleNode()
-	t.must(t.putObject(0, abandonedKey, blockObjectSize))
+	t.Must(t.putObject(0, abandonedKey, blockObjectSize))
 
 	t.expectRestartAfterSleep("this machine was suspended", func(sendLastByte func()) {
 		t.sendScript("echo mem >/sys/power/state") // returns only after the wake-up
 		t.awaitQEMU("query-status", "suspended")
 		sendLastByte()
-		t.must(harness.Sleep(t.ctx, sleepTime))
+		t.Sleep(sleepTime)
 		t.qmp("system_wakeup", nil)
 		t.readAgentAnswer()
 	})
@@ -59,8 +58,8 @@ func checkPause(t *trial) {
 				return slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return !n.Self && !n.Connected })
 			})
 		}
-		t.must(t.putObject(1, abandonedKey, blockObjectSize))
-		t.must(harness.Sleep(t.ctx, sleepTime))
+		t.Must(t.putObject(1, abandonedKey, blockObjectSize))
+		t.Sleep(sleepTime)
 		t.qmp("cont", nil)
 	})
 	t.setGuestClock()
@@ -79,7 +78,7 @@ func (t *trial) initThreeNodes() {
 			Peers: fmt.Sprintf("%s:%d", hostIP, 5000+i),
 		})
 		token := joinToken.FindString(t.runCommand(t.node, "node", "invite"))
-		t.must(peer.StartProcess("join", token, "--zone", name))
+		t.Must(peer.StartProcess("join", token, "--zone", name))
 	}
 	t.createBucket()
 }
@@ -87,34 +86,29 @@ func (t *trial) initThreeNodes() {
 // expectRestartAfterSleep calls sleep while the node waits for the last byte of an upload. Afterwards, that
 // upload must fail, and the node must log the message and start again.
 func (t *trial) expectRestartAfterSleep(message string, sleep func(sendLastByte func())) {
-	client, err := t.cluster.S3Client(0)
-	t.must(err)
-	url, err := client.PresignedPutObject(t.ctx, bucket, abandonedKey, time.Hour)
-	t.must(err)
-	conn, err := t.cluster.DialS3(0)
-	t.must(err)
-	context.AfterFunc(t.ctx, func() { conn.Close() })
-	t.must(conn.SetDeadline(time.Now().Add(stepTimeout)))
+	client := t.Get(t.cluster.S3Client(0))
+	url := t.Get(client.PresignedPutObject(t.Context(), bucket, abandonedKey, time.Hour))
+	conn := t.Get(t.cluster.DialS3(0))
+	context.AfterFunc(t.Context(), func() { conn.Close() })
+	t.Must(conn.SetDeadline(time.Now().Add(stepTimeout)))
 	send := func(data []byte) {
-		_, err := conn.Write(data)
-		t.must(err)
+		t.Get(conn.Write(data))
 	}
 
 	// The interim response proves that the node has authorized the request before it falls asleep.
 	send(fmt.Appendf(nil, "PUT %s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n",
 		url.RequestURI(), url.Host, valueObjectSize))
 	responses := bufio.NewReader(conn)
-	response, err := http.ReadResponse(responses, nil)
-	t.must(err)
+	response := t.Get(http.ReadResponse(responses, nil))
 	if response.StatusCode != http.StatusContinue {
-		t.fatalf("the node refused the upload: %s", response.Status)
+		t.Fatalf("the node refused the upload: %s", response.Status)
 	}
 	send(make([]byte, valueObjectSize-1))
 
 	sleep(func() { send([]byte{0}) })
 
 	if response, err := http.ReadResponse(responses, nil); err == nil && response.StatusCode == http.StatusOK {
-		t.fatalf("the node completed an upload from before its sleep")
+		t.Fatalf("the node completed an upload from before its sleep")
 	}
 	t.awaitShell("the restart of the node", fmt.Sprintf("sed -n '/%s/,$p' %s | grep msg=ready", message, nodeLog))
 }

@@ -21,9 +21,9 @@ import (
 // A history ends once effectiveFaults faults have each failed a request. It draws at most faultsMax.
 const effectiveFaults, faultsMax = 2, 30
 
-// errorHistory is the state of one history of CheckDiskErrors.
+// errorHistory is the state of one history of TestErrors.
 type errorHistory struct {
-	Options
+	historyOptions
 	// rand draws the settings and the steps. A choice that depends on the state of the node uses forkRand, so that it
 	// does not change the later ones.
 	rand   *rand.Rand
@@ -39,12 +39,12 @@ type errorHistory struct {
 }
 
 // runErrorHistory runs the history of o.Seed on a new file system.
-func runErrorHistory(ctx context.Context, o Options) (result historyResult, err error) {
+func runErrorHistory(ctx context.Context, o historyOptions) (result historyResult, err error) {
 	h := &errorHistory{
-		Options: o,
-		rand:    rand.New(rand.NewPCG(o.Seed, 0)),
-		counts:  map[string]int{},
-		node:    &cluster.Node{},
+		historyOptions: o,
+		rand:           rand.New(rand.NewPCG(o.Seed, 0)),
+		counts:         map[string]int{},
+		node:           &cluster.Node{},
 	}
 	if err := h.createDisk(ctx); err != nil {
 		return result, err

@@ -51,31 +51,31 @@ type channel struct {
 
 // newChannel returns a channel, and its other end for QEMU.
 func (t *trial) newChannel() (channel, *os.File) {
-	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
-	t.must(err)
+	fds := t.Get(syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0))
 	socket := os.NewFile(uintptr(fds[0]), "socket")
 	return channel{socket, bufio.NewReader(socket)}, os.NewFile(uintptr(fds[1]), "socket")
 }
 
 func (t *trial) readLine(c channel) string {
-	t.must(c.socket.SetReadDeadline(time.Now().Add(stepTimeout)))
+	t.Must(c.socket.SetReadDeadline(time.Now().Add(stepTimeout)))
 	line, err := c.reader.ReadString('\n')
 	if err != nil {
-		t.fatalf("the guest does not answer; see transcript.log and console.log in %s: %w", t.dir, err)
+		t.Fatalf("the guest does not answer; see transcript.log and console.log in %s: %v", t.Dir, err)
 	}
 	return line
 }
 
 // resumeGuest starts a guest that has just booted, and has granary but no data disks.
 func (t *trial) resumeGuest() {
-	t.must(os.Symlink(t.guestDir, filepath.Join(t.dir, "image")))
-	t.must(os.Symlink(t.binaryImage, filepath.Join(t.dir, "binary.img")))
+	t.Must(os.Symlink(t.guestDir, filepath.Join(t.Dir, "image")))
+	// The size is constant, because the saved state of a guest includes it.
+	const packBinary = `install -D "$1" "$2.d/granary"; mkfs.ext4 -q -O ^has_journal -d "$2.d" "$2" 300M; rm -r "$2.d"`
+	t.Get(runOnHost(t.Context(), packBinary, t.Binary, filepath.Join(t.Dir, "binary.img")))
 
 	// A saved state fits only the emulator that wrote it.
-	version, err := runOnHost(t.ctx, qemuProgram+" --version")
-	t.must(err)
+	version := t.Get(runOnHost(t.Context(), qemuProgram+" --version"))
 	state := fmt.Sprintf("image/booted-%.6x", sha256.Sum256([]byte(version+qemuOptions+kernelOptions)))
-	if _, err := os.Stat(filepath.Join(t.dir, state)); err != nil {
+	if _, err := os.Stat(filepath.Join(t.Dir, state)); err != nil {
 		t.bootAndSave(state)
 	}
 
@@ -83,10 +83,10 @@ func (t *trial) resumeGuest() {
 	t.awaitQEMU("query-status", "paused")
 	t.qmp("cont", nil)
 	t.setGuestClock()
-	t.kernelVersion = t.shell(`mount -t ext4 -o ro /dev/vdb /opt
-		ip address add ` + guestIP + `/24 dev eth0
+	t.Log("Linux", t.shell(`mount -t ext4 -o ro /dev/vdb /opt
+		ip address add `+guestIP+`/24 dev eth0
 		ip link set eth0 up
-		uname -r`)
+		uname -r`))
 }
 
 // bootAndSave boots the guest, and saves its state at a path that is relative to the trial's directory.
@@ -97,22 +97,22 @@ func (t *trial) bootAndSave(state string) {
 	t.qmp("migrate", arguments{"uri": fmt.Sprintf("exec:cat >%s.new", state)})
 	t.awaitQEMU("query-migrate", "completed")
 	t.powerOff()
-	t.must(os.Rename(filepath.Join(t.dir, state+".new"), filepath.Join(t.dir, state)))
+	t.Must(os.Rename(filepath.Join(t.Dir, state+".new"), filepath.Join(t.Dir, state)))
 }
 
 func (t *trial) startQEMU(moreOptions ...string) {
 	monitor, monitorEnd := t.newChannel()
 	agent, agentEnd := t.newChannel()
 	args := slices.Concat(strings.Fields(qemuOptions), []string{"-append", kernelOptions}, moreOptions)
-	cmd := exec.CommandContext(t.ctx, qemuProgram, args...)
-	cmd.Dir = t.dir
+	cmd := exec.CommandContext(t.Context(), qemuProgram, args...)
+	cmd.Dir = t.Dir
 	cmd.Stderr = t.transcript
 	cmd.ExtraFiles = []*os.File{monitorEnd, agentEnd}
 	cmd.SysProcAttr = cluster.DieWithParent()
 	err := cmd.Start()
 	monitorEnd.Close()
 	agentEnd.Close()
-	t.must(err)
+	t.Must(err)
 
 	t.vm = &machine{process: cmd, monitor: monitor, agent: agent}
 	t.qmp("qmp_capabilities", nil)
@@ -125,7 +125,6 @@ func (t *trial) powerOff() {
 	}
 	_ = t.vm.process.Process.Kill()
 	_ = t.vm.process.Wait() // reports the kill
-	t.guestCPU += t.vm.process.ProcessState.UserTime() + t.vm.process.ProcessState.SystemTime()
 	t.vm.monitor.socket.Close()
 	t.vm.agent.socket.Close()
 	t.vm = nil
@@ -139,21 +138,21 @@ type arguments map[string]any
 
 // qmp runs a command in QEMU's monitor, and returns the field "status" of its result, if there is one.
 func (t *trial) qmp(command string, args arguments) (status string) {
-	t.logf("QEMU: %s %v", command, args)
+	t.record("QEMU: %s %v", command, args)
 	request := map[string]any{"execute": command}
 	if args != nil {
 		request["arguments"] = args
 	}
-	t.must(json.NewEncoder(t.vm.monitor.socket).Encode(request))
+	t.Must(json.NewEncoder(t.vm.monitor.socket).Encode(request))
 
 	for { // skips the greeting and events
 		var response struct {
 			Return *struct{ Status string }
 			Error  *struct{ Desc string }
 		}
-		t.must(json.Unmarshal([]byte(t.readLine(t.vm.monitor)), &response))
+		t.Must(json.Unmarshal([]byte(t.readLine(t.vm.monitor)), &response))
 		if response.Error != nil {
-			t.fatalf("QEMU: %s: %s", command, response.Error.Desc)
+			t.Fatalf("QEMU: %s: %s", command, response.Error.Desc)
 		}
 		if response.Return != nil {
 			return response.Return.Status
@@ -173,9 +172,8 @@ func (t *trial) awaitQEMU(query, want string) {
 
 // sendScript starts a script in the guest. readAgentAnswer waits for its end.
 func (t *trial) sendScript(script string) {
-	t.logf("$ %s", script)
-	_, err := fmt.Fprintln(t.vm.agent.socket, base64.StdEncoding.EncodeToString([]byte(script)))
-	t.must(err)
+	t.record("$ %s", script)
+	t.Get(fmt.Fprintln(t.vm.agent.socket, base64.StdEncoding.EncodeToString([]byte(script))))
 }
 
 var endOfAnswer = regexp.MustCompile(`(.*)@@(\d+)\n`)
@@ -194,7 +192,7 @@ func (t *trial) readAgentAnswer() (output, exitCode string) {
 func (t *trial) tryShell(script string) (string, error) {
 	t.sendScript(script)
 	output, exitCode := t.readAgentAnswer()
-	t.logf("exit code %s: %s", exitCode, output)
+	t.record("exit code %s: %s", exitCode, output)
 	if exitCode != "0" {
 		return output, fmt.Errorf("%s: exit code %s: %s", script, exitCode, output)
 	}
@@ -203,8 +201,7 @@ func (t *trial) tryShell(script string) (string, error) {
 
 // shell is like tryShell for a script that must succeed.
 func (t *trial) shell(script string) string {
-	output, err := t.tryShell(script)
-	t.must(err)
+	output := t.Get(t.tryShell(script))
 	return output
 }
 
@@ -235,9 +232,9 @@ type drive struct {
 
 // addDrive plugs in a new drive of 2 GiB, and partitions it.
 func (t *trial) addDrive(name string, c connector) *drive {
-	d := &drive{connector: c, image: filepath.Join(t.dir, name+".img")}
-	t.must(os.WriteFile(d.image, nil, 0o600))
-	t.must(os.Truncate(d.image, 2<<30))
+	d := &drive{connector: c, image: filepath.Join(t.Dir, name+".img")}
+	t.Must(os.WriteFile(d.image, nil, 0o600))
+	t.Must(os.Truncate(d.image, 2<<30))
 	device := t.attachDrive(d)
 	t.shell("echo type=linux | sfdisk --quiet " + device)
 	d.partition = device + "1"

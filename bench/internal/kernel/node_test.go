@@ -69,16 +69,15 @@ func (t *trial) configureNode(blocks string) {
 
 	t.shell(fmt.Sprintf("systemd-socket-activate -l %s /lib/systemd/systemd-socket-proxyd %s >/dev/null 2>&1 &",
 		relayAddress, dataDir+"/admin.sock"))
-	t.must(os.Mkdir(t.node.DataDir, 0o700))
-	listener, err := net.Listen("unix", filepath.Join(t.node.DataDir, "admin.sock"))
-	t.must(err)
-	context.AfterFunc(t.ctx, func() { listener.Close() })
+	t.Must(os.Mkdir(t.node.DataDir, 0o700))
+	listener := t.Get(net.Listen("unix", filepath.Join(t.node.DataDir, "admin.sock")))
+	context.AfterFunc(t.Context(), func() { listener.Close() })
 	t.goInNetwork(func() { harness.RelayConnections(listener, relayAddress, 0) })
 }
 
 // addNode adds a node to t.cluster, without starting it.
 func (t *trial) addNode(spec cluster.NodeSpec) *cluster.Node {
-	o := cluster.Options{Binary: t.binary, Folder: t.dir, Env: []string{"GRANARY_S3_ALLOW_HTTP=true"}}
+	o := cluster.Options{Binary: t.Binary, Folder: t.Dir, Env: []string{"GRANARY_S3_ALLOW_HTTP=true"}}
 	n := o.PrepareNode(spec)
 	t.cluster.Nodes = append(t.cluster.Nodes, n)
 	return n
@@ -90,7 +89,7 @@ func (t *trial) startNode() {
 		exitFile, configFile, nodeLog))
 	t.await("the start of the node", func() error {
 		if _, err := t.tryShell("test -s " + exitFile); err == nil {
-			t.fatalf("the node did not start:\n%s", t.shell("tail -n 20 "+nodeLog))
+			t.Fatalf("the node did not start:\n%s", t.shell("tail -n 20 "+nodeLog))
 		}
 		_, err := t.fetchStatus(t.node)
 		return err
@@ -103,25 +102,23 @@ func (t *trial) stopNode() string {
 	return t.awaitShell("the exit of the node", "grep . "+exitFile)
 }
 
-// saveNodeLog copies the node's log out of the guest, to a file that the harness searches for panics.
+// saveNodeLog copies the node's log out of the guest, to a file that is searched for panics.
 func (t *trial) saveNodeLog() {
 	if t.node == nil || t.qmp("query-status", nil) != "running" {
 		return
 	}
-	log, err := cluster.OpenLog(t.node.LogFile)
-	t.must(err)
+	log := t.Get(cluster.OpenLog(t.node.LogFile))
 	text := t.shell("cat " + nodeLog + " 2>/dev/null || journalctl -t granary -t systemd | cat")
-	_, err = fmt.Fprintln(log, text)
-	t.must(err)
+	t.Get(fmt.Fprintln(log, text))
 }
 
 // runCommand runs a granary command against a running node.
 func (t *trial) runCommand(n *cluster.Node, args ...string) string {
-	ctx, cancel := context.WithTimeout(t.ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	output, err := n.RunCommand(ctx, args...)
-	t.logf("granary %v: %s", args, output)
-	t.must(err)
+	t.record("granary %v: %s", args, output)
+	t.Must(err)
 	return output
 }
 
@@ -134,17 +131,15 @@ func (t *trial) initSingleNode() {
 // createBucket waits for the cluster, and creates an access key, the bucket and some objects.
 func (t *trial) createBucket() {
 	t.awaitHealthy()
-	key, err := t.node.CreateKey(t.ctx, "test", "--create-buckets")
-	t.must(err)
+	key := t.Get(t.node.CreateKey(t.Context(), "test", "--create-buckets"))
 	t.cluster.Key = key
-	_, err = t.sendRequest(0, http.MethodPut, "", nil)
-	t.must(err)
+	t.Get(t.sendRequest(0, http.MethodPut, "", nil))
 	t.objects = map[string][]byte{}
 	t.putObjects(treeObjectSize, valueObjectSize, blockObjectSize)
 }
 
 func (t *trial) fetchStatus(n *cluster.Node) (status statusapi.Status, err error) {
-	err = admin.GetStatus.Call(t.ctx, n.AdminClient(time.Minute), statusapi.StatusQuery{}, &status)
+	err = admin.GetStatus.Call(t.Context(), n.AdminClient(time.Minute), statusapi.StatusQuery{}, &status)
 	return status, err
 }
 
@@ -155,7 +150,7 @@ func (t *trial) awaitStatus(n *cluster.Node, timeout time.Duration, event string
 		if err == nil && !isMet(status) {
 			err = fmt.Errorf("node %s is %s %q", n.Name, status.Health.State, status.Health.Reasons)
 		}
-		t.logf("status: %v", err)
+		t.record("status: %v", err)
 		return err
 	})
 }
@@ -169,7 +164,7 @@ func (t *trial) awaitHealthy() {
 // sendRequest sends an S3 request for a key to the node with the given index, and returns the body of the
 // response.
 func (t *trial) sendRequest(node int, method, key string, body []byte) ([]byte, error) {
-	t.logf("%s %s", method, key)
+	t.record("%s %s", method, key)
 	conn := lights3.Conn{Cluster: &t.cluster, Node: node}
 	defer conn.Close()
 	return conn.Send(lights3.Request{Method: method, Path: "/" + bucket + "/" + key, Body: body})
@@ -189,7 +184,7 @@ func (t *trial) putObject(node int, key string, size int) error {
 // putObjects stores a new object of each size through the guest's node.
 func (t *trial) putObjects(sizes ...int) {
 	for _, size := range sizes {
-		t.must(t.putObject(0, rand.Text(), size))
+		t.Must(t.putObject(0, rand.Text(), size))
 	}
 }
 
@@ -199,10 +194,9 @@ func (t *trial) expectRecovery() {
 	t.awaitHealthy()
 	t.putObjects(treeObjectSize, valueObjectSize, blockObjectSize)
 	for key, want := range t.objects {
-		got, err := t.sendRequest(0, http.MethodGet, key, nil)
-		t.must(err)
+		got := t.Get(t.sendRequest(0, http.MethodGet, key, nil))
 		if !bytes.Equal(got, want) {
-			t.fatalf("object %s differs from its last acknowledged content", key)
+			t.Fatalf("object %s differs from its last acknowledged content", key)
 		}
 	}
 }

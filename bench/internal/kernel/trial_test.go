@@ -4,7 +4,6 @@ package kernel
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"granary/bench/cluster"
+	"granary/bench/internal/proctest"
 )
 
 const (
@@ -26,68 +26,46 @@ const (
 	pollInterval = 2 * time.Second
 )
 
-// trial is one run of a scenario on one kernel. As with testing.T, a method that fails ends the scenario, and
-// must be called from its goroutine. Only that goroutine and its child processes are in the guest's network.
+// trial is one run of a scenario on one kernel. Only the test's goroutine and its child processes are in the guest's
+// network.
 type trial struct {
-	options
-	dir      string // for disk images and logs
+	*proctest.T
 	guestDir string // the results of guest/build.sh
 
-	ctx        context.Context
 	transcript *os.File
 	vm         *machine
 	node       *cluster.Node     // the node in the guest, for commands and admin requests
 	cluster    cluster.Cluster   // node is the first of its nodes
 	objects    map[string][]byte // the acknowledged content, by key
-
-	err           error
-	kernelVersion string
-	guestCPU      time.Duration
 }
 
-// run runs a scenario in a new guest, and stops all of its processes.
-func (t *trial) run(ctx context.Context, s scenario) (err error) {
-	if err := os.MkdirAll(t.dir, 0o700); err != nil {
-		return err
-	}
-	if t.transcript, err = os.Create(filepath.Join(t.dir, "transcript.log")); err != nil {
-		return err
-	}
-	defer t.transcript.Close()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	t.ctx = ctx
-
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		t.createNetwork()
-		defer t.powerOff()
-		t.resumeGuest()
-		defer t.cluster.Close()
-		defer t.saveNodeLog()
-		s.run(t)
-	}()
-	<-done
-	return t.err
+// startTrial starts a new guest, which lasts until the test ends.
+func startTrial(test *proctest.T, guestDir string) *trial {
+	t := &trial{T: test, guestDir: guestDir}
+	t.transcript = t.Own(os.Create(filepath.Join(t.Dir, "transcript.log")))
+	t.createNetwork()
+	t.Cleanup(t.powerOff)
+	t.resumeGuest()
+	t.Own(&t.cluster, nil)
+	t.Cleanup(t.saveNodeLog)
+	return t
 }
 
 // createNetwork moves the calling goroutine into a new network namespace, with an interface for the guest.
 // Its thread is never unlocked, so the namespace ends with the goroutine.
 func (t *trial) createNetwork() {
 	runtime.LockOSThread()
-	t.must(os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNET)))
-	_, err := runOnHost(t.ctx, `ip link set lo up
+	t.Must(os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNET)))
+	_, err := runOnHost(t.Context(), `ip link set lo up
 		ip tuntap add tap0 mode tap
 		ip address add "$1/24" dev tap0
 		ip link set tap0 up`, hostIP)
-	t.must(err)
+	t.Must(err)
 }
 
 // goInNetwork runs f in a new goroutine that can reach the guest.
 func (t *trial) goInNetwork(f func()) {
-	namespace, err := os.Open("/proc/thread-self/ns/net")
-	t.must(err)
+	namespace := t.Get(os.Open("/proc/thread-self/ns/net"))
 	defer namespace.Close()
 
 	entered := make(chan error)
@@ -99,24 +77,11 @@ func (t *trial) goInNetwork(f func()) {
 			f()
 		}
 	}()
-	t.must(<-entered)
+	t.Must(<-entered)
 }
 
-// fatalf ends the scenario with an error.
-func (t *trial) fatalf(format string, args ...any) {
-	t.err = errors.Join(t.err, fmt.Errorf(format, args...))
-	runtime.Goexit()
-}
-
-// must ends the scenario unless err is nil.
-func (t *trial) must(err error) {
-	if err != nil {
-		t.fatalf("%w", err)
-	}
-}
-
-// logf adds a line to the transcript.
-func (t *trial) logf(format string, args ...any) {
+// record adds a line to the transcript.
+func (t *trial) record(format string, args ...any) {
 	fmt.Fprintln(t.transcript, time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
@@ -124,8 +89,8 @@ func (t *trial) logf(format string, args ...any) {
 func (t *trial) await(event string, check func() error) { t.awaitWithin(stepTimeout, event, check) }
 
 func (t *trial) awaitWithin(timeout time.Duration, event string, check func() error) {
-	t.logf("waiting for %s", event)
-	ctx, cancel := context.WithTimeoutCause(t.ctx, timeout, fmt.Errorf("waited %v for %s", timeout, event))
+	t.record("waiting for %s", event)
+	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("waited %v for %s", timeout, event))
 	defer cancel()
-	t.must(cluster.Poll(ctx, pollInterval, check))
+	t.Must(cluster.Poll(ctx, pollInterval, check))
 }

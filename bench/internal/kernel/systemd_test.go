@@ -29,7 +29,7 @@ func checkDisksReturnUnderSystemd(t *trial) {
 	}
 	t.configureNode(blockDir)
 
-	t.logf("the machine boots with both disks")
+	t.record("the machine boots with both disks")
 	t.startSystemd()
 	t.awaitService()
 	t.shell(commands)
@@ -37,7 +37,7 @@ func checkDisksReturnUnderSystemd(t *trial) {
 
 	// On a real machine, systemd tries to unmount the disk before the node has closed its files. In the
 	// emulator it is too slow for that, unless the node is held back.
-	t.logf("the block disk returns before the node has noticed its absence")
+	t.record("the block disk returns before the node has noticed its absence")
 	processID := t.shell("pidof granary")
 	t.shell("kill -STOP " + processID)
 	t.unplug(blocks)
@@ -48,28 +48,28 @@ func checkDisksReturnUnderSystemd(t *trial) {
 	t.awaitShell("the node to open the new mount", "ls -l /proc/"+processID+"/fd | grep "+blockDir+"/LOCK")
 	t.expectRecovery()
 
-	t.logf("the disk of the data directory drops out for a moment")
+	t.record("the disk of the data directory drops out for a moment")
 	t.unplug(data)
 	t.shell("udevadm settle")
 	t.plugIn(data)
 	t.awaitShell("the exit of the old process", "test ! -e /proc/"+processID)
 	t.expectRecovery()
 
-	t.logf("both disks stay away, and the service is started without them")
+	t.record("both disks stay away, and the service is started without them")
 	t.unplug(blocks)
 	t.awaitDiskWarning()
 	t.unplug(data)
 	t.awaitShell("the removal of the stale mount", "! grep "+dataDir+" /proc/mounts")
 	if _, err := t.tryShell("systemctl start granary"); err == nil {
-		t.fatalf("the service started without the disk of its data directory")
+		t.Fatalf("the service started without the disk of its data directory")
 	}
 
-	t.logf("the node starts without its block disk, which returns last")
+	t.record("the node starts without its block disk, which returns last")
 	t.plugIn(data)
 	t.awaitService()
 	t.awaitDiskWarning()
 	if files := t.shell("ls -A " + blockMount); files != "" {
-		t.fatalf("the node wrote to the bare mount point: %s", files)
+		t.Fatalf("the node wrote to the bare mount point: %s", files)
 	}
 	t.plugIn(blocks)
 	t.expectRecovery()
@@ -83,14 +83,13 @@ var (
 
 // applyGuide adds the lines of the guide to their files in the guest, and returns the guide's commands.
 func (t *trial) applyGuide() (commands string) {
-	page, err := os.ReadFile(guidePath)
-	t.must(err)
+	page := t.Get(os.ReadFile(guidePath))
 	_, section, _ := strings.Cut(string(page), "\n## "+guideSection+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 
 	files := guideFile.FindAllStringSubmatch(section, -1)
 	if len(files) == 0 {
-		t.fatalf("%s has no configuration in a section %q", guidePath, guideSection)
+		t.Fatalf("%s has no configuration in a section %q", guidePath, guideSection)
 	}
 	for _, match := range files {
 		t.appendToFile(match[1], match[2])
@@ -104,8 +103,7 @@ func (t *trial) applyGuide() (commands string) {
 // startSystemd installs the packaged unit, and lets systemd boot into it. Units and generators that have
 // nothing to do with disks are masked, because they only cost time.
 func (t *trial) startSystemd() {
-	unit, err := os.ReadFile(unitPath)
-	t.must(err)
+	unit := t.Get(os.ReadFile(unitPath))
 	t.appendToFile("/etc/systemd/system/granary.service", string(unit))
 	t.appendToFile("/etc/passwd", "root:x:0:0::/:\ngranary:x:99:99::/:")
 	t.appendToFile("/etc/group", "root:x:0:\ngranary:x:99:")

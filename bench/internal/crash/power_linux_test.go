@@ -4,18 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"granary/bench/cluster"
-	"granary/bench/internal/harness"
+	"granary/bench/internal/proctest"
 	"granary/bench/loopdisk"
 	"granary/bench/parallel"
 )
@@ -55,179 +54,129 @@ var packMoveFailpoints = []Failpoint{
 	{"pack", "remove-before", 1}, {"pack", "remove-after", 1},
 }
 
-// errNotRecovered marks the failures for which the cluster is responsible, rather than the test's machinery.
-var errNotRecovered = errors.New("the cluster did not recover")
-
-// CheckPowerCuts cuts the power of three-node clusters o.PowerCuts times, on ext4 and XFS in turn. Each node has its
-// own loop-mounted file system. Half of the cuts hit all nodes at once, and some hit a node that is starting,
-// compacting or erasing blocks. After each, the nodes must pass granary check and start unaided, and every key is
-// read. Two nodes write packs, and the third block files.
+// TestPower cuts the power of three-node clusters, on ext4 and XFS in turn. Each node has its own loop-mounted file
+// system. Half of the cuts hit all nodes at once, and some hit a node that is starting, compacting or erasing blocks.
+// After each, the nodes must pass granary check and start unaided, and every key is read. Two nodes write packs, and
+// the third block files.
 //
 // It then repeats a few cuts with fsync disabled, and fails unless those do harm.
-//
-// Errors: errors.ErrUnsupported without root or the mkfs programs. The images of a failing cluster are kept.
-func CheckPowerCuts(ctx context.Context, o Options) error {
-	p := &powerTest{Options: o}
-	if err := p.runRounds(ctx); err != nil {
-		return err
-	}
-	return p.runControls(ctx)
-}
-
-// CheckPackCompaction is like CheckPowerCuts, but the nodes compact their packs all the time, and every cut waits until
-// one has reached a failpoint in that. The other replicas cannot hide a loss, because granary check looks for every
-// block that a node has recorded.
-func CheckPackCompaction(ctx context.Context, o Options) error {
-	return (&powerTest{Options: o, movesPacks: true}).runRounds(ctx)
-}
-
-func (p *powerTest) runRounds(ctx context.Context) error {
-	if err := loopdisk.CheckSupport(powerCutFileSystems); err != nil {
-		return err
-	}
-	o := p.Options
-	p.rand, p.causes = rand.New(rand.NewPCG(o.Seed, 0)), map[string]int{}
-	perRound := min(cutsPerRound, (o.PowerCuts+1)/2)
-	for round := 0; p.cuts < o.PowerCuts; round++ {
-		fileSystem := powerCutFileSystems[round%len(powerCutFileSystems)]
-		if err := p.runRound(ctx, fileSystem, min(o.PowerCuts, p.cuts+perRound)); err != nil {
-			return fmt.Errorf("round %d on %s, after %d cuts: %w", round, fileSystem, p.cuts, err)
-		}
-	}
-	o.Logf("%d power cuts, %d of them on all nodes at once", p.cuts, p.clusterCuts)
-	for _, cause := range slices.Sorted(maps.Keys(p.causes)) {
-		o.Logf("%6d  %s", p.causes[cause], cause)
-	}
-	return nil
-}
-
-// runControls fails unless power cuts do harm without fsync.
-func (p *powerTest) runControls(ctx context.Context) error {
+func TestPower(test *testing.T) {
+	t, p := proctest.Start(test), new(powerTest)
+	p.runRounds(t)
 	p.noSync = true
 	for _, fileSystem := range powerCutFileSystems {
-		err := p.runRound(ctx, fileSystem, p.cuts+5)
-		if err == nil {
-			return fmt.Errorf("power cuts on %s do no harm even without fsync, so the test proves nothing", fileSystem)
-		}
-		if !errors.Is(err, errNotRecovered) || ctx.Err() != nil {
-			return err
-		}
-		p.Logf("on %s without fsync, as expected: %.300q", fileSystem, err)
+		t.Run(fileSystem+" without fsync", func(t *proctest.T) {
+			harm := p.runRound(t, fileSystem, p.cuts+5)
+			t.Must(t.Context().Err())
+			if harm == nil {
+				t.Fatal("power cuts do no harm even without fsync, so the test proves nothing")
+			}
+			t.Logf("as expected: %.300q", harm)
+		})
 	}
-	return nil
 }
 
-// powerTest is the state of CheckPowerCuts.
+// TestPacks is like TestPower, but the nodes compact their packs all the time, and every cut waits until one has
+// reached a failpoint in that. The other replicas cannot hide a loss, because granary check looks for every block that
+// a node has recorded.
+func TestPacks(t *testing.T) { (&powerTest{movesPacks: true}).runRounds(proctest.Start(t)) }
+
+// powerTest is the state of TestPower and TestPacks.
 type powerTest struct {
-	Options
 	rand       *rand.Rand
 	noSync     bool
-	movesPacks bool // see CheckPackCompaction
+	movesPacks bool
 
 	cuts, clusterCuts, compactionCuts int
 	causes                            map[string]int
 
 	// The current round.
+	t       *proctest.T
 	disks   []*loopdisk.Disk
 	cluster *cluster.Cluster
 	load    *Load
 }
 
-// runRound creates a cluster on new file systems, and cuts its power until p.cuts reaches lastCut.
-func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int) (err error) {
-	folder := filepath.Join(p.Folder, fmt.Sprint("power", p.cuts, fileSystem))
-	p.disks, p.cluster = nil, &cluster.Cluster{}
-	defer func() {
-		cleanup := p.cluster.Close()
-		for _, d := range p.disks {
-			cleanup = errors.Join(cleanup, d.Unmount(ctx))
-		}
-		if cleanup == nil && (err == nil || (p.noSync && errors.Is(err, errNotRecovered))) {
-			cleanup = os.RemoveAll(folder)
-		}
-		if cleanup != nil {
-			err = fmt.Errorf("clean up: %w; the round's result: %v", cleanup, err)
-		}
-	}()
-	for i := range 3 {
-		d, err := loopdisk.New(filepath.Join(folder, fmt.Sprint("node", i+1)), fileSystem)
-		if err != nil {
-			return err
-		}
-		p.disks = append(p.disks, d)
-	}
-	if err := p.startCluster(ctx, folder); err != nil {
-		return err
-	}
-
-	for i := 0; p.cuts < lastCut; i++ {
-		if err := p.cutUnderLoad(ctx, p.planCut(i, lastCut-p.cuts)); err != nil {
-			return err
+func (p *powerTest) runRounds(t *proctest.T) {
+	skipIfUnsupported(t, loopdisk.CheckSupport(powerCutFileSystems))
+	p.rand, p.causes = rand.New(rand.NewPCG(t.Seed, 0)), map[string]int{}
+	perRound := min(cutsPerRound, (*faultCount+1)/2)
+	for round := 0; round*perRound < *faultCount; round++ {
+		fileSystem := powerCutFileSystems[round%len(powerCutFileSystems)]
+		passed := t.Run(fmt.Sprint("round ", round, " on ", fileSystem), func(t *proctest.T) {
+			t.Must(p.runRound(t, fileSystem, min(*faultCount, p.cuts+perRound)))
+		})
+		if !passed {
+			t.FailNow()
 		}
 	}
-	if err := p.load.Verify(ctx); err != nil {
-		return fmt.Errorf("%w: %w", errNotRecovered, err)
-	}
-	failures, _ := p.load.Failures()
-	p.Logf("%d cuts; verified on %s: %s; %d failed through nodes that were up", p.cuts, fileSystem, p.load.Summary(),
-		failures)
-	return p.cluster.Stop(ctx)
+	t.Logf("%d power cuts, %d of them on all nodes at once", p.cuts, p.clusterCuts)
+	logCounts(t, p.causes)
 }
 
-func (p *powerTest) startCluster(ctx context.Context, folder string) error {
-	opts := cluster.Options{
-		Binary: p.Binary,
-		Folder: folder,
-		Env:    []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=15s", testSwitches},
+// runRound creates a cluster on new file systems, and cuts its power until p.cuts reaches lastCut. It returns an error
+// if the cluster does not recover. A failure of the test's own machinery ends the test.
+func (p *powerTest) runRound(t *proctest.T, fileSystem string, lastCut int) error {
+	p.t, p.disks = t, nil
+	opts := t.Options()
+	for i := range 3 {
+		p.disks = append(p.disks, newLoopDisk(t, filepath.Join(opts.Folder, fmt.Sprint("node", i+1)), fileSystem))
 	}
-	if p.noSync {
+	p.startCluster(opts)
+
+	for i := 0; p.cuts < lastCut; i++ {
+		if err := p.cutUnderLoad(p.planCut(i, lastCut-p.cuts)); err != nil {
+			return err
+		}
+	}
+	if err := p.load.Verify(t.Context()); err != nil {
+		return err
+	}
+	failures, _ := p.load.Failures()
+	t.Logf("%d cuts; verified: %s; %d failed through nodes that were up", p.cuts, p.load.Summary(), failures)
+	t.Must(p.cluster.Stop(t.Context()))
+	return nil
+}
+
+func (p *powerTest) startCluster(opts cluster.Options) {
+	switch {
+	case p.noSync:
 		opts.Env = []string{"GRANARY_METADATA_FSYNC=false", "GRANARY_DATA_FSYNC=false"}
-	} else if p.movesPacks {
+	case p.movesPacks:
 		opts.Env = []string{"GRANARY_GC_MAX_REQUEST_DURATION=15s",
 			`GO_FAILPOINTS=pack/force-compaction=return("yes");config/short-requests=return("yes")`}
-	} else if err := p.cutFirstStart(ctx, opts); err != nil {
-		return err
+	default:
+		p.cutFirstStart(opts)
+		opts.Env = []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=15s", testSwitches}
 	}
-	c, err := cluster.StartThreeNodes(ctx, opts)
-	if err != nil {
-		return err
-	}
-	p.cluster = c
-	if p.load, err = NewLoad(ctx, c, 0, powerCutPause); err != nil {
-		return err
-	}
+	p.cluster = p.t.StartThreeNodes(opts)
+	p.load = p.t.Get(NewLoad(p.t.Context(), p.cluster, 0, powerCutPause))
 	p.load.outages.essential = []int{allNodes}
-	if p.movesPacks {
-		return nil
-	}
-	if !p.noSync {
+	if p.noSync {
+		// Only the clients' writes should be at stake, and not the cluster itself.
+		p.t.Must(parallel.All(len(p.disks), func(i int) error { return p.disks[i].Flush() }))
+	} else if !p.movesPacks {
 		p.load.useBlockFiles()
-		return nil
 	}
-	// Only the clients' writes should be at stake, and not the cluster itself.
-	return parallel.All(len(p.disks), func(i int) error { return p.disks[i].Flush() })
 }
 
 // cutFirstStart cuts the power while each node creates its data directory.
-func (p *powerTest) cutFirstStart(ctx context.Context, opts cluster.Options) error {
+func (p *powerTest) cutFirstStart(opts cluster.Options) {
+	t := p.t
 	for i, d := range p.disks {
 		point := randomFailpoint(p.rand, firstStartFailpoints)
-		if err := point.arm(&cluster.Node{DataDir: d.MountPoint}, false); err != nil {
-			return err
-		}
+		t.Must(point.arm(&cluster.Node{DataDir: d.MountPoint}, false))
 		opts.Env = []string{"GRANARY_DATA_DIR=" + d.MountPoint}
-		limited, cancel := context.WithTimeout(ctx, 4*failpointTimeout)
+		limited, cancel := context.WithTimeout(t.Context(), 4*failpointTimeout)
 		_, err := cluster.RunStandalone(limited, opts, "server")
 		reached := limited.Err() == nil && wasKilled(err)
 		if cancel(); !reached {
-			return fmt.Errorf("the first start did not reach the failpoint %s: %w", point, err)
+			t.Fatalf("the first start did not reach the failpoint %s: %v", point, err)
 		}
-		if err := errors.Join(d.CutPower(), p.restorePower(ctx, i)); err != nil {
-			return err
-		}
+		t.Must(d.CutPower())
+		t.Must(p.restorePower(t.Context(), i))
 	}
 	p.countCut(len(p.disks), "during the first start")
-	return nil
 }
 
 func wasKilled(err error) bool {
@@ -288,55 +237,48 @@ func (p *powerTest) planCut(i, cutsLeft int) cutPlan {
 	return plan
 }
 
-// cutUnderLoad carries out a plan, and then reads every key before the clients can overwrite a loss.
-func (p *powerTest) cutUnderLoad(ctx context.Context, plan cutPlan) error {
+// cutUnderLoad carries out a plan, and then reads every key before the clients can overwrite a loss. It returns an
+// error if the cluster does not recover.
+func (p *powerTest) cutUnderLoad(plan cutPlan) error {
+	ctx := p.t.Context()
 	p.load.seed = p.rand.Uint64()
 	stop := p.load.Start(ctx)
 	defer stop()
-	if err := harness.Sleep(ctx, minUptime+time.Duration(p.rand.Int64N(int64(maxUptime-minUptime)))); err != nil {
-		return err
-	}
+	p.t.Sleep(minUptime + time.Duration(p.rand.Int64N(int64(maxUptime-minUptime))))
 	if len(plan.nodes) > 1 {
 		p.load.outages.markDown(allNodes)
 	} else {
 		p.load.outages.markDown(plan.nodes[0])
 	}
-	cause, err := p.awaitFailpoint(ctx, plan)
-	if err == nil {
-		err = p.cutPower(ctx, plan.nodes, cause)
-	}
+	cause := p.awaitFailpoint(plan)
+	p.cutPower(plan.nodes, cause)
 	if len(plan.nodes) > 1 {
 		stop()
 	}
-	if err == nil && plan.cutRestart {
-		err = p.cutDuringStartup(ctx, plan.nodes)
-	}
-	if err != nil {
-		return err
+	if plan.cutRestart {
+		p.cutDuringStartup(plan.nodes)
 	}
 
-	err = p.restartNodes(ctx, plan.nodes)
+	err := p.restartNodes(ctx, plan.nodes)
 	stop()
 	p.load.outages.markUp()
 	if err == nil {
 		err = p.readKeys(ctx, plan.nodes[0])
 	}
 	if err != nil {
-		return fmt.Errorf("%w from a cut of the nodes %v (%s, %+v): %w", errNotRecovered, plan.nodes, cause, plan, err)
+		return fmt.Errorf("the cluster did not recover from cut %d (%s, %+v): %w", p.cuts, cause, plan, err)
 	}
 	return nil
 }
 
 // awaitFailpoint waits until the first node of a plan has killed itself, if it has a failpoint, and returns the kind of
 // moment that it is.
-func (p *powerTest) awaitFailpoint(ctx context.Context, plan cutPlan) (cause string, err error) {
+func (p *powerTest) awaitFailpoint(plan cutPlan) (cause string) {
 	if plan.point == (Failpoint{}) {
-		return "at a random time", nil
+		return "at a random time"
 	}
-	n := p.cluster.Nodes[plan.nodes[0]]
-	if err := plan.point.arm(n, true); err != nil {
-		return "", err
-	}
+	ctx, n := p.t.Context(), p.cluster.Nodes[plan.nodes[0]]
+	p.t.Must(plan.point.arm(n, true))
 
 	// A node may never get an empty pack, because the parts of one abandoned upload suffice to keep it.
 	timeout, isOptional := requiredPointTimeout, strings.HasPrefix(plan.point.Name, "remove-") && !p.movesPacks
@@ -345,50 +287,47 @@ func (p *powerTest) awaitFailpoint(ctx context.Context, plan cutPlan) (cause str
 	}
 	switch {
 	case plan.activity != "" && n.WaitExit(ctx, timeout):
-		return "during " + plan.activity + ", at " + plan.point.Name, nil
+		return "during " + plan.activity + ", at " + plan.point.Name
 	case isOptional:
 	case plan.activity != "":
-		return "", fmt.Errorf("%s did not reach the failpoint %s", n.Name, plan.point)
+		p.t.Fatalf("%s did not reach the failpoint %s", n.Name, plan.point)
 	case n.WaitExit(ctx, failpointTimeout):
-		return "at a failpoint in " + plan.point.Package, nil
+		return "at a failpoint in " + plan.point.Package
 	}
-	return "at a random time", nil
+	return "at a random time"
 }
 
 // cutDuringStartup starts the nodes, and cuts their power once the first has reached a failpoint.
-func (p *powerTest) cutDuringStartup(ctx context.Context, nodes []int) error {
+func (p *powerTest) cutDuringStartup(nodes []int) {
 	first := p.cluster.Nodes[nodes[0]]
-	if err := randomFailpoint(p.rand, StartupFailpoints).arm(first, false); err != nil {
-		return err
-	}
+	p.t.Must(randomFailpoint(p.rand, StartupFailpoints).arm(first, false))
 	for _, i := range nodes {
-		if err := p.cluster.Nodes[i].Start(); err != nil {
-			return err
-		}
+		p.t.Must(p.cluster.Nodes[i].Start())
 	}
 	cause := "during a restart"
-	if !first.WaitExit(ctx, failpointTimeout) {
+	if !first.WaitExit(p.t.Context(), failpointTimeout) {
 		cause = "soon after a restart"
 	}
-	return p.cutPower(ctx, nodes, cause)
+	p.cutPower(nodes, cause)
 }
 
 // cutPower stops the nodes and their file systems, and then mounts those again.
 //
 // The processes get their signal first, so that none can react to the failing disk. The cut does not wait for them to
 // exit, and so interrupts the syncs that are in progress.
-func (p *powerTest) cutPower(ctx context.Context, nodes []int, cause string) error {
+func (p *powerTest) cutPower(nodes []int, cause string) {
+	ctx := p.t.Context()
 	for _, i := range nodes {
 		_ = p.cluster.Nodes[i].Signal(syscall.SIGKILL) // it may have killed itself
 	}
 	p.countCut(len(nodes), cause)
-	return parallel.All(len(nodes), func(k int) error {
+	p.t.Must(parallel.All(len(nodes), func(k int) error {
 		i := nodes[k]
 		if err := errors.Join(p.disks[i].CutPower(), p.cluster.Nodes[i].Kill(ctx)); err != nil {
 			return err
 		}
 		return p.restorePower(ctx, i)
-	})
+	}))
 }
 
 // restorePower mounts a node's disk anew, and discards any failpoint that its last process has not read.
