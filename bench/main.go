@@ -15,8 +15,6 @@ import (
 	"strings"
 
 	"granary/bench/internal/console"
-	"granary/bench/internal/crash"
-	"granary/bench/internal/e2e"
 	"granary/bench/internal/erasure"
 	"granary/bench/internal/harness"
 	"granary/bench/internal/hostile"
@@ -30,8 +28,6 @@ import (
 // commands lists the subcommands. main_linux.go adds those that need Linux.
 var commands = []harness.Command{
 	{Name: "console", Main: console.Main, Summary: "serve the web console of a simulated cluster"},
-	{Name: "crash", Main: crash.Main, Summary: "test durability under kills, freezes, full disks and packet loss"},
-	{Name: "e2e", Main: e2e.Main, Summary: "run the end-to-end tests with real S3 and mail clients"},
 	{Name: "erasure", Main: erasure.Main, Summary: "compare the costs of the erasure code 2+1 and of three copies"},
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
 	{Name: "load", Main: load.Main, Summary: "measure the cost of every feature, beside other programs"},

@@ -5,7 +5,8 @@
 // table shows as passed.
 //
 // A check has passed only if all of it ran. A command that leaves something out, for example because a program is
-// missing, must print a line that consists of "not checked: " and the reason.
+// missing, must print a line that consists of "not checked: " and the reason. In the output of "go test -v", a
+// skipped test has the same effect.
 package release
 
 import (
@@ -16,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -32,7 +34,7 @@ var resultPaths = []string{"bench/results", "docs/reference/client-results.md"}
 // narrowingVariables would make a check do less than its command says. make passes the variables of its own command
 // line on, both by name and in MAKEFLAGS.
 var narrowingVariables = strings.Fields(`MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES ONLY FLAGS QUICK N KILLS FIRST
-	SEEDS MAIL_SEEDS TOPIC_SEEDS TOPICS ARM64_RUNS`)
+	SEEDS MAIL_SEEDS TOPIC_SEEDS TOPICS FIXED COVER SCRIPT`)
 
 // Main runs the release subcommand, in the root of a checkout.
 func Main(ctx context.Context, h *harness.Harness) error {
@@ -147,8 +149,8 @@ func (r runner) runCheck(ctx context.Context, c check) (result, error) {
 
 // runCommand runs a command in a process group of its own. When ctx ends, each of its processes thus gets exactly one
 // signal, and can clean up its nodes, mounts and namespaces.
-func runCommand(ctx context.Context, command []string, log *os.File) error {
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+func runCommand(ctx context.Context, command string, log *os.File) error {
+	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(setting string) bool {
 		name, _, _ := strings.Cut(setting, "=")
@@ -159,10 +161,15 @@ func runCommand(ctx context.Context, command []string, log *os.File) error {
 	return cmd.Run()
 }
 
+var skippedTest = regexp.MustCompile(`^ *--- SKIP: (\S+)`)
+
 // findOmissions returns the distinct reasons that a command's output gives for leaving something out.
 func findOmissions(output string) (reasons []string) {
 	for line := range strings.Lines(output) {
 		reason, found := strings.CutPrefix(line, notCheckedPrefix)
+		if match := skippedTest.FindStringSubmatch(line); match != nil {
+			reason, found = "skipped "+match[1], true
+		}
 		if reason = strings.TrimSpace(reason); found && !slices.Contains(reasons, reason) {
 			reasons = append(reasons, reason)
 		}
