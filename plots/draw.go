@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"image/color"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -179,6 +180,15 @@ func (f *Figure) encode(p *plot.Plot, l *legend) ([]byte, error) {
 type pdfCanvas struct {
 	*vgpdf.Canvas
 	unencodable string
+}
+
+// SetColor implements vg.Canvas. vgpdf expects components that are not multiplied by their alpha, and would otherwise
+// turn translucent colors gray.
+func (c *pdfCanvas) SetColor(value color.Color) {
+	if value != nil {
+		value = color.RGBA(color.NRGBAModel.Convert(value).(color.NRGBA))
+	}
+	c.Canvas.SetColor(value)
 }
 
 // FillString implements vg.Canvas.
