@@ -280,7 +280,6 @@ docs: $(MDBOOK) ## Build the documentation as a site, in bin/docs; the first run
 bench: ## Measure throughput, CPU and memory of real processes and the simulator
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench load -granary $(BIN)/granary
-	$(GO) run ./bench k2v -granary $(BIN)/granary
 
 bench-erasure: ## Compare the erasure code 2+1 with three copies; MINIO=FILE adds MinIO
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -24,7 +24,7 @@ var notChecks = []string{
 	// These measure. The release procedure runs those whose figures are in the manual.
 	"make bench", "make bench-erasure", "make bench-harddisk", "make bench-scale", "make figures", "make latency",
 	"make latency-real", "make study", "console/speed.js",
-	"bench erasure", "bench harddisk", "bench k2v", "bench load", "bench s3lat", "bench scale",
+	"bench erasure", "bench harddisk", "bench load", "bench s3lat", "bench scale",
 	// These are tools, or parts of other commands.
 	"bench console", "bench record", "bench release", "sim/cmd/s3test",
 	"prod/package/check-backup.sh", "prod/package/check-cluster.sh", "ONLY=architectures",
