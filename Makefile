@@ -237,10 +237,6 @@ crash: ## Kill real processes, cut their power and fail their disks N times, fre
 check-kernel: build ## Suspend a node, pull its USB disks and fill its thin volume, in QEMU (ONLY selects tests; needs root)
 	$(call run_process_tests,kernel,$(BIN)/granary,) -timeout 0 $(FLAGS)
 
-# The script lists its parts and what they need. Example: ONLY='aws benchmark'. 4 CPU min, and the builds.
-check-s3test: ## Check sim/s3test from another module, against MinIO and with real programs (ONLY selects some)
-	sim/s3test/check.sh $(ONLY)
-
 # Follows granary's advice, and checks the rules in bench/internal/damage/doc.go. Needs Linux, and root or user
 # namespaces. About 25 CPU min. Example: ONLY=single:data/FORMAT. FLAGS=-sample runs a fixed sample in 2 min,
 # FLAGS=-failed repeats the cells that failed, and FLAGS='-seed 2' draws other settings.
@@ -387,6 +383,9 @@ endif
 check-containers: $(BIN)/browser/node_modules ## Follow the container guide with a real Docker engine and kubelet (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=amd64
 	prod/package/container/check/run.sh
+
+set-home: ## Set the Go module path to MODULE, and the address of the download page to DOWNLOAD
+	prod/package/set-home.sh '$(MODULE)' '$(DOWNLOAD)'
 
 # Run it once, at the release's commit, on Linux with a TMPDIR outside /dev/shm.
 fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds must read

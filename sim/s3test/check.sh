@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the checks of package s3test that need downloads or too much time for CI. "make check-s3test" runs all of them.
+# Runs the checks of package s3test that need downloads or too much time for CI. Without arguments, it runs all of them.
 #   check.sh [minio-go] [aws] [benchmark] [restic] [delta] [tensorstore] [s5cmd] [race]
 #
 #   minio-go, aws  follow the tutorial with that SDK, in a module outside granary

@@ -79,14 +79,14 @@ func allChecks(version string) []check {
 		makeCheck("check-docs", "docs CHECK=1", "cargo", "node", "npm", "chromium"),
 		recipesCheck("debian", rootRequirement, "apt-get"),
 		recipesCheck("newest", "micromamba", "python3"),
-		makeCheck("s3test/minio-go", "check-s3test ONLY=minio-go"),
-		makeCheck("s3test/aws", "check-s3test ONLY=aws"),
-		makeCheck("s3test/benchmark", "check-s3test ONLY=benchmark", "minio", "unshare", "ip"),
-		makeCheck("s3test/restic", "check-s3test ONLY=restic", "restic"),
-		makeCheck("s3test/delta", "check-s3test ONLY=delta", "python3"),
-		makeCheck("s3test/tensorstore", "check-s3test ONLY=tensorstore", "python3"),
-		makeCheck("s3test/s5cmd", "check-s3test ONLY=s5cmd", "micromamba"),
-		makeCheck("s3test/race", "check-s3test ONLY=race", "gcc"),
+		newCheck("s3test/minio-go", "sim/s3test/check.sh minio-go"),
+		newCheck("s3test/aws", "sim/s3test/check.sh aws"),
+		newCheck("s3test/benchmark", "sim/s3test/check.sh benchmark", "minio", "unshare", "ip"),
+		newCheck("s3test/restic", "sim/s3test/check.sh restic", "restic"),
+		newCheck("s3test/delta", "sim/s3test/check.sh delta", "python3"),
+		newCheck("s3test/tensorstore", "sim/s3test/check.sh tensorstore", "python3"),
+		newCheck("s3test/s5cmd", "sim/s3test/check.sh s5cmd", "micromamba"),
+		newCheck("s3test/race", "sim/s3test/check.sh race", "gcc"),
 	}
 
 	// Each release gets new seeds, but a repetition gets the same ones, so that a failure cannot vanish by luck.

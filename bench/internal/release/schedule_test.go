@@ -21,6 +21,7 @@ const (
 var notChecks = []string{
 	// These build or write something.
 	"make help", "make run", "make schema", "make fixtures", "make package", "make release", "make release-checks",
+	"make set-home",
 	// These measure. The release procedure runs those whose figures are in the manual.
 	"make bench", "make bench-erasure", "make bench-harddisk", "make bench-scale", "make figures", "make latency",
 	"make latency-real", "make study", "console/speed.js",
