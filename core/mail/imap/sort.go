@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/mail"
 	"granary/core/mail/mime"
@@ -55,10 +56,9 @@ func parseSort(p *parser) commandFunc {
 		p.fail(statusBad("SORT requires at least one sort key."))
 	}
 
-	needsHeader := slices.ContainsFunc(names, func(name string) bool { return name != "ARRIVAL" && name != "SIZE" })
 	c := &searchCommand{}
 	c.respond = func(s *session, found []int) error {
-		items, err := s.loadSortItems(found, needsHeader, nil)
+		items, err := s.loadSortItems(found, names, nil)
 		if err != nil {
 			return err
 		}
@@ -81,11 +81,32 @@ func parseSort(p *parser) commandFunc {
 	return c.parseKeys(p, p.expectSpace().readAstring())
 }
 
-// loadSortItems returns the sort keys of the messages at the given indexes. It loads their header keys only if
-// needsHeader is true, and then also passes each to visit, if that is not nil. A message whose content no
-// longer exists has an empty header.
-func (s *session) loadSortItems(indexes []int, needsHeader bool, visit func(*sortItem, mime.HeaderKeys) error) (
+// keepKeys copies the named sort keys. The originals would keep all of the message's header keys in memory.
+func (item *sortItem) keepKeys(all mime.SortKeys, names []string) {
+	for _, name := range names {
+		switch name {
+		case "CC":
+			item.Cc = strings.Clone(all.Cc)
+		case "DISPLAYFROM":
+			item.DisplayFrom = strings.Clone(all.DisplayFrom)
+		case "DISPLAYTO":
+			item.DisplayTo = strings.Clone(all.DisplayTo)
+		case "FROM":
+			item.From = strings.Clone(all.From)
+		case "SUBJECT":
+			item.Subject, item.IsReply = strings.Clone(all.Subject), all.IsReply
+		case "TO":
+			item.To = strings.Clone(all.To)
+		}
+	}
+}
+
+// loadSortItems returns the named sort keys of the messages at the given indexes. It loads their header keys only if a
+// name needs them, and then also passes each to visit, if that is not nil. A message whose content no longer exists
+// has an empty header.
+func (s *session) loadSortItems(indexes []int, names []string, visit func(*sortItem, mime.HeaderKeys) error) (
 	[]*sortItem, error) {
+	needsHeader := slices.ContainsFunc(names, func(name string) bool { return name != "ARRIVAL" && name != "SIZE" })
 	if needsHeader && len(indexes) > sortMessagesMax {
 		return nil, statusNo("LIMIT", fmt.Sprintf("At most %d messages can be ordered by their headers.",
 			sortMessagesMax))
@@ -110,7 +131,7 @@ func (s *session) loadSortItems(indexes []int, needsHeader bool, visit func(*sor
 
 		for k, keys := range list {
 			item := items[first+k]
-			item.SortKeys = keys.SortKeys()
+			item.keepKeys(keys.SortKeys(), names)
 			if date, ok := keys.SentDate(); ok {
 				item.date = date.Unix()
 			}

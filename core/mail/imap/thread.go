@@ -36,7 +36,7 @@ func parseThread(p *parser) commandFunc {
 			visit = nil
 		}
 
-		items, err := s.loadSortItems(found, true, visit)
+		items, err := s.loadSortItems(found, []string{"SUBJECT"}, visit)
 		if err != nil {
 			return err
 		}
