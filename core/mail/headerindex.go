@@ -149,6 +149,9 @@ func (a *Account) deleteExpiredHeaderPages(ctx context.Context, scan *accountSca
 	for _, box := range scan.boxes {
 		for _, m := range scan.expiredRecords[box.ID] {
 			isExpired[headerIndex.objectKey(box.ID, m.UID)] = true
+			if scan.purged.expunges != nil { // only a purge is worth rebuilding the text filters, from 256 bodies
+				isExpired[textIndex.objectKey(box.ID, m.UID)] = true
+			}
 		}
 	}
 	if len(isExpired) == 0 {

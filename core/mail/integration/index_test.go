@@ -34,3 +34,23 @@ func TestIndexIsSharedRebuiltAndCollected(t *testing.T) {
 		s.want("the page of an empty mailbox is kept", excludes("TURNIP"), false)
 	})
 }
+
+// A filter answers whether a message had a word, so it must not outlive the purge of that message.
+func TestPurgeDeletesTextFilter(t *testing.T) {
+	play(t, func(s *scene) {
+		const text = "\r\nparsnip"
+		a := s.login(0)
+		s.add(a, mail.Inbox, text)
+		s.add(a, mail.Inbox, "\r\nturnip")
+		box := s.open(a, mail.Inbox)
+		m, index := box.View().Messages.At(0), box.LoadIndex(s.ctx, []mail.UID{1})
+		index.Add(m, must(a.Summaries(s.ctx, []mail.BlobID{m.Blob}))[0], []byte(text))
+		index.Save(s.ctx)
+		s.sleep(time.Minute)
+		s.want("pages before the purge", s.countObjects(s.bucket(), "index/"), 1)
+
+		must(box.Expunge(s.ctx, uids(1, 1)))
+		must(a.PurgeDeleted(s.ctx))
+		s.want("pages after the purge", s.countObjects(s.bucket(), "index/"), 0)
+	})
+}
