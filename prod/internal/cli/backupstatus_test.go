@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -58,7 +59,9 @@ func TestBackupProblemsReachStatus(t *testing.T) {
 	c.env = slices.DeleteFunc(slices.Clone(c.env), func(v string) bool { return v == allowLocalBackups })
 	c.s.runLines("granary key create main\ngranary bucket create photos --owner main")
 	c.connect()
-	c.send("PUT", "/photos/wedding", strings.Repeat("x", 50_000))
+	photo := make([]byte, 50_000) // incompressible, so that it reaches the place at which the packs are damaged
+	rand.NewChaCha8([32]byte{}).Read(photo)
+	c.send("PUT", "/photos/wedding", string(photo))
 	c.awaitBackupReminder()
 
 	c.run(ExitFailed, "holds the node's data.*--allow-local", "backup create DIR/disk --new")
