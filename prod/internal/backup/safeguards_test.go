@@ -3,6 +3,7 @@ package backup
 import (
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,7 +21,9 @@ func TestRunsRepairDamagedPacks(t *testing.T) {
 	testtier.SkipSlow(t)
 	f := newFixture(t)
 	for _, key := range []string{"a", "b", "c", "deleted"} {
-		f.put(key, strings.Repeat(key[:1], 100_000))
+		content := make([]byte, 100_000) // incompressible, so that it lies in the middle of its pack
+		rand.NewChaCha8([32]byte{key[0]}).Read(content)
+		f.put(key, string(content))
 		f.createCompleteRun()
 	}
 	delete(f.keys, "deleted")
