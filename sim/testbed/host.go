@@ -12,8 +12,8 @@ import (
 	"granary/core/store/block"
 )
 
-// Host is what a machine provides to a store. A [Cluster] has simulated hosts, and package experiments/study also has
-// real ones. Like the simulator, a host must run one task at a time.
+// Host holds a machine's resources for a store. A [Cluster] has simulated hosts, and package experiments/study also
+// has real ones. Like the simulator, a host must run one task at a time.
 type Host struct {
 	Name, Zone string
 	Env        rt.Env

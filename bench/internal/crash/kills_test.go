@@ -51,7 +51,7 @@ func (k *killTest) runRounds(t *proctest.T) {
 	logCounts(t, k.causes)
 }
 
-// passSuffix matches the part of a kill's cause that tells how often the failpoint had been reached.
+// passSuffix matches the failpoint's pass count in the cause of a kill.
 var passSuffix = regexp.MustCompile(`, pass \d+`)
 
 // runRound kills nodes of one cluster under load and then verifies the cluster.

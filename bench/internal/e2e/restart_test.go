@@ -103,8 +103,8 @@ func (n *restartedNode) restartUnderLoad() {
 	}, n.restart)
 }
 
-// restartBehindBalancer probes an idle node every second. It must report three times that it is stopping, which is what
-// HAProxy and Kubernetes require by default.
+// restartBehindBalancer probes an idle node every second. It must report three times that it is stopping, the default
+// threshold of HAProxy and Kubernetes.
 func (n *restartedNode) restartBehindBalancer() {
 	warnings := 0
 	probe := func() error {

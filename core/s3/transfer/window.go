@@ -14,7 +14,7 @@ const (
 	// UnknownSize stands for the size of a transfer that may be large.
 	UnknownSize = math.MaxInt64
 
-	// windowBytesMin is what an uplink of 2 Mbit/s sends in a second. windowBytesMax bounds the memory.
+	// windowBytesMin is one second of traffic at 2 Mbit/s. windowBytesMax bounds the memory.
 	windowBytesMin = 256 << 10
 	windowBytesMax = 4 << 20
 	// requestBytes estimates what a transfer sends besides its content.
