@@ -37,7 +37,8 @@ type WriteAnswer struct {
 	// Head is the replica's newest timestamp for the key if Vote is Superseded, or the timestamp that a retry
 	// must exceed if Vote is TooOld. With the vote Newest, it is zero unless a newer write has overtaken this one.
 	Head hlc.Stamp
-	Err  error // the cause, if Vote is Failed or Refused
+	// Err is the cause, if Vote is Failed or Refused. With TooOld, it is set if the replica only cannot rule that out.
+	Err error
 }
 
 // Verdict is the outcome of a write according to the answers received so far.
@@ -366,7 +367,7 @@ func (t *Tally) causeOf(i int, node rt.NodeID) error {
 	switch {
 	case !ok:
 		return ErrSilent
-	case a.Vote == TooOld:
+	case a.Vote == TooOld && a.Err == nil:
 		return ErrTooOld
 	case a.Vote < Stored && a.Err == nil:
 		return ErrSilent

@@ -539,6 +539,27 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 	}
 }
 
+// Callers take ErrTooOld from a write-back for a deletion, and respond with success. A new store knows of no deletion.
+func TestPrecautionIsNoEvidenceOfDeletion(t *testing.T) {
+	c := newGCCluster(t)
+	c.atNewestLevel = true
+	a, old := c.nodes[0], cell{c.stamp(), 1}
+	c.put(a, old)
+	c.Run(5 * time.Minute)
+	c.replaceStore(c.nodes[1])
+	c.isolate(c.nodes[2])
+	c.do(a, func(ctx context.Context) {
+		row, err := a.cells.EncodeRow([]byte("k"), old)
+		if err == nil {
+			items := []WriteItem{{With: []replica.Row{row}}}
+			_, err = a.tables.WriteOne(ctx, Write{PK: markPK, Origin: replica.WriteBack, Items: items})
+		}
+		if !errors.Is(err, migration.ErrSyncing) || replica.IsTooOld(err) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 // gcCountingStore is a store that counts looks at GC states, and undoes all updates of rows.
 type gcCountingStore struct {
 	kv.Store

@@ -50,7 +50,7 @@ type Write struct {
 	// Global is set if the rows belong to global tables.
 	Global bool
 	// Origin is Coordinator for new rows, and WriteBack or ReadRepair for rows that were read from replicas.
-	// A TooOld answer to a write-back means that the rows have been deleted.
+	// quorum.ErrTooOld from a write-back means that the rows have been deleted.
 	Origin replica.Origin
 	// Decided is set if the rows only record the outcome of a conditional write that a quorum has already accepted.
 	// This node's replica then stores them at once, without waiting for another replica to admit them.
@@ -129,6 +129,9 @@ type wireAnswer struct {
 	Msg  string    `cbor:"4,keyasint,omitempty"`
 }
 
+// codePrecaution accompanies the vote TooOld from a replica that is not in sync, and has judged by its clock alone.
+const codePrecaution = "precaution"
+
 // wireVote is the wire encoding of a vote: its index in wireVotes.
 type wireVote uint8
 
@@ -195,6 +198,8 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 		resp.Answers[i] = wireAnswer{Vote: toWireVote(a.Vote), Head: a.Head}
 		if r, ok := a.Err.(*replica.Refusal); ok {
 			resp.Answers[i].Code, resp.Answers[i].Msg = r.Code, r.Msg
+		} else if a.Vote == quorum.TooOld && a.Err != nil && t.features.Has(replica.FeatureLinearizable) {
+			resp.Answers[i].Code = codePrecaution
 		}
 	}
 	return resp, nil
@@ -609,6 +614,8 @@ func writeVoteOf(reply quorum.Reply[*writeResponse], n int) quorum.WriteAnswer {
 	answer := quorum.WriteAnswer{Vote: a.Vote.toVote(), Head: a.Head}
 	if answer.Vote == quorum.Refused {
 		answer.Err = &replica.Refusal{Code: a.Code, Msg: a.Msg}
+	} else if a.Code == codePrecaution {
+		answer.Err = migration.ErrSyncing
 	}
 	return answer
 }

@@ -23,12 +23,11 @@ import (
 // purged for in-sync replicas and decided conditional writes; and collected for the copy of a store with a
 // lower watermark.
 
-// tooOldError rejects a whole batch item because one of its rows is too old. It carries the replica's answer.
+// tooOldError rejects a whole batch item because one of its rows is too old. It carries the replica's answer, whose Err
+// is migration.ErrSyncing if the row is above the closed timestamp, and only below the floor of a syncing replica.
 type tooOldError struct {
 	quorum.WriteAnswer
 	purged hlc.Stamp // the purge mark if the row is a tombstone below it, otherwise 0
-	// isPrecaution is set if the row is above the closed timestamp, and only below the floor of a syncing replica.
-	isPrecaution bool
 }
 
 // Error implements error.
@@ -46,7 +45,7 @@ func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 // That is no evidence that the others would refuse them too.
 func IsPrecaution(err error) bool {
 	e, ok := errors.AsType[*tooOldError](err)
-	return ok && e.isPrecaution
+	return ok && e.Err != nil
 }
 
 // checkAge returns the portion of an incoming row that may be stored, with its encoding, or a *tooOldError.
@@ -155,7 +154,9 @@ func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, 
 	e := &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.TooOld, Head: g.Closed}}
 	if newest <= tx.unsyncedFloor {
 		e.Head = max(e.Head, tx.unsyncedFloor+tx.closed.slack)
-		e.isPrecaution = t.def.Oldest(incoming) > g.Closed
+		if t.def.Oldest(incoming) > g.Closed {
+			e.Err = migration.ErrSyncing
+		}
 	}
 	return e
 }
