@@ -124,7 +124,7 @@ func (a *Account) deleteExpiredMessages(ctx context.Context, scan *accountScan) 
 	if err := a.makeExpungesDurable(ctx, scan, blobs); err != nil {
 		return 0, err
 	}
-	if err := a.deleteExpiredHeaderPages(ctx, scan); err != nil {
+	if err := a.deleteRevealingPages(ctx, scan, blobs); err != nil {
 		return 0, err
 	}
 	a.env.Sometimes("mail blob swept", len(blobs) > 0)

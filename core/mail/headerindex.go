@@ -17,6 +17,9 @@ const (
 	unsavedKeysMax = 16
 	// parsedHeaderMax is the number of a header's bytes from which its keys are derived.
 	parsedHeaderMax = 1 << 20
+	// These estimate the bytes that a cached page takes besides its keys: once, and for each entry of its map.
+	cachedPageOverhead = 256
+	cachedKeysOverhead = 80
 )
 
 type headerPage = indexPage[mime.HeaderKeys]
@@ -121,10 +124,10 @@ func (m *Mailbox) keepHeaderPages(pages []*headerPage) {
 			continue
 		}
 		isLast := m.View().UIDNext-p.first < uidsPerPage
-		size := 256
+		size := cachedPageOverhead
 		m.lock.Lock()
 		for _, keys := range p.values {
-			size += 80 + len(keys)
+			size += cachedKeysOverhead + len(keys)
 		}
 		isWorthSaving := p.unsaved >= unsavedKeysMax || (p.unsaved > 0 && !isLast)
 		if isWorthSaving && m.featureLevel >= headerIndexLevel {
@@ -140,28 +143,4 @@ func (m *Mailbox) keepHeaderPages(pages []*headerPage) {
 		forEachIndexPage(ctx, m, "write the header index", due, (*headerPage).write)
 		return nil
 	})
-}
-
-// deleteExpiredHeaderPages deletes the pages that may have the keys of a message whose retention has ended, so that
-// its subject and addresses do not outlive it.
-func (a *Account) deleteExpiredHeaderPages(ctx context.Context, scan *accountScan) error {
-	isExpired := map[string]bool{}
-	for _, box := range scan.boxes {
-		for _, m := range scan.expiredRecords[box.ID] {
-			isExpired[headerIndex.objectKey(box.ID, m.UID)] = true
-			if scan.purged.expunges != nil { // only a purge is worth rebuilding the text filters, from 256 bodies
-				isExpired[textIndex.objectKey(box.ID, m.UID)] = true
-			}
-		}
-	}
-	if len(isExpired) == 0 {
-		return nil
-	}
-	deleteIfExpired := func(ctx context.Context, key string) error {
-		if !isExpired[key] {
-			return nil
-		}
-		return a.bucket.deleteObject(ctx, key)
-	}
-	return a.bucket.eachObjectOlderThan(ctx, indexPrefix, a.env.Wall().Add(clockSkewMax), deleteIfExpired)
 }

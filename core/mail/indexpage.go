@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"granary/core/mail/mime"
 	"granary/core/rt"
@@ -137,4 +138,27 @@ func (p *indexPage[T]) write(ctx context.Context, m *Mailbox) error {
 		return err
 	}
 	return m.bucket.putObject(ctx, key, sealed)
+}
+
+// deleteRevealingPages deletes the header pages that may have the keys of a message whose retention has ended, so that
+// its subject and addresses do not outlive it. A purge of blobs also deletes all text filters, because no record may be
+// left of the mailboxes from which a message was moved. Only a purge is worth rebuilding them from the bodies.
+func (a *Account) deleteRevealingPages(ctx context.Context, scan *accountScan, blobs []BlobID) error {
+	isPurge := scan.purged.expunges != nil && len(blobs) > 0
+	isExpired := map[string]bool{}
+	for _, box := range scan.boxes {
+		for _, m := range scan.expiredRecords[box.ID] {
+			isExpired[headerIndex.objectKey(box.ID, m.UID)] = true
+		}
+	}
+	if len(isExpired) == 0 && !isPurge {
+		return nil
+	}
+	deleteIfRevealing := func(ctx context.Context, key string) error {
+		if isExpired[key] || (isPurge && !strings.HasSuffix(key, headerIndex.suffix)) {
+			return a.bucket.deleteObject(ctx, key)
+		}
+		return nil
+	}
+	return a.bucket.eachObjectOlderThan(ctx, indexPrefix, a.env.Wall().Add(clockSkewMax), deleteIfRevealing)
 }

@@ -54,3 +54,26 @@ func TestPurgeDeletesTextFilter(t *testing.T) {
 		s.want("pages after the purge", s.countObjects(s.bucket(), "index/"), 0)
 	})
 }
+
+// The record of the move has expired by then, so nothing leads from the message to the page that has its filter.
+func TestPurgeDeletesTextFilterOfMovedMessage(t *testing.T) {
+	play(t, func(s *scene) {
+		const text = "\r\nparsnip"
+		a := s.login(0)
+		s.add(a, mail.Inbox, text)
+		box := s.open(a, mail.Inbox)
+		m, index := box.View().Messages.At(0), box.LoadIndex(s.ctx, []mail.UID{1})
+		index.Add(m, must(a.Summaries(s.ctx, []mail.BlobID{m.Blob}))[0], []byte(text))
+		index.Save(s.ctx)
+		s.sleep(time.Minute)
+		s.moveAll(mail.Inbox, "Archive")
+		s.add(a, mail.Inbox, "\r\nturnip")
+
+		a = must(s.loginNextWeek())
+		check(a.CollectGarbage(s.ctx))
+		s.want("pages before the purge", s.countObjects(s.bucket(), "index/"), 1)
+		must(s.open(a, "Archive").Expunge(s.ctx, uids(1, 1)))
+		must(a.PurgeDeleted(s.ctx))
+		s.want("pages after the purge", s.countObjects(s.bucket(), "index/"), 0)
+	})
+}
