@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/importer"
@@ -97,6 +98,27 @@ func TestImportPassesOverBadFiles(t *testing.T) {
 		}
 		expectItems(t, startGranary(t, dir, args...), to, good, slices.Sorted(maps.Keys(bad)))
 		expectItems(t, startGranary(t, dir, append(args, exclusions...)...), to, good, nil)
+	}
+}
+
+// Two cameras give their files the same names. The newer file is no newer version of the other.
+func TestImportKeepsCopyOfAnotherSource(t *testing.T) {
+	dir := t.TempDir()
+	to, _ := startDevStore(t, dir, "")
+	to.Name = "photos"
+	writeFiles(t, dir, map[string]string{"first/a": "one", "second/a": "other"})
+	earlier := time.Now().Add(-time.Hour)
+	if err := os.Chtimes(filepath.Join(dir, "first/a"), earlier, earlier); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		args, want string
+		code       int
+	}{{"first photos", "one", 0}, {"second photos", "one", 1}, {"second photos --replace", "other", 0}} {
+		code, text := startGranary(t, dir, strings.Fields("import "+c.args)...).awaitExit()
+		if got, err := to.Get(t.Context(), "a", 100); string(got) != c.want || code != c.code {
+			t.Errorf("import %s: exit %d, content %q, %v:\n%s", c.args, code, got, err, text)
+		}
 	}
 }
 

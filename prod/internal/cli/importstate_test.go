@@ -93,7 +93,7 @@ func testImportFromClockAhead(c importCase, f *fakeSource) {
 			f.versions[n].content, f.versions[n].day = "22", tomorrow
 		}
 	})
-	c.expectImport(1, "ahead/client: differs in the destination, where no import has written it", "--skip", "dates")
+	c.expectImport(1, "ahead/client: differs in the destination, where no import from this source", "--skip", "dates")
 	c.expectVersions("client:3 copy:2")
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/importstate"
 )
 
 // keptDate returns the modification date that the copy of a version gets: whole seconds, after the start of
@@ -44,7 +45,8 @@ const (
 	keptNewer keepReason = "newer in the destination"
 	keptTie   keepReason = "differs in the destination, but has the same date, so either may be newer"
 	// keptForeign has the earlier date, which proves nothing: the source's clock may have been ahead.
-	keptForeign keepReason = "differs in the destination, where no import has written it (--replace overwrites it)"
+	keptForeign keepReason = "differs in the destination, where no import from this source has written it (--replace " +
+		"overwrites it)"
 	// keptImport is a copy of a version that the source has deleted, or comes from another source or from a backup.
 	keptImport keepReason = "newer in the destination, where an import or a restore has written it (--replace goes " +
 		"back to the source's older version)"
@@ -59,9 +61,11 @@ type keyMatcher struct {
 	m        *BucketTask
 	replace  bool
 	imported map[int]bool // by index in the destination
-	lost     map[int]bool // the destination versions that would be copies if they were readable
-	sums     map[*s3client.Version]string
-	headers  map[*s3client.Version]map[string]string
+	// otherSource has those of the imported versions whose mark names another source.
+	otherSource map[int]bool
+	lost        map[int]bool // the destination versions that would be copies if they were readable
+	sums        map[*s3client.Version]string
+	headers     map[*s3client.Version]map[string]string
 
 	sourceTwins, destinationTwins map[twinKey]int
 }
@@ -112,6 +116,7 @@ func alignVersions(ctx context.Context, m *BucketTask, p keyVersions, replace bo
 		m:                m,
 		replace:          replace,
 		imported:         map[int]bool{},
+		otherSource:      map[int]bool{},
 		lost:             map[int]bool{},
 		sums:             map[*s3client.Version]string{},
 		headers:          map[*s3client.Version]map[string]string{},
@@ -229,7 +234,7 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 		return keptNewer, err
 	case k.replace:
 		return "", err
-	case order < 0 && (imported || k.m.isReplacedAtReplica(current, source)):
+	case order < 0 && ((imported && !k.otherSource[d]) || k.m.isReplacedAtReplica(current, source)):
 		return "", err
 	case order < 0 && err == nil:
 		return k.keepUnlessCopy(ctx, current, keptForeign)
@@ -290,6 +295,8 @@ func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
 		h, err = e.Header, nil // a delete marker, an SSE-C object, or a version that is lost or was just deleted
 	}
 	k.imported[d] = h.Get(s3client.HeaderModified) != "" && h.Get(s3client.HeaderDateRestored) == ""
+	mark := h.Get(importstate.HeaderMark)
+	k.otherSource[d] = mark != "" && !strings.HasPrefix(mark, k.m.markPrefix())
 	return k.imported[d], err
 }
 
