@@ -51,6 +51,9 @@ func (s chunkSink[B]) WriteContent(ctx context.Context, data B, prefix content.I
 func newStoringSink[B any](r *Repository, write writeFunc[B]) chunkSink[B] {
 	slots := make(chan struct{}, writesMax)
 	store := func(ctx context.Context, data B, prefix content.IDPrefix, c compression.HeaderID) (content.ID, error) {
+		if r.isUncompressed && prefix == "" { // metadata has a prefix
+			c = content.NoCompression
+		}
 		slots <- struct{}{}
 		defer func() { <-slots }()
 		id, err := write(ctx, data, prefix, c)

@@ -38,9 +38,11 @@ type Options struct {
 	Passphrase string
 	// ReadOnly takes no lock, and prevents all writes but that of ProtectRun. Check works either way, but can then
 	// neither repair nor record damage.
-	ReadOnly  bool
-	RateLimit int64        // bytes per second to and from the destination; 0 means no limit
-	Warn      func(string) // receives reports of damage and repairs, one at a time; may be nil
+	ReadOnly bool
+	// Uncompressed stores the content of objects as it is, so that sizes reveal nothing more about it.
+	Uncompressed bool
+	RateLimit    int64        // bytes per second to and from the destination; 0 means no limit
+	Warn         func(string) // receives reports of damage and repairs, one at a time; may be nil
 }
 
 // Repository is an open backup. Unless it is read-only, it excludes other writers on this machine until it is closed.
@@ -67,6 +69,7 @@ type Repository struct {
 	refused   blob.ID      // that pack, which is saved with the suspects, so that later runs try it again
 	close     func() error
 
+	isUncompressed   bool        // see Options.Uncompressed
 	isReceiptRevoked atomic.Bool // saves repeated requests
 
 	warnMu sync.Mutex
@@ -102,11 +105,12 @@ var connect = func(ctx context.Context, o Options, create bool) (*Repository, er
 // openRepository takes ownership of b.
 func openRepository(ctx context.Context, b backend, o Options, create bool, now func() time.Time) (*Repository, error) {
 	r := &Repository{
-		storage:   &storage{backend: b, readOnly: o.ReadOnly, now: now},
-		warn:      o.Warn,
-		readSlots: make(chan struct{}, readsMax),
-		suspects:  map[blob.ID]bool{},
-		close:     sync.OnceValue(b.close),
+		storage:        &storage{backend: b, readOnly: o.ReadOnly, now: now},
+		warn:           o.Warn,
+		isUncompressed: o.Uncompressed,
+		readSlots:      make(chan struct{}, readsMax),
+		suspects:       map[blob.ID]bool{},
+		close:          sync.OnceValue(b.close),
 	}
 	r.location = o.Location
 	if b, ok := b.(*bucket); ok {

@@ -52,6 +52,18 @@ func TestContentIsCompressedUnderItsOldID(t *testing.T) {
 	}
 }
 
+func TestUncompressedContent(t *testing.T) {
+	m := newMemory()
+	o := Options{Passphrase: passphrase, Uncompressed: true}
+	r := must(openRepository(ctx, m, o, false, func() time.Time { return m.now }))
+	text := strings.Repeat("a line of text\n", 10_000)
+	id := must(must(r.Begin(ctx, "cluster", m.now)).WriteContent(ctx, strings.NewReader(text), -1))
+	chunk, _, _ := must(id.parse()).ContentID()
+	if stored := must(r.contents.ContentInfo(ctx, chunk)).PackedLength; int(stored) < len(text) {
+		t.Errorf("%d bytes take %d", len(text), stored)
+	}
+}
+
 func TestFailedWritePreventsCommit(t *testing.T) {
 	m := newMemory()
 	w := must(m.open().Begin(ctx, "cluster", m.now))
