@@ -18,7 +18,7 @@ import (
 type websiteFiles struct {
 	root    string                 // absolute, and without symbolic links
 	files   map[string]websiteFile // by object key
-	skipped []string               // keys of the files and directories that must not be published
+	skipped []string               // sorted keys of the files and directories that must not be published
 }
 
 // websiteFile is a regular file to publish.
@@ -39,7 +39,9 @@ func listWebsiteFiles(folder string) (*websiteFiles, error) {
 		return nil, err
 	}
 	w := &websiteFiles{root: root, files: map[string]websiteFile{}}
-	return w, w.addDirectory("", ".", nil)
+	err = w.addDirectory("", ".", nil)
+	slices.Sort(w.skipped)
+	return w, err
 }
 
 // addDirectory adds the entries of dir under a prefix. parents lists the directories that have led to it.
@@ -74,9 +76,12 @@ func (w *websiteFiles) addDirectory(prefix, dir string, parents []string) error 
 // isUnread reports whether a key lies at or below a skipped entry that is not hidden, such as a link that leaves the
 // directory. Nothing then shows that its file is gone.
 func (w *websiteFiles) isUnread(key string) bool {
-	return slices.ContainsFunc(w.skipped, func(skipped string) bool {
-		return strings.HasPrefix(key+"/", skipped+"/") && !isHidden(skipped)
-	})
+	for ; key != "." && key != "/"; key = path.Dir(key) {
+		if _, isSkipped := slices.BinarySearch(w.skipped, key); isSkipped && !isHidden(key) {
+			return true
+		}
+	}
+	return false
 }
 
 // resolve follows the symbolic links in a path. The path and the target are relative to the root.
