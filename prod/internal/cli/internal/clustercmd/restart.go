@@ -69,10 +69,6 @@ func checkRestarts(a *app.App, nodes []diagnosis.Node, deadline time.Time) error
 		if err == nil {
 			err = app.Call(a, admin.CheckRestart.For(n.ID), nil, nil)
 		}
-		if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_path" {
-			fmt.Fprintln(a.Err, "warning: the running version cannot check configurations before a restart")
-			break
-		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", cmp.Or(n.Name, display.ShortID(n.ID)), err))
 		}
