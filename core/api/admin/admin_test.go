@@ -22,6 +22,7 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/service/nodeinfo"
+	"granary/core/store/identity"
 )
 
 // TestGuardedRequiresToken checks that every TCP request needs a token, except health probes and local
@@ -145,6 +146,19 @@ func TestExplainWarnsOfVersions(t *testing.T) {
 		if got.Allowed || strings.Contains(got.Warning, "deny s3:GetObjectVersion") != warns {
 			t.Errorf("Deny of %s: %+v", action, got)
 		}
+	}
+}
+
+func TestMailKeyDoesNotCountAsAnOwner(t *testing.T) {
+	w := newCluster(t)
+	w.run(func(ctx context.Context) {
+		_, err := w.Machines[0].Node.Identities().PutKey(ctx, identity.Key{ID: "granary-mail", Secret: aSecret})
+		w.check(err)
+	})
+	var b bucketapi.Bucket
+	w.must("POST", "/v1/buckets", `{"name":"docs"}`, &b)
+	if b.Owner != "GKA" {
+		t.Errorf("the owner is %q, want the only other key", b.Owner)
 	}
 }
 

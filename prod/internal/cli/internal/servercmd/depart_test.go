@@ -26,3 +26,12 @@ func TestRepeatedDepartureAdvisesNothingNeedless(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovalOfGatewayNamesItsServices(t *testing.T) {
+	f := newFakeNode(0)
+	f.nodes[oldIndex].Partitions, f.nodes[oldIndex].SoleServices = 0, []string{"websites"}
+	err := f.runCommand(t, func(a *app.App) error { return RemoveNode(a, f.nodes[oldIndex].ID, false) })
+	if output := f.output.String(); err != nil || !strings.Contains(output, "ONLY node for websites") {
+		t.Errorf("got %v after:\n%s", err, output)
+	}
+}
