@@ -98,6 +98,19 @@ func TestBytesPerRequestStayConstant(t *testing.T) {
 	}
 }
 
+// As in etcd, a follower asks the leader only for an index, and serves the value itself.
+func TestRaftReadsMoveNoValues(t *testing.T) {
+	r := mustRun(t, writeStudy(t, `topology = "3dc-100ms-flat"
+		duration = "2s"
+		warmup = "5s"
+		seeds = 1
+		systems = [{ type = "raft", nodes = ["a1", "b1", "c1"] }]
+		clients = [{ at = ["b1"], rate = 20, mix = { get = 100 }, keys = 1, size = 100_000 }]`), Options{})
+	if row := r.readRows(t, "summary.csv", nil)[0]; row.Number("requests") < 10 || row.Number("zone_mb") > 0.1 {
+		t.Errorf("%s reads move %s MB between the zones", row["requests"], row["zone_mb"])
+	}
+}
+
 func TestRaftSettings(t *testing.T) {
 	r := mustRun(t, writeStudy(t, `topology = "3dc-100ms-flat"
 		duration = "2s"

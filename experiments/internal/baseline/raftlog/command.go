@@ -1,24 +1,16 @@
 package raftlog
 
-import (
-	"maps"
-	"slices"
-)
-
 // commandKind is the operation of a command.
 type commandKind uint8
 
 const (
 	put commandKind = iota + 1
 	remove
-	get
-	list
+	readIndex
 	tryLock
 	lock
 	unlock
 )
-
-func (k commandKind) isWrite() bool { return k == put || k == remove || k.isLockOp() }
 
 func (k commandKind) isLockOp() bool { return k >= tryLock }
 
@@ -36,12 +28,11 @@ type command struct {
 type response struct {
 	// NotLeader is set if the member is not, or is no longer, the leader. The caller retries at the next
 	// leader.
-	NotLeader bool     `cbor:"1,keyasint,omitempty"`
-	Absent    bool     `cbor:"2,keyasint,omitempty"`
-	Value     []byte   `cbor:"3,keyasint,omitempty"`
-	Keys      []string `cbor:"4,keyasint,omitempty"`
+	NotLeader bool `cbor:"1,keyasint,omitempty"`
+	// Index is, for readIndex, the position up to which the log has every acknowledged write.
+	Index uint64 `cbor:"2,keyasint,omitempty"`
 	// Holder is the ID of the request if it acquired the lock, and 0 otherwise.
-	Holder uint64 `cbor:"5,keyasint,omitempty"`
+	Holder uint64 `cbor:"3,keyasint,omitempty"`
 }
 
 // stateMachine is the key-value state built by applying the log. It is kept in memory only, so a restarted
@@ -66,13 +57,4 @@ func (s *stateMachine) apply(c command) {
 	} else {
 		delete(s.values, c.Key)
 	}
-}
-
-// read executes a get or list command.
-func (s *stateMachine) read(c *command) *response {
-	if c.Verb == list {
-		return &response{Keys: slices.Sorted(maps.Keys(s.values))}
-	}
-	value, ok := s.values[c.Key]
-	return &response{Absent: !ok, Value: value}
 }

@@ -29,8 +29,8 @@ const firstLeaderTicks = 100
 const inboxMax = 4096
 
 // member is one replica of the Raft log. It is owned by a single task, which takes its work from inbox. There
-// are two exceptions: request tasks read lead and state and modify attempts, and streams replace the outboxes of peers,
-// in both cases without blocking in between.
+// are two exceptions: request tasks read lead and the applied state and modify attempts, and streams replace the
+// outboxes of peers, in both cases without blocking in between.
 type member struct {
 	n        *testbed.Node
 	raw      *raft.RawNode
@@ -45,10 +45,12 @@ type member struct {
 	// pending holds the writes that await a response from this leader, by ID.
 	pending  map[uint64]*rt.Future[*response]
 	attempts []*leaderCall
+	// nextApplication is set, and replaced, when applied has grown.
+	nextApplication *rt.Future[empty]
 
 	readMode       ReadMode
-	newReads       []pendingRead        // that no round of heartbeats covers yet
-	readBatches    map[uint64]readBatch // by ID
+	newReads       []*rt.Future[*response] // that no round of heartbeats covers yet
+	readBatches    map[uint64]readBatch    // by ID
 	lastBatchID    uint64
 	confirmedReads []raft.ReadState // batches whose index is confirmed but not yet applied
 	leaseEnd       time.Duration
@@ -78,6 +80,7 @@ func (o Options) Open(n *testbed.Node) (testbed.Store, error) {
 		readMode:    o.Reads,
 		readBatches: map[uint64]readBatch{},
 	}
+	m.nextApplication = rt.NewFuture[empty](n.Env)
 	m.election.reset(n.Env)
 	switch {
 	case fresh && n.MemberIndex() == o.Leader:
@@ -180,6 +183,10 @@ func (m *member) handleReady(ctx context.Context) error {
 		if err := m.applyEntry(e); err != nil {
 			return err
 		}
+	}
+	if len(r.CommittedEntries) > 0 {
+		m.nextApplication.Set(empty{}, nil)
+		m.nextApplication = rt.NewFuture[empty](m.n.Env)
 	}
 	m.confirmedReads = append(m.confirmedReads, r.ReadStates...)
 	if r.SoftState != nil {

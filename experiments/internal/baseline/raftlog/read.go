@@ -15,10 +15,11 @@ import (
 type ReadMode string
 
 const (
-	// IndexReads wait at the leader for a round of heartbeats (ReadIndex). They are etcd's default.
+	// IndexReads get an index from the leader after a round of heartbeats (ReadIndex), and wait until their own member
+	// has applied it. They are etcd's default.
 	IndexReads ReadMode = "index"
-	// LeaseReads are served at once by a leader that has a lease, and otherwise like IndexReads. They are linearizable
-	// unless a monotonic clock stops or drifts by more than a tenth.
+	// LeaseReads get their index at once from a leader that has a lease, and otherwise like IndexReads. They are
+	// linearizable unless a monotonic clock stops or drifts by more than a tenth.
 	LeaseReads ReadMode = "lease"
 	// LocalReads return the state of the client's own member, which may be stale.
 	LocalReads ReadMode = "local"
@@ -31,25 +32,19 @@ const (
 // Source: Ongaro, "Consensus: bridging theory and practice", 2014, section 6.4.1.
 const leaseDuration = (electionTicks - 2) * tickInterval
 
-// pendingRead is a read that waits at the leader.
-type pendingRead struct {
-	command *command
-	result  *rt.Future[*response]
-}
-
 // readBatch holds the reads that one round of heartbeats confirms.
 type readBatch struct {
-	reads  []pendingRead
+	reads  []*rt.Future[*response]
 	sentAt time.Duration
 }
 
-// startRead serves a read under the lease, or adds it to the next batch.
-func (m *member) startRead(c *command, f *rt.Future[*response]) {
+// startRead gives a read its index under the lease, or adds it to the next batch.
+func (m *member) startRead(f *rt.Future[*response]) {
 	if m.readMode == LeaseReads && m.n.Env.Now() < m.leaseEnd {
-		f.Set(m.state.read(c), nil)
+		f.Set(&response{Index: m.applied}, nil)
 		return
 	}
-	m.newReads = append(m.newReads, pendingRead{c, f})
+	m.newReads = append(m.newReads, f)
 }
 
 // requestReadIndex starts a round of heartbeats for the new reads. The log up to the resulting index contains every
@@ -77,7 +72,7 @@ func (m *member) answerReads() {
 		delete(m.readBatches, id)
 		m.leaseEnd = batch.sentAt + leaseDuration
 		for _, r := range batch.reads {
-			r.result.Set(m.state.read(r.command), nil)
+			r.Set(&response{Index: m.applied}, nil)
 		}
 	}
 }
@@ -86,7 +81,7 @@ func (m *member) answerReads() {
 func (m *member) abandonReads() {
 	for _, id := range slices.Sorted(maps.Keys(m.readBatches)) {
 		for _, r := range m.readBatches[id].reads {
-			r.result.Set(&response{NotLeader: true}, nil)
+			r.Set(&response{NotLeader: true}, nil)
 		}
 	}
 	clear(m.readBatches)

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -29,10 +30,8 @@ var (
 	methodDoLarge = rpc.NewMethod[command, response]("raftlog.do-large", rpc.Bulk)
 )
 
-// commandMethodFor returns the RPC method for a command. Commands with potentially large responses share the
-// connection of large requests.
 func commandMethodFor(c *command) rpc.Method[command, response] {
-	if c.Verb == get || len(c.Value) > largeMessageBytes {
+	if len(c.Value) > largeMessageBytes {
 		return methodDoLarge
 	}
 	return methodDo
@@ -48,8 +47,8 @@ func (m *member) registerHandlers() {
 // serveCommand executes a command if this member is the leader, and responds with NotLeader otherwise.
 func (m *member) serveCommand(ctx context.Context, c *command) (*response, error) {
 	f := rt.NewFuture[*response](m.n.Env)
-	take := func() { m.startRead(c, f) }
-	if c.Verb.isWrite() {
+	take := func() { m.startRead(f) }
+	if c.Verb != readIndex {
 		data, err := codec.Marshal(c)
 		if err != nil {
 			return nil, err
@@ -89,9 +88,6 @@ type leaderCall struct{ cancel context.CancelFunc }
 func (s *store) submitCommand(ctx context.Context, c command) (*response, error) {
 	m := s.m
 	c.ID = m.n.Env.Rand("request").Uint64() | 1 // 0 stands for no holder of a lock
-	if m.readMode == LocalReads && !c.Verb.isWrite() {
-		return m.state.read(&c), nil
-	}
 	for {
 		if m.lead != 0 {
 			a, err := m.callLeader(ctx, &c)
@@ -115,25 +111,37 @@ func (m *member) callLeader(ctx context.Context, c *command) (*response, error) 
 	return commandMethodFor(c).Call(ctx, m.n.Endpoint, m.n.Members[m.lead-1], c)
 }
 
+// prepareRead returns when this member's state is as recent as the ReadMode prescribes. As in etcd, only an index
+// crosses the network.
+func (s *store) prepareRead(ctx context.Context) error {
+	if s.m.readMode == LocalReads {
+		return nil
+	}
+	a, err := s.submitCommand(ctx, command{Verb: readIndex})
+	for err == nil && s.m.applied < a.Index {
+		_, err = s.m.nextApplication.Get(ctx)
+	}
+	return err
+}
+
 // List returns the sorted keys, as the ReadMode prescribes.
 func (s *store) List(ctx context.Context) ([]string, error) {
-	a, err := s.submitCommand(ctx, command{Verb: list})
-	if err != nil {
+	if err := s.prepareRead(ctx); err != nil {
 		return nil, err
 	}
-	return a.Keys, nil
+	return slices.Sorted(maps.Keys(s.m.state.values)), nil
 }
 
 // Get reads a key as the ReadMode prescribes. It returns testbed.ErrNotFound if the key does not exist.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
-	a, err := s.submitCommand(ctx, command{Verb: get, Key: key})
-	switch {
-	case err != nil:
+	if err := s.prepareRead(ctx); err != nil {
 		return nil, err
-	case a.Absent:
+	}
+	value, ok := s.m.state.values[key]
+	if !ok {
 		return nil, testbed.ErrNotFound
 	}
-	return a.Value, nil
+	return value, nil
 }
 
 // Put appends a write to the Raft log and waits until the leader has applied it.
