@@ -53,6 +53,7 @@ type clientGroup struct {
 	ByNode             bool `toml:"by_node" json:"-"`
 
 	sizes   []int
+	lines   []traceLine
 	trace   []request
 	prefill []request // the writes that create the keys before the clients start
 }
@@ -84,7 +85,13 @@ func (s *study) checkClients(v *variant) {
 				g.At = append(g.At, n.Name)
 			}
 		}
+		if g.Trace != "" {
+			s.accept(s.readTrace(v, g), path+".trace")
+		}
+	}
 
+	for i := range v.Clients {
+		g, path := &v.Clients[i], joinPath("clients", i)
 		s.checkRequests(v, g, path)
 		if g.Count > 0 && slices.ContainsFunc(v.Clients[:i], func(earlier clientGroup) bool {
 			return earlier.Count > 0 && earlier.Prefix == g.Prefix && earlier.Mix[put] > 0
@@ -107,7 +114,7 @@ func (s *study) checkRequests(v *variant, g *clientGroup, path string) {
 	case g.Trace != "":
 		unused = slices.Concat(closedLoop, values, []string{"rate", "ping"})
 		s.require(g.Arrivals != "poisson", path+".arrivals", `the arrivals of a trace can only be made "regular"`)
-		s.accept(s.readTrace(v, g), path+".trace")
+		s.scheduleTrace(v, g)
 	case g.Ping != "":
 		unused = slices.Concat(closedLoop, values)
 		s.checkPings(v, g, path)

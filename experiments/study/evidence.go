@@ -183,11 +183,14 @@ func (s *study) checkExpectations() error {
 		case notLinearizable:
 			want = violated
 		}
+		if got == holds && !slices.ContainsFunc(v.runs, (*run).hasReadWrittenKey) {
+			got = unchecked
+		}
 		if expected == anything || len(v.runs) == 0 || slices.Contains(v.repeats, true) || got == want {
 			continue
 		}
 		lines += fmt.Sprintf("\n  %s: expected %s, but %s", s.nameVariant(v), expected, map[verdict]string{
-			unchecked: "no read has succeeded, so nothing was checked",
+			unchecked: "no read has succeeded for a key that the clients write, so nothing was checked",
 			holds:     "no run has violated linearizability",
 			undecided: "porcupine has reached no verdict; use more keys or fewer clients",
 			violated:  "a run has violated that",
@@ -197,4 +200,16 @@ func (s *study) checkExpectations() error {
 		return nil
 	}
 	return fmt.Errorf("%w:%s", ErrUnexpected, lines)
+}
+
+// hasReadWrittenKey reports whether a read has succeeded for a key that a client has written or deleted. The reads of
+// keys that only the prefill has written satisfy any guarantee.
+func (r *run) hasReadWrittenKey() bool {
+	isWritten := map[string]bool{}
+	for _, q := range r.Requests {
+		isWritten[q.Key] = isWritten[q.Key] || q.Operation == put || q.Operation == remove
+	}
+	return slices.ContainsFunc(r.Requests, func(q request) bool {
+		return q.Operation == get && q.Failure == "" && isWritten[q.Key]
+	})
 }

@@ -79,6 +79,7 @@ func TestExpectations(t *testing.T) {
 		{readAfterWrite, unsafeStudy, "no", ""},
 		{notLinearizable, unsafeStudy, "no", ""},
 		{linearizable, strings.Replace(unsafeStudy, "r = 1,", `r = 1, expect = "anything",`, 1), "no", ""},
+		{linearizable, strings.Replace(unsafeStudy, "get = 80, put = 20", "get = 100", 1), "yes", "nothing was checked"},
 		{linearizable, onlyWrites, "", "nothing was checked"},
 	} {
 		file := writeStudy(t, fmt.Sprintf("expect = %q\n%s", c.expect, c.text))

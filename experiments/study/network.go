@@ -1,6 +1,7 @@
 package study
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -32,7 +33,7 @@ func textOf(entry object, key string) string {
 // changeTopology applies the table [network] to the document of a topology. The changes take precedence: they displace
 // whatever in the document would override or exclude them. Both arguments may be modified, but changes keeps its
 // meaning.
-func changeTopology(document, changes object) {
+func changeTopology(document, changes object) error {
 	splitLinks(document)
 	splitLinks(changes)
 	zoneOf := mapZones(document, changes)
@@ -48,12 +49,18 @@ func changeTopology(document, changes object) {
 	}
 	for _, zone := range listEntries(document["zone"]) {
 		for _, changed := range listEntries(changes["zone"]) {
-			if textOf(changed, "name") == textOf(zone, "name") {
-				displaceZoneSettings(zone, changed)
+			if textOf(changed, "name") != textOf(zone, "name") {
+				continue
+			}
+			displaceZoneSettings(zone, changed)
+			if changed["schedule"] != nil && zone["schedule"] != nil {
+				return fmt.Errorf("the schedule of the zone %q would replace the topology's, which also changes what "+
+					"it omits; set up, down or delay as well, in its steps or beside it", textOf(zone, "name"))
 			}
 		}
 	}
 	mergeValues(document, changes, "")
+	return nil
 }
 
 // splitLinks replaces each link for both directions with two links.

@@ -48,3 +48,12 @@ func TestPathsWithoutEffectAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestScheduleKeepsTheRatesOfTheTopology(t *testing.T) {
+	const zone = `zone = [{ name = "a", %s schedule = [{ for = "1s", delay = "0s" }, { for = "1s", delay = "9ms" }] }]`
+	_, err := loadNetwork(t, "lte", fmt.Sprintf(zone, ""))
+	checkContains(t, fmt.Sprint(err), "would replace the topology's")
+	if _, err := loadNetwork(t, "lte", fmt.Sprintf(zone, `up = "2Mbit/s",`)); err != nil {
+		t.Error(err)
+	}
+}

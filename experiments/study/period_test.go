@@ -109,3 +109,14 @@ func TestListings(t *testing.T) {
 		checkNear(t, row, "mean_ms", want, 2)
 	}
 }
+
+// A client that waits out an outage begins no requests, but the timeline must not join the points around it.
+func TestOutageIsAGapInTheTimeline(t *testing.T) {
+	r := mustRun(t, writeStudy(t, `topology = "3dc-100ms-flat"
+		duration = "12s"
+		seeds = 1
+		faults = ["4s isolate c1 for 3s"]
+		systems = [{ type = "raft", nodes = ["a1", "b1", "c1"] }]
+		clients = [{ at = ["c1"], concurrency = 1, mix = { put = 100 }, keys = 1 }]`), Options{})
+	r.readRows(t, "timeline.csv", Row{"start_s": "5.000000", "requests": "0", "p50_ms": ""})
+}

@@ -174,13 +174,24 @@ const timelineIntervals = 60
 
 func listTimeline(v *variant, addLine func(...any)) {
 	v.forEachKind(func(clients, operation string, isSelected func(*request) bool) {
+		step := v.Duration.Duration / timelineIntervals
 		for i, s := range v.poolRuns(timelineIntervals, isSelected) {
-			if s.requests > 0 {
-				start := v.Duration.Duration * time.Duration(i) / timelineIntervals
+			start := v.Duration.Duration * time.Duration(i) / timelineIntervals
+			// Clients that wait out an outage begin no request. A line without latencies makes that a gap.
+			if s.requests > 0 || v.isWaitingForFault(start, start+step, isSelected) {
 				addLine(clients, operation, start, s.requests, s.failed, s.stale, s.wentBack, s.percentOf(s.failed),
 					s.percentOf(s.stale), s.percentile(500), s.percentile(1000))
 			}
 		}
+	})
+}
+
+// isWaitingForFault reports whether every run has a fault at start, and a selected request that lasts from before
+// then until end.
+func (v *variant) isWaitingForFault(start, end time.Duration, isSelected func(*request) bool) bool {
+	spans := func(q request) bool { return q.Start < start && q.Start+q.Latency >= end && isSelected(&q) }
+	return !slices.ContainsFunc(v.runs, func(r *run) bool {
+		return r.phaseAt(start) != during || !slices.ContainsFunc(r.Requests, spans)
 	})
 }
 

@@ -48,7 +48,9 @@ func (s *study) loadTopology(v *variant) bool {
 	if !s.accept(cmp.Or(err, toml.Unmarshal(base, &merged)), "topology") {
 		return false
 	}
-	changeTopology(merged, v.Network)
+	if !s.accept(changeTopology(merged, v.Network), "network") {
+		return false
+	}
 	if v.Inputs[v.topologyName], err = toml.Marshal(merged); err == nil {
 		v.topology, err = netsim.LoadTopology(v.topologyName, v.readInput)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -23,13 +24,13 @@ type traceLine struct {
 	seconds float64 // as in the file
 }
 
-// readTrace reads the requests of a group from a CSV file. A key that is read before it is written is prefilled.
+// readTrace sets the lines of a group from its CSV file, in the order of their times.
 func (s *study) readTrace(v *variant, g *clientGroup) error {
 	data, err := v.readInput(s.resolvePath(g.Trace))
 	if err != nil {
 		return err
 	}
-	lines, err := g.parseTrace(data)
+	lines, err := s.parseTrace(g, data)
 	if err != nil {
 		return err
 	}
@@ -38,11 +39,29 @@ func (s *study) readTrace(v *variant, g *clientGroup) error {
 	}
 	slices.SortStableFunc(lines, func(a, b traceLine) int { return cmp.Compare(a.seconds, b.seconds) })
 	s.spreadBursts(g, lines)
+	g.lines = lines
+	return nil
+}
 
-	var origin float64
-	if first := lines[0].seconds; first >= v.Duration.Seconds() { // such as a Unix time
-		origin = first
+// findTraceOrigin returns the time in a group's trace at which the measured period begins. Traces that begin after the
+// study's duration, such as those with Unix times, share the earliest of their times, so that they stay aligned.
+func (v *variant) findTraceOrigin(g *clientGroup) float64 {
+	isLate := func(g *clientGroup) bool { return len(g.lines) > 0 && g.lines[0].seconds >= v.Duration.Seconds() }
+	if !isLate(g) {
+		return 0
 	}
+	origin := g.lines[0].seconds
+	for i := range v.Clients {
+		if other := &v.Clients[i]; isLate(other) {
+			origin = min(origin, other.lines[0].seconds)
+		}
+	}
+	return origin
+}
+
+// scheduleTrace turns the lines of a group into its requests. A key that is read before it is written is prefilled.
+func (s *study) scheduleTrace(v *variant, g *clientGroup) {
+	lines, origin := g.lines, v.findTraceOrigin(g)
 	isKnownKey := map[string]bool{}
 	for i, line := range lines {
 		q, start := line.request, line.seconds-origin
@@ -58,7 +77,6 @@ func (s *study) readTrace(v *variant, g *clientGroup) error {
 		isKnownKey[q.Key] = true
 		g.trace, g.sizes = append(g.trace, q), append(g.sizes, q.Size)
 	}
-	return nil
 }
 
 // spreadBursts handles a trace whose times are all whole seconds, in ascending order. Regular arrivals spread the
@@ -86,7 +104,7 @@ func (s *study) spreadBursts(g *clientGroup, lines []traceLine) {
 }
 
 // parseTrace returns the requests of a CSV file, whose first line names its columns.
-func (g *clientGroup) parseTrace(data []byte) (lines []traceLine, err error) {
+func (s *study) parseTrace(g *clientGroup, data []byte) (lines []traceLine, err error) {
 	r := newTraceReader(data)
 	header, _ := r.Read()
 	if len(header) > 0 && strings.HasPrefix(header[0], "sep=") { // a hint for Excel
@@ -105,6 +123,10 @@ func (g *clientGroup) parseTrace(data []byte) (lines []traceLine, err error) {
 			return nil, fmt.Errorf("%s:1: a trace must begin with the names of its columns, and %s is missing", g.Trace,
 				name)
 		}
+	}
+	isOther := func(name string) bool { return !slices.Contains(traceColumns, name) }
+	if _, hasSize := columns["size"]; !hasSize && slices.ContainsFunc(slices.Collect(maps.Keys(columns)), isOther) {
+		s.warn("None of the columns of %s is named size, so every value has %d bytes.", g.Trace, sizeMin)
 	}
 
 	for {

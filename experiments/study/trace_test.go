@@ -17,6 +17,7 @@ func TestFormsOfTraces(t *testing.T) {
 			want:    "head t/k 8 0s, get t/k 8 1.5s, ",
 			warning: "last 1 of the 3 requests",
 		},
+		{trace: "start_s,operation,key,bytes\n1,get,k,100\n", want: "get t/k 8 1s, ", warning: "is named size"},
 		{trace: "start_s,operation,key\n1,get,k\n1,get,k\n", want: "get t/k 8 1s, get t/k 8 1s, ", warning: "bursts"},
 		{
 			trace:    "start_s,operation,key\n1,get,k\n1,get,k\n2,get,k\n",
@@ -38,6 +39,18 @@ func TestFormsOfTraces(t *testing.T) {
 			t.Errorf("%q: got %q and the warnings %q, want %q", c.trace, got, s.warnings, c.want)
 		}
 		checkContains(t, fmt.Sprint(s.warnings), c.warning)
+	}
+}
+
+func TestTracesShareTheirOrigin(t *testing.T) {
+	text := localStudy + `clients = [{ name = "r", trace = "r.csv" }, { name = "w", trace = "w.csv" }]`
+	s, err := load(writeStudy(t, text, [2]string{"r.csv", "start_s,operation,key\n1800000002,get,k\n"},
+		[2]string{"w.csv", "start_s,operation,key\n1800000000,put,k\n"}), Options{Stores: localStores})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if groups := s.variants[0].Clients; groups[0].trace[0].Start.Seconds() != 2 || groups[1].trace[0].Start != 0 {
+		t.Errorf("the read begins at %v, and the write at %v", groups[0].trace[0].Start, groups[1].trace[0].Start)
 	}
 }
 
