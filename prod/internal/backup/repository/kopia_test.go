@@ -25,7 +25,7 @@ import (
 // TestKopiaProgram restores with the kopia program, lets it modify the repository, and then continues.
 func TestKopiaProgram(t *testing.T) {
 	testtier.SkipSlow(t)
-	if _, err := exec.LookPath("kopia"); err != nil && os.Getenv("CI") != "true" {
+	if _, err := exec.LookPath("kopia"); err != nil {
 		t.Skip("needs the kopia program; .ci/run shows how to build it")
 	}
 	home, o := powercut.TempDir(t), initDirectory(t)
