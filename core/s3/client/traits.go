@@ -24,6 +24,7 @@ type Traits struct {
 	virtualHosted atomic.Bool            // the bucket's name belongs in the host name
 	region        atomic.Pointer[string] // which the store has named in a refusal
 	cacheControl  atomic.Pointer[string] // which it serves for an object that has none
+	addsExpires   atomic.Bool            // it serves an Expires header for such an object
 }
 
 // EqualPartsMax is the number of parts that every known store accepts.
@@ -60,12 +61,15 @@ func (t *Traits) LearnDefaultHeaders(sent, served http.Header) {
 	if value := served.Get("Cache-Control"); value != "" && sent.Get("Cache-Control") == "" {
 		t.cacheControl.Store(&value)
 	}
+	if served.Get("Expires") != "" && sent.Get("Expires") == "" {
+		t.addsExpires.Store(true)
+	}
 }
 
 // IsDefaultHeader reports whether the store serves a header, given by its canonical name, for objects that lack it.
 func (t *Traits) IsDefaultHeader(name, value string) bool {
 	known := t.cacheControl.Load()
-	return name == "Cache-Control" && known != nil && *known == value
+	return (name == "Cache-Control" && known != nil && *known == value) || (name == "Expires" && t.addsExpires.Load())
 }
 
 // removeDerivedExpiry removes an Expires header that follows from the time of the response, and so is not the object's.

@@ -91,6 +91,19 @@ func TestFreshExpiryIsKept(t *testing.T) {
 	}
 }
 
+// A store that adds an Expires header would otherwise get every object again in each comparison.
+func TestAddedExpiryIsLearned(t *testing.T) {
+	served, traits := http.Header{"Expires": {"Sun, 09 Sep 2001 01:46:40 GMT"}}, new(Traits)
+	traits.LearnDefaultHeaders(served, served)
+	if traits.IsDefaultHeader("Expires", "0") {
+		t.Error("a header that was sent passes for the store's own")
+	}
+	traits.LearnDefaultHeaders(http.Header{}, served)
+	if !traits.IsDefaultHeader("Expires", "0") {
+		t.Error("the added header was not learned")
+	}
+}
+
 // An object is read as it is stored, from a store that decompresses it and adds an Expires header, as Google's does.
 func TestTranscodedObject(t *testing.T) {
 	now := time.Unix(1e9, 0).UTC()
