@@ -74,12 +74,13 @@ func TestEvidenceKeepsTheSourcesOfReads(t *testing.T) {
 
 func TestExpectations(t *testing.T) {
 	onlyWrites := strings.Replace(unsafeStudy, "get = 80, put = 20", "put = 100", 1)
+	onlyReads := strings.Replace(unsafeStudy, "get = 80, put = 20", "get = 100", 1)
 	for _, c := range []struct{ expect, text, verdict, want string }{
 		{linearizable, unsafeStudy, "no", "quorum: expected linearizable, but a run has violated that"},
 		{readAfterWrite, unsafeStudy, "no", ""},
 		{notLinearizable, unsafeStudy, "no", ""},
 		{linearizable, strings.Replace(unsafeStudy, "r = 1,", `r = 1, expect = "anything",`, 1), "no", ""},
-		{linearizable, strings.Replace(unsafeStudy, "get = 80, put = 20", "get = 100", 1), "yes", "nothing was checked"},
+		{linearizable, onlyReads, "yes", "nothing was checked"},
 		{linearizable, onlyWrites, "", "nothing was checked"},
 	} {
 		file := writeStudy(t, fmt.Sprintf("expect = %q\n%s", c.expect, c.text))
