@@ -8,7 +8,7 @@ import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
 
 // importFiles stores files, given by their contents, in the shared place.
 function importFiles({ folder, granary }, name, files) {
-  granary("import", writeFiles(`${folder}/${name}`, files), "family");
+  granary("import", writeFiles(`${folder}/${name}`, files), "family", "--replace");
 }
 
 const rows = page => page.locator("ul.trash > li");
@@ -160,7 +160,7 @@ export async function checkUndo({ child, folder, granary }, screen) {
   await deleteEntry(page, "earlier.txt");
   await followLink(page, "All files");
   await deleteEntry(page, "Trip");
-  granary("import", writeFiles(folder + "/second", { "Trip/plan.txt": "newer" }), "anna");
+  granary("import", writeFiles(folder + "/second", { "Trip/plan.txt": "newer" }), "anna", "--replace");
   await press(page, "Undo");
   await expectText(page, /1 file could not be restored.\sTrip.plan.txt: another file has its name now/);
   assert.deepEqual(trashed(), ["Trip/earlier.txt", "Trip/plan.txt"]);
