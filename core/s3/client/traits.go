@@ -24,7 +24,6 @@ type Traits struct {
 	virtualHosted atomic.Bool            // the bucket's name belongs in the host name
 	region        atomic.Pointer[string] // which the store has named in a refusal
 	cacheControl  atomic.Pointer[string] // which it serves for an object that has none
-	addsExpires   atomic.Bool            // it serves an Expires header for such an object
 }
 
 // EqualPartsMax is the number of parts that every known store accepts.
@@ -61,21 +60,19 @@ func (t *Traits) LearnDefaultHeaders(sent, served http.Header) {
 	if value := served.Get("Cache-Control"); value != "" && sent.Get("Cache-Control") == "" {
 		t.cacheControl.Store(&value)
 	}
-	if served.Get("Expires") != "" && sent.Get("Expires") == "" {
-		t.addsExpires.Store(true)
-	}
 }
 
 // IsDefaultHeader reports whether the store serves a header, given by its canonical name, for objects that lack it.
 func (t *Traits) IsDefaultHeader(name, value string) bool {
 	known := t.cacheControl.Load()
-	return (name == "Cache-Control" && known != nil && *known == value) || (name == "Expires" && t.addsExpires.Load())
+	return name == "Cache-Control" && known != nil && *known == value
 }
 
 // removeDerivedExpiry removes an Expires header that follows from the time of the response, and so is not the object's.
 // Google Cloud Storage adds one, which also gives its default for Cache-Control away. t may be nil.
 func (t *Traits) removeDerivedExpiry(h http.Header) {
-	if h.Get("X-Goog-Stored-Content-Encoding") == "" { // elsewhere, a client has just set both headers
+	// With any other lifetime, and without Google's header, a client may have just set both headers.
+	if h.Get("X-Goog-Stored-Content-Encoding") == "" && h.Get("Cache-Control") != "private, max-age=0" {
 		return
 	}
 	_, maxAge, found := strings.Cut(h.Get("Cache-Control"), "max-age=")

@@ -91,16 +91,13 @@ func TestFreshExpiryIsKept(t *testing.T) {
 	}
 }
 
-// A store that adds an Expires header would otherwise get every object again in each comparison.
-func TestAddedExpiryIsLearned(t *testing.T) {
-	served, traits := http.Header{"Expires": {"Sun, 09 Sep 2001 01:46:40 GMT"}}, new(Traits)
-	traits.LearnDefaultHeaders(served, served)
-	if traits.IsDefaultHeader("Expires", "0") {
-		t.Error("a header that was sent passes for the store's own")
-	}
-	traits.LearnDefaultHeaders(http.Header{}, served)
-	if !traits.IsDefaultHeader("Expires", "0") {
-		t.Error("the added header was not learned")
+// Replication would otherwise send every object again in each comparison.
+func TestImmediateExpiryIsTheStoresOwn(t *testing.T) {
+	now := time.Unix(1e9, 0).UTC().Format(http.TimeFormat)
+	h, traits := http.Header{"Cache-Control": {"private, max-age=0"}, "Date": {now}, "Expires": {now}}, new(Traits)
+	traits.removeDerivedExpiry(h)
+	if h.Get("Expires") != "" || !traits.IsDefaultHeader("Cache-Control", h.Get("Cache-Control")) {
+		t.Errorf("the headers were taken for the object's: %v", h)
 	}
 }
 
