@@ -3,8 +3,10 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	s3client "granary/core/s3/client"
 )
@@ -94,8 +96,14 @@ func TestImportOfSuspendedBucket(t *testing.T) {
 	close(free)
 	expectComplete(repeated, "both:3* both:1 gone:3* gone:1 kept:1 plain:x*")
 
+	// The two stores would date these writes differently if a new second began between them.
+	date := time.Now().UTC().Format(http.TimeFormat)
 	for _, b := range []*s3client.Bucket{from, to} {
-		must(b.Delete(ctx, "both", ""), put(b, "gone", 4), put(b, "kept", 4))
+		must(b.Delete(ctx, "both", ""))
+		for _, key := range []string{"gone", "kept"} {
+			_, err := b.Put(ctx, key, http.Header{s3client.HeaderModified: {date}}, strings.NewReader("xxxx"), 4)
+			must(err)
+		}
 	}
 	c.expectHistories(describeHistories(t, from))
 

@@ -71,7 +71,7 @@ func (c nodeConfirmCmd) Run(a *app.App) error {
 	return a.PrintResult(route.EmptyResponse{}, func() {
 		a.Printf("lifecycle rules and bucket replication are resumed\n%s\n"+
 			"Replication sends only changes. To compare all objects, repeat the command that set each destination\n"+
-			"It keeps what is newer there. To get that back, run granary import --copy-absent\n",
+			"It keeps what is newer there. To get that back, use granary import --copy-absent\n",
 			verification)
 	})
 }
