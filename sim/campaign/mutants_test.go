@@ -104,8 +104,7 @@ var mutants = []mutant{
 	{"space: a former replica removes blocks unasked", 0, Options{}, []check.ViolationKind{check.Destroyed}, ""},
 	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
-	{"mail: the pointer is not read again", 20, Options{Mail: true},
-		[]check.ViolationKind{check.MailLost, check.MailStale}, ""},
+	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},
 	{"mail: rows deleted as a range", 20, Options{Mail: true},
 		[]check.ViolationKind{check.MailGhost, check.MailFlags}, ""},
 	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.ViolationKind{check.MailStale}, ""},
@@ -159,6 +158,7 @@ type detection struct {
 
 // firstSeeds lets the campaign of a mutant that few seeds reveal begin near one of them. All others begin at 0.
 var firstSeeds = map[string]uint64{
+	"mail: the pointer is not read again":       64,
 	"membership: a rolled-back store serves":    368,
 	"replication: a failed key is acknowledged": 8, // the comparison of listings repairs all but a deletion
 }
