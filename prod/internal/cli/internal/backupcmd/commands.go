@@ -91,9 +91,9 @@ func (d Destination) formatArguments() string {
 func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
 	o.Destination = repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region}
 	o.Warn = func(text string) { printWarning(a, text) }
-	if loaded, err := config.Load(a.ConfigSources(nil)); err == nil { // a restore needs no configuration
-		o.Uncompressed = !loaded.Config.Data.Compress
-	}
+	// A configuration that cannot be read may forbid compression, but must not prevent a backup or a restore.
+	loaded, configErr := config.Load(a.ConfigSources(nil))
+	o.Uncompressed = configErr != nil || !loaded.Config.Data.Compress
 	if o.IsS3() {
 		o.Key, o.Secret = d.lookUpCredentials(a)
 		o.Region = cmp.Or(d.Region, d.lookUpSetting(a, "GRANARY_BACKUP_REGION"))
