@@ -54,8 +54,9 @@ func changeTopology(document, changes object) error {
 			}
 			displaceZoneSettings(zone, changed)
 			if changed["schedule"] != nil && zone["schedule"] != nil {
-				return fmt.Errorf("the schedule of the zone %q would replace the topology's, which also changes what "+
-					"it omits; set up, down or delay as well, in its steps or beside it", textOf(zone, "name"))
+				return fmt.Errorf("the schedule of the zone %q would replace the topology's, and lose a rate or a "+
+					"delay that only that one sets; add the missing up, down or delay to the zone or its steps",
+					textOf(zone, "name"))
 			}
 		}
 	}
