@@ -31,7 +31,7 @@ const (
 	// those of busy processors.
 	remoteRTT = 2 * time.Millisecond
 	// farRTT is the round-trip time from which a round trip costs more than the ways of avoiding it: a second
-	// disk sync for a speculative read, or many connections for a striped block.
+	// disk sync for a speculative commit, or many connections for a striped block.
 	farRTT = 10 * time.Millisecond
 )
 

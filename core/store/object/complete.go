@@ -20,8 +20,6 @@ import (
 //     names the blocks of its content.
 //   - A completion turns the listed attempts into a version of the object. The version's ID is derived from
 //     the upload ID and the part list, so a retry arrives at the same one.
-//   - A speculative read asks only the nearest replica. A write that is based on it takes effect only if a
-//     read quorum confirms that it has the same rows, so a missed abort or part prevents the write.
 //   - A write with an unknown outcome has failed, but may still become visible.
 
 // CompleteUpload assembles the listed parts of a multipart upload into an object. It is idempotent: a retry
@@ -29,7 +27,7 @@ import (
 //
 // Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, ErrDeclaredSize,
 // ErrEncrypted, any error from o.Combine, *quorum.Error.
-// Cost: 2 round trips, 3 with versioning, 1 with a speculative read, or more for thousands of parts.
+// Cost: 2 round trips, 3 with versioning, or more for thousands of parts.
 func (u Uploads) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
 	if err := checkPartOrder(o.Parts); err != nil {
@@ -39,22 +37,7 @@ func (u Uploads) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, i
 	if err != nil {
 		return Info{}, err
 	}
-
-	// Once a read quorum has confirmed the speculative read, the outcome of its write stands, even if it is
-	// an error.
-	info, confirmed, early := c.completeSpeculatively(ctx)
-	if confirmed {
-		return info, early
-	}
-
-	// A replica whose reply was lost may have confirmed and stored the speculative write. A failure of the
-	// second attempt is then not definite.
-	info, err = c.completeAfterQuorumRead(ctx)
-	if errors.Is(early, quorum.ErrUnknown) {
-		u.s.env.Sometimes("a speculative completion had an unknown outcome", true)
-		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
-	}
-	return info, err
+	return c.complete(ctx)
 }
 
 // completion is one call of CompleteUpload. Its writes share a nonce, which identifies them in the upload's row.
@@ -77,67 +60,8 @@ func (u Uploads) newCompletion(ctx context.Context, w objectWrite, id UploadID, 
 	return c, err
 }
 
-// completeSpeculatively completes the upload in one round trip, based on the nearest replica's rows. If
-// confirmed is false, no read quorum is known to have returned these rows, and err is the outcome of the write
-// that was sent, if any.
-func (c *completion) completeSpeculatively(ctx context.Context) (info Info, confirmed bool, err error) {
-	s := c.s
-	k := c.w.key
-	parts := c.options.Parts
-	if c.w.Condition.IsSet() {
-		// A conditional write may be decided as soon as it is proposed, so it cannot await a confirmation.
-		return Info{}, false, nil
-	}
-
-	if !s.tables.MayRepeatWrites(s.options.Consistency) { // as an unconfirmed completion would have to be
-		return Info{}, false, nil
-	}
-
-	// The confirmation covers a single fetch, which must therefore include all listed parts.
-	if parts[len(parts)-1].Number >= parts[0].Number+s.Uploads().partsPerFetch() {
-		return Info{}, false, nil
-	}
-
-	// Until the commit, nothing has been written. Every obstacle is left to the caller's quorum read, because
-	// one replica may be out of date and cannot justify an error.
-	args, err := s.Uploads().fetchPartsArgsFrom(k, c.id, parts[0].Number)
-	if err != nil {
-		return Info{}, false, nil
-	}
-
-	f, commit, ok := s.tables.FetchSpeculatively(ctx, model.QueryParts, model.PartitionKeyOf(c.w.bucket), args,
-		"upload of "+model.QuoteKey(k))
-	if !ok {
-		return Info{}, false, nil
-	}
-	defer f.Close()
-
-	up, found, _ := table.DecodeRow(f, s.rows.Uploads, model.UploadSortKey(k, c.id))
-	attempts, err := s.Uploads().decodeAttempts(f)
-	if err != nil {
-		return Info{}, false, nil
-	}
-	if !found || !up.IsOpen() {
-		return Info{}, false, nil
-	}
-	if decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
-		return Info{}, false, nil
-	}
-
-	v, err := c.buildVersion(up, attempts)
-	if err != nil { // the replica may lack a part, so only a quorum read can reject the request
-		return Info{}, false, nil
-	}
-
-	// The write travels while the read is being confirmed, which saves the round trip. commit.Ready is set by
-	// that confirmation.
-	info, err = c.commit(ctx, up, attempts, v, commit)
-	s.env.Sometimes("a speculative completion was not confirmed", !commit.Ready.Done())
-	return info, commit.Ready.Done(), err
-}
-
-// completeAfterQuorumRead reads the upload and its parts at a quorum, and then completes it.
-func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) {
+// complete reads the upload and its parts at a quorum, and then completes it.
+func (c *completion) complete(ctx context.Context) (Info, error) {
 	b, k := c.w.bucket, c.w.key
 	up, attempts, err := c.s.Uploads().readListedParts(ctx, b, k, c.id, c.options.Parts)
 	if err != nil {
@@ -150,11 +74,7 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 	// An earlier completion is recognized before the parts are assembled. A retry that went on to commit would
 	// give the object a new timestamp, and so undo an overwrite or a deletion that was acknowledged since the
 	// first completion.
-	final, err := c.isCompletionFinal(ctx, up)
-	if err != nil {
-		return Info{}, err
-	}
-	if final {
+	if up.State >= model.UploadCompleted {
 		return c.repeatCompletion(ctx, up)
 	}
 
@@ -165,23 +85,7 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 	if err := c.s.Uploads().replicateBlockLists(ctx, b, k, v, attempts); err != nil {
 		return Info{}, err
 	}
-	return c.commit(ctx, up, attempts, v, nil)
-}
-
-// isCompletionFinal reports whether the upload has a completion that this call must not write again with a later
-// timestamp.
-//
-// This call's own speculative write may have a lower timestamp than an earlier write of the key, and the votes that
-// would have shown that were lost. A quorum read takes their place, because writing again leaves a duplicate version.
-func (c *completion) isCompletionFinal(ctx context.Context, up model.UploadRow) (bool, error) {
-	if up.State < model.UploadCompleted {
-		return false, nil
-	}
-	if up.CompletionNonce != c.nonce {
-		return true, nil
-	}
-	current, err := c.s.readCurrentVersion(ctx, c.w.bucket, c.w.key)
-	return current.Head() == up.Completion.Head(), err
+	return c.commit(ctx, up, attempts, v)
 }
 
 // buildVersion checks the listed parts against the upload's attempts, and returns the version that they form.
@@ -222,9 +126,9 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 	return v, err
 }
 
-// commit writes version v and the completed upload's row in one batch. speculative is nil after a quorum read.
-func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []partAttempt, v model.Version,
-	speculative *table.SpeculativeCommit) (Info, error) {
+// commit writes version v and the completed upload's row in one batch.
+func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []partAttempt,
+	v model.Version) (Info, error) {
 	s := c.s
 	k := c.w.key
 
@@ -247,7 +151,7 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 	endUpload := func(stamped model.Version) ([]replica.Row, error) {
 		return s.rows.CompletedUploadRow(k, c.id, up, stamped)
 	}
-	info, err := s.commitWithRows(ctx, c.w, v, lists, speculative, endUpload)
+	info, err := s.commitWithRows(ctx, c.w, v, lists, nil, endUpload)
 	var r *replica.Refusal
 	if !errors.As(err, &r) {
 		return info, err

@@ -313,7 +313,7 @@ func (u Uploads) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key
 	}
 	k, id := Key(ref.Key), UploadID(ref.Upload)
 	sort := model.UploadSortKey(k, id)
-	if f, _, ok := u.s.tables.FetchSpeculatively(ctx, model.QueryUpload, model.PartitionKeyOf(ref.Bucket), sort,
+	if f, ok := u.s.tables.FetchSpeculatively(ctx, model.QueryUpload, model.PartitionKeyOf(ref.Bucket), sort,
 		"upload of "+model.QuoteKey(k)); ok {
 		defer f.Close()
 		up, ok, _ := table.DecodeRow(f, u.s.rows.Uploads, sort)

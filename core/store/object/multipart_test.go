@@ -298,7 +298,7 @@ func TestSlowComplete(t *testing.T) {
 	ended := false
 	slow.Env.Go("slow complete", func() {
 		ctx := slow.Env.Background()
-		s := slow.store.atLevel(table.Monotonic) // a speculative completion would be stopped before the replicas vote
+		s := slow.store.atLevel(table.Monotonic)
 		_, slowErr = s.Uploads().CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{
 			Parts: refs,
 			Size:  -1,

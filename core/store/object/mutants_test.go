@@ -27,20 +27,6 @@ func TestCommitBeforeBlockLosesData(t *testing.T) {
 	}
 }
 
-// If the replica that served a speculative read may also confirm it, it completes an upload that was aborted.
-func TestSelfConfirmedReadRevivesAbortedUpload(t *testing.T) {
-	if replicas, _ := completeAfterMissedAbort(t, "speculative: a replica confirms its own read"); replicas == 0 {
-		t.Error("a completion that no read quorum supports is not noticed")
-	}
-}
-
-// If confirmers do not compare their rows, a completion uses a part that has been replaced.
-func TestUncomparedReadUsesReplacedPart(t *testing.T) {
-	if err := completeAfterMissedPart(t, "speculative: reads are not compared"); err == nil {
-		t.Error("a completion from stale parts is not noticed")
-	}
-}
-
 // If only the object row protects the parts of an upload, deleting one of its versions destroys the other.
 func TestForgottenCompletionLosesContent(t *testing.T) {
 	c := reclaimCluster(t, 1, "reclaim: parts go with one of two completions")

@@ -118,5 +118,5 @@ func (r Restorer) restoreParts(ctx context.Context, w objectWrite, id UploadID, 
 	if err := r.s.Uploads().replicateBlockLists(ctx, w.bucket, w.key, stored, attempts); err != nil {
 		return Info{}, err
 	}
-	return c.commit(ctx, up, attempts, stored, nil)
+	return c.commit(ctx, up, attempts, stored)
 }

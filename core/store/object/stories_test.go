@@ -365,37 +365,25 @@ func sleeper(c *testCluster) error {
 func TestLateCompletion(t *testing.T) {
 	for _, m := range withControl(sched.MutantsToTest("gc: a forgotten upload goes on")) {
 		c := newClusterOf(t, 31, 16*kib, flat(), quick(), withUncheckedCommits(m)...)
-		if err := sleepInCompletion(c, false); (err != nil) != (m != "") {
+		if err := sleepInCompletion(c); (err != nil) != (m != "") {
 			t.Errorf("mutant %q: lost: %v", m, err)
 		}
 	}
 }
 
-// The same story for a completion that sleeps after its speculative read.
-func TestLateSpeculativeCompletion(t *testing.T) {
-	if err := sleepInCompletion(newClusterOf(t, 31, 16*kib, flat(), quick(), ""), true); err != nil {
-		t.Error(err)
-	}
-}
-
-// sleepInCompletion suspends a completion after its speculative read, or else after its quorum read.
-func sleepInCompletion(c *testCluster, speculative bool) error {
+// sleepInCompletion suspends a completion after its quorum read.
+func sleepInCompletion(c *testCluster) error {
 	a, b := c.nodes[0], c.nodes[1]
 	c.startAll()
 	id := a.upload("k", content(1, 50*kib), 1)
 	goOn, done := rt.NewFuture[struct{}](a.Env), false
 	var late error
 	c.atPreviousLevel = true
-	skipAttempt := !speculative
 	a.Env.Go("slow completion", func() {
 		_, late = a.store.Uploads().CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
 			Parts: []PartRef{{Number: 1, ETag: "etag"}},
 			Size:  -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
-				if skipAttempt { // an error ends the speculative attempt
-					skipAttempt = false
-					return BodyDigests{}, ErrInvalidPart
-				}
 				_, err := goOn.Get(rt.Forever)
 				return BodyDigests{ETag: "whole"}, err
 			},

@@ -152,6 +152,7 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		n.tables.RegisterFetch("cell", fetchOneRow(n.cells))
 		n.tables.RegisterFetch("lock", fetchOneRow(n.locks))
 		n.tables.RegisterFetch("item", fetchOneRow(n.items))
+		n.tables.EnableSpeculativeWrites(func(context.Context, []byte) error { return nil })
 		if full {
 			n.tables.Start()
 		}

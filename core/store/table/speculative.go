@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -14,7 +15,7 @@ import (
 )
 
 // ErrPrecondition means that a replica did not apply a speculative write and never will, because it could not
-// confirm in time that the referenced blocks are durable, or could not confirm a speculative read.
+// confirm in time that the referenced blocks are durable.
 var ErrPrecondition = rpc.RegisterError("table.precondition_failed",
 	errors.New("the preconditions of a speculative write do not hold"))
 
@@ -30,33 +31,34 @@ const (
 // SpeculativeCommit lets a write be sent before the blocks that it references are durable. A replica applies the
 // write as soon as the preconditions hold, which it can learn from a nearby block replica well before the
 // coordinator does. Once the coordinator has confirmed the blocks, it resends the write without
-// preconditions. FetchSpeculatively returns a second kind, whose precondition is the result of a read.
+// preconditions.
 type SpeculativeCommit struct {
 	// Preconditions is passed to the function given to EnableSpeculativeWrites.
 	Preconditions []byte
 	// Ready completes once all blocks are durable, or with an error if a block cannot be stored.
 	Ready *rt.Future[struct{}]
-
-	// read, if not nil, replaces Preconditions. Ready then completes once a replica has confirmed the read.
-	read *readCheck
 }
 
 // awaitsBlocks reports whether c, which may be nil, depends on blocks that are not known to be durable yet.
-func (c *SpeculativeCommit) awaitsBlocks() bool { return c != nil && c.read == nil && !c.Ready.Done() }
-
-// isConfirmedRead reports whether the write depends on a speculative read that has been confirmed.
-func (c *SpeculativeCommit) isConfirmedRead() bool { return c.read != nil && c.Ready.Done() }
+func (c *SpeculativeCommit) awaitsBlocks() bool { return c != nil && !c.Ready.Done() }
 
 // speculativeRequest is a write with its preconditions.
 type speculativeRequest struct {
 	Write         writeRequest `cbor:"1,keyasint"`
 	Preconditions []byte       `cbor:"2,keyasint"`
-	// Read, if not nil, replaces Preconditions.
+	// Read, if not nil, replaces Preconditions. Only version 0.7 sends it, and reads at a quorum once it is refused.
 	Read *readCheck `cbor:"3,keyasint,omitempty"`
 }
 
+// readCheck asks a replica to confirm the result of a query that the coordinator has run on one other replica.
+type readCheck struct {
+	Query  replica.Query  `cbor:"1,keyasint"`
+	Digest []byte         `cbor:"2,keyasint"`
+	Plan   migration.Plan `cbor:"3,keyasint,omitzero"`
+}
+
 // methodSpeculative asks a replica to merge a batch of rows as soon as the referenced blocks are durable
-// (speculative commit), or if it confirms the coordinator's speculative read.
+// (speculative commit).
 var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.write_speculative", rpc.Meta)
 
 // EnableSpeculativeWrites enables speculative writes on this node. wait must block until a write's preconditions
@@ -80,13 +82,10 @@ func (t *Tables) EnableSpeculativeWrites(wait func(ctx context.Context, precondi
 
 	rpc.Handle(t.endpoint, methodSpeculative, func(ctx context.Context, from rt.NodeID,
 		req *speculativeRequest) (*writeResponse, error) {
-		var err error
 		if req.Read != nil {
-			err = cmp.Or(t.confirmRead(req.Write.PK, req.Read), t.confirmNewest(&req.Write))
-		} else {
-			err = await(ctx, req.Preconditions)
+			return nil, fmt.Errorf("%w: this version confirms no reads", ErrPrecondition)
 		}
-		if err != nil {
+		if err := await(ctx, req.Preconditions); err != nil {
 			return nil, err
 		}
 		return t.handleWrite(ctx, from, &req.Write)
@@ -162,9 +161,6 @@ func (s *speculativeAttempt) sendToReplica(ctx context.Context, to rt.NodeID, re
 // sendSpeculative sends the write with its preconditions to a replica.
 func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse,
 	error) {
-	if s.read != nil {
-		return s.sendForConfirmation(ctx, to, req)
-	}
 	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{
 		Write:         *req,
 		Preconditions: s.Preconditions,
@@ -175,12 +171,6 @@ func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, 
 	if err == nil || !isDefiniteFailure(err) {
 		return resp, err
 	}
-	s.countGivenUp()
-	return nil, err
-}
-
-// countGivenUp records that one more replica will not confirm the preconditions.
-func (s *speculativeAttempt) countGivenUp() {
 	s.lock.Lock()
 	s.waiting--
 	last := s.waiting == 0
@@ -188,4 +178,5 @@ func (s *speculativeAttempt) countGivenUp() {
 	if last {
 		s.committable.Set(struct{}{}, ErrPrecondition)
 	}
+	return nil, err
 }

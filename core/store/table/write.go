@@ -534,7 +534,7 @@ func (a *writeAttempt) hasOutdatedRefusal(ctx context.Context, tallies []*quorum
 // senderFor returns the function that sends a write attempt to one replica, speculatively if requested.
 func (t *Tables) senderFor(a *writeAttempt, replicas int) func(context.Context, rt.NodeID,
 	*writeRequest) (*writeResponse, error) {
-	if a.Speculative != nil && !a.Speculative.isConfirmedRead() {
+	if a.Speculative != nil {
 		return t.startSpeculation(a.Speculative, replicas).sendToReplica
 	}
 	return func(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/sim/sched"
@@ -22,7 +23,7 @@ func newSpeculatingCluster(t *testing.T, mutants ...string) *testCluster {
 	return c
 }
 
-// newRepeatingCluster returns a cluster at the last feature level at which completions are speculative.
+// newRepeatingCluster returns a cluster at the last feature level at which writes may start over.
 func newRepeatingCluster(t *testing.T, mutants ...string) *testCluster {
 	t.Helper()
 	c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutants...)
@@ -65,25 +66,10 @@ func (c *testCluster) replicasWithObject(k Key) (count int) {
 	return count
 }
 
-func TestCompletionTakesOneRoundTrip(t *testing.T) {
-	for _, down := range []bool{false, true} {
-		c := newRepeatingCluster(t)
-		u := c.upload("k")
-		refs := u.parts([]byte("one"))
-		if down {
-			c.isolate(c.nodes[2])
-		}
-		if _, took, err := u.timeCompletion(refs...); err != nil || took > roundTrip*3/2 {
-			t.Errorf("with a replica down: %v; the completion took %v: %v", down, took, err)
-		}
-		c.nodes[1].expectContent("k", []byte("one"))
-	}
-}
-
 // completeAfterMissedAbort completes an upload on a node that has missed its abort, and returns the number of
 // replicas that then store the object.
-func completeAfterMissedAbort(t *testing.T, mutants ...string) (replicas int, err error) {
-	c := newRepeatingCluster(t, mutants...)
+func completeAfterMissedAbort(t *testing.T) (replicas int, err error) {
+	c := newRepeatingCluster(t)
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	c.withoutFirstNode(func(ctx context.Context, s *Store) error {
@@ -134,9 +120,6 @@ func TestCompletionAfterMissedCompletion(t *testing.T) {
 	if again, _, err := u.timeCompletion(refs...); err != nil || again.Stamp != first.Stamp {
 		t.Errorf("the repeated completion has timestamp %v, the first %v: %v", again.Stamp, first.Stamp, err)
 	}
-	if c.Sched.RareStateCounts()["a speculative completion was not confirmed"] == 0 {
-		t.Error("the first node did not speculate")
-	}
 	for _, n := range c.nodes {
 		n.expectContent("k", []byte("later"))
 	}
@@ -144,8 +127,8 @@ func TestCompletionAfterMissedCompletion(t *testing.T) {
 
 // completeAfterMissedPart replaces a part with other content under the same ETag, which the first node misses.
 // It completes the upload on that node, and returns the error of reading the newer content.
-func completeAfterMissedPart(t *testing.T, mutants ...string) error {
-	c := newRepeatingCluster(t, mutants...)
+func completeAfterMissedPart(t *testing.T) error {
+	c := newRepeatingCluster(t)
 	u := c.upload("k")
 	putPart := func(data string) func(context.Context, *Store) error {
 		return func(ctx context.Context, s *Store) error {
@@ -168,41 +151,8 @@ func TestCompletionAfterMissedPartUsesIt(t *testing.T) {
 	}
 }
 
-// A confirmer merges the completion, but its reply is lost. The coordinator must not add a second version.
-func TestCompletionWithLostConfirmation(t *testing.T) {
-	c := newRepeatingCluster(t)
-	u := c.upload("k")
-	refs := u.parts([]byte("one"))
-	c.setVersioning(bucket.Versioned)
-	c.Run(time.Second)
-	if err := errors.Join(c.Model.CutOneWay("b", "a"), c.Model.CutOneWay("c", "a")); err != nil {
-		t.Fatal(err)
-	}
-	c.Sched.After(2100*time.Millisecond, c.Model.ClearFaults)
-	var info Info
-	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		info, err = s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{
-			Parts:   refs,
-			Size:    -1,
-			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil },
-		})
-		return err
-	})
-	if c.Sched.RareStateCounts()["a speculative completion had an unknown outcome"] == 0 {
-		t.Error("the confirmation was not lost")
-	}
-	c.nodes[2].must(func(ctx context.Context, s *Store) error {
-		page, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: 10})
-		if err == nil && (len(page.Versions) != 1 || page.Versions[0].Version != info.VersionName) {
-			t.Errorf("versions %+v, want only %s", page.Versions, info.VersionName)
-		}
-		return err
-	})
-	c.nodes[2].expectContent("k", []byte("one"))
-}
-
-// The replicas store a completion, but their replies are lost. Another node acknowledges the client's retry, and the
-// object is overwritten. The first call then writes again, which must not withdraw the acknowledged version ID.
+// The replicas store a completion behind a concurrent write, but their replies are delayed. Another node acknowledges
+// the client's retry. The first call then writes again, which must not withdraw the acknowledged version ID.
 func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: a completion moves") {
 		c := newRepeatingCluster(t, mutant)
@@ -210,27 +160,34 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 		refs := u.parts([]byte("one"))
 		c.setVersioning(bucket.Versioned)
 		c.Run(time.Second)
+		a, b := c.nodes[0], c.nodes[1]
+		resume := rt.NewFuture[struct{}](a.Env)
 		complete := func(ctx context.Context, s *Store) (Info, error) {
 			return s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{
-				Parts:   refs,
-				Size:    -1,
-				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil },
+				Parts: refs,
+				Size:  -1,
+				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
+					_, err := resume.Get(ctx)
+					return BodyDigests{ETag: "whole"}, err
+				},
 			})
 		}
 
+		var first, retry Info
+		a.Env.Go("first call", func() { first, _ = complete(a.Env.Background(), a.store) })
+		c.Run(2 * roundTrip)
 		if err := errors.Join(c.Model.CutOneWay("b", "a"), c.Model.CutOneWay("c", "a")); err != nil {
 			t.Fatal(err)
 		}
 		c.Sched.After(2100*time.Millisecond, c.Model.ClearFaults)
-		var first, retry Info
-		a, b := c.nodes[0], c.nodes[1]
-		a.Env.Go("first call", func() { first, _ = complete(a.Env.Background(), a.store) })
+		b.Clock.Merge(b.now().Add(5 * time.Second))
+		concurrent := b.writes("k", "concurrent")
+		a.Env.Go("resume", func() { resume.Set(struct{}{}, nil) })
 		c.Run(500 * time.Millisecond)
 		b.must(func(ctx context.Context, s *Store) (err error) {
 			retry, err = complete(ctx, s)
 			return err
 		})
-		later := b.writes("k", "later")
 		c.Run(time.Minute)
 
 		if first.Stamp <= retry.Stamp {
@@ -243,7 +200,7 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 		// The two versions share their parts.
 		if mutant == "" {
 			b.removes("k", first.VersionName)
-			b.removes("k", later)
+			b.removes("k", concurrent)
 			b.expect("k", "", "one", retry.VersionName, "one")
 		}
 	}
@@ -252,27 +209,25 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 // A node whose clock is behind has missed a write of the key, and fails while it completes an upload. The client's
 // retry succeeds, so the completion must replace that earlier write.
 func TestInterruptedCompletionReplacesEarlierWrite(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("speculative: a superseded write is confirmed") {
-		c := newRepeatingCluster(t, mutant)
-		a, b := c.nodes[0], c.nodes[1]
-		u := c.upload("k")
-		refs := u.parts([]byte("one"))
-		c.Run(time.Second)
-		c.isolate(a)
-		b.Clock.Merge(b.now().Add(5 * time.Second))
-		b.writes("k", "earlier")
-		c.Model.ClearFaults()
+	c := newRepeatingCluster(t)
+	a, b := c.nodes[0], c.nodes[1]
+	u := c.upload("k")
+	refs := u.parts([]byte("one"))
+	c.Run(time.Second)
+	c.isolate(a)
+	b.Clock.Merge(b.now().Add(5 * time.Second))
+	b.writes("k", "earlier")
+	c.Model.ClearFaults()
 
-		a.Env.Go("first call", func() { _, _ = u.complete(a.Env.Background(), a.store, refs...) })
-		c.Run(roundTrip * 3 / 4)
-		a.crash()
-		c.Run(time.Second)
-		b.must(func(ctx context.Context, s *Store) error {
-			_, err := u.complete(ctx, s, refs...)
-			return err
-		})
-		expectDetected(t, mutant, problemsOf(b.compareObject("k", "one")))
-	}
+	a.Env.Go("first call", func() { _, _ = u.complete(a.Env.Background(), a.store, refs...) })
+	c.Run(roundTrip * 7 / 4) // the read, and the way of the write to the other replicas
+	a.crash()
+	c.Run(time.Second)
+	b.must(func(ctx context.Context, s *Store) error {
+		_, err := u.complete(ctx, s, refs...)
+		return err
+	})
+	b.expectContent("k", []byte("one"))
 }
 
 // A copy reads the source and commits. If the source has several parts, it stores their block lists in between.
