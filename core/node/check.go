@@ -231,7 +231,7 @@ func (c OfflineChecker) checkRecords(report *CheckReport, visit func(key, value 
 		visit(key, value)
 	})
 
-	if c.KV.Get(keyStoreIdentity) == nil && report.Records > 0 {
+	if c.KV.Get(identityRecord.Key) == nil && report.Records > 0 {
 		report.AddFault("the store has no identity")
 		report.LocalStateDamaged = true
 	}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"granary/core/cluster/membership"
-	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 )
 
@@ -10,12 +9,12 @@ import (
 //
 // Errors: ErrFormat, unless the record of the format is lost; those of membership.ReadStoreCoverage.
 func ReadStoreCoverage(r kv.Reader, level membership.FeatureLevel) (membership.StoreCoverage, error) {
-	if format, err := codec.Load[StoreFormat](r.Get(keyStoreFormat), kindStoreFormat); err == nil {
+	if format, exists, err := formatRecord.Get(r); exists && err == nil {
 		if err := format.Check(level); err != nil {
 			return membership.StoreCoverage{}, err
 		}
 	}
-	id, _ := codec.Load[storeIdentity](r.Get(keyStoreIdentity), kindStoreIdentity) // without one, it covers nothing
+	id, _, _ := identityRecord.Get(r) // without one, it covers nothing
 	return membership.ReadStoreCoverage(r, id.ID)
 }
 

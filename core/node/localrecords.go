@@ -9,24 +9,17 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/paxos"
-	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
-	"granary/core/service/alert"
-	"granary/core/service/expiration"
-	"granary/core/service/health"
-	"granary/core/service/loss"
+	"granary/core/lib/kv/record"
 	"granary/core/service/replication"
-	"granary/core/service/verify"
 	"granary/core/store/block/local"
-	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/object/reclaim"
 	"granary/core/store/table"
-	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 )
 
@@ -66,12 +59,12 @@ type localRecord struct {
 // localRecords has one entry for each constant of package keyspace except Row.
 var localRecords = []localRecord{
 	// The node's identity, its clocks, and its promises to other nodes.
-	{keyspace.StoreFormat, vital, changesWithWork, checkRecord},
-	{keyspace.StoreIdentity, vital, changesWithWork, checkRecord},
+	{keyspace.StoreFormat, vital, changesWithWork, record.Check},
+	{keyspace.StoreIdentity, vital, changesWithWork, record.Check},
 	{keyspace.ClockCeiling, vital, changesWhenIdle, checkRecord},
 	{keyspace.CommitCount, vital, changesWhenIdle, checkRecord},
 	{keyspace.ClusterDocument, vital, changesWithWork, membership.CheckRecord},
-	{keyspace.RemovalLog, vital, changesWithWork, membership.CheckRecord},
+	{keyspace.RemovalLog, vital, changesWithWork, record.Check},
 	{keyspace.JoinToken, vital, changesWithWork, membership.CheckRecord},
 	{keyspace.LastHeard, vital, changesWhenIdle, membership.CheckRecord},
 	{keyspace.ComplianceClock, vital, changesWhenIdle, membership.CheckRecord},
@@ -101,21 +94,21 @@ var localRecords = []localRecord{
 	{keyspace.BlockUnknown, vital, changesWithWork, local.CheckRecord},
 
 	// The positions and findings of the jobs that look for damage.
-	{keyspace.BlockScrub, disposableByOwner, changesWhenIdle, blockrepair.CheckRecord},
-	{keyspace.TableScrub, disposableByOwner, changesWhenIdle, repair.CheckRecord},
-	{keyspace.VerifyProgress, disposableByOwner, changesWithWork, verify.CheckRecord},
-	{keyspace.LossEvidence, disposableByOwner, changesWithWork, loss.CheckRecord},
+	{keyspace.BlockScrub, disposableByOwner, changesWhenIdle, record.Check},
+	{keyspace.TableScrub, disposableByOwner, changesWhenIdle, record.Check},
+	{keyspace.VerifyProgress, disposableByOwner, changesWithWork, record.Check},
+	{keyspace.LossEvidence, disposableByOwner, changesWithWork, record.Check},
 
 	// The positions of other jobs, and records whose absence has a safe meaning.
-	{keyspace.BlockReview, disposable, changesWithWork, local.CheckRecord},
-	{keyspace.LifecycleCursor, disposable, changesWhenIdle, expiration.CheckRecord},
-	{keyspace.OrphanScan, disposable, changesWhenIdle, reclaim.CheckRecord},
+	{keyspace.BlockReview, disposable, changesWithWork, record.Check},
+	{keyspace.LifecycleCursor, disposable, changesWhenIdle, record.Check},
+	{keyspace.OrphanScan, disposable, changesWhenIdle, record.Check},
 	{keyspace.NullVersionScan, disposable, changesWhenIdle, object.CheckRecord},
 	{keyspace.MarkScan, disposable, changesWhenIdle, table.CheckMarkScanRecord},
 	{keyspace.ReplicationUpload, disposable, changesWithWork, replication.CheckRecord},
 	{keyspace.JobSchedule, disposable, changesWhenIdle, checkRecord},
-	{keyspace.UsageHistory, disposable, changesWhenIdle, health.CheckRecord},
-	{keyspace.AlertLedger, disposable, changesWithWork, alert.CheckRecord},
+	{keyspace.UsageHistory, disposable, changesWhenIdle, record.Check},
+	{keyspace.AlertLedger, disposable, changesWithWork, record.Check},
 	{keyspace.LeaseAge, disposable, changesWhenIdle, table.CheckRecord},
 }
 
@@ -184,27 +177,13 @@ func (n *Node) deleteDamagedRecords(ctx context.Context) error {
 // checkRecord validates a record of this package. known is false if the key belongs to another package.
 func checkRecord(key, value []byte) (known bool, err error) {
 	switch {
-	case bytes.Equal(key, keyClockCeiling):
+	case bytes.Equal(key, keyClockCeiling), bytes.Equal(key, keyCommits):
 		if len(value) != 8 {
 			err = fmt.Errorf("%d bytes, want 8", len(value))
 		}
-		return true, err
-	case bytes.Equal(key, keyStoreIdentity):
-		id, err := codec.Load[storeIdentity](value, kindStoreIdentity)
-		if err == nil && (len(id.ID) != 16 || (id.Boot == 0 && !id.NeedsBlockCheck)) {
-			err = errors.New("the store ID is missing, or the store was never started")
-		}
-		return true, err
-	case bytes.Equal(key, keyStoreFormat):
-		_, err = codec.Load[StoreFormat](value, kindStoreFormat)
 		return true, err
 	case bytes.Equal(key, keyJobSchedule):
 		return true, job.CheckSchedule(value)
-	case bytes.Equal(key, keyCommits):
-		if len(value) != 8 {
-			err = fmt.Errorf("%d bytes, want 8", len(value))
-		}
-		return true, err
 	}
 	return false, nil
 }

@@ -3,21 +3,21 @@ package node
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 )
 
-// Keys of this package's records in the local metadata store.
-var (
-	keyClockCeiling  = []byte(keyspace.ClockCeiling)
-	keyStoreIdentity = []byte(keyspace.StoreIdentity)
-)
+// keyClockCeiling is the key of the ceiling of the hybrid logical clock.
+var keyClockCeiling = []byte(keyspace.ClockCeiling)
 
-var kindStoreIdentity = codec.Register(0x02, 1, "store identity")
+var identityRecord = record.Declare(keyspace.StoreIdentity, codec.Register(0x02, 1, "store identity"),
+	storeIdentity.validate)
 
 // storeIdentity identifies a node's local store, so that peers can distinguish a replaced or restored store
 // from the one that took part in earlier quorums.
@@ -31,6 +31,13 @@ type storeIdentity struct {
 	// NeedsBlockCheck is set if the store was rolled back and its block records have not yet been reconciled
 	// with the disk.
 	NeedsBlockCheck bool `cbor:"4,keyasint,omitempty"`
+}
+
+func (s storeIdentity) validate() error {
+	if len(s.ID) != 16 || (s.Boot == 0 && !s.NeedsBlockCheck) {
+		return errors.New("the store ID is missing, or the store was never started")
+	}
+	return nil
 }
 
 // incrementBootCount increments the store's boot count and draws a new nonce. On the first start it also assigns the
@@ -52,17 +59,10 @@ func (n *Node) saveStoreIdentity(ctx context.Context) error {
 		if trusted {
 			n.storeID.Base = readCommitCount(w)
 		}
-		if err == nil {
-			err = n.format.put(w)
-		}
 		if err != nil {
 			return err
 		}
-		sealed, err := codec.Seal(kindStoreIdentity, 1, n.storeID)
-		if err == nil {
-			w.Put(keyStoreIdentity, sealed)
-		}
-		return err
+		return errors.Join(formatRecord.Put(w, n.format), identityRecord.Put(w, n.storeID))
 	})
 	if err != nil {
 		return fmt.Errorf("save the store identity: %w", err)

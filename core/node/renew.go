@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"granary/core/cluster/membership"
-	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -25,19 +24,16 @@ func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk bl
 	if dropped, err = local.QueueMissingForRepair(ctx, store, disk); err != nil {
 		return dropped, fmt.Errorf("compare the store with the blocks on the disk: %w", err)
 	}
-	sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: env.Secret(16), Boot: 1})
-	if err == nil {
-		err = store.Update(ctx, func(w kv.Writer) error {
-			w.Put(keyStoreIdentity, sealed)
-			replica.DeleteAllAcceptors(w)
-			for _, other := range known {
-				if err := other.CopyMembersTo(w); err != nil {
-					return err
-				}
+	renewed := storeIdentity{ID: env.Secret(16), Boot: 1}
+	err = store.Update(ctx, func(w kv.Writer) error {
+		replica.DeleteAllAcceptors(w)
+		for _, other := range known {
+			if err := other.CopyMembersTo(w); err != nil {
+				return err
 			}
-			return nil
-		})
-	}
+		}
+		return identityRecord.Put(w, renewed)
+	})
 	if err != nil {
 		return dropped, fmt.Errorf("assign a new store identity: %w", err)
 	}

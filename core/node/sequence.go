@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"granary/core/cluster/membership"
-	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
@@ -77,13 +76,12 @@ func readCommitCount(r kv.Reader) uint64 {
 //
 // Errors: codec.ErrCorrupt.
 func ReadIncarnation(r kv.Reader) (inc membership.StoreIncarnation, err error) {
-	raw := r.Get(keyStoreIdentity)
-	if raw == nil {
-		return inc, nil
-	}
-	s, err := codec.Load[storeIdentity](raw, kindStoreIdentity)
+	s, exists, err := identityRecord.Get(r)
 	if err != nil {
 		return inc, fmt.Errorf("store identity: %w", err)
+	}
+	if !exists {
+		return inc, nil
 	}
 	return membership.StoreIncarnation{Store: s.ID, Boot: s.Boot, Nonce: s.Nonce, Seq: readCommitCount(r)}, nil
 }
@@ -104,15 +102,12 @@ func (n *Node) currentIncarnation() membership.StoreIncarnation {
 func (n *Node) handleRollback(cause error) {
 	n.env.Error("the store was rolled back and gets a new identity: restart the node", "err", cause)
 	n.group.Go("renew store", func(ctx context.Context) error {
-		sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: n.env.Secret(16), NeedsBlockCheck: true})
-		if err == nil {
-			err = n.kv.Store.Update(ctx, func(w kv.Writer) error {
-				w.Put(keyStoreIdentity, sealed)
-				replica.DeleteAllAcceptors(w)
-				_, err := membership.MarkUnverified(w, n.env.Self()) // the store serves no requests from here on
-				return err
-			})
-		}
+		renewed := storeIdentity{ID: n.env.Secret(16), NeedsBlockCheck: true}
+		err := n.kv.Store.Update(ctx, func(w kv.Writer) error {
+			replica.DeleteAllAcceptors(w)
+			_, err := membership.MarkUnverified(w, n.env.Self()) // the store serves no requests from here on
+			return errors.Join(err, identityRecord.Put(w, renewed))
+		})
 		if err == nil {
 			cause = fmt.Errorf("%w; it has a new identity now: start the node again", cause)
 		}

@@ -21,10 +21,6 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		return true, err
 	}
 
-	if bytes.Equal(key, keyRequests) {
-		_, err := codec.Load[[]removalRequest](value, kindRequests)
-		return true, err
-	}
 	if known, err := timekeeping.CheckRecord(key, value); known {
 		return true, err
 	}

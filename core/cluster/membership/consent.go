@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -32,10 +33,7 @@ const (
 	requestsMax = 2 * tokensMax
 )
 
-var (
-	kindRequests = codec.Register(0x04, 1, "removal log")
-	keyRequests  = []byte(keyspace.RemovalLog)
-)
+var requestsRecord = record.Declare[[]removalRequest](keyspace.RemovalLog, codec.Register(0x04, 1, "removal log"), nil)
 
 // Reasons for denying consent to a removal, for use with errors.Is.
 var (
@@ -84,9 +82,7 @@ type removalConsents struct {
 }
 
 func (c *removalConsents) load(r kv.Reader) (err error) {
-	if raw := r.Get(keyRequests); raw != nil {
-		c.requests, err = codec.Load[[]removalRequest](raw, kindRequests)
-	}
+	c.requests, _, err = requestsRecord.Get(r)
 	return err
 }
 
@@ -264,11 +260,7 @@ func (c *removalConsents) persistRemovalRequests() {
 		c.lock.Lock()
 		requests := c.requests
 		c.lock.Unlock()
-		sealed, err := codec.Seal(kindRequests, 1, requests)
-		if err == nil {
-			w.Put(keyRequests, sealed)
-		}
-		return err
+		return requestsRecord.Put(w, requests)
 	})
 	if err != nil {
 		c.env.Warn("removal requests could not be stored", "err", err)

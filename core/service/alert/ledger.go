@@ -1,7 +1,6 @@
 package alert
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -10,8 +9,8 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	kvrecord "granary/core/lib/kv/record"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -29,10 +28,7 @@ const (
 	syncTasks   = 64
 )
 
-var (
-	keyLedger  = []byte(keyspace.AlertLedger)
-	kindLedger = codec.Register(0xa0, 1, "alert ledger")
-)
+var ledgerRecord = kvrecord.Declare[ledger](keyspace.AlertLedger, codec.Register(0xa0, 1, "alert ledger"), nil)
 
 // ledger holds a record for each current or recent warning, by health.Warning.Key.
 type ledger = crdt.Map[crdt.StringKey, record]
@@ -134,13 +130,7 @@ func (w *Worker) currentLedger() ledger {
 
 // loadLedger merges the stored ledger. If it is unreadable, the peers' copies have to do.
 func (w *Worker) loadLedger() {
-	var stored ledger
-	err := w.KV.View(func(r kv.Reader) (err error) {
-		if raw := r.Get(keyLedger); raw != nil {
-			stored, err = codec.Load[ledger](raw, kindLedger)
-		}
-		return err
-	})
+	stored, _, err := ledgerRecord.Load(w.KV)
 	if err != nil {
 		w.Env.Warn("cannot read the record of sent alerts; some may be repeated", "err", err)
 		return
@@ -148,16 +138,6 @@ func (w *Worker) loadLedger() {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	w.mergeLocked(stored)
-}
-
-// CheckRecord checks that the stored ledger can be decoded, during an offline check of the metadata store. known is
-// false for any other key.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	known = bytes.Equal(key, keyLedger)
-	if known {
-		_, err = codec.Load[ledger](value, kindLedger)
-	}
-	return known, err
 }
 
 // saveLedger stores the ledger if it has changed. A failure does not hold back alerts, because it may be the
@@ -174,13 +154,10 @@ func (w *Worker) saveLedger(ctx context.Context) {
 	limited, cancel := w.Env.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 
-	sealed, err := codec.Seal(kindLedger, 1, current)
-	if err == nil {
-		// An update that has begun ignores its context, and the disk may hang.
-		_, err = rt.Await(limited, w.Group, "save alerts", func() (struct{}, error) {
-			return struct{}{}, w.KV.Update(limited, func(tx kv.Writer) error { tx.Put(keyLedger, sealed); return nil })
-		})
-	}
+	// An update that has begun ignores its context, and the disk may hang.
+	_, err := rt.Await(limited, w.Group, "save alerts", func() (struct{}, error) {
+		return struct{}{}, ledgerRecord.Save(limited, w.KV, current)
+	})
 	if err != nil && ctx.Err() == nil {
 		w.Env.Warn("cannot store the record of sent alerts; some may be repeated", "err", err)
 		w.lock.Lock()

@@ -10,7 +10,6 @@
 package expiration
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -22,6 +21,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/bucketworker"
@@ -105,10 +105,8 @@ type Worker struct {
 	requested []scanRequest // in order of arrival
 }
 
-var (
-	keyCursor  = []byte(keyspace.LifecycleCursor)
-	kindCursor = codec.Register(0x80, 1, "lifecycle cursor")
-)
+var cursorRecord = record.Declare[scanCursor](keyspace.LifecycleCursor,
+	codec.Register(0x80, 1, "lifecycle cursor"), nil)
 
 // scanCursor is the persistent position of a pass over the buckets, which are scanned in ID order.
 type scanCursor struct {
@@ -145,7 +143,8 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.started = true
 		delay := min(w.pollInterval(), startDelay)
 		w.firstPassAt = w.Env.Now() + delay
-		return delay, w.loadCursor()
+		w.cursor, w.resumed, err = cursorRecord.Load(w.KV)
+		return delay, err
 	}
 
 	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
@@ -273,34 +272,10 @@ func (w *Worker) recordMetrics(page expiry.Stats) {
 	}
 }
 
-func (w *Worker) loadCursor() error {
-	return w.KV.View(func(r kv.Reader) (err error) {
-		if raw := r.Get(keyCursor); raw != nil {
-			w.cursor, err = codec.Load[scanCursor](raw, kindCursor)
-			w.resumed = true
-		}
-		return err
-	})
-}
-
 func (w *Worker) saveCursor(ctx context.Context) error {
 	if w.Env.Now() < w.saveAt {
 		return nil
 	}
 	w.saveAt = w.Env.Now() + saveInterval
-	raw, err := codec.Seal(kindCursor, 1, w.cursor)
-	if err != nil {
-		return err
-	}
-	return w.KV.Update(ctx, func(tx kv.Writer) error { tx.Put(keyCursor, raw); return nil })
-}
-
-// CheckRecord checks that the saved scan cursor can be decoded, during an offline check of the metadata
-// store. known is false for any other key.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	if !bytes.Equal(key, keyCursor) {
-		return false, nil
-	}
-	_, err = codec.Load[scanCursor](value, kindCursor)
-	return true, err
+	return cursorRecord.Save(ctx, w.KV, w.cursor)
 }

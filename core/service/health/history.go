@@ -1,7 +1,6 @@
 package health
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -9,8 +8,8 @@ import (
 
 	"granary/core/layout"
 	"granary/core/lib/codec"
-	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 )
 
 // A node samples its used space every sampleInterval and keeps the samples for historyRetention.
@@ -19,10 +18,7 @@ const (
 	historyRetention = 7 * 24 * time.Hour
 )
 
-var (
-	keyHistory  = []byte(keyspace.UsageHistory)
-	kindHistory = codec.Register(0x89, 1, "usage history")
-)
+var historyRecord = record.Declare[usageHistory](keyspace.UsageHistory, codec.Register(0x89, 1, "usage history"), nil)
 
 // usageSample is a node's used space at one point in time.
 type usageSample struct {
@@ -54,13 +50,7 @@ func (h usageHistory) dailyGrowth() int64 {
 
 // runUsageSampler periodically recounts the node's blocks and samples its used space, until ctx ends.
 func (m *Monitor) runUsageSampler(ctx context.Context) error {
-	var h usageHistory
-	err := m.KV.View(func(r kv.Reader) (err error) {
-		if raw := r.Get(keyHistory); raw != nil {
-			h, err = codec.Load[usageHistory](raw, kindHistory)
-		}
-		return err
-	})
+	h, _, err := historyRecord.Load(m.KV)
 	if err != nil {
 		m.Env.Warn("failed to load the usage history of this node", "err", err)
 	}
@@ -97,19 +87,5 @@ func (m *Monitor) recordUsageSample(ctx context.Context, h usageHistory) (usageH
 		return h, err
 	}
 	h = h.withSample(usageSample{m.Env.Wall().Unix(), m.Space.UsedBytes(), m.Cluster.LayoutNumber()})
-	raw, err := codec.Seal(kindHistory, 1, h)
-	if err != nil {
-		return h, err
-	}
-	return h, m.KV.Update(ctx, func(w kv.Writer) error { w.Put(keyHistory, raw); return nil })
-}
-
-// CheckRecord checks that the saved usage history can be decoded, during an offline check of the metadata
-// store. known is false for any other key.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	known = bytes.Equal(key, keyHistory)
-	if known {
-		_, err = codec.Load[usageHistory](value, kindHistory)
-	}
-	return known, err
+	return h, historyRecord.Save(ctx, m.KV, h)
 }

@@ -1,15 +1,16 @@
 package loss
 
 import (
-	"bytes"
 	"context"
 	"errors"
+	"reflect"
 	"slices"
 	"time"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 	"granary/core/service/verify"
 	"granary/core/store/object"
@@ -26,10 +27,7 @@ const (
 	reviewPause    = time.Second
 )
 
-var (
-	keyEvidence  = []byte(keyspace.LossEvidence)
-	kindEvidence = codec.Register(0x8f, 1, "loss evidence")
-)
+var evidenceRecord = record.Declare[evidence](keyspace.LossEvidence, codec.Register(0x8f, 1, "loss evidence"), nil)
 
 // evidence is the persistent state of a Tracker.
 type evidence struct {
@@ -67,7 +65,7 @@ type TrackerConfig struct {
 type Tracker struct {
 	TrackerConfig
 	wakeup rt.Waiter
-	saved  []byte // the stored record; only the tracker's task uses it
+	saved  *evidence // the stored record, or nil if it is unreadable; only the tracker's task uses it
 
 	lock     rt.Locker
 	evidence evidence
@@ -83,14 +81,14 @@ func NewTracker(c TrackerConfig) *Tracker {
 
 // Start loads the stored evidence, and reviews it in a task of g. It must be called before any loss is reported.
 func (t *Tracker) Start(g *rt.Group) {
-	err := t.KV.View(func(r kv.Reader) error { t.saved = bytes.Clone(r.Get(keyEvidence)); return nil })
-	if t.saved != nil {
-		t.evidence, err = codec.Load[evidence](t.saved, kindEvidence)
-	}
+	stored, _, err := evidenceRecord.Load(t.KV)
+	t.evidence = stored
 	if err != nil {
 		t.Env.Warn("cannot read the record of lost data, so all rows and objects are checked again", "err", err)
 		t.evidence.NeedsVerification = true
 		t.Tables.Repairer.StartScrub()
+	} else {
+		t.saved = new(t.copyEvidence())
 	}
 	g.Keep("loss tracker", t.runReviews)
 }
@@ -269,37 +267,20 @@ func (t *Tracker) verifyIfNeeded(ctx context.Context) error {
 }
 
 // saveEvidence stores the evidence if it has changed.
-func (t *Tracker) saveEvidence(ctx context.Context) (err error) {
-	var raw []byte
-	if e := t.copyEvidence(); !e.isEmpty() {
-		raw, err = codec.Seal(kindEvidence, 1, e)
-	}
-	if err != nil {
-		return err
-	}
-	if bytes.Equal(raw, t.saved) {
+func (t *Tracker) saveEvidence(ctx context.Context) error {
+	e := t.copyEvidence()
+	if reflect.DeepEqual(&e, t.saved) {
 		return nil
 	}
-	err = t.KV.Update(ctx, func(w kv.Writer) error {
-		if raw == nil {
-			w.Delete(keyEvidence)
-		} else {
-			w.Put(keyEvidence, raw)
+	err := t.KV.Update(ctx, func(w kv.Writer) error {
+		if e.isEmpty() {
+			w.Delete(evidenceRecord.Key)
+			return nil
 		}
-		return nil
+		return evidenceRecord.Put(w, e)
 	})
 	if err == nil {
-		t.saved = raw
+		t.saved = &e
 	}
 	return err
-}
-
-// CheckRecord validates this package's record in the metadata store during an offline check. known is false for
-// records of other packages.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	known = bytes.Equal(key, keyEvidence)
-	if known {
-		_, err = codec.Load[evidence](value, kindEvidence)
-	}
-	return known, err
 }

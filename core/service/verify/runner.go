@@ -1,7 +1,7 @@
 package verify
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 )
 
@@ -23,10 +24,8 @@ const (
 	resumeDelay = 30 * time.Second
 )
 
-var (
-	keyProgress  = []byte(keyspace.VerifyProgress)
-	kindProgress = codec.Register(0x88, 1, "verification progress")
-)
+var progressRecord = record.Declare[[]byte](keyspace.VerifyProgress,
+	codec.Register(0x88, 1, "verification progress"), checkProgress)
 
 // verificationRunner is a background job that runs one verification at a time.
 type verificationRunner struct {
@@ -99,7 +98,7 @@ func (r *verificationRunner) endVerification(ctx context.Context, w *verificatio
 		if w.spot {
 			return nil
 		}
-		return r.KV.Update(ctx, func(tx kv.Writer) error { tx.Delete(keyProgress); return nil })
+		return r.KV.Update(ctx, func(tx kv.Writer) error { tx.Delete(progressRecord.Key); return nil })
 	})
 	return err
 }
@@ -171,31 +170,24 @@ func (r *verificationRunner) saveProgress(ctx context.Context, w *verification) 
 	if err != nil {
 		return err
 	}
-	raw, err := codec.Seal(kindProgress, 1, text)
-	if err != nil {
-		return err
-	}
-	return r.KV.Update(ctx, func(tx kv.Writer) error { tx.Put(keyProgress, raw); return nil })
+	return progressRecord.Save(ctx, r.KV, text)
 }
 
 // resumeSaved resumes the verification persisted by saveProgress, if there is one.
 func (r *verificationRunner) resumeSaved() error {
 	w := &verification{Verifier: r.Verifier}
-	var damage error
-	err := r.KV.View(func(tx kv.Reader) error {
-		if raw := tx.Get(keyProgress); raw != nil {
-			w.savedProgress, damage = decodeProgress(raw)
-		}
-		return nil
-	})
-	if damage != nil {
+	text, exists, err := progressRecord.Load(r.KV)
+	if !exists {
+		return err
+	}
+	if damage := cmp.Or(err, json.Unmarshal(text, &w.savedProgress)); damage != nil {
 		r.Env.Warn("the progress of the verification is damaged, so it starts over for all buckets", "err", damage)
 		r.resumeAt = r.Env.Now() + resumeDelay
 		r.mustStartOver.Store(true)
-		return err
+		return nil
 	}
-	if err != nil || w.Report == nil {
-		return err
+	if w.Report == nil {
+		return nil
 	}
 	if err := w.collectRemainingBuckets(); err != nil {
 		return err
@@ -210,20 +202,5 @@ func (r *verificationRunner) resumeSaved() error {
 	return nil
 }
 
-func decodeProgress(raw []byte) (p savedProgress, err error) {
-	text, err := codec.Load[[]byte](raw, kindProgress)
-	if err == nil {
-		err = json.Unmarshal(text, &p)
-	}
-	return p, err
-}
-
-// CheckRecord validates this package's record in the metadata store during an offline check. known is false
-// for records of other packages.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	known = bytes.Equal(key, keyProgress)
-	if known {
-		_, err = decodeProgress(value)
-	}
-	return known, err
-}
+// checkProgress checks the stored form of a savedProgress.
+func checkProgress(text []byte) error { return json.Unmarshal(text, &savedProgress{}) }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -18,10 +17,6 @@ import (
 // record does not belong to this package.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if known, err := checkQueueRecord(key, value); known {
-		return true, err
-	}
-	if bytes.Equal(key, keyReview) {
-		_, err := codec.Load[reviewPosition](value, kindReview)
 		return true, err
 	}
 	h, ok := bytes.CutPrefix(key, keyPresent)

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/store/table/replica"
 )
 
@@ -20,10 +21,8 @@ const (
 	reviewSaveInterval = 10 * time.Second
 )
 
-var (
-	keyReview  = []byte(keyspace.BlockReview)
-	kindReview = codec.Register(0x44, 1, "block review position")
-)
+var reviewRecord = record.Declare[reviewPosition](keyspace.BlockReview,
+	codec.Register(0x44, 1, "block review position"), nil)
 
 // Review describes the review of a node's blocks for a new layout.
 type Review struct {
@@ -54,9 +53,9 @@ type reviewPosition struct {
 // Cost: a scan of all presence records and, if the layout has a code, one lookup of references for each copy.
 func (s *Store) ReviewHoldings(ctx context.Context, review Review) error {
 	ix := s.Index
-	position, err := ix.loadReviewPosition(review)
-	if err != nil {
-		return err
+	position, _, err := reviewRecord.Load(ix.kv)
+	if err != nil || position.Layout != review.Layout || position.Generation != review.Generation {
+		position = reviewPosition{Layout: review.Layout, Generation: review.Generation} // starting over is always safe
 	}
 
 	for savedAt := s.env.Now(); ; {
@@ -83,35 +82,13 @@ func (s *Store) ReviewHoldings(ctx context.Context, review Review) error {
 			}
 			position.After = h
 			if s.env.Now()-savedAt >= reviewSaveInterval {
-				if err := ix.saveReviewPosition(ctx, position); err != nil {
+				if err := reviewRecord.Save(ctx, ix.kv, position); err != nil {
 					return err
 				}
 				savedAt = s.env.Now()
 			}
 		}
 	}
-}
-
-// loadReviewPosition returns the position at which a review continues. Starting over is always safe, so it ignores a
-// record that it cannot decode.
-func (ix *Index) loadReviewPosition(review Review) (reviewPosition, error) {
-	position := reviewPosition{Layout: review.Layout, Generation: review.Generation}
-	err := ix.kv.View(func(r kv.Reader) error {
-		saved, err := codec.Load[reviewPosition](r.Get(keyReview), kindReview)
-		if err == nil && saved.Layout == review.Layout && saved.Generation == review.Generation {
-			position = saved
-		}
-		return nil
-	})
-	return position, err
-}
-
-func (ix *Index) saveReviewPosition(ctx context.Context, position reviewPosition) error {
-	raw, err := codec.Seal(kindReview, 1, position)
-	if err != nil {
-		return err
-	}
-	return ix.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyReview, raw); return nil })
 }
 
 // forgetConfirmations has the blocks that were confirmed missing surveyed again.

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
@@ -41,10 +41,7 @@ const (
 	scrubOverdueDelay = 15 * time.Minute
 )
 
-var (
-	keyScrub  = []byte(keyspace.BlockScrub)
-	kindScrub = codec.Register(0x41, 1, "block scrub state")
-)
+var scrubRecord = record.Declare[scrubState](keyspace.BlockScrub, codec.Register(0x41, 1, "block scrub state"), nil)
 
 // ScrubPass describes one scrub of all of a node's disks.
 type ScrubPass struct {
@@ -167,19 +164,14 @@ func (j *scrubJob) countHealed() {
 
 // loadState reads the scrub state saved before the last restart. If that is damaged, the scrub starts over.
 func (j *scrubJob) loadState() error {
-	var damage error
-	err := j.kv.View(func(r kv.Reader) error {
-		if raw := r.Get(keyScrub); raw != nil {
-			j.state, damage = codec.Load[scrubState](raw, kindScrub)
-		}
-		return nil
-	})
-	if damage != nil {
+	state, exists, err := scrubRecord.Load(j.kv)
+	j.state = state
+	if exists && err != nil {
 		// The findings are lost, so a full pass is due. The list of the disks in use is lost too, so there is no
 		// evidence that any disk was given up, and one that is mounted late gets its grace period.
-		j.env.Warn("the saved state of the block scrub is damaged, so the scrub starts over", "err", damage)
+		j.env.Warn("the saved state of the block scrub is damaged, so the scrub starts over", "err", err)
 		j.requested = true
-		return err
+		return nil
 	}
 
 	var abandoned []string
@@ -194,13 +186,11 @@ func (j *scrubJob) loadState() error {
 
 // saveState persists the scrub state.
 func (j *scrubJob) saveState(ctx context.Context) error {
-	j.lock.Lock()
-	raw, err := codec.Seal(kindScrub, 1, j.state)
-	j.lock.Unlock()
-	if err != nil {
-		return err
-	}
-	return j.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
+	return j.kv.Update(ctx, func(w kv.Writer) error {
+		j.lock.Lock()
+		defer j.lock.Unlock()
+		return scrubRecord.Put(w, j.state)
+	})
 }
 
 // runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or continues
@@ -437,13 +427,4 @@ func (j *scrubJob) AddMissing() {
 	defer j.lock.Unlock()
 	j.state.Current.Missing++
 	j.foundMissing.Store(true)
-}
-
-// CheckRecord validates the stored scrub state. known is false for any other key.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	if !bytes.Equal(key, keyScrub) {
-		return false, nil
-	}
-	_, err = codec.Load[scrubState](value, kindScrub)
-	return true, err
 }

@@ -9,8 +9,8 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
-	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
@@ -47,10 +47,7 @@ const (
 	OrphanStartDelay = time.Minute
 )
 
-var (
-	keyOrphanCursor  = []byte(keyspace.OrphanScan)
-	kindOrphanCursor = codec.Register(0x37, 1, "orphan scan cursor")
-)
+var orphanRecord = record.Declare[orphanCursor](keyspace.OrphanScan, codec.Register(0x37, 1, "orphan scan cursor"), nil)
 
 // orphanCursor is the persistent state of the orphan scan.
 type orphanCursor struct {
@@ -137,16 +134,10 @@ func (s *OrphanScanner) nextInterval() time.Duration {
 
 // loadCursor reads the cursor, or creates it if it is missing or corrupt.
 func (s *OrphanScanner) loadCursor(ctx context.Context) error {
-	found := false
-	err := s.config.Tables.Store.KV().View(func(r kv.Reader) (err error) {
-		if raw := r.Get(keyOrphanCursor); raw != nil {
-			s.cursor, err = codec.Load[orphanCursor](raw, kindOrphanCursor)
-			found = err == nil
-		}
-		return err
-	})
-	if found {
-		return err
+	cursor, exists, err := orphanRecord.Load(s.config.Tables.Store.KV())
+	if exists && err == nil {
+		s.cursor = cursor
+		return nil
 	}
 	if err != nil {
 		s.config.Env.Warn("cannot read the position of the references job, which starts over", "err", err)
@@ -156,11 +147,7 @@ func (s *OrphanScanner) loadCursor(ctx context.Context) error {
 }
 
 func (s *OrphanScanner) saveCursor(ctx context.Context) error {
-	raw, err := codec.Seal(kindOrphanCursor, 1, s.cursor)
-	if err != nil {
-		return err
-	}
-	return s.config.Tables.Store.KV().Update(ctx, func(w kv.Writer) error { w.Put(keyOrphanCursor, raw); return nil })
+	return orphanRecord.Save(ctx, s.config.Tables.Store.KV(), s.cursor)
 }
 
 // runPass checks this node's share of its block references. The share rotates among a block's replicas, so

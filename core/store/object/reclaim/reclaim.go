@@ -6,7 +6,6 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/rpc"
@@ -65,15 +64,11 @@ func New(c Config) *Reclaimer {
 	return r
 }
 
-// CheckRecord validates a node-local record of this package. known is false for any other key.
+// CheckRecord validates an entry of the release queue. known is false for any other key.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	switch {
-	case bytes.HasPrefix(key, keyRelease):
-		_, _, err = decodeReleaseEntry(key, value)
-	case bytes.Equal(key, keyOrphanCursor):
-		_, err = codec.Load[orphanCursor](value, kindOrphanCursor)
-	default:
+	if !bytes.HasPrefix(key, keyRelease) {
 		return false, nil
 	}
+	_, _, err = decodeReleaseEntry(key, value)
 	return true, err
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 
-	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -102,7 +101,7 @@ func (s scrubState) inferReadErrors() readErrorState {
 // HasRecordedReadErrors reports whether a store has had read errors since its last scrub pass without any. Its digests
 // may then be wrong until a node has scrubbed it.
 func HasRecordedReadErrors(r kv.Reader) bool {
-	state, err := codec.Load[scrubState](r.Get(keyScrub), kindScrub)
+	state, _, err := scrubRecord.Get(r)
 	return err == nil && state.inferReadErrors().Rows > 0
 }
 

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
@@ -43,10 +44,7 @@ const (
 	prefixCount = 1 << 16
 )
 
-var (
-	keyScrub  = []byte(keyspace.TableScrub)
-	kindScrub = codec.Register(0x21, 1, "row scrub state")
-)
+var scrubRecord = record.Declare[scrubState](keyspace.TableScrub, codec.Register(0x21, 1, "row scrub state"), nil)
 
 // scrubState is the durable state of the scrub.
 type scrubState struct {
@@ -359,32 +357,14 @@ func prefixesBefore(key []byte) int64 {
 // loadState returns the stored state. A damaged record yields the beginning of a new pass, because its findings are
 // lost, and the error in damage.
 func (rs *rowScrubber) loadState() (state scrubState, damage, err error) {
-	err = rs.r.store.View(func(snap kv.Reader) error {
-		if raw := snap.Get(keyScrub); raw != nil {
-			state, damage = codec.Load[scrubState](raw, kindScrub)
-		}
-		return nil
-	})
-	if damage != nil {
-		state = scrubState{Began: rs.r.env.Wall().UnixMilli(), Next: []byte{rowkey.First}}
+	state, exists, err := scrubRecord.Load(rs.r.store)
+	if exists && err != nil {
+		return scrubState{Began: rs.r.env.Wall().UnixMilli(), Next: []byte{rowkey.First}}, err, nil
 	}
-	return state, damage, err
+	return state, nil, err
 }
 
 func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {
 	state.ReadErrors, _ = rs.r.unreadable.readErrors.current()
-	raw, err := codec.Seal(kindScrub, 1, state)
-	if err != nil {
-		return err
-	}
-	return rs.r.store.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
-}
-
-// CheckRecord validates the stored scrub state. known is false for records of other packages.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	if !bytes.Equal(key, keyScrub) {
-		return false, nil
-	}
-	_, err = codec.Load[scrubState](value, kindScrub)
-	return true, err
+	return scrubRecord.Save(ctx, rs.r.store, state)
 }

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/store/table/rowkey"
@@ -134,10 +133,8 @@ func TestReadErrorIsKeptAfterUpgrade(t *testing.T) {
 	a := newCluster(t, 1).nodes[0]
 	a.Jobs.Find(ScrubJob).Pause()
 	a.Do(func(ctx context.Context) {
-		raw, err := codec.Seal(kindScrub, 1, scrubState{Began: a.Env.Wall().UnixMilli(), Resume: []byte{rowkey.First}})
-		if err == nil {
-			err = a.Repairer.store.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
-		}
+		state := scrubState{Began: a.Env.Wall().UnixMilli(), Resume: []byte{rowkey.First}}
+		err := scrubRecord.Save(ctx, a.Repairer.store, state)
 		if err != nil {
 			t.Fatal(err)
 		}
