@@ -1,9 +1,7 @@
 package rpctest
 
 import (
-	"bytes"
 	"errors"
-	"io"
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -24,9 +22,8 @@ func testCarriedConns(e *testEnv) {
 		!errors.Is(dialErr, rpc.ErrIdentity) {
 		e.Errorf("a stranger in a member's tunnel: %v and %v, want ErrIdentity and an error", dialErr, acceptErr)
 	}
-	if _, _, err, _ := connect(rpc.Target{Peer: key}, a.Self()); !errors.Is(err, rpc.ErrIdentity) {
-		e.Errorf("a tunnel to the wrong node: %v, want ErrIdentity", err)
-	}
+	_, _, err, _ := connect(rpc.Target{Peer: key}, a.Self())
+	e.wantError("a tunnel to the wrong node", err, rpc.ErrIdentity)
 
 	near, far, dialErr, acceptErr := connect(rpc.Target{Peer: b.Self(), Class: rpc.Bulk, As: &guest}, key)
 	if dialErr != nil || acceptErr != nil {
@@ -41,10 +38,5 @@ func testCarriedConns(e *testEnv) {
 	e.runConcurrently(func() {
 		_, _ = near.Write(data)
 		near.Close()
-	}, func() {
-		if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, data) {
-			e.Errorf("read %d of %d bytes: %v", len(got), len(data), err)
-		}
-	})
-	far.Close()
+	}, func() { e.wantContent(far, data) })
 }

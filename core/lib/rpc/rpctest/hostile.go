@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"granary/core/lib/rpc"
-	"granary/core/rt"
 )
 
 // rawFrame builds a frame without validation, to imitate a peer that violates the protocol.
@@ -83,9 +82,7 @@ func protocolViolations() []protocolViolation {
 func testProtocolViolations(e *testEnv) {
 	e.checkServesAfter(func() {
 		for _, tt := range protocolViolations() {
-			if err := e.sendUntilClosed(tt.frames); err != nil {
-				e.Errorf("%s: %v", tt.name, err)
-			}
+			e.wantSuccess(tt.name, e.sendUntilClosed(tt.frames))
 		}
 	})
 }
@@ -107,8 +104,7 @@ func FuzzSeeds() (all [][]byte) {
 // CheckSurvivesInput sends arbitrary bytes to an endpoint over a raw connection, and checks that the endpoint still
 // serves calls and leaks no resources. It sleeps, so it is intended for the simulator.
 func CheckSurvivesInput(t *testing.T, w World, sent []byte) {
-	e := &testEnv{T: t, w: w}
-	w.Run(func() {
+	runTest(t, w, func(e *testEnv) {
 		e.checkServesAfter(func() {
 			c, err := e.dialRaw()
 			if err != nil {
@@ -122,17 +118,15 @@ func CheckSurvivesInput(t *testing.T, w World, sent []byte) {
 	})
 }
 
-// checkServesAfter runs f and then checks that node 1 still serves calls.
+// checkServesAfter runs f and then checks that node 1 still serves calls. Its handlers ignore the bodies of requests,
+// and block until they are cancelled.
 func (e *testEnv) checkServesAfter(f func()) {
-	p := e.newPair(func(p *endpointPair) {
-		rpc.Handle(p.b, methodEcho, echo)
-		rpc.HandleBody(p.b, methodBulk, e.blockingHandler)
-	}, nil)
+	e.startPair(pairOptions{bulk: func(ctx context.Context, _ *testMessage, _ io.Reader) (rpc.Body, error) {
+		_, err := e.gate.Get(ctx)
+		return rpc.Body{}, err
+	}})
 	f()
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
-		e.Errorf("an honest call after all that: %v", err)
-	}
-	e.closePair(p)
+	e.wantSuccess("an honest call after all that", e.call(methodEcho, testMessage{}))
 }
 
 // dialRaw opens a transport connection from node 0 to node 1, bypassing node 0's endpoint.
@@ -158,10 +152,4 @@ func (e *testEnv) sendUntilClosed(frames [][]byte) error {
 		return fmt.Errorf("it was answered with %d bytes", n)
 	}
 	return nil
-}
-
-// blockingHandler ignores its request body and blocks until the call is cancelled.
-func (e *testEnv) blockingHandler(ctx context.Context, _ rt.NodeID, _ *testMessage, _ io.Reader) (*testMessage,
-	rpc.Body, error) {
-	return nil, rpc.Body{}, e.w.Nodes[1].Env.NewWaiter().Park(ctx)
 }

@@ -8,13 +8,14 @@
 package rpctest
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
-	"fmt"
-	"sync/atomic"
+	"errors"
+	"io"
+	"math/rand/v2"
 	"testing"
 
-	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -43,14 +44,20 @@ func Run(t *testing.T, make func(t *testing.T) World) {
 			if tt.cuts && w.Cut == nil {
 				return // covered in the simulator
 			}
-			w.Run(func() { tt.f(&testEnv{T: t, w: w}) })
+			runTest(t, w, tt.f)
 		})
 	}
 }
 
 // RunStressTest runs only the randomized stress test, for use in a sweep over seeds.
-func RunStressTest(t *testing.T, w World) {
-	w.Run(func() { testStress(&testEnv{T: t, w: w}) })
+func RunStressTest(t *testing.T, w World) { runTest(t, w, testStress) }
+
+func runTest(t *testing.T, w World, test func(*testEnv)) {
+	e := &testEnv{T: t, w: w}
+	w.Run(func() {
+		test(e)
+		e.closePair()
+	})
 }
 
 var tests = []struct {
@@ -91,96 +98,48 @@ var tests = []struct {
 type testEnv struct {
 	*testing.T
 	w World
+	endpointPair
 }
 
 func (e *testEnv) rt() rt.Env           { return e.w.Nodes[0].Env }
 func (e *testEnv) ctx() context.Context { return e.rt().Background() }
 
 // runConcurrently runs each function in its own task and waits for all of them.
-func (e *testEnv) runConcurrently(fs ...func()) {
-	g := rt.NewGroup(e.rt(), e.ctx())
-	for i, f := range fs {
-		g.Go(fmt.Sprintf("test %d", i), func(context.Context) error {
-			f()
-			return nil
-		})
-	}
-	if err := g.Wait(); err != nil {
-		e.Errorf("a task of the test: %v", err)
-	}
+func (e *testEnv) runConcurrently(fs ...func()) { e.runEach(len(fs), func(i int) { fs[i]() }) }
+
+// runEach runs n calls of f concurrently, and waits for all of them.
+func (e *testEnv) runEach(n int, f func(i int)) {
+	e.wantSuccess("a task of the test", rt.Each(e.ctx(), e.rt(), "test", n, n, func(_ context.Context, i int) error {
+		f(i)
+		return nil
+	}))
 }
 
-// endpointPair is two endpoints with routes to each other.
-type endpointPair struct {
-	a, b     *rpc.Endpoint
-	ida, idb rt.NodeID
-	clocks   [2]*fakeClock
-	seen     [2]atomic.Uint64 // last version passed to each node's OnLayout
-	permit   atomic.Bool
-	done     atomic.Int64 // successful calls in testStress
+func (e *testEnv) wantSuccess(what string, err error) {
+	e.Helper()
+	e.wantError(what, err, nil)
 }
 
-// fakeClock implements rpc.Clock with a plain counter.
-type fakeClock struct{ last atomic.Uint64 }
-
-func (c *fakeClock) Last() hlc.Stamp { return hlc.Stamp(c.last.Load()) }
-
-func (c *fakeClock) Merge(s hlc.Stamp) {
-	for {
-		old := c.last.Load()
-		if uint64(s) <= old || c.last.CompareAndSwap(old, uint64(s)) {
-			return
+// wantError checks that err matches each of the targets, and does not claim both that a call was sent and that it
+// was not.
+func (e *testEnv) wantError(what string, err error, targets ...error) {
+	e.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			e.Errorf("%s: %v, want %v", what, err, target)
 		}
 	}
+	if errors.Is(err, rpc.ErrUnsent) && errors.Is(err, rpc.ErrUnknown) {
+		e.Errorf("%s: both sent and not sent: %v", what, err)
+	}
 }
 
-// newPair creates and starts the two endpoints. setup registers handlers before they start, and tune adjusts
-// their configuration.
-func (e *testEnv) newPair(setup func(p *endpointPair), tune func(*rpc.Config)) *endpointPair {
-	p := &endpointPair{}
-	p.permit.Store(true)
-	var eps [2]*rpc.Endpoint
-	for i, n := range e.w.Nodes {
-		other := e.w.Nodes[1-i].Transport
-		p.clocks[i] = &fakeClock{}
-		p.clocks[i].last.Store(uint64(1000 * (i + 1)))
-		cfg := rpc.DefaultConfig()
-		cfg.Clock, cfg.Feature = p.clocks[i], uint32(10+i)
-		if tune != nil {
-			tune(&cfg)
-		}
-
-		n.Transport.Admit(func(id rt.NodeID) bool { return id == other.Self() })
-		eps[i] = rpc.New(n.Env, n.Transport, cfg)
-		eps[i].SetHooks(rpc.Hooks{
-			Route: func(id rt.NodeID) (rpc.Route, bool) {
-				return rpc.Route{Addr: other.Addr()}, id == other.Self()
-			},
-			Permit:   func(rt.NodeID, string, int64) bool { return p.permit.Load() },
-			Layout:   func() uint64 { return uint64(7 + i) },
-			OnLayout: func(_ rt.NodeID, v uint64) { p.seen[i].Store(v) },
-		})
-	}
-
-	p.a, p.b = eps[0], eps[1]
-	p.ida, p.idb = p.a.Self(), p.b.Self()
-	if setup != nil {
-		setup(p)
-	}
-
-	p.a.Start()
-	p.b.Start()
-	return p
-}
-
-// closePair closes both endpoints and checks that they leaked no resources.
-func (e *testEnv) closePair(p *endpointPair) {
-	p.a.Close()
-	p.b.Close()
-	for _, ep := range []*rpc.Endpoint{p.a, p.b} {
-		if s := ep.Stats(); s != (rpc.Stats{}) {
-			e.Errorf("left over after Close: %+v", s)
-		}
+// wantContent reads r to its end, checks that it yields want, and closes it.
+func (e *testEnv) wantContent(r io.ReadCloser, want []byte) {
+	e.Helper()
+	defer r.Close()
+	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, want) {
+		e.Errorf("read %d bytes, which should equal the %d that were sent: %v", len(got), len(want), err)
 	}
 }
 
@@ -193,10 +152,6 @@ func nonMemberIdentity() (rpc.Identity, rt.NodeID) {
 // testData returns n pseudo-random bytes determined by seed.
 func testData(seed, n int) []byte {
 	p := make([]byte, n)
-	x := uint32(seed)*2654435761 + 1
-	for i := range p {
-		x = x*1664525 + 1013904223
-		p[i] = byte(x >> 24)
-	}
+	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(p)
 	return p
 }

@@ -2,6 +2,7 @@ package rpctest
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 
@@ -13,21 +14,11 @@ import (
 func (e *testEnv) openTransportConn(class rpc.Class) (near, far rpc.Conn) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
 	b.Admit(func(id rt.NodeID) bool { return id == a.Self() })
-	e.runConcurrently(
-		func() {
-			var err error
-			to := rpc.Target{Addr: b.Addr(), Peer: b.Self(), Class: class}
-			if near, err = a.Dial(e.ctx(), to); err != nil {
-				e.Errorf("Dial: %v", err)
-			}
-		},
-		func() {
-			var err error
-			if far, err = b.Accept(e.ctx()); err != nil {
-				e.Errorf("Accept: %v", err)
-			}
-		},
-	)
+	to := rpc.Target{Addr: b.Addr(), Peer: b.Self(), Class: class}
+	var dialErr, acceptErr error
+	e.runConcurrently(func() { near, dialErr = a.Dial(e.ctx(), to) }, func() { far, acceptErr = b.Accept(e.ctx()) })
+	e.wantSuccess("Dial and Accept", errors.Join(dialErr, acceptErr))
+
 	if near.Peer() != b.Self() || far.Peer() != a.Self() {
 		e.Errorf("peers are %v and %v", near.Peer(), far.Peer())
 	}
@@ -90,21 +81,14 @@ func testAuthentication(e *testEnv) {
 		return err
 	}
 
-	if err := dial(rpc.Target{Peer: b.Self()}); !errors.Is(err, rpc.ErrIdentity) {
-		e.Errorf("dialled before Admit: %v, want ErrIdentity", err)
-	}
+	e.wantError("dialled before Admit", dial(rpc.Target{Peer: b.Self()}), rpc.ErrIdentity)
 	b.Admit(func(p rt.NodeID) bool { return p == key })
-	if err := dial(rpc.Target{Peer: b.Self()}); !errors.Is(err, rpc.ErrIdentity) ||
-		!errors.Is(err, rpc.ErrNotAdmitted) {
-		e.Errorf("a stranger dialled: %v, want ErrIdentity and ErrNotAdmitted", err)
-	}
+	e.wantError("a stranger dialled", dial(rpc.Target{Peer: b.Self()}), rpc.ErrIdentity, rpc.ErrNotAdmitted)
 	if err := dial(rpc.Target{Peer: key, As: &id}); !errors.Is(err, rpc.ErrIdentity) ||
 		errors.Is(err, rpc.ErrNotAdmitted) {
 		e.Errorf("dialled the wrong node: %v, want only ErrIdentity", err)
 	}
-	if err := dial(rpc.Target{Peer: b.Self(), As: &id}); err != nil {
-		e.Errorf("the guest was refused: %v", err)
-	}
+	e.wantSuccess("the guest dialled", dial(rpc.Target{Peer: b.Self(), As: &id}))
 
 	c, err := b.Accept(e.ctx())
 	if err != nil || c.Peer() != key {
@@ -115,45 +99,35 @@ func testAuthentication(e *testEnv) {
 
 func testUnreachable(e *testEnv) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
-	addr := b.Addr()
+	to := rpc.Target{Addr: b.Addr(), Peer: b.Self()}
 	b.Close()
-	to := rpc.Target{Addr: addr, Peer: b.Self()}
-	if _, err := a.Dial(e.ctx(), to); !errors.Is(err, rpc.ErrUnreachable) {
-		e.Errorf("Dial of a closed transport: %v, want ErrUnreachable", err)
-	}
+	_, err := a.Dial(e.ctx(), to)
+	e.wantError("Dial of a closed transport", err, rpc.ErrUnreachable)
+
 	ctx, cancel := e.rt().WithCancel(e.ctx())
 	cancel()
-	if _, err := a.Dial(ctx, rpc.Target{Addr: addr, Peer: b.Self()}); !errors.Is(err, ctx.Err()) {
-		e.Errorf("Dial in an ended context: %v", err)
-	}
-	if _, err := a.Accept(ctx); !errors.Is(err, ctx.Err()) {
-		e.Errorf("Accept in an ended context: %v", err)
-	}
+	_, err = a.Dial(ctx, to)
+	e.wantError("Dial in an ended context", err, context.Canceled)
+	_, err = a.Accept(ctx)
+	e.wantError("Accept in an ended context", err, context.Canceled)
 }
 
 func testTransportClose(e *testEnv) {
 	near, far := e.openTransportConn(rpc.Meta)
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
+	var acceptErr, farErr, nearErr error
 	e.runConcurrently(
-		func() {
-			if _, err := b.Accept(e.ctx()); !errors.Is(err, rpc.ErrClosed) {
-				e.Errorf("Accept of a closed transport: %v, want ErrClosed", err)
-			}
-		},
-		func() {
-			if _, err := far.Read(make([]byte, 1)); err == nil {
-				e.Errorf("Read of a closed connection succeeded")
-			}
-		},
-		func() {
-			if _, err := near.Read(make([]byte, 1)); err == nil {
-				e.Errorf("Read succeeded after the other end closed")
-			}
-		},
+		func() { _, acceptErr = b.Accept(e.ctx()) },
+		func() { _, farErr = far.Read(make([]byte, 1)) },
+		func() { _, nearErr = near.Read(make([]byte, 1)) },
 		func() { b.Close() },
 	)
-	a.Close()
-	if _, err := a.Dial(e.ctx(), rpc.Target{Addr: b.Addr(), Peer: b.Self()}); !errors.Is(err, rpc.ErrClosed) {
-		e.Errorf("Dial by a closed transport: %v, want ErrClosed", err)
+	e.wantError("Accept of a closed transport", acceptErr, rpc.ErrClosed)
+	if farErr == nil || nearErr == nil {
+		e.Errorf("Read of a closed connection: %v, and at its other end: %v; want errors", farErr, nearErr)
 	}
+
+	a.Close()
+	_, err := a.Dial(e.ctx(), rpc.Target{Addr: b.Addr(), Peer: b.Self()})
+	e.wantError("Dial by a closed transport", err, rpc.ErrClosed)
 }
