@@ -10,6 +10,7 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -52,26 +53,16 @@ type Fixture struct {
 
 // CreateKeys creates the access keys for Fixture.Reader and Fixture.Writer, and grants them their permissions.
 func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer identity.Key, err error) {
-	for _, k := range []struct {
-		name string
-		key  *identity.Key
-		may  bucket.Grant
-	}{{name: "reader", key: &reader, may: bucket.Grant{Read: true}}, {
-		name: "writer",
-		key:  &writer,
-		may:  bucket.Grant{Write: true},
-	}} {
-		if *k.key, err = b.Identities().CreateKey(ctx, k.name, false); err != nil {
-			return reader, writer, err
+	create := func(name string, grant func(*bucket.Grant)) (identity.Key, error) {
+		key, err := b.Identities().CreateKey(ctx, name, false)
+		if err == nil {
+			_, err = b.ChangeGrant(ctx, "bucket", key.ID, grant)
 		}
-		_, err = b.ChangeGrant(ctx, "bucket", k.key.ID, func(g *bucket.Grant) {
-			g.Read, g.Write = k.may.Read, k.may.Write
-		})
-		if err != nil {
-			return reader, writer, err
-		}
+		return key, err
 	}
-	return reader, writer, nil
+	reader, readerErr := create("reader", func(g *bucket.Grant) { g.Read = true })
+	writer, err = create("writer", func(g *bucket.Grant) { g.Write = true })
+	return reader, writer, errors.Join(readerErr, err)
 }
 
 // SetCORS sets the CORS rules of the test bucket.

@@ -28,6 +28,9 @@ func (s *suiteRunner) expectSuccess(what string, err error) {
 	}
 }
 
+// errorOf discards the result of a request.
+func errorOf[T any](_ T, err error) error { return err }
+
 func singleInsertion(pk, sk string, v client.Value) []client.BatchWrite {
 	return []client.BatchWrite{{PK: pk, SK: sk, Value: v}}
 }
@@ -45,57 +48,35 @@ func checkKeyLimits(s *suiteRunner) {
 		s.t.Errorf("under the longest keys: %q, %v", item.Values, err)
 	}
 
-	search := func(q client.Search) error { _, err := c.ReadBatch(ctx, []client.Search{q}); return err }
-	remove := func(q client.DeleteRange) error { _, err := c.DeleteBatch(ctx, []client.DeleteRange{q}); return err }
-	list := func(q client.Search) error { _, err := c.ReadIndex(ctx, q); return err }
-	follow := func(q client.Search) error { _, err := c.PollRange(ctx, q, "", time.Second); return err }
-	insert := func(pk, sk string, v client.Value) error { _, err := c.Insert(ctx, pk, sk, "", v); return err }
-	read := func(pk, sk string) error { _, err := c.Read(ctx, pk, sk); return err }
-	poll := func(pk, sk string) error { _, err := c.Poll(ctx, pk, sk, "", time.Second); return err }
-
-	for _, tt := range []struct {
-		what, field string
-		err         error
-	}{
-		{what: "ReadItem", field: "partition key", err: read(over, "a")}, {
-			what:  "ReadItem",
-			field: "sort key",
-			err:   read("a", over),
-		},
-		{what: "PollItem", field: "partition key", err: poll(over, "a")}, {
-			what:  "PollItem",
-			field: "sort key",
-			err:   poll("a", over),
-		},
-		{what: "InsertItem", field: "partition key", err: insert(over, "a", x)},
-		{what: "InsertItem", field: "sort key", err: insert("a", over, x)},
-		{what: "DeleteItem", field: "partition key", err: insert(over, "a", nil)},
-		{what: "DeleteItem", field: "sort key", err: insert("a", over, nil)},
-		{what: "InsertBatch", field: "[0].pk", err: c.InsertBatch(ctx, singleInsertion(over, "a", x))},
-		{what: "InsertBatch", field: "[0].sk", err: c.InsertBatch(ctx, singleInsertion("a", over, x))},
-		{what: "ReadIndex", field: "prefix", err: list(client.Search{Prefix: over})},
-		{what: "ReadIndex", field: "start", err: list(client.Search{Start: over})},
-		{what: "ReadIndex", field: "end", err: list(client.Search{End: over})},
-		{what: "ReadBatch", field: "[0].partitionKey", err: search(client.Search{PK: over})},
-		{what: "ReadBatch", field: "[0].prefix", err: search(client.Search{PK: "a", Prefix: over})},
-		{what: "ReadBatch", field: "[0].start", err: search(client.Search{PK: "a", Start: over, SingleItem: true})},
-		{what: "ReadBatch", field: "[0].end", err: search(client.Search{PK: "a", End: over})},
-		{what: "DeleteBatch", field: "[0].partitionKey", err: remove(client.DeleteRange{PK: over})},
-		{what: "DeleteBatch", field: "[0].prefix", err: remove(client.DeleteRange{PK: "a", Prefix: over})},
-		{
-			what:  "DeleteBatch",
-			field: "[0].start",
-			err: remove(client.DeleteRange{
-				PK:         "a",
-				Start:      over,
-				SingleItem: true,
-			}),
-		},
-		{what: "PollRange", field: "partition key", err: follow(client.Search{PK: over})},
-		{what: "PollRange", field: "prefix", err: follow(client.Search{PK: "a", Prefix: over})},
-	} {
-		s.expectError(tt.what+" with a long "+tt.field, 400, "InvalidRequest", tt.field+": 1025 bytes", tt.err)
+	expectTooLong := func(operation, field string, err error) {
+		s.expectError(operation+" with a long "+field, 400, "InvalidRequest", field+": 1025 bytes", err)
 	}
+	for _, k := range []struct{ pk, sk, field, batchField string }{
+		{over, "a", "partition key", "[0].pk"},
+		{"a", over, "sort key", "[0].sk"},
+	} {
+		expectTooLong("ReadItem", k.field, errorOf(c.Read(ctx, k.pk, k.sk)))
+		expectTooLong("PollItem", k.field, errorOf(c.Poll(ctx, k.pk, k.sk, "", time.Second)))
+		expectTooLong("InsertItem", k.field, errorOf(c.Insert(ctx, k.pk, k.sk, "", x)))
+		expectTooLong("DeleteItem", k.field, errorOf(c.Insert(ctx, k.pk, k.sk, "", nil)))
+		expectTooLong("InsertBatch", k.batchField, c.InsertBatch(ctx, singleInsertion(k.pk, k.sk, x)))
+	}
+
+	search := func(q client.Search) error { return errorOf(c.ReadBatch(ctx, []client.Search{q})) }
+	remove := func(q client.DeleteRange) error { return errorOf(c.DeleteBatch(ctx, []client.DeleteRange{q})) }
+	follow := func(q client.Search) error { return errorOf(c.PollRange(ctx, q, "", time.Second)) }
+	expectTooLong("ReadIndex", "prefix", errorOf(c.ReadIndex(ctx, client.Search{Prefix: over})))
+	expectTooLong("ReadIndex", "start", errorOf(c.ReadIndex(ctx, client.Search{Start: over})))
+	expectTooLong("ReadIndex", "end", errorOf(c.ReadIndex(ctx, client.Search{End: over})))
+	expectTooLong("ReadBatch", "[0].partitionKey", search(client.Search{PK: over}))
+	expectTooLong("ReadBatch", "[0].prefix", search(client.Search{PK: "a", Prefix: over}))
+	expectTooLong("ReadBatch", "[0].start", search(client.Search{PK: "a", Start: over, SingleItem: true}))
+	expectTooLong("ReadBatch", "[0].end", search(client.Search{PK: "a", End: over}))
+	expectTooLong("DeleteBatch", "[0].partitionKey", remove(client.DeleteRange{PK: over}))
+	expectTooLong("DeleteBatch", "[0].prefix", remove(client.DeleteRange{PK: "a", Prefix: over}))
+	expectTooLong("DeleteBatch", "[0].start", remove(client.DeleteRange{PK: "a", Start: over, SingleItem: true}))
+	expectTooLong("PollRange", "partition key", follow(client.Search{PK: over}))
+	expectTooLong("PollRange", "prefix", follow(client.Search{PK: "a", Prefix: over}))
 
 	s.coverage.markCovered("limit/pk", "limit/sk")
 }
@@ -288,87 +269,37 @@ func checkWithoutQuorum(s *suiteRunner) {
 	s.expectSuccess("a marker", err)
 
 	s.w.IsolateNode()
-	asks := []struct {
-		what, row string
-		ask       func() error
-		err       error
-	}{
-		{what: "ReadItem", row: "read", ask: func() error { _, err := c.Read(ctx, "alone", "a"); return err }},
-		{what: "ReadIndex", row: "read", ask: func() error { _, err := c.ReadIndex(ctx, client.Search{}); return err }},
-		{
-			what: "ReadBatch",
-			row:  "read",
-			ask: func() error {
-				_, err := c.ReadBatch(ctx, []client.Search{{PK: "alone"}})
-				return err
-			},
-		},
-		{
-			what: "InsertItem",
-			row:  "write",
-			ask: func() error {
-				_, err := c.Insert(ctx, "alone", "b", "", client.Value("x"))
-				return err
-			},
-		},
-		{
-			what: "DeleteItem",
-			row:  "write",
-			ask: func() error {
-				_, err := c.Insert(ctx, "alone", "c", "", nil)
-				return err
-			},
-		},
-		{
-			what: "InsertBatch",
-			row:  "write",
-			ask: func() error {
-				return c.InsertBatch(ctx, append(singleInsertion("alone", "d", client.Value("x")),
-					singleInsertion("else", "d", nil)...))
-			},
-		},
-		{
-			what: "DeleteBatch",
-			row:  "write",
-			ask: func() error {
-				_, err := c.DeleteBatch(ctx, []client.DeleteRange{{PK: "alone"}})
-				return err
-			},
-		},
-		{
-			what: "PollItem",
-			row:  "poll",
-			ask: func() error {
-				_, err := c.Poll(ctx, "alone", "a", token, time.Second)
-				return err
-			},
-		},
-		{
-			what: "PollRange",
-			row:  "poll",
-			ask: func() error {
-				_, err := c.PollRange(ctx, client.Search{PK: "alone"}, news.Marker, time.Second)
-				return err
-			},
-		},
+	var verdicts []func() // each waits for one of the concurrent requests, and checks its error
+	ask := func(operation, row string, send func() error) {
+		var err error
+		wait := s.w.Go(func() { err = send() })
+		verdicts = append(verdicts, func() {
+			wait()
+			code, text := "ServiceUnavailable", ""
+			e, _ := errors.AsType[*client.Error](err)
+			mayBeUnknown := e != nil && e.Code == "OutcomeUnknown" && row == "write"
+			if mayBeUnknown || operation == "InsertItem" { // which has reached one replica
+				code, text = "OutcomeUnknown", "the write may have happened"
+			}
+			s.expectError(operation+" without a quorum", 503, code, text, err)
+			s.coverage.markCovered("error/quorum-" + row)
+		})
 	}
 
-	var waits []func()
-	for i := range asks {
-		waits = append(waits, s.w.Go(func() { asks[i].err = asks[i].ask() }))
-	}
-	for i, wait := range waits {
-		wait()
-		a := &asks[i]
-		code, text := "ServiceUnavailable", ""
-		var e *client.Error
-		if errors.As(a.err, &e) && e.Code == "OutcomeUnknown" && a.row == "write" {
-			code, text = "OutcomeUnknown", "the write may have happened"
-		}
-		s.expectError(a.what+" without a quorum", 503, code, text, a.err)
-		if a.what == "InsertItem" && code != "OutcomeUnknown" {
-			s.t.Errorf("an InsertItem that reached one replica: %v", a.err)
-		}
-		s.coverage.markCovered("error/quorum-" + a.row)
+	all := client.Search{PK: "alone"}
+	writes := append(singleInsertion("alone", "d", client.Value("x")), singleInsertion("else", "d", nil)...)
+	ask("ReadItem", "read", func() error { return errorOf(c.Read(ctx, "alone", "a")) })
+	ask("ReadIndex", "read", func() error { return errorOf(c.ReadIndex(ctx, client.Search{})) })
+	ask("ReadBatch", "read", func() error { return errorOf(c.ReadBatch(ctx, []client.Search{all})) })
+	ask("InsertItem", "write", func() error { return errorOf(c.Insert(ctx, "alone", "b", "", client.Value("x"))) })
+	ask("DeleteItem", "write", func() error { return errorOf(c.Insert(ctx, "alone", "c", "", nil)) })
+	ask("InsertBatch", "write", func() error { return c.InsertBatch(ctx, writes) })
+	ask("DeleteBatch", "write", func() error {
+		return errorOf(c.DeleteBatch(ctx, []client.DeleteRange{{PK: "alone"}}))
+	})
+	ask("PollItem", "poll", func() error { return errorOf(c.Poll(ctx, "alone", "a", token, time.Second)) })
+	ask("PollRange", "poll", func() error { return errorOf(c.PollRange(ctx, all, news.Marker, time.Second)) })
+	for _, verdict := range verdicts {
+		verdict()
 	}
 }
