@@ -180,6 +180,11 @@ func TestCancelledUpdates(t *testing.T) {
 		env.Sleep(env.Background(), 10*time.Microsecond)
 		putWithShortTimeout("queued", outcome{err: context.DeadlineExceeded})
 		g.Wait()
+		ended, cancel := env.WithCancel(env.Background())
+		cancel()
+		if err := put(ended, "queued"); !errors.Is(err, context.Canceled) {
+			t.Errorf("update with an ended context: %v", err)
+		}
 		if err := put(env.Background(), "last"); err != nil {
 			t.Error(err)
 		}

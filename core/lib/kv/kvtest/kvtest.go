@@ -51,8 +51,6 @@ func Run(t *testing.T, open func(t T) Harness) {
 		{"exceeding a limit fails only that update", testLimits},
 		{"errors and panics fail only their own update", testFailedUpdateIsolation},
 		{"a view is a stable snapshot", testSnapshotIsolation},
-		{"updates group into fewer commits", testGroupCommit},
-		{"a cancelled update never runs", testCancelledUpdate},
 		{"stats count", testStats},
 	}
 

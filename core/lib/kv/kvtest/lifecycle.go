@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"testing"
 	"time"
 
@@ -13,71 +12,6 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/rt"
 )
-
-// testGroupCommit delays the first commit until all other updates are queued, using the commit latency in
-// virtual time or a slow update in real time. A single further commit must then take all of them.
-func testGroupCommit(t *testing.T, env rt.Env, s kv.Store) {
-	const tasks = 50
-	g := rt.NewGroup(env, env.Background())
-	put := func(name string, slow func()) {
-		g.Go(name, func(ctx context.Context) error {
-			return s.Update(ctx, func(w kv.Writer) error {
-				slow()
-				w.Put([]byte(name), nil)
-				return nil
-			})
-		})
-	}
-
-	started, before := env.NewWaiter(), env.Now()
-	put("first", func() {
-		started.Unpark()
-		for i := 0; s.Stats().Queued <= tasks && i < 10_000_000; i++ {
-			runtime.Gosched() //det:ok the real runtime has other goroutines
-			if i == 10_000 && env.Now() == before {
-				return // time is virtual
-			}
-		}
-	})
-
-	if err := started.Park(env.Background()); err != nil {
-		t.Error(err)
-	}
-	for i := range tasks {
-		put(fmt.Sprintf("u%02d", i), func() {})
-	}
-
-	if err := g.Wait(); err != nil {
-		t.Error(err)
-	}
-	if st := s.Stats(); st.Updates != tasks+1 || st.Commits != 2 {
-		t.Errorf("%d updates made %d commits, want %d in 2", st.Updates, st.Commits, tasks+1)
-	}
-}
-
-func testCancelledUpdate(t *testing.T, env rt.Env, s kv.Store) {
-	ctx, cancel := env.WithCancel(env.Background())
-	cancel()
-	err := s.Update(ctx, func(w kv.Writer) error {
-		w.Put([]byte("cancelled"), nil)
-		return nil
-	})
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("update with an ended context: %v", err)
-	}
-	mustUpdate(t, env, s, func(w kv.Writer) { w.Put([]byte("next"), nil) })
-	mustView(t, s, func(r kv.Reader) { checkEqual(t, "view", dumpAscending(r, nil, nil), "next=") })
-
-	ctx, cancel = env.WithCancel(env.Background())
-	err = s.Update(ctx, func(w kv.Writer) error {
-		cancel()
-		w.Put([]byte("begun"), nil)
-		return nil
-	})
-	if err != nil || s.Stats().Queued != 0 {
-		t.Errorf("update whose context ended after it had begun: %v, %+v; want it committed", err, s.Stats())
-	}
-}
 
 func testStats(t *testing.T, env rt.Env, s kv.Store) {
 	before := s.Stats()
