@@ -96,6 +96,14 @@ type Writer interface {
 	Try(f func() error) error
 }
 
+// Ascend calls Reader.Ascend in a view of its own.
+func Ascend(s Store, start, end []byte, f func(key, value []byte) bool) error {
+	return s.View(func(r Reader) error {
+		r.Ascend(start, end, f)
+		return nil
+	})
+}
+
 // Keys returns copies of the keys in [start, end) in ascending order, so the caller may write while iterating
 // over them.
 func Keys(r Reader, start, end []byte) (keys [][]byte) {

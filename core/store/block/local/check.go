@@ -220,7 +220,7 @@ func (c *OfflineChecker) isReferenced(h Hash) (live bool) {
 // restore. It must precede Index.LoadBacklogs.
 func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
 	for shard := range Shards {
-		missing, _, err := listWithoutFile(ctx, store, disk, byte(shard))
+		missing, err := listWithoutFile(ctx, store, disk, byte(shard))
 		if err != nil {
 			return gone, err
 		}

@@ -205,16 +205,13 @@ func countKeysUntil(interrupt func() error, store kv.Store, lo, hi []byte,
 			return n, err
 		}
 		seen := 0
-		err := store.View(func(r kv.Reader) error {
-			r.Ascend(lo, hi, func(k, v []byte) bool {
-				seen++
-				if counts == nil || counts(k, v) {
-					n++
-				}
-				lo = append(append(lo[:0:0], k...), 0)
-				return seen < countMax
-			})
-			return nil
+		err := kv.Ascend(store, lo, hi, func(k, v []byte) bool {
+			seen++
+			if counts == nil || counts(k, v) {
+				n++
+			}
+			lo = append(append(lo[:0:0], k...), 0)
+			return seen < countMax
 		})
 		if err != nil || seen < countMax {
 			return n, err
@@ -226,14 +223,15 @@ func countKeysUntil(interrupt func() error, store kv.Store, lo, hi []byte,
 func wallMillis(env rt.Env, offset time.Duration) int64 { return env.Wall().Add(offset).UnixMilli() }
 
 // ListPresent returns up to limit present blocks in hash order, starting after the given hash.
-func (ix *Index) ListPresent(after Hash, limit int) (page []Hash, err error) {
-	lo := append(presenceKey(after), 0)
-	err = ix.kv.View(func(r kv.Reader) error {
-		r.Ascend(lo, kv.PrefixEnd(keyPresent), func(k, _ []byte) bool {
-			page = append(page, Hash(k[len(keyPresent):]))
-			return len(page) < limit
-		})
-		return nil
+func (ix *Index) ListPresent(after Hash, limit int) ([]Hash, error) {
+	return listHashes(ix.kv, append(presenceKey(after), 0), kv.PrefixEnd(keyPresent), limit)
+}
+
+// listHashes returns the hashes with which the first limit keys in [lo, hi) end.
+func listHashes(store kv.Store, lo, hi []byte, limit int) (page []Hash, err error) {
+	err = kv.Ascend(store, lo, hi, func(k, _ []byte) bool {
+		page = append(page, Hash(k[len(k)-len(Hash{}):]))
+		return len(page) < limit
 	})
 	return page, err
 }

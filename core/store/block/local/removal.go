@@ -74,13 +74,10 @@ func (q *DeleteQueue) ListPostponed(after Hash, limit int) (page []DeleteQueueEn
 		return nil, nil
 	}
 	lo, hi := append(deleteQueueKey(postponedDue, after), 0), deleteQueueKey(postponedDue+1, Hash{})
-	err = q.kv.View(func(r kv.Reader) error {
-		r.AscendKeys(lo, hi, func(k []byte) bool {
-			page = append(page, DeleteQueueEntry{key: bytes.Clone(k), Hash: Hash(k[len(keyDelete)+8:])})
-			return len(page) < limit
-		})
-		return nil
-	})
+	hashes, err := listHashes(q.kv, lo, hi, limit)
+	for _, h := range hashes {
+		page = append(page, DeleteQueueEntry{key: deleteQueueKey(postponedDue, h), Hash: h})
+	}
 	return page, err
 }
 

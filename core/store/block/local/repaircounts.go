@@ -108,12 +108,9 @@ func (q *RepairQueue) hasEntry(class repairClass, first, last layout.Prefix,
 func (q *RepairQueue) searchPrefixes(class repairClass, first, last layout.Prefix,
 	matches func(key, record []byte) bool) (found bool, err error) {
 	search := func(lo, hi []byte) error {
-		return q.kv.View(func(r kv.Reader) error {
-			r.Ascend(lo, hi, func(key, record []byte) bool {
-				found = matches(key, record)
-				return !found
-			})
-			return nil
+		return kv.Ascend(q.kv, lo, hi, func(key, record []byte) bool {
+			found = matches(key, record)
+			return !found
 		})
 	}
 	if !q.IsCounted() {

@@ -209,19 +209,8 @@ func (q *RepairQueue) setRank(tx *replica.Tx, h Hash, to Rank) {
 
 // ListByRank returns up to limit queued blocks with ranks in [from, to], in rank order.
 func (q *RepairQueue) ListByRank(from, to Rank, limit int) ([]Hash, error) {
-	return q.listRankRange(repairRankKey(from, Hash{}), kv.PrefixEnd(repairRankKey(to, Hash{})[:len(keyRank)+1]), limit)
-}
-
-// listRankRange returns up to limit blocks from the key range [lo, hi) of the queue or its rank index.
-func (q *RepairQueue) listRankRange(lo, hi []byte, limit int) (page []Hash, err error) {
-	err = q.kv.View(func(r kv.Reader) error {
-		r.Ascend(lo, hi, func(k, _ []byte) bool {
-			page = append(page, Hash(k[len(k)-len(Hash{}):]))
-			return len(page) < limit
-		})
-		return nil
-	})
-	return page, err
+	end := kv.PrefixEnd(repairRankKey(to, Hash{})[:len(keyRank)+1])
+	return listHashes(q.kv, repairRankKey(from, Hash{}), end, limit)
 }
 
 // SetRanks changes the rank of those blocks that are still queued, in one transaction.
@@ -262,7 +251,7 @@ func repairRange(first, last layout.Prefix) (lo, hi []byte) {
 // ListRankAfter returns up to limit queued blocks of one rank, in hash order, starting after the given hash.
 func (q *RepairQueue) ListRankAfter(rank Rank, after Hash, limit int) ([]Hash, error) {
 	lo := append(repairRankKey(rank, after), 0)
-	return q.listRankRange(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), limit)
+	return listHashes(q.kv, lo, kv.PrefixEnd(lo[:len(keyRank)+1]), limit)
 }
 
 // ListAfter returns up to limit queued blocks of any rank that follow a block in the queue, or the first ones if after
@@ -272,7 +261,7 @@ func (q *RepairQueue) ListAfter(after *Hash, limit int) ([]Hash, error) {
 	if after != nil {
 		lo = append(repairQueueKey(*after), 0)
 	}
-	return q.listRankRange(lo, kv.PrefixEnd(keyRepair), limit)
+	return listHashes(q.kv, lo, kv.PrefixEnd(keyRepair), limit)
 }
 
 // RepairEntry is the result of the latest survey of a queued block.

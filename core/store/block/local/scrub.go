@@ -87,8 +87,7 @@ func (s *Store) NewFileScrubber(progress ScrubProgress) *FileScrubber {
 // FindMissing queues the repair of the recorded blocks of a shard that have no file, and returns the number of
 // records in the shard.
 func (fs *FileScrubber) FindMissing(ctx context.Context, shard byte) (records int64, err error) {
-	var recorded []Hash
-	records, err = scanPresent(ctx, fs.s.kv, shard, func(h Hash) { recorded = append(recorded, h) })
+	recorded, err := listRecorded(ctx, fs.s.kv, shard)
 	if err != nil {
 		return 0, err
 	}
@@ -99,38 +98,33 @@ func (fs *FileScrubber) FindMissing(ctx context.Context, shard byte) (records in
 
 	// Files and records are not one snapshot, so a difference must be confirmed under the hash lock. After the loss
 	// of a disk there are millions, whose transactions have to share their syncs.
-	return records, rt.Each(ctx, fs.s.env, "confirm missing blocks", confirmTasks, len(missing),
+	return int64(len(recorded)), rt.Each(ctx, fs.s.env, "confirm missing blocks", confirmTasks, len(missing),
 		func(ctx context.Context, i int) error {
 			return fs.s.withHashLock(ctx, missing[i], func() error { return fs.confirmMissing(ctx, missing[i]) })
 		})
 }
 
-// listWithoutFile returns the blocks of a shard that have a presence record but no file, and the number of all records
-// in the shard. Like FindMissing, it includes the blocks in a part of the disk that cannot be searched.
-func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte) (missing []Hash, records int64,
-	err error) {
+// listWithoutFile returns the blocks of a shard that have a presence record but no file. Like FindMissing, it includes
+// the blocks in a part of the disk that cannot be searched.
+func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte) ([]Hash, error) {
 	files, err := disk.List(ctx, shard)
 	if err != nil && !errors.Is(err, ErrUnsearched) {
-		return nil, 0, err
+		return nil, err
 	}
-	records, err = scanPresent(ctx, store, shard, func(h Hash) {
-		if _, found := slices.BinarySearchFunc(files, h, Hash.Compare); !found {
-			missing = append(missing, h)
-		}
-	})
-	return missing, records, err
+	recorded, err := listRecorded(ctx, store, shard)
+	return OmitListed(recorded, files), err
 }
 
-// scanPresent calls visit, which must not block, for each presence record of a shard. It returns their number.
-func scanPresent(ctx context.Context, store kv.Store, shard byte, visit func(Hash)) (records int64, err error) {
+// listRecorded returns the blocks of a shard that have a presence record.
+func listRecorded(ctx context.Context, store kv.Store, shard byte) (recorded []Hash, err error) {
 	lo, hi := presenceRange(shard)
-	return countKeysUntil(ctx.Err, store, lo, hi, func(key, _ []byte) bool {
-		if len(key) != len(keyPresent)+len(Hash{}) {
-			return false // CheckRecord reports a malformed key
+	_, err = countKeysUntil(ctx.Err, store, lo, hi, func(key, _ []byte) bool {
+		if len(key) == len(keyPresent)+len(Hash{}) { // CheckRecord reports a malformed key
+			recorded = append(recorded, Hash(key[len(keyPresent):]))
 		}
-		visit(Hash(key[len(keyPresent):]))
 		return true
 	})
+	return recorded, err
 }
 
 // confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
@@ -167,8 +161,8 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 // them in the order of a disk could cost a seek for each block.
 func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error {
 	s := fs.s
-	var recorded []Hash
-	if _, err := scanPresent(ctx, s.kv, shard, func(h Hash) { recorded = append(recorded, h) }); err != nil {
+	recorded, err := listRecorded(ctx, s.kv, shard)
+	if err != nil {
 		return err
 	}
 

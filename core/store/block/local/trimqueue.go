@@ -176,20 +176,17 @@ func (q *TrimQueue) ListDue(from []byte, limit int) (due []Hash, next []byte, er
 	now := wallMillis(q.env, 0)
 	delay := q.trimDelay.Milliseconds()
 	seen := 0
-	err = q.kv.View(func(r kv.Reader) error {
-		r.Ascend(from, kv.PrefixEnd(keyTrim), func(k, entry []byte) bool {
-			seen++
-			if seen > limit {
-				next = slices.Clone(k)
-				return false
-			}
-			// A negative age means that the clock was set back.
-			if age := now - int64(binary.BigEndian.Uint64(entry)); age < 0 || age >= delay {
-				due = append(due, Hash(k[len(keyTrim):]))
-			}
-			return true
-		})
-		return nil
+	err = kv.Ascend(q.kv, from, kv.PrefixEnd(keyTrim), func(k, entry []byte) bool {
+		seen++
+		if seen > limit {
+			next = slices.Clone(k)
+			return false
+		}
+		// A negative age means that the clock was set back.
+		if age := now - int64(binary.BigEndian.Uint64(entry)); age < 0 || age >= delay {
+			due = append(due, Hash(k[len(keyTrim):]))
+		}
+		return true
 	})
 	return due, next, err
 }

@@ -117,17 +117,14 @@ func (q *ReleaseQueue) add(tx *replica.Tx, owner block.Owner, hashes []byte) err
 // countEntries returns the length of the queue, which it reads in short transactions.
 func (q *ReleaseQueue) countEntries() (n int64, err error) {
 	for next := keyRelease; next != nil && err == nil; {
-		err = q.config.Tables.Store.KV().View(func(r kv.Reader) error {
-			from := next
-			next = nil
-			r.Ascend(from, kv.PrefixEnd(keyRelease), func(k, _ []byte) bool {
-				n++
-				if n%model.ScanPageRows == 0 {
-					next = append(bytes.Clone(k), 0)
-				}
-				return next == nil
-			})
-			return nil
+		from := next
+		next = nil
+		err = kv.Ascend(q.config.Tables.Store.KV(), from, kv.PrefixEnd(keyRelease), func(k, _ []byte) bool {
+			n++
+			if n%model.ScanPageRows == 0 {
+				next = append(bytes.Clone(k), 0)
+			}
+			return next == nil
 		})
 	}
 	return n, err
@@ -146,24 +143,21 @@ func (q *ReleaseQueue) readPage() (page releasePage, err error) {
 	if q.config.Blocks.Pacer().Congested { // a whole page would take minutes, and be repeated after any failure
 		pageRefs = min(pageRefs, block.ReleaseBatchMax)
 	}
-	err = q.config.Tables.Store.KV().View(func(r kv.Reader) error {
-		r.Ascend(q.next, kv.PrefixEnd(keyRelease), func(k, value []byte) bool {
-			if len(page.refs) >= pageRefs {
-				page.next = bytes.Clone(k)
-				return false
-			}
-			refs, first, err := decodeReleaseEntry(k, value)
-			if err != nil {
-				q.config.Env.Warn("a release queue entry is corrupt; the references job will free its blocks", "err",
-					err)
-			}
-			if first {
-				page.owners++
-			}
-			page.keys, page.refs = append(page.keys, bytes.Clone(k)), append(page.refs, refs...)
-			return true
-		})
-		return nil
+	err = kv.Ascend(q.config.Tables.Store.KV(), q.next, kv.PrefixEnd(keyRelease), func(k, value []byte) bool {
+		if len(page.refs) >= pageRefs {
+			page.next = bytes.Clone(k)
+			return false
+		}
+		refs, first, err := decodeReleaseEntry(k, value)
+		if err != nil {
+			q.config.Env.Warn("a release queue entry is corrupt; the references job will free its blocks", "err",
+				err)
+		}
+		if first {
+			page.owners++
+		}
+		page.keys, page.refs = append(page.keys, bytes.Clone(k)), append(page.refs, refs...)
+		return true
 	})
 	return page, err
 }

@@ -257,19 +257,16 @@ func (rs *rowScrubber) correctDigests(ctx context.Context, from, next []byte) er
 // findUnreadableRows reads a page of rows and returns the unreadable ones in bad. next is nil after the last page.
 func (rs *rowScrubber) findUnreadableRows(from []byte) (next []byte, size int64, bad []UnreadableRow, err error) {
 	pageBytes := int64(rs.r.env.BatchLimit("row scrub: bytes per page", scrubPageBytes))
-	err = rs.r.store.View(func(snap kv.Reader) error {
-		snap.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
-			if size >= pageBytes {
-				next = bytes.Clone(key)
-				return false
-			}
-			size += int64(len(key) + len(stored))
-			if cause := rs.checkReadable(key, stored); cause != nil {
-				bad = append(bad, UnreadableRow{Key: bytes.Clone(key), cause: cause})
-			}
-			return true
-		})
-		return nil
+	err = kv.Ascend(rs.r.store, from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
+		if size >= pageBytes {
+			next = bytes.Clone(key)
+			return false
+		}
+		size += int64(len(key) + len(stored))
+		if cause := rs.checkReadable(key, stored); cause != nil {
+			bad = append(bad, UnreadableRow{Key: bytes.Clone(key), cause: cause})
+		}
+		return true
 	})
 	return next, size, bad, err
 }
