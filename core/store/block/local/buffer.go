@@ -33,33 +33,29 @@ const (
 // TrailerLen is the length of the trailer that identifies a stored block's encoding.
 const TrailerLen = 1
 
-// blockMemory is large enough for the stored form of any block, and for its k data fragments.
-type blockMemory [SizeMax + erasure.DataMax*(erasure.TrailerLen+1)]byte
-
-// fragmentMemory is large enough for all fragments of a block, of which there are at most 2k.
-type fragmentMemory [2 * len(blockMemory{})]byte
+const (
+	// blockMemory is large enough for the stored form of any block, and for its k data fragments.
+	blockMemory = SizeMax + erasure.DataMax*(erasure.TrailerLen+1)
+	// fragmentMemory is large enough for all fragments of a block, of which there are at most 2k.
+	fragmentMemory = 2 * blockMemory
+)
 
 // freeList recycles memory of one size.
 type freeList struct {
-	get func() []byte
-	put func([]byte)
+	pool rt.Pool
+	size int
 }
 
-func newBlockFreeList(env rt.Env) freeList {
-	pool := env.NewPool()
-	return freeList{
-		get: func() []byte { return rt.Reuse[blockMemory](pool)[:] },
-		put: func(mem []byte) { pool.Put((*blockMemory)(mem)) },
+func newFreeList(env rt.Env, size int) freeList { return freeList{env.NewPool(), size} }
+
+func (l freeList) get() []byte {
+	if mem, ok := l.pool.Get().(*[]byte); ok {
+		return *mem
 	}
+	return make([]byte, l.size)
 }
 
-func newFragmentFreeList(env rt.Env) freeList {
-	pool := env.NewPool()
-	return freeList{
-		get: func() []byte { return rt.Reuse[fragmentMemory](pool)[:] },
-		put: func(mem []byte) { pool.Put((*fragmentMemory)(mem)) },
-	}
-}
+func (l freeList) put(mem []byte) { l.pool.Put(&mem) }
 
 // Buffer is reference-counted, pooled memory for one block. It starts with one reference, and every holder
 // must call Release exactly once.
@@ -311,7 +307,7 @@ type Memory struct {
 
 // NewMemory returns a Memory without pools.
 func NewMemory(env rt.Env) *Memory {
-	return &Memory{env: env, blocks: newBlockFreeList(env), fragments: newFragmentFreeList(env)}
+	return &Memory{env: env, blocks: newFreeList(env, blockMemory), fragments: newFreeList(env, fragmentMemory)}
 }
 
 // NewPool returns a pool of size buffers, each for one block. name appears in metrics and errors.

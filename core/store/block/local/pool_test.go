@@ -36,7 +36,7 @@ func inSim(t testing.TB, f func(ctx context.Context, env *sched.Env)) *sched.Sch
 // Requests for several buffers do not deadlock by each taking a part of the pool.
 func TestAcquireSeveralTakesTurns(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newBufferPool(env, newBlockFreeList(env), "test", 4)
+		p := newBufferPool(env, newFreeList(env, blockMemory), "test", 4)
 		err := rt.Each(ctx, env, "acquire", 8, 32, func(ctx context.Context, _ int) error {
 			buffers, err := p.AcquireSeveral(ctx, 3)
 			for _, b := range buffers {
@@ -55,7 +55,7 @@ func TestAcquireSeveralTakesTurns(t *testing.T) {
 // retains few buffers (invariants 1 and 2).
 func TestPoolIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newBufferPool(env, newBlockFreeList(env), "test", 4)
+		p := newBufferPool(env, newFreeList(env, blockMemory), "test", 4)
 		var held []*Buffer
 		for range 4 {
 			b, err := p.Acquire(ctx)
@@ -104,7 +104,7 @@ func TestPoolIsBounded(t *testing.T) {
 // TestDoubleReleasePanics: a negative reference count stops the node.
 func TestDoubleReleasePanics(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		b, err := newBufferPool(env, newBlockFreeList(env), "test", 1).Acquire(ctx)
+		b, err := newBufferPool(env, newFreeList(env, blockMemory), "test", 1).Acquire(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestDoubleReleasePanics(t *testing.T) {
 // unresponsive (invariant 3).
 func TestStragglersYieldBuffers(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newBufferPool(env, newBlockFreeList(env), "test", 2)
+		p := newBufferPool(env, newFreeList(env, blockMemory), "test", 2)
 		stopped, stuck := 0, false
 		lag := func() {
 			b, err := p.Acquire(ctx)
@@ -193,7 +193,7 @@ func TestStoredFormRoundTrip(t *testing.T) {
 	}
 	for _, compress := range []bool{false, true} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
-			p, f := newBufferPool(env, newBlockFreeList(env), "test", 2), newBlockCodec(env, compress)
+			p, f := newBufferPool(env, newFreeList(env, blockMemory), "test", 2), newBlockCodec(env, compress)
 			for name, data := range map[string][]byte{
 				"empty":  nil,
 				"byte":   {7},
@@ -301,7 +301,7 @@ func BenchmarkForm(b *testing.B) {
 	for name, compress := range map[string]bool{"plain": false, "zstd": true} {
 		b.Run(name, func(b *testing.B) {
 			inSim(b, func(ctx context.Context, env *sched.Env) {
-				p, f := newBufferPool(env, newBlockFreeList(env), "test", 2), newBlockCodec(env, compress)
+				p, f := newBufferPool(env, newFreeList(env, blockMemory), "test", 2), newBlockCodec(env, compress)
 				b.SetBytes(SizeMax)
 				b.ReportAllocs()
 				for range b.N {

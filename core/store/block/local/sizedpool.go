@@ -34,24 +34,13 @@ func (m *Memory) NewSizedPool(name string, bytes int64) *SizedPool {
 	for size := int64(sizeUnit); size <= SizeMax; size *= 2 {
 		free := m.blocks
 		if size < SizeMax {
-			free = newSliceFreeList(m.env, size+sizeSlack)
+			free = newFreeList(m.env, int(size)+sizeSlack)
 		}
 		class := m.addPool(free, name, bytes/size)
 		class.onRelease = func() { p.bytes.Release(size) }
 		p.classes = append(p.classes, class)
 	}
 	return p
-}
-
-func newSliceFreeList(env rt.Env, size int64) freeList {
-	pool := env.NewPool()
-	get := func() []byte {
-		if mem, ok := pool.Get().(*[]byte); ok {
-			return *mem
-		}
-		return make([]byte, size)
-	}
-	return freeList{get: get, put: func(mem []byte) { pool.Put(&mem) }}
 }
 
 // Acquire returns a buffer for a stored form of storedSize bytes, or for any block if storedSize is 0. It waits up to

@@ -181,31 +181,13 @@ func (r byteCountingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readAllBounded reads a stored block into dst. It returns ErrCorrupt if the block exceeds the capacity of dst.
+// readAllBounded reads a stored block into the capacity of dst. It returns ErrCorrupt if the block exceeds it.
 func readAllBounded(dst []byte, r io.Reader) ([]byte, error) {
-	for {
-		if len(dst) == cap(dst) {
-			var more [1]byte
-			switch n, err := r.Read(more[:]); {
-			case n > 0:
-				return nil, fmt.Errorf("more than %d bytes: %w", cap(dst), local.ErrCorrupt)
-			case err == io.EOF:
-				return dst, nil
-			case err != nil:
-				return nil, err
-			}
-			continue
-		}
-
-		n, err := r.Read(dst[len(dst):cap(dst)])
-		dst = dst[:len(dst)+n]
-		if err == io.EOF {
-			return dst, nil
-		}
-		if err != nil {
-			return nil, err
-		}
+	n, err := rpc.ReadBody(r, dst[:cap(dst)])
+	if errors.Is(err, rpc.ErrTooLarge) {
+		return nil, fmt.Errorf("more than %d bytes: %w", cap(dst), local.ErrCorrupt)
 	}
+	return dst[:n], err
 }
 
 type getRequest struct {

@@ -146,7 +146,7 @@ func (s *server) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ 
 		}
 		return nil, rpc.Body{}, err
 	}
-	return nil, rpc.ReaderBody(&bufferBody{buf: buf, rest: stored}), nil
+	return nil, rpc.ReaderBody(&bufferReader{rest: stored, release: buf.Release}), nil
 }
 
 func (s *server) acquireServingBuffer(ctx context.Context, req *getRequest) (*local.Buffer, error) {
@@ -159,29 +159,4 @@ func (s *server) acquireServingBuffer(ctx context.Context, req *getRequest) (*lo
 		return nil, err
 	}
 	return s.resyncServing.Acquire(ctx, size)
-}
-
-// bufferBody is an RPC response body backed by a Buffer. Close releases the buffer.
-type bufferBody struct {
-	buf  *local.Buffer
-	rest []byte
-}
-
-// Read implements io.Reader.
-func (b *bufferBody) Read(p []byte) (int, error) {
-	if len(b.rest) == 0 {
-		return 0, io.EOF
-	}
-	n := copy(p, b.rest)
-	b.rest = b.rest[n:]
-	return n, nil
-}
-
-// Close implements io.Closer.
-func (b *bufferBody) Close() error {
-	if b.buf != nil {
-		b.buf.Release()
-		b.buf, b.rest = nil, nil
-	}
-	return nil
 }

@@ -264,6 +264,7 @@ func (r *bufferReader) WriteTo(w io.Writer) (total int64, err error) {
 // Close implements io.Closer.
 func (r *bufferReader) Close() error {
 	r.release()
+	r.rest, r.release = nil, func() {}
 	return nil
 }
 
