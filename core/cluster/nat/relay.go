@@ -183,7 +183,6 @@ func (t *Transport) relayStream(ctx context.Context, in *tunnel, target rt.NodeI
 		return err
 	}
 
-	t.env.Sometimes("nat: a stream is relayed", true)
 	t.group.Go("nat.forward", func(ctx context.Context) error { t.forward(ctx, out, in); return nil })
 	t.forward(ctx, in, out)
 	return nil

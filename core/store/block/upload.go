@@ -142,7 +142,6 @@ func (b *AdmittedBlock) putReference(ctx context.Context, c replicatedWrite) (do
 	s := b.upload.s
 	c.HasFallback = true
 	if err = s.writeToReplicas(ctx, &c); err == nil {
-		s.env.Sometimes("a duplicate block was not sent", true)
 		s.env.Count("block_deduplicated_bytes_total", float64(len(b.buf.Data)))
 	}
 	done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted)

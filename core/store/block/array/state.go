@@ -101,7 +101,6 @@ func (a *Array) logTransition(before, after local.MemberDisk) {
 	case !after.IsOnline():
 		a.env.Error("a disk failed and is offline", fields...)
 		a.env.Count("disk_failures_total", 1)
-		a.env.Sometimes("disk of several failed", true)
 
 	// The disk has returned.
 	case before.IsHung():

@@ -201,7 +201,6 @@ func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed
 	if freed > 0 {
 		s.env.Count("block_removed_total", 1)
 		s.env.Count("block_removed_bytes_total", float64(freed))
-		s.env.Sometimes("block removed", true)
 		s.Index.countChange(h, removed, presence{})
 	}
 	return freed, nil

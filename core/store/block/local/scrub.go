@@ -368,7 +368,6 @@ func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, diskIndex int, d Dis
 	}
 	if err == nil {
 		fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) { r.Moved++ })
-		fs.s.env.Sometimes("a block moved to another disk", true)
 	}
 	return err
 }
@@ -460,7 +459,6 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int,
 			return err
 		}
 		fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) { r.Removed++ })
-		s.env.Sometimes("unknown file removed", true)
 	}
 	return nil
 }

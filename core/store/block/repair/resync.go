@@ -414,7 +414,6 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	j.fetched.Add(1)
 	s.env.Count("block_resync_total", 1)
 	s.env.Count("block_resync_bytes_total", float64(len(stored)))
-	s.env.Sometimes("resync brought a block", true)
 	return j.throttle(ctx, int64(len(stored)), lastCopy)
 }
 

@@ -159,7 +159,6 @@ func (j *scrubJob) countHealed() {
 	j.state.Current.Healed++
 	j.lock.Unlock()
 	j.env.Count("block_repaired_total", 1)
-	j.env.Sometimes("a damaged or lost block was healed", true)
 }
 
 // loadState reads the scrub state saved before the last restart. If that is damaged, the scrub starts over.

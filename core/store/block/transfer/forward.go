@@ -191,7 +191,6 @@ func (f *Forwarder) finish(c forwardedCopy, err error) {
 	s, now := f.s, f.s.env.Now()
 	s.transit.endSend(blockCopy{c.req.Hash, c.to})
 	if err == nil {
-		s.env.Sometimes("a block was forwarded", true)
 		s.env.Count("block_forwarded_total", 1)
 	} else if !errors.Is(err, local.ErrReferenceDeleted) {
 		s.env.Debug("failed to forward a block; resync will fetch it", "block", c.req.Hash,

@@ -287,7 +287,6 @@ func (h *bufferHold) checkFairShare() error {
 	if h == nil || h.env.Now()-h.since < holdTimeMin || !h.shared.HoldsMoreThanWaiter(h.client) {
 		return nil
 	}
-	h.env.Sometimes("a slow client was ended", true)
 	h.env.Count("block_slow_client_disconnects_total", 1)
 	return fmt.Errorf("%w: the client was too slow while others waited for memory, and there is no free space "+
 		"for a spool file", rpc.ErrOverloaded)

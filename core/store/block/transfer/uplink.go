@@ -128,7 +128,6 @@ func (w *uplinkWindow) acquire(ctx context.Context, size int64) (*Slot, error) {
 		return slot, nil
 	}
 
-	w.env.Sometimes("a block waited for the uplink", true)
 	defer timing.From(ctx).Begin(timing.Uplink).End()
 	slot.waited = true
 	w.addWaiting(1)

@@ -76,7 +76,6 @@ func (rr *referenceRestorer) continuePass(ctx context.Context, j *job.Job) (fail
 	}
 
 	rr.config.Env.Info("finished the search for lost block references", "restored", rr.restored)
-	rr.config.Env.Sometimes("lost block references were restored", rr.restored > 0)
 	rr.restored = 0
 	rr.finished.Store(rr.serving)
 	return nil

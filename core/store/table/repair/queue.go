@@ -114,7 +114,6 @@ func (q *UnreadableQueue) add(key []byte, cause error) (loss replica.Loss, added
 	if !isReadError {
 		q.env.Count("table_unreadable_rows_total", 1)
 	}
-	q.env.Sometimes("unreadable row found", true)
 	q.job.Wake()
 	return loss, true
 }

@@ -211,7 +211,6 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	}
 
 	for _, row := range bad {
-		rs.r.env.Sometimes("scrub found an unreadable row", true)
 		rs.r.unreadable.add(row.Key, row.cause)
 		if errors.Is(row.cause, codec.ErrCorrupt) {
 			state.Corrupt++

@@ -143,7 +143,6 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte, cause error) error
 
 		// The row and those that need it change in one transaction, so no read or crash finds them without it.
 		r.env.Count("table_repaired_rows_total", 1)
-		r.env.Sometimes("unreadable row repaired", true)
 		if err := theirs.replaceLocalRow(tx, s, key, stored, lost); err != nil {
 			return err
 		}
