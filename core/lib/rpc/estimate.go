@@ -30,7 +30,7 @@ func (ep *Endpoint) RecordWriteRate(id rt.NodeID, sample int64) {
 // Silence of its estimate grows. A peer with a slow disk or a backlog of Bulk data still responds promptly,
 // because probes need no handler and use the Meta connection. ProbeLiveness does not block.
 func (ep *Endpoint) ProbeLiveness(id rt.NodeID) {
-	c := ep.probeConn(id)
+	c := ep.metaConn(id)
 	if c == nil {
 		ep.Preconnect(id) // the first ping of the new connection serves as the probe
 	}

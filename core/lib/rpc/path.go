@@ -46,13 +46,11 @@ func (c *conn) path() Path {
 // PathTo returns the path of the Meta connection that carries this node's calls to a peer. ok is false if
 // there is no such connection.
 func (ep *Endpoint) PathTo(id rt.NodeID) (path Path, ok bool) {
-	ep.lock.Lock()
-	defer ep.lock.Unlock()
-	p := ep.peers[id]
-	if p == nil || !p.meta.isUsable() {
+	c := ep.metaConn(id)
+	if c == nil {
 		return Path{}, false
 	}
-	return p.meta.c.path(), true
+	return c.path(), true
 }
 
 // PathFrom returns the path of the newest Meta connection that carries a peer's calls to this node. ok is

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"granary/core/lib/pace"
-	"granary/core/rt"
 )
 
 // While a node sends Bulk data to other zones, it sends probes on its Meta connections, and each peer answers
@@ -158,16 +157,6 @@ func (c *conn) onReport(b []byte) error {
 		p.activeAt = now
 	}
 	p.received, p.reportedAt = received, now
-	return nil
-}
-
-// probeConn returns the connection on which a peer is probed, or nil.
-func (ep *Endpoint) probeConn(id rt.NodeID) *conn {
-	ep.lock.Lock()
-	defer ep.lock.Unlock()
-	if p := ep.peers[id]; p != nil && p.meta.isUsable() {
-		return p.meta.c
-	}
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 )
 
 const (
@@ -134,12 +135,9 @@ func (c *conn) grantQueueSpace() {
 }
 
 func (c *conn) removeSpaceWaiter(st *stream) {
-	for i, other := range c.spaceWaiters {
-		if other == st {
-			c.spaceWaiters = append(c.spaceWaiters[:i], c.spaceWaiters[i+1:]...)
-			c.grantQueueSpace()
-			return
-		}
+	if i := slices.Index(c.spaceWaiters, st); i >= 0 {
+		c.spaceWaiters = slices.Delete(c.spaceWaiters, i, i+1)
+		c.grantQueueSpace()
 	}
 }
 
@@ -364,10 +362,7 @@ func (st *stream) sendDataFrame(ctx context.Context, buf []byte, last bool) erro
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if err := c.checkSendable(st); err != nil {
-		if c.closeErr == nil {
-			c.queuedBytes -= len(buf)
-			c.grantQueueSpace()
-		}
+		c.releaseQueueSpace(len(buf))
 		return err
 	}
 

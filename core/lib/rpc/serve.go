@@ -36,13 +36,9 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 		return fmt.Errorf("%w: a request on a connection dialled by this node", errFrame)
 	}
 
-	st := &stream{
-		c:      c,
-		id:     h.stream,
-		server: true,
-		credit: sendCredit{available: int64(c.peerHello.window)},
-		recv:   newRecvCredit(c.ep.cfg.windowFor(c.class)),
-	}
+	st := c.newStream()
+	st.id = h.stream
+	st.server = true
 	complete, err := st.receiveHead(m.size, m.part, h.flags)
 	if err != nil {
 		return err

@@ -225,7 +225,7 @@ func (ep *Endpoint) maintainUplink(conns []*conn) {
 			status, name := ep.Link(c.peer.id), c.peer.id.Short()
 			ep.env.Gauge("rpc_link_rate_bytes_per_second", float64(status.Rate), "peer", name)
 			ep.env.Gauge("rpc_link_queue_delay_seconds", status.QueueDelay.Seconds(), "peer", name)
-		} else if c.peer.traffic.waiting.Load() > 0 && c == ep.probeConn(c.peer.id) {
+		} else if c.peer.traffic.waiting.Load() > 0 && c == ep.metaConn(c.peer.id) {
 			c.sendProbe(ep.uplink.upload.Rate()) // the peer needs the rate for ExtendTimeout
 		}
 	}
@@ -288,7 +288,7 @@ type LinkStatus struct {
 
 // Link returns the state of the link to a peer.
 func (ep *Endpoint) Link(id rt.NodeID) LinkStatus {
-	c, now := ep.probeConn(id), ep.env.Now()
+	c, now := ep.metaConn(id), ep.env.Now()
 	if c == nil || !c.peer.isPaced() {
 		return LinkStatus{}
 	}
