@@ -1,7 +1,6 @@
 package alert
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -44,10 +43,7 @@ func (w *Worker) send(ctx context.Context, to recipient, m Message) error {
 		return sendOne(to.number - 1)
 	}
 
-	results := make([]error, len(urls))
-	err := rt.Each(ctx, w.Env, "send alert", len(urls), len(urls), func(_ context.Context, i int) error {
-		results[i] = sendOne(i)
-		return nil
+	return rt.Each(ctx, w.Env, "send alert", len(urls), len(urls), func(_ context.Context, i int) error {
+		return sendOne(i)
 	})
-	return cmp.Or(cmp.Or(results...), err)
 }

@@ -34,15 +34,15 @@ type LagReport struct {
 	Lags []Lag `cbor:"1,keyasint,omitempty"`
 }
 
-// CollectLags calls ask for each node, and returns the lags that the nodes report. It omits the nodes that do not
+// CollectLags calls method on each node, and returns the lags that the nodes report. It omits the nodes that do not
 // answer promptly, whose buckets are about to be reassigned.
-func CollectLags(ctx context.Context, env rt.Env, endpoint *rpc.Endpoint, nodes []rt.NodeID,
-	ask func(context.Context, rt.NodeID) (*LagReport, error)) []Lag {
+func CollectLags(ctx context.Context, env rt.Env, endpoint *rpc.Endpoint, method rpc.Method[LagRequest, LagReport],
+	nodes []rt.NodeID) []Lag {
 	ctx, cancel := endpoint.WithTimeout(ctx, lagTimeout, nodes...)
 	defer cancel()
 	lags := make([][]Lag, len(nodes))
 	_ = rt.Each(ctx, env, "collect lags", len(nodes), len(nodes), func(ctx context.Context, i int) error {
-		if report, err := ask(ctx, nodes[i]); err == nil {
+		if report, err := method.Call(ctx, endpoint, nodes[i], &LagRequest{}); err == nil {
 			lags[i] = report.Lags
 		}
 		return nil

@@ -211,10 +211,7 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *bucketworker.LagRequest
 //
 // Cost: one call to each node.
 func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []bucketworker.Lag {
-	return bucketworker.CollectLags(ctx, w.Env, w.Endpoint, nodes,
-		func(ctx context.Context, node rt.NodeID) (*bucketworker.LagReport, error) {
-			return methodLags.Call(ctx, w.Endpoint, node, &bucketworker.LagRequest{})
-		})
+	return bucketworker.CollectLags(ctx, w.Env, w.Endpoint, methodLags, nodes)
 }
 
 func (br *bucketReplicator) setGauges(waiting int64, lag time.Duration) {

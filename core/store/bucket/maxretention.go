@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"granary/core/lib/codec"
 )
 
 const (
@@ -34,12 +32,9 @@ func (l ObjectLock) retentionDays() int64 {
 }
 
 // MaxRetention returns the cluster's maximum retention in days, according to this node's copy.
-func (s *ClusterStore) MaxRetention() (days int, err error) {
-	raw, err := s.LocalFile(maxRetentionFile)
-	if err == nil && raw != nil {
-		err = codec.Unmarshal(raw, &days)
-	}
-	return cmp.Or(days, DefaultMaxRetentionDays), err
+func (s *ClusterStore) MaxRetention() (int, error) {
+	days, err := s.readClusterSetting(maxRetentionFile, 0)
+	return cmp.Or(int(days), DefaultMaxRetentionDays), err
 }
 
 // CheckRetention checks a new retain-until date against the maximum retention of the bucket and of the
@@ -104,9 +99,5 @@ func (s *Store) SetClusterMaxRetention(ctx context.Context, days int) error {
 	if err := CheckMaxRetention(days, all...); err != nil {
 		return err
 	}
-	raw, err := codec.Marshal(days)
-	if err != nil {
-		return err
-	}
-	return s.cluster.WriteFile(ctx, maxRetentionFile, raw)
+	return s.cluster.writeClusterSetting(ctx, maxRetentionFile, int64(days))
 }

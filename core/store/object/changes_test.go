@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/changefeed"
@@ -243,7 +244,7 @@ func TestChangeRowsAreCollected(t *testing.T) {
 			n.must(func(context.Context, *Store) error {
 				return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
 					prefix := []byte{byte(bucket.Notifier)}
-					if got := len(n.store.rows.Changes.SortKeys(r, prefix, model.PrefixEnd(prefix))); got != want {
+					if got := len(n.store.rows.Changes.SortKeys(r, prefix, kv.PrefixEnd(prefix))); got != want {
 						t.Errorf("%s: %d rows at %s, want %d", when, got, n.Name, want)
 					}
 					return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -115,9 +116,9 @@ func (e *versionsEnd) covers(v listedVersion) bool {
 // sortKeyLimit returns the lowest sort key that follows all version rows of the position's key or prefix.
 func (e *versionsEnd) sortKeyLimit() []byte {
 	if e.prefix {
-		return model.PrefixEnd(model.EscapePrefix(e.key))
+		return kv.PrefixEnd(model.EscapePrefix(e.key))
 	}
-	return model.PrefixEnd(model.EscapeKey(Key(e.key)))
+	return kv.PrefixEnd(model.EscapeKey(Key(e.key)))
 }
 
 // noLatestSuffix ends a version marker if the listing has passed only deleted versions of the marker's key. The next

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
@@ -170,7 +171,7 @@ func (t *Tables) onContentMerge(tx *replica.Tx, at replica.Address, old *Content
 func (t *Tables) MarkKeyContentAsGarbage(tx *replica.Tx, key []byte) error {
 	prefix := EscapeKey(Key(key))
 	var owners [][]byte
-	for _, sort := range t.Contents.SortKeys(&tx.Reader, prefix, PrefixEnd(prefix)) {
+	for _, sort := range t.Contents.SortKeys(&tx.Reader, prefix, kv.PrefixEnd(prefix)) {
 		if owner, ok := OwnerOfSortKey(sort); ok {
 			owners = append(owners, owner[:])
 		}
@@ -335,7 +336,7 @@ func (t *Tables) currentOwners(reader *replica.Reader, key []byte) (map[block.Ow
 // HasContent reports whether an owner has any local content row, even a corrupt one.
 func (t *Tables) HasContent(reader *replica.Reader, key []byte, owner block.Owner) bool {
 	start := GarbageSortKey(key, owner)
-	return t.Contents.HasRowInRange(reader, start, PrefixEnd(start))
+	return t.Contents.HasRowInRange(reader, start, kv.PrefixEnd(start))
 }
 
 // freeOwnerContent drops an owner's content rows and schedules the release of its block references. References
@@ -343,7 +344,7 @@ func (t *Tables) HasContent(reader *replica.Reader, key []byte, owner block.Owne
 func (t *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner) error {
 	start := GarbageSortKey(key, owner)
 	var hashes []byte
-	err := t.Contents.ScanReadable(&tx.Reader, start, PrefixEnd(start), func(_ []byte, c ContentRow) bool {
+	err := t.Contents.ScanReadable(&tx.Reader, start, kv.PrefixEnd(start), func(_ []byte, c ContentRow) bool {
 		hashes = append(hashes, c.Hashes...)
 		return true
 	})
@@ -351,7 +352,7 @@ func (t *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner)
 		return err
 	}
 
-	for _, sort := range t.Contents.SortKeys(&tx.Reader, start, PrefixEnd(start)) {
+	for _, sort := range t.Contents.SortKeys(&tx.Reader, start, kv.PrefixEnd(start)) {
 		t.Contents.Drop(tx, sort)
 	}
 	if len(hashes) == 0 || t.OnFreed == nil {
@@ -439,7 +440,7 @@ func (t *Tables) completionUsesOwner(reader *replica.Reader, k []byte, up replic
 		replica.PickUint(completion, fieldVersionStamp))
 	placed := binary.BigEndian.AppendUint64(append(slices.Clip(key), sortOrder), ^root)
 	for _, start := range [][]byte{placed, append(slices.Clip(key), sortNull)} {
-		err = errors.Join(err, t.Versions.ScanRows(reader, start, PrefixEnd(start), func(row replica.Row) bool {
+		err = errors.Join(err, t.Versions.ScanRows(reader, start, kv.PrefixEnd(start), func(row replica.Row) bool {
 			found = found || bytes.Contains(row.Value, owner[:])
 			return !found
 		}))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -82,7 +83,7 @@ func findByOwner[T any](t replica.Table[T], reader *replica.Reader, key []byte, 
 	confirm func(sort []byte) (bool, error)) (found []byte, err error) {
 	escaped := EscapeKey(Key(key))
 	prefix := append(indexPrefix(escaped, indexOwner), owner[:]...)
-	t.ScanIndex(reader, prefix, PrefixEnd(prefix), false, func(entry []byte) bool {
+	t.ScanIndex(reader, prefix, kv.PrefixEnd(prefix), false, func(entry []byte) bool {
 		sort := slices.Concat(escaped, entry[len(prefix):])
 		var ok bool
 		ok, err = confirm(sort)
@@ -111,7 +112,7 @@ func (t *Tables) findVersionByOwner(reader *replica.Reader, key []byte, owner bl
 // findAttemptByOwner returns the sort key of the part attempt of owner, even a corrupt one, or nil if there is none.
 func (t *Tables) findAttemptByOwner(reader *replica.Reader, key []byte, owner block.Owner) []byte {
 	found, _ := findByOwner(t.Uploads, reader, key, owner, func(sort []byte) (bool, error) {
-		return t.Uploads.HasRowInRange(reader, sort, PrefixEnd(sort)), nil
+		return t.Uploads.HasRowInRange(reader, sort, kv.PrefixEnd(sort)), nil
 	})
 	return found
 }
@@ -149,7 +150,7 @@ func (t *Tables) ScanLiveVersions(reader *replica.Reader, at []byte, direction S
 	f func(Version) bool) (err error) {
 	escaped, suffix := splitSortKey(at)
 	prefix := indexPrefix(escaped, indexLive)
-	start, end := slices.Concat(prefix, suffix, []byte{0}), PrefixEnd(prefix)
+	start, end := slices.Concat(prefix, suffix, []byte{0}), kv.PrefixEnd(prefix)
 	if direction == TowardNewer {
 		start, end = prefix, start
 	}

@@ -5,10 +5,12 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"github.com/zeebo/blake3"
 	"slices"
 
+	"github.com/zeebo/blake3"
+
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
@@ -244,7 +246,7 @@ func (t *Tables) admitPart(tx *replica.Tx, at replica.Address, old *UploadRow) e
 
 	attempts := 0
 	number := at.Sort[:max(0, len(at.Sort)-len(block.Owner{}))]
-	err = t.Uploads.ScanRows(&tx.Reader, number, PrefixEnd(number), func(replica.Row) bool {
+	err = t.Uploads.ScanRows(&tx.Reader, number, kv.PrefixEnd(number), func(replica.Row) bool {
 		attempts++
 		return attempts < PartAttemptsMax
 	})
@@ -286,19 +288,6 @@ func (t *Tables) admitRecompletion(tx *replica.Tx, at replica.Address, done Vers
 		Msg: "the upload was completed and its object has since " +
 			"been overwritten",
 	}
-}
-
-// PrefixEnd returns the smallest sort key greater than every key with prefix p. p must not consist only of
-// 0xff bytes.
-func PrefixEnd(p []byte) []byte {
-	end := bytes.Clone(p)
-	for i := len(end) - 1; i >= 0; i-- {
-		end[i]++
-		if end[i] != 0 {
-			return end[:i+1]
-		}
-	}
-	return nil
 }
 
 // Row types of the upload table, stored in the sort key after the upload ID.
