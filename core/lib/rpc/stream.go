@@ -41,7 +41,6 @@ type stream struct {
 
 	// State used only on the serving side.
 	handler  *handler
-	sink     *bodySink // nil unless the handler is waiting in ReadBody
 	ctx      context.Context
 	cancel   context.CancelFunc
 	started  bool // a handler task owns the stream and will finish it
@@ -234,26 +233,16 @@ func (b *bodyReader) returnCredit(n int) {
 		b.buf = nil
 	}
 	c.lock.Lock()
-	err := st.grantCredit(n)
+	var err error
+	if !st.ended && !st.closed && st.recvErr == nil {
+		if more := st.recv.recordConsumed(n); more > 0 {
+			err = c.enqueueControlFrame(encodeCreditFrame(st.id, more))
+		}
+	}
 	c.lock.Unlock()
 	if err != nil {
 		c.closeWithError(err)
 	}
-}
-
-// isReceiving reports whether more data is expected. The caller must hold the connection's lock.
-func (st *stream) isReceiving() bool { return !st.ended && !st.closed && st.recvErr == nil }
-
-// grantCredit accounts for n consumed bytes of a body, and queues a credit frame if one is due. After an error, the
-// connection must be closed. The caller must hold the connection's lock.
-func (st *stream) grantCredit(n int) error {
-	if !st.isReceiving() {
-		return nil
-	}
-	if more := st.recv.recordConsumed(n); more > 0 {
-		return st.c.enqueueControlFrame(encodeCreditFrame(st.id, more))
-	}
-	return nil
 }
 
 // Close discards unread data. On the calling side, it cancels the call if the body has not ended.

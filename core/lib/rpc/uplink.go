@@ -120,14 +120,11 @@ func (u *uplink) awaitPacing(ctx context.Context, n int, background bool) error 
 // awaitDownlink blocks until the download limit allows n received bytes to be consumed. Flow control and the
 // callers' bounded concurrency then slow the sender.
 func (c *conn) awaitDownlink(ctx context.Context, n int) error {
-	if !c.isDownloadLimited() {
+	gate := c.ep.uplink.download
+	if c.class != Bulk || gate.Rate() == 0 || !c.peer.isLimited() {
 		return nil
 	}
-	return c.ep.uplink.download.Wait(ctx, n, PriorityOf(ctx) == Background)
-}
-
-func (c *conn) isDownloadLimited() bool {
-	return c.class == Bulk && c.ep.uplink.download.Rate() != 0 && c.peer.isLimited()
+	return gate.Wait(ctx, n, PriorityOf(ctx) == Background)
 }
 
 // awaitDownlinkForMessage is like awaitDownlink, for a whole message.

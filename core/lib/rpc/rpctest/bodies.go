@@ -3,12 +3,10 @@ package rpctest
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
-	"time"
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -169,37 +167,4 @@ func testReadBody(e *testEnv) {
 		_, _, err := methodBulk.CallBody(e.ctx(), e.a, e.idb, &testMessage{N: len(data)}, body)
 		e.wantError(fmt.Sprintf("parts of %v bytes", parts), err, want)
 	}
-}
-
-// testReadBodyAwaitsFrame lets the deadline of a call pass in the middle of a frame.
-func testReadBodyAwaitsFrame(e *testEnv) {
-	const timeout = 200 * time.Millisecond
-	buf := make([]byte, 2000)
-	returned := rt.NewFuture[struct{}](e.rt())
-	e.startPair(pairOptions{bulk: func(_ context.Context, _ *testMessage, r io.Reader) (rpc.Body, error) {
-		_, err := rpc.ReadBody(r, buf)
-		clear(buf)
-		returned.Set(struct{}{}, err)
-		return rpc.Body{}, err
-	}})
-	c, err := e.dialRaw()
-	if err != nil {
-		e.Error(err)
-		return
-	}
-
-	request := rawRequest("rpctest.bulk", 1, []byte{0xa0})
-	binary.BigEndian.PutUint64(request[1+len("rpctest.bulk"):], uint64(timeout.Microseconds()))
-	data := rawFrame(4, 0, 1, bytes.Repeat([]byte{1}, 1000))
-	opening := append(rawHello(rpc.VersionLowest, rpc.VersionHighest, 1<<20), rawFrame(2, 2, 1, request)...)
-	for _, piece := range [][]byte{opening, data[:500], data[500:]} {
-		if _, err := c.Write(piece); err != nil {
-			e.Error(err)
-		}
-		_ = e.rt().Sleep(e.ctx(), timeout*2/3)
-	}
-	if _, err := returned.Get(e.ctx()); !errors.Is(err, context.DeadlineExceeded) || bytes.Contains(buf, []byte{1}) {
-		e.Errorf("ReadBody returned %v, or its buffer was written afterwards", err)
-	}
-	c.Close()
 }

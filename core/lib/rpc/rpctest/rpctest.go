@@ -81,7 +81,6 @@ var tests = []struct {
 	{"call: cancellation reaches the handler", testCancellation, false},
 	{"body: large, both ways", testLargeBodies, false},
 	{"body: read into buffers", testReadBody, false},
-	{"body: buffers are not written after ReadBody", testReadBodyAwaitsFrame, true},
 	{"body: a slow reader blocks no other call and uses bounded memory", testSlowReader, false},
 	{"body: a response ends the request body", testEarlyResponse, false},
 	{"body: a read error is not mistaken for the end", testBodyReadError, false},
