@@ -74,6 +74,14 @@ var scenarios = []harness.Scenario[*trial]{{
 	Description: "Three nodes receive small PUTs, with and without one replica on a very slow disk.",
 	Targets:     []report.Target{report.AtLeast(rateRatio, 0.8), report.AtMost(failedPuts, 0)},
 }, {
+	Name:        "three",
+	Systems:     report.AllSystems[:2],
+	Measure:     (*trial).measureThreeDisks,
+	Flags:       []string{"time", "slowdown"},
+	Description: "Four clients write objects of 256 bytes to three nodes, each with a hard disk of its own.",
+	Targets: []report.Target{report.AtLeast(putRate, 0.9).Times(report.Before),
+		report.AtLeast(putRate+afterReboot, 0.9).Times(report.Before)},
+}, {
 	// This precedes the other scenarios on an aged disk, so that they run while it waits.
 	Name:        "churn",
 	Systems:     report.AllSystems[:1],

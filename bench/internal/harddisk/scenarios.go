@@ -146,13 +146,7 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 
 // measureCrashRecovery kills the node after a series of small writes, and measures its start.
 func (t *trial) measureCrashRecovery(ctx context.Context) error {
-	_, err := t.runFlawlessLoad(ctx, load{
-		method:   "PUT",
-		size:     tinyObjectBytes,
-		clients:  t.clients,
-		count:    unlimited,
-		duration: t.phaseTime,
-	})
+	_, err := t.runFlawlessLoad(ctx, t.newTinyPuts())
 	if err != nil {
 		return err
 	}
@@ -215,26 +209,32 @@ func (t *trial) loadThreeNodes(ctx context.Context, folder, thirdFolder string) 
 	two.LogFolder = folder
 	third.Folder = thirdFolder
 	third.LogFolder = folder
-	if t.cluster, err = cluster.StartFirstNode(ctx, two, 3); err != nil {
+	if err := t.startThreeNodes(ctx, two, two, third); err != nil {
 		return o, err
 	}
+	o, err = t.runLoad(ctx, t.newTinyPuts())
+	return o, errors.Join(err, t.killNodes())
+}
+
+// startThreeNodes starts a cluster with an empty bucket. Each node has options of its own.
+func (t *trial) startThreeNodes(ctx context.Context, options ...cluster.Options) (err error) {
+	if t.cluster, err = cluster.StartFirstNode(ctx, options[0], 3); err != nil {
+		return err
+	}
 	for _, step := range []func() error{
-		func() error { return t.cluster.AddNode(ctx, two) },
-		func() error { return t.cluster.AddNode(ctx, third) },
+		func() error { return t.cluster.AddNode(ctx, options[1]) },
+		func() error { return t.cluster.AddNode(ctx, options[2]) },
 		func() error { return t.cluster.CreateDefaultKey(ctx) },
 		func() error { return t.cluster.WaitLayoutStable(ctx) },
 		func() error { return t.sendOnce(lights3.Request{Method: "PUT", Path: bucketPath}) },
 	} {
 		if err := step(); err != nil {
-			return o, err
+			return err
 		}
 	}
-	o, err = t.runLoad(ctx, load{
-		method:   "PUT",
-		size:     tinyObjectBytes,
-		clients:  t.clients,
-		count:    unlimited,
-		duration: t.phaseTime,
-	})
-	return o, errors.Join(err, t.killNodes())
+	return nil
+}
+
+func (t *trial) newTinyPuts() load {
+	return load{method: "PUT", size: tinyObjectBytes, clients: t.clients, count: unlimited, duration: t.phaseTime}
 }
