@@ -125,9 +125,11 @@ func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {
 	if err := d.raiseFormat(dir, formatPacks); err != nil {
 		return slices.Repeat([]error{err}, len(files))
 	}
-	hashes := make([]block.Hash, len(files))
+	hashes, mayHideFile := make([]block.Hash, len(files)), make([]bool, len(files))
 	for i, f := range files {
-		hashes[i] = f.Hash
+		// Looking for a block file would cost every write a seek in a large directory. But a caller who replaces a
+		// block says so, or has just read it. A file that is missed here only takes space until its block is removed.
+		hashes[i], mayHideFile[i] = f.Hash, (f.IsRewrite && !d.packs.MayHave(f.Hash)) || d.recentFiles.contains(f.Hash)
 	}
 	errs := d.packs.WriteAll(dir, hashes, func(i int) ([]byte, func()) {
 		return d.encodeRecord(files[i].Hash, files[i].Data)
@@ -138,10 +140,7 @@ func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {
 			errs[i] = cmp.Or(d.failureErr(), d.noteRefusal(wrapDiskError(errs[i]), nil))
 			continue
 		}
-
-		// Looking for a block file would cost every write a seek in a large directory. But a caller who replaces a
-		// block says so, or has just read it. A file that is missed here only takes space until its block is removed.
-		if files[i].IsRewrite || d.recentFiles.contains(h) {
+		if mayHideFile[i] {
 			_ = d.removeHiddenFile(dir, h)
 		}
 		errs[i] = d.failureErr()

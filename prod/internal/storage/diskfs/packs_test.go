@@ -81,7 +81,7 @@ func TestFilesAndRecords(t *testing.T) {
 	}
 
 	d.opts.UsePacks = false // as on another file system
-	mustSucceed(t, d.Write(ctx, read, []byte("again")), d.Remove(ctx, unread))
+	mustSucceed(t, d.Write(ctx, read, []byte("again")), d.Remove(ctx, unread), d.Maintain(ctx))
 	expect(read, "again", 1)
 	expect(unread, "", 0)
 }
@@ -241,6 +241,7 @@ func TestRewriteReplacesSameContent(t *testing.T) {
 	for i := range 3 {
 		d.opts.UsePacks, file.IsRewrite = i > 0, i > 0
 		mustSucceed(t, d.WriteAll(t.Context(), []local.File{file})...)
+		mustSucceed(t, d.Maintain(t.Context()))
 		all, err := LocateBlocks(m.opts.Root)
 		if err != nil || len(all) != 1 || all[0] == previous {
 			t.Fatalf("write %d: the block has moved from %v to %v (%v)", i, previous, all, err)

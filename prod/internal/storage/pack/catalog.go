@@ -26,10 +26,15 @@ type catalog struct {
 	// indexIsStale is set when a scan has dropped a record from the table, which cannot be logged without its hash.
 	indexIsStale bool
 	quarantined  map[block.Hash][]record // see quarantine.go
+	replacements map[block.Hash]record   // the newest records of the blocks in removeSuperseded's backlog
 }
 
 func newCatalog(keyMask uint64) *catalog {
-	c := &catalog{byID: map[uint64]*pack{}, quarantined: map[block.Hash][]record{}}
+	c := &catalog{
+		byID:         map[uint64]*pack{},
+		quarantined:  map[block.Hash][]record{},
+		replacements: map[block.Hash]record{},
+	}
 	c.table.seed, c.table.keyMask = maphash.MakeSeed(), keyMask
 	return c
 }

@@ -303,6 +303,14 @@ func (l *lister) identify(dir durable.Dir, records []record, headerTimeMax time.
 			}
 		}
 	}
+
+	l.catalog.mu.Lock()
+	defer l.catalog.mu.Unlock()
+	for i, at := range found {
+		if l.catalog.isSupersededLocked(at.Hash, records[i]) {
+			found[i] = Position{}
+		}
+	}
 	return slices.DeleteFunc(found, func(at Position) bool { return at.Pack == 0 })
 }
 

@@ -13,6 +13,7 @@ import (
 func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err error) {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
+	moreReplacements, replaceErr := s.finishReplacements(ctx, dir)
 	eraseErr := s.eraser.eraseDeferred(ctx, dir)
 	hadErasures := len(s.eraser.listUnsynced()) > 0
 	moreSyncs, err := s.eraser.commitErasures(dir)
@@ -25,7 +26,7 @@ func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err e
 	// The erasure of a record can allow that of a newer one. A rewrite of the index can wait for the next tick.
 	hasGarbage := len(s.catalog.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
 	moreErasures := s.eraser.hasQueuedGarbage() || (hadErasures && hasGarbage)
-	return moreErasures || moreSyncs || moreRemovals, errors.Join(eraseErr, removeErr)
+	return moreReplacements || moreErasures || moreSyncs || moreRemovals, errors.Join(replaceErr, eraseErr, removeErr)
 }
 
 // NeedsMaintenance reports whether Maintain or RetryScans has work to do. It needs no I/O.
@@ -37,7 +38,7 @@ func (s *Store) NeedsMaintenance() bool {
 			return true
 		}
 	}
-	return s.eraser.hasUnsyncedLocked() || s.index.needsSaveLocked()
+	return len(s.catalog.replacements) > 0 || s.eraser.hasUnsyncedLocked() || s.index.needsSaveLocked()
 }
 
 // Close syncs the holes and saves the index, so that the next Open scans nothing. It erases nothing, because a node

@@ -38,7 +38,7 @@ type appender struct {
 	lastNumber uint64
 }
 
-// Write appends a record, waits until it is durable, and then erases the older records of the block, as Remove does.
+// Write appends a record and waits until it is durable. The older records of the block are erased then, or by Maintain.
 // It calls release exactly once, as soon as it no longer needs content.
 //
 // After an error, the block is unchanged. If that was a failed sync, the new record may appear after a restart.
@@ -141,11 +141,10 @@ func (a *appender) finishWrite(dir durable.Dir, w pendingWrite) error {
 	}
 
 	// The older records are looked up first, so that the new one is not among them. It is added before they are
-	// removed, so that a concurrent read always finds one. The newest live record wins, so it only costs space
-	// if an older one cannot be retired, and the write has still succeeded.
+	// removed, so that a concurrent read always finds one.
 	older := a.catalog.lookUp(w.hash)
 	a.catalog.add(w.hash, w.record)
-	_ = a.eraser.removeRecords(dir, w.hash, older)
+	a.eraser.removeSuperseded(dir, w, older)
 	a.opts.Cache.noteRecord(dir, w.pack, w.record) // limits the use of the page cache
 	return nil
 }
@@ -159,7 +158,7 @@ func (a *appender) assertMayReplace(w pendingWrite) error {
 	if isCopy {
 		// The original may be absent without any bug, since a read drops a record that it finds damaged.
 		now, ok := a.catalog.table.get(*w.original)
-		isOriginalRetired = ok && now.state != live
+		isOriginalRetired = ok && (now.state != live || a.catalog.isSupersededLocked(w.hash, now))
 	}
 	a.catalog.mu.Unlock()
 
