@@ -6,8 +6,6 @@ import (
 )
 
 const (
-	// bulkBytes is the number of bytes after which a connection counts as an upload.
-	bulkBytes = 64 << 10
 	// pauseMin is the shortest pause between two reads that indicates backpressure.
 	pauseMin = 200 * time.Millisecond
 	// steadyBytes is the number of bytes to be read without a pause before the receive buffer may grow. It
@@ -18,13 +16,16 @@ const (
 // unreadLimiter keeps the kernel's receive buffer small unless the server consumes a connection's data
 // steadily. Otherwise the buffer grows until it swallows a whole part. The client then starts to wait for the
 // response, and times out while a slow uplink is still carrying the data.
+//
+// The limit is set before the first read, which lets the buffer grow. Shrinking a buffer drops data that the client was
+// invited to send, and costs it a retransmission timeout of 200 ms.
 type unreadLimiter struct {
 	// limit limits or frees the receive buffer, and reports whether the connection supports that.
 	limit func(on bool) bool
 
-	started, limited, unsupported bool
-	steady                        int64     // bytes read since the last pause
-	readEnded                     time.Time // zero before the connection counts as an upload
+	limited, unsupported bool
+	steady               int64     // bytes read since the last pause
+	readEnded            time.Time // zero before the first read, which thus follows a pause
 }
 
 func newUnreadLimiter(c net.Conn) unreadLimiter {
@@ -35,8 +36,8 @@ func newUnreadLimiter(c net.Conn) unreadLimiter {
 func (u *unreadLimiter) beforeRead(now func() time.Time) {
 	switch {
 	case u.unsupported:
-	case !u.started && u.steady >= bulkBytes, u.started && now().Sub(u.readEnded) >= pauseMin:
-		u.started, u.steady = true, 0
+	case now().Sub(u.readEnded) >= pauseMin:
+		u.steady = 0
 		u.setLimited(true)
 	case u.steady >= steadyBytes:
 		u.setLimited(false)
@@ -45,7 +46,7 @@ func (u *unreadLimiter) beforeRead(now func() time.Time) {
 
 func (u *unreadLimiter) afterRead(n int, now func() time.Time) {
 	u.steady += int64(n)
-	if u.started && !u.unsupported {
+	if !u.unsupported {
 		u.readEnded = now()
 	}
 }

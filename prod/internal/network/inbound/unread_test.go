@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The receive buffer is limited from the start of an upload and after each pause, and is free while the
+// The receive buffer is limited from the first read and after each pause, and is free while the
 // server reads steadily.
 func TestUnreadLimiter(t *testing.T) {
 	limited, now := false, time.Unix(1, 0)
@@ -17,9 +17,8 @@ func TestUnreadLimiter(t *testing.T) {
 		bytes int
 		want  bool
 	}{
-		{name: "a small request", pause: 0, bytes: 1000, want: false},
-		{name: "a pause between small requests", pause: time.Minute, bytes: bulkBytes, want: false},
-		{name: "the start of an upload", pause: 0, bytes: steadyBytes - 1, want: true},
+		{name: "the first read", pause: 0, bytes: 1000, want: true},
+		{name: "an upload after a pause", pause: time.Minute, bytes: steadyBytes - 1, want: true},
 		{name: "not yet steady", pause: pauseMin - 1, bytes: 1, want: true},
 		{name: "steady", pause: 0, bytes: 1000, want: false},
 		{name: "backpressure", pause: pauseMin, bytes: steadyBytes, want: true},
