@@ -68,13 +68,14 @@ FAILPOINT_PACKAGES := $(addprefix ./prod/internal/,storage/bolt storage/diskfs s
 
 # A slow test runs only if -run selects it; see sim/testtier.
 # The quick tests include simulated clusters under faults and a real server, and take 2 min, much of it linking. ALL=1
-# takes 7 min. Some of its tests are skipped without python3, zstd, caddy or nginx; CI=true requires the first two.
+# takes 25 min, and OMIT=REGEXP leaves out packages. Some of its tests are skipped without python3, zstd, caddy or
+# nginx; CI=true requires the first two.
 # FAILPOINTS=1 instead tests crashes between the durable steps of the real stores, in 3 min.
 test: ## Run the quick tests of core and prod, and the consistency checks; ALL=1 adds the slow tests and the other packages
 ifdef FAILPOINTS
 	$(GO_TEST) -tags failpoints -run . $(FAILPOINT_PACKAGES)
 else ifdef ALL
-	$(GO_TEST) -run . $(TEST_PACKAGES)
+	$(GO_TEST) -run . $(if $(OMIT),$$($(GO) list $(TEST_PACKAGES) | grep -Ev '$(OMIT)'),$(TEST_PACKAGES))
 else
 	$(GO_TEST) $(QUICK_PACKAGES)
 	@echo '"make test ALL=1" adds the slow tests and those of the simulator and the tools.'
