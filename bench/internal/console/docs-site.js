@@ -120,7 +120,7 @@ async function checkAsReader(screen) {
   await page.goto(site + "index.html");
   await screenshot("front");
 
-  for (const step of ["Operate a cluster", "Add or replace disks"]) {
+  for (const step of ["Operate", "Disk space"]) {
     if (screen === "phone") await page.getByLabel("Toggle Table of Contents").click();
     await screenshot("navigation");
     await sidebar.getByRole("link", { name: step, exact: true }).click();

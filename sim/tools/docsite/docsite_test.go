@@ -91,3 +91,9 @@ func TestFaultsAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestViewsDoNotLookLikeChapters(t *testing.T) {
+	if got, want := sitePathOf("a/jobs.md.tmpl"), "repository/a/jobs-md.tmpl.html"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

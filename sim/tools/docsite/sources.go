@@ -67,7 +67,8 @@ func sitePathOf(file string) string {
 	case path.Ext(name) == ".md", isImage(name):
 		return name
 	}
-	return name + ".html"
+	// mdBook cuts a link off at ".md", even in the middle of a name.
+	return strings.ReplaceAll(name, ".md", "-md") + ".html"
 }
 
 func isImage(name string) bool {
