@@ -10,6 +10,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // compareInterval is how often the listings of both buckets are compared. A failed comparison is repeated after
@@ -44,6 +45,10 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 	br.lock.Lock()
 	dest, isBackfilling := br.dest, br.backfilling
 	name, err := br.b.Name, br.err
+	var deliveredUntil time.Time // zero if there is a backlog
+	if br.oldest.IsZero() {
+		deliveredUntil = br.w.Env.Wall().Add(-time.Minute)
+	}
 	br.lock.Unlock()
 	if err != nil {
 		return err
@@ -76,6 +81,7 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		for _, e := range page.Entries {
 			found, err := remote.hasObject(ctx, e)
 			if err == nil && !found && !br.isRetrying(e.Key) {
+				remote.noteLoss(e.Key, deliveredUntil)
 				err = br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, e.Key, "")
 			}
 			if err != nil {
@@ -121,6 +127,17 @@ func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (foun
 			return false, err
 		}
 		l.isLastPage = l.page.NextKey == ""
+	}
+}
+
+// noteLoss makes the status warn if the listing lacks the key at its position, although that was written early enough
+// to have been delivered. A destination that loses objects is no safe copy, even if they are sent again.
+func (l *remoteListing) noteLoss(k object.Key, deliveredUntil time.Time) {
+	if len(l.page.Versions) > 0 && l.page.Versions[0].Key == l.dest.target.Prefix+string(k) {
+		return
+	}
+	if info, err := l.headSource(k); err == nil && model.ModifiedTime(0, info.Stamp).Before(deliveredUntil) {
+		l.dest.noteOmitted("objects, which a monthly comparison sends again")
 	}
 }
 

@@ -117,13 +117,16 @@ func (d *destination) isNewer(h http.Header, size int64, source sourceTimes) boo
 	return copiesLaterState || hasArrivedAfter(h, size, source.changed)
 }
 
-// checkNotNewer returns errNewerAtDestination unless a source object may replace the destination object with headers h.
-func (d *destination) checkNotNewer(h http.Header, size int64, info *object.Info, changes []changefeed.Change) error {
-	isAlteredCopy := d.mayBeCopy(h) && hasSameContent(info, h, size)
-	if !isAlteredCopy && d.isNewer(h, size, dateState(info.Modified(), changes)) {
-		return errNewerAtDestination
+// isAlteredCopy reports whether a destination object with headers h is a copy of the source object whose headers have
+// been changed or dropped there since.
+func (d *destination) isAlteredCopy(h http.Header, size int64, info *object.Info, changes []changefeed.Change) bool {
+	if !d.mayBeCopy(h) || !hasSameContent(info, h, size) {
+		return false
 	}
-	return nil
+	isWrite := func(c changefeed.Change) bool { return c.Kind != model.BackfillKey && c.Kind != model.MetadataChanged }
+	copiesThisWrite := hasSourceDate(h) && importedDate(h) == info.Modified().Unix() &&
+		!slices.ContainsFunc(changes, isWrite)
+	return copiesThisWrite || d.isNewer(h, size, dateState(info.Modified(), changes))
 }
 
 // hasArrivedAfter reports whether a destination object was stored too late to be the copy of a state that had ended by

@@ -120,13 +120,14 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 		return copied, false, err
 	case found && dest.matchesSource(&info, h, size):
 		return copied, false, br.syncMetadata(ctx, dest, &info, "", h, changes)
+	case found && dest.isAlteredCopy(h, size, &info, changes):
+		dest.noteOmitted("headers of objects that have other headers there")
+		return copied, false, br.syncMetadata(ctx, dest, &info, "", h, changes)
 	case found && s3client.HasOpaqueETag(h):
 		dest.Traits.OpaqueETags.Store(true)
 	}
-	if found {
-		if err := dest.checkNotNewer(h, size, &info, changes); err != nil {
-			return copied, false, err
-		}
+	if found && dest.isNewer(h, size, dateState(info.Modified(), changes)) {
+		return copied, false, errNewerAtDestination
 	}
 
 	o, err := br.w.monotonicObjects().Get(ctx, br.id, k, object.GetOptions{})

@@ -201,6 +201,35 @@ func TestTagsAtReplicaAreKept(t *testing.T) {
 	}
 }
 
+// Headers that an application has changed at the replica are kept and reported, until the source writes the key again.
+func TestHeadersAtReplicaAreKept(t *testing.T) {
+	w, c, e := newSingleSource(t, false)
+	replica := &client{t: t, w: w, key: e.key}
+	expectType := func(want string) {
+		t.Helper()
+		c.setDestination(e.target())
+		if got := replica.do("HEAD", "/there/a", nil).Header().Get("Content-Type"); got != want {
+			t.Errorf("the replica has the type %s, want %s", got, want)
+		}
+	}
+	c.do("PUT", "/photos/a", []byte("x"), "Content-Type", "text/first")
+	expectType("text/first")
+
+	edit := []string{"X-Amz-Copy-Source", "there/a", "X-Amz-Metadata-Directive", "REPLACE", "Content-Type", "text/own"}
+	for name, values := range replica.do("HEAD", "/there/a", nil).Header() { //det:ok the order has no effect
+		if strings.HasPrefix(strings.ToLower(name), "x-amz-meta-") {
+			edit = append(edit, name, values[0])
+		}
+	}
+	replica.do("PUT", "/there/a", nil, edit...)
+	expectType("text/own")
+	if s := w.replicationBacklog(t); !strings.Contains(fmt.Sprint(s.Unsupported), "other headers") {
+		t.Errorf("the difference is not reported: %+v", s)
+	}
+	c.do("PUT", "/photos/a", []byte("x"), "Content-Type", "text/later")
+	expectType("text/later")
+}
+
 // The regular comparison does not return a deleted object to a bucket that is replicated in both directions.
 func TestComparisonRevivesNothing(t *testing.T) {
 	w, c, e := newSingleSource(t, false)
@@ -292,6 +321,14 @@ func TestComparisonRefillsReplica(t *testing.T) {
 	w.mustRun(t, 6*time.Minute)
 	if n := len(w.describeObjects(t, "there")); n != 5 || e.count(`/there/[ac]`) > 0 {
 		t.Errorf("the replica has %d objects:\n%s", n, strings.Join(e.log, "\n"))
+	}
+	const warning = "the destination drops objects"
+	if !hasWarning(t, w, 0, warning) {
+		t.Error("the status does not report the loss")
+	}
+	c.setDestination(e.target())
+	if hasWarning(t, w, 0, warning) {
+		t.Error("the warning outlasts a complete comparison")
 	}
 }
 
