@@ -30,7 +30,7 @@ func getBucketTags(w *response.Writer, r *request.Request, a *access.Authorizati
 func (h *Handlers) putBucketTags(w *response.Writer, r *request.Request, a *access.Authorization) error {
 	limit := tagging.BucketMax
 	if r.BypassesReadThrough() { // the tags of imports do not count
-		limit *= 2
+		limit *= 3
 	}
 	tags, err := a.ReadTags(limit)
 	if err != nil {
