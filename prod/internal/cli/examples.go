@@ -54,6 +54,8 @@ var examples = map[string][]example{
 	"import": {
 		{"Copy a directory into a bucket", "import /srv/pictures photos"},
 		{"Copy all buckets of another store, such as MinIO", "import https://old.example.org --key KEY"},
+		{"Copy all of a Garage cluster, with its admin token in GARAGE_ADMIN_TOKEN",
+			"import https://old.example.org:3900 --garage-admin https://old.example.org:3903"},
 	},
 
 	"backup run": {

@@ -204,6 +204,21 @@ func TestImportFromGarage(t *testing.T) {
 		"not imported: quota: .*different one")
 }
 
+// TestImportFromGarageNamesAllNeeds checks that a node without listeners gets one refusal, before anything is written.
+func TestImportFromGarageNamesAllNeeds(t *testing.T) {
+	c := garageCase{sandbox: newSandbox(t), garage: startFakeGarage(t)}
+	c.at = "oak"
+	c.startNode("oak", "GRANARY_K2V_LISTEN= GRANARY_WEB_LISTEN= granary init --replicas 1 --zone paris")
+	c.awaitSettled()
+	c.garage.setItem(c.garage.bucket(garageApp, "notes"), "p", "s", "v")
+	c.expectImport(1, "", "nothing was imported", "set k2v.listen", "set web.listen", "its name collides",
+		"no key may read all of blog.example.org: run garage bucket allow")
+	c.expectBuckets()
+	if keys := c.run("granary key list"); strings.Contains(keys, garageKeyID(garageApp)) {
+		t.Errorf("keys were imported:\n%s", keys)
+	}
+}
+
 // TestImportFromGarageKeepsRevocations checks that a repeated import gives nothing back, and says so.
 func TestImportFromGarageKeepsRevocations(t *testing.T) {
 	c := startGarageCase(t)
@@ -282,10 +297,11 @@ func TestImportGarageItems(t *testing.T) {
 		g.setItem(files, "p", sk, "old")
 	}
 	g.setItem(files, "p", "half", "1", "2")
-	c.expectImport(1, g.url+" files --garage-k2v "+c.status.K2V, "not imported: k2v: .*--garage-k2v.*not Garage")
-	c.expectImport(1, g.url+" files --read-through --garage-k2v "+c.status.K2V, "needs all K2V items first")
+	c.expectImport(1, g.url+" files --garage-k2v "+c.status.K2V, "nothing was imported", "--garage-k2v.*not Garage")
+	c.expectBuckets()
 	c.env = append(c.env, "K2V_ENDPOINT="+g.url)
 	c.expectImport(1, "files", "not imported: k2v: .*does not identify itself as granary")
+	c.expectImport(1, "files --read-through", "needs all K2V items first")
 	c.env = c.env[:len(c.env)-1]
 	c.expectImport(0, "files", "compared 6 K2V items")
 

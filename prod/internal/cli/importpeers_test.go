@@ -27,6 +27,7 @@ type fakeVersion struct {
 	omitted          bool // the listing of versions has it only if its key is the prefix
 	unreadable       bool // requests for its content are denied
 	class, tags      string
+	contentType      string
 	retention, hold  string // content of the Retention and LegalHold documents
 }
 
@@ -119,6 +120,9 @@ func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key str
 		w.Header().Set("Etag", fmt.Sprintf(`"%x"`, md5.Sum([]byte(v.content))))
 		w.Header().Set("X-Amz-Version-Id", v.id)
 		w.Header().Set("X-Amz-Storage-Class", v.class)
+		if v.contentType != "" {
+			w.Header().Set("Content-Type", v.contentType)
+		}
 		http.ServeContent(w, r, "", v.date(), strings.NewReader(v.content))
 		if after := f.afterGet; after != nil && r.Method == http.MethodGet {
 			f.afterGet = nil
@@ -194,6 +198,12 @@ func TestImportFromOtherStores(t *testing.T) {
 		"null-with-id":  testImportNullVersionsWithIDs,
 		"not-suspended": testImportSuspensionRefused,
 		"state":         testImportState,
+		"rewritten":     testImportKeepsDeletionOfRewrittenKey,
+		"moved":         testImportOfMovedDirectory,
+		"namesake":      testImportKeepsCopyOfNamesake,
+		"unmarked":      testImportKeepsUnmarkedCopy,
+		"retyped":       testImportChangedHeaders,
+		"denial":        testImportKeepsAddedDenial,
 		"hidden":        testImportDeletedUnlisted,
 		"ahead":         testImportFromClockAhead,
 		"finished":      testImportFinished,

@@ -113,6 +113,10 @@ func TestFailbackAwaitsDeletions(t *testing.T) {
 	}}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		isChange := r.URL.RawQuery == "" && (r.Method == http.MethodPut || r.Method == http.MethodDelete)
+		if strings.HasSuffix(r.URL.Path, "/withdrawn") {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		if isChange && r.Method == http.MethodDelete {
 			select {
 			case <-mayDelete:
@@ -162,6 +166,13 @@ func TestFailbackAwaitsDeletions(t *testing.T) {
 	page, err := primary.List(ctx, "", "")
 	if code != 0 || err != nil || len(page.Versions) != 1 || page.Versions[0].Size != 3 {
 		t.Errorf("exit %d: %s\nThe bucket has %+v, %v; want only the replica's write", code, text, page.Versions, err)
+	}
+
+	// A client's object that the replica lacks is named, but may be the only copy.
+	check(put(primary, "withdrawn", "1", nil))
+	code, text = run("import", replica.Endpoint, "photos-copy:photos", "--apply-rules", "--prune", "--yes")
+	if code != 1 || !strings.Contains(text, "left the source: object withdrawn (--prune keeps it: the replica") {
+		t.Errorf("with an object that only the bucket has: exit %d: %s", code, text)
 	}
 }
 

@@ -91,7 +91,7 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		err = i.checkDatesCanBeKept(ctx, m)
 	}
 	if err == nil {
-		err = m.loadState(ctx)
+		err = i.loadState(ctx, m)
 	}
 	if err == nil {
 		err = m.detectFailback(ctx)
@@ -100,6 +100,7 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		err = i.reopenMove(ctx, m)
 	}
 	m.isFinished = m.hasEnded() && !m.copyAbsent && !i.Reopen
+	m.syncsTags, m.checksHeaders = i.SyncTags, m.remote != nil && (i.SyncTags || i.verifiesTags(m))
 
 	if err == nil && (m.versions || m.locks) && !m.isFinished {
 		err = i.prepareVersioning(ctx, m, current)
@@ -245,7 +246,7 @@ func (t *BucketTask) setVersioning(ctx context.Context, current, want string) er
 // finishBucket completes the report of a bucket whose objects have been compared, and imports the settings that
 // depend on the result.
 func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
-	i.reportDepartures(&m.report)
+	i.reportDepartures(m)
 	i.summarizeTally(m)
 	if m.isMinIO() { // no comparison can find such keys, because MinIO has stored them without the slash
 		m.report.addNote("MinIO ignores a leading slash in a key, and granary does not: an application that " +

@@ -45,8 +45,8 @@ const (
 	keptNewer keepReason = "newer in the destination"
 	keptTie   keepReason = "differs in the destination, but has the same date, so either may be newer"
 	// keptForeign has the earlier date, which proves nothing: the source's clock may have been ahead.
-	keptForeign keepReason = "differs in the destination, where no import from this source has written it (--replace " +
-		"overwrites it)"
+	keptForeign keepReason = "differs in the destination, where no import from this source has written it as it is " +
+		"now (--replace overwrites it)"
 	// keptImport is a copy of a version that the source has deleted, or comes from another source or from a backup.
 	keptImport keepReason = "newer in the destination, where an import or a restore has written it (--replace goes " +
 		"back to the source's older version)"
@@ -58,14 +58,12 @@ const (
 // keyMatcher compares the versions of one key, and caches the requests that this needs.
 type keyMatcher struct {
 	keyVersions
-	m        *BucketTask
-	replace  bool
-	imported map[int]bool // by index in the destination
-	// otherSource has those of the imported versions whose mark names another source.
-	otherSource map[int]bool
-	lost        map[int]bool // the destination versions that would be copies if they were readable
-	sums        map[*s3client.Version]string
-	headers     map[*s3client.Version]map[string]string
+	m       *BucketTask
+	replace bool
+	heads   map[int]http.Header // by index in the destination
+	lost    map[int]bool        // the destination versions that would be copies if they were readable
+	sums    map[*s3client.Version]string
+	headers map[*s3client.Version]map[string]string
 
 	sourceTwins, destinationTwins map[twinKey]int
 }
@@ -115,8 +113,7 @@ func alignVersions(ctx context.Context, m *BucketTask, p keyVersions, replace bo
 		keyVersions:      p,
 		m:                m,
 		replace:          replace,
-		imported:         map[int]bool{},
-		otherSource:      map[int]bool{},
+		heads:            map[int]http.Header{},
 		lost:             map[int]bool{},
 		sums:             map[*s3client.Version]string{},
 		headers:          map[*s3client.Version]map[string]string{},
@@ -227,6 +224,8 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 	imported, err := k.isImported(ctx, d)
 	source := &k.from[len(k.from)-1]
 	order := keptDate(current).Compare(keptDate(source))
+	isUnmarked := imported && k.heads[d].Get(importstate.HeaderMark) == ""
+	isUnmarkedCopy := isUnmarked && (k.m.isSoleSource() || current.IsDeleteMarker())
 	switch {
 	case k.m.mayBeClientWrite(current) && imported && order <= 0:
 		return keptUncertain, err
@@ -234,14 +233,14 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 		return keptNewer, err
 	case k.replace:
 		return "", err
-	case order < 0 && ((imported && !k.otherSource[d]) || k.m.isReplacedAtReplica(current, source)):
+	case order < 0 && (isUnmarkedCopy || k.m.isReplacedAtReplica(current, source)):
 		return "", err
 	case order < 0 && err == nil:
-		return k.keepUnlessCopy(ctx, current, keptForeign)
+		return k.keepUnlessCopy(ctx, d, keptForeign)
 	case imported && order == 0 && current.IsDeleteMarker():
 		return "", err
 	case imported && order == 0 && err == nil: // its original may have been overwritten within the same second
-		return k.keepUnlessCopy(ctx, current, keptTie)
+		return k.keepUnlessCopy(ctx, d, keptTie)
 	case imported:
 		return keptImport, err
 	case order == 0:
@@ -250,14 +249,17 @@ func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
 	return keptNewer, err
 }
 
-// keepUnlessCopy returns reason, unless a destination version has the mark of an unchanged copy from this source.
-func (k *keyMatcher) keepUnlessCopy(ctx context.Context, v *s3client.Version, reason keepReason) (keepReason, error) {
-	if v.IsDeleteMarker() {
+// keepUnlessCopy returns reason, unless destination version d has the mark of an unchanged copy from this source.
+// isImported must have examined it.
+func (k *keyMatcher) keepUnlessCopy(ctx context.Context, d int, reason keepReason) (keepReason, error) {
+	v, h := &k.to[d], k.heads[d]
+	mark := h.Get(importstate.HeaderMark)
+	isAtFormerAddress := strings.HasPrefix(mark, k.m.markPrefix()) && k.m.isSoleSource()
+	if !strings.HasPrefix(mark, k.m.writerID()) && !isAtFormerAddress {
 		return reason, nil
 	}
-	h, _, err := k.m.To.Head(ctx, v.Key, v.VersionId)
-	if err != nil {
-		return reason, err
+	if k.m.syncsTags {
+		return "", nil // only its tags can have changed, as an earlier run may have done
 	}
 	isCopy, err := k.m.isUnchangedCopy(ctx, v.Key, v.VersionId, h)
 	if !isCopy {
@@ -284,20 +286,18 @@ func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
 	if k.isOwnCopy(v) {
 		return true, nil
 	}
-	if imported, ok := k.imported[d]; ok {
-		return imported, nil
-	}
-	h, _, err := k.m.To.Head(ctx, v.Key, v.VersionId)
-	if !IsPermanentError(err) {
-		err = k.m.To.explainHeadError(ctx, v, err)
+	var err error
+	h, isCached := k.heads[d]
+	if !isCached {
+		if h, _, err = k.m.To.Head(ctx, v.Key, v.VersionId); !IsPermanentError(err) {
+			err = k.m.To.explainHeadError(ctx, v, err)
+		}
 	}
 	if e := new(s3client.Error); errors.As(err, &e) && IsPermanentError(err) && e.Status != http.StatusForbidden {
 		h, err = e.Header, nil // a delete marker, an SSE-C object, or a version that is lost or was just deleted
 	}
-	k.imported[d] = h.Get(s3client.HeaderModified) != "" && h.Get(s3client.HeaderDateRestored) == ""
-	mark := h.Get(importstate.HeaderMark)
-	k.otherSource[d] = mark != "" && !strings.HasPrefix(mark, k.m.markPrefix())
-	return k.imported[d], err
+	k.heads[d] = h
+	return h.Get(s3client.HeaderModified) != "" && h.Get(s3client.HeaderDateRestored) == "", err
 }
 
 // isCopy reports whether destination version d is a copy of source version s.
@@ -332,7 +332,8 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if same, err := k.hasSameContent(ctx, from, to); !same {
 		return false, err
 	}
-	if !datesDiffer && !k.hasTwin(from, to) {
+	mustCheck := k.checksHeaders && s == len(k.from)-1
+	if !datesDiffer && !mustCheck && !k.hasTwin(from, to) {
 		return true, nil
 	}
 	return k.hasSameHeaders(ctx, from, to)
@@ -371,15 +372,16 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	var plan keyPlan
 	var reason string
 	var departure *Departure
-	p.trustsDates = m.isFileVerified(p)
+	_, isUnverified := m.unverified.Load(p.key)
+	p.trustsDates = !isUnverified && m.isSettledFile(p)
+	p.checksHeaders = isUnverified && m.checksHeaders
 	listed := slices.Clone(p.from) // with the dates that planKey may replace
-	mayHaveDeparted := m.isRepetition && len(p.from) == 0 && len(p.to) > 0 && !p.to[len(p.to)-1].IsDeleteMarker()
 	err := retry(ctx, i.env, func() (err error) {
 		if plan, err = planKey(ctx, m, p, false); err == nil {
 			reason, err = i.syncAttributes(ctx, m, p, plan, false)
 		}
-		if err == nil && mayHaveDeparted {
-			departure, _, err = m.findDepartedObject(ctx, p.key)
+		if err == nil {
+			departure, _, err = m.findDepartedObject(ctx, p)
 		}
 		return err
 	})
@@ -392,7 +394,10 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	defer i.mu.Unlock()
 	i.tallyKey(m, p, plan)
 	isHistoryKnown := err == nil || !m.versions
-	m.observePlan(listed, plan, len(p.to) > 0 && isHistoryKnown)
+	m.observePlan(listed, plan, (len(p.to) > 0 && isHistoryKnown) || m.mayBeDeleted(p))
+	if m.isKnownKey(p, departure) {
+		m.tally.knownKeys.toggle(p.key)
+	}
 	r := &m.report
 	switch {
 	case err != nil:

@@ -26,6 +26,7 @@ func (i *Importer) syncKey(ctx context.Context, m *BucketTask, p keyVersions) er
 	if !i.skips(propertyReadback) {
 		p.readBack = map[string]bool{}
 	}
+	p.checksHeaders = m.checksHeaders
 	return i.copyKey(ctx, m, p)
 }
 
@@ -82,7 +83,7 @@ func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *ke
 		// The deferred call sees the error of the copy too.
 		defer func() {
 			isLeftOut := plan.kept != "" || (m.isFinished && len(plan.missing) > 0)
-			if m.remote == nil && (err != nil || isLeftOut) {
+			if err != nil || isLeftOut {
 				m.unverified.Store(p.key, true)
 			}
 		}()

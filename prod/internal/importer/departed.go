@@ -28,7 +28,10 @@ type Departure struct {
 	remove func(context.Context) error
 }
 
-const keptUnproven = "it has been changed here, or there is no record that an import from this address wrote it"
+const (
+	keptUnproven = "it has been changed here, or there is no record that an import from this address wrote it"
+	keptOriginal = "the replica may have lost it, or never received it"
+)
 
 // fingerprint returns a digest of 8 characters, all of which are valid in a tag.
 func fingerprint(fields ...any) string {
@@ -36,23 +39,19 @@ func fingerprint(fields ...any) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:6])
 }
 
-// markPrefix returns the start of the marks of all copies from the task's source, at any address.
-func (t *BucketTask) markPrefix() string {
-	return strings.TrimPrefix(t.objectWatermark.tag, importstate.TagPrefix) + "."
-}
-
-// markOf returns the mark of a copy, given the headers with its date and tags. It covers the key and everything that
-// can change without a new write, so a changed copy no longer matches its mark.
+// markOf returns the mark of a copy, given the headers with its date and tags.
 func (t *BucketTask) markOf(key string, h http.Header) string {
-	var endpoint string
-	if t.remote != nil {
-		endpoint = strings.TrimSuffix(t.remote.Endpoint, "/")
-	}
-	tags, _ := url.ParseQuery(h.Get("X-Amz-Tagging")) // the value is always the result of Set.String
-	return t.markPrefix() + fingerprint(endpoint, key, h.Get(s3client.HeaderModified), tags.Encode())
+	return t.writerID() + stateFingerprint(key, h)
 }
 
-// isUnchangedCopy reports whether an import from the task's source has written a destination version as it is now.
+// stateFingerprint covers the key and everything that can change without a new write, so a changed copy no longer
+// matches its mark.
+func stateFingerprint(key string, h http.Header) string {
+	tags, _ := url.ParseQuery(h.Get("X-Amz-Tagging")) // the value is always the result of Set.String
+	return fingerprint(key, h.Get(s3client.HeaderModified), tags.Encode())
+}
+
+// isUnchangedCopy reports whether an import has written a destination version as it is now.
 // h is the response to HEAD for that version.
 func (t *BucketTask) isUnchangedCopy(ctx context.Context, key, id string, h http.Header) (bool, error) {
 	state := http.Header{s3client.HeaderModified: h[s3client.HeaderModified]}
@@ -63,12 +62,17 @@ func (t *BucketTask) isUnchangedCopy(ctx context.Context, key, id string, h http
 		}
 		state.Set("X-Amz-Tagging", tags.String())
 	}
-	return h.Get(importstate.HeaderMark) == t.markOf(key, state), nil
+	return strings.HasSuffix(h.Get(importstate.HeaderMark), stateFingerprint(key, state)), nil
 }
 
-// findDepartedObject examines a key that only the destination lists. It returns nil if the object is a client's, comes
-// from another source, or still exists in this one. etag identifies the object that was examined.
-func (t *BucketTask) findDepartedObject(ctx context.Context, key string) (d *Departure, etag string, err error) {
+// findDepartedObject returns nil unless the source had a key, as far as its copy or replication shows, and has it no
+// longer. etag identifies the object that was examined.
+func (t *BucketTask) findDepartedObject(ctx context.Context, p keyVersions) (d *Departure, etag string, err error) {
+	isOnlyHere := len(p.from) == 0 && len(p.to) > 0 && !p.to[len(p.to)-1].IsDeleteMarker()
+	if !isOnlyHere || (!t.isRepetition && !t.isFailback) {
+		return nil, "", nil
+	}
+	key := p.key
 	h, _, err := t.To.Head(ctx, key, "")
 	if IsPermanentError(err) { // it has just been deleted, or uses SSE-C, which no copy does
 		return nil, "", nil
@@ -82,7 +86,7 @@ func (t *BucketTask) findDepartedObject(ctx context.Context, key string) (d *Dep
 	isMarked := strings.HasPrefix(mark, t.markPrefix())
 	mayBeCopy := dateErr == nil && mark == "" && h.Get(s3client.HeaderDateRestored) == "" &&
 		t.objectWatermark.covers(date)
-	if !isMarked && !mayBeCopy {
+	if !isMarked && !mayBeCopy && !t.isFailback {
 		return nil, "", nil
 	}
 
@@ -95,24 +99,26 @@ func (t *BucketTask) findDepartedObject(ctx context.Context, key string) (d *Dep
 	}
 
 	d = &Departure{Kind: "object", Name: key}
-	d.remove = func(ctx context.Context) error { return t.removeDepartedObject(ctx, key) }
+	d.remove = func(ctx context.Context) error { return t.removeDepartedObject(ctx, p) }
 	isUnchanged, err := t.isUnchangedCopy(ctx, key, "", h)
-	if !isUnchanged {
+	if t.isFailback && !isMarked {
+		d.Kept = keptOriginal
+	} else if !isUnchanged || !strings.HasPrefix(mark, t.writerID()) {
 		d.Kept = keptUnproven
 	}
 	return d, h.Get("Etag"), err
 }
 
 // removeDepartedObject deletes an object if it still qualifies, because the confirmation can take any time.
-func (t *BucketTask) removeDepartedObject(ctx context.Context, key string) error {
-	d, etag, err := t.findDepartedObject(ctx, key)
+func (t *BucketTask) removeDepartedObject(ctx context.Context, p keyVersions) error {
+	d, etag, err := t.findDepartedObject(ctx, p)
 	if err != nil {
 		return err
 	}
 	if d == nil || d.Kept != "" {
 		return refuse("it has changed in one of the stores since the comparison")
 	}
-	return t.To.PutDeleteMarker(ctx, key, http.Header{"If-Match": {etag}})
+	return t.To.PutDeleteMarker(ctx, p.key, http.Header{"If-Match": {etag}})
 }
 
 // pruneDepartures removes the departures that qualify, once Importer.Prune has confirmed them.
@@ -158,13 +164,15 @@ func (i *Importer) pruneDepartures(ctx context.Context, tasks []BucketTask) erro
 }
 
 // reportDepartures makes the departures that remain a failure of the run that is to end the move.
-func (i *Importer) reportDepartures(r *Report) {
-	remaining := 0
+func (i *Importer) reportDepartures(m *BucketTask) {
+	r, remaining := &m.report, 0
 	for _, d := range r.Departed {
 		if !d.Removed {
 			remaining++
 		} else if d.Kind == "object" {
 			r.OnlyInDestination--
+			m.tally.knownKeys.toggle(d.Name)
+			i.stageKnownKeys(m)
 		}
 	}
 	if remaining > 0 && i.ApplyRules && !i.skips(propertyDeparted) {

@@ -130,14 +130,10 @@ func (s *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string
 	return s3client.MultipartETag(parts), nil
 }
 
-// isFileVerified reports whether the pass that copies has compared or sent the present content of a listed file. A
-// file's date can have a precision of two seconds, so it shows no change that follows another so closely.
-func (t *BucketTask) isFileVerified(p keyVersions) bool {
-	if t.remote != nil || len(p.from) != 1 {
-		return false
-	}
-	_, isUnverified := t.unverified.Load(p.key)
-	return !isUnverified && t.objectWatermark.began.Sub(p.from[0].LastModified) > 2*time.Second
+// isSettledFile reports whether a key is a file whose date would show a change during this run. That date can have a
+// precision of two seconds.
+func (t *BucketTask) isSettledFile(p keyVersions) bool {
+	return t.remote == nil && len(p.from) == 1 && t.objectWatermark.began.Sub(p.from[0].LastModified) > 2*time.Second
 }
 
 // CopyParams implements Source.

@@ -85,6 +85,9 @@ func (g *GarageMove) Prepare(ctx context.Context, i *Importer) (tasks []BucketTa
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := g.checkPrerequisites(ctx, placements); err != nil {
+		return nil, nil, err
+	}
 	if err := g.importKeys(ctx, keys, placements); err != nil {
 		return nil, nil, err
 	}
@@ -267,13 +270,13 @@ func (g *GarageMove) openSource(b *garageBucket, k *garageKey) *Bucket {
 // prepareTask creates a bucket with its grants, and returns the task that fills it. After a permanent error, the
 // bucket must be left out.
 func (g *GarageMove) prepareTask(ctx context.Context, p placement) (task BucketTask, err error) {
-	reader := g.chooseKey(p.garageBucket, func(grant garageGrant) bool { return grant.Permissions.Read })
+	reader := g.chooseKey(p.garageBucket, mayRead)
 	if reader == nil {
 		return task, permanentError{fmt.Errorf("no key may read it: run garage bucket allow %s --read --owner "+
 			"--key KEY", p.shortID())}
 	}
 	t := &garageTask{move: g, placement: p}
-	owner := g.chooseKey(p.garageBucket, func(grant garageGrant) bool { return grant.Permissions.Owner })
+	owner := g.chooseKey(p.garageBucket, mayOwn)
 	if owner != nil {
 		t.asOwner = g.openSource(p.garageBucket, owner)
 	}

@@ -75,11 +75,13 @@ type BucketTask struct {
 	staysUnversioned bool
 	dates            bool // keep modification dates
 	locks            bool // keep retentions and legal holds
+	syncsTags        bool // the source's tags replace those of the copies
+	checksHeaders    bool // compare the headers of current copies, which can change without a new date
 	extraKeys        map[string]struct{}
 	job              *job.Job
 	// unreadable maps the versionName of each copy that could not be read back to the error.
 	unreadable *sync.Map
-	// unverified has the keys of the files that the pass which copies has neither copied nor found equal.
+	// unverified has the keys that the pass which copies has neither copied nor found equal.
 	unverified *sync.Map
 	// versioningSent is the versioning status that this run has last given the destination, or "".
 	versioningSent string
@@ -93,6 +95,10 @@ type BucketTask struct {
 	isFinished                     bool     // the run only compares
 	isRepetition                   bool     // an earlier run has left a tag
 	appliedSettings                []string // the names of the settings that have been imported, sorted
+
+	tags        map[string]string // the destination's tags of imports, with this run's changes
+	stagedTags  map[string]bool   // the names of those that have yet to be saved
+	changedKeys keySketch         // the keys that both stores have changed since the last run
 
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // for each extra key that has been compared, whether the source has it
@@ -200,10 +206,8 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		return nil, err
 	}
 	for n := range tasks {
-		if m := &tasks[n]; m.tally.hasWork {
-			if err := i.beginCopies(ctx, m); err != nil {
-				return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
-			}
+		if err := i.prepareCopies(ctx, tasks[n:n+1]); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
 		}
 	}
 
@@ -233,14 +237,21 @@ func (i *Importer) measureWork(ctx context.Context, tasks []BucketTask) (objects
 		p.trustsDates = m.remote == nil
 		plan, planErr := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
 		m.nulls.observePlan(p, plan)
-		if len(plan.missing) > 0 || planErr != nil {
-			i.updateTally(m, func(t *tally) { t.hasWork = true })
-		}
+		i.updateTally(m, func(t *tally) {
+			t.hasWork = t.hasWork || len(plan.missing) > 0 || planErr != nil || (plan.kept != "" && m.hasNewAddress())
+			t.hasOtherObjects = t.hasOtherObjects || len(p.from) == 0 || plan.kept != ""
+		})
 		for _, v := range plan.missing {
 			costSeen.Add(v.Size + objectOverhead)
 		}
 		for s, d := range plan.copies {
-			if d >= 0 && !p.from[s].IsDeleteMarker() && !i.skips(propertyReadback) {
+			if d < 0 || p.from[s].IsDeleteMarker() {
+				continue
+			}
+			if keptDate(&p.from[s]).Equal(keptDate(&p.to[d])) {
+				i.updateTally(m, func(t *tally) { t.hasDatedCopy = true })
+			}
+			if !i.skips(propertyReadback) {
 				costSeen.Add(p.from[s].Size + objectOverhead)
 			}
 		}

@@ -37,17 +37,13 @@ type itemStores struct {
 	hadItems bool
 }
 
-// openItemStores returns the K2V clients of a bucket. Operators cannot send K2V requests, so the items are written
-// with a key that may do so anyway.
-func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here bucketapi.Bucket) (*itemStores, error) {
-	g := t.move
-	s := &itemStores{shared: here.ReadThrough != nil, hadItems: t.hadItems}
-	client := outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout)
+// openSourceItems returns the K2V client for a bucket of Garage.
+func (g *GarageMove) openSourceItems(ctx context.Context, from *Bucket) *k2v.Client {
 	if from.Region == "" { // Garage names its region when it refuses an S3 request
 		_, _ = from.Probe(ctx, "") // the import of the objects reports an error
 	}
-	s.from = &k2v.Client{
-		HTTP:     serverCheck{client, false},
+	return &k2v.Client{
+		HTTP:     serverCheck{outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout), false},
 		Endpoint: g.FromK2V,
 		Bucket:   from.Name,
 		Region:   from.SigningRegion(),
@@ -55,6 +51,14 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 		Secret:   auth.Secret(from.Secret),
 		Now:      time.Now,
 	}
+}
+
+// openItemStores returns the K2V clients of a bucket. Operators cannot send K2V requests, so the items are written
+// with a key that may do so anyway.
+func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here bucketapi.Bucket) (*itemStores, error) {
+	g := t.move
+	s := &itemStores{shared: here.ReadThrough != nil, hadItems: t.hadItems}
+	s.from = g.openSourceItems(ctx, from)
 
 	endpoint := cmp.Or(g.ToK2V, g.status.K2V)
 	if endpoint == "" {
@@ -72,7 +76,7 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 		}
 		if err == nil && !k.Disabled && (k.Expires.IsZero() || k.Expires.After(time.Now())) {
 			s.to = &k2v.Client{
-				HTTP:     serverCheck{client, true},
+				HTTP:     serverCheck{outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout), true},
 				Endpoint: endpoint,
 				Bucket:   t.name,
 				Region:   g.status.S3.Region,
@@ -103,7 +107,8 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 			func(ctx context.Context, pk string) error { return i.syncPartition(ctx, m, pk) })
 	}
 	if err == nil {
-		err = i.saveWatermark(ctx, m, &m.itemWatermark)
+		m.stageWatermark(&m.itemWatermark)
+		err = i.saveWatermarks(ctx, m)
 	}
 
 	// Once read-through has started, a newer item counts as a client's. Until then it may be a stale copy, which was
@@ -128,8 +133,7 @@ func (s *itemStores) listPartitions(ctx context.Context) ([]string, error) {
 	there, err := s.from.ListPartitionKeys(ctx)
 	switch {
 	case err != nil:
-		return nil, permanentError{fmt.Errorf("any K2V items cannot be read at %s: name Garage's K2V API with "+
-			"--garage-k2v (%w)", s.from.Endpoint, err)}
+		return nil, permanentError{fmt.Errorf("the K2V items cannot be read at %s: %w", s.from.Endpoint, err)}
 	case len(there) == 0 && (!s.hadItems || s.to == nil):
 		return nil, nil
 	case s.to == nil:

@@ -158,6 +158,10 @@ type tally struct {
 	// tagsUnreadable is a key for whose tags the source has sent no valid document, or "".
 	tagsUnreadable string
 	eventHolds     bool // a version in the source has an event hold
+	// hasOtherObjects is set if the first pass has found an object that is no copy of the source's.
+	hasOtherObjects bool
+	hasDatedCopy    bool // the first pass has found a copy with the date of its original
+	knownKeys       keySketch
 }
 
 func (t *tally) addLostClass(class string) {
@@ -202,12 +206,11 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	}
 
 	earlier := t.stored - t.copied
-	if earlier > 0 && m.remote != nil {
-		what := "headers and metadata"
-		if !i.SyncTags && !i.verifiesTags(m) && !i.skips(propertyTags) {
-			what = "headers, metadata and tags (see --sync-tags)"
-		}
-		r.addUnverified("the %s of objects that this run did not copy: %d", what, earlier)
+	if earlier > 0 && m.remote != nil && !m.checksHeaders {
+		r.addUnverified("the headers, metadata and tags of objects that this run did not copy (see --sync-tags): %d",
+			earlier)
+	} else if earlier > 0 && m.versions {
+		r.addUnverified("the headers and metadata of old versions that this run did not copy")
 	}
 	if earlier > 0 && i.skips(propertyReadback) {
 		r.addUnverified("that the objects which this run did not copy are readable: %d", earlier)

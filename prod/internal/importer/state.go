@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"granary/core/s3/importstate"
-	"granary/core/s3/tagging"
 )
 
 // The tags of a source are named by BucketTask.watermarkTag, with these suffixes.
 const (
 	suffixItems    = "-k2v"
+	suffixKeys     = "-keys"
+	suffixChanged  = "-changed"
 	suffixState    = "-state"
 	suffixAccess   = "-access"
 	suffixSettings = "-settings"
@@ -28,12 +29,21 @@ const reasonFinished = "the import of this bucket has finished, so this run only
 // Importer.Prepared is called.
 func (t *BucketTask) IsFinished() bool { return t.isFinished }
 
-// setState records the state of the import in the destination. The empty state is that between two runs.
+// stageState gives one of the source's tags a value for the next saveTags, unless no state is recorded.
+func (i *Importer) stageState(m *BucketTask, suffix, value string) {
+	if !i.skips(propertyState) {
+		m.stageTag(m.objectWatermark.tag+suffix, value)
+	}
+}
+
+// setState records the state of the import in the destination, with all staged tags. The empty state is that between
+// two runs.
 func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) error {
 	if m.state == state || i.skips(propertyState) {
 		return nil
 	}
-	if err := i.setTag(ctx, m, m.objectWatermark.tag+suffixState, state); err != nil {
+	i.stageState(m, suffixState, state)
+	if err := i.saveTags(ctx, m); err != nil {
 		return fmt.Errorf("record the state of the import in the bucket's tags, which needs the owner permission "+
 			"(with --skip state, a repeated import can bring back deleted keys): %w", err)
 	}
@@ -45,12 +55,9 @@ func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) er
 // removed from a new one. It returns only transient errors, because the imported policy may deny the request.
 func (i *Importer) saveAppliedSettings(ctx context.Context, m *BucketTask) error {
 	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.appliedSettings, m.report.Settings))))
-	if len(names) == len(m.appliedSettings) || i.skips(propertyState) {
-		return nil
-	}
 	m.appliedSettings = names
-	err := i.setTag(ctx, m, m.objectWatermark.tag+suffixSettings, strings.Join(names, " "))
-	if !IsPermanentError(err) {
+	i.stageState(m, suffixSettings, strings.Join(names, " "))
+	if err := i.saveTags(ctx, m); !IsPermanentError(err) {
 		return err
 	}
 	return nil
@@ -77,31 +84,24 @@ func (i *Importer) finishMove(ctx context.Context, m *BucketTask) error {
 func (i *Importer) reopenMove(ctx context.Context, m *BucketTask) error {
 	w := &m.objectWatermark
 	if m.state == importstate.Stopped && !m.copyAbsent {
-		for v, err := range m.listSource(ctx) {
+		var known keySketch
+		for versions, err := range groupByKey(sortListing(m.listSource(ctx), sortRunMax)) {
 			if err != nil {
 				return err
 			}
-			if v.LastModified.After(w.saved) && !isInFuture(v.LastModified) {
-				w.saved = v.LastModified
+			known.toggle(versions[0].Key)
+			for _, v := range versions {
+				if v.LastModified.After(w.saved) && !isInFuture(v.LastModified) {
+					w.saved = v.LastModified
+				}
 			}
 		}
-		w.isTagged = true
-		err := errors.Join(i.setTag(ctx, m, w.tag, w.saved.UTC().Format(time.RFC3339Nano)), i.coverUnlistedKeys(ctx, m))
-		if err != nil {
-			return err
-		}
+		w.isTagged, m.coversUnlisted = true, true
+		m.stageTag(w.tag, w.saved.UTC().Format(time.RFC3339Nano))
+		i.stageState(m, suffixUnlisted, "covered")
+		i.stageState(m, suffixKeys, known.String())
 	}
 	return i.setState(ctx, m, "")
-}
-
-// coverUnlistedKeys extends the watermark to the keys that the source does not list. Until a run has met one, they
-// cannot have been copied, however old they are.
-func (i *Importer) coverUnlistedKeys(ctx context.Context, m *BucketTask) error {
-	if m.coversUnlisted || i.skips(propertyState) {
-		return nil
-	}
-	m.coversUnlisted = true
-	return i.setTag(ctx, m, m.objectWatermark.tag+suffixUnlisted, "covered")
 }
 
 // beginCopies records that copies may lie beyond the watermark. Unless the move is over, that makes the destination
@@ -125,26 +125,48 @@ func (i *Importer) beginCopies(ctx context.Context, m *BucketTask) error {
 	return nil
 }
 
+// prepareCopies takes the steps between the first pass and the copies. task has one element.
+func (i *Importer) prepareCopies(ctx context.Context, task []BucketTask) error {
+	m := &task[0]
+	if !i.skips(propertyState) {
+		m.stageWriter()
+	}
+	if !m.tally.hasWork {
+		return nil
+	}
+	if err := i.beginCopies(ctx, m); err != nil {
+		return err
+	}
+	// The result stays valid while the bucket refuses deletions.
+	if err := i.findChangedKeys(ctx, task); err != nil {
+		return err
+	}
+	return i.saveWatermarks(ctx, m)
+}
+
 // endCopies saves the watermark, and allows deletions again if that protects all copies. With read-through, the import
 // keeps running until that is disabled.
 func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
-	if err := i.saveWatermark(ctx, m, &m.objectWatermark); err != nil {
-		return err
-	}
-	if m.tally.unlistedKeys > 0 && !m.isFinished {
-		if err := i.coverUnlistedKeys(ctx, m); err != nil {
-			return err
-		}
-	}
-	if m.state != importstate.Running || i.Shared {
+	if m.isFinished {
 		return nil
 	}
-	if !m.objectWatermark.coversAllCopies() {
+	w := &m.objectWatermark
+	m.stageWatermark(w)
+	// The keys that the source does not list cannot have been copied until a run has met one, however old they are.
+	if m.tally.unlistedKeys > 0 {
+		i.stageState(m, suffixUnlisted, "covered")
+	}
+	i.stageKnownKeys(m)
+
+	switch {
+	case m.state != importstate.Running || i.Shared:
+	case w.coversAllCopies():
+		return i.setState(ctx, m, "")
+	default:
 		m.report.addNote("the bucket refuses deletions until another run finds no key missing, newly written or dated "+
 			"ahead, or you run granary bucket end-import %s", m.To.Name)
-		return nil
 	}
-	return i.setState(ctx, m, "")
+	return i.saveWatermarks(ctx, m)
 }
 
 // checkNoKeyWasDeleted refuses read-through for a bucket in which it would serve keys that clients have deleted since
@@ -153,32 +175,13 @@ func (i *Importer) checkNoKeyWasDeleted(ctx context.Context, task []BucketTask) 
 	if m := &task[0]; !i.Shared || m.isFinished || m.copyAbsent || m.objectWatermark.saved.IsZero() {
 		return nil
 	}
+	if err := i.findChangedKeys(ctx, task); err != nil {
+		return err
+	}
 	return i.forEachKey(ctx, task, func(_ context.Context, m *BucketTask, p keyVersions) error {
 		if m.mayBeDeleted(p) {
 			return permanentError{errors.New("read-through would serve this key, which is " + reasonAbsent)}
 		}
 		return nil
-	})
-}
-
-// setTag gives one tag of the destination a value, or removes it if that is empty.
-func (i *Importer) setTag(ctx context.Context, m *BucketTask, name, value string) error {
-	return retry(ctx, i.env, func() error {
-		tags, err := readBucketTags(ctx, m.To)
-		if err != nil {
-			return err
-		}
-		// A new import leaves room for the further tags of those that have begun.
-		isNew := !slices.ContainsFunc(tags, m.isOwnTag)
-		if isNew && len(importstate.ImportTags(tags)) >= importTagsMax {
-			return refuse("it has too many tags of other imports: remove some that start with " +
-				importstate.TagPrefix + " with granary bucket tags")
-		}
-
-		tags = slices.DeleteFunc(tags, func(tag tagging.Tag) bool { return tag.Key == name })
-		if value != "" {
-			tags = append(tags, tagging.Tag{Key: name, Value: value})
-		}
-		return writeBucketTags(ctx, m.To, tags)
 	})
 }

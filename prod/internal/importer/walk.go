@@ -38,6 +38,8 @@ type keyVersions struct {
 	readBack map[string]bool
 	// trustsDates is set if a file with the size and date of its copy need not be read.
 	trustsDates bool
+	// checksHeaders is set if a copy of the current version must have its headers, even if the dates are equal.
+	checksHeaders bool
 }
 
 // keyWork is a key of a task.

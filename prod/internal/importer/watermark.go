@@ -3,7 +3,6 @@ package importer
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/xml"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -12,11 +11,7 @@ import (
 
 	s3client "granary/core/s3/client"
 	"granary/core/s3/importstate"
-	"granary/core/s3/tagging"
 )
-
-// importTagsMax is the number of tags of imports at which a bucket accepts no further source.
-const importTagsMax = 40
 
 // moveDurationMax exceeds the time for which an import is repeated. A date that is further ahead says nothing about the
 // time of a write, and will not come. Any nearer one keeps the import running until a watermark can cover it.
@@ -25,8 +20,8 @@ const moveDurationMax = 365 * 24 * time.Hour
 func isInFuture(date time.Time) bool { return time.Until(date) > moveDurationMax }
 
 // reasonAbsent is reported for a key that a watermark keeps from being copied.
-const reasonAbsent = "absent here: deleted since an earlier import, or added or renamed in the source with an old " +
-	"date (if it was deleted, delete it in the source too, and otherwise copy it with --copy-absent)"
+const reasonAbsent = "absent here: deleted since an earlier import, or added or renamed in the source (if it was " +
+	"deleted, delete it in the source too, and otherwise copy it with --copy-absent)"
 
 // watermark is the date up to which earlier runs have found all objects, or all K2V items, of a source in the
 // destination. Such a key that is absent now was most likely deleted there. The date is that of a key in the source,
@@ -74,7 +69,7 @@ func (w *watermark) observeKey(date time.Time, isPresent bool) {
 	}
 }
 
-// observePlan passes the listed source versions of a key to the watermark. exists is set if the destination has it.
+// observePlan passes the listed source versions of a key to the watermark. exists is set if it needs no first copy.
 func (t *BucketTask) observePlan(listed []s3client.Version, plan keyPlan, exists bool) {
 	for s, v := range listed {
 		isMissing := s >= len(listed)-len(plan.missing) && !plan.deleted[s]
@@ -95,7 +90,11 @@ func (w *watermark) reachedDate() time.Time {
 
 // mayBeDeleted reports whether a key is absent from the destination although an earlier run may have copied it.
 func (t *BucketTask) mayBeDeleted(p keyVersions) bool {
-	return len(p.from) > 0 && len(p.to) == 0 && t.wasCopied(p, p.from[len(p.from)-1].LastModified)
+	if len(p.from) == 0 || len(p.to) > 0 {
+		return false
+	}
+	mayBeRewritten := t.tracksKeys() && t.changedKeys.mayHave(p.key)
+	return mayBeRewritten || t.wasCopied(p, p.from[len(p.from)-1].LastModified)
 }
 
 // wasCopied reports whether an earlier run may have copied the version of a key that has the given date.
@@ -133,7 +132,7 @@ func (t *BucketTask) watermarkTag() (string, error) {
 }
 
 // loadState reads the state and the watermarks of earlier runs from the destination.
-func (t *BucketTask) loadState(ctx context.Context) error {
+func (i *Importer) loadState(ctx context.Context, t *BucketTask) error {
 	name, err := t.watermarkTag()
 	if err != nil {
 		return err
@@ -141,112 +140,59 @@ func (t *BucketTask) loadState(ctx context.Context) error {
 	now := time.Now().Add(t.clockLead)
 	t.objectWatermark = watermark{tag: name, began: now}
 	t.itemWatermark = watermark{tag: name + suffixItems, began: now}
+	t.tags, t.stagedTags = map[string]string{}, map[string]bool{}
 
 	tags, err := readBucketTags(ctx, t.To)
 	if IsPermanentError(err) {
 		t.report.addUnverified("whether keys were deleted here since an earlier import, because the bucket's tags "+
 			"cannot be read: %v", err)
 		return nil
+	} else if err != nil {
+		return err
 	}
-	t.state, _ = tags.Get(name + suffixState)
-	_, t.coversUnlisted = tags.Get(name + suffixUnlisted)
-	applied, _ := tags.Get(name + suffixSettings)
-	t.appliedSettings = strings.Fields(applied)
-	_, t.isRepetition = tags.Get(name)
-	t.isRepetition = t.isRepetition || t.state != ""
+	for _, tag := range importstate.ImportTags(tags) {
+		t.tags[tag.Key] = tag.Value
+	}
+	if t.remote == nil && !slices.ContainsFunc(tags, t.isOwnTag) {
+		if err := i.inheritState(ctx, t); err != nil {
+			return err
+		}
+	}
+
+	t.state = t.tags[name+suffixState]
+	t.coversUnlisted = t.tags[name+suffixUnlisted] != ""
+	t.appliedSettings = strings.Fields(t.tags[name+suffixSettings])
+	t.isRepetition = t.tags[name] != "" || t.state != ""
+	t.changedKeys = parseSketch(t.tags[name+suffixChanged])
 	for _, w := range []*watermark{&t.objectWatermark, &t.itemWatermark} {
-		n := slices.IndexFunc(tags, w.isTag)
-		if n < 0 {
+		w.isTagged = t.tags[w.tag] != ""
+		if !w.isTagged {
 			continue
 		}
-		w.isTagged = true
-		if w.saved, err = time.Parse(time.RFC3339Nano, tags[n].Value); err != nil {
+		if w.saved, err = time.Parse(time.RFC3339Nano, t.tags[w.tag]); err != nil {
 			return permanentError{fmt.Errorf("the tag %s has no valid date, so remove it: %w", w.tag, err)}
 		}
 	}
-	return err
+	return nil
 }
 
-func (w *watermark) isTag(tag tagging.Tag) bool { return tag.Key == w.tag }
-
-// isOwnTag reports whether a tag belongs to the task's source.
-func (t *BucketTask) isOwnTag(tag tagging.Tag) bool {
-	return strings.HasPrefix(tag.Key, t.objectWatermark.tag)
-}
-
-// saveWatermark raises a watermark after all of the source's keys have been observed. It returns only transient errors.
-func (i *Importer) saveWatermark(ctx context.Context, m *BucketTask, w *watermark) error {
+// stageWatermark raises a watermark after all of the source's keys have been observed.
+func (t *BucketTask) stageWatermark(w *watermark) {
 	// The tag of the objects also marks later runs as repetitions, so it is saved even if its date covers no key.
 	date := w.reachedDate()
-	isFirstRun := w == &m.objectWatermark && !w.isTagged
-	if m.isFinished || (!date.After(w.saved) && !isFirstRun) {
-		return nil
+	isFirstRun := w == &t.objectWatermark && !w.isTagged
+	if date.After(w.saved) || isFirstRun {
+		t.stageTag(w.tag, date.UTC().Format(time.RFC3339Nano))
 	}
+}
 
-	err := i.setTag(ctx, m, w.tag, date.UTC().Format(time.RFC3339Nano))
+// saveWatermarks saves the staged tags. It returns only transient errors.
+func (i *Importer) saveWatermarks(ctx context.Context, m *BucketTask) error {
+	err := i.saveTags(ctx, m)
 	if IsPermanentError(err) {
 		m.report.addNote("repeating this import would bring back deleted keys, because the bucket cannot be "+
 			"tagged as imported: %v", err)
 		return nil
 	}
 	return err
-}
-
-// taggingDocument is the XML form of a bucket's tags.
-type taggingDocument struct {
-	XMLName xml.Name    `xml:"Tagging"`
-	Tags    tagging.Set `xml:"TagSet>Tag"`
-}
-
-func parseBucketTags(raw []byte) (tagging.Set, error) {
-	var doc taggingDocument
-	if err := xml.Unmarshal(raw, &doc); err != nil {
-		return nil, permanentError{fmt.Errorf("malformed document: %w", err)}
-	}
-	return doc.Tags, nil
-}
-
-func readBucketTags(ctx context.Context, b *Bucket) (tagging.Set, error) {
-	raw, _, err := b.GetSubresource(ctx, "tagging")
-	if s3client.IsAbsent(err) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	if raw == nil {
-		return nil, nil
-	}
-	return parseBucketTags(raw)
-}
-
-func writeBucketTags(ctx context.Context, b *Bucket, tags tagging.Set) error {
-	raw, err := xml.Marshal(taggingDocument{Tags: tags})
-	if err == nil {
-		_, err = b.PutSubresource(ctx, "tagging", raw)
-	}
-	return err
-}
-
-// removeWatermarkTags returns a tagging document without watermarks. They describe the history of one bucket, so an
-// import neither compares nor copies them.
-func removeWatermarkTags(raw []byte) ([]byte, error) {
-	tags, err := parseBucketTags(raw)
-	if err != nil {
-		return nil, err
-	}
-	return xml.Marshal(taggingDocument{Tags: importstate.ClientTags(tags)})
-}
-
-// replaceBucketTags gives a bucket the tags of a document, and keeps its watermarks.
-func replaceBucketTags(ctx context.Context, b *Bucket, raw []byte) error {
-	tags, err := parseBucketTags(raw)
-	if err != nil {
-		return err
-	}
-	current, err := readBucketTags(ctx, b)
-	if err != nil {
-		return err
-	}
-	return writeBucketTags(ctx, b, append(tags, importstate.ImportTags(current)...))
 }

@@ -50,6 +50,13 @@ type Import struct {
 	AllowHTTP        bool `name:"allow-http" help:"With --read-through, accept plain HTTP to a public host."`
 }
 
+// Help implements kong.HelpProvider.
+func (Import) Help() string {
+	return "To end a move, stop the old store's applications, and repeat the command with --apply-rules.\n\n" +
+		"Garage's K2V items and websites need k2v.listen and web.listen here. Each of its buckets needs a key with " +
+		"read and owner permission."
+}
+
 // Run imports buckets and prints a comparison with the source. It fails if any key differs, or if any
 // property was neither imported nor skipped.
 func (imp Import) Run(a *app.App) error {
