@@ -147,9 +147,9 @@ func (n *Node) adminComponents() admin.Components {
 		Diagnosis:   &n.diagnosis,
 		Items:       n.items,
 		Tracer:      n.tracer,
-		Peers:       n.adminPeers,
 		CodeEnabled: n.blocks.CodeEnabled,
 		CheckPort:   n.transport.CheckPort,
+		Endpoint:    n.adminPeers,
 	}
 }
 

@@ -23,7 +23,8 @@
 //	mailapi      the mail server
 //
 // All of them build on package route, which dispatches and authenticates requests and defines the errors. They
-// use the node's [Components] directly, and [New] panics if one is missing. The tests run on simulated nodes.
+// use the node's [Components] through package subject, and [New] panics if one is missing. The tests run on
+// simulated nodes.
 //
 // The contract with the caller:
 //

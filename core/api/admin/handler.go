@@ -5,7 +5,7 @@ import (
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/api/audit"
+	"granary/core/api/admin/subject"
 )
 
 // Handler serves the admin API of one node. It is safe for concurrent use.
@@ -15,32 +15,20 @@ type Handler struct {
 	peers    *peer.Client
 }
 
+// Components holds the parts of a node that the API works on.
+type Components = subject.Components
+
+// Config holds the settings and services of the process that hosts the node.
+type Config = subject.Config
+
 // New returns a Handler. It panics if a component, or a required field of the Config, is missing.
 func New(n Components, c Config) *Handler {
-	requireFields(&n)
-	if c.Recent == nil {
-		c.Recent = audit.NewRecentRequests(n.Env)
-	}
-	requireFields(&c)
+	d := subject.NewDependencies(n, c)
+	s := newSubjects(d)
+	d.Peers.Local = s.servePeer // the subjects send requests to the members, and also serve them
 
-	// The subjects send requests to the members, and also serve them.
-	peers := &peer.Client{Env: n.Env, Endpoint: n.Peers, Members: n.Cluster.Status}
-	auth := &route.Authenticator{
-		Identities:    n.Keys,
-		Sessions:      route.NewSessions(n.Env),
-		AwaitLease:    n.Buckets.AwaitLease,
-		CatchUp:       n.Buckets.CatchUp,
-		OwnBucketName: n.Buckets.Names().OwnName,
-		CheckRestored: n.Cluster.CheckRestored,
-		Origins:       []string{c.Console.URL, c.Console.Members},
-
-		WithStretchedTimeout: peers.WithTimeout,
-	}
-	s := newSubjects(n, c, auth, peers)
-	peers.Local = s.servePeer
-
-	router := route.NewRouter(n.Env, auth, c.Audit, Operations(), s.handlers()...)
-	return &Handler{router: router, subjects: s, peers: peers}
+	router := route.NewRouter(n.Env, d.Auth, c.Audit, Operations(), s.handlers()...)
+	return &Handler{router: router, subjects: s, peers: d.Peers}
 }
 
 // ServePeers makes h answer the admin APIs of the other nodes, in place of any earlier Handler of the same node.

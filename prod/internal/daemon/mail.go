@@ -68,7 +68,7 @@ func listenLMTP(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// mailService holds a node's mail gateway and server. It implements admin.MailGateway even if the node has no
+// mailService holds a node's mail gateway and server. It implements subject.MailGateway even if the node has no
 // mail listeners.
 type mailService struct {
 	*mail.Gateway
@@ -179,7 +179,7 @@ func (d *Daemon) serveMail() {
 	}
 }
 
-// Prepare implements admin.MailGateway. It creates the mail server's access key and, in a --dev store, the
+// Prepare implements subject.MailGateway. It creates the mail server's access key and, in a --dev store, the
 // demo user, unless they exist.
 func (m *mailService) Prepare(ctx context.Context) error {
 	if m.isRestoring() { // a new key would conflict with the one in the backup

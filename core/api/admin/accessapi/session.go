@@ -36,7 +36,7 @@ func (h *Handler) CreateSignInLink(r route.Request, in SignInLinkRequest) (Expir
 	if h.Console.URL == "" {
 		return ExpiringURL{}, route.ErrNoConsole()
 	}
-	link, secret := h.Sessions.Add(in.Scope, true, route.SignInLinkLifetime)
+	link, secret := h.Auth.Sessions.Add(in.Scope, true, route.SignInLinkLifetime)
 	// browsers do not send the fragment to the server
 	return ExpiringURL{h.Console.URL + "/#sign-in?code=" + secret, link.Expires}, nil
 }
@@ -44,7 +44,7 @@ func (h *Handler) CreateSignInLink(r route.Request, in SignInLinkRequest) (Expir
 // SignIn exchanges the code of a sign-in link, sent as a bearer token, for a session. It does not read the
 // body, because the route is open to unauthenticated clients.
 func (h *Handler) SignIn(w http.ResponseWriter, r *http.Request, _ route.NoBody) error {
-	link, ok := h.Sessions.Find(route.BearerSecret(r), true)
+	link, ok := h.Auth.Sessions.Find(route.BearerSecret(r), true)
 	if !ok {
 		return &route.Error{
 			Status:  http.StatusUnauthorized,
@@ -53,7 +53,7 @@ func (h *Handler) SignIn(w http.ResponseWriter, r *http.Request, _ route.NoBody)
 		}
 	}
 
-	session, secret := h.Sessions.Add(link.Scope, false, route.SessionLifetime)
+	session, secret := h.Auth.Sessions.Add(link.Scope, false, route.SessionLifetime)
 	t := describeToken(session)
 	t.Secret = secret
 	route.AuditRequest(h.Audit, route.WithToken(r, identity.AdminToken{Name: t.Name}), true, nil)
@@ -68,6 +68,6 @@ func (h *Handler) GetSession(r route.Request, _ route.NoBody) (Token, error) {
 
 // SignOutAll serves DELETE /v1/sessions.
 func (h *Handler) SignOutAll(route.Request, route.NoBody) (route.EmptyResponse, error) {
-	h.Sessions.RemoveAll()
+	h.Auth.Sessions.RemoveAll()
 	return route.EmptyResponse{}, nil
 }

@@ -93,7 +93,7 @@ func (h *Handler) RecordBackupFindings(r route.Request, in FindingsReport) (RunR
 		report.Findings = append(report.Findings,
 			backuplog.Finding{Topic: f.Topic, Repository: in.Repository, Text: shortenToLine(f.Text)})
 	}
-	return RunReceipt{Recorded: true}, h.Log.RecordFindings(r.Ctx, in.Destination, report)
+	return RunReceipt{Recorded: true}, h.Backups.RecordFindings(r.Ctx, in.Destination, report)
 }
 
 func describeFindings(d backuplog.Destination, repository string) (list []diagnosis.BackupFinding) {
@@ -110,12 +110,12 @@ func (h *Handler) RecordBackupJob(r route.Request, in JobReport) (RunReceipt, er
 	if err := checkName("name", in.Name); err != nil {
 		return RunReceipt{}, err
 	}
-	return RunReceipt{Recorded: true}, h.Log.RecordJob(r.Ctx, in.Name, in.Failed)
+	return RunReceipt{Recorded: true}, h.Backups.RecordJob(r.Ctx, in.Name, in.Failed)
 }
 
 // SetBackupReminder serves PUT /v1/backup/reminder.
 func (h *Handler) SetBackupReminder(r route.Request, in ReminderSetting) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Log.SetReminder(r.Ctx, in.Enabled)
+	return route.EmptyResponse{}, h.Backups.SetReminder(r.Ctx, in.Enabled)
 }
 
 // GetBackupSource serves GET /v1/backup/source.

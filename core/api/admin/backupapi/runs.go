@@ -58,9 +58,9 @@ func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, er
 	}
 	switch {
 	case in.Event == RunStarted:
-		return receipt, h.Log.RecordHeartbeat(r.Ctx, name)
+		return receipt, h.Backups.RecordHeartbeat(r.Ctx, name)
 	case in.Event == RunFailed:
-		return receipt, h.Log.RecordFailure(r.Ctx, name, cmp.Or(shortenToLine(in.Error), "no reason was given"))
+		return receipt, h.Backups.RecordFailure(r.Ctx, name, cmp.Or(shortenToLine(in.Error), "no reason was given"))
 	case in.Event != RunCompleted:
 		return receipt, route.BadRequest("unknown event %.40q: want started, completed or failed", in.Event)
 	case in.Repository == "" || in.Run == "" || max(len(in.Repository), len(in.Run)) > idMax:
@@ -72,7 +72,7 @@ func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, er
 	if route.TokenOf(r.HTTP).Name == "" {
 		node = h.ProcessInfo(r.Ctx).Name
 	}
-	return receipt, h.Log.RecordCompletion(r.Ctx, name, in.Repository, in.Run, node)
+	return receipt, h.Backups.RecordCompletion(r.Ctx, name, in.Repository, in.Run, node)
 }
 
 // ListBackupDestinations serves GET /v1/backup/runs.
@@ -81,7 +81,7 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 		return Destinations{}, err
 	}
 	out := Destinations{Recorded: true, Destinations: []diagnosis.BackupDestination{}}
-	all, err := h.Log.Destinations()
+	all, err := h.Backups.Destinations()
 	for _, d := range all {
 		e := diagnosis.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}
 		if len(d.Runs) == 0 {
@@ -101,5 +101,5 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 
 // ForgetBackupDestination serves POST /v1/backup/forget.
 func (h *Handler) ForgetBackupDestination(r route.Request, in ForgetRequest) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Log.Forget(r.Ctx, in.Destination)
+	return route.EmptyResponse{}, h.Backups.Forget(r.Ctx, in.Destination)
 }

@@ -9,13 +9,10 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/api/audit"
+	"granary/core/api/admin/subject"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
-	"granary/core/lib/hlc"
-	"granary/core/rt"
 	"granary/core/service/quota"
 	"granary/core/service/trash"
 	"granary/core/store/block"
@@ -27,16 +24,7 @@ import (
 // Handler serves the operations on the contents of buckets. Its fields must not change once it is in use. It is safe
 // for concurrent use.
 type Handler struct {
-	Env     rt.Env
-	Clock   *hlc.Clock
-	Cluster *membership.Cluster
-	Buckets *bucket.Store
-	Objects *object.Store
-	Items   *k2v.Store
-	Usage   *quota.Enforcer
-	Peers   *peer.Client
-	Auth    *route.Authenticator
-	Audit   audit.Sink // may be nil
+	*subject.Dependencies
 }
 
 // Error codes on which clients act.

@@ -63,7 +63,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 
 	// A session would expire before the waiting period ends.
 	secret := route.BearerSecret(r.HTTP)
-	if _, isSession := h.Sessions.Find(secret, false); isSession || identity.IsConsoleBearer(secret) {
+	if _, isSession := h.Auth.Sessions.Find(secret, false); isSession || identity.IsConsoleBearer(secret) {
 		return &route.Error{
 			Status:  http.StatusConflict,
 			Code:    "not_local",

@@ -1,7 +1,6 @@
 package mailapi
 
 import (
-	"context"
 	"io"
 	"maps"
 	"net/http"
@@ -19,15 +18,6 @@ const MailProxyPath = "/v1/mail/"
 // MailProxyHeader marks responses under MailProxyPath that come from S3 or K2V. Responses without it are admin API
 // errors.
 const MailProxyHeader = "X-Granary-Mail"
-
-// MailGateway sends S3 and K2V requests signed with the mail access key. The mail commands use it so that
-// they can encrypt and decrypt in their own process, and passwords never reach the admin API.
-type MailGateway interface {
-	// Prepare creates the mail access key if it does not exist.
-	Prepare(context.Context) error
-	// Do signs a request for the host s3 or k2v and returns the response of that endpoint.
-	Do(*http.Request) (*http.Response, error)
-}
 
 // GetMailConfig serves GET /v1/mail.
 func (h *Handler) GetMailConfig(r route.Request, _ route.NoBody) (nodeinfo.MailConfig, error) {

@@ -163,11 +163,11 @@ func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity,
 	if !ok {
 		return nil, route.BadRequest("invalid kind %.40q: want user, group, role or link", in.Kind)
 	}
-	providers, err := h.Accounts.Providers.List()
+	providers, err := h.Keys.Providers.List()
 	list := []Identity{}
 	for i := 0; i < len(kinds) && err == nil; i++ {
 		var all []identity.Key
-		all, err = h.Accounts.Identities(kinds[i])
+		all, err = h.Keys.Identities(kinds[i])
 		for _, k := range all {
 			list = append(list, identityOf(k, providers))
 		}
@@ -177,14 +177,14 @@ func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity,
 
 // findIdentity returns the row of any kind that the request path names, and the providers.
 func (h *Handler) findIdentity(r route.Request) (k identity.Key, providers []identity.Provider, err error) {
-	if providers, err = h.Accounts.Providers.List(); err != nil {
+	if providers, err = h.Keys.Providers.List(); err != nil {
 		return k, nil, err
 	}
 	id, err := h.Access.ResolveKeyID(r.HTTP.PathValue("id"))
 	if err != nil {
 		return k, nil, err
 	}
-	k, err = h.Accounts.Key(r.Ctx, id)
+	k, err = h.Keys.Key(r.Ctx, id)
 	if k.ID != "" { // an expired key is returned with an error
 		err = nil
 	}
@@ -213,12 +213,12 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 	out.Names = map[string]string{}
 	for _, rule := range k.Trust {
 		if rule.Key != "" {
-			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Accounts.KeyName(rule.Key)})
+			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Keys.KeyName(rule.Key)})
 		}
 	}
 
 	if k.Kind() != identity.KindGroup {
-		children, err := h.Accounts.Children(k.ID)
+		children, err := h.Keys.Children(k.ID)
 		for _, child := range children {
 			out.Keys = append(out.Keys, string(child.ID))
 			out.addDisplayName(child)
@@ -228,7 +228,7 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 
 	// Memberships are stored with the members, so all of them must be examined.
 	for _, kind := range [...]identity.Kind{identity.KindUser, identity.KindRole, identity.KindAccessKey} {
-		all, err := h.Accounts.Identities(kind)
+		all, err := h.Keys.Identities(kind)
 		if err != nil {
 			return out, err
 		}
@@ -244,7 +244,7 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 
 // CreateIdentity serves POST /v1/identities.
 func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Identity, error) {
-	providers, err := h.Accounts.Providers.List()
+	providers, err := h.Keys.Providers.List()
 	k := identity.Key{ID: identity.KeyID(in.ID), ReuseName: in.ReuseName}
 	if err == nil && k.Kind() == identity.KindUser {
 		k.QuotaBytes, err = h.Buckets.Cluster().DefaultQuota()
@@ -257,7 +257,7 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 		err = h.Access.CheckReusedName(k)
 	}
 	if err == nil {
-		k, err = h.Accounts.CreateIdentity(r.Ctx, k)
+		k, err = h.Keys.CreateIdentity(r.Ctx, k)
 	}
 	return identityOf(k, providers), err
 }
@@ -267,7 +267,7 @@ func (h *Handler) UpdateIdentity(r route.Request, in IdentityChange) (Identity, 
 	k, providers, err := h.findIdentity(r)
 	if err == nil {
 		change := func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) }
-		k, err = h.Accounts.UpdateIdentity(r.Ctx, k.ID, change, in.namedFields()...)
+		k, err = h.Keys.UpdateIdentity(r.Ctx, k.ID, change, in.namedFields()...)
 	}
 	return identityOf(k, providers), err
 }
@@ -281,7 +281,7 @@ func (h *Handler) DeleteIdentity(r route.Request, _ route.NoBody) (route.EmptyRe
 	if err := h.checkScopeHolder(r, id); err != nil {
 		return route.EmptyResponse{}, err
 	}
-	return route.EmptyResponse{}, h.Accounts.DeleteKey(r.Ctx, id)
+	return route.EmptyResponse{}, h.Keys.DeleteKey(r.Ctx, id)
 }
 
 // SignOutIdentity serves POST /v1/identities/{id}/sign-out.
@@ -294,7 +294,7 @@ func (h *Handler) SignOutIdentity(r route.Request, _ route.NoBody) (route.EmptyR
 		err = h.checkScopeHolder(r, k.ID)
 	}
 	if err == nil && (k.Expires.IsZero() || h.Env.Wall().Before(k.Expires)) {
-		err = h.Accounts.EndSessions(r.Ctx, k.ID)
+		err = h.Keys.EndSessions(r.Ctx, k.ID)
 	}
 	return route.EmptyResponse{}, err
 }
@@ -319,7 +319,7 @@ func (h *Handler) checkScopeHolder(r route.Request, id identity.KeyID) error {
 	if route.HasScope(r.HTTP, route.ScopeAdmin) {
 		return nil
 	}
-	k, err := h.Accounts.Key(r.Ctx, id)
+	k, err := h.Keys.Key(r.Ctx, id)
 	if errors.Is(err, identity.ErrNoSuchKey) {
 		return nil // it has no scope, and a repeated deletion must be able to finish the cleanup
 	}
@@ -332,7 +332,7 @@ func (h *Handler) checkScopeHolder(r route.Request, id identity.KeyID) error {
 // checkScopedGroups requires the scope admin if any of the IDs names a group that has a scope.
 func (h *Handler) checkScopedGroups(r route.Request, ids []identity.KeyID) error {
 	for i := 0; i < len(ids) && !route.HasScope(r.HTTP, route.ScopeAdmin); i++ {
-		k, err := h.Accounts.Key(r.Ctx, ids[i])
+		k, err := h.Keys.Key(r.Ctx, ids[i])
 		if err != nil {
 			return err
 		}

@@ -84,7 +84,7 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 
 	valid := time.Duration(cmp.Or(in.ValidSeconds, invitationSeconds)) * time.Second
 	out = UserInvitation{Expires: h.Env.Wall().Add(valid), Reset: user.HasPassword}
-	token, err := h.Accounts.Invitations.Create(r.Ctx, user.ID, identity.InviteOptions{
+	token, err := h.Keys.Invitations.Create(r.Ctx, user.ID, identity.InviteOptions{
 		Expires:         out.Expires,
 		ByAdmin:         route.HasScope(r.HTTP, route.ScopeAdmin),
 		ReplaceProvider: in.ReplaceOpenID,
@@ -98,7 +98,7 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 
 	if !in.Revoke {
 		out.Kept, err = h.countIssued(user.ID)
-	} else if err = h.Accounts.RevokeIssued(r.Ctx, user.ID); err != nil {
+	} else if err = h.Keys.RevokeIssued(r.Ctx, user.ID); err != nil {
 		err = fmt.Errorf("%s was reset, but may still have keys or links, so repeat the invitation: %w", user.ID, err)
 	}
 	return out, err
@@ -106,7 +106,7 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 
 // countIssued returns the number of a user's access keys, share links and admin tokens.
 func (h *Handler) countIssued(user identity.KeyID) (int, error) {
-	children, err := h.Accounts.Children(user)
+	children, err := h.Keys.Children(user)
 	if err != nil {
 		return 0, err
 	}
@@ -116,7 +116,7 @@ func (h *Handler) countIssued(user identity.KeyID) (int, error) {
 
 // tokensOf returns the sorted names of the admin tokens that a user has created, directly or through other tokens.
 func (h *Handler) tokensOf(user identity.KeyID) (names []string, err error) {
-	tokens, err := h.Accounts.AdminTokens.List()
+	tokens, err := h.Keys.AdminTokens.List()
 	for _, t := range tokens {
 		if t.Owner.User == user {
 			names = append(names, t.Name)
@@ -144,7 +144,7 @@ func (h *Handler) CheckInvitation(r route.Request, in CheckInvitationRequest) (I
 	if err != nil {
 		return InvitedUser{}, err
 	}
-	user, err := h.Accounts.Invitations.Check(r.Ctx, in.Token)
+	user, err := h.Keys.Invitations.Check(r.Ctx, in.Token)
 	return InvitedUser{string(user.ID), user.InvitedUntil}, err
 }
 
@@ -154,7 +154,7 @@ func (h *Handler) AcceptInvitation(r route.Request, in AcceptInvitationRequest) 
 	if err != nil {
 		return LoginSession{}, err
 	}
-	login, err := h.Accounts.Invitations.Accept(r.Ctx, in.Token, in.Password)
+	login, err := h.Keys.Invitations.Accept(r.Ctx, in.Token, in.Password)
 	if err != nil {
 		return LoginSession{}, err
 	}

@@ -100,7 +100,7 @@ func (h *Handler) GetLoginOptions(r route.Request, _ route.NoBody) (LoginOptions
 		PasskeyURL:    h.passkeyURL(r),
 		MembersOnly:   route.IsMembersListener(r.Ctx),
 	}
-	all, err := h.Accounts.Providers.List()
+	all, err := h.Keys.Providers.List()
 	if p, ok := findLoginProvider(all); ok {
 		out.Provider, out.ConsoleURL = p.Name, h.listenerURL(r)
 	}
@@ -174,13 +174,13 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 	if identity.IsUnverifiedClaim(claims, usernameClaim) { // a name comes with the folders that policies give to it
 		name = ""
 	}
-	user, rule, err := h.Accounts.SingleSignOn.SignIn(r.Ctx, app.Issuer, claims, name)
+	user, rule, err := h.Keys.SingleSignOn.SignIn(r.Ctx, app.Issuer, claims, name)
 	if err != nil {
 		h.Env.Info("sign-in refused", "issuer", app.Issuer, "subject", claims.Text("sub"), "err", err)
 		return out, err
 	}
 
-	if err := h.Accounts.StartSignInLimit(r.Ctx); err != nil { // a daily job tries again
+	if err := h.Keys.StartSignInLimit(r.Ctx); err != nil { // a daily job tries again
 		h.Env.Warn("failed to start the limit on the time between sign-ins", "err", err)
 	}
 	out, err = h.openSession(r, identity.Login{User: user, Rule: rule}, nil)
@@ -211,11 +211,11 @@ func (h *Handler) openSession(r route.Request, login identity.Login, previous *i
 	if err := h.admitSession(login); err != nil {
 		return out, err
 	}
-	credentials, err := h.Accounts.ConsoleSessions.Open(login, route.SessionName(r.Ctx, previous))
+	credentials, err := h.Keys.ConsoleSessions.Open(login, route.SessionName(r.Ctx, previous))
 	if err != nil {
 		return out, err
 	}
-	caller, err := h.Accounts.ConsoleSessions.Authenticate(r.Ctx, credentials.Bearer())
+	caller, err := h.Keys.ConsoleSessions.Authenticate(r.Ctx, credentials.Bearer())
 	if err != nil {
 		return out, err
 	}

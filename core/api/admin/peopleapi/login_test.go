@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/api/admin/subject"
 	"granary/core/rt"
 	"granary/core/store/identity"
 	"granary/sim/sched"
@@ -41,7 +42,8 @@ func TestPasswordsOverPlainHTTP(t *testing.T) {
 		r := httptest.NewRequest("POST", c.url, nil)
 		r.RemoteAddr = "172.18.0.1:40000"
 		r.Header.Set("Origin", c.origin)
-		if got := new(Handler).isSecure(r); got != c.want {
+		h := &Handler{Dependencies: new(subject.Dependencies)}
+		if got := h.isSecure(r); got != c.want {
 			t.Errorf("%s: accepted is %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -53,7 +55,8 @@ func TestMadeUpInvitations(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	h := &Handler{Limits: NewLimits(env), Accounts: new(identity.Store)}
+	keys := subject.Components{Keys: new(identity.Store)}
+	h := &Handler{Limits: NewLimits(env), Dependencies: &subject.Dependencies{Components: keys}}
 	r := route.Request{Ctx: t.Context(), HTTP: httptest.NewRequest("POST", "https://home.example/", nil)}
 
 	var errMadeUp, errReal, errPasskey error

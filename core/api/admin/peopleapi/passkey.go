@@ -91,7 +91,7 @@ func (h *Handler) StartPasskeyLogin(r route.Request, _ route.NoBody) (PasskeyCha
 	if err != nil {
 		return PasskeyChallenge{}, err
 	}
-	return passkeyChallengeOf(p, h.Accounts.Passkeys.StartSignIn()), nil
+	return passkeyChallengeOf(p, h.Keys.Passkeys.StartSignIn()), nil
 }
 
 // FinishPasskeyLogin serves POST /v1/login/passkey.
@@ -103,7 +103,7 @@ func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (L
 	if err := h.admitLogin(r, "passkey"); err != nil {
 		return LoginSession{}, err
 	}
-	login, err := h.Accounts.Passkeys.SignIn(r.Ctx, p, passkey.Assertion(in))
+	login, err := h.Keys.Passkeys.SignIn(r.Ctx, p, passkey.Assertion(in))
 	if err != nil {
 		return LoginSession{}, err
 	}
@@ -112,7 +112,7 @@ func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (L
 
 // ListMyPasskeys serves GET /v1/my/passkeys.
 func (h *Handler) ListMyPasskeys(r route.Request, c *identity.Caller, _ route.NoBody) (out []Passkey, err error) {
-	all, err := h.Accounts.Passkeys.List(r.Ctx, c)
+	all, err := h.Keys.Passkeys.List(r.Ctx, c)
 	for _, p := range all {
 		out = append(out, passkeyOf(p))
 	}
@@ -128,7 +128,7 @@ func (h *Handler) StartMyPasskey(r route.Request, c *identity.Caller, in StartPa
 	if err := h.confirmPassword(r, c, in.Password); err != nil {
 		return PasskeyOptions{}, err
 	}
-	challenge, err := h.Accounts.Passkeys.StartRegistration(c, in.Name)
+	challenge, err := h.Keys.Passkeys.StartRegistration(c, in.Name)
 	if err != nil {
 		return PasskeyOptions{}, err
 	}
@@ -139,7 +139,7 @@ func (h *Handler) StartMyPasskey(r route.Request, c *identity.Caller, in StartPa
 		UserHandle:       []byte(c.ID().Name()),
 		Algorithms:       passkey.Algorithms(),
 	}
-	existing, err := h.Accounts.Passkeys.List(r.Ctx, c)
+	existing, err := h.Keys.Passkeys.List(r.Ctx, c)
 	for _, one := range existing {
 		out.Exclude = append(out.Exclude, one.CredentialID)
 	}
@@ -152,7 +152,7 @@ func (h *Handler) AddMyPasskey(r route.Request, c *identity.Caller, in AddPasske
 	if err != nil {
 		return Passkey{}, err
 	}
-	added, err := h.Accounts.Passkeys.Add(r.Ctx, c, p, in.Name, passkey.Registration{
+	added, err := h.Keys.Passkeys.Add(r.Ctx, c, p, in.Name, passkey.Registration{
 		Challenge:         in.Challenge,
 		ClientData:        in.ClientData,
 		AttestationObject: in.AttestationObject,
@@ -162,5 +162,5 @@ func (h *Handler) AddMyPasskey(r route.Request, c *identity.Caller, in AddPasske
 
 // RemoveMyPasskey serves DELETE /v1/my/passkeys/{id}.
 func (h *Handler) RemoveMyPasskey(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Accounts.Passkeys.Remove(r.Ctx, c, r.HTTP.PathValue("id"))
+	return route.EmptyResponse{}, h.Keys.Passkeys.Remove(r.Ctx, c, r.HTTP.PathValue("id"))
 }

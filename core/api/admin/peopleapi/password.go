@@ -69,7 +69,7 @@ func (h *Handler) LoginWithPassword(r route.Request, in PasswordLoginRequest) (L
 	if err != nil {
 		return LoginSession{}, err
 	}
-	login, err := h.Accounts.Passwords.SignIn(ctx, in.userName(), in.Password, in.Device)
+	login, err := h.Keys.Passwords.SignIn(ctx, in.userName(), in.Password, in.Device)
 	if errors.Is(err, password.ErrWrong) {
 		refusal := route.ToError(err)
 		refusal.Message = "the user name or the password is wrong"
@@ -86,7 +86,7 @@ func (h *Handler) auditedUser(in PasswordLoginRequest) string {
 	if identity.CheckIdentityName(in.userName()) != nil {
 		return ""
 	}
-	user, _ := h.Accounts.LocalKey(identity.UserID(in.userName()))
+	user, _ := h.Keys.LocalKey(identity.UserID(in.userName()))
 	return string(user.ID)
 }
 
@@ -96,7 +96,7 @@ func (h *Handler) confirmPassword(r route.Request, c *identity.Caller, secret st
 	if err != nil {
 		return err
 	}
-	return h.Accounts.Passwords.Confirm(ctx, c, secret)
+	return h.Keys.Passwords.Confirm(ctx, c, secret)
 }
 
 // ChangeMyPassword serves POST /v1/my/password.
@@ -114,7 +114,7 @@ func (h *Handler) ChangeMyPassword(r route.Request, c *identity.Caller, in Chang
 			Hint:    "try again in five minutes",
 		}
 	}
-	login, err := h.Accounts.Passwords.Change(r.Ctx, c, in.New)
+	login, err := h.Keys.Passwords.Change(r.Ctx, c, in.New)
 	if err != nil {
 		return LoginSession{}, err
 	}

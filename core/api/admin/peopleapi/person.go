@@ -91,13 +91,13 @@ func (h *Handler) GetMyAccount(r route.Request, c *identity.Caller, _ route.NoBo
 
 // EndMySession serves DELETE /v1/my/session.
 func (h *Handler) EndMySession(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Accounts.ConsoleSessions.End(r.Ctx, c)
+	return route.EmptyResponse{}, h.Keys.ConsoleSessions.End(r.Ctx, c)
 }
 
 // EndMySessions keeps the temporary credentials of the person's access keys, so that leaving the console does not
 // interrupt their programs.
 func (h *Handler) EndMySessions(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
-	_, err := h.Accounts.RotateKey(r.Ctx, c.Principal.ID, 0)
+	_, err := h.Keys.RotateKey(r.Ctx, c.Principal.ID, 0)
 	return route.EmptyResponse{}, err
 }
 
@@ -137,7 +137,7 @@ func (h *Handler) PresignMyURL(r route.Request, c *identity.Caller, q accessapi.
 		if q.Op == "zip" || q.Op == "zip-selection" { // such a download ends when its credentials expire
 			expires = now.Add(validMax)
 		}
-		s, err := h.Accounts.ConsoleSessions.DeriveS3Session(c, expires)
+		s, err := h.Keys.ConsoleSessions.DeriveS3Session(c, expires)
 		return auth.Signer{Key: auth.KeyID(s.ID), Secret: auth.Secret(s.Secret), Token: s.Token}, err
 	})
 }
@@ -157,7 +157,7 @@ func (h *Handler) admitCreation(c *identity.Caller) error {
 
 // childrenOf returns a person's access keys or share links.
 func (h *Handler) childrenOf(c *identity.Caller, kind identity.Kind) ([]identity.Key, error) {
-	all, err := h.Accounts.Children(c.Principal.ID)
+	all, err := h.Keys.Children(c.Principal.ID)
 	return slices.DeleteFunc(all, func(k identity.Key) bool { return k.Kind() != kind }), err
 }
 
@@ -165,7 +165,7 @@ func (h *Handler) childrenOf(c *identity.Caller, kind identity.Kind) ([]identity
 // unknown ID.
 func (h *Handler) deleteChild(r route.Request, c *identity.Caller, kind identity.Kind) (route.EmptyResponse, error) {
 	id := identity.KeyID(r.HTTP.PathValue("id"))
-	k, err := h.Accounts.Key(r.Ctx, id)
+	k, err := h.Keys.Key(r.Ctx, id)
 	if err != nil && !errors.Is(err, identity.ErrKeyExpired) && !errors.Is(err, identity.ErrNoSuchKey) {
 		return route.EmptyResponse{}, err
 	}
@@ -176,7 +176,7 @@ func (h *Handler) deleteChild(r route.Request, c *identity.Caller, kind identity
 			Message: fmt.Sprintf("%s has no %s %.40q", c.Principal.ID, kind, id),
 		}
 	}
-	return route.EmptyResponse{}, h.Accounts.DeleteKey(r.Ctx, id)
+	return route.EmptyResponse{}, h.Keys.DeleteKey(r.Ctx, id)
 }
 
 // ListMyKeys serves GET /v1/my/keys.
@@ -198,7 +198,7 @@ func (h *Handler) CreateMyKey(r route.Request, c *identity.Caller, in CreateMyKe
 	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return accessapi.Key{}, err
 	}
-	k, err := h.Accounts.IssueKey(r.Ctx, c, identity.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})
+	k, err := h.Keys.IssueKey(r.Ctx, c, identity.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})
 	return h.Access.DescribeKeyWithSecret(k), err
 }
 
@@ -212,6 +212,6 @@ func (h *Handler) SignOut(r route.Request, _ route.NoBody) (route.EmptyResponse,
 	if identity.IsConsoleBearer(route.BearerSecret(r.HTTP)) {
 		return AsPerson((*Handler).EndMySession)(h, r, nil)
 	}
-	h.Sessions.Remove(route.BearerSecret(r.HTTP))
+	h.Auth.Sessions.Remove(route.BearerSecret(r.HTTP))
 	return route.EmptyResponse{}, nil
 }

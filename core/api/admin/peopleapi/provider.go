@@ -71,7 +71,7 @@ func (h *Handler) currentProviders(ctx context.Context) ([]identity.Provider, er
 	if err := h.Buckets.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
-	return h.Accounts.Providers.List()
+	return h.Keys.Providers.List()
 }
 
 // ListProviders serves GET /v1/providers.
@@ -100,19 +100,19 @@ func (h *Handler) SetProvider(r route.Request, in SetProviderRequest) (Provider,
 			return Provider{}, err
 		}
 	}
-	return h.providerOf(p), h.Accounts.Providers.Put(r.Ctx, p)
+	return h.providerOf(p), h.Keys.Providers.Put(r.Ctx, p)
 }
 
 // RemoveProvider serves DELETE /v1/providers/{name}.
 func (h *Handler) RemoveProvider(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	all, err := h.Accounts.Providers.List()
+	all, err := h.Keys.Providers.List()
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
 	name, found := r.HTTP.PathValue("name"), false
 	// Concurrent requests to two nodes can give two providers the same name.
 	for _, p := range slices.DeleteFunc(all, func(p identity.Provider) bool { return p.Name != name }) {
-		if err := h.Accounts.Providers.Delete(r.Ctx, p.Issuer); err != nil {
+		if err := h.Keys.Providers.Delete(r.Ctx, p.Issuer); err != nil {
 			return route.EmptyResponse{}, err
 		}
 		found = true

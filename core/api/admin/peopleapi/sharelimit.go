@@ -96,9 +96,9 @@ func (h *Handler) describeLink(k identity.Key, b *bucket.Bucket) (link ShareLink
 	link = shareLinkOf(k)
 	link.BucketDeleted = b == nil || !k.OpensBucket(b.Created)
 	link.Blocked = !link.BucketDeleted && b.BlocksShareLinks()
-	link.Expires, err = h.Accounts.LinkExpiry(k)
+	link.Expires, err = h.Keys.LinkExpiry(k)
 	link.Expired = !h.Env.Wall().Before(link.Expires)
-	switch guest, reason := h.Accounts.LocalCaller(k.ID); {
+	switch guest, reason := h.Keys.LocalCaller(k.ID); {
 	case link.Expired:
 		link.InactiveReason = "it has expired"
 	case link.BucketDeleted:

@@ -217,13 +217,13 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 		FileBytesMax:  in.FileBytesMax,
 	}
 	if err == nil && in.Password != "" {
-		s.Password, err = h.Accounts.HashSharePassword(r.Ctx, in.Password)
+		s.Password, err = h.Keys.HashSharePassword(r.Ctx, in.Password)
 	}
 	if err != nil {
 		return ShareLink{}, err
 	}
 
-	k, err := h.Accounts.IssueKey(r.Ctx, owner, identity.Key{Parent: owner.Key.ID, Expires: expires, Share: s})
+	k, err := h.Keys.IssueKey(r.Ctx, owner, identity.Key{Parent: owner.Key.ID, Expires: expires, Share: s})
 	if err != nil {
 		return ShareLink{}, err
 	}
@@ -244,7 +244,7 @@ func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (S
 		return ShareLink{}, err
 	}
 
-	owner, err := h.Accounts.CallerFor(r.Ctx, id, "")
+	owner, err := h.Keys.CallerFor(r.Ctx, id, "")
 	if err != nil {
 		return ShareLink{}, err
 	}
@@ -258,12 +258,12 @@ func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (S
 
 // ListShareLinks serves GET /v1/share-links.
 func (h *Handler) ListShareLinks(route.Request, route.NoBody) (out []ShareLink, err error) {
-	all, err := h.Accounts.Identities(identity.KindShareLink)
+	all, err := h.Keys.Identities(identity.KindShareLink)
 	if err == nil {
 		out, err = h.describeLinks(all)
 	}
 	for i := range out {
-		out[i].OwnerName = h.Accounts.KeyName(all[i].Parent)
+		out[i].OwnerName = h.Keys.KeyName(all[i].Parent)
 	}
 	return out, err
 }
@@ -271,10 +271,10 @@ func (h *Handler) ListShareLinks(route.Request, route.NoBody) (out []ShareLink, 
 // DeleteShareLink serves DELETE /v1/share-links/{id}.
 func (h *Handler) DeleteShareLink(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
 	id := identity.KeyID(r.HTTP.PathValue("id"))
-	k, err := h.Accounts.Key(r.Ctx, id)
+	k, err := h.Keys.Key(r.Ctx, id)
 	switch {
 	case k.Share != nil: // it may have expired
-		err = h.Accounts.DeleteKey(r.Ctx, id)
+		err = h.Keys.DeleteKey(r.Ctx, id)
 	case err == nil || errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired):
 		err = &route.Error{
 			Status:  http.StatusNotFound,
@@ -317,7 +317,7 @@ func (h *Handler) ListMyBucketLinks(r route.Request, c *identity.Caller, _ route
 		return nil, err
 	}
 
-	all, err := h.Accounts.LinksTo(b.Name)
+	all, err := h.Keys.LinksTo(b.Name)
 	for i := 0; i < len(all) && err == nil; i++ {
 		k := all[i]
 		if !k.OpensBucket(b.Created) || !h.Env.Wall().Before(k.Expires) {

@@ -215,7 +215,7 @@ func (h *Handler) totalUsage(ctx context.Context, exceedsMemory bool) *TotalUsag
 // estimateClusterGarbage returns the size of the garbage in all buckets. Each replica of a bucket counts it, so the sum
 // of the nodes that respond is divided by the number of replicas that they hold between them.
 func (h *Handler) estimateClusterGarbage(ctx context.Context) (int64, error) {
-	reports, _, err := peer.AskAll[monitorapi.NodeDetails](ctx, h.BucketInfo.Peers,
+	reports, _, err := peer.AskAll[monitorapi.NodeDetails](ctx, h.Peers,
 		peer.Request{Action: peer.ActionDetails})
 	c := h.Cluster.Status()
 	var sum, replicas float64

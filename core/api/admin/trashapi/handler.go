@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/api/admin/subject"
 	"granary/core/api/audit"
 	"granary/core/rt"
 	"granary/core/s3/policy"
@@ -32,10 +33,7 @@ const (
 // Handler serves the operations on a trash. Its fields must not change once it is in use. It is safe for concurrent
 // use.
 type Handler struct {
-	Env     rt.Env
-	Buckets *bucket.Store
-	Objects *object.Store
-	Auth    *route.Authenticator
+	*subject.Dependencies
 }
 
 // access is the trash in a request's path, together with the caller.

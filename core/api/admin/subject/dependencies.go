@@ -1,4 +1,8 @@
-package admin
+// Package subject holds what the subjects of the admin API have in common: the node's components, the settings of its
+// process, and the means to authenticate a request and to ask other members.
+//
+// This package is not public API, and may change at any time.
+package subject
 
 import (
 	"context"
@@ -8,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin/mailapi"
 	"granary/core/api/admin/peer"
+	"granary/core/api/admin/route"
 	"granary/core/api/audit"
 	"granary/core/api/s3"
 	"granary/core/api/tracing"
@@ -70,7 +74,7 @@ type Components struct {
 	Jobs       *job.Registry
 	Tracer     *tracing.Tracer
 	Diagnosis  *diagnosis.Service
-	Peers      *peer.Endpoint
+	Endpoint   *peer.Endpoint // of the admin APIs of the members
 	// CodeEnabled reports whether the newest layout has an erasure code.
 	CodeEnabled func() bool
 	// CheckPort asks a member to dial this node back.
@@ -94,7 +98,7 @@ type Config struct {
 	// AllowHTTPPasswords accepts passwords and invitations from other machines without TLS.
 	AllowHTTPPasswords bool
 	// ObjectLockDelay is how long a token must wait for a protected operation while any bucket has object
-	// lock. Zero means [lockapi.DefaultObjectLockDelay].
+	// lock. Zero means lockapi.DefaultObjectLockDelay.
 	ObjectLockDelay time.Duration
 
 	// The daemon sets all of the remaining fields for its listeners. Simulated nodes run without them.
@@ -106,7 +110,7 @@ type Config struct {
 	// S3 serves the S3 requests of operators. If nil, such requests fail.
 	S3 *s3.OperatorHandler
 	// Mail gives access to the mail server's buckets. If nil, such requests fail.
-	Mail mailapi.MailGateway
+	Mail MailGateway
 	// Metrics returns the handler of /metrics, with or without the series that name a bucket. If nil, that path
 	// returns 404.
 	Metrics func(withBuckets bool) http.Handler
@@ -116,10 +120,50 @@ type Config struct {
 	ConfigFile string
 }
 
-// optionalFields names the fields of Config that may be nil. The subjects' handlers use the same names.
+// MailGateway sends S3 and K2V requests signed with the mail access key. The mail commands use it so that
+// they can encrypt and decrypt in their own process, and passwords never reach the admin API.
+type MailGateway interface {
+	// Prepare creates the mail access key if it does not exist.
+	Prepare(context.Context) error
+	// Do signs a request for the host s3 or k2v and returns the response of that endpoint.
+	Do(*http.Request) (*http.Response, error)
+}
+
+// Dependencies is embedded in the handler of every subject. Its fields must not change.
+type Dependencies struct {
+	Components
+	Config
+	Auth  *route.Authenticator
+	Peers *peer.Client
+}
+
+// NewDependencies panics if a component, or a required field of the Config, is missing.
+func NewDependencies(n Components, c Config) *Dependencies {
+	requireFields(&n)
+	if c.Recent == nil {
+		c.Recent = audit.NewRecentRequests(n.Env)
+	}
+	requireFields(&c)
+
+	peers := &peer.Client{Env: n.Env, Endpoint: n.Endpoint, Members: n.Cluster.Status}
+	auth := &route.Authenticator{
+		Identities:    n.Keys,
+		Sessions:      route.NewSessions(n.Env),
+		AwaitLease:    n.Buckets.AwaitLease,
+		CatchUp:       n.Buckets.CatchUp,
+		OwnBucketName: n.Buckets.Names().OwnName,
+		CheckRestored: n.Cluster.CheckRestored,
+		Origins:       []string{c.Console.URL, c.Console.Members},
+
+		WithStretchedTimeout: peers.WithTimeout,
+	}
+	return &Dependencies{Components: n, Config: c, Auth: auth, Peers: peers}
+}
+
+// optionalFields names the fields of Config that may be nil.
 var optionalFields = []string{"OnJoin", "TakeSnapshot", "Audit", "S3", "Mail", "Metrics"}
 
-// requireFields panics if the struct that p points to has exported fields that are nil and not optional.
+// requireFields panics if the struct that p points to has fields that are nil and not optional.
 func requireFields(p any) {
 	v := reflect.ValueOf(p).Elem()
 	var missing []string
@@ -127,7 +171,7 @@ func requireFields(p any) {
 		field := v.Type().Field(i)
 		switch field.Type.Kind() {
 		case reflect.Pointer, reflect.Func, reflect.Interface:
-			if field.IsExported() && v.Field(i).IsNil() && !slices.Contains(optionalFields, field.Name) {
+			if v.Field(i).IsNil() && !slices.Contains(optionalFields, field.Name) {
 				missing = append(missing, field.Name)
 			}
 		}
