@@ -26,6 +26,17 @@ type Route struct {
 // NewRoute returns the route for all requests of an operation that no other route claims.
 func NewRoute(op *operation.Operation, handler Handler) Route { return Route{op: op, handler: handler} }
 
+// NewEmptyRoute is NewRoute for an operation whose response has no body. If handler succeeds, the route responds with
+// status and the headers that handler has set.
+func NewEmptyRoute(op *operation.Operation, status int, handler Handler) Route {
+	return NewRoute(op, func(w *response.Writer, r *request.Request, a *Authorization) error {
+		if err := handler(w, r, a); err != nil {
+			return err
+		}
+		return w.SendEmpty(status)
+	})
+}
+
 // NewClaimingRoute returns a route for some requests of an operation. claim is called between authentication and
 // authorization, with a nil caller for an anonymous request. If it accepts the request, it may change the keys that
 // the request addresses, and those are then authorized.

@@ -1,8 +1,6 @@
 package acl
 
 import (
-	"net/http"
-
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
@@ -123,7 +121,7 @@ func writeGrantee(d *s3xml.Writer, grantee string) {
 }
 
 // putACL handles PutBucketAcl and PutObjectAcl, which take an ACL either in headers or as a document.
-func (h *Handlers) putACL(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putACL(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	b, err := a.ReadDocument(bodyMax, request.DigestsChecked)
 	if err != nil {
 		return err
@@ -151,11 +149,7 @@ func (h *Handlers) putACL(w *response.Writer, r *request.Request, a *access.Auth
 	if err == nil {
 		err = h.storeACL(r, a, public)
 	}
-	if err != nil {
-		return err
-	}
-
-	return w.SendEmpty(http.StatusOK)
+	return err
 }
 
 // storeACL sets the ACL of the request's bucket or object. It does so even while ACLs are disabled, so that an

@@ -2,6 +2,7 @@ package acl
 
 import (
 	"context"
+	"net/http"
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/operation"
@@ -23,8 +24,8 @@ type Handlers struct {
 func (h *Handlers) Routes() []access.Route {
 	return []access.Route{
 		access.NewRoute(operation.GetBucketAcl, getACL),
-		access.NewRoute(operation.PutBucketAcl, h.putACL),
+		access.NewEmptyRoute(operation.PutBucketAcl, http.StatusOK, h.putACL),
 		access.NewRoute(operation.GetObjectAcl, getACL),
-		access.NewRoute(operation.PutObjectAcl, h.putACL),
+		access.NewEmptyRoute(operation.PutObjectAcl, http.StatusOK, h.putACL),
 	}
 }

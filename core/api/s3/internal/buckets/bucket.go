@@ -3,7 +3,6 @@ package buckets
 import (
 	"bytes"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -165,7 +164,7 @@ func (h *Handlers) createBucket(w *response.Writer, r *request.Request, a *acces
 	}
 
 	w.SetHeader("Location", "/"+r.BucketName)
-	return w.SendEmpty(http.StatusOK)
+	return nil
 }
 
 // acceptsRegion reports whether a region in a request is absent, or stands for that of this endpoint.
@@ -291,11 +290,11 @@ func (h *Handlers) headBucket(w *response.Writer, r *request.Request, a *access.
 		}
 	}
 	w.SetHeader("X-Amz-Bucket-Region", h.Region)
-	return w.SendEmpty(http.StatusOK)
+	return nil
 }
 
 // deleteBucket handles the S3 DeleteBucket operation.
-func (h *Handlers) deleteBucket(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) deleteBucket(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	if r.BucketName != a.Bucket.Name { // in Garage, this would remove only the name
 		return s3err.New("InvalidRequest", "This name is an alias of the bucket "+a.Bucket.Name+
 			": delete that bucket, or remove the name with granary bucket unalias.")
@@ -308,10 +307,7 @@ func (h *Handlers) deleteBucket(w *response.Writer, r *request.Request, a *acces
 		return s3err.New("NotImplemented", "The bucket is not empty, and MinIO's forced deletion is not supported: "+
 			"delete its objects and versions first.").AddDetail("Header", "x-minio-force-delete")
 	}
-	if err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+	return err
 }
 
 // getBucketLocation handles GetBucketLocation. The location constraint of us-east-1 is empty.

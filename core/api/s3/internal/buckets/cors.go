@@ -1,7 +1,6 @@
 package buckets
 
 import (
-	"net/http"
 	"strconv"
 	"strings"
 
@@ -25,23 +24,17 @@ func getCORS(w *response.Writer, r *request.Request, a *access.Authorization) er
 }
 
 // putCORS handles the S3 PutBucketCors operation.
-func (h *Handlers) putCORS(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putCORS(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	rules, err := readConfiguration(a, corsBodyMax, parseCORS)
 	if err != nil {
 		return err
 	}
-	if err := h.Buckets.SetCORS(r.Context, a.Bucket, rules); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return h.Buckets.SetCORS(r.Context, a.Bucket, rules)
 }
 
 // deleteCORS handles the S3 DeleteBucketCors operation.
-func (h *Handlers) deleteCORS(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetCORS(r.Context, a.Bucket, nil); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deleteCORS(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetCORS(r.Context, a.Bucket, nil)
 }
 
 // corsRuleElement is a CORSRule element of a CORS configuration.

@@ -1,8 +1,6 @@
 package buckets
 
 import (
-	"net/http"
-
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
@@ -36,7 +34,7 @@ func (h *Handlers) getEncryption(w *response.Writer, r *request.Request, a *acce
 }
 
 // putEncryption handles the S3 PutBucketEncryption operation.
-func (h *Handlers) putEncryption(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putEncryption(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	config, err := readConfiguration(a, s3xml.SettingBodyMax, parseEncryption)
 	if err != nil {
 		return err
@@ -45,18 +43,12 @@ func (h *Handlers) putEncryption(w *response.Writer, r *request.Request, a *acce
 		return s3err.New("NotImplemented", "Not all storage nodes encrypt data at rest: ask the operator to "+
 			"enable encryption at rest.").AddDetail("Operation", r.OpName)
 	}
-	if err := h.Buckets.SetEncryption(r.Context, a.Bucket, config); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return h.Buckets.SetEncryption(r.Context, a.Bucket, config)
 }
 
 // deleteEncryption handles DeleteBucketEncryption, which restores the default configuration.
-func (h *Handlers) deleteEncryption(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetEncryption(r.Context, a.Bucket, bucket.Encryption{}); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deleteEncryption(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetEncryption(r.Context, a.Bucket, bucket.Encryption{})
 }
 
 // parseEncryption parses and validates the body of a PutBucketEncryption request.

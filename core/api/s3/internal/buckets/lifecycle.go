@@ -1,7 +1,6 @@
 package buckets
 
 import (
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,15 +55,12 @@ func (h *Handlers) putLifecycle(w *response.Writer, r *request.Request, a *acces
 		return err
 	}
 	setTransitionMinimumHeader(w, rules)
-	return w.SendEmpty(http.StatusOK)
+	return nil
 }
 
 // deleteLifecycle handles the S3 DeleteBucketLifecycle operation.
-func (h *Handlers) deleteLifecycle(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetLifecycle(r.Context, a.Bucket, nil); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deleteLifecycle(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetLifecycle(r.Context, a.Bucket, nil)
 }
 
 // lifecycleFilterElement is the Filter element of a lifecycle rule, or the And element inside it.

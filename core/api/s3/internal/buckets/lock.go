@@ -2,7 +2,6 @@ package buckets
 
 import (
 	"errors"
-	"net/http"
 	"strings"
 
 	"granary/core/api/s3/internal/access"
@@ -46,7 +45,7 @@ func getObjectLock(w *response.Writer, r *request.Request, a *access.Authorizati
 }
 
 // putObjectLock handles the S3 PutObjectLockConfiguration operation.
-func (h *Handlers) putObjectLock(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putObjectLock(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	l, err := readConfiguration(a, s3xml.SettingBodyMax, parseObjectLock)
 	if err != nil {
 		return err
@@ -64,10 +63,7 @@ func (h *Handlers) putObjectLock(w *response.Writer, r *request.Request, a *acce
 		return s3err.Wrap("InvalidBucketState",
 			"Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration", err)
 	}
-	if err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return err
 }
 
 // parseObjectLock parses the body of a PutObjectLockConfiguration request.

@@ -2,7 +2,6 @@ package buckets
 
 import (
 	"errors"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,7 +54,7 @@ func getNotification(w *response.Writer, _ *request.Request, a *access.Authoriza
 }
 
 // putNotification handles the S3 PutBucketNotificationConfiguration operation.
-func (h *Handlers) putNotification(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putNotification(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	rules, err := readConfiguration(a, s3xml.SettingBodyMax, parseNotification)
 	if err != nil {
 		return err
@@ -63,10 +62,7 @@ func (h *Handlers) putNotification(w *response.Writer, r *request.Request, a *ac
 	if err := h.checkDestinations(r, rules); err != nil {
 		return err
 	}
-	if err := h.Buckets.SetNotificationRules(r.Context, a.Bucket, rules); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return h.Buckets.SetNotificationRules(r.Context, a.Bucket, rules)
 }
 
 // checkDestinations checks that the bucket may use the shared webhook of each rule. A webhook that is reserved

@@ -1,7 +1,6 @@
 package buckets
 
 import (
-	"net/http"
 	"strings"
 
 	"granary/core/api/s3/internal/access"
@@ -27,7 +26,7 @@ func getOwnership(w *response.Writer, r *request.Request, a *access.Authorizatio
 }
 
 // putOwnership handles the S3 PutBucketOwnershipControls operation.
-func (h *Handlers) putOwnership(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putOwnership(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
 	if err != nil {
 		return err
@@ -49,16 +48,10 @@ func (h *Handlers) putOwnership(w *response.Writer, r *request.Request, a *acces
 			"public ACL: set its ACL to private first.")
 	}
 
-	if err := h.Buckets.SetOwnership(r.Context, a.Bucket, o); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return h.Buckets.SetOwnership(r.Context, a.Bucket, o)
 }
 
 // deleteOwnership handles DeleteBucketOwnershipControls. As in S3, this enables ACLs.
-func (h *Handlers) deleteOwnership(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetOwnership(r.Context, a.Bucket, bucket.NoOwnershipControls); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deleteOwnership(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetOwnership(r.Context, a.Bucket, bucket.NoOwnershipControls)
 }

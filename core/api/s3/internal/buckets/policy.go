@@ -43,15 +43,12 @@ func (h *Handlers) putPolicy(w *response.Writer, r *request.Request, a *access.A
 		return err
 	}
 	w.StoredPolicy = p.Document()
-	return w.SendEmpty(http.StatusNoContent)
+	return nil
 }
 
 // deletePolicy handles the S3 DeleteBucketPolicy operation.
-func (h *Handlers) deletePolicy(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetPolicy(r.Context, a.Bucket, nil); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deletePolicy(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetPolicy(r.Context, a.Bucket, nil)
 }
 
 // getPolicyStatus handles the S3 GetBucketPolicyStatus operation.
@@ -83,7 +80,7 @@ func getPublicAccessBlock(w *response.Writer, r *request.Request, a *access.Auth
 }
 
 // putPublicAccessBlock handles the S3 PutPublicAccessBlock operation.
-func (h *Handlers) putPublicAccessBlock(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putPublicAccessBlock(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	b, err := a.ReadDocument(publicAccessBlockBodyMax, request.DigestsChecked)
 	if err != nil {
 		return err
@@ -92,16 +89,10 @@ func (h *Handlers) putPublicAccessBlock(w *response.Writer, r *request.Request, 
 	if err := s3xml.UnmarshalConfig(b, "PublicAccessBlockConfiguration", block); err != nil {
 		return err
 	}
-	if err := h.Buckets.SetPublicAccessBlock(r.Context, a.Bucket, block); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return h.Buckets.SetPublicAccessBlock(r.Context, a.Bucket, block)
 }
 
 // deletePublicAccessBlock handles the S3 DeletePublicAccessBlock operation.
-func (h *Handlers) deletePublicAccessBlock(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetPublicAccessBlock(r.Context, a.Bucket, nil); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deletePublicAccessBlock(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetPublicAccessBlock(r.Context, a.Bucket, nil)
 }

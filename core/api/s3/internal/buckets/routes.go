@@ -2,6 +2,7 @@ package buckets
 
 import (
 	"context"
+	"net/http"
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/operation"
@@ -82,52 +83,52 @@ type Handlers struct {
 func (h *Handlers) Routes() []access.Route {
 	routes := []access.Route{
 		access.NewRoute(operation.ListBuckets, h.listBuckets),
-		access.NewRoute(operation.CreateBucket, h.createBucket),
-		access.NewRoute(operation.HeadBucket, h.headBucket),
-		access.NewRoute(operation.DeleteBucket, h.deleteBucket),
+		access.NewEmptyRoute(operation.CreateBucket, http.StatusOK, h.createBucket),
+		access.NewEmptyRoute(operation.HeadBucket, http.StatusOK, h.headBucket),
+		access.NewEmptyRoute(operation.DeleteBucket, http.StatusNoContent, h.deleteBucket),
 		access.NewRoute(operation.GetBucketLocation, h.getBucketLocation),
 
 		access.NewRoute(operation.GetBucketCors, getCORS),
-		access.NewRoute(operation.PutBucketCors, h.putCORS),
-		access.NewRoute(operation.DeleteBucketCors, h.deleteCORS),
+		access.NewEmptyRoute(operation.PutBucketCors, http.StatusOK, h.putCORS),
+		access.NewEmptyRoute(operation.DeleteBucketCors, http.StatusNoContent, h.deleteCORS),
 
 		access.NewRoute(operation.GetBucketWebsite, h.getWebsite),
-		access.NewRoute(operation.PutBucketWebsite, h.putWebsite),
-		access.NewRoute(operation.DeleteBucketWebsite, h.deleteWebsite),
+		access.NewEmptyRoute(operation.PutBucketWebsite, http.StatusOK, h.putWebsite),
+		access.NewEmptyRoute(operation.DeleteBucketWebsite, http.StatusNoContent, h.deleteWebsite),
 
 		access.NewRoute(operation.GetBucketPolicy, getPolicy),
-		access.NewRoute(operation.PutBucketPolicy, h.putPolicy),
-		access.NewRoute(operation.DeleteBucketPolicy, h.deletePolicy),
+		access.NewEmptyRoute(operation.PutBucketPolicy, http.StatusNoContent, h.putPolicy),
+		access.NewEmptyRoute(operation.DeleteBucketPolicy, http.StatusNoContent, h.deletePolicy),
 		access.NewRoute(operation.GetBucketPolicyStatus, getPolicyStatus),
 
 		access.NewRoute(operation.GetPublicAccessBlock, getPublicAccessBlock),
-		access.NewRoute(operation.PutPublicAccessBlock, h.putPublicAccessBlock),
-		access.NewRoute(operation.DeletePublicAccessBlock, h.deletePublicAccessBlock),
+		access.NewEmptyRoute(operation.PutPublicAccessBlock, http.StatusOK, h.putPublicAccessBlock),
+		access.NewEmptyRoute(operation.DeletePublicAccessBlock, http.StatusNoContent, h.deletePublicAccessBlock),
 
 		access.NewRoute(operation.GetBucketTagging, getBucketTags),
-		access.NewRoute(operation.PutBucketTagging, h.putBucketTags),
-		access.NewRoute(operation.DeleteBucketTagging, h.deleteBucketTags),
+		access.NewEmptyRoute(operation.PutBucketTagging, http.StatusNoContent, h.putBucketTags),
+		access.NewEmptyRoute(operation.DeleteBucketTagging, http.StatusNoContent, h.deleteBucketTags),
 
 		access.NewRoute(operation.GetBucketLifecycle, getLifecycle),
-		access.NewRoute(operation.PutBucketLifecycle, h.putLifecycle),
-		access.NewRoute(operation.DeleteBucketLifecycle, h.deleteLifecycle),
+		access.NewEmptyRoute(operation.PutBucketLifecycle, http.StatusOK, h.putLifecycle),
+		access.NewEmptyRoute(operation.DeleteBucketLifecycle, http.StatusNoContent, h.deleteLifecycle),
 
 		access.NewRoute(operation.GetBucketVersioning, getVersioning),
-		access.NewRoute(operation.PutBucketVersioning, h.putVersioning),
+		access.NewEmptyRoute(operation.PutBucketVersioning, http.StatusOK, h.putVersioning),
 
 		access.NewRoute(operation.GetObjectLock, getObjectLock),
-		access.NewRoute(operation.PutObjectLock, h.putObjectLock),
+		access.NewEmptyRoute(operation.PutObjectLock, http.StatusOK, h.putObjectLock),
 
 		access.NewRoute(operation.GetBucketEncryption, h.getEncryption),
-		access.NewRoute(operation.PutBucketEncryption, h.putEncryption),
-		access.NewRoute(operation.DeleteBucketEncryption, h.deleteEncryption),
+		access.NewEmptyRoute(operation.PutBucketEncryption, http.StatusOK, h.putEncryption),
+		access.NewEmptyRoute(operation.DeleteBucketEncryption, http.StatusNoContent, h.deleteEncryption),
 
 		access.NewRoute(operation.GetBucketNotification, getNotification),
-		access.NewRoute(operation.PutBucketNotification, h.putNotification),
+		access.NewEmptyRoute(operation.PutBucketNotification, http.StatusOK, h.putNotification),
 
 		access.NewRoute(operation.GetBucketOwnership, getOwnership),
-		access.NewRoute(operation.PutBucketOwnership, h.putOwnership),
-		access.NewRoute(operation.DeleteBucketOwnership, h.deleteOwnership),
+		access.NewEmptyRoute(operation.PutBucketOwnership, http.StatusOK, h.putOwnership),
+		access.NewEmptyRoute(operation.DeleteBucketOwnership, http.StatusNoContent, h.deleteOwnership),
 	}
 
 	for _, op := range operation.Implemented() {

@@ -2,7 +2,6 @@ package buckets
 
 import (
 	"context"
-	"net/http"
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/request"
@@ -27,7 +26,7 @@ func getBucketTags(w *response.Writer, r *request.Request, a *access.Authorizati
 }
 
 // putBucketTags handles the S3 PutBucketTagging operation.
-func (h *Handlers) putBucketTags(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putBucketTags(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	limit := tagging.BucketMax
 	if r.BypassesReadThrough() { // the tags of imports do not count
 		limit *= 3
@@ -36,18 +35,12 @@ func (h *Handlers) putBucketTags(w *response.Writer, r *request.Request, a *acce
 	if err != nil {
 		return err
 	}
-	if err := h.replaceTags(r, a.Bucket, tags); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+	return h.replaceTags(r, a.Bucket, tags)
 }
 
 // deleteBucketTags handles the S3 DeleteBucketTagging operation.
-func (h *Handlers) deleteBucketTags(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.replaceTags(r, a.Bucket, nil); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deleteBucketTags(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.replaceTags(r, a.Bucket, nil)
 }
 
 // replaceTags replaces a bucket's tags. Only an importer's request sees and replaces the tags of imports.

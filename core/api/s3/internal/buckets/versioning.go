@@ -2,7 +2,6 @@ package buckets
 
 import (
 	"errors"
-	"net/http"
 	"strings"
 
 	"granary/core/api/s3/internal/access"
@@ -33,7 +32,7 @@ func getVersioning(w *response.Writer, _ *request.Request, a *access.Authorizati
 }
 
 // putVersioning handles the S3 PutBucketVersioning operation.
-func (h *Handlers) putVersioning(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putVersioning(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
 	if err != nil {
 		return err
@@ -53,10 +52,7 @@ func (h *Handlers) putVersioning(w *response.Writer, r *request.Request, a *acce
 	if err == nil && mfaDisabled && !a.Bucket.MFADeleteDisabled {
 		err = quorum.WrapPartialFailure("bucket "+r.BucketName, h.Buckets.SetMFADeleteDisabled(r.Context, a.Bucket))
 	}
-	if err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return err
 }
 
 // parseVersioning parses the body of a PutBucketVersioning request. mfaDisabled reports whether it explicitly

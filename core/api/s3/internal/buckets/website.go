@@ -1,7 +1,6 @@
 package buckets
 
 import (
-	"net/http"
 	"strconv"
 	"strings"
 
@@ -42,15 +41,12 @@ func (h *Handlers) putWebsite(w *response.Writer, r *request.Request, a *access.
 		return err
 	}
 	h.setWebsiteHeader(w, r)
-	return w.SendEmpty(http.StatusOK)
+	return nil
 }
 
 // deleteWebsite handles the S3 DeleteBucketWebsite operation.
-func (h *Handlers) deleteWebsite(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.SetWebsite(r.Context, a.Bucket, nil); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+func (h *Handlers) deleteWebsite(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+	return h.Buckets.SetWebsite(r.Context, a.Bucket, nil)
 }
 
 // websiteTarget is the host and protocol of a redirect in a website configuration.

@@ -106,15 +106,12 @@ func (h *Handlers) uploadPart(w *response.Writer, r *request.Request, a *access.
 }
 
 // abortUpload handles the S3 AbortMultipartUpload operation.
-func abortUpload(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func abortUpload(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	id, err := r.UploadID()
 	if err != nil {
 		return err
 	}
-	if err := a.Objects.Uploads().AbortUpload(r.Context, a.Bucket.ID, r.Key, id); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusNoContent)
+	return a.Objects.Uploads().AbortUpload(r.Context, a.Bucket.ID, r.Key, id)
 }
 
 // checksumsOf returns the checksum with the given algorithm, if any. A part stores further checksums that its

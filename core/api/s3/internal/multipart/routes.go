@@ -1,6 +1,8 @@
 package multipart
 
 import (
+	"net/http"
+
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/ingest"
 	"granary/core/api/s3/internal/operation"
@@ -19,7 +21,7 @@ func (h *Handlers) Routes() []access.Route {
 		access.NewRoute(operation.UploadPart, h.uploadPart),
 		access.NewRoute(operation.UploadPartCopy, h.uploadPartCopy),
 		access.NewRoute(operation.CompleteMultipartUpload, h.completeUpload),
-		access.NewRoute(operation.AbortMultipartUpload, abortUpload),
+		access.NewEmptyRoute(operation.AbortMultipartUpload, http.StatusNoContent, abortUpload),
 		access.NewRoute(operation.ListParts, h.listParts),
 	}
 }

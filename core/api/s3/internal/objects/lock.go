@@ -3,7 +3,6 @@ package objects
 import (
 	"errors"
 	"maps"
-	"net/http"
 	"strings"
 
 	"granary/core/api/s3/internal/access"
@@ -72,7 +71,7 @@ func readLockDocument(a *access.Authorization, root string, into any) error {
 }
 
 // putRetention handles PutObjectRetention. An empty Retention element removes the retention.
-func (h *Handlers) putRetention(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func (h *Handlers) putRetention(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	var x struct {
 		Mode  string `xml:"Mode"`
 		Until string `xml:"RetainUntilDate"`
@@ -98,10 +97,7 @@ func (h *Handlers) putRetention(w *response.Writer, r *request.Request, a *acces
 		return err
 	}
 	err = a.Objects.SetRetention(r.Context, a.Bucket.ID, r.Key, r.Version, l, a.BypassesGovernance(r.Key, r.Version))
-	if err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return err
 }
 
 // authorizeRetention authorizes PutObjectRetention as if the lock in its body had been sent in the headers
@@ -141,7 +137,7 @@ func getLegalHold(w *response.Writer, r *request.Request, a *access.Authorizatio
 }
 
 // putLegalHold handles the S3 PutObjectLegalHold operation.
-func putLegalHold(w *response.Writer, r *request.Request, a *access.Authorization) error {
+func putLegalHold(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	var x struct {
 		Status string `xml:"Status"`
 	}
@@ -161,8 +157,5 @@ func putLegalHold(w *response.Writer, r *request.Request, a *access.Authorizatio
 		return err
 	}
 
-	if err := a.Objects.SetLegalHold(r.Context, a.Bucket.ID, r.Key, r.Version, status == "ON"); err != nil {
-		return err
-	}
-	return w.SendEmpty(http.StatusOK)
+	return a.Objects.SetLegalHold(r.Context, a.Bucket.ID, r.Key, r.Version, status == "ON")
 }

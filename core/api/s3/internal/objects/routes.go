@@ -1,6 +1,8 @@
 package objects
 
 import (
+	"net/http"
+
 	"granary/core/api/audit"
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/ingest"
@@ -38,9 +40,9 @@ func (h *Handlers) Routes() []access.Route {
 		access.NewRoute(operation.DeleteObjectTagging, h.deleteObjectTags),
 
 		access.NewRoute(operation.GetObjectRetention, getRetention),
-		access.NewRoute(operation.PutObjectRetention, h.putRetention),
+		access.NewEmptyRoute(operation.PutObjectRetention, http.StatusOK, h.putRetention),
 		access.NewRoute(operation.GetObjectLegalHold, getLegalHold),
-		access.NewRoute(operation.PutObjectLegalHold, putLegalHold),
+		access.NewEmptyRoute(operation.PutObjectLegalHold, http.StatusOK, putLegalHold),
 
 		access.NewRoute(operation.ListObjectAnnotations, listAnnotations),
 		access.NewRoute(operation.RestoreObject, restoreObject),
