@@ -256,7 +256,9 @@ func FuzzTaggingXML(f *testing.F) {
 			return
 		}
 		var d s3xml.Writer
+		d.OpenRoot("Tagging")
 		d.WriteTagging(tags)
+		d.Close("Tagging")
 		if again, err := s3xml.ParseTagging(d.Buf, tagging.ObjectMax); err != nil || !slices.Equal(tags, again) {
 			t.Fatalf("%q came back as %q, %v", tags, again, err)
 		}

@@ -94,8 +94,7 @@ func getACL(w *response.Writer, r *request.Request, a *access.Authorization) err
 		list = append(list, request.PublicReadGrant)
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("AccessControlPolicy")
+	return w.SendXMLResult("AccessControlPolicy", func(d *s3xml.Writer) {
 		d.WriteOwner("Owner", string(a.Bucket.Owner))
 		d.Open("AccessControlList")
 		for _, g := range list {
@@ -105,7 +104,6 @@ func getACL(w *response.Writer, r *request.Request, a *access.Authorization) err
 			d.Close("Grant")
 		}
 		d.Close("AccessControlList")
-		d.Close("AccessControlPolicy")
 	})
 }
 

@@ -41,8 +41,7 @@ func (h *Handlers) listBuckets(w *response.Writer, r *request.Request, a *access
 		return err
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("ListAllMyBucketsResult")
+	return w.SendXMLResult("ListAllMyBucketsResult", func(d *s3xml.Writer) {
 		d.WriteOwner("Owner", string(a.Caller.ID()))
 		d.Open("Buckets")
 		for _, b := range page {
@@ -55,7 +54,6 @@ func (h *Handlers) listBuckets(w *response.Writer, r *request.Request, a *access
 		d.Close("Buckets")
 		d.WriteTextIfNotEmpty("Prefix", prefix)
 		d.WriteTextIfNotEmpty("ContinuationToken", next)
-		d.Close("ListAllMyBucketsResult")
 	})
 }
 
@@ -312,12 +310,10 @@ func (h *Handlers) deleteBucket(_ *response.Writer, r *request.Request, a *acces
 
 // getBucketLocation handles GetBucketLocation. The location constraint of us-east-1 is empty.
 func (h *Handlers) getBucketLocation(w *response.Writer, _ *request.Request, _ *access.Authorization) error {
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("LocationConstraint")
+	return w.SendXMLResult("LocationConstraint", func(d *s3xml.Writer) {
 		if h.Region != legacyRegion {
 			d.Buf = s3xml.AppendText(d.Buf, h.Region)
 		}
-		d.Close("LocationConstraint")
 	})
 }
 

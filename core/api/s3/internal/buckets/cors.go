@@ -20,7 +20,7 @@ func getCORS(w *response.Writer, r *request.Request, a *access.Authorization) er
 	if len(a.Bucket.CORS) == 0 {
 		return s3err.New("NoSuchCORSConfiguration", "").AddDetail("BucketName", r.BucketName)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) { writeCORS(d, a.Bucket.CORS) })
+	return w.SendXMLResult("CORSConfiguration", func(d *s3xml.Writer) { writeCORS(d, a.Bucket.CORS) })
 }
 
 // putCORS handles the S3 PutBucketCors operation.
@@ -90,9 +90,8 @@ func trimAll(list []string) []string {
 	return list
 }
 
-// writeCORS appends the response document of GetBucketCors.
+// writeCORS appends the content of the response document of GetBucketCors.
 func writeCORS(d *s3xml.Writer, rules cors.Rules) {
-	d.OpenRoot("CORSConfiguration")
 	for _, r := range rules {
 		d.Open("CORSRule")
 		d.WriteTextIfNotEmpty("ID", r.ID)
@@ -110,5 +109,4 @@ func writeCORS(d *s3xml.Writer, rules cors.Rules) {
 		}
 		d.Close("CORSRule")
 	}
-	d.Close("CORSConfiguration")
 }

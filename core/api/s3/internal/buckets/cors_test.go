@@ -28,7 +28,9 @@ func FuzzCORSXML(f *testing.F) {
 			t.Fatalf("%q is let in: %v", b, err)
 		}
 		var d s3xml.Writer
+		d.OpenRoot("CORSConfiguration")
 		writeCORS(&d, rules)
+		d.Close("CORSConfiguration")
 		again, err := parseCORS(d.Buf)
 		if err != nil || !reflect.DeepEqual(rules, again) {
 			t.Fatalf("%+v came back as %+v, %v", rules, again, err)

@@ -16,8 +16,7 @@ func (h *Handlers) getEncryption(w *response.Writer, r *request.Request, a *acce
 			"Not all storage nodes encrypt data at rest.").AddDetail("BucketName", r.BucketName)
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("ServerSideEncryptionConfiguration")
+	return w.SendXMLResult("ServerSideEncryptionConfiguration", func(d *s3xml.Writer) {
 		d.Open("Rule")
 		d.Open("ApplyServerSideEncryptionByDefault")
 		d.WriteText("SSEAlgorithm", "AES256")
@@ -29,7 +28,6 @@ func (h *Handlers) getEncryption(w *response.Writer, r *request.Request, a *acce
 			d.Close("BlockedEncryptionTypes")
 		}
 		d.Close("Rule")
-		d.Close("ServerSideEncryptionConfiguration")
 	})
 }
 

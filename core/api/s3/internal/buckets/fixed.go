@@ -32,10 +32,9 @@ func getFixedSetting(w *response.Writer, r *request.Request) error {
 	if _, one := r.Params.Lookup("id"); one {
 		return s3err.New("NoSuchConfiguration", s3err.Sentence(s.Note))
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.Buf = append(d.Buf, s3xml.Declaration...)
-		d.Buf = append(d.Buf, strings.Replace(s.Document, ">", ` xmlns="`+s3xml.Namespace+`">`, 1)...)
-	})
+	root, rest, _ := strings.Cut(strings.TrimPrefix(s.Document, "<"), ">")
+	content := strings.TrimSuffix(rest, "</"+root+">")
+	return w.SendXMLResult(root, func(d *s3xml.Writer) { d.Buf = append(d.Buf, content...) })
 }
 
 // putFixedSetting handles a Put of a bucket setting that cannot be changed in granary. It succeeds only if

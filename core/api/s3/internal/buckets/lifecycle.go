@@ -37,7 +37,7 @@ func getLifecycle(w *response.Writer, r *request.Request, a *access.Authorizatio
 		return s3err.New("NoSuchLifecycleConfiguration", "").AddDetail("BucketName", r.BucketName)
 	}
 	setTransitionMinimumHeader(w, a.Bucket.Lifecycle)
-	return w.SendXMLResult(func(d *s3xml.Writer) { writeLifecycle(d, a.Bucket.Lifecycle) })
+	return w.SendXMLResult("LifecycleConfiguration", func(d *s3xml.Writer) { writeLifecycle(d, a.Bucket.Lifecycle) })
 }
 
 // putLifecycle handles the S3 PutBucketLifecycleConfiguration operation.
@@ -268,9 +268,8 @@ func (e *lifecycleFilterElement) toFilter() (f lifecycle.Filter, err error) {
 	return f, nil
 }
 
-// writeLifecycle appends the response document of GetBucketLifecycleConfiguration.
+// writeLifecycle appends the content of the response document of GetBucketLifecycleConfiguration.
 func writeLifecycle(d *s3xml.Writer, rules lifecycle.Rules) {
-	d.OpenRoot("LifecycleConfiguration")
 	for i := range rules {
 		r := &rules[i]
 		d.Open("Rule")
@@ -290,7 +289,6 @@ func writeLifecycle(d *s3xml.Writer, rules lifecycle.Rules) {
 		writeLifecycleActions(d, r)
 		d.Close("Rule")
 	}
-	d.Close("LifecycleConfiguration")
 }
 
 // writeLifecycleFilter appends a Filter element in the form in which it was written.

@@ -36,7 +36,9 @@ func TestLifecycleRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	var d s3xml.Writer
+	d.OpenRoot("LifecycleConfiguration")
 	writeLifecycle(&d, rules)
+	d.Close("LifecycleConfiguration")
 	if got := strings.TrimPrefix(string(d.Buf), s3xml.Declaration); got != wholeLifecycle {
 		t.Errorf("%s", got)
 	}
@@ -55,7 +57,9 @@ func FuzzLifecycleXML(f *testing.F) {
 			return
 		}
 		var d s3xml.Writer
+		d.OpenRoot("LifecycleConfiguration")
 		writeLifecycle(&d, rules)
+		d.Close("LifecycleConfiguration")
 		again, err := parseLifecycle(d.Buf)
 		if err != nil || !reflect.DeepEqual(rules, again) {
 			t.Fatalf("%+v came back as %+v, %v", rules, again, err)

@@ -25,8 +25,7 @@ func getObjectLock(w *response.Writer, r *request.Request, a *access.Authorizati
 		return s3err.New("ObjectLockConfigurationNotFoundError", "").AddDetail("BucketName", r.BucketName)
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("ObjectLockConfiguration")
+	return w.SendXMLResult("ObjectLockConfiguration", func(d *s3xml.Writer) {
 		d.WriteText("ObjectLockEnabled", "Enabled")
 		if l.Mode != bucket.NoRetention {
 			d.Open("Rule")
@@ -40,7 +39,6 @@ func getObjectLock(w *response.Writer, r *request.Request, a *access.Authorizati
 			d.Close("DefaultRetention")
 			d.Close("Rule")
 		}
-		d.Close("ObjectLockConfiguration")
 	})
 }
 

@@ -50,7 +50,9 @@ func (k destinationKind) webhookName(arn string) (name string, ok bool) {
 
 // getNotification handles the S3 GetBucketNotificationConfiguration operation.
 func getNotification(w *response.Writer, _ *request.Request, a *access.Authorization) error {
-	return w.SendXMLResult(func(d *s3xml.Writer) { writeNotification(d, a.Bucket.NotificationRules) })
+	return w.SendXMLResult("NotificationConfiguration", func(d *s3xml.Writer) {
+		writeNotification(d, a.Bucket.NotificationRules)
+	})
 }
 
 // putNotification handles the S3 PutBucketNotificationConfiguration operation.
@@ -193,9 +195,8 @@ func (e notificationRuleElement) toRule(kind destinationKind, arn string) (n buc
 	return n, nil
 }
 
-// writeNotification appends the response document of GetBucketNotificationConfiguration.
+// writeNotification appends the content of the response document of GetBucketNotificationConfiguration.
 func writeNotification(d *s3xml.Writer, rules []bucket.NotificationRule) {
-	d.OpenRoot("NotificationConfiguration")
 	for _, kind := range destinationKinds {
 		for _, n := range rules {
 			if _, ok := kind.webhookName(n.ARN); !ok {
@@ -211,7 +212,6 @@ func writeNotification(d *s3xml.Writer, rules []bucket.NotificationRule) {
 			d.Close(kind.element + "Configuration")
 		}
 	}
-	d.Close("NotificationConfiguration")
 }
 
 // writeKeyFilter appends the Filter element of a rule that has one. S3 capitalizes the names of the filter rules,

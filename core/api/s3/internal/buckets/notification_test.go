@@ -27,7 +27,9 @@ func FuzzNotificationXML(f *testing.F) {
 			return
 		}
 		var d s3xml.Writer
+		d.OpenRoot("NotificationConfiguration")
 		writeNotification(&d, rules)
+		d.Close("NotificationConfiguration")
 		again, err := parseNotification(d.Buf)
 		if err != nil || len(again) != len(rules) {
 			t.Fatalf("%s has %d rules, want %d: %v", d.Buf, len(again), len(rules), err)

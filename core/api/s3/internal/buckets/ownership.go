@@ -16,12 +16,10 @@ func getOwnership(w *response.Writer, r *request.Request, a *access.Authorizatio
 	if a.Bucket.Ownership == bucket.NoOwnershipControls {
 		return s3err.New("OwnershipControlsNotFoundError", "").AddDetail("BucketName", r.BucketName)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("OwnershipControls")
+	return w.SendXMLResult("OwnershipControls", func(d *s3xml.Writer) {
 		d.Open("Rule")
 		d.WriteText("ObjectOwnership", a.Bucket.Ownership.String())
 		d.Close("Rule")
-		d.Close("OwnershipControls")
 	})
 }
 

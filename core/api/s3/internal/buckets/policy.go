@@ -56,10 +56,8 @@ func getPolicyStatus(w *response.Writer, r *request.Request, a *access.Authoriza
 	if a.Bucket.Policy == nil {
 		return s3err.New("NoSuchBucketPolicy", "").AddDetail("BucketName", r.BucketName)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("PolicyStatus")
+	return w.SendXMLResult("PolicyStatus", func(d *s3xml.Writer) {
 		d.WriteBool("IsPublic", a.Bucket.Policy.IsPublic())
-		d.Close("PolicyStatus")
 	})
 }
 
@@ -69,13 +67,11 @@ func getPublicAccessBlock(w *response.Writer, r *request.Request, a *access.Auth
 	if b == nil {
 		return s3err.New("NoSuchPublicAccessBlockConfiguration", "").AddDetail("BucketName", r.BucketName)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("PublicAccessBlockConfiguration")
+	return w.SendXMLResult("PublicAccessBlockConfiguration", func(d *s3xml.Writer) {
 		d.WriteBool("BlockPublicAcls", b.BlockPublicAcls)
 		d.WriteBool("IgnorePublicAcls", b.IgnorePublicAcls)
 		d.WriteBool("BlockPublicPolicy", b.BlockPublicPolicy)
 		d.WriteBool("RestrictPublicBuckets", b.RestrictPublicBuckets)
-		d.Close("PublicAccessBlockConfiguration")
 	})
 }
 

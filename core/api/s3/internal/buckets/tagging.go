@@ -22,7 +22,7 @@ func getBucketTags(w *response.Writer, r *request.Request, a *access.Authorizati
 	if len(tags) == 0 {
 		return s3err.New("NoSuchTagSet", "").AddDetail("BucketName", r.BucketName)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) { d.WriteTagging(tags) })
+	return w.SendXMLResult("Tagging", func(d *s3xml.Writer) { d.WriteTagging(tags) })
 }
 
 // putBucketTags handles the S3 PutBucketTagging operation.

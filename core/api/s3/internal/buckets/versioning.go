@@ -19,15 +19,13 @@ func getVersioning(w *response.Writer, _ *request.Request, a *access.Authorizati
 	if a.Bucket.Trash {
 		w.SetHeader(s3client.HeaderTrash, "true")
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("VersioningConfiguration")
+	return w.SendXMLResult("VersioningConfiguration", func(d *s3xml.Writer) {
 		if a.Bucket.Versioning != bucket.Unversioned {
 			d.WriteText("Status", a.Bucket.Versioning.String())
 		}
 		if a.Bucket.MFADeleteDisabled {
 			d.WriteText("MfaDelete", "Disabled")
 		}
-		d.Close("VersioningConfiguration")
 	})
 }
 

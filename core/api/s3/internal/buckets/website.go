@@ -21,7 +21,7 @@ func (h *Handlers) getWebsite(w *response.Writer, r *request.Request, a *access.
 		return s3err.New("NoSuchWebsiteConfiguration", "").AddDetail("BucketName", r.BucketName)
 	}
 	h.setWebsiteHeader(w, r)
-	return w.SendXMLResult(func(d *s3xml.Writer) { writeWebsite(d, a.Bucket.Website) })
+	return w.SendXMLResult("WebsiteConfiguration", func(d *s3xml.Writer) { writeWebsite(d, a.Bucket.Website) })
 }
 
 // setWebsiteHeader sets X-Granary-Website to the URL of the bucket's static website.
@@ -153,9 +153,8 @@ func parseWebsiteStatus(element, text string) (int, error) {
 	return n, nil
 }
 
-// writeWebsite appends the response document of GetBucketWebsite.
+// writeWebsite appends the content of the response document of GetBucketWebsite.
 func writeWebsite(d *s3xml.Writer, s *website.Config) {
-	d.OpenRoot("WebsiteConfiguration")
 	if s.All != nil {
 		d.Open("RedirectAllRequestsTo")
 		writeWebsiteTarget(d, *s.All)
@@ -179,7 +178,6 @@ func writeWebsite(d *s3xml.Writer, s *website.Config) {
 		}
 		d.Close("RoutingRules")
 	}
-	d.Close("WebsiteConfiguration")
 }
 
 func writeWebsiteTarget(d *s3xml.Writer, t website.RedirectTarget) {

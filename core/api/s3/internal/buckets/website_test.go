@@ -31,7 +31,9 @@ func FuzzWebsiteXML(f *testing.F) {
 			return
 		}
 		var d s3xml.Writer
+		d.OpenRoot("WebsiteConfiguration")
 		writeWebsite(&d, site)
+		d.Close("WebsiteConfiguration")
 		again, err := parseWebsite(d.Buf)
 		if err != nil || !reflect.DeepEqual(site, again) {
 			t.Fatalf("%+v came back as %+v, %v", site, again, err)

@@ -78,14 +78,12 @@ func (h *Handlers) completeUpload(w *response.Writer, r *request.Request, a *acc
 
 	w.SetExpirationHeader(&a.Bucket, &info)
 	w.SetVersionHeader(&a.Bucket, info.VersionName)
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("CompleteMultipartUploadResult")
+	return w.SendXMLResult("CompleteMultipartUploadResult", func(d *s3xml.Writer) {
 		d.WriteText("Location", r.URL())
 		d.WriteText("Bucket", r.BucketName)
 		d.WriteText("Key", string(r.Key))
 		d.WriteETag(info.ETag)
 		d.WriteChecksums(info.Checksums)
-		d.Close("CompleteMultipartUploadResult")
 	})
 }
 

@@ -55,12 +55,10 @@ func (h *Handlers) uploadPartCopy(w *response.Writer, r *request.Request, a *acc
 		return ingest.CopySourceError(err, &src)
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("CopyPartResult")
+	return w.SendXMLResult("CopyPartResult", func(d *s3xml.Writer) {
 		d.WriteTime("LastModified", part.Modified)
 		d.WriteETag(part.ETag)
 		d.WritePartChecksums(checksumsOf(part.Checksums, up.Algo))
-		d.Close("CopyPartResult")
 	})
 }
 

@@ -38,9 +38,8 @@ func (h *Handlers) listParts(w *response.Writer, r *request.Request, a *access.A
 	}
 
 	w.SetAbortHeaders(&a.Bucket, up.Initiated)
-	return w.SendXMLResult(func(d *s3xml.Writer) {
+	return w.SendXMLResult("ListPartsResult", func(d *s3xml.Writer) {
 		d.URLEncoded = urlEncoded
-		d.OpenRoot("ListPartsResult")
 		d.WriteText("Bucket", r.BucketName)
 		d.WriteKey("Key", string(r.Key))
 		d.WriteText("UploadId", id.String())
@@ -56,7 +55,6 @@ func (h *Handlers) listParts(w *response.Writer, r *request.Request, a *access.A
 		for i := range parts {
 			writePart(d, &parts[i], up.Algo)
 		}
-		d.Close("ListPartsResult")
 	})
 }
 
@@ -100,9 +98,8 @@ func listUploads(w *response.Writer, r *request.Request, a *access.Authorization
 		}
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
+	return w.SendXMLResult("ListMultipartUploadsResult", func(d *s3xml.Writer) {
 		d.URLEncoded = urlEncoded
-		d.OpenRoot("ListMultipartUploadsResult")
 		d.WriteText("Bucket", r.BucketName)
 		d.WriteKey("KeyMarker", keyMarker)
 		d.WriteText("UploadIdMarker", uploadMarker)
@@ -124,7 +121,6 @@ func listUploads(w *response.Writer, r *request.Request, a *access.Authorization
 			writeUpload(d, &page.Uploads[i], string(a.Bucket.Owner))
 		}
 		d.WriteCommonPrefixes(page.Prefixes)
-		d.Close("ListMultipartUploadsResult")
 	})
 }
 

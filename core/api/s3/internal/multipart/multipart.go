@@ -54,12 +54,10 @@ func (h *Handlers) createUpload(w *response.Writer, r *request.Request, a *acces
 		w.SetHeader("X-Amz-Checksum-Algorithm", algo.String())
 		w.SetHeader("X-Amz-Checksum-Type", typ.String())
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("InitiateMultipartUploadResult")
+	return w.SendXMLResult("InitiateMultipartUploadResult", func(d *s3xml.Writer) {
 		d.WriteText("Bucket", r.BucketName)
 		d.WriteText("Key", string(r.Key))
 		d.WriteText("UploadId", id.String())
-		d.Close("InitiateMultipartUploadResult")
 	})
 }
 

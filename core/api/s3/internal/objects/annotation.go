@@ -22,8 +22,7 @@ func listAnnotations(w *response.Writer, r *request.Request, a *access.Authoriza
 	if id := response.VersionIDOf(&a.Bucket, info.VersionName); id != "" {
 		w.SetHeader("X-Amz-Object-Version-Id", id)
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("ListObjectAnnotationsOutput")
+	return w.SendXMLResult("ListObjectAnnotationsOutput", func(d *s3xml.Writer) {
 		d.Open("Annotations")
 		d.Close("Annotations")
 		d.WriteText("Bucket", r.BucketName)
@@ -31,6 +30,5 @@ func listAnnotations(w *response.Writer, r *request.Request, a *access.Authoriza
 		d.WriteTextIfNotEmpty("AnnotationPrefix", r.Params.Get("annotation-prefix"))
 		d.WriteInt("MaxAnnotationResults", int64(pageLimit))
 		d.WriteInt("AnnotationCount", 0)
-		d.Close("ListObjectAnnotationsOutput")
 	})
 }

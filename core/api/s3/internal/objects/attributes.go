@@ -75,8 +75,7 @@ func getObjectAttributes(w *response.Writer, r *request.Request, a *access.Autho
 
 	w.SetHeader("Last-Modified", response.FormatTime(info.Modified()))
 	w.SetVersionHeader(&a.Bucket, info.VersionName)
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("GetObjectAttributesResponse")
+	return w.SendXMLResult("GetObjectAttributesResponse", func(d *s3xml.Writer) {
 		for _, name := range objectAttributeNames {
 			if !slices.Contains(wanted, name) {
 				continue
@@ -96,7 +95,6 @@ func getObjectAttributes(w *response.Writer, r *request.Request, a *access.Autho
 				d.WriteInt("ObjectSize", info.Size)
 			}
 		}
-		d.Close("GetObjectAttributesResponse")
 	})
 }
 

@@ -81,12 +81,10 @@ func (h *Handlers) copyObject(w *response.Writer, r *request.Request, a *access.
 func sendCopyResult(w *response.Writer, a *access.Authorization, info *object.Info) error {
 	w.SetExpirationHeader(&a.Bucket, info)
 	w.SetVersionHeader(&a.Bucket, info.VersionName)
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("CopyObjectResult")
+	return w.SendXMLResult("CopyObjectResult", func(d *s3xml.Writer) {
 		d.WriteTime("LastModified", info.Modified())
 		d.WriteETag(info.ETag)
 		d.WriteChecksums(info.Checksums)
-		d.Close("CopyObjectResult")
 	})
 }
 

@@ -197,7 +197,7 @@ func (h *Handlers) deleteObjects(w *response.Writer, r *request.Request, a *acce
 		r.Env.Warn("failed to delete objects", "request", r.ID, "bucket", r.BucketName, "error", results[i].failure)
 	}
 	h.auditDeletions(w, &list, results)
-	return w.SendXMLResult(func(d *s3xml.Writer) { list.writeResult(d, results) })
+	return w.SendXMLResult("DeleteResult", func(d *s3xml.Writer) { list.writeResult(d, results) })
 }
 
 // deleteAuthorized deletes the objects of a DeleteObjects request that have no failure in results yet.

@@ -131,9 +131,8 @@ func escapeControls(b []byte) []byte {
 	})
 }
 
-// writeResult appends the response document of DeleteObjects.
+// writeResult appends the content of the response document of DeleteObjects.
 func (r *deleteObjectsRequest) writeResult(d *s3xml.Writer, results []deleteResult) {
-	d.OpenRoot("DeleteResult")
 	for i := range results {
 		switch f := results[i].failure; {
 		case f != nil:
@@ -152,5 +151,4 @@ func (r *deleteObjectsRequest) writeResult(d *s3xml.Writer, results []deleteResu
 			d.Close("Deleted")
 		}
 	}
-	d.Close("DeleteResult")
 }

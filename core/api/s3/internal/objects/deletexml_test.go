@@ -29,7 +29,9 @@ func FuzzDeleteXML(f *testing.F) {
 			t.Fatalf("%d keys", len(l.objects))
 		}
 		var answer, d s3xml.Writer // d names the objects as a listing does
+		answer.OpenRoot("DeleteResult")
 		l.writeResult(&answer, make([]deleteResult, len(l.objects)))
+		answer.Close("DeleteResult")
 		if err := xml.Unmarshal(answer.Buf, new(struct{})); err != nil {
 			t.Fatalf("the answer %q: %v", answer.Buf, err)
 		}

@@ -53,14 +53,12 @@ func (h *Handlers) serveListing(w *response.Writer, r *request.Request, a *acces
 		}
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
+	return w.SendXMLResult(root, func(d *s3xml.Writer) {
 		d.URLEncoded = l.urlEncoded
-		d.OpenRoot(root)
 		d.WriteText("Name", r.BucketName)
 		d.WriteKey("Prefix", l.query.Prefix)
 		markers(d, &page)
 		l.writeEntries(d, &page)
-		d.Close(root)
 	})
 }
 
@@ -178,9 +176,8 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 		return err
 	}
 
-	return w.SendXMLResult(func(d *s3xml.Writer) {
+	return w.SendXMLResult("ListVersionsResult", func(d *s3xml.Writer) {
 		d.URLEncoded = l.urlEncoded
-		d.OpenRoot("ListVersionsResult")
 		d.WriteText("Name", r.BucketName)
 		d.WriteKey("Prefix", q.Prefix)
 		d.WriteKey("KeyMarker", q.KeyMarker)
@@ -195,7 +192,6 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 			writeVersion(d, &page.Versions[i], &l)
 		}
 		d.WriteCommonPrefixes(page.Prefixes)
-		d.Close("ListVersionsResult")
 	})
 }
 

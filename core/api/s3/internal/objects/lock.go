@@ -49,11 +49,9 @@ func getRetention(w *response.Writer, r *request.Request, a *access.Authorizatio
 	if err != nil {
 		return err
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("Retention")
+	return w.SendXMLResult("Retention", func(d *s3xml.Writer) {
 		d.WriteText("Mode", l.Mode.String())
 		d.WriteText("RetainUntilDate", l.RetainUntil().Format(ingest.LockTimeFormat))
-		d.Close("Retention")
 	})
 }
 
@@ -129,10 +127,8 @@ func getLegalHold(w *response.Writer, r *request.Request, a *access.Authorizatio
 	if err != nil {
 		return err
 	}
-	return w.SendXMLResult(func(d *s3xml.Writer) {
-		d.OpenRoot("LegalHold")
+	return w.SendXMLResult("LegalHold", func(d *s3xml.Writer) {
 		d.WriteText("Status", legalHoldStatus[l.LegalHold])
-		d.Close("LegalHold")
 	})
 }
 

@@ -46,7 +46,7 @@ func getObjectTags(w *response.Writer, r *request.Request, a *access.Authorizati
 		return taggingError(err)
 	}
 	w.SetVersionHeader(&a.Bucket, info.VersionName)
-	return w.SendXMLResult(func(d *s3xml.Writer) { d.WriteTagging(backend.TagsOf(&info)) })
+	return w.SendXMLResult("Tagging", func(d *s3xml.Writer) { d.WriteTagging(backend.TagsOf(&info)) })
 }
 
 // putObjectTags handles PutObjectTagging. It authorizes the request after reading the body, because the

@@ -118,12 +118,14 @@ func (w *Writer) SendXML(status int, d *s3xml.Writer) error {
 	return nil
 }
 
-// SendXMLResult sends a 200 response with the XML document that build writes into a pooled buffer.
-func (w *Writer) SendXMLResult(build func(*s3xml.Writer)) error {
+// SendXMLResult sends a 200 response with an XML document. build writes the content of its root element.
+func (w *Writer) SendXMLResult(root string, build func(*s3xml.Writer)) error {
 	r := w.request
 	d := s3xml.Writer{Buf: w.config.Buffers.get()}
 	defer func() { w.config.Buffers.put(d.Buf) }()
+	d.OpenRoot(root)
 	build(&d)
+	d.Close(root)
 
 	// a completed write must not fail for lack of memory, and its response is no larger than its request
 	// allows

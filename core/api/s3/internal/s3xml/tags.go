@@ -55,15 +55,13 @@ func ParseTagging(b []byte, maxTags int) (tagging.Set, error) {
 	return tags, CheckTags(tags, maxTags)
 }
 
-// WriteTagging appends a Tagging document.
+// WriteTagging appends the content of a Tagging document.
 func (w *Writer) WriteTagging(tags tagging.Set) {
-	w.OpenRoot("Tagging")
 	w.Open("TagSet")
 	for _, t := range tags {
 		w.WriteTag(t)
 	}
 	w.Close("TagSet")
-	w.Close("Tagging")
 }
 
 // WriteTag appends a Tag element.
