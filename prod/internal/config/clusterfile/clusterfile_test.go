@@ -49,45 +49,42 @@ node = [{name = "a", zone = "x", capacity = 5}, {name = "b", zone = "y", capacit
 	}
 }
 
-// TestParseErrors checks that each error includes the file, line, column, key and the expected value.
+// TestParseErrors checks that each error names the file, and the line or the key and its node.
 func TestParseErrors(t *testing.T) {
 	const node = "[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1\n"
 	for text, want := range map[string][]string{
-		"":                          {"f:1:1: no nodes: add a [[node]] table"},
-		"replicas = \n" + node:      {"f:1:12: invalid TOML: "},
-		"replicas = 17\n" + node:    {"f:1:1: replicas = 17: expected an integer from 1 to 16"},
-		"replicas = \"3\"\n" + node: {"f:1:1: replicas = 3: expected an integer from 1 to 16"},
-		"\n partitions = 100\n" + node: {"f:2:2: partitions = 100: must be a power of two, such as 64 " +
-			"or 128"},
-		"replicas = 2\nmin_zones = 3\n" + node:   {"f:2:1: min_zones = 3: must not exceed replicas (2)"},
-		"replicas = 2\nmin_regions = 3\n" + node: {"f:2:1: min_regions = 3: must not exceed replicas (2)"},
-		"tolerance = 1\n" + node:                 {`f:1:1: tolerance "1": too large; expected a percent`},
-		"tolerance = 0.00001\n" + node:           {`f:1:1: tolerance "0.00001": finer than 0.01%; expected`},
-		"tolerance = -0.1\n" + node:              {`f:1:1: tolerance "-0.1": not a percentage or fraction; expected`},
-		"tolerance = \"1 %%\"\n" + node:          {`f:1:1: tolerance "1 %%": not a percentage or fraction`},
-		"tolerance = true\n" + node:              {`f:1:1: tolerance "true": not a percentage or fraction`},
-		"replica = 3\n" + node: {"f:1:1: replica: unknown key; valid keys are replicas, min_zones, min_regions, " +
-			"partitions, tolerance, node"},
-		node + "colour = \"red\"\n":      {"f:5:1: colour: unknown key; valid keys are name, zone, capacity"},
-		node + "[node.disk]\nsize = 1\n": {"f:5:2: disk: unknown key", "f:6:1: size: unknown key"},
-		node + "\"node.0\" = 1\n":        {"f:5:1: node?0: unknown key"},
-		"[node]\nname = \"a\"\n":         {"f:1:2: node: expected one [[node]] table per node"},
-		"node = [1]\n":                   {"f:1:1: node 1: expected a table"},
-		"[[node]]\n": {`f:1:3: node 1 has no name: add one, as in name = "celeri"`,
-			"node 1 has no zone: add its failure domain", "node 1 has no capacity: add one"},
-		"[[node]]\nname = \"\"\nzone = 5\ncapacity = \"lots\"\n": {`f:2:1: node 1: name = "": expected a string`,
-			`f:3:1: node 1: zone = "5": expected a string`,
-			`f:4:1: node 1: capacity: size "lots": not a number; expected a number of bytes or a size such as 500G`},
-		"[[node]]\nname = \"a\"\nzone = \" x\"\ncapacity = -1\n": {`f:3:1: node "a": zone = " x"`,
-			`f:4:1: node "a": capacity: -1: must be between 0 and 1024Pi bytes`},
-		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1.5\n": {`f:4:1: node "a": capacity: 1.5: expected a ` +
+		"":                                       {"f: no nodes: add a [[node]] table"},
+		"replicas = \n" + node:                   {"f: line 1: "},
+		"replicas = 17\n" + node:                 {"f: replicas 17: want 1 to 16"},
+		"replicas = \"3\"\n" + node:              {"f: line 1: ", "cannot decode TOML string"},
+		"partitions = 100\n" + node:              {"f: partitions 100: want a power of two"},
+		"replicas = 2\nmin_zones = 3\n" + node:   {"f: zones 3: want 0 to 2, the number of replicas"},
+		"replicas = 2\nmin_regions = 3\n" + node: {"f: regions 3: want 0 to 2, the number of replicas"},
+		"tolerance = 1\n" + node:                 {`f: tolerance "1": too large; expected a percent`},
+		"tolerance = 0.00001\n" + node:           {`f: tolerance "0.00001": finer than 0.01%; expected`},
+		"tolerance = -0.1\n" + node:              {`f: tolerance "-0.1": not a percentage or fraction; expected`},
+		"tolerance = \"1 %%\"\n" + node:          {`f: tolerance "1 %%": not a percentage or fraction`},
+		"tolerance = true\n" + node:              {`f: tolerance "true": not a percentage or fraction`},
+		"replica = 3\n" + node:                   {"f: line 1: unknown setting replica"},
+		node + "colour = \"red\"\n":              {"f: line 5: unknown setting node.colour"},
+		node + "[node.disk]\nsize = 1\n":         {"f: line 5: unknown setting node.disk"},
+		node + "\"node.0\" = 1\n":                {"f: line 5: unknown setting node.node.0"},
+		"[node]\nname = \"a\"\n":                 {"f: "},
+		"node = [1]\n":                           {"f: line 1: ", "cannot decode TOML integer"},
+		"replicas = 0\n[[node]]\n": {"f: replicas 0: want 1 to 16", `node 1 (""): name = "": expected a string`,
+			`zone = "": expected a string`, "capacity: missing: add one"},
+		"[[node]]\nname = \"a\"\nzone = 5\n": {"f: line 3: ", "cannot decode TOML integer"},
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = \"lots\"\n": {`f: node 1 ("a"): capacity: size "lots": ` +
+			`not a number; expected a number of bytes or a size such as 500G`},
+		"[[node]]\nname = \"a\"\nzone = \" x\"\ncapacity = -1\n": {`f: node 1 ("a"): zone = " x"`,
+			`capacity: -1: must be between 0 and 1024Pi bytes`},
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1.5\n": {`f: node 1 ("a"): capacity: 1.5: expected a ` +
 			`whole number of bytes, at most`},
-		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1e99\n": {`f:4:1: node "a": capacity: 1e+99: expected`},
-		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = [1]\n": {`f:4:1: node "a": capacity: [1]: expected a ` +
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1e99\n": {`f: node 1 ("a"): capacity: 1e+99: expected`},
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = [1]\n": {`f: node 1 ("a"): capacity: [1]: expected a ` +
 			`whole number of bytes, or a string`},
-		node + node: {`f:6:1: name = "a": already used by the node at line 1: names must be unique`},
-		"node = [{name = \"a\", zone = \"x\", size = 1}]\n": {`f:1:1: node "a" has no capacity`,
-			"f:1:34: size: unknown key; valid keys are name, zone, capacity"},
+		node + node: {`f: node 2 ("a"): node 1 has the same name: names must be unique`},
+		"node = [{name = \"a\", zone = \"x\", size = 1}]\n": {"f: line 1: unknown setting", "size"},
 	} {
 		f, err := Parse("f", []byte(text))
 		if err == nil {
@@ -102,12 +99,11 @@ func TestParseErrors(t *testing.T) {
 	}
 }
 
-// TestParseErrorsAreBounded checks that the number of reported errors is limited.
+// TestParseErrorsAreBounded checks that a fault which every node repeats is reported once.
 func TestParseErrorsAreBounded(t *testing.T) {
-	_, err := Parse("f", []byte(strings.Repeat("[[node]]\nx = 1\n", 1000)))
-	lines := strings.Count(err.Error(), "\n")
-	if lines > 4*errorsMax || !strings.Contains(err.Error(), "more") {
-		t.Errorf("%d lines, %v", lines, err)
+	_, err := Parse("f", []byte(strings.Repeat("[[node]]\nname = \"a\"\nzone = \"x\"\n", 1000)))
+	if err == nil || strings.Contains(err.Error(), "\n") {
+		t.Errorf("got %v, want one error", err)
 	}
 }
 

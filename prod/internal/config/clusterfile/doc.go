@@ -14,7 +14,7 @@
 //	zone = "neptune"
 //	capacity = "5T"     # bytes, or with a unit as in 500G, 1.5T, 64Mi; 0 makes the node a gateway
 //
-// Unknown keys are rejected. Each error includes the file, line, column, key and the expected value.
+// Unknown keys are rejected. An error names the line, or else the key and its node.
 //
 // A previous layout can be read from the JSON output of granary layout simulate. Only its "table" field is
 // required, which lists the node names for each partition.

@@ -1,7 +1,6 @@
 package applycmd
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -10,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/pelletier/go-toml/v2"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
@@ -23,6 +20,7 @@ import (
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
+	"granary/prod/internal/config"
 	"granary/prod/textfile"
 )
 
@@ -159,15 +157,7 @@ func readManifest(path string) (d applyManifest, err error) {
 	if err != nil {
 		return d, err
 	}
-	err = toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(&d)
-	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
-		line, _ := unknown.Errors[0].Position()
-		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
-	} else if invalid, ok := errors.AsType[*toml.DecodeError](err); ok {
-		line, _ := invalid.Position()
-		err = fmt.Errorf("line %d: %w%s", line, err, textfile.SyntaxHint(text, line))
-	}
-	if err != nil {
+	if err := config.DecodeStrictTOML(text, &d); err != nil {
 		return d, fmt.Errorf("file %s: %w", path, err)
 	}
 	return d, nil
