@@ -14,7 +14,6 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/peoplecmd"
-	"granary/prod/internal/config"
 )
 
 // FormatKey returns the name of an access key, or its ID if it has no name.
@@ -36,17 +35,13 @@ func FetchKeyNames(a *app.App) map[string]string {
 }
 
 type keyQuotaCmd struct {
-	ID   string `arg:"" help:"Access key ID or name."`
-	Size string `arg:"" help:"Maximum total size, such as 500G; 0 removes the limit."`
+	ID   string   `arg:"" help:"Access key ID or name."`
+	Size app.Size `arg:"" help:"Maximum total size, such as 500G; 0 removes the limit."`
 }
 
 // Run limits the total size of the buckets that an access key owns.
 func (c keyQuotaCmd) Run(a *app.App) error {
-	size, err := config.ParseSize(c.Size)
-	if err != nil {
-		return app.UsageError(err)
-	}
-	return app.CallAndPrint(a, admin.SetKeyQuota.For(c.ID), accessapi.SetKeyQuotaRequest{Bytes: int64(size)},
+	return app.CallAndPrint(a, admin.SetKeyQuota.For(c.ID), accessapi.SetKeyQuotaRequest{Bytes: int64(c.Size)},
 		func(k accessapi.Key) {
 			if k.QuotaBytes == 0 {
 				a.Printf("key %s has no quota\n", FormatKey(k.Name, k.ID))

@@ -7,7 +7,6 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/config"
 )
 
 // PrintSpaceUsage prints the space usage of one bucket or of all buckets. If the usage is unknown, u is nil and
@@ -44,21 +43,14 @@ func printBucketUsage(a *app.App, b bucketapi.Bucket) {
 }
 
 type bucketQuotaCmd struct {
-	Name    string  `arg:"" help:"Bucket name."`
-	Size    *string `placeholder:"SIZE" help:"Maximum size, such as 500G; 0 removes the limit."`
-	Objects *int64  `placeholder:"N" help:"Maximum number of objects; 0 removes the limit."`
+	Name    string    `arg:"" help:"Bucket name."`
+	Size    *app.Size `placeholder:"SIZE" help:"Maximum size, such as 500G; 0 removes the limit."`
+	Objects *int64    `placeholder:"N" help:"Maximum number of objects; 0 removes the limit."`
 }
 
 // Run shows or sets a bucket's quota.
 func (c bucketQuotaCmd) Run(a *app.App) error {
-	in := bucketapi.SetQuotaRequest{Objects: c.Objects}
-	if c.Size != nil {
-		size, err := config.ParseSize(*c.Size)
-		if err != nil {
-			return app.UsageError(err)
-		}
-		in.Bytes = (*int64)(&size)
-	}
+	in := bucketapi.SetQuotaRequest{Bytes: (*int64)(c.Size), Objects: c.Objects}
 
 	printUsage := func(b bucketapi.Bucket) {
 		printBucketUsage(a, b)

@@ -39,9 +39,10 @@ const (
 
 // choreFlags are the flags that add and replace share.
 type choreFlags struct {
-	Capacity       string `placeholder:"SIZE" help:"New capacity of the node (default: follow the size of its disks)."`
-	AllowUnmounted bool   `help:"Use the directory even if it is not on a disk of its own."`
-	Yes            bool   `help:"Confirm the plan."`
+	Capacity *app.Size `placeholder:"SIZE" help:"New capacity of the node (default: follow the size of its disks)."`
+
+	AllowUnmounted bool `help:"Use the directory even if it is not on a disk of its own."`
+	Yes            bool `help:"Confirm the plan."`
 }
 
 // chore is one run of disk add or disk replace.
@@ -71,15 +72,11 @@ type step struct {
 // newChore finds out how the node is configured, and whether it runs.
 func newChore(a *app.App, flags choreFlags) (*chore, error) {
 	c := &chore{choreFlags: flags, a: a}
-	if flags.Capacity != "" {
-		size, err := config.ParseSize(flags.Capacity)
-		if err == nil && size == 0 {
-			err = errors.New("must be more than 0")
+	if flags.Capacity != nil {
+		if *flags.Capacity == 0 {
+			return nil, app.UsageError(errors.New("--capacity: must be more than 0"))
 		}
-		if err != nil {
-			return nil, app.UsageError(fmt.Errorf("--capacity: %w", err))
-		}
-		c.capacity = uint64(size)
+		c.capacity = uint64(*flags.Capacity)
 	}
 
 	var err error

@@ -9,16 +9,15 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/config"
 	"granary/prod/internal/config/clusterfile"
 )
 
 type layoutCapacityCmd struct {
-	To              string             `required:"" placeholder:"SIZE" help:"Target usable capacity, such as 25T."`
+	To              app.Size           `required:"" placeholder:"SIZE" help:"Target usable capacity, such as 25T."`
 	Price           map[string]float64 `required:"" mapsep:"," placeholder:"ZONE=PRICE" help:"Price per TB in a zone."`
-	MaxNodeCapacity string             `placeholder:"SIZE" help:"Maximum capacity to which a node can grow."`
+	MaxNodeCapacity app.Size           `placeholder:"SIZE" help:"Maximum capacity to which a node can grow."`
 	NewNode         map[string]int     `mapsep:"," placeholder:"ZONE=N" help:"Maximum number of new nodes in a zone."`
-	Unit            string             `placeholder:"SIZE" help:"Smallest capacity for sale (default: 1G)."`
+	Unit            app.Size           `placeholder:"SIZE" help:"Smallest capacity for sale (default: 1G)."`
 	Roles           string             `placeholder:"FILE" help:"Read node roles from a file, without a server."`
 	Staged          bool               `help:"Start from the staged changes instead of the live layout."`
 }
@@ -50,20 +49,13 @@ var errStagedWithRoles = errors.New("--staged requires a running cluster and can
 
 // buildRequest validates the flags and converts them to an admin API request.
 func (c layoutCapacityCmd) buildRequest() (layoutapi.CapacityPlanRequest, error) {
-	in := layoutapi.CapacityPlanRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
-	for _, f := range []struct {
-		flag, text string
-		to         *uint64
-	}{{"--to", c.To, &in.Target}, {"--max-node-capacity", c.MaxNodeCapacity, &in.NodeMax},
-		{"--unit", c.Unit, &in.Unit}} {
-		if f.text == "" {
-			continue
-		}
-		size, err := config.ParseSize(f.text)
-		if err != nil {
-			return in, app.UsageError(fmt.Errorf("%s: %w", f.flag, err))
-		}
-		*f.to = uint64(size)
+	in := layoutapi.CapacityPlanRequest{
+		Target:   uint64(c.To),
+		Prices:   c.Price,
+		NodeMax:  uint64(c.MaxNodeCapacity),
+		NewNodes: c.NewNode,
+		Unit:     uint64(c.Unit),
+		Staged:   c.Staged,
 	}
 
 	for zone, price := range c.Price {

@@ -11,7 +11,6 @@ import (
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/config"
 	"granary/prod/internal/config/clusterfile"
 )
 
@@ -100,7 +99,7 @@ func formatRole(r *layoutapi.Role) string {
 type layoutAssignCmd struct {
 	Node     string   `arg:"" help:"Node name, ID or ID prefix."`
 	Zone     string   `placeholder:"ZONE" help:"New zone (default: unchanged)."`
-	Capacity string   `placeholder:"SIZE" help:"New capacity (default: unchanged)."`
+	Capacity app.Size `placeholder:"SIZE" help:"New capacity (default: unchanged)."`
 	Gateway  bool     `help:"Make the node a gateway, which stores no data."`
 	Tag      []string `placeholder:"TAG" help:"Tag for the node; may be repeated."`
 }
@@ -109,13 +108,7 @@ type layoutAssignCmd struct {
 // granary layout apply.
 func (c layoutAssignCmd) Run(a *app.App) error {
 	in := layoutapi.AssignRoleRequest{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
-	if c.Capacity != "" {
-		size, err := config.ParseSize(c.Capacity)
-		if err != nil {
-			return app.UsageError(fmt.Errorf("--capacity: %w", err))
-		}
-		in.Capacity = uint64(size)
-	}
+	in.Capacity = uint64(c.Capacity)
 	return stageLayoutChange(a, admin.StageRole, in)
 }
 

@@ -20,18 +20,17 @@ import (
 
 // bandwidthFlag holds the network bandwidth to assume for nodes that have no measurement.
 type bandwidthFlag struct {
-	Bandwidth string `placeholder:"SIZE" help:"Assumed bytes per second for unmeasured nodes, such as 100M."`
+	Bandwidth rate `placeholder:"SIZE" help:"Assumed bytes per second for unmeasured nodes, such as 100M."`
 }
 
-func (f bandwidthFlag) parseBandwidth() (uint64, error) {
-	if f.Bandwidth == "" {
-		return 0, nil
-	}
-	size, err := config.ParseRate(f.Bandwidth)
-	if err != nil {
-		return 0, app.UsageError(fmt.Errorf("--bandwidth: %w", err))
-	}
-	return uint64(size), nil
+// rate is a flag that holds bytes per second; see config.ParseRate.
+type rate uint64
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (r *rate) UnmarshalText(text []byte) error {
+	bytesPerSecond, err := config.ParseRate(string(text))
+	*r = rate(bytesPerSecond)
+	return err
 }
 
 type layoutPlanCmd struct {
@@ -41,17 +40,12 @@ type layoutPlanCmd struct {
 
 // Run previews the layout version that the staged changes would produce.
 func (c layoutPlanCmd) Run(a *app.App) error {
-	bandwidth, err := c.parseBandwidth()
-	if err != nil {
-		return err
-	}
-
 	var p layoutapi.Plan
-	if err := app.Call(a, admin.PlanLayout, layoutapi.PlanQuery{Bandwidth: bandwidth}, &p); err != nil {
+	if err := app.Call(a, admin.PlanLayout, layoutapi.PlanQuery{Bandwidth: uint64(c.Bandwidth)}, &p); err != nil {
 		return err
 	}
 
-	err = a.PrintResult(p, func() {
+	err := a.PrintResult(p, func() {
 		if p.Unchanged {
 			a.Printf("%s\nno changes are staged; granary layout explain shows the limits of the live layout\n",
 				p.Headline())
@@ -170,9 +164,7 @@ func (c layoutSimulateCmd) Run(a *app.App) error {
 // buildRequest validates the flags and converts them to an admin API request.
 func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err error) {
 	in.Staged, in.Remove = c.Staged, c.Remove
-	if in.Bandwidth, err = c.parseBandwidth(); err != nil {
-		return in, err
-	}
+	in.Bandwidth = uint64(c.Bandwidth)
 	if in.StageParamsRequest, err = c.toParamsRequest(); err != nil {
 		return in, err
 	}

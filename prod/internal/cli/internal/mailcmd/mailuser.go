@@ -12,7 +12,6 @@ import (
 	"granary/core/mail"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/config"
 )
 
 // updateMailStore calls change with the mail store, and prints message if it succeeds.
@@ -37,17 +36,12 @@ func printRecoveryKey(a *app.App, message, address, key string) error {
 
 type mailUserAddCmd struct {
 	mailUserArgs
-	PasswordFile string `placeholder:"FILE" help:"File with the password (default: prompt)."`
-	Quota        string `default:"0" placeholder:"SIZE" help:"Mail quota, such as 10G (default: no limit)."`
+	PasswordFile string   `placeholder:"FILE" help:"File with the password (default: prompt)."`
+	Quota        app.Size `default:"0" placeholder:"SIZE" help:"Mail quota, such as 10G (default: no limit)."`
 }
 
 // Run adds a mail user.
 func (c mailUserAddCmd) Run(a *app.App) error {
-	quota, err := config.ParseSize(c.Quota)
-	if err != nil {
-		return app.UsageError(err)
-	}
-
 	store, err := openMailStore(a)
 	if err != nil {
 		return err
@@ -58,7 +52,7 @@ func (c mailUserAddCmd) Run(a *app.App) error {
 		return err
 	}
 
-	key, err := store.AddUser(a.Ctx, c.Address, password, int64(quota))
+	key, err := store.AddUser(a.Ctx, c.Address, password, int64(c.Quota))
 	if err != nil {
 		return err
 	}
@@ -144,18 +138,14 @@ func (c mailAliasCmd) Run(a *app.App) error {
 
 type mailQuotaCmd struct {
 	mailUserArgs
-	Size string `arg:"" help:"Mail quota, such as 10G; 0 removes the limit."`
+	Size app.Size `arg:"" help:"Mail quota, such as 10G; 0 removes the limit."`
 }
 
 // Run sets a user's mail quota.
 func (c mailQuotaCmd) Run(a *app.App) error {
-	size, err := config.ParseSize(c.Size)
-	if err != nil {
-		return app.UsageError(err)
-	}
-	limit := cmp.Or(display.Quota(bucketapi.Quota{Bytes: int64(size)}), "any amount")
+	limit := cmp.Or(display.Quota(bucketapi.Quota{Bytes: int64(c.Size)}), "any amount")
 	return updateMailStore(a, c.Address+" can store "+limit+" of mail.", func(s *mail.Store) error {
-		return s.SetQuota(a.Ctx, c.Address, int64(size))
+		return s.SetQuota(a.Ctx, c.Address, int64(c.Size))
 	})
 }
 

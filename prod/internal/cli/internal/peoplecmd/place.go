@@ -7,7 +7,6 @@ import (
 	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/config"
 )
 
 // Place holds the subcommands of granary place.
@@ -17,23 +16,19 @@ type Place struct {
 }
 
 type placeCreateCmd struct {
-	Owner string `arg:"" help:"user/NAME or group/NAME."`
-	Quota string `placeholder:"SIZE" help:"Size limit, such as 500G. Default: the user's, or the default quota."`
-	Name  string `placeholder:"BUCKET" help:"Name of the bucket. Default: the name of the user or group."`
+	Owner string    `arg:"" help:"user/NAME or group/NAME."`
+	Quota *app.Size `placeholder:"SIZE" help:"Size limit, such as 500G. Default: the user's, or the default quota."`
+	Name  string    `placeholder:"BUCKET" help:"Name of the bucket. Default: the name of the user or group."`
 }
 
 // Run creates a place, or changes the quota of one that exists.
 func (c placeCreateCmd) Run(a *app.App) error {
 	in := peopleapi.Place{Owner: c.Owner, Bucket: c.Name}
-	if c.Quota != "" {
-		size, err := config.ParseSize(c.Quota)
-		if err != nil {
-			return app.UsageError(err)
-		}
-		if size == 0 {
+	if c.Quota != nil {
+		if *c.Quota == 0 {
 			return app.UsageError(errors.New("--quota: a place needs a quota greater than zero"))
 		}
-		in.QuotaBytes = int64(size)
+		in.QuotaBytes = int64(*c.Quota)
 	}
 	return app.CallAndPrint(a, admin.CreatePlace, in,
 		func(p peopleapi.Place) { a.Printf("%s can read and write in %s\n", p.Owner, formatPlace(p)) })
@@ -55,18 +50,14 @@ func describeQuota(bytes int64) string {
 }
 
 type defaultQuotaCmd struct {
-	Size string `arg:"" optional:"" help:"New default, such as 50G; 0 means no quota."`
+	Size *app.Size `arg:"" optional:"" help:"New default, such as 50G; 0 means no quota."`
 }
 
 // Run shows or sets the default quota.
 func (c defaultQuotaCmd) Run(a *app.App) error {
 	show := func(q peopleapi.DefaultQuota) { a.Printf("new users get %s\n", describeQuota(q.QuotaBytes)) }
-	if c.Size == "" {
+	if c.Size == nil {
 		return app.CallAndPrint(a, admin.GetDefaultQuota, nil, show)
 	}
-	size, err := config.ParseSize(c.Size)
-	if err != nil {
-		return app.UsageError(err)
-	}
-	return app.CallAndPrint(a, admin.SetDefaultQuota, peopleapi.DefaultQuota{QuotaBytes: int64(size)}, show)
+	return app.CallAndPrint(a, admin.SetDefaultQuota, peopleapi.DefaultQuota{QuotaBytes: int64(*c.Size)}, show)
 }

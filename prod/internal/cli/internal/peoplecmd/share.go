@@ -1,14 +1,13 @@
 package peoplecmd
 
 import (
-	"fmt"
+	"errors"
 	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/config"
 )
 
 // Share holds the subcommands of granary share.
@@ -25,7 +24,7 @@ type shareCreateCmd struct {
 	Expires     app.Expiry `required:"" placeholder:"TIME" help:"Lifetime or date, such as 7d."`
 	File        bool       `xor:"upload,new" help:"Share a single file."`
 	Upload      bool       `xor:"upload" help:"Only upload new files, instead of listing and downloading."`
-	MaxFileSize string     `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
+	MaxFileSize *app.Size  `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
 	Owner       string     `placeholder:"WHO" help:"User or key whose rights apply (default: the bucket's owner)."`
 	NewFolder   bool       `xor:"new" help:"Allow a folder that has no files yet."`
 
@@ -44,12 +43,11 @@ func (c shareCreateCmd) Run(a *app.App) (err error) {
 	in.Upload = c.Upload
 	in.ValidSeconds = c.Expires.Seconds()
 	in.CheckFolder = !c.NewFolder
-	if c.MaxFileSize != "" {
-		size, err := config.ParseSize(c.MaxFileSize)
-		if err != nil || size <= 0 {
-			return app.UsageError(fmt.Errorf("--max-file-size %q: want a positive size, such as 500M", c.MaxFileSize))
+	if c.MaxFileSize != nil {
+		if *c.MaxFileSize == 0 {
+			return app.UsageError(errors.New("--max-file-size: want a positive size, such as 500M"))
 		}
-		in.FileBytesMax = int64(size)
+		in.FileBytesMax = int64(*c.MaxFileSize)
 	}
 	needs := "this link"
 	if c.Password || c.PasswordFile != "" {
