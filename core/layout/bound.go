@@ -3,7 +3,6 @@ package layout
 import (
 	"fmt"
 	"math/big"
-	"math/bits"
 	"slices"
 
 	"granary/core/rt"
@@ -34,7 +33,6 @@ type CapacityBound struct {
 	// Levels holds the bound of each failure level: nodes, zones, and regions if MinRegions > 1.
 	Levels []LevelBound
 
-	limit fraction    // Usable as an exact fraction
 	nodes []rt.NodeID // storage nodes, sorted
 }
 
@@ -47,11 +45,10 @@ type LevelBound struct {
 	Usable *big.Rat // this level's bound on usable capacity, in bytes
 	Tight  bool     // whether this level limits the cluster's capacity
 
-	limit          fraction  // Usable as an exact fraction
-	domains        []uint128 // capacity of each domain
-	domainOf       []int     // domain index of each storage node
-	surplusDomains int       // number of domains with capacity above Usable
-	exactDomains   int       // number of domains with capacity equal to Usable
+	domains        []*big.Rat // capacity of each domain
+	domainOf       []int      // domain index of each storage node
+	surplusDomains int        // number of domains with capacity above Usable
+	exactDomains   int        // number of domains with capacity equal to Usable
 }
 
 // MarginalValue is the worth of a node's capacity, as a divisor: with a value of n, one byte of capacity
@@ -86,11 +83,10 @@ func NewCapacityBound(roles []Role, params Params) (*CapacityBound, error) {
 		b.Levels = append(b.Levels, l)
 	}
 
-	b.limit = slices.MinFunc(b.Levels, func(l, o LevelBound) int { return l.limit.compare(o.limit) }).limit
-	b.Usable = b.limit.rat()
+	b.Usable = slices.MinFunc(b.Levels, func(l, o LevelBound) int { return l.Usable.Cmp(o.Usable) }).Usable
 	for i := range b.Levels {
 		l := &b.Levels[i]
-		l.Tight = l.limit.compare(b.limit) == 0
+		l.Tight = l.Usable.Cmp(b.Usable) == 0
 	}
 	return b, nil
 }
@@ -100,19 +96,16 @@ func (pp *placementProblem) levelBounds() []LevelBound {
 	node := LevelBound{Name: "node", Spread: pp.replicas}
 	for v, capacity := range pp.capacity {
 		node.domainOf = append(node.domainOf, v)
-		node.domains = append(node.domains, uint128{lo: capacity})
+		node.domains = append(node.domains, new(big.Rat).SetUint64(capacity))
 	}
 	all := []LevelBound{node}
 	for i, l := range pp.levels {
-		bound := LevelBound{
-			Name:     []string{"zone", "region"}[i],
-			Spread:   l.minDomains,
-			domainOf: l.domainOf,
-			domains:  make([]uint128, l.count),
+		bound := LevelBound{Name: []string{"zone", "region"}[i], Spread: l.minDomains, domainOf: l.domainOf}
+		for range l.count {
+			bound.domains = append(bound.domains, new(big.Rat))
 		}
-		for v, capacity := range pp.capacity {
-			d := &bound.domains[l.domainOf[v]]
-			*d = d.plus(uint128{lo: capacity})
+		for v, d := range l.domainOf {
+			bound.domains[d].Add(bound.domains[d], node.domains[v])
 		}
 		all = append(all, bound)
 	}
@@ -122,22 +115,13 @@ func (pp *placementProblem) levelBounds() []LevelBound {
 // solve computes the level's bound: the minimum of T_k/(Spread−k), where T_k is the capacity of all but the k
 // largest domains.
 func (l *LevelBound) solve() {
-	var rest uint128
-	for _, d := range l.domains {
-		rest = rest.plus(d)
-	}
-
-	l.limit = fraction{rest, uint64(l.Spread)}
-	for k, d := range largestAmounts(l.domains, l.Spread-1) {
-		rest = rest.minus(d)
-		if term := (fraction{rest, uint64(l.Spread - k - 1)}); term.compare(l.limit) < 0 {
-			l.limit = term
+	for k, rest := range capacitiesWithoutLargest(l.domains, l.Spread-1) {
+		if term := divide(rest, l.Spread-k); k == 0 || term.Cmp(l.Usable) < 0 {
+			l.Usable = term
 		}
 	}
-
-	l.Usable = l.limit.rat()
 	for _, d := range l.domains {
-		switch order := (fraction{d, 1}).compare(l.limit); {
+		switch order := d.Cmp(l.Usable); {
 		case order > 0:
 			l.surplusDomains++
 		case order == 0:
@@ -146,24 +130,29 @@ func (l *LevelBound) solve() {
 	}
 }
 
-// largestAmounts returns the n largest values in descending order, or all values if there are fewer.
-func largestAmounts(all []uint128, n int) []uint128 {
-	top := make([]uint128, 0, n+1)
-	for _, d := range all {
-		i, _ := slices.BinarySearchFunc(top, d, func(a, b uint128) int { return b.compare(a) })
-		if i < n {
-			top = slices.Insert(top, i, d)
-			top = top[:min(n, len(top))]
-		}
+// capacitiesWithoutLargest returns T_k, the capacity of all but the k largest domains, for each k from 0 to n that
+// does not exceed the number of domains.
+func capacitiesWithoutLargest(domains []*big.Rat, n int) []*big.Rat {
+	total := new(big.Rat)
+	for _, d := range domains {
+		total.Add(total, d)
 	}
-	return top
+	descending := slices.SortedFunc(slices.Values(domains), func(a, b *big.Rat) int { return b.Cmp(a) })
+	rests := []*big.Rat{total}
+	for k, d := range descending[:min(n, len(descending))] {
+		rests = append(rests, new(big.Rat).Sub(rests[k], d))
+	}
+	return rests
 }
+
+// divide returns x/n.
+func divide(x *big.Rat, n int) *big.Rat { return new(big.Rat).Quo(x, big.NewRat(int64(n), 1)) }
 
 // HasSurplus reports whether the node, zone or region that contains a storage node at level l has more
 // capacity than the cluster's usable capacity bound. Such a domain can hold every partition, and its capacity
 // beyond the bound is unusable. At a tight level, the domains without a surplus limit the cluster.
 func (b *CapacityBound) HasSurplus(l *LevelBound, node rt.NodeID) bool {
-	return (fraction{l.domains[l.domainOf[b.nodeIndex(node)]], 1}).compare(b.limit) > 0
+	return l.domains[l.domainOf[b.nodeIndex(node)]].Cmp(b.Usable) > 0
 }
 
 // nodeIndex returns the index of a storage node. It panics if the node is unknown.
@@ -210,7 +199,7 @@ func (b *CapacityBound) MarginalLoss(node rt.NodeID) MarginalValue {
 // only domains with capacity equal to the bound. Its price is 1/(Spread−|K|) for the nodes outside K.
 func (l *LevelBound) marginalPrices(v int) (gain, loss MarginalValue) {
 	most := l.Spread - 1
-	switch (fraction{l.domains[l.domainOf[v]], 1}).compare(l.limit) {
+	switch l.domains[l.domainOf[v]].Cmp(l.Usable) {
 	case -1:
 		return MarginalValue(l.Spread - l.surplusDomains), MarginalValue(l.Spread - min(most, l.surplusDomains+
 			l.exactDomains))
@@ -258,70 +247,15 @@ type linearBound struct{ at, slope *big.Rat }
 func (l *LevelBound) linearBounds(v int) []linearBound {
 	d := l.domainOf[v]
 	others := slices.Delete(slices.Clone(l.domains), d, d+1)
-	var rest uint128
-	for _, o := range others {
-		rest = rest.plus(o)
-	}
-
-	top := largestAmounts(others, l.Spread-1)
 	var lines []linearBound
-	for k := range l.Spread {
-		lines = append(lines, linearBound{fraction{rest.plus(l.domains[d]), uint64(l.Spread - k)}.rat(),
-			big.NewRat(1, int64(l.Spread-k))})
+	for k, rest := range capacitiesWithoutLargest(others, l.Spread-1) {
+		withOwn := new(big.Rat).Add(rest, l.domains[d])
+		lines = append(lines, linearBound{divide(withOwn, l.Spread-k), big.NewRat(1, int64(l.Spread-k))})
 		if k+1 < l.Spread {
-			lines = append(lines, linearBound{fraction{rest, uint64(l.Spread - k - 1)}.rat(), new(big.Rat)})
+			lines = append(lines, linearBound{divide(rest, l.Spread-k-1), new(big.Rat)})
 		}
-		if k == len(top) {
-			break
-		}
-		rest = rest.minus(top[k])
 	}
 	return lines
-}
-
-// uint128 is a sum of capacities in bytes. The sum over NodesMax nodes needs 76 bits.
-type uint128 struct{ hi, lo uint64 }
-
-func (a uint128) plus(b uint128) uint128 {
-	lo, carry := bits.Add64(a.lo, b.lo, 0)
-	return uint128{a.hi + b.hi + carry, lo}
-}
-
-func (a uint128) minus(b uint128) uint128 {
-	lo, borrow := bits.Sub64(a.lo, b.lo, 0)
-	return uint128{a.hi - b.hi - borrow, lo}
-}
-
-// times returns a·n. n must be below 2^40.
-func (a uint128) times(n uint64) uint128 {
-	hi, lo := bits.Mul64(a.lo, n)
-	return uint128{a.hi*n + hi, lo}
-}
-
-func (a uint128) compare(b uint128) int {
-	switch {
-	case a == b:
-		return 0
-	case a.hi < b.hi || (a.hi == b.hi && a.lo < b.lo):
-		return -1
-	}
-	return 1
-}
-
-// fraction is a sum of capacities divided by a small integer.
-type fraction struct {
-	numerator   uint128
-	denominator uint64 // at least 1, at most ReplicasMax
-}
-
-func (f fraction) compare(o fraction) int {
-	return f.numerator.times(o.denominator).compare(o.numerator.times(f.denominator))
-}
-
-func (f fraction) rat() *big.Rat {
-	n := new(big.Int).SetUint64(f.numerator.hi)
-	n.Lsh(n, 64).Or(n, new(big.Int).SetUint64(f.numerator.lo))
-	return new(big.Rat).SetFrac(n, new(big.Int).SetUint64(f.denominator))
 }
 
 // validatedProblem validates the arguments of Assign and returns the cluster and the sorted roles.
