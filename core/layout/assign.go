@@ -30,15 +30,7 @@ import (
 // microseconds per new replica.
 // Source: DESIGN.md.
 func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
-	if err := params.Validate(); err != nil {
-		return nil, fmt.Errorf("layout: %w", err)
-	}
-	roles, err := normalizeRoles(roles)
-	if err != nil {
-		return nil, fmt.Errorf("layout: %w", err)
-	}
-
-	c, err := newPlacementProblem(roles, params)
+	c, roles, err := validatedProblem(roles, params)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,7 @@ package layout
 // lower, so that StagedChanges.DesiredRoles can raise it again. With an erasure code, a lower result is invalid.
 func (p Params) FitTo(roles []Role) Params {
 	p = p.restoreOn(roles)
-	nodes, zones, regions := countDomains(roles)
+	nodes, zones, regions := CountDomains(roles)
 	if nodes < p.Replicas {
 		p.WantedReplicas = max(p.WantedReplicas, p.Replicas)
 		p.Replicas = nodes
@@ -23,7 +23,7 @@ func (p Params) restoreOn(roles []Role) Params {
 	if p.WantedReplicas == 0 && p.WantedRegions == 0 {
 		return p
 	}
-	nodes, _, regions := countDomains(roles)
+	nodes, _, regions := CountDomains(roles)
 	if possible := min(p.WantedReplicas, nodes); possible >= min(p.WantedReplicas, 3) {
 		p.Replicas = max(p.Replicas, possible)
 	}
@@ -38,8 +38,8 @@ func (p Params) restoreOn(roles []Role) Params {
 	return p
 }
 
-// countDomains counts the storage nodes among roles, and their zones and regions.
-func countDomains(roles []Role) (nodes, zones, regions int) {
+// CountDomains counts the storage nodes among roles, and their zones and regions.
+func CountDomains(roles []Role) (nodes, zones, regions int) {
 	zoneSet, regionSet := map[ZoneName]bool{}, map[string]bool{}
 	for _, r := range roles {
 		if r.IsStorageNode() {

@@ -129,12 +129,8 @@ func (rb *reportBuilder) fillWhatIf() {
 // exceeds 1, and adds the results to Report.WhatIf. It skips values with which the loss of a zone could break
 // a write quorum.
 func (rb *reportBuilder) addSpreadVariants() {
-	s, zones := rb.Settings, 0
-	for _, z := range rb.Zones {
-		if z.Nodes > 0 {
-			zones++
-		}
-	}
+	s := rb.Settings
+	_, zones, _ := layout.CountDomains(rb.in.Roles)
 
 	try := func(text string, change func(*WhatIf, *layout.Params)) {
 		w, params := WhatIf{Text: text}, rb.in.Params

@@ -131,26 +131,15 @@ func minZones(roles []layout.Role, p layout.Params) int {
 	if p.MinZones > 0 {
 		return max(p.MinZones, p.MinRegions)
 	}
-	zones := map[layout.ZoneName]bool{}
-	for _, r := range roles {
-		if r.IsStorageNode() {
-			zones[r.Zone] = true
-		}
-	}
-	return max(min(p.Replicas, len(zones)), p.MinRegions)
+	_, zones, _ := layout.CountDomains(roles)
+	return max(min(p.Replicas, zones), p.MinRegions)
 }
 
 // advisedPartitions returns the smallest partition count that loses little capacity to rounding: a power of
 // two with at least 12 partitions per storage node.
 func advisedPartitions(roles []layout.Role) int {
-	storing, zones := 0, map[layout.ZoneName]bool{}
-	for _, r := range roles {
-		if r.IsStorageNode() {
-			storing++
-			zones[r.Zone] = true
-		}
-	}
-	partitions, most := 1, min(layout.PartitionsMax, layout.PairsMax/max(1, len(zones)))
+	storing, zones, _ := layout.CountDomains(roles)
+	partitions, most := 1, min(layout.PartitionsMax, layout.PairsMax/max(1, zones))
 	for partitions < 12*storing && 2*partitions <= most {
 		partitions *= 2
 	}

@@ -1,9 +1,6 @@
 package layoutapi
 
 import (
-	"net/http"
-	"slices"
-
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
@@ -37,14 +34,5 @@ func CheckInitialCapacity(role layout.Role, f nodeinfo.Process, confirmed []stri
 		DiskBytes: map[rt.NodeID]uint64{role.Node: uint64(f.DiskTotal)},
 	}
 	warnings := in.CheckCapacities([]layout.Role{role})
-	if len(warnings) == 0 || slices.Contains(confirmed, string(plan.CapacityAboveDisks)) {
-		return nil
-	}
-	return &route.Error{
-		Status:  http.StatusConflict,
-		Code:    route.CodeConfirmationRequired,
-		Message: formatNotices(warnings),
-		Hint:    "if this is intended, confirm it with --confirm " + string(plan.CapacityAboveDisks),
-		Notices: warnings,
-	}
+	return requireConfirmation(warnings, confirmed)
 }

@@ -33,7 +33,12 @@ func WithCode(p layout.Params, code *string, replicas *int) (layout.Params, erro
 // CheckInitialCode returns an error if the erasure code of a new cluster needs a confirmation that was not given.
 // The first layout is applied automatically, so the check assumes the fewest zones that the parameters allow.
 func CheckInitialCode(p layout.Params, confirmed []string) error {
-	for _, n := range plan.CheckDurability(p, p.Replicas-max(1, p.MinZones)+1) {
+	return requireConfirmation(plan.CheckDurability(p, p.Replicas-max(1, p.MinZones)+1), confirmed)
+}
+
+// requireConfirmation returns an error for the first of the warnings whose code is not confirmed.
+func requireConfirmation(warnings []plan.Notice, confirmed []string) error {
+	for _, n := range warnings {
 		if !slices.Contains(confirmed, string(n.Code)) {
 			notices := []plan.Notice{n}
 			return &route.Error{
