@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"net/http"
@@ -142,7 +143,7 @@ func New(c Config) *Handler {
 		host:      c.Env.Self().Short(),
 		ids:       c.Env.Rand("s3 request id"),
 		sts:       &sts.Service{Env: c.Env, Store: c.Keys, WebIdentity: c.WebIdentity},
-		responses: response.Config{Buffers: response.NewBufferPool(c.Env), LifecycleDay: c.LifecycleDay},
+		responses: response.Config{Buffers: c.Env.NewPool(), LifecycleDay: c.LifecycleDay},
 		imports:   &readthrough.Sources{HTTP: c.Outbound},
 		hashes:    request.NewHashPool(c.Env, c.Cores),
 		unsigned:  limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
@@ -238,11 +239,5 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, run func(*exchan
 
 // NewRequestID returns a random request ID of 16 hexadecimal digits.
 func (h *Handler) NewRequestID() string {
-	const digits = "0123456789ABCDEF"
-	var b [16]byte
-	n := h.ids.Uint64()
-	for i := range b {
-		b[i] = digits[n>>(60-4*i)&15]
-	}
-	return string(b[:])
+	return fmt.Sprintf("%016X", h.ids.Uint64())
 }

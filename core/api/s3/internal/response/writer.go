@@ -4,19 +4,28 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"granary/core/api/internal/signer"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/rt"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/object"
 )
 
+const (
+	// bufferSize is the size in bytes of the buffers for streaming object data and building listings.
+	bufferSize = 256 << 10
+	// pooledBufferSizeMax is the capacity of the largest buffer that is kept for reuse.
+	pooledBufferSizeMax = 1 << 20
+)
+
 // Config holds the state that the responses of an endpoint share.
 type Config struct {
-	Buffers      *BufferPool
+	Buffers      rt.Pool             // of *[]byte
 	LifecycleDay lifecycle.DayLength // for the expiration dates in headers
 }
 
@@ -121,11 +130,13 @@ func (w *Writer) SendXML(status int, d *s3xml.Writer) error {
 // SendXMLResult sends a 200 response with an XML document. build writes the content of its root element.
 func (w *Writer) SendXMLResult(root string, build func(*s3xml.Writer)) error {
 	r := w.request
-	d := s3xml.Writer{Buf: w.config.Buffers.get()}
-	defer func() { w.config.Buffers.put(d.Buf) }()
+	buf := w.takeBuffer()
+	defer w.releaseBuffer(buf)
+	d := s3xml.Writer{Buf: (*buf)[:0]}
 	d.OpenRoot(root)
 	build(&d)
 	d.Close(root)
+	*buf = d.Buf // which may have grown
 
 	// a completed write must not fail for lack of memory, and its response is no larger than its request
 	// allows
@@ -158,24 +169,25 @@ func (w *Writer) StreamBody(r io.Reader, n int64) error {
 		return w.finishStream(sent, n, err)
 	}
 
-	buf := w.config.Buffers.get()
-	defer w.config.Buffers.put(buf)
-	buf = buf[:cap(buf)]
-	var sent int64
-	for sent < n {
-		k, err := r.Read(buf[:min(int64(len(buf)), n-sent)])
-		if k > 0 {
-			wrote, werr := w.HTTP.Write(buf[:k])
-			sent += int64(wrote)
-			if werr != nil {
-				return w.finishStream(sent, n, werr)
-			}
-		}
-		if err != nil {
-			return w.finishStream(sent, n, err)
-		}
+	buf := w.takeBuffer()
+	defer w.releaseBuffer(buf)
+	out := struct{ io.Writer }{w.HTTP} // hides ReadFrom, which would use a smaller buffer
+	sent, err := io.CopyBuffer(out, io.LimitReader(r, n), (*buf)[:cap(*buf)])
+	return w.finishStream(sent, n, err)
+}
+
+// takeBuffer returns a buffer with a capacity of at least bufferSize.
+func (w *Writer) takeBuffer() *[]byte {
+	buf := rt.Reuse[[]byte](w.config.Buffers)
+	*buf = slices.Grow((*buf)[:0], bufferSize)
+	return buf
+}
+
+// releaseBuffer keeps a buffer for reuse, unless it has grown too large.
+func (w *Writer) releaseBuffer(buf *[]byte) {
+	if cap(*buf) <= pooledBufferSizeMax {
+		w.config.Buffers.Put(buf)
 	}
-	return w.finishStream(sent, n, nil)
 }
 
 // finishStream counts the bytes sent and returns an error if the body is incomplete.
