@@ -41,9 +41,6 @@ type Env struct {
 	guard      *suspendGuard // nil if suspensions are not detected
 	panics     atomic.Int64
 	violations atomic.Int64
-
-	mu      sync.Mutex
-	streams map[string]*rand.Rand
 }
 
 var _ rt.Env = (*Env)(nil)
@@ -51,12 +48,11 @@ var _ rt.Env = (*Env)(nil)
 // New returns the runtime of a node.
 func New(self rt.NodeID, opts Options) *Env {
 	e := &Env{
-		Logger:  opts.Logger,
-		Meter:   opts.Meter,
-		self:    self,
-		start:   time.Now(),
-		fatal:   opts.Fatal,
-		streams: map[string]*rand.Rand{},
+		Logger: opts.Logger,
+		Meter:  opts.Meter,
+		self:   self,
+		start:  time.Now(),
+		fatal:  opts.Fatal,
 	}
 	if e.Logger == nil {
 		e.Logger = nopTelemetry{}
@@ -103,32 +99,16 @@ func (e *Env) Wall() time.Time {
 	return time.Now().UTC()
 }
 
-// Rand returns the random number generator of the named stream, seeding it from the operating system on first
-// use. It is safe for concurrent use.
-func (e *Env) Rand(stream string) *rand.Rand {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	r := e.streams[stream]
-	if r == nil {
-		var seed [32]byte
-		crand.Read(seed[:])
-		r = rand.New(&lockedSource{src: rand.NewChaCha8(seed)})
-		e.streams[stream] = r
-	}
-	return r
-}
+// Rand implements rt.Env. All streams draw from the runtime's generator, which the operating system has seeded.
+func (e *Env) Rand(string) *rand.Rand { return sharedRand }
 
-// lockedSource makes a generator safe for concurrent use.
-type lockedSource struct {
-	mu  sync.Mutex
-	src rand.Source
-}
+var sharedRand = rand.New(runtimeSource{})
 
-func (l *lockedSource) Uint64() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.src.Uint64()
-}
+// runtimeSource is the generator behind the functions of math/rand/v2. It is safe for concurrent use.
+type runtimeSource struct{}
+
+// Uint64 implements rand.Source.
+func (runtimeSource) Uint64() uint64 { return rand.Uint64() }
 
 // Secret returns n cryptographically secure random bytes.
 func (e *Env) Secret(n int) []byte {
