@@ -28,18 +28,19 @@ const transferAttempts = 3
 
 // TransferResult is the outcome of a backup, restore or promotion for one user.
 type TransferResult struct {
-	Address, Bucket string
-	Snapshot        time.Time // the snapshot that was written or restored; zero if there is none
-	Messages        int       // messages in the snapshot, including deleted ones that are still retained
-	Copied          int       // messages that had to be transferred
+	Address  string    `json:"address"`
+	Bucket   string    `json:"bucket"`
+	Snapshot time.Time `json:"snapshot,omitzero"` // that was written or restored; zero if there is none
+	Messages int       `json:"messages"`          // in the snapshot, including retained deleted ones
+	Copied   int       `json:"copied"`            // messages that had to be transferred
 	// Problems describes the errors. If Snapshot is set, they concern only single messages, mailboxes or
 	// aliases, or the removal of old snapshots.
-	Problems []string
+	Problems []string `json:"problems,omitempty"`
 	// Notes describes what a restore did and did not do for a user whose account exists, and names the messages
 	// that a backup found incomplete because their delivery was running or had failed.
-	Notes []string
+	Notes []string `json:"notes,omitempty"`
 	// AddressRestored reports that a restore has added the user's address to the directory.
-	AddressRestored bool
+	AddressRestored bool `json:"address_restored,omitempty"`
 }
 
 func (r *TransferResult) addProblem(err error) {

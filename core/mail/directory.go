@@ -43,12 +43,12 @@ type cachedAddress struct {
 
 // User is the unencrypted information about a mail user, which is visible to the operator.
 type User struct {
-	Address   string
-	Aliases   []string
-	Bucket    string
-	Quota     int64    // in bytes; 0 means unlimited
-	Passwords []string // password names; RecoveryPassword is the recovery key
-	Created   time.Time
+	Address   string    `json:"address"`
+	Aliases   []string  `json:"aliases,omitempty"`
+	Bucket    string    `json:"bucket"`
+	Quota     int64     `json:"quota,omitempty"` // in bytes; 0 means unlimited
+	Passwords []string  `json:"passwords"`       // password names; RecoveryPassword is the recovery key
+	Created   time.Time `json:"created"`
 }
 
 // NormalizeAddress returns the form in which the directory stores an email address: in lower case, and with

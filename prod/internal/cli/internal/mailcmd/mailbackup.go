@@ -114,24 +114,11 @@ func describeSnapshot(r mail.TransferResult) string {
 	return "skipped: the account exists"
 }
 
-// mailTransferJSON is the --json representation of a mail.TransferResult.
-type mailTransferJSON struct {
-	Address  string    `json:"address"`
-	Bucket   string    `json:"bucket"`
-	Snapshot time.Time `json:"snapshot,omitzero"`
-	Messages int       `json:"messages"`
-	Copied   int       `json:"copied"`
-	Problems []string  `json:"problems,omitempty"`
-	Notes    []string  `json:"notes,omitempty"`
-
-	AddressRestored bool `json:"address_restored,omitempty"`
-}
-
 // printMailTransfers prints the results, and returns their problems as an error.
 func printMailTransfers(a *app.App, results []mail.TransferResult, printText func()) error {
-	shown, problems := []mailTransferJSON{}, []error(nil)
+	shown := append([]mail.TransferResult{}, results...) // an empty list, and not null
+	var problems []error
 	for _, r := range results {
-		shown = append(shown, mailTransferJSON(r))
 		for _, p := range r.Problems {
 			problems = append(problems, fmt.Errorf("%s: %s", cmp.Or(r.Address, r.Bucket), p))
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"granary/core/api/admin/bucketapi"
 	"granary/core/mail"
@@ -63,16 +62,6 @@ func (c mailUserAddCmd) Run(a *app.App) error {
 	return err
 }
 
-// mailUserJSON is the --json representation of a mail.User.
-type mailUserJSON struct {
-	Address   string    `json:"address"`
-	Aliases   []string  `json:"aliases,omitempty"`
-	Bucket    string    `json:"bucket"`
-	Quota     int64     `json:"quota,omitempty"`
-	Passwords []string  `json:"passwords"`
-	Created   time.Time `json:"created"`
-}
-
 type mailUserListCmd struct{}
 
 // Run lists the mail users.
@@ -87,11 +76,7 @@ func (mailUserListCmd) Run(a *app.App) error {
 		return err
 	}
 
-	shown := []mailUserJSON{}
-	for _, u := range users {
-		shown = append(shown, mailUserJSON(u))
-	}
-
+	shown := append([]mail.User{}, users...) // an empty list, and not null
 	return a.PrintResult(shown, func() {
 		t := a.NewTable("ADDRESS", "ALIASES", "QUOTA", "PASSWORDS", "BUCKET", "CREATED")
 		for _, u := range users {
