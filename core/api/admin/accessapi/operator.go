@@ -59,12 +59,8 @@ func (h *Handler) SendS3Request(w http.ResponseWriter, r *http.Request, q Operat
 		return route.ErrMissingComponent("does not serve S3")
 	}
 	if identity.IsConsoleBearer(route.BearerSecret(r)) { // Operator.Revoked must not block, and a person's lookup can
-		return &route.Error{
-			Status:  http.StatusForbidden,
-			Code:    "forbidden",
-			Message: "the session of a person cannot send S3 requests through the admin API",
-			Hint:    "use an admin token",
-		}
+		return route.Forbidden("the session of a person cannot send S3 requests through the admin API",
+			"use an admin token")
 	}
 
 	as := signer.Operator{

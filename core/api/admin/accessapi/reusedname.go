@@ -2,7 +2,6 @@ package accessapi
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 
 	"granary/core/api/admin/route"
@@ -32,14 +31,11 @@ func (h *Handler) CheckReusedName(k identity.Key) error {
 	if more := len(holders) - listedPoliciesMax; more > 0 {
 		holders = append(holders[:listedPoliciesMax], fmt.Sprintf("and %d more", more))
 	}
-	return &route.Error{
-		Status: http.StatusConflict,
-		Code:   route.CodeConfirmationRequired,
-		Message: fmt.Sprintf("the name %s was used before, and its new holder could inherit access through "+
+	return route.ConfirmationRequired(
+		fmt.Sprintf("the name %s was used before, and its new holder could inherit access through "+
 			"NotPrincipal, aws:username or aws:userid in the policy of: %s", k.ID.Name(), strings.Join(holders, ", ")),
-		Hint: "choose another name, or review those policies and the files under that name, and then run " +
-			ReuseCommand(k.ID),
-	}
+		"choose another name, or review those policies and the files under that name, and then run "+
+			ReuseCommand(k.ID))
 }
 
 // NameReuse describes what a new user, group, role or access key would inherit from a deleted holder of its name.

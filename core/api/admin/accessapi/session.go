@@ -23,12 +23,8 @@ type ExpiringURL struct {
 // the token's revocation.
 func (h *Handler) CreateSignInLink(r route.Request, in SignInLinkRequest) (ExpiringURL, error) {
 	if route.TokenOf(r.HTTP).Name != "" {
-		return ExpiringURL{}, &route.Error{
-			Status:  http.StatusConflict,
-			Code:    "not_local",
-			Message: "sign-in links can be created only on the node's own machine",
-			Hint:    "run granary console on that machine, or enter your token on the console's sign-in page",
-		}
+		return ExpiringURL{}, route.NotLocal("sign-in links can be created only on the node's own machine",
+			"run granary console on that machine, or enter your token on the console's sign-in page")
 	}
 	if scope, err := route.ParseScope(in.Scope); err != nil || scope < route.ScopeRead {
 		return ExpiringURL{}, route.BadRequest("scope %.40q: want read, keys or admin", in.Scope)
@@ -46,11 +42,7 @@ func (h *Handler) CreateSignInLink(r route.Request, in SignInLinkRequest) (Expir
 func (h *Handler) SignIn(w http.ResponseWriter, r *http.Request, _ route.NoBody) error {
 	link, ok := h.Auth.Sessions.Find(route.BearerSecret(r), true)
 	if !ok {
-		return &route.Error{
-			Status:  http.StatusUnauthorized,
-			Code:    "unauthorized",
-			Message: "this link was used already, or has expired",
-		}
+		return route.Unauthorized("this link was used already, or has expired", "")
 	}
 
 	session, secret := h.Auth.Sessions.Add(link.Scope, false, route.SessionLifetime)

@@ -2,7 +2,6 @@ package bucketapi
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 
 	"granary/core/api/admin/lockapi"
@@ -148,11 +147,7 @@ func (h *Handler) checkObjectLock(b *bucket.Bucket, in SetObjectLockRequest) err
 		return err
 	}
 	if effects := IrreversibleEffects(h.bucketOf(*b), in.Retention); effects != "" && !in.Confirm {
-		return &route.Error{
-			Status:  http.StatusConflict,
-			Code:    route.CodeConfirmationRequired,
-			Message: "this change to bucket " + b.Name + " is irreversible: " + effects,
-		}
+		return route.ConfirmationRequired("this change to bucket "+b.Name+" is irreversible: "+effects, "")
 	}
 	return nil
 }

@@ -36,12 +36,9 @@ func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult
 		// This admits a machine. A node that needs it is cut off, and so can check neither for a revocation of the
 		// caller's credential nor for object lock.
 		if route.TokenOf(r.HTTP).Name != "" {
-			return ConnectResult{}, &route.Error{
-				Status:  http.StatusConflict,
-				Code:    "not_local",
-				Message: "node " + id.Short() + " is unknown here, and cannot be introduced over the network",
-				Hint:    "run the command on this node's own machine, without --admin",
-			}
+			return ConnectResult{}, route.NotLocal(
+				"node "+id.Short()+" is unknown here, and cannot be introduced over the network",
+				"run the command on this node's own machine, without --admin")
 		}
 		n.ID = id
 		connect = h.Cluster.Joiner().ConnectToNewMember

@@ -293,12 +293,7 @@ func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanat
 
 	text, ok := report.ExplainNode(n.ID)
 	if !ok {
-		return LayoutExplanation{}, &route.Error{
-			Status:  http.StatusNotFound,
-			Code:    "no_such_node",
-			Message: nameOrID + " has no role in the layout",
-			Hint:    "see granary layout show",
-		}
+		return LayoutExplanation{}, route.NoSuchNode(nameOrID+" has no role in the layout", "see granary layout show")
 	}
 	e.Text = text
 	return e, nil

@@ -1,7 +1,6 @@
 package layoutapi
 
 import (
-	"net/http"
 	"slices"
 
 	"granary/core/api/admin/route"
@@ -54,12 +53,7 @@ func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID st
 	}
 	i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == n.ID })
 	if i < 0 {
-		return 0, &route.Error{
-			Status:  http.StatusNotFound,
-			Code:    "no_such_node",
-			Message: nameOrID + " has no role in this layout",
-			Hint:    "see granary layout show; add it instead",
-		}
+		return 0, route.NoSuchNode(nameOrID+" has no role in this layout", "see granary layout show; add it instead")
 	}
 	return i, nil
 }

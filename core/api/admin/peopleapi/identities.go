@@ -3,7 +3,6 @@ package peopleapi
 import (
 	"cmp"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -305,12 +304,8 @@ func requireAdminScope(r route.Request, change string) error {
 	if route.HasScope(r.HTTP, route.ScopeAdmin) {
 		return nil
 	}
-	return &route.Error{
-		Status:  http.StatusForbidden,
-		Code:    "forbidden",
-		Message: change + " requires the scope admin",
-		Hint:    "create a token with that scope: granary token create NAME --scope admin",
-	}
+	return route.Forbidden(change+" requires the scope admin",
+		"create a token with that scope: granary token create NAME --scope admin")
 }
 
 // checkScopeHolder requires the scope admin if id names a group that has a scope, or a member of one. Otherwise the

@@ -146,12 +146,7 @@ func (h *Handler) StartLogin(r route.Request, in StartLoginRequest) (out LoginRe
 func (h *Handler) admitLogin(r route.Request, method string) error {
 	budget := method + " from " + limit.ClientFrom(limit.ContextForRequest(r.HTTP)).Address
 	if _, ok := h.Limits.logins.Reserve(budget, 1, 0); !ok {
-		return &route.Error{
-			Status:  http.StatusTooManyRequests,
-			Code:    "slow_down",
-			Message: "too many sign-ins from this address",
-			Hint:    "try again in a minute",
-		}
+		return route.SlowDown("too many sign-ins from this address", "try again in a minute")
 	}
 	return nil
 }
@@ -194,12 +189,7 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 func (h *Handler) admitSession(login identity.Login) error {
 	budget := fmt.Sprintf("sign-in of %s by %s", login.User.ID, login.Rule)
 	if _, ok := h.Limits.creations.Reserve(budget, int(creationInterval/time.Second), 0); !ok {
-		return &route.Error{
-			Status:  http.StatusTooManyRequests,
-			Code:    "slow_down",
-			Message: "too many sign-ins of " + string(login.User.ID),
-			Hint:    "try again in a minute",
-		}
+		return route.SlowDown("too many sign-ins of "+string(login.User.ID), "try again in a minute")
 	}
 	return nil
 }

@@ -107,12 +107,7 @@ func (h *Handler) ChangeMyPassword(r route.Request, c *identity.Caller, in Chang
 	}
 	// Each change is a write to all nodes.
 	if _, ok := h.Limits.creations.Reserve("password of "+string(c.ID()), int(5*time.Minute/time.Second), 0); !ok {
-		return LoginSession{}, &route.Error{
-			Status:  http.StatusTooManyRequests,
-			Code:    "slow_down",
-			Message: "too many changes of the password",
-			Hint:    "try again in five minutes",
-		}
+		return LoginSession{}, route.SlowDown("too many changes of the password", "try again in five minutes")
 	}
 	login, err := h.Keys.Passwords.Change(r.Ctx, c, in.New)
 	if err != nil {

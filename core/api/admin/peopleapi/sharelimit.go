@@ -2,7 +2,6 @@ package peopleapi
 
 import (
 	"fmt"
-	"net/http"
 	"net/netip"
 	"time"
 
@@ -68,18 +67,10 @@ func (h *Handler) checkPublishing(r route.Request, owner *identity.Caller, b *bu
 	// The ARN of an access key without a user also has the form user/NAME.
 	subject := identity.UserID(owner.ID().Name())
 	if err := owner.CheckIssuing(h.describeConnection(r), subject, policy.CreateShareLink); err != nil {
-		return &route.Error{
-			Status:  http.StatusForbidden,
-			Code:    "forbidden",
-			Message: fmt.Sprintf("%s may not create share links: %v", owner.ID().Name(), err),
-		}
+		return route.Forbidden(fmt.Sprintf("%s may not create share links: %v", owner.ID().Name(), err), "")
 	}
 	if b.BlocksShareLinks() {
-		return &route.Error{
-			Status:  http.StatusForbidden,
-			Code:    "forbidden",
-			Message: b.Name + " blocks public access, so its files cannot be shared by link",
-		}
+		return route.Forbidden(b.Name+" blocks public access, so its files cannot be shared by link", "")
 	}
 	limits, err := h.GetShareLimits(r, nil)
 	if err == nil && limits.MaxLifetimeSeconds > 0 && validSeconds > limits.MaxLifetimeSeconds {

@@ -133,12 +133,9 @@ func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *buc
 			}
 		}
 		if d := b.Decide(owner, probe); !d.Allowed {
-			return &route.Error{
-				Status: http.StatusForbidden,
-				Code:   "forbidden",
-				Message: fmt.Sprintf(
-					"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule),
-			}
+			return route.Forbidden(fmt.Sprintf(
+				"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule),
+				"")
 		}
 	}
 	return nil

@@ -3,7 +3,6 @@ package repairapi
 import (
 	"encoding/hex"
 	"errors"
-	"net/http"
 
 	"granary/core/api/admin/route"
 	"granary/core/service/loss"
@@ -112,12 +111,8 @@ func (h *Handler) DiscardLostVersion(r route.Request, in DiscardVersionRequest) 
 }
 
 func newNotLocalError(subject string) error {
-	return &route.Error{
-		Status:  http.StatusConflict,
-		Code:    "not_local",
-		Message: "lost " + subject + " can be discarded only on the node's own machine",
-		Hint:    "run granary lost discard on that machine, without an admin token",
-	}
+	return route.NotLocal("lost "+subject+" can be discarded only on the node's own machine",
+		"run granary lost discard on that machine, without an admin token")
 }
 
 func explainBadCursor(err error) error {

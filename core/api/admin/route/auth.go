@@ -87,12 +87,7 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 		return a.authorizePerson(r, needed)
 	}
 	if IsMembersListener(r.Context()) {
-		return t, &Error{
-			Status:  http.StatusUnauthorized,
-			Code:    "unauthorized",
-			Message: "this address accepts only the sessions of people",
-			Hint:    "sign in with your account",
-		}
+		return t, Unauthorized("this address accepts only the sessions of people", "sign in with your account")
 	}
 
 	t, isSession := a.Sessions.Find(secret, false)
@@ -117,12 +112,8 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 	has, err := ParseScope(t.Scope)
 	hasNeededScope := err == nil && has >= needed // an unknown scope grants nothing
 	if !hasNeededScope {
-		return t, &Error{
-			Status:  http.StatusForbidden,
-			Code:    "forbidden",
-			Message: fmt.Sprintf("token %s has scope %s, but this request requires %s", t.Name, t.Scope, needed),
-			Hint:    "create a token with that scope: granary token create NAME --scope " + needed.String(),
-		}
+		return t, Forbidden(fmt.Sprintf("token %s has scope %s, but this request requires %s", t.Name, t.Scope, needed),
+			"create a token with that scope: granary token create NAME --scope "+needed.String())
 	}
 	return t, nil
 }
@@ -146,13 +137,9 @@ func subjectOf(path string) string {
 }
 
 func errUnauthorized() *Error {
-	return &Error{
-		Status:  http.StatusUnauthorized,
-		Code:    "unauthorized",
-		Message: "a valid bearer token is required",
-		Hint: "run granary token create NAME --scope SCOPE on a cluster node, and set GRANARY_ADMIN_TOKEN to the " +
-			"printed token",
-	}
+	return Unauthorized("a valid bearer token is required",
+		"run granary token create NAME --scope SCOPE on a cluster node, and set GRANARY_ADMIN_TOKEN to the "+
+			"printed token")
 }
 
 // forwardingHeaders lists the headers that mark a request as sent by a web page or proxy on behalf of another
@@ -201,22 +188,13 @@ func (a *Authenticator) FindPerson(ctx context.Context, r *http.Request) (*ident
 	caller, err := a.Identities.ConsoleSessions.Authenticate(ctx, secret)
 	if errors.Is(err, identity.ErrInvalidSession) || errors.Is(err, identity.ErrSessionExpired) ||
 		errors.Is(err, identity.ErrDenied) || errors.Is(err, identity.ErrNoSuchKey) {
-		return nil, &Error{
-			Status:  http.StatusUnauthorized,
-			Code:    "unauthorized",
-			Message: err.Error(),
-			Hint:    "sign in again",
-		}
+		return nil, Unauthorized(err.Error(), "sign in again")
 	}
 	return caller, err
 }
 
 func errNotPerson() *Error {
-	return &Error{
-		Status:  http.StatusForbidden,
-		Code:    "forbidden",
-		Message: "this request requires the session of a person who has signed in",
-	}
+	return Forbidden("this request requires the session of a person who has signed in", "")
 }
 
 // authorizePerson is authorize for the session of a person. It describes the session as a token with the name of
@@ -235,12 +213,8 @@ func (a *Authenticator) authorizePerson(r *http.Request, needed Scope) (t identi
 	}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
 		if isMembersSession(c) {
-			return t, &Error{
-				Status:  http.StatusForbidden,
-				Code:    "forbidden",
-				Message: "this session began at the address for members, so it has no scope",
-				Hint:    "sign in again at this address",
-			}
+			return t, Forbidden("this session began at the address for members, so it has no scope",
+				"sign in again at this address")
 		}
 		if c.HasScopeExpired() && groupScope(c) != "" {
 			return t, &Error{
@@ -251,18 +225,12 @@ func (a *Authenticator) authorizePerson(r *http.Request, needed Scope) (t identi
 			}
 		}
 		if t.Scope != groupScope(c) {
-			return t, &Error{
-				Status:  http.StatusForbidden,
-				Code:    "forbidden",
-				Message: "this request requires the scope admin, but " + t.Name + " was invited with the scope keys",
-				Hint:    "ask an operator with the scope admin for a new invitation",
-			}
+			return t, Forbidden(
+				"this request requires the scope admin, but "+t.Name+" was invited with the scope keys",
+				"ask an operator with the scope admin for a new invitation")
 		}
-		return t, &Error{
-			Status:  http.StatusForbidden,
-			Code:    "forbidden",
-			Message: fmt.Sprintf("this request requires the scope %s, which no group of %s has", needed, t.Name),
-		}
+		return t, Forbidden(fmt.Sprintf("this request requires the scope %s, which no group of %s has", needed, t.Name),
+			"")
 	}
 	return t, nil
 }

@@ -222,7 +222,7 @@ func convertError(err error, describe func(err, kind error, status int) string) 
 		return e
 	}
 	if _, ok := errors.AsType[*password.LimitError](err); ok {
-		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down", Message: err.Error()}
+		return SlowDown(err.Error(), "")
 	}
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) {

@@ -31,12 +31,7 @@ func FindNode(c membership.Status, nameOrID string) (membership.NodeStatus, erro
 	case 1:
 		return found[0], nil
 	case 0:
-		return membership.NodeStatus{}, &Error{
-			Status:  http.StatusNotFound,
-			Code:    "no_such_node",
-			Message: "no node has the ID or name " + nameOrID,
-			Hint:    "see granary status",
-		}
+		return membership.NodeStatus{}, NoSuchNode("no node has the ID or name "+nameOrID, "see granary status")
 	}
 
 	return membership.NodeStatus{}, &Error{

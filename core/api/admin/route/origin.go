@@ -20,13 +20,9 @@ func (a *Authenticator) checkOrigin(r *http.Request) error {
 	if new(http.CrossOriginProtection).Check(r) == nil && !canBeRebound(origin) {
 		return nil
 	}
-	return &Error{
-		Status:  http.StatusForbidden,
-		Code:    "forbidden",
-		Message: "signing in is possible only from the console's own pages",
-		Hint: "open the console at its configured address, which the operator sets with admin.console_url " +
-			"or admin.members_url",
-	}
+	return Forbidden("signing in is possible only from the console's own pages",
+		"open the console at its configured address, which the operator sets with admin.console_url "+
+			"or admin.members_url")
 }
 
 // canBeRebound reports whether an origin could belong to a stranger who has pointed its host name at this node (DNS

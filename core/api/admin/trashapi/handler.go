@@ -89,7 +89,7 @@ func (h *Handler) openMyTrash(r route.Request) (access, error) {
 }
 
 func errForbidden(format string, args ...any) error {
-	return &route.Error{Status: http.StatusForbidden, Code: "forbidden", Message: fmt.Sprintf(format, args...)}
+	return route.Forbidden(fmt.Sprintf(format, args...), "")
 }
 
 // allows reports whether the caller may perform an S3 action on an object.
