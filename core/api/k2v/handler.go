@@ -147,7 +147,6 @@ func New(c Config) *Handler {
 			AnyRegion: c.AnyRegion,
 			Service:   SigningService,
 			PathTwice: true,
-			Lock:      c.Env.NewLock(),
 		},
 	}
 }

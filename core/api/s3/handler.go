@@ -156,7 +156,6 @@ func New(c Config) *Handler {
 		AnyRegion: c.AnyRegion,
 		Service:   "s3",
 		V2:        c.SigV2,
-		Lock:      c.Env.NewLock(),
 	}
 	h.gate = access.NewGate(access.Config{
 		Buckets:      c.Buckets,

@@ -33,17 +33,6 @@ func benchRequest(b *testing.B) *Request {
 
 func BenchmarkVerifyHeader(b *testing.B) {
 	r, v := benchRequest(b), docVerifier()
-	v.Lock = &countingLock{}
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := v.Verify(r, docTime, docLookup); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
-func BenchmarkVerifyHeaderUncached(b *testing.B) {
-	r, v := benchRequest(b), docVerifier()
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := v.Verify(r, docTime, docLookup); err != nil {
@@ -54,7 +43,6 @@ func BenchmarkVerifyHeaderUncached(b *testing.B) {
 
 func BenchmarkVerifyPresigned(b *testing.B) {
 	r, v := presigned(b), docVerifier()
-	v.Lock = &countingLock{}
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := v.Verify(r, docTime.Add(time.Minute), docLookup); err != nil {

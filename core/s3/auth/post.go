@@ -97,7 +97,7 @@ func (v *Verifier) verifyForm(f Form, lookup SecretLookup) (Verified, string, er
 	if err != nil {
 		return Verified{}, "", err
 	}
-	secret, _, err := v.findSigningSecret(&c, []byte(document), lookup)
+	secret, _, err := findSigningSecret(&c, []byte(document), lookup)
 	if err != nil {
 		return Verified{}, "", err
 	}

@@ -15,18 +15,9 @@ import (
 // secrets must depend on it. The lookup returns ErrSessionToken or ErrSessionExpired if it is not valid.
 type SecretLookup func(id KeyID, token string) ([]Secret, error)
 
-// Locker guards the Verifier's cache of signing keys. It is held for tens of nanoseconds and never across a
-// SecretLookup.
-type Locker interface {
-	Lock()
-	Unlock()
-}
-
 // Verifier authenticates requests for one region and service.
 //
-// Service is required, and so is Region unless AnyRegion is set.
-// If Lock is nil, derived keys are not cached and each request costs four more HMACs. After first use, a
-// Verifier must not be modified or copied.
+// Service is required, and so is Region unless AnyRegion is set. A Verifier is safe for concurrent use.
 type Verifier struct {
 	Region  string
 	Service string // "s3", "k2v"
@@ -36,10 +27,6 @@ type Verifier struct {
 	PathTwice bool
 	// V2 selects the requests for which Signature Version 2 is accepted.
 	V2 SigV2Mode
-	// Lock guards the cache of derived keys. If nil, the cache is disabled.
-	Lock Locker
-
-	cache signingKeyCache
 }
 
 // Verified is the result of authenticating a request: its signer, and how the signature covers its body.
@@ -63,7 +50,7 @@ type Verified struct {
 // precede the key lookup, so invalid requests are rejected without blocking and in bounded memory.
 //
 // Errors: an *Error for invalid credentials, dates, headers or signature; errors of lookup, wrapped.
-// Cost: under 10 µs and about 10 allocations with a cached key; linear in the size of the request head.
+// Cost: five HMACs for each secret; linear in the size of the request head.
 // Source: "Authenticating Requests (AWS Signature Version 4)" in the S3 API reference.
 func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verified, error) {
 	params, err := parseQuery(r.Query)
@@ -92,7 +79,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 	}
 	toSign := appendStringToSign(make([]byte, 0, 256), c.amzDate, c.scope, canonical)
 
-	secret, key, err := v.findSigningSecret(&c, toSign, lookup)
+	secret, key, err := findSigningSecret(&c, toSign, lookup)
 	if err != nil {
 		return Verified{}, err
 	}
@@ -124,13 +111,13 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 
 // findSigningSecret returns the secret of the access key that produces the claimed signature over text, and the
 // signing key derived from it. The secret is empty if there is no match.
-func (v *Verifier) findSigningSecret(c *authClaim, text []byte, lookup SecretLookup) (Secret, signingKey, error) {
+func findSigningSecret(c *authClaim, text []byte, lookup SecretLookup) (Secret, signingKey, error) {
 	secrets, err := lookupSecrets(c.key, c.token, lookup)
 	if err != nil {
 		return "", signingKey{}, err
 	}
 	for _, secret := range secrets {
-		key := v.cachedSigningKey(c.key, secret, c.scope)
+		key := deriveKey(secret, c.scope)
 		if made := key.sign(text); constantTimeEqual(&made, &c.signature) {
 			return secret, key, nil
 		}
@@ -395,24 +382,6 @@ func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 		err = verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256", "a presigned URL cannot sign chunks")
 	}
 	return p, err
-}
-
-// cachedSigningKey returns the signing key for a secret and scope, deriving and caching it on a miss.
-func (v *Verifier) cachedSigningKey(id KeyID, secret Secret, s credentialScope) signingKey {
-	if v.Lock == nil || s.region != v.Region { // the cache has the keys of one region
-		return deriveKey(secret, s)
-	}
-	v.Lock.Lock()
-	k, ok := v.cache.get(id, secret, s.day)
-	v.Lock.Unlock()
-	if ok {
-		return k
-	}
-	k = deriveKey(secret, s)
-	v.Lock.Lock()
-	v.cache.put(id, secret, s.day, k)
-	v.Lock.Unlock()
-	return k
 }
 
 // lookupSecrets calls lookup and converts its errors to the errors of this package.

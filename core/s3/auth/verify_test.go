@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -462,10 +461,9 @@ func TestWrongRegionNamesTheRightOne(t *testing.T) {
 	}
 }
 
-// TestRegionAuto alternates the regions, whose signing keys the cache must not confuse.
+// TestRegionAuto checks that the region auto is accepted beside the configured one.
 func TestRegionAuto(t *testing.T) {
 	v := docVerifier()
-	v.Lock = new(sync.Mutex)
 	for _, region := range []string{"auto", v.Region, "auto"} {
 		signer := Signer{Key: docKey, Secret: docSecret, Region: region, Service: "s3"}
 		r := &Request{Method: "GET", Path: "/", Host: "example.org", Header: http.Header{}}
@@ -551,37 +549,12 @@ func TestDateHeaderAlone(t *testing.T) {
 	}
 }
 
-// countingLock counts and checks that it is not taken twice.
-type countingLock struct{ held, taken int }
-
-func (l *countingLock) Lock() {
-	l.held++
-	l.taken++
-	if l.held != 1 {
-		panic("locked twice")
-	}
-}
-
-func (l *countingLock) Unlock() { l.held-- }
-
-func TestChangedSecretInvalidatesCache(t *testing.T) {
-	lock := &countingLock{}
+func TestChangedSecretIsRefused(t *testing.T) {
 	v := docVerifier()
-	v.Lock = lock
 	secret := docSecret
-	lookup := func(KeyID, string) ([]Secret, error) {
-		if lock.held != 0 {
-			t.Error("looked up under the lock")
-		}
-		return []Secret{secret}, nil
-	}
-	for range 3 {
-		if _, err := v.Verify(signed(t), docTime, lookup); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if lock.taken != 4 {
-		t.Errorf("three uses of one key took the lock %d times, want 4 (one miss)", lock.taken)
+	lookup := func(KeyID, string) ([]Secret, error) { return []Secret{secret}, nil }
+	if _, err := v.Verify(signed(t), docTime, lookup); err != nil {
+		t.Fatal(err)
 	}
 	secret = "changed"
 	if _, err := v.Verify(signed(t), docTime, lookup); !errors.Is(err, ErrSignature) {
