@@ -39,7 +39,7 @@ func lockName(name string) (io.Closer, error) {
 	if runtime.GOOS == "linux" {
 		socket, err := net.Listen("unix", "@"+name)
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return nil, explainLockHolder("@" + name)
+			return nil, fmt.Errorf("%w: find its process with sudo ss -xap | grep @%s", ErrLocked, name)
 		}
 		return socket, err
 	}
