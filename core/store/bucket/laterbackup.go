@@ -9,17 +9,28 @@ import (
 )
 
 // WithoutWithdrawnAccess returns the Row of a bucket's entry without the access that its entry in a later backup lacks,
-// and names what it has changed. It adds no access. A later bucket that only has the same name changes nothing.
+// and names what it has changed. It adds no access. If later is zero, or another bucket of that name, the row keeps its
+// settings, because a recovery is often meant to undo the deletion, but its public access is blocked.
 //
 // Errors: those of codec.Load.
 func (e BackupEntry) WithoutWithdrawnAccess(later BackupEntry) (sealed []byte, changed []string, err error) {
-	row, oldErr := codec.Load[bucketRow](e.Row, kindBucket)
-	now, laterErr := codec.Load[bucketRow](later.Row, kindBucket)
-	if err := cmp.Or(oldErr, laterErr); err != nil {
+	var now bucketRow
+	row, err := codec.Load[bucketRow](e.Row, kindBucket)
+	if err == nil && later.Row != nil {
+		now, err = codec.Load[bucketRow](later.Row, kindBucket)
+	}
+	if err != nil {
 		return nil, nil, err
 	}
-	if row.Incarnation.Value.Created != now.Incarnation.Value.Created {
-		return e.Row, nil, nil
+	blockChange := "the public access block"
+	if later.Row == nil || row.Incarnation.Value.Created != now.Incarnation.Value.Created {
+		now = row
+		now.PublicAccessBlock.Value = &policy.PublicAccessBlock{
+			IgnorePublicAcls:      true,
+			RestrictPublicBuckets: true,
+			BlockShareLinks:       true,
+		}
+		blockChange = "all public access, until you run granary bucket block-public " + e.Bucket + " --disable"
 	}
 
 	row.Grants = row.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
@@ -63,7 +74,7 @@ func (e BackupEntry) WithoutWithdrawnAccess(later BackupEntry) (sealed []byte, c
 	}
 	if block != *a {
 		row.PublicAccessBlock.Value = &block
-		changed = append(changed, "the public access block")
+		changed = append(changed, blockChange)
 	}
 	sealed, err = codec.Seal(kindBucket, 1, row)
 	return sealed, changed, err

@@ -31,13 +31,23 @@ func TestLaterBackupWithdrawsAccess(t *testing.T) {
 		return BackupEntry{Bucket: "b", Row: sealed}
 	}
 	open, closed := entryOf(true, 1), entryOf(false, 1)
+	row, _ := codec.Load[bucketRow](open.Row, kindBucket)
+	row.PublicAccessBlock.Value = &policy.PublicAccessBlock{
+		IgnorePublicAcls:      true,
+		RestrictPublicBuckets: true,
+		BlockShareLinks:       true,
+	}
+	blocked := BackupEntry{Bucket: "b"}
+	blocked.Row, _ = codec.Seal(kindBucket, 1, row)
+	const all = "all public access, until you run granary bucket block-public b --disable"
 	for name, c := range map[string]struct {
 		old, later, want BackupEntry
 		changed          string
 	}{
 		"unchanged":      {open, open, open, ""},
 		"opened":         {closed, open, closed, ""},
-		"another bucket": {open, entryOf(false, 2), open, ""},
+		"another bucket": {open, entryOf(true, 2), blocked, all},
+		"deleted":        {open, BackupEntry{}, blocked, all},
 		"closed": {open, closed, closed,
 			"the grant of key app, the policy, public ACLs, the website, the public access block"},
 	} {

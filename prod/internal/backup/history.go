@@ -18,7 +18,7 @@ import (
 func (r *Restore) RestoreAll(ctx context.Context, cluster Cluster) error {
 	for _, b := range r.SelectBuckets(Selector{}) {
 		target := cluster.OpenBucket(b.Name, "")
-		err := parallel.ForEach(ctx, groupByKey(r.readRecords(ctx, Selector{Bucket: b.Name})),
+		err := parallel.ForEach(ctx, groupByKey(r.readWithoutWithdrawnACLs(ctx, b.Name)),
 			func(h *history) int64 { return h.size },
 			func(ctx context.Context, h *history) error {
 				return r.skipFailure(ctx, cluster, r.restoreHistory(ctx, target, b.Name, h))

@@ -251,6 +251,59 @@ func TestRecoveryAppliesLaterWithdrawals(t *testing.T) {
 	c.run(0, `kept .* fetched`, "provider list")
 }
 
+// A recovery from an older run gives strangers nothing that a later run has deleted, replaced or made private.
+func TestRecoveryPublishesNothingWithdrawn(t *testing.T) {
+	t.Parallel()
+	lost := startBackupCluster(t, 1, "granary init")
+	lost.run(0, "", "key create main")
+	lost.connect()
+	for _, b := range []string{"acls", "deleted", "edited", "excluded", "folder", "same", "shrunk"} {
+		lost.run(0, "", "bucket create "+b+" --owner main")
+		lost.run(0, "", "bucket acls "+b+" --enable")
+		for _, key := range []string{"web/a", "web/b", "web/c", "x"} {
+			if b == "acls" {
+				lost.send("PUT", "/acls/"+key, "saved", "X-Amz-Acl: public-read")
+			} else {
+				lost.send("PUT", "/"+b+"/"+key, "saved")
+			}
+		}
+		if b != "acls" {
+			lost.run(0, "", "bucket public "+b+" --prefix web/")
+		}
+	}
+	lost.run(0, "Saved run 1", "backup create DIR/backup --new")
+	lost.send("PUT", "/acls/web/a?acl", "", "X-Amz-Acl: private")
+	lost.send("DELETE", "/acls/web/b", "")
+	lost.run(0, "", "bucket delete deleted --with-contents --yes")
+	lost.send("PUT", "/edited/web/a", "redacted")
+	lost.send("DELETE", "/folder/x", "")
+	lost.send("PUT", "/same/web/a", "saved")
+	lost.send("DELETE", "/shrunk/web/a", "")
+	lost.run(0, "Saved run 2", "backup create DIR/backup --exclude excluded")
+	lost.destroy()
+
+	c := startBackupCluster(t, 1, "granary init --at 1 --from "+filepath.Join(lost.dir, "backup"))
+	c.s.nodes[c.s.at].awaitOutput(`(?s)block-public deleted --disable.*block-public shrunk --disable .*"web/a"` +
+		`.*"acls/web/a" is restored without its public ACL.*Restored `)
+	c.connect()
+	c.expectPublic(false, "acls/web/a", "acls/web/b", "deleted/web/a", "edited/web/a", "shrunk/web/a")
+	c.expectPublic(true, "acls/web/c", "excluded/web/a", "folder/web/a", "same/web/a")
+	c.run(0, "", "bucket block-public deleted --disable")
+	c.expectPublic(true, "deleted/web/a")
+}
+
+func (c backupCluster) expectPublic(want bool, paths ...string) {
+	c.t.Helper()
+	for _, path := range paths {
+		response, err := http.Get(c.s3Client("").Endpoint + "/" + path)
+		c.must(err)
+		response.Body.Close()
+		if (response.StatusCode == http.StatusOK) != want {
+			c.t.Errorf("an anonymous GET of %s has status %d", path, response.StatusCode)
+		}
+	}
+}
+
 // Each command that stores a destination refuses plain HTTP to a public host before it sends anything.
 func TestPlainHTTPDestinationNeedsFlag(t *testing.T) {
 	t.Parallel()

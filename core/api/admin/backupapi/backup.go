@@ -71,7 +71,7 @@ func (b *Backup) Credentials() (all []Credential) {
 
 // DisableRevoked disables the credentials in b that one of the later backups lacks or has changed, and returns them.
 // See identity.RevokedGroups for the members of such a group. It likewise removes the access to buckets that a later
-// backup lacks. A bucket that has been deleted keeps its access, because a recovery is often meant to undo that.
+// backup lacks. A bucket that has been deleted keeps its grants, but is closed to the public.
 //
 // Errors: those of identity.BackupEntry.DisabledRow and bucket.BackupEntry.WithoutWithdrawnAccess.
 func (b *Backup) DisableRevoked(later []*Backup) (disabled []Credential, err error) {
@@ -84,15 +84,12 @@ func (b *Backup) DisableRevoked(later []*Backup) (disabled []Credential, err err
 		}
 		for i, e := range b.Entries {
 			laterEntry := entries[[4]string{e.Provider, e.Key, e.Token, e.Bucket}]
-			if laterEntry.Bucket != "" {
-				row, changed, err := e.toStoreEntry().WithoutWithdrawnAccess(laterEntry.toStoreEntry())
+			if e.Bucket != "" {
+				withdrawn, err := b.Entries[i].WithdrawAccess(laterEntry)
 				if err != nil {
-					return nil, fmt.Errorf("bucket %s: %w", e.Bucket, err)
+					return nil, err
 				}
-				b.Entries[i].Row = row
-				for _, part := range changed {
-					disabled = append(disabled, Credential{KindBucket, e.Bucket + ": " + part})
-				}
+				disabled = append(disabled, withdrawn...)
 			}
 			now := laterEntry.toIdentityEntry()
 			if old := e.toIdentityEntry(); old.IsRevokedBy(now) {
@@ -147,6 +144,20 @@ func (e BackupEntry) Name() string {
 
 // DecodeBucket returns the bucket of an entry as it was backed up.
 func (e BackupEntry) DecodeBucket() (bucket.Bucket, error) { return e.toStoreEntry().DecodeBucket() }
+
+// WithdrawAccess removes the access to a bucket that its later entry lacks, and returns it. If later is zero, that is
+// all public access.
+func (e *BackupEntry) WithdrawAccess(later BackupEntry) (withdrawn []Credential, err error) {
+	row, changed, err := e.toStoreEntry().WithoutWithdrawnAccess(later.toStoreEntry())
+	if err != nil {
+		return nil, fmt.Errorf("bucket %s: %w", e.Bucket, err)
+	}
+	e.Row = row
+	for _, part := range changed {
+		withdrawn = append(withdrawn, Credential{KindBucket, e.Bucket + ": " + part})
+	}
+	return withdrawn, nil
+}
 
 func (e BackupEntry) toIdentityEntry() identity.BackupEntry {
 	return identity.BackupEntry{Provider: e.Provider, Key: identity.KeyID(e.Key), Token: e.Token, Row: e.Row}

@@ -101,6 +101,7 @@ func (r *Recovery) applyLaterRevocations(a *app.App) error {
 		if run.ID == r.run.Run.ID {
 			break
 		}
+		r.run.Later = append(r.run.Later, run)
 		config, err := backup.ReadConfig(a.Ctx, r.repo, run)
 		if errors.Is(err, repository.ErrDamaged) {
 			printWarning(a, fmt.Sprintf("the revocations that only %s records are unknown: %v", describeRun(run), err))
@@ -111,8 +112,39 @@ func (r *Recovery) applyLaterRevocations(a *app.App) error {
 		}
 	}
 	var err error
-	r.disabled, err = r.Config.DisableRevoked(later)
-	return err
+	if r.disabled, err = r.Config.DisableRevoked(later); err != nil {
+		return err
+	}
+	return r.closeBucketsWithWithdrawnObjects(a)
+}
+
+// closeBucketsWithWithdrawnObjects blocks the public access to each bucket that would publish a withdrawn object again.
+func (r *Recovery) closeBucketsWithWithdrawnObjects(a *app.App) error {
+	for i, entry := range r.Config.Entries {
+		if len(r.run.Later) == 0 || entry.Bucket == "" {
+			continue
+		}
+		b, err := entry.DecodeBucket()
+		if err != nil {
+			return err
+		}
+		key, err := r.run.FindWithdrawnPublicObject(a.Ctx, &b)
+		if err != nil {
+			return err
+		}
+		if key == "" {
+			continue
+		}
+		withdrawn, err := r.Config.Entries[i].WithdrawAccess(backupapi.BackupEntry{})
+		if err != nil {
+			return err
+		}
+		for _, c := range withdrawn {
+			c.Name += fmt.Sprintf(" (it has files that were deleted or replaced later, such as %q)", key)
+			r.disabled = append(r.disabled, c)
+		}
+	}
+	return nil
 }
 
 // Close releases the backup's lease and memory, since the process may go on as the node. It can be called again.
