@@ -264,6 +264,13 @@ func (b *Bucket) ListUploads(ctx context.Context, key string) (ids []string, err
 	}
 }
 
+// FindUpload returns the key of one of the bucket's incomplete multipart uploads, or "" if there is none.
+func (b *Bucket) FindUpload(ctx context.Context) (key string, err error) {
+	var doc struct{ Upload struct{ Key string } }
+	err = b.getBucketXML(ctx, url.Values{"uploads": {""}, "max-uploads": {"1"}}, "ListMultipartUploadsResult", &doc)
+	return doc.Upload.Key, err
+}
+
 // CompleteUpload completes a multipart upload with the given parts. h may hold conditional headers.
 func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, h http.Header, parts []Part) error {
 	type part struct {

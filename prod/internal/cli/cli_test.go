@@ -250,7 +250,7 @@ func TestGolden(t *testing.T) {
 				"POST /v1/buckets/photos/private": bucketJSON},
 		},
 		"bucket-acls": {
-			args: "bucket acls photos --enable",
+			args: "bucket acls photos --enable --yes",
 			answers: map[string]string{
 				"PUT /v1/buckets/photos/acls": `{"name":"photos","acls":true,"public_list":true}`},
 		},

@@ -144,3 +144,32 @@ func TestPublishByAliasBesideOutsideLink(t *testing.T) {
 	run("website publish pages www.example.org --delete", `1 deleted, 2 skipped (hidden, or no file inside the `+
 		`directory), such as "p"`)
 }
+
+func TestPublishNeedsConsentToOpenIncompleteUploads(t *testing.T) {
+	t.Parallel()
+	c := startBackupCluster(t, 1, "granary init")
+	c.s.runLines("granary key create main\ngranary bucket create family --owner main")
+	c.connect()
+	writeFiles(t, c.dir, map[string]string{"pages/index.html": "<h1>home"})
+	c.send("POST", "/family/video.mp4?uploads", "")
+	c.run(ExitFailed, `(?s)incomplete uploads.*"video.mp4".*--yes`, "website publish DIR/pages family")
+	c.run(0, "1 uploaded", "website publish DIR/pages family --yes")
+}
+
+func TestEnablingACLsNeedsConsentToRepublish(t *testing.T) {
+	t.Parallel()
+	c := startBackupCluster(t, 1, "granary init")
+	c.s.runLines("granary key create main\ngranary bucket create family --owner main")
+	c.connect()
+	c.run(0, "", "bucket versioning family --enable")
+	c.send("PUT", "/family/private", "")
+	c.send("DELETE", "/family/private", "")
+	c.run(0, "enabled", "bucket acls family --enable")
+	c.send("PUT", "/family/passport", "", "X-Amz-Acl: public-read")
+	c.run(0, "enabled", "bucket acls family --enable")
+	c.run(0, "", "bucket private family")
+	c.run(ExitFailed, `(?s)"passport".*--yes`, "bucket acls family --enable")
+	c.expectPublic(false, "family/passport")
+	c.run(0, "enabled", "bucket acls family --enable --yes")
+	c.expectPublic(true, "family/passport")
+}

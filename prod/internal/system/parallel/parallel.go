@@ -46,6 +46,12 @@ func ForEach[T any](
 	return err
 }
 
+// Run calls a few functions concurrently. The first error cancels the others, and is returned.
+func Run(ctx context.Context, steps ...func(context.Context) error) error {
+	call := func(ctx context.Context, step func(context.Context) error) error { return step(ctx) }
+	return ForEach(ctx, Values(steps), NoContent, call)
+}
+
 // NoContent is the size function of ForEach for calls that send only short requests.
 func NoContent[T any](T) int64 { return 0 }
 

@@ -2,13 +2,19 @@ package bucketcmd
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/policy"
+	"granary/core/store/object"
+	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/system/parallel"
 	"granary/prod/textfile"
 )
 
@@ -43,12 +49,58 @@ type bucketACLsCmd struct {
 	Disable bool   `xor:"change" required:"" help:"Reject new public ACLs, and ignore existing ones."`
 
 	PublicList *bool `help:"Set the bucket's own ACL, which lets everybody list it; =false reverses that."`
+	Yes        bool  `help:"Confirm that objects with an earlier public ACL become public again."`
 }
 
 // Run enables or disables the ACLs of a bucket and its objects.
 func (c bucketACLsCmd) Run(a *app.App) error {
+	if c.Enable && !c.Yes {
+		if err := c.confirmDormantACLs(a); err != nil {
+			return err
+		}
+	}
 	in := bucketapi.SetACLsRequest{Enabled: c.Enable, PublicList: c.PublicList}
 	return changeSettings(a, admin.SetACLs.For(c.Name), in, aclsView)
+}
+
+// confirmDormantACLs asks for consent if a version has kept a public ACL while ACLs were disabled.
+func (c bucketACLsCmd) confirmDormantACLs(a *app.App) error {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	var b bucketapi.Bucket
+	if err := admin.GetBucket.For(c.Name).Call(a.Ctx, server, nil, &b); err != nil {
+		return err
+	}
+	if b.ACLs {
+		return nil
+	}
+
+	var public atomic.Pointer[string]
+	errFound := errors.New("found")
+	versions := contents.Bucket{Client: server, Name: b.Name}
+	inspect := func(ctx context.Context, e contents.Entry) error {
+		v, err := versions.Stat(ctx, e)
+		if v.Header(object.HeaderACL) != "" {
+			public.Store(&e.Key)
+			return errFound
+		}
+		if errors.Is(err, contents.ErrGone) || errors.Is(err, contents.ErrEncrypted) { // strangers cannot read those
+			return nil
+		}
+		return err
+	}
+	err = parallel.ForEach(a.Ctx, versions.List(a.Ctx, ""), parallel.NoContent, inspect)
+	if key := public.Load(); key != nil {
+		return a.ConfirmPlan(false, "This command will:", []string{
+			fmt.Sprintf("Let anybody read the objects that have kept an earlier public ACL, such as %q.", *key),
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("look for earlier public ACLs: %w. To enable ACLs whatever they publish, add --yes", err)
+	}
+	return nil
 }
 
 type bucketPolicyCmd struct {

@@ -136,7 +136,7 @@ func (p *websitePublisher) run(a *app.App) error {
 	ctx := a.Ctx
 	err := p.listObjects(ctx)
 	if s3client.IsNotFound(err) {
-		err = p.createBucket(a)
+		return p.publishNewBucket(a)
 	}
 	if err != nil {
 		return err
@@ -153,6 +153,28 @@ func (p *websitePublisher) run(a *app.App) error {
 		return err
 	}
 
+	if err := p.uploadFiles(ctx); err != nil {
+		return err
+	}
+	if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, p.deleteObject); err != nil {
+		return err
+	}
+	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
+}
+
+// publishNewBucket changes the settings during the uploads, except for the policy that opens the finished website.
+func (p *websitePublisher) publishNewBucket(a *app.App) error {
+	if err := p.bucket.CreateBucket(a.Ctx); err != nil {
+		return err
+	}
+	findOwner := func(context.Context) error { return p.findOwner(a) }
+	if err := parallel.Run(a.Ctx, findOwner, p.configureWebsite, p.uploadFiles); err != nil {
+		return err
+	}
+	return p.allowPublicRead(a.Ctx)
+}
+
+func (p *websitePublisher) uploadFiles(ctx context.Context) error {
 	for phase := range 4 {
 		isOfOtherPhase := func(key string) bool { return uploadPhase(key) != phase }
 		keys := slices.DeleteFunc(slices.Sorted(maps.Keys(p.files)), isOfOtherPhase)
@@ -160,11 +182,7 @@ func (p *websitePublisher) run(a *app.App) error {
 			return err
 		}
 	}
-
-	if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, p.deleteObject); err != nil {
-		return err
-	}
-	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
+	return nil
 }
 
 func (p *websitePublisher) hasFile(key string) bool { return p.files[key].path != "" }
@@ -196,12 +214,9 @@ func (p *websitePublisher) listObjects(ctx context.Context) error {
 	}
 }
 
-// createBucket creates the bucket, and records its owner, whom the server may have chosen.
-func (p *websitePublisher) createBucket(a *app.App) error {
+// findOwner records the owner of a new bucket, whom the server may have chosen.
+func (p *websitePublisher) findOwner(a *app.App) error {
 	p.result.Owner = p.bucket.Key
-	if err := p.bucket.CreateBucket(a.Ctx); err != nil {
-		return err
-	}
 	if p.result.Owner != "" {
 		return nil
 	}
@@ -317,19 +332,26 @@ func websiteConfigXML(index, errorDoc string) string {
 	return "<WebsiteConfiguration>" + text + "</WebsiteConfiguration>"
 }
 
-// confirmOpening asks for consent if the publication would make other objects than the directory's files public.
+// confirmOpening asks for consent if the publication would make other objects than the directory's files public, or
+// those that incomplete uploads will create.
 func (p *websitePublisher) confirmOpening(a *app.App, others []string) error {
-	if len(others) == 0 {
-		return nil
-	}
 	document, err := p.publicPolicy(a.Ctx)
 	if document == "" {
 		return err
 	}
+	var exposed string
+	if len(others) > 0 {
+		exposed = fmt.Sprintf("its other objects: %d, such as %q", len(others), others[0])
+	} else if key, err := p.bucket.FindUpload(a.Ctx); err != nil {
+		return err
+	} else if key == "" {
+		return nil
+	} else {
+		exposed = fmt.Sprintf("its incomplete uploads once they are completed, such as %q", key)
+	}
 	return a.ConfirmPlan(p.Yes, fmt.Sprintf("The bucket %s is not public yet. This command will:", p.Bucket), []string{
 		"Upload the files of " + p.Folder + ".",
-		fmt.Sprintf("Let anybody read the whole bucket, including its other objects: %d, such as %q.", len(others),
-			others[0]),
+		"Let anybody read the whole bucket, including " + exposed + ".",
 	})
 }
 
