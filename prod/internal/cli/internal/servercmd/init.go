@@ -103,8 +103,8 @@ const foregroundHelp = "Unless the node is running already, as the package's ser
 // Help implements kong.HelpProvider.
 func (Init) Help() string {
 	return foregroundHelp + "\n\nWebsites, K2V and mail need listeners, such as --set " +
-		"web.listen=127.0.0.1:3902, --set k2v.listen=127.0.0.1:3904 or --set mail.imap_listen=127.0.0.1:1143." +
-		" See granary config example."
+		"web.listen=127.0.0.1:3902, --set k2v.listen=127.0.0.1:3904, --set mail.imap_listen=127.0.0.1:1143 or, " +
+		"to receive mail, --set mail.lmtp_listen=127.0.0.1:2424. See granary config example."
 }
 
 // Run creates a cluster with this machine as its first node, or converts the --dev store in the data
