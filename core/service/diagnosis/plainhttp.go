@@ -16,12 +16,9 @@ import (
 func (h *Service) plainDestinationWarnings() (list health.Warnings) {
 	// Damaged metadata has its own warning.
 	var destinations []string
-	if scan, err := h.scanBuckets(); err == nil {
-		for _, name := range scan.exposedBuckets { // read again, so that a correction ends the warning at once
-			if found, _ := h.Buckets.Search(bucket.SearchQuery{From: name, Limit: 1}); len(found) == 1 {
-				destinations = append(destinations, ListDestinationURLs(&found[0])...)
-			}
-		}
+	buckets, _ := h.findBuckets(exposedDestination)
+	for _, b := range buckets {
+		destinations = append(destinations, ListDestinationURLs(&b)...)
 	}
 	webhooks, _ := h.Buckets.Cluster().Webhooks()
 	for _, w := range webhooks {

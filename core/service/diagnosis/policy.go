@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
+	"granary/core/s3/importstate"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
@@ -39,8 +40,11 @@ func (h *Service) policyWarnings() (list health.Warnings) {
 
 // conditionWarnings returns a warning for each stored policy with a condition key that its actions lack. Such policies
 // are refused now, but an earlier version may have stored them, or a backup restored them.
-func (h *Service) conditionWarnings() health.Warnings {
-	list, err := h.bucketConditionWarnings()
+func (h *Service) conditionWarnings() (list health.Warnings) {
+	buckets, err := h.findBuckets(misplacedConditionKey)
+	for _, b := range buckets {
+		list.Add(misplacedKeyWarning("bucket "+b.Name, b.Policy.DescribeMisplacedKey()))
+	}
 	if err != nil {
 		list.Add(unreadableWarning(warning.PolicyCondition, "buckets", "the bucket policies cannot be checked", err))
 	}
@@ -69,12 +73,10 @@ func misplacedKeyWarning(subject, problem string) health.Warning {
 // policyScan is the result of reading all bucket policies. Alerts collect the warnings every few seconds, so a scan is
 // repeated only after policyScanPause or, if there are few buckets, after one has changed.
 type policyScan struct {
-	settings merkle.Digest // of the buckets, before the scan
-	began    time.Duration // on the Env.Now clock
-	buckets  []string      // those with a misplaced condition key, at most policyWarningsMax
-	// exposedBuckets has the buckets with a destination that is reached without TLS, up to the same number.
-	exposedBuckets []string
-	needed         membership.Services // for the content of the buckets
+	settings merkle.Digest                // of the buckets, before the scan
+	began    time.Duration                // on the Env.Now clock
+	buckets  [bucketProblemCount][]string // at most policyWarningsMax for each problem
+	needed   membership.Services          // for the content of the buckets
 }
 
 const (
@@ -84,26 +86,59 @@ const (
 	policyScanPause    = time.Hour
 )
 
-// bucketConditionWarnings reads the buckets that the last scan has found again, so that a correction ends its warning
-// at once.
-func (h *Service) bucketConditionWarnings() (list health.Warnings, err error) {
+// bucketProblem is a reason for a warning that a policyScan looks for.
+type bucketProblem int
+
+const (
+	misplacedConditionKey bucketProblem = iota
+	exposedDestination                  // one that is reached without TLS
+	runningImport
+	bucketProblemCount
+)
+
+func (p bucketProblem) affects(b *bucket.Bucket) bool {
+	switch p {
+	case misplacedConditionKey:
+		return b.Policy.DescribeMisplacedKey() != ""
+	case exposedDestination:
+		return slices.ContainsFunc(ListDestinationURLs(b), func(url string) bool { return FindExposedHost(url) != "" })
+	}
+	return importstate.IsRunning(b.Tags)
+}
+
+// findBuckets returns the buckets in which the last scan has found a problem. It reads them again, so that a correction
+// ends the warning at once.
+func (h *Service) findBuckets(p bucketProblem) (buckets []bucket.Bucket, err error) {
 	scan, err := h.scanBuckets()
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range scan.buckets {
+	for _, name := range scan.buckets[p] {
 		found, err := h.Buckets.Search(bucket.SearchQuery{From: name, Limit: 1})
 		if err != nil {
 			return nil, err
 		}
-		if len(found) == 1 && found[0].Name == name {
-			subject, problem := "bucket "+name, found[0].Policy.DescribeMisplacedKey()
-			if problem != "" {
-				list.Add(misplacedKeyWarning(subject, problem))
-			}
+		if len(found) == 1 && found[0].Name == name && p.affects(&found[0]) {
+			buckets = append(buckets, found[0])
 		}
 	}
-	return list, nil
+	return buckets, nil
+}
+
+// importWarnings returns a note about each bucket whose import has not ended.
+func (h *Service) importWarnings() (list health.Warnings) {
+	buckets, _ := h.findBuckets(runningImport) // damaged metadata has its own warning
+	for _, b := range buckets {
+		list.Add(health.Warning{
+			Kind:    warning.ImportRunning,
+			Subject: b.Name,
+			Title:   fmt.Sprintf("an import into bucket %s has not ended", b.Name),
+			Cause:   "Until it does, the bucket refuses deletions that the import could undo.",
+			Remedy: fmt.Sprintf("If its command has stopped, repeat it. To end the import as it is, run "+
+				"`granary bucket end-import %s`.", b.Name),
+		})
+	}
+	return list
 }
 
 // scanBuckets returns the last policyScan, which it repeats first if that is due.
@@ -130,19 +165,16 @@ func (h *Service) scanBuckets() (*policyScan, error) {
 			return nil, err
 		}
 		for i := range page {
-			if page[i].Policy.DescribeMisplacedKey() != "" && len(scan.buckets) < policyWarningsMax {
-				scan.buckets = append(scan.buckets, page[i].Name)
+			for p := range bucketProblemCount {
+				if len(scan.buckets[p]) < policyWarningsMax && p.affects(&page[i]) {
+					scan.buckets[p] = append(scan.buckets[p], page[i].Name)
+				}
 			}
 			needed, err := h.findNeededServices(&page[i])
 			if err != nil {
 				return nil, err
 			}
 			scan.needed |= needed
-			isExposed := func(url string) bool { return FindExposedHost(url) != "" }
-			urls := ListDestinationURLs(&page[i])
-			if slices.ContainsFunc(urls, isExposed) && len(scan.exposedBuckets) < policyWarningsMax {
-				scan.exposedBuckets = append(scan.exposedBuckets, page[i].Name)
-			}
 		}
 		if len(page) < query.Limit {
 			break

@@ -71,6 +71,7 @@ func (h *Service) clusterWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		h.missingBackupWarnings(f, c, getSurvey),
 		h.backupWarnings(),
 		h.restoredReplicationWarnings(),
+		h.importWarnings(),
 	)
 	if s.Integrity != nil {
 		list = append(list, s.Integrity.unreadableWarnings()...)

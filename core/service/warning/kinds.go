@@ -429,6 +429,10 @@ var (
 		Severity: Normal,
 		Summary:  "Since a recovery, a bucket replicates only the objects that change.",
 	})
+	ImportRunning = declare("import-running", Spec{
+		Severity: Note,
+		Summary:  "An import into a bucket has not ended.",
+	})
 	BucketChangeInterrupted = declare("bucket-change-interrupted", Spec{
 		Severity: Normal,
 		Summary:  "A node has ended an interrupted change to a bucket's versioning or object lock.",

@@ -188,6 +188,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow("granary user disable lodger")
 	f.followed = append(f.followed, "granary bucket delete-old-versions BUCKET") // TestPurgeCommands runs it
 	f.followed = append(f.followed, "granary mail purge ADDRESS")                // TestMailOnFullDisk runs it
+	f.followed = append(f.followed, "granary bucket end-import BUCKET")          // testImportState runs it
 	f.followed = append(f.followed, "granary node accept-loss")                  // its action adds a node, as below
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
 		// TestMergeAfterAllNodesWereRestored runs these.

@@ -52,7 +52,17 @@ func testImportState(c importCase, f *fakeSource) {
 		c.Errorf("a purge: exit %d: %s", code, text)
 	}
 
+	isInStatus := func() bool {
+		_, text := startGranary(c.T, c.dir, "status", "--details").awaitExit()
+		return strings.Contains(text, "granary bucket end-import state")
+	}
+	if !isInStatus() {
+		c.Error("the status does not mention the import")
+	}
 	c.mustRun("bucket", "end-import", "state")
+	if isInStatus() {
+		c.Error("the status mentions an import that has ended")
+	}
 	c.expectDeletion("b", "")
 	f.update(func() { f.versions[0].unreadable = false })
 	c.expectImport(1, "state/b: missing.*has finished.*--reopen")
