@@ -5,7 +5,7 @@
 // so an attempt counts as failed once its heartbeats have stopped.
 //
 // A third file holds the destination's findings: the problems that outlast a complete run, such as damage in an earlier
-// run or a failed prune.
+// run or a failed prune. A fourth holds the arguments with which commands reach an S3 destination.
 //
 // This package is not public API, and may change at any time.
 package backuplog
@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/rt"
@@ -27,6 +28,10 @@ import (
 const (
 	runsPrefix    = "backup/runs/"
 	attemptPrefix = "backup/attempt/"
+	accessPrefix  = "backup/access/"
+
+	// featureArguments allows Access and Finding.Flags.
+	featureArguments feature.Feature = 8
 
 	// NameMax is the maximum length of a destination's name, in bytes.
 	NameMax = 1000
@@ -65,6 +70,13 @@ type attempt struct {
 	Failure   string `cbor:"2,keyasint,omitempty"`
 }
 
+// Access holds the ID of the key with which the last run has opened an S3 destination, and the region if it was given.
+// It is the content of a file under accessPrefix.
+type Access struct {
+	Key    string `cbor:"1,keyasint"`
+	Region string `cbor:"2,keyasint,omitempty"`
+}
+
 // Destination is the state of the backups to one directory or URL.
 type Destination struct {
 	Name string
@@ -75,6 +87,7 @@ type Destination struct {
 	Failure string
 	// IntervalDays is the usual time between runs, and at least 1.
 	IntervalDays int
+	Access       Access // zero if it is unknown
 	Condition
 }
 
@@ -86,17 +99,21 @@ type Log struct {
 	Files   *bucket.ClusterStore
 }
 
+// RecordAccess remembers how a destination is opened. It does nothing until an upgrade to its level is finished.
+func (l *Log) RecordAccess(ctx context.Context, name string, access Access) error {
+	if l.Cluster.RequireFeature(featureArguments) != nil {
+		return nil
+	}
+	return l.writeRecord(ctx, accessPrefix+name, access)
+}
+
 // RecordHeartbeat records that a run has started, or is still in progress.
 func (l *Log) RecordHeartbeat(ctx context.Context, name string) error {
 	d, err := l.readDestination(name)
 	if err != nil {
 		return err
 	}
-	raw, err := codec.Marshal(attempt{Heartbeat: l.Env.Wall().Unix(), Failure: d.Failure})
-	if err != nil {
-		return err
-	}
-	return l.Files.WriteFile(ctx, attemptPrefix+name, raw)
+	return l.writeRecord(ctx, attemptPrefix+name, attempt{Heartbeat: l.Env.Wall().Unix(), Failure: d.Failure})
 }
 
 // expectsBackups reports whether the cluster, or one that it has replaced, has completed a backup to any destination.
@@ -115,26 +132,18 @@ func (l *Log) RecordFailure(ctx context.Context, name, reason string) error {
 	if !isKnown && !l.expectsBackups(all) {
 		return nil
 	}
-	raw, err := codec.Marshal(attempt{Failure: reason})
-	if err != nil {
-		return err
-	}
-	return l.Files.WriteFile(ctx, attemptPrefix+name, raw)
+	return l.writeRecord(ctx, attemptPrefix+name, attempt{Failure: reason})
 }
 
 // RecordCompletion records a run that is complete and durable. node is the value of Run.Node.
 func (l *Log) RecordCompletion(ctx context.Context, name, repository, id, node string) error {
 	run := Run{Repository: repository, ID: id, Ended: l.Env.Wall().Unix(), Node: node}
 
-	h, err := l.readHistory(name)
-	if err != nil {
+	var h history
+	if err := l.readRecord(runsPrefix+name, &h); err != nil {
 		return err
 	}
-	raw, err := codec.Marshal(h.withRun(run))
-	if err != nil {
-		return err
-	}
-	if err := l.Files.WriteFile(ctx, runsPrefix+name, raw); err != nil {
+	if err := l.writeRecord(ctx, runsPrefix+name, h.withRun(run)); err != nil {
 		return err
 	}
 	return l.Files.WriteFile(ctx, attemptPrefix+name, nil)
@@ -151,13 +160,16 @@ func (l *Log) Forget(ctx context.Context, name string) error {
 	if !slices.Contains(names, name) {
 		return fmt.Errorf("%.200q: %w", name, ErrNoSuchDestination)
 	}
-	if err := l.Files.WriteFile(ctx, attemptPrefix+name, nil); err != nil {
-		return err
+	prefixes := []string{accessPrefix, attemptPrefix, runsPrefix, findingsPrefix}
+	if l.Cluster.RequireFeature(featureArguments) != nil {
+		prefixes = prefixes[1:]
 	}
-	if err := l.Files.WriteFile(ctx, runsPrefix+name, nil); err != nil {
-		return err
+	for _, prefix := range prefixes {
+		if err := l.Files.WriteFile(ctx, prefix+name, nil); err != nil {
+			return err
+		}
 	}
-	return l.Files.WriteFile(ctx, findingsPrefix+name, nil)
+	return nil
 }
 
 // Destinations returns all destinations, sorted by name.
@@ -185,14 +197,10 @@ func (l *Log) listNames() (names []string, err error) {
 }
 
 func (l *Log) readDestination(name string) (Destination, error) {
-	h, err := l.readHistory(name)
-	if err != nil {
-		return Destination{}, err
-	}
+	var h history
 	var a attempt
-	raw, err := l.Files.LocalFile(attemptPrefix + name)
-	if err == nil && raw != nil {
-		err = codec.Unmarshal(raw, &a)
+	if err := errors.Join(l.readRecord(runsPrefix+name, &h), l.readRecord(attemptPrefix+name, &a)); err != nil {
+		return Destination{}, err
 	}
 
 	now := l.Env.Wall()
@@ -204,18 +212,25 @@ func (l *Log) readDestination(name string) (Destination, error) {
 	if intervals := h.listIntervals(); len(intervals) > 0 {
 		d.IntervalDays = max(1, int(intervals[(len(intervals)-1)/2].Round(day)/day))
 	}
-	if err == nil {
-		d.Condition, err = l.readCondition(name)
-	}
+	err := errors.Join(l.readRecord(findingsPrefix+name, &d.Condition), l.readRecord(accessPrefix+name, &d.Access))
 	return d, err
 }
 
-func (l *Log) readHistory(name string) (h history, err error) {
-	raw, err := l.Files.LocalFile(runsPrefix + name)
+// readRecord decodes a file. It leaves record unchanged if there is none.
+func (l *Log) readRecord(file string, record any) error {
+	raw, err := l.Files.LocalFile(file)
 	if err == nil && raw != nil {
-		err = codec.Unmarshal(raw, &h)
+		err = codec.Unmarshal(raw, record)
 	}
-	return h, err
+	return err
+}
+
+func (l *Log) writeRecord(ctx context.Context, file string, record any) error {
+	raw, err := codec.Marshal(record)
+	if err != nil {
+		return err
+	}
+	return l.Files.WriteFile(ctx, file, raw)
 }
 
 func (h history) withRun(run Run) history {

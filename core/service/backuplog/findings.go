@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"granary/core/lib/codec"
 )
 
 const (
@@ -41,6 +39,8 @@ type Finding struct {
 	// Repository tells apart the disks that take turns at a destination. It is empty if none could be opened.
 	Repository string `cbor:"2,keyasint,omitempty"`
 	Text       string `cbor:"3,keyasint"`
+	// Flags completes the command that ends the problem, such as --release 3. It is empty if it is unknown.
+	Flags []string `cbor:"4,keyasint,omitempty"`
 }
 
 // Condition holds the findings of the commands about a destination. It is the content of a file under findingsPrefix.
@@ -95,23 +95,17 @@ func (l *Log) RecordFindings(ctx context.Context, name string, r Report) error {
 		return nil
 	}
 
-	c, err := l.readCondition(name)
-	if err != nil {
+	var c Condition
+	if err := l.readRecord(findingsPrefix+name, &c); err != nil {
 		return err
 	}
-	raw, err := codec.Marshal(c.withReport(r, l.Env.Wall()))
-	if err != nil {
-		return err
+	c = c.withReport(r, l.Env.Wall())
+	if l.Cluster.RequireFeature(featureArguments) != nil {
+		for i := range c.Findings {
+			c.Findings[i].Flags = nil
+		}
 	}
-	return l.Files.WriteFile(ctx, findingsPrefix+name, raw)
-}
-
-func (l *Log) readCondition(name string) (c Condition, err error) {
-	raw, err := l.Files.LocalFile(findingsPrefix + name)
-	if err == nil && raw != nil {
-		err = codec.Unmarshal(raw, &c)
-	}
-	return c, err
+	return l.writeRecord(ctx, findingsPrefix+name, c)
 }
 
 // RecordJob records the outcome of a scheduled job, such as a systemd unit. Jobs are separate from destinations,

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,6 +44,9 @@ type BackupSummary struct {
 // the same Running, Overdue and Error.
 type BackupDestination struct {
 	Destination string `json:"destination"` // directory or URL
+	// Key is the ID of the access key with which the last run has opened a URL, and Region the region if it was given.
+	Key    string `json:"key,omitempty"`
+	Region string `json:"region,omitempty"`
 	// Repository, LastRun and LastComplete describe the last complete run. They are absent if there is none.
 	Repository   string    `json:"repository,omitempty"`
 	LastRun      string    `json:"last_run,omitempty"`
@@ -61,6 +65,8 @@ type BackupFinding struct {
 	Topic string `json:"topic"`
 	// Text gives the cause or, for shrunk and nested, the buckets. In a report, an empty text ends the problem.
 	Text string `json:"text"`
+	// Flags completes the command that ends the problem: prune for shrunk, and retention for retention.
+	Flags []string `json:"flags,omitempty"`
 }
 
 func describeRestore(o membership.Origin) *Restore {
@@ -234,12 +240,25 @@ func describeBackupStart(d backuplog.Destination, isOnlyDestination bool, failed
 		"granary-backup`), or else with `granary backup create %s`", where, formatDestination(d))
 }
 
-// formatDestination returns the arguments of a command that opens a backup. The cluster does not know its access key.
+// formatDestination returns the arguments of a command that opens a backup.
 func formatDestination(d backuplog.Destination) string {
-	if strings.Contains(d.Name, "://") {
-		return phrase.QuoteForShell(d.Name) + " --key KEY"
+	text := phrase.QuoteForShell(d.Name)
+	if d.Access.Key != "" {
+		text += " --key " + phrase.QuoteForShell(d.Access.Key)
 	}
-	return phrase.QuoteForShell(d.Name)
+	if d.Access.Region != "" {
+		text += " --region " + phrase.QuoteForShell(d.Access.Region)
+	}
+	return text
+}
+
+// formatFlags returns the flags of a finding for a shell, or the placeholder if it has none.
+func formatFlags(f backuplog.Finding, placeholder string) string {
+	var quoted []string
+	for _, flag := range f.Flags {
+		quoted = append(quoted, phrase.QuoteForShell(flag))
+	}
+	return cmp.Or(strings.Join(quoted, " "), placeholder)
 }
 
 // findingWarnings returns a warning for the newest finding of each topic.
@@ -255,69 +274,48 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 			where += " (on another disk than the last run)"
 		}
 
+		w := health.Warning{Subject: d.Name, Cause: health.Sentence(f.Text)}
 		switch f.Topic {
 		case backuplog.TopicCheck:
-			list.Add(health.Warning{
-				Kind:    warning.BackupCheckFailed,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("the last check of the backup at %s failed", where),
-				Cause:   health.Sentence("the error was: " + f.Text),
-				Remedy:  fmt.Sprintf("Correct that, and run `granary backup check %s`.", quoted),
-			})
+			w.Kind = warning.BackupCheckFailed
+			w.Title = fmt.Sprintf("the last check of the backup at %s failed", where)
+			w.Cause = health.Sentence("the error was: " + f.Text)
+			w.Remedy = fmt.Sprintf("Correct that, and run `granary backup check %s`.", quoted)
 		case backuplog.TopicRetention:
-			list.Add(health.Warning{
-				Kind:    warning.BackupRetention,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("the retention of the backup at %s needs a confirmation", where),
-				Cause:   health.Sentence(f.Text),
-				Remedy: fmt.Sprintf("State how many runs and months to keep with "+
-					"`granary backup retention %s --keep RUNS --keep-monthly MONTHS`, or correct the "+
-					"job's settings.", quoted),
-			})
+			w.Kind = warning.BackupRetention
+			w.Title = fmt.Sprintf("the retention of the backup at %s needs a confirmation", where)
+			w.Remedy = fmt.Sprintf("State how many runs and months to keep with `granary backup retention %s %s`, "+
+				"or correct the job's settings.", quoted, formatFlags(f, "--keep RUNS --keep-monthly MONTHS"))
 		case backuplog.TopicPrune:
-			list.Add(health.Warning{
-				Kind:    warning.BackupPruneFailed,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("the last prune of the backup at %s failed", where),
-				Cause:   health.Sentence("the error was: " + f.Text),
-				Remedy:  "Correct that, and prune again.",
-			})
+			w.Kind = warning.BackupPruneFailed
+			w.Title = fmt.Sprintf("the last prune of the backup at %s failed", where)
+			w.Cause = health.Sentence("the error was: " + f.Text)
+			w.Remedy = "Correct that, and prune again."
 		case backuplog.TopicDamage:
-			list.Add(health.Warning{
-				Kind:    warning.BackupDamaged,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("the backup at %s is damaged", where),
-				Cause:   health.Sentence(f.Text),
-				Remedy: fmt.Sprintf("Make another backup, which saves the damaged data again if the cluster "+
-					"still has it. Then run `granary backup check %s` to see whether any damage remains.", quoted),
-			})
+			w.Kind = warning.BackupDamaged
+			w.Title = fmt.Sprintf("the backup at %s is damaged", where)
+			w.Remedy = fmt.Sprintf("Make another backup, which saves the damaged data again if the cluster still "+
+				"has it. Then run `granary backup check %s` to see whether any damage remains.", quoted)
 		case backuplog.TopicShrunk:
-			list.Add(health.Warning{
-				Kind:    warning.BackupBucketShrunk,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("most of the contents have disappeared from %s", f.Text),
-				Cause:   fmt.Sprintf("A run of the backup at %s found far less data than an earlier one.", where),
-				Remedy: fmt.Sprintf("Unless this was intended, restore the contents from the backup. Then allow "+
-					"the earlier run to be pruned with `granary backup prune %s --release RUN`.", quoted),
-			})
+			w.Kind = warning.BackupBucketShrunk
+			w.Title = fmt.Sprintf("most of the contents have disappeared from %s", f.Text)
+			w.Cause = fmt.Sprintf("A run of the backup at %s found far less data than an earlier one.", where)
+			w.Remedy = fmt.Sprintf("Unless this was intended, restore the contents from the backup. Then allow the "+
+				"earlier run to be pruned with `granary backup prune %s %s`.", quoted, formatFlags(f, "--release RUN"))
 		case backuplog.TopicNested:
-			list.Add(health.Warning{
-				Kind:    warning.BackupNested,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("the backup at %s leaves out the files of another backup", where),
-				Cause:   fmt.Sprintf("Those files are in %s.", f.Text),
-				Remedy: "The output of the run names their folders. Pass each one to --exclude to confirm this, " +
-					"or to --include-backup to save it.",
-			})
+			w.Kind = warning.BackupNested
+			w.Title = fmt.Sprintf("the backup at %s leaves out the files of another backup", where)
+			w.Cause = fmt.Sprintf("Those files are in %s.", f.Text)
+			w.Remedy = "The output of the run names their folders. Pass each one to --exclude to confirm this, " +
+				"or to --include-backup to save it."
 		case backuplog.TopicLocal:
-			list.Add(health.Warning{
-				Kind:    warning.BackupLocal,
-				Subject: d.Name,
-				Title:   fmt.Sprintf("the backup at %s would be lost together with the data", where),
-				Cause:   health.Sentence(f.Text),
-				Remedy:  "Move the backup elsewhere, or accept the risk by passing --allow-local to one run.",
-			})
+			w.Kind = warning.BackupLocal
+			w.Title = fmt.Sprintf("the backup at %s would be lost together with the data", where)
+			w.Remedy = "Move the backup elsewhere, or accept the risk by passing --allow-local to one run."
+		default: // a later version has recorded it
+			continue
 		}
+		list.Add(w)
 	}
 	return list
 }

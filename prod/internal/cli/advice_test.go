@@ -175,11 +175,10 @@ func TestStatusAdvice(t *testing.T) {
 	f.run("granary backup report nightly --exit-status 1")
 	f.follow(f.awaitAdvice("backup-job-failed")...)
 	f.followed = append(f.followed, "granary disk replace PATH") // TestChores runs it
-	// TestBackupJobKeepsHistory runs these.
-	f.followed = append(f.followed, "granary backup run DEST",
-		"granary backup retention DEST --keep 1 --keep-monthly 0")
-	// TestBackupProblemsReachStatus runs these.
-	f.followed = append(f.followed, "granary backup check DEST", "granary backup prune DEST --release RUN")
+	// TestAdviceForS3Destination runs these.
+	f.followed = append(f.followed, "granary backup run DEST", "granary backup retention DEST FLAGS",
+		"granary backup prune DEST FLAGS")
+	f.followed = append(f.followed, "granary backup check DEST")  // TestBackupProblemsReachStatus runs it
 	f.followed = append(f.followed, "granary disk add PATH")      // TestChores runs it
 	f.followed = append(f.followed, "granary layout remove NODE") // TestMoveToFullNode runs it
 	f.run("granary group create family; granary place create group/family")

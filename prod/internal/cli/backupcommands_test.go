@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -302,6 +303,40 @@ func (c backupCluster) expectPublic(want bool, paths ...string) {
 			c.t.Errorf("an anonymous GET of %s has status %d", path, response.StatusCode)
 		}
 	}
+}
+
+// The commands that are advised for an S3 destination work as they are printed, and without its key.
+func TestAdviceForS3Destination(t *testing.T) {
+	t.Parallel()
+	offsite, c := startBackupCluster(t, 1, "granary init"), startBackupCluster(t, 1, "granary init")
+	for _, n := range []backupCluster{offsite, c} {
+		n.s.runLines("granary key create main\ngranary bucket create photos --owner main")
+		n.connect()
+	}
+	c.env = append(slices.Clone(c.env), "GRANARY_BACKUP_SECRET="+offsite.key.Secret)
+	to := offsite.s3Client("")
+	where := to.Endpoint + "/photos --key " + to.Key + " --region " + to.Region
+	c.send("PUT", "/photos/cat.jpg", "saved")
+	c.run(0, "Saved run 1", "backup run --new "+where)
+	c.send("DELETE", "/photos/cat.jpg", "")
+	if text := c.run(0, "", "backup run --keep 5 "+where); strings.Count(text, "Run 1 has data since removed") != 1 {
+		t.Errorf("want the kept run to be named once:\n%s", text)
+	}
+
+	c.run(0, `1 .* complete, kept`, "backup list photos/cat.jpg")
+	c.run(0, "1 restored", "backup restore photos/cat.jpg --at 1")
+	c.expectBackupWarnings("bucket-shrunk", "retention")
+	status := c.s.awaitStatus(func(statusapi.Status) bool { return true }).Warnings.String()
+	for _, command := range []string{"backup prune " + where + " --release 1",
+		"backup retention " + where + " --keep 5 --keep-monthly 12"} {
+		if !strings.Contains(status, command) {
+			t.Errorf("the status does not advise %s:\n%s", command, status)
+		}
+		c.run(0, "", command)
+	}
+	c.expectBackupWarnings()
+	c.run(0, "", "backup forget "+to.Endpoint+"/photos")
+	c.run(ExitUsage, "needs its access key", "backup list "+to.Endpoint+"/photos")
 }
 
 // Each command that stores a destination refuses plain HTTP to a public host before it sends anything.

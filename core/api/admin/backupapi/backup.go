@@ -180,6 +180,8 @@ func (e BackupEntry) toStoreEntry() bucket.BackupEntry {
 type RestoreResult struct {
 	// ReplicatedTo is the bucket's replication target, which may hold newer objects than the backup.
 	ReplicatedTo *bucketapi.ReplicationTarget `json:"replicated_to,omitempty"`
+	// BucketID is the ID of a bucket that was recreated in a running cluster.
+	BucketID string `json:"bucket_id,omitempty"`
 	// Notes describes what the operator still has to do.
 	Notes []string `json:"notes,omitempty"`
 }

@@ -90,8 +90,11 @@ func (h *Handler) RecordBackupFindings(r route.Request, in FindingsReport) (RunR
 		if !slices.Contains(backuplog.Topics, f.Topic) {
 			return RunReceipt{}, route.BadRequest("unknown topic %.40q: want one of %q", f.Topic, backuplog.Topics)
 		}
+		if err := checkName("flags", strings.Join(f.Flags, " ")); err != nil && len(f.Flags) > 0 {
+			return RunReceipt{}, err
+		}
 		report.Findings = append(report.Findings,
-			backuplog.Finding{Topic: f.Topic, Repository: in.Repository, Text: shortenToLine(f.Text)})
+			backuplog.Finding{Topic: f.Topic, Repository: in.Repository, Text: shortenToLine(f.Text), Flags: f.Flags})
 	}
 	return RunReceipt{Recorded: true}, h.Backups.RecordFindings(r.Ctx, in.Destination, report)
 }
@@ -99,7 +102,7 @@ func (h *Handler) RecordBackupFindings(r route.Request, in FindingsReport) (RunR
 func describeFindings(d backuplog.Destination, repository string) (list []diagnosis.BackupFinding) {
 	for _, f := range d.Findings {
 		if f.Repository == repository || f.Repository == "" || repository == "" {
-			list = append(list, diagnosis.BackupFinding{Topic: f.Topic, Text: f.Text})
+			list = append(list, diagnosis.BackupFinding{Topic: f.Topic, Text: f.Text, Flags: f.Flags})
 		}
 	}
 	return list

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/service/backuplog"
 	"granary/core/service/diagnosis"
 )
 
@@ -30,6 +31,9 @@ type RunReport struct {
 	Repository string `json:"repository,omitempty"`
 	Run        string `json:"run,omitempty"`
 	Error      string `json:"error,omitempty"` // why the run failed
+	// Key is the ID of the access key with which a started run has opened a URL, and Region the region if one was given.
+	Key    string `json:"key,omitempty"`
+	Region string `json:"region,omitempty"`
 }
 
 // RunReceipt is the response to the report of a backup command.
@@ -57,6 +61,14 @@ func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, er
 		return receipt, err
 	}
 	switch {
+	case in.Event == RunStarted && in.Key != "":
+		if err := checkName("key and region", in.Key+in.Region); err != nil {
+			return receipt, err
+		}
+		if err := h.Log.RecordAccess(r.Ctx, name, backuplog.Access{Key: in.Key, Region: in.Region}); err != nil {
+			return receipt, err
+		}
+		fallthrough
 	case in.Event == RunStarted:
 		return receipt, h.Backups.RecordHeartbeat(r.Ctx, name)
 	case in.Event == RunFailed:
@@ -84,6 +96,7 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 	all, err := h.Backups.Destinations()
 	for _, d := range all {
 		e := diagnosis.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}
+		e.Key, e.Region = d.Access.Key, d.Access.Region
 		if len(d.Runs) == 0 {
 			e.Findings = describeFindings(d, "")
 			out.Destinations = append(out.Destinations, e)

@@ -119,13 +119,13 @@ func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult
 	if err := h.Buckets.Recreate(r.Ctx, in.toStoreEntry()); err != nil {
 		return RestoreResult{}, err
 	}
+	b, err := h.Buckets.ByName(r.Ctx, in.Bucket)
+	if err != nil {
+		return RestoreResult{}, err
+	}
 	if denials != nil { // after a failure the bucket is empty, and InspectRestoreTarget reports what it lacks
-		b, err := h.Buckets.ByNameFromQuorum(r.Ctx, in.Bucket)
-		if err == nil {
-			b.Policy = denials // so that principals which have been deleted since are accepted
-			err = h.Buckets.SetPolicy(r.Ctx, b, denials)
-		}
-		if err != nil {
+		b.Policy = denials // so that principals which have been deleted since are accepted
+		if err := h.Buckets.SetPolicy(r.Ctx, b, denials); err != nil {
 			return RestoreResult{}, fmt.Errorf("the bucket was recreated without its Deny statements: %w", err)
 		}
 	}
@@ -137,7 +137,7 @@ func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult
 	note := fmt.Sprintf("Bucket %s was recreated without grants, Allow statements, ACL, website, share links, "+
 		"lifecycle rules, notifications, replication, read-through and offline reads. Give access with granary "+
 		"bucket allow.", in.Bucket)
-	return RestoreResult{Notes: append(out.Notes, note)}, nil
+	return RestoreResult{BucketID: b.ID.String(), Notes: append(out.Notes, note)}, nil
 }
 
 // extractDenials returns a policy with the Deny statements of a bucket, or nil if it has none. They matter even without

@@ -51,10 +51,10 @@ type Destination struct {
 
 // secrets holds the secrets that have opened a backup, because standard input cannot be read twice.
 type secrets struct {
-	secretKey  string
-	passphrase app.Secret // has no readings until it is read
-	hasFlaw    bool       // the passphrase has opened the backup, but may not be the one that its owner knows
-	jobText    string     // the content of jobEnvFile, if that was standard input
+	opened     repository.Destination // with the access key, its secret and the region
+	passphrase app.Secret             // has no readings until it is read
+	hasFlaw    bool                   // the passphrase has opened the backup, but may not be the one that its owner knows
+	jobText    string                 // the content of jobEnvFile, if that was standard input
 }
 
 // access is the way in which a command opens a backup.
@@ -76,13 +76,15 @@ func recordName(location string) string {
 }
 
 // formatArguments returns the arguments with which another command opens the same backup.
-func (d Destination) formatArguments() string {
+func (d Destination) formatArguments() string { return d.formatWithRegionFlag("--region") }
+
+func (d Destination) formatWithRegionFlag(regionFlag string) string {
 	text := display.ShellQuoteIfNeeded(d.Location)
 	if d.Key != "" {
 		text += " --key " + display.ShellQuoteIfNeeded(d.Key)
 	}
 	if d.Region != "" {
-		text += " --region " + display.ShellQuoteIfNeeded(d.Region)
+		text += " " + regionFlag + " " + display.ShellQuoteIfNeeded(d.Region)
 	}
 	return text
 }
@@ -95,9 +97,7 @@ func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
 	loaded, configErr := config.Load(a.ConfigSources(nil))
 	o.Uncompressed = configErr != nil || !loaded.Config.Data.Compress
 	if o.IsS3() {
-		o.Key, o.Secret = d.lookUpCredentials(a)
-		o.Region = cmp.Or(d.Region, d.lookUpSetting(a, "GRANARY_BACKUP_REGION"))
-		o.Token = a.Getenv("GRANARY_BACKUP_SESSION_TOKEN") // it expires, so the job's file cannot have it
+		o.Destination = d.lookUpAccess(a)
 	}
 	if err := o.Destination.Validate(); err != nil {
 		return o, app.UsageError(err)
@@ -109,11 +109,11 @@ func (d Destination) readOptions(a *app.App) (o repository.Options, err error) {
 		}
 		o.RateLimit = rate
 	}
-	o.Secret = cmp.Or(d.secrets.secretKey, o.Secret)
+	o.Secret = cmp.Or(d.secrets.opened.Secret, o.Secret)
 	if o.IsS3() && o.Secret == "" {
 		o.Secret, err = a.ReadTrimmedSecret("secret")
 	}
-	d.secrets.secretKey = o.Secret
+	d.secrets.opened = o.Destination
 	return o, err
 }
 

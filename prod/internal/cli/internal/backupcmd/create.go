@@ -174,7 +174,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	stopHeartbeats := func() {}
 	o.Started = func() {
 		record.Repository = repo.ID()
-		stopHeartbeats = startHeartbeats(a, cluster.server, record.Destination)
+		stopHeartbeats = c.startHeartbeats(a, cluster.server)
 	}
 	stopProgress := showProgress(a, o.Progress)
 	run, report, err := backup.Create(a.Ctx, repo, cluster, o)
@@ -304,8 +304,11 @@ func checkNoRunIsLost(a *app.App, repo *repository.Repository) error {
 
 // startHeartbeats tells the cluster that a command is working on a destination, until stop is called. stop waits for a
 // request in progress, which could otherwise overtake the run's outcome.
-func startHeartbeats(a *app.App, server *app.Client, destination string) (stop func()) {
-	record := backupapi.RunReport{Destination: destination, Event: backupapi.RunStarted}
+func (c createCmd) startHeartbeats(a *app.App, server *app.Client) (stop func()) {
+	record := backupapi.RunReport{Destination: recordName(c.Location), Event: backupapi.RunStarted}
+	if to := c.secrets.opened; to.Token == "" { // temporary credentials would be of no use later
+		record.Key, record.Region = to.Key, to.Region
+	}
 	ctx, cancel := context.WithCancel(a.Ctx)
 	var sender sync.WaitGroup
 	sender.Go(func() {

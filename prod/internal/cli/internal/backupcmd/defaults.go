@@ -69,16 +69,28 @@ func (d Destination) lookUpSetting(a *app.App, name string) string {
 	return cmp.Or(a.Getenv(name), d.findJobEnv()[name])
 }
 
-// lookUpCredentials returns the access key of an S3 destination, and its secret if that is known.
-func (d Destination) lookUpCredentials(a *app.App) (key, secret string) {
+// lookUpAccess returns an S3 destination with its access key and region, and with the secret if that is known. Without
+// a key of its own, a command uses the one that the cluster remembers from the last run.
+func (d Destination) lookUpAccess(a *app.App) repository.Destination {
 	const keyVariable, secretVariable = "GRANARY_BACKUP_KEY", "GRANARY_BACKUP_SECRET"
-	job := d.findJobEnv()
-	key = cmp.Or(d.Key, a.Getenv(keyVariable), job[keyVariable])
-	secret = a.Getenv(secretVariable)
-	if secret == "" && key == job[keyVariable] {
-		secret = job[secretVariable]
+	to := repository.Destination{
+		Location: d.Location,
+		Key:      cmp.Or(d.Key, d.lookUpSetting(a, keyVariable)),
+		Secret:   a.Getenv(secretVariable),
+		Region:   cmp.Or(d.Region, d.lookUpSetting(a, "GRANARY_BACKUP_REGION")),
+		Token:    a.Getenv("GRANARY_BACKUP_SESSION_TOKEN"), // it expires, so the job's file cannot have it
 	}
-	return key, secret
+	if to.Key == "" {
+		for _, r := range listDestinations(a) {
+			if r.Destination == recordName(d.Location) {
+				to.Key, to.Region = r.Key, cmp.Or(to.Region, r.Region)
+			}
+		}
+	}
+	if job := d.findJobEnv(); to.Secret == "" && to.Key == job[keyVariable] {
+		to.Secret = job[secretVariable]
+	}
+	return to
 }
 
 // findDefaultLocation returns the destination of a command that names none, or a usage error.

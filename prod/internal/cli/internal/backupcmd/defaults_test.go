@@ -51,14 +51,15 @@ func TestJobSecretsServeOnlyItsDestination(t *testing.T) {
 		a := useJobEnv(t, test.configured)
 		a.Env = []string{destinationVariable + "=" + test.given}
 		d := Destination{Location: test.given}
-		key, secret := d.lookUpCredentials(a)
-		for _, got := range []string{key, secret, d.lookUpSetting(a, app.PassphraseEnv)} {
+		a.Data = t.TempDir()
+		to := d.lookUpAccess(a)
+		for _, got := range []string{to.Key, to.Secret, d.lookUpSetting(a, app.PassphraseEnv)} {
 			if (got != "") != test.want {
 				t.Errorf("%+v: got %q", test, got)
 			}
 		}
 		d.Key = "other"
-		if _, secret := d.lookUpCredentials(a); secret != "" {
+		if d.lookUpAccess(a).Secret != "" {
 			t.Errorf("%+v: another key got the job's secret", test)
 		}
 	}
@@ -115,6 +116,20 @@ func TestRecordedDestination(t *testing.T) {
 		}
 		if err := new(Destination).resolveLocation(a); !app.IsUsageError(err) {
 			t.Errorf("a command that writes: %v", err)
+		}
+	}
+}
+
+func TestCompressionFollowsConfiguration(t *testing.T) {
+	for text, want := range map[string]bool{"": true, "[data]\ncompress = false": false, "not a configuration": false} {
+		a := useJobEnv(t, "")
+		a.Config = filepath.Join(t.TempDir(), "granary.toml")
+		if err := os.WriteFile(a.Config, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		o, err := Destination{Location: t.TempDir(), secrets: new(secrets)}.readOptions(a)
+		if err != nil || o.Uncompressed == want {
+			t.Errorf("with %q, Uncompressed is %v: %v", text, o.Uncompressed, err)
 		}
 	}
 }

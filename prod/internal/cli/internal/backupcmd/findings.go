@@ -34,9 +34,13 @@ func newFindings(location string) *findings {
 	return &findings{FindingsReport: backupapi.FindingsReport{Destination: recordName(location)}}
 }
 
-// setProblem raises the warning about a topic, or ends it if the text is empty.
-func (f *findings) setProblem(topic, text string) {
-	f.Findings = append(f.Findings, diagnosis.BackupFinding{Topic: topic, Text: fmt.Sprintf("%.300s", text)})
+// setProblem raises the warning about a topic, or ends it if the text is empty. flags are those of its remedy.
+func (f *findings) setProblem(topic, text string, flags ...string) {
+	found := diagnosis.BackupFinding{Topic: topic, Text: fmt.Sprintf("%.300s", text)}
+	if text != "" {
+		found.Flags = flags
+	}
+	f.Findings = append(f.Findings, found)
 }
 
 // setOutcome records the result of a check or a prune. A command that was mistyped, was interrupted or had to give way
@@ -80,14 +84,17 @@ func (d Destination) reportReadDamage(a *app.App, repo *repository.Repository) {
 // reviewShrinkages records and prints the buckets that have shrunk without the owner's agreement.
 func (f *findings) reviewShrinkages(a *app.App, runs []repository.Run) {
 	var buckets []string
+	var kept []int
 	for _, s := range backup.FindShrinkages(runs) {
+		kept = append(kept, s.Runs...)
 		buckets = append(buckets, fmt.Sprintf("%s (kept in run %s)", s.Bucket, joinNumbers(s.Runs)))
 	}
 	text := strings.Join(buckets, ", ")
 	if text != "" {
 		printWarning(a, "most of the contents have disappeared from "+text)
 	}
-	f.setProblem(backupapi.TopicShrunk, text)
+	slices.Sort(kept)
+	f.setProblem(backupapi.TopicShrunk, text, "--release", joinNumbers(slices.Compact(kept)))
 }
 
 // reviewRun records what a committed run has found.

@@ -121,20 +121,18 @@ func captureJSON(a *app.App, step func()) json.RawMessage {
 // pruneAfterRun prunes the backup to which a run was admitted. The cluster has already been sent that run's record.
 func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.RunReport) error {
 	f := newFindings(c.Create.Location)
-	var problem string
 
 	// Heartbeats let the status notice a job that is killed before its prune has ended. Repeating the record ends them.
-	stopHeartbeats := startHeartbeats(a, server, record.Destination)
+	stopHeartbeats := c.Create.startHeartbeats(a, server)
 
 	// A failed run leaves unwritten content in memory, which must not take the space that the prune needs. The backup
 	// is therefore opened anew.
-	err := c.Create.withRepository(a, readWrite, func(repo *repository.Repository) (err error) {
+	err := c.Create.withRepository(a, readWrite, func(repo *repository.Repository) error {
 		if repo.ID() != record.Repository {
 			return errors.New("nothing was pruned, because another backup has appeared at the destination")
 		}
 		f.Repository = repo.ID()
-		problem, err = c.pruneByStoredRetention(a, repo, f)
-		return err
+		return c.pruneByStoredRetention(a, repo, f)
 	})
 
 	stopHeartbeats()
@@ -143,35 +141,34 @@ func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.R
 	}
 
 	f.setOutcome(backupapi.TopicPrune, err)
-	if err == nil {
-		f.setProblem(backupapi.TopicRetention, problem)
-	}
 	f.trySendReport(a)
 	return err
 }
 
-// pruneByStoredRetention prunes a backup if it has a retention. It returns the problem with the retention that the
-// owner has to resolve, or "".
-func (c runCmd) pruneByStoredRetention(a *app.App, repo *repository.Repository, f *findings) (string, error) {
+// pruneByStoredRetention prunes a backup if it has a retention. It records any problem with the retention that the
+// owner has to resolve.
+func (c runCmd) pruneByStoredRetention(a *app.App, repo *repository.Repository, f *findings) error {
 	runs, err := repo.Runs(a.Ctx)
 	if err != nil {
-		return "", err
+		return err
 	}
 	if len(runs) == 0 { // the first run has failed
-		return "", nil
+		return nil
 	}
 	stored, err := repo.Retention(a.Ctx)
 	if err != nil {
-		return "", err
+		return err
 	}
 
 	problem := describeRetentionProblem(c.toRequest(), stored)
 	if stored.IsZero() {
 		printWarning(a, problem+". To state one, run: "+c.Create.formatRetentionCommand(anyRetention))
-		return problem, nil
+		f.setProblem(backupapi.TopicRetention, problem)
+		return nil
 	}
-	prune := pruneCmd{Destination: c.Create.Destination, RetentionFlags: c.RetentionFlags}
-	return problem, prune.pruneRepository(a, repo, f)
+	f.setProblem(backupapi.TopicRetention, problem, strings.Fields(c.toRequest().Override(stored).String())...)
+	prune := pruneCmd{Destination: c.Create.Destination, RetentionFlags: c.RetentionFlags, followsRun: true}
+	return prune.pruneRepository(a, repo, f)
 }
 
 // formatFlags returns the flags that the job of a recovered cluster should repeat. The others either describe the

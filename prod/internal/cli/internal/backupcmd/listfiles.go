@@ -14,7 +14,7 @@ import (
 
 // listFiles prints the selected files of one run. A run can have millions, so each is printed as soon as it is read.
 func (c listCmd) listFiles(a *app.App, repo *repository.Repository) error {
-	r, _, err := openRun(a, repo, c.At)
+	r, _, err := c.openRun(a, repo, c.At)
 	if err != nil {
 		return err
 	}

@@ -73,7 +73,7 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 	if r.repo, err = d.openRepository(a, readOnly); err != nil {
 		return nil, err
 	}
-	if r.run, r.runs, err = openRun(a, r.repo, flags.At); err != nil {
+	if r.run, r.runs, err = d.openRun(a, r.repo, flags.At); err != nil {
 		r.Close()
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
-	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/mail"
 	"granary/prod/internal/backup"
@@ -20,6 +20,7 @@ import (
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/system/parallel"
 )
 
 type restoreCmd struct {
@@ -123,12 +124,13 @@ func printRunNotes(a *app.App, r *backup.Report) {
 }
 
 // openRun opens the run that --at selects, and also returns all runs.
-func openRun(a *app.App, repo *repository.Repository, at string) (*backup.Restore, []repository.Run, error) {
+func (d Destination) openRun(a *app.App, repo *repository.Repository, at string) (*backup.Restore, []repository.Run,
+	error) {
 	runs, err := repo.Runs(a.Ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkNotUnfinished(a, repo, runs, at); err != nil {
+	if err := d.checkNotUnfinished(a, repo, runs, at); err != nil {
 		return nil, runs, err
 	}
 	run, err := chooseRun(runs, at, time.Now())
@@ -162,25 +164,32 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, repo *repository.Repository, 
 		return err
 	}
 	var status statusapi.Status
-	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &status); err != nil {
-		return fmt.Errorf("%w\nWithout a cluster, add --to DIR, or create one with granary init --from DEST",
-			err)
+	recovery := "granary init --from " + c.formatWithRegionFlag("--backup-region")
+	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &status); err != nil {
+		return fmt.Errorf("%w\nWithout a cluster, add --to DIR, or create one with %s", err, recovery)
 	} else if status.Restore != nil || status.Cluster == nil {
-		return errors.New("this node has no cluster yet, or its restore is unfinished: run granary init --from DEST")
+		return errors.New("this node has no cluster yet, or its restore is unfinished: run " + recovery)
 	}
 	cluster := newAdminCluster(a, server)
-	targets, risks, err := c.inspectTargets(a, cluster, r)
+	var targets []restoreTarget
+	var rollback, differences, risks []string
+	err = parallel.Run(a.Ctx, func(ctx context.Context) (err error) {
+		rollback, err = c.inspectRollback(ctx, server, repo)
+		return err
+	}, func(ctx context.Context) (err error) {
+		differences, err = inspectCluster(ctx, cluster, r)
+		return err
+	}, func(context.Context) (err error) {
+		targets, risks, err = c.inspectTargets(a, cluster, r)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	if c.hasNoArguments {
 		risks = append(risks, "without a path, this restores all buckets, including files that were deleted on purpose")
 	}
-	rollback, err := c.inspectRollback(a, server, repo)
-	if err != nil {
-		return err
-	}
-	if err := confirmRisks(a, c.Yes, append(rollback, risks...)); err != nil {
+	if err := confirmRisks(a, c.Yes, slices.Concat(rollback, differences, risks)); err != nil {
 		return err
 	}
 	for _, risk := range rollback { // --yes may have been meant for another risk
@@ -214,17 +223,6 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, repo *repository.Repository, 
 // inspectTargets returns the selected buckets, and the risks of restoring into them.
 func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.Restore) (targets []restoreTarget,
 	risks []string, err error) {
-	config, err := cluster.ReadConfig(a.Ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	if !config.Continues(r.Run.Cluster) {
-		risks = append(risks, "the run is from another cluster")
-	}
-	if r.Config.Encrypted && !config.Encrypted {
-		risks = append(risks, "the data was encrypted at rest, but this cluster is not")
-	}
-
 	// The IDs are read first, so that nothing is written to a bucket that replaces an inspected one.
 	buckets, err := cluster.ListBuckets(a.Ctx)
 	if err != nil {
@@ -297,11 +295,7 @@ func (c restoreCmd) restoreBucket(a *app.App, cluster adminCluster, r *backup.Re
 	for _, note := range result.Notes {
 		r.Result.Notes.Addf("%s", note)
 	}
-	var created bucketapi.Bucket
-	if err := admin.GetBucket.For(t.saved.Name).Call(a.Ctx, cluster.server, nil, &created); err != nil {
-		return err
-	}
-	return r.RestoreCurrent(a.Ctx, cluster, t.saved, created.ID, c.Path.Prefix, mode)
+	return r.RestoreCurrent(a.Ctx, cluster, t.saved, result.BucketID, c.Path.Prefix, mode)
 }
 
 // messagesNoun makes printRestoreResult count messages instead of versions.

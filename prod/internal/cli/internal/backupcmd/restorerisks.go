@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -16,12 +17,13 @@ import (
 
 // inspectRollback returns a risk if the backup lacks the last run that the cluster has recorded for it. Removing the
 // newest runs needs no passphrase, and leaves a backup that is otherwise valid.
-func (c restoreCmd) inspectRollback(a *app.App, server *app.Client, repo *repository.Repository) ([]string, error) {
+func (c restoreCmd) inspectRollback(ctx context.Context, server *app.Client, repo *repository.Repository) ([]string,
+	error) {
 	var recorded backupapi.Destinations
-	if err := admin.ListBackupDestinations.Call(a.Ctx, server, nil, &recorded); err != nil {
+	if err := admin.ListBackupDestinations.Call(ctx, server, nil, &recorded); err != nil {
 		return nil, fmt.Errorf("ask the cluster for its last run: %w", err)
 	}
-	runs, err := repo.Runs(a.Ctx)
+	runs, err := repo.Runs(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -29,6 +31,21 @@ func (c restoreCmd) inspectRollback(a *app.App, server *app.Client, repo *reposi
 		return []string{err.Error() + ", so it may have been rolled back"}, nil
 	}
 	return nil, nil
+}
+
+// inspectCluster returns the risks of restoring a run into this cluster as a whole.
+func inspectCluster(ctx context.Context, cluster adminCluster, r *backup.Restore) (risks []string, err error) {
+	config, err := cluster.ReadConfig(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !config.Continues(r.Run.Cluster) {
+		risks = append(risks, "the run is from another cluster")
+	}
+	if r.Config.Encrypted && !config.Encrypted {
+		risks = append(risks, "the data was encrypted at rest, but this cluster is not")
+	}
+	return risks, nil
 }
 
 // inspectRetention notes the default retention of a target bucket. In compliance mode, it also returns a risk.

@@ -64,7 +64,7 @@ func describeRetentionProblem(request backup.RetentionRequest, stored repository
 }
 
 func (d Destination) formatRetentionCommand(flags string) string {
-	return "granary backup retention " + display.ShellQuoteIfNeeded(d.Location) + " " + flags
+	return "granary backup retention " + d.formatArguments() + " " + flags
 }
 
 // chooseRetention returns the retention of a prune, which is never shorter than the stored one or than that in the

@@ -210,6 +210,8 @@ type pruneCmd struct {
 	Release []int `placeholder:"RUN" help:"Stop keeping a run for data that was since removed or excluded."`
 
 	DiscardUnfinished bool `help:"Also delete the data of failed runs, which the next run would reuse."`
+
+	followsRun bool // which has printed the kept runs
 }
 
 // Run deletes old runs, and tells the cluster the result if there is one.
@@ -285,7 +287,9 @@ func (c pruneCmd) pruneRepository(a *app.App, repo *repository.Repository, f *fi
 		if (repository.Destination{Location: c.Location}).IsS3() {
 			a.Printf("A versioned bucket frees space only if a lifecycle rule expires its noncurrent versions.\n")
 		}
-		c.printKeptRuns(a, report.Remaining)
+		if !c.followsRun {
+			c.printKeptRuns(a, report.Remaining)
+		}
 	})
 }
 

@@ -13,17 +13,21 @@ import (
 )
 
 // unfinishedError means that a command has selected an unfinished run, which only restore --to can use.
-type unfinishedError struct{ checkpoints []repository.Run }
+type unfinishedError struct {
+	Destination
+	checkpoints []repository.Run
+}
 
 // Error implements error.
 func (e *unfinishedError) Error() string {
-	return fmt.Sprintf("run %d is unfinished: get its files with granary backup restore DEST --at %[1]d --to DIR",
-		e.checkpoints[0].Number)
+	return fmt.Sprintf("run %d is unfinished: get its files with granary backup restore %s --at %[1]d --to DIR",
+		e.checkpoints[0].Number, e.formatArguments())
 }
 
 // checkNotUnfinished returns an *unfinishedError if at is the number of an unfinished run, or selects one that is the
 // only run of the backup.
-func checkNotUnfinished(a *app.App, repo *repository.Repository, runs []repository.Run, at string) error {
+func (d Destination) checkNotUnfinished(a *app.App, repo *repository.Repository, runs []repository.Run,
+	at string) error {
 	checkpoints, err := repo.Checkpoints(a.Ctx)
 	if err != nil {
 		return err
@@ -37,13 +41,13 @@ func checkNotUnfinished(a *app.App, repo *repository.Repository, runs []reposito
 	if _, err := chooseRun(checkpoints[:1], at, time.Now()); err != nil {
 		return err
 	}
-	return &unfinishedError{checkpoints}
+	return &unfinishedError{d, checkpoints}
 }
 
 // openSelectedRun is like openRun, but with --to it also opens an unfinished run. It prints which run it uses.
 func (c restoreCmd) openSelectedRun(a *app.App, repo *repository.Repository) (*backup.Restore, []repository.Run,
 	error) {
-	r, runs, err := openRun(a, repo, c.At)
+	r, runs, err := c.openRun(a, repo, c.At)
 	if e, ok := errors.AsType[*unfinishedError](err); ok && c.To != "" {
 		repo.ProtectRun(a.Ctx, e.checkpoints[0])
 		r, err = backup.OpenUnfinishedRun(a.Ctx, repo, e.checkpoints)
