@@ -31,7 +31,8 @@ type RunReport struct {
 	Repository string `json:"repository,omitempty"`
 	Run        string `json:"run,omitempty"`
 	Error      string `json:"error,omitempty"` // why the run failed
-	// Key is the ID of the access key with which a started run has opened a URL, and Region the region if one was given.
+	// Key is the ID of the access key with which a started run has opened a URL, and Region the region if one was
+	// given.
 	Key    string `json:"key,omitempty"`
 	Region string `json:"region,omitempty"`
 }

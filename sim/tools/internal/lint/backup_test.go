@@ -30,7 +30,7 @@ var backupInventory = []struct{ treatment, names string }{
 	{"left out: they describe the old cluster", `acme/ backup/attempt/ backup/runs/ merge/approval
 		merge/confirmed-losses verify/complete verify/last verify/unreadable/ verify/unreadable/full/
 		verify/unreadable/sample/ backup/findings/ backup/job/ backup/reminder-off warning/acknowledged/
-		init-secrets/%s/%s`},
+		backup/access/ init-secrets/%s/%s`},
 	{"folders of the backup itself", "mail/ manifests/ versions/"},
 	{"not replicated files", `box/ box/%d bucket/ full/ generation/ granary-bulk/1 granary-meta/1 granary-tunnel/1
 		index/ invitation/ layout/%d lock/ message/ overwrite/%x raw/ registration/ role/ sample/ state/ summary/

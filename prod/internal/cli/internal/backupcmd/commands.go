@@ -53,7 +53,7 @@ type Destination struct {
 type secrets struct {
 	opened     repository.Destination // with the access key, its secret and the region
 	passphrase app.Secret             // has no readings until it is read
-	hasFlaw    bool                   // the passphrase has opened the backup, but may not be the one that its owner knows
+	hasFlaw    bool                   // the passphrase works, but may not be the one that its owner knows
 	jobText    string                 // the content of jobEnvFile, if that was standard input
 }
 
