@@ -1,10 +1,9 @@
 package imap
 
 import (
-	"cmp"
+	"encoding/binary"
 	"fmt"
 	"slices"
-	"strings"
 
 	"granary/core/mail"
 	"granary/core/mail/mime"
@@ -14,66 +13,99 @@ import (
 // their sort keys are held in memory.
 const sortMessagesMax = 250_000
 
-// sortItem holds the sort keys of a message (RFC 5256 §3).
-type sortItem struct {
-	index         int // in the selected mailbox
-	arrival, date int64
-	size          uint32
-	mime.SortKeys
+// sortKeyFunc appends a sort key of a message, in an encoding whose bytes have the key's order. No encoded key is a
+// prefix of another, so the keys of a message can be concatenated.
+type sortKeyFunc func(dst []byte, m *mail.Message, header mime.HeaderKeys) []byte
+
+// sortKeyFuncs has the sort keys of RFC 5256 §3 and RFC 5957.
+var sortKeyFuncs = map[string]sortKeyFunc{
+	"ARRIVAL":     numberSortKey(func(m *mail.Message, _ mime.HeaderKeys) int64 { return m.Date().Unix() }),
+	"CC":          textSortKey(func(k mime.SortKeys) string { return k.Cc }),
+	"DATE":        numberSortKey(sortDate),
+	"DISPLAYFROM": textSortKey(func(k mime.SortKeys) string { return k.DisplayFrom }),
+	"DISPLAYTO":   textSortKey(func(k mime.SortKeys) string { return k.DisplayTo }),
+	"FROM":        textSortKey(func(k mime.SortKeys) string { return k.From }),
+	"SIZE":        numberSortKey(func(m *mail.Message, _ mime.HeaderKeys) int64 { return int64(m.Size) }),
+	"SUBJECT":     textSortKey(func(k mime.SortKeys) string { return k.Subject }),
+	"TO":          textSortKey(func(k mime.SortKeys) string { return k.To }),
 }
 
-// sortOrders maps the sort keys of RFC 5256 and RFC 5957 to their comparisons.
-var sortOrders = map[string]func(a, b *sortItem) int{
-	"ARRIVAL":     func(a, b *sortItem) int { return cmp.Compare(a.arrival, b.arrival) },
-	"CC":          func(a, b *sortItem) int { return cmp.Compare(a.Cc, b.Cc) },
-	"DATE":        func(a, b *sortItem) int { return cmp.Compare(a.date, b.date) },
-	"DISPLAYFROM": func(a, b *sortItem) int { return cmp.Compare(a.DisplayFrom, b.DisplayFrom) },
-	"DISPLAYTO":   func(a, b *sortItem) int { return cmp.Compare(a.DisplayTo, b.DisplayTo) },
-	"FROM":        func(a, b *sortItem) int { return cmp.Compare(a.From, b.From) },
-	"SIZE":        func(a, b *sortItem) int { return cmp.Compare(a.size, b.size) },
-	"SUBJECT":     func(a, b *sortItem) int { return cmp.Compare(a.Subject, b.Subject) },
-	"TO":          func(a, b *sortItem) int { return cmp.Compare(a.To, b.To) },
+// sortDate returns the sent date of a message in Unix seconds, or its internal date if it has none (RFC 5256 §2.2).
+func sortDate(m *mail.Message, header mime.HeaderKeys) int64 {
+	if date, ok := header.SentDate(); ok {
+		return date.Unix()
+	}
+	return m.Date().Unix()
+}
+
+func numberSortKey(number func(*mail.Message, mime.HeaderKeys) int64) sortKeyFunc {
+	return func(dst []byte, m *mail.Message, header mime.HeaderKeys) []byte {
+		return binary.BigEndian.AppendUint64(dst, uint64(number(m, header))^1<<63) // negative numbers come first
+	}
+}
+
+func textSortKey(text func(mime.SortKeys) string) sortKeyFunc {
+	return func(dst []byte, _ *mail.Message, header mime.HeaderKeys) []byte {
+		for _, c := range []byte(text(header.SortKeys())) {
+			dst = append(dst, c+1) // frees 0 for the end; UTF-8 has no byte 0xff
+		}
+		return append(dst, 0)
+	}
+}
+
+func reverseSortKey(appendKey sortKeyFunc) sortKeyFunc {
+	return func(dst []byte, m *mail.Message, header mime.HeaderKeys) []byte {
+		start := len(dst)
+		dst = appendKey(dst, m, header)
+		for i := start; i < len(dst); i++ {
+			dst[i] = ^dst[i]
+		}
+		return dst
+	}
 }
 
 // parseSort parses the SORT command (RFC 5256).
 func parseSort(p *parser) commandFunc {
 	var names []string
-	var signs []int
-	var orders []func(a, b *sortItem) int
+	var keys []sortKeyFunc
 	p.expectSpace().readList(func() {
-		sign := 1
-		if p.accept("REVERSE ") {
-			sign = -1
-		}
-		if name := p.readWord(); sortOrders[name] == nil {
+		isReversed, name := p.accept("REVERSE "), p.readWord()
+		key := sortKeyFuncs[name]
+		if key == nil {
 			p.failUnknown("sort key", name)
 		} else if !slices.Contains(names, name) { // a repeated key cannot break a tie
-			names, signs = append(names, name), append(signs, sign)
-			orders = append(orders, sortOrders[name])
+			if isReversed {
+				key = reverseSortKey(key)
+			}
+			names, keys = append(names, name), append(keys, key)
 		}
 	})
 	if len(names) == 0 {
 		p.fail(statusBad("SORT requires at least one sort key."))
 	}
+	needsHeader := slices.ContainsFunc(names, func(name string) bool { return name != "ARRIVAL" && name != "SIZE" })
 
 	c := &searchCommand{}
 	c.respond = func(s *session, found []int) error {
-		items, err := s.loadSortItems(found, names, nil)
+		// A record consists of a message's keys and its index, which breaks ties.
+		records := make([]string, 0, len(found))
+		var record []byte
+		err := s.visitMessages(found, needsHeader, func(index int, m *mail.Message, header mime.HeaderKeys) error {
+			record = record[:0]
+			for _, appendKey := range keys {
+				record = appendKey(record, m, header)
+			}
+			record = binary.BigEndian.AppendUint32(record, uint32(index))
+			records = append(records, string(record))
+			return nil
+		})
 		if err != nil {
 			return err
 		}
 
-		slices.SortFunc(items, func(a, b *sortItem) int {
-			for i, compare := range orders {
-				if order := compare(a, b); order != 0 {
-					return signs[i] * order
-				}
-			}
-			return cmp.Compare(a.index, b.index)
-		})
-
-		for i, item := range items {
-			found[i] = item.index
+		slices.Sort(records)
+		for i, r := range records {
+			found[i] = int(binary.BigEndian.Uint32([]byte(r[len(r)-4:])))
 		}
 		sendMessageNumbers(s, "SORT", found, c.highestModSeq(s, found))
 		return nil
@@ -81,67 +113,30 @@ func parseSort(p *parser) commandFunc {
 	return c.parseKeys(p, p.expectSpace().readAstring())
 }
 
-// keepKeys copies the named sort keys. The originals would keep all of the message's header keys in memory.
-func (item *sortItem) keepKeys(all mime.SortKeys, names []string) {
-	for _, name := range names {
-		switch name {
-		case "CC":
-			item.Cc = strings.Clone(all.Cc)
-		case "DISPLAYFROM":
-			item.DisplayFrom = strings.Clone(all.DisplayFrom)
-		case "DISPLAYTO":
-			item.DisplayTo = strings.Clone(all.DisplayTo)
-		case "FROM":
-			item.From = strings.Clone(all.From)
-		case "SUBJECT":
-			item.Subject, item.IsReply = strings.Clone(all.Subject), all.IsReply
-		case "TO":
-			item.To = strings.Clone(all.To)
-		}
-	}
-}
-
-// loadSortItems returns the named sort keys of the messages at the given indexes. It loads their header keys only if a
-// name needs them, and then also passes each to visit, if that is not nil. A message whose content no longer exists
-// has an empty header.
-func (s *session) loadSortItems(indexes []int, names []string, visit func(*sortItem, mime.HeaderKeys) error) (
-	[]*sortItem, error) {
-	needsHeader := slices.ContainsFunc(names, func(name string) bool { return name != "ARRIVAL" && name != "SIZE" })
+// visitMessages calls visit for the messages at the given indexes, which must ascend. A message's header keys are empty
+// if needsHeader is false, or if its content no longer exists. visit must copy any key that it retains, because the
+// original would keep all of them in memory.
+func (s *session) visitMessages(indexes []int, needsHeader bool,
+	visit func(index int, m *mail.Message, header mime.HeaderKeys) error) (err error) {
 	if needsHeader && len(indexes) > sortMessagesMax {
-		return nil, statusNo("LIMIT", fmt.Sprintf("At most %d messages can be ordered by their headers.",
-			sortMessagesMax))
+		return statusNo("LIMIT", fmt.Sprintf("At most %d messages can be ordered by their headers.", sortMessagesMax))
 	}
 
-	messages := s.box.messagesAt(indexes)
-	items, storage := make([]*sortItem, len(indexes)), make([]sortItem, len(indexes))
-	for k, m := range messages {
-		arrival := m.Date().Unix()
-		storage[k] = sortItem{index: indexes[k], arrival: arrival, date: arrival, size: m.Size}
-		items[k] = &storage[k]
-	}
-
-	for first, end := 0, 0; needsHeader && first < len(items); first = end {
-		for end < len(items) && messages[end].UID/mail.IndexSpan == messages[first].UID/mail.IndexSpan {
+	messages, headers := s.box.messagesAt(indexes), make([]mime.HeaderKeys, mail.IndexSpan)
+	for first, end := 0, 0; first < len(messages); first = end {
+		for end < len(messages) && messages[end].UID/mail.IndexSpan == messages[first].UID/mail.IndexSpan {
 			end++
 		}
-		list, err := s.box.HeaderKeys(s.ctx, messages[first:end])
-		if err != nil {
-			return nil, err
+		if needsHeader {
+			if headers, err = s.box.HeaderKeys(s.ctx, messages[first:end]); err != nil {
+				return err
+			}
 		}
-
-		for k, keys := range list {
-			item := items[first+k]
-			item.keepKeys(keys.SortKeys(), names)
-			if date, ok := keys.SentDate(); ok {
-				item.date = date.Unix()
-			}
-			if visit == nil {
-				continue
-			}
-			if err := visit(item, keys); err != nil {
-				return nil, err
+		for k, m := range messages[first:end] {
+			if err := visit(indexes[first+k], m, headers[k]); err != nil {
+				return err
 			}
 		}
 	}
-	return items, nil
+	return nil
 }

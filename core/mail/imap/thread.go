@@ -3,7 +3,9 @@ package imap
 import (
 	"cmp"
 	"slices"
+	"strings"
 
+	"granary/core/mail"
 	"granary/core/mail/mime"
 )
 
@@ -14,9 +16,17 @@ const (
 	threadStepsMax = 100_000_000
 )
 
+// threadItem holds the keys by which a message is placed among its siblings, and by which threads are merged.
+type threadItem struct {
+	index   int // in the selected mailbox
+	date    int64
+	subject string
+	isReply bool
+}
+
 // threadNode is a message in a thread. Its item is nil if the message is only known from references to it.
 type threadNode struct {
-	item       *sortItem
+	item       *threadItem
 	parent     *threadNode
 	childCount int           // number of nodes with this parent, while references are linked
 	children   []*threadNode // set once all references are linked
@@ -31,18 +41,22 @@ func parseThread(p *parser) commandFunc {
 
 	c := &searchCommand{respond: func(s *session, found []int) error {
 		linker := threadLinker{byID: make(map[mime.MessageID]*threadNode, len(found))}
-		visit := linker.linkMessage
-		if algorithm == "ORDEREDSUBJECT" {
-			visit = nil
-		}
-
-		items, err := s.loadSortItems(found, []string{"SUBJECT"}, visit)
+		var items []*threadItem
+		err := s.visitMessages(found, true, func(index int, m *mail.Message, header mime.HeaderKeys) error {
+			keys := header.SortKeys()
+			item := &threadItem{index, sortDate(m, header), strings.Clone(keys.Subject), keys.IsReply}
+			if algorithm == "REFERENCES" {
+				return linker.linkMessage(item, header)
+			}
+			items = append(items, item)
+			return nil
+		})
 		if err != nil {
 			return err
 		}
 
 		threads := linker.buildThreads()
-		if visit == nil {
+		if algorithm == "ORDEREDSUBJECT" {
 			threads = threadBySubject(items)
 		}
 		s.out.writeText("* THREAD")
@@ -76,7 +90,7 @@ func (s *session) writeThreads(threads []*threadNode) {
 }
 
 // firstItem returns the message that represents a node: its own, or that of its first child.
-func (n *threadNode) firstItem() *sortItem {
+func (n *threadNode) firstItem() *threadItem {
 	if n.item == nil {
 		return n.children[0].item
 	}
@@ -95,17 +109,17 @@ func sortThreads(nodes []*threadNode) {
 }
 
 // threadBySubject implements ORDEREDSUBJECT: the oldest message with a subject is the parent of all others.
-func threadBySubject(items []*sortItem) (threads []*threadNode) {
+func threadBySubject(items []*threadItem) (threads []*threadNode) {
 	nodes, roots := make([]*threadNode, len(items)), map[string]*threadNode{}
 	for i, item := range items {
 		nodes[i] = &threadNode{item: item}
 	}
 	sortThreads(nodes)
 	for _, n := range nodes {
-		if root := roots[n.item.Subject]; root != nil {
+		if root := roots[n.item.subject]; root != nil {
 			root.children = append(root.children, n)
 		} else {
-			roots[n.item.Subject], threads = n, append(threads, n)
+			roots[n.item.subject], threads = n, append(threads, n)
 		}
 	}
 	return threads
@@ -129,7 +143,7 @@ func (l *threadLinker) nodeFor(id mime.MessageID) *threadNode {
 }
 
 // linkMessage adds a message and links its references (step 1).
-func (l *threadLinker) linkMessage(item *sortItem, keys mime.HeaderKeys) error {
+func (l *threadLinker) linkMessage(item *threadItem, keys mime.HeaderKeys) error {
 	id, references := keys.References()
 	n := l.nodeFor(id)
 	if n.item != nil { // only the first message with an ID can be referenced
@@ -215,21 +229,21 @@ func appendPruned(list, nodes []*threadNode) []*threadNode {
 func mergeBySubject(threads []*threadNode) (merged []*threadNode) {
 	bySubject := map[string]*threadNode{}
 	for _, n := range threads {
-		subject := n.firstItem().Subject
+		subject := n.firstItem().subject
 		if old := bySubject[subject]; old == nil || (old.item != nil && (n.item == nil ||
-			(old.item.IsReply && !n.item.IsReply))) {
+			(old.item.isReply && !n.item.isReply))) {
 			bySubject[subject] = n
 		}
 	}
 
 	for _, n := range threads {
-		subject := n.firstItem().Subject
+		subject := n.firstItem().subject
 		switch into := bySubject[subject]; {
 		case subject == "" || into == n:
 			merged = append(merged, n)
 		case n.item == nil:
 			into.children = append(into.children, n.children...)
-		case into.item == nil || (n.item.IsReply && !into.item.IsReply):
+		case into.item == nil || (n.item.isReply && !into.item.isReply):
 			into.children = append(into.children, n)
 		default:
 			moved := *into

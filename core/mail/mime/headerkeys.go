@@ -152,18 +152,19 @@ func (k HeaderKeys) SentDate() (time.Time, bool) {
 
 // SortKeys returns the keys by which SORT and THREAD order the message, apart from its date.
 func (k HeaderKeys) SortKeys() SortKeys {
-	value := func(position int) string {
-		value, _ := k.valueAt(position)
-		return value
+	var values [firstTextKey]string
+	for i := range values {
+		values[i], _ = k.valueAt(0)
+		k = k[min(2+len(values[i]), len(k)):]
 	}
 	return SortKeys{
-		Subject:     value(subjectKey),
-		IsReply:     value(isReplyKey) != "",
-		From:        value(fromKey),
-		To:          value(toKey),
-		Cc:          value(ccKey),
-		DisplayFrom: value(displayFromKey),
-		DisplayTo:   value(displayToKey),
+		Subject:     values[subjectKey],
+		IsReply:     values[isReplyKey] != "",
+		From:        values[fromKey],
+		To:          values[toKey],
+		Cc:          values[ccKey],
+		DisplayFrom: values[displayFromKey],
+		DisplayTo:   values[displayToKey],
 	}
 }
 
