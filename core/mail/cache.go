@@ -17,6 +17,8 @@ const (
 // With plain LRU, a repeated scan of more than the capacity would evict each entry just before it needs it. The main
 // segment therefore admits an entry only in place of those that have been idle for a while, and a scan keeps finding
 // the part that fits. The other entries pass through a small overflow segment, which serves uses in quick succession.
+//
+// A page may replace summaries however recently they were used, because it takes 256 of them to derive it again.
 type cache struct {
 	entries        map[cacheKey]*cacheEntry
 	main, overflow cacheSegment
@@ -29,6 +31,8 @@ type cacheKey struct {
 	box     MailboxID
 	page    UID
 }
+
+func (k cacheKey) isPage() bool { return k.blob == BlobID{} }
 
 type cacheEntry struct {
 	key      cacheKey
@@ -73,6 +77,9 @@ func (c *cache) put(key cacheKey, value any, size int, now time.Duration) {
 		c.remove(old)
 	}
 	c.makeRoom(&c.main, size, now-cacheProtection)
+	if key.isPage() {
+		c.displaceSummaries(size)
+	}
 	segment := &c.main
 	if segment.room < size {
 		segment = &c.overflow
@@ -94,6 +101,17 @@ func (c *cache) makeRoom(s *cacheSegment, size int, idleSince time.Duration) {
 			return
 		}
 		c.remove(oldest)
+	}
+}
+
+// displaceSummaries evicts summaries from the main segment until it has room for size bytes, or has none left.
+func (c *cache) displaceSummaries(size int) {
+	for next := c.main.entries.Front(); next != nil && c.main.room < size; {
+		e := next.Value.(*cacheEntry)
+		next = next.Next()
+		if !e.key.isPage() {
+			c.remove(e)
+		}
 	}
 }
 

@@ -44,3 +44,19 @@ func TestScanDoesNotEmptyCache(t *testing.T) {
 		t.Errorf("%d entries remain, and %d bytes are free", len(c.entries), c.main.room+c.overflow.room)
 	}
 }
+
+// The pages of a mailbox are derived from its summaries, which fill the cache first.
+func TestSummariesDoNotCrowdOutPages(t *testing.T) {
+	c, anna := newCache(80), &Account{}
+	readSummaries := func() {
+		for i := range byte(200) {
+			c.put(cacheKey{account: anna, blob: BlobID{1, i}}, i, 1, 0)
+		}
+	}
+	readSummaries()
+	scanCache(c, anna, 50, 0)
+	readSummaries()
+	if hits := scanCache(c, anna, 50, 0); hits != 50 || len(c.entries) != 80 {
+		t.Errorf("%d of 50 pages were kept, among %d entries", hits, len(c.entries))
+	}
+}
