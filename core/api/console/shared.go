@@ -1,7 +1,7 @@
 package console
 
 import (
-	"regexp"
+	"bytes"
 
 	"granary/core/rt"
 )
@@ -13,16 +13,22 @@ func SharedFiles() (script, style string) {
 	script = concatenate("viewer.js", "icons.js", "exif.js", "thumbnails.js", "listing.js", "time.js",
 		"upload-queue.js")
 	style = concatenate("viewer.css", "tiles.css", "upload-queue.css")
-	return regexp.MustCompile(`(?m)^import .*;\n`).ReplaceAllString(script, ""), style
+	return script, style
 }
 
-func concatenate(names ...string) (text string) {
+// concatenate joins files without their imports. It runs at every start of the program.
+func concatenate(names ...string) string {
+	var text []byte
 	for _, name := range names {
 		content, err := static.ReadFile("static/" + name)
 		if err != nil {
 			rt.Break("console: %v", err)
 		}
-		text += string(content)
+		for line := range bytes.Lines(content) {
+			if !bytes.HasPrefix(line, []byte("import ")) || !bytes.HasSuffix(line, []byte(";\n")) {
+				text = append(text, line...)
+			}
+		}
 	}
-	return text
+	return string(text)
 }

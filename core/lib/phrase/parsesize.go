@@ -9,8 +9,10 @@ import (
 )
 
 // sizePattern splits a size into its number and the rest. unitPattern accepts that rest, in upper case.
+//
+// If sizePattern ended in $, package regexp would prepare a one-pass matcher, and allocate 5 MB at every start.
 var (
-	sizePattern = regexp.MustCompile(`^(\d{1,30}(?:\.\d{1,6})?|\.\d{1,6})[\s\p{Zs}]*(\pL.*)?$`)
+	sizePattern = regexp.MustCompile(`(?s)^(\d{1,30}(?:\.\d{1,6})?|\.\d{1,6})[\s\p{Zs}]*(\pL.*|$)`)
 	unitPattern = regexp.MustCompile(`^(?:([KMGTP])(I?))?(?:B|BYTES?)?$`)
 )
 
