@@ -44,9 +44,9 @@ type helpCmd struct {
 }
 
 // Run prints the same text as the command's --help flag, or the list of all commands.
-func (c helpCmd) Run(a *app.App, ctx *kong.Context) error {
+func (c helpCmd) Run(a *app.App) error {
 	if c.All && len(c.Command) == 0 {
-		_, err := io.WriteString(a.Out, formatAllCommands(ctx.Model.Node))
+		_, err := io.WriteString(a.Out, formatAllCommands(new(commandGrammar).newParser(a.Invocation).Model.Node))
 		return err
 	}
 	args := append(c.Command, "--help")

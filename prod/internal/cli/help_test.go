@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"fmt"
 	"io"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +47,31 @@ func TestFirstPageFitsOnAScreen(t *testing.T) {
 	for _, line := range lines {
 		if len(strings.TrimRight(line, "\n")) > 80 {
 			t.Errorf("this line is wider than 80 columns: %s", line)
+		}
+	}
+}
+
+// The examples cover most commands, and the other lines use synonyms and names of commands as arguments.
+func TestPartialGrammarParsesLikeTheWhole(t *testing.T) {
+	testtier.SkipSlow(t)
+	lines := []string{"-c file -d status bucket list", "bucket add key", "show", "undelete bucket", "object-lock"}
+	for _, list := range examples {
+		lines = append(lines, list[0].args)
+	}
+	for _, line := range lines {
+		describe := func(command *kong.Context, err error) (text string) {
+			if err != nil {
+				return err.Error()
+			}
+			for _, f := range command.Flags() {
+				text += fmt.Sprint(f.Name, "=", reflect.Indirect(f.Target), " ")
+			}
+			return fmt.Sprint(text, commandPath(command.Selected()), command.Selected().Summary())
+		}
+		got := describe(new(commandGrammar).parse(Invocation{}, strings.Fields(line)))
+		want := describe(new(commandGrammar).parseWithSynonyms(Invocation{}, strings.Fields(line)))
+		if got != want {
+			t.Errorf("granary %s: got %s, want %s", line, got, want)
 		}
 	}
 }

@@ -2,7 +2,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -39,7 +42,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	}()
 
 	var g commandGrammar
-	command, err := g.parseWithSynonyms(w, expandHelpAndVersionArgs(w.Args))
+	command, err := g.parse(w, expandHelpAndVersionArgs(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\n", err)
 		fmt.Fprint(w.Err, pointFromGarage(err))
@@ -66,11 +69,32 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	return ExitFailed
 }
 
+// parse parses a command line. Building all commands would take most of the CPU time of a short one, so it first tries
+// only the top-level commands that args name. Help, errors and the synonyms of those commands need the others too.
+func (g *commandGrammar) parse(w Invocation, args []string) (*kong.Context, error) {
+	var unnamed []string
+	for field := range reflect.TypeFor[commandGrammar]().Fields() {
+		isName := func(arg string) bool { return strings.EqualFold(strings.ReplaceAll(arg, "-", ""), field.Name) }
+		_, isAlsoFlag := reflect.TypeFor[app.GlobalFlags]().FieldByName(field.Name) // kong would omit both
+		if !isAlsoFlag && !slices.ContainsFunc(args, isName) {
+			unnamed = append(unnamed, field.Name)
+		}
+	}
+	omitUnnamed := kong.IgnoreFields(`^commandGrammar\.(` + strings.Join(unnamed, "|") + `)$`)
+	refuseHelp := kong.Help(func(kong.HelpOptions, *kong.Context) error { return errors.ErrUnsupported })
+	if command, err := g.parseWithSynonyms(w, args, omitUnnamed, refuseHelp); err == nil {
+		return command, nil
+	}
+	*g = commandGrammar{}
+	return g.parseWithSynonyms(w, args)
+}
+
 // newParser returns a kong parser that stores the parsed command line in g.
-func (g *commandGrammar) newParser(w Invocation) *kong.Kong {
-	return kong.Must(g, kong.Name("granary"),
+func (g *commandGrammar) newParser(w Invocation, overrides ...kong.Option) *kong.Kong {
+	options := []kong.Option{kong.Name("granary"),
 		kong.Description("granary is a geo-distributed, S3-compatible object store."),
 		kong.Vars{"scopes": strings.Join(route.Scopes, ",")}, app.DurationMapper,
 		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exitPanic(code)) }),
-		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp))
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp)}
+	return kong.Must(g, append(options, overrides...)...)
 }

@@ -49,8 +49,8 @@ func pointFromGarage(err error) string {
 
 // parseWithSynonyms parses a command line that may contain synonyms. The help, the manual and the documentation use
 // only one name for each command, so the parser of newParser does not know the others.
-func (g *commandGrammar) parseWithSynonyms(w Invocation, args []string) (*kong.Context, error) {
-	parser := g.newParser(w)
+func (g *commandGrammar) parseWithSynonyms(w Invocation, args []string, options ...kong.Option) (*kong.Context, error) {
+	parser := g.newParser(w, options...)
 	addSynonyms(parser.Model.Node)
 	return parser.Parse(args)
 }
