@@ -66,7 +66,7 @@ func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, er
 		if err := checkName("key and region", in.Key+in.Region); err != nil {
 			return receipt, err
 		}
-		if err := h.Log.RecordAccess(r.Ctx, name, backuplog.Access{Key: in.Key, Region: in.Region}); err != nil {
+		if err := h.Backups.RecordAccess(r.Ctx, name, backuplog.Access{Key: in.Key, Region: in.Region}); err != nil {
 			return receipt, err
 		}
 		fallthrough
