@@ -35,11 +35,13 @@ type lister struct {
 	searchedShard byte
 }
 
-// List returns the hashes that begin with the byte shard, in no particular order, and perhaps repeatedly.
+// List returns the hashes that begin with the byte shard, in order.
 //
 // Cost: a sequential read of the index, which also serves the first calls for up to 15 following shards.
 func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
-	return s.lister.listRecords(dir, s.catalog.selectLive(shard), shard)
+	hashes = s.lister.listRecords(dir, s.catalog.selectLive(shard), shard)
+	slices.SortFunc(hashes, block.Hash.Compare)
+	return slices.Compact(hashes)
 }
 
 // CheckListing returns a read error that may have kept a block out of listed, the result of List for a shard.
@@ -174,9 +176,6 @@ func (c *catalog) findSuccessors(records []record) (successors []record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range records {
-		if now, ok := c.table.get(r); ok && now == r {
-			continue
-		}
 		for _, other := range c.table.lookUp(r.key) {
 			if other.state == live && other.position() > r.position() {
 				successors = append(successors, other)
