@@ -11,32 +11,20 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// A deleted key stays away although the source has rewritten it, and a new key in another cell of the sketch arrives.
-func testImportKeepsDeletionOfRewrittenKey(c importCase, f *fakeSource) {
-	for _, key := range []string{"deleted", "gone", "kept"} {
+// A deletion concerns the content that was copied. What the source has written since is no one's to drop.
+func testImportCopiesRewrittenKey(c importCase, f *fakeSource) {
+	for _, key := range []string{"rewritten", "unchanged"} {
 		f.versions = append(f.versions, fakeVersion{key: key, content: "1", day: 1, latest: true})
 	}
 	c.expectImport(0, "all found")
-	for day := 2; day <= 3; day++ {
-		f.update(func() {
-			f.versions = nil
-			for _, key := range []string{"deleted", "kept", "later"} {
-				f.versions = append(f.versions, fakeVersion{key: key, content: "22", day: day, latest: true})
-			}
-		})
-		c.expectDeletion("deleted", "")
-		c.expectImport(1, "all but 1 key.*rewritten/deleted: absent here")
-	}
-	c.expectVersions("gone:1@1 kept:2@3 later:2@3")
-
-	// A key that --prune has removed is no client's deletion.
-	f.update(func() { f.versions = f.versions[1:] })
-	c.expectImport(0, "removed: object gone", "--apply-rules", "--prune", "--yes")
-	f.update(func() { f.versions = append(f.versions, fakeVersion{key: "gone", content: "1", day: 4, latest: true}) })
-	c.expectImport(0, "all found", "--reopen")
+	c.expectDeletion("rewritten", "")
+	c.expectDeletion("unchanged", "")
+	f.update(func() { f.versions[0].content, f.versions[0].day = "22", 2 })
+	c.expectImport(1, "all but 1 key.*rewritten/unchanged: absent here")
+	c.expectVersions("rewritten:2@2")
 }
 
-// A directory is recognized at another path by a copy or, if all were deleted, by its names.
+// A directory is recognized at another path by a copy.
 func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 	writeFiles(c.T, c.dir, map[string]string{"first/a": "1", "first/b": "1", "unrelated/c": "1"})
 	for _, file := range []string{"first/a", "first/b", "unrelated/c"} {
@@ -46,20 +34,16 @@ func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 		}
 	}
 	c.mustRun("import", "first", "moved")
-	from := "first"
-	for _, key := range []string{"a", "b"} {
-		c.expectDeletion(key, "")
-		if err := os.Rename(filepath.Join(c.dir, from), filepath.Join(c.dir, from+key)); err != nil {
-			c.Fatal(err)
-		}
-		from += key
-		code, text := startGranary(c.T, c.dir, "import", from, "moved").awaitExit()
-		if code != 1 || !strings.Contains(text, "moved/"+key+": absent here") {
-			c.Errorf("%s: exit %d: %s", from, code, text)
-		}
+	c.expectDeletion("a", "")
+	if err := os.Rename(filepath.Join(c.dir, "first"), filepath.Join(c.dir, "second")); err != nil {
+		c.Fatal(err)
+	}
+	code, text := startGranary(c.T, c.dir, "import", "second", "moved").awaitExit()
+	if code != 1 || !strings.Contains(text, "moved/a: absent here") {
+		c.Errorf("exit %d: %s", code, text)
 	}
 	c.mustRun("import", "unrelated", "moved")
-	c.expectVersions("c:1@1")
+	c.expectVersions("b:1@1 c:1@1")
 }
 
 // A copy is replaced neither from another store's bucket of the same name, nor after a client has tagged it.

@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"context"
-	"crypto/md5"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -58,9 +57,6 @@ type importHistory struct {
 	written map[string]string   // by key, the ETag that a client has made current, or "" for a delete marker
 	seen    map[string][]string // by key, the ETags that the destination has had
 	deleted []string            // the ETags that must not return
-	absent  map[string]bool     // the keys that must not return, even with new content
-	// originals has the ETags that each key has had in the source since it was last absent there.
-	originals map[string][]string
 }
 
 // runImportHistory returns the first change of a client that an import has undone.
@@ -74,8 +70,6 @@ func runImportHistory(t *testing.T, to s3client.Bucket, seed uint64) error {
 		isVersioned: seed%2 == 1,
 		written:     map[string]string{},
 		seen:        map[string][]string{},
-		absent:      map[string]bool{},
-		originals:   map[string][]string{},
 	}
 	server := httptest.NewServer(h.source)
 	defer server.Close()
@@ -120,7 +114,6 @@ func (h *importHistory) record(format string, args ...any) string {
 
 func (h *importHistory) writeSource(key string) {
 	content := h.record("the source writes %s", key)
-	h.originals[key] = append(h.originals[key], fmt.Sprintf("%x", md5.Sum([]byte(content))))
 	h.source.update(func() {
 		all := slices.DeleteFunc(h.source.versions, func(v fakeVersion) bool { return v.key == key && !h.isVersioned })
 		for n := range all {
@@ -136,8 +129,6 @@ func (h *importHistory) writeSource(key string) {
 
 func (h *importHistory) deleteInSource(key string) {
 	h.record("the source deletes %s", key)
-	delete(h.originals, key)
-	delete(h.absent, key)
 	h.source.update(func() {
 		h.source.versions = slices.DeleteFunc(h.source.versions, func(v fakeVersion) bool { return v.key == key })
 	})
@@ -166,7 +157,6 @@ func (h *importHistory) put(key string) {
 		h.Error(err)
 	}
 	h.written[key] = stored.ETag
-	delete(h.absent, key)
 }
 
 // delete deletes a key or, in half of the cases that have one, its current version.
@@ -188,8 +178,6 @@ func (h *importHistory) delete(key string) {
 	switch {
 	case !h.isVersioned:
 		h.deleted = append(h.deleted, h.seen[key]...)
-		isCopy := func(etag string) bool { return slices.Contains(h.originals[key], etag) }
-		h.absent[key] = slices.ContainsFunc(h.seen[key], isCopy)
 	case current.VersionId == "":
 		h.written[key] = ""
 	case !current.IsDeleteMarker():
@@ -209,7 +197,7 @@ func (h *importHistory) list() []s3client.Version {
 func (h *importHistory) check() error {
 	current := map[string]string{}
 	for _, v := range h.list() {
-		if slices.Contains(h.deleted, v.ETag) || h.absent[v.Key] {
+		if slices.Contains(h.deleted, v.ETag) {
 			return fmt.Errorf("deleted content of %s is back", v.Key)
 		}
 		if v.IsLatest {

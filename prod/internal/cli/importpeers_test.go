@@ -198,7 +198,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"null-with-id":  testImportNullVersionsWithIDs,
 		"not-suspended": testImportSuspensionRefused,
 		"state":         testImportState,
-		"rewritten":     testImportKeepsDeletionOfRewrittenKey,
+		"rewritten":     testImportCopiesRewrittenKey,
 		"moved":         testImportOfMovedDirectory,
 		"namesake":      testImportKeepsCopyOfNamesake,
 		"unmarked":      testImportKeepsUnmarkedCopy,

@@ -394,10 +394,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	defer i.mu.Unlock()
 	i.tallyKey(m, p, plan)
 	isHistoryKnown := err == nil || !m.versions
-	m.observePlan(listed, plan, (len(p.to) > 0 && isHistoryKnown) || m.mayBeDeleted(p))
-	if m.isKnownKey(p, departure) {
-		m.tally.knownKeys.toggle(p.key)
-	}
+	m.observePlan(listed, plan, len(p.to) > 0 && isHistoryKnown)
 	r := &m.report
 	switch {
 	case err != nil:

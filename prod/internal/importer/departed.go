@@ -171,8 +171,6 @@ func (i *Importer) reportDepartures(m *BucketTask) {
 			remaining++
 		} else if d.Kind == "object" {
 			r.OnlyInDestination--
-			m.tally.knownKeys.toggle(d.Name)
-			i.stageKnownKeys(m)
 		}
 	}
 	if remaining > 0 && i.ApplyRules && !i.skips(propertyDeparted) {

@@ -96,9 +96,8 @@ type BucketTask struct {
 	isRepetition                   bool     // an earlier run has left a tag
 	appliedSettings                []string // the names of the settings that have been imported, sorted
 
-	tags        map[string]string // the destination's tags of imports, with this run's changes
-	stagedTags  map[string]bool   // the names of those that have yet to be saved
-	changedKeys keySketch         // the keys that both stores have changed since the last run
+	tags       map[string]string // the destination's tags of imports, with this run's changes
+	stagedTags map[string]bool   // the names of those that have yet to be saved
 
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // for each extra key that has been compared, whether the source has it
@@ -206,7 +205,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		return nil, err
 	}
 	for n := range tasks {
-		if err := i.prepareCopies(ctx, tasks[n:n+1]); err != nil {
+		if err := i.prepareCopies(ctx, &tasks[n]); err != nil {
 			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
 		}
 	}

@@ -63,13 +63,12 @@ func (t *BucketTask) stageWriter() {
 }
 
 // inheritState gives a directory the tags that it had under an earlier path, so that deleted keys stay away. It is
-// recognized by a file that has been copied, or by the names of all its files. A coincidence only makes the receipt
-// ask for a flag, because the copies keep the marks of the earlier path.
+// recognized by a file that has been copied. A coincidence only makes the receipt ask for a flag, because the copies
+// keep the marks of the earlier path.
 func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 	if len(m.tags) == 0 {
 		return nil
 	}
-	var files keySketch
 	var copyDate time.Time // the earliest date of a file that has a copy
 	err := i.forEachKey(ctx, []BucketTask{*m}, func(_ context.Context, _ *BucketTask, p keyVersions) error {
 		if len(p.from) == 0 {
@@ -79,7 +78,6 @@ func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 		hasCopy := len(p.to) > 0 && p.to[0].Size == p.from[0].Size && keptDate(&p.to[0]).Equal(keptDate(&p.from[0]))
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		files.toggle(p.key)
 		if hasCopy && (copyDate.IsZero() || date.Before(copyDate)) {
 			copyDate = date
 		}
@@ -90,14 +88,13 @@ func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 	var latest time.Time
 	for _, name := range slices.Sorted(maps.Keys(m.tags)) {
 		date, dateErr := time.Parse(time.RFC3339Nano, m.tags[name])
-		hasSameNames := files != keySketch{} && files == parseSketch(m.tags[name+suffixKeys])
 		coversCopy := !copyDate.IsZero() && !copyDate.Truncate(time.Second).After(date)
-		if dateErr == nil && date.After(latest) && (hasSameNames || coversCopy) {
+		if dateErr == nil && date.After(latest) && coversCopy && !strings.HasSuffix(name, suffixItems) {
 			earlier, latest = name, date
 		}
 	}
 	if earlier != "" {
-		for _, suffix := range []string{"", suffixState, suffixKeys, suffixChanged} {
+		for _, suffix := range []string{"", suffixState} {
 			m.stageTag(m.objectWatermark.tag+suffix, m.tags[earlier+suffix])
 		}
 	}

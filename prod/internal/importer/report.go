@@ -161,7 +161,6 @@ type tally struct {
 	// hasOtherObjects is set if the first pass has found an object that is no copy of the source's.
 	hasOtherObjects bool
 	hasDatedCopy    bool // the first pass has found a copy with the date of its original
-	knownKeys       keySketch
 }
 
 func (t *tally) addLostClass(class string) {

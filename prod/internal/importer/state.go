@@ -14,8 +14,6 @@ import (
 // The tags of a source are named by BucketTask.watermarkTag, with these suffixes.
 const (
 	suffixItems    = "-k2v"
-	suffixKeys     = "-keys"
-	suffixChanged  = "-changed"
 	suffixState    = "-state"
 	suffixAccess   = "-access"
 	suffixSettings = "-settings"
@@ -84,12 +82,10 @@ func (i *Importer) finishMove(ctx context.Context, m *BucketTask) error {
 func (i *Importer) reopenMove(ctx context.Context, m *BucketTask) error {
 	w := &m.objectWatermark
 	if m.state == importstate.Stopped && !m.copyAbsent {
-		var known keySketch
 		for versions, err := range groupByKey(sortListing(m.listSource(ctx), sortRunMax)) {
 			if err != nil {
 				return err
 			}
-			known.toggle(versions[0].Key)
 			for _, v := range versions {
 				if v.LastModified.After(w.saved) && !isInFuture(v.LastModified) {
 					w.saved = v.LastModified
@@ -99,7 +95,6 @@ func (i *Importer) reopenMove(ctx context.Context, m *BucketTask) error {
 		w.isTagged, m.coversUnlisted = true, true
 		m.stageTag(w.tag, w.saved.UTC().Format(time.RFC3339Nano))
 		i.stageState(m, suffixUnlisted, "covered")
-		i.stageState(m, suffixKeys, known.String())
 	}
 	return i.setState(ctx, m, "")
 }
@@ -125,9 +120,8 @@ func (i *Importer) beginCopies(ctx context.Context, m *BucketTask) error {
 	return nil
 }
 
-// prepareCopies takes the steps between the first pass and the copies. task has one element.
-func (i *Importer) prepareCopies(ctx context.Context, task []BucketTask) error {
-	m := &task[0]
+// prepareCopies takes the steps between the first pass and the copies.
+func (i *Importer) prepareCopies(ctx context.Context, m *BucketTask) error {
 	if !i.skips(propertyState) {
 		m.stageWriter()
 	}
@@ -135,10 +129,6 @@ func (i *Importer) prepareCopies(ctx context.Context, task []BucketTask) error {
 		return nil
 	}
 	if err := i.beginCopies(ctx, m); err != nil {
-		return err
-	}
-	// The result stays valid while the bucket refuses deletions.
-	if err := i.findChangedKeys(ctx, task); err != nil {
 		return err
 	}
 	return i.saveWatermarks(ctx, m)
@@ -156,7 +146,6 @@ func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
 	if m.tally.unlistedKeys > 0 {
 		i.stageState(m, suffixUnlisted, "covered")
 	}
-	i.stageKnownKeys(m)
 
 	switch {
 	case m.state != importstate.Running || i.Shared:
@@ -174,9 +163,6 @@ func (i *Importer) endCopies(ctx context.Context, m *BucketTask) error {
 func (i *Importer) checkNoKeyWasDeleted(ctx context.Context, task []BucketTask) error {
 	if m := &task[0]; !i.Shared || m.isFinished || m.copyAbsent || m.objectWatermark.saved.IsZero() {
 		return nil
-	}
-	if err := i.findChangedKeys(ctx, task); err != nil {
-		return err
 	}
 	return i.forEachKey(ctx, task, func(_ context.Context, m *BucketTask, p keyVersions) error {
 		if m.mayBeDeleted(p) {

@@ -13,8 +13,8 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// importTagsMax is the number of tags of imports at which a bucket accepts no further source. Most sources have two.
-const importTagsMax = 80
+// importTagsMax is the number of tags of imports at which a bucket accepts no further source. One is soleWriterTag.
+const importTagsMax = 41
 
 // isOwnTag reports whether a tag belongs to the task's source.
 func (t *BucketTask) isOwnTag(tag tagging.Tag) bool {

@@ -20,8 +20,8 @@ const moveDurationMax = 365 * 24 * time.Hour
 func isInFuture(date time.Time) bool { return time.Until(date) > moveDurationMax }
 
 // reasonAbsent is reported for a key that a watermark keeps from being copied.
-const reasonAbsent = "absent here: deleted since an earlier import, or added or renamed in the source (if it was " +
-	"deleted, delete it in the source too, and otherwise copy it with --copy-absent)"
+const reasonAbsent = "absent here: deleted since an earlier import, or added or renamed in the source with an old " +
+	"date (if it was deleted, delete it in the source too, and otherwise copy it with --copy-absent)"
 
 // watermark is the date up to which earlier runs have found all objects, or all K2V items, of a source in the
 // destination. Such a key that is absent now was most likely deleted there. The date is that of a key in the source,
@@ -69,7 +69,7 @@ func (w *watermark) observeKey(date time.Time, isPresent bool) {
 	}
 }
 
-// observePlan passes the listed source versions of a key to the watermark. exists is set if it needs no first copy.
+// observePlan passes the listed source versions of a key to the watermark. exists is set if the destination has it.
 func (t *BucketTask) observePlan(listed []s3client.Version, plan keyPlan, exists bool) {
 	for s, v := range listed {
 		isMissing := s >= len(listed)-len(plan.missing) && !plan.deleted[s]
@@ -90,11 +90,7 @@ func (w *watermark) reachedDate() time.Time {
 
 // mayBeDeleted reports whether a key is absent from the destination although an earlier run may have copied it.
 func (t *BucketTask) mayBeDeleted(p keyVersions) bool {
-	if len(p.from) == 0 || len(p.to) > 0 {
-		return false
-	}
-	mayBeRewritten := t.tracksKeys() && t.changedKeys.mayHave(p.key)
-	return mayBeRewritten || t.wasCopied(p, p.from[len(p.from)-1].LastModified)
+	return len(p.from) > 0 && len(p.to) == 0 && t.wasCopied(p, p.from[len(p.from)-1].LastModified)
 }
 
 // wasCopied reports whether an earlier run may have copied the version of a key that has the given date.
@@ -163,7 +159,6 @@ func (i *Importer) loadState(ctx context.Context, t *BucketTask) error {
 	t.coversUnlisted = t.tags[name+suffixUnlisted] != ""
 	t.appliedSettings = strings.Fields(t.tags[name+suffixSettings])
 	t.isRepetition = t.tags[name] != "" || t.state != ""
-	t.changedKeys = parseSketch(t.tags[name+suffixChanged])
 	for _, w := range []*watermark{&t.objectWatermark, &t.itemWatermark} {
 		w.isTagged = t.tags[w.tag] != ""
 		if !w.isTagged {

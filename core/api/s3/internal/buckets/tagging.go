@@ -29,7 +29,7 @@ func getBucketTags(w *response.Writer, r *request.Request, a *access.Authorizati
 func (h *Handlers) putBucketTags(_ *response.Writer, r *request.Request, a *access.Authorization) error {
 	limit := tagging.BucketMax
 	if r.BypassesReadThrough() { // the tags of imports do not count
-		limit *= 3
+		limit *= 2
 	}
 	tags, err := a.ReadTags(limit)
 	if err != nil {

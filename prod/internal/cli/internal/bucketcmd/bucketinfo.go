@@ -10,7 +10,6 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/lib/phrase"
 	"granary/core/s3/cors"
-	"granary/core/s3/importstate"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
@@ -284,10 +283,5 @@ func describeTags(b bucketapi.Bucket) []string {
 	if len(b.Tags) == 0 {
 		return []string{"none"}
 	}
-	return FormatEach(slices.Sorted(maps.Keys(b.Tags)), func(key string) string {
-		if strings.HasPrefix(key, importstate.TagPrefix) && len(b.Tags[key]) > 64 { // checksums
-			return key + "=" + b.Tags[key][:8] + "…"
-		}
-		return key + "=" + b.Tags[key]
-	})
+	return FormatEach(slices.Sorted(maps.Keys(b.Tags)), func(key string) string { return key + "=" + b.Tags[key] })
 }
