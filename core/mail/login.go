@@ -51,6 +51,9 @@ func (u *user) addPassword(ctx context.Context, p *profile, name, password strin
 	if password == "" || name == "" || len(name) > 64 || !utf8.ValidString(name) {
 		return fmt.Errorf("%w: a password must not be empty, and its name must be 1 to 64 bytes long", ErrInvalid)
 	}
+	if strings.HasPrefix(name, revokedPrefix) {
+		return fmt.Errorf("%w: the name of a password must not begin with %q", ErrInvalid, revokedPrefix)
+	}
 	key, err := u.config.Vault.DeriveKey(ctx, password, p.Salt)
 	if err != nil {
 		return err
@@ -63,10 +66,14 @@ func (u *user) addPassword(ctx context.Context, p *profile, name, password strin
 	return nil
 }
 
-// decryptRoots returns the root keys if c is the cipher of one of the profile's passwords, and nil otherwise.
-func (u *user) decryptRoots(p *profile, c cipher.AEAD) []byte {
+// decryptRoots returns the root keys if c is the cipher of one of the profile's valid passwords, and nil
+// otherwise.
+func (u *user) decryptRoots(p *profile, c cipher.AEAD) []byte { return u.tryPasswords(p, c, false) }
+
+func (u *user) tryPasswords(p *profile, c cipher.AEAD, acceptsRevoked bool) []byte {
 	for _, name := range slices.Sorted(maps.Keys(p.Passwords)) {
-		if v := p.Passwords[name]; len(v) > nonceSize && c != nil {
+		isAccepted := acceptsRevoked || !strings.HasPrefix(name, revokedPrefix)
+		if v := p.Passwords[name]; len(v) > nonceSize && c != nil && isAccepted {
 			roots, err := c.Open(nil, v[:nonceSize], v[nonceSize:], []byte(u.bucket.name))
 			if err == nil && len(roots) >= keySize {
 				return roots
@@ -94,6 +101,16 @@ func (s *Store) UserID(ctx context.Context, address string) (string, error) {
 //
 // Errors: ErrPassword.
 func (s *Store) Login(ctx context.Context, address, password string) (*Account, error) {
+	return s.logIn(ctx, address, password, false)
+}
+
+// LoginAsOperator is like Login, but also accepts a password that a restore has revoked. It is meant for callers who
+// can read the account's bucket themselves, and never for a client of a server.
+func (s *Store) LoginAsOperator(ctx context.Context, address, password string) (*Account, error) {
+	return s.logIn(ctx, address, password, true)
+}
+
+func (s *Store) logIn(ctx context.Context, address, password string, acceptsRevoked bool) (*Account, error) {
 	u, err := s.directory.findUser(ctx, address)
 	var p *profile
 	var found [][]client.Item
@@ -111,7 +128,7 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 		return nil, err
 	}
 
-	a, err := u.startSession(ctx, p, password)
+	a, err := u.startSession(ctx, p, password, acceptsRevoked)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +143,7 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 
 // startSession verifies a password and starts a session on the user's account, creating the in-memory Account
 // if necessary.
-func (u *user) startSession(ctx context.Context, p *profile, password string) (*Account, error) {
+func (u *user) startSession(ctx context.Context, p *profile, password string, acceptsRevoked bool) (*Account, error) {
 	u.lock.Lock()
 	var c cipher.AEAD
 	if u.account != nil {
@@ -142,7 +159,7 @@ func (u *user) startSession(ctx context.Context, p *profile, password string) (*
 		c = u.config.Vault.Cipher(key)
 	}
 
-	roots := u.decryptRoots(p, c)
+	roots := u.tryPasswords(p, c, acceptsRevoked)
 	if roots == nil {
 		return nil, ErrPassword
 	}
@@ -260,7 +277,7 @@ func (a *Account) RotateRootKey(ctx context.Context, password string) (recovery 
 	if err != nil {
 		return "", err
 	}
-	session, err := a.startSession(ctx, next, password)
+	session, err := a.startSession(ctx, next, password, false)
 	if err != nil {
 		return recovery, err
 	}

@@ -31,6 +31,8 @@ type RestoreOptions struct {
 	Address string    // restore only the user with this primary address
 	// NewCluster states that no server has used this store yet, although its buckets may exist.
 	NewCluster bool
+	// Later has the archives that were written after this one, the newest first.
+	Later []Archive
 }
 
 // Restore recreates users from an archive, without their keys. With Config.Bucket, it restores only that
@@ -40,6 +42,8 @@ type RestoreOptions struct {
 // A user whose address or account is missing gets back the aliases that the snapshot lists, except those that
 // now belong to others, which are reported as Problems. All other users keep the aliases that they have.
 //
+// A password that a later snapshot lacks or has changed is revoked, and so are all of a user who was removed later.
+//
 // Restore never changes an existing account. Such an account has a result without a Snapshot. An interrupted
 // call can be repeated; until an account is complete, nobody can log in to it and deliveries fail temporarily.
 //
@@ -47,6 +51,10 @@ type RestoreOptions struct {
 //
 // Errors: ErrNoUser if the archive has no snapshot of the directory, or that lacks the address.
 func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
+	later, err := s.readLaterState(ctx, archive, o)
+	if err != nil {
+		return nil, err
+	}
 	users, lacksAccount := []TransferResult{{Bucket: s.config.Bucket}}, []bool{true}
 	mustWait := true
 	if s.config.Bucket == "" {
@@ -72,7 +80,7 @@ func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) 
 	for i := range users {
 		if lacksAccount[i] {
 			r := &users[i]
-			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, waitForServers, r))
+			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, later, waitForServers, r))
 		}
 	}
 	return users, nil
@@ -107,8 +115,8 @@ func (b *bucketClient) ensureBucket(ctx context.Context) error {
 
 // restoreUser fills a user's bucket from the newest snapshot that is not later than limit, unless the bucket
 // holds an account. It calls beforeWriting before it changes anything, and describes its work in r.
-func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit time.Time, beforeWriting func() error,
-	r *TransferResult) error {
+func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit time.Time, later laterState,
+	beforeWriting func() error, r *TransferResult) error {
 	// The steps below delete mailboxes, so they require a definite answer that there is no account.
 	if p, _, err := b.readStoredProfile(ctx); err == nil {
 		r.Address = p.Address
@@ -126,6 +134,9 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 	// used while it is incomplete, and the next call starts over.
 	p, err := f.decodeProfile()
 	if err != nil {
+		return err
+	}
+	if err := later.revokeChangedPasswords(ctx, &p, at, r); err != nil {
 		return err
 	}
 	f.items = slices.DeleteFunc(f.items, isProfileEntry)

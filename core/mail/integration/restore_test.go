@@ -80,3 +80,37 @@ func TestRetryAfterRestoreIsDelivered(t *testing.T) {
 		s.want("INBOX", s.show(s.loginAtNewServer(), mail.Inbox), "1 hello")
 	})
 }
+
+// A restore of an older snapshot does not undo a change of the password or the removal of the user, and takes no later
+// password. The operator can still open the account with the old one.
+func TestRestoreKeepsRevocations(t *testing.T) {
+	for name, revoke := range map[string]func(*scene){
+		"rekey":   func(s *scene) { must(s.loginAtNewServer().RotateRootKey(s.ctx, "later")) },
+		"removal": func(s *scene) { check(s.newServer().RemoveUser(s.ctx, world.MailAddress)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			playWithMutants(t, func(s *scene) {
+				older, later := memoryArchive{}, memoryArchive{}
+				s.add(s.loginAtNewServer(), mail.Inbox, "saved")
+				onlyResult(s.newServer().BackUp(s.ctx, older, 0))
+				revoke(s)
+				must(s.newServer().BackUp(s.ctx, later, 0))
+				if name == "rekey" {
+					check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+				}
+
+				r := onlyResult(s.newServer().Restore(s.ctx, older, mail.RestoreOptions{Later: []mail.Archive{later}}))
+				require(strings.Contains(strings.Join(r.Notes, "\n"), "revoked: main, recovery"), "notes: %q", r.Notes)
+				for _, password := range []string{world.MailPassword, "later"} {
+					_, err := s.newServer().Login(s.ctx, world.MailAddress, password)
+					s.refused(password, err, mail.ErrPassword)
+				}
+
+				a := must(s.newServer().LoginAsOperator(s.ctx, world.MailAddress, world.MailPassword))
+				must(a.RotateRootKey(s.ctx, "new"))
+				got := s.show(must(s.newServer().Login(s.ctx, world.MailAddress, "new")), mail.Inbox)
+				require(got == "1 saved", "INBOX has %q", got)
+			})
+		})
+	}
+}

@@ -48,7 +48,7 @@ func (r *Restore) walkMailUsers(ctx context.Context, s Selector, visit func(File
 	if folder != "" {
 		return errors.New("mail folders cannot be listed, because their names are encrypted: use mail/ADDRESS")
 	}
-	archive, err := r.openMailArchive(ctx)
+	archive, err := r.openMailArchive(ctx, r.Run)
 	if err != nil {
 		return err
 	}

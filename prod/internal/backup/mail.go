@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -239,7 +240,7 @@ func (r *Restore) SelectsMail(s Selector) bool {
 
 // restoreMail restores the mail users that a new cluster lacks, with their passwords.
 func (r *Restore) restoreMail(ctx context.Context, cluster Cluster) error {
-	archive, err := r.openMailArchive(ctx)
+	archive, err := r.openMailArchive(ctx, r.Run)
 	if err != nil {
 		return r.tolerateDamage("mail", err)
 	}
@@ -247,7 +248,16 @@ func (r *Restore) restoreMail(ctx context.Context, cluster Cluster) error {
 	if err != nil {
 		return err
 	}
-	users, err := store.Restore(ctx, archive, mail.RestoreOptions{NewCluster: true})
+	o := mail.RestoreOptions{NewCluster: true}
+	for _, run := range r.Later {
+		// A run without mail, or with a damaged list of it, shows no revocation.
+		if later, err := r.openMailArchive(ctx, run); err == nil {
+			o.Later = append(o.Later, later)
+		} else if !isDamaged(err) && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	users, err := store.Restore(ctx, archive, o)
 	if err != nil {
 		r.Result.Failures.Addf("mail: %v", err)
 	}

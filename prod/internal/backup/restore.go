@@ -23,7 +23,7 @@ type Restore struct {
 	Run    repository.Run
 	Config *backupapi.Backup
 	Report *Report
-	// Later lists the runs after Run. A recovery publishes no version that one of them has withdrawn.
+	// Later lists the runs after Run, the newest first. A recovery restores no access that one of them has withdrawn.
 	Later []repository.Run
 
 	// MapVersion, if not nil, receives the new ID of each restored version. Calls do not overlap.

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/system/parallel"
 )
 
@@ -20,10 +21,10 @@ func (s Selector) SplitMailPath() (address, folder string) {
 	return mail.NormalizeAddress(s.Prefix[:at] + domain), folder
 }
 
-// openMailArchive returns the mail of the run, for reading. Errors: as readFile.
-func (r *Restore) openMailArchive(ctx context.Context) (*mailArchive, error) {
+// openMailArchive returns the mail of a run, for reading. Errors: as readFile.
+func (r *Restore) openMailArchive(ctx context.Context, run repository.Run) (*mailArchive, error) {
 	archive := &mailArchive{repo: r.repo, progress: &r.Progress}
-	for file, err := range readFile[mailRecord](ctx, r.repo, r.Run, mailFile) {
+	for file, err := range readFile[mailRecord](ctx, r.repo, run, mailFile) {
 		if err != nil {
 			return nil, err
 		}
@@ -36,7 +37,7 @@ func (r *Restore) openMailArchive(ctx context.Context) (*mailArchive, error) {
 //
 // Errors: those of mail.Account.MergeBackup, repository.ErrDamaged.
 func (r *Restore) RestoreMessages(ctx context.Context, account *mail.Account, o mail.MergeOptions) error {
-	archive, err := r.openMailArchive(ctx)
+	archive, err := r.openMailArchive(ctx, r.Run)
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (r *Restore) RestoreMessages(ctx context.Context, account *mail.Account, o 
 //
 // Errors: those of the cluster and the backup, except failures of single objects, which are added to Result.
 func (r *Restore) RepairMail(ctx context.Context, cluster Cluster) error {
-	archive, err := r.openMailArchive(ctx)
+	archive, err := r.openMailArchive(ctx, r.Run)
 	if err != nil {
 		return r.tolerateDamage("mail", err)
 	}

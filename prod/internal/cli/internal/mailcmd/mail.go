@@ -164,7 +164,7 @@ func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account
 // LogIn logs in with any reading of a password.
 func LogIn(a *app.App, store *mail.Store, address string, password app.Secret) (account *mail.Account, err error) {
 	err = password.Try(mail.ErrPassword, func(word string) (err error) {
-		account, err = store.Login(a.Ctx, address, word)
+		account, err = store.LoginAsOperator(a.Ctx, address, word)
 		return err
 	})
 	return account, err
