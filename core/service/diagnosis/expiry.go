@@ -87,7 +87,8 @@ func (h *Service) signInWarnings() (list health.Warnings) {
 			Subject: p.User.Name(),
 			Title: fmt.Sprintf("the keys and links of %s are paused from %s", p.User,
 				p.At.Format("2006-01-02 at 15:04 UTC")),
-			Cause: "They work for 90 days after a sign-in, because the provider does not report whom it has removed.",
+			Cause: "They work for 90 days after a sign-in, as do the person's admin tokens, because the provider " +
+				"does not report whom it has removed.",
 			Remedy: fmt.Sprintf("Ask the person to sign in to the console. If they have left, run "+
 				"`granary user disable %s`.", phrase.QuoteForShell(p.User.Name())),
 		})

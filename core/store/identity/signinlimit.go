@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// An OpenID provider does not report that it has removed a person. Their access keys and share links therefore pause
-// unless they keep signing in. A pause is derived from the dates alone, so a sign-in resumes the same keys and links.
+// An OpenID provider does not report that it has removed a person. Their access keys, share links and admin tokens
+// therefore pause unless they keep signing in. A pause is derived from the dates alone, so a sign-in resumes them.
 const (
 	// SignInInterval is how long the keys and links of a provider's user work after their last sign-in.
 	SignInInterval = 90 * 24 * time.Hour
@@ -67,7 +67,7 @@ type Pause struct {
 }
 
 // DuePauses returns the pauses that have begun or begin within PauseNotice, sorted by user. It omits disabled users,
-// and those who have no valid key or link.
+// and those who have no valid key, link or token.
 func (s *Store) DuePauses() (due []Pause, err error) {
 	now := s.env.Wall()
 	start, err := s.signInLimit.Read()
@@ -78,8 +78,17 @@ func (s *Store) DuePauses() (due []Pause, err error) {
 	if err != nil {
 		return nil, err
 	}
-	children, err := s.keys.scanKeys(KindAccessKey, string(UserID("")))
+	tokens, err := s.AdminTokens.List()
+	if err != nil {
+		return nil, err
+	}
 	hasValidChild := map[KeyID]bool{}
+	for _, t := range tokens {
+		if !hasExpired(t.Expires, now) {
+			hasValidChild[t.Owner.User] = true
+		}
+	}
+	children, err := s.keys.scanKeys(KindAccessKey, string(UserID("")))
 	for _, row := range children {
 		if k, _ := row.toKey(row.id); !k.Disabled && !hasExpired(k.Expires, now) {
 			hasValidChild[k.Parent] = true

@@ -169,7 +169,8 @@ func (ts *AdminTokens) Create(ctx context.Context, t AdminToken) (created AdminT
 // Authenticate looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
 // token that was revoked on another node is tolerable.
 //
-// Errors: ErrNoSuchToken, including when the token has expired or its owner is no administrator; kv store errors.
+// Errors: ErrNoSuchToken, including when the token has expired or paused, or its owner is no administrator; kv store
+// errors.
 func (ts *AdminTokens) Authenticate(secret string) (AdminToken, error) {
 	row, err := global.ReadLocal(ts.global, ts.table, hashSecret(secret))
 	if err != nil {
@@ -196,6 +197,9 @@ func (ts *AdminTokens) checkOwner(owner TokenOwner) error {
 		return err
 	}
 	c, err := r.resolve(row, nil, "")
+	if err == nil {
+		err = r.checkPause(c, row)
+	}
 	isRevoked := owner.Epoch < row.TokenEpoch
 	if errors.Is(err, ErrDenied) || isRevoked {
 		return ErrNoSuchToken

@@ -13,6 +13,7 @@ func TestKeysPauseWithoutSignIn(t *testing.T) {
 	const day, issuer = 24 * time.Hour, "https://id.example.org"
 	w := newTestCluster(t, 1)
 	var key, localKey identity.Key
+	var token string
 	signIn := func(a accountTest) {
 		_, _, err := a.SingleSignOn.SignIn(a.ctx, issuer, map[string]any{"sub": "1"}, invitee.Name())
 		a.expect(nil)(nil, errors.Join(err, a.StartSignInLimit(a.ctx)))
@@ -30,6 +31,9 @@ func TestKeysPauseWithoutSignIn(t *testing.T) {
 		w.withAccount(1, func(a accountTest) {
 			a.expect(want)(a.CallerFor(a.ctx, key.ID, ""))
 			a.expect(nil)(a.CallerFor(a.ctx, localKey.ID, ""))
+			if _, err := a.AdminTokens.Authenticate(token); (err == nil) != (want == nil) {
+				t.Errorf("day %d: the admin token gets %v, and the key %v", days, err, want)
+			}
 			if due, err := a.DuePauses(); err != nil || (len(due) == 1) != isDue {
 				t.Errorf("day %d: the pauses are %v, %v", days, due, err)
 			}
@@ -39,12 +43,16 @@ func TestKeysPauseWithoutSignIn(t *testing.T) {
 	w.withAccount(0, func(a accountTest) {
 		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{Issuer: issuer, Name: "id", ClientID: "c"}))
 		rule := identity.TrustRule{Issuer: issuer, Claims: map[string]string{"sub": "1"}}
-		a.create(identity.Key{ID: invitee, Trust: []identity.TrustRule{rule}})
+		a.create(identity.Key{ID: "group/admins", Scope: identity.AdminScope})
+		a.create(identity.Key{ID: invitee, Trust: []identity.TrustRule{rule}, Groups: []identity.KeyID{"group/admins"}})
 		a.create(identity.Key{ID: "user/local"})
-		var errs [3]error
+		var errs [4]error
 		_, _, errs[0] = a.SingleSignOn.SignIn(a.ctx, issuer, map[string]any{"sub": "1"}, invitee.Name())
 		key, errs[1] = a.PutKey(a.ctx, identity.Key{Parent: invitee})
 		localKey, errs[2] = a.PutKey(a.ctx, identity.Key{Parent: "user/local"})
+		caller, err := a.CallerFor(a.ctx, invitee, "")
+		a.expect(nil)(nil, err)
+		_, token, errs[3] = a.AdminTokens.Create(a.ctx, identity.AdminToken{Name: "t", Owner: caller.TokenOwner()})
 		a.expect(nil)(nil, errors.Join(errs[:]...))
 	})
 	expect(100, false, nil)
