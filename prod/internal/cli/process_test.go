@@ -198,7 +198,8 @@ func TestK2V(t *testing.T) {
 	ok(`deleted`, "list", "demo", "mail", "--deleted")
 	ok(`no partition keys|PARTITION KEY`, "index", "demo")
 	const item = `{"pk":"mail","sk":"c","values":["b25l","dHdv"]}` + "\n"
-	for name, text := range map[string]string{"whole": item + `{"items":1}`, "cut": item} {
+	const other = `{"pk":"mail","sk":"c","values":["bmV3"]}` + "\n" + `{"items":1}`
+	for name, text := range map[string]string{"whole": item + `{"items":1}`, "cut": item, "other": other} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -209,6 +210,14 @@ func TestK2V(t *testing.T) {
 	}
 	ok(`Imported 1 item`, "import", "demo", "whole")
 	ok(`(?s)^"c".*"one".*"two"`, "list", "demo", "mail")
+	ok(`Imported 1 item`, "import", "demo", "whole")
+	if code, text := startGranary(t, dir, "k2v", "import", "demo", "other").awaitExit(); code != 1 ||
+		!strings.Contains(text, `kept "mail" "c"`) {
+		t.Errorf("import over other values: exit %d: %s", code, text)
+	}
+	ok(`(?s)^"c".*"one".*"two"`, "list", "demo", "mail")
+	ok(`Imported 1 item`, "import", "demo", "other", "--replace")
+	ok(`(?s)^"c".*"new"`, "list", "demo", "mail")
 	held := strings.Fields(ok(`^token    \S+\n$`, "insert", "demo", "locks", "l", "anna", "--if-absent"))[1]
 	ok(`^token    \S+\n$`, "insert", "demo", "locks", "l", "anna", "--if-token", held)
 	for want, args := range map[string][]string{

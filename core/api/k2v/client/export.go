@@ -54,10 +54,16 @@ func (c *Client) Export(ctx context.Context, w io.Writer) (n int, err error) {
 // Import reads the output of Export and gives each item in it the exported values, as Replace does. Other
 // items are left alone. It returns the number of items imported, which after an error may be too low.
 func (c *Client) Import(ctx context.Context, r io.Reader) (n int, err error) {
+	return c.ImportAbsent(ctx, r, nil)
+}
+
+// ImportAbsent is like Import, but keeps an item that has other values, and passes its entry to onConflict, if that is
+// not nil. n includes those.
+func (c *Client) ImportAbsent(ctx context.Context, r io.Reader, onConflict func(Entry)) (n int, err error) {
 	var batch []Entry
 	size := 0
 	flush := func() error {
-		err := c.Replace(ctx, batch)
+		err := c.replace(ctx, batch, onConflict)
 		if err == nil {
 			n += len(batch)
 		}

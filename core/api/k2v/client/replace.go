@@ -41,6 +41,11 @@ const (
 // With Client.Replicates, it fails at the first item that another client has given a value after Entry.Time.
 // Cost: a read and at most two writes for every 500 entries.
 func (c *Client) Replace(ctx context.Context, entries []Entry) error {
+	return c.replace(ctx, entries, nil)
+}
+
+// replace is Replace, unless onConflict is set. An item that has other values is then passed to it, and left alone.
+func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(Entry)) error {
 	var deletions []BatchWrite
 	for part := range slices.Chunk(entries, replaceItemsMax) {
 		current, err := c.readEntries(ctx, part)
@@ -52,6 +57,10 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 		for i, e := range part {
 			want := Item{Values: e.Values}.LiveValues()
 			if !current[i].lost && slices.EqualFunc(want, current[i].LiveValues(), equalValues) {
+				continue
+			}
+			if onConflict != nil && len(current[i].LiveValues()) > 0 {
+				onConflict(e)
 				continue
 			}
 			if current[i].OriginalTime > e.Time {

@@ -59,6 +59,8 @@ func (c k2vExportCmd) Run(a *app.App) error {
 type k2vImportCmd struct {
 	Bucket string `arg:"" help:"Existing bucket."`
 	File   string `arg:"" help:"Output of k2v export, or - for standard input."`
+
+	Replace bool `help:"Also overwrite the items that have other values."`
 }
 
 // Run imports K2V items. A regular file is validated before the first item is written.
@@ -84,9 +86,21 @@ func (c k2vImportCmd) Run(a *app.App) error {
 		in = file
 	}
 
-	n, err := k.Import(a.Ctx, textfile.NewReader(in))
+	kept := 0
+	keep := func(e k2v.Entry) {
+		kept++
+		fmt.Fprintf(a.Err, "kept %q %q, which has other values\n", e.PK, e.SK)
+	}
+	if c.Replace {
+		keep = nil
+	}
+	n, err := k.ImportAbsent(a.Ctx, textfile.NewReader(in), keep)
 	if err != nil {
-		return fmt.Errorf("the import stopped after %s, and can safely be repeated: %w", display.Count(n, "item"), err)
+		return fmt.Errorf("the import stopped after %s, and can be repeated: %w", display.Count(n-kept, "item"), err)
+	}
+	if kept > 0 {
+		return fmt.Errorf("imported %s, and kept %d with other values: --replace overwrites those",
+			display.Count(n-kept, "item"), kept)
 	}
 	return a.PrintResult(map[string]int{"items": n}, func() { a.Printf("Imported %s.\n", display.Count(n, "item")) })
 }
