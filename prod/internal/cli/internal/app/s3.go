@@ -40,7 +40,21 @@ func (a *App) NewS3Client(bucket, owner string) (*s3client.Bucket, error) {
 			"which would own new buckets: unset AWS_ACCESS_KEY_ID"))
 	}
 	b.Env, b.HTTP = sched.New(rt.NodeID{}, sched.Options{}), outbound.NewHTTPClient()
-	return b, nil
+	return b, a.CheckEnvironmentKey(b.Key)
+}
+
+// CheckEnvironmentKey refuses an access key from the environment if a flag names a store that is known to lack it. The
+// command would otherwise act on the environment's store, and perhaps delete there what was meant for the other.
+func (a *App) CheckEnvironmentKey(id string) error {
+	if a.Admin == "" && a.Data == "" && a.Config == "" {
+		return nil
+	}
+	err := Call(a, admin.GetKey.For(id), nil, nil)
+	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Code == "no_such_key" {
+		return UsageError(errors.New("the access key in the environment is not of the store that --admin, --data or " +
+			"--config names: unset AWS_ACCESS_KEY_ID, or omit that flag"))
+	}
+	return nil
 }
 
 // NewOperatorS3Client is like NewS3Client, but always sends its requests through the admin API.

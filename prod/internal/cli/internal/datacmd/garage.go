@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"granary/core/api/admin/route"
 	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
@@ -26,6 +27,9 @@ func (imp Import) prepareGarageMove(a *app.App, i *importer.Importer, to *s3clie
 		if _, err := outbound.ParseURL(address); err != nil {
 			return nil, nil, app.UsageError(fmt.Errorf("--garage-admin requires the URLs of Garage's APIs: %w", err))
 		}
+	}
+	if err := route.CheckTransport(imp.GarageAdmin, imp.AllowHTTP); err != nil { // it returns every secret
+		return nil, nil, app.UsageError(err)
 	}
 	token := a.Getenv("GARAGE_ADMIN_TOKEN")
 	if token == "" {

@@ -68,7 +68,7 @@ func newK2VClient(a *app.App, bucket string, wait time.Duration) (*k2v.Client, e
 	}
 	if c.Endpoint != "" && c.Key != "" && c.Secret != "" {
 		c.Region = cmp.Or(c.Region, "us-east-1")
-		return c, nil
+		return c, a.CheckEnvironmentKey(string(c.Key))
 	}
 
 	dev, s, err := a.LoadDevStore("K2V_ENDPOINT")
