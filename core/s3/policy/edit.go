@@ -121,6 +121,13 @@ func (p *Policy) WithoutPublicAccess(bucket string) (*Policy, error) {
 	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.publicSourceNetworks()) > 0 })
 }
 
+// WithoutStrangers returns the policy without the statements of AllowsStrangers, or nil if no statement remains.
+//
+// Errors: ErrMalformed.
+func (p *Policy) WithoutStrangers(bucket string) (*Policy, error) {
+	return p.editStatements(bucket, nil, (*statement).allowsStrangers)
+}
+
 // WithoutAccessKey returns the policy without the statements whose only principal is the given access key, and with
 // the key removed from the principals of other Allow statements. It returns nil if no statement remains, and p itself
 // if there is no change.

@@ -36,9 +36,16 @@ func (p *Policy) IsPublic() bool {
 	return exceedsPublicThreshold(networks)
 }
 
+// AllowsStrangers reports whether a statement allows the principal "*" anything, if only from a private network.
+func (p *Policy) AllowsStrangers() bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return s.allowsStrangers() })
+}
+
+func (s *statement) allowsStrangers() bool { return !s.deny && s.principals.everyone }
+
 // publicSourceNetworks returns the Internet networks from which the statement allows requests by any principal.
 func (s *statement) publicSourceNetworks() (networks []netip.Prefix) {
-	if s.deny || !s.principals.everyone {
+	if !s.allowsStrangers() {
 		return nil
 	}
 	i := slices.IndexFunc(s.conditions, func(c condition) bool {

@@ -23,7 +23,8 @@ func (e BackupEntry) WithoutWithdrawnAccess(later BackupEntry) (sealed []byte, c
 		return nil, nil, err
 	}
 	blockChange := "the public access block"
-	if later.Row == nil || row.Incarnation.Value.Created != now.Incarnation.Value.Created {
+	isDeleted := later.Row == nil || row.Incarnation.Value.Created != now.Incarnation.Value.Created
+	if isDeleted {
 		now = row
 		now.PublicAccessBlock.Value = &policy.PublicAccessBlock{
 			IgnorePublicAcls:      true,
@@ -43,6 +44,9 @@ func (e BackupEntry) WithoutWithdrawnAccess(later BackupEntry) (sealed []byte, c
 
 	old := policy.ParseOrDenyAll(e.Bucket, row.Policy.Value)
 	restricted, err := old.RestrictedTo(e.Bucket, policy.ParseOrDenyAll(e.Bucket, now.Policy.Value))
+	if isDeleted && old.AllowsStrangers() && !old.IsPublic() { // the block does not cover a small or private network
+		restricted, err = old.WithoutStrangers(e.Bucket)
+	}
 	if err != nil {
 		row.Policy.Value = "{}" // denies everything, except that an owner may replace it
 		changed = append(changed, "the policy, which now denies everything")

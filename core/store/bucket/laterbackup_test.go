@@ -60,3 +60,21 @@ func TestLaterBackupWithdrawsAccess(t *testing.T) {
 		}
 	}
 }
+
+// The public access block does not cover a policy for a private network.
+func TestDeletedBucketIsClosedToLocalNetwork(t *testing.T) {
+	const local = `{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",` +
+		`"Resource":"arn:aws:s3:::b/*","Condition":{"IpAddress":{"aws:SourceIp":"192.168.0.0/16"}}}}`
+	var row bucketRow
+	row.Incarnation = row.Incarnation.Set(1, bucketIncarnation{Live: true, ID: new(BucketID)[:], Created: 1})
+	row.Policy = row.Policy.Set(1, local)
+	sealed, err := codec.Seal(kindBucket, 1, row)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sealed, changed, err := BackupEntry{Bucket: "b", Row: sealed}.WithoutWithdrawnAccess(BackupEntry{})
+	got, decodeErr := BackupEntry{Bucket: "b", Row: sealed}.DecodeBucket()
+	if err != nil || decodeErr != nil || got.Policy.AllowsStrangers() || changed[0] != "the policy" {
+		t.Errorf("got %+v, %q, %v, %v", got, changed, err, decodeErr)
+	}
+}

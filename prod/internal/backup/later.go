@@ -16,7 +16,7 @@ import (
 // FindWithdrawnPublicObject returns the key of a version that strangers could read or list in b, although one of the
 // Later runs has deleted, replaced or hidden it. It returns "" if there is none. RestoreAll deals with objects' ACLs.
 func (r *Restore) FindWithdrawnPublicObject(ctx context.Context, b *bucket.Bucket) (key string, err error) {
-	if len(r.Later) == 0 || (!b.Policy.IsPublic() && !b.PublicRead) {
+	if len(r.Later) == 0 || (!b.Policy.AllowsStrangers() && !b.PublicRead) {
 		return "", nil
 	}
 	mayAccess := func(v *record, bound policy.Bound) bool {

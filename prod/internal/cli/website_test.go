@@ -153,6 +153,7 @@ func TestPublishNeedsConsentToOpenIncompleteUploads(t *testing.T) {
 	writeFiles(t, c.dir, map[string]string{"pages/index.html": "<h1>home"})
 	c.send("POST", "/family/video.mp4?uploads", "")
 	c.run(ExitFailed, `(?s)incomplete uploads.*"video.mp4".*--yes`, "website publish DIR/pages family")
+	c.run(ExitFailed, `(?s)incomplete uploads.*"video.mp4".*--yes`, "bucket acls family --enable")
 	c.run(0, "1 uploaded", "website publish DIR/pages family --yes")
 }
 

@@ -97,10 +97,27 @@ func (c bucketACLsCmd) confirmDormantACLs(a *app.App) error {
 			fmt.Sprintf("Let anybody read the objects that have kept an earlier public ACL, such as %q.", *key),
 		})
 	}
+	var upload string
+	if err == nil {
+		upload, err = c.findUpload(a)
+	}
+	if upload != "" { // nothing shows its ACL
+		return a.ConfirmPlan(false, "This command will:", []string{
+			fmt.Sprintf("Apply any earlier public ACL of the incomplete uploads, such as %q.", upload),
+		})
+	}
 	if err != nil {
 		return fmt.Errorf("look for earlier public ACLs: %w. To enable ACLs whatever they publish, add --yes", err)
 	}
 	return nil
+}
+
+func (c bucketACLsCmd) findUpload(a *app.App) (key string, err error) {
+	b, err := a.NewOperatorS3Client(c.Name, "")
+	if err != nil {
+		return "", err
+	}
+	return b.FindUpload(a.Ctx)
 }
 
 type bucketPolicyCmd struct {
