@@ -81,7 +81,7 @@ func (c *Cluster) NotReadyReason() string {
 	doc, _ := c.docs.snapshot()
 	if doc.isRemoved(c.env.Self()) {
 		return "this node was removed from its cluster permanently: shut it down; to reuse the machine, run " +
-			"granary join with an empty data directory"
+			"granary join with an empty data directory and empty block disks"
 	}
 	if doc.Layout != nil {
 		return ""

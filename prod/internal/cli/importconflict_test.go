@@ -35,10 +35,10 @@ func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 	}
 	c.mustRun("import", "first", "moved")
 	c.expectDeletion("a", "")
-	if err := os.Rename(filepath.Join(c.dir, "first"), filepath.Join(c.dir, "second")); err != nil {
+	if err := os.Rename(filepath.Join(c.dir, "first"), filepath.Join(c.dir, "renamed")); err != nil {
 		c.Fatal(err)
 	}
-	code, text := startGranary(c.T, c.dir, "import", "second", "moved").awaitExit()
+	code, text := startGranary(c.T, c.dir, "import", "renamed", "moved").awaitExit()
 	if code != 1 || !strings.Contains(text, "moved/a: absent here") {
 		c.Errorf("exit %d: %s", code, text)
 	}

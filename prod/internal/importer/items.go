@@ -196,7 +196,8 @@ func (i *Importer) syncPartition(ctx context.Context, m *BucketTask, pk string) 
 				m.report.Departed = append(m.report.Departed, Departure{
 					Kind: "K2V item",
 					Name: fmt.Sprintf("%q %q", pk, item.SortKey),
-					Kept: "an item does not show which import wrote it",
+					Kept: "an item does not show which import wrote it; granary k2v delete removes it, with a key " +
+						"from granary env",
 				})
 			}
 		}

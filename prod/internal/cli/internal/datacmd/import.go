@@ -47,14 +47,17 @@ type Import struct {
 	GarageK2V   string `name:"garage-k2v" placeholder:"URL" help:"Garage's K2V API (default: the admin port + 1)."`
 
 	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
-	AllowHTTP        bool `name:"allow-http" help:"With --read-through, accept plain HTTP to a public host."`
+	AllowHTTP        bool `name:"allow-http" help:"Accept plain HTTP to a public host for --read-through or Garage."`
 }
 
 // Help implements kong.HelpProvider.
 func (Import) Help() string {
-	return "To end a move, stop the old store's applications, and repeat the command with --apply-rules.\n\n" +
-		"Garage's K2V items and websites need k2v.listen and web.listen here. Each of its buckets needs a key with " +
-		"read and owner permission."
+	return "A move takes two runs. The first exits with 1 if settings, such as websites, wait for the second. Then " +
+		"stop the old store's applications, and repeat the command with --apply-rules. Add --prune to remove what " +
+		"has left the source meanwhile.\n\n" +
+		"Before a move from Garage, set k2v.listen and web.listen here if it serves those, and copy its region and " +
+		"root domains to s3.region, s3.domains and web.domains. Each of its buckets needs a key with read and owner " +
+		"permission."
 }
 
 // Run imports buckets and prints a comparison with the source. It fails if any key differs, or if any
