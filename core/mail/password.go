@@ -87,7 +87,9 @@ func (a *Account) RevokeDevicePassword(ctx context.Context, current, device stri
 	})
 }
 
-func isDeviceName(name string) bool { return name != MainPassword && name != RecoveryPassword }
+func isDeviceName(name string) bool {
+	return name != MainPassword && name != RecoveryPassword && !strings.HasPrefix(name, revokedPrefix)
+}
 
 // Devices returns the sorted names of the user's device passwords. It makes no request.
 func (a *Account) Devices() []string {

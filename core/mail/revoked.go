@@ -18,9 +18,9 @@ const revokedPrefix = "revoked:"
 // laterState finds out what has been revoked since the snapshots that a restore uses.
 type laterState struct {
 	archives []Archive // the newest first, down to the one that is restored
-	// users lists the users of the newest snapshot of the directory, if hasUsers is set.
-	users    []TransferResult
-	hasUsers bool
+	// users lists the users of the newest snapshot of the directory.
+	// An empty list shows no removal, because a timer may have saved a new cluster before its users were restored.
+	users []TransferResult
 }
 
 // readLaterState does not look for removed users if one was asked for by name.
@@ -34,7 +34,6 @@ func (s *Store) readLaterState(ctx context.Context, archive Archive, o RestoreOp
 		return later, err
 	}
 	later.users, err = usersOf(f)
-	later.hasUsers = err == nil
 	if isDamaged(err) {
 		err = nil
 	}
@@ -64,7 +63,7 @@ func (l laterState) readNewestSnapshot(ctx context.Context, bucket string, after
 // taken, and notes them in r.
 func (l laterState) revokeChangedPasswords(ctx context.Context, p *profile, taken time.Time, r *TransferResult) error {
 	current := p.Passwords
-	if l.hasUsers && !slices.ContainsFunc(l.users, func(u TransferResult) bool { return u.Bucket == r.Bucket }) {
+	if len(l.users) > 0 && !slices.ContainsFunc(l.users, func(u TransferResult) bool { return u.Bucket == r.Bucket }) {
 		current = nil
 	} else if f, err := l.readNewestSnapshot(ctx, r.Bucket, taken); err != nil {
 		return fmt.Errorf("look for passwords that were revoked later: %w", err)

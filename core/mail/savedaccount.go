@@ -114,7 +114,7 @@ func (a *Account) findSavedRoots(ctx context.Context, bucket string, saved *prof
 	if err != nil {
 		return nil, err
 	}
-	roots = a.userByBucket(bucket).decryptRoots(saved, a.config.Vault.Cipher(key))
+	roots = a.userByBucket(bucket).tryPasswords(saved, a.config.Vault.Cipher(key), true)
 	if roots == nil {
 		return nil, ErrOtherKeys
 	}

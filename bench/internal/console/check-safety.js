@@ -157,7 +157,7 @@ async function checkPublicAccess(page, granary) {
   assert.doesNotMatch(await shown.innerText(), /Anyone can/);
 
   granary("bucket", "block-public", "vault", "--disable");
-  granary("bucket", "acls", "vault", "--enable", "--public-list");
+  granary("bucket", "acls", "vault", "--enable", "--public-list", "--yes");
   await passTime(page, shown.getByText("Anyone can list, and in some cases read in the whole bucket"));
 }
 

@@ -93,6 +93,7 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 				older, later := memoryArchive{}, memoryArchive{}
 				s.add(s.loginAtNewServer(), mail.Inbox, "saved")
 				onlyResult(s.newServer().BackUp(s.ctx, older, 0))
+				must(s.newServer().AddUser(s.ctx, "carol@example.org", "x", 0))
 				revoke(s)
 				must(s.newServer().BackUp(s.ctx, later, 0))
 				if name == "rekey" {

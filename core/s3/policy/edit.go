@@ -121,11 +121,18 @@ func (p *Policy) WithoutPublicAccess(bucket string) (*Policy, error) {
 	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.publicSourceNetworks()) > 0 })
 }
 
-// WithoutStrangers returns the policy without the statements of AllowsStrangers, or nil if no statement remains.
+// WithoutLocalStrangers returns the policy without the statements that admit anybody from a small or private network,
+// which a public access block can miss. It returns nil if no statement remains, and p itself if there is no change.
 //
 // Errors: ErrMalformed.
-func (p *Policy) WithoutStrangers(bucket string) (*Policy, error) {
-	return p.editStatements(bucket, nil, (*statement).allowsStrangers)
+func (p *Policy) WithoutLocalStrangers(bucket string) (*Policy, error) {
+	isLocal := func(s *statement) bool {
+		return s.allowsStrangers() && !exceedsPublicThreshold(s.publicSourceNetworks())
+	}
+	if p == nil || !slices.ContainsFunc(p.statements, func(s statement) bool { return isLocal(&s) }) {
+		return p, nil
+	}
+	return p.editStatements(bucket, nil, isLocal)
 }
 
 // WithoutAccessKey returns the policy without the statements whose only principal is the given access key, and with

@@ -44,8 +44,8 @@ func (e BackupEntry) WithoutWithdrawnAccess(later BackupEntry) (sealed []byte, c
 
 	old := policy.ParseOrDenyAll(e.Bucket, row.Policy.Value)
 	restricted, err := old.RestrictedTo(e.Bucket, policy.ParseOrDenyAll(e.Bucket, now.Policy.Value))
-	if isDeleted && old.AllowsStrangers() && !old.IsPublic() { // the block does not cover a small or private network
-		restricted, err = old.WithoutStrangers(e.Bucket)
+	if isDeleted {
+		restricted, err = old.WithoutLocalStrangers(e.Bucket)
 	}
 	if err != nil {
 		row.Policy.Value = "{}" // denies everything, except that an owner may replace it

@@ -21,14 +21,17 @@ func (s Selector) SplitMailPath() (address, folder string) {
 	return mail.NormalizeAddress(s.Prefix[:at] + domain), folder
 }
 
-// openMailArchive returns the mail of a run, for reading. Errors: as readFile.
+// openMailArchive returns the mail of a run, for reading. That of another run than r.Run lacks the messages, of
+// which all runs together can have too many to list in memory. Errors: as readFile.
 func (r *Restore) openMailArchive(ctx context.Context, run repository.Run) (*mailArchive, error) {
 	archive := &mailArchive{repo: r.repo, progress: &r.Progress}
 	for file, err := range readFile[mailRecord](ctx, r.repo, run, mailFile) {
 		if err != nil {
 			return nil, err
 		}
-		archive.addFile(file)
+		if run.ID == r.Run.ID || !file.isMessage() {
+			archive.addFile(file)
+		}
 	}
 	return archive, nil
 }

@@ -350,7 +350,7 @@ var unevenPartSizes = []int{5 << 20, 5<<20 + 1}
 
 // writeUngeneratedStates writes objects with the fields that the reference model does not have.
 func (n *modelNode) writeUngeneratedStates(bucket string) {
-	n.run(0, "", "bucket acls "+bucket+" --enable")
+	n.run(0, "", "bucket acls "+bucket+" --enable --yes")
 	headers := []string{"Content-Type: text/x", "Cache-Control: no-cache", "Content-Disposition: attachment",
 		"Content-Encoding: gzip", "Content-Language: fr", "Expires: Tue, 01 Jan 2030 00:00:00 GMT",
 		"X-Amz-Website-Redirect-Location: /elsewhere", "X-Amz-Storage-Class: GLACIER", "X-Amz-Acl: public-read",

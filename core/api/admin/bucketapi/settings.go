@@ -9,6 +9,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/s3/cors"
+	"granary/core/s3/importstate"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 )
@@ -106,11 +107,11 @@ func (h *Handler) ChangeTags(r route.Request, in ChangeTagsRequest) (Bucket, err
 			return replaced || slices.Contains(in.Remove, t.Key)
 		})
 
-		if n := len(b.Tags) + len(in.Set); n > tagging.BucketMax {
-			return route.BadRequest("%d tags: a bucket can have at most %d", n, tagging.BucketMax)
-		}
 		for _, key := range slices.Sorted(maps.Keys(in.Set)) {
 			b.Tags = append(b.Tags, tagging.Tag{Key: key, Value: in.Set[key]})
+		}
+		if n := max(len(importstate.ClientTags(b.Tags)), len(importstate.ImportTags(b.Tags))); n > tagging.BucketMax {
+			return route.BadRequest("%d tags: a bucket can have at most %d", n, tagging.BucketMax)
 		}
 		return h.Buckets.SetTags(r.Ctx, *b, b.Tags)
 	})

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -53,6 +54,9 @@ func (a *App) CheckEnvironmentKey(id string) error {
 	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Code == "no_such_key" {
 		return UsageError(errors.New("the access key in the environment is not of the store that --admin, --data or " +
 			"--config names: unset AWS_ACCESS_KEY_ID, or omit that flag"))
+	}
+	if err != nil && a.Admin != "" { // a data directory may only serve to find the configuration
+		return fmt.Errorf("check that the access key in the environment is of the store at --admin: %w", err)
 	}
 	return nil
 }

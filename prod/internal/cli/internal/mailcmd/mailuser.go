@@ -161,7 +161,7 @@ func (c mailPasswdCmd) Run(a *app.App) error {
 			if password, err = a.ReadNewPassword(c.NewPasswordFile, "new password"); err != nil {
 				return err
 			}
-			done = "Changed the password. Device passwords and the recovery key remain valid."
+			done = "Changed the password. Device passwords and the recovery key are unchanged."
 		}
 
 		if err := account.SetPassword(a.Ctx, cmp.Or(c.Device, mail.MainPassword), password); err != nil {
