@@ -427,6 +427,14 @@ func FuzzSize(f *testing.F) {
 	})
 }
 
+func TestDomainsMayBeginWithDot(t *testing.T) {
+	loaded, err := Load(Sources{Flags: []FlagSetting{{Key: "s3.domains", Value: ".s3.example.org"},
+		{Key: "web.domains", Value: ".web.example.org"}}})
+	if err != nil || fmt.Sprint(loaded.S3.Domains, loaded.Web.Domains) != "[s3.example.org] [web.example.org]" {
+		t.Errorf("got %v, %v", loaded, err)
+	}
+}
+
 // TestListSyntaxInFlags checks that a list on the command line may use TOML array syntax.
 func TestListSyntaxInFlags(t *testing.T) {
 	for text, want := range map[string]string{"a, b": "[a b]", `["a", "b"]`: "[a b]", "[]": "[]", "": "[]"} {

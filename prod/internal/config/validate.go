@@ -83,6 +83,11 @@ func (l *loader) validateAll() {
 	l.recordKeyError("peers.upload_limit", checkBandwidthLimit(c.Peers.UploadLimit))
 	l.recordKeyError("peers.download_limit", checkBandwidthLimit(c.Peers.DownloadLimit))
 	l.validateJobs(c.Jobs)
+	for _, parents := range [][]string{c.S3.Domains, c.Web.Domains} {
+		for i := range parents {
+			parents[i] = strings.TrimPrefix(parents[i], ".") // as in Garage's root_domain
+		}
+	}
 	l.validateS3(c.S3)
 	l.recordKeyError("k2v.listen", checkListenAddr(c.K2V.Listen, true))
 	l.recordKeyError("k2v.max_value_size", checkRange(c.K2V.MaxValueSize, valueSizeMin, valueSizeMax))
