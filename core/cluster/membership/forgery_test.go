@@ -21,6 +21,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/record"
 	"granary/core/rt"
 	simnet "granary/sim/net"
 )
@@ -577,8 +578,8 @@ func TestStolenNodeRemovableAfterManyRemovals(t *testing.T) {
 	w.end()
 }
 
-// TestCheckRecordKnowsAllRecords checks that CheckRecord recognizes every record written by a removal or a
-// join token.
+// TestCheckRecordKnowsAllRecords checks that CheckRecord or record.Check recognizes every record written by a
+// removal or a join token.
 func TestCheckRecordKnowsAllRecords(t *testing.T) {
 	w := newLied(t, 70)
 	w.token(w.honest[0])
@@ -587,6 +588,9 @@ func TestCheckRecordKnowsAllRecords(t *testing.T) {
 	w.honest[0].c.store.View(func(r kv.Reader) error {
 		r.Ascend([]byte("\x01cluster/"), []byte("\x01cluster0"), func(key, value []byte) bool {
 			known, err := CheckRecord(key, value)
+			if !known {
+				known, err = record.Check(key, value)
+			}
 			if err != nil || (!known && !bytes.HasSuffix(key, guard)) {
 				t.Errorf("%q: known %v, %v", key, known, err)
 			}

@@ -134,6 +134,8 @@ func fillVariable(word string, v *kong.Value) string {
 		return word
 	case v.Enum != "":
 		return v.EnumSlice()[0]
+	case strings.HasSuffix(kind, "Size"):
+		return "1G"
 	case !strings.Contains(kind, "int") && !strings.Contains(kind, "string"): // a duration, an expiry or days
 		return "1d"
 	}

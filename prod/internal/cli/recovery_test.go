@@ -216,6 +216,8 @@ func followLastResort(s *sandbox, heading string, before hooks) {
 func confirmRecovery(s *sandbox) {
 	s.t.Helper()
 	awaitPause(s)
+	// The import names the objects whose deletion the recovery has undone. This owner keeps them, as it advises.
+	s.define("--skip settings --sync-tags", "--skip settings,departed --sync-tags")
 	followLastResort(s, "Confirm a recovery", hooks{"granary import": copyItemsBack})
 }
 

@@ -36,7 +36,8 @@ func TestRepeatedWriteDefersErasure(t *testing.T) {
 }
 
 func TestDeferredErasureSparesLastIntactRecord(t *testing.T) {
-	f, h, content := newFixture(t, Options{}), testHash(0), testContent(1, 9000)
+	f := newFixture(t, Options{})
+	h, content := testHash(0), testContent(1, 9000)
 	f.write(h, content)
 	f.write(h, content)
 	newer := f.catalog.lookUp(h)[1]
