@@ -74,8 +74,8 @@ func UnsafeStopReason(s diagnosis.StopCheck) string {
 		return reason + ", because " + s.Remedy
 	}
 	if s.Until == "" {
-		return reason + ". This layout never allows it; add replicas, spread them over more zones, or accept the outage " +
-			"and stop the process yourself"
+		return reason + ". This layout never allows it; add replicas, spread them over more zones, or accept the " +
+			"outage and stop the process yourself"
 	}
 	return reason + ". Wait until " + s.Until
 }
