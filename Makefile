@@ -68,7 +68,7 @@ FAILPOINT_PACKAGES := $(addprefix ./prod/internal/,storage/bolt storage/diskfs s
 
 # A slow test runs only if -run selects it; see sim/testtier.
 # The quick tests include simulated clusters under faults and a real server, and take 2 min, much of it linking. ALL=1
-# takes 25 min, and OMIT=REGEXP leaves out packages. Some of its tests are skipped without python3, zstd, caddy or
+# takes far longer; OMIT=REGEXP leaves out packages. Some of its tests are skipped without python3, zstd, caddy or
 # nginx; CI=true requires the first two.
 # FAILPOINTS=1 instead tests crashes between the durable steps of the real stores, in 3 min.
 test: ## Run the quick tests of core and prod, and the consistency checks; ALL=1 adds the slow tests and the other packages

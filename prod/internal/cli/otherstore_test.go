@@ -12,6 +12,8 @@ func TestEnvironmentOfAnotherStore(t *testing.T) {
 		t.Errorf("the other store has received %s %s", r.Method, r.URL)
 	}))
 	defer other.Close()
+	failing := httptest.NewServer(http.NotFoundHandler())
+	defer failing.Close()
 	s := startTestStore(t)
 	writeFiles(t, s.dir, map[string]string{"public/index.html": "hello"})
 	s.env = []string{"AWS_ENDPOINT_URL=" + other.URL, "K2V_ENDPOINT=" + other.URL, "AWS_ACCESS_KEY_ID=elsewhere",
@@ -19,6 +21,7 @@ func TestEnvironmentOfAnotherStore(t *testing.T) {
 	for _, command := range []string{"website publish DIR/public blog --delete", "import DIR/public blog",
 		"k2v delete blog p s"} {
 		s.run(2, "unset AWS_ACCESS_KEY_ID", command)
+		s.run(ExitFailed, "of the store at --admin", command+" --admin "+failing.URL)
 	}
 }
 

@@ -44,8 +44,8 @@ func (a *App) NewS3Client(bucket, owner string) (*s3client.Bucket, error) {
 	return b, a.CheckEnvironmentKey(b.Key)
 }
 
-// CheckEnvironmentKey refuses an access key from the environment if a flag names a store that is known to lack it. The
-// command would otherwise act on the environment's store, and perhaps delete there what was meant for the other.
+// CheckEnvironmentKey refuses an access key from the environment if a flag names a store that lacks it, or --admin one
+// that cannot tell. The command would otherwise act on the environment's store, and perhaps delete files there.
 func (a *App) CheckEnvironmentKey(id string) error {
 	if a.Admin == "" && a.Data == "" && a.Config == "" {
 		return nil
