@@ -43,14 +43,23 @@ func loseShortestBlock(t *testing.T, dir string, kept []pack.Location) {
 	t.Helper()
 	blocks := slices.DeleteFunc(listBlocks(t, dir), func(at pack.Location) bool { return slices.Contains(kept, at) })
 	shortest := slices.MinFunc(blocks, func(a, b pack.Location) int { return cmp.Compare(a.Size, b.Size) })
-	f, err := os.OpenFile(shortest.Path, os.O_WRONLY, 0)
+	for _, at := range blocks {
+		if at.Hash == shortest.Hash { // a block that was uploaded twice has two records, until maintenance erases one
+			destroyBlock(t, at)
+		}
+	}
+}
+
+func destroyBlock(t *testing.T, at pack.Location) {
+	t.Helper()
+	f, err := os.OpenFile(at.Path, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if shortest.Offset == 0 {
-		err = os.Remove(shortest.Path)
+	if at.Offset == 0 {
+		err = os.Remove(at.Path)
 	} else {
-		_, err = f.WriteAt(make([]byte, pack.HeaderSize), shortest.Offset-pack.HeaderSize)
+		_, err = f.WriteAt(make([]byte, pack.HeaderSize), at.Offset-pack.HeaderSize)
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
