@@ -24,7 +24,7 @@ func testImportCopiesRewrittenKey(c importCase, f *fakeSource) {
 	c.expectVersions("rewritten:2@2")
 }
 
-// A directory is recognized at another path by a copy.
+// A directory is recognized at another path by a copy, and takes over the state of no other source.
 func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 	writeFiles(c.T, c.dir, map[string]string{"first/a": "1", "first/b": "1", "unrelated/c": "1"})
 	for _, file := range []string{"first/a", "first/b", "unrelated/c"} {
@@ -34,6 +34,14 @@ func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 		}
 	}
 	c.mustRun("import", "first", "moved")
+	writeFiles(c.T, c.dir, map[string]string{"later/z": "1"})
+	c.mustRun("import", "later", "moved", "--apply-rules") // it has finished, with a later watermark
+	c.expectDeletion("z", "")
+	writeFiles(c.T, c.dir, map[string]string{"first/new": "1"})
+	newDate := fakeVersion{day: 2}.date()
+	if err := os.Chtimes(filepath.Join(c.dir, "first/new"), newDate, newDate); err != nil {
+		c.Fatal(err)
+	}
 	c.expectDeletion("a", "")
 	if err := os.Rename(filepath.Join(c.dir, "first"), filepath.Join(c.dir, "renamed")); err != nil {
 		c.Fatal(err)
@@ -43,7 +51,20 @@ func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 		c.Errorf("exit %d: %s", code, text)
 	}
 	c.mustRun("import", "unrelated", "moved")
-	c.expectVersions("b:1@1 c:1@1")
+	c.expectVersions("b:1@1 c:1@1 new:1@2")
+}
+
+// The copies from another store's bucket of the same name have not left this source.
+func testImportMergesNamesakes(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "first", content: "1", day: 1, latest: true}}
+	c.expectImport(0, "all found")
+	f.update(func() { f.versions = []fakeVersion{{key: "second", content: "1", day: 2, latest: true}} })
+	server := httptest.NewServer(f)
+	defer server.Close()
+	c.url = server.URL
+	c.expectImport(0, "all found")
+	c.expectImport(0, "all found", "--apply-rules", "--prune", "--yes")
+	c.expectVersions("first:1@1 second:1@2")
 }
 
 // A copy is replaced neither from another store's bucket of the same name, nor after a client has tagged it.

@@ -199,6 +199,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"not-suspended": testImportSuspensionRefused,
 		"state":         testImportState,
 		"rewritten":     testImportCopiesRewrittenKey,
+		"merged":        testImportMergesNamesakes,
 		"moved":         testImportOfMovedDirectory,
 		"namesake":      testImportKeepsCopyOfNamesake,
 		"unmarked":      testImportKeepsUnmarkedCopy,

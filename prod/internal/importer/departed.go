@@ -83,7 +83,7 @@ func (t *BucketTask) findDepartedObject(ctx context.Context, p keyVersions) (d *
 	// A copy without a mark is recognized by its date alone, which is enough to name it.
 	date, dateErr := http.ParseTime(h.Get(s3client.HeaderModified))
 	mark := h.Get(importstate.HeaderMark)
-	isMarked := strings.HasPrefix(mark, t.markPrefix())
+	isMarked := t.isOwnWriter(t.writerOf(h))
 	mayBeCopy := dateErr == nil && mark == "" && h.Get(s3client.HeaderDateRestored) == "" &&
 		t.objectWatermark.covers(date)
 	if !isMarked && !mayBeCopy && !t.isFailback {

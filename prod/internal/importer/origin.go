@@ -3,10 +3,12 @@ package importer
 import (
 	"context"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	s3client "granary/core/s3/client"
 	"granary/core/s3/importstate"
 )
 
@@ -55,30 +57,49 @@ func (t *BucketTask) hasNewAddress() bool {
 func (t *BucketTask) stageWriter() {
 	writer := severalWriters
 	isFirstRun := !t.isRepetition && !t.hasOtherSources() && !t.tally.hasOtherObjects
-	hasMoved := t.hasNewAddress() && (t.tally.hasDatedCopy || !t.tally.hasOtherObjects)
+	hasMoved := t.hasNewAddress() && (len(t.tally.writers) > 0 || !t.tally.hasOtherObjects)
 	if isFirstRun || hasMoved || t.isSoleSource() {
 		writer = t.writerID()
 	}
 	t.stageTag(soleWriterTag, writer)
 }
 
-// inheritState gives a directory the tags that it had under an earlier path, so that deleted keys stay away. It is
-// recognized by a file that has been copied. A coincidence only makes the receipt ask for a flag, because the copies
-// keep the marks of the earlier path.
+// writerOf returns the writerID in the mark of a copy, given the response to HEAD, or "" if it has none.
+func (t *BucketTask) writerOf(h http.Header) string {
+	mark := h.Get(importstate.HeaderMark)
+	return mark[:min(len(mark), len(t.writerID()))]
+}
+
+// noteWriter records who has written a destination version that has the size and date of a source version. That writer
+// is the source itself, perhaps at an earlier address or path.
+func (i *Importer) noteWriter(ctx context.Context, m *BucketTask, v *s3client.Version) {
+	h, _, _ := m.To.Head(ctx, v.Key, v.VersionId) // after an error, the writer is unknown, as it is without a mark
+	i.updateTally(m, func(t *tally) { t.writers[m.writerOf(h)] = true })
+}
+
+// isOwnWriter reports whether a writerID is that of the task's source, at this or an earlier address.
+func (t *BucketTask) isOwnWriter(writer string) bool {
+	isEarlierAddress := strings.HasPrefix(writer, t.markPrefix()) && (t.isSoleSource() || t.tally.writers[writer])
+	return writer == t.writerID() || isEarlierAddress
+}
+
+// inheritState gives a directory the tags that it had under an earlier path, so that deleted keys stay away. That path
+// is recognized by the marks on the copies of its files, or else by their dates. A coincidence only makes the receipt
+// ask for a flag, because the copies keep the marks of the earlier path.
 func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 	if len(m.tags) == 0 {
 		return nil
 	}
 	var copyDate time.Time // the earliest date of a file that has a copy
-	err := i.forEachKey(ctx, []BucketTask{*m}, func(_ context.Context, _ *BucketTask, p keyVersions) error {
-		if len(p.from) == 0 {
+	err := i.forEachKey(ctx, []BucketTask{*m}, func(ctx context.Context, _ *BucketTask, p keyVersions) error {
+		isPair := len(p.from) > 0 && len(p.to) > 0
+		if !isPair || p.to[0].Size != p.from[0].Size || !keptDate(&p.to[0]).Equal(keptDate(&p.from[0])) {
 			return nil
 		}
-		date := p.from[0].LastModified
-		hasCopy := len(p.to) > 0 && p.to[0].Size == p.from[0].Size && keptDate(&p.to[0]).Equal(keptDate(&p.from[0]))
+		i.noteWriter(ctx, m, &p.to[0])
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		if hasCopy && (copyDate.IsZero() || date.Before(copyDate)) {
+		if date := p.from[0].LastModified; copyDate.IsZero() || date.Before(copyDate) {
 			copyDate = date
 		}
 		return nil
@@ -89,7 +110,9 @@ func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 	for _, name := range slices.Sorted(maps.Keys(m.tags)) {
 		date, dateErr := time.Parse(time.RFC3339Nano, m.tags[name])
 		coversCopy := !copyDate.IsZero() && !copyDate.Truncate(time.Second).After(date)
-		if dateErr == nil && date.After(latest) && coversCopy && !strings.HasSuffix(name, suffixItems) {
+		writer := strings.TrimPrefix(name, importstate.TagPrefix) + "." + fingerprint("") // if it is a directory
+		mayBeWriter := m.tally.writers[writer] || (m.tally.writers[""] && coversCopy)
+		if dateErr == nil && date.After(latest) && mayBeWriter && !strings.HasSuffix(name, suffixItems) {
 			earlier, latest = name, date
 		}
 	}
