@@ -3,6 +3,8 @@ package cli
 import (
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -21,7 +23,19 @@ func TestEnvironmentOfAnotherStore(t *testing.T) {
 	for _, command := range []string{"website publish DIR/public blog --delete", "import DIR/public blog",
 		"k2v delete blog p s"} {
 		s.run(2, "unset AWS_ACCESS_KEY_ID", command)
-		s.run(ExitFailed, "of the store at --admin", command+" --admin "+failing.URL)
+		s.run(ExitFailed, "without this check", command+" --admin "+failing.URL)
+
+		args := strings.Fields(strings.ReplaceAll(command, "DIR", s.dir))
+		for name, in := range map[string]Invocation{
+			"a stopped node":    {Args: slices.Concat(args, []string{"--data", t.TempDir()}), Env: s.env},
+			"GRANARY_ADMIN_URL": {Args: args, Env: append(s.env, "GRANARY_ADMIN_URL="+failing.URL)},
+		} {
+			var out strings.Builder
+			in.Out, in.Err = &out, &out
+			if code := Main(t.Context(), in); code != ExitFailed || !strings.Contains(out.String(), "this check") {
+				t.Errorf("%s with %s: exit %d: %s", command, name, code, &out)
+			}
+		}
 	}
 }
 

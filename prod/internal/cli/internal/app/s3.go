@@ -44,19 +44,22 @@ func (a *App) NewS3Client(bucket, owner string) (*s3client.Bucket, error) {
 	return b, a.CheckEnvironmentKey(b.Key)
 }
 
-// CheckEnvironmentKey refuses an access key from the environment if a flag names a store that lacks it, or --admin one
-// that cannot tell. The command would otherwise act on the environment's store, and perhaps delete files there.
+// CheckEnvironmentKey refuses an access key from the environment if another store may be meant: a flag or
+// GRANARY_ADMIN_URL names one that lacks the key, or cannot tell. The command would otherwise act on the environment's
+// store, and perhaps delete files there. GRANARY_DATA_DIR does not count, because every container has it.
 func (a *App) CheckEnvironmentKey(id string) error {
-	if a.Admin == "" && a.Data == "" && a.Config == "" {
+	if cmp.Or(a.Admin, a.Data, a.Config, a.Getenv("GRANARY_ADMIN_URL")) == "" {
 		return nil
 	}
+	const store = "the store that --admin, --data, --config or GRANARY_ADMIN_URL names"
 	err := Call(a, admin.GetKey.For(id), nil, nil)
 	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Code == "no_such_key" {
-		return UsageError(errors.New("the access key in the environment is not of the store that --admin, --data or " +
-			"--config names: unset AWS_ACCESS_KEY_ID, or omit that flag"))
+		return UsageError(errors.New("the access key in the environment is not of " + store +
+			": unset AWS_ACCESS_KEY_ID, or do not name that store"))
 	}
-	if err != nil && a.Admin != "" { // a data directory may only serve to find the configuration
-		return fmt.Errorf("check that the access key in the environment is of the store at --admin: %w", err)
+	if err != nil {
+		return fmt.Errorf("check that the access key in the environment is of "+store+": %w\nTo use AWS_ENDPOINT_URL "+
+			"without this check, do not name that store", err)
 	}
 	return nil
 }
