@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -81,7 +82,10 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 		for _, e := range page.Entries {
 			found, err := remote.hasObject(ctx, e)
 			if err == nil && !found && !br.isRetrying(e.Key) {
-				remote.noteLoss(e.Key, deliveredUntil)
+				if remote.hasLost(e, deliveredUntil) {
+					dest.noteOmitted(omittedObjects)
+					br.w.Jobs.StartCountdown(br.lossCountdown(), compareInterval)
+				}
 				err = br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, e.Key, "")
 			}
 			if err != nil {
@@ -130,15 +134,24 @@ func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (foun
 	}
 }
 
-// noteLoss makes the status warn if the listing lacks the key at its position, although that was written early enough
-// to have been delivered. A destination that loses objects is no safe copy, even if they are sent again.
-func (l *remoteListing) noteLoss(k object.Key, deliveredUntil time.Time) {
-	if len(l.page.Versions) > 0 && l.page.Versions[0].Key == l.dest.target.Prefix+string(k) {
-		return
+// omittedObjects is the omission of a destination that has lost objects. It is no safe copy, even if they are sent
+// again.
+const omittedObjects = "objects, which a monthly comparison sends again"
+
+// lossCountdown returns the name of the countdown that carries omittedObjects across a restart.
+func (br *bucketReplicator) lossCountdown() string { return "replica loss/" + br.id.String() }
+
+// hasLost reports whether the listing lacks the key at its position, although that was written early enough to have
+// been delivered.
+func (l *remoteListing) hasLost(e object.ListEntry, deliveredUntil time.Time) bool {
+	if len(l.page.Versions) > 0 && l.page.Versions[0].Key == l.dest.target.Prefix+string(e.Key) {
+		return false
 	}
-	if info, err := l.headSource(k); err == nil && model.ModifiedTime(0, info.Stamp).Before(deliveredUntil) {
-		l.dest.noteOmitted("objects, which a monthly comparison sends again")
+	info, err := l.headSource(e.Key)
+	if err != nil { // the listed date is that of the write, unless an import has chosen it
+		return !errors.Is(err, object.ErrNoSuchKey) && e.Modified.Before(deliveredUntil)
 	}
+	return model.ModifiedTime(0, info.Stamp).Before(deliveredUntil)
 }
 
 // hasOpaqueETags reports whether the destination's ETags are known to differ for the same content. A restart forgets

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
@@ -59,5 +60,15 @@ func TestComparisonRecognizesOpaqueETags(t *testing.T) {
 	})
 	if err := s.Run(time.Minute); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A loss is reported even if the source's object cannot be read, unless it has been deleted.
+func TestLossDespiteFailedRead(t *testing.T) {
+	for readErr, want := range map[error]bool{context.DeadlineExceeded: true, object.ErrNoSuchKey: false} {
+		l := remoteListing{headSource: func(object.Key) (object.Info, error) { return object.Info{}, readErr }}
+		if got := l.hasLost(object.ListEntry{Key: "a", Modified: time.Unix(1, 0)}, time.Unix(2, 0)); got != want {
+			t.Errorf("after %v, the object counts as lost: %v", readErr, got)
+		}
 	}
 }

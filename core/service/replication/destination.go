@@ -164,6 +164,11 @@ func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Buck
 	if sameTarget && !br.mustProbe {
 		dest.observations, dest.Traits = old.observations, old.Traits
 		dest.Traits.NoTags.Store(false) // a provider may add them
+	} else if old != nil {
+		br.w.Jobs.StopCountdown(br.lossCountdown())
+	}
+	if _, hasLost := br.w.Jobs.ReadCountdown(br.lossCountdown()); hasLost {
+		dest.noteOmitted(omittedObjects)
 	}
 
 	// SetDestination starts a backfill too, but it may have failed to, and this node's settings can lag behind the

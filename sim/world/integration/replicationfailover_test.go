@@ -326,6 +326,13 @@ func TestComparisonRefillsReplica(t *testing.T) {
 	if !hasWarning(t, w, 0, warning) {
 		t.Error("the status does not report the loss")
 	}
+	w.mustRun(t, 2*time.Minute)
+	w.Crash(w.Machines[0])
+	w.Boot(w.Machines[0])
+	w.mustRun(t, 2*time.Minute)
+	if !hasWarning(t, w, 0, warning) {
+		t.Error("a restart forgets the loss")
+	}
 	c.setDestination(e.target())
 	if hasWarning(t, w, 0, warning) {
 		t.Error("the warning outlasts a complete comparison")
