@@ -111,6 +111,8 @@ func TestPublishNeedsConsentToOpenOtherObjects(t *testing.T) {
 		{"website publish pages family", `such as "passport.jpg"`, false},
 		{"website publish pages family --yes", "1 uploaded", true},
 		{"website publish pages family", "1 unchanged", true},
+		{"bucket block-public family --enable", "", true},
+		{"website publish pages family", "block-public family --disable", false},
 	} {
 		code, text := startGranary(t, dir, strings.Fields(step.command)...).awaitExit()
 		if (code == 0) != step.succeeds || !strings.Contains(text, step.want) {
@@ -170,6 +172,8 @@ func TestEnablingACLsNeedsConsentToRepublish(t *testing.T) {
 	c.run(0, "enabled", "bucket acls family --enable")
 	c.run(0, "", "bucket private family")
 	c.run(ExitFailed, `(?s)"passport".*--yes`, "bucket acls family --enable")
+	writeFiles(t, c.dir, map[string]string{"acls.toml": "[buckets.family]\nowner = 'main'\nacls = true"})
+	c.run(ExitFailed, `(?s)"passport".*bucket acls family --enable --yes`, "apply -f DIR/acls.toml --yes")
 	c.expectPublic(false, "family/passport")
 	c.run(0, "enabled", "bucket acls family --enable --yes")
 	c.expectPublic(true, "family/passport")

@@ -9,6 +9,8 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/store/identity"
+	"granary/core/store/object"
+	"granary/sim/testtier"
 )
 
 // checkAnonymousRead checks the status of an unsigned GET on each of the given nodes.
@@ -69,4 +71,32 @@ func TestPublicReadACL(t *testing.T) {
 	if d := explain("cat"); d.Allowed {
 		t.Errorf("explain with ACLs disabled: %+v", d)
 	}
+}
+
+// The admin API enables ACLs without a confirmation only if it has seen that this publishes nothing.
+func TestEnablingACLsNeedsConfirmation(t *testing.T) {
+	testtier.SkipSlow(t)
+	w, c := newBucket(t, 1)
+	expectRefusal := func(reason string) {
+		t.Helper()
+		code, text := sendAdminRequest(t, w, c.at, "PUT", "/v1/buckets/photos/acls", `{"enabled":true}`, nil)
+		if code != 409 || !strings.Contains(text, reason) {
+			t.Fatalf("got %d %s, want a refusal with %q", code, text, reason)
+		}
+	}
+	c.change("PUT", "buckets/photos/versioning", `{"enabled":true}`)
+	c.change("PUT", "buckets/photos/acls", `{"enabled":true}`)
+	written := c.do("PUT", "/photos/cat", nil, "X-Amz-Acl", "public-read")
+	old := "/photos/cat?versionId=" + written.Header().Get("X-Amz-Version-Id")
+	c.expect(204, "DELETE", "/photos/cat", nil)
+	c.change("PUT", "buckets/photos/acls", `{"enabled":false}`)
+	expectRefusal("cat")
+	c.checkAnonymousRead(403, old, 0)
+
+	for n := range object.PageMax {
+		c.expect(200, "PUT", fmt.Sprint("/photos/a", n), nil)
+	}
+	expectRefusal("too large to check")
+	c.change("PUT", "buckets/photos/acls", `{"enabled":true,"confirm":true}`)
+	c.checkAnonymousRead(200, old, 0)
 }

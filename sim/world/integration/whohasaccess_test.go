@@ -75,7 +75,8 @@ func TestDescribedAccessMatchesRequests(t *testing.T) {
 		isPlain := flip()
 		owner.change("PUT", "buckets/photos/public-access-block", "{}")
 		owner.change("PUT", "buckets/photos/policy", "{}")
-		owner.change("PUT", "buckets/photos/acls", fmt.Sprintf(`{"enabled":true,"public_list":%t}`, flip()))
+		owner.change("PUT", "buckets/photos/acls",
+			fmt.Sprintf(`{"enabled":true,"confirm":true,"public_list":%t}`, flip()))
 		for _, key := range keys {
 			acl := []string{"private", "public-read"}[r.IntN(2)]
 			if a := owner.do("PUT", "/photos/"+key, nil, "X-Amz-Acl", acl); a.Code != 200 {

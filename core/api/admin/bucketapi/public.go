@@ -290,6 +290,11 @@ func (h *Handler) SetACLs(r route.Request, in SetACLsRequest) (Bucket, error) {
 	if publicList && !in.Enabled {
 		return Bucket{}, route.BadRequest("public listing is an ACL, and requires that ACLs are enabled")
 	}
+	if in.Enabled && !in.Confirm {
+		if err := h.checkDormantACLs(r.Ctx, r.HTTP.PathValue("name")); err != nil {
+			return Bucket{}, err
+		}
+	}
 
 	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})

@@ -99,6 +99,9 @@ type SetACLsRequest struct {
 	Enabled bool `json:"enabled"`
 	// PublicList sets the bucket's own ACL to public-read or private. If it is absent, the ACL is kept.
 	PublicList *bool `json:"public_list,omitempty"`
+	// Confirm is required to enable ACLs if that may publish existing objects or uploads, which keep a public ACL while
+	// ACLs are disabled. Without it, such a request fails with the code confirmation_required.
+	Confirm bool `json:"confirm,omitempty"`
 }
 
 // SetConsistencyRequest is a request to set the default consistency level of a bucket.

@@ -21,7 +21,7 @@ import {
   splitList,
   updateBucket,
 } from "./settings.js";
-import { badge, checkbox, command, dropdown, field, formDialog, h } from "./ui.js";
+import { badge, capitalize, checkbox, command, dropdown, field, formDialog, h } from "./ui.js";
 
 export const accessSettings = (b, keys, status) => [
   grants(b, keys),
@@ -249,10 +249,20 @@ function acls(b) {
       {
         cliCommand: v =>
           command`granary bucket acls ${b.name} ${v.enabled ? ["--enable", v.list && "--public-list"] : "--disable"}`,
-        run: v =>
-          updateBucket(b, "PUT", "/acls", { enabled: Boolean(v.enabled), public_list: Boolean(v.enabled && v.list) }),
+        run: v => save({ enabled: Boolean(v.enabled), public_list: Boolean(v.enabled && v.list) }),
       },
     );
+  // The node decides whether existing objects may become public, and says why.
+  const save = change =>
+    updateBucket(b, "PUT", "/acls", change).catch(error => {
+      if (error.code !== "confirmation_required") throw error;
+      formDialog(`Enable ACLs in ${b.name}?`, h("p", capitalize(error.message) + "."), {
+        submitLabel: "Enable ACLs",
+        kind: "danger",
+        cliCommand: () => command`granary bucket acls ${b.name} --enable ${change.public_list && "--public-list"}`,
+        run: () => updateBucket(b, "PUT", "/acls", { ...change, confirm: true }),
+      });
+    });
   return setting(
     "ACLs",
     "Let clients publish single objects.",

@@ -2,19 +2,13 @@ package bucketcmd
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/policy"
-	"granary/core/store/object"
-	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/system/parallel"
 	"granary/prod/textfile"
 )
 
@@ -54,70 +48,10 @@ type bucketACLsCmd struct {
 
 // Run enables or disables the ACLs of a bucket and its objects.
 func (c bucketACLsCmd) Run(a *app.App) error {
-	if c.Enable && !c.Yes {
-		if err := c.confirmDormantACLs(a); err != nil {
-			return err
-		}
-	}
-	in := bucketapi.SetACLsRequest{Enabled: c.Enable, PublicList: c.PublicList}
-	return changeSettings(a, admin.SetACLs.For(c.Name), in, aclsView)
-}
-
-// confirmDormantACLs asks for consent if a version has kept a public ACL while ACLs were disabled.
-func (c bucketACLsCmd) confirmDormantACLs(a *app.App) error {
-	server, err := a.NewAdminClient()
-	if err != nil {
-		return err
-	}
-	var b bucketapi.Bucket
-	if err := admin.GetBucket.For(c.Name).Call(a.Ctx, server, nil, &b); err != nil {
-		return err
-	}
-	if b.ACLs {
-		return nil
-	}
-
-	var public atomic.Pointer[string]
-	errFound := errors.New("found")
-	versions := contents.Bucket{Client: server, Name: b.Name}
-	inspect := func(ctx context.Context, e contents.Entry) error {
-		v, err := versions.Stat(ctx, e)
-		if v.Header(object.HeaderACL) != "" {
-			public.Store(&e.Key)
-			return errFound
-		}
-		if errors.Is(err, contents.ErrGone) || errors.Is(err, contents.ErrEncrypted) { // strangers cannot read those
-			return nil
-		}
-		return err
-	}
-	err = parallel.ForEach(a.Ctx, versions.List(a.Ctx, ""), parallel.NoContent, inspect)
-	if key := public.Load(); key != nil {
-		return a.ConfirmPlan(false, "This command will:", []string{
-			fmt.Sprintf("Let anybody read the objects that have kept an earlier public ACL, such as %q.", *key),
-		})
-	}
-	var upload string
-	if err == nil {
-		upload, err = c.findUpload(a)
-	}
-	if upload != "" { // nothing shows its ACL
-		return a.ConfirmPlan(false, "This command will:", []string{
-			fmt.Sprintf("Apply any earlier public ACL of the incomplete uploads, such as %q.", upload),
-		})
-	}
-	if err != nil {
-		return fmt.Errorf("look for earlier public ACLs: %w. To enable ACLs whatever they publish, add --yes", err)
-	}
-	return nil
-}
-
-func (c bucketACLsCmd) findUpload(a *app.App) (key string, err error) {
-	b, err := a.NewOperatorS3Client(c.Name, "")
-	if err != nil {
-		return "", err
-	}
-	return b.FindUpload(a.Ctx)
+	return confirmOnRequest(a, c.Yes, func(isConfirmed bool) error {
+		in := bucketapi.SetACLsRequest{Enabled: c.Enable, PublicList: c.PublicList, Confirm: isConfirmed}
+		return changeSettings(a, admin.SetACLs.For(c.Name), in, aclsView)
+	})
 }
 
 type bucketPolicyCmd struct {

@@ -23,6 +23,21 @@ func changeSettings[In any](a *app.App, op route.Operation[In, bucketapi.Bucket]
 	return app.CallAndPrint(a, op, in, func(b bucketapi.Bucket) { printSettings(a, b, views...) })
 }
 
+// confirmOnRequest sends a change, and repeats it as confirmed if the node requires that and the operator agrees. yes
+// is the flag --yes. It is not passed to the first request, because an earlier release may reject the field.
+func confirmOnRequest(a *app.App, yes bool, send func(isConfirmed bool) error) error {
+	err := send(false)
+	e, ok := errors.AsType[*route.Error](err)
+	if !ok || e.Code != route.CodeConfirmationRequired {
+		return err
+	}
+	if yes || a.AskToContinue(e.Message) {
+		return send(true)
+	}
+	e.Hint = "nothing was changed: confirm with --yes"
+	return e
+}
+
 type bucketVersioningCmd struct {
 	Name    string `arg:"" help:"Bucket name."`
 	Enable  bool   `xor:"change" help:"Keep overwritten and deleted objects as versions."`
@@ -49,7 +64,7 @@ type bucketLockCmd struct {
 
 // Run shows a bucket's object lock, or enables it and sets the default retention.
 func (c bucketLockCmd) Run(a *app.App) error {
-	in := bucketapi.SetObjectLockRequest{Confirm: c.Yes}
+	var in bucketapi.SetObjectLockRequest
 	switch {
 	case c.Compliance != nil:
 		in.Retention = bucketapi.Retention{Mode: "compliance", Days: int(*c.Compliance)}
@@ -62,16 +77,10 @@ func (c bucketLockCmd) Run(a *app.App) error {
 		return showSettings(a, c.Name, versioningView, objectLockView)
 	}
 
-	err := changeSettings(a, admin.SetObjectLock.For(c.Name), in, versioningView, objectLockView)
-	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == route.CodeConfirmationRequired {
-		in.Confirm = a.AskToContinue(e.Message)
-		if !in.Confirm {
-			e.Hint = "nothing was changed: confirm with --yes"
-			return e
-		}
+	return confirmOnRequest(a, c.Yes, func(isConfirmed bool) error {
+		in.Confirm = c.Yes || isConfirmed
 		return changeSettings(a, admin.SetObjectLock.For(c.Name), in, versioningView, objectLockView)
-	}
-	return err
+	})
 }
 
 type bucketBlockPublicCmd struct {

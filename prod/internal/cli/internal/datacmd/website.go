@@ -149,6 +149,9 @@ func (p *websitePublisher) run(a *app.App) error {
 			kept = append(kept, key)
 		}
 	}
+	if err := p.checkPublicAccessBlock(ctx); err != nil {
+		return err
+	}
 	if err := p.confirmOpening(a, kept); err != nil {
 		return err
 	}
@@ -330,6 +333,24 @@ func websiteConfigXML(index, errorDoc string) string {
 		text += "<ErrorDocument><Key>" + escape(errorDoc) + "</Key></ErrorDocument>"
 	}
 	return "<WebsiteConfiguration>" + text + "</WebsiteConfiguration>"
+}
+
+// checkPublicAccessBlock refuses a bucket whose policy would have no effect for visitors. The node itself refuses a new
+// policy under BlockPublicPolicy.
+func (p *websitePublisher) checkPublicAccessBlock(ctx context.Context) error {
+	raw, _, err := p.bucket.GetSubresource(ctx, "publicAccessBlock")
+	if s3client.IsPermanentError(err) { // there is none, or the key has been given only what publishing needs
+		return nil
+	}
+	var block policy.PublicAccessBlock
+	if err == nil {
+		err = xml.Unmarshal(raw, &block)
+	}
+	if block.RestrictPublicBuckets {
+		return fmt.Errorf("nothing was published, because the bucket %s blocks public access: to let visitors in, "+
+			"run granary bucket block-public %[1]s --disable", p.Bucket)
+	}
+	return err
 }
 
 // confirmOpening asks for consent if the publication would make other objects than the directory's files public, or
