@@ -171,7 +171,7 @@ func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placemen
 	needed := map[string]bool{}
 	for _, p := range placements {
 		for _, grant := range p.Keys {
-			needed[grant.Key] = needed[grant.Key] || grant.Permissions != garagePermissions{}
+			needed[grant.Key] = needed[grant.Key] || grant.Permissions.HasPermissions()
 		}
 	}
 
@@ -383,7 +383,7 @@ func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (b
 	var granted []string
 	for _, grant := range t.Keys {
 		p := grant.Permissions
-		if p == (garagePermissions{}) {
+		if !p.HasPermissions() {
 			continue
 		}
 		if err := g.keyResults[grant.Key]; err != nil {
@@ -394,7 +394,7 @@ func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (b
 		}
 
 		in := bucketapi.Grant{Key: grant.Key, Read: p.Read, Write: p.Write, Owner: p.Owner, Initial: true}
-		isSufficient := func(has bucketapi.Grant) bool { return includesGrant(has, in) }
+		isSufficient := func(has bucketapi.Grant) bool { return has.Key == in.Key && !in.Without(has).HasPermissions() }
 		if !slices.ContainsFunc(here.Grants, isSufficient) {
 			var updated bucketapi.Bucket
 			if err := admin.GrantPermissions.For(t.name).Call(ctx, g.Cluster, in, &updated); err != nil {
@@ -407,36 +407,21 @@ func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (b
 		}
 		if !slices.ContainsFunc(here.Grants, isSufficient) {
 			t.report.addOmission(propertyKeys, "the key %s has fewer permissions here than in Garage (%s), and they "+
-				"may have been revoked: to add them, use granary bucket allow", grant.Key, p)
+				"may have been revoked: to add them, use granary bucket allow", grant.Key, p.FormatPermissions())
 			continue
 		}
-		granted = append(granted, fmt.Sprintf("%s %q (%s)", grant.Key, g.keys[grant.Key].Name, p))
+		granted = append(granted, fmt.Sprintf("%s %q (%s)", grant.Key, g.keys[grant.Key].Name, p.FormatPermissions()))
 	}
 
 	owner := fmt.Sprintf("%s %q", here.Owner, here.OwnerName)
-	if p := t.grantOf(here.Owner).Permissions; p != (garagePermissions{true, true, true}) {
-		owner += ", which gets all permissions (in Garage: " + p.String() + ")"
+	if p := t.grantOf(here.Owner).Permissions; !p.Read || !p.Write || !p.Owner {
+		owner += ", which gets all permissions (in Garage: " + p.FormatPermissions() + ")"
 	}
 	t.report.addNote("the owner is %s", owner)
 	if len(granted) > 0 {
 		t.report.addNote("granted to %s", strings.Join(granted, ", "))
 	}
 	return here, nil
-}
-
-func includesGrant(has, want bucketapi.Grant) bool {
-	return has.Key == want.Key && (has.Read || !want.Read) && (has.Write || !want.Write) && (has.Owner || !want.Owner)
-}
-
-// String lists the permissions.
-func (p garagePermissions) String() string {
-	var names []string
-	for n, has := range []bool{p.Read, p.Write, p.Owner} {
-		if has {
-			names = append(names, []string{"read", "write", "owner"}[n])
-		}
-	}
-	return cmp.Or(strings.Join(names, ", "), "none")
 }
 
 // serverCheck is an HTTP client that verifies which of the two stores answers. They use the same ports, and after

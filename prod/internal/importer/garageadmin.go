@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/api/admin/bucketapi"
 	"granary/core/rt/outbound"
 )
 
@@ -57,8 +58,8 @@ type garageBucket struct {
 
 // garageGrant holds an access key's permissions on a bucket. None of them implies another.
 type garageGrant struct {
-	Key         string `json:"accessKeyId"`
-	Permissions garagePermissions
+	Key         string          `json:"accessKeyId"`
+	Permissions bucketapi.Grant // Garage has the same names for read, write and owner
 }
 
 // garageLocalAlias is a name that a bucket has for one access key only.
@@ -66,8 +67,6 @@ type garageLocalAlias struct {
 	Key   string `json:"accessKeyId"`
 	Alias string
 }
-
-type garagePermissions struct{ Read, Write, Owner bool }
 
 // localAliases returns the names that the bucket has for single keys, sorted.
 func (b *garageBucket) localAliases() (names []string) {

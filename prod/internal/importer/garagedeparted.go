@@ -107,19 +107,19 @@ func (g *GarageMove) findDepartedGrants(ctx context.Context, m *BucketTask, prun
 	}
 
 	for _, has := range here.Grants {
-		var want garagePermissions
+		var want bucketapi.Grant
 		if g.keys[has.Key] != nil {
 			want = there.grantOf(has.Key).Permissions
 		}
-		excess := garagePermissions{has.Read && !want.Read, has.Write && !want.Write, has.Owner && !want.Owner}
+		excess := has.Without(want)
 		// The owner has all permissions here, and need not be a key of Garage.
 		isOwner := has.Key == here.Owner
-		isOwnerRevoked := g.keys[has.Key] != nil && want == garagePermissions{}
-		if excess == (garagePermissions{}) || (isOwner && !isOwnerRevoked) {
+		isOwnerRevoked := g.keys[has.Key] != nil && !want.HasPermissions()
+		if !excess.HasPermissions() || (isOwner && !isOwnerRevoked) {
 			continue
 		}
 
-		d := Departure{Kind: "grant", Name: fmt.Sprintf("%s (%s): %s", has.Key, has.KeyName, excess)}
+		d := Departure{Kind: "grant", Name: fmt.Sprintf("%s (%s): %s", has.Key, has.KeyName, excess.FormatPermissions())}
 		if isOwner {
 			d.Kept = "the key owns the bucket here: see granary bucket transfer"
 		} else if has.Prefix != "" || !strings.Contains(t.accessRecord, grantFingerprint(has)) {
@@ -133,17 +133,13 @@ func (g *GarageMove) findDepartedGrants(ctx context.Context, m *BucketTask, prun
 }
 
 // revokeGrant takes the given permissions from a grant, and records the remainder as imported.
-func (g *GarageMove) revokeGrant(ctx context.Context, m *BucketTask, has bucketapi.Grant, p garagePermissions) error {
-	in := bucketapi.Grant{Key: has.Key, Read: p.Read, Write: p.Write, Owner: p.Owner}
-	err := admin.RevokePermissions.For(m.To.Name).Call(ctx, g.Cluster, in, nil)
+func (g *GarageMove) revokeGrant(ctx context.Context, m *BucketTask, has, excess bucketapi.Grant) error {
+	err := admin.RevokePermissions.For(m.To.Name).Call(ctx, g.Cluster, excess, nil)
 	if err != nil && !hasAdminCode(err, "no_such_key") { // the same run may have deleted the key
 		return err
 	}
-	rest := bucketapi.Grant{Key: has.Key}
-	rest.Read = has.Read && !p.Read
-	rest.Write = has.Write && !p.Write
-	rest.Owner = has.Owner && !p.Owner
-	if rest == (bucketapi.Grant{Key: has.Key}) {
+	rest := has.Without(excess)
+	if !rest.HasPermissions() {
 		return nil
 	}
 	return g.recordAccess(ctx, m, grantFingerprint(rest))

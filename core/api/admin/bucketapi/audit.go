@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
@@ -25,7 +24,7 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 	case Grant:
 		id, _ := h.Access.ResolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
 		e.Grantee = cmp.Or(string(id), in.Key)
-		e.Permissions = formatPermissions(in)
+		e.Permissions = in.joinPermissions(",")
 		e.Object = in.Prefix
 		if in.Prefix != "" {
 			e.Policy = string(b.Policy)
@@ -50,15 +49,4 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 			e.MaxRetentionDays = *in.Days
 		}
 	}
-}
-
-// formatPermissions returns the permissions of a grant as a comma-separated list.
-func formatPermissions(g Grant) string {
-	var names []string
-	for i, has := range [...]bool{g.Read, g.Write, g.Owner} {
-		if has {
-			names = append(names, [...]string{"read", "write", "owner"}[i])
-		}
-	}
-	return strings.Join(names, ",")
 }

@@ -1,7 +1,9 @@
 package bucketapi
 
 import (
+	"cmp"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"granary/core/s3/cors"
@@ -131,6 +133,32 @@ type Grant struct {
 	Initial bool `json:"initial,omitempty"`
 	// KeyName is the name of the access key. It is set only in responses.
 	KeyName string `json:"key_name,omitempty"`
+}
+
+// HasPermissions reports whether the grant has any of read, write and owner.
+func (g Grant) HasPermissions() bool { return g.Read || g.Write || g.Owner }
+
+// Without returns a grant to the same key with those of read, write and owner that other lacks.
+func (g Grant) Without(other Grant) Grant {
+	return Grant{
+		Key:   g.Key,
+		Read:  g.Read && !other.Read,
+		Write: g.Write && !other.Write,
+		Owner: g.Owner && !other.Owner,
+	}
+}
+
+// FormatPermissions lists the grant's permissions, as in "read, write" or "none".
+func (g Grant) FormatPermissions() string { return cmp.Or(g.joinPermissions(", "), "none") }
+
+func (g Grant) joinPermissions(separator string) string {
+	var names []string
+	for i, has := range [...]bool{g.Read, g.Write, g.Owner} {
+		if has {
+			names = append(names, [...]string{"read", "write", "owner"}[i])
+		}
+	}
+	return strings.Join(names, separator)
 }
 
 // CreateBucketRequest is a request to create a bucket.

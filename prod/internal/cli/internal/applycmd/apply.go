@@ -322,33 +322,23 @@ func (p *applyPlan) createBucket(name, owner string) error {
 // access key ID.
 func (p *applyPlan) planGrants(bucket string, current, want map[string]bucketapi.Grant) {
 	for _, id := range slices.Sorted(maps.Keys(want)) {
-		p.planGrantChange(admin.GrantPermissions, bucket, "grant key %s on %s: %s", id,
-			subtractGrant(want[id], current[id]))
+		p.planGrantChange(admin.GrantPermissions, bucket, "grant key %s on %s: %s", id, want[id].Without(current[id]))
 	}
 	for _, id := range slices.Sorted(maps.Keys(current)) {
 		p.planGrantChange(admin.RevokePermissions, bucket, "revoke from key %s on %s: %s", id,
-			subtractGrant(current[id], want[id]))
+			current[id].Without(want[id]))
 	}
 }
 
 // planGrantChange plans one allow or deny request for an access key, unless g has no permissions.
 func (p *applyPlan) planGrantChange(op bucketcmd.GrantOperation, bucket, format, key string, g bucketapi.Grant) {
-	if !g.Read && !g.Write && !g.Owner {
+	if !g.HasPermissions() {
 		return
 	}
 	p.addStep(func() error {
 		g.Key = cmp.Or(p.ids[key], key) // a revoked key is not in p.ids, so fall back to its ID
 		return app.Call(p.a, op.For(bucket), g, nil)
-	}, format, cmp.Or(p.names[key], key), bucket, bucketcmd.FormatPermissions(g))
-}
-
-// subtractGrant returns the permissions in g that are not in other.
-func subtractGrant(g, other bucketapi.Grant) bucketapi.Grant {
-	return bucketapi.Grant{
-		Read:  g.Read && !other.Read,
-		Write: g.Write && !other.Write,
-		Owner: g.Owner && !other.Owner,
-	}
+	}, format, cmp.Or(p.names[key], key), bucket, g.FormatPermissions())
 }
 
 // executeAndPrint prints the planned steps, executing them first if --yes is set.

@@ -1,8 +1,6 @@
 package bucketcmd
 
 import (
-	"strings"
-
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
@@ -67,23 +65,6 @@ type bucketInfoCmd struct {
 // Run shows a bucket's settings, usage and permissions.
 func (c bucketInfoCmd) Run(a *app.App) error {
 	return app.CallAndShow(a, admin.GetBucket.For(c.Name), nil, printBucket)
-}
-
-// FormatPermissions lists the permissions of a grant.
-func FormatPermissions(g bucketapi.Grant) string {
-	var list []string
-	for _, p := range []struct {
-		name string
-		has  bool
-	}{{"read", g.Read}, {"write", g.Write}, {"owner", g.Owner}} {
-		if p.has {
-			list = append(list, p.name)
-		}
-	}
-	if len(list) == 0 {
-		return "none"
-	}
-	return strings.Join(list, ", ")
 }
 
 type bucketConsistencyCmd struct {

@@ -85,7 +85,7 @@ func printBucket(a *app.App, b bucketapi.Bucket) {
 func printGrants(a *app.App, b bucketapi.Bucket) {
 	t := a.NewTable("KEY", "ID", "PERMISSIONS")
 	for _, g := range slices.Concat(b.Grants, b.PrefixGrants) {
-		permissions := FormatPermissions(g)
+		permissions := g.FormatPermissions()
 		if g.Prefix != "" {
 			permissions += " under " + g.Prefix
 		}
