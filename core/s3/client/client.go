@@ -196,6 +196,15 @@ func (b *Bucket) doRequest(ctx context.Context, q request, handle func(*http.Res
 	}
 }
 
+// requestHeader sends a request, and returns the header of a successful response.
+func (b *Bucket) requestHeader(ctx context.Context, q request) (h http.Header, err error) {
+	err = b.doRequest(ctx, q, func(answer *http.Response) error {
+		h = answer.Header
+		return nil
+	})
+	return h, err
+}
+
 // explainRefusal adds the reason to the refusal of a HEAD request for an object. Only a response to GET has one.
 func (b *Bucket) explainRefusal(ctx context.Context, q request, e *Error) {
 	isRefusal := e.Status == http.StatusBadRequest || e.Status == http.StatusForbidden

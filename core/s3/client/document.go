@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 )
 
 // ErrUnexpectedDocument means that a successful response is not the document that was requested. If it is the
@@ -137,4 +138,19 @@ func (b *Bucket) GetSubresource(ctx context.Context, name string) (doc []byte, h
 		return err
 	})
 	return doc, h, err
+}
+
+// WebsiteDocument returns the sub-resource "website" with an index document, and an error document unless that is "".
+func WebsiteDocument(index, errorKey string) []byte {
+	text := "<IndexDocument><Suffix>" + escapeText(index) + "</Suffix></IndexDocument>"
+	if errorKey != "" {
+		text += "<ErrorDocument><Key>" + escapeText(errorKey) + "</Key></ErrorDocument>"
+	}
+	return []byte("<WebsiteConfiguration>" + text + "</WebsiteConfiguration>")
+}
+
+func escapeText(s string) string {
+	var b strings.Builder
+	_ = xml.EscapeText(&b, []byte(s)) // a Builder never fails
+	return b.String()
 }

@@ -192,13 +192,8 @@ func (b *Bucket) DeleteBucket(ctx context.Context) error {
 }
 
 // PutSubresource replaces the document of a bucket sub-resource and returns the response header.
-func (b *Bucket) PutSubresource(ctx context.Context, name string, doc []byte) (h http.Header, err error) {
-	err = b.doRequest(ctx, asDocumentPut(request{query: url.Values{name: {""}}}, doc),
-		func(answer *http.Response) error {
-			h = answer.Header
-			return nil
-		})
-	return h, err
+func (b *Bucket) PutSubresource(ctx context.Context, name string, doc []byte) (http.Header, error) {
+	return b.requestHeader(ctx, asDocumentPut(request{query: url.Values{name: {""}}}, doc))
 }
 
 // The statuses of a bucket whose versioning has been configured.
@@ -218,20 +213,10 @@ func (b *Bucket) VersioningStatus(ctx context.Context) (string, error) {
 	return doc.Status, err
 }
 
-// EnableVersioning enables versioning on the bucket.
-func (b *Bucket) EnableVersioning(ctx context.Context) error {
-	return b.SetVersioning(ctx, VersioningEnabled)
-}
-
 // SetVersioning sets the bucket's versioning status to "Enabled" or "Suspended".
 func (b *Bucket) SetVersioning(ctx context.Context, status string) error {
-	doc, err := xml.Marshal(struct {
-		XMLName xml.Name `xml:"VersioningConfiguration"`
-		Status  string
-	}{Status: status})
-	if err == nil {
-		_, err = b.PutSubresource(ctx, "versioning", doc)
-	}
+	doc := "<VersioningConfiguration><Status>" + status + "</Status></VersioningConfiguration>"
+	_, err := b.PutSubresource(ctx, "versioning", []byte(doc))
 	return err
 }
 

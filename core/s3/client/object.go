@@ -26,17 +26,10 @@ var ErrUnconfirmed = errors.New("the response matches neither the MD5 nor the CR
 type PutResult struct {
 	ETag    string // without quotes
 	Version string // version ID; empty if the bucket is unversioned
-	// OpaqueETag is set if the ETag is known not to be an MD5; see HasOpaqueETag.
-	OpaqueETag bool
 }
 
-func parsePutResult(h http.Header) PutResult {
-	return PutResult{
-		ETag:       strings.Trim(h.Get("Etag"), `"`),
-		Version:    h.Get("X-Amz-Version-Id"),
-		OpaqueETag: HasOpaqueETag(h),
-	}
-}
+// parseETag returns the ETag of a response without its quotes.
+func parseETag(h http.Header) string { return strings.Trim(h.Get("Etag"), `"`) }
 
 // versionQuery returns a query with the versionId parameter, unless id is empty, and the named sub-resources.
 func versionQuery(id string, others ...string) url.Values {
@@ -56,9 +49,10 @@ func (b *Bucket) putVerified(ctx context.Context, q request) (stored PutResult, 
 	sums := auth.NewHasher(auth.HasherOptions{Algorithm: auth.CRC64NVME})
 	q.method, q.body = http.MethodPut, io.TeeReader(q.body, sums)
 	err = b.doRequest(ctx, q, func(answer *http.Response) error {
-		stored = parsePutResult(answer.Header)
+		stored = PutResult{ETag: parseETag(answer.Header), Version: answer.Header.Get("X-Amz-Version-Id")}
 		sent := sums.Sums()
-		checked := stored.OpaqueETag && q.header.Get("Content-Md5") == base64.StdEncoding.EncodeToString(sent.MD5[:])
+		hasSentMD5 := q.header.Get("Content-Md5") == base64.StdEncoding.EncodeToString(sent.MD5[:])
+		checked := hasSentMD5 && HasOpaqueETag(answer.Header)
 		if !checked && stored.ETag != hex.EncodeToString(sent.MD5[:]) &&
 			answer.Header.Get(auth.CRC64NVME.HeaderName()) != sent.Checksum.String() {
 			return ErrUnconfirmed
@@ -136,7 +130,7 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 	q := request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h}
 	return b.readObject(ctx, q, func(answer *http.Response) error {
 		// SeaweedFS would evaluate If-Match against the current version, and not against the requested one.
-		if v.VersionId == "null" && v.ETag != "" && parsePutResult(answer.Header).ETag != v.ETag {
+		if v.VersionId == "null" && v.ETag != "" && parseETag(answer.Header) != v.ETag {
 			return &Error{
 				Op:      fmt.Sprintf("GET %q", v.Key),
 				Status:  http.StatusPreconditionFailed,

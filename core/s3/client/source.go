@@ -10,12 +10,8 @@ import (
 
 // HeadBucket checks that the bucket is accessible with the request headers h, which may be nil, and returns
 // the response headers.
-func (b *Bucket) HeadBucket(ctx context.Context, h http.Header) (response http.Header, err error) {
-	err = b.doRequest(ctx, request{method: http.MethodHead, header: h}, func(answer *http.Response) error {
-		response = answer.Header
-		return nil
-	})
-	return response, err
+func (b *Bucket) HeadBucket(ctx context.Context, h http.Header) (http.Header, error) {
+	return b.requestHeader(ctx, request{method: http.MethodHead, header: h})
 }
 
 // PutDeleteMarker deletes the current version of an object in a versioned bucket, with the request headers h.

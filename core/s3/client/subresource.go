@@ -62,12 +62,11 @@ func (b *Bucket) writeSubresource(ctx context.Context, s objectSubresource, key,
 	return b.doRequest(ctx, q, nil)
 }
 
-type taggingDocument struct {
-	XMLName xml.Name     `xml:"Tagging"`
-	Tags    []tagElement `xml:"TagSet>Tag"`
+// TaggingDocument is the XML form of the tags of an object or a bucket.
+type TaggingDocument struct {
+	XMLName xml.Name    `xml:"Tagging"`
+	Tags    tagging.Set `xml:"TagSet>Tag"`
 }
-
-type tagElement struct{ Key, Value string }
 
 // withTags calls request, unless the store is known to have no tags. The error then satisfies IsUnsupported.
 func (b *Bucket) withTags(request func() error) error {
@@ -82,26 +81,20 @@ func (b *Bucket) withTags(request func() error) error {
 }
 
 // Tags returns the tags of an object, or of a version.
-func (b *Bucket) Tags(ctx context.Context, key, id string) (tags tagging.Set, err error) {
-	var doc taggingDocument
+func (b *Bucket) Tags(ctx context.Context, key, id string) (tagging.Set, error) {
+	var doc TaggingDocument
 	if err := b.withTags(func() error { return b.readSubresource(ctx, objectTags, key, id, &doc) }); err != nil {
 		return nil, err
 	}
-	for _, t := range doc.Tags {
-		tags = append(tags, tagging.Tag(t))
-	}
-	return tags, nil
+	return doc.Tags, nil
 }
 
 // SetTags replaces the tags of an object, or of a version. Like SetRetention and SetLegalHold, it takes two requests
 // and needs the permission to read what it writes.
 func (b *Bucket) SetTags(ctx context.Context, key, id string, tags tagging.Set) error {
-	if len(tags) == 0 {
-		return b.withTags(func() error { return b.writeSubresource(ctx, objectTags, key, id, nil, nil) })
-	}
-	var doc taggingDocument
-	for _, t := range tags {
-		doc.Tags = append(doc.Tags, tagElement(t))
+	var doc any // nil deletes them
+	if len(tags) > 0 {
+		doc = TaggingDocument{Tags: tags}
 	}
 	return b.withTags(func() error { return b.writeSubresource(ctx, objectTags, key, id, nil, doc) })
 }

@@ -233,15 +233,11 @@ func (br *bucketReplicator) abortAllUploads(ctx context.Context, dest *destinati
 	prefix := uploadRecordKey(br.id, "")
 	var keys [][]byte
 	var uploads []uploadRecord
-	err := br.w.KV.View(func(r kv.Reader) error {
-		r.Ascend(prefix, kv.PrefixEnd(prefix), func(key, value []byte) bool {
-			keys = append(keys, bytes.Clone(key))
-			uploads = append(uploads, decodeUploadRecord(value))
-			return true
-		})
-		return nil
+	err := kv.Ascend(br.w.KV, prefix, kv.PrefixEnd(prefix), func(key, value []byte) bool {
+		keys = append(keys, bytes.Clone(key))
+		uploads = append(uploads, decodeUploadRecord(value))
+		return true
 	})
-
 	for i := range uploads {
 		if err == nil {
 			err = br.abortUpload(ctx, dest, object.Key(keys[i][len(prefix):]), &uploads[i])

@@ -118,14 +118,11 @@ func (br *bucketReplicator) localStatus() *Status {
 	}
 
 	if br.dest != nil {
-		for _, lost := range []struct {
-			what string
-			is   bool
-		}{{"versions", br.b.Versioning != bucket.Unversioned && !br.dest.versions},
-			{"locks", br.b.ObjectLock != nil && !br.dest.locks}} {
-			if lost.is {
-				s.Unsupported = append(s.Unsupported, lost.what)
-			}
+		if br.b.Versioning != bucket.Unversioned && !br.dest.versions {
+			s.Unsupported = append(s.Unsupported, "versions")
+		}
+		if br.b.ObjectLock != nil && !br.dest.locks {
+			s.Unsupported = append(s.Unsupported, "locks")
 		}
 		s.Unsupported = append(s.Unsupported, br.dest.listOmitted()...)
 	}

@@ -71,7 +71,7 @@ func TestImport(t *testing.T) {
 	if err := from.CreateBucket(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := from.EnableVersioning(ctx); err != nil {
+	if err := from.SetVersioning(ctx, s3client.VersioningEnabled); err != nil {
 		t.Fatal(err)
 	}
 	put := func(c *minio.Client, key, text string) {

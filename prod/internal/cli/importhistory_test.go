@@ -77,7 +77,7 @@ func runImportHistory(t *testing.T, to s3client.Bucket, seed uint64) error {
 	h.must(to.CreateBucket(t.Context()))
 	if h.isVersioned {
 		h.source.settings = map[string]string{"versioning": versioningEnabled}
-		h.must(to.EnableVersioning(t.Context()))
+		h.must(to.SetVersioning(t.Context(), s3client.VersioningEnabled))
 	}
 
 	for _, key := range []string{"a", "b", "c"} {

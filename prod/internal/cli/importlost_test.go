@@ -65,7 +65,7 @@ func TestImportUnreadableVersions(t *testing.T) {
 	ctx := t.Context()
 	from, _ := startDevStore(t, there, "old")
 	to, _ := startDevStore(t, here, "old")
-	if err := errors.Join(from.CreateBucket(ctx), from.EnableVersioning(ctx)); err != nil {
+	if err := errors.Join(from.CreateBucket(ctx), from.SetVersioning(ctx, s3client.VersioningEnabled)); err != nil {
 		t.Fatal(err)
 	}
 

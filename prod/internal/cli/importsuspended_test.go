@@ -74,7 +74,7 @@ func TestImportOfSuspendedBucket(t *testing.T) {
 		}
 	}
 
-	must(from.CreateBucket(ctx), from.EnableVersioning(ctx),
+	must(from.CreateBucket(ctx), from.SetVersioning(ctx, s3client.VersioningEnabled),
 		put(from, "both", 1), put(from, "gone", 1), put(from, "kept", 1),
 		from.SetVersioning(ctx, s3client.VersioningSuspended),
 		put(from, "both", 2), from.Delete(ctx, "gone", ""), put(from, "plain", 2))
@@ -156,7 +156,7 @@ func testImportNullVersionsWithIDs(c importCase, f *fakeSource) {
 func testImportSuspensionRefused(c importCase, f *fakeSource) {
 	f.settings = map[string]string{"versioning": versioningSuspended}
 	f.versions = []fakeVersion{{key: "k", id: "null", content: "1", day: 1, latest: true}}
-	err := errors.Join(c.to.CreateBucket(c.Context()), c.to.EnableVersioning(c.Context()))
+	err := errors.Join(c.to.CreateBucket(c.Context()), c.to.SetVersioning(c.Context(), s3client.VersioningEnabled))
 	if err == nil {
 		_, err = c.to.PutSubresource(c.Context(), "object-lock", []byte("<ObjectLockConfiguration>"+
 			"<ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"))

@@ -33,7 +33,7 @@ func TestRestoreObjects(t *testing.T) {
 	granary(0, "1 uploaded", "website", "publish", "pages", "blog")
 	granary(1, "granary backup restore", "object", "restore", "blog", "index.html", "--at", "1h")
 	b, ctx := devStoreClient(t, dir, "blog"), t.Context()
-	if err := b.EnableVersioning(ctx); err != nil {
+	if err := b.SetVersioning(ctx, s3client.VersioningEnabled); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.Put(ctx, "index.html", nil, strings.NewReader("two"), 3); err != nil {

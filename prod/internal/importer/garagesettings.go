@@ -3,13 +3,13 @@ package importer
 import (
 	"cmp"
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"slices"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
+	s3client "granary/core/s3/client"
 )
 
 // readSetting reads a setting of the source. In Garage, CORS rules and the website need the owner permission, and
@@ -28,19 +28,7 @@ func (t *garageTask) readSetting(ctx context.Context, reader *Bucket, s *bucketS
 	}
 
 	// The admin API has all of a website's configuration except for its redirects.
-	doc := struct {
-		XMLName xml.Name `xml:"WebsiteConfiguration"`
-		Index   string   `xml:"IndexDocument>Suffix"`
-		Error   *string  `xml:"ErrorDocument>Key"`
-	}{Index: t.WebsiteConfig.IndexDocument}
-	if t.WebsiteConfig.ErrorDocument != "" {
-		doc.Error = &t.WebsiteConfig.ErrorDocument
-	}
-	raw, err := xml.Marshal(doc)
-	if err != nil {
-		return settingDocument{}, err
-	}
-	return parseSetting(s, raw)
+	return parseSetting(s, s3client.WebsiteDocument(t.WebsiteConfig.IndexDocument, t.WebsiteConfig.ErrorDocument))
 }
 
 // finishGarageBucket imports the aliases, the quota and the public access of a bucket whose other settings have been

@@ -42,14 +42,22 @@ func (g *GarageMove) openSourceItems(ctx context.Context, from *Bucket) *k2v.Cli
 	if from.Region == "" { // Garage names its region when it refuses an S3 request
 		_, _ = from.Probe(ctx, "") // the import of the objects reports an error
 	}
+	key := accessapi.Key{ID: from.Key, Secret: from.Secret}
+	return g.newItemClient(g.FromK2V, from.Name, from.SigningRegion(), key, false)
+}
+
+// newItemClient returns a K2V client for a bucket of the destination, or else of Garage.
+func (g *GarageMove) newItemClient(endpoint, bucket, region string, k accessapi.Key, isDestination bool) *k2v.Client {
 	return &k2v.Client{
-		HTTP:     serverCheck{outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout), false},
-		Endpoint: g.FromK2V,
-		Bucket:   from.Name,
-		Region:   from.SigningRegion(),
-		Key:      auth.KeyID(from.Key),
-		Secret:   auth.Secret(from.Secret),
+		HTTP:     serverCheck{outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout), isDestination},
+		Endpoint: endpoint,
+		Bucket:   bucket,
+		Region:   region,
+		Key:      auth.KeyID(k.ID),
+		Secret:   auth.Secret(k.Secret),
 		Now:      time.Now,
+		// The values are marked as copies, and reads tell those of clients from them.
+		Replicates: isDestination,
 	}
 }
 
@@ -75,17 +83,7 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 			return nil, err
 		}
 		if err == nil && !k.Disabled && (k.Expires.IsZero() || k.Expires.After(time.Now())) {
-			s.to = &k2v.Client{
-				HTTP:     serverCheck{outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout), true},
-				Endpoint: endpoint,
-				Bucket:   t.name,
-				Region:   g.status.S3.Region,
-				Key:      auth.KeyID(k.ID),
-				Secret:   auth.Secret(k.Secret),
-				Now:      time.Now,
-				// The values are marked as copies, and reads tell those of clients from them.
-				Replicates: true,
-			}
+			s.to = g.newItemClient(endpoint, t.name, g.status.S3.Region, k, true)
 			return s, nil
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// The importer sees the keys of a source without its Bucket.Prefix. Listings remove the prefix, and the methods in this
-// file add it to each kind of request that reads an object.
+// The importer sees the keys of a source without its Bucket.Prefix. Listings remove the prefix, and each request that
+// reads an object adds it.
 
 // trimPrefix removes b.Prefix from the key of a listed version. ok is false if the version is to be ignored.
 func (b *Bucket) trimPrefix(v *s3client.Version) (ok bool, err error) {
@@ -25,16 +25,6 @@ func (b *Bucket) trimPrefix(v *s3client.Version) (ok bool, err error) {
 // Head returns the headers and the size of a version.
 func (b *Bucket) Head(ctx context.Context, key, id string) (http.Header, int64, error) {
 	return b.Bucket.Head(ctx, b.Prefix+key, id)
-}
-
-// HeadFirstPart returns the headers of a version, and the size of its part 1.
-func (b *Bucket) HeadFirstPart(ctx context.Context, key, id string) (http.Header, int64, error) {
-	return b.Bucket.HeadFirstPart(ctx, b.Prefix+key, id)
-}
-
-// FirstPartSize returns the size of a version's part 1.
-func (b *Bucket) FirstPartSize(ctx context.Context, key, id string) (int64, error) {
-	return b.Bucket.FirstPartSize(ctx, b.Prefix+key, id)
 }
 
 // Tags returns the tags of a version.

@@ -132,7 +132,7 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 		return nil, 0, err
 	}
 	if parts > 1 && size == v.Size {
-		if size, err = b.FirstPartSize(ctx, v.Key, v.VersionId); err != nil && !IsPermanentError(err) {
+		if size, err = b.FirstPartSize(ctx, b.Prefix+v.Key, v.VersionId); err != nil && !IsPermanentError(err) {
 			return nil, 0, err
 		}
 	}
@@ -178,7 +178,7 @@ func guessPartSize(size, parts int64) int64 {
 func (b *Bucket) headForCopy(ctx context.Context, v *s3client.Version, multipart bool) (h http.Header, size int64,
 	err error) {
 	if multipart {
-		if h, size, err = b.HeadFirstPart(ctx, v.Key, v.VersionId); !needsExplanation(err) {
+		if h, size, err = b.HeadFirstPart(ctx, b.Prefix+v.Key, v.VersionId); !needsExplanation(err) {
 			return h, size, err
 		}
 	}

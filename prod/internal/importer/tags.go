@@ -56,14 +56,8 @@ func (i *Importer) saveTags(ctx context.Context, m *BucketTask) error {
 	})
 }
 
-// taggingDocument is the XML form of a bucket's tags.
-type taggingDocument struct {
-	XMLName xml.Name    `xml:"Tagging"`
-	Tags    tagging.Set `xml:"TagSet>Tag"`
-}
-
 func parseBucketTags(raw []byte) (tagging.Set, error) {
-	var doc taggingDocument
+	var doc s3client.TaggingDocument
 	if err := xml.Unmarshal(raw, &doc); err != nil {
 		return nil, permanentError{fmt.Errorf("malformed document: %w", err)}
 	}
@@ -85,7 +79,7 @@ func readBucketTags(ctx context.Context, b *Bucket) (tagging.Set, error) {
 }
 
 func writeBucketTags(ctx context.Context, b *Bucket, tags tagging.Set) error {
-	raw, err := xml.Marshal(taggingDocument{Tags: tags})
+	raw, err := xml.Marshal(s3client.TaggingDocument{Tags: tags})
 	if err == nil {
 		_, err = b.PutSubresource(ctx, "tagging", raw)
 	}
@@ -99,7 +93,7 @@ func removeWatermarkTags(raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return xml.Marshal(taggingDocument{Tags: importstate.ClientTags(tags)})
+	return xml.Marshal(s3client.TaggingDocument{Tags: importstate.ClientTags(tags)})
 }
 
 // replaceBucketTags gives a bucket the tags of a document, and keeps its watermarks.

@@ -112,10 +112,6 @@ func decodeTolerance(v any) (Tolerance, error) {
 	switch t := v.(type) {
 	case nil:
 		return 0, nil
-	case string:
-		return ParseTolerance(t)
-	case int64:
-		return ParseTolerance(strconv.FormatInt(t, 10))
 	case float64:
 		if t >= 0 && t <= 1 {
 			if n := math.Round(t * 1e4); math.Abs(n-t*1e4) < 1e-6 {

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
@@ -69,6 +70,8 @@ func (c websitePublishCmd) Run(a *app.App) error {
 		return err
 	}
 
+	p.result.Uploaded = int(p.changed.Load())
+	p.result.Unchanged = len(p.files) - p.result.Uploaded
 	return a.PrintResult(p.result, func() {
 		r := p.result
 		a.Printf("%d uploaded, %d unchanged, %d deleted%s\n", r.Uploaded, r.Unchanged, r.Deleted,
@@ -128,8 +131,8 @@ type websitePublisher struct {
 	objects map[string]s3client.Version // the bucket's objects before the run, by key
 	written sync.Map                    // the keys that the run has uploaded
 
-	mu     sync.Mutex
-	result publishResult
+	changed atomic.Int64 // the files that the bucket did not have as they are
+	result  publishResult
 }
 
 func (p *websitePublisher) run(a *app.App) error {
@@ -159,9 +162,11 @@ func (p *websitePublisher) run(a *app.App) error {
 	if err := p.uploadFiles(ctx); err != nil {
 		return err
 	}
-	if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, p.deleteObject); err != nil {
+	deleteObject := func(ctx context.Context, key string) error { return p.bucket.Delete(ctx, key, "") }
+	if err := forEachKeyConcurrently(ctx, stale, parallel.NoContent, deleteObject); err != nil {
 		return err
 	}
+	p.result.Deleted = len(stale)
 	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
 }
 
@@ -270,12 +275,9 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 		isUnchanged = served.Get("Content-Encoding") == coding
 	}
 	if !isUnchanged {
-		p.incrementCounter(&p.result.Uploaded) // a failed run prints no counts
-	} else {
-		p.incrementCounter(&p.result.Unchanged)
-		if !p.mayPrecedeOriginal(key) {
-			return nil
-		}
+		p.changed.Add(1) // a failed run prints no counts
+	} else if !p.mayPrecedeOriginal(key) {
+		return nil
 	}
 
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -284,20 +286,6 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 	p.written.Store(key, true)
 	_, err = p.bucket.Put(ctx, key, headers, f, size)
 	return err
-}
-
-func (p *websitePublisher) deleteObject(ctx context.Context, key string) error {
-	err := p.bucket.Delete(ctx, key, "")
-	if err == nil {
-		p.incrementCounter(&p.result.Deleted)
-	}
-	return err
-}
-
-func (p *websitePublisher) incrementCounter(n *int) {
-	p.mu.Lock()
-	*n++
-	p.mu.Unlock()
 }
 
 // websiteURLHeader is the response header that carries the URL of a bucket's website.
@@ -315,24 +303,10 @@ func (p *websitePublisher) configureWebsite(ctx context.Context) error {
 				errorDoc = key
 			}
 		}
-		header, err = p.bucket.PutSubresource(ctx, "website", []byte(websiteConfigXML(index, errorDoc)))
+		header, err = p.bucket.PutSubresource(ctx, "website", s3client.WebsiteDocument(index, errorDoc))
 	}
 	p.result.Address = header.Get(websiteURLHeader)
 	return err
-}
-
-// websiteConfigXML returns the body of a PutBucketWebsite request.
-func websiteConfigXML(index, errorDoc string) string {
-	escape := func(s string) string {
-		var b strings.Builder
-		xml.EscapeText(&b, []byte(s))
-		return b.String()
-	}
-	text := "<IndexDocument><Suffix>" + escape(index) + "</Suffix></IndexDocument>"
-	if errorDoc != "" {
-		text += "<ErrorDocument><Key>" + escape(errorDoc) + "</Key></ErrorDocument>"
-	}
-	return "<WebsiteConfiguration>" + text + "</WebsiteConfiguration>"
 }
 
 // checkPublicAccessBlock refuses a bucket whose policy would have no effect for visitors. The node itself refuses a new
