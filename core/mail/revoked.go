@@ -3,7 +3,6 @@ package mail
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,30 +17,36 @@ const revokedPrefix = "revoked:"
 // laterState finds out what has been revoked since the snapshots that a restore uses.
 type laterState struct {
 	archives []Archive // the newest first, down to the one that is restored
-	// users lists the users of the newest snapshot of the directory.
-	// An empty list shows no removal, because a timer may have saved a new cluster before its users were restored.
-	users []TransferResult
+	// isListed tells, by bucket, whether the newest snapshot of the directory has a user. It is nil if that is unknown.
+	isListed map[string]bool
+	notes    []string // about the damaged snapshots of the directory
 }
 
 // readLaterState does not look for removed users if one was asked for by name.
-func (s *Store) readLaterState(ctx context.Context, archive Archive, o RestoreOptions) (laterState, error) {
-	later := laterState{archives: append(slices.Clone(o.Later), archive)}
+func (s *Store) readLaterState(ctx context.Context, archive Archive, o RestoreOptions) (later laterState, err error) {
+	later.archives = append(slices.Clone(o.Later), archive)
 	if s.config.Bucket != "" || o.Address != "" {
 		return later, nil
 	}
-	f, err := later.readNewestSnapshot(ctx, DirectoryBucket, time.Time{})
-	if f == nil {
-		return later, err
-	}
-	later.users, err = usersOf(f)
-	if isDamaged(err) {
-		err = nil
-	}
+	later.notes, err = later.readNewestSnapshot(ctx, DirectoryBucket, time.Time{}, func(f *archiveFile) error {
+		users, err := usersOf(f)
+		// A timer may have added a new cluster to the same archive before its users were restored. The later
+		// archives continue this one, so there an empty directory does show a removal.
+		if err == nil && (len(users) > 0 || len(o.Later) > 0) {
+			later.isListed = map[string]bool{}
+		}
+		for _, u := range users {
+			later.isListed[u.Bucket] = true
+		}
+		return err
+	})
 	return later, err
 }
 
-// readNewestSnapshot returns the newest intact snapshot of a bucket, or nil if it is not later than after.
-func (l laterState) readNewestSnapshot(ctx context.Context, bucket string, after time.Time) (*archiveFile, error) {
+// readNewestSnapshot passes the snapshots of a bucket that are later than after to decode, the newest first, until one
+// is intact. It returns a note about each damaged one.
+func (l laterState) readNewestSnapshot(ctx context.Context, bucket string, after time.Time,
+	decode func(*archiveFile) error) (notes []string, err error) {
 	for _, archive := range l.archives {
 		times, err := ListSnapshots(ctx, archive, bucket)
 		if err != nil {
@@ -51,29 +56,36 @@ func (l laterState) readNewestSnapshot(ctx context.Context, bucket string, after
 			if !at.After(after) {
 				break
 			}
-			if f, err := readArchiveFile(ctx, archive, snapshotFile(bucket, at)); !isDamaged(err) {
-				return f, err
+			f, err := readArchiveFile(ctx, archive, snapshotFile(bucket, at))
+			if err == nil {
+				err = decode(f)
 			}
+			if !isDamaged(err) {
+				return notes, err
+			}
+			notes = append(notes, "the revocations that only a later snapshot records are unknown: "+err.Error())
 		}
 	}
-	return nil, nil
+	return notes, nil
 }
 
 // revokeChangedPasswords revokes the passwords in the profile of a snapshot that were changed or removed after it was
 // taken, and notes them in r.
 func (l laterState) revokeChangedPasswords(ctx context.Context, p *profile, taken time.Time, r *TransferResult) error {
 	current := p.Passwords
-	if len(l.users) > 0 && !slices.ContainsFunc(l.users, func(u TransferResult) bool { return u.Bucket == r.Bucket }) {
-		current = nil
-	} else if f, err := l.readNewestSnapshot(ctx, r.Bucket, taken); err != nil {
-		return fmt.Errorf("look for passwords that were revoked later: %w", err)
-	} else if f != nil {
+	notes, err := l.readNewestSnapshot(ctx, r.Bucket, taken, func(f *archiveFile) error {
 		newest, err := f.decodeProfile()
 		if err == nil {
 			current = newest.Passwords
-		} else if !errors.Is(err, ErrDamaged) {
-			return err
 		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("look for passwords that were revoked later: %w", err)
+	}
+	r.Notes = slices.Concat(r.Notes, l.notes, notes)
+	if isRemoved := l.isListed != nil && !l.isListed[r.Bucket]; isRemoved {
+		current = nil
 	}
 
 	var revoked []string

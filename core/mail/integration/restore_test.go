@@ -85,15 +85,18 @@ func TestRetryAfterRestoreIsDelivered(t *testing.T) {
 // password. The operator can still open the account with the old one.
 func TestRestoreKeepsRevocations(t *testing.T) {
 	for name, revoke := range map[string]func(*scene){
-		"rekey":   func(s *scene) { must(s.loginAtNewServer().RotateRootKey(s.ctx, "later")) },
-		"removal": func(s *scene) { check(s.newServer().RemoveUser(s.ctx, world.MailAddress)) },
+		"rekey": func(s *scene) { must(s.loginAtNewServer().RotateRootKey(s.ctx, "later")) },
+		"removal": func(s *scene) {
+			must(s.newServer().AddUser(s.ctx, "carol@example.org", "x", 0))
+			check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+		},
+		"removal of the only user": func(s *scene) { check(s.newServer().RemoveUser(s.ctx, world.MailAddress)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			playWithMutants(t, func(s *scene) {
 				older, later := memoryArchive{}, memoryArchive{}
 				s.add(s.loginAtNewServer(), mail.Inbox, "saved")
 				onlyResult(s.newServer().BackUp(s.ctx, older, 0))
-				must(s.newServer().AddUser(s.ctx, "carol@example.org", "x", 0))
 				revoke(s)
 				must(s.newServer().BackUp(s.ctx, later, 0))
 				if name == "rekey" {
@@ -114,4 +117,24 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A restore names each damaged later snapshot, and applies the revocations of the newest intact one.
+func TestRestoreNotesDamagedLaterSnapshots(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		older, intact, damaged := memoryArchive{}, memoryArchive{}, memoryArchive{}
+		onlyResult(s.newServer().BackUp(s.ctx, older, 0))
+		must(s.loginAtNewServer().RotateRootKey(s.ctx, "later"))
+		onlyResult(s.newServer().BackUp(s.ctx, intact, 0))
+		onlyResult(s.newServer().BackUp(s.ctx, damaged, 0))
+		for name := range damaged {
+			damaged[name] = []byte("damaged")
+		}
+		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+
+		o := mail.RestoreOptions{Later: []mail.Archive{damaged, intact}}
+		notes := strings.Join(onlyResult(s.newServer().Restore(s.ctx, older, o)).Notes, "\n")
+		s.want("notes on the directory and the account", strings.Count(notes, "are unknown"), 2)
+		require(strings.Contains(notes, "revoked: main, recovery"), "notes: %q", notes)
+	})
 }

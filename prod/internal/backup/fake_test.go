@@ -330,3 +330,7 @@ func (f *fixture) restoreAll() *fakeCluster {
 	f.expectEqual("failures", r.Result.Failures.First, "[]")
 	return c
 }
+
+func (fakeMail) Restore(_ context.Context, _ mail.Archive, o mail.RestoreOptions) ([]mail.TransferResult, error) {
+	return []mail.TransferResult{{Address: "anna", Notes: []string{fmt.Sprint(len(o.Later), " later")}}}, nil
+}

@@ -250,10 +250,11 @@ func (r *Restore) restoreMail(ctx context.Context, cluster Cluster) error {
 	}
 	o := mail.RestoreOptions{NewCluster: true}
 	for _, run := range r.Later {
-		// A run without mail, or with a damaged list of it, shows no revocation.
 		if later, err := r.openMailArchive(ctx, run); err == nil {
 			o.Later = append(o.Later, later)
-		} else if !isDamaged(err) && !errors.Is(err, fs.ErrNotExist) {
+		} else if isDamaged(err) {
+			r.Result.Notes.Addf("mail: the revocations that only run %d records are unknown: %v", run.Number, err)
+		} else if !errors.Is(err, fs.ErrNotExist) { // a run without mail shows no revocation
 			return err
 		}
 	}

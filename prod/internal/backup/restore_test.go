@@ -12,8 +12,11 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/bucketapi"
 	k2v "granary/core/api/k2v/client"
+	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/system/powercut"
 	"granary/sim/testtier"
 )
@@ -201,5 +204,35 @@ func TestSelectorMatchesWholeSegments(t *testing.T) {
 		c, r := newFakeCluster("B"), f.openNewest()
 		f.must(r.RestoreCurrent(t.Context(), c, r.Report.Buckets[0], "", prefix, contents.Missing))
 		f.expectEqual(prefix, c, want)
+	}
+}
+
+// The restore of mail gets the later runs, and a run whose mail cannot be listed is noted.
+func TestMailRestoreNotesDamagedLaterRun(t *testing.T) {
+	f := newFixture(t)
+	f.aliases = []bucketapi.Bucket{{Name: mail.DirectoryBucket, ID: "2", Owner: mail.AccessKeyID}}
+	f.createCompleteRun()
+	f.createCompleteRun()
+	sound, _ := filepath.Glob(f.destination.Location + "/q/*/*")
+	f.put("a", "1")
+	f.createCompleteRun()
+
+	// Remove the largest new pack of metadata. Another has the second copy of the run's record.
+	sizeOf := func(name string) int {
+		content, err := os.ReadFile(name)
+		f.must(err)
+		return len(content)
+	}
+	packs, _ := filepath.Glob(f.destination.Location + "/q/*/*")
+	packs = slices.DeleteFunc(packs, func(pack string) bool { return slices.Contains(sound, pack) })
+	f.must(os.Remove(slices.MaxFunc(packs, func(a, b string) int { return sizeOf(a) - sizeOf(b) })))
+	runs := f.listRuns()
+	r, err := OpenRun(t.Context(), f.repo, runs[0])
+	f.must(err)
+	r.Later = []repository.Run{runs[2], runs[1]}
+	f.must(r.restoreMail(t.Context(), newFakeCluster("B")))
+	want := `only run 3 records are unknown.*mail of anna: 1 later`
+	if got := fmt.Sprint(r.Result.Notes.First); !regexp.MustCompile(want).MatchString(got) {
+		t.Errorf("got the notes %s, want %s", got, want)
 	}
 }

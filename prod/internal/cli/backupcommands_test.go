@@ -166,18 +166,21 @@ func TestRecoveryAppliesLaterRevocations(t *testing.T) {
 		granary user create anna
 		granary user create bert
 		granary token create script --scope read`)
+	lost.run(0, "", "mail user add "+backupMailUser)
 	lost.run(0, "Saved run 3", "backup create DIR/backup")
 	secret := lost.s.find(`AWS_SECRET_ACCESS_KEY='([^']+)'`, "granary env --key rotated")
 	lost.s.runLines(`granary key delete leaked
 		granary key rotate rotated --overlap 0s
 		granary user disable anna
 		granary token delete script`)
+	lost.run(0, "", "mail user remove --yes "+backupMailUser)
 	lost.run(0, "Saved run 4", "backup create DIR/backup")
 	lost.destroy()
 
 	c := startBackupCluster(t, 1, "granary init --at 3 --from "+filepath.Join(lost.dir, "backup"))
 	c.s.nodes[c.s.at].awaitOutput(`(?s)work again.*bert.*\(main\).*restored disabled` +
-		`.*anna.*\(leaked\).*script.*Restored 3`)
+		`.*anna.*\(leaked\).*script.*stay revoked: main, recovery.*Restored 4`)
+	c.run(0, "revoked:main,revoked:recovery", "mail user list")
 	expectDisabled := func(want int) {
 		t.Helper()
 		listed := c.run(0, "", "key list --json") + c.run(0, "", "user list --json")
@@ -258,7 +261,7 @@ func TestRecoveryPublishesNothingWithdrawn(t *testing.T) {
 	lost := startBackupCluster(t, 1, "granary init")
 	lost.run(0, "", "key create main")
 	lost.connect()
-	for _, b := range []string{"acls", "deleted", "edited", "excluded", "folder", "same", "shrunk"} {
+	for _, b := range []string{"acls", "deleted", "edited", "excluded", "folder", "lan", "same", "shrunk"} {
 		lost.run(0, "", "bucket create "+b+" --owner main")
 		lost.run(0, "", "bucket acls "+b+" --enable")
 		for _, key := range []string{"web/a", "web/b", "web/c", "x"} {
@@ -268,16 +271,21 @@ func TestRecoveryPublishesNothingWithdrawn(t *testing.T) {
 				lost.send("PUT", "/"+b+"/"+key, "saved")
 			}
 		}
-		if b != "acls" {
+		if b == "lan" {
+			lost.send("PUT", "/lan?policy", `{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",`+
+				`"Resource":"arn:aws:s3:::lan/*","Condition":{"IpAddress":{"aws:SourceIp":"127.0.0.0/8"}}}}`)
+		} else if b != "acls" {
 			lost.run(0, "", "bucket public "+b+" --prefix web/")
 		}
 	}
+	lost.expectPublic(true, "lan/web/a")
 	lost.run(0, "Saved run 1", "backup create DIR/backup --new")
 	lost.send("PUT", "/acls/web/a?acl", "", "X-Amz-Acl: private")
 	lost.send("DELETE", "/acls/web/b", "")
 	lost.run(0, "", "bucket delete deleted --with-contents --yes")
 	lost.send("PUT", "/edited/web/a", "redacted")
 	lost.send("DELETE", "/folder/x", "")
+	lost.send("DELETE", "/lan/web/a", "")
 	lost.send("PUT", "/same/web/a", "saved")
 	lost.send("DELETE", "/shrunk/web/a", "")
 	lost.run(0, "Saved run 2", "backup create DIR/backup --exclude excluded")
@@ -287,7 +295,7 @@ func TestRecoveryPublishesNothingWithdrawn(t *testing.T) {
 	c.s.nodes[c.s.at].awaitOutput(`(?s)block-public deleted --disable.*block-public shrunk --disable .*"web/a"` +
 		`.*"acls/web/a" is restored without its public ACL.*Restored `)
 	c.connect()
-	c.expectPublic(false, "acls/web/a", "acls/web/b", "deleted/web/a", "edited/web/a", "shrunk/web/a")
+	c.expectPublic(false, "acls/web/a", "acls/web/b", "deleted/web/a", "edited/web/a", "lan/web/a", "shrunk/web/a")
 	c.expectPublic(true, "acls/web/c", "excluded/web/a", "folder/web/a", "same/web/a")
 	c.run(0, "", "bucket block-public deleted --disable")
 	c.expectPublic(true, "deleted/web/a")

@@ -219,11 +219,17 @@ func printWarning(a *app.App, text string) {
 	fmt.Fprintf(a.Err, "warning: %s\n", app.EscapeTerminalText(text))
 }
 
+// printMessages uses standard error with --json, so that the messages are never lost.
 func printMessages(a *app.App, label string, m *backup.Messages) {
-	for _, text := range m.First {
-		a.Printf("%s: %s\n", label, text)
-	}
+	texts := slices.Clip(m.First)
 	if more := m.Count - len(m.First); more > 0 {
-		a.Printf("%s: %d more\n", label, more)
+		texts = append(texts, fmt.Sprintf("%d more", more))
+	}
+	for _, text := range texts {
+		if a.JSON {
+			printWarning(a, label+": "+text)
+		} else {
+			a.Printf("%s: %s\n", label, text)
+		}
 	}
 }

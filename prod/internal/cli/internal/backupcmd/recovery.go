@@ -165,10 +165,8 @@ func (r *Recovery) ConfirmRisks(a *app.App, isEncrypted bool) error {
 		risks = append(risks, "the cluster was encrypted at rest, but this node has no encryption.key_file")
 	}
 	if r.run != nil && !r.run.Run.Complete {
-		if !a.JSON {
-			printMessages(a, "not in this run", &r.run.Report.Unsaved)
-			printMessages(a, "lost before this run", &r.run.Report.Losses)
-		}
+		printMessages(a, "not in this run", &r.run.Report.Unsaved)
+		printMessages(a, "lost before this run", &r.run.Report.Losses)
 		risk := describeRun(r.run.Run) + " is incomplete"
 		for _, run := range slices.Backward(r.runs) {
 			if run.Complete {
@@ -324,7 +322,9 @@ func (r *Recovery) restoreContents(a *app.App, server *app.Client, isEncrypted b
 	if err != nil {
 		return err
 	}
-	if !a.JSON {
+	if a.JSON {
+		printMessages(a, "note", &r.run.Result.Notes)
+	} else {
 		printRestoreResult(a, "Versions", &r.run.Result)
 		a.Printf("Left out: incomplete uploads and causality tokens. The new version IDs are in %s\n", path)
 	}

@@ -110,18 +110,7 @@ func (c restoreCmd) printLocation(a *app.App, r *backup.RestoreResult) {
 }
 
 // printRunNotes prints the notes of a run that is to be restored, which may name files that it lacks.
-func printRunNotes(a *app.App, r *backup.Report) {
-	if !a.JSON {
-		printMessages(a, "note of this run", &r.Notes)
-		return
-	}
-	for _, text := range r.Notes.First {
-		printWarning(a, "note of this run: "+text)
-	}
-	if more := r.Notes.Count - len(r.Notes.First); more > 0 {
-		printWarning(a, fmt.Sprintf("note of this run: %d more", more))
-	}
-}
+func printRunNotes(a *app.App, r *backup.Report) { printMessages(a, "note of this run", &r.Notes) }
 
 // openRun opens the run that --at selects, and also returns all runs.
 func (d Destination) openRun(a *app.App, repo *repository.Repository, at string) (*backup.Restore, []repository.Run,
