@@ -209,7 +209,7 @@ func (c *fakeCluster) RestoreItems(_ context.Context, items iter.Seq2[contents.I
 }
 
 // fakeMail has one user, whose bucket is "b".
-type fakeMail struct{ MailStore }
+type fakeMail struct{}
 
 func (fakeMail) BackUp(ctx context.Context, archive mail.Archive, _ int) ([]mail.TransferResult, error) {
 	return []mail.TransferResult{{Bucket: "b", Notes: []string{"note"}}}, archive.Put(ctx, "b/messages/1", []byte("1"))

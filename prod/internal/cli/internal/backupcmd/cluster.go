@@ -72,3 +72,15 @@ func (c adminCluster) CheckReady(ctx context.Context) error {
 	}
 	return fmt.Errorf("the node is not ready: %s", s.NotReadyReason)
 }
+
+// recreateBucket creates a saved bucket again. The result always has its ID, which a node of version 0.7 omits.
+func (c adminCluster) recreateBucket(ctx context.Context, entry backupapi.BackupEntry) (result backupapi.RestoreResult,
+	err error) {
+	err = admin.RecreateBucket.Call(ctx, c.server, entry, &result)
+	if err == nil && result.BucketID == "" {
+		var created bucketapi.Bucket
+		err = admin.GetBucket.For(entry.Bucket).Call(ctx, c.server, nil, &created)
+		result.BucketID = created.ID
+	}
+	return result, err
+}

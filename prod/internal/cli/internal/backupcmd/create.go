@@ -313,7 +313,11 @@ func (c createCmd) startHeartbeats(a *app.App, server *app.Client) (stop func())
 	var sender sync.WaitGroup
 	sender.Go(func() {
 		for tick := time.Tick(backupapi.HeartbeatInterval); ; {
-			_ = callPastCancel(a.Ctx, server, admin.RecordBackupRun, record, nil) // the run matters more
+			err := callPastCancel(a.Ctx, server, admin.RecordBackupRun, record, nil) // the run matters more
+			if isRefused(err) && record.Key != "" {
+				record.Key, record.Region = "", ""
+				continue
+			}
 			select {
 			case <-ctx.Done():
 				return

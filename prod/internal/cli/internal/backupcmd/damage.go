@@ -77,7 +77,7 @@ func (f *findings) reportDamagedRuns(a *app.App, damaged []repository.DamagedRun
 
 	// The command's final report repeats the finding, and explains any failure. A successful request is not enough
 	// here, because the cluster ignores findings about a destination that it knows under another name, or not at all.
-	err := app.Call(a, admin.RecordBackupFindings, f.FindingsReport, nil)
+	err := f.sendReport(a)
 	if err != nil || !slices.Contains(f.listKnownDamage(a), text) {
 		return ""
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -126,7 +127,21 @@ func (f *findings) sendReport(a *app.App) error {
 	if len(f.Findings) == 0 {
 		return nil
 	}
-	return callDespiteSignal(a, admin.RecordBackupFindings, f.FindingsReport, &backupapi.RunReceipt{})
+	err := callDespiteSignal(a, admin.RecordBackupFindings, f.FindingsReport, nil)
+	if !isRefused(err) {
+		return err
+	}
+	for i := range f.Findings {
+		f.Findings[i].Flags = nil
+	}
+	return callDespiteSignal(a, admin.RecordBackupFindings, f.FindingsReport, nil)
+}
+
+// isRefused reports whether a node has refused a request, perhaps for a field that its version does not know. A node
+// of version 0.7 keeps running after its package is upgraded, and accepts reports only without their hints.
+func isRefused(err error) bool {
+	e, ok := errors.AsType[*route.Error](err)
+	return ok && e.Status == http.StatusBadRequest
 }
 
 // trySendReport is sendReport for the commands that also work without a cluster.

@@ -277,8 +277,8 @@ func (c restoreCmd) restoreBucket(a *app.App, cluster adminCluster, r *backup.Re
 		return r.RestoreCurrent(a.Ctx, cluster, t.saved, t.id, c.Path.Prefix, mode)
 	}
 
-	var result backupapi.RestoreResult
-	if err := admin.RecreateBucket.Call(a.Ctx, cluster.server, t.entry, &result); err != nil {
+	result, err := cluster.recreateBucket(a.Ctx, t.entry)
+	if err != nil {
 		return err
 	}
 	for _, note := range result.Notes {
