@@ -189,22 +189,27 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 		if values[n] == nil {
 			continue
 		}
-		s, location := &Summary{blob: blobs[i]}, "summary/"+blobs[i].String()
-		plain, err := a.decryptBytes(ctx, location, values[n])
-		if err == nil {
-			err = decodeValue(location, plain, s)
-		}
-		if err == nil {
-			err = s.validate()
-		}
+		s, size, err := a.decryptSummary(ctx, blobs[i], values[n])
 		if err != nil {
 			return err
 		}
 		list[i] = s
-		size := 640 + len(s.Header) + 8*(len(plain)-len(s.Header)) // a decoded part is larger than its encoding
 		a.addToCache(cacheKey{account: a, blob: s.blob}, s, size)
 	}
 	return nil
+}
+
+// decryptSummary returns a stored summary, and about how many bytes it occupies. Errors: ErrDamaged, ErrUnsupported.
+func (a *Account) decryptSummary(ctx context.Context, blob BlobID, sealed []byte) (s *Summary, size int, err error) {
+	s, location := &Summary{blob: blob}, "summary/"+blob.String()
+	plain, err := a.decryptBytes(ctx, location, sealed)
+	if err == nil {
+		err = decodeValue(location, plain, s)
+	}
+	if err == nil {
+		err = s.validate()
+	}
+	return s, 640 + len(s.Header) + 8*(len(plain)-len(s.Header)), err // a decoded part is larger than its encoding
 }
 
 // ReadMessage writes a whole message to w, in writes of up to 256 KiB. It reads from a quorum, so success shows that

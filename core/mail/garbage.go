@@ -432,7 +432,7 @@ func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string,
 
 		lines := make([]string, v.Messages.Len())
 		err := rt.Each(ctx, a.env, "mail check", 16, len(lines), func(ctx context.Context, i int) error {
-			err := a.checkMessage(ctx, *v.Messages.At(i))
+			err := a.readBlob(ctx, v.Messages.At(i).Blob, io.Discard)
 			if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrDamaged) || isContentLost(err) {
 				lines[i], err = fmt.Sprintf("%s, UID %d: %v", boxes[b].Name, v.Messages.At(i).UID, err), nil
 			}
@@ -447,10 +447,11 @@ func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string,
 	return n, problems, nil
 }
 
-func (a *Account) checkMessage(ctx context.Context, m Message) error {
-	s, err := a.readSummary(ctx, m.Blob)
+// readBlob writes a whole message to w, without using the cache. Errors: those of ReadMessage.
+func (a *Account) readBlob(ctx context.Context, blob BlobID, w io.Writer) error {
+	s, err := a.readSummary(ctx, blob)
 	if err != nil {
 		return err
 	}
-	return a.ReadMessage(ctx, s, io.Discard)
+	return a.ReadMessage(ctx, s, w)
 }

@@ -156,21 +156,15 @@ func (u *user) encryptValue(ctx context.Context, location string, v any) ([]byte
 // decryptBytes decrypts the output of encryptBytes. Before opening many values, call fetchContentKeys to batch the key
 // reads. Errors: ErrDamaged.
 func (a *Account) decryptBytes(ctx context.Context, location string, sealed []byte) ([]byte, error) {
-	return a.coders.openSealed(location, sealed, func(id keyID) (cipher.AEAD, error) { return a.cipherOf(ctx, id) })
-}
-
-// openSealed decrypts the output of encryptBytes with the cipher of the content key that it names.
-func (p coderPool) openSealed(location string, sealed []byte, cipherOf func(keyID) (cipher.AEAD, error)) ([]byte,
-	error) {
 	const head = len(keyID{}) + nonceSize
 	if len(sealed) < head {
 		return nil, fmt.Errorf("%s is %w: %d bytes", location, ErrDamaged, len(sealed))
 	}
-	c, err := cipherOf(keyID(sealed))
+	c, err := a.cipherOf(ctx, keyID(sealed))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return p.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:], &plainBuffers{})
+	return a.coders.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:], &plainBuffers{})
 }
 
 // decryptValue decrypts and decodes the output of encryptValue into v.
@@ -214,7 +208,7 @@ func (a *Account) fetchContentKeys(ctx context.Context, values ...[]byte) error 
 	asked := map[keyID]bool{}
 	a.lock.Lock()
 	for _, v := range values {
-		if len(v) < len(keyID{}) {
+		if len(v) < len(keyID{}) || a.isSaved() {
 			continue
 		}
 		if id := keyID(v); !asked[id] && a.ciphers[id] == nil && a.wrappedKeys[id.String()] == nil {
@@ -254,7 +248,7 @@ func (a *Account) cipherOf(ctx context.Context, id keyID) (cipher.AEAD, error) {
 		return c, nil
 	}
 	secret, err := a.unwrapKey(id, wrapped)
-	if err != nil && wrapped != nil { // another server may have rotated the root key
+	if err != nil && wrapped != nil && !a.isSaved() { // another server may have rotated the root key
 		if err := a.refreshProfile(ctx); err != nil {
 			return nil, err
 		}
@@ -277,21 +271,16 @@ func (a *Account) unwrapKey(id keyID, wrapped []byte) ([]byte, error) {
 	a.lock.Lock()
 	roots := a.roots
 	a.lock.Unlock()
-	return a.unwrapKeyWith(roots, id, wrapped)
-}
-
-func (s *server) unwrapKeyWith(roots []byte, id keyID, wrapped []byte) ([]byte, error) {
 	for root := range slices.Chunk(roots, keySize) {
-		if secret, err := s.config.Vault.Unwrap(root, id[:], wrapped); err == nil && len(secret) == keySize {
+		if secret, err := a.config.Vault.Unwrap(root, id[:], wrapped); err == nil && len(secret) == keySize {
 			return secret, nil
 		}
 	}
-	return nil, errMissingKey(id)
+	return nil, fmt.Errorf("content key %v is missing or %w", id, ErrDamaged)
 }
 
-func errMissingKey(id keyID) error {
-	return fmt.Errorf("content key %v is missing or %w", id, ErrDamaged)
-}
+// isSaved reports whether the account belongs to a savedAccount, and so has no keys but those of its snapshot.
+func (a *Account) isSaved() bool { return a.bucket == nil }
 
 // zstdCoder holds a zstd encoder and decoder, which are pooled because they are expensive to allocate. Each
 // is created on first use.

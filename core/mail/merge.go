@@ -53,7 +53,7 @@ func (a *Account) MergeBackup(ctx context.Context, archive Archive, o MergeOptio
 	}
 	m := &backupMerge{account: a, saved: saved, groups: map[messageKey]*messageGroup{}}
 	selection := NormalizeName(strings.TrimSuffix(o.Mailbox, Separator))
-	if err := m.loadSavedMailboxes(selection, o.IncludeDeleted); err != nil {
+	if err := m.loadSavedMailboxes(ctx, selection, o.IncludeDeleted); err != nil {
 		return m.result, err
 	}
 	if err := m.loadCurrentMailboxes(ctx); err != nil {
@@ -114,8 +114,8 @@ func isWithin(name, parent string) bool { return strings.HasPrefix(name+Separato
 
 // loadSavedMailboxes also loads the mailboxes outside the selection, so that a copy which a message already had
 // there is not mistaken for a move.
-func (m *backupMerge) loadSavedMailboxes(selection string, includeDeleted bool) error {
-	boxes, err := m.saved.listMailboxes()
+func (m *backupMerge) loadSavedMailboxes(ctx context.Context, selection string, includeDeleted bool) error {
+	boxes, err := m.saved.listMailboxes(ctx)
 	if err != nil {
 		return err
 	}
@@ -193,12 +193,14 @@ func (m *backupMerge) matchGroup(ctx context.Context, g *messageGroup) error {
 	hashes := map[BlobID]contentHash{}
 	readable := map[contentHash][]*messageCopy{}
 	for _, c := range g.current {
-		hash, err := m.account.hashMessage(ctx, c.Blob)
+		digest := sha256.New()
+		err := m.account.readBlob(ctx, c.Blob, digest)
 		if errors.Is(err, ErrNoMessage) || isDamaged(err) || isContentLost(err) {
 			continue
 		} else if err != nil {
 			return err
 		}
+		hash := contentHash(digest.Sum(nil))
 		hashes[c.Blob] = hash
 		readable[hash] = append(readable[hash], c)
 	}
@@ -240,16 +242,6 @@ func (m *backupMerge) matchGroup(ctx context.Context, g *messageGroup) error {
 	// The remaining copies were moved. Clients delete by moving to the trash, so a copy there is about to disappear.
 	pairIf(func(_, current *messageCopy) bool { return !current.inTrash })
 	return nil
-}
-
-func (a *Account) hashMessage(ctx context.Context, blob BlobID) (contentHash, error) {
-	s, err := a.readSummary(ctx, blob)
-	if err != nil {
-		return contentHash{}, err
-	}
-	hash := sha256.New()
-	err = a.ReadMessage(ctx, s, hash)
-	return contentHash(hash.Sum(nil)), err
 }
 
 // restoreMailbox appends the messages of a saved mailbox that have no match, in their original order.

@@ -3,8 +3,6 @@ package mail
 import (
 	"bytes"
 	"context"
-	"crypto/cipher"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -32,14 +30,12 @@ func ListSavedUsers(ctx context.Context, archive Archive) ([]TransferResult, err
 // savedAccount decrypts a user's snapshot directly from an archive. It makes no request to the store, and is safe for
 // concurrent use.
 type savedAccount struct {
-	*server
+	*Account    // has the keys of the snapshot, and no bucket
 	archive     Archive
-	bucket      string
-	created     int64                    // Unix seconds
+	folder      string                   // the name of the bucket that was saved
 	partitions  map[string][]client.Item // by partition key
 	checkpoints map[string][]byte        // by object key
 	blobs       []string                 // the saved messages, sorted
-	ciphers     map[keyID]cipher.AEAD
 }
 
 // openSavedAccount opens the newest snapshot of the user who had the account's address.
@@ -70,14 +66,12 @@ func (a *Account) openSavedAccount(ctx context.Context, archive Archive, formerP
 	}
 
 	s := &savedAccount{
-		server:      a.server,
+		Account:     newAccount(&user{server: a.server, profile: &p}, &p),
 		archive:     archive,
-		bucket:      bucket,
-		created:     p.Created,
+		folder:      bucket,
 		blobs:       snapshot.messages,
 		partitions:  map[string][]client.Item{},
 		checkpoints: map[string][]byte{},
-		ciphers:     map[keyID]cipher.AEAD{},
 	}
 	for _, e := range snapshot.items {
 		s.partitions[e.PK] = append(s.partitions[e.PK], client.Item{SortKey: e.SK, Values: e.Values})
@@ -86,15 +80,8 @@ func (a *Account) openSavedAccount(ctx context.Context, archive Archive, formerP
 		s.checkpoints[o.key] = o.content
 	}
 
-	// A damaged key is reported with the values that need it.
-	for _, item := range s.partitions[keysPartition] {
-		var id keyID
-		raw, _ := hex.DecodeString(item.SortKey)
-		copy(id[:], raw)
-		if secret, err := s.unwrapKeyWith(roots, id, firstLiveValue(item)); err == nil {
-			s.ciphers[id] = s.config.Vault.Cipher(secret)
-		}
-	}
+	s.roots = roots
+	s.cacheWrappedKeys(s.partitions[keysPartition])
 	return s, nil
 }
 
@@ -121,24 +108,6 @@ func (a *Account) findSavedRoots(ctx context.Context, bucket string, saved *prof
 	return roots, nil
 }
 
-// decryptBytes is Account.decryptBytes with the keys of the snapshot.
-func (s *savedAccount) decryptBytes(location string, sealed []byte) ([]byte, error) {
-	return s.coders.openSealed(location, sealed, func(id keyID) (cipher.AEAD, error) {
-		if s.ciphers[id] == nil {
-			return nil, errMissingKey(id)
-		}
-		return s.ciphers[id], nil
-	})
-}
-
-func (s *savedAccount) decryptValue(location string, sealed []byte, v any) error {
-	plain, err := s.decryptBytes(location, sealed)
-	if err != nil {
-		return err
-	}
-	return decodeValue(location, plain, v)
-}
-
 // findValue returns the value of an item, or nil if the snapshot lacks it.
 func (s *savedAccount) findValue(pk, sk string) []byte {
 	for _, item := range s.partitions[pk] {
@@ -147,23 +116,6 @@ func (s *savedAccount) findValue(pk, sk string) []byte {
 		}
 	}
 	return nil
-}
-
-// loadTree returns the mailbox hierarchy at the time of the snapshot.
-func (s *savedAccount) loadTree() (*mailboxTree, error) {
-	value := s.findValue(accountPartition, treeKey)
-	if value == nil {
-		return initialTree(s.created), nil
-	}
-	stored, err := decodeUnencrypted[storedTree](value, kindTree)
-	if err != nil {
-		return nil, err
-	}
-	var t mailboxTree
-	if err := s.decryptValue(treeKey, stored.Sealed, &t); err != nil {
-		return nil, err
-	}
-	return &t, nil
 }
 
 // savedListing is the content of a mailbox in a snapshot.
@@ -177,8 +129,8 @@ type savedListing struct {
 }
 
 // listMailboxes returns the mailboxes of the snapshot, followed by the deleted ones that were still retained.
-func (s *savedAccount) listMailboxes() (boxes []savedListing, err error) {
-	tree, err := s.loadTree()
+func (s *savedAccount) listMailboxes(ctx context.Context) (boxes []savedListing, err error) {
+	tree, err := s.decodeTree(ctx, s.findValue(accountPartition, treeKey))
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +145,7 @@ func (s *savedAccount) listMailboxes() (boxes []savedListing, err error) {
 	isLive, lastChange := map[BlobID]bool{}, map[BlobID]uint64{}
 	for i := range boxes {
 		box := &boxes[i]
-		view, err := s.replayMailbox(box.ID)
+		view, err := s.replayMailbox(ctx, box.ID)
 		if err != nil {
 			box.err = err
 			continue
@@ -223,8 +175,8 @@ func (s *savedAccount) listMailboxes() (boxes []savedListing, err error) {
 
 // replayMailbox replays the saved log of a mailbox. It omits the repairs of Mailbox.updateView, which only change UIDs
 // and MODSEQs.
-func (s *savedAccount) replayMailbox(id MailboxID) (*View, error) {
-	base, err := s.loadCheckpoint(id)
+func (s *savedAccount) replayMailbox(ctx context.Context, id MailboxID) (*View, error) {
+	base, err := s.loadCheckpoint(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -235,7 +187,7 @@ func (s *savedAccount) replayMailbox(id MailboxID) (*View, error) {
 		}
 		r, err := decodeRow(item)
 		if err == nil && r.Stamp != 0 {
-			err = s.decryptValue(r.associatedData(id), r.Sealed, &r.record)
+			err = s.decryptValue(ctx, r.associatedData(id), r.Sealed, &r.record)
 		}
 		if err != nil {
 			return nil, err
@@ -245,7 +197,7 @@ func (s *savedAccount) replayMailbox(id MailboxID) (*View, error) {
 	return tailOf(base, rows).applyTo(base.view), nil
 }
 
-func (s *savedAccount) loadCheckpoint(id MailboxID) (*checkpoint, error) {
+func (s *savedAccount) loadCheckpoint(ctx context.Context, id MailboxID) (*checkpoint, error) {
 	p, err := decodeUnencrypted[checkpointPointer](s.findValue(mailboxPartition(id), pointerKey), kindPointer)
 	if err != nil {
 		return nil, err
@@ -254,7 +206,7 @@ func (s *savedAccount) loadCheckpoint(id MailboxID) (*checkpoint, error) {
 		return newCheckpoint(0, &View{UIDNext: 1, HighestModSeq: firstModSeq}, nil), nil
 	}
 	key := checkpointObjectKey(id, p.ID)
-	data, err := s.decryptBytes(key, s.checkpoints[key])
+	data, err := s.decryptBytes(ctx, key, s.checkpoints[key])
 	if err != nil {
 		return nil, err
 	}
@@ -263,7 +215,7 @@ func (s *savedAccount) loadCheckpoint(id MailboxID) (*checkpoint, error) {
 
 // readMessage returns the text of a saved message. Errors: ErrDamaged, also if the archive lacks it.
 func (s *savedAccount) readMessage(ctx context.Context, blob BlobID) ([]byte, error) {
-	name := messageFile(s.bucket, blob.String())
+	name := messageFile(s.folder, blob.String())
 	f, err := readArchiveFile(ctx, s.archive, name)
 	if err != nil {
 		return nil, err
@@ -273,11 +225,8 @@ func (s *savedAccount) readMessage(ctx context.Context, blob BlobID) ([]byte, er
 		return nil, errIncomplete
 	}
 
-	summary := &Summary{blob: blob}
-	if err := s.decryptValue("summary/"+blob.String(), f.items[0].Values[0], summary); err != nil {
-		return nil, err
-	}
-	if err := summary.validate(); err != nil {
+	summary, _, err := s.decryptSummary(ctx, blob, f.items[0].Values[0])
+	if err != nil {
 		return nil, err
 	}
 
