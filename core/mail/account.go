@@ -223,15 +223,11 @@ func (a *Account) revertAddition(ctx context.Context, id MailboxID, uids []UID, 
 	if len(uids) == 0 {
 		return nil
 	}
-	var added UIDSet
-	for _, uid := range uids {
-		added = added.Add(uid)
-	}
 	m := a.mailboxByID(id)
 	if _, err := m.Sync(ctx); err != nil {
 		return err
 	}
-	_, err := m.removeMessages(ctx, added, op)
+	_, err := m.removeMessages(ctx, UIDSetOf(uids), op)
 	return err
 }
 

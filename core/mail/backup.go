@@ -131,27 +131,8 @@ func (d *directory) readDirectory(ctx context.Context) (*archiveFile, []Transfer
 	} else if err != nil {
 		return nil, nil, err
 	}
-	users, err := usersOf(directory)
-	return directory, users, err
-}
-
-// usersOf returns the users in a copy of the directory, sorted by address, except those being removed.
-func usersOf(directory *archiveFile) (users []TransferResult, err error) {
-	for _, e := range directory.items {
-		if e.PK != addressPartition {
-			continue
-		}
-		a, err := decodeUnencrypted[addressEntry](e.Values[0], kindAddress)
-		if err != nil {
-			return nil, fmt.Errorf("address %s: %w", e.SK, err)
-		} else if a.Alias || a.Removing || a.Bucket == "" {
-			continue
-		} else if !isBucketName(a.Bucket) {
-			return nil, fmt.Errorf("the directory entry of %s is %w", e.SK, ErrDamaged)
-		}
-		users = append(users, TransferResult{Address: e.SK, Bucket: a.Bucket})
-	}
-	return users, nil
+	saved, err := decodeSavedDirectory(directory)
+	return directory, saved.users, err
 }
 
 // listPartitions returns the partition keys in the index, which lags behind, and the given ones, sorted.

@@ -111,7 +111,7 @@ func (s *Store) AttachUser(ctx context.Context, address, bucket string) error {
 	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		if a.Bucket == "" && !a.Alias {
 			*a = addressEntry{Bucket: bucket, Attached: true}
-		} else if a.Bucket != bucket || a.Alias || a.Removing {
+		} else if !a.isAddressOf(bucket) {
 			return fmt.Errorf("address %s %w", name, ErrExists)
 		}
 		return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"granary/core/api/k2v/client"
@@ -15,25 +14,29 @@ import (
 type savedDirectory struct {
 	entries map[string]addressEntry // by address
 	aliases map[string][]string     // by bucket, sorted
+	users   []TransferResult        // sorted by address, except those being removed
 }
 
 func decodeSavedDirectory(f *archiveFile) (savedDirectory, error) {
-	d := savedDirectory{map[string]addressEntry{}, map[string][]string{}}
-	for _, e := range f.items {
-		if e.PK == addressPartition {
-			a, err := decodeUnencrypted[addressEntry](e.Values[0], kindAddress)
-			if err != nil {
-				return d, fmt.Errorf("address %s: %w", e.SK, err)
-			}
-			d.entries[e.SK] = a
+	d := savedDirectory{entries: map[string]addressEntry{}, aliases: map[string][]string{}}
+	for _, e := range f.items { // sorted by key
+		if e.PK != addressPartition {
+			continue
 		}
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
-		if a := d.entries[name]; a.Alias && !a.Removing {
+		a, err := decodeUnencrypted[addressEntry](e.Values[0], kindAddress)
+		d.entries[e.SK] = a
+		switch {
+		case err != nil:
+			return savedDirectory{}, fmt.Errorf("address %s: %w", e.SK, err)
+		case a.Removing || a.Bucket == "":
+		case a.Alias:
 			for _, b := range a.buckets() {
-				d.aliases[b] = append(d.aliases[b], name)
+				d.aliases[b] = append(d.aliases[b], e.SK)
 			}
+		case !isBucketName(a.Bucket):
+			return savedDirectory{}, fmt.Errorf("the directory entry of %s is %w", e.SK, ErrDamaged)
+		default:
+			d.users = append(d.users, TransferResult{Address: e.SK, Bucket: a.Bucket})
 		}
 	}
 	return d, nil
@@ -53,9 +56,7 @@ func (d *directory) restoreDirectory(ctx context.Context, archive Archive, o Res
 	if err != nil {
 		return nil, nil, err
 	}
-	if users, err = usersOf(f); err != nil {
-		return nil, nil, err
-	}
+	users = saved.users
 
 	others := slices.DeleteFunc(f.items, func(e client.Entry) bool { return e.PK == addressPartition })
 	if o.Address != "" {

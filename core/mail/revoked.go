@@ -29,13 +29,13 @@ func (s *Store) readLaterState(ctx context.Context, archive Archive, o RestoreOp
 		return later, nil
 	}
 	later.notes, err = later.readNewestSnapshot(ctx, DirectoryBucket, time.Time{}, func(f *archiveFile) error {
-		users, err := usersOf(f)
+		saved, err := decodeSavedDirectory(f)
 		// A timer may have added a new cluster to the same archive before its users were restored. The later
 		// archives continue this one, so there an empty directory does show a removal.
-		if err == nil && (len(users) > 0 || len(o.Later) > 0) {
+		if err == nil && (len(saved.users) > 0 || len(o.Later) > 0) {
 			later.isListed = map[string]bool{}
 		}
-		for _, u := range users {
+		for _, u := range saved.users {
 			later.isListed[u.Bucket] = true
 		}
 		return err

@@ -24,7 +24,8 @@ func ListSavedUsers(ctx context.Context, archive Archive) ([]TransferResult, err
 	if err != nil {
 		return nil, err
 	}
-	return usersOf(directory)
+	saved, err := decodeSavedDirectory(directory)
+	return saved.users, err
 }
 
 // savedAccount decrypts a user's snapshot directly from an archive. It makes no request to the store, and is safe for

@@ -30,6 +30,17 @@ func (s UIDSet) Add(uid UID) UIDSet {
 	return append(s, UIDRange{First: uid, Last: uid})
 }
 
+// UIDSetOf converts an ascending list of UIDs to a set.
+func UIDSetOf(uids []UID) (s UIDSet) {
+	for _, uid := range uids {
+		s = s.Add(uid)
+	}
+	return s
+}
+
+// Intersect returns the UIDs that are in both sets.
+func (s UIDSet) Intersect(other UIDSet) UIDSet { return subtractUIDs(s, subtractUIDs(s, other)) }
+
 // Has reports whether the set contains uid.
 func (s UIDSet) Has(uid UID) bool { return s.intersects(uid, uid) }
 

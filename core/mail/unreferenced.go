@@ -13,13 +13,15 @@ import (
 // UnreferencedMessage is a stored message that is in no mailbox, although there is no record of its deletion.
 // Either its delivery failed or is in progress, or the store has lost its log row. Garbage collection keeps it.
 type UnreferencedMessage struct {
-	Blob   BlobID
-	Stored time.Time
+	Blob   BlobID    `json:"-"`
+	ID     string    `json:"id"` // Blob as text
+	Stored time.Time `json:"stored"`
 	// Restorable is false if the summary, which holds the message's key, is missing or damaged. The remaining
 	// fields are then zero.
-	Restorable    bool
-	Size          int64
-	From, Subject string // decoded, and chosen by the sender
+	Restorable bool   `json:"restorable"`
+	Size       int64  `json:"size"`
+	From       string `json:"from"`    // decoded, and chosen by the sender
+	Subject    string `json:"subject"` // likewise
 }
 
 // findUnreferencedBlobs returns the blobs of the unreferenced messages, oldest first.
@@ -55,7 +57,7 @@ func (a *Account) ListUnreferenced(ctx context.Context) ([]UnreferencedMessage, 
 }
 
 func (a *Account) describeUnreferenced(ctx context.Context, blob BlobID) (UnreferencedMessage, error) {
-	m := UnreferencedMessage{Blob: blob, Stored: blob.CreationTime()}
+	m := UnreferencedMessage{Blob: blob, ID: blob.String(), Stored: blob.CreationTime()}
 	s, err := a.readSummary(ctx, blob)
 	if errors.Is(err, ErrNoMessage) || isDamaged(err) {
 		return m, nil

@@ -3,6 +3,7 @@ package mail
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"granary/core/api/k2v/client"
@@ -185,20 +186,13 @@ func (u *user) destroyBucket(ctx context.Context) error {
 
 // emptyBucket deletes the profile, every K2V partition listed in the index, and all objects.
 func (u *user) emptyBucket(ctx context.Context) error {
-	list := []client.DeleteRange{{PK: accountPartition}}
-	for start, more := "", true; more; {
-		index, err := u.bucket.k2v.ReadIndex(ctx, client.Search{Start: start})
-		if err != nil {
-			return err
-		}
-		for _, p := range index.Partitions {
-			list = append(list, client.DeleteRange{PK: p.PK})
-		}
-		start, more = index.NextStart, index.More
+	partitions, err := u.bucket.k2v.ListPartitionKeys(ctx)
+	if err != nil {
+		return err
 	}
-
-	err := rt.Each(ctx, u.env, "mail removal", 16, len(list), func(ctx context.Context, i int) error {
-		_, err := u.bucket.k2v.DeleteBatch(ctx, list[i:i+1])
+	partitions = slices.Insert(partitions, 0, accountPartition)
+	err = rt.Each(ctx, u.env, "mail removal", 16, len(partitions), func(ctx context.Context, i int) error {
+		_, err := u.bucket.k2v.DeleteBatch(ctx, []client.DeleteRange{{PK: partitions[i]}})
 		return err
 	})
 	if err != nil {

@@ -74,7 +74,7 @@ func (s *session) appendMessages(name string, list ...mail.MessageToAppend) (cod
 	if err != nil {
 		return "", withTryCreate(err)
 	}
-	return fmt.Sprintf("APPENDUID %d %v", info.UIDValidity, uidSetOf(uids)), s.syncOwnAppends(info, uids)
+	return fmt.Sprintf("APPENDUID %d %v", info.UIDValidity, mail.UIDSetOf(uids)), s.syncOwnAppends(info, uids)
 }
 
 // syncOwnAppends ensures that messages which the client has added to its selected mailbox are in the view, so
@@ -160,7 +160,7 @@ func parseCopy(move bool) func(*parser) commandFunc {
 			if err != nil {
 				return withTryCreate(err)
 			}
-			code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, uidSetOf(to))
+			code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, mail.UIDSetOf(to))
 			if move {
 				s.out.writeLine("* OK [%s] Moved.", code) // must precede the EXPUNGE responses
 			} else {

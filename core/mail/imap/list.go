@@ -88,7 +88,7 @@ func (p *parser) readPatterns() (patterns []string) {
 		if size > patternsMax {
 			p.fail(statusNo("LIMIT", "The patterns are too long."))
 		} else if text != "" {
-			patterns = append(patterns, normalizeInbox(reference+text))
+			patterns = append(patterns, mail.NormalizeName(reference+text))
 		}
 	}
 
@@ -98,14 +98,6 @@ func (p *parser) readPatterns() (patterns []string) {
 		pattern()
 	}
 	return patterns
-}
-
-// normalizeInbox converts a leading INBOX component of a pattern to upper case.
-func normalizeInbox(pattern string) string {
-	if first, _, _ := strings.Cut(pattern, mail.Separator); strings.EqualFold(first, mail.Inbox) {
-		return mail.Inbox + pattern[len(first):]
-	}
-	return pattern
 }
 
 // matchPattern reports whether a mailbox name matches a LIST pattern, in which * matches any text and %

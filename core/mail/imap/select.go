@@ -121,7 +121,7 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 // sendVanishedEarlier sends a VANISHED (EARLIER) response for the members of uids that were expunged after
 // the given ModSeq.
 func (s *session) sendVanishedEarlier(uids mail.UIDSet, since uint64) {
-	if vanished := intersectUIDs(s.box.view.Vanished(since), uids); len(vanished) > 0 {
+	if vanished := s.box.view.Vanished(since).Intersect(uids); len(vanished) > 0 {
 		s.out.writeLine("* VANISHED (EARLIER) %v", vanished)
 	}
 }

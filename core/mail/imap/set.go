@@ -78,29 +78,6 @@ func (s *sequenceSet) containsNumber(n, last mail.UID) bool {
 	return (s.star && r.First <= n && n <= r.Last) || s.fixed.Has(n)
 }
 
-// intersectUIDs returns the intersection of two UID sets.
-func intersectUIDs(a, b mail.UIDSet) (both mail.UIDSet) {
-	for len(a) > 0 && len(b) > 0 {
-		if first, last := max(a[0].First, b[0].First), min(a[0].Last, b[0].Last); first <= last {
-			both = append(both, mail.UIDRange{First: first, Last: last})
-		}
-		if a[0].Last < b[0].Last {
-			a = a[1:]
-		} else {
-			b = b[1:]
-		}
-	}
-	return both
-}
-
-// uidSetOf converts an ascending list of UIDs to a set.
-func uidSetOf(uids []mail.UID) (s mail.UIDSet) {
-	for _, uid := range uids {
-		s = s.Add(uid)
-	}
-	return s
-}
-
 // partialRange is the range of results requested with PARTIAL (RFC 9394). The zero value selects all results.
 type partialRange struct {
 	first, last int64 // 1-based and inclusive; first <= last

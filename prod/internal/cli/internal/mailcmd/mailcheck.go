@@ -3,7 +3,6 @@ package mailcmd
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
@@ -24,19 +23,9 @@ type mailCheckCmd struct {
 
 // mailCheckResult is the output of mail check.
 type mailCheckResult struct {
-	Messages     int                   `json:"messages"`
-	Faults       []string              `json:"faults"`
-	Unreferenced []unreferencedMessage `json:"unreferenced"`
-}
-
-// unreferencedMessage is the JSON form of mail.UnreferencedMessage.
-type unreferencedMessage struct {
-	ID         string    `json:"id"`
-	Stored     time.Time `json:"stored"`
-	Restorable bool      `json:"restorable"`
-	Size       int64     `json:"size"`
-	From       string    `json:"from"`
-	Subject    string    `json:"subject"`
+	Messages     int                        `json:"messages"`
+	Faults       []string                   `json:"faults"`
+	Unreferenced []mail.UnreferencedMessage `json:"unreferenced"`
 }
 
 // Run checks a user's mail, or restores or purges the unreferenced messages that a check lists.
@@ -61,18 +50,9 @@ func checkAccount(a *app.App, account *mail.Account) error {
 	if err != nil {
 		return err
 	}
-	r := mailCheckResult{Messages: n, Faults: append([]string{}, faults...), Unreferenced: []unreferencedMessage{}}
+	r := mailCheckResult{Messages: n, Faults: append([]string{}, faults...)}
 	list, listErr := account.ListUnreferenced(a.Ctx)
-	for _, m := range list {
-		r.Unreferenced = append(r.Unreferenced, unreferencedMessage{
-			ID:         m.Blob.String(),
-			Stored:     m.Stored,
-			Restorable: m.Restorable,
-			Size:       m.Size,
-			From:       m.From,
-			Subject:    m.Subject,
-		})
-	}
+	r.Unreferenced = append([]mail.UnreferencedMessage{}, list...)
 
 	err = a.PrintResult(r, func() { printMailCheck(a, r) })
 	if err == nil && len(faults) > 0 {
