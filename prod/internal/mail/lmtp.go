@@ -28,31 +28,16 @@ func (s *Server) newLMTP() *smtp.Server {
 	return server
 }
 
-// lmtpAllowlistListener accepts only clients that are allowed to deliver mail. It rejects other clients without
-// reading from them.
-type lmtpAllowlistListener struct {
-	net.Listener
-	server *Server
-}
-
-// Accept implements net.Listener.
-func (l lmtpAllowlistListener) Accept() (net.Conn, error) {
-	for {
-		c, err := l.Listener.Accept()
-		if err != nil {
-			return c, err
-		}
-		if isLocalConn(c) {
-			return c, nil
-		}
-		from := remoteIP(c)
-		if slices.ContainsFunc(l.server.LMTPFrom, func(p netip.Prefix) bool { return p.Contains(from) }) {
-			return c, nil
-		}
-		l.server.Env.Warn("LMTP client rejected; add its network to mail.lmtp_from to allow it", "from", from)
-		fmt.Fprintf(c, "421 4.7.1 %v is not allowed to deliver mail: see mail.lmtp_from\r\n", from)
-		c.Close()
+// admitLMTP accepts only clients that are allowed to deliver mail. It rejects other clients without reading from them.
+func (s *Server) admitLMTP(c net.Conn) net.Conn {
+	from := remoteIP(c)
+	if isLocalConn(c) || slices.ContainsFunc(s.LMTPFrom, func(p netip.Prefix) bool { return p.Contains(from) }) {
+		return newLMTPConn(&interruptibleSMTPConn{c, s.stopping})
 	}
+	s.Env.Warn("LMTP client rejected; add its network to mail.lmtp_from to allow it", "from", from)
+	fmt.Fprintf(c, "421 4.7.1 %v is not allowed to deliver mail: see mail.lmtp_from\r\n", from)
+	c.Close()
+	return nil
 }
 
 // addressLiteral formats a client's IP address as an SMTP address literal (RFC 5321 §4.1.3).

@@ -96,37 +96,42 @@ func New(c Config) *Server {
 func (s *Server) Serve(protocol string, l net.Listener) {
 	context.AfterFunc(s.stopping, func() { l.Close() })
 	s.sessions.Go(protocol, func(ctx context.Context) error {
-		l := retryListener{l, s}
 		interruptible := func(c net.Conn) net.Conn { return &interruptibleSMTPConn{c, s.stopping} }
 		switch protocol {
 		case config.LMTP:
-			allowed := wrappingListener{lmtpAllowlistListener{l, s}, interruptible}
-			return s.lmtp.Serve(wrappingListener{allowed, newLMTPConn})
+			return s.lmtp.Serve(listener{l, s, s.admitLMTP})
 		case config.Submission:
-			return s.submission.Serve(wrappingListener{l, interruptible})
+			return s.submission.Serve(listener{l, s, interruptible})
 		case config.Submissions:
-			return s.submission.Serve(tls.NewListener(wrappingListener{l, interruptible}, s.TLS))
+			return s.submission.Serve(tls.NewListener(listener{l, s, interruptible}, s.TLS))
 		}
-		return s.acceptIMAP(l, protocol == config.IMAPS)
+		return s.acceptIMAP(listener{l, s, func(c net.Conn) net.Conn { return c }}, protocol == config.IMAPS)
 	})
 }
 
-// retryListener is a listener that retries failed Accept calls until it is closed or the server stops.
-type retryListener struct {
+// listener retries failed Accept calls until it is closed or the server stops.
+type listener struct {
 	net.Listener
 	server *Server
+	admit  func(net.Conn) net.Conn // wraps a new connection, or closes it and returns nil
 }
 
 // Accept implements net.Listener.
-func (l retryListener) Accept() (net.Conn, error) {
+func (l listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
-		if err == nil || errors.Is(err, net.ErrClosed) {
-			return c, err
-		}
-		l.server.Env.Warn("failed to accept mail connection", "err", err)
-		if err := l.server.Env.Sleep(l.server.stopping, acceptRetryDelay); err != nil {
+		switch {
+		case errors.Is(err, net.ErrClosed):
 			return nil, err
+		case err != nil:
+			l.server.Env.Warn("failed to accept mail connection", "err", err)
+			if err := l.server.Env.Sleep(l.server.stopping, acceptRetryDelay); err != nil {
+				return nil, err
+			}
+		default:
+			if c = l.admit(c); c != nil {
+				return c, nil
+			}
 		}
 	}
 }

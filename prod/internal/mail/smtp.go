@@ -57,21 +57,6 @@ func (l smtpLogWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// wrappingListener passes each accepted connection through wrap.
-type wrappingListener struct {
-	net.Listener
-	wrap func(net.Conn) net.Conn
-}
-
-// Accept implements net.Listener.
-func (l wrappingListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return l.wrap(c), nil
-}
-
 // interruptibleSMTPConn is a connection whose reads fail once the server is stopping, while replies can still
 // be written.
 type interruptibleSMTPConn struct {
