@@ -18,6 +18,9 @@ func (c *creation) findRun(matches func(Summary) bool) repository.Run {
 	return repository.Run{}
 }
 
+// previousRun returns the newest earlier run. Its ID is empty if there is none.
+func (c *creation) previousRun() repository.Run { return c.findRun(func(Summary) bool { return true }) }
+
 // findBases returns the runs with which a bucket's versions are compared, newest first: the newest that has listed all
 // of them, and the later ones of the same cluster.
 func (c *creation) findBases(bucket string) (bases []repository.Run) {

@@ -224,17 +224,9 @@ func (c *creation) beginRun(ctx context.Context) error {
 }
 
 func (c *creation) setCheckpointSummary(rereadFailed bool) {
-	summary := checkpointSummary{PreviousRun: c.previousRunID(), RereadRuns: c.RereadRuns, RereadFailed: rereadFailed}
+	summary := checkpointSummary{PreviousRun: c.previousRun().ID, RereadRuns: c.RereadRuns, RereadFailed: rereadFailed}
 	encoded, _ := json.Marshal(summary) // its types cannot fail
 	c.writer.SetCheckpointSummary(encoded)
-}
-
-// previousRunID returns the ID of the newest earlier run, or "" if there is none.
-func (c *creation) previousRunID() repository.RunID {
-	if len(c.earlier) == 0 {
-		return ""
-	}
-	return c.earlier[0].ID
 }
 
 // listCheckpoints returns the checkpoints of this cluster's attempts at this run, newest first. The
@@ -243,7 +235,7 @@ func (c *creation) previousRunID() repository.RunID {
 func (c *creation) listCheckpoints(ctx context.Context) ([]repository.Run, error) {
 	checkpoints, err := c.repo.Checkpoints(ctx)
 	return slices.DeleteFunc(checkpoints, func(r repository.Run) bool {
-		return r.Cluster != c.clusterID || !followsRun(r, c.previousRunID())
+		return r.Cluster != c.clusterID || !followsRun(r, c.previousRun().ID)
 	}), err
 }
 

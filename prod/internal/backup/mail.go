@@ -183,7 +183,7 @@ func (c *creation) loadMailArchive(ctx context.Context) (a *mailArchive, previou
 	if a.log, err = createFile(c.writer, mailLogFile); err != nil {
 		return nil, nil, err
 	}
-	file, newest := mailFile, c.findRun(func(Summary) bool { return true })
+	file, newest := mailFile, c.previousRun()
 	for unread, err := range readEarlier[unreadMail](ctx, c, newest, mailUnreadFile) {
 		if err != nil {
 			return nil, nil, err

@@ -79,10 +79,6 @@ func (p *pruner) saveFutureBlobs(ctx context.Context) error {
 // only makes expired tombstones visible again.
 func (p *pruner) removeFutureWatermarks(ctx context.Context) error {
 	const prefix = indexPrefix + "w"
-	epochs, _, err := p.contents.EpochManager(ctx)
-	if err != nil {
-		return err
-	}
 	floor := p.now.Add(-tombstoneAgeMin).Unix() + 1
 	for id := range p.storage.listIndex(ctx, prefix) {
 		seconds, err := strconv.ParseInt(strings.TrimPrefix(string(id), prefix), 10, 64)
@@ -97,6 +93,5 @@ func (p *pruner) removeFutureWatermarks(ctx context.Context) error {
 		}
 	}
 	p.timeFloor.Store(floor)
-	epochs.Invalidate()
 	return nil
 }

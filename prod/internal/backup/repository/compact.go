@@ -41,15 +41,27 @@ func (p *pruner) compactIndex(ctx context.Context) error {
 		withoutStats(epochs.CleanupMarkers),
 		withoutStats(epochs.CleanupSupersededIndexes),
 	}
-	if !p.anyLost { // otherwise an index blob may be missing, and must still count if it returns
-		steps = append(steps, p.removeSupersededIndex, p.rewriteIndexIfDue)
-	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	return nil
+	if p.anyLost { // an index blob may be missing, and must still count if it returns
+		return nil
+	}
+
+	state, err := epochs.Current(ctx)
+	if err != nil {
+		return err
+	}
+	rewritten := 0
+	if ranges := state.LongestRangeCheckpointSets; len(ranges) > 0 {
+		rewritten = ranges[0].MaxEpoch
+		if err := p.removeSupersededIndex(ctx, ranges[0].Blobs, rewritten); err != nil {
+			return err
+		}
+	}
+	return p.rewriteIndexIfDue(ctx, state.WriteEpoch-unsettledEpochs, rewritten)
 }
 
 // withoutStats discards the statistics that a step of Kopia's maintenance returns.
@@ -62,19 +74,8 @@ func withoutStats[S any](step func(context.Context) (S, error)) func(context.Con
 
 // rewriteIndexIfDue writes all entries but the expired tombstones as Kopia's range checkpoint of the settled epochs,
 // which readers then load instead of those. That it also repeats entries of later epochs does no harm.
-func (p *pruner) rewriteIndexIfDue(ctx context.Context) error {
-	epochs, _, err := p.contents.EpochManager(ctx)
-	if err != nil {
-		return err
-	}
-	state, err := epochs.Current(ctx)
-	if err != nil {
-		return err
-	}
-	settled, rewritten := state.WriteEpoch-unsettledEpochs, 0
-	if ranges := state.LongestRangeCheckpointSets; len(ranges) > 0 {
-		rewritten = ranges[0].MaxEpoch
-	}
+// rewritten is the last epoch of the previous checkpoint.
+func (p *pruner) rewriteIndexIfDue(ctx context.Context, settled, rewritten int) error {
 	if settled <= rewritten {
 		return nil
 	}
@@ -84,7 +85,7 @@ func (p *pruner) rewriteIndexIfDue(ctx context.Context) error {
 		return err
 	}
 	entries, anyMisdated := 0, false
-	err = p.contents.IterateContents(ctx, content.IterateOptions{IncludeDeleted: true}, func(info content.Info) error {
+	err := p.contents.IterateContents(ctx, content.IterateOptions{IncludeDeleted: true}, func(info content.Info) error {
 		entries++
 		anyMisdated = anyMisdated || p.needsNewDate(info)
 		return ctx.Err()
@@ -150,21 +151,9 @@ var lastEpochOf = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompi
 
 // removeSupersededIndex removes the index blobs that an earlier call has rewritten. This call has loaded their
 // replacement instead, and has found every needed chunk.
-func (p *pruner) removeSupersededIndex(ctx context.Context) error {
-	epochs, _, err := p.contents.EpochManager(ctx)
-	if err != nil {
-		return err
-	}
-	state, err := epochs.Current(ctx)
-	if err != nil {
-		return err
-	}
-	if len(state.LongestRangeCheckpointSets) == 0 {
-		return nil // the index has never been rewritten
-	}
-	replacement := state.LongestRangeCheckpointSets[0]
+func (p *pruner) removeSupersededIndex(ctx context.Context, replacement []blob.Metadata, lastEpoch int) error {
 	youngest := garbageAgeMin
-	for _, m := range replacement.Blobs {
+	for _, m := range replacement {
 		youngest = min(youngest, p.measureAge(m))
 	}
 	if youngest < garbageAgeMin {
@@ -172,14 +161,14 @@ func (p *pruner) removeSupersededIndex(ctx context.Context) error {
 	}
 
 	// Of two sets for the same epochs, another command may have chosen the other one, so both stay.
-	ownPrefix := fmt.Sprintf("%sr0_%d_", indexPrefix, replacement.MaxEpoch)
+	ownPrefix := fmt.Sprintf("%sr0_%d_", indexPrefix, lastEpoch)
 	superseded := map[int][]blob.ID{}
 	for id := range p.storage.listIndex(ctx, indexPrefix) {
 		match := lastEpochOf().FindStringSubmatch(string(id))
 		if match == nil || strings.HasPrefix(string(id), ownPrefix) {
 			continue
 		}
-		if epoch, err := strconv.Atoi(match[1]); err == nil && epoch <= replacement.MaxEpoch {
+		if epoch, err := strconv.Atoi(match[1]); err == nil && epoch <= lastEpoch {
 			superseded[epoch] = append(superseded[epoch], id)
 		}
 	}

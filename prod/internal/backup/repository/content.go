@@ -183,11 +183,6 @@ func (r *objectReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-type emptyContent struct{ bytes.Reader }
-
-// Close implements io.Closer.
-func (*emptyContent) Close() error { return nil }
-
 // OpenContent returns a reader of stored content. Missing or changed data results in ErrDamaged, never in a truncated
 // body. Reading small contents in about the order in which they were written takes few requests.
 func (r *Repository) OpenContent(ctx context.Context, id ContentID) (io.ReadCloser, error) {
@@ -196,7 +191,7 @@ func (r *Repository) OpenContent(ctx context.Context, id ContentID) (io.ReadClos
 		return nil, err
 	}
 	if parsed == r.emptyID { // a tree does not refer to the content of an object that stands for a folder
-		return new(emptyContent), nil
+		return io.NopCloser(bytes.NewReader(nil)), nil
 	}
 	if list, ok := parsed.IndexObjectID(); ok {
 		return r.openParts(ctx, list)

@@ -222,7 +222,7 @@ func TestUnreadableKeys(t *testing.T) {
 func TestChangedPassphrase(t *testing.T) {
 	m, f := newMemory(), files{"b/a": "1"}
 	m.backUp(f)
-	changed := &keysStorage{data: m.blobs[keysBlob]}
+	changed := &singleBlob{id: keysBlob, data: m.blobs[keysBlob]}
 	check(t, must(format.NewManager(ctx, changed, "", time.Hour, passphrase, time.Now)).ChangePassword(ctx, "new"))
 	m.blobs[keysBlob] = changed.data
 	m.backUp(f)

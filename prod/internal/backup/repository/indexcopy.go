@@ -182,22 +182,11 @@ func (r *Repository) isAuthenticIndex(ctx context.Context, id blob.ID, data []by
 	if !strings.Contains(string(id), "-") { // a marker, of which only the name matters
 		return true
 	}
-	return canDecrypt(ctx, id, indexblob.NewEncryptionManager(fixedBlob{data: data}, r.keys, nil, nil).GetEncryptedBlob)
+	s := &singleBlob{id: id, data: data}
+	return canDecrypt(ctx, id, indexblob.NewEncryptionManager(s, r.keys, nil, nil).GetEncryptedBlob)
 }
 
 // canDecrypt calls decrypt with a buffer, whose type is internal to Kopia.
 func canDecrypt[B any](ctx context.Context, id blob.ID, decrypt func(context.Context, blob.ID, *B) error) bool {
 	return decrypt(ctx, id, new(B)) == nil
-}
-
-// fixedBlob is a storage in which every blob has the same content.
-type fixedBlob struct {
-	blob.Storage
-	data []byte
-}
-
-// GetBlob implements blob.Storage.
-func (s fixedBlob) GetBlob(_ context.Context, _ blob.ID, _, _ int64, out blob.OutputBuffer) error {
-	_, err := out.Write(s.data)
-	return err
 }

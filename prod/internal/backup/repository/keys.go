@@ -30,16 +30,17 @@ var (
 	unlockKeys    = decryptKeys
 )
 
-// keysStorage holds keysBlob in memory, for Kopia's package format. It discards the optional kopia.blobcfg, which
+// singleBlob is a storage in memory for one blob. For keysBlob, it thereby discards the optional kopia.blobcfg, which
 // would add a step to the creation, and a file whose damage keeps the repository from opening.
-type keysStorage struct {
+type singleBlob struct {
 	blob.Storage
+	id   blob.ID
 	data []byte
 }
 
 // GetBlob implements blob.Storage.
-func (s *keysStorage) GetBlob(_ context.Context, id blob.ID, _, _ int64, out blob.OutputBuffer) error {
-	if id != keysBlob || s.data == nil {
+func (s *singleBlob) GetBlob(_ context.Context, id blob.ID, _, _ int64, out blob.OutputBuffer) error {
+	if id != s.id || s.data == nil {
 		return blob.ErrBlobNotFound
 	}
 	_, err := out.Write(s.data)
@@ -47,8 +48,8 @@ func (s *keysStorage) GetBlob(_ context.Context, id blob.ID, _, _ int64, out blo
 }
 
 // PutBlob implements blob.Storage.
-func (s *keysStorage) PutBlob(_ context.Context, id blob.ID, data blob.Bytes, _ blob.PutOptions) (err error) {
-	if id == keysBlob {
+func (s *singleBlob) PutBlob(_ context.Context, id blob.ID, data blob.Bytes, _ blob.PutOptions) (err error) {
+	if id == s.id {
 		s.data, err = io.ReadAll(data.Reader())
 	}
 	return err
@@ -80,7 +81,7 @@ func generateKeys(ctx context.Context, passphrase string) ([]byte, error) {
 	if err := config.ResolveFormatVersion(); err != nil {
 		return nil, err
 	}
-	var s keysStorage
+	s := singleBlob{id: keysBlob}
 	header := &format.KopiaRepositoryJSON{Tool: toolName, KeyDerivationAlgorithm: keyDerivation}
 	err := format.Initialize(ctx, &s, header, config, format.BlobStorageConfiguration{}, passphrase)
 	return s.data, err
@@ -94,7 +95,8 @@ func decryptKeys(ctx context.Context, data []byte, passphrase string) (*format.M
 	if header.Tool != toolName {
 		return nil, fmt.Errorf("%w: it has a Kopia repository of another program", ErrNotEmpty)
 	}
-	keys, err := format.NewManager(ctx, &keysStorage{data: data}, "", format.DefaultRepositoryBlobCacheDuration,
+	s := &singleBlob{id: keysBlob, data: data}
+	keys, err := format.NewManager(ctx, s, "", format.DefaultRepositoryBlobCacheDuration,
 		passphrase, time.Now)
 	if errors.Is(err, format.ErrInvalidPassword) {
 		return nil, ErrPassphrase
@@ -165,7 +167,7 @@ func (r *Repository) ChangePassphrase(ctx context.Context, passphrase string) er
 	if r.repairErr != nil { // one copy of the keys must be intact while the other is written
 		return r.repairErr
 	}
-	changed := &keysStorage{data: r.keysData}
+	changed := &singleBlob{id: keysBlob, data: r.keysData}
 	keys, err := format.NewManager(ctx, changed, "", format.DefaultRepositoryBlobCacheDuration, r.password, time.Now)
 	if err != nil {
 		return err

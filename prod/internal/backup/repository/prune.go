@@ -342,6 +342,7 @@ func (p *pruner) expireTombstones(ctx context.Context) error {
 	if err := p.removeFutureWatermarks(ctx); err != nil {
 		return err
 	}
+	epochs.Invalidate()
 	if _, err := epochs.AdvanceDeletionWatermark(ctx, p.now.Add(-tombstoneAgeMin)); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
@@ -55,8 +54,7 @@ type storage struct {
 	backend  backend
 	readOnly bool
 	now      func() time.Time
-	written  atomic.Int64 // bytes
-	sizes    sync.Map     // from blob.ID to int64, to save a request before each read
+	sizes    sync.Map // from blob.ID to int64, to save a request before each read
 	cache    packCache
 	index    indexListing
 }
@@ -123,11 +121,7 @@ func (s *storage) writeStream(ctx context.Context, id blob.ID, size int, open fu
 		return errReadOnly
 	}
 	s.sizes.Delete(id)
-	err := s.access(ctx, "write", id, func() error { return s.backend.write(ctx, id, int64(size), open) })
-	if err == nil {
-		s.written.Add(int64(size))
-	}
-	return err
+	return s.access(ctx, "write", id, func() error { return s.backend.write(ctx, id, int64(size), open) })
 }
 
 func (s *storage) writeBlob(ctx context.Context, id blob.ID, data []byte) error {

@@ -171,9 +171,6 @@ func (w *Writer) HasContent(ctx context.Context, id ContentID) (bool, error) {
 	return err == nil, ignoreDamage(err)
 }
 
-// StoredBytes returns the number of bytes sent to the destination since it was opened.
-func (w *Writer) StoredBytes() int64 { return w.r.storage.written.Load() }
-
 // namedFile is the writer that CreateFile returns.
 type namedFile struct {
 	w *Writer

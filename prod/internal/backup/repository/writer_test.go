@@ -79,15 +79,15 @@ func TestOverwriteWithEqualSizeAndDate(t *testing.T) {
 	history := []files{{"b/a": large + "old"}, {"b/a": large + "new"}}
 	m.backUp(history[0])
 	w := must(m.open().Begin(ctx, "cluster", m.now))
-	reserve := w.StoredBytes()
+	reserve := m.totalSize("")
 	id := must(w.WriteContent(ctx, strings.NewReader(history[0]["b/a"]), -1))
 	for i, f := range history {
 		if got := must(w.MatchContent(ctx, id, strings.NewReader(f["b/a"]), -1)); got != (i == 0) {
 			t.Errorf("version %d matches: %v", i, got)
 		}
 	}
-	if w.StoredBytes() > reserve {
-		t.Errorf("stored %d bytes", w.StoredBytes())
+	if m.totalSize("") != reserve {
+		t.Errorf("stored %d bytes", m.totalSize("")-reserve)
 	}
 	m.backUp(history[1])
 	check(t, verifyAll(m.open(), history, requiredRuns{1, 2}))
