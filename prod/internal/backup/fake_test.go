@@ -209,7 +209,7 @@ func (c *fakeCluster) RestoreItems(_ context.Context, items iter.Seq2[contents.I
 }
 
 // fakeMail has one user, whose bucket is "b".
-type fakeMail struct{ MailStore }
+type fakeMail struct{}
 
 func (fakeMail) BackUp(ctx context.Context, archive mail.Archive, _ int) ([]mail.TransferResult, error) {
 	return []mail.TransferResult{{Bucket: "b", Notes: []string{"note"}}}, archive.Put(ctx, "b/messages/1", []byte("1"))
@@ -329,4 +329,8 @@ func (f *fixture) restoreAll() *fakeCluster {
 	f.must(r.RestoreAll(f.t.Context(), c))
 	f.expectEqual("failures", r.Result.Failures.First, "[]")
 	return c
+}
+
+func (fakeMail) Restore(_ context.Context, _ mail.Archive, o mail.RestoreOptions) ([]mail.TransferResult, error) {
+	return []mail.TransferResult{{Address: "anna", Notes: []string{fmt.Sprint(len(o.Later), " later")}}}, nil
 }
