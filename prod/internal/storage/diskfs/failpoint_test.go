@@ -21,6 +21,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/disktest"
+	"granary/core/store/block/local"
 	"granary/prod/internal/system/failpoint"
 	"granary/prod/internal/system/powercut"
 	"granary/prod/internal/system/sched"
@@ -68,6 +69,22 @@ func TestOrderOfSteps(t *testing.T) {
 		off()
 		if err != nil || strings.Join(got, " ") != strings.Join(want, " ") {
 			t.Errorf("error %v, steps %v", err, got)
+		}
+	})
+}
+
+// A block file that another upload has stored costs the same steps as a new one, so that a client cannot time them.
+func TestRewriteOfFileTakesSameSteps(t *testing.T) {
+	newMachine(t).run(func(ctx context.Context, env rt.Env, d block.Disk) {
+		var steps [2]string
+		for i := range steps {
+			file := local.File{Hash: block.Hash{1}, Data: []byte("x"), IsRewrite: i > 0}
+			off := onStep(t, func(name string) { steps[i] += name + " " })
+			mustSucceed(t, local.WriteAll(ctx, env, d, []local.File{file})...)
+			off()
+		}
+		if steps[0] != steps[1] {
+			t.Errorf("a new block takes %q, and a known one %q", steps[0], steps[1])
 		}
 	})
 }
