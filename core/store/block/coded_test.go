@@ -165,6 +165,29 @@ func TestFragmentReplacesNoIntactFile(t *testing.T) {
 	}, "erasure: fragment-replaces-fragment")
 }
 
+// A coded upload needs the same writes whether or not another owner has stored its content, and in whichever form.
+func TestFragmentOfAnotherOwnerIsWrittenAgain(t *testing.T) {
+	for files, other := range map[string]block.Ref{allFragments: codedRef(1), "copy copy copy": refOf(1)} {
+		runCodedStory(t, 3, func(c *codedCluster) {
+			c.mustWrite(other)
+			c.Run(time.Second)
+			writes := 0
+			for _, h := range c.nodes {
+				h.disk.OnChange = func(block.Hash) { writes++ }
+			}
+			c.mustWrite(codedRef(2))
+			c.check(writes == len(c.nodes), "%d files were written beside %q", writes, files)
+			c.wantFiles("after the second upload", files)
+
+			// As with new content, the fragments need every replica, and that needs space.
+			c.nodes[2].full = true
+			c.mustWrite(codedRef(3))
+			fallbacks := c.Sched.Counter("block_coded_fallbacks_total")
+			c.check(fallbacks == 1, "%v uploads fell back to copies beside %q", fallbacks, files)
+		})
+	}
+}
+
 // When k changes, the nodes that stay get copies, so that the block is restorable at every moment.
 func TestChangeOfCode(t *testing.T) {
 	runCodedStory(t, 4, func(c *codedCluster) {

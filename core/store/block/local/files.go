@@ -1,6 +1,7 @@
 package local
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 type bestFile struct {
 	presence
 	disk   Disk   // nil if there is no intact file
+	stored []byte // its content
 	others []Disk // the disks that have another file, intact or corrupt
 
 	corrupt    []MemberDisk // the disks whose file is corrupt
@@ -69,6 +71,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 			loser = best.disk
 			best.presence = p
 			best.disk = member.Disk
+			best.stored = bytes.Clone(stored)
 		}
 		if loser != nil {
 			best.others = append(best.others, loser)
@@ -80,15 +83,12 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 	return best, nil
 }
 
-// writeFile makes a copy or a fragment of a block durable, and returns the record for the file that the node now
-// has. isRestored is as for keepIntactFile.
-func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte, isRestored bool) (presence, error) {
-	existing, isKept, err := keepIntactFile(ctx, s, h, stored, isRestored)
+// restoreFile makes a copy or a fragment from other nodes durable, and returns the record for the file that the node
+// now has.
+func (s *Store) restoreFile(ctx context.Context, h Hash, stored []byte) (presence, error) {
+	stored, err := s.chooseContent(ctx, h, stored, true)
 	if err != nil {
 		return presence{}, err
-	}
-	if isKept {
-		return existing, nil
 	}
 	if err := s.writeToDisk(ctx, s.disk, h, stored); err != nil {
 		return presence{}, fmt.Errorf("store block %v: %w", h, err)
@@ -96,47 +96,33 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte, isRestored
 	return s.Index.presenceOf(stored), nil
 }
 
-// keepIntactFile must precede a write of stored. A fragment never replaces an intact file, since another write may have
-// counted on that. If there is such a file, keepIntactFile makes it durable and returns its record, and stored must not
-// be written.
+// chooseContent returns what to write for an incoming copy or fragment. A fragment never replaces an intact file, since
+// another write may have counted on that. Such a file is written again instead, because it may not have been synced.
 //
 // A file with a read error may be the last full copy, and an upload can end before it has stored enough fragments. A
 // fragment therefore replaces such a file only if isRestored is set, which means that other nodes have supplied it.
-func keepIntactFile(ctx context.Context, s *Store, h Hash, stored []byte, isRestored bool) (_ presence, isKept bool,
-	err error) {
+func (s *Store) chooseContent(ctx context.Context, h Hash, stored []byte, isRestored bool) ([]byte, error) {
 	if HoldingOf(stored).IsCopy() {
-		return presence{}, false, nil
+		return stored, nil
 	}
 	buf, err := s.checking.Acquire(ctx)
 	if err != nil {
-		return presence{}, false, err
+		return nil, err
 	}
 	defer buf.Release()
 
 	best, err := s.findBestFile(ctx, h, buf)
-	if err == nil && best.mayHideBetterFile() && !isRestored {
-		err = fmt.Errorf("block %v: a fragment must not replace a file with a read error: %w", h, ErrReadFailed)
-	}
 	if err != nil {
-		return presence{}, false, err
+		return nil, err
+	}
+	if best.mayHideBetterFile() && !isRestored {
+		return nil, fmt.Errorf("block %v: a fragment must not replace a file with a read error: %w", h, ErrReadFailed)
 	}
 	if best.disk == nil {
-		return presence{}, false, nil
+		return stored, nil
 	}
-
-	// The file is written again, because one without a record may not have been synced.
 	s.env.Sometimes("a fragment did not replace an intact file", true)
-	existing, err := best.disk.Read(ctx, h, buf.mem[:0])
-	if err == nil {
-		err = s.Codec.VerifyStored(ctx, existing, h)
-	}
-	if err != nil {
-		return presence{}, false, err
-	}
-	if err := s.writeToDisk(ctx, s.disk, h, existing); err != nil {
-		return presence{}, false, fmt.Errorf("store block %v: %w", h, err)
-	}
-	return s.Index.presenceOf(existing), true, nil
+	return best.stored, nil
 }
 
 // failedWritesMax limits Store.failedWrites to about a megabyte.

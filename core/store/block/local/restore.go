@@ -40,7 +40,7 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 		var written presence
 		err = s.runBackgroundWrite(ctx, func() (err error) {
 			onWrite()
-			written, err = s.writeFile(ctx, h, stored, true)
+			written, err = s.restoreFile(ctx, h, stored)
 			return err
 		})
 		if err != nil {

@@ -153,40 +153,36 @@ func (p *blockPut) prepareWrite(ctx context.Context, s *Store) (needsWrite bool,
 		return false, err
 	}
 
-	// A copy that another upload has stored is written again. Otherwise a faster response, or success on a full disk,
+	// A block that another upload has stored is written again. Otherwise a faster response, or success on a full disk,
 	// would tell a client that somebody else has the content. A client who may know that sends only the reference.
-	if p.hadFile && HoldingOf(p.Data).IsCopy() {
+	isShared := false
+	if p.hadFile {
 		isRepeated, err := s.Index.hasReference(p.Hash, p.Ref.Sort)
 		if err != nil {
 			return false, err
 		}
-		if !isRepeated {
-			return true, s.checkSpace()
-		}
+		isShared = !isRepeated
 	}
 
 	// Skip the write only for a file that is recorded and has just been verified. A file without a record may
 	// never have been synced.
-	if p.held, p.hadFile, err = s.verifyHolding(ctx, p.Hash); err != nil {
-		return false, err
-	}
-	if p.hadFile && (p.held.IsCopy() || !HoldingOf(p.Data).IsCopy()) {
-		s.env.Sometimes("second copy of a block skipped", true)
-		s.env.Count("block_duplicates_total", 1)
-		return false, nil
+	if !isShared {
+		if p.held, p.hadFile, err = s.verifyHolding(ctx, p.Hash); err != nil {
+			return false, err
+		}
+		if p.hadFile && (p.held.IsCopy() || !HoldingOf(p.Data).IsCopy()) {
+			s.env.Sometimes("second copy of a block skipped", true)
+			s.env.Count("block_duplicates_total", 1)
+			return false, nil
+		}
 	}
 
 	if err := s.checkSpace(); err != nil {
 		return false, err
 	}
-	existing, isKept, err := keepIntactFile(ctx, s, p.Hash, p.Data, false)
-	if err != nil {
-		return false, err
-	}
-	if isKept {
-		p.written = &existing
-	}
-	return !isKept, nil
+	p.Data, err = s.chooseContent(ctx, p.Hash, p.Data, false)
+	s.ReportUnreadable(p.Hash, err)
+	return err == nil, err
 }
 
 // commit commits the records and references of the blocks that have not failed, or sets their errors.
