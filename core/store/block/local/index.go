@@ -45,7 +45,6 @@ func newIndex(c Config) *Index {
 		Repairs: &RepairQueue{
 			QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair),
 			tables:       c.Tables,
-			placement:    placement,
 			checkSpace:   c.admitBlock,
 		},
 		Deletions: &DeleteQueue{

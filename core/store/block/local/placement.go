@@ -12,8 +12,6 @@ import (
 // Layout provides this node's copy of the cluster layout. Its methods do not block.
 type Layout interface {
 	View(layout.Prefix) (migration.View, error)
-	// EachView calls f for every partition, in order, with its first and last prefix.
-	EachView(f func(first, last layout.Prefix, v migration.View))
 }
 
 // Placement determines which fragments and partitions the layout assigns to this node.

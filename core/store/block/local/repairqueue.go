@@ -17,7 +17,6 @@ import (
 type RepairQueue struct {
 	*QueueBacklog
 	tables     *replica.Store
-	placement  *Placement
 	checkSpace func() error
 	// incoming holds the time until which an absent block is expected to arrive. It is guarded by the backlog's
 	// lock, and is kept in memory only, so that a restart suppresses no repair.
