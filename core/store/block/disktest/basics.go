@@ -89,15 +89,8 @@ func testEndedContext(t *testing.T, m DiskHarness) {
 
 func testList(t *testing.T, m DiskHarness) {
 	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-		var all []block.Hash
-		for n := range 25 {
-			all = append(all, testHash(n))
-			if err := d.Write(ctx, testHash(n), testContent(n, 10)); err != nil {
-				return err
-			}
-		}
-		slices.SortFunc(all, block.Hash.Compare)
-		return wantListing(ctx, d, all)
+		w := diskModel{}
+		return errors.Join(w.fillDisk(ctx, d, 25, func(int) int { return 10 }), w.checkDisk(ctx, d))
 	})
 }
 
@@ -135,27 +128,12 @@ func testUsage(t *testing.T, m DiskHarness) {
 }
 
 func testReopen(t *testing.T, m DiskHarness) {
+	w := diskModel{}
 	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-		for n := range 6 {
-			if err := d.Write(ctx, testHash(n), testContent(n, 5000*n)); err != nil {
-				return err
-			}
-		}
-		return nil
+		return w.fillDisk(ctx, d, 6, func(n int) int { return 5000 * n })
 	})
-
 	for range 2 {
-		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			var all []block.Hash
-			for n := range 6 {
-				all = append(all, testHash(n))
-				if err := wantFile(ctx, d, testHash(n), testContent(n, 5000*n)); err != nil {
-					return err
-				}
-			}
-			slices.SortFunc(all, block.Hash.Compare)
-			return wantListing(ctx, d, all)
-		})
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error { return w.checkDisk(ctx, d) })
 	}
 }
 

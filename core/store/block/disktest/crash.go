@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -14,65 +13,58 @@ import (
 	"granary/core/store/block/local"
 )
 
-// versionAbsent is the version number of a file that does not exist.
-const versionAbsent = -1
-
-// crashModel tracks, for each file of a script, the versions that may legally be found after a crash.
+// crashModel tracks, for each file of a script, the contents that may legally be found after a crash. nil stands for
+// an absent file.
 type crashModel struct {
-	sizes    map[int]int // file size, by version number
-	versions [fileCount][]int
+	versions [fileCount][][]byte
 	next     int
 }
 
 func newCrashModel() *crashModel {
-	l := &crashModel{sizes: map[int]int{}}
+	l := &crashModel{}
 	for f := range l.versions {
-		l.versions[f] = []int{versionAbsent}
+		l.versions[f] = [][]byte{nil}
 	}
 	return l
 }
 
-// applyOp runs one write or remove on the disk and updates the legal versions. During a write both the old
-// and new versions are legal, and afterwards only the new one. A removal need not survive a crash.
-func (cm *crashModel) applyOp(ctx context.Context, d block.Disk, o diskOp) error {
-	before := cm.versions[o.File]
+// applyOp runs one write, batch or remove on the disk and updates the legal versions. A batch writes three consecutive
+// files. During a write both the old and new versions are legal, and afterwards only the new one. A removal need not
+// survive a crash.
+func (cm *crashModel) applyOp(ctx context.Context, env rt.Env, d block.Disk, o diskOp) (err error) {
 	if o.Kind == "remove" {
-		cm.versions[o.File] = append(before[:len(before):len(before)], versionAbsent)
+		cm.versions[o.File] = append(cm.versions[o.File], nil)
 		if err := d.Remove(ctx, testHash(o.File)); err != nil {
 			return err
 		}
 		return wantFile(ctx, d, testHash(o.File), nil)
 	}
-	cm.next++
-	v := cm.next
-	cm.sizes[v] = o.Size
-	cm.versions[o.File] = append(before[:len(before):len(before)], v)
-	if err := d.Write(ctx, testHash(o.File), testContent(v, o.Size)); err != nil {
-		return err
-	}
-	cm.versions[o.File] = []int{v}
-	return wantFile(ctx, d, testHash(o.File), testContent(v, o.Size))
-}
 
-// applyBatch writes three consecutive files in one batch. Until it returns, each may have its old or its new version.
-func (cm *crashModel) applyBatch(ctx context.Context, env rt.Env, d block.Disk, o diskOp) (err error) {
-	var files []local.File
-	first := cm.next + 1
-	for i := range 3 {
-		f := (o.File + i) % fileCount
-		cm.next++
-		cm.sizes[cm.next] = o.Size
-		cm.versions[f] = append(slices.Clip(cm.versions[f]), cm.next)
-		files = append(files, local.File{Hash: testHash(f), Data: testContent(cm.next, o.Size)})
+	files := []local.File{cm.addVersion(o.File, o.Size)}
+	var errs []error
+	if o.Kind == "batch" {
+		files = append(files, cm.addVersion(o.File+1, o.Size), cm.addVersion(o.File+2, o.Size))
+		errs = local.WriteAll(ctx, env, d, files)
+	} else {
+		errs = []error{d.Write(ctx, files[0].Hash, files[0].Data)}
 	}
-	for i, writeErr := range local.WriteAll(ctx, env, d, files) {
+	for i, writeErr := range errs {
 		if writeErr == nil {
-			cm.versions[(o.File+i)%fileCount] = []int{first + i}
-			writeErr = wantFile(ctx, d, files[i].Hash, files[i].Data)
+			versions := &cm.versions[(o.File+i)%fileCount]
+			*versions = (*versions)[len(*versions)-1:]
+			writeErr = wantFile(ctx, d, files[i].Hash, (*versions)[0])
 		}
 		err = errors.Join(err, writeErr)
 	}
 	return err
+}
+
+// addVersion makes a new content legal for file f, modulo fileCount, and returns a copy to write.
+func (cm *crashModel) addVersion(f, size int) local.File {
+	f %= fileCount
+	cm.next++
+	cm.versions[f] = append(cm.versions[f], testContent(cm.next, size))
+	return local.File{Hash: testHash(f), Data: testContent(cm.next, size)}
 }
 
 // checkRecovered checks that every file is a complete copy of one of its legal versions. That version then
@@ -80,33 +72,31 @@ func (cm *crashModel) applyBatch(ctx context.Context, env rt.Env, d block.Disk, 
 func (cm *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
 	present := diskModel{}
 	for f := range cm.versions {
-		found, data, err := cm.matchVersion(ctx, d, f)
+		found, err := cm.matchVersion(ctx, d, f)
 		if err != nil {
 			return err
 		}
-		cm.versions[f] = []int{found}
-		if found != versionAbsent {
-			present[testHash(f)] = data
+		cm.versions[f] = [][]byte{found}
+		if found != nil {
+			present[testHash(f)] = found
 		}
 	}
 	return wantListing(ctx, d, present.list())
 }
 
-func (cm *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {
+func (cm *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) ([]byte, error) {
 	got, err := d.Read(ctx, testHash(f), nil)
-	if err != nil && !errors.Is(err, block.ErrNotFound) {
-		return 0, nil, err
+	isAbsent := errors.Is(err, block.ErrNotFound)
+	if err != nil && !isAbsent {
+		return nil, err
 	}
 	for _, v := range cm.versions[f] {
-		if v == versionAbsent && err != nil {
-			return v, nil, nil
-		}
-		if v != versionAbsent && err == nil && string(got) == string(testContent(v, cm.sizes[v])) {
-			return v, got, nil
+		if (v == nil) == isAbsent && string(got) == string(v) {
+			return v, nil
 		}
 	}
-	return 0, nil, fmt.Errorf("file %d: %d bytes, error %v: none of the legal versions %v of sizes %v", f,
-		len(got), err, cm.versions[f], cm.sizes)
+	return nil, fmt.Errorf("file %d: %d bytes, error %v: %.4x is none of the legal versions %.4x", f, len(got), err,
+		got, cm.versions[f])
 }
 
 // runAndCrash runs a script, crashes at the nth crash point, and checks the recovered disk. It reports
@@ -115,13 +105,7 @@ func (cm *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, 
 	failure := error(nil)
 	interrupted := m.Crash(n, func(ctx context.Context, env rt.Env, d block.Disk) {
 		for i, o := range script {
-			var err error
-			if o.Kind == "batch" {
-				err = cm.applyBatch(ctx, env, d, o)
-			} else {
-				err = cm.applyOp(ctx, d, o)
-			}
-			if err != nil {
+			if err := cm.applyOp(ctx, env, d, o); err != nil {
 				failure = fmt.Errorf("call %d, %+v: %w", i, o, err)
 				return
 			}
@@ -182,13 +166,13 @@ func testFailedSync(t *testing.T, m DiskHarness) {
 		if n > 10 {
 			t.Fatal("a Write with more than 10 syncs")
 		}
-		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			return l.applyOp(ctx, d, diskOp{"write", 2, 9000})
+		mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+			return l.applyOp(ctx, env, d, diskOp{"write", 2, 9000})
 		})
 
 		m.FailSync(n)
-		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			err := l.applyOp(ctx, d, diskOp{"write", 2, 7000})
+		mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+			err := l.applyOp(ctx, env, d, diskOp{"write", 2, 7000})
 			failed = err != nil
 			if !failed {
 				return nil
@@ -215,7 +199,7 @@ func (cm *crashModel) wantWritesRefused(ctx context.Context, d block.Disk, err e
 	if !errors.Is(err, block.ErrDisk) {
 		return fmt.Errorf("a failed sync: %w, want ErrDisk", err)
 	}
-	if _, _, err := cm.matchVersion(ctx, d, 2); err != nil {
+	if _, err := cm.matchVersion(ctx, d, 2); err != nil {
 		return err
 	}
 	for _, f := range []int{2, 4, 2} {
@@ -223,6 +207,6 @@ func (cm *crashModel) wantWritesRefused(ctx context.Context, d block.Disk, err e
 			return fmt.Errorf("write after a failed sync: %v, want ErrDisk", err)
 		}
 	}
-	_, _, err = cm.matchVersion(ctx, d, 2)
+	_, err = cm.matchVersion(ctx, d, 2)
 	return errors.Join(err, wantFile(ctx, d, testHash(4), nil))
 }

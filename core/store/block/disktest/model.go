@@ -2,6 +2,7 @@ package disktest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -44,6 +45,25 @@ type diskModel map[block.Hash][]byte
 
 func (m diskModel) list() []block.Hash { return slices.SortedFunc(maps.Keys(m), block.Hash.Compare) }
 
+// fillDisk writes the first count hashes of the suite, with the given sizes, and adds them to the model.
+func (m diskModel) fillDisk(ctx context.Context, d block.Disk, count int, size func(n int) int) (err error) {
+	for n := range count {
+		m[testHash(n)] = testContent(n, size(n))
+		err = errors.Join(err, d.Write(ctx, testHash(n), m[testHash(n)]))
+	}
+	return err
+}
+
+// checkDisk returns an error unless the disk has exactly the files of the model.
+func (m diskModel) checkDisk(ctx context.Context, d block.Disk) error {
+	for _, h := range m.list() {
+		if err := wantFile(ctx, d, h, m[h]); err != nil {
+			return err
+		}
+	}
+	return wantListing(ctx, d, m.list())
+}
+
 // runPlan runs a plan on both the disk and the model and compares the results. file maps the plan's file
 // indexes to hashes.
 func runPlan(ctx context.Context, d block.Disk, w diskModel, plan []diskOp, file func(int) block.Hash) error {
@@ -85,7 +105,7 @@ func testAgainstModel(t *testing.T, m DiskHarness) {
 			if err := runPlan(ctx, d, w, plan, testHash); err != nil {
 				return err
 			}
-			return wantListing(ctx, d, w.list())
+			return w.checkDisk(ctx, d)
 		})
 	})
 }
@@ -114,7 +134,11 @@ func testConcurrent(t *testing.T, m DiskHarness) {
 			if err := g.Wait(); err != nil {
 				return err
 			}
-			return wantDiskMatchesModels(ctx, d, models[:])
+			all := diskModel{}
+			for _, w := range models {
+				maps.Copy(all, w)
+			}
+			return all.checkDisk(ctx, d)
 		})
 	})
 }
@@ -124,17 +148,4 @@ func taskPrivateHash(task, n int) block.Hash {
 	h := testHash(n)
 	h[15] = byte(task) + 1
 	return h
-}
-
-func wantDiskMatchesModels(ctx context.Context, d block.Disk, models []diskModel) error {
-	all := diskModel{}
-	for _, w := range models {
-		for _, h := range w.list() {
-			all[h] = w[h]
-			if err := wantFile(ctx, d, h, w[h]); err != nil {
-				return err
-			}
-		}
-	}
-	return wantListing(ctx, d, all.list())
 }

@@ -2,7 +2,6 @@ package disktest
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"granary/core/rt"
@@ -43,11 +42,8 @@ func nextFile(ctx context.Context, d block.Disk, after block.Position) (block.Po
 // and writes others.
 func testWalk(t *testing.T, m DiskHarness) {
 	const files, stepsPerBoot = 12, 5
-	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) (err error) {
-		for n := range files {
-			err = errors.Join(err, d.Write(ctx, testHash(n), testContent(n, 10)))
-		}
-		return err
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		return diskModel{}.fillDisk(ctx, d, files, func(int) int { return 10 })
 	})
 
 	var at block.Position
