@@ -7,7 +7,6 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
-	"granary/core/lib/aead"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -18,18 +17,9 @@ import (
 
 // Config holds the dependencies of a Store. All fields are required.
 type Config struct {
-	Env      rt.Env
-	Local    *local.Store
-	Clock    *hlc.Clock
-	Tables   *table.Tables
-	Topology transfer.Topology
-	Quorum   *quorum.RoundRunner
-	Endpoint *rpc.Endpoint
-	Group    *rt.Group // the node's task group, which runs background work
-	// Spool creates the temporary files that hold the content of slow clients.
-	Spool transfer.SpoolFileFactory
-	// SpoolCipher encrypts those files.
-	SpoolCipher aead.Cipher
+	transfer.Config
+	Clock  *hlc.Clock
+	Tables *table.Tables
 }
 
 // Store coordinates the writes of blocks and references with their replicas. It is safe for concurrent use.
@@ -64,16 +54,7 @@ func New(c Config) *Store {
 		cutting:   c.Local.Memory.NewFragmentPool("cutting", cuttingMax),
 		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax),
 	}
-	s.Transport = transfer.New(transfer.Config{
-		Env:         c.Env,
-		Local:       c.Local,
-		Topology:    c.Topology,
-		Quorum:      c.Quorum,
-		Endpoint:    c.Endpoint,
-		Group:       c.Group,
-		Spool:       c.Spool,
-		SpoolCipher: c.SpoolCipher,
-	})
+	s.Transport = transfer.New(c.Config)
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)

@@ -25,12 +25,7 @@ const (
 
 // Fetcher reads blocks from the nodes that hold them, for clients and for repairs.
 type Fetcher struct {
-	env        rt.Env
-	local      *local.Store
-	topology   Topology
-	quorum     *quorum.RoundRunner
-	endpoint   *rpc.Endpoint
-	group      *rt.Group
+	dependencies
 	links      *Links
 	reading    *local.BufferPool // downloads that this node coordinates
 	gathering  *local.BufferPool // fragments being fetched

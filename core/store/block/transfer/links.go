@@ -14,9 +14,7 @@ import (
 // Links applies the estimates of package link to blocks, and tracks the blocks in flight on each link. It
 // influences which nodes are asked and when, but never whether a write is durable.
 type Links struct {
-	env        rt.Env
-	topology   Topology
-	endpoint   *rpc.Endpoint
+	dependencies
 	uplink     *uplinkWindow
 	uploadTurn atomic.Uint64 // rotates the zone that receives an upload
 
@@ -27,13 +25,11 @@ type Links struct {
 
 func newLinks(c Config) *Links {
 	return &Links{
-		env:      c.Env,
-		topology: c.Topology,
-		endpoint: c.Endpoint,
-		uplink:   newUplinkWindow(c.Env, c.Endpoint),
-		lock:     c.Env.NewLock(),
-		sources:  map[sourceKey]*sourceStats{},
-		targets:  map[rt.NodeID]*sendTarget{},
+		dependencies: c.dependencies(),
+		uplink:       newUplinkWindow(c.Env, c.Endpoint),
+		lock:         c.Env.NewLock(),
+		sources:      map[sourceKey]*sourceStats{},
+		targets:      map[rt.NodeID]*sendTarget{},
 	}
 }
 

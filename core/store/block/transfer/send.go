@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
-	"granary/core/cluster/quorum"
 	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -22,14 +21,9 @@ const (
 
 // Sender sends blocks and references to replicas.
 type Sender struct {
-	env      rt.Env
-	local    *local.Store
-	topology Topology
-	quorum   *quorum.RoundRunner
-	endpoint *rpc.Endpoint
-	group    *rt.Group
-	links    *Links
-	transit  *transitTracker
+	dependencies
+	links   *Links
+	transit *transitTracker
 }
 
 // IsSendingTo reports whether this node is sending a block to a replica, which may be the node itself.

@@ -15,10 +15,7 @@ import (
 
 // server handles the block transfers that other nodes start.
 type server struct {
-	env            rt.Env
-	local          *local.Store
-	topology       Topology
-	group          *rt.Group
+	dependencies
 	transit        *transitTracker
 	forwarder      *Forwarder
 	inbound        *local.BufferPool                               // blocks being received from other nodes
@@ -34,11 +31,8 @@ type server struct {
 func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 	memory := c.Local.Memory
 	return &server{
-		env:            c.Env,
-		local:          c.Local,
-		topology:       c.Topology,
+		dependencies:   c.dependencies(),
 		stretchTimeout: c.Endpoint.StretchTimeout,
-		group:          c.Group,
 		transit:        transit,
 		forwarder:      f,
 		inbound:        memory.NewPool("inbound", inboundMax),
