@@ -65,7 +65,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		}
 
 		intact := state == fileIntact
-		p, loser := s.Index.presenceOf(stored), member.Disk
+		p, loser := presenceOf(stored), member.Disk
 		beatsFragment := !best.IsCopy() && p.Covers(recorded)
 		if intact && (best.disk == nil || beatsFragment) {
 			loser = best.disk
@@ -93,7 +93,7 @@ func (s *Store) restoreFile(ctx context.Context, h Hash, stored []byte) (presenc
 	if err := s.writeToDisk(ctx, s.disk, h, stored); err != nil {
 		return presence{}, fmt.Errorf("store block %v: %w", h, err)
 	}
-	return s.Index.presenceOf(stored), nil
+	return presenceOf(stored), nil
 }
 
 // chooseContent returns what to write for an incoming copy or fragment. A fragment never replaces an intact file, since
@@ -185,12 +185,12 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 		return err
 	}
 	for _, member := range best.corrupt {
-		if err := s.onCorruptFile(ctx, member); err != nil {
+		if err := s.onBadFile(ctx, member, false); err != nil {
 			return err
 		}
 	}
 	for _, member := range best.readFailed {
-		if err := s.onReadError(ctx, member); err != nil {
+		if err := s.onBadFile(ctx, member, true); err != nil {
 			return err
 		}
 		if !best.mayHideBetterFile() {
@@ -240,6 +240,3 @@ func ignoreReadOnly(err error) error {
 	}
 	return err
 }
-
-// OnReadError is like Store.OnCorruptFile, for the files that a disk fails to read.
-func (fs *FileScrubber) OnReadError(f func(context.Context, MemberDisk) error) { fs.s.onReadError = f }

@@ -179,10 +179,22 @@ func (ix *Index) recordPresent(tx *replica.Tx, h Hash, p presence) (why repairCa
 	return why, tx.ApplyRows(found)
 }
 
-func (ix *Index) isPresent(h Hash) (ok bool, err error) {
-	key := presenceKey(h)
-	err = ix.kv.View(func(r kv.Reader) error { ok = r.Get(key) != nil; return nil })
-	return ok, err
+// recordIfLive is recordPresent in a transaction of its own, for a file without a record. It does nothing unless the
+// block has a live reference. References change without the hash lock, and if the last one has been deleted, nothing
+// would queue the block's removal.
+func (ix *Index) recordIfLive(ctx context.Context, h Hash, p presence) (live bool, why repairCause, err error) {
+	err = ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+		tx := rows(h[:])
+		if live, err = ix.rows.hasLiveRef(&tx.Reader); err != nil || !live {
+			return err
+		}
+
+		// The scrub may have started the grace period after which it deletes an unknown file.
+		tx.Records().Delete(unrecordedFileKey(h))
+		why, err = ix.recordPresent(tx, h, p)
+		return err
+	})
+	return live, why, err
 }
 
 // countMax is the number of records that countKeys scans per read transaction.

@@ -117,6 +117,8 @@ func (s *Store) OnDiskChange(f func()) {
 	}
 }
 
-// OnCorruptFile registers f to be called, under the hash lock, for each corrupt file of a present block before the
-// block is repaired. An error from f postpones the repair. OnCorruptFile must be called before the node starts.
-func (s *Store) OnCorruptFile(f func(context.Context, MemberDisk) error) { s.onCorruptFile = f }
+// OnBadFile registers f to be called, under the hash lock, for each corrupt or unreadable file of a present block
+// before its repair. An error from f postpones the repair. OnBadFile must be called before the node starts.
+func (s *Store) OnBadFile(f func(ctx context.Context, on MemberDisk, isReadError bool) error) {
+	s.onBadFile = f
+}

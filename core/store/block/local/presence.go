@@ -28,10 +28,8 @@ const (
 )
 
 // presenceOf returns the record for a verified file.
-func (ix *Index) presenceOf(stored []byte) presence {
-	p := presence{Holding: HoldingOf(stored), size: int64(len(stored))}
-	p.saved = compressionSaving(stored)
-	return p
+func presenceOf(stored []byte) presence {
+	return presence{Holding: HoldingOf(stored), size: int64(len(stored)), saved: compressionSaving(stored)}
 }
 
 func (p presence) encode() []byte {

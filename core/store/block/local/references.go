@@ -23,7 +23,7 @@ const (
 // HoldsForBucket reports whether a block is present on this node and has a live reference from the bucket.
 // Unreadable references count as absent; the scrub of the tables reports and repairs them.
 func (ix *Index) HoldsForBucket(h Hash, bucket [16]byte) (found bool, err error) {
-	here, err := ix.isPresent(h)
+	_, here, err := ix.lookUpPresence(h)
 	if err != nil {
 		return false, err
 	}

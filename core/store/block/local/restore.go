@@ -91,7 +91,7 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 // Errors: those of the context and the metadata store. A file that cannot be read is ignored.
 func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func()) (size int64, err error) {
 	err = s.withHashLock(ctx, h, func() error {
-		present, err := s.Index.isPresent(h)
+		_, present, err := s.Index.lookUpPresence(h)
 		if err != nil {
 			return err
 		}
@@ -116,30 +116,12 @@ func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func(
 			return nil // the caller has to get the block from another node
 		}
 
-		// References change without the hash lock, so they are checked in the transaction that writes the
-		// record. If the last one has been deleted, nothing would queue the block's removal. The file is then
-		// left to the scrub.
-		live := false
-		why := reasonNew // the reason for which the block was queued
-		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
-			tx := rows(h[:])
-			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
-				return err
-			}
-			if !live {
-				return nil
-			}
-
-			// The scrub may have started the grace period after which it deletes an unknown file.
-			tx.Records().Delete(unrecordedFileKey(h))
-			why, err = s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
-			return err
-		})
+		live, why, err := s.Index.recordIfLive(ctx, h, presenceOf(stored))
 		if err != nil {
 			return err
 		}
 		if !live {
-			return nil
+			return nil // the file is left to the scrub
 		}
 
 		size = int64(len(stored))

@@ -130,7 +130,7 @@ func listRecorded(ctx context.Context, store kv.Store, shard byte) (recorded []H
 // confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
 // repair. The caller must hold the hash lock.
 func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
-	here, err := fs.s.Index.isPresent(h)
+	_, here, err := fs.s.Index.lookUpPresence(h)
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, diskIndex int, d Disk, h 
 
 	// A drain visits each file once, and only recorded files are moved. One that the first check adopts, as on a disk
 	// that was offline, therefore needs a second check.
-	wasPresent, err := fs.s.Index.isPresent(h)
+	_, wasPresent, err := fs.s.Index.lookUpPresence(h)
 	if err != nil {
 		return 0, err
 	}
@@ -211,7 +211,7 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, diskIndex int, d Disk, h 
 	if wasPresent {
 		return read, nil
 	}
-	isAdopted, err := fs.s.Index.isPresent(h)
+	_, isAdopted, err := fs.s.Index.lookUpPresence(h)
 	if err != nil {
 		return read, err
 	}
@@ -250,7 +250,7 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, diskIndex int, d Disk
 
 		// Correct a record that does not describe the file, even if both are copies: one may be compressed and the
 		// other not. Before a fragment is moved, make sure that it does not overwrite a better file.
-		found := fs.s.Index.presenceOf(stored)
+		found := presenceOf(stored)
 		isFragmentToMove := func() bool { return !found.IsCopy() && fs.s.homeDisk(h) != diskIndex }
 		if here && state == fileIntact && (found != recorded || isFragmentToMove()) {
 			// Reconciling keeps the best of the block's files on all disks, and records that one. It reuses buf
@@ -261,7 +261,7 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, diskIndex int, d Disk
 			if err == nil {
 				recorded, _, err = fs.s.Index.lookUpPresence(h)
 			}
-			if err == nil && state == fileIntact && fs.s.Index.presenceOf(stored) != recorded {
+			if err == nil && state == fileIntact && presenceOf(stored) != recorded {
 				return nil // a worse file that could not be removed from a read-only disk
 			}
 		}
@@ -415,7 +415,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int,
 		}
 		if adopted {
 			w.Delete(unrecordedFileKey(h))
-			_, err := s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
+			_, err := s.Index.recordPresent(tx, h, presenceOf(stored))
 			return err
 		}
 

@@ -76,10 +76,8 @@ type Store struct {
 	backgroundWrites *rt.Semaphore // see backgroundWritesMax
 	scrubbing        *BufferPool   // ScrubChecksMax buffers for each disk, so that a scrub takes none from writes
 
-	onCorruptFile  func(context.Context, MemberDisk) error
+	onBadFile      func(ctx context.Context, on MemberDisk, isReadError bool) error
 	abandonedDisks []string // see SetAbandonedDisks
-
-	onReadError func(context.Context, MemberDisk) error
 
 	suspectedLosses atomic.Int64 // the number of calls of SuspectMissingFiles
 	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
@@ -130,9 +128,8 @@ func New(c Config) *Store {
 		hashLocks:        limit.NewKeyedMutex[Hash](c.Env),
 		waiters:          map[Hash]*blockWaiters{},
 		failedWrites:     map[Hash]bool{},
-		onCorruptFile:    func(context.Context, MemberDisk) error { return nil },
+		onBadFile:        func(context.Context, MemberDisk, bool) error { return nil },
 	}
-	s.onReadError = func(context.Context, MemberDisk) error { return nil }
 	scrubBuffers := 0
 	for _, m := range s.MemberDisks() {
 		scrubBuffers += m.ScrubChecksMax()

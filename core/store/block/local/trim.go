@@ -91,7 +91,7 @@ func (s *Store) replaceCopy(ctx context.Context, c TrimCandidate, buf *Buffer, w
 		if migration.AdmitIfNotMigrating(s.env, tx.Records(), c.Set.Version) != nil {
 			return ErrTrimOvertaken // a migration may have counted the copy
 		}
-		_, err = s.Index.recordPresent(tx, h, s.Index.presenceOf(fragment))
+		_, err = s.Index.recordPresent(tx, h, presenceOf(fragment))
 		return err
 	})
 

@@ -136,7 +136,7 @@ func (b putBatch) storeFiles(ctx context.Context) {
 			p.err = fmt.Errorf("store block %v: %w", p.Hash, err)
 			continue
 		}
-		p.written = new(s.Index.presenceOf(p.Data))
+		p.written = new(presenceOf(p.Data))
 	}
 }
 
@@ -240,23 +240,10 @@ func (s *Store) settleUnrecorded(ctx context.Context, h Hash, written presence) 
 		return nil // a recorded file is left to the removal job
 	}
 
-	// References change without the hash lock, and a record without one would not be queued for removal.
-	isLive := false
 	if need.Needed {
-		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
-			tx := rows(h[:])
-			isLive, err = s.rows.hasLiveRef(&tx.Reader)
-			if err == nil && isLive {
-				_, err = s.Index.recordPresent(tx, h, written)
-			}
+		if isLive, _, err := s.Index.recordIfLive(ctx, h, written); err != nil || isLive {
 			return err
-		})
-	}
-	if err != nil {
-		return err
-	}
-	if isLive {
-		return nil
+		}
 	}
 	return s.disk.Remove(ctx, h)
 }

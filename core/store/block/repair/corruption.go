@@ -30,19 +30,9 @@ func (s *Service) CorruptDisks() []CorruptDisk {
 	})
 }
 
-// recordCorruption counts a corrupt file on a disk. It must be called before the repair removes the evidence.
-func (j *scrubJob) recordCorruption(ctx context.Context, member local.MemberDisk) error {
-	return j.recordBadFile(ctx, member, func(d *CorruptDisk) *int64 { return &d.Blocks })
-}
-
-// recordReadError is like recordCorruption, for a file that the disk has failed to read.
-func (j *scrubJob) recordReadError(ctx context.Context, member local.MemberDisk) error {
-	return j.recordBadFile(ctx, member, func(d *CorruptDisk) *int64 { return &d.ReadErrors })
-}
-
-// recordBadFile increments the counter that counterOf selects in the record of a disk.
-func (j *scrubJob) recordBadFile(ctx context.Context, member local.MemberDisk,
-	counterOf func(*CorruptDisk) *int64) error {
+// recordBadFile counts a corrupt or unreadable file on a disk. It must be called before the repair removes the
+// evidence.
+func (j *scrubJob) recordBadFile(ctx context.Context, member local.MemberDisk, isReadError bool) error {
 	j.lock.Lock()
 	i := slices.IndexFunc(j.state.Corrupt, func(d CorruptDisk) bool { return d.Disk == member.ID })
 	if i < 0 {
@@ -52,7 +42,10 @@ func (j *scrubJob) recordBadFile(ctx context.Context, member local.MemberDisk,
 	if member.ID != local.SoleDisk {
 		d.Name = member.Name
 	}
-	counter := counterOf(d)
+	counter := &d.Blocks
+	if isReadError {
+		counter = &d.ReadErrors
+	}
 	known := d.Recent && *counter > 0
 	*counter++
 	d.Recent = true

@@ -108,8 +108,7 @@ func New(c Config) *Service {
 		startedAt: c.Env.Now(),
 	}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
-	store.OnCorruptFile(r.scrub.recordCorruption)
-	r.scrub.files.OnReadError(r.scrub.recordReadError)
+	store.OnBadFile(r.scrub.recordBadFile)
 	rpc.Handle(c.Endpoint, methodSearchDisks, r.handleSearchDisks)
 	rpc.Handle(c.Endpoint, methodHandover, r.handleHandover)
 	rpc.Handle(c.Endpoint, methodMarkLost, r.handleMarkLost)
