@@ -343,11 +343,7 @@ func (s *Store) openFile(path string) (err error) {
 	}
 
 	// Damage can show as a panic, or as a fault in the memory map. Both must become errors.
-	defer func() {
-		if v := recover(); v != nil {
-			err = newDamageError(v)
-		}
-	}()
+	defer recoverCheck(&err)
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	if s.db, err = s.openBolt(path, size); err != nil {
 		return explainOpenError(err)

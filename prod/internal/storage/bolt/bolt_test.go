@@ -261,7 +261,7 @@ func TestCheckVisits(t *testing.T) {
 		}
 		return refuse
 	})
-	if !errors.Is(err, refuse) || report.Keys != 2 || report.KeyBytes != 2 || report.ValueBytes != 3 {
+	if !errors.Is(err, refuse) || report.Keys != 2 {
 		t.Errorf("%+v: %v", report, err)
 	}
 	if _, err := CheckFile(path+"absent", Options{}, nil); !errors.Is(err, os.ErrNotExist) {

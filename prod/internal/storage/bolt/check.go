@@ -25,10 +25,8 @@ var byPath durable.Dir
 
 // CheckReport holds the statistics that Check collects from an intact file.
 type CheckReport struct {
-	Keys       int64
-	KeyBytes   int64
-	ValueBytes int64
-	FileBytes  int64 // of the bbolt file and the value files
+	Keys      int64
+	FileBytes int64 // of the bbolt file and the value files
 	// DamagedValues counts the values that are corrupt or missing in their value files. They read as zeros.
 	// With Options.TolerateUnreadableValues, it includes those with read errors.
 	DamagedValues int64
@@ -52,23 +50,16 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 		return report, fmt.Errorf("kv: check %s: %w", path, err)
 	}
 	report.FileBytes = size
-	err = withReadOnlyDB(byPath, path, opts.LockTimeout, func(db *bbolt.DB) error {
-		log, err := readPreviousLog(db, byPath, path)
+	err = withPageFile(byPath, path, os.O_RDONLY, opts.LockTimeout, func(p *pageFile) error {
+		log, err := readPreviousLog(p.tx.DB(), byPath, path)
 		if err != nil {
 			return err
 		}
 		report.UnusedLogErr = log.UnusedPartErr
-		return db.View(func(tx *bbolt.Tx) error {
-			p, err := openPageFile(byPath, tx, os.O_RDONLY)
-			if err != nil {
-				return err
-			}
-			defer p.Close()
-			p.interrupt = opts.Interrupt
-			c := fullCheck{file: p, log: log.writes, files: newValueFileCache(byPath, path), opts: opts}
-			c.files.dir = cmp.Or(opts.ValueDir, c.files.dir)
-			return c.run(&report, visit)
-		})
+		p.interrupt = opts.Interrupt
+		c := fullCheck{file: p, log: log.writes, files: newValueFileCache(byPath, path), opts: opts}
+		c.files.dir = cmp.Or(opts.ValueDir, c.files.dir)
+		return c.run(&report, visit)
 	})
 	if err != nil {
 		return report, fmt.Errorf("kv: check %s: %w", path, err)
@@ -108,11 +99,7 @@ func (c fullCheck) run(report *CheckReport, visit func(kv.Reader) error) error {
 	}
 	live := liveBytes{}
 	r.key, r.observe = nil, func(key, stored []byte) { live.count(key, stored, 1) }
-	r.ScanUnordered(func(key, value []byte) {
-		report.Keys++
-		report.KeyBytes += int64(len(key))
-		report.ValueBytes += int64(len(value))
-	})
+	r.ScanUnordered(func(_, _ []byte) { report.Keys++ })
 	report.DamagedValues = damaged
 
 	err = errors.Join(inaccessible, checkUsage(c.file.tx, live, report))
@@ -165,17 +152,6 @@ func checkUsage(tx *bbolt.Tx, live liveBytes, report *CheckReport) error {
 	return nil
 }
 
-// checkPageLinks verifies that the pages form trees.
-func checkPageLinks(dir durable.Dir, tx *bbolt.Tx) error {
-	p, err := openPageFile(dir, tx, os.O_RDONLY)
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	_, err = p.findFreePages()
-	return err
-}
-
 // checkPages verifies the structure of a file that has a freelist. It panics on some kinds of corruption.
 func checkPages(tx *bbolt.Tx) error {
 	var faults []error
@@ -198,7 +174,10 @@ func recoverCheck(err *error) {
 	}
 }
 
-func withReadOnlyDB(dir durable.Dir, path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
+// withPageFile calls f with the latest state of a bbolt file that has no writer. bbolt opens it only for reading, and
+// flag applies to the descriptor of the pageFile.
+func withPageFile(dir durable.Dir, path string, flag int, lockTimeout time.Duration,
+	f func(*pageFile) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recoverCheck(&err)
 
@@ -213,23 +192,21 @@ func withReadOnlyDB(dir durable.Dir, path string, lockTimeout time.Duration, f f
 	defer recoverCheck(&err)             // once more, because a fault can be explained only while the file is mapped
 	defer warmup.Start(path, nil).Stop() // most callers read all pages, in the order of their keys
 
-	if err := db.View(func(tx *bbolt.Tx) error { return checkRootPage(dir, tx) }); err != nil {
-		return err
-	}
-	return f(db)
+	return db.View(func(tx *bbolt.Tx) error {
+		p, err := openPageFile(dir, tx, flag)
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		if err := p.checkRootIsLeaf(); err != nil {
+			return err
+		}
+		return f(p)
+	})
 }
 
-// checkRootPage verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may still be a
-// page of another type, which bbolt's cursor would follow in circles until the memory is exhausted.
-func checkRootPage(dir durable.Dir, tx *bbolt.Tx) error {
-	p, err := openPageFile(dir, tx, os.O_RDONLY)
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	return p.checkRootIsLeaf()
-}
-
+// checkRootIsLeaf verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may still be
+// a page of another type, which bbolt's cursor would follow in circles until the memory is exhausted.
 func (p *pageFile) checkRootIsLeaf() error {
 	header, root := make([]byte, pageHeaderSize), native.Uint64(p.meta[metaRootAt:])
 	if err := p.readPage(header, root); err != nil {

@@ -122,19 +122,11 @@ func TestMassDeletionFromTree(t *testing.T) {
 
 	closed := m.store.path
 	m.reopen(m.crash())
-	m.must(withReadOnlyDB(byPath, closed, 0, func(db *bbolt.DB) error {
-		return db.View(func(tx *bbolt.Tx) error {
-			p, err := openPageFile(byPath, tx, os.O_RDONLY)
-			if err != nil {
-				return err
-			}
-			defer p.Close()
-			hasFreelist := p.hasFreelist()
-			if !hasFreelist {
-				t.Error("the next start must read the whole file, although it was closed")
-			}
-			return err
-		})
+	m.must(withPageFile(byPath, closed, os.O_RDONLY, 0, func(p *pageFile) error {
+		if !p.hasFreelist() {
+			t.Error("the next start must read the whole file, although it was closed")
+		}
+		return nil
 	}))
 
 	spare = 0

@@ -267,23 +267,15 @@ func (p *pageFile) writePage(page []byte) error {
 
 // restoreFreelist reconstructs the freelist of the store's file, if it has none.
 func (s *Store) restoreFreelist() error {
-	return withReadOnlyDB(s.dir, s.path, s.opts.LockTimeout, func(db *bbolt.DB) error {
-		return db.View(func(tx *bbolt.Tx) error {
-			p, err := openPageFile(s.dir, tx, os.O_RDWR)
-			if err != nil {
-				return err
-			}
-			defer p.Close()
-			if p.hasFreelist() {
-				return nil
-			}
-			s.env.Info("the metadata store was not closed cleanly; reading it to find its free pages",
-				"bytes", tx.Size())
-			free, err := p.findFreePages()
-			if err != nil {
-				return err
-			}
-			return p.commitFreelist(free)
-		})
+	return withPageFile(s.dir, s.path, os.O_RDWR, s.opts.LockTimeout, func(p *pageFile) error {
+		if p.hasFreelist() {
+			return nil
+		}
+		s.env.Info("the metadata store was not closed cleanly; reading it to find its free pages", "bytes", p.tx.Size())
+		free, err := p.findFreePages()
+		if err != nil {
+			return err
+		}
+		return p.commitFreelist(free)
 	})
 }

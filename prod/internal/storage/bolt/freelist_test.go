@@ -182,23 +182,16 @@ func benchmarkLargeFreelist(b *testing.B, opts Options) {
 // addScatteredFreePages extends a closed store by a hole of 2·count pages, and makes about half of them its freelist.
 // The others stand for pages that are in use, although nothing refers to them.
 func addScatteredFreePages(b *testing.B, path string, count int) {
-	err := withReadOnlyDB(byPath, path, 0, func(db *bbolt.DB) error {
-		return db.View(func(tx *bbolt.Tx) error {
-			p, err := openPageFile(byPath, tx, os.O_RDWR)
-			if err != nil {
-				return err
+	err := withPageFile(byPath, path, os.O_RDWR, 0, func(p *pageFile) error {
+		first, random := native.Uint64(p.meta[metaPagesAt:]), rand.New(rand.NewPCG(1, 2))
+		var free []uint64
+		for id := range uint64(2 * count) {
+			if random.IntN(2) == 0 {
+				free = append(free, first+id)
 			}
-			defer p.Close()
-			first, random := native.Uint64(p.meta[metaPagesAt:]), rand.New(rand.NewPCG(1, 2))
-			var free []uint64
-			for id := range uint64(2 * count) {
-				if random.IntN(2) == 0 {
-					free = append(free, first+id)
-				}
-			}
-			native.PutUint64(p.meta[metaPagesAt:], first+uint64(2*count))
-			return p.commitFreelist(free)
-		})
+		}
+		native.PutUint64(p.meta[metaPagesAt:], first+uint64(2*count))
+		return p.commitFreelist(free)
 	})
 	if err != nil {
 		b.Fatal(err)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"os"
 
-	"go.etcd.io/bbolt"
-
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/storage/wal"
@@ -92,8 +90,8 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 	if size == 0 {
 		return nil
 	}
-	return withReadOnlyDB(byPath, path, opts.LockTimeout, func(db *bbolt.DB) error {
-		log, logErr := readPreviousLog(db, byPath, path)
+	return withPageFile(byPath, path, os.O_RDONLY, opts.LockTimeout, func(p *pageFile) error {
+		log, logErr := readPreviousLog(p.tx.DB(), byPath, path)
 		if errors.Is(logErr, wal.ErrDamaged) {
 			log.writes, logErr = overlay.NewLayer(), fmt.Errorf("%w: %v", ErrOutdated, logErr)
 		} else if errors.Is(logErr, wal.ErrUnreadable) {
@@ -101,40 +99,31 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 		} else if logErr != nil {
 			return logErr
 		}
-		return db.View(func(tx *bbolt.Tx) error {
-			if size < tx.Size() {
-				return newDamageError(fmt.Sprintf("it has only %d of its %d bytes", size, tx.Size()))
-			}
-			if first, _ := tx.Cursor().First(); first == nil {
-				return nil
-			}
-			p, err := openPageFile(byPath, tx, os.O_RDONLY)
-			if err != nil {
-				return err
-			}
-			defer p.Close()
-			p.interrupt = opts.Interrupt
-			_, err = openBucket(tx)
-			if err == nil && size <= opts.VerifyBytes {
-				_, err = p.findFreePages()
-			}
-			if err != nil {
-				return err
-			}
+		if size < p.tx.Size() {
+			return newDamageError(fmt.Sprintf("it has only %d of its %d bytes", size, p.tx.Size()))
+		}
+		if first, _ := p.tx.Cursor().First(); first == nil {
+			return nil
+		}
+		p.interrupt = opts.Interrupt
+		_, err := openBucket(p.tx)
+		if err == nil && size <= opts.VerifyBytes {
+			_, err = p.findFreePages()
+		}
+		if err != nil {
+			return err
+		}
 
-			recent := pendingWrites{active: log.writes}
-			r := newCheckReader(p.treeFile, recent, newValueFileCache(byPath, path), opts.Options)
-			r.skipReferences = opts.SkipValueFiles
-			defer r.close()
-			defer r.files.closeAll()
-			if opts.ValueDir != "" {
-				r.files.dir = opts.ValueDir
-			}
-			if err := cmp.Or(visit(r), logErr); err != nil {
-				return err
-			}
-			return opts.Log.checkFiles(path, log)
-		})
+		recent := pendingWrites{active: log.writes}
+		r := newCheckReader(p.treeFile, recent, newValueFileCache(byPath, path), opts.Options)
+		r.skipReferences = opts.SkipValueFiles
+		defer r.close()
+		defer r.files.closeAll()
+		r.files.dir = cmp.Or(opts.ValueDir, r.files.dir)
+		if err := cmp.Or(visit(r), logErr); err != nil {
+			return err
+		}
+		return opts.Log.checkFiles(path, log)
 	})
 }
 

@@ -31,26 +31,18 @@ func (p logPosition) put(tx *bbolt.Tx) error {
 	return bucket.Put(positionBucket, binary.BigEndian.AppendUint64(b, p.applied))
 }
 
-// readPosition returns the file's log position, which is zero if the file never had a log.
-func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
+// load sets p to the file's log position. It leaves p alone if the file never had a log.
+func (p *logPosition) load(tx *bbolt.Tx) error {
 	bucket := tx.Bucket(positionBucket)
 	if bucket == nil {
-		return p, nil
+		return nil
 	}
 	b := bucket.Get(positionBucket)
 	if len(b) != 16 {
-		return p, newDamageError("the log position is missing")
+		return newDamageError("the log position is missing")
 	}
-	return logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
-}
-
-// viewPosition is readPosition in a transaction of its own.
-func viewPosition(db *bbolt.DB) (p logPosition, err error) {
-	err = db.View(func(tx *bbolt.Tx) (err error) {
-		p, err = readPosition(tx)
-		return err
-	})
-	return p, err
+	*p = logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
+	return nil
 }
 
 // previousLog describes the log files that the previous run has left.
@@ -62,7 +54,7 @@ type previousLog struct {
 
 // readPreviousLog reads the log beside a bbolt file. Any log is foreign to a file that has never had one.
 func readPreviousLog(db *bbolt.DB, dir durable.Dir, path string) (p previousLog, err error) {
-	if p.start, err = viewPosition(db); err != nil {
+	if err := db.View(p.start.load); err != nil {
 		return p, err
 	}
 	p.writes = overlay.NewLayer()
@@ -97,10 +89,7 @@ func ReadLogRemains(path string) (r LogRemains, err error) {
 	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
 		return r, newDamageError("it is empty")
 	}
-	err = withReadOnlyDB(byPath, path, 0, func(db *bbolt.DB) (err error) {
-		r.at, err = viewPosition(db)
-		return err
-	})
+	err = withPageFile(byPath, path, os.O_RDONLY, 0, func(p *pageFile) error { return r.at.load(p.tx) })
 	if err != nil {
 		return r, err
 	}

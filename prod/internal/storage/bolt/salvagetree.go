@@ -169,20 +169,13 @@ func parseNode(page []byte) (n treeNode) {
 	}
 
 	n.records, n.intact = make([]overlay.Write, 0, count), count > 0 || len(page) == pageHeaderSize
-	for at := pageHeaderSize; at < end; at += branchElementSize {
-		field := func(i int) int { return int(native.Uint32(page[at+4*i:])) }
-		start := at + field(1)
-		keyLen := field(2)
-		valueLen := field(3)
-		if flags == branchPage {
-			start = at + field(0)
-			keyLen = field(1)
-			valueLen = 0
-		}
+	for i := range count {
+		offset, keyLen, valueLen := rawNode(page).locate(i)
+		start := pageHeaderSize + i*branchElementSize + offset
 
 		// The first key follows the last element, which confirms the count. If it does not, the element itself may
 		// still be right, which the checksum of its key decides.
-		if at == pageHeaderSize && start != end {
+		if i == 0 && start != end {
 			n.intact = false
 		}
 		if keyLen == 0 || keyLen > kv.KeyMax || start+keyLen+valueLen > len(page) {
@@ -194,7 +187,7 @@ func parseNode(page []byte) (n treeNode) {
 			Value: page[start+keyLen:][:valueLen],
 		})
 		if flags == branchPage {
-			n.children = append(n.children, native.Uint64(page[at+branchChildAt:]))
+			n.children = append(n.children, rawNode(page).child(i))
 		}
 	}
 	return n

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/system/durable"
 )
 
@@ -46,16 +47,17 @@ func (s *Store) verifyFile(path string, size int64, marked bool) error {
 	if size == 0 || !isDue {
 		return nil
 	}
-	return withReadOnlyDB(s.dir, path, s.opts.LockTimeout, func(db *bbolt.DB) error {
-		return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path, marked) })
+	return withPageFile(s.dir, path, os.O_RDONLY, s.opts.LockTimeout, func(p *pageFile) error {
+		return s.verifyOrRepair(p, path, marked)
 	})
 }
 
-func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string, marked bool) error {
+func (s *Store) verifyOrRepair(p *pageFile, path string, marked bool) error {
+	tx := p.tx
 	if first, _ := tx.Cursor().First(); first == nil {
 		return nil // the file's creation was interrupted
 	}
-	if err := checkPageLinks(s.dir, tx); err != nil { // a cursor would not survive a cycle
+	if _, err := p.findFreePages(); err != nil { // a cursor would not survive a cycle
 		return err
 	}
 
@@ -64,8 +66,10 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string, marked bool) error {
 		return err
 	}
 	if corrected == 0 {
+		// If Open accepted a fault for which Verify fails the store, the node would start and exit forever, and never
+		// name the way back.
 		if marked {
-			if err := s.repeatWalk(tx); err != nil {
+			if _, err := p.scanTree(false, func(_, _ []byte) {}); err != nil {
 				return err
 			}
 		}
@@ -79,18 +83,6 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string, marked bool) error {
 	s.env.Error("corrected flipped bits in keys of the metadata store; check the disk and the memory",
 		"keys", corrected)
 	return nil
-}
-
-// repeatWalk checks a tree as Verify does. If Open accepted a fault for which Verify fails the store, the node would
-// start and exit forever, and never name the way back.
-func (s *Store) repeatWalk(tx *bbolt.Tx) error {
-	p, err := openPageFile(s.dir, tx, os.O_RDONLY)
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	_, err = p.scanTree(false, func(_, _ []byte) {})
-	return err
 }
 
 // forEachCorrectedRecord calls f for every record in the file, after correcting any single-bit error in its key. It
@@ -151,40 +143,30 @@ func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 }
 
 func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
-	at, err := readPosition(from)
-	if err != nil {
+	var at logPosition
+	if err := at.load(from); err != nil {
 		return err
 	}
 
-	var keys, values [][]byte
+	target := &treeCopy{db: boltFile{DB: to}, path: to.Path(), fill: float64(s.opts.FillPercent) / 100}
+	var batch []overlay.Write
 	size := 0
-	flush := func(tx *bbolt.Tx) error {
-		bucket, err := tx.CreateBucketIfNotExists(bucketName)
-		if err != nil {
-			return err
-		}
-		bucket.FillPercent = float64(s.opts.FillPercent) / 100
-		for i, key := range keys {
-			if err := bucket.Put(key, keysum.PrependChecksum(key, values[i])); err != nil {
-				return err
-			}
-		}
-		keys = keys[:0]
-		values = values[:0]
-		size = 0
-		return at.put(tx)
-	}
-
-	_, err = forEachCorrectedRecord(from, func(key, value []byte) error {
-		keys, values = append(keys, key), append(values, value)
+	_, err := forEachCorrectedRecord(from, func(key, value []byte) error {
+		batch = append(batch, overlay.Write{Key: key, Value: value})
 		size += len(key) + len(value)
-		if size < repairBatchBytes {
-			return nil
+		if size >= repairBatchBytes {
+			target.putRecords(batch)
+			batch, size = batch[:0], 0
 		}
-		return commitTx(to, to.Path(), flush)
+		return target.err
 	})
 	if err != nil {
 		return err
 	}
-	return commitTx(to, to.Path(), flush)
+
+	// As in installCopy, the last two transactions must both be complete.
+	target.putRecords(batch)
+	target.update(at.put)
+	target.update(at.put)
+	return target.err
 }

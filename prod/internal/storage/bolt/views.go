@@ -138,11 +138,7 @@ func (v *viewManager) isOpen() bool {
 // contains all of its writes, and otherwise nil.
 func (v *viewManager) publishSnapshot(db boltFile, applied *overlay.Layer) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = newDamageError(p)
-		}
-	}()
+	defer recoverCheck(&err)
 
 	tx, err := db.Begin(false)
 	if err != nil {
