@@ -36,18 +36,10 @@ func rankDisks(ids []string, weights []int64, h block.Hash) []int {
 		// a.cost/wa < b.cost/wb, in 128 bits; a weight of 0 makes the quotient infinite.
 		ah, al := bits.Mul64(a.cost, wb)
 		bh, bl := bits.Mul64(b.cost, wa)
-		switch {
-		case wa == 0 || wb == 0:
-			if c := cmp.Compare(wb, wa); c != 0 {
-				return c
-			}
-			return cmp.Compare(a.cost, b.cost)
-		case ah != bh:
-			return cmp.Compare(ah, bh)
-		case al != bl:
-			return cmp.Compare(al, bl)
+		if wa == 0 || wb == 0 {
+			return cmp.Or(cmp.Compare(wb, wa), cmp.Compare(a.cost, b.cost))
 		}
-		return cmp.Compare(uint64(a.at), uint64(b.at))
+		return cmp.Or(cmp.Compare(ah, bh), cmp.Compare(al, bl), cmp.Compare(a.at, b.at))
 	})
 
 	places := make([]int, len(all))
