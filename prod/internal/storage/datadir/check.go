@@ -20,10 +20,8 @@ import (
 type CheckResult struct {
 	node.CheckReport
 	Metadata bolt.CheckReport
-	// NoDisk is set if no block disk could be read. MissingDisks counts the unreadable disks of a node with
-	// several. Each is also reported as a fault.
-	NoDisk       bool
-	MissingDisks int
+	// NoDisk is set if no block disk could be read. Each unreadable one is also reported as a fault.
+	NoDisk bool
 	// Refusal, if not nil, explains why a node must not start with this directory, and names the remedy.
 	Refusal error
 }
@@ -83,7 +81,6 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 		defer disk.Close()
 		stopped.Disk = disk
 		for _, cause := range local.OfflineDiskErrors(disk.MemberDisks()) {
-			result.MissingDisks++
 			result.AddFault("%w", cause)
 		}
 	}

@@ -236,7 +236,7 @@ func TestAbsentDisks(t *testing.T) {
 		}
 	}
 	found, err := runCheck(ctx, s.opts.Config, CheckOptions{Content: true})
-	if err != nil || found.NoDisk || found.MissingDisks != 2 || found.Faulty != 2 || away == 0 ||
+	if err != nil || found.NoDisk || found.Faulty != 2 || away == 0 ||
 		found.Blocks.Away != int64(away) {
 		t.Fatalf("%+v, %v, %d away", found, err, away)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
+	"granary/prod/internal/storage/diskfs"
 )
 
 // This file migrates the directory of a release before the previous one. Readers accept the formats of all releases, so
@@ -75,14 +76,8 @@ func peekLevel(ctx context.Context, t rpc.Transport, to rpc.Target) uint16 {
 
 // predictUpgradeSkipped keeps a running node of an earlier release from restarting into the refusal of CheckOldPeers.
 func (in *Inspection) predictUpgradeSkipped() error {
-	if in.formatErr != nil || !in.lastRun.hasPeers || in.wasLastUsedByThisVersion() || !isInUse(in.path) {
+	if in.formatErr != nil || !in.lastRun.hasPeers || in.wasLastUsedByThisVersion() || !diskfs.IsInUse(in.path) {
 		return nil
 	}
 	return in.format.Level.CheckMinimum()
-}
-
-func isInUse(dir string) bool {
-	var f sourceFinder
-	defer f.unlockAll()
-	return f.lockShared(dir) != nil
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"granary/core/lib/job"
-	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/prod/internal/config"
@@ -67,12 +66,7 @@ func (st *Storage) newPackMaintainers(jobs *job.Registry) (all []*packMaintainer
 // startPackMaintenance starts a task for each disk, so that a slow one does not delay the others.
 func (st *Storage) startPackMaintenance() {
 	for _, m := range st.newPackMaintainers(st.node.Jobs()) {
-		rt.NewGroup(st.env, st.env.Background()).Keep("pack maintenance", func(ctx context.Context) error {
-			for st.env.Sleep(ctx, rt.UntilTick(st.env, packMaintenanceInterval)) == nil {
-				m.runStep(ctx)
-			}
-			return nil
-		})
+		st.startTicking("pack maintenance", packMaintenanceInterval, m.runStep)
 	}
 }
 

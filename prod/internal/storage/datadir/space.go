@@ -4,24 +4,19 @@ import (
 	"context"
 	"fmt"
 
-	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
-	"granary/prod/internal/storage/datadir/internal/freespace"
 	"granary/prod/internal/storage/diskfs"
 )
 
-// watchSpaceLoop restores the ballast, and looks for room while a quota is reached.
-func (st *Storage) watchSpaceLoop(ctx context.Context) error {
-	for st.env.Sleep(ctx, rt.UntilTick(st.env, freespace.BallastInterval)) == nil {
-		if st.ballast.NeedsRestore() && st.dir.checkPresence() == nil {
-			missing := st.restoreBallast(st.kv.PauseWrites)
-			st.snapshots.yieldToQuota(missing)
-		}
+// watchSpace restores the ballast, and looks for room while a quota is reached.
+func (st *Storage) watchSpace(context.Context) {
+	if st.ballast.NeedsRestore() && st.dir.checkPresence() == nil {
+		missing := st.restoreBallast(st.kv.PauseWrites)
+		st.snapshots.yieldToQuota(missing)
 	}
-	return nil
 }
 
 // restoreBallast is like Ballast.Restore, but checks that the data directory is still present just before it writes.
@@ -36,14 +31,11 @@ func (st *Storage) restoreBallast(pauseWrites func(func())) (missing int64) {
 	})
 }
 
-// watchPressureLoop is separate from watchSpaceLoop, because slow block disks can delay it.
-func (st *Storage) watchPressureLoop(ctx context.Context) error {
-	for st.env.Sleep(ctx, rt.UntilTick(st.env, freespace.BallastInterval)) == nil {
-		if st.dir.checkPresence() == nil {
-			st.updatePressure(ctx)
-		}
+// watchPressure is separate from watchSpace, because slow block disks can delay it.
+func (st *Storage) watchPressure(ctx context.Context) {
+	if st.dir.checkPresence() == nil {
+		st.updatePressure(ctx)
 	}
-	return nil
 }
 
 // listBlockDisks returns the block disks on the file system of the data directory, and the others that accept blocks.
