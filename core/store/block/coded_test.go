@@ -165,7 +165,8 @@ func TestFragmentReplacesNoIntactFile(t *testing.T) {
 	}, "erasure: fragment-replaces-fragment")
 }
 
-// A coded upload needs the same writes whether or not another owner has stored its content, and in whichever form.
+// A coded upload needs the same writes whether or not another owner has stored its content, and in whichever
+// form.
 func TestFragmentOfAnotherOwnerIsWrittenAgain(t *testing.T) {
 	for files, other := range map[string]block.Ref{allFragments: codedRef(1), "copy copy copy": refOf(1)} {
 		runCodedStory(t, 3, func(c *codedCluster) {

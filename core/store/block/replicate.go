@@ -181,7 +181,8 @@ func (a *writeAttempt) isDurableWith(expected func(rt.NodeID) bool) bool {
 		}
 
 		// A write quorum of fragments is not enough: k of them must survive any failure domain (rule E1).
-		// A write of fragments does not end early for the copies of another upload, since that would reveal them.
+		// A write of fragments does not end early for the copies of another upload, since that would reveal
+		// them.
 		hasCopyQuorum := a.Fragments == nil && set.HasWriteQuorum(hasCopy)
 		if !hasCopyQuorum && !set.HasFragmentQuorum(hasFragment) {
 			return false

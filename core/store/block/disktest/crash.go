@@ -13,8 +13,8 @@ import (
 	"granary/core/store/block/local"
 )
 
-// crashModel tracks, for each file of a script, the contents that may legally be found after a crash. nil stands for
-// an absent file.
+// crashModel tracks, for each file of a script, the contents that may legally be found after a crash. nil
+// stands for an absent file.
 type crashModel struct {
 	versions [fileCount][][]byte
 	next     int
@@ -28,9 +28,9 @@ func newCrashModel() *crashModel {
 	return l
 }
 
-// applyOp runs one write, batch or remove on the disk and updates the legal versions. A batch writes three consecutive
-// files. During a write both the old and new versions are legal, and afterwards only the new one. A removal need not
-// survive a crash.
+// applyOp runs one write, batch or remove on the disk and updates the legal versions. A batch writes three
+// consecutive files. During a write both the old and new versions are legal, and afterwards only the new one.
+// A removal need not survive a crash.
 func (cm *crashModel) applyOp(ctx context.Context, env rt.Env, d block.Disk, o diskOp) (err error) {
 	if o.Kind == "remove" {
 		cm.versions[o.File] = append(cm.versions[o.File], nil)

@@ -10,8 +10,8 @@ import (
 type File struct {
 	Hash Hash
 	Data []byte
-	// Buffer, if not nil, is the only memory behind Data that may be reused. A disk whose write outlives its call then
-	// needs no copy of Data, but must call Buffer.Abandon before that call returns.
+	// Buffer, if not nil, is the only memory behind Data that may be reused. A disk whose write outlives its
+	// call then needs no copy of Data, but must call Buffer.Abandon before that call returns.
 	Buffer *Buffer
 	// IsRewrite is a hint that the node already has the block, which the caller may not have read.
 	IsRewrite bool

@@ -83,8 +83,8 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 	return best, nil
 }
 
-// restoreFile makes a copy or a fragment from other nodes durable, and returns the record for the file that the node
-// now has.
+// restoreFile makes a copy or a fragment from other nodes durable, and returns the record for the file that
+// the node now has.
 func (s *Store) restoreFile(ctx context.Context, h Hash, stored []byte) (presence, error) {
 	stored, err := s.chooseContent(ctx, h, stored, true)
 	if err != nil {
@@ -96,8 +96,9 @@ func (s *Store) restoreFile(ctx context.Context, h Hash, stored []byte) (presenc
 	return presenceOf(stored), nil
 }
 
-// chooseContent returns what to write for an incoming copy or fragment. A fragment never replaces an intact file, since
-// another write may have counted on that. Such a file is written again instead, because it may not have been synced.
+// chooseContent returns what to write for an incoming copy or fragment. A fragment never replaces an intact
+// file, since another write may have counted on that. Such a file is written again instead, because it may
+// not have been synced.
 //
 // A file with a read error may be the last full copy, and an upload can end before it has stored enough fragments. A
 // fragment therefore replaces such a file only if isRestored is set, which means that other nodes have supplied it.

@@ -179,9 +179,9 @@ func (ix *Index) recordPresent(tx *replica.Tx, h Hash, p presence) (why repairCa
 	return why, tx.ApplyRows(found)
 }
 
-// recordIfLive is recordPresent in a transaction of its own, for a file without a record. It does nothing unless the
-// block has a live reference. References change without the hash lock, and if the last one has been deleted, nothing
-// would queue the block's removal.
+// recordIfLive is recordPresent in a transaction of its own, for a file without a record. It does nothing
+// unless the block has a live reference. References change without the hash lock, and if the last one has
+// been deleted, nothing would queue the block's removal.
 func (ix *Index) recordIfLive(ctx context.Context, h Hash, p presence) (live bool, why repairCause, err error) {
 	err = ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(h[:])

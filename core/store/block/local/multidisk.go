@@ -117,8 +117,9 @@ func (s *Store) OnDiskChange(f func()) {
 	}
 }
 
-// OnBadFile registers f to be called, under the hash lock, for each corrupt or unreadable file of a present block
-// before its repair. An error from f postpones the repair. OnBadFile must be called before the node starts.
+// OnBadFile registers f to be called, under the hash lock, for each corrupt or unreadable file of a present
+// block before its repair. An error from f postpones the repair. OnBadFile must be called before the node
+// starts.
 func (s *Store) OnBadFile(f func(ctx context.Context, on MemberDisk, isReadError bool) error) {
 	s.onBadFile = f
 }

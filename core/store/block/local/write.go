@@ -153,8 +153,9 @@ func (p *blockPut) prepareWrite(ctx context.Context, s *Store) (needsWrite bool,
 		return false, err
 	}
 
-	// A block that another upload has stored is written again. Otherwise a faster response, or success on a full disk,
-	// would tell a client that somebody else has the content. A client who may know that sends only the reference.
+	// A block that another upload has stored is written again. Otherwise a faster response, or success on a
+	// full disk, would tell a client that somebody else has the content. A client who may know that sends
+	// only the reference.
 	isShared := false
 	if p.hadFile {
 		isRepeated, err := s.Index.hasReference(p.Hash, p.Ref.Sort)

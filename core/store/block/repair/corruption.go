@@ -30,8 +30,8 @@ func (s *Service) CorruptDisks() []CorruptDisk {
 	})
 }
 
-// recordBadFile counts a corrupt or unreadable file on a disk. It must be called before the repair removes the
-// evidence.
+// recordBadFile counts a corrupt or unreadable file on a disk. It must be called before the repair removes
+// the evidence.
 func (j *scrubJob) recordBadFile(ctx context.Context, member local.MemberDisk, isReadError bool) error {
 	j.lock.Lock()
 	i := slices.IndexFunc(j.state.Corrupt, func(d CorruptDisk) bool { return d.Disk == member.ID })

@@ -174,8 +174,8 @@ func recoverCheck(err *error) {
 	}
 }
 
-// withPageFile calls f with the latest state of a bbolt file that has no writer. bbolt opens it only for reading, and
-// flag applies to the descriptor of the pageFile.
+// withPageFile calls f with the latest state of a bbolt file that has no writer. bbolt opens it only for
+// reading, and flag applies to the descriptor of the pageFile.
 func withPageFile(dir durable.Dir, path string, flag int, lockTimeout time.Duration,
 	f func(*pageFile) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -205,8 +205,9 @@ func withPageFile(dir durable.Dir, path string, flag int, lockTimeout time.Durat
 	})
 }
 
-// checkRootIsLeaf verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may still be
-// a page of another type, which bbolt's cursor would follow in circles until the memory is exhausted.
+// checkRootIsLeaf verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may
+// still be a page of another type, which bbolt's cursor would follow in circles until the memory is
+// exhausted.
 func (p *pageFile) checkRootIsLeaf() error {
 	header, root := make([]byte, pageHeaderSize), native.Uint64(p.meta[metaRootAt:])
 	if err := p.readPage(header, root); err != nil {

@@ -66,8 +66,8 @@ func (s *Store) verifyOrRepair(p *pageFile, path string, marked bool) error {
 		return err
 	}
 	if corrected == 0 {
-		// If Open accepted a fault for which Verify fails the store, the node would start and exit forever, and never
-		// name the way back.
+		// If Open accepted a fault for which Verify fails the store, the node would start and exit forever,
+		// and never name the way back.
 		if marked {
 			if _, err := p.scanTree(false, func(_, _ []byte) {}); err != nil {
 				return err

@@ -73,7 +73,8 @@ func TestOrderOfSteps(t *testing.T) {
 	})
 }
 
-// A block file that another upload has stored costs the same steps as a new one, so that a client cannot time them.
+// A block file that another upload has stored costs the same steps as a new one, so that a client cannot time
+// them.
 func TestRewriteOfFileTakesSameSteps(t *testing.T) {
 	newMachine(t).run(func(ctx context.Context, env rt.Env, d block.Disk) {
 		var steps [2]string
