@@ -136,7 +136,7 @@ func (b putBatch) storeFiles(ctx context.Context) {
 			p.err = fmt.Errorf("store block %v: %w", p.Hash, err)
 			continue
 		}
-		p.written = new(s.Index.presenceOf(p.Data))
+		p.written = new(presenceOf(p.Data))
 	}
 }
 
@@ -153,40 +153,37 @@ func (p *blockPut) prepareWrite(ctx context.Context, s *Store) (needsWrite bool,
 		return false, err
 	}
 
-	// A copy that another upload has stored is written again. Otherwise a faster response, or success on a full disk,
-	// would tell a client that somebody else has the content. A client who may know that sends only the reference.
-	if p.hadFile && HoldingOf(p.Data).IsCopy() {
+	// A block that another upload has stored is written again. Otherwise a faster response, or success on a
+	// full disk, would tell a client that somebody else has the content. A client who may know that sends
+	// only the reference.
+	isShared := false
+	if p.hadFile {
 		isRepeated, err := s.Index.hasReference(p.Hash, p.Ref.Sort)
 		if err != nil {
 			return false, err
 		}
-		if !isRepeated {
-			return true, s.checkSpace()
-		}
+		isShared = !isRepeated
 	}
 
 	// Skip the write only for a file that is recorded and has just been verified. A file without a record may
 	// never have been synced.
-	if p.held, p.hadFile, err = s.verifyHolding(ctx, p.Hash); err != nil {
-		return false, err
-	}
-	if p.hadFile && (p.held.IsCopy() || !HoldingOf(p.Data).IsCopy()) {
-		s.env.Sometimes("second copy of a block skipped", true)
-		s.env.Count("block_duplicates_total", 1)
-		return false, nil
+	if !isShared {
+		if p.held, p.hadFile, err = s.verifyHolding(ctx, p.Hash); err != nil {
+			return false, err
+		}
+		if p.hadFile && (p.held.IsCopy() || !HoldingOf(p.Data).IsCopy()) {
+			s.env.Sometimes("second copy of a block skipped", true)
+			s.env.Count("block_duplicates_total", 1)
+			return false, nil
+		}
 	}
 
 	if err := s.checkSpace(); err != nil {
 		return false, err
 	}
-	existing, isKept, err := keepIntactFile(ctx, s, p.Hash, p.Data, false)
-	if err != nil {
-		return false, err
-	}
-	if isKept {
-		p.written = &existing
-	}
-	return !isKept, nil
+	p.Data, err = s.chooseContent(ctx, p.Hash, p.Data, false)
+	s.ReportUnreadable(p.Hash, err)
+	return err == nil, err
 }
 
 // commit commits the records and references of the blocks that have not failed, or sets their errors.
@@ -244,23 +241,10 @@ func (s *Store) settleUnrecorded(ctx context.Context, h Hash, written presence) 
 		return nil // a recorded file is left to the removal job
 	}
 
-	// References change without the hash lock, and a record without one would not be queued for removal.
-	isLive := false
 	if need.Needed {
-		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
-			tx := rows(h[:])
-			isLive, err = s.rows.hasLiveRef(&tx.Reader)
-			if err == nil && isLive {
-				_, err = s.Index.recordPresent(tx, h, written)
-			}
+		if isLive, _, err := s.Index.recordIfLive(ctx, h, written); err != nil || isLive {
 			return err
-		})
-	}
-	if err != nil {
-		return err
-	}
-	if isLive {
-		return nil
+		}
 	}
 	return s.disk.Remove(ctx, h)
 }
