@@ -69,8 +69,7 @@ func (c Context) With(d Dot) Context {
 		out[i] = d
 		return out
 	}
-	out := make(Context, 0, len(c)+1)
-	return append(append(append(out, c[:i]...), d), c[i:]...)
+	return slices.Concat(c[:i], Context{d}, c[i:])
 }
 
 // Join returns the context that covers the writes of both c and o.
@@ -229,42 +228,20 @@ func (d DVVS) MarkRetried(id WriteID) DVVS {
 // Join merges two replicas of the set. The result keeps each value of d and o that neither side has
 // superseded.
 func (d DVVS) Join(o DVVS) DVVS {
-	out := make([]DVVSEntry, 0, max(len(d.Entries), len(o.Entries)))
-	a, b := d.Entries, o.Entries
-	for len(a) > 0 && len(b) > 0 {
-		switch {
-		case a[0].Node < b[0].Node:
-			out, a = append(out, a[0]), a[1:]
-		case a[0].Node > b[0].Node:
-			out, b = append(out, b[0]), b[1:]
-		default:
-			out = append(out, joinEntries(a[0], b[0]))
-			a, b = a[1:], b[1:]
-		}
-	}
-	out = append(append(out, a...), b...)
-	return normalizeDVVS(out, joinSuperseded(d.Superseded, o.Superseded))
+	byNode := func(a, b DVVSEntry) int { return cmp.Compare(a.Node, b.Node) }
+	entries := mergeSorted(d.Entries, o.Entries, byNode, joinEntries)
+	return normalizeDVVS(entries, joinSuperseded(d.Superseded, o.Superseded))
 }
 
 // joinEntries joins two entries of the same node by taking the union of their values. A value that either
 // side has superseded, through Discard or a superseded ID, is removed later by normalizeDVVS.
 func joinEntries(a, b DVVSEntry) DVVSEntry {
 	e := DVVSEntry{Node: a.Node, Discard: max(a.Discard, b.Discard), Last: max(a.Last, b.Last)}
-	x, y := a.Values, b.Values
-	for len(x) > 0 || len(y) > 0 {
-		switch {
-		case len(y) == 0 || (len(x) > 0 && x[0].Time < y[0].Time):
-			e.Values, x = append(e.Values, x[0]), x[1:]
-		case len(x) == 0 || y[0].Time < x[0].Time:
-			e.Values, y = append(e.Values, y[0]), y[1:]
-		default:
-			v := x[0]
-			v.Retried = v.Retried || y[0].Retried
-			e.Values = append(e.Values, v)
-			x = x[1:]
-			y = y[1:]
-		}
-	}
+	byTime := func(x, y DVVSValue) int { return cmp.Compare(x.Time, y.Time) }
+	e.Values = mergeSorted(a.Values, b.Values, byTime, func(x, y DVVSValue) DVVSValue {
+		x.Retried = x.Retried || y.Retried
+		return x
+	})
 	return e
 }
 
@@ -333,9 +310,7 @@ func pruneBelowFloor(entries []DVVSEntry, superseded []SupersededID, floor uint6
 }
 
 func findSuperseded(superseded []SupersededID, id WriteID) (int, bool) {
-	return slices.BinarySearchFunc(superseded, id, func(s SupersededID, id WriteID) int {
-		return bytes.Compare(s.ID[:], id[:])
-	})
+	return slices.BinarySearchFunc(superseded, SupersededID{ID: id}, compareWriteIDs)
 }
 
 // joinSuperseded merges two sorted lists of superseded IDs without modifying either.
@@ -347,20 +322,12 @@ func joinSuperseded(a, b []SupersededID) []SupersededID {
 		return b
 	}
 
-	out := make([]SupersededID, 0, len(a)+len(b))
-	for len(a) > 0 && len(b) > 0 {
-		switch order := bytes.Compare(a[0].ID[:], b[0].ID[:]); {
-		case order < 0:
-			out, a = append(out, a[0]), a[1:]
-		case order > 0:
-			out, b = append(out, b[0]), b[1:]
-		default:
-			out = append(out, SupersededID{a[0].ID, max(a[0].Time, b[0].Time), a[0].Retried || b[0].Retried})
-			a, b = a[1:], b[1:]
-		}
-	}
-	return append(append(out, a...), b...)
+	return mergeSorted(a, b, compareWriteIDs, func(x, y SupersededID) SupersededID {
+		return SupersededID{x.ID, max(x.Time, y.Time), x.Retried || y.Retried}
+	})
 }
+
+func compareWriteIDs(a, b SupersededID) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
 // newestSuperseded returns the IDs of the list that a DVVS retains; see SupersededMax.
 func newestSuperseded(superseded []SupersededID) []SupersededID {
@@ -369,7 +336,7 @@ func newestSuperseded(superseded []SupersededID) []SupersededID {
 	}
 	byTime := slices.Clone(superseded)
 	slices.SortFunc(byTime, func(a, b SupersededID) int {
-		return cmp.Or(cmp.Compare(b.Time, a.Time), bytes.Compare(a.ID[:], b.ID[:]))
+		return cmp.Or(cmp.Compare(b.Time, a.Time), compareWriteIDs(a, b))
 	})
 
 	kept := byTime[:0]
@@ -382,7 +349,7 @@ func newestSuperseded(superseded []SupersededID) []SupersededID {
 			newerRetries++
 		}
 	}
-	slices.SortFunc(kept, func(a, b SupersededID) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(kept, compareWriteIDs)
 	return kept
 }
 

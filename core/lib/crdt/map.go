@@ -74,16 +74,7 @@ func (m Map[K, V]) All() iter.Seq2[K, V] {
 
 // JoinKey returns a copy of m in which value is joined into the value of key.
 func (m Map[K, V]) JoinKey(key K, value V) Map[K, V] {
-	i, ok := searchKey(m.entries, key)
-	if ok {
-		out := append([]entry[K, V](nil), m.entries...)
-		out[i].Value = out[i].Value.Join(value)
-		return Map[K, V]{out}
-	}
-	out := make([]entry[K, V], 0, len(m.entries)+1)
-	out = append(out, m.entries[:i]...)
-	out = append(out, entry[K, V]{Key: key, Value: value})
-	return Map[K, V]{append(out, m.entries[i:]...)}
+	return m.Join(Map[K, V]{[]entry[K, V]{{Key: key, Value: value}}})
 }
 
 // FilterMap returns a map of the keys for which f reports true, each with the value that f returned. Cost: O(n).
@@ -107,20 +98,27 @@ func (m Map[K, V]) Join(o Map[K, V]) Map[K, V] {
 		return o
 	}
 
-	out := make([]entry[K, V], 0, max(len(a), len(b)))
+	compare := func(x, y entry[K, V]) int { return x.Key.Compare(y.Key) }
+	join := func(x, y entry[K, V]) entry[K, V] { return entry[K, V]{Key: x.Key, Value: x.Value.Join(y.Value)} }
+	return Map[K, V]{mergeSorted(a, b, compare, join)}
+}
+
+// mergeSorted merges two sorted lists without duplicates into a new one. It joins the elements that compare as
+// equal.
+func mergeSorted[E any](a, b []E, compare func(x, y E) int, join func(x, y E) E) []E {
+	out := make([]E, 0, max(len(a), len(b)))
 	for len(a) > 0 && len(b) > 0 {
-		switch order := a[0].Key.Compare(b[0].Key); {
+		switch order := compare(a[0], b[0]); {
 		case order < 0:
 			out, a = append(out, a[0]), a[1:]
 		case order > 0:
 			out, b = append(out, b[0]), b[1:]
 		default:
-			out = append(out, entry[K, V]{Key: a[0].Key, Value: a[0].Value.Join(b[0].Value)})
+			out = append(out, join(a[0], b[0]))
 			a, b = a[1:], b[1:]
 		}
 	}
-	out = append(out, a...)
-	return Map[K, V]{append(out, b...)}
+	return append(append(out, a...), b...)
 }
 
 // MarshalCBOR encodes m as an array of pairs [key, value] in key order.
