@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"slices"
 
 	"granary/core/lib/hlc"
 	"granary/core/s3/policy"
@@ -33,12 +34,8 @@ func (o Ownership) String() string { return ownershipNames[min(o, NoOwnershipCon
 // ParseOwnership returns the setting with the given S3 name. For an unknown name, it returns OwnerEnforced and
 // false.
 func ParseOwnership(name string) (o Ownership, ok bool) {
-	for o := range NoOwnershipControls {
-		if name == o.String() {
-			return o, true
-		}
-	}
-	return OwnerEnforced, false
+	i := slices.Index(ownershipNames[:NoOwnershipControls], name)
+	return Ownership(max(i, 0)), i >= 0
 }
 
 // EnablesACLs reports whether the bucket and its objects can have the canned ACL public-read.

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
+	"granary/core/store/internal/global"
 )
 
 const (
@@ -92,27 +93,20 @@ func (s *ClusterStore) renewClusterLock(name string, id []byte) (release func())
 	return cancel
 }
 
-func decodeClusterLock(raw []byte) (clusterLockState, error) {
-	if raw == nil {
-		return clusterLockState{}, nil
-	}
-	return codec.Load[clusterLockState](raw, kindLock)
-}
-
 // readClusterLock returns the state of a cluster lock. Cost: one round trip.
 func (s *ClusterStore) readClusterLock(ctx context.Context, name string) (clusterLockState, error) {
 	raw, err := s.registers.Read(ctx, lockPrefix+name)
 	if err != nil {
 		return clusterLockState{}, err
 	}
-	return decodeClusterLock(raw)
+	return global.DecodeRegister[clusterLockState](raw, kindLock)
 }
 
 // changeClusterLock atomically applies f to the Paxos register of a cluster lock. It raises the version, unless f has.
 func (s *ClusterStore) changeClusterLock(ctx context.Context, name string,
 	f func(now clusterLockState, raw []byte) (clusterLockState, error)) error {
 	_, err := s.registers.Change(ctx, lockPrefix+name, func(raw []byte) ([]byte, error) {
-		now, err := decodeClusterLock(raw)
+		now, err := global.DecodeRegister[clusterLockState](raw, kindLock)
 		if err != nil {
 			return nil, err
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"strings"
 	"time"
 
 	"granary/core/lib/codec"
@@ -123,16 +122,10 @@ func newFileRow(stamp hlc.Stamp, data []byte) fileRow {
 
 // ListFiles returns the sorted names of the files in this node's copy that start with prefix.
 func (s *ClusterStore) ListFiles(prefix string) (names []string, err error) {
-	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
-			if !strings.HasPrefix(string(name), prefix) {
-				return false
-			}
-			if row.State.Value.Live {
-				names = append(names, string(name))
-			}
-			return true
-		})
+	err = global.ScanLocal(s.global, s.files, prefix, func(name string, row fileRow) {
+		if row.State.Value.Live {
+			names = append(names, name)
+		}
 	})
 	return names, err
 }

@@ -107,25 +107,18 @@ func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
 	return n, err
 }
 
-func decodeNameRecord(value []byte) (nameRecord, error) {
-	if value == nil {
-		return nameRecord{}, nil
-	}
-	return codec.Load[nameRecord](value, kindNameRecord)
-}
-
 // RegisterStamp returns the greater of the timestamp and the change count in the Paxos register of a bucket
 // name, which any later value must exceed. For an edit lock it returns the version, and for other registers 0. See
 // paxos.Config.Stamp.
 func RegisterStamp(key string, value []byte) hlc.Stamp {
 	if IsEditLock(key) {
-		lock, _ := decodeClusterLock(value) // an invalid value has no version
+		lock, _ := global.DecodeRegister[clusterLockState](value, kindLock) // an invalid value has no version
 		return hlc.Stamp(lock.Version)
 	}
 	if !strings.HasPrefix(key, namePrefix) {
 		return 0
 	}
-	n, err := decodeNameRecord(value)
+	n, err := global.DecodeRegister[nameRecord](value, kindNameRecord)
 	if err != nil {
 		return 0
 	}
@@ -155,7 +148,7 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 			return nameRecord{}, err
 		}
 		_, err = s.registers.Change(ctx, namePrefix+name, func(value []byte) ([]byte, error) {
-			now, err := decodeNameRecord(value)
+			now, err := global.DecodeRegister[nameRecord](value, kindNameRecord)
 			now = now.orNewer(published)
 			decided = now
 			if err != nil {
@@ -203,7 +196,7 @@ func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, er
 	if err != nil {
 		return nameRecord{}, err
 	}
-	n, err := decodeNameRecord(value)
+	n, err := global.DecodeRegister[nameRecord](value, kindNameRecord)
 	if err != nil {
 		return nameRecord{}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/cluster/quorum"
@@ -31,12 +32,8 @@ func (m RetentionMode) String() string { return retentionModes[min(int(m), len(r
 
 // ParseRetentionMode returns the mode with the given S3 name. ok is false if the name is unknown.
 func ParseRetentionMode(name string) (m RetentionMode, ok bool) {
-	for _, m := range []RetentionMode{Governance, Compliance} {
-		if name == m.String() {
-			return m, true
-		}
-	}
-	return NoRetention, false
+	m = RetentionMode(max(slices.Index(retentionModes[:], name), 0))
+	return m, m != NoRetention
 }
 
 // ObjectLock is the object lock configuration of a bucket. With object lock enabled, versions can have

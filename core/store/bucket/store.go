@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -44,13 +45,8 @@ type Config struct {
 
 // Store is a node's interface to buckets and grants. It is safe for concurrent use.
 type Store struct {
-	env          rt.Env
-	global       *global.Client
-	tables       *table.Tables
+	*dependencies
 	rows         *Tables
-	registers    *paxos.Registers
-	clock        *hlc.Clock
-	group        *rt.Group
 	identities   *identity.Store
 	cluster      *ClusterStore
 	reservations []Reservation
@@ -65,20 +61,33 @@ type Store struct {
 	recoveries recoveryLog
 }
 
+// dependencies holds what a Store shares with its ClusterStore.
+type dependencies struct {
+	env       rt.Env
+	global    *global.Client
+	tables    *table.Tables
+	registers *paxos.Registers
+	clock     *hlc.Clock
+	group     *rt.Group
+}
+
 // New returns the node's bucket store.
 func New(c Config) *Store {
+	d := &dependencies{
+		env:       c.Env,
+		global:    global.NewClient(c.Env, c.Tables, c.Clock),
+		tables:    c.Tables,
+		registers: c.Registers,
+		clock:     c.Clock,
+		group:     c.Group,
+	}
 	s := &Store{
-		env:          c.Env,
-		tables:       c.Tables,
+		dependencies: d,
 		rows:         c.Rows,
-		registers:    c.Registers,
-		clock:        c.Clock,
-		group:        c.Group,
 		identities:   c.Identities,
 		reservations: c.Reservations,
 		deletion:     c.DeletionSteps,
 		finishWrites: c.FinishConditionalWrites,
-		global:       global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets:      global.NewRowCache[bucketRow](c.Env),
 		policies:     global.NewPolicyCache(c.Env),
 		features:     c.Features,
@@ -86,10 +95,17 @@ func New(c Config) *Store {
 		accepted:     acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
 		recoveries:   recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}},
 	}
-	s.cluster = newClusterStore(c, s.global)
+	s.cluster = &ClusterStore{
+		dependencies: d,
+		files:        c.Rows.files,
+		webhooks:     c.Rows.webhooks,
+		editQueues:   limit.NewKeyedMutex[string](c.Env),
+	}
 
 	c.Registers.OnAccept(s.accepted.addRegister)
 	global.RegisterFetch(s.global, c.Rows.buckets, "bucket")
+	global.RegisterFetch(s.global, c.Rows.webhooks, "webhook")
+	global.RegisterFetch(s.global, c.Rows.files, "file")
 	return s
 }
 

@@ -193,7 +193,8 @@ func (s *sweeper) sweepName(ctx context.Context, name string) (atRest bool, err 
 // readAcceptedRecord returns the last record of a name that this node accepted, which may not have been decided.
 func (s *sweeper) readAcceptedRecord(name string) (accepted nameRecord, err error) {
 	err = s.store.registers.ScanAccepted(namePrefix+name, func(key string, value []byte) bool {
-		if n, err := decodeNameRecord(value); err == nil && key == namePrefix+name {
+		n, err := global.DecodeRegister[nameRecord](value, kindNameRecord)
+		if err == nil && key == namePrefix+name {
 			accepted = n
 		}
 		return false

@@ -65,7 +65,7 @@ func CheckIndexForTest(s *Store, fault func(string, ...any)) error {
 // node's rows. It publishes nothing.
 func CheckAtRestForTest(ctx context.Context, s *Store, name string) error {
 	value, errRead := s.registers.Read(ctx, namePrefix+name)
-	n, errDecode := decodeNameRecord(value)
+	n, errDecode := global.DecodeRegister[nameRecord](value, kindNameRecord)
 	row, errRow := global.ReadLocal(s.global, s.rows.buckets, name)
 	b, live := s.toBucket(row, name)
 	lock, errLock := global.ReadLocal(s.global, s.rows.writeLocks, string(b.ID[:]))

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 )
 
@@ -51,14 +53,11 @@ func (s *Store) UnlistedKeys(ctx context.Context, b BucketID) (keys []string, er
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
-	names, err := s.cluster.ListFiles(unlistedPrefix(b))
-	for i := 0; i < len(names) && err == nil; i++ {
-		var key []byte
-		key, err = s.cluster.LocalFile(names[i])
-		if key != nil { // nil if the file was just deleted
-			keys = append(keys, string(key))
+	err = global.ScanLocal(s.global, s.rows.files, unlistedPrefix(b), func(_ string, row fileRow) {
+		if row.State.Value.Live {
+			keys = append(keys, string(row.State.Value.Data))
 		}
-	}
+	})
 	return keys, err
 }
 

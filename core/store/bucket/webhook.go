@@ -14,7 +14,6 @@ import (
 	"granary/core/rt/outbound"
 	"granary/core/store/identity"
 	"granary/core/store/internal/global"
-	"granary/core/store/table/replica"
 )
 
 // Limits on the bucket patterns of a shared webhook.
@@ -175,13 +174,10 @@ func (s *Store) WebhookFor(ctx context.Context, bucket, name string) (Webhook, e
 
 // Webhooks returns the shared webhooks in this node's copy, ordered by name.
 func (s *ClusterStore) Webhooks() (all []Webhook, err error) {
-	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.webhooks.Scan(r, nil, nil, func(_ []byte, row webhookRow) bool {
-			if row.State.Value.URL != "" {
-				all = append(all, row.State.Value)
-			}
-			return true
-		})
+	err = global.ScanLocal(s.global, s.webhooks, "", func(_ string, row webhookRow) {
+		if row.State.Value.URL != "" {
+			all = append(all, row.State.Value)
+		}
 	})
 	return all, err
 }

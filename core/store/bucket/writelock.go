@@ -9,6 +9,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -149,7 +150,7 @@ func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 	}
 
 	_, err = s.registers.Change(ctx, namePrefix+name, func(value []byte) ([]byte, error) {
-		now, err := decodeNameRecord(value)
+		now, err := global.DecodeRegister[nameRecord](value, kindNameRecord)
 		if err != nil {
 			return nil, err
 		}

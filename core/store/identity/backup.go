@@ -10,7 +10,6 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
-	"granary/core/store/table/replica"
 )
 
 // Backup saves and restores everything that a Store holds. It is safe for concurrent use.
@@ -35,51 +34,41 @@ func (b *Backup) ListEntries() (all []BackupEntry, err error) {
 	if err != nil {
 		return nil, err
 	}
-	tokens, err := b.backupTokens(keys)
-	if err != nil {
-		return nil, err
+	var errSeal error
+	add := func(e BackupEntry, kind codec.Kind, row any) {
+		sealed, err := codec.Seal(kind, 1, row)
+		e.Row = sealed
+		all, errSeal = append(all, e), errors.Join(errSeal, err)
 	}
-	err = b.store.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		var failed error
-		add := func(one BackupEntry, kind codec.Kind, row any) bool {
-			one.Row, failed = codec.Seal(kind, 1, row)
-			all = append(all, one)
-			return failed == nil
-		}
 
-		// Deleted names come first, because people can sign in as soon as the provider and a group are restored. A
-		// row with a birth has a generated ID, and its tombstone would soon be collected anyway. The form of an ID
-		// does not show that, because those of Garage look the same.
-		err := b.store.keys.table.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			return !row.isTombstone() || row.Born != 0 || add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
-		})
-		if err == nil && failed == nil {
-			err = b.store.Providers.table.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
-				return row.State.Value == nil || add(BackupEntry{Provider: string(issuer)}, kindProvider, row)
-			})
+	// Deleted names come first, because people can sign in as soon as the provider and a group are restored. A
+	// row with a birth has a generated ID, and its tombstone would soon be collected anyway. The form of an ID
+	// does not show that, because those of Garage look the same.
+	errNames := global.ScanLocal(b.store.global, b.store.keys.table, "", func(id string, row keyRow) {
+		if row.isTombstone() && row.Born == 0 {
+			add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
 		}
-		for i := 0; i < len(keys) && err == nil && failed == nil; i++ {
-			add(BackupEntry{Key: keys[i].id, Deleted: keys[i].isTombstone()}, kindKey, keys[i].keyRow)
-		}
-		return errors.Join(err, failed)
 	})
-	return append(all, tokens...), err
-}
+	errProviders := global.ScanLocal(b.store.global, b.store.Providers.table, "", func(issuer string, row providerRow) {
+		if row.State.Value != nil {
+			add(BackupEntry{Provider: issuer}, kindProvider, row)
+		}
+	})
+	for _, k := range keys {
+		add(BackupEntry{Key: k.id, Deleted: k.isTombstone()}, kindKey, k.keyRow)
+	}
 
-// backupTokens returns the admin tokens, except those that were revoked through their owner. A restore binds a token to
-// its owner by name.
-func (b *Backup) backupTokens(keys []namedRow) (all []BackupEntry, failed error) {
-	err := b.store.AdminTokens.scanTokens(func(hash string, row tokenRow) {
+	// A restore binds a token to its owner by name, so those that were revoked through their owner are left out.
+	errTokens := b.store.AdminTokens.scanTokens(func(hash string, row tokenRow) {
 		owner := row.State.Value.Owner
 		isOwner := func(k namedRow) bool {
 			return k.id == owner.User && k.Generation == owner.Generation && k.TokenEpoch <= owner.Epoch
 		}
 		if owner.User == "" || slices.ContainsFunc(keys, isOwner) {
-			sealed, err := codec.Seal(kindToken, 1, row)
-			all, failed = append(all, BackupEntry{Token: hash, Row: sealed}), errors.Join(failed, err)
+			add(BackupEntry{Token: hash}, kindToken, row)
 		}
 	})
-	return all, errors.Join(err, failed)
+	return all, errors.Join(errNames, errProviders, errTokens, errSeal)
 }
 
 // DescribeCredential returns the kind and the name of the credential or group that restoring the entry revives. The

@@ -12,7 +12,6 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
-	"granary/core/rt"
 )
 
 // The lifetimes of console sessions. See DESIGN.md.
@@ -72,9 +71,7 @@ func (c *Caller) HasScopeExpired() bool { return c.scopeExpired }
 // ConsoleSessions opens, verifies and ends the sessions of people who have signed in by any method. DESIGN.md
 // describes their lifetimes. It is safe for concurrent use.
 type ConsoleSessions struct {
-	env   rt.Env
-	clock *hlc.Clock
-	keys  *keyTable
+	*dependencies
 	store *Store // issues and verifies the tokens
 	// useRecords limits the attempts to record the use of each session. Its unit is a second.
 	useRecords *limit.Limiter

@@ -12,8 +12,6 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/password"
 	"granary/core/lib/weakpassword"
-	"granary/core/rt"
-	"granary/core/store/table"
 )
 
 // PasswordLengthMin is the minimum number of characters in the password of a user.
@@ -96,9 +94,7 @@ type Login struct {
 // Passwords signs users in with their passwords, and changes them. A user gets the first one through Invitations. It
 // is safe for concurrent use.
 type Passwords struct {
-	env    rt.Env
-	tables *table.Tables
-	keys   *keyTable
+	*dependencies
 	hasher *password.Hasher
 }
 
@@ -188,7 +184,7 @@ func (p *Passwords) Confirm(ctx context.Context, c *Caller, secret string) error
 //
 // Errors: ErrDenied; those of password.Hasher.Hash; *quorum.Error.
 func (p *Passwords) Change(ctx context.Context, c *Caller, secret string) (Login, error) {
-	hash, err := p.hashNewPassword(ctx, c.ID(), secret)
+	hash, err := p.hashNewPassword(ctx, secret, PasswordLengthMin, c.ID().Name())
 	if err != nil {
 		return Login{}, err
 	}
@@ -202,11 +198,14 @@ func (p *Passwords) Change(ctx context.Context, c *Caller, secret string) (Login
 	return p.startSession(ctx, c.ID(), row)
 }
 
-func (p *Passwords) hashNewPassword(ctx context.Context, id KeyID, secret string) (password.Hash, error) {
-	if utf8.RuneCountInString(secret) < PasswordLengthMin {
-		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, PasswordLengthMin)
+// hashNewPassword hashes a password, unless it has fewer than lengthMin characters or is easy to guess, for
+// example from one of the names.
+func (p *Passwords) hashNewPassword(ctx context.Context, secret string, lengthMin int,
+	names ...string) (password.Hash, error) {
+	if utf8.RuneCountInString(secret) < lengthMin {
+		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, lengthMin)
 	}
-	if err := weakpassword.Check(secret, id.Name()); err != nil {
+	if err := weakpassword.Check(secret, names...); err != nil {
 		return "", fmt.Errorf("%w: %w", password.ErrInvalid, err)
 	}
 	return p.hasher.Hash(ctx, secret)

@@ -10,12 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/password"
-	"granary/core/rt"
 	"granary/core/store/internal/global"
 )
 
@@ -49,10 +47,7 @@ func (k keyRow) usesProvider() bool {
 // Invitations issues and redeems the tokens with which people set the password of their user, for the first time or
 // after a reset. It is safe for concurrent use.
 type Invitations struct {
-	env       rt.Env
-	global    *global.Client
-	registers *paxos.Registers
-	keys      *keyTable
+	*dependencies
 	passwords *Passwords
 	store     *Store // changes trust rules, and refuses invitations after a rollback
 }
@@ -197,7 +192,7 @@ func (inv *Invitations) findOpenInvitation(ctx context.Context, token string) (n
 	if err != nil {
 		return row, err
 	}
-	claim, err := decodeClaim(raw)
+	claim, err := global.DecodeRegister[invitationClaim](raw, kindInvitationClaim)
 
 	switch {
 	case err != nil:
@@ -222,7 +217,7 @@ func (inv *Invitations) Accept(ctx context.Context, token, secret string) (Login
 	if err != nil {
 		return Login{}, err
 	}
-	hash, err := inv.passwords.hashNewPassword(ctx, row.id, secret)
+	hash, err := inv.passwords.hashNewPassword(ctx, secret, PasswordLengthMin, row.id.Name())
 	if err != nil {
 		return Login{}, err
 	}
@@ -271,18 +266,11 @@ func (c invitationClaim) compareTo(row keyRow) int {
 	return cmp.Or(cmp.Compare(c.UserGeneration, row.Generation), c.Generation.compare(row.Credential.Generation))
 }
 
-func decodeClaim(raw []byte) (invitationClaim, error) {
-	if raw == nil {
-		return invitationClaim{}, nil
-	}
-	return codec.Load[invitationClaim](raw, kindInvitationClaim)
-}
-
 // claimInvitation proposes a password for the invitation of a row, and returns the decided claim.
 func (inv *Invitations) claimInvitation(ctx context.Context, row namedRow,
 	hash password.Hash) (invitationClaim, error) {
 	decided, err := inv.registers.Change(ctx, claimPrefix+string(row.id), func(raw []byte) ([]byte, error) {
-		claim, err := decodeClaim(raw)
+		claim, err := global.DecodeRegister[invitationClaim](raw, kindInvitationClaim)
 		if err != nil {
 			return raw, err
 		}
@@ -295,7 +283,7 @@ func (inv *Invitations) claimInvitation(ctx context.Context, row namedRow,
 	if err != nil {
 		return invitationClaim{}, err
 	}
-	return decodeClaim(decided)
+	return global.DecodeRegister[invitationClaim](decided, kindInvitationClaim)
 }
 
 // completeClaim writes the hash of a decided claim to the row. An erased hash has been written already.
@@ -320,7 +308,7 @@ func (inv *Invitations) eraseClaimedHash(ctx context.Context, id KeyID, row keyR
 		return
 	}
 	_, err := inv.registers.Change(ctx, claimPrefix+string(id), func(raw []byte) ([]byte, error) {
-		claim, err := decodeClaim(raw)
+		claim, err := global.DecodeRegister[invitationClaim](raw, kindInvitationClaim)
 		if err != nil {
 			return raw, err
 		}

@@ -13,7 +13,6 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/passkey"
-	"granary/core/store/table"
 )
 
 // Limits on the passkeys of one user. Concurrent registrations can exceed the counts, by at most
@@ -105,8 +104,7 @@ func (c credential) checkNewPasskey(name string) error {
 // Passkeys registers the passkeys of users, and signs users in with them. A passkey is part of the same credential as
 // its user's password, so a reset removes both. It is safe for concurrent use.
 type Passkeys struct {
-	tables     *table.Tables
-	keys       *keyTable
+	*dependencies
 	passwords  *Passwords
 	challenges *passkey.Challenges
 }

@@ -11,7 +11,6 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -109,10 +108,9 @@ func isIssuerURL(issuer string) bool {
 
 // Providers stores the OpenID Connect providers that the cluster trusts. It is safe for concurrent use.
 type Providers struct {
-	tables *table.Tables
-	global *global.Client
-	table  replica.Table[providerRow]
-	cache  *global.RowCache[providerRow]
+	*dependencies
+	table replica.Table[providerRow]
+	cache *global.RowCache[providerRow]
 }
 
 // Put adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
@@ -182,13 +180,10 @@ func (ps *Providers) Get(ctx context.Context, issuer string) (Provider, error) {
 
 // List returns the providers in this node's copy, sorted by issuer.
 func (ps *Providers) List() (all []Provider, err error) {
-	err = ps.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return ps.table.Scan(r, nil, nil, func(_ []byte, row providerRow) bool {
-			if row.State.Value != nil {
-				all = append(all, *row.State.Value)
-			}
-			return true
-		})
+	err = global.ScanLocal(ps.global, ps.table, "", func(_ string, row providerRow) {
+		if row.State.Value != nil {
+			all = append(all, *row.State.Value)
+		}
 	})
 	return all, err
 }

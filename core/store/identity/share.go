@@ -3,12 +3,9 @@ package identity
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"time"
-	"unicode/utf8"
 
 	"granary/core/lib/password"
-	"granary/core/lib/weakpassword"
 	"granary/core/s3/policy"
 )
 
@@ -62,13 +59,7 @@ func (s *Store) LinksTo(bucket string) (links []Key, err error) {
 //
 // Errors: those of password.Hasher.Hash.
 func (s *Store) HashSharePassword(ctx context.Context, text string) (password.Hash, error) {
-	if utf8.RuneCountInString(text) < sharePasswordMin {
-		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, sharePasswordMin)
-	}
-	if err := weakpassword.Check(text); err != nil {
-		return "", fmt.Errorf("%w: %w", password.ErrInvalid, err)
-	}
-	return s.Passwords.hasher.Hash(ctx, text)
+	return s.Passwords.hashNewPassword(ctx, text, sharePasswordMin)
 }
 
 // limit returns the policy that confines the link to its folder or file, or "" for a nil Share.

@@ -9,7 +9,6 @@ import (
 
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/rt"
 )
 
 // claimedRefreshInterval is the age at which a sign-in rewrites an unchanged record of the previous sign-in.
@@ -37,8 +36,7 @@ type claimedGroup struct {
 // SingleSignOn finds the user, the groups or the role for the token of an OpenID provider, by their trust rules. The
 // caller verifies the token. It is safe for concurrent use.
 type SingleSignOn struct {
-	env          rt.Env
-	keys         *keyTable
+	*dependencies
 	providers    *Providers
 	store        *Store // reserves the name of a new user
 	defaultQuota func() (int64, error)

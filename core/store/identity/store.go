@@ -111,14 +111,9 @@ type Store struct {
 	AdminTokens     *AdminTokens
 	Backup          *Backup
 
-	env       rt.Env
-	tables    *table.Tables
-	global    *global.Client
-	registers *paxos.Registers
-	clock     *hlc.Clock
-	keys      *keyTable
-	policies  *global.PolicyCache
-	limits    *global.PolicyCache // separate, because any client can fill it with session policies
+	*dependencies
+	policies *global.PolicyCache
+	limits   *global.PolicyCache // separate, because any client can fill it with session policies
 
 	linkLifetime      func() (time.Duration, error)
 	signInLimit       SignInLimit
@@ -131,6 +126,16 @@ type Store struct {
 	shortSecrets atomic.Pointer[shortSecretScan] // nil before the first scan
 }
 
+// dependencies holds what a Store shares with the types of its exported fields.
+type dependencies struct {
+	env       rt.Env
+	tables    *table.Tables
+	global    *global.Client
+	registers *paxos.Registers
+	clock     *hlc.Clock
+	keys      *keyTable
+}
+
 // New returns the node's identity store.
 func New(c Config) *Store {
 	client := global.NewClient(c.Env, c.Tables, c.Clock)
@@ -141,20 +146,16 @@ func New(c Config) *Store {
 		table:  c.Rows.keys,
 		cache:  global.NewRowCache[keyRow](c.Env),
 	}
-	providers := &Providers{
-		tables: c.Tables,
-		global: client,
-		table:  c.Rows.providers,
-		cache:  global.NewRowCache[providerRow](c.Env),
+	d := &dependencies{
+		env:       c.Env,
+		tables:    c.Tables,
+		global:    client,
+		registers: c.Registers,
+		clock:     c.Clock,
+		keys:      keys,
 	}
 	s := &Store{
-		Providers:         providers,
-		env:               c.Env,
-		tables:            c.Tables,
-		global:            client,
-		registers:         c.Registers,
-		clock:             c.Clock,
-		keys:              keys,
+		dependencies:      d,
 		policies:          global.NewPolicyCache(c.Env),
 		limits:            global.NewPolicyCache(c.Env),
 		linkLifetime:      c.LinkLifetime,
@@ -163,56 +164,17 @@ func New(c Config) *Store {
 		removeFromBuckets: c.RemoveFromBuckets,
 		isUncorrectable:   c.IsUncorrectable,
 	}
-	s.createSignInMethods(c)
-	s.AdminTokens = &AdminTokens{
-		env:    c.Env,
-		clock:  c.Clock,
-		tables: c.Tables,
-		global: client,
-		table:  c.Rows.tokens,
-		store:  s,
-	}
+	s.Providers = &Providers{dependencies: d, table: c.Rows.providers, cache: global.NewRowCache[providerRow](c.Env)}
+	s.Passwords = &Passwords{dependencies: d, hasher: c.Passwords}
+	s.Passkeys = &Passkeys{dependencies: d, passwords: s.Passwords, challenges: c.Challenges}
+	s.Invitations = &Invitations{dependencies: d, passwords: s.Passwords, store: s}
+	s.SingleSignOn = &SingleSignOn{dependencies: d, providers: s.Providers, store: s, defaultQuota: c.DefaultQuota}
+	useRecords := limit.NewLimiter(c.Env, 1, useRetryInterval)
+	s.ConsoleSessions = &ConsoleSessions{dependencies: d, store: s, useRecords: useRecords}
+	s.AdminTokens = &AdminTokens{dependencies: d, table: c.Rows.tokens, store: s}
 	s.Backup = &Backup{store: s}
 
 	global.RegisterFetch(client, c.Rows.keys, "key")
 	global.RegisterFetch(client, c.Rows.providers, "provider")
 	return s
-}
-
-// createSignInMethods creates the parts of s through which people sign in.
-func (s *Store) createSignInMethods(c Config) {
-	s.Passwords = &Passwords{
-		env:    c.Env,
-		tables: c.Tables,
-		keys:   s.keys,
-		hasher: c.Passwords,
-	}
-	s.Passkeys = &Passkeys{
-		tables:     c.Tables,
-		keys:       s.keys,
-		passwords:  s.Passwords,
-		challenges: c.Challenges,
-	}
-	s.Invitations = &Invitations{
-		env:       c.Env,
-		global:    s.global,
-		registers: c.Registers,
-		keys:      s.keys,
-		passwords: s.Passwords,
-		store:     s,
-	}
-	s.SingleSignOn = &SingleSignOn{
-		env:          c.Env,
-		keys:         s.keys,
-		providers:    s.Providers,
-		store:        s,
-		defaultQuota: c.DefaultQuota,
-	}
-	s.ConsoleSessions = &ConsoleSessions{
-		env:        c.Env,
-		clock:      c.Clock,
-		keys:       s.keys,
-		store:      s,
-		useRecords: limit.NewLimiter(c.Env, 1, useRetryInterval),
-	}
 }

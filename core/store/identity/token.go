@@ -13,9 +13,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/rt"
 	"granary/core/store/internal/global"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -108,12 +106,9 @@ func hashSecret(secret string) string {
 
 // AdminTokens stores the bearer tokens of the admin API. It is safe for concurrent use.
 type AdminTokens struct {
-	env    rt.Env
-	clock  *hlc.Clock
-	tables *table.Tables
-	global *global.Client
-	table  replica.Table[tokenRow]
-	store  *Store // resolves the owner of a token
+	*dependencies
+	table replica.Table[tokenRow]
+	store *Store // resolves the owner of a token
 }
 
 // Create creates an admin token and returns it with its random secret, which cannot be retrieved later.
@@ -134,10 +129,8 @@ func (ts *AdminTokens) Create(ctx context.Context, t AdminToken) (created AdminT
 		return t, "", err
 	}
 
-	for _, other := range all {
-		if other.Name == t.Name {
-			return t, "", fmt.Errorf("token %q: %w", t.Name, ErrTokenExists)
-		}
+	if slices.ContainsFunc(all, func(other AdminToken) bool { return other.Name == t.Name }) {
+		return t, "", fmt.Errorf("token %q: %w", t.Name, ErrTokenExists)
 	}
 
 	if err := ts.makeRoom(ctx, all); err != nil {
@@ -282,12 +275,9 @@ func (ts *AdminTokens) List() (all []AdminToken, err error) {
 
 // scanTokens calls f with the hash and row of each token that has not been revoked.
 func (ts *AdminTokens) scanTokens(f func(hash string, row tokenRow)) error {
-	return ts.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return ts.table.Scan(r, nil, nil, func(hash []byte, row tokenRow) bool {
-			if row.State.Value.Live {
-				f(string(hash), row)
-			}
-			return true
-		})
+	return global.ScanLocal(ts.global, ts.table, "", func(hash string, row tokenRow) {
+		if row.State.Value.Live {
+			f(hash, row)
+		}
 	})
 }

@@ -50,10 +50,8 @@ var ErrBadConsistency = errors.New("unknown consistency")
 //
 // Errors: ErrBadConsistency, with a message that lists the valid names.
 func ParseConsistency(name string) (Consistency, error) {
-	for c, n := range consistencyNames {
-		if n == name {
-			return Consistency(c), nil
-		}
+	if c := slices.Index(consistencyNames[:], name); c >= 0 {
+		return Consistency(c), nil
 	}
 	return 0, fmt.Errorf("%w %.40q: want read-after-write, monotonic or eventual", ErrBadConsistency, name)
 }

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/store/table"
@@ -58,6 +60,16 @@ func ReadLocal[T any](c *Client, t replica.Table[T], sort string) (v T, err erro
 		return err
 	})
 	return v, err
+}
+
+// ScanLocal calls f for each row in this node's copy whose sort key starts with prefix, in order. f must not block.
+func ScanLocal[T any](c *Client, t replica.Table[T], prefix string, f func(sort string, row T)) error {
+	return c.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		return t.Scan(r, []byte(prefix), kv.PrefixEnd([]byte(prefix)), func(sort []byte, row T) bool {
+			f(string(sort), row)
+			return true
+		})
+	})
 }
 
 // TimestampedRow is implemented by rows that can report their newest timestamp.
@@ -138,4 +150,12 @@ func (c *Client) WriteEncoded(ctx context.Context, subject string, row replica.R
 		Items:   []table.WriteItem{{With: []replica.Row{row}}},
 	})
 	return err
+}
+
+// DecodeRegister decodes the value of a Paxos register. It returns the zero value if the register was never written.
+func DecodeRegister[T any](value []byte, kind codec.Kind) (v T, err error) {
+	if value == nil {
+		return v, nil
+	}
+	return codec.Load[T](value, kind)
 }
