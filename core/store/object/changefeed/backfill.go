@@ -5,7 +5,6 @@ import (
 
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -14,7 +13,7 @@ import (
 //
 // Errors: *quorum.Error. Cost: 1 round trip.
 func (f *Feed) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) error {
-	now, err := f.clock.Now(ctx)
+	now, err := f.Clock.Now(ctx)
 	if err != nil {
 		return err
 	}
@@ -29,11 +28,11 @@ func (f *Feed) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.Ch
 // Errors: *quorum.Error. Cost: 3 round trips.
 func (f *Feed) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
 	cursor Change) (n int64, more bool, err error) {
-	keys, more, err := f.listKeys(ctx, b, cursor.Key)
+	keys, more, err := f.ListKeys(ctx, b, cursor.Key)
 	if err != nil {
 		return 0, false, err
 	}
-	now, err := f.clock.Now(ctx)
+	now, err := f.Clock.Now(ctx)
 	if err != nil {
 		return 0, false, err
 	}
@@ -62,7 +61,7 @@ func (f *Feed) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket
 // Errors: *quorum.Error. Cost: 1 round trip.
 func (f *Feed) QueueKey(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, k model.Key,
 	version string) error {
-	now, err := f.clock.Now(ctx)
+	now, err := f.Clock.Now(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,15 +75,10 @@ func (f *Feed) appendChanges(ctx context.Context, b bucket.BucketID, c bucket.Ch
 	rows := make([]replica.Row, len(all))
 	for i, change := range all {
 		var err error
-		if rows[i], err = f.rows.Changes.EncodeRow(model.ChangeSortKey(c, change.Stamp, model.NewID(f.env)),
+		if rows[i], err = f.Rows.Changes.EncodeRow(model.ChangeSortKey(c, change.Stamp, model.NewID(f.Env)),
 			change); err != nil {
 			return err
 		}
 	}
-	_, err := f.tables.WriteOne(ctx, table.Write{
-		Subject: "changes",
-		PK:      model.PartitionKeyOf(b),
-		Items:   []table.WriteItem{{With: rows}},
-	})
-	return err
+	return f.writeChanges(ctx, b, rows)
 }

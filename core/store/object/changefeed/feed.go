@@ -26,18 +26,10 @@ type Config struct {
 
 // Feed gives the consumers on a node access to the change feeds of all buckets. It keeps no state, and is safe for
 // concurrent use.
-type Feed struct {
-	env      rt.Env
-	tables   *table.Tables
-	rows     *model.Tables
-	clock    *hlc.Clock
-	listKeys func(context.Context, bucket.BucketID, model.Key) ([]model.SizedKey, bool, error)
-}
+type Feed struct{ Config }
 
 // New returns a node's Feed.
-func New(c Config) *Feed {
-	return &Feed{env: c.Env, tables: c.Tables, rows: c.Rows, clock: c.Clock, listKeys: c.ListKeys}
-}
+func New(c Config) *Feed { return &Feed{c} }
 
 // Change is an entry of a bucket's change feed: one change to an object or a version.
 type Change struct {
@@ -83,13 +75,13 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 		Subject: "changes",
 		PK:      model.PartitionKeyOf(b),
 		Prefix:  []byte{model.FeedPrefix(c)},
-		Max:     f.env.BatchLimit("change feed: changes per page", changesPageMax),
+		Max:     f.Env.BatchLimit("change feed: changes per page", changesPageMax),
 	}
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}
 
-	res, err := table.ListRows(ctx, f.tables, f.rows.Changes, q, table.ReadOptions{})
+	res, err := table.ListRows(ctx, f.Tables, f.Rows.Changes, q, table.ReadOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,26 +165,30 @@ func (f *Feed) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 	if len(page) == 0 {
 		return nil
 	}
-	now, err := f.clock.Now(ctx)
+	now, err := f.Clock.Now(ctx)
 	if err != nil {
 		return err
 	}
 
 	rows := make([]replica.Row, len(page))
 	for i, change := range page {
-		rows[i], err = f.rows.Changes.EncodeRow(append([]byte{model.FeedPrefix(c)}, change.Position...),
+		rows[i], err = f.Rows.Changes.EncodeRow(append([]byte{model.FeedPrefix(c)}, change.Position...),
 			mark(change, now))
 		if err != nil {
 			return err
 		}
 	}
 
-	_, err = f.tables.WriteOne(rpc.WithPriority(ctx, rpc.Background),
-		table.Write{
-			Subject: "changes",
-			PK:      model.PartitionKeyOf(b),
-			Items:   []table.WriteItem{{With: rows}},
-		})
+	return f.writeChanges(rpc.WithPriority(ctx, rpc.Background), b, rows)
+}
+
+// writeChanges stores rows of a bucket's feeds at a write quorum.
+func (f *Feed) writeChanges(ctx context.Context, b bucket.BucketID, rows []replica.Row) error {
+	_, err := f.Tables.WriteOne(ctx, table.Write{
+		Subject: "changes",
+		PK:      model.PartitionKeyOf(b),
+		Items:   []table.WriteItem{{With: rows}},
+	})
 	return err
 }
 
@@ -200,7 +196,7 @@ func (f *Feed) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 //
 // Errors: *quorum.Error. Cost: 1 round trip, regardless of the size of the backlog.
 func (f *Feed) ChangeBacklog(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (int64, error) {
-	all, err := f.tables.Usage(ctx, model.PartitionKeyOf(b), "changes of bucket "+b.String(),
+	all, err := f.Tables.Usage(ctx, model.PartitionKeyOf(b), "changes of bucket "+b.String(),
 		table.UsageSpan{
 			Table: replica.Change,
 			Start: []byte{model.FeedPrefix(c)},

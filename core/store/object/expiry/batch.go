@@ -70,14 +70,14 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 	}
 
 	size := int64(WindowBytes)
-	if rate := expirer.endpoint.Uplink().Rate; rate > 0 { // the requests of clients queue behind the window
+	if rate := expirer.Endpoint.Uplink().Rate; rate > 0 { // the requests of clients queue behind the window
 		size = min(size, max(model.InlineMax, rate/expireWindowsPerSecond))
 	}
 
-	batches := batchExpiredItems(items, expirer.env.BatchLimit("lifecycle: versions per batch", expireBatchMax))
-	window := rt.NewSemaphore(expirer.env, size)
+	batches := batchExpiredItems(items, expirer.Env.BatchLimit("lifecycle: versions per batch", expireBatchMax))
+	window := rt.NewSemaphore(expirer.Env, size)
 	var stopped atomic.Bool // a check of the rules has failed
-	err = expirer.store.Pacer().Each(ctx, "expire", WindowBytes/TrafficMin, len(batches),
+	err = expirer.Store.Pacer().Each(ctx, "expire", WindowBytes/TrafficMin, len(batches),
 		func(ctx context.Context, i int) (failed error) {
 			bytes := min(size, sumTraffic(batches[i]))
 			if err := window.Acquire(ctx, bytes); err != nil {
@@ -90,9 +90,9 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 
 			// A page can take minutes, or much longer if the process is stopped. The deadline starts before the check,
 			// so that it also limits how old the rules can be when the batch acts on them.
-			ctx, cancel := expirer.env.WithTimeout(ctx, batchTimeout(batches[i]))
+			ctx, cancel := expirer.Env.WithTimeout(ctx, batchTimeout(batches[i]))
 			defer cancel()
-			if err := expirer.checkRules(ctx, b); err != nil {
+			if err := expirer.CheckRules(ctx, b); err != nil {
 				stopped.Store(true)
 				return err
 			}
@@ -130,17 +130,17 @@ func (expirer *Expirer) expireBatch(ctx context.Context, b *bucket.Bucket, batch
 	e := &batch[0]
 	switch {
 	case e.class != "":
-		return []error{expirer.objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},
+		return []error{expirer.Objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},
 			e.class)}
 	case e.upload != nil:
-		return []error{expirer.uploads.AbortUpload(ctx, b.ID, e.key, *e.upload)}
+		return []error{expirer.Uploads.AbortUpload(ctx, b.ID, e.key, *e.upload)}
 	case e.name == "":
-		return []error{expirer.objects.ExpireObject(ctx, b, e.key, e.head)}
+		return []error{expirer.Objects.ExpireObject(ctx, b, e.key, e.head)}
 	}
 
 	versions := make([]model.VersionRef, len(batch))
 	for i, item := range batch {
 		versions[i] = model.VersionRef{Name: item.name, Head: item.head}
 	}
-	return expirer.objects.ExpireVersions(ctx, b, e.key, versions, e.loneMarker)
+	return expirer.Objects.ExpireVersions(ctx, b, e.key, versions, e.loneMarker)
 }

@@ -24,7 +24,7 @@ func (s *lifecycleScan) confirmItems(ctx context.Context) error {
 		return nil
 	}
 
-	err := s.expirer.store.Pacer().Each(ctx, "confirm expiration", WindowBytes/TrafficMin, len(groups),
+	err := s.expirer.Store.Pacer().Each(ctx, "confirm expiration", WindowBytes/TrafficMin, len(groups),
 		func(ctx context.Context, i int) error {
 			if first := groups[i][0]; first.upload != nil {
 				return s.confirmUpload(ctx, first)
@@ -39,7 +39,7 @@ func (s *lifecycleScan) confirmItems(ctx context.Context) error {
 // has. items is ordered from newest to oldest.
 func (s *lifecycleScan) confirmVersions(ctx context.Context, items []*expiredItem) error {
 	k := items[0].key
-	versions, err := s.expirer.objects.ListVersionRange(ctx, s.b.ID, k, s.newestEvaluated, items[len(items)-1].order)
+	versions, err := s.expirer.Objects.ListVersionRange(ctx, s.b.ID, k, s.newestEvaluated, items[len(items)-1].order)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (s *lifecycleScan) confirmVersions(ctx context.Context, items []*expiredIte
 		byName[item.name] = item
 	}
 
-	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.day, s.now, string(k))
+	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.Day, s.now, string(k))
 	for _, v := range versions {
 		item, listed := byName[v.S3VersionID()], s.lifecycleVersionOf(v)
 		if item == nil {
@@ -64,13 +64,13 @@ func (s *lifecycleScan) confirmVersions(ctx context.Context, items []*expiredIte
 // confirmUpload evaluates the default period for an upload again, with the parts that a quorum has.
 func (s *lifecycleScan) confirmUpload(ctx context.Context, item *expiredItem) error {
 	rules := s.b.Lifecycle
-	day := s.expirer.day
+	day := s.expirer.Day
 	began := item.began
 	if _, _, hasRule := rules.AbortTime(day, string(item.key), began); hasRule { // it ignores the parts
 		item.skipped = false
 		return nil
 	}
-	last, err := s.expirer.uploads.LastPartTime(ctx, s.b.ID, item.key, *item.upload)
+	last, err := s.expirer.Uploads.LastPartTime(ctx, s.b.ID, item.key, *item.upload)
 	if err != nil {
 		item.skipped = true
 		return err

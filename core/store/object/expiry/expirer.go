@@ -68,36 +68,15 @@ type Config struct {
 
 // Expirer applies lifecycle rules to the buckets of which this node is a replica. It is safe for concurrent use.
 type Expirer struct {
+	Config
 	// PageRows is the number of rows that one page of a scan reads. A page may read more to finish the current upload.
 	// Only tests change it.
 	PageRows int
-
-	env      rt.Env
-	store    *replica.Store
-	rows     *model.Tables
-	objects  Objects
-	uploads  Uploads
-	topology Topology
-	endpoint *rpc.Endpoint
-	day      lifecycle.DayLength
-
-	checkRules func(context.Context, *bucket.Bucket) error
 }
 
 // New returns a node's Expirer and registers its RPC handler.
 func New(c Config) *Expirer {
-	x := &Expirer{
-		env:        c.Env,
-		store:      c.Store,
-		rows:       c.Rows,
-		objects:    c.Objects,
-		uploads:    c.Uploads,
-		topology:   c.Topology,
-		endpoint:   c.Endpoint,
-		day:        c.Day,
-		checkRules: c.CheckRules,
-		PageRows:   c.Env.BatchLimit("lifecycle: rows per page", 1000),
-	}
+	x := &Expirer{Config: c, PageRows: c.Env.BatchLimit("lifecycle: rows per page", 1000)}
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, x.handlePreviewExpiration)
 	return x
 }
@@ -146,7 +125,7 @@ func (s *Stats) addItems(due []expiredItem) {
 // readReplicasAndPlan returns the readable replicas of a bucket and the layout plan under which they must admit the
 // read.
 func (expirer *Expirer) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
-	view, err := expirer.topology.View(model.HashPrefixOf(b))
+	view, err := expirer.Topology.View(model.HashPrefixOf(b))
 	if err != nil {
 		return nil, migration.Plan{}, err
 	}
@@ -184,8 +163,8 @@ func (expirer *Expirer) countObjectsFrom(b bucket.BucketID, cursor []byte) (n in
 		return 0
 	}
 	// The next page reports any failure of the store.
-	_ = expirer.store.ViewLocal(model.PartitionKeyOf(b), func(r *replica.Reader) error {
-		n = expirer.store.LocalUsage(r, replica.Object, cursor[1:], nil).Count
+	_ = expirer.Store.ViewLocal(model.PartitionKeyOf(b), func(r *replica.Reader) error {
+		n = expirer.Store.LocalUsage(r, replica.Object, cursor[1:], nil).Count
 		return nil
 	})
 	return n
@@ -247,12 +226,12 @@ func (expirer *Expirer) PreviewExpiration(ctx context.Context, b *bucket.Bucket,
 	if b.Trash {
 		req.Rules = b.Lifecycle.WithTrash()
 	}
-	for _, node := range expirer.topology.Nearest(nodes) {
-		resp, err := methodPreviewExpiration.Call(ctx, expirer.endpoint, node, req)
+	for _, node := range expirer.Topology.Nearest(nodes) {
+		resp, err := methodPreviewExpiration.Call(ctx, expirer.Endpoint, node, req)
 		if err == nil {
 			return *resp, nil
 		}
-		failed.Causes = append(failed.Causes, quorum.ReplicaCause{Node: expirer.topology.Describe(node), Err: err})
+		failed.Causes = append(failed.Causes, quorum.ReplicaCause{Node: expirer.Topology.Describe(node), Err: err})
 	}
 	return Stats{}, failed
 }

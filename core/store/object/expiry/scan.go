@@ -65,8 +65,8 @@ func (expirer *Expirer) scanLifecyclePage(b *bucket.Bucket, now time.Time, from 
 		b = &withTrash
 	}
 	s := &lifecycleScan{expirer: expirer, b: b, now: now}
-	return s, expirer.store.ViewLocal(model.PartitionKeyOf(b.ID), func(r *replica.Reader) error {
-		if err := migration.AdmitRead(expirer.env, r.Records(), plan); err != nil {
+	return s, expirer.Store.ViewLocal(model.PartitionKeyOf(b.ID), func(r *replica.Reader) error {
+		if err := migration.AdmitRead(expirer.Env, r.Records(), plan); err != nil {
 			return err
 		}
 
@@ -86,7 +86,7 @@ func (expirer *Expirer) scanLifecyclePage(b *bucket.Bucket, now time.Time, from 
 // ignoreLostRow returns err, unless its cause is a row that is beyond repair. Such a row stays until an operator
 // discards it, so it must end only the evaluation of its own key, and not the scan of the bucket.
 func (s *lifecycleScan) ignoreLostRow(err error) error {
-	if s.expirer.store.IsBeyondRepair(err) {
+	if s.expirer.Store.IsBeyondRepair(err) {
 		return nil
 	}
 	return err
@@ -101,7 +101,7 @@ func scanPastLostRows[T any](s *lifecycleScan, t replica.Table[T], r *replica.Re
 		next = append(append(next[:0], sort...), 0)
 		return f(sort, row)
 	})
-	if s.expirer.store.IsBeyondRepair(err) {
+	if s.expirer.Store.IsBeyondRepair(err) {
 		return t.ScanReadable(r, next, nil, f)
 	}
 	return err
@@ -127,7 +127,7 @@ func (s *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
 	if bytes.Compare(from, prefix) < 0 {
 		from = prefix
 	}
-	err := scanPastLostRows(s, s.expirer.rows.Objects, r, from, func(sort []byte, o model.ObjectRow) bool {
+	err := scanPastLostRows(s, s.expirer.Rows.Objects, r, from, func(sort []byte, o model.ObjectRow) bool {
 		if len(s.b.Lifecycle) == 0 || !bytes.HasPrefix(sort, prefix) || s.endPageIfFull(scanPhaseObjects, sort) {
 			return false
 		}
@@ -142,7 +142,7 @@ func (s *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
 
 // evaluateObject applies the lifecycle rules to one key and collects its expired object and versions.
 func (s *lifecycleScan) evaluateObject(r *replica.Reader, k model.Key, current model.Version) error {
-	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.day, s.now, string(k))
+	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.Day, s.now, string(k))
 	// Taken from the version row, since the object row of a restored version has a different head.
 	var newest model.Version
 	add := func(v model.Version) {
@@ -187,7 +187,7 @@ func (s *lifecycleScan) evaluateObject(r *replica.Reader, k model.Key, current m
 
 // hasExpired reports whether a rule expires v as the current version of a key.
 func (s *lifecycleScan) hasExpired(k model.Key, v model.Version) bool {
-	at, _, expires := s.b.Lifecycle.ExpirationTime(s.expirer.day, string(k), s.lifecycleVersionOf(v))
+	at, _, expires := s.b.Lifecycle.ExpirationTime(s.expirer.Day, string(k), s.lifecycleVersionOf(v))
 	return expires && !s.now.Before(at)
 }
 
@@ -210,9 +210,9 @@ func (s *lifecycleScan) lifecycleVersionOf(v model.Version) lifecycle.Version {
 // noncurrent version or is due for a transition.
 func (s *lifecycleScan) evaluateVersion(evaluator *lifecycle.Evaluator, k model.Key, v model.Version) {
 	class, properties := "", s.lifecycleVersionOf(v)
-	if !evaluator.Add(properties) || v.Lock.CheckDelete(s.expirer.rows.ReadClocks(), false) != nil {
+	if !evaluator.Add(properties) || v.Lock.CheckDelete(s.expirer.Rows.ReadClocks(), false) != nil {
 		class = evaluator.TargetClass()
-		if class == "" || !s.expirer.objects.NeedsTransition(v, class) {
+		if class == "" || !s.expirer.Objects.NeedsTransition(v, class) {
 			return
 		}
 	}
@@ -236,11 +236,11 @@ func (s *lifecycleScan) resumeVersions(r *replica.Reader, after []byte) error {
 	k := model.ObjectKeyOf(after)
 	s.next = slices.Concat([]byte{scanPhaseObjects}, []byte(k), []byte{0})
 	var newer []model.Version // oldest first
-	err := s.expirer.rows.ScanLiveVersions(r, after, model.TowardNewer, func(v model.Version) bool {
+	err := s.expirer.Rows.ScanLiveVersions(r, after, model.TowardNewer, func(v model.Version) bool {
 		newer, s.newestEvaluated = append(newer, v), v.OrderKey()
 		return len(newer) <= lifecycle.NoncurrentKeptMax
 	})
-	null, _, nullErr := s.expirer.rows.Versions.Get(r, model.NullSortKey(k))
+	null, _, nullErr := s.expirer.Rows.Versions.Get(r, model.NullSortKey(k))
 	if err := errors.Join(err, nullErr); err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (s *lifecycleScan) resumeVersions(r *replica.Reader, after []byte) error {
 		newer = slices.Insert(newer, i, v)
 	}
 
-	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.day, s.now, string(k))
+	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.Day, s.now, string(k))
 	for _, v := range slices.Backward(newer) {
 		evaluator.Add(s.lifecycleVersionOf(v))
 	}
@@ -265,14 +265,14 @@ func (s *lifecycleScan) resumeVersions(r *replica.Reader, after []byte) error {
 // is full. The null version is stored first regardless of its age, so it is held back until its turn.
 func (s *lifecycleScan) forEachVersion(r *replica.Reader, after []byte, f func(model.Version)) error {
 	k := model.ObjectKeyOf(after)
-	null, _, err := s.expirer.rows.Versions.Get(r, model.NullSortKey(k))
+	null, _, err := s.expirer.Rows.Versions.Get(r, model.NullSortKey(k))
 	if err != nil {
 		return err
 	}
 
 	held := null.Winner.IsListable() && null.Winner.IsListedAfter(after)
 	seen, full := 0, false
-	err = s.expirer.rows.ScanLiveVersions(r, after, model.TowardOlder, func(v model.Version) bool {
+	err = s.expirer.Rows.ScanLiveVersions(r, after, model.TowardOlder, func(v model.Version) bool {
 		if held && null.Winner.NewerThan(v) {
 			f(null.Winner)
 			held = false
@@ -296,14 +296,14 @@ func (s *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 	var open *expiredItem
 	var began, last time.Time
 	end := func() {
-		if open != nil && s.b.Lifecycle.ShouldAbortUpload(s.expirer.day, s.now, string(open.key), began, last) {
+		if open != nil && s.b.Lifecycle.ShouldAbortUpload(s.expirer.Day, s.now, string(open.key), began, last) {
 			open.traffic, open.began = estimateTraffic(open.size), began
 			s.expired = append(s.expired, *open)
 		}
 		open = nil
 	}
 
-	err := scanPastLostRows(s, s.expirer.rows.Uploads, r, from, func(sort []byte, u model.UploadRow) bool {
+	err := scanPastLostRows(s, s.expirer.Rows.Uploads, r, from, func(sort []byte, u model.UploadRow) bool {
 		if k, id, ok := model.ParseUploadSortKey(sort); ok {
 			end()
 			if s.endPageIfFull(scanPhaseUploads, sort) {

@@ -52,7 +52,7 @@ type Reclaimer struct {
 // it connects the release queue to the transactions that free content.
 func New(c Config) *Reclaimer {
 	r := &Reclaimer{
-		Releases: newReleaseQueue(c),
+		Releases: &ReleaseQueue{config: c, job: c.Jobs.NewJob(refReleaseSpec)},
 		Orphans:  newOrphanScanner(c),
 		config:   c,
 		garbage:  &garbageCounter{config: c, lock: c.Env.NewLock()},

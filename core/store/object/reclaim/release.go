@@ -81,11 +81,6 @@ type ReleaseQueue struct {
 	lastPageFailed bool
 }
 
-func newReleaseQueue(c Config) *ReleaseQueue {
-	q := &ReleaseQueue{config: c, job: c.Jobs.NewJob(refReleaseSpec)}
-	return q
-}
-
 // Start starts the job that works through the queue.
 func (q *ReleaseQueue) Start(group *rt.Group) { q.job.Start(group, q.ReleaseNextPage) }
 
