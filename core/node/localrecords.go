@@ -17,7 +17,6 @@ import (
 	"granary/core/store/block/local"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
-	"granary/core/store/object"
 	"granary/core/store/object/reclaim"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -103,8 +102,8 @@ var localRecords = []localRecord{
 	{keyspace.BlockReview, disposable, changesWithWork, record.Check},
 	{keyspace.LifecycleCursor, disposable, changesWhenIdle, record.Check},
 	{keyspace.OrphanScan, disposable, changesWhenIdle, record.Check},
-	{keyspace.NullVersionScan, disposable, changesWhenIdle, object.CheckRecord},
-	{keyspace.MarkScan, disposable, changesWhenIdle, table.CheckMarkScanRecord},
+	{keyspace.NullVersionScan, disposable, changesWhenIdle, record.Check},
+	{keyspace.MarkScan, disposable, changesWhenIdle, record.Check},
 	{keyspace.ReplicationUpload, disposable, changesWithWork, replication.CheckRecord},
 	{keyspace.JobSchedule, disposable, changesWhenIdle, checkRecord},
 	{keyspace.UsageHistory, disposable, changesWhenIdle, record.Check},

@@ -114,6 +114,15 @@ func Keys(r Reader, start, end []byte) (keys [][]byte) {
 	return keys
 }
 
+// FirstKey returns a copy of the lowest key in [start, end), or nil if there is none.
+func FirstKey(r Reader, start, end []byte) (first []byte) {
+	r.AscendKeys(start, end, func(k []byte) bool {
+		first = bytes.Clone(k)
+		return false
+	})
+	return first
+}
+
 // UnorderedScanner is a Reader that can read all of its records faster if their order does not matter.
 type UnorderedScanner interface {
 	// ScanUnordered calls f once for every record. The slices are valid only until f returns. value is nil if the

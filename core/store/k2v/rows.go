@@ -109,13 +109,12 @@ type Tables struct {
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	rows := &Tables{writeLocks: writeLocks}
 	rows.items = replica.Register(r, replica.TableDef[itemRow]{
-		ID:      replica.K2VItem,
-		Name:    "k2v item",
-		Kind:    kindItem,
-		Version: 1,
-		PKLen:   itemPKLen,
-		Join:    itemRow.Join,
-		View:    viewItemRow,
+		ID:    replica.K2VItem,
+		Name:  "k2v item",
+		Kind:  kindItem,
+		PKLen: itemPKLen,
+		Join:  itemRow.Join,
+		View:  viewItemRow,
 		VoteHooks: replica.VoteHooks[itemRow]{
 			Last:    func(r itemRow) replica.Head { return r.Last },
 			Decided: func(r itemRow) replica.Ballot { return r.Decided },
@@ -154,7 +153,6 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		ID:        replica.K2VIndex,
 		Name:      "k2v index",
 		Kind:      kindIndex,
-		Version:   1,
 		PKLen:     len(bucket.BucketID{}),
 		Join:      indexRow.Join,
 		ListHooks: replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},

@@ -11,7 +11,6 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -140,12 +139,7 @@ func (c Copier) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 		}
 	}
 
-	var info Info
-	err = g.commitUpload(ctx, -1, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		info, err = c.s.commitVersion(ctx, w, v, with, ahead)
-		return err
-	})
-	return info, err
+	return g.commitObject(ctx, -1, w, v)
 }
 
 // referToPart starts to add references to the blocks of one part of source.

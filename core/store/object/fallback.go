@@ -82,10 +82,5 @@ func (s *Store) commitFallback(ctx context.Context, w objectWrite, v model.Versi
 		}
 	}
 
-	var info Info
-	err = g.commitUpload(ctx, -1, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		info, err = s.commitUnlessReserved(ctx, w, v, with, ahead)
-		return err
-	})
-	return info, err
+	return g.commitObject(ctx, -1, w, v)
 }

@@ -73,17 +73,19 @@ func (s *Store) Inventory() (Inventory, error) {
 			usage: map[bucket.BucketID]Usage{},
 			trash: map[bucket.BucketID]trashRecount{},
 		},
-		lists: map[string][]byte{},
+		lists:   map[string][]byte{},
+		current: map[string]model.Version{},
+		newest:  map[string]model.Version{},
 	}
 	err := model.ForEachRow(s.tables.Store, s.rows.Contents, func(at replica.Address, c model.ContentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})
-	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage, h.checkCurrentVersions,
-		h.recountTrash} {
+	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage} {
 		if err == nil {
 			err = f()
 		}
 	}
+	h.checkCurrentVersions()
 	for sort := range h.lists { //det:ok sorted by whoever reports it
 		if owner, _ := model.OwnerOfSortKey([]byte(sort)); h.Needs[owner] == nil {
 			h.addOrphan("content of owner %x of key %s", owner, model.QuoteKey(model.ObjectKeyOf([]byte(sort))))
@@ -96,6 +98,9 @@ type inventoryBuilder struct {
 	Inventory
 	s     *Store
 	lists map[string][]byte
+	// current has the listable version in each object row, and newest the newest listable version of each key. Both
+	// are indexed by partition key and object key.
+	current, newest map[string]model.Version
 }
 
 func (ib *inventoryBuilder) addOrphan(format string, args ...any) {
@@ -163,95 +168,79 @@ func (ib *inventoryBuilder) scanUploads() error {
 
 func (ib *inventoryBuilder) scanObjects() error {
 	return errors.Join(
-		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
-			summary := InventoryObject{Bucket: model.BucketOf(at.PK), Key: Key(at.Sort), Head: o.Winner.Head()}
-			if v := o.Winner; v.Exists() {
-				summary.ETag, summary.Owners = v.ETag.String(), v.BlockOwners()
-				ib.addUsage(at, Usage{Objects: 1})
-				if v.Versioning == bucket.Unversioned {
-					ib.addUsage(at, Usage{Bytes: v.Size})
-				}
-			}
-			if o.Winner.IsListable() {
-				ib.addUsage(at, Usage{Metadata: quotaBytesOf(ib.s.rows.Objects, at, o)})
-			}
-			ib.addVersion(Key(at.Sort), o.Winner)
-			ib.Objects = append(ib.Objects, summary)
-		}),
-		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
-			ib.addVersion(model.ObjectKeyOf(at.Sort), o.Winner)
-			if o.Winner.Exists() {
-				ib.addUsage(at, Usage{Bytes: o.Winner.Size})
-			}
-			if o.Winner.Pending {
-				ib.addOrphan("pending change of version %v of key %s", o.Winner.ID,
-					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
-			}
-			if o.Winner.IsListable() {
-				ib.addUsage(at, Usage{Versions: 1, Metadata: quotaBytesOf(ib.s.rows.Versions, at, o)})
-			} else {
-				ib.addOrphan("tombstone of version %v of key %s", o.Winner.ID,
-					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
-			}
-		}))
+		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, ib.addObjectRow),
+		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, ib.addVersionRow))
+}
+
+func (ib *inventoryBuilder) addObjectRow(at replica.Address, o model.ObjectRow) {
+	v, k := o.Winner, string(at.PK)+string(at.Sort)
+	summary := InventoryObject{Bucket: model.BucketOf(at.PK), Key: Key(at.Sort), Head: v.Head()}
+	if v.Exists() {
+		summary.ETag, summary.Owners = v.ETag.String(), v.BlockOwners()
+		ib.addUsage(at, Usage{Objects: 1})
+	}
+	ib.addVersion(Key(at.Sort), v)
+	ib.Objects = append(ib.Objects, summary)
+	if !v.IsListable() {
+		return
+	}
+
+	charge := quotaBytesOf(ib.s.rows.Objects, at, o)
+	ib.addUsage(at, Usage{Metadata: charge})
+	ib.current[k] = v
+	if v.Versioning == bucket.Unversioned { // it is its own null version
+		ib.addUsage(at, Usage{Bytes: v.Size})
+		ib.newest[k] = v
+	}
+	if !v.Exists() {
+		t := ib.trash[summary.Bucket]
+		t.MarkerCopies += charge
+		ib.trash[summary.Bucket] = t
+	}
+}
+
+// addVersionRow must follow addObjectRow for the row's key.
+func (ib *inventoryBuilder) addVersionRow(at replica.Address, o model.ObjectRow) {
+	v, key := o.Winner, model.ObjectKeyOf(at.Sort)
+	k := string(at.PK) + string(key)
+	ib.addVersion(key, v)
+	if v.Pending {
+		ib.addOrphan("pending change of version %v of key %s", v.ID, model.QuoteKey(key))
+	}
+	if !v.IsListable() {
+		ib.addOrphan("tombstone of version %v of key %s", v.ID, model.QuoteKey(key))
+		return
+	}
+
+	charge := quotaBytesOf(ib.s.rows.Versions, at, o)
+	ib.addUsage(at, Usage{Versions: 1, Metadata: charge})
+	if v.Exists() {
+		ib.addUsage(at, Usage{Bytes: v.Size})
+	}
+	if v.NewerThan(ib.newest[k]) {
+		ib.newest[k] = v
+	}
+
+	// The versions that are not current are added up one by one. The counters subtract the current ones instead.
+	t, object := ib.trash[model.BucketOf(at.PK)], ib.current[k]
+	switch {
+	case !v.Exists():
+		t.Bytes += charge
+	case !object.Exists() || v.ID != object.ID || !bytes.Equal(at.Sort, object.SortKey(key)):
+		t.Bytes += v.Size + charge
+	default:
+		t.tolerance += amendmentBytesMax
+	}
+	ib.trash[model.BucketOf(at.PK)] = t
 }
 
 // amendmentBytesMax bounds the difference in size between a version row and the object row that copies it.
 const amendmentBytesMax = 256
 
-// recountTrash adds up the versions that are not current, one by one. The counters subtract the current ones instead.
-func (ib *inventoryBuilder) recountTrash() error {
-	current := map[string]model.Version{} // by partition key and object key
-	err := model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
-		if o.Winner.Exists() {
-			current[string(at.PK)+string(at.Sort)] = o.Winner
-		} else if o.Winner.IsListable() {
-			t := ib.trash[model.BucketOf(at.PK)]
-			t.MarkerCopies += quotaBytesOf(ib.s.rows.Objects, at, o)
-			ib.trash[model.BucketOf(at.PK)] = t
-		}
-	})
-	if err != nil {
-		return err
-	}
-
-	return model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
-		t, v := ib.trash[model.BucketOf(at.PK)], o.Winner
-		object := current[string(at.PK)+string(model.ObjectKeyOf(at.Sort))]
-		switch {
-		case !v.IsListable():
-		case !v.Exists():
-			t.Bytes += quotaBytesOf(ib.s.rows.Versions, at, o)
-		case v.ID != object.ID || !bytes.Equal(at.Sort, object.SortKey(model.ObjectKeyOf(at.Sort))):
-			t.Bytes += v.Size + quotaBytesOf(ib.s.rows.Versions, at, o)
-		default:
-			t.tolerance += amendmentBytesMax
-		}
-		ib.trash[model.BucketOf(at.PK)] = t
-	})
-}
-
 // checkCurrentVersions reports each key whose object row and newest version differ in their IDs. It does not use the
 // rules by which replicas merge and repair these rows, so that it can find their mistakes.
-func (ib *inventoryBuilder) checkCurrentVersions() error {
-	current, newest := map[string]model.Version{}, map[string]model.Version{} // by partition key and object key
-	err := errors.Join(
-		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
-			k := string(at.PK) + string(at.Sort)
-			if v := o.Winner; v.IsListable() {
-				current[k] = v
-				if v.Versioning == bucket.Unversioned { // it is its own null version
-					newest[k] = v
-				}
-			}
-		}),
-		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
-			k := string(at.PK) + string(model.ObjectKeyOf(at.Sort))
-			if v := o.Winner; v.IsListable() && v.NewerThan(newest[k]) {
-				newest[k] = v
-			}
-		}))
-
+func (ib *inventoryBuilder) checkCurrentVersions() {
+	current, newest := ib.current, ib.newest
 	keys := slices.Concat(slices.Sorted(maps.Keys(current)), slices.Sorted(maps.Keys(newest)))
 	slices.Sort(keys)
 	for _, k := range slices.Compact(keys) {
@@ -259,7 +248,6 @@ func (ib *inventoryBuilder) checkCurrentVersions() error {
 			ib.addOrphan("object row %.200q with version %v, although the newest is %v", k, current[k].ID, newest[k].ID)
 		}
 	}
-	return err
 }
 
 func (ib *inventoryBuilder) addVersion(k Key, v model.Version) {

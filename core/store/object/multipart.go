@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
-	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
@@ -281,11 +280,7 @@ func (u Uploads) readPartTarget(ctx context.Context, ref block.Ref, key *ssec.Ke
 	b := bucket.BucketID(ref.Bucket)
 	k := Key(ref.Key)
 	id := UploadID(ref.Upload)
-	args, err := codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: ref.Part, Last: ref.Part})
-	if err != nil {
-		return target, err
-	}
-	up, f, err := u.readUpload(ctx, b, k, id, model.QueryParts, args)
+	up, f, err := u.readParts(ctx, b, k, id, ref.Part, ref.Part)
 	if err != nil {
 		return target, err
 	}

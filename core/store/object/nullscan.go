@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"granary/core/lib/codec"
-	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
@@ -15,10 +15,8 @@ import (
 // nullScanPages is the number of pages that the scan reads in each pass of the version job.
 const nullScanPages = 32
 
-var (
-	keyNullScanCursor  = []byte(keyspace.NullVersionScan)
-	kindNullScanCursor = codec.Register(0x38, 1, "null version scan cursor")
-)
+var nullScanRecord = record.Declare[nullScanCursor](keyspace.NullVersionScan,
+	codec.Register(0x38, 1, "null version scan cursor"), nil)
 
 // nullScanCursor is the persistent position of a nullVersionScan.
 type nullScanCursor struct {
@@ -65,16 +63,11 @@ func (n *nullVersionScan) advance(ctx context.Context) error {
 		}
 	}
 
-	raw, err := codec.Seal(kindNullScanCursor, 1, cursor)
-	if err != nil {
-		return err
-	}
 	err = n.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, at := range stale {
 			n.s.rows.Objects.SetFlag(rows(at.PK), at.Sort, true)
 		}
-		rows(replica.GlobalPK()).Records().Put(keyNullScanCursor, raw)
-		return nil
+		return nullScanRecord.Put(rows(replica.GlobalPK()).Records(), cursor)
 	})
 	if err == nil && cursor.Tables == len(tables) {
 		n.s.env.Info("finished checking the null versions of this store; any repairs follow")
@@ -120,22 +113,10 @@ func (n *nullVersionScan) scanPage(t replica.Table[model.ObjectRow], from []byte
 }
 
 // loadCursor returns the saved position. The scan starts over if that is missing or corrupt.
-func (n *nullVersionScan) loadCursor() (cursor nullScanCursor, err error) {
-	err = n.s.tables.Store.KV().View(func(r kv.Reader) error {
-		saved, err := codec.Load[nullScanCursor](bytes.Clone(r.Get(keyNullScanCursor)), kindNullScanCursor)
-		if err == nil && saved.Tables >= 0 {
-			cursor = saved
-		}
-		return nil
-	})
-	return cursor, err
-}
-
-// CheckRecord validates this package's record during an offline check of a store. known is false for any other key.
-func CheckRecord(key, value []byte) (known bool, err error) {
-	if !bytes.Equal(key, keyNullScanCursor) {
-		return false, nil
+func (n *nullVersionScan) loadCursor() (nullScanCursor, error) {
+	cursor, exists, err := nullScanRecord.Load(n.s.tables.Store.KV())
+	if exists && (err != nil || cursor.Tables < 0) {
+		return nullScanCursor{}, nil
 	}
-	_, err = codec.Load[nullScanCursor](value, kindNullScanCursor)
-	return true, err
+	return cursor, err
 }

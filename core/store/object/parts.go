@@ -45,13 +45,14 @@ func (u Uploads) partsPerFetch() int {
 	return u.s.env.BatchLimit("object: parts per fetch", model.PartsPerFetch)
 }
 
-// fetchPartsArgsFrom encodes the arguments that fetch partsPerFetch part numbers, starting at first.
-func (u Uploads) fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
-	return codec.Marshal(model.FetchPartsArgs{
-		Sort:  model.UploadSortKey(k, id),
-		First: first,
-		Last:  min(first+u.partsPerFetch()-1, PartMax),
-	})
+// readParts is readUpload with the attempts at the parts from first to last.
+func (u Uploads) readParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
+	first, last int) (model.UploadRow, *table.FetchResult, error) {
+	args, err := codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: first, Last: last})
+	if err != nil {
+		return model.UploadRow{}, nil, err
+	}
+	return u.readUpload(ctx, b, k, id, model.QueryParts, args)
 }
 
 // readListedParts reads an upload's row and the attempts for the parts in refs, ordered by part number.
@@ -92,11 +93,7 @@ func (u Uploads) readListedParts(ctx context.Context, b bucket.BucketID, k Key, 
 func (u Uploads) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	first int) (up model.UploadRow,
 	all []partAttempt, err error) {
-	args, err := u.fetchPartsArgsFrom(k, id, first)
-	if err != nil {
-		return up, nil, err
-	}
-	up, f, err := u.readUpload(ctx, b, k, id, model.QueryParts, args)
+	up, f, err := u.readParts(ctx, b, k, id, first, min(first+u.partsPerFetch()-1, PartMax))
 	if err != nil {
 		return up, nil, err
 	}

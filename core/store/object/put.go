@@ -9,7 +9,6 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
-	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -173,11 +172,7 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v model.Version, f
 	}
 
 	// The callback may run twice. Both calls share v's ID and timestamp history, so they create one version.
-	var info Info
-	err = g.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		info, err = s.commitUnlessReserved(ctx, w, v, with, ahead)
-		return err
-	})
+	info, err := g.commitObject(ctx, size, w, v)
 	for w.advanceKeyAfter(err) {
 		info, err = s.commitFallback(ctx, w, v, g.blockList)
 	}

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -145,7 +146,7 @@ func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) 
 		return nil, errContentNotFetched
 	}
 	if o.version.Inline {
-		return &inlineReader{rest: o.payload[off : off+n]}, nil
+		return &inlineReader{*bytes.NewReader(o.payload[off : off+n])}, nil
 	}
 	r := &blockReader{o: o, next: off, end: off + n, window: o.initialReadAhead(off)}
 	r.ctx, r.cancel = o.s.env.WithTimeout(ctx, o.s.readMax)
@@ -174,27 +175,10 @@ func (o *Object) initialReadAhead(off int64) int {
 }
 
 // inlineReader reads an inline payload from memory.
-type inlineReader struct{ rest []byte }
-
-// Read implements io.Reader.
-func (r *inlineReader) Read(p []byte) (int, error) {
-	if len(r.rest) == 0 {
-		return 0, io.EOF
-	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
-}
+type inlineReader struct{ bytes.Reader }
 
 // Close implements io.Closer.
 func (r *inlineReader) Close() error { return nil }
-
-// WriteTo implements io.WriterTo.
-func (r *inlineReader) WriteTo(w io.Writer) (int64, error) {
-	n, err := w.Write(r.rest)
-	r.rest = r.rest[n:]
-	return int64(n), err
-}
 
 // readAheadEntry is a block being fetched and the byte range of it that the read needs.
 type readAheadEntry struct {

@@ -90,12 +90,12 @@ type sharedState struct {
 	group    *rt.Group
 	topology Topology
 
-	copies        *limit.Semaphore
-	wideDeletion  *rt.Semaphore // held by the one request that deletes versions in wide waves
-	retention     retentionClock
-	fetcher       *blockFetcher
-	failedUploads *failedUploadReleaser
-	versions      *versionRepairJob
+	copies       *limit.Semaphore
+	wideDeletion *rt.Semaphore // held by the one request that deletes versions in wide waves
+	retention    retentionClock
+	fetcher      *blockFetcher
+	releaseSlots *rt.Semaphore // one for each failed upload whose references are being released
+	versions     *versionRepairJob
 
 	lookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
 	space        *space.Admission
@@ -130,15 +130,10 @@ func New(c Config) *Store {
 		copies:       limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention:    retentionClock{clock: c.Clock, topology: c.Topology},
 		fetcher:      &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
-		failedUploads: &failedUploadReleaser{
-			env:    c.Env,
-			group:  c.Group,
-			blocks: c.Blocks,
-			slots:  rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("object: failed uploads", failedUploadsMax))),
-		},
-		blockSize:   cmp.Or(c.BlockSize, block.SizeMax),
-		partSizeMin: cmp.Or(c.PartSizeMin, PartSizeMin),
-		readMax:     cmp.Or(c.Tables.GC().ReadMax, table.RequestMax),
+		releaseSlots: rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("object: failed uploads", failedUploadsMax))),
+		blockSize:    cmp.Or(c.BlockSize, block.SizeMax),
+		partSizeMin:  cmp.Or(c.PartSizeMin, PartSizeMin),
+		readMax:      cmp.Or(c.Tables.GC().ReadMax, table.RequestMax),
 	}}
 	s.versions = newVersionRepairJob(s, c.Jobs)
 	s.rows.ReadClocks = s.retention.readClocks

@@ -100,7 +100,7 @@ func (uw *uploadWriter) cancelUnlessCommitted() {
 	}
 	if !uw.commitSent {
 		if uw.s.env.Always(!uw.committed, "a committed upload keeps its references") {
-			uw.s.failedUploads.releaseReferences(uw.references)
+			uw.s.releaseReferences(uw.references)
 		}
 	}
 }
@@ -400,6 +400,16 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write comm
 		return unknown
 	}
 	return err
+}
+
+// commitObject is commitUpload for a version that consists of the upload's blocks.
+func (uw *uploadWriter) commitObject(ctx context.Context, size int64, w objectWrite, v model.Version) (Info, error) {
+	var info Info
+	err := uw.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
+		info, err = uw.s.commitUnlessReserved(ctx, w, v, with, ahead)
+		return err
+	})
+	return info, err
 }
 
 // checkContentLength checks that a body of got bytes matches the declared size. A negative size means that

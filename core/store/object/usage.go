@@ -46,11 +46,7 @@ func PartQuotaBytes(k Key) int64 { return model.PartCharge(k) }
 // EstimateQuotaBytes approximates the metadata size, in bytes, that quotas count for one row of an object, a
 // version, a delete marker or an upload. The exact number is only known once the row is encoded.
 func EstimateQuotaBytes(k Key, headers []Header) int64 {
-	size := model.TypicalRowBytes
-	for _, h := range headers {
-		size += len(h.Name) + len(h.Value)
-	}
-	return replica.RowCharge(len(k), size)
+	return replica.RowCharge(len(k), model.TypicalRowBytes+model.SizeOfHeaders(headers))
 }
 
 // Add returns the sum of u and o. Its Trash is not known, since that concerns only single buckets.

@@ -47,12 +47,11 @@ var kindLock = codec.Register(0xf8, 1, "lock")
 
 func lockDef() replica.TableDef[lock] {
 	return replica.TableDef[lock]{
-		ID:      204,
-		Name:    "lock",
-		Kind:    kindLock,
-		Version: 1,
-		PKLen:   1,
-		Join:    lock.Join,
+		ID:    204,
+		Name:  "lock",
+		Kind:  kindLock,
+		PKLen: 1,
+		Join:  lock.Join,
 		VoteHooks: replica.VoteHooks[lock]{
 			Head:    func(l lock) replica.Head { return l.Head },
 			Decided: func(l lock) replica.Ballot { return l.Decided },

@@ -37,7 +37,6 @@ func cellDef() replica.TableDef[cell] {
 		ID:        203,
 		Name:      "cell",
 		Kind:      kindCell,
-		Version:   1,
 		PKLen:     1,
 		Join:      cell.Join,
 		VoteHooks: replica.VoteHooks[cell]{Head: cell.head},

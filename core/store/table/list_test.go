@@ -42,15 +42,22 @@ var markPK = []byte("p")
 
 func markDef() replica.TableDef[mark] {
 	return replica.TableDef[mark]{
-		ID:      200,
-		Name:    "mark",
-		Kind:    kindMark,
-		Version: 1,
-		PKLen:   1,
-		Join:    mark.Join,
+		ID:    200,
+		Name:  "mark",
+		Kind:  kindMark,
+		PKLen: 1,
+		Join:  mark.Join,
 		ListHooks: replica.ListHooks[mark]{
-			Live:    func(m mark) bool { return !m.Dead },
-			Project: func(m mark) mark { m.Pad = nil; return m },
+			Live: func(m mark) bool { return !m.Dead },
+			Summary: func(dst, row []byte) ([]byte, bool, error) {
+				var m mark
+				if err := codec.Unmarshal(row, &m); err != nil {
+					return dst, false, err
+				}
+				m.Pad = nil
+				row, err := codec.Marshal(m)
+				return append(dst, row...), !m.Dead, err
+			},
 		},
 		SpaceHooks: replica.SpaceHooks[mark]{Data: func(m mark) bool { return m.Pad != nil }},
 	}

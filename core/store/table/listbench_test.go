@@ -38,11 +38,10 @@ var kindTestObject = codec.Register(0xf2, 1, "test object")
 
 func objectDef() replica.TableDef[object] {
 	return replica.TableDef[object]{
-		ID:      201,
-		Name:    "test object",
-		Kind:    kindTestObject,
-		Version: 1,
-		PKLen:   1,
+		ID:    201,
+		Name:  "test object",
+		Kind:  kindTestObject,
+		PKLen: 1,
 		Join: func(a, b object) object {
 			if a.Winner.Stamp < b.Winner.Stamp {
 				return b
@@ -50,13 +49,8 @@ func objectDef() replica.TableDef[object] {
 			return a
 		},
 		ListHooks: replica.ListHooks[object]{
-			Live: func(o object) bool { return o.Winner.State == 1 },
-			Project: func(o object) object {
-				o.Winner.Headers = nil
-				o.Winner.Blocks = nil
-				o.Marks = nil
-				return o
-			},
+			Live:    func(o object) bool { return o.Winner.State == 1 },
+			Summary: summary,
 		},
 	}
 }
@@ -99,8 +93,8 @@ func BenchmarkPage(b *testing.B) {
 	ctx := context.Background()
 	for _, kind := range []string{"decode", "glance"} {
 		def := objectDef()
-		if kind == "glance" {
-			def.Summary = summary
+		if kind == "decode" {
+			def.Summary = nil
 		}
 		tab := replica.Register(&replica.Registry{}, def)
 		l := newListMerger(tab.Schema(), ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)

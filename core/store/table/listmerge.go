@@ -214,9 +214,9 @@ func (l *listMerger) mergeRange(heads []pageCursor) error {
 		}
 	}
 
-	l.more = certain > l.max || !e.none
-	if !e.none {
-		l.setContinuation(e.key)
+	l.more = certain > l.max || e.cut
+	if e.cut {
+		l.setContinuation(e.edge)
 	}
 	return nil
 }
@@ -241,7 +241,7 @@ func (l *listMerger) mergeRow(k []byte, heads []pageCursor) (listEntry, error) {
 func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error) {
 	// Find m, up to which all answers cover the group. A replica skips the rest of a group after its first
 	// live row, or may have reached a limit inside it.
-	m := keyBound{none: true}
+	var m rangeCutoff
 	for i := range heads {
 		h := &heads[i]
 		h.stop = h.at
@@ -262,12 +262,12 @@ func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error)
 	for i := range heads {
 		heads[i].at = max(heads[i].at, heads[i].stop)
 	}
-	open, absent := !live && !m.none, !live && m.none
+	open, absent := !live && m.cut, !live && !m.cut
 	return listEntry{
 		sort:       g,
 		group:      true,
 		unresolved: open,
-		deadUpTo:   m.key,
+		deadUpTo:   m.edge,
 		liveLimit:  groupLiveInitial,
 		absent:     absent,
 	}, err
@@ -276,7 +276,7 @@ func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error)
 // resolveGroup uses the answers to a follow-up query to decide whether a common prefix contains a live row,
 // and so belongs in the listing. If the answers end too early to tell, the entry stays unresolved.
 func (l *listMerger) resolveGroup(it *listEntry, heads []pageCursor) error {
-	m := keyBound{none: true}
+	var m rangeCutoff
 	for i := range heads {
 		h := &heads[i]
 		h.stop = len(h.rows)
@@ -289,14 +289,14 @@ func (l *listMerger) resolveGroup(it *listEntry, heads []pageCursor) error {
 		}
 	}
 	live, err := l.groupHasLiveRow(heads, m)
-	it.unresolved, it.absent = !live && !m.none, !live && m.none
-	it.deadUpTo, it.liveLimit = m.key, min(it.liveLimit*groupLiveGrowth, groupLiveMax)
+	it.unresolved, it.absent = !live && m.cut, !live && !m.cut
+	it.deadUpTo, it.liveLimit = m.edge, min(it.liveLimit*groupLiveGrowth, groupLiveMax)
 	return err
 }
 
 // groupHasLiveRow reports whether the current common prefix has a row up to m that is still visible in
 // listings after merging the replicas' copies. It advances the cursors.
-func (l *listMerger) groupHasLiveRow(heads []pageCursor, m keyBound) (live bool, err error) {
+func (l *listMerger) groupHasLiveRow(heads []pageCursor, m rangeCutoff) (live bool, err error) {
 	for !live && err == nil {
 		k := minCursorKey(heads, m)
 		if k == nil || !anyInGroup(heads) {
@@ -437,21 +437,9 @@ type pageCursor struct {
 	stop int // index of the first row after the current group
 }
 
-// keyBound is an optional inclusive upper bound on sort keys.
-type keyBound struct {
-	key  []byte
-	none bool
-}
-
-func (b *keyBound) lowerTo(k []byte) {
-	if b.none || bytes.Compare(k, b.key) < 0 {
-		b.key, b.none = k, false
-	}
-}
-
 // minEndKey returns the sort key up to which every replica's answer is complete.
-func minEndKey(heads []pageCursor) keyBound {
-	e := keyBound{none: true}
+func minEndKey(heads []pageCursor) rangeCutoff {
+	var e rangeCutoff
 	for i := range heads {
 		if !heads[i].whole {
 			e.lowerTo(heads[i].end)
@@ -461,14 +449,14 @@ func minEndKey(heads []pageCursor) keyBound {
 }
 
 // minCursorKey returns the lowest sort key at any cursor, or nil if there is no key up to b.
-func minCursorKey(heads []pageCursor, b keyBound) (k []byte) {
+func minCursorKey(heads []pageCursor, b rangeCutoff) (k []byte) {
 	for i := range heads {
 		h := &heads[i]
 		if h.at < len(h.rows) && (k == nil || bytes.Compare(h.rows[h.at].sort, k) < 0) {
 			k = h.rows[h.at].sort
 		}
 	}
-	if k != nil && !b.none && bytes.Compare(k, b.key) > 0 {
+	if k != nil && b.cut && bytes.Compare(k, b.edge) > 0 {
 		return nil
 	}
 	return k
@@ -476,10 +464,5 @@ func minCursorKey(heads []pageCursor, b keyBound) (k []byte) {
 
 // anyInGroup reports whether any cursor is still inside the current group.
 func anyInGroup(heads []pageCursor) bool {
-	for i := range heads {
-		if heads[i].at < heads[i].stop {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(heads, func(h pageCursor) bool { return h.at < h.stop })
 }

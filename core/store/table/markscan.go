@@ -10,16 +10,14 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/lib/kv/record"
 	"granary/core/store/table/replica"
 )
 
 // markScanPages is the number of pages that one call of MarkScan.Advance reads.
 const markScanPages = 32
 
-var (
-	keyMarkScan  = []byte(keyspace.MarkScan)
-	kindMarkScan = codec.Register(0x22, 1, "mark scan cursor")
-)
+var markScanRecord = record.Declare[markScanCursor](keyspace.MarkScan, codec.Register(0x22, 1, "mark scan cursor"), nil)
 
 // markScanCursor is the stored position of a MarkScan. It exists only while the cluster's replica sets need marks.
 type markScanCursor struct {
@@ -69,11 +67,7 @@ func (m *MarkScan[T]) Advance(ctx context.Context) error {
 			cursor.Tables++
 		}
 	}
-	raw, err := codec.Seal(kindMarkScan, 1, cursor)
-	if err != nil {
-		return err
-	}
-	return t.Store.KV().Update(ctx, func(w kv.Writer) error { w.Put(keyMarkScan, raw); return nil })
+	return markScanRecord.Save(ctx, t.Store.KV(), cursor)
 }
 
 // reset makes the scan start over when marks are needed again, because the writes until then get none.
@@ -83,7 +77,7 @@ func (m *MarkScan[T]) reset(ctx context.Context) error {
 	}
 	_, exists, err := m.loadCursor()
 	if exists {
-		err = m.Tables.Store.KV().Update(ctx, func(w kv.Writer) error { w.Delete(keyMarkScan); return nil })
+		err = m.Tables.Store.KV().Update(ctx, func(w kv.Writer) error { w.Delete(markScanRecord.Key); return nil })
 	}
 	m.isFinished, m.isReset = false, err == nil
 	return err
@@ -132,22 +126,9 @@ func (m *MarkScan[T]) markPage(ctx context.Context, tab replica.Table[T], from [
 
 // loadCursor returns the stored position. The scan starts over if that is missing or corrupt.
 func (m *MarkScan[T]) loadCursor() (cursor markScanCursor, exists bool, err error) {
-	err = m.Tables.Store.KV().View(func(r kv.Reader) error {
-		raw := bytes.Clone(r.Get(keyMarkScan))
-		exists = raw != nil
-		if saved, err := codec.Load[markScanCursor](raw, kindMarkScan); err == nil && saved.Tables >= 0 {
-			cursor = saved
-		}
-		return nil
-	})
-	return cursor, exists, err
-}
-
-// CheckMarkScanRecord validates the position of a MarkScan. known is false for any other key.
-func CheckMarkScanRecord(key, value []byte) (known bool, err error) {
-	if !bytes.Equal(key, keyMarkScan) {
-		return false, nil
+	cursor, exists, err = markScanRecord.Load(m.Tables.Store.KV())
+	if exists && (err != nil || cursor.Tables < 0) {
+		return markScanCursor{}, true, nil
 	}
-	_, err = codec.Load[markScanCursor](value, kindMarkScan)
-	return true, err
+	return cursor, exists, err
 }

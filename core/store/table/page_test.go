@@ -118,7 +118,7 @@ func TestAnswersAreChecked(t *testing.T) {
 // The response size is bounded for any request. A single row above the limit is still sent.
 func TestPageBytesAreBounded(t *testing.T) {
 	def := markDef()
-	def.Project = nil
+	def.Summary = nil
 	tab := replica.Register(&replica.Registry{}, def)
 	m := marks{}
 	for i := range 100 {

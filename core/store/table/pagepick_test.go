@@ -26,7 +26,9 @@ func TestPickMatchesDecodeAndEncode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := codec.Marshal(def.Project(o))
+		listed := object{Winner: o.Winner}
+		listed.Winner.Headers, listed.Winner.Blocks = nil, nil
+		want, err := codec.Marshal(listed)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -37,12 +37,11 @@ var kindItem = codec.Register(0xf6, 1, "item")
 
 func itemDef() replica.TableDef[item] {
 	return replica.TableDef[item]{
-		ID:      205,
-		Name:    "item",
-		Kind:    kindItem,
-		Version: 1,
-		PKLen:   1,
-		Join:    item.Join,
+		ID:    205,
+		Name:  "item",
+		Kind:  kindItem,
+		PKLen: 1,
+		Join:  item.Join,
 		VoteHooks: replica.VoteHooks[item]{
 			Last:    func(i item) replica.Head { return i.Last },
 			Decided: func(i item) replica.Ballot { return i.Decided },

@@ -115,12 +115,7 @@ func (t *Tables) collectRefusals(ctx context.Context, round *quorum.Round[*write
 }
 
 func allAcked(tallies []*quorum.Tally) bool {
-	for _, tally := range tallies {
-		if tally.Verdict(false) != quorum.Acked {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(tallies, func(tally *quorum.Tally) bool { return tally.Verdict(false) != quorum.Acked })
 }
 
 // newReplicaWriter returns the function that delivers an attempt to one replica. A replica whose call fails, even

@@ -27,11 +27,10 @@ type newerCell struct {
 func (c *testCluster) putNewer(n *testNode, v cell) (unchanged func() bool) {
 	registry := &replica.Registry{}
 	cells := replica.Register(registry, replica.TableDef[newerCell]{
-		ID:      n.cells.ID(),
-		Kind:    kindCell,
-		Version: 1,
-		PKLen:   1,
-		Join:    func(_, b newerCell) newerCell { return b },
+		ID:    n.cells.ID(),
+		Kind:  kindCell,
+		PKLen: 1,
+		Join:  func(_, b newerCell) newerCell { return b },
 		GCHooks: replica.GCHooks[newerCell]{
 			Newest:    newerCell.stamp,
 			Tombstone: func(c newerCell) bool { return c.Write >= wiped },

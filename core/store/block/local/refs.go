@@ -99,7 +99,6 @@ func RegisterTables(r *replica.Registry) *RefTable {
 		ID:        replica.BlockRef,
 		Name:      "block reference",
 		Kind:      kindRef,
-		Version:   1,
 		PKLen:     len(Hash{}),
 		Join:      refRow.Join,
 		ListHooks: replica.ListHooks[refRow]{Live: refRow.isLive},

@@ -119,7 +119,6 @@ func (t *Tables) registerChanges(to *replica.Registry) {
 		ID:        replica.Change,
 		Name:      "change",
 		Kind:      kindChange,
-		Version:   1,
 		PKLen:     pkLen,
 		Join:      ChangeRow.Join,
 		ListHooks: replica.ListHooks[ChangeRow]{Live: func(c ChangeRow) bool { return c.Acked == 0 }},

@@ -20,7 +20,7 @@ func growthOfObject(stored *ObjectRow, in ObjectRow) replica.Growth {
 	case !v.Exists() && !old.Exists() && v.Amended == (replica.Head{}):
 		return replica.AddsRecord // a repeated deletion adds an entry to the change feed
 	case v.Exists() && v.ID != old.ID && !isRestored,
-		v.ID == old.ID && sizeOfHeaders(v.Headers) > sizeOfHeaders(old.Headers):
+		v.ID == old.ID && SizeOfHeaders(v.Headers) > SizeOfHeaders(old.Headers):
 		return replica.AddsData
 	case v.Exists() && v.ID == old.ID && v.SourceAmended == old.SourceAmended:
 		// An amendment adds an entry to the change feed, unless it is only copied from a version row.
@@ -29,7 +29,8 @@ func growthOfObject(stored *ObjectRow, in ObjectRow) replica.Growth {
 	return replica.InPlace
 }
 
-func sizeOfHeaders(headers []Header) (size int) {
+// SizeOfHeaders returns the total length of the names and values, in bytes.
+func SizeOfHeaders(headers []Header) (size int) {
 	for _, h := range headers {
 		size += len(h.Name) + len(h.Value)
 	}

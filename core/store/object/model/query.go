@@ -161,7 +161,10 @@ func (s QueryServer) FetchNextVersion(r *replica.Reader, after []byte) ([]replic
 	if err != nil || !v.IsListable() {
 		return nil, err
 	}
-	row, err := s.rows.Versions.EncodeRow(v.SortKey(ObjectKeyOf(after)), ObjectRow{Winner: v}.projectForListing())
+	row, err := s.rows.Versions.EncodeRow(v.SortKey(ObjectKeyOf(after)), ObjectRow{Winner: v})
+	if err == nil {
+		row.Value, _, err = projectEncodedObject(nil, row.Value)
+	}
 	return []replica.Row{row}, err
 }
 

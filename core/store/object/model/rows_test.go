@@ -252,3 +252,26 @@ func TestGolden(t *testing.T) {
 	}
 	golden.Check(t, filepath.Join("testdata", "rows.hex"), all.String())
 }
+
+// projectForListing is the naive counterpart of projectEncodedObject.
+func (o ObjectRow) projectForListing() ObjectRow {
+	v := o.Winner
+	return ObjectRow{Winner: Version{
+		ID:          v.ID,
+		Stamp:       v.Stamp,
+		State:       v.State,
+		Size:        v.Size,
+		ETag:        v.ETag,
+		Checksums:   v.Checksums,
+		Class:       v.Class,
+		Chain:       v.Chain,
+		Amended:     v.Amended,
+		Versioning:  v.Versioning,
+		LockChanged: v.LockChanged,
+		Pending:     v.Pending,
+		Modified:    v.Modified,
+		Renamed:     v.Renamed,
+		Former:      v.Former,
+		Original:    v.Original,
+	}}
+}

@@ -53,10 +53,8 @@ func (v VersionID) PartOwner(i int) block.Owner {
 // NewID returns a random ID for a version, a block owner or a change.
 func NewID(env rt.Env) (id [16]byte) {
 	r := env.Rand("object/id")
-	a, b := r.Uint64(), r.Uint64()
-	for i := range 8 {
-		id[i], id[8+i] = byte(a>>(8*i)), byte(b>>(8*i))
-	}
+	binary.LittleEndian.PutUint64(id[:], r.Uint64())
+	binary.LittleEndian.PutUint64(id[8:], r.Uint64())
 	return id
 }
 

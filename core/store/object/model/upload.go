@@ -342,15 +342,11 @@ func skipParts(sort []byte) []byte {
 
 // ParseUploadSortKey parses the sort key of an upload row; ok is false for a part attempt.
 func ParseUploadSortKey(sort []byte) (k Key, id UploadID, ok bool) {
-	n := len(sort) - len(id) - 1
-	if n < 2 || sort[len(sort)-1] != sortUpload {
+	prefix, ok := bytes.CutSuffix(sort, []byte{sortUpload})
+	if !ok {
 		return "", id, false
 	}
-	end := bytes.Index(sort[:n], []byte{0, 0})
-	if end != n-2 {
-		return "", id, false
-	}
-	return Key(UnescapePrefix(sort[:end])), UploadID(sort[n : n+len(id)]), true
+	return ParseGarbageSortKey(prefix) // which also consists of a key and an ID
 }
 
 // UploadPrefix returns the sort key prefix shared by an upload and its part attempts.

@@ -164,14 +164,13 @@ func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []re
 // do not vote on timestamps: a version is written once and changed only by conditional writes.
 func (t *Tables) registerVersions(to *replica.Registry) {
 	t.Versions = replica.Register(to, replica.TableDef[ObjectRow]{
-		ID:      replica.Version,
-		Name:    "version",
-		Kind:    kindVersion,
-		Version: 1,
-		PKLen:   pkLen,
-		Join:    t.JoinVersions,
-		Index:   indexVersion,
-		Clone:   ObjectRow.clone,
+		ID:    replica.Version,
+		Name:  "version",
+		Kind:  kindVersion,
+		PKLen: pkLen,
+		Join:  t.JoinVersions,
+		Index: indexVersion,
+		Clone: ObjectRow.clone,
 		VoteHooks: replica.VoteHooks[ObjectRow]{
 			Last:      func(o ObjectRow) replica.Head { return o.Winner.Head() },
 			Amends:    ObjectRow.amendedNullVersion,
@@ -181,7 +180,6 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 		},
 		ListHooks: replica.ListHooks[ObjectRow]{
 			Live:     func(o ObjectRow) bool { return o.Winner.IsListable() },
-			Project:  ObjectRow.projectForListing,
 			Summary:  projectEncodedVersion,
 			Foldable: EscapedKeyLen,
 			Unfinished: func(row []byte) bool {
@@ -509,10 +507,7 @@ func VersionIDOf(sort []byte) string {
 	if !ok {
 		return NullVersion
 	}
-	if [BallotOrderLen]byte(order[BallotOrderLen:]) == [BallotOrderLen]byte{} {
-		return base64.RawURLEncoding.EncodeToString(order[:BallotOrderLen])
-	}
-	return base64.RawURLEncoding.EncodeToString(order[:])
+	return base64.RawURLEncoding.EncodeToString(order.Bytes())
 }
 
 // VersionRef identifies one state of a version.

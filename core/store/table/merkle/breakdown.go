@@ -101,12 +101,7 @@ func (t Tree) CorrectBreakdown(key []byte) { t.recountBreakdown(key, t.hashAsSto
 // the other parts of the digests, which the repair of a corrupt row may need.
 func (t Tree) recountBreakdown(key []byte, hash RowHashFunc) (rows int) {
 	from, recorded := recordedRange(t, key)
-	var actual Breakdown
-	t.Ascend(from, endOfRange(t, key), func(k, stored []byte) bool {
-		actual = actual.add(hash(k, stored).Usage.Breakdown)
-		rows++
-		return true
-	})
-	t.addToCoveringDigests(key, Digest{Usage: Usage{Breakdown: actual.sub(recorded.Usage.Breakdown)}})
-	return rows
+	actual := sumRows(t, hash, from, endOfRange(t, key))
+	t.addToCoveringDigests(key, Digest{Usage: Usage{Breakdown: actual.Usage.Breakdown.sub(recorded.Usage.Breakdown)}})
+	return int(actual.Rows)
 }

@@ -24,11 +24,7 @@ func FindMiscountedRanges(r kv.Reader, hash RowHashFunc, from, end []byte) (keys
 	keys = slices.DeleteFunc(keys, func(group []byte) bool { return computeCorrection(r, hash, group) == Digest{} })
 
 	for bytes.Compare(from, end) < 0 {
-		var key []byte
-		r.AscendKeys(from, end, func(k []byte) bool {
-			key = bytes.Clone(k)
-			return false
-		})
+		key := kv.FirstKey(r, from, end)
 		if key == nil {
 			break
 		}
@@ -54,12 +50,7 @@ func computeCorrection(r kv.Reader, hash RowHashFunc, key []byte) Digest {
 		return Digest{} // the range is empty, or its table is excluded from the tree
 	}
 
-	hash = hash.withCursor(loadBreakdownCursor(r))
-	var actual Digest
-	r.Ascend(from, endOfRange(r, key), func(k, stored []byte) bool {
-		actual = actual.Add(hash(k, stored))
-		return true
-	})
+	actual := sumRows(r, hash.withCursor(loadBreakdownCursor(r)), from, endOfRange(r, key))
 	if actual.Rows != recorded.Rows {
 		return Digest{}
 	}

@@ -150,11 +150,7 @@ func (t Tree) splitRange(level int, key []byte, row Digest) {
 	from := append(bytes.Clone(key), 0)
 	end := nextRangeStart(t, level, from, kv.PrefixEnd(rowkey.GroupPrefix(key)))
 	if level == levelRange {
-		hash := t.hashAsStored()
-		t.Ascend(from, end, func(k, stored []byte) bool {
-			all = all.Add(hash(k, stored))
-			return true
-		})
+		all = all.Add(sumRows(t, t.hashAsStored(), from, end))
 	} else {
 		all = sumDigests(t, level-1, key, end)
 	}
@@ -243,6 +239,15 @@ func nextRangeStart(r kv.Reader, level int, from, end []byte) []byte {
 func sumDigests(r kv.Reader, level int, from, end []byte) (all Digest) {
 	r.Ascend(recordKey(level, from), recordEnd(level, end), func(_, v []byte) bool {
 		all = all.Add(decode(v))
+		return true
+	})
+	return all
+}
+
+// sumRows hashes the rows in [from, end), and returns the sum.
+func sumRows(r kv.Reader, hash RowHashFunc, from, end []byte) (all Digest) {
+	r.Ascend(from, end, func(k, stored []byte) bool {
+		all = all.Add(hash(k, stored))
 		return true
 	})
 	return all

@@ -44,7 +44,8 @@ func (v View) Digest(at rowkey.Range) (all Digest) {
 
 	for _, g := range edges {
 		// The range of a global table is narrower than its group, but has all of the group's rows.
-		if g.group.Rows > v.ListMax && !v.hasRow(rowkey.GroupPrefix(g.Lo), g.Lo) && !v.hasRow(g.Hi, g.end) {
+		if g.group.Rows > v.ListMax && kv.FirstKey(v, rowkey.GroupPrefix(g.Lo), g.Lo) == nil &&
+			kv.FirstKey(v, g.Hi, g.end) == nil {
 			all = all.Add(g.group)
 		} else {
 			all = all.Add(v.sumWithinGroup(levelBroad, g.Lo, g.Hi, g.end))
@@ -58,15 +59,6 @@ func (v View) Digest(at rowkey.Range) (all Digest) {
 func (v View) RecordedRange(key []byte) Fingerprint {
 	_, d := recordedRange(v.Reader, key)
 	return d.Fingerprint()
-}
-
-// hasRow reports whether there is a row in [lo, hi).
-func (v View) hasRow(lo, hi []byte) (found bool) {
-	v.Ascend(lo, hi, func(_, _ []byte) bool {
-		found = true
-		return false
-	})
-	return found
 }
 
 // eachGroup calls f for each group that overlaps a key range, in order, passing the overlap and the digest of
@@ -103,11 +95,7 @@ func (v View) AscendGroups(f func(start []byte, d Digest)) {
 // digests of the given level and below.
 func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {
 	if level == 0 {
-		v.Ascend(lo, hi, func(k, stored []byte) bool {
-			all = all.Add(v.Hash(k, stored))
-			return true
-		})
-		return all
+		return sumRows(v, v.Hash, lo, hi)
 	}
 
 	first := nextRangeStart(v, level, lo, hi)

@@ -49,7 +49,6 @@ func markDef(id replica.TableID, name string) replica.TableDef[mark] {
 		ID:         id,
 		Name:       name,
 		Kind:       kindMark,
-		Version:    1,
 		PKLen:      1,
 		Join:       mark.join,
 		SpaceHooks: replica.SpaceHooks[mark]{Data: func(m mark) bool { return m.Pad != nil }},

@@ -182,12 +182,8 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key []byte, remains peerR
 // markIncomplete stores readable rows again, which records that one of their dependents is missing.
 func (r *Repairer) markIncomplete(tx *replica.Tx, keys [][]byte) error {
 	for _, key := range keys {
-		s, _, err := r.rows.Registry().ParseKey(key)
-		if err != nil {
-			return err
-		}
 		stored := bytes.Clone(tx.Records().Get(key))
-		row, err := s.Unseal(stored)
+		s, row, err := r.rows.Registry().Unseal(key, stored)
 		if err != nil {
 			return replica.WrapUnreadable(key, err)
 		}

@@ -40,12 +40,7 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 // lacksOnlyDependents reports whether the row that was just pulled equals the local one. If their digests differ
 // nevertheless, the peer lacks some dependents.
 func (s *syncSession) lacksOnlyDependents(snap kv.Reader, theirs merkle.Leaf) bool {
-	schema, _, err := s.r.rows.Registry().ParseKey(theirs.Key)
-	stored := snap.Get(theirs.Key)
-	if err != nil || stored == nil {
-		return false
-	}
-	row, err := schema.Unseal(stored)
+	_, row, err := s.r.rows.Registry().Unseal(theirs.Key, snap.Get(theirs.Key)) // also fails if the row is missing
 	return err == nil && merkle.DigestOfRow(theirs.Key, row, false).Sum == s.pulledSums[string(theirs.Key)]
 }
 

@@ -330,10 +330,7 @@ func (rs *rowScrubber) hasDependentMismatch(snap kv.Reader, key, stored []byte) 
 
 // checkReadable returns codec.ErrCorrupt, codec.ErrReadFailed or nil. It reports an unsupported row to the operator.
 func (rs *rowScrubber) checkReadable(key, stored []byte) error {
-	s, _, err := rs.r.rows.Registry().ParseKey(key)
-	if err == nil {
-		_, err = s.Unseal(stored)
-	}
+	_, _, err := rs.r.rows.Registry().Unseal(key, stored)
 	if errors.Is(err, replica.ErrUnsupportedRow) {
 		rs.r.rows.ReportRowError(replica.WrapUnreadable(key, err))
 	}

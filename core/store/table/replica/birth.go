@@ -229,9 +229,6 @@ func (s *Store) ConfirmRanges(ctx context.Context, ranges []BirthRange, admit fu
 
 // checkReadable returns an error if the stored row at a local key could not be collected because it is damaged.
 func (s *Store) checkReadable(r kv.Reader, key []byte) error {
-	schema, _, err := s.registry.ParseKey(key)
-	if err == nil {
-		_, err = schema.Unseal(r.Get(key))
-	}
+	_, _, err := s.registry.Unseal(key, r.Get(key))
 	return WrapUnreadable(key, err)
 }

@@ -48,11 +48,7 @@ func Check(r kv.Reader, registry *Registry, fault func(format string, args ...an
 
 // CheckChecksum is the part of Check that verifies a row by itself, against its checksum.
 func CheckChecksum(registry *Registry, key, stored []byte) error {
-	s, _, err := registry.ParseKey(key)
-	if err == nil {
-		_, err = s.Unseal(stored)
-	}
-	if err != nil {
+	if _, _, err := registry.Unseal(key, stored); err != nil {
 		return fmt.Errorf("row %.160x: %w", key, err)
 	}
 	return nil
@@ -133,9 +129,12 @@ func (t *typedTable[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 	for from := []byte{rowkey.First}; from != nil; {
 		var next []byte
 		r.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
-			if len(key) < rowkey.GroupLen+t.def.PKLen || TableID(rowkey.Table(key)) != t.def.ID {
-				next = t.nextCandidateKey(key)
+			if len(key) >= rowkey.GroupLen && TableID(rowkey.Table(key)) != t.def.ID {
+				next = NextTableKey(key, byte(t.def.ID), nil)
 				return false
+			}
+			if len(key) < rowkey.GroupLen+t.def.PKLen { // truncated key
+				return true
 			}
 			row, err := t.Unseal(stored)
 			if err != nil {
@@ -174,7 +173,7 @@ func (t *typedTable[T]) InsertKV(w kv.Writer, pk, sort []byte, v T) error {
 	if err != nil {
 		return err
 	}
-	sealed, err := codec.Seal(t.def.Kind, t.def.Version, storedRow{Row: row})
+	sealed, err := t.seal(storedRow{Row: row})
 	if err != nil {
 		return err
 	}
@@ -183,25 +182,6 @@ func (t *typedTable[T]) InsertKV(w kv.Writer, pk, sort []byte, v T) error {
 	w.Put(key, sealed)
 	updateIndexes(w, nil, t.indexKeys(key, v))
 	return nil
-}
-
-// nextCandidateKey returns the lowest key after key at which this table can have rows, or nil if there is no
-// such key. key must not be a row of this table.
-func (t *typedTable[T]) nextCandidateKey(key []byte) []byte {
-	if len(key) < rowkey.GroupLen {
-		return append(bytes.Clone(key), 0)
-	}
-	if TableID(rowkey.Table(key)) < t.def.ID {
-		return append(bytes.Clone(key[:rowkey.GroupLen-1]), byte(t.def.ID))
-	}
-	if TableID(rowkey.Table(key)) == t.def.ID { // truncated key
-		return append(bytes.Clone(key), 0)
-	}
-	next := kv.PrefixEnd(key[:rowkey.GroupLen-1])
-	if len(next) == 0 {
-		return nil
-	}
-	return append(next, 0)
 }
 
 // CheckRecord validates a node-local record (not a row) of this package or of package merkle. known is false

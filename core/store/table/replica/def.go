@@ -6,17 +6,16 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// TableDef describes a table whose rows are values of type T. A minimal table sets ID, Name, Kind, Version, PKLen
-// and Join. Each embedded group of hooks enables one optional feature.
+// TableDef describes a table whose rows are values of type T. A minimal table sets ID, Name, Kind, PKLen and
+// Join. Each embedded group of hooks enables one optional feature.
 //
 // Hooks must be deterministic. They may read and change only the transaction that they are given.
 type TableDef[T any] struct {
 	// ID identifies the table in keys and messages, and Name in errors and reports.
 	ID   TableID
 	Name string
-	// Kind and Version label the encoding of stored rows; see package codec.
-	Kind    codec.Kind
-	Version uint8
+	// Kind labels the encoding of stored rows, which are written in its newest version; see package codec.
+	Kind codec.Kind
 	// PKLen is the length of the partition key in bytes.
 	PKLen int
 	// Global replicates every row to every node. The partition key is then GlobalPK.
@@ -80,12 +79,10 @@ type VoteHooks[T any] struct {
 type ListHooks[T any] struct {
 	// Live reports whether listings include the row.
 	Live func(T) bool
-	// Project clears the fields that listings omit. Replicas project before the coordinator joins, so Project
-	// must keep the fields that Join and Live depend on, in particular timestamps and IDs:
-	// Join(Project(a), Project(b)) and Join(a, b) must look the same in a listing.
-	Project func(T) T
-	// Summary is an optional fast path for Live and Project that works on the encoded row; see PickSubset and
-	// PickUint. It appends to dst exactly the encoding of Project's result.
+	// Summary appends to dst the projection of an encoded row, which lacks the fields that listings omit, and
+	// returns the result of Live; see PickSubset and PickUint. Replicas project before the coordinator joins, so it
+	// must keep the fields that Join and Live depend on, in particular timestamps and IDs: the join of two
+	// projections and the projection of the join must look the same in a listing.
 	Summary func(dst, row []byte) (projected []byte, live bool, err error)
 	// Unfinished reports whether a projected row that is not live records a deletion that readers must finish.
 	// Listings report the sort keys of such rows, and never replace them with a digest.

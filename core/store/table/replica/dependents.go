@@ -62,7 +62,7 @@ func (t *typedTable[T]) correctDependentMismatch(tx *Tx, key, stored []byte) err
 	if err != nil {
 		return err
 	}
-	sealed, err := codec.Seal(t.def.Kind, t.def.Version, rec)
+	sealed, err := t.seal(rec)
 	if err != nil {
 		return err
 	}

@@ -26,12 +26,11 @@ var kindHighScore = codec.Register(0xf9, 1, "high score")
 func ExampleTableDef() {
 	var registry replica.Registry
 	scores := replica.Register(&registry, replica.TableDef[highScore]{
-		ID:      250,
-		Name:    "high score",
-		Kind:    kindHighScore,
-		Version: 1,
-		PKLen:   4,
-		Join:    func(a, b highScore) highScore { return highScore{max(a.Points, b.Points)} },
+		ID:    250,
+		Name:  "high score",
+		Kind:  kindHighScore,
+		PKLen: 4,
+		Join:  func(a, b highScore) highScore { return highScore{max(a.Points, b.Points)} },
 	})
 
 	withStore(&registry, func(ctx context.Context, store *replica.Store) error {

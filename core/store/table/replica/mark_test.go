@@ -25,7 +25,7 @@ var kindMark = codec.Register(0xf1, 1, "mark")
 var markPK = []byte("p")
 
 func markDef() TableDef[mark] {
-	return TableDef[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join}
+	return TableDef[mark]{ID: 200, Name: "mark", Kind: kindMark, PKLen: 1, Join: mark.Join}
 }
 
 func choose[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }

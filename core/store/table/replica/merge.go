@@ -376,7 +376,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	}
 
 	if !unchangedDependent {
-		stored, err := codec.Seal(t.def.Kind, t.def.Version, rec)
+		stored, err := t.seal(rec)
 		if err != nil {
 			return quorum.WriteAnswer{}, err
 		}

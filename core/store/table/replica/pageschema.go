@@ -1,7 +1,5 @@
 package replica
 
-import "granary/core/lib/codec"
-
 // ProjectForListing appends the listing projection of a stored row to dst, and reports whether the row is live.
 func (t *typedTable[T]) ProjectForListing(dst, stored []byte) (projected []byte, live bool, err error) {
 	row, err := t.Unseal(stored)
@@ -9,24 +7,11 @@ func (t *typedTable[T]) ProjectForListing(dst, stored []byte) (projected []byte,
 		return dst, false, err
 	}
 
-	switch {
-	case t.def.Summary != nil:
+	if t.def.Summary != nil {
 		return t.def.Summary(dst, row)
-	case t.def.Live == nil && t.def.Project == nil:
-		return append(dst, row...), true, nil
 	}
-
-	v, err := t.Decode(row)
-	if err != nil {
-		return dst, false, err
-	}
-
-	live = t.def.Live == nil || t.def.Live(v)
-	if t.def.Project == nil {
-		return append(dst, row...), live, nil
-	}
-	dst, err = codec.Append(dst, t.def.Project(v))
-	return dst, live, err
+	live, err = t.Visible(row)
+	return append(dst, row...), live, err
 }
 
 // Visible reports whether an encoded row appears in listings, according to the table's Live hook.

@@ -53,13 +53,12 @@ func RangeTombstoneKeys() rowkey.Range { return globalRange(RangeTombstone) }
 // RegisterRangeTombstones adds the table that all tables with BirthHooks need.
 func RegisterRangeTombstones(r *Registry) {
 	r.rangeTombstones = Register(r, TableDef[rangeTombstoneRow]{
-		ID:      RangeTombstone,
-		Name:    "range tombstone",
-		Kind:    kindRangeTombstone,
-		Version: 1,
-		PKLen:   1,
-		Global:  true,
-		Join:    func(a, _ rangeTombstoneRow) rangeTombstoneRow { return a },
+		ID:     RangeTombstone,
+		Name:   "range tombstone",
+		Kind:   kindRangeTombstone,
+		PKLen:  1,
+		Global: true,
+		Join:   func(a, _ rangeTombstoneRow) rangeTombstoneRow { return a },
 		TxHooks: TxHooks[rangeTombstoneRow]{
 			OnMerge: func(tx *Tx, at Address, _ *rangeTombstoneRow, _, _ rangeTombstoneRow) error {
 				return tx.applyRangeTombstone(at.Sort)

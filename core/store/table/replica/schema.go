@@ -191,6 +191,16 @@ func (r *Registry) ParseKey(key []byte) (s Schema, at Address, err error) {
 	return s, addressFromKey(key, n), nil
 }
 
+// Unseal returns the table of a local key, and the encoded row in the record that is stored under it.
+//
+// Errors: those of ParseKey and Schema.Unseal.
+func (r *Registry) Unseal(key, stored []byte) (s Schema, row []byte, err error) {
+	if s, _, err = r.ParseKey(key); err == nil {
+		row, err = s.Unseal(stored)
+	}
+	return s, row, err
+}
+
 func addressFromKey(key []byte, pkLen int) Address {
 	return Address{PK: key[rowkey.GroupLen : rowkey.GroupLen+pkLen], Sort: key[rowkey.GroupLen+pkLen:]}
 }

@@ -128,7 +128,7 @@ func (t *typedTable[T]) storeMark(w kv.Writer, key []byte, head Head) error {
 		return nil
 	}
 	rec.StoredInLayout, rec.IsMarked = 0, true
-	if stored, err = codec.Seal(t.def.Kind, t.def.Version, rec); err == nil {
+	if stored, err = t.seal(rec); err == nil {
 		w.Put(key, stored)
 	}
 	return err

@@ -78,11 +78,7 @@ func (s *Store) listRowsToDrop(r kv.Reader, at rowkey.Range, limit int) (keys []
 	}
 
 	for len(keys) < limit && bytes.Compare(at.Lo, at.Hi) < 0 {
-		var first []byte // the first row under the next prefix
-		r.AscendKeys(at.Lo, at.Hi, func(key []byte) bool {
-			first = bytes.Clone(key)
-			return false
-		})
+		first := kv.FirstKey(r, at.Lo, at.Hi) // the first row under the next prefix
 		if first == nil {
 			break
 		}

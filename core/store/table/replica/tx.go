@@ -181,11 +181,7 @@ func (t *typedTable[T]) SortKeys(r *Reader, start, end []byte) (sorts [][]byte) 
 // HasRowInRange implements Table.
 func (t *typedTable[T]) HasRowInRange(r *Reader, start, end []byte) (found bool) {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
-	r.kv.AscendKeys(lo, hi, func([]byte) bool {
-		found = true
-		return false
-	})
-	return found
+	return kv.FirstKey(r.kv, lo, hi) != nil
 }
 
 // KeyBounds returns the local key range of the sort keys [start, end) of one table.

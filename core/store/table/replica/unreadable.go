@@ -219,7 +219,7 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 		t.recordCompleteness(tx.store, &tx.Reader, at, &rec, whole)
 	}
 
-	sealed, err := codec.Seal(t.def.Kind, t.def.Version, rec)
+	sealed, err := t.seal(rec)
 	if err != nil {
 		return digest, err
 	}

@@ -54,6 +54,11 @@ func (t *typedTable[T]) Unseal(stored []byte) ([]byte, error) {
 	return row, nil
 }
 
+// seal encodes the stored record of a row.
+func (t *typedTable[T]) seal(rec storedRow) ([]byte, error) {
+	return codec.Seal(t.def.Kind, t.def.Kind.NewestVersion(), rec)
+}
+
 // openRecord verifies a stored record, except for the format of the row in it, and returns that row.
 func (t *typedTable[T]) openRecord(stored []byte) ([]byte, error) {
 	_, payload, err := codec.Open(stored, t.def.Kind)

@@ -79,10 +79,8 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 	if tx.voteAgain {
 		return quorum.WriteAnswer{Vote: quorum.Superseded, Head: head.RootStamp()}
 	}
-	for _, v := range rec.Votes {
-		if v == in {
-			return quorum.WriteAnswer{Vote: quorum.Newest}
-		}
+	if slices.Contains(rec.Votes, in) {
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	}
 
 	// Either vote could contradict a forgotten one, so abstain.
