@@ -128,7 +128,11 @@ func (p *page) settings() {
 		if s.Code != "" {
 			answer = strconv.Itoa(s3err.CodeByName[s.Code].Status) + " " + s.Code
 		}
-		p.row(strings.Join(s.Names, ", "), "`"+s.Param+"`", answer, s.Note)
+		names := "Get" + s.Name + ", Put" + s.Name
+		if s.HasDelete {
+			names += ", Delete" + s.Name
+		}
+		p.row(names, "`"+s.Param+"`", answer, s.Note)
 	}
 }
 

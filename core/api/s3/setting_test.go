@@ -13,7 +13,7 @@ import (
 // with that value, and that Delete leaves the default.
 func TestFixedSettings(t *testing.T) {
 	for _, s := range operation.FixedSettings {
-		t.Run(s.Names[0], func(t *testing.T) {
+		t.Run("Get"+s.Name, func(t *testing.T) {
 			w := newWorld(t)
 			target := "/bucket?" + s.Param
 			shows := func() {
@@ -34,7 +34,7 @@ func TestFixedSettings(t *testing.T) {
 			}
 			w.refused(501, "NotImplemented", ask{method: "PUT", target: target})
 			w.refused(501, "NotImplemented", ask{method: "PUT", target: target, body: "<Other/>"})
-			if len(s.Names) > 2 {
+			if s.HasDelete {
 				w.must(204, ask{method: "DELETE", target: target})
 			}
 			shows()

@@ -64,9 +64,10 @@ func (o *Operation) IsImplemented() bool { return o.Action != "" }
 // FixedSetting is an S3 bucket setting that has a fixed value in granary. Get returns the value, and a Put of
 // exactly that value succeeds, as does Delete, which restores the default. Any other Put is rejected.
 type FixedSetting struct {
-	Param  string   // the sub-resource parameter
-	Action string   // the required policy action, without the prefix s3:Get or s3:Put
-	Names  []string // of the Get and Put operations and, if S3 has one, the Delete operation
+	Param     string // the sub-resource parameter
+	Action    string // the required policy action, without the prefix s3:Get or s3:Put
+	Name      string // of its operations, without the verb
+	HasDelete bool   // S3 has a Delete operation besides Get and Put
 	// Document is the setting's value, without namespaces and whitespace. It is empty if no document describes
 	// granary's behavior.
 	Document string
@@ -90,30 +91,51 @@ func define(o Operation) *Operation {
 	return &o
 }
 
+// subresource describes a part of a bucket or an object that GET reads, PUT replaces with a document, and DELETE
+// removes.
+type subresource struct {
+	Operation // what these operations share; Name lacks the verb
+	// The actions that they require. Delete is empty if S3 has no such operation.
+	Get, Put, Delete policy.Action
+}
+
+// defineSubresource adds the operations of a sub-resource to the index. deleteOp is nil if it has none.
+func defineSubresource(s subresource) (getOp, putOp, deleteOp *Operation) {
+	defineVerb := func(verb, method string, action policy.Action, body Body) *Operation {
+		o := s.Operation
+		o.Name = verb + s.Name
+		o.Method = method
+		o.Action = action
+		o.Body = body
+		return define(o)
+	}
+	getOp = defineVerb("Get", get, s.Get, 0)
+	putOp = defineVerb("Put", put, s.Put, Document)
+	if s.Delete != "" {
+		deleteOp = defineVerb("Delete", del, s.Delete, 0)
+	}
+	return getOp, putOp, deleteOp
+}
+
 func init() {
 	for _, o := range NotImplemented {
 		define(o)
 	}
 	for i := range FixedSettings {
-		s := &FixedSettings[i]
-		for n, name := range s.Names {
-			o := Operation{
-				Name:    name,
-				Method:  [...]string{get, put, del}[n],
-				Level:   AtBucket,
-				Param:   s.Param,
-				Action:  policy.Action("s3:Put" + s.Action),
-				Setting: true,
-				Fixed:   s,
-			}
-			switch o.Method {
-			case get:
-				o.Action = policy.Action("s3:Get" + s.Action)
-			case put:
-				o.Body = Document
-			}
-			define(o)
+		fixed := &FixedSettings[i]
+		s := subresource{
+			Name:    fixed.Name,
+			Level:   AtBucket,
+			Param:   fixed.Param,
+			Setting: true,
+			Fixed:   fixed,
+			Get:     policy.Action("s3:Get" + fixed.Action),
+			Put:     policy.Action("s3:Put" + fixed.Action),
 		}
+		if fixed.HasDelete {
+			s.Delete = s.Put
+		}
+		defineSubresource(s)
 	}
 }
 

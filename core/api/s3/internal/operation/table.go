@@ -38,50 +38,22 @@ var (
 		Action: "s3:GetBucketLocation",
 	})
 
-	GetBucketCors = define(Operation{
-		Name:   "GetBucketCors",
-		Method: get,
+	GetBucketCors, PutBucketCors, DeleteBucketCors = defineSubresource(subresource{
+		Name:   "BucketCors",
 		Level:  AtBucket,
 		Param:  "cors",
-		Action: "s3:GetBucketCORS",
-	})
-	PutBucketCors = define(Operation{
-		Name:   "PutBucketCors",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "cors",
-		Action: "s3:PutBucketCORS",
-		Body:   Document,
-	})
-	DeleteBucketCors = define(Operation{
-		Name:   "DeleteBucketCors",
-		Method: del,
-		Level:  AtBucket,
-		Param:  "cors",
-		Action: "s3:PutBucketCORS",
+		Get:    "s3:GetBucketCORS",
+		Put:    "s3:PutBucketCORS",
+		Delete: "s3:PutBucketCORS",
 	})
 
-	GetBucketWebsite = define(Operation{
-		Name:   "GetBucketWebsite",
-		Method: get,
+	GetBucketWebsite, PutBucketWebsite, DeleteBucketWebsite = defineSubresource(subresource{
+		Name:   "BucketWebsite",
 		Level:  AtBucket,
 		Param:  "website",
-		Action: "s3:GetBucketWebsite",
-	})
-	PutBucketWebsite = define(Operation{
-		Name:   "PutBucketWebsite",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "website",
-		Action: "s3:PutBucketWebsite",
-		Body:   Document,
-	})
-	DeleteBucketWebsite = define(Operation{
-		Name:   "DeleteBucketWebsite",
-		Method: del,
-		Level:  AtBucket,
-		Param:  "website",
-		Action: "s3:DeleteBucketWebsite",
+		Get:    "s3:GetBucketWebsite",
+		Put:    "s3:PutBucketWebsite",
+		Delete: "s3:DeleteBucketWebsite",
 	})
 
 	ListObjects = define(Operation{
@@ -216,97 +188,42 @@ var (
 		Action: "s3:ListMultipartUploadParts",
 	})
 
-	GetBucketEncryption = define(Operation{
-		Name:    "GetBucketEncryption",
-		Method:  get,
+	GetBucketEncryption, PutBucketEncryption, DeleteBucketEncryption = defineSubresource(subresource{
+		Name:    "BucketEncryption",
 		Level:   AtBucket,
 		Param:   "encryption",
-		Action:  "s3:GetEncryptionConfiguration",
 		Setting: true,
-	})
-	PutBucketEncryption = define(Operation{
-		Name:    "PutBucketEncryption",
-		Method:  put,
-		Level:   AtBucket,
-		Param:   "encryption",
-		Action:  "s3:PutEncryptionConfiguration",
-		Setting: true,
-		Body:    Document,
-	})
-	DeleteBucketEncryption = define(Operation{
-		Name:    "DeleteBucketEncryption",
-		Method:  del,
-		Level:   AtBucket,
-		Param:   "encryption",
-		Action:  "s3:PutEncryptionConfiguration",
-		Setting: true,
+		Get:     "s3:GetEncryptionConfiguration",
+		Put:     "s3:PutEncryptionConfiguration",
+		Delete:  "s3:PutEncryptionConfiguration",
 	})
 
-	GetBucketNotification = define(Operation{
-		Name:    "GetBucketNotificationConfiguration",
-		Method:  get,
+	GetBucketNotification, PutBucketNotification, _ = defineSubresource(subresource{
+		Name:    "BucketNotificationConfiguration",
 		Level:   AtBucket,
 		Param:   "notification",
-		Action:  "s3:GetBucketNotification",
 		Setting: true,
-	})
-	PutBucketNotification = define(Operation{
-		Name:    "PutBucketNotificationConfiguration",
-		Method:  put,
-		Level:   AtBucket,
-		Param:   "notification",
-		Action:  "s3:PutBucketNotification",
-		Setting: true,
-		Body:    Document,
+		Get:     "s3:GetBucketNotification",
+		Put:     "s3:PutBucketNotification",
 	})
 
-	GetBucketOwnership = define(Operation{
-		Name:    "GetBucketOwnershipControls",
-		Method:  get,
+	GetBucketOwnership, PutBucketOwnership, DeleteBucketOwnership = defineSubresource(subresource{
+		Name:    "BucketOwnershipControls",
 		Level:   AtBucket,
 		Param:   "ownershipControls",
-		Action:  "s3:GetBucketOwnershipControls",
 		Setting: true,
-	})
-	PutBucketOwnership = define(Operation{
-		Name:    "PutBucketOwnershipControls",
-		Method:  put,
-		Level:   AtBucket,
-		Param:   "ownershipControls",
-		Action:  "s3:PutBucketOwnershipControls",
-		Setting: true,
-		Body:    Document,
-	})
-	DeleteBucketOwnership = define(Operation{
-		Name:    "DeleteBucketOwnershipControls",
-		Method:  del,
-		Level:   AtBucket,
-		Param:   "ownershipControls",
-		Action:  "s3:PutBucketOwnershipControls",
-		Setting: true,
+		Get:     "s3:GetBucketOwnershipControls",
+		Put:     "s3:PutBucketOwnershipControls",
+		Delete:  "s3:PutBucketOwnershipControls",
 	})
 
-	GetBucketPolicy = define(Operation{
-		Name:   "GetBucketPolicy",
-		Method: get,
+	GetBucketPolicy, PutBucketPolicy, DeleteBucketPolicy = defineSubresource(subresource{
+		Name:   "BucketPolicy",
 		Level:  AtBucket,
 		Param:  "policy",
-		Action: policy.GetBucketPolicy,
-	})
-	PutBucketPolicy = define(Operation{
-		Name:   "PutBucketPolicy",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "policy",
-		Action: policy.PutBucketPolicy,
-		Body:   Document,
-	})
-	DeleteBucketPolicy = define(Operation{
-		Name:   "DeleteBucketPolicy",
-		Method: del,
-		Level:  AtBucket,
-		Param:  "policy",
-		Action: policy.DeleteBucketPolicy,
+		Get:    policy.GetBucketPolicy,
+		Put:    policy.PutBucketPolicy,
+		Delete: policy.DeleteBucketPolicy,
 	})
 	GetBucketPolicyStatus = define(Operation{
 		Name:   "GetBucketPolicyStatus",
@@ -316,124 +233,55 @@ var (
 		Action: "s3:GetBucketPolicyStatus",
 	})
 
-	GetPublicAccessBlock = define(Operation{
-		Name:   "GetPublicAccessBlock",
-		Method: get,
+	GetPublicAccessBlock, PutPublicAccessBlock, DeletePublicAccessBlock = defineSubresource(subresource{
+		Name:   "PublicAccessBlock",
 		Level:  AtBucket,
 		Param:  "publicAccessBlock",
-		Action: "s3:GetBucketPublicAccessBlock",
-	})
-	PutPublicAccessBlock = define(Operation{
-		Name:   "PutPublicAccessBlock",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "publicAccessBlock",
-		Action: "s3:PutBucketPublicAccessBlock",
-		Body:   Document,
-	})
-	DeletePublicAccessBlock = define(Operation{
-		Name:   "DeletePublicAccessBlock",
-		Method: del,
-		Level:  AtBucket,
-		Param:  "publicAccessBlock",
-		Action: "s3:PutBucketPublicAccessBlock",
+		Get:    "s3:GetBucketPublicAccessBlock",
+		Put:    "s3:PutBucketPublicAccessBlock",
+		Delete: "s3:PutBucketPublicAccessBlock",
 	})
 
-	GetBucketAcl = define(Operation{
-		Name:   "GetBucketAcl",
-		Method: get,
-		Level:  AtBucket,
-		Param:  "acl",
-		Action: "s3:GetBucketAcl",
+	GetBucketAcl, PutBucketAcl, _ = defineSubresource(subresource{
+		Name:  "BucketAcl",
+		Level: AtBucket,
+		Param: "acl",
+		Get:   "s3:GetBucketAcl",
+		Put:   "s3:PutBucketAcl",
 	})
-	PutBucketAcl = define(Operation{
-		Name:   "PutBucketAcl",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "acl",
-		Action: "s3:PutBucketAcl",
-		Body:   Document,
-	})
-	GetObjectAcl = define(Operation{
-		Name:      "GetObjectAcl",
-		Method:    get,
+	GetObjectAcl, PutObjectAcl, _ = defineSubresource(subresource{
+		Name:      "ObjectAcl",
 		Level:     AtObject,
 		Param:     "acl",
-		Action:    "s3:GetObjectAcl",
 		Versioned: true,
-	})
-	PutObjectAcl = define(Operation{
-		Name:      "PutObjectAcl",
-		Method:    put,
-		Level:     AtObject,
-		Param:     "acl",
-		Action:    "s3:PutObjectAcl",
-		Body:      Document,
-		Versioned: true,
+		Get:       "s3:GetObjectAcl",
+		Put:       "s3:PutObjectAcl",
 	})
 
-	GetObjectTagging = define(Operation{
-		Name:      "GetObjectTagging",
-		Method:    get,
+	GetObjectTagging, PutObjectTagging, DeleteObjectTagging = defineSubresource(subresource{
+		Name:      "ObjectTagging",
 		Level:     AtObject,
 		Param:     "tagging",
-		Action:    "s3:GetObjectTagging",
 		Versioned: true,
+		Get:       "s3:GetObjectTagging",
+		Put:       "s3:PutObjectTagging",
+		Delete:    "s3:DeleteObjectTagging",
 	})
-	PutObjectTagging = define(Operation{
-		Name:      "PutObjectTagging",
-		Method:    put,
-		Level:     AtObject,
-		Param:     "tagging",
-		Action:    "s3:PutObjectTagging",
-		Body:      Document,
-		Versioned: true,
-	})
-	DeleteObjectTagging = define(Operation{
-		Name:      "DeleteObjectTagging",
-		Method:    del,
-		Level:     AtObject,
-		Param:     "tagging",
-		Action:    "s3:DeleteObjectTagging",
-		Versioned: true,
-	})
-	GetBucketTagging = define(Operation{
-		Name:   "GetBucketTagging",
-		Method: get,
+	GetBucketTagging, PutBucketTagging, DeleteBucketTagging = defineSubresource(subresource{
+		Name:   "BucketTagging",
 		Level:  AtBucket,
 		Param:  "tagging",
-		Action: "s3:GetBucketTagging",
-	})
-	PutBucketTagging = define(Operation{
-		Name:   "PutBucketTagging",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "tagging",
-		Action: "s3:PutBucketTagging",
-		Body:   Document,
-	})
-	DeleteBucketTagging = define(Operation{
-		Name:   "DeleteBucketTagging",
-		Method: del,
-		Level:  AtBucket,
-		Param:  "tagging",
-		Action: "s3:PutBucketTagging",
+		Get:    "s3:GetBucketTagging",
+		Put:    "s3:PutBucketTagging",
+		Delete: "s3:PutBucketTagging",
 	})
 
-	GetBucketLifecycle = define(Operation{
-		Name:   "GetBucketLifecycleConfiguration",
-		Method: get,
-		Level:  AtBucket,
-		Param:  "lifecycle",
-		Action: "s3:GetLifecycleConfiguration",
-	})
-	PutBucketLifecycle = define(Operation{
-		Name:   "PutBucketLifecycleConfiguration",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "lifecycle",
-		Action: "s3:PutLifecycleConfiguration",
-		Body:   Document,
+	GetBucketLifecycle, PutBucketLifecycle, _ = defineSubresource(subresource{
+		Name:  "BucketLifecycleConfiguration",
+		Level: AtBucket,
+		Param: "lifecycle",
+		Get:   "s3:GetLifecycleConfiguration",
+		Put:   "s3:PutLifecycleConfiguration",
 	})
 	DeleteBucketLifecycle = define(Operation{
 		Name:   "DeleteBucketLifecycle",
@@ -443,70 +291,36 @@ var (
 		Action: "s3:PutLifecycleConfiguration",
 	})
 
-	GetBucketVersioning = define(Operation{
-		Name:   "GetBucketVersioning",
-		Method: get,
-		Level:  AtBucket,
-		Param:  "versioning",
-		Action: "s3:GetBucketVersioning",
-	})
-	PutBucketVersioning = define(Operation{
-		Name:   "PutBucketVersioning",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "versioning",
-		Action: "s3:PutBucketVersioning",
-		Body:   Document,
+	GetBucketVersioning, PutBucketVersioning, _ = defineSubresource(subresource{
+		Name:  "BucketVersioning",
+		Level: AtBucket,
+		Param: "versioning",
+		Get:   "s3:GetBucketVersioning",
+		Put:   "s3:PutBucketVersioning",
 	})
 
-	GetObjectLock = define(Operation{
-		Name:   "GetObjectLockConfiguration",
-		Method: get,
-		Level:  AtBucket,
-		Param:  "object-lock",
-		Action: "s3:GetBucketObjectLockConfiguration",
+	GetObjectLock, PutObjectLock, _ = defineSubresource(subresource{
+		Name:  "ObjectLockConfiguration",
+		Level: AtBucket,
+		Param: "object-lock",
+		Get:   "s3:GetBucketObjectLockConfiguration",
+		Put:   "s3:PutBucketObjectLockConfiguration",
 	})
-	PutObjectLock = define(Operation{
-		Name:   "PutObjectLockConfiguration",
-		Method: put,
-		Level:  AtBucket,
-		Param:  "object-lock",
-		Action: "s3:PutBucketObjectLockConfiguration",
-		Body:   Document,
-	})
-	GetObjectRetention = define(Operation{
-		Name:      "GetObjectRetention",
-		Method:    get,
+	GetObjectRetention, PutObjectRetention, _ = defineSubresource(subresource{
+		Name:      "ObjectRetention",
 		Level:     AtObject,
 		Param:     "retention",
-		Action:    "s3:GetObjectRetention",
 		Versioned: true,
+		Get:       "s3:GetObjectRetention",
+		Put:       "s3:PutObjectRetention",
 	})
-	PutObjectRetention = define(Operation{
-		Name:      "PutObjectRetention",
-		Method:    put,
-		Level:     AtObject,
-		Param:     "retention",
-		Action:    "s3:PutObjectRetention",
-		Body:      Document,
-		Versioned: true,
-	})
-	GetObjectLegalHold = define(Operation{
-		Name:      "GetObjectLegalHold",
-		Method:    get,
+	GetObjectLegalHold, PutObjectLegalHold, _ = defineSubresource(subresource{
+		Name:      "ObjectLegalHold",
 		Level:     AtObject,
 		Param:     "legal-hold",
-		Action:    "s3:GetObjectLegalHold",
 		Versioned: true,
-	})
-	PutObjectLegalHold = define(Operation{
-		Name:      "PutObjectLegalHold",
-		Method:    put,
-		Level:     AtObject,
-		Param:     "legal-hold",
-		Action:    "s3:PutObjectLegalHold",
-		Body:      Document,
-		Versioned: true,
+		Get:       "s3:GetObjectLegalHold",
+		Put:       "s3:PutObjectLegalHold",
 	})
 
 	ListObjectAnnotations = define(Operation{
@@ -586,60 +400,61 @@ var FixedSettings = []FixedSetting{
 	{
 		Param:    "accelerate",
 		Action:   "AccelerateConfiguration",
-		Names:    []string{"GetBucketAccelerateConfiguration", "PutBucketAccelerateConfiguration"},
+		Name:     "BucketAccelerateConfiguration",
 		Document: "<AccelerateConfiguration></AccelerateConfiguration>",
 		Note:     "requests can be sent to any node",
 	},
 	{
-		Param:  "analytics",
-		Action: "AnalyticsConfiguration",
-		Names: []string{"GetBucketAnalyticsConfiguration", "PutBucketAnalyticsConfiguration",
-			"DeleteBucketAnalyticsConfiguration"},
-		Document: emptyListDocument("Analytics"),
-		Note:     "analytics are not supported",
+		Param:     "analytics",
+		Action:    "AnalyticsConfiguration",
+		Name:      "BucketAnalyticsConfiguration",
+		HasDelete: true,
+		Document:  emptyListDocument("Analytics"),
+		Note:      "analytics are not supported",
 	},
 	{
-		Param:  "intelligent-tiering",
-		Action: "IntelligentTieringConfiguration",
-		Names: []string{"GetBucketIntelligentTieringConfiguration", "PutBucketIntelligentTieringConfiguration",
-			"DeleteBucketIntelligentTieringConfiguration"},
-		Document: emptyListDocument("IntelligentTiering"),
-		Note:     "all objects are stored the same way",
+		Param:     "intelligent-tiering",
+		Action:    "IntelligentTieringConfiguration",
+		Name:      "BucketIntelligentTieringConfiguration",
+		HasDelete: true,
+		Document:  emptyListDocument("IntelligentTiering"),
+		Note:      "all objects are stored the same way",
 	},
 	{
-		Param:  "inventory",
-		Action: "InventoryConfiguration",
-		Names: []string{"GetBucketInventoryConfiguration", "PutBucketInventoryConfiguration",
-			"DeleteBucketInventoryConfiguration"},
-		Document: emptyListDocument("Inventory"),
-		Note:     "inventories are not supported: list the bucket instead",
+		Param:     "inventory",
+		Action:    "InventoryConfiguration",
+		Name:      "BucketInventoryConfiguration",
+		HasDelete: true,
+		Document:  emptyListDocument("Inventory"),
+		Note:      "inventories are not supported: list the bucket instead",
 	},
 	{
 		Param:    "logging",
 		Action:   "BucketLogging",
-		Names:    []string{"GetBucketLogging", "PutBucketLogging"},
+		Name:     "BucketLogging",
 		Document: "<BucketLoggingStatus></BucketLoggingStatus>",
 		Note:     "access logs are not written to buckets",
 	},
 	{
-		Param:  "metrics",
-		Action: "MetricsConfiguration",
-		Names: []string{"GetBucketMetricsConfiguration", "PutBucketMetricsConfiguration",
-			"DeleteBucketMetricsConfiguration"},
-		Document: emptyListDocument("Metrics"),
-		Note:     "nodes export Prometheus metrics instead",
+		Param:     "metrics",
+		Action:    "MetricsConfiguration",
+		Name:      "BucketMetricsConfiguration",
+		HasDelete: true,
+		Document:  emptyListDocument("Metrics"),
+		Note:      "nodes export Prometheus metrics instead",
 	},
 	{
-		Param:  "replication",
-		Action: "ReplicationConfiguration",
-		Names:  []string{"GetBucketReplication", "PutBucketReplication", "DeleteBucketReplication"},
-		Code:   "ReplicationConfigurationNotFoundError",
-		Note:   "operators configure bucket replication with `granary bucket replicate`",
+		Param:     "replication",
+		Action:    "ReplicationConfiguration",
+		Name:      "BucketReplication",
+		HasDelete: true,
+		Code:      "ReplicationConfigurationNotFoundError",
+		Note:      "operators configure bucket replication with `granary bucket replicate`",
 	},
 	{
 		Param:    "requestPayment",
 		Action:   "BucketRequestPayment",
-		Names:    []string{"GetBucketRequestPayment", "PutBucketRequestPayment"},
+		Name:     "BucketRequestPayment",
 		Document: "<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>",
 		Note:     "there is no billing",
 	},
