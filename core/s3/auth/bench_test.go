@@ -81,7 +81,7 @@ func BenchmarkUnsignedTrailer(b *testing.B) { benchBody(b, UnsignedTrailer) }
 func BenchmarkCombine(b *testing.B) {
 	sum := sumOf(CRC64NVME, []byte("part"))
 	for b.Loop() {
-		if _, err := CombineCRCs(sum, sum, 5<<20); err != nil {
+		if _, err := FullObjectChecksum([]PartChecksum{{sum, 0}, {sum, 5 << 20}}); err != nil {
 			b.Fatal(err)
 		}
 	}

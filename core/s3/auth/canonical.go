@@ -60,22 +60,14 @@ func parseQuery(raw string) ([]queryParam, error) {
 			continue
 		}
 		name, value, _ := strings.Cut(piece, "=")
-		var p queryParam
-		var ok1, ok2 bool
-		p.name, ok1 = canonicalComponent(name)
-		p.value, ok2 = canonicalComponent(value)
-		if !ok1 || !ok2 {
+		name, nameErr := url.QueryUnescape(name)
+		value, valueErr := url.QueryUnescape(value)
+		if nameErr != nil || valueErr != nil {
 			return nil, verifyError(ErrMalformedURI, "query", "escape % as %25")
 		}
-		params = append(params, p)
+		params = append(params, queryParam{EscapeQuery(name), EscapeQuery(value)})
 	}
 	return params, nil
-}
-
-// canonicalComponent canonically re-escapes a query name or value.
-func canonicalComponent(s string) (string, bool) {
-	decoded, err := url.QueryUnescape(s)
-	return EscapeQuery(decoded), err == nil
 }
 
 // EscapeQuery canonically escapes a name or value for use in a query string.
@@ -92,29 +84,18 @@ func unescapeComponent(s string) string {
 
 // compareParams orders parameters by name, then value, bytewise in their escaped form.
 func compareParams(a, b queryParam) int {
-	if c := strings.Compare(a.name, b.name); c != 0 {
-		return c
-	}
-	return strings.Compare(a.value, b.value)
+	return cmp.Or(strings.Compare(a.name, b.name), strings.Compare(a.value, b.value))
 }
 
 // appendCanonicalQuery sorts params in place and appends the canonical query string, omitting X-Amz-Signature.
 func appendCanonicalQuery(dst []byte, params []queryParam) []byte {
-	if !slices.IsSortedFunc(params, compareParams) {
-		slices.SortFunc(params, compareParams)
-	}
-	first := true
+	slices.SortFunc(params, compareParams)
+	separator := ""
 	for _, p := range params {
-		if p.name == "X-Amz-Signature" {
-			continue
+		if p.name != "X-Amz-Signature" {
+			dst = append(dst, separator+p.name+"="+p.value...)
+			separator = "&"
 		}
-		if !first {
-			dst = append(dst, '&')
-		}
-		first = false
-		dst = append(dst, p.name...)
-		dst = append(dst, '=')
-		dst = append(dst, p.value...)
 	}
 	return dst
 }
@@ -122,33 +103,15 @@ func appendCanonicalQuery(dst []byte, params []queryParam) []byte {
 // appendHeaderValue appends a header value with outer whitespace trimmed and each run of whitespace folded to one
 // space.
 func appendHeaderValue(dst []byte, value string) []byte {
-	value = strings.Trim(value, " \t")
-	if strings.IndexByte(value, '\t') < 0 && !strings.Contains(value, "  ") {
-		return append(dst, value...)
-	}
-
-	blank := false
-	for i := range len(value) {
-		c := value[i]
-		if c == ' ' || c == '\t' {
-			blank = true
-			continue
-		}
-		if blank {
-			dst = append(dst, ' ')
-			blank = false
-		}
-		dst = append(dst, c)
-	}
-	return dst
+	words := strings.FieldsFunc(value, func(r rune) bool { return r == ' ' || r == '\t' })
+	return append(dst, strings.Join(words, " ")...)
 }
 
 // appendCanonicalHeaders appends one canonical line for each header in signed, which must be lower-case and sorted.
 func appendCanonicalHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
-	var one [1]string
 	for _, name := range signed {
-		values, ok := r.signedValues(name, &one)
-		if !ok {
+		values := r.signedValues(name)
+		if len(values) == 0 {
 			return dst, verifyError(ErrSignature, "signed header "+name+" is not in the request",
 				"send every header listed in SignedHeaders; if you did, a proxy has probably removed it")
 		}
@@ -181,10 +144,5 @@ func appendCanonicalRequest(dst []byte, r *Request, c *authClaim, pathTwice bool
 		return dst, err
 	}
 
-	for i, name := range c.signedHeaders {
-		dst = append(dst, "\n;"[min(i, 1)])
-		dst = append(dst, name...)
-	}
-	dst = append(dst, '\n')
-	return append(dst, c.payloadHash...), nil
+	return append(dst, "\n"+strings.Join(c.signedHeaders, ";")+"\n"+c.payloadHash...), nil
 }

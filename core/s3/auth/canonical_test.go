@@ -141,7 +141,8 @@ func TestHeadersRemovedByServersAreSigned(t *testing.T) {
 
 func TestLongHeaderNames(t *testing.T) {
 	long := "X-Amz-Meta-" + strings.Repeat("Abc-", 40) + "D"
-	if _, ok := lookupLowerCaseHeader(map[string][]string{long: {"v"}}, strings.ToLower(long)); !ok {
+	r := Request{Header: map[string][]string{long: {"v"}}}
+	if len(r.signedValues(strings.ToLower(long))) == 0 {
 		t.Fatal("a long header name is not found")
 	}
 }

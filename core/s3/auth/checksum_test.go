@@ -182,7 +182,7 @@ func TestCombineLongRuns(t *testing.T) {
 	// Zero bytes, doubled again and again, against hashing them.
 	sum, size := sumOf(CRC32, []byte{0}), int64(1)
 	for size < 1<<20 {
-		next, err := CombineCRCs(sum, sum, size)
+		next, err := FullObjectChecksum([]PartChecksum{{sum, size}, {sum, size}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -202,11 +202,12 @@ func TestCombineRejectsInvalidInput(t *testing.T) {
 		"hashes":    {sha, sha},
 		"nothing":   {},
 	} {
-		if _, err := CombineCRCs(pair[0], pair[1], 1); !errors.Is(err, ErrUnknownAlgorithm) {
+		_, err := FullObjectChecksum([]PartChecksum{{pair[0], 1}, {pair[1], 1}})
+		if !errors.Is(err, ErrUnknownAlgorithm) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := CombineCRCs(crc, crc, -1); !errors.Is(err, ErrUnknownAlgorithm) {
+	if _, err := FullObjectChecksum([]PartChecksum{{crc, 0}, {crc, -1}}); !errors.Is(err, ErrUnknownAlgorithm) {
 		t.Errorf("negative length: %v", err)
 	}
 	for _, parts := range [][]PartChecksum{nil, {{Checksum: sha}}, {{Checksum: crc}, {Checksum: sha}}} {

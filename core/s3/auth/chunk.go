@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"hash"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -57,9 +58,7 @@ type ChunkParser struct {
 func NewChunkParser(p Payload, decoded int64, declared []string) *ChunkParser {
 	c := &ChunkParser{mode: p.Mode, declared: declared, bodyRemaining: decoded}
 	if p.Mode.hasSignedChunks() {
-		own := *p.chain
-		own.buf = make([]byte, 0, cap(p.chain.buf))
-		c.chain, c.sum = &own, sha256.New()
+		c.chain, c.sum = new(*p.chain), sha256.New()
 	}
 	return c
 }
@@ -73,10 +72,7 @@ func (c *ChunkParser) Parse(src []byte) (data []byte, n int, err error) {
 	for c.err == nil && n < len(src) {
 		switch c.state {
 		case wantData:
-			run := src[n:]
-			if int64(len(run)) > c.chunkRemaining {
-				run = run[:c.chunkRemaining]
-			}
+			run := src[n:][:min(int64(len(src)-n), c.chunkRemaining)]
 			c.chunkRemaining -= int64(len(run))
 			if c.sum != nil {
 				c.sum.Write(run)
@@ -269,22 +265,11 @@ func (c *ChunkParser) verifyTrailerSignature(value string) error {
 	if !decodeHexSHA256(&want, value) {
 		return bodyError(ErrMalformedTrailer, "x-amz-trailer-signature", "must be 64 hexadecimal digits")
 	}
-	got := c.chain.signTrailer(sha256.Sum256(appendTrailer(nil, c.trailer)))
+	got := c.chain.signTrailer(c.trailer)
 	if !constantTimeEqual(&got, &want) {
 		return bodyError(ErrTrailerSignature, "", "sign the name:value lines in the order sent, each followed by LF")
 	}
 	return nil
-}
-
-// appendTrailer appends the canonical lines of a trailer.
-func appendTrailer(dst []byte, fields []TrailerField) []byte {
-	for _, f := range fields {
-		dst = append(dst, f.Name...)
-		dst = append(dst, ':')
-		dst = append(dst, f.Value...)
-		dst = append(dst, '\n')
-	}
-	return dst
 }
 
 // handleBlankTrailerLine handles an empty line in the trailer.
@@ -309,11 +294,7 @@ func (c *ChunkParser) checkDeclaredTrailers() error {
 		return bodyError(ErrMalformedTrailer, "", "send exactly the fields listed in x-amz-trailer")
 	}
 	for _, name := range c.declared {
-		found := false
-		for _, f := range c.trailer {
-			found = found || f.Name == name
-		}
-		if !found {
+		if !slices.ContainsFunc(c.trailer, func(f TrailerField) bool { return f.Name == name }) {
 			return bodyError(ErrMalformedTrailer, name, "listed in x-amz-trailer but missing from the trailer")
 		}
 	}

@@ -50,34 +50,42 @@ type credentialScope struct {
 	service string
 }
 
-// append appends the scope as DAY/REGION/SERVICE/aws4_request.
-func (s credentialScope) append(dst []byte) []byte {
-	dst = append(dst, s.day...)
-	dst = append(dst, '/')
-	dst = append(dst, s.region...)
-	dst = append(dst, '/')
-	dst = append(dst, s.service...)
-	dst = append(dst, '/')
-	return append(dst, scopeTerminator...)
+// String returns the scope as DAY/REGION/SERVICE/aws4_request.
+func (s credentialScope) String() string {
+	return s.day + "/" + s.region + "/" + s.service + "/" + scopeTerminator
+}
+
+// signerClaim is the part of a request's credentials that both signature versions have.
+type signerClaim struct {
+	mechanism Mechanism
+	key       KeyID
+	token     string    // session token, or empty
+	signedAt  time.Time // in Version 2, ByHeader only
 }
 
 // authClaim holds a request's SigV4 credentials, parsed but not yet verified.
 type authClaim struct {
-	mechanism     Mechanism
-	key           KeyID
-	token         string // session token, or empty
+	signerClaim
 	scope         credentialScope
 	signedHeaders []string // lower-case, sorted, unique
 	signature     [32]byte
-	signedAt      time.Time
 	amzDate       string        // signedAt in ISO 8601 basic format
 	expires       time.Duration // ByQuery only
 	payloadHash   string        // last line of the canonical request
 	params        []queryParam  // the parsed query string
 }
 
+// verified returns the result for a claim whose signature was produced by secret.
+func (c *signerClaim) verified(secret Secret, signature []byte) Verified {
+	v := Verified{Mechanism: c.mechanism, Key: c.key, Secret: secret, At: c.signedAt}
+	if c.mechanism != ByHeader {
+		v.PresignedSignature = string(signature)
+	}
+	return v
+}
+
 // malformedError returns the error for credentials that cannot be parsed.
-func (c *authClaim) malformedError(subject, hint string) *Error {
+func (c *signerClaim) malformedError(subject, hint string) *Error {
 	e := verifyError(ErrMalformedAuthorization, subject, hint)
 	e.Mechanism = c.mechanism
 	return e
@@ -128,26 +136,15 @@ func (c *authClaim) setSignedHeaders(s string) error {
 		}
 	}
 
-	if !slices.IsSorted(c.signedHeaders) {
-		slices.Sort(c.signedHeaders)
-	}
-	for i := 1; i < len(c.signedHeaders); i++ {
-		if c.signedHeaders[i] == c.signedHeaders[i-1] {
-			return c.malformedError("SignedHeaders", "must not list a header twice")
-		}
+	slices.Sort(c.signedHeaders)
+	if len(slices.Compact(c.signedHeaders)) < len(c.signedHeaders) {
+		return c.malformedError("SignedHeaders", "must not list a header twice")
 	}
 	return nil
 }
 
 // isLowerToken reports whether s is a non-empty, lower-case header name.
-func isLowerToken(s string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] > '~' || ('A' <= s[i] && s[i] <= 'Z') {
-			return false
-		}
-	}
-	return s != ""
-}
+func isLowerToken(s string) bool { return s != "" && isPrintable(s) && s == strings.ToLower(s) }
 
 // setSignature parses a signature of 64 hexadecimal digits.
 func (c *authClaim) setSignature(s string) error {
@@ -174,9 +171,7 @@ func decodeHexSHA256(dst *[32]byte, s string) bool {
 	if len(s) != 2*len(dst) {
 		return false
 	}
-	var digits [64]byte
-	copy(digits[:], s)
-	_, err := hex.Decode(dst[:], digits[:])
+	_, err := hex.Decode(dst[:], []byte(s))
 	return err == nil
 }
 

@@ -47,31 +47,6 @@ func (f crcField) shiftFactor(n uint64) uint64 {
 	return power
 }
 
-// CombineCRCs returns the CRC of the concatenation of two byte strings, given their CRCs a and b and the length
-// of the second. Both must use the same algorithm.
-//
-// Errors: ErrUnknownAlgorithm for algorithms other than CRCs, which cannot be combined.
-// Cost: about 2·log2(lengthB) multiplications of 32 or 64 steps.
-// Source: the linearity of CRCs over GF(2); their initial and final inversions cancel out.
-func CombineCRCs(a, b Checksum, lengthB int64) (Checksum, error) {
-	if a.Algorithm != b.Algorithm || a.Algorithm < CRC32 || a.Algorithm > CRC64NVME || lengthB < 0 {
-		return Checksum{}, checksumError(ErrUnknownAlgorithm, "combine",
-			"only CRCs of the same algorithm can be combined")
-	}
-	f := crcFields[a.Algorithm]
-	out := Checksum{Algorithm: a.Algorithm}
-	if f.width == 32 {
-		left := uint64(binary.BigEndian.Uint32(a.Value[:]))
-		sum := f.multiply(f.shiftFactor(uint64(lengthB)), left) ^ uint64(binary.BigEndian.Uint32(b.Value[:]))
-		binary.BigEndian.PutUint32(out.Value[:], uint32(sum))
-		return out, nil
-	}
-	left := binary.BigEndian.Uint64(a.Value[:])
-	sum := f.multiply(f.shiftFactor(uint64(lengthB)), left) ^ binary.BigEndian.Uint64(b.Value[:])
-	binary.BigEndian.PutUint64(out.Value[:], sum)
-	return out, nil
-}
-
 // PartChecksum is the checksum and size of one part of a multipart upload.
 type PartChecksum struct {
 	Checksum Checksum
@@ -82,21 +57,29 @@ type PartChecksum struct {
 // order.
 //
 // Errors: ErrUnknownAlgorithm if there are no parts or they do not all use the same CRC.
+// Cost: about 2·log2(Size) multiplications of 32 or 64 steps for each part.
+// Source: the linearity of CRCs over GF(2); their initial and final inversions cancel out.
 func FullObjectChecksum(parts []PartChecksum) (Checksum, error) {
 	if len(parts) == 0 {
 		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum", "there are no parts")
 	}
-	sum := parts[0].Checksum
+	sum := Checksum{Algorithm: parts[0].Checksum.Algorithm}
 	if sum.Algorithm < CRC32 || sum.Algorithm > CRC64NVME {
 		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum",
 			"supported only for CRC algorithms")
 	}
-	for _, p := range parts[1:] {
-		var err error
-		if sum, err = CombineCRCs(sum, p.Checksum, p.Size); err != nil {
-			return Checksum{}, err
+
+	f := crcFields[sum.Algorithm]
+	padding := 64 - f.width // the zero bits that follow a shorter CRC in Checksum.Value
+	var crc uint64          // of no bytes
+	for _, p := range parts {
+		if p.Checksum.Algorithm != sum.Algorithm || p.Size < 0 {
+			return Checksum{}, checksumError(ErrUnknownAlgorithm, "combine",
+				"only CRCs of the same algorithm can be combined")
 		}
+		crc = f.multiply(f.shiftFactor(uint64(p.Size)), crc) ^ (binary.BigEndian.Uint64(p.Checksum.Value[:]) >> padding)
 	}
+	binary.BigEndian.PutUint64(sum.Value[:], crc<<padding)
 	return sum, nil
 }
 

@@ -1,5 +1,10 @@
 package auth
 
+import (
+	"slices"
+	"strings"
+)
+
 // PayloadMode is the way in which a signature covers the request body, as selected by x-amz-content-sha256.
 type PayloadMode uint8
 
@@ -41,16 +46,10 @@ type Payload struct {
 
 // parsePayload parses a value of x-amz-content-sha256.
 func parsePayload(value string) (Payload, error) {
-	switch value {
-	case modeNames[Unsigned]:
-		return Payload{Mode: Unsigned}, nil
-	case modeNames[SignedChunks]:
-		return Payload{Mode: SignedChunks}, nil
-	case modeNames[SignedChunksTrailer]:
-		return Payload{Mode: SignedChunksTrailer}, nil
-	case modeNames[UnsignedTrailer]:
-		return Payload{Mode: UnsignedTrailer}, nil
-	case "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD", "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD-TRAILER":
+	if i := slices.Index(modeNames[:], value); i >= 0 && PayloadMode(i) != Hashed {
+		return Payload{Mode: PayloadMode(i)}, nil
+	}
+	if strings.TrimSuffix(value, "-TRAILER") == "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD" {
 		return Payload{}, verifyError(ErrUnsupportedMechanism, "SigV4A", "sign chunks with AWS4-HMAC-SHA256")
 	}
 

@@ -167,7 +167,7 @@ func (p *PostPolicy) Check(f Form, bucket, key string, now time.Time) error {
 			value = bucket
 		case "key":
 		default:
-			value, _ = f.get(c.field)
+			value, _ = f.Get(c.field)
 		}
 		if !c.matches(value) {
 			return verifyError(ErrPolicyViolated, c.String(), "")

@@ -55,7 +55,7 @@ func TestDocumentedPostSignature(t *testing.T) {
 		"RE5ON0VYQU1QTEUvMjAxNTEyMjkvdXMtZWFzdC0xL3MzL2F3czRfcmVxdWVzdCJ9LA0KICAgIHsieC1hbXotYWxnb3JpdGht" +
 		"IjogIkFXUzQtSE1BQy1TSEEyNTYifSwNCiAgICB7IngtYW16LWRhdGUiOiAiMjAxNTEyMjlUMDAwMDAwWiIgfQ0KICBdDQp9"
 	form := docSigner().SignPolicy(document, postTime)
-	got, _ := form.get("X-Amz-Signature")
+	got, _ := form.Get("X-Amz-Signature")
 	if want := "8afdbf4008c03f22c2cd3cdb72e4afbb1f6a588f3255ac628749a66d7f09699e"; got != want {
 		t.Fatalf("signed %s, want %s", got, want)
 	}

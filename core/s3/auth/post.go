@@ -12,8 +12,8 @@ type FormField struct{ Name, Value string }
 // Form holds the fields of a POST form in the order received. Names are case-insensitive.
 type Form []FormField
 
-// get returns the first value of a field and the number of its occurrences.
-func (f Form) get(name string) (value string, n int) {
+// Get returns the first value of a field and the number of its occurrences.
+func (f Form) Get(name string) (value string, n int) {
 	for _, field := range f {
 		if strings.EqualFold(field.Name, name) {
 			if n == 0 {
@@ -47,8 +47,8 @@ func (v *Verifier) VerifyPost(
 		return VerifiedPost{}, err
 	}
 	verify := v.verifyForm
-	if _, n := f.get("x-amz-signature"); n == 0 {
-		if _, v2 := f.get("AWSAccessKeyId"); v2 == 0 {
+	if _, n := f.Get("x-amz-signature"); n == 0 {
+		if _, v2 := f.Get("AWSAccessKeyId"); v2 == 0 {
 			return VerifiedPost{Policy: PostPolicy{SizeMax: -1}}, nil
 		}
 		verify = v.verifyFormV2
@@ -106,14 +106,7 @@ func (v *Verifier) verifyForm(f Form, lookup SecretLookup) (Verified, string, er
 		e.Mechanism, e.StringToSign = ByForm, document
 		return Verified{}, "", e
 	}
-	return Verified{
-			Mechanism:          ByForm,
-			Key:                c.key,
-			Secret:             secret,
-			At:                 c.signedAt,
-			PresignedSignature: string(c.signature[:]),
-		},
-		document, nil
+	return c.verified(secret, c.signature[:]), document, nil
 }
 
 // checkFormFields rejects duplicate fields. It also rejects non-ASCII field names, for which
@@ -135,11 +128,11 @@ func checkFormFields(f Form) error {
 // parseForm parses a form's credentials and returns them with the policy in base64.
 func (v *Verifier) parseForm(f Form) (authClaim, string, error) {
 	c := authClaim{mechanism: ByForm}
-	c.token, _ = f.get(sessionTokenName)
+	c.token, _ = f.Get(sessionTokenName)
 	names := [...]string{"policy", "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"}
 	var values [len(names)]string
 	for i, name := range names {
-		value, n := f.get(name)
+		value, n := f.Get(name)
 		if n == 0 {
 			return c, "", verifyError(ErrMalformedPolicy, name, "the field is missing")
 		}

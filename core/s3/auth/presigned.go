@@ -100,3 +100,6 @@ func (c *authClaim) presignedValues(params []queryParam) (values [paramsKnown]st
 	}
 	return values, nil
 }
+
+// IsPresignParam reports whether a query parameter is part of the SigV4 signature of a presigned URL.
+func IsPresignParam(name string) bool { return name != "" && slices.Contains(presignedNames[:], name) }

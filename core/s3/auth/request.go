@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"net/http"
 	"strconv"
 	"strings"
 )
@@ -52,54 +53,30 @@ func (r *Request) singleHeader(name string) (string, error) {
 }
 
 // signedValues returns the values of a header given its lower-case name, including headers that HTTP servers
-// remove from the map. ok is false if the request has no such header.
-func (r *Request) signedValues(lower string, scratch *[1]string) (values []string, ok bool) {
+// remove from the map. It returns none if the request has no such header.
+func (r *Request) signedValues(lower string) []string {
 	if lower == "host" { // verify the host that routes the request, not a value in the map
-		scratch[0] = r.Host
-		return scratch[:], r.Host != ""
-	}
-	if values, ok = lookupLowerCaseHeader(r.Header, lower); ok && len(values) > 0 {
-		return values, true
+		if r.Host == "" {
+			return nil
+		}
+		return []string{r.Host}
 	}
 
-	switch lower {
-	case "content-length":
-		if r.ContentLength < 0 {
-			return nil, false
-		}
-		scratch[0] = strconv.FormatInt(r.ContentLength, 10)
-	case "expect":
-		scratch[0] = "100-continue"
-	case "transfer-encoding":
-		return r.TransferEncoding, len(r.TransferEncoding) > 0
-	default:
-		return nil, false
+	switch values := http.Header(r.Header).Values(lower); {
+	case len(values) > 0:
+		return values
+	case lower == "content-length" && r.ContentLength >= 0:
+		return []string{strconv.FormatInt(r.ContentLength, 10)}
+	case lower == "expect":
+		return []string{"100-continue"}
+	case lower == "transfer-encoding":
+		return r.TransferEncoding
 	}
-	return scratch[:], true
+	return nil
 }
 
-// lookupLowerCaseHeader looks up a header by its lower-case name, without allocating for names of normal length.
-func lookupLowerCaseHeader(h map[string][]string, lower string) ([]string, bool) {
-	var buf [64]byte
-	name := buf[:0]
-	if len(lower) > len(buf) {
-		name = make([]byte, 0, len(lower))
-	}
-	up := true
-	for i := range len(lower) {
-		c := lower[i]
-		if up && 'a' <= c && c <= 'z' {
-			c -= 'a' - 'A'
-		}
-		up = c == '-'
-		name = append(name, c)
-	}
-	values, ok := h[string(name)]
-	return values, ok
-}
-
-// isAmzHeader reports whether name starts with x-amz-. Such headers must be signed.
-func isAmzHeader(name string) bool {
+// IsAmzHeader reports whether name starts with x-amz-. Such headers must be signed.
+func IsAmzHeader(name string) bool {
 	const prefix = "x-amz-"
 	return len(name) >= len(prefix) && strings.EqualFold(name[:len(prefix)], prefix)
 }

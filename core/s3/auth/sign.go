@@ -63,7 +63,7 @@ func (s *Signer) Sign(r *Request, now time.Time, payload string) (*ChunkSigner, 
 	r.Header["Authorization"] = []string{algorithmV4 + " Credential=" + s.formatCredential(&c) + ", SignedHeaders=" +
 		strings.Join(c.signedHeaders, ";") + ", Signature=" + hex.EncodeToString(c.signature[:])}
 	if payload == modeNames[SignedChunks] || payload == modeNames[SignedChunksTrailer] {
-		return &ChunkSigner{newSignatureChain(&key, c.amzDate, c.scope, c.signature)}, nil
+		return &ChunkSigner{newSignatureChain(&key, &c)}, nil
 	}
 	return nil, nil
 }
@@ -131,7 +131,7 @@ func (s *Signer) newClaim(now time.Time, payload string) authClaim {
 
 // formatCredential returns the access key ID followed by the credential scope.
 func (s *Signer) formatCredential(c *authClaim) string {
-	return string(c.scope.append([]byte(string(s.Key) + "/")))
+	return string(s.Key) + "/" + c.scope.String()
 }
 
 // computeSignature stores the request's signature in c and returns the signing key.
@@ -141,7 +141,7 @@ func (s *Signer) computeSignature(r *Request, c *authClaim) (signingKey, error) 
 		return signingKey{}, err
 	}
 	key := deriveKey(s.Secret, c.scope)
-	c.signature = key.sign(appendStringToSign(nil, c.amzDate, c.scope, canonical))
+	c.signature = key.sign(c.stringToSign(canonical))
 	return key, nil
 }
 
@@ -152,7 +152,7 @@ func headersToSign(r *Request) []string {
 		lower := strings.ToLower(name)
 		switch {
 		case lower == "content-length" || len(r.Header[name]) == 0:
-		case isAmzHeader(lower), strings.HasPrefix(lower, "content-"), lower == "date", lower == "range":
+		case IsAmzHeader(lower), strings.HasPrefix(lower, "content-"), lower == "date", lower == "range":
 			names = append(names, lower)
 		}
 	}
@@ -180,7 +180,7 @@ func (s *ChunkSigner) AppendEnd(dst []byte, hasTrailer bool, fields []TrailerFie
 			dst = append(dst, f.Name+":"+f.Value+"\r\n"...)
 		}
 		if s != nil {
-			sum := s.chain.signTrailer(sha256.Sum256(appendTrailer(nil, fields)))
+			sum := s.chain.signTrailer(fields)
 			dst = append(dst, "x-amz-trailer-signature:"...)
 			dst = append(hex.AppendEncode(dst, sum[:]), '\r', '\n')
 		}

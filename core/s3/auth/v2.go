@@ -54,12 +54,9 @@ var listingParamsV2 = []string{
 
 // authClaimV2 holds a request's Signature Version 2 credentials, parsed but not yet verified.
 type authClaimV2 struct {
-	mechanism Mechanism
-	key       KeyID
-	token     string // session token, or empty
+	signerClaim
 	signature [sha1.Size]byte
-	date      string    // the date line of the string to sign
-	signedAt  time.Time // ByHeader only
+	date      string // the date line of the string to sign
 }
 
 // isV2 reports whether a request uses Signature Version 2, in the header or in the query.
@@ -98,7 +95,7 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 		return Verified{}, err
 	}
 
-	verified, err := verifyAnonymous(r)
+	unsigned, err := verifyAnonymous(r)
 	if err != nil {
 		return Verified{}, err
 	}
@@ -111,17 +108,11 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 	if c.token, err = findSessionToken(r, params); err != nil {
 		return Verified{}, err
 	}
-	if verified.Secret, err = c.findSigningSecret(toSign, lookup); err != nil {
+	verified, err := c.verifySignature(toSign, lookup)
+	if err != nil {
 		return Verified{}, err
 	}
-
-	verified.Mechanism = c.mechanism
-	verified.Key = c.key
-	verified.At = c.signedAt
-	verified.V2 = true
-	if c.mechanism == ByQuery {
-		verified.PresignedSignature = string(c.signature[:])
-	}
+	verified.Payload = unsigned.Payload
 	return verified, nil
 }
 
@@ -160,13 +151,6 @@ func parseV2(r *Request, params []queryParam) (authClaimV2, error) {
 		key, signature = values["AWSAccessKeyId"], values["Signature"]
 	}
 	return c, c.setKeyAndSignature(key, signature)
-}
-
-// malformedError returns the error for credentials that cannot be parsed.
-func (c *authClaimV2) malformedError(subject, hint string) *Error {
-	e := verifyError(ErrMalformedAuthorization, subject, hint)
-	e.Mechanism = c.mechanism
-	return e
 }
 
 // setKeyAndSignature validates and stores the access key ID and the base64-encoded signature.
@@ -241,29 +225,32 @@ func (c *authClaimV2) rejectUnsignedParams(r *Request, params []queryParam) erro
 			"x-id": // telemetry
 			signed = true
 		}
-		if !signed && !isAmzHeader(p.name) && !(c.mechanism == ByHeader && slices.Contains(listingParamsV2, p.name)) {
+		if !signed && !IsAmzHeader(p.name) && !(c.mechanism == ByHeader && slices.Contains(listingParamsV2, p.name)) {
 			return verifyError(ErrUnsignedParameter, unescapeComponent(p.name), useV4Hint)
 		}
 	}
 	return nil
 }
 
-// findSigningSecret returns the secret of the access key that produces the claimed signature over text.
-func (c *authClaimV2) findSigningSecret(text []byte, lookup SecretLookup) (Secret, error) {
+// verifySignature checks that a secret of the access key produces the claimed signature over text.
+func (c *authClaimV2) verifySignature(text []byte, lookup SecretLookup) (Verified, error) {
 	secrets, err := lookupSecrets(c.key, c.token, lookup)
 	if err != nil {
-		return "", err
+		return Verified{}, err
 	}
+
 	for _, secret := range secrets {
 		h := hmac.New(sha1.New, []byte(secret))
 		h.Write(text)
 		if hmac.Equal(h.Sum(nil), c.signature[:]) {
-			return secret, nil
+			v := c.verified(secret, c.signature[:])
+			v.V2 = true
+			return v, nil
 		}
 	}
 	e := verifyError(ErrSignature, "", "compare the string to sign with your own")
 	e.Mechanism, e.StringToSign = c.mechanism, string(text)
-	return "", e
+	return Verified{}, e
 }
 
 // resourceV2 returns the path in path style, starting with the bucket, and escaped as received.
@@ -303,7 +290,7 @@ func appendStringToSignV2(dst []byte, r *Request, c *authClaimV2, params []query
 func amzHeadersV2(r *Request, params []queryParam) ([]queryParam, error) {
 	var out []queryParam
 	for name, values := range r.Header { //det:ok sorted below
-		if isAmzHeader(name) {
+		if IsAmzHeader(name) {
 			trimmed := make([]string, len(values))
 			for i, v := range values {
 				trimmed[i] = strings.TrimSpace(v)
@@ -313,7 +300,7 @@ func amzHeadersV2(r *Request, params []queryParam) ([]queryParam, error) {
 	}
 
 	for _, p := range params {
-		if !isAmzHeader(p.name) {
+		if !IsAmzHeader(p.name) {
 			continue
 		}
 		h := queryParam{strings.ToLower(unescapeComponent(p.name)), strings.TrimSpace(unescapeComponent(p.value))}
@@ -365,27 +352,20 @@ func (v *Verifier) verifyFormV2(f Form, lookup SecretLookup) (Verified, string, 
 	if v.V2 == SigV2None {
 		return Verified{}, "", verifyError(ErrUnsupportedMechanism, "SigV2", useV4Hint)
 	}
-	key, _ := f.get("AWSAccessKeyId")
-	signature, _ := f.get("signature")
-	document, n := f.get("policy")
+	key, _ := f.Get("AWSAccessKeyId")
+	signature, _ := f.Get("signature")
+	document, n := f.Get("policy")
 	if n == 0 || len(document) > PolicyMax {
 		return Verified{}, "", verifyError(ErrMalformedPolicy, "policy",
 			"the field is required and must be at most 20 KiB")
 	}
 
 	c := authClaimV2{mechanism: ByForm}
-	c.token, _ = f.get(sessionTokenName)
+	c.token, _ = f.Get(sessionTokenName)
 	if err := c.setKeyAndSignature(key, signature); err != nil {
 		return Verified{}, "", err
 	}
 
-	secret, err := c.findSigningSecret([]byte(document), lookup)
-	form := Verified{
-		Mechanism:          ByForm,
-		V2:                 true,
-		Key:                c.key,
-		Secret:             secret,
-		PresignedSignature: string(c.signature[:]),
-	}
+	form, err := c.verifySignature([]byte(document), lookup)
 	return form, document, err
 }

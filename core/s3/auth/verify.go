@@ -1,7 +1,9 @@
 package auth
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -77,7 +79,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 	if err != nil {
 		return Verified{}, err
 	}
-	toSign := appendStringToSign(make([]byte, 0, 256), c.amzDate, c.scope, canonical)
+	toSign := c.stringToSign(canonical)
 
 	secret, key, err := findSigningSecret(&c, toSign, lookup)
 	if err != nil {
@@ -93,19 +95,11 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 
 	// The signature of each chunk covers the previous one, starting with the signature of the request.
 	if payload.Mode.hasSignedChunks() {
-		payload.chain = newSignatureChain(&key, c.amzDate, c.scope, c.signature)
+		payload.chain = newSignatureChain(&key, &c)
 	}
 
-	verified := Verified{
-		Mechanism: c.mechanism,
-		Key:       c.key,
-		Secret:    secret,
-		Payload:   payload,
-		At:        c.signedAt,
-	}
-	if c.mechanism == ByQuery {
-		verified.PresignedSignature = string(c.signature[:])
-	}
+	verified := c.verified(secret, c.signature[:])
+	verified.Payload = payload
 	return verified, nil
 }
 
@@ -306,14 +300,16 @@ func checkSkew(at, now time.Time) error {
 // checkSignedHeaders rejects a request unless Host and all of its x-amz-* headers are signed.
 func (c *authClaim) checkSignedHeaders(r *Request) error {
 	unsigned := ""
-	if !c.signsHeader("Host") {
+	if !slices.Contains(c.signedHeaders, "host") {
 		unsigned = "host"
 	}
 	for name := range r.Header { //det:ok the least name wins in any order
-		if isAmzHeader(name) && !c.signsHeader(name) && !c.signsAsPayloadHash(name, r.Header[name]) {
-			if lower := strings.ToLower(name); unsigned == "" || lower < unsigned {
-				unsigned = lower
-			}
+		if !IsAmzHeader(name) || c.signsAsPayloadHash(name, r.Header[name]) {
+			continue
+		}
+		lower := strings.ToLower(name)
+		if _, isSigned := slices.BinarySearch(c.signedHeaders, lower); !isSigned {
+			unsigned = min(lower, cmp.Or(unsigned, lower))
 		}
 	}
 	if unsigned != "" {
@@ -327,26 +323,6 @@ func (c *authClaim) checkSignedHeaders(r *Request) error {
 // precedence there, so a header that contradicts the parameter is not covered.
 func (c *authClaim) signsAsPayloadHash(name string, values []string) bool {
 	return name == "X-Amz-Content-Sha256" && len(values) == 1 && (c.payloadHash == "" || c.payloadHash == values[0])
-}
-
-// signsHeader reports whether SignedHeaders includes name, ignoring case.
-func (c *authClaim) signsHeader(name string) bool {
-	_, ok := slices.BinarySearchFunc(c.signedHeaders, name, compareLower)
-	return ok
-}
-
-// compareLower orders a lower-case name against another name, ignoring the case of the latter.
-func compareLower(lower, name string) int {
-	for i := range min(len(lower), len(name)) {
-		b := name[i]
-		if 'A' <= b && b <= 'Z' {
-			b += 'a' - 'A'
-		}
-		if lower[i] != b {
-			return int(lower[i]) - int(b)
-		}
-	}
-	return len(lower) - len(name)
 }
 
 // parsePayloadMode reads the payload mode from the header, or from the query of a presigned URL.
@@ -370,12 +346,7 @@ func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 		return parsePayload(value)
 	}
 
-	if c.payloadHash == "" {
-		c.payloadHash = value
-	}
-	if c.payloadHash == "" {
-		c.payloadHash = modeNames[Unsigned]
-	}
+	c.payloadHash = cmp.Or(c.payloadHash, value, modeNames[Unsigned])
 
 	p, err := parsePayload(c.payloadHash)
 	if err == nil && p.Mode.hasSignedChunks() {
@@ -393,16 +364,7 @@ func lookupSecrets(id KeyID, token string, lookup SecretLookup) ([]Secret, error
 		}
 	}
 	if err != nil {
-		return nil, &lookupError{err}
+		return nil, fmt.Errorf("auth: look up access key: %w", err)
 	}
 	return secrets, nil
 }
-
-// lookupError wraps a failure of a SecretLookup, which is not the client's fault.
-type lookupError struct{ cause error }
-
-// Error names the operation that failed.
-func (e *lookupError) Error() string { return "auth: look up access key: " + e.cause.Error() }
-
-// Unwrap returns the error of the SecretLookup.
-func (e *lookupError) Unwrap() error { return e.cause }

@@ -19,25 +19,15 @@ import (
 var transportHeaders = []string{"Authorization", "Content-Length", "Date", "Expect", "Host", "Origin",
 	"Transfer-Encoding"}
 
-// isPresignParam reports whether a query parameter is part of a presigned URL's signature.
-func isPresignParam(name string) bool {
-	switch name {
-	case "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-SignedHeaders",
-		"X-Amz-Signature", "X-Amz-Content-Sha256":
-		return true
-	}
-	return false
-}
-
 // headerOfParam returns the canonical name of the header that a query parameter stands for, or "" if it is an
 // ordinary parameter. Every x-amz-* parameter is a header, and so is any other name in operation.HeaderRules if
 // anyName is set.
 func headerOfParam(param string, anyName bool) string {
-	if isPresignParam(param) {
+	if auth.IsPresignParam(param) {
 		return ""
 	}
 	name := http.CanonicalHeaderKey(param)
-	if isAmzName(param) {
+	if auth.IsAmzHeader(param) {
 		return name
 	}
 	if anyName && operation.IsKnownHeader(name) && !slices.Contains(transportHeaders, name) {
@@ -58,9 +48,6 @@ func (r *Request) hasStandardHeadersInQuery() bool {
 	isRead := r.HTTP.Method == http.MethodGet || r.HTTP.Method == http.MethodHead
 	return presigned || !isRead
 }
-
-// isAmzName reports whether a name begins with x-amz-, in any case.
-func isAmzName(name string) bool { return len(name) >= 6 && strings.EqualFold(name[:6], "x-amz-") }
 
 // hoistHeaderParams moves the query parameters that stand for headers to the request headers. If a header is
 // also present, the two must agree, unless it is a standard header such as Content-Type that is only stored:
@@ -83,7 +70,7 @@ func (r *Request) hoistHeaderParams() error {
 		}
 		p.Value = trimHeaderValue(p.Value)
 		if sent, ok := r.Headers[name]; ok {
-			onlyStored := !isAmzName(name) && slices.Contains(storedHeaderNames[:], name)
+			onlyStored := !auth.IsAmzHeader(name) && slices.Contains(storedHeaderNames[:], name)
 			if onlyStored || slices.Equal(sent, []string{p.Value}) {
 				continue
 			}

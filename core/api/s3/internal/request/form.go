@@ -68,12 +68,8 @@ func (r *Request) readFormFields() (*Form, error) {
 
 // Get returns the value of a form field, or "" if it is absent. Names are case-insensitive.
 func (f *Form) Get(name string) string {
-	for _, field := range f.Fields {
-		if strings.EqualFold(field.Name, name) {
-			return field.Value
-		}
-	}
-	return ""
+	value, _ := f.Fields.Get(name)
+	return value
 }
 
 // expandFilename replaces ${filename} in every field with the name of the uploaded file, without its folders.
@@ -116,7 +112,7 @@ func (f *Form) toHeaders(request http.Header) (http.Header, error) {
 			continue
 		}
 		key := http.CanonicalHeaderKey(name)
-		if isAmzName(name) || slices.Contains(storedHeaderNames[:], key) {
+		if auth.IsAmzHeader(name) || slices.Contains(storedHeaderNames[:], key) {
 			if err := checkHeaderAlias(field.Name, field.Value); err != nil {
 				return nil, err
 			}
