@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"net/netip"
 	"strconv"
 	"time"
 
@@ -306,15 +305,8 @@ func (r *request) authenticateAndAuthorize() error {
 
 // checkPermission checks that a caller may read or write the bucket, as the operation requires.
 func (r *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error {
-	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
-	asked := policy.Request{
-		Action:      policy.K2VRead,
-		Peer:        from.Addr().Unmap().WithZone(""),
-		TLS:         r.http.TLS != nil,
-		Time:        r.Env.Wall(),
-		Header:      r.http.Header,
-		PeerIsProxy: policy.IsFromProxy(r.http),
-	}
+	asked := policy.DescribeConnection(r.http, r.Env.Wall())
+	asked.Action = policy.K2VRead
 	if r.op.writes {
 		asked.Action = policy.K2VWrite
 	}

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/api/sts"
@@ -43,12 +42,7 @@ func (exc *exchange) serveSTS() error {
 		return err
 	}
 	describe := func() policy.Request {
-		return exc.r.DescribeForPolicy(policy.Request{
-			Peer:   request.ClientAddr(exc.r.HTTP),
-			TLS:    exc.r.HTTP.TLS != nil,
-			Time:   exc.r.Env.Wall(),
-			Header: exc.r.HTTP.Header,
-		})
+		return exc.r.DescribeForPolicy(policy.DescribeConnection(exc.r.HTTP, exc.r.Env.Wall()))
 	}
 
 	result, err := exc.h.sts.Handle(exc.r.Context, &sts.Request{

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"time"
 )
 
 // ProxyHeaders lists the headers by which IsFromProxy recognizes a proxy.
@@ -34,4 +35,16 @@ func (s *statement) isConditionMet(c *condition, r *Request) bool {
 		return s.deny
 	}
 	return c.evaluate(r)
+}
+
+// DescribeConnection returns a Request with the properties that an HTTP request has whatever its action and sender.
+func DescribeConnection(r *http.Request, now time.Time) Request {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return Request{
+		Peer:        from.Addr().Unmap().WithZone(""),
+		TLS:         r.TLS != nil,
+		Time:        now,
+		Header:      r.Header,
+		PeerIsProxy: IsFromProxy(r),
+	}
 }

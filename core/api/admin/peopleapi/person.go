@@ -194,7 +194,8 @@ func (h *Handler) CreateMyKey(r route.Request, c *identity.Caller, in CreateMyKe
 	if err == nil && (strings.TrimSpace(in.Name) == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
 		err = route.BadRequest("the key needs a name without control characters")
 	}
-	denial := c.CheckIssuing(h.describeConnection(r), c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
+	connection := policy.DescribeConnection(r.HTTP, h.Env.Wall())
+	denial := c.CheckIssuing(connection, c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
 	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return accessapi.Key{}, err
 	}

@@ -2,7 +2,6 @@ package peopleapi
 
 import (
 	"fmt"
-	"net/netip"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -50,23 +49,12 @@ func (l ShareLimits) DescribeLifetime() string {
 	return (time.Duration(l.MaxLifetimeSeconds) * time.Second).String()
 }
 
-// describeConnection returns the properties of a request that the conditions of a policy can test.
-func (h *Handler) describeConnection(r route.Request) policy.Request {
-	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
-	return policy.Request{
-		Peer:        from.Addr().Unmap().WithZone(""),
-		TLS:         r.HTTP.TLS != nil,
-		Time:        h.Env.Wall(),
-		Header:      r.HTTP.Header,
-		PeerIsProxy: policy.IsFromProxy(r.HTTP),
-	}
-}
-
 // checkPublishing checks that the owner's policies, the bucket and the cluster permit a new share link.
 func (h *Handler) checkPublishing(r route.Request, owner *identity.Caller, b *bucket.Bucket, validSeconds int64) error {
 	// The ARN of an access key without a user also has the form user/NAME.
 	subject := identity.UserID(owner.ID().Name())
-	if err := owner.CheckIssuing(h.describeConnection(r), subject, policy.CreateShareLink); err != nil {
+	connection := policy.DescribeConnection(r.HTTP, h.Env.Wall())
+	if err := owner.CheckIssuing(connection, subject, policy.CreateShareLink); err != nil {
 		return route.Forbidden(fmt.Sprintf("%s may not create share links: %v", owner.ID().Name(), err), "")
 	}
 	if b.BlocksShareLinks() {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -61,21 +60,14 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 	}
 
 	b.BypassTrash = true // canEmpty takes its place, and the policies still apply
-	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
 	var mover trash.Mover = h.Objects.Copier()
 	if person != nil {
 		mover = memberMover{h.Objects}
 	}
 	return access{
-		Trash:  trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b},
-		person: person,
-		connection: policy.Request{
-			Peer:        from.Addr().Unmap().WithZone(""),
-			TLS:         r.HTTP.TLS != nil,
-			Time:        h.Env.Wall(),
-			Header:      r.HTTP.Header,
-			PeerIsProxy: policy.IsFromProxy(r.HTTP),
-		},
+		Trash:      trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b},
+		person:     person,
+		connection: policy.DescribeConnection(r.HTTP, h.Env.Wall()),
 	}, nil
 }
 

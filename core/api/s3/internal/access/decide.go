@@ -2,9 +2,9 @@ package access
 
 import (
 	"net/http"
+	"time"
 
 	"granary/core/api/s3/internal/operation"
-	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
@@ -108,17 +108,13 @@ func (a *Authorization) Evaluate(b *bucket.Bucket, action policy.Action, key obj
 // decide returns the decision about one action of the request. It is invalid if tags.err is set afterwards.
 func (a *Authorization) decide(who *identity.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
 	fields http.Header, tags *ObjectTags) bucket.AccessDecision {
-	r := policy.Request{
-		Action:     action,
-		Object:     string(key),
-		Peer:       request.ClientAddr(a.request.HTTP),
-		TLS:        a.request.HTTP.TLS != nil,
-		Time:       a.request.Env.Wall(),
-		Header:     fields,
-		Param:      a.request.Params.Lookup,
-		Tags:       tags.get,
-		PublicRead: tags.isPublicRead,
-	}
+	r := policy.DescribeConnection(a.request.HTTP, a.request.Env.Wall())
+	r.Action = action
+	r.Object = string(key)
+	r.Header = fields
+	r.Param = a.request.Params.Lookup
+	r.Tags = tags.get
+	r.PublicRead = tags.isPublicRead
 	if b.Policy != nil || who.HasPolicies() {
 		r = a.request.DescribeForPolicy(r)
 		r.UploadHeaders = a.uploadHeaders
@@ -160,7 +156,7 @@ func (a *Authorization) CheckExpectedOwner(b bucket.Bucket, header string) error
 // whatever the signing key may do.
 func (a *Authorization) MayDeduplicate() bool {
 	r := a.request
-	connection := r.DescribeForPolicy(policy.Request{Peer: request.ClientAddr(r.HTTP), TLS: r.HTTP.TLS != nil})
+	connection := r.DescribeForPolicy(policy.DescribeConnection(r.HTTP, time.Time{})) // the time plays no part
 	return r.Signature.Mechanism == auth.ByHeader && a.Bucket.IsFullyReadableBy(a.Caller, connection)
 }
 

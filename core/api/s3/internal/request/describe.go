@@ -9,10 +9,10 @@ import (
 	"granary/core/s3/policy"
 )
 
-// DescribeForPolicy adds to p the properties of the request that are the same for each of its actions.
+// DescribeForPolicy adds to p, from policy.DescribeConnection, the other properties of the request that are the same
+// for each of its actions.
 func (r *Request) DescribeForPolicy(p policy.Request) policy.Request {
 	p.Signature = r.DescribeSignature()
-	p.PeerIsProxy = policy.IsFromProxy(r.HTTP)
 	p.PreparesUpload = r.Op == operation.CreateMultipartUpload || operation.PartUploads.Has(r.Op)
 	const tls10 = 0x0301 // the wire value of TLS 1.0; a trusted proxy does not report the version
 	if t := r.HTTP.TLS; t != nil && t.Version >= tls10 {

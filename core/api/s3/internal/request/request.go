@@ -3,7 +3,6 @@ package request
 import (
 	"context"
 	"net/http"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -113,15 +112,6 @@ func (r *Request) SignedParts() auth.Request {
 
 // IsAnonymous reports whether the request is unsigned.
 func (r *Request) IsAnonymous() bool { return r.Signature.Mechanism == auth.Anonymous }
-
-// ClientAddr returns the client's IP address, or the zero Addr if it is unknown.
-func ClientAddr(r *http.Request) netip.Addr {
-	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil {
-		return netip.Addr{}
-	}
-	return from.Addr().Unmap().WithZone("")
-}
 
 // RequestsGovernanceBypass reports whether the request sets x-amz-bypass-governance-retention.
 func (r *Request) RequestsGovernanceBypass() bool {
