@@ -28,8 +28,8 @@
 //
 // The contract with the caller:
 //
-//  1. [Handler.WithoutAuth] serves every request without a token. It is meant for the socket in the data
-//     directory, which only its owner can open. [Handler.WithTokenAuth] is for the admin listener. It requires a
+//  1. Handler.WithoutAuth serves every request without a token. It is meant for the socket in the data
+//     directory, which only its owner can open. Handler.WithTokenAuth is for the admin listener. It requires a
 //     bearer token with the [route.Scope] of the route, except for /livez and /readyz, and for /metrics from local
 //     programs. Requests that need more than the read scope check the token like an access key, so a node
 //     without a quorum rejects them. A console session is a token stored only on this node, and works without
@@ -41,11 +41,11 @@
 //  4. If the plan for a layout has warnings that require confirmation, the layout is rejected until each
 //     warning is confirmed by its code. This applies to programs as well as to people.
 //  5. Secrets appear only in responses of routes that require the keys or admin scope.
-//  6. While any bucket has object lock, [Handler.WithTokenAuth] delays operations that add a node, reduce
+//  6. While any bucket has object lock, Handler.WithTokenAuth delays operations that add a node, reduce
 //     redundancy or raise the cluster's maximum retention. They fail with the code waiting_period, and the
 //     request appears in the status of every node. The same token can repeat the request once after
 //     [Config.ObjectLockDelay].
-//  7. [Handler.ForMembers] serves only the operations that operations.go marks for it, and grants no scope.
+//  7. Handler.ForMembers serves only the operations that operations.go marks for it, and grants no scope.
 //
 // This package is not public API, and may change at any time.
 package admin

@@ -663,20 +663,22 @@ var (
 	SetTrashEmptier = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/emptiers",
 		(*bucketapi.Handler).SetTrashEmptier)
 	// ListTrash returns one page of the deleted and replaced files of a place.
-	ListTrash = route.Resource(route.ScopeKeys, "GET /v1/buckets/{name}/trash", (*trashapi.Handler).ListTrash)
+	ListTrash = route.Resource(route.ScopeKeys, "GET /v1/buckets/{name}/trash",
+		trashapi.AsOperator(trashapi.Access.ListFiles))
 	// RestoreFromTrash makes deleted or replaced files current again. It needs no free quota.
 	RestoreFromTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/restore",
-		(*trashapi.Handler).RestoreFromTrash)
+		trashapi.AsOperator(trashapi.Access.RestoreFiles))
 	// EmptyTrash permanently deletes one page or one file of the trash, except for files under object lock.
-	EmptyTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/empty", (*trashapi.Handler).EmptyTrash)
+	EmptyTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/empty",
+		trashapi.AsOperator(trashapi.Access.EmptyPage))
 
 	// ListMyTrash lists a trash for a person who may list the versions in the place.
 	ListMyTrash = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/trash",
-		(*trashapi.Handler).ListMyTrash).ForMembers()
+		trashapi.AsPerson(trashapi.Access.ListFiles)).ForMembers()
 	// RestoreFromMyTrash restores the files that the person may read and write.
 	RestoreFromMyTrash = route.Resource(route.ScopeUser, "POST /v1/my/buckets/{name}/trash/restore",
-		(*trashapi.Handler).RestoreFromMyTrash).ForMembers()
+		trashapi.AsPerson(trashapi.Access.RestoreFiles)).ForMembers()
 	// EmptyMyTrash empties a trash for the owner of a private place, or for a member whom an operator has named.
 	EmptyMyTrash = route.Resource(route.ScopeUser, "POST /v1/my/buckets/{name}/trash/empty",
-		(*trashapi.Handler).EmptyMyTrash).ForMembers()
+		trashapi.AsPerson(trashapi.Access.EmptyPage)).ForMembers()
 )

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"context"
+
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
@@ -10,6 +12,7 @@ import (
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/mailapi"
 	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/peer"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
@@ -17,44 +20,25 @@ import (
 	"granary/core/api/admin/trashapi"
 )
 
-// subjects holds the handler of each subject of the API.
-type subjects struct {
-	access  *accessapi.Handler
-	lock    *lockapi.Handler
-	buckets *bucketapi.Handler
-	layout  *layoutapi.Handler
-	status  *statusapi.Handler
-	cluster *clusterapi.Handler
-	people  *peopleapi.Handler
-	trash   *trashapi.Handler
-	content *contentapi.Handler
-	repair  *repairapi.Handler
-	monitor *monitorapi.Handler
-	backup  *backupapi.Handler
-	mail    *mailapi.Handler
-}
+// connectSubjects returns the handler of each subject of the API. A subject uses only those that precede it.
+func connectSubjects(d *subject.Dependencies) []any {
+	access := &accessapi.Handler{Dependencies: d}
+	lock := &lockapi.Handler{Dependencies: d}
+	buckets := &bucketapi.Handler{Dependencies: d, Access: access}
+	layout := &layoutapi.Handler{Dependencies: d, Delays: lock}
+	status := &statusapi.Handler{Dependencies: d, BucketInfo: buckets}
+	cluster := &clusterapi.Handler{Dependencies: d, Delays: lock, Status: status}
+	people := &peopleapi.Handler{Dependencies: d, Limits: peopleapi.NewLimits(d.Env), Access: access}
+	trash := &trashapi.Handler{Dependencies: d}
+	content := &contentapi.Handler{Dependencies: d}
+	repair := &repairapi.Handler{Dependencies: d, Delays: lock}
+	monitor := &monitorapi.Handler{Dependencies: d, Delays: lock, Access: access}
+	backup := &backupapi.Handler{Dependencies: d, Layouts: layout, Monitor: monitor}
+	mail := &mailapi.Handler{Dependencies: d}
 
-// newSubjects connects the subjects. A subject uses only those that precede it.
-func newSubjects(d *subject.Dependencies) *subjects {
-	s := &subjects{}
-	s.access = &accessapi.Handler{Dependencies: d}
-	s.lock = &lockapi.Handler{Dependencies: d}
-	s.buckets = &bucketapi.Handler{Dependencies: d, Access: s.access}
-	s.layout = &layoutapi.Handler{Dependencies: d, Delays: s.lock}
-	s.status = &statusapi.Handler{Dependencies: d, BucketInfo: s.buckets}
-	s.cluster = &clusterapi.Handler{Dependencies: d, Delays: s.lock, Status: s.status}
-	s.people = &peopleapi.Handler{Dependencies: d, Limits: peopleapi.NewLimits(d.Env), Access: s.access}
-	s.trash = &trashapi.Handler{Dependencies: d}
-	s.content = &contentapi.Handler{Dependencies: d}
-	s.repair = &repairapi.Handler{Dependencies: d, Delays: s.lock}
-	s.monitor = &monitorapi.Handler{Dependencies: d, Delays: s.lock, Access: s.access}
-	s.backup = &backupapi.Handler{Dependencies: d, Layouts: s.layout, Monitor: s.monitor}
-	s.mail = &mailapi.Handler{Dependencies: d}
-	return s
-}
-
-// handlers returns the handlers for the router.
-func (s *subjects) handlers() []any {
-	return []any{s.access, s.lock, s.buckets, s.layout, s.status, s.cluster, s.people, s.repair, s.monitor, s.backup,
-		s.mail, s.trash, s.content}
+	// The subjects send requests to the members, and also serve them.
+	d.Peers.Local = func(ctx context.Context, req *peer.Request) (any, error) {
+		return servePeer(ctx, monitor, repair, req)
+	}
+	return []any{access, lock, buckets, layout, status, cluster, people, repair, monitor, backup, mail, trash, content}
 }

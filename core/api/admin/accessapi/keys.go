@@ -173,20 +173,27 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	if err := in.checkNewLimit(); err != nil {
 		return Key{}, err
 	}
-	k, err := h.Keys.PutKey(r.Ctx, identity.Key{
-		Name:             in.Name,
-		CreateBuckets:    in.CreateBuckets,
-		Expires:          expires,
-		EnableObjectLock: in.EnableObjectLock,
-		SetDates:         in.SetDates,
-		Parent:           in.parent(),
-		Limit:            in.Limit,
-		Disabled:         in.Disabled,
-	})
+	k, err := h.Keys.PutKey(r.Ctx, in.newKey(expires))
 	if err != nil {
 		return Key{}, err
 	}
 	return h.DescribeKeyWithSecret(k), nil
+}
+
+// newKey returns the key that the request describes.
+func (r CreateKeyRequest) newKey(expires time.Time) identity.Key {
+	return identity.Key{
+		ID:               identity.KeyID(r.ID),
+		Secret:           r.Secret,
+		Name:             r.Name,
+		CreateBuckets:    r.CreateBuckets,
+		EnableObjectLock: r.EnableObjectLock,
+		SetDates:         r.SetDates,
+		Parent:           r.parent(),
+		Limit:            r.Limit,
+		Disabled:         r.Disabled,
+		Expires:          expires,
+	}
 }
 
 // checkNewLimit applies the checks that only new policies must pass. The store reports a limit that does not parse.
@@ -252,19 +259,9 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 			return Key{}, err
 		}
 	}
-	k, err := h.Keys.PutKey(r.Ctx, identity.Key{
-		ID:               identity.KeyID(in.ID),
-		Secret:           in.Secret,
-		Name:             in.Name,
-		CreateBuckets:    in.CreateBuckets,
-		EnableObjectLock: in.EnableObjectLock,
-		SetDates:         in.SetDates,
-		Parent:           in.parent(),
-		Limit:            in.Limit,
-		Disabled:         in.Disabled,
-		Expires:          expires,
-		ReuseName:        in.ReuseName,
-	})
+	k := in.newKey(expires)
+	k.ReuseName = in.ReuseName
+	k, err = h.Keys.PutKey(r.Ctx, k)
 	return h.DescribeKey(k), err
 }
 

@@ -46,10 +46,9 @@ func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult
 	advertised, err := connect(r.Ctx, n.ID, in.Address)
 
 	switch {
-	case err == nil || errors.Is(err, membership.ErrNotMember) || errors.Is(err, membership.ErrBadMember):
+	case err == nil, errors.Is(err, membership.ErrNotMember), errors.Is(err, membership.ErrBadMember),
+		errors.Is(err, membership.ErrNoCluster):
 		return ConnectResult{advertised}, err
-	case errors.Is(err, membership.ErrNoCluster):
-		return ConnectResult{}, err
 	case errors.Is(err, rpc.ErrIdentity):
 		return ConnectResult{}, &route.Error{
 			Status:  http.StatusBadGateway,

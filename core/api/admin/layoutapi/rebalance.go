@@ -2,7 +2,6 @@ package layoutapi
 
 import (
 	"fmt"
-	"net/http"
 
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
@@ -25,13 +24,10 @@ func (h *Handler) RebalanceLayout(r route.Request, in RebalanceRequest) (Rebalan
 
 	moves := in.Budget / max(c.Layout.Size, 1)
 	if moves == 0 {
-		return RebalanceResult{}, &route.Error{
-			Status: http.StatusBadRequest,
-			Code:   "bad_request",
-			Message: fmt.Sprintf("a budget of %d bytes is too small to move one partition, which can hold %d",
-				in.Budget, c.Layout.Size),
-			Hint: "specify at least that much; the data actually stored, and thus copied, may be far less",
-		}
+		e := route.BadRequest("a budget of %d bytes is too small to move one partition, which can hold %d",
+			in.Budget, c.Layout.Size)
+		e.Hint = "specify at least that much; the data actually stored, and thus copied, may be far less"
+		return RebalanceResult{}, e
 	}
 	next, err := layout.Rebalance(c.Layout, int(min(moves, layout.PartitionsMax*layout.ReplicasMax)))
 	if err != nil {

@@ -28,11 +28,8 @@ func (h *Handler) SimulateLayout(r route.Request, in SimulateRequest) (LayoutSim
 	if input.Params, err = in.ApplyTo(input.Params); err != nil {
 		return LayoutSimulation{}, err
 	}
-	for _, change := range []func(membership.Status, *plan.ReportInput, SimulateRequest) error{h.simulateRemove,
-		h.simulateResize, h.simulateAdd} {
-		if err := change(c, &input, in); err != nil {
-			return LayoutSimulation{}, err
-		}
+	if err := in.changeRoles(c, &input); err != nil {
+		return LayoutSimulation{}, err
 	}
 
 	report, err := makePlan(r, input)
@@ -46,7 +43,7 @@ func (h *Handler) SimulateLayout(r route.Request, in SimulateRequest) (LayoutSim
 }
 
 // findRole returns the index of a node's role in roles. nameOrID identifies the node as in Find.
-func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID string) (int, error) {
+func findRole(c membership.Status, roles []layout.Role, nameOrID string) (int, error) {
 	n, err := route.FindNode(c, nameOrID)
 	if err != nil {
 		return 0, err
@@ -58,29 +55,24 @@ func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID st
 	return i, nil
 }
 
-func (h *Handler) simulateRemove(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
+// changeRoles removes, resizes and adds the nodes of the request, in that order.
+func (in SimulateRequest) changeRoles(c membership.Status, to *plan.ReportInput) error {
 	for _, nameOrID := range in.Remove {
-		i, err := h.findRole(c, to.Roles, nameOrID)
+		i, err := findRole(c, to.Roles, nameOrID)
 		if err != nil {
 			return err
 		}
 		to.Roles = slices.Delete(to.Roles, i, i+1)
 	}
-	return nil
-}
 
-func (h *Handler) simulateResize(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
 	for _, resized := range in.Resize {
-		i, err := h.findRole(c, to.Roles, resized.Node)
+		i, err := findRole(c, to.Roles, resized.Node)
 		if err != nil {
 			return err
 		}
 		to.Roles[i].Capacity = resized.Capacity
 	}
-	return nil
-}
 
-func (h *Handler) simulateAdd(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
 	for _, added := range in.Add {
 		id := layout.NodeIDFromName(added.Name)
 		if n, err := route.FindNode(c, added.Name); err == nil { // an existing member without a role

@@ -64,12 +64,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 	// A session would expire before the waiting period ends.
 	secret := route.BearerSecret(r.HTTP)
 	if _, isSession := h.Auth.Sessions.Find(secret, false); isSession || identity.IsConsoleBearer(secret) {
-		return &route.Error{
-			Status:  http.StatusConflict,
-			Code:    "not_local",
-			Hint:    localHint,
-			Message: "a bucket has object lock, so a console session cannot " + op.Text,
-		}
+		return route.NotLocal("a bucket has object lock, so a console session cannot "+op.Text, localHint)
 	}
 
 	fingerprint := fmt.Appendf(nil, "%q %d %q %v", token.Name, token.Created.UnixMilli(), op.Text, op.Arguments)

@@ -114,7 +114,8 @@ type CreateIdentityRequest struct {
 	IdentityChange
 }
 
-func namesOf(ids []identity.KeyID) (names []string) {
+// NamesOf returns the names in the IDs of users, groups or roles.
+func NamesOf(ids []identity.KeyID) (names []string) {
 	for _, id := range ids {
 		names = append(names, id.Name())
 	}
@@ -126,10 +127,10 @@ func identityOf(k identity.Key, providers []identity.Provider) Identity {
 		ID:               string(k.ID),
 		Created:          k.Created,
 		Policy:           k.Policy,
-		Groups:           namesOf(k.Groups),
+		Groups:           NamesOf(k.Groups),
 		Password:         k.HasPassword,
 		InvitedUntil:     k.InvitedUntil,
-		ClaimedGroups:    namesOf(k.Claimed),
+		ClaimedGroups:    NamesOf(k.Claimed),
 		SignedIn:         k.SignedIn,
 		Scope:            k.Scope,
 		Disabled:         k.Disabled,

@@ -11,6 +11,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/lib/limit"
 	"granary/core/lib/oidc"
+	"granary/core/lib/passkey"
 	"granary/core/rt"
 	"granary/core/store/identity"
 )
@@ -95,9 +96,10 @@ func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
 
 // GetLoginOptions reads only this node's copy, so that the sign-in page also loads without a quorum.
 func (h *Handler) GetLoginOptions(r route.Request, _ route.NoBody) (LoginOptions, error) {
+	party, _ := passkey.NewRelyingParty(h.listenerURL(r)) // empty if this node accepts no passkeys
 	out := LoginOptions{
 		HTTPPasswords: h.AllowHTTPPasswords,
-		PasskeyURL:    h.passkeyURL(r),
+		PasskeyURL:    party.Origin,
 		MembersOnly:   route.IsMembersListener(r.Ctx),
 	}
 	all, err := h.Keys.Providers.List()

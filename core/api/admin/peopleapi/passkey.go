@@ -77,14 +77,6 @@ func (h *Handler) relyingParty(r route.Request) (passkey.RelyingParty, error) {
 	return p, nil
 }
 
-// passkeyURL returns the origin at which this node accepts passkeys, or "" if there is none.
-func (h *Handler) passkeyURL(r route.Request) string {
-	if p, err := h.relyingParty(r); err == nil {
-		return p.Origin
-	}
-	return ""
-}
-
 // StartPasskeyLogin serves POST /v1/login/passkey/start.
 func (h *Handler) StartPasskeyLogin(r route.Request, _ route.NoBody) (PasskeyChallenge, error) {
 	p, err := h.relyingParty(r)

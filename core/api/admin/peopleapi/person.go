@@ -145,12 +145,9 @@ func (h *Handler) PresignMyURL(r route.Request, c *identity.Caller, q accessapi.
 // admitCreation counts a new key or share link against a person's rate limit.
 func (h *Handler) admitCreation(c *identity.Caller) error {
 	if _, ok := h.Limits.creations.Reserve(string(c.Principal.ID), int(creationInterval/time.Second), 0); !ok {
-		return &route.Error{
-			Status:  http.StatusTooManyRequests,
-			Code:    "slow_down",
-			Hint:    "try again in a minute",
-			Message: fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval),
-		}
+		return route.SlowDown(
+			fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval),
+			"try again in a minute")
 	}
 	return nil
 }

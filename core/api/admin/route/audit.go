@@ -50,7 +50,7 @@ func (router *Router) auditOperation(handler any, o Outcome, failure *Error) {
 	if router.audit == nil {
 		return
 	}
-	e := auditEntry(o.HTTP, router.scopes[o.HTTP.Pattern] != ScopeNone, failure)
+	e := auditEntry(o.HTTP, router.operations[o.HTTP.Pattern].Scope != ScopeNone, failure)
 	if strings.Contains(o.HTTP.Pattern, bucketPattern) {
 		if name := o.HTTP.PathValue("name"); !strings.Contains(o.HTTP.URL.Path+"/", "/buckets/"+name+"/") {
 			e.Bucket = name // the path has an alias

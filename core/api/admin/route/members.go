@@ -61,7 +61,7 @@ func (router *Router) ForMembers() http.Handler {
 	next := router.WithTokenAuth()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// This precedes authentication, so that the response does not reveal whether a token is valid.
-		if pattern, _ := router.Match(r); !router.forMembers[pattern] {
+		if !router.findOperation(r).ForMembers {
 			router.denyRequest(w, r, &Error{
 				Status:  http.StatusNotFound,
 				Code:    "no_such_path",

@@ -16,13 +16,11 @@ const openBodyMax = 8 << 10
 
 // Router dispatches the requests of the admin API to the handlers of its subjects. It is safe for concurrent use.
 type Router struct {
-	env    rt.Env
-	auth   *Authenticator
-	audit  audit.Sink // nil if there is no audit log
-	mux    *http.ServeMux
-	scopes map[string]Scope // required scope by route pattern
-
-	forMembers map[string]bool // by route pattern
+	env        rt.Env
+	auth       *Authenticator
+	audit      audit.Sink // nil if there is no audit log
+	mux        *http.ServeMux
+	operations map[string]*Description // by route pattern
 }
 
 // NewRouter returns a Router for the operations. Each operation is served by the handler whose type is the
@@ -33,16 +31,14 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 		auth:       auth,
 		audit:      log,
 		mux:        http.NewServeMux(),
-		scopes:     map[string]Scope{},
-		forMembers: map[string]bool{},
+		operations: map[string]*Description{},
 	}
 	for _, d := range operations {
 		i := slices.IndexFunc(handlers, func(h any) bool { return reflect.TypeOf(h) == d.handlerType })
 		if i < 0 {
 			rt.Break("admin: %s needs a handler of type %s", d.Pattern(), d.handlerType)
 		}
-		router.forMembers[d.Pattern()] = d.ForMembers
-		router.addRoute(d.Scope, d.Pattern(), func(w http.ResponseWriter, r *http.Request) {
+		router.addRoute(d, func(w http.ResponseWriter, r *http.Request) {
 			if e := router.refuseDuringRestore(d, r.Method); e != nil {
 				router.denyRequest(w, r, e)
 				return
@@ -54,7 +50,7 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 		})
 	}
 
-	router.addRoute(ScopeMetrics, "/", func(w http.ResponseWriter, r *http.Request) {
+	router.addRoute(&Description{Path: "/", Scope: ScopeMetrics}, func(w http.ResponseWriter, r *http.Request) {
 		WriteJSON(w, nil, &Error{
 			Status:  http.StatusNotFound,
 			Code:    "no_such_path",
@@ -64,17 +60,16 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 	return router
 }
 
-// addRoute registers an HTTP handler together with the scope that it requires.
-func (router *Router) addRoute(needed Scope, pattern string, f http.HandlerFunc) {
-	router.scopes[pattern] = needed
-	router.mux.HandleFunc(pattern, f)
+// addRoute registers an HTTP handler together with the operation that it serves.
+func (router *Router) addRoute(d *Description, f http.HandlerFunc) {
+	router.operations[d.Pattern()] = d
+	router.mux.HandleFunc(d.Pattern(), f)
 }
 
-// Match returns the pattern of the route that serves a request, and the scope that it requires. A route without a
-// recorded scope requires the highest.
-func (router *Router) Match(r *http.Request) (pattern string, needed Scope) {
-	_, pattern = router.mux.Handler(r)
-	return pattern, cmp.Or(router.scopes[pattern], ScopeAdmin)
+// findOperation returns the operation that serves a request. A route without one requires the highest scope.
+func (router *Router) findOperation(r *http.Request) *Description {
+	_, pattern := router.mux.Handler(r)
+	return cmp.Or(router.operations[pattern], &Description{Scope: ScopeAdmin})
 }
 
 // WithoutAuth returns a handler that serves all requests without a token, for listeners that only the node's
@@ -85,10 +80,11 @@ func (router *Router) WithoutAuth() http.Handler { return router.mux }
 // machine can read the metrics that name no bucket without a token.
 func (router *Router) WithTokenAuth() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		pattern, needed := router.Match(r)
+		d := router.findOperation(r)
+		needed := d.Scope
 		// The sign-in page also serves operators, and must still load.
 		isSignInPage := needed == ScopeNone && r.Method == http.MethodGet
-		if router.forMembers[pattern] && !isSignInPage {
+		if d.ForMembers && !isSignInPage {
 			if err := router.auth.CheckRestored(); err != nil {
 				router.denyRequest(w, r, &Error{
 					Status:  http.StatusServiceUnavailable,

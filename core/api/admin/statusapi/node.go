@@ -20,9 +20,5 @@ func (h *Handler) GetNode(r route.Request, _ route.NoBody) (diagnosis.Node, erro
 
 // ListNodes serves GET /v1/nodes.
 func (h *Handler) ListNodes(r route.Request, _ route.NoBody) ([]diagnosis.Node, error) {
-	list := h.Diagnosis.DescribeNodes(h.ProcessInfo(r.Ctx), h.Diagnosis.ClusterStatus(r.Ctx))
-	if list == nil {
-		list = []diagnosis.Node{}
-	}
-	return list, nil
+	return h.Diagnosis.DescribeNodes(h.ProcessInfo(r.Ctx), h.Diagnosis.ClusterStatus(r.Ctx)), nil
 }

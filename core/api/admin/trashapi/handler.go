@@ -35,23 +35,23 @@ type Handler struct {
 	*subject.Dependencies
 }
 
-// access is the trash in a request's path, together with the caller.
-type access struct {
+// Access is the trash in a request's path, together with the caller.
+type Access struct {
 	trash.Trash
 	person     *identity.Caller // nil for an operator's request
 	connection policy.Request
 }
 
 // openTrash looks up the trash in a request's path. person is nil for an operator's request.
-func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, error) {
+func (h *Handler) openTrash(r route.Request, person *identity.Caller) (Access, error) {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	switch {
 	case err != nil:
-		return access{}, err
+		return Access{}, err
 	case person != nil && !b.IsVisibleTo(person):
-		return access{}, errForbidden("you have no access to %s", b.Name)
+		return Access{}, errForbidden("you have no access to %s", b.Name)
 	case !b.Trash:
-		return access{}, &route.Error{
+		return Access{}, &route.Error{
 			Status:  http.StatusConflict,
 			Code:    "no_trash",
 			Message: b.Name + " has no trash",
@@ -64,20 +64,39 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 	if person != nil {
 		mover = memberMover{h.Objects}
 	}
-	return access{
+	return Access{
 		Trash:      trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b},
 		person:     person,
 		connection: policy.DescribeConnection(r.HTTP, h.Env.Wall()),
 	}, nil
 }
 
-// openMyTrash is openTrash for the person who has signed in.
-func (h *Handler) openMyTrash(r route.Request) (access, error) {
-	person, err := h.Auth.FindPerson(r.Ctx, r.HTTP)
-	if err != nil {
-		return access{}, err
+// AsOperator adapts an operation on a trash to a request of an operator.
+func AsOperator[In, Out any](
+	handle func(Access, route.Request, In) (Out, error)) func(*Handler, route.Request, In) (Out, error) {
+	return func(h *Handler, r route.Request, in In) (out Out, err error) {
+		a, err := h.openTrash(r, nil)
+		if err != nil {
+			return out, err
+		}
+		return handle(a, r, in)
 	}
-	return h.openTrash(r, person)
+}
+
+// AsPerson adapts an operation on a trash to a request of the person who has signed in.
+func AsPerson[In, Out any](
+	handle func(Access, route.Request, In) (Out, error)) func(*Handler, route.Request, In) (Out, error) {
+	return func(h *Handler, r route.Request, in In) (out Out, err error) {
+		person, err := h.Auth.FindPerson(r.Ctx, r.HTTP)
+		if err != nil {
+			return out, err
+		}
+		a, err := h.openTrash(r, person)
+		if err != nil {
+			return out, err
+		}
+		return handle(a, r, in)
+	}
 }
 
 func errForbidden(format string, args ...any) error {
@@ -85,14 +104,14 @@ func errForbidden(format string, args ...any) error {
 }
 
 // allows reports whether the caller may perform an S3 action on an object.
-func (a access) allows(action policy.Action, k object.Key) bool {
+func (a Access) allows(action policy.Action, k object.Key) bool {
 	a.connection.Action, a.connection.Object = action, string(k)
 	return a.person == nil || a.Bucket.Decide(a.person, a.connection).Allowed
 }
 
 // allowsVersion is allows for a version, or for the current file if version is empty. It reads the tags of that only if
 // a policy refers to them. A delete marker and a missing version have none.
-func (a access) allowsVersion(ctx context.Context, k object.Key, version string, actions ...policy.Action) (bool,
+func (a Access) allowsVersion(ctx context.Context, k object.Key, version string, actions ...policy.Action) (bool,
 	error) {
 	var tags tagging.Set
 	var isRead bool
@@ -108,7 +127,7 @@ func (a access) allowsVersion(ctx context.Context, k object.Key, version string,
 	return !denied && err == nil, err
 }
 
-func (a access) readTags(ctx context.Context, k object.Key, version string) (tagging.Set, error) {
+func (a Access) readTags(ctx context.Context, k object.Key, version string) (tagging.Set, error) {
 	info, err := a.Objects.Head(ctx, a.Bucket.ID, k, version)
 	switch {
 	case errors.Is(err, object.ErrNoSuchKey), errors.Is(err, object.ErrNoSuchVersion),
@@ -121,7 +140,7 @@ func (a access) readTags(ctx context.Context, k object.Key, version string) (tag
 }
 
 // canEmpty reports whether the caller is an operator, the owner of a private place, or was named by an operator.
-func (a access) canEmpty(ctx context.Context) bool {
+func (a Access) canEmpty(ctx context.Context) bool {
 	if a.person == nil {
 		return true
 	}
@@ -130,7 +149,7 @@ func (a access) canEmpty(ctx context.Context) bool {
 }
 
 // checkCanList checks that the caller may list the versions under a prefix.
-func (a access) checkCanList(prefix string) error {
+func (a Access) checkCanList(prefix string) error {
 	a.connection.Param = func(name string) (string, bool) { return prefix, name == "prefix" }
 	if !a.allows("s3:ListBucketVersions", "") {
 		return errForbidden("you may not see the trash of %s", a.Bucket.Name)
@@ -138,30 +157,13 @@ func (a access) checkCanList(prefix string) error {
 	return nil
 }
 
-// ListTrash serves GET /v1/buckets/{name}/trash.
-func (h *Handler) ListTrash(r route.Request, q TrashQuery) (TrashPage, error) {
-	a, err := h.openTrash(r, nil)
-	if err != nil {
-		return TrashPage{}, err
-	}
-	return a.listFiles(r.Ctx, q)
-}
-
-// ListMyTrash serves GET /v1/my/buckets/{name}/trash.
-func (h *Handler) ListMyTrash(r route.Request, q TrashQuery) (TrashPage, error) {
-	a, err := h.openMyTrash(r)
-	if err != nil {
-		return TrashPage{}, err
-	}
-	return a.listFiles(r.Ctx, q)
-}
-
-func (a access) listFiles(ctx context.Context, q TrashQuery) (TrashPage, error) {
+// ListFiles returns one page of the trash.
+func (a Access) ListFiles(r route.Request, q TrashQuery) (TrashPage, error) {
 	if err := a.checkCanList(q.Prefix); err != nil {
 		return TrashPage{}, err
 	}
-	files, next, err := a.List(ctx, q.Prefix, q.From)
-	page := TrashPage{Files: []TrashedFile{}, Next: next, CanEmpty: a.canEmpty(ctx)}
+	files, next, err := a.List(r.Ctx, q.Prefix, q.From)
+	page := TrashPage{Files: []TrashedFile{}, Next: next, CanEmpty: a.canEmpty(r.Ctx)}
 	for _, f := range files {
 		page.Files = append(page.Files, TrashedFile{
 			FileVersion: FileVersion{Key: string(f.Key), Version: f.Version},
@@ -180,25 +182,8 @@ func mapCursorError(err error) error {
 	return err
 }
 
-// RestoreFromTrash serves POST /v1/buckets/{name}/trash/restore.
-func (h *Handler) RestoreFromTrash(r route.Request, in RestoreFilesRequest) (RestoredFiles, error) {
-	a, err := h.openTrash(r, nil)
-	if err != nil {
-		return RestoredFiles{}, err
-	}
-	return a.restoreFiles(r.Ctx, in)
-}
-
-// RestoreFromMyTrash serves POST /v1/my/buckets/{name}/trash/restore.
-func (h *Handler) RestoreFromMyTrash(r route.Request, in RestoreFilesRequest) (RestoredFiles, error) {
-	a, err := h.openMyTrash(r)
-	if err != nil {
-		return RestoredFiles{}, err
-	}
-	return a.restoreFiles(r.Ctx, in)
-}
-
-func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out RestoredFiles, err error) {
+// RestoreFiles makes the files that the caller may read and write current again.
+func (a Access) RestoreFiles(r route.Request, in RestoreFilesRequest) (out RestoredFiles, err error) {
 	if n := len(in.Files); n == 0 || n > restoreMax {
 		return out, route.BadRequest("%d files: want 1 to %d", n, restoreMax)
 	}
@@ -206,7 +191,7 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 		return out, route.BadRequest("undo never replaces a file: omit replace")
 	}
 	failures := make([]error, len(in.Files))
-	err = rt.Each(ctx, a.Env, "restore", restoreConcurrency, len(in.Files), func(ctx context.Context, i int) error {
+	err = rt.Each(r.Ctx, a.Env, "restore", restoreConcurrency, len(in.Files), func(ctx context.Context, i int) error {
 		failures[i] = ctx.Err()
 		if failures[i] == nil {
 			failures[i] = a.restoreFile(in.Files[i], in)
@@ -224,7 +209,7 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 
 // restoreFile restores one file. It does not end with the request: since it needs no quota, a client could otherwise
 // exceed that by disconnecting between the copy of a version and the removal of the original.
-func (a access) restoreFile(f FileVersion, in RestoreFilesRequest) error {
+func (a Access) restoreFile(f FileVersion, in RestoreFilesRequest) error {
 	k := object.Key(f.Key)
 	ctx, cancel := a.Env.WithTimeout(a.Env.Background(), restoreTimeout)
 	defer cancel()
@@ -265,7 +250,7 @@ func (m memberMover) MoveToFront(ctx context.Context, b *bucket.Bucket, k object
 }
 
 // describeFailure explains why a file was not restored, for people who do not know the terms of S3.
-func (a access) describeFailure(err error) string {
+func (a Access) describeFailure(err error) string {
 	switch {
 	case errors.Is(err, object.ErrPrecondition):
 		return "another file has its name now"
@@ -281,25 +266,8 @@ func (a access) describeFailure(err error) string {
 	return route.ToPublicError(a.Env, err).Message
 }
 
-// EmptyTrash serves POST /v1/buckets/{name}/trash/empty.
-func (h *Handler) EmptyTrash(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
-	a, err := h.openTrash(r, nil)
-	if err != nil {
-		return EmptiedTrash{}, err
-	}
-	return a.emptyPage(r, in)
-}
-
-// EmptyMyTrash serves POST /v1/my/buckets/{name}/trash/empty.
-func (h *Handler) EmptyMyTrash(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
-	a, err := h.openMyTrash(r)
-	if err != nil {
-		return EmptiedTrash{}, err
-	}
-	return a.emptyPage(r, in)
-}
-
-func (a access) emptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
+// EmptyPage permanently deletes one page or one file of the trash.
+func (a Access) EmptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
 	if !a.canEmpty(r.Ctx) {
 		return EmptiedTrash{}, errForbidden("you may not empty the trash of %s: ask an administrator", a.Bucket.Name)
 	}
@@ -334,7 +302,7 @@ func (a access) emptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, 
 	return EmptiedTrash(done), err
 }
 
-func (a access) deleteFile(ctx context.Context, f FileVersion) (trash.Emptied, error) {
+func (a Access) deleteFile(ctx context.Context, f FileVersion) (trash.Emptied, error) {
 	switch ok, err := a.canDelete(ctx, object.Key(f.Key), f.Version); {
 	case err != nil:
 		return trash.Emptied{}, err
@@ -345,7 +313,7 @@ func (a access) deleteFile(ctx context.Context, f FileVersion) (trash.Emptied, e
 }
 
 // canDelete reports whether the policies let the caller delete a version permanently.
-func (a access) canDelete(ctx context.Context, k object.Key, version string) (bool, error) {
+func (a Access) canDelete(ctx context.Context, k object.Key, version string) (bool, error) {
 	return a.allowsVersion(ctx, k, version, "s3:DeleteObject", "s3:DeleteObjectVersion")
 }
 

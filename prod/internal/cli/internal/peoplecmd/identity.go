@@ -53,47 +53,22 @@ type Role struct {
 	Delete  identityDeleteCmd `cmd:"" help:"Delete a role and its grants."`
 }
 
-// AfterApply selects the kind of identity for the subcommands that users, groups and roles share.
-func (u *User) AfterApply() error {
-	const kind = identity.KindUser
-	u.List.kind = kind
-	u.Create.kind = kind
-	u.Info.kind = kind
-	u.SignOut.kind = kind
-	u.Delete.kind = kind
-	u.Disable.kind, u.Enable.kind = kind, kind
-	return nil
-}
+// ProvideKind passes the kind of identity to the subcommands that users, groups and roles share.
+func (User) ProvideKind() (identity.Kind, error) { return identity.KindUser, nil }
 
-// AfterApply selects the kind of identity for the shared subcommands.
-func (g *Group) AfterApply() error {
-	const kind = identity.KindGroup
-	g.List.kind = kind
-	g.Create.kind = kind
-	g.Info.kind = kind
-	g.Delete.kind = kind
-	return nil
-}
+// ProvideKind is like User.ProvideKind.
+func (Group) ProvideKind() (identity.Kind, error) { return identity.KindGroup, nil }
 
-// AfterApply selects the kind of identity for the shared subcommands.
-func (r *Role) AfterApply() error {
-	const kind = identity.KindRole
-	r.List.kind = kind
-	r.Create.kind = kind
-	r.Info.kind = kind
-	r.SignOut.kind = kind
-	r.Delete.kind = kind
-	return nil
-}
+// ProvideKind is like User.ProvideKind.
+func (Role) ProvideKind() (identity.Kind, error) { return identity.KindRole, nil }
 
 // identityArg is the argument that names a user, group or role.
 type identityArg struct {
 	Name string `arg:"" help:"Name."`
-	kind identity.Kind
 }
 
-func (a identityArg) id() string {
-	return string(a.kind.ID(strings.TrimPrefix(a.Name, a.kind.String()+"/")))
+func (a identityArg) id(kind identity.Kind) string {
+	return string(kind.ID(strings.TrimPrefix(a.Name, kind.String()+"/")))
 }
 
 // ReadIdentityPolicy reads and validates a policy file. An empty name yields an empty policy.
@@ -111,11 +86,11 @@ func ReadIdentityPolicy(file string) (string, error) {
 	return policy.Compact(string(text)), nil
 }
 
-type identityListCmd struct{ kind identity.Kind }
+type identityListCmd struct{}
 
 // Run lists the users, groups or roles.
-func (c identityListCmd) Run(a *app.App) error {
-	kind := c.kind.String()
+func (identityListCmd) Run(a *app.App, k identity.Kind) error {
+	kind := k.String()
 	return app.CallAndPrint(a, admin.ListIdentities, peopleapi.IdentityQuery{Kind: kind},
 		func(list []peopleapi.Identity) {
 			t := a.NewTable(strings.ToUpper(kind), "CREATED", "POLICY", "GROUPS", "TRUST RULES", "NOTE")
@@ -145,8 +120,8 @@ type userCreateCmd struct {
 }
 
 // Run creates a user or a role.
-func (c userCreateCmd) Run(a *app.App) error {
-	return createIdentity(a, c.id(), c.Policy, c.ReuseName, peopleapi.IdentityChange{
+func (c userCreateCmd) Run(a *app.App, kind identity.Kind) error {
+	return createIdentity(a, c.id(kind), c.Policy, c.ReuseName, peopleapi.IdentityChange{
 		AddGroups:        c.Group,
 		CreateBuckets:    &c.CreateBuckets,
 		EnableObjectLock: &c.EnableObjectLock,
@@ -162,12 +137,12 @@ type groupCreateCmd struct {
 }
 
 // Run creates a group.
-func (c groupCreateCmd) Run(a *app.App) error {
+func (c groupCreateCmd) Run(a *app.App, kind identity.Kind) error {
 	var in peopleapi.IdentityChange
 	if c.Scope != "" {
 		in.Scope = &c.Scope
 	}
-	return createIdentity(a, c.id(), c.Policy, c.ReuseName, in)
+	return createIdentity(a, c.id(kind), c.Policy, c.ReuseName, in)
 }
 
 func createIdentity(a *app.App, id, policyFile string, reuseName bool, in peopleapi.IdentityChange) error {
@@ -190,8 +165,8 @@ func updateIdentity(a *app.App, id string, in peopleapi.IdentityChange, outcome 
 type identityInfoCmd struct{ identityArg }
 
 // Run shows a user, group or role.
-func (c identityInfoCmd) Run(a *app.App) error {
-	return app.CallAndPrint(a, admin.GetIdentity.For(c.id()), nil, func(i peopleapi.Identity) {
+func (c identityInfoCmd) Run(a *app.App, kind identity.Kind) error {
+	return app.CallAndPrint(a, admin.GetIdentity.For(c.id(kind)), nil, func(i peopleapi.Identity) {
 		show := func(applies bool, label, value string) {
 			if applies {
 				a.Printf("%-15s %s\n", label, app.EscapeTerminalLine(value))
@@ -239,27 +214,27 @@ func FormatTrustRule(rule peopleapi.TrustRule) string {
 type userDisableCmd struct{ identityArg }
 
 // Run disables a user.
-func (c userDisableCmd) Run(a *app.App) error {
-	return updateIdentity(a, c.id(), peopleapi.IdentityChange{Disabled: new(true)},
+func (c userDisableCmd) Run(a *app.App, kind identity.Kind) error {
+	return updateIdentity(a, c.id(kind), peopleapi.IdentityChange{Disabled: new(true)},
 		"is disabled; all nodes refuse its keys, sessions and share links within 10 seconds")
 }
 
 type userEnableCmd struct{ identityArg }
 
 // Run enables a user.
-func (c userEnableCmd) Run(a *app.App) error {
-	return updateIdentity(a, c.id(), peopleapi.IdentityChange{Disabled: new(false)}, "is enabled")
+func (c userEnableCmd) Run(a *app.App, kind identity.Kind) error {
+	return updateIdentity(a, c.id(kind), peopleapi.IdentityChange{Disabled: new(false)}, "is enabled")
 }
 
 type signOutCmd struct{ identityArg }
 
 // Run ends the sessions of a user or role, and lists the credentials that survive, which a thief may have created.
-func (c signOutCmd) Run(a *app.App) error {
-	if err := app.Call(a, admin.SignOutIdentity.For(c.id()), nil, nil); err != nil {
+func (c signOutCmd) Run(a *app.App, kind identity.Kind) error {
+	if err := app.Call(a, admin.SignOutIdentity.For(c.id(kind)), nil, nil); err != nil {
 		return err
 	}
 
-	err := app.CallAndPrint(a, admin.GetIdentity.For(c.id()), nil, func(i peopleapi.Identity) {
+	err := app.CallAndPrint(a, admin.GetIdentity.For(c.id(kind)), nil, func(i peopleapi.Identity) {
 		a.Printf("ended the sessions of %s\n", i.ID)
 		if len(i.Keys) > 0 {
 			a.Printf("These access keys and share links were not revoked: %s\n", display.JoinOrDash(i.Keys))
@@ -268,13 +243,13 @@ func (c signOutCmd) Run(a *app.App) error {
 			a.Printf("These admin tokens were not revoked: %s\nTo revoke one, run granary token delete NAME.\n",
 				app.EscapeTerminalLine(display.JoinOrDash(i.Tokens)))
 		}
-		if c.kind == identity.KindUser {
+		if kind == identity.KindUser {
 			a.Printf("Other nodes accept the sessions for up to 10 seconds. If one was stolen, then review granary "+
 				"user info %s.\n", identity.KeyID(i.ID).Name())
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("ended the sessions of %s, but cannot list its keys and tokens: %w", c.id(), err)
+		return fmt.Errorf("ended the sessions of %s, but cannot list its keys and tokens: %w", c.id(kind), err)
 	}
 	return nil
 }
@@ -282,15 +257,15 @@ func (c signOutCmd) Run(a *app.App) error {
 type identityDeleteCmd struct{ identityArg }
 
 // Run deletes a user, group or role.
-func (c identityDeleteCmd) Run(a *app.App) error {
+func (c identityDeleteCmd) Run(a *app.App, kind identity.Kind) error {
 	// A failed lookup must not prevent the deletion, which also completes one that was interrupted.
 	var before peopleapi.Identity
-	_ = app.Call(a, admin.GetIdentity.For(c.id()), nil, &before)
+	_ = app.Call(a, admin.GetIdentity.For(c.id(kind)), nil, &before)
 	kept := ""
 	for _, p := range before.Places {
 		kept += "the bucket " + p.Bucket + " and its files are kept\n"
 	}
-	return app.CallAndPrintSuccess(a, admin.DeleteIdentity.For(c.id()), nil, "deleted %s\n%s", c.id(), kept)
+	return app.CallAndPrintSuccess(a, admin.DeleteIdentity.For(c.id(kind)), nil, "deleted %s\n%s", c.id(kind), kept)
 }
 
 type groupAddCmd struct {

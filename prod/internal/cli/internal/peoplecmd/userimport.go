@@ -302,7 +302,7 @@ func (d *importDestination) compareExisting(k identity.Key) error {
 		}
 		d.keyCounts[k.ID] = len(old.Keys)
 		add(old.Policy != k.Policy, "policy")
-		add(!slices.Equal(old.Groups, groupNamesOf(k)) || len(old.ClaimedGroups) > 0, "groups")
+		add(!slices.Equal(old.Groups, peopleapi.NamesOf(k.Groups)) || len(old.ClaimedGroups) > 0, "groups")
 		add(len(old.Trust) > 0, "trust rules")
 		add(old.Password, "password")
 		add(!old.InvitedUntil.IsZero(), "invitation")
@@ -446,13 +446,6 @@ func (d *importDestination) checkNameReuse(k identity.Key) error {
 	return refusal{errors.New("its name was deleted here: to import it nevertheless, add --reuse-names")}
 }
 
-func groupNamesOf(k identity.Key) (names []string) {
-	for _, id := range k.Groups {
-		names = append(names, id.Name())
-	}
-	return names
-}
-
 // importedValidityMax is within the longest validity of a key. MinIO also accepts dates such as the year 9999.
 const importedValidityMax = 100 * 365 * 24 * time.Hour
 
@@ -484,7 +477,7 @@ func (c userImportCmd) createEntry(a *app.App, k identity.Key) error {
 		ReuseName:  c.ReuseNames,
 		IdentityChange: peopleapi.IdentityChange{
 			Policy:    &k.Policy,
-			AddGroups: groupNamesOf(k),
+			AddGroups: peopleapi.NamesOf(k.Groups),
 			Disabled:  &k.Disabled,
 		},
 	}, nil)
