@@ -36,42 +36,18 @@ type Search struct {
 
 // SearchResult is the result of a Search. If More is set, NextStart is the first sort key of the next page.
 type SearchResult struct {
-	Items     []Item
-	More      bool
-	NextStart string
-}
-
-// itemJSON is the JSON representation of an item in a response.
-type itemJSON struct {
-	SK           string         `json:"sk"`
-	CT           CausalityToken `json:"ct"`
-	V            []Value        `json:"v"`
-	OriginalTime uint64         `json:"originalTime"`
-}
-
-func toItems(list []itemJSON) []Item {
-	out := make([]Item, len(list))
-	for i, f := range list {
-		out[i] = Item{f.SK, f.CT, f.V, f.OriginalTime}
-	}
-	return out
+	Items     []Item `json:"items"`
+	More      bool   `json:"more"`
+	NextStart string `json:"nextStart"`
 }
 
 // ReadBatch runs several searches and returns their results in the same order.
 func (c *Client) ReadBatch(ctx context.Context, list []Search) ([]SearchResult, error) {
-	var results []struct {
-		Items     []itemJSON `json:"items"`
-		More      bool       `json:"more"`
-		NextStart string     `json:"nextStart"`
-	}
+	var results []SearchResult
 	if err := c.doJSON(ctx, "POST", "", url.Values{"search": {""}}, list, &results); err != nil {
 		return nil, err
 	}
-	out := make([]SearchResult, len(results))
-	for i, a := range results {
-		out[i] = SearchResult{toItems(a.Items), a.More, a.NextStart}
-	}
-	return out, nil
+	return results, nil
 }
 
 // DeleteRange selects a range of items of one partition key for DeleteBatch.
@@ -140,9 +116,9 @@ func (c *Client) ReadIndex(ctx context.Context, s Search) (page IndexPage, err e
 // RangeChanges is the result of PollRange: the changed items, and a marker that covers them. If More is set,
 // the caller should poll again immediately.
 type RangeChanges struct {
-	Items  []Item
-	Marker string
-	More   bool
+	Items  []Item `json:"items"`
+	Marker string `json:"seenMarker"`
+	More   bool   `json:"more"`
 }
 
 // PollRange waits up to wait for items in a range of sort keys to change after marker. It uses only the PK,
@@ -161,11 +137,7 @@ func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait ti
 		Timeout int    `json:"timeout"`
 		Marker  string `json:"seenMarker,omitempty"`
 	}{s.Prefix, s.Start, s.End, int(wait / time.Second), marker}
-	var a struct {
-		SeenMarker string     `json:"seenMarker"`
-		Items      []itemJSON `json:"items"`
-		More       bool       `json:"more"`
-	}
-	err := c.doJSON(ctx, "POST", s.PK, url.Values{"poll_range": {""}}, body, &a)
-	return RangeChanges{toItems(a.Items), a.SeenMarker, a.More}, err
+	var changes RangeChanges
+	err := c.doJSON(ctx, "POST", s.PK, url.Values{"poll_range": {""}}, body, &changes)
+	return changes, err
 }

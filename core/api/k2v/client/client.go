@@ -53,11 +53,10 @@ type Value []byte
 
 // Item is the result of reading an item. It has several Values if they were written concurrently.
 type Item struct {
-	SortKey string
-	Token   CausalityToken
-	Values  []Value
-
-	OriginalTime uint64 // Unix milliseconds, or 0; see k2v.ReplicationHeader
+	SortKey      string         `json:"sk"`
+	Token        CausalityToken `json:"ct"`
+	Values       []Value        `json:"v"`
+	OriginalTime uint64         `json:"originalTime"` // Unix milliseconds, or 0; see k2v.ReplicationHeader
 }
 
 // Error is an error response from the server.
