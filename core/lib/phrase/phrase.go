@@ -8,10 +8,7 @@ import (
 
 // Count formats a number with a noun that has a regular plural.
 func Count[N ~int | ~int64](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("%d %s", n, Agree(int64(n), noun, noun+"s"))
 }
 
 // QuoteForShell returns text as one argument of a command that an operator may paste into a POSIX shell. It adds

@@ -7,7 +7,7 @@ import (
 
 // matchesAny reports whether a pattern matches any of the names.
 func matchesAny(pattern string, names []string) bool {
-	return slices.ContainsFunc(names, func(name string) bool { return matchPattern(pattern, name) })
+	return slices.ContainsFunc(names, func(name string) bool { return Match(pattern, name) })
 }
 
 // matchingActions returns the actions that match a lower-case pattern, among those that the policy can govern.
@@ -15,7 +15,7 @@ func (ps *parser) matchingActions(pattern string) (list []*actionInfo) {
 	for i, name := range lowerActionNames {
 		a := &actionTable[i]
 		ofBucket := (a.kind == onBucket || a.kind == onObject) && !a.name.IsK2V()
-		if (ps.identity || ofBucket) && matchPattern(pattern, name) {
+		if (ps.identity || ofBucket) && Match(pattern, name) {
 			list = append(list, a)
 		}
 	}
@@ -39,7 +39,7 @@ func (ps *parser) checkAction(element, name string, deny bool) {
 	}
 
 	for _, a := range unenforcedActions {
-		if matchPattern(pattern, a.name) {
+		if Match(pattern, a.name) {
 			if restricts := deny != negated; restricts {
 				ps.addProblem("%s: %.80q cannot restrict anything: %s", element, name, a.advice)
 			}
@@ -95,7 +95,7 @@ func (a *actionInfo) acceptsResource(pattern string) bool {
 	}
 	switch {
 	case a.name == ListAllMyBuckets:
-		return matchPattern(pattern, arnPrefix)
+		return Match(pattern, arnPrefix)
 	case a.kind == onIdentity:
 		return canStartWith(iamPrefix)
 	case a.kind == onObject:

@@ -273,10 +273,8 @@ func currentTime(r *Request) (string, bool) {
 
 // firstValue returns the first value of a header. An empty value has no effect on a request, and counts as absent.
 func firstValue(h http.Header, name string) (string, bool) {
-	if values := h[name]; len(values) > 0 {
-		return values[0], values[0] != ""
-	}
-	return "", false
+	value := h.Get(name)
+	return value, value != ""
 }
 
 // headerGetter returns a function that reads the named header from a request.

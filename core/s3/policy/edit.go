@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 )
@@ -216,15 +215,9 @@ func (p *Policy) RestrictedTo(bucket string, other *Policy) (*Policy, error) {
 }
 
 func (p *Policy) hasStatement(s *statement) bool {
-	isSameCondition := func(a, b condition) bool {
-		name := a.key.name
-		a.key = b.key // the key of a tag holds a new function, which never compares as equal
-		return name == b.key.name && reflect.DeepEqual(a, b)
-	}
 	return p != nil && slices.ContainsFunc(p.statements, func(own statement) bool {
-		conditions := own.conditions
-		own.conditions = s.conditions
-		return reflect.DeepEqual(&own, s) && slices.EqualFunc(conditions, s.conditions, isSameCondition)
+		return own.sid == s.sid && s.hasSameMeaning(own) &&
+			slices.EqualFunc(own.conditions, s.conditions, func(a, b condition) bool { return a.equals(b) })
 	})
 }
 

@@ -17,16 +17,7 @@ func ParseIdentity(document string) (*Policy, error) {
 }
 
 // ParseIdentityOrDenyAll is like ParseOrDenyAll, for a document that ParseIdentity accepted earlier.
-func ParseIdentityOrDenyAll(document string) *Policy {
-	if document == "" {
-		return nil
-	}
-	p, err := ParseIdentity(document)
-	if err != nil {
-		return &Policy{document: document, unparsable: true}
-	}
-	return p
-}
+func ParseIdentityOrDenyAll(document string) *Policy { return parseOrDenyAll(document, ParseIdentity) }
 
 // isForeignAction reports whether a lower-case action pattern names a service other than S3 and K2V.
 func isForeignAction(pattern string) bool {
@@ -110,7 +101,7 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 		return nil, false
 	}
 	for _, s := range p.statements {
-		if !s.allowsFolderAction(r) {
+		if !s.allowsAny(r, folderActions) {
 			continue
 		}
 		if s.resources.negated {
@@ -154,25 +145,21 @@ func (s *statement) excludesBucket(r *Request) bool {
 	return !applies || r.matcher.steps > stepsMax
 }
 
-func (s *statement) allowsFolderAction(r *Request) bool {
+// allowsAny reports whether the statement allows the sender of r one of the lower-case actions, on any resource.
+func (s *statement) allowsAny(r *Request, actions []string) bool {
 	return !s.deny && s.principals.contains(r) &&
-		slices.ContainsFunc(folderActions, func(action string) bool { return s.actions.contains(r, action) })
+		slices.ContainsFunc(actions, func(action string) bool { return s.actions.contains(r, action) })
 }
 
 // lastingActions make the bucket settings that can go on exposing or deleting data without their author.
 var lastingActions = []string{"s3:putbucketpolicy", "s3:putbucketacl", "s3:putbucketownershipcontrols",
 	"s3:putlifecycleconfiguration", "s3:putbucketnotification", "s3:putbucketwebsite"}
 
-func (s *statement) allowsLastingAction(r *Request) bool {
-	return !s.deny && s.principals.contains(r) &&
-		slices.ContainsFunc(lastingActions, func(action string) bool { return s.actions.contains(r, action) })
-}
-
 // MayConfigure reports whether an Allow statement lets the sender of r give r.Bucket a policy, an ACL, lifecycle rules,
 // notifications or a website. Conditions and Deny statements are ignored, so the result must not authorize a request.
 func (p *Policy) MayConfigure(r *Request) bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
-		return s.allowsLastingAction(r) && s.resources.contains(r, arnPrefix+r.Bucket)
+		return s.allowsAny(r, lastingActions) && s.resources.contains(r, arnPrefix+r.Bucket)
 	})
 }
 
@@ -183,7 +170,7 @@ func (p *Policy) BucketPatterns(r *Request) (patterns []string) {
 		return nil
 	}
 	for _, s := range p.statements {
-		if !s.allowsFolderAction(r) && !s.allowsLastingAction(r) {
+		if !s.allowsAny(r, folderActions) && !s.allowsAny(r, lastingActions) {
 			continue
 		}
 		if s.resources.negated {

@@ -75,7 +75,7 @@ func (s *statement) findShareLinkProblem(pattern string) string {
 	switch {
 	case !strings.HasPrefix(pattern, ownService) && !strings.HasSuffix(pattern, ":createsharelink"):
 		return ""
-	case !matchPattern(pattern, strings.ToLower(string(action.name))):
+	case !Match(pattern, strings.ToLower(string(action.name))):
 		return "is no action: want " + string(action.name)
 	case !s.deny || s.actions.negated:
 		return ""

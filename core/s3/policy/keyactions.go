@@ -91,7 +91,7 @@ func (p *Policy) findMisplacedKey(previous *Policy) string {
 func (s *statement) lacksKey(key *conditionKey) bool {
 	applies := func(a actionInfo) bool {
 		name := strings.ToLower(string(a.name))
-		matches := func(pattern string) bool { return matchPattern(pattern, name) }
+		matches := func(pattern string) bool { return Match(pattern, name) }
 		named := slices.ContainsFunc(s.actions.patterns, matches) != s.actions.negated
 		return named && (s.resources.negated || slices.ContainsFunc(s.resources.patterns, a.acceptsResource))
 	}

@@ -63,10 +63,14 @@ func (p *Policy) Document() string {
 // returns nil for an empty document. If this node cannot parse the document, the returned policy denies every
 // request.
 func ParseOrDenyAll(bucket, document string) *Policy {
+	return parseOrDenyAll(document, func(document string) (*Policy, error) { return Parse(bucket, document) })
+}
+
+func parseOrDenyAll(document string, parse func(string) (*Policy, error)) *Policy {
 	if document == "" {
 		return nil
 	}
-	p, err := Parse(bucket, document)
+	p, err := parse(document)
 	if err != nil {
 		return &Policy{document: document, unparsable: true}
 	}
@@ -289,7 +293,7 @@ func (ps *parser) parseResources(m jsonMember) (patterns []string) {
 		ps.checkVariables(m.name, name)
 		if ps.identity && !isIdentityResource(name) {
 			ps.addProblem("%s: %.80q: want *, %sBUCKET or %[3]sBUCKET/KEY", m.name, name, arnPrefix)
-		} else if !ps.identity && !matchPattern(of, arnPrefix+ps.bucket) {
+		} else if !ps.identity && !Match(of, arnPrefix+ps.bucket) {
 			ps.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects",
 				m.name, name,
 				arnPrefix, ps.bucket)

@@ -10,11 +10,9 @@ const stepsMax = 1 << 20
 // stepsMax.
 type wildcardMatcher struct{ steps int }
 
-// matchPattern reports whether s matches a pattern, in which * stands for any text and ? for any byte.
-func matchPattern(pattern, s string) bool { return new(wildcardMatcher).match(pattern, s) }
-
-// Match is the wildcard matching of policies, for tools that analyze them. It expands no variables.
-func Match(pattern, s string) bool { return matchPattern(pattern, s) }
+// Match reports whether s matches a pattern, in which * stands for any text and ? for any byte. It expands
+// no variables.
+func Match(pattern, s string) bool { return new(wildcardMatcher).match(pattern, s) }
 
 func (m *wildcardMatcher) match(pattern, s string) bool {
 	head, rest, wild := strings.Cut(pattern, "*")

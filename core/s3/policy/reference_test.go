@@ -112,7 +112,7 @@ func FuzzMatch(f *testing.F) {
 		if strings.ContainsFunc(pattern+s, func(r rune) bool { return r >= 0x80 }) {
 			return // a byte here, a character there
 		}
-		if got := matchPattern(pattern, s); got != fits(pattern, s) {
+		if got := Match(pattern, s); got != fits(pattern, s) {
 			t.Errorf("match(%q, %q) = %v", pattern, s, got)
 		}
 	})
