@@ -160,7 +160,7 @@ func (exc *exchange) applyClientRateLimit(who *identity.Caller) (err error) {
 	return err
 }
 
-// admitAnonymous counts an anonymous request against Config.UnsignedMax until release is called.
+// admitAnonymous counts an anonymous request against unsignedMax until release is called.
 func (exc *exchange) admitAnonymous() (release func(), err error) {
 	client := limit.ClientFrom(exc.r.Context)
 	if !exc.h.unsigned.TryAcquireShare(client, 1) {

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,9 +70,6 @@ type Config struct {
 	Encrypted func() bool
 	// Features reports the features that the cluster has enabled. If nil, it has none.
 	Features feature.Gates
-	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
-	// SlowDown, which reserves capacity for signed requests.
-	UnsignedMax int64
 	// Documents is the memory budget for XML documents, which may be shared with other endpoints. If nil, the
 	// handler creates its own.
 	Documents *intake.MemoryBudget
@@ -104,6 +100,10 @@ type Config struct {
 	// WebIdentity verifies the tokens of OpenID providers for STS. If nil, all are refused.
 	WebIdentity *sts.WebIdentity
 }
+
+// unsignedMax limits concurrent anonymous requests. Further ones get SlowDown, which reserves capacity for signed
+// requests.
+const unsignedMax = 1024
 
 // Handler serves the S3 API on one node.
 type Handler struct {
@@ -146,7 +146,7 @@ func New(c Config) *Handler {
 		responses: response.Config{Buffers: c.Env.NewPool(), LifecycleDay: c.LifecycleDay},
 		imports:   &readthrough.Sources{HTTP: c.Outbound},
 		hashes:    request.NewHashPool(c.Env, c.Cores),
-		unsigned:  limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
+		unsigned:  limit.NewSemaphore(c.Env, unsignedMax),
 		creating:  limit.NewSemaphore(c.Env, math.MaxInt64),
 		zipMemory: zipdownload.NewMemory(c.Env),
 	}

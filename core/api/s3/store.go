@@ -53,9 +53,6 @@ func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, 
 	return found, nil
 }
 
-// Lister adapts object.Store.Lister.
-func (s storeAdapter) Lister() backend.Lister { return s.Store.Lister() }
-
 // Copier adapts object.Store.Copier.
 func (s storeAdapter) Copier() backend.Copier { return s.Store.Copier() }
 

@@ -18,7 +18,7 @@ func RouteForTest(h *Handler, w http.ResponseWriter, in *http.Request) (*request
 	return r, r.SelectOperation()
 }
 
-// AnonymousRequestsForTest returns the semaphore that enforces Config.UnsignedMax.
+// AnonymousRequestsForTest returns the semaphore that enforces unsignedMax.
 func AnonymousRequestsForTest(h *Handler) *limit.Semaphore { return h.unsigned }
 
 // ZipMemoryForTest returns the memory budgets of ZIP downloads.

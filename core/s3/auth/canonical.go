@@ -11,10 +11,7 @@ import (
 // escape different bytes on the wire than in its signature. The path is not normalized: "//", "." and ".."
 // are valid in object keys, and an escaped slash remains distinct from a slash.
 func appendCanonicalURI(dst []byte, path string) ([]byte, error) {
-	if path == "" {
-		return append(dst, '/'), nil
-	}
-	for segment := range strings.SplitSeq(path, "/") {
+	for segment := range strings.SplitSeq(cmp.Or(path, "/"), "/") {
 		name, err := url.PathUnescape(segment)
 		if err != nil {
 			return dst, verifyError(ErrMalformedURI, "path", "escape % as %25")

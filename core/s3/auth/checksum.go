@@ -35,24 +35,27 @@ const (
 	XXHash128   Algorithm = 10
 )
 
-// algorithms describes each Algorithm.
-var algorithms = [...]struct {
+// algorithmInfo describes an Algorithm.
+type algorithmInfo struct {
 	name      string
 	header    string // in canonical case
 	size      int    // bytes
 	full      bool   // multipart uploads may use FULL_OBJECT
 	composite bool   // multipart uploads may use COMPOSITE
-}{
-	CRC32:     {"CRC32", "X-Amz-Checksum-Crc32", 4, true, true},
-	CRC32C:    {"CRC32C", "X-Amz-Checksum-Crc32c", 4, true, true},
-	CRC64NVME: {"CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, true, false},
-	SHA1:      {"SHA1", "X-Amz-Checksum-Sha1", 20, false, true},
-	SHA256:    {"SHA256", "X-Amz-Checksum-Sha256", 32, false, true},
-	SHA512:    {"SHA512", "X-Amz-Checksum-Sha512", 64, false, true},
-	MD5:       {"MD5", "X-Amz-Checksum-Md5", 16, false, true},
-	XXHash64:  {"XXHASH64", "X-Amz-Checksum-Xxhash64", 8, false, true},
-	XXHash3:   {"XXHASH3", "X-Amz-Checksum-Xxhash3", 8, false, true},
-	XXHash128: {"XXHASH128", "X-Amz-Checksum-Xxhash128", 16, false, true},
+	newHash   func() hash.Hash
+}
+
+var algorithms = [...]algorithmInfo{
+	CRC32:     {"CRC32", "X-Amz-Checksum-Crc32", 4, true, true, anyHash(crc32.NewIEEE)},
+	CRC32C:    {"CRC32C", "X-Amz-Checksum-Crc32c", 4, true, true, newCRC32C},
+	CRC64NVME: {"CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, true, false, anyHash(crc64nvme.New)},
+	SHA1:      {"SHA1", "X-Amz-Checksum-Sha1", 20, false, true, sha1.New},
+	SHA256:    {"SHA256", "X-Amz-Checksum-Sha256", 32, false, true, sha256.New},
+	SHA512:    {"SHA512", "X-Amz-Checksum-Sha512", 64, false, true, sha512.New},
+	MD5:       {"MD5", "X-Amz-Checksum-Md5", 16, false, true, md5.New},
+	XXHash64:  {"XXHASH64", "X-Amz-Checksum-Xxhash64", 8, false, true, anyHash(xxhash.New)},
+	XXHash3:   {"XXHASH3", "X-Amz-Checksum-Xxhash3", 8, false, true, anyHash(xxh3.New)},
+	XXHash128: {"XXHASH128", "X-Amz-Checksum-Xxhash128", 16, false, true, anyHash(xxh3.New128)},
 }
 
 // algorithmsHint is the error hint that lists the supported algorithms.
@@ -66,55 +69,29 @@ func Algorithms(yield func(Algorithm) bool) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// String returns the algorithm's S3 name, or "" for NoAlgorithm.
-func (a Algorithm) String() string {
+// info returns the description of the algorithm, which is zero for NoAlgorithm and for unknown values.
+func (a Algorithm) info() *algorithmInfo {
 	if int(a) >= len(algorithms) {
-		return ""
+		a = NoAlgorithm
 	}
-	return algorithms[a].name
+	return &algorithms[a]
 }
+
+// String returns the algorithm's S3 name, or "" for NoAlgorithm.
+func (a Algorithm) String() string { return a.info().name }
 
 // HeaderName returns the canonical name of the algorithm's HTTP header, or "" for NoAlgorithm.
-func (a Algorithm) HeaderName() string {
-	if int(a) >= len(algorithms) {
-		return ""
-	}
-	return algorithms[a].header
-}
+func (a Algorithm) HeaderName() string { return a.info().header }
 
 // Size returns the length of the algorithm's checksum in bytes, or 0 for NoAlgorithm.
-func (a Algorithm) Size() int {
-	if int(a) >= len(algorithms) {
-		return 0
-	}
-	return algorithms[a].size
+func (a Algorithm) Size() int { return a.info().size }
+
+// anyHash converts the constructor of a particular hash to that of a hash.Hash.
+func anyHash[H hash.Hash](newHash func() H) func() hash.Hash {
+	return func() hash.Hash { return newHash() }
 }
 
-// newHash returns a new hash for the algorithm, which must be valid and not NoAlgorithm.
-func (a Algorithm) newHash() hash.Hash {
-	switch a {
-	case CRC32:
-		return crc32.NewIEEE()
-	case CRC32C:
-		return crc32.New(castagnoli)
-	case CRC64NVME:
-		return crc64nvme.New()
-	case SHA1:
-		return sha1.New()
-	case SHA512:
-		return sha512.New()
-	case MD5:
-		return md5.New()
-	case XXHash64:
-		return xxhash.New()
-	case XXHash3:
-		return xxh3.New()
-	case XXHash128:
-		return xxh3.New128()
-	default:
-		return sha256.New()
-	}
-}
+func newCRC32C() hash.Hash { return crc32.New(castagnoli) }
 
 // ParseAlgorithm parses the value of x-amz-checksum-algorithm or x-amz-sdk-checksum-algorithm, ignoring case.
 // The empty string yields NoAlgorithm.
@@ -176,10 +153,8 @@ func ParseChecksumType(s string, a Algorithm) (ChecksumType, error) {
 	case strings.EqualFold(s, "COMPOSITE"), s == "":
 		t = Composite
 	}
-	if int(a) < len(algorithms) {
-		if of := algorithms[a]; (t == FullObject && of.full) || (t == Composite && of.composite) {
-			return t, nil
-		}
+	if of := a.info(); (t == FullObject && of.full) || (t == Composite && of.composite) {
+		return t, nil
 	}
 	return 0, checksumError(ErrUnknownAlgorithm, "checksum type",
 		"CRC64NVME requires FULL_OBJECT, CRC32 and CRC32C allow either type, all others require COMPOSITE")

@@ -70,7 +70,7 @@ func TestAlgorithms(t *testing.T) {
 		if got, err := ParseAlgorithm(a.String()); err != nil || got != a {
 			t.Errorf("%v parses as %v, %v", a, got, err)
 		}
-		if a.newHash().Size() != a.Size() {
+		if algorithms[a].newHash().Size() != a.Size() {
 			t.Errorf("%v: size %d", a, a.Size())
 		}
 		if got, ok := algorithmOfHeader(a.HeaderName()); !ok || got != a {
@@ -215,8 +215,8 @@ func TestCombineRejectsInvalidInput(t *testing.T) {
 			t.Errorf("full object of %v: %v", parts, err)
 		}
 	}
-	for _, parts := range [][]Checksum{nil, {{}}, {crc, sha}} {
-		if _, _, err := CompositeChecksum(parts); !errors.Is(err, ErrUnknownAlgorithm) {
+	for _, parts := range [][]PartChecksum{nil, {{}}, {{Checksum: crc}, {Checksum: sha}}} {
+		if _, err := CompositeChecksum(parts); !errors.Is(err, ErrUnknownAlgorithm) {
 			t.Errorf("composite of %v: %v", parts, err)
 		}
 	}
@@ -226,9 +226,9 @@ func TestComposite(t *testing.T) {
 	for a := CRC32; a <= SHA256; a++ {
 		one, two := sumOf(a, []byte("one")), sumOf(a, []byte("two"))
 		want := sumOf(a, append(append([]byte(nil), one.Bytes()...), two.Bytes()...))
-		sum, text, err := CompositeChecksum([]Checksum{one, two})
-		if err != nil || sum != want || text != base64.StdEncoding.EncodeToString(want.Bytes())+"-2" {
-			t.Errorf("%v: %v, %s, %v", a, sum, text, err)
+		text, err := CompositeChecksum([]PartChecksum{{Checksum: one}, {Checksum: two}})
+		if err != nil || text != base64.StdEncoding.EncodeToString(want.Bytes())+"-2" {
+			t.Errorf("%v: %s, %v", a, text, err)
 		}
 	}
 }

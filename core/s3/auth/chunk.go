@@ -120,10 +120,6 @@ func (c *ChunkParser) readLine(src []byte) (line []byte, used int, ok bool) {
 		c.err = bodyError(c.lineErrorKind(), "a line of the chunked body", "the line is too long")
 		return nil, used, false
 	}
-	if i >= 0 && c.lineLen == 0 {
-		return src[:used], used, true
-	}
-
 	copy(c.line[c.lineLen:], src[:used])
 	c.lineLen += used
 	if i < 0 {

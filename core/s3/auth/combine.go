@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"encoding/base64"
 	"encoding/binary"
 	"strconv"
 )
@@ -84,21 +85,21 @@ func FullObjectChecksum(parts []PartChecksum) (Checksum, error) {
 }
 
 // CompositeChecksum computes the COMPOSITE checksum of a multipart object from the checksums of its parts, in
-// order. It also returns S3's text form: the base64 value, "-" and the number of parts.
+// order. It returns S3's text form: the base64 value, "-" and the number of parts.
 //
 // Errors: ErrUnknownAlgorithm if there are no parts or they do not all use the same algorithm.
-func CompositeChecksum(parts []Checksum) (Checksum, string, error) {
-	if len(parts) == 0 || parts[0].Algorithm.Size() == 0 {
-		return Checksum{}, "", checksumError(ErrUnknownAlgorithm, "composite checksum", "parts need checksums")
+func CompositeChecksum(parts []PartChecksum) (string, error) {
+	if len(parts) == 0 || parts[0].Checksum.Algorithm.Size() == 0 {
+		return "", checksumError(ErrUnknownAlgorithm, "composite checksum", "parts need checksums")
 	}
-	h := parts[0].Algorithm.newHash()
-	for i := range parts {
-		if parts[i].Algorithm != parts[0].Algorithm {
-			return Checksum{}, "", checksumError(ErrUnknownAlgorithm, "composite checksum", "parts differ in algorithm")
+
+	algorithm := parts[0].Checksum.Algorithm
+	h := algorithms[algorithm].newHash()
+	for _, p := range parts {
+		if p.Checksum.Algorithm != algorithm {
+			return "", checksumError(ErrUnknownAlgorithm, "composite checksum", "parts differ in algorithm")
 		}
-		h.Write(parts[i].Bytes())
+		h.Write(p.Checksum.Bytes())
 	}
-	sum := Checksum{Algorithm: parts[0].Algorithm}
-	h.Sum(sum.Value[:0])
-	return sum, sum.String() + "-" + strconv.Itoa(len(parts)), nil
+	return base64.StdEncoding.EncodeToString(h.Sum(nil)) + "-" + strconv.Itoa(len(parts)), nil
 }

@@ -52,7 +52,7 @@ func NewHasher(o HasherOptions) *Hasher {
 		h.sha256 = sha256.New()
 	}
 	if o.Algorithm != NoAlgorithm && o.Algorithm != SHA256 && o.Algorithm != MD5 {
-		h.checksum = o.Algorithm.newHash()
+		h.checksum = algorithms[o.Algorithm].newHash()
 	}
 	return h
 }

@@ -30,15 +30,9 @@ var presignedNames = [paramsKnown]string{
 	paramContentSHA256: "X-Amz-Content-Sha256",
 }
 
-// queryMechanism returns ByQuery if the query has SigV4 signature parameters, and Anonymous otherwise.
-func queryMechanism(params []queryParam) Mechanism {
-	for _, p := range params {
-		switch p.name {
-		case "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature":
-			return ByQuery
-		}
-	}
-	return Anonymous
+// hasParam reports whether the query has a parameter with one of the names.
+func hasParam(params []queryParam, names ...string) bool {
+	return slices.ContainsFunc(params, func(p queryParam) bool { return slices.Contains(names, p.name) })
 }
 
 // parsePresigned parses the credentials of a presigned URL from its complete query.

@@ -64,10 +64,7 @@ func isV2(r *Request, params []queryParam) bool {
 	if authorization, _ := r.firstHeader("Authorization"); strings.HasPrefix(authorization, "AWS ") {
 		return true
 	}
-	has := func(name string) bool {
-		return slices.ContainsFunc(params, func(p queryParam) bool { return p.name == name })
-	}
-	return has("AWSAccessKeyId") && has("Signature")
+	return hasParam(params, "AWSAccessKeyId") && hasParam(params, "Signature")
 }
 
 // verifyV2 authenticates a request signed with Signature Version 2, in the Authorization header or as a

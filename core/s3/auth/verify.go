@@ -136,16 +136,16 @@ func ClaimedKey(r *Request) KeyID {
 
 // parseClaim parses a request's SigV4 credentials from the Authorization header or the query.
 func parseClaim(r *Request, params []queryParam) (c authClaim, err error) {
-	inQuery := queryMechanism(params)
+	inQuery := hasParam(params, "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature")
 	authorization, n := r.firstHeader("Authorization")
-	usesHeaderAndQuery := n == 1 && inQuery == ByQuery
+	usesHeaderAndQuery := n == 1 && inQuery
 	switch {
 	case n > 1 || usesHeaderAndQuery:
 		return authClaim{}, verifyError(ErrTwoMechanisms, "Authorization",
 			"use either one Authorization header or query parameters")
 	case n == 1:
 		c, err = parseAuthorization(authorization)
-	case inQuery == ByQuery:
+	case inQuery:
 		c, err = parsePresigned(params)
 	}
 	c.params = params

@@ -67,3 +67,12 @@ func (a *Authorization) ReadTags(maxTags int) (tagging.Set, error) {
 	}
 	return s3xml.ParseTagging(b, maxTags)
 }
+
+// ReadConfig is ReadDocument followed by s3xml.UnmarshalConfig.
+func (a *Authorization) ReadConfig(maxBytes int64, root string, into any) error {
+	b, err := a.ReadDocument(maxBytes, request.DigestsChecked)
+	if err != nil {
+		return err
+	}
+	return s3xml.UnmarshalConfig(b, root, into)
+}

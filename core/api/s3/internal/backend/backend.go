@@ -45,19 +45,11 @@ type Objects interface {
 	SetPublicRead(ctx context.Context, b *bucket.Bucket, k object.Key, version string, public bool) error
 
 	// Lister returns the listings, at the same consistency level.
-	Lister() Lister
+	Lister() object.Lister
 	// Copier returns the copies and moves, at the same consistency level.
 	Copier() Copier
 	// Uploads returns the multipart uploads, at the same consistency level.
 	Uploads() Uploads
-}
-
-// Lister lists objects and versions. object.Lister implements it. Errors are as for Objects.
-type Lister interface {
-	// List returns one page of an object listing.
-	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
-	// ListVersions returns one page of a version listing.
-	ListVersions(ctx context.Context, b bucket.BucketID, q object.VersionsQuery) (object.VersionsPage, error)
 }
 
 // Copier copies and moves objects. object.Copier implements it. Errors are as for Objects.

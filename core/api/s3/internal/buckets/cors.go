@@ -32,11 +32,6 @@ func (h *Handlers) putCORS(_ *response.Writer, r *request.Request, a *access.Aut
 	return h.Buckets.SetCORS(r.Context, a.Bucket, rules)
 }
 
-// deleteCORS handles the S3 DeleteBucketCors operation.
-func (h *Handlers) deleteCORS(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetCORS(r.Context, a.Bucket, nil)
-}
-
 // corsRuleElement is a CORSRule element of a CORS configuration.
 type corsRuleElement struct {
 	ID            string   `xml:"ID"`

@@ -44,11 +44,6 @@ func (h *Handlers) putEncryption(_ *response.Writer, r *request.Request, a *acce
 	return h.Buckets.SetEncryption(r.Context, a.Bucket, config)
 }
 
-// deleteEncryption handles DeleteBucketEncryption, which restores the default configuration.
-func (h *Handlers) deleteEncryption(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetEncryption(r.Context, a.Bucket, bucket.Encryption{})
-}
-
 // parseEncryption parses and validates the body of a PutBucketEncryption request.
 func parseEncryption(b []byte) (config bucket.Encryption, err error) {
 	var x struct {

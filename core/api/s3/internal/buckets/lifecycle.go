@@ -58,11 +58,6 @@ func (h *Handlers) putLifecycle(w *response.Writer, r *request.Request, a *acces
 	return nil
 }
 
-// deleteLifecycle handles the S3 DeleteBucketLifecycle operation.
-func (h *Handlers) deleteLifecycle(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetLifecycle(r.Context, a.Bucket, nil)
-}
-
 // lifecycleFilterElement is the Filter element of a lifecycle rule, or the And element inside it.
 type lifecycleFilterElement struct {
 	Prefix  *string            `xml:"Prefix"`
@@ -142,12 +137,12 @@ func (e *lifecycleRuleElement) toRule() (r lifecycle.Rule, err error) {
 		err = e.Expiration.applyTo(&r)
 	}
 	if err == nil && e.Noncurrent != nil {
-		if r.NoncurrentDays, err = parsePositiveInt("NoncurrentDays", e.Noncurrent.Days); err == nil {
-			r.NoncurrentKept, err = parsePositiveInt("NewerNoncurrentVersions", e.Noncurrent.Kept)
+		if r.NoncurrentDays, err = parseIntElement("NoncurrentDays", e.Noncurrent.Days, 1); err == nil {
+			r.NoncurrentKept, err = parseIntElement("NewerNoncurrentVersions", e.Noncurrent.Kept, 1)
 		}
 	}
 	if err == nil && e.Abort != nil {
-		r.UploadDays, err = parsePositiveInt("DaysAfterInitiation", e.Abort.Days)
+		r.UploadDays, err = parseIntElement("DaysAfterInitiation", e.Abort.Days, 1)
 	}
 	if err == nil {
 		err = e.applyTransitionsTo(&r)
@@ -183,7 +178,7 @@ func (e *lifecycleExpirationElement) applyTo(r *lifecycle.Rule) (err error) {
 	if r.Date, err = parseDateElement(e.Date); err != nil {
 		return err
 	}
-	r.Days, err = parsePositiveInt("Days", e.Days)
+	r.Days, err = parseIntElement("Days", e.Days, 1)
 	return err
 }
 
@@ -201,14 +196,16 @@ func parseDateElement(text *string) (int64, error) {
 	return at.Unix(), nil
 }
 
-// parsePositiveInt parses the text of an optional element. It returns 0 if the element is absent.
-func parsePositiveInt(element string, text *string) (int, error) {
+// parseIntElement parses the text of an optional element, whose least value is 0 or 1. It returns 0 if the element is
+// absent.
+func parseIntElement(element string, text *string, least int) (int, error) {
 	if text == nil {
 		return 0, nil
 	}
 	n, err := strconv.Atoi(strings.TrimSpace(*text))
-	if err != nil || n <= 0 {
-		return 0, s3err.InvalidArgument(element, s3err.Sanitize(*text), "'"+element+"' must be a positive integer.")
+	if err != nil || n < least {
+		want := [...]string{"0 or a positive integer", "a positive integer"}[least]
+		return 0, s3err.InvalidArgument(element, s3err.Sanitize(*text), "'"+element+"' must be "+want+".")
 	}
 	return n, nil
 }

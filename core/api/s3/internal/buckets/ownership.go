@@ -25,14 +25,10 @@ func getOwnership(w *response.Writer, r *request.Request, a *access.Authorizatio
 
 // putOwnership handles the S3 PutBucketOwnershipControls operation.
 func (h *Handlers) putOwnership(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
 	var x struct {
 		Ownership string `xml:"Rule>ObjectOwnership"`
 	}
-	if err := s3xml.UnmarshalConfig(b, "OwnershipControls", &x); err != nil {
+	if err := a.ReadConfig(s3xml.SettingBodyMax, "OwnershipControls", &x); err != nil {
 		return err
 	}
 
@@ -47,9 +43,4 @@ func (h *Handlers) putOwnership(_ *response.Writer, r *request.Request, a *acces
 	}
 
 	return h.Buckets.SetOwnership(r.Context, a.Bucket, o)
-}
-
-// deleteOwnership handles DeleteBucketOwnershipControls. As in S3, this enables ACLs.
-func (h *Handlers) deleteOwnership(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetOwnership(r.Context, a.Bucket, bucket.NoOwnershipControls)
 }

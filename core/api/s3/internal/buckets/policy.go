@@ -46,11 +46,6 @@ func (h *Handlers) putPolicy(w *response.Writer, r *request.Request, a *access.A
 	return nil
 }
 
-// deletePolicy handles the S3 DeleteBucketPolicy operation.
-func (h *Handlers) deletePolicy(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetPolicy(r.Context, a.Bucket, nil)
-}
-
 // getPolicyStatus handles the S3 GetBucketPolicyStatus operation.
 func getPolicyStatus(w *response.Writer, r *request.Request, a *access.Authorization) error {
 	if a.Bucket.Policy == nil {
@@ -77,18 +72,9 @@ func getPublicAccessBlock(w *response.Writer, r *request.Request, a *access.Auth
 
 // putPublicAccessBlock handles the S3 PutPublicAccessBlock operation.
 func (h *Handlers) putPublicAccessBlock(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(publicAccessBlockBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
 	block := new(policy.PublicAccessBlock)
-	if err := s3xml.UnmarshalConfig(b, "PublicAccessBlockConfiguration", block); err != nil {
+	if err := a.ReadConfig(publicAccessBlockBodyMax, "PublicAccessBlockConfiguration", block); err != nil {
 		return err
 	}
 	return h.Buckets.SetPublicAccessBlock(r.Context, a.Bucket, block)
-}
-
-// deletePublicAccessBlock handles the S3 DeletePublicAccessBlock operation.
-func (h *Handlers) deletePublicAccessBlock(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetPublicAccessBlock(r.Context, a.Bucket, nil)
 }

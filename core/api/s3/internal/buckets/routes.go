@@ -6,6 +6,8 @@ import (
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/response"
 	"granary/core/lib/limit"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -90,20 +92,20 @@ func (h *Handlers) Routes() []access.Route {
 
 		access.NewRoute(operation.GetBucketCors, getCORS),
 		access.NewEmptyRoute(operation.PutBucketCors, http.StatusOK, h.putCORS),
-		access.NewEmptyRoute(operation.DeleteBucketCors, http.StatusNoContent, h.deleteCORS),
+		newResetRoute(operation.DeleteBucketCors, h.Buckets.SetCORS, nil),
 
 		access.NewRoute(operation.GetBucketWebsite, h.getWebsite),
 		access.NewEmptyRoute(operation.PutBucketWebsite, http.StatusOK, h.putWebsite),
-		access.NewEmptyRoute(operation.DeleteBucketWebsite, http.StatusNoContent, h.deleteWebsite),
+		newResetRoute(operation.DeleteBucketWebsite, h.Buckets.SetWebsite, nil),
 
 		access.NewRoute(operation.GetBucketPolicy, getPolicy),
 		access.NewEmptyRoute(operation.PutBucketPolicy, http.StatusNoContent, h.putPolicy),
-		access.NewEmptyRoute(operation.DeleteBucketPolicy, http.StatusNoContent, h.deletePolicy),
+		newResetRoute(operation.DeleteBucketPolicy, h.Buckets.SetPolicy, nil),
 		access.NewRoute(operation.GetBucketPolicyStatus, getPolicyStatus),
 
 		access.NewRoute(operation.GetPublicAccessBlock, getPublicAccessBlock),
 		access.NewEmptyRoute(operation.PutPublicAccessBlock, http.StatusOK, h.putPublicAccessBlock),
-		access.NewEmptyRoute(operation.DeletePublicAccessBlock, http.StatusNoContent, h.deletePublicAccessBlock),
+		newResetRoute(operation.DeletePublicAccessBlock, h.Buckets.SetPublicAccessBlock, nil),
 
 		access.NewRoute(operation.GetBucketTagging, getBucketTags),
 		access.NewEmptyRoute(operation.PutBucketTagging, http.StatusNoContent, h.putBucketTags),
@@ -111,7 +113,7 @@ func (h *Handlers) Routes() []access.Route {
 
 		access.NewRoute(operation.GetBucketLifecycle, getLifecycle),
 		access.NewEmptyRoute(operation.PutBucketLifecycle, http.StatusOK, h.putLifecycle),
-		access.NewEmptyRoute(operation.DeleteBucketLifecycle, http.StatusNoContent, h.deleteLifecycle),
+		newResetRoute(operation.DeleteBucketLifecycle, h.Buckets.SetLifecycle, nil),
 
 		access.NewRoute(operation.GetBucketVersioning, getVersioning),
 		access.NewEmptyRoute(operation.PutBucketVersioning, http.StatusOK, h.putVersioning),
@@ -121,14 +123,15 @@ func (h *Handlers) Routes() []access.Route {
 
 		access.NewRoute(operation.GetBucketEncryption, h.getEncryption),
 		access.NewEmptyRoute(operation.PutBucketEncryption, http.StatusOK, h.putEncryption),
-		access.NewEmptyRoute(operation.DeleteBucketEncryption, http.StatusNoContent, h.deleteEncryption),
+		newResetRoute(operation.DeleteBucketEncryption, h.Buckets.SetEncryption, bucket.Encryption{}),
 
 		access.NewRoute(operation.GetBucketNotification, getNotification),
 		access.NewEmptyRoute(operation.PutBucketNotification, http.StatusOK, h.putNotification),
 
 		access.NewRoute(operation.GetBucketOwnership, getOwnership),
 		access.NewEmptyRoute(operation.PutBucketOwnership, http.StatusOK, h.putOwnership),
-		access.NewEmptyRoute(operation.DeleteBucketOwnership, http.StatusNoContent, h.deleteOwnership),
+		// As in S3, this enables ACLs.
+		newResetRoute(operation.DeleteBucketOwnership, h.Buckets.SetOwnership, bucket.NoOwnershipControls),
 	}
 
 	for _, op := range operation.Implemented() {
@@ -137,4 +140,13 @@ func (h *Handlers) Routes() []access.Route {
 		}
 	}
 	return routes
+}
+
+// newResetRoute returns the route of an operation that deletes a setting, by passing unset to its setter.
+func newResetRoute[T any](op *operation.Operation, set func(context.Context, bucket.Bucket, T) error,
+	unset T) access.Route {
+	reset := func(_ *response.Writer, r *request.Request, a *access.Authorization) error {
+		return set(r.Context, a.Bucket, unset)
+	}
+	return access.NewEmptyRoute(op, http.StatusNoContent, reset)
 }

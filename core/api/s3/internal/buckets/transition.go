@@ -1,11 +1,8 @@
 package buckets
 
 import (
-	"strconv"
-	"strings"
 	"time"
 
-	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/s3/lifecycle"
 )
@@ -34,7 +31,7 @@ func (e *lifecycleRuleElement) applyTransitionsTo(r *lifecycle.Rule) (err error)
 		if t.Date, err = parseDateElement(element.Date); err != nil {
 			return err
 		}
-		if t.Days, err = parseTransitionDays("Days", element.Days); err != nil {
+		if t.Days, err = parseIntElement("Days", element.Days, 0); err != nil {
 			return err
 		}
 		r.Transitions = append(r.Transitions, t)
@@ -45,28 +42,15 @@ func (e *lifecycleRuleElement) applyTransitionsTo(r *lifecycle.Rule) (err error)
 			return s3xml.ErrInvalidConfig("A NoncurrentVersionTransition needs NoncurrentDays and a StorageClass.")
 		}
 		t := lifecycle.Transition{Class: element.Class}
-		if t.Days, err = parseTransitionDays("NoncurrentDays", element.Days); err != nil {
+		if t.Days, err = parseIntElement("NoncurrentDays", element.Days, 0); err != nil {
 			return err
 		}
-		if t.Kept, err = parsePositiveInt("NewerNoncurrentVersions", element.Kept); err != nil {
+		if t.Kept, err = parseIntElement("NewerNoncurrentVersions", element.Kept, 1); err != nil {
 			return err
 		}
 		r.NoncurrentTransitions = append(r.NoncurrentTransitions, t)
 	}
 	return nil
-}
-
-// parseTransitionDays is like parsePositiveInt, but also accepts 0.
-func parseTransitionDays(element string, text *string) (int, error) {
-	if text == nil {
-		return 0, nil
-	}
-	n, err := strconv.Atoi(strings.TrimSpace(*text))
-	if err != nil || n < 0 {
-		return 0, s3err.InvalidArgument(element, s3err.Sanitize(*text),
-			"'"+element+"' must be 0 or a positive integer.")
-	}
-	return n, nil
 }
 
 // writeTransitions appends the transitions of a lifecycle rule.

@@ -31,11 +31,7 @@ func getVersioning(w *response.Writer, _ *request.Request, a *access.Authorizati
 
 // putVersioning handles the S3 PutBucketVersioning operation.
 func (h *Handlers) putVersioning(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	to, mfaDisabled, err := parseVersioning(b)
+	to, mfaDisabled, err := readVersioning(a)
 	if err != nil {
 		return err
 	}
@@ -53,14 +49,14 @@ func (h *Handlers) putVersioning(_ *response.Writer, r *request.Request, a *acce
 	return err
 }
 
-// parseVersioning parses the body of a PutBucketVersioning request. mfaDisabled reports whether it explicitly
+// readVersioning reads the body of a PutBucketVersioning request. mfaDisabled reports whether it explicitly
 // disables MFA delete.
-func parseVersioning(b []byte) (to bucket.Versioning, mfaDisabled bool, err error) {
+func readVersioning(a *access.Authorization) (to bucket.Versioning, mfaDisabled bool, err error) {
 	var x struct {
 		Status    string `xml:"Status"`
 		MfaDelete string `xml:"MfaDelete"`
 	}
-	if err := s3xml.UnmarshalConfig(b, "VersioningConfiguration", &x); err != nil {
+	if err := a.ReadConfig(s3xml.SettingBodyMax, "VersioningConfiguration", &x); err != nil {
 		return 0, false, err
 	}
 

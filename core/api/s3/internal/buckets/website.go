@@ -44,11 +44,6 @@ func (h *Handlers) putWebsite(w *response.Writer, r *request.Request, a *access.
 	return nil
 }
 
-// deleteWebsite handles the S3 DeleteBucketWebsite operation.
-func (h *Handlers) deleteWebsite(_ *response.Writer, r *request.Request, a *access.Authorization) error {
-	return h.Buckets.SetWebsite(r.Context, a.Bucket, nil)
-}
-
 // websiteTarget is the host and protocol of a redirect in a website configuration.
 type websiteTarget struct {
 	HostName string `xml:"HostName"`

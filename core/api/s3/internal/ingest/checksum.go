@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"slices"
 	"strconv"
 
 	"granary/core/api/s3/internal/s3err"
@@ -10,31 +11,23 @@ import (
 
 // CombineChecksums returns the checksum of a multipart object in S3's text format.
 func CombineChecksums(algo auth.Algorithm, typ auth.ChecksumType, parts []object.PartInfo) (string, error) {
-	sums := make([]auth.Checksum, len(parts))
-	sized := make([]auth.PartChecksum, len(parts))
+	sums := make([]auth.PartChecksum, len(parts))
 	for i := range parts {
-		var found bool
-		for _, s := range parts[i].Checksums {
-			if s.Algo != algo.String() {
-				continue
-			}
-			var err error
-			if sums[i], err = auth.ParseChecksum(algo, s.Value); err != nil {
-				return "", err
-			}
-			found = true
-		}
-		if !found {
+		at := slices.IndexFunc(parts[i].Checksums, func(s object.Checksum) bool { return s.Algo == algo.String() })
+		if at < 0 {
 			return "", s3err.New("InvalidRequest", "Part "+strconv.Itoa(parts[i].Number)+" was uploaded without "+
 				algo.String()+" checksum.")
 		}
-		sized[i] = auth.PartChecksum{Checksum: sums[i], Size: parts[i].Size}
+		sum, err := auth.ParseChecksum(algo, parts[i].Checksums[at].Value)
+		if err != nil {
+			return "", err
+		}
+		sums[i] = auth.PartChecksum{Checksum: sum, Size: parts[i].Size}
 	}
 
 	if typ == auth.FullObject {
-		sum, err := auth.FullObjectChecksum(sized)
+		sum, err := auth.FullObjectChecksum(sums)
 		return sum.String(), err
 	}
-	_, text, err := auth.CompositeChecksum(sums)
-	return text, err
+	return auth.CompositeChecksum(sums)
 }

@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"errors"
+	"net/url"
 	"strings"
 
 	"granary/core/api/s3/internal/access"
@@ -41,7 +42,8 @@ func parseCopySource(value string) (copySource, error) {
 	if strings.HasPrefix(path, "arn:") {
 		return bad("Access points are not supported: specify bucket/key.")
 	}
-	if path, ok = request.PercentDecode(path, true); !ok {
+	path, err := url.QueryUnescape(path)
+	if err != nil {
 		return bad("The copy source contains a malformed percent escape.")
 	}
 

@@ -47,24 +47,30 @@ func (l *partList) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 
 // completedPartElement is a Part element of a CompleteMultipartUpload request.
 type completedPartElement struct {
-	PartNumber        string
-	ETag              string
-	ChecksumCRC32     string
-	ChecksumCRC32C    string
-	ChecksumCRC64NVME string
-	ChecksumSHA1      string
-	ChecksumSHA256    string
-	ChecksumSHA512    string
-	ChecksumMD5       string
-	ChecksumXXHASH64  string
-	ChecksumXXHASH3   string
-	ChecksumXXHASH128 string
-	Rest              s3xml.UnknownElements `xml:",any"`
+	PartNumber string
+	ETag       string
+	Rest       otherPartElements `xml:",any"`
+}
+
+// otherPartElements collects the checksums of a part, and the names of its unknown elements.
+type otherPartElements struct {
+	checksums [auth.XXHash128 + 1]string // by algorithm
+	unknown   s3xml.UnknownElements
+}
+
+// UnmarshalXML adds one XML element.
+func (e *otherPartElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+	for a := range auth.Algorithms {
+		if start.Name.Local == "Checksum"+a.String() {
+			return d.DecodeElement(&e.checksums[a], &start)
+		}
+	}
+	return e.unknown.UnmarshalXML(d, start)
 }
 
 // toPartRef validates the element and converts it to an object.PartRef.
 func (e *completedPartElement) toPartRef() (object.PartRef, error) {
-	if err := s3xml.CheckUnknownElements(e.Rest, "Part"); err != nil {
+	if err := s3xml.CheckUnknownElements(e.Rest.unknown, "Part"); err != nil {
 		return object.PartRef{}, err
 	}
 	if e.PartNumber == "" {
@@ -80,20 +86,8 @@ func (e *completedPartElement) toPartRef() (object.PartRef, error) {
 		return object.PartRef{}, s3xml.ErrMalformed(errors.New("part " + strconv.Itoa(n) + " has no ETag"))
 	}
 
-	values := [...]string{
-		auth.CRC32:     e.ChecksumCRC32,
-		auth.CRC32C:    e.ChecksumCRC32C,
-		auth.CRC64NVME: e.ChecksumCRC64NVME,
-		auth.SHA1:      e.ChecksumSHA1,
-		auth.SHA256:    e.ChecksumSHA256,
-		auth.SHA512:    e.ChecksumSHA512,
-		auth.MD5:       e.ChecksumMD5,
-		auth.XXHash64:  e.ChecksumXXHASH64,
-		auth.XXHash3:   e.ChecksumXXHASH3,
-		auth.XXHash128: e.ChecksumXXHASH128,
-	}
 	for a := range auth.Algorithms {
-		value := strings.TrimSpace(values[a])
+		value := strings.TrimSpace(e.Rest.checksums[a])
 		if value == "" {
 			continue
 		}

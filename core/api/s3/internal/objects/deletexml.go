@@ -3,6 +3,7 @@ package objects
 import (
 	"encoding/xml"
 	"errors"
+	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -40,8 +41,8 @@ func parseDeleteObjects(b []byte) (deleteObjectsRequest, error) {
 	l, err = parseDeleteObjectsXML(escapeControls(b))
 	for i := range l.objects {
 		o := &l.objects[i]
-		o.key, _ = request.PercentDecode(o.key, false)
-		o.version, _ = request.PercentDecode(o.version, false)
+		o.key, _ = url.PathUnescape(o.key)
+		o.version, _ = url.PathUnescape(o.version)
 	}
 	return l, err
 }

@@ -13,8 +13,7 @@ import (
 
 // listParams holds the parameters shared by ListObjects, ListObjectsV2 and ListObjectVersions.
 type listParams struct {
-	query      object.ListQuery
-	maxKeys    int // maximum number of entries; 0 is served without reading the store
+	query      object.ListQuery // a Max of 0 is served without reading the store
 	urlEncoded bool
 	owner      s3xml.Writer // Owner element to include in each entry; may be empty
 
@@ -24,10 +23,9 @@ type listParams struct {
 // parseListing parses the query parameters shared by all object listings.
 func parseListing(r *request.Request) (l listParams, err error) {
 	l.query.Prefix, l.query.Delimiter = r.Params.Get("prefix"), r.Params.Get("delimiter")
-	if l.maxKeys, err = r.ParsePageLimit("max-keys"); err != nil {
+	if l.query.Max, err = r.ParsePageLimit("max-keys"); err != nil {
 		return l, err
 	}
-	l.query.Max = l.maxKeys
 	l.restoreStatus = requestsRestoreStatus(r)
 	l.urlEncoded, err = r.ParseEncodingType()
 	return l, err
@@ -39,7 +37,7 @@ func (h *Handlers) serveListing(w *response.Writer, r *request.Request, a *acces
 	root string, markers func(*s3xml.Writer, *object.ListPage)) error {
 	w.SetHeader("X-Amz-Bucket-Region", h.Region)
 	var page object.ListPage
-	if l.maxKeys > 0 {
+	if l.query.Max > 0 {
 		next := l.query
 		err := w.SkipEmptyPages(func() (_ int, _ bool, err error) {
 			if page, err = a.Objects.Lister().List(r.Context, a.Bucket.ID, next); err == nil {
@@ -125,7 +123,7 @@ func (l *listParams) writeEntries(d *s3xml.Writer, page *object.ListPage) {
 
 // writePageInfo appends the elements that precede the entries of a listing, such as MaxKeys and IsTruncated.
 func (l *listParams) writePageInfo(d *s3xml.Writer, truncated bool) {
-	d.WriteInt("MaxKeys", int64(l.maxKeys))
+	d.WriteInt("MaxKeys", int64(l.query.Max))
 	d.WriteKeyIfNotEmpty("Delimiter", l.query.Delimiter)
 	if l.urlEncoded {
 		d.WriteText("EncodingType", "url")
@@ -156,7 +154,7 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 	q := object.VersionsQuery{
 		Prefix:        l.query.Prefix,
 		Delimiter:     l.query.Delimiter,
-		Max:           l.maxKeys,
+		Max:           l.query.Max,
 		KeyMarker:     r.Params.Get("key-marker"),
 		VersionMarker: r.Params.Get("version-id-marker"),
 	}

@@ -61,11 +61,7 @@ func readLockDocument(a *access.Authorization, root string, into any) error {
 	if a.Bucket.ObjectLock == nil {
 		return ingest.ErrObjectLockNotEnabled()
 	}
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	return s3xml.UnmarshalConfig(b, root, into)
+	return a.ReadConfig(s3xml.SettingBodyMax, root, into)
 }
 
 // putRetention handles PutObjectRetention. An empty Retention element removes the retention.

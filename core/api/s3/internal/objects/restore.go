@@ -24,11 +24,7 @@ var restoreExpiry = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 // restoreObject handles the S3 RestoreObject operation. It changes nothing, and responds as S3 does for an object
 // that has already been restored.
 func restoreObject(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
-	if err != nil {
-		return err
-	}
-	if err := checkRestoreRequest(b); err != nil {
+	if err := checkRestoreRequest(a); err != nil {
 		return err
 	}
 	info, err := a.Objects.Head(r.Context, a.Bucket.ID, r.Key, r.Version)
@@ -42,14 +38,14 @@ func restoreObject(w *response.Writer, r *request.Request, a *access.Authorizati
 	return w.SendEmpty(http.StatusOK)
 }
 
-// checkRestoreRequest validates the body of a RestoreObject request.
-func checkRestoreRequest(b []byte) error {
+// checkRestoreRequest reads and validates the body of a RestoreObject request.
+func checkRestoreRequest(a *access.Authorization) error {
 	var x struct {
 		Days                    *int32
 		Tier, Type, Description string
 		GlacierJobParameters    struct{ Tier string }
 	}
-	if err := s3xml.UnmarshalConfig(b, "RestoreRequest", &x); err != nil {
+	if err := a.ReadConfig(s3xml.SettingBodyMax, "RestoreRequest", &x); err != nil {
 		return err
 	}
 

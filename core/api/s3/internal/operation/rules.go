@@ -8,17 +8,8 @@ import (
 
 // Rejects reports whether the rule rejects a header or parameter with these values.
 func (r *Rule) Rejects(values []string) bool {
-	switch r.Handling {
-	case Rejected:
-		return true
-	case Fixed:
-		for _, v := range values {
-			if !slices.Contains(r.Values, v) {
-				return true
-			}
-		}
-	}
-	return false
+	isUnlisted := func(v string) bool { return !slices.Contains(r.Values, v) }
+	return r.Handling == Rejected || (r.Handling == Fixed && slices.ContainsFunc(values, isUnlisted))
 }
 
 // HeaderTransitionMinimum selects the size below which S3 does not transition objects, and has one of the two

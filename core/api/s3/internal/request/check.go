@@ -90,10 +90,7 @@ func (r *Request) errRejectedByRule(rule *operation.Rule, kind, element, name st
 	code := cmp.Or(rule.Code, "NotImplemented")
 	var message string
 	if rule.Handling == operation.Fixed {
-		value := ""
-		if len(values) > 0 {
-			value = s3err.Sanitize(values[0])
-		}
+		value := s3err.Sanitize(values[0]) // the rule has rejected one of them
 		message = "The " + kind + " " + name + " has the value '" + value + "'; supported values: " +
 			strings.Join(rule.Values, ", ") + "."
 	} else {

@@ -2,7 +2,6 @@ package request
 
 import (
 	"encoding/hex"
-	"errors"
 	"net/url"
 	"strconv"
 	"strings"
@@ -51,19 +50,15 @@ func (r *Request) ParseEncodingType() (bool, error) {
 	}
 }
 
-// parseUploadID parses the output of UploadID.String. It returns NoSuchUpload for any other text.
-func parseUploadID(value string) (id object.UploadID, err error) {
-	if len(value) != 2*len(id) {
+// UploadID parses the uploadId query parameter. It returns NoSuchUpload for any text but that of UploadID.String.
+func (r *Request) UploadID() (id object.UploadID, err error) {
+	value := r.Params.Get("uploadId")
+	raw, err := hex.DecodeString(value)
+	if err != nil || len(raw) != len(id) {
 		return id, s3err.New("NoSuchUpload", "").AddDetail("UploadId", s3err.Sanitize(value))
 	}
-	if _, err := hex.Decode(id[:], []byte(value)); err != nil {
-		return id, s3err.New("NoSuchUpload", "").AddDetail("UploadId", s3err.Sanitize(value))
-	}
-	return id, nil
+	return object.UploadID(raw), nil
 }
-
-// UploadID parses the uploadId query parameter.
-func (r *Request) UploadID() (object.UploadID, error) { return parseUploadID(r.Params.Get("uploadId")) }
 
 // Param is a decoded query parameter.
 type Param struct{ Name, Value string }
@@ -88,14 +83,12 @@ func ParseParams(raw string) (Params, error) {
 			continue
 		}
 		name, value, _ := strings.Cut(piece, "=")
-		var p Param
-		var ok1, ok2 bool
-		p.Name, ok1 = PercentDecode(name, true)
-		p.Value, ok2 = PercentDecode(value, true)
-		if !ok1 || !ok2 {
+		name, nameErr := url.QueryUnescape(name)
+		value, valueErr := url.QueryUnescape(value)
+		if nameErr != nil || valueErr != nil {
 			return nil, s3err.New("InvalidURI", "The query contains a malformed percent escape.")
 		}
-		out = append(out, p)
+		out = append(out, Param{name, value})
 	}
 	return out, nil
 }
@@ -116,32 +109,13 @@ func (p Params) Lookup(name string) (string, bool) {
 	return "", false
 }
 
-// PercentDecode decodes percent escapes; ok is false if an escape is malformed. If query is set, + decodes to
-// a space.
-func PercentDecode(s string, query bool) (out string, ok bool) {
-	unescape := url.PathUnescape
-	if query {
-		unescape = url.QueryUnescape
-	}
-	out, err := unescape(s)
-	return out, err == nil
-}
-
 // ParseNonNegativeInt parses a non-negative decimal number. Values that overflow int64 become MaxOffset.
 func ParseNonNegativeInt(s string) (int64, bool) {
-	if s == "" {
+	if s == "" || strings.Trim(s, "0123456789") != "" {
 		return 0, false
 	}
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return 0, false
-		}
-	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	if errors.Is(err, strconv.ErrRange) {
-		return MaxOffset, true
-	}
-	return n, err == nil
+	n, _ := strconv.ParseInt(s, 10, 64) // the greatest value if it is out of range
+	return n, true
 }
 
 // ParsePartNumber parses a part number between 1 and object.PartMax.

@@ -41,16 +41,15 @@ func (r *Request) parseBucketAndKey() error {
 	}
 
 	name := r.VirtualHostBucket()
+	var nameErr error
 	if name == "" {
 		name, raw, _ = strings.Cut(raw, "/")
-		if name, ok = PercentDecode(name, false); !ok {
-			return s3err.New("InvalidURI", "")
-		}
+		name, nameErr = url.PathUnescape(name)
 	}
 
-	key, ok := PercentDecode(raw, false)
+	key, keyErr := url.PathUnescape(raw)
 	switch {
-	case !ok:
+	case nameErr != nil || keyErr != nil:
 		return s3err.New("InvalidURI", "")
 	case name == "" && key != "":
 		return s3err.New("InvalidBucketName", "")

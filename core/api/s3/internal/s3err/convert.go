@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 
 	"granary/core/api/intake"
 	"granary/core/api/redact"
@@ -159,15 +158,14 @@ func From(err error, writes bool) *Error {
 
 // fromAuthError converts an error from package auth to an S3 error.
 func fromAuthError(a *auth.Error) *Error {
-	text := a.Kind.Error()
-	message := strings.ToUpper(text[:1]) + text[1:]
+	message := a.Kind.Error()
 	if a.Subject != "" {
 		message += ": " + a.Subject
 	}
 	if a.Hint != "" {
 		message += " (" + a.Hint + ")"
 	}
-	f := Wrap(a.Code(), message+".", a)
+	f := Wrap(a.Code(), Sentence(message), a)
 	if a.Region != "" {
 		f.AddDetail("Region", a.Region)
 	}

@@ -1,6 +1,9 @@
 package s3err
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // Sanitize truncates client-supplied text and replaces its control characters, for use in error
 // messages and logs.
@@ -39,12 +42,7 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Cause }
 
 // ClientMessage returns the message to send to the client.
-func (e *Error) ClientMessage() string {
-	if e.Message != "" {
-		return e.Message
-	}
-	return e.Code.Message
-}
+func (e *Error) ClientMessage() string { return cmp.Or(e.Message, e.Code.Message) }
 
 // AddDetail adds an element to the error document and returns e.
 func (e *Error) AddDetail(name, value string) *Error {

@@ -23,33 +23,27 @@ func (w *Writer) WriteNextPartNumberMarker(page []object.PartInfo) {
 	w.WriteInt("NextPartNumberMarker", int64(last))
 }
 
-// WritePartChecksums appends the checksum elements of a part. Parts have no checksum type.
-func (w *Writer) WritePartChecksums(sums []object.Checksum) {
-	for _, s := range sums {
-		if ChecksumHeader(s.Algo) != "" {
-			w.WriteText("Checksum"+s.Algo, s.Value)
-		}
-	}
-}
-
-// ChecksumHeader returns the canonical header name for a checksum algorithm, or "" if the algorithm is
-// unknown.
-func ChecksumHeader(algo string) string {
-	a, err := auth.ParseAlgorithm(algo)
-	if err != nil {
-		return ""
-	}
-	return a.HeaderName()
-}
-
-// WriteChecksums appends the checksum elements of an object and their ChecksumType.
-func (w *Writer) WriteChecksums(sums []object.Checksum) {
-	typ := ""
+// WritePartChecksums appends the checksum elements of a part, and returns the type of the last. Parts have no element
+// for that.
+func (w *Writer) WritePartChecksums(sums []object.Checksum) (typ string) {
 	for _, s := range sums {
 		if ChecksumHeader(s.Algo) != "" {
 			w.WriteText("Checksum"+s.Algo, s.Value)
 			typ = s.Type
 		}
 	}
+	return typ
+}
+
+// ChecksumHeader returns the canonical header name for a checksum algorithm, or "" if the algorithm is
+// unknown.
+func ChecksumHeader(algo string) string {
+	a, _ := auth.ParseAlgorithm(algo) // NoAlgorithm if it is unknown
+	return a.HeaderName()
+}
+
+// WriteChecksums appends the checksum elements of an object and their ChecksumType.
+func (w *Writer) WriteChecksums(sums []object.Checksum) {
+	typ := w.WritePartChecksums(sums)
 	w.WriteTextIfNotEmpty("ChecksumType", typ)
 }

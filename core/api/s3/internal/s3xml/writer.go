@@ -134,7 +134,7 @@ func appendXMLChars(dst []byte, s string, exact bool) []byte {
 	}
 	dst, s = append(dst, s[:plain]...), s[plain:]
 
-	for i, r := range s {
+	for _, r := range s {
 		switch {
 		case r == '&':
 			dst = append(dst, "&amp;"...)
@@ -146,8 +146,6 @@ func appendXMLChars(dst []byte, s string, exact bool) []byte {
 			dst = append(strconv.AppendInt(append(dst, "&#x"...), int64(r), 16), ';')
 		case !IsChar(r):
 			dst = append(dst, "\ufffd"...)
-		case r < utf8.RuneSelf:
-			dst = append(dst, s[i])
 		default:
 			dst = utf8.AppendRune(dst, r)
 		}
