@@ -145,12 +145,9 @@ func (h *Handler) PresignMyURL(r route.Request, c *identity.Caller, q accessapi.
 // admitCreation counts a new key or share link against a person's rate limit.
 func (h *Handler) admitCreation(c *identity.Caller) error {
 	if _, ok := h.Limits.creations.Reserve(string(c.Principal.ID), int(creationInterval/time.Second), 0); !ok {
-		return &route.Error{
-			Status:  http.StatusTooManyRequests,
-			Code:    "slow_down",
-			Hint:    "try again in a minute",
-			Message: fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval),
-		}
+		return route.SlowDown(
+			fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval),
+			"try again in a minute")
 	}
 	return nil
 }
@@ -194,7 +191,8 @@ func (h *Handler) CreateMyKey(r route.Request, c *identity.Caller, in CreateMyKe
 	if err == nil && (strings.TrimSpace(in.Name) == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
 		err = route.BadRequest("the key needs a name without control characters")
 	}
-	denial := c.CheckIssuing(h.describeConnection(r), c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
+	connection := policy.DescribeConnection(r.HTTP, h.Env.Wall())
+	denial := c.CheckIssuing(connection, c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
 	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return accessapi.Key{}, err
 	}
