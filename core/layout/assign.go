@@ -71,11 +71,16 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 
 	c.disperseReplicas(rows, previous)
 	v.Table, v.Size = c.buildTable(rows)
+	return v.finish(prev), nil
+}
+
+// finish completes the successor of prev once its table has been computed, and asserts that it is valid.
+func (v *Version) finish(prev *Version) *Version {
 	v.assignPositions(prev)
 	if err := v.Validate(); err != nil {
-		rt.Break("layout: assigned version %d: %v", v.Number, err)
+		rt.Break("layout: computed version %d: %v", v.Number, err)
 	}
-	return v, nil
+	return v
 }
 
 // onlyPartitionsDoubled reports whether roles and params equal those of prev except for a doubled partition count, and
@@ -110,11 +115,7 @@ func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
 			v.Table = append(v.Table, prev.ReplicaIndices(p)...)
 		}
 	}
-	v.assignPositions(prev)
-	if err := v.Validate(); err != nil {
-		rt.Break("layout: version %d split: %v", prev.Number, err)
-	}
-	return v
+	return v.finish(prev)
 }
 
 // previousRows returns, for each partition, the sorted indices of the storage nodes that hold its data in

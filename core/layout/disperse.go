@@ -74,9 +74,7 @@ func (d *dispersionSearch) trySwap() {
 	i := d.random.intN(len(d.newReplicas))
 	a := d.newReplicas[i]
 	b, j := d.pickSwapPartner(a)
-	if j == i || !d.canSwap(a, b) || d.countNewReplicas(replicaSlot{a.partition, b.node},
-		replicaSlot{b.partition, a.node}) >
-		d.countNewReplicas(a, b) || d.swapGain(a, b) <= 0 {
+	if j == i || !d.canSwap(a, b) || d.countAddedMoves(a, b) > 0 || d.swapGain(a, b) <= 0 {
 		return
 	}
 	d.swap(a, b)
@@ -114,6 +112,12 @@ func (d *dispersionSearch) canSwap(a, b replicaSlot) bool {
 			d.keepsZoneSpread(d.rows[b.partition], b.node, a.node))
 }
 
+// countAddedMoves returns how many more replicas are absent from the previous table after swapping a and b.
+func (d *dispersionSearch) countAddedMoves(a, b replicaSlot) int {
+	after := d.countNewReplicas(replicaSlot{a.partition, b.node}, replicaSlot{b.partition, a.node})
+	return after - d.countNewReplicas(a, b)
+}
+
 // countNewReplicas returns how many of the replicas a and b are absent from the previous table.
 func (d *dispersionSearch) countNewReplicas(a, b replicaSlot) int {
 	n := 0
@@ -129,28 +133,19 @@ func (d *dispersionSearch) countNewReplicas(a, b replicaSlot) int {
 // shared² ÷ (product of loads), in units of 2⁻⁴⁰. Nodes present in both rows are skipped because their terms
 // do not change.
 func (d *dispersionSearch) swapGain(a, b replicaSlot) int64 {
-	gain := int64(0)
-	rowA, rowB := d.rows[a.partition], d.rows[b.partition]
-	for _, w := range rowA {
-		if w != a.node && !slices.Contains(rowB, w) {
-			gain += d.unshareGain(a.node, w) - d.shareCost(b.node, w)
-		}
-	}
-	for _, w := range rowB {
-		if w != b.node && !slices.Contains(rowA, w) {
-			gain += d.unshareGain(b.node, w) - d.shareCost(a.node, w)
+	return d.moveGain(a, b.node, d.rows[b.partition]) + d.moveGain(b, a.node, d.rows[a.partition])
+}
+
+// moveGain returns how much moving the replica s to another node lowers the dispersion objective, without the terms of
+// the skipped nodes. The rest of its row shares one partition fewer with the old node, and one more with the new.
+func (d *dispersionSearch) moveGain(s replicaSlot, to int, skipped []int) (gain int64) {
+	for _, w := range d.rows[s.partition] {
+		if w != s.node && !slices.Contains(skipped, w) {
+			gain += (2*d.shared[nodePairKey(s.node, w)] - 1) * d.pairWeight(s.node, w)
+			gain -= (2*d.shared[nodePairKey(to, w)] + 1) * d.pairWeight(to, w)
 		}
 	}
 	return gain
-}
-
-// unshareGain returns how much the dispersion objective falls if v and w share one partition fewer. shareCost
-// returns how much it rises if they share one more.
-func (d *dispersionSearch) unshareGain(v, w int) int64 {
-	return (2*d.shared[nodePairKey(v, w)] - 1) * d.pairWeight(v, w)
-}
-func (d *dispersionSearch) shareCost(v, w int) int64 {
-	return (2*d.shared[nodePairKey(v, w)] + 1) * d.pairWeight(v, w)
 }
 
 func (d *dispersionSearch) pairWeight(v, w int) int64 {

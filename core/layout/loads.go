@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"cmp"
 	"container/heap"
 	"math"
 	"math/bits"
@@ -86,13 +87,7 @@ func (q *loadQueue) Less(i, j int) bool {
 	a, b := q.nodes[i], q.nodes[j]
 	ahi, alo := bits.Mul64(uint64(q.loads[a]+1), q.weight[b])
 	bhi, blo := bits.Mul64(uint64(q.loads[b]+1), q.weight[a])
-	if ahi != bhi {
-		return ahi < bhi
-	}
-	if alo != blo {
-		return alo < blo
-	}
-	return a < b
+	return cmp.Or(cmp.Compare(ahi, bhi), cmp.Compare(alo, blo), a-b) < 0
 }
 
 // buildRowsRoundRobin assigns nodes to partitions so that each node gets its given load, by the construction

@@ -3,8 +3,6 @@ package layout
 import (
 	"fmt"
 	"slices"
-
-	"granary/core/rt"
 )
 
 // drawsPerSwap is the number of random candidates that Rebalance compares for each swap it applies.
@@ -65,11 +63,7 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 		Budget:    uint32(budget),
 	}
 	v.Table, v.Size = c.buildTable(d.rows)
-	v.assignPositions(prev)
-	if err := v.Validate(); err != nil {
-		rt.Break("layout: rebalanced version %d: %v", v.Number, err)
-	}
-	return v, nil
+	return v.finish(prev), nil
 }
 
 // balanceLoads moves replicas one at a time from nodes above their target load to nodes below it, and returns
@@ -122,12 +116,7 @@ func (d *dispersionSearch) bestReplicaToMove(v, w int) (best replicaSlot, ok boo
 		if slices.Contains(d.rows[p], w) || !d.keepsZoneSpread(d.rows[p], v, w) {
 			continue
 		}
-		gain := int64(0)
-		for _, x := range d.rows[p] {
-			if x != v {
-				gain += d.unshareGain(v, x) - d.shareCost(w, x)
-			}
-		}
+		gain := d.moveGain(replicaSlot{p, v}, w, nil)
 		if !ok || gain > most || (gain == most && p < best.partition) {
 			best = replicaSlot{p, v}
 			most = gain
@@ -175,9 +164,7 @@ func (d *dispersionSearch) randomSwap() swapCandidate {
 	if !d.canSwap(a, b) {
 		return swapCandidate{}
 	}
-	return swapCandidate{a, b, d.swapGain(a, b),
-		d.countNewReplicas(replicaSlot{a.partition, b.node},
-			replicaSlot{b.partition, a.node}) - d.countNewReplicas(a, b)}
+	return swapCandidate{a, b, d.swapGain(a, b), d.countAddedMoves(a, b)}
 }
 
 // betterThan reports whether c gains more per move than y. A swap that adds no moves counts as half a move.

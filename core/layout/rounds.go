@@ -43,7 +43,7 @@ type transferSchedule struct {
 	prev, next   *Version
 	perNode      int
 	perPartition int // maximum moves of one partition per round
-	down         map[rt.NodeID]bool
+	down         []rt.NodeID
 
 	receivers []*receivingNode
 	order     [][]ReplicaMove   // per partition: its moves, in an order that preserves zone spread
@@ -66,13 +66,10 @@ func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *transferSc
 		prev:         prev,
 		next:         next,
 		perNode:      max(1, perNode),
-		down:         map[rt.NodeID]bool{},
+		down:         down,
 		perPartition: max(1, next.Params.Replicas-next.Params.WriteQuorum()),
 		sent:         map[rt.NodeID]int{},
 		done:         make([]int, next.Params.Partitions),
-	}
-	for _, node := range down {
-		s.down[node] = true
 	}
 
 	queues := map[rt.NodeID][]Partition{}
@@ -132,7 +129,7 @@ func (s *transferSchedule) nextRound() []ReplicaMove {
 func (s *transferSchedule) chooseSender(m *ReplicaMove) bool {
 	possible := false
 	for _, node := range previousNodes(s.prev, int(m.Partition), s.next.Params.Partitions) {
-		if s.down[node] {
+		if slices.Contains(s.down, node) {
 			continue
 		}
 		possible = true

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"granary/core/rt"
@@ -49,23 +50,18 @@ const zonesMin = 3
 // Source: Kumar, "Hierarchical Quorum Consensus" (1991).
 func Voters(version uint64, roles []Role) QuorumSet {
 	var nodes []rt.NodeID
-	var names []ZoneName
 	zones := map[ZoneName][]rt.NodeID{}
 	for _, r := range roles {
-		if zones[r.Zone] == nil {
-			names = append(names, r.Zone)
-		}
 		nodes, zones[r.Zone] = append(nodes, r.Node), append(zones[r.Zone], r.Node)
 	}
 
 	s := MajorityQuorumSet(version, nodes)
-	if len(names) < zonesMin {
+	if len(zones) < zonesMin {
 		return s
 	}
 
-	slices.Sort(names)
-	s.Write, s.Read = majorityQuorums(len(names))
-	for _, name := range names {
+	s.Write, s.Read = majorityQuorums(len(zones))
+	for _, name := range slices.Sorted(maps.Keys(zones)) {
 		w, r := majorityQuorums(len(zones[name]))
 		s.Zones = append(s.Zones, ZoneQuorum{name, zones[name], w, r})
 	}

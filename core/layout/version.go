@@ -142,11 +142,9 @@ func (v *Version) StorageNodes() []rt.NodeID {
 // Partitions returns the partitions that node stores, in ascending order. It makes a pass over the table.
 func (v *Version) Partitions(node rt.NodeID) []Partition {
 	var out []Partition
-	for p := range Partition(v.Params.Partitions) {
-		for _, index := range v.ReplicaIndices(p) {
-			if v.Roles[index].Node == node {
-				out = append(out, p)
-			}
+	for i, index := range v.Table {
+		if v.Roles[index].Node == node {
+			out = append(out, Partition(i/v.Params.Replicas))
 		}
 	}
 	return out

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"granary/core/layout"
@@ -46,19 +47,6 @@ type ReportInput struct {
 	Interrupt func() error
 }
 
-// checkInterrupt polls Interrupt, if it is set.
-func (in *ReportInput) checkInterrupt() error {
-	if in.Interrupt == nil {
-		return nil
-	}
-	return in.Interrupt()
-}
-
-func (in *ReportInput) nodeName(node rt.NodeID) string {
-	if name := in.Names[node]; name != "" {
-		return name
-	}
-	return node.Short()
-}
+func (in *ReportInput) nodeName(node rt.NodeID) string { return cmp.Or(in.Names[node], node.Short()) }
 
 func (in *ReportInput) isDown(node rt.NodeID) bool { return slices.Contains(in.Down, node) }

@@ -60,10 +60,7 @@ func (rb *reportBuilder) domainName(l *layout.LevelBound, c *nodeChange) string 
 
 // limitText returns one sentence that names the limiting domains and the best remedies.
 func (rb *reportBuilder) limitText() string {
-	verb := "limits"
-	if len(rb.Limit.Limiting) > 1 {
-		verb = "limit"
-	}
+	verb := phrase.Agree(int64(len(rb.Limit.Limiting)), "limits", "limit")
 
 	var answers []string
 	grown := false
@@ -89,33 +86,28 @@ func (rb *reportBuilder) limitText() string {
 // number of zones and regions.
 func (rb *reportBuilder) fillWhatIf() {
 	step := rb.capacityStep()
-	var limiting []*nodeChange
+	var limiting []rt.NodeID
 	type nodeSize struct {
 		zone     layout.ZoneName
 		capacity uint64
 	}
 
 	seen := map[nodeSize]bool{}
-	byName := make([]*nodeChange, 0, len(rb.nodeTable.members))
-	for i := range rb.nodeTable.members {
-		byName = append(byName, &rb.nodeTable.members[i])
-	}
-
-	slices.SortFunc(byName,
-		func(a, b *nodeChange) int { return cmp.Compare(rb.in.nodeName(a.id), rb.in.nodeName(b.id)) })
+	byName := slices.SortedFunc(slices.Values(rb.nodeTable.members),
+		func(a, b nodeChange) int { return cmp.Compare(rb.in.nodeName(a.id), rb.in.nodeName(b.id)) })
 	for _, c := range byName {
 		kind := nodeSize{c.newRole.Zone, c.newRole.Capacity}
 		if c.newRole.IsStorageNode() && rb.bound.MarginalLoss(c.id) > 0 && !seen[kind] {
 			seen[kind] = true
-			limiting = append(limiting, c)
+			limiting = append(limiting, c.id)
 		}
 	}
 
-	for _, c := range limiting[:min(len(limiting), variantsMax)] {
-		if rb.in.checkInterrupt() != nil {
+	for _, node := range limiting[:min(len(limiting), variantsMax)] {
+		if rb.in.Interrupt() != nil {
 			return
 		}
-		rb.WhatIf = append(rb.WhatIf, rb.evaluateGrowth(step, c))
+		rb.WhatIf = append(rb.WhatIf, rb.evaluateGrowth(step, node))
 	}
 
 	slices.SortStableFunc(rb.WhatIf, func(a, b WhatIf) int { return cmp.Compare(b.Gain, a.Gain) })
@@ -132,15 +124,13 @@ func (rb *reportBuilder) addSpreadVariants() {
 	s := rb.Settings
 	_, zones, _ := layout.CountDomains(rb.in.Roles)
 
-	try := func(text string, change func(*WhatIf, *layout.Params)) {
-		w, params := WhatIf{Text: text}, rb.in.Params
-		change(&w, &params)
+	try := func(w WhatIf, zones, regions int) {
+		params := rb.in.Params
+		params.MinZones, params.MinRegions = zones, regions
 		rb.WhatIf = append(rb.WhatIf, rb.evaluateVariant(w, rb.in.Roles, params))
 	}
+	setZones := func(n int) { try(WhatIf{Text: phrase.Count(n, "zone"), MinZones: n}, n, rb.in.Params.MinRegions) }
 
-	setZones := func(n int) {
-		try(phrase.Count(n, "zone"), func(w *WhatIf, p *layout.Params) { w.MinZones, p.MinZones = n, n })
-	}
 	for n := s.MinZones - 1; n >= max(s.MinRegions, rb.in.Params.WriteQuorum()+1); n-- {
 		setZones(n)
 	}
@@ -149,11 +139,7 @@ func (rb *reportBuilder) addSpreadVariants() {
 		setZones(more)
 	}
 	for n := s.MinRegions - 1; n >= 1; n-- {
-		try(phrase.Count(n, "region"), func(w *WhatIf, p *layout.Params) {
-			w.MinRegions = n
-			p.MinRegions = n
-			p.MinZones = s.MinZones
-		})
+		try(WhatIf{Text: phrase.Count(n, "region"), MinRegions: n}, s.MinZones, n)
 	}
 }
 
@@ -180,12 +166,12 @@ func (rb *reportBuilder) evaluateVariant(w WhatIf, roles []layout.Role, params l
 }
 
 // evaluateGrowth evaluates adding step bytes to each of the given nodes.
-func (rb *reportBuilder) evaluateGrowth(step uint64, nodes ...*nodeChange) WhatIf {
+func (rb *reportBuilder) evaluateGrowth(step uint64, nodes ...rt.NodeID) WhatIf {
 	roles := slices.Clone(rb.in.Roles)
 	w := WhatIf{Added: step}
-	for _, c := range nodes {
-		w.Nodes = append(w.Nodes, rb.in.nodeName(c.id))
-		i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == c.id })
+	for _, node := range nodes {
+		w.Nodes = append(w.Nodes, rb.in.nodeName(node))
+		i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == node })
 		roles[i].Capacity = min(roles[i].Capacity+step, layout.CapacityMax)
 	}
 	each := ""
@@ -193,9 +179,9 @@ func (rb *reportBuilder) evaluateGrowth(step uint64, nodes ...*nodeChange) WhatI
 		each = "each of "
 	}
 	w.Text = fmt.Sprintf("+%s on %s%s", formatBytes(step), each, formatNames(w.Nodes))
-	if until := rb.bound.Headroom(nodes[0].id); len(nodes) == 1 && until != nil {
+	if until := rb.bound.Headroom(nodes[0]); len(nodes) == 1 && until != nil {
 		w.Until = floorUint64(until)
-		w.Then = rb.marginalGainAfter(nodes[0].id, w.Until+1)
+		w.Then = rb.marginalGainAfter(nodes[0], w.Until+1)
 	}
 	return rb.evaluateVariant(w, roles, rb.in.Params)
 }
@@ -230,9 +216,9 @@ func (rb *reportBuilder) evaluateJointGrowth(step uint64) WhatIf {
 			largest[rb.domainName(level, c)] = c
 		}
 	}
-	var nodes []*nodeChange
+	var nodes []rt.NodeID
 	for _, name := range sortedKeys(largest) {
-		nodes = append(nodes, largest[name])
+		nodes = append(nodes, largest[name].id)
 	}
 	return rb.evaluateGrowth(step, nodes...)
 }

@@ -30,7 +30,10 @@ func BuildReport(in ReportInput) (*Report, error) {
 	if measured > 0 && (in.Previous == nil || measured != in.Previous.Params.Partitions) {
 		return nil, fmt.Errorf("plan: sizes of %d partitions do not match the live version", measured)
 	}
-	if err := in.checkInterrupt(); err != nil {
+	if in.Interrupt == nil {
+		in.Interrupt = func() error { return nil }
+	}
+	if err := in.Interrupt(); err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
 	}
 
@@ -70,7 +73,7 @@ func BuildReport(in ReportInput) (*Report, error) {
 		m.fillMigrationDuration,
 		m.fillToleranceTradeoffs, m.fillDispersion, m.fillCapacityAfterLosses, m.fillCodes, m.fillWarnings,
 		m.fillOptimum} {
-		if err := in.checkInterrupt(); err != nil { // the previous step may have been cut short
+		if err := in.Interrupt(); err != nil { // the previous step may have been cut short
 			return nil, fmt.Errorf("plan: %w", err)
 		}
 		step()

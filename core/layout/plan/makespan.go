@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -94,10 +95,7 @@ func (rb *reportBuilder) buildTraffic() *trafficModel {
 
 // bandwidthOf returns a node's bandwidth, or 0 if it is unknown.
 func (in *ReportInput) bandwidthOf(node rt.NodeID) uint64 {
-	if speed := in.Bandwidth[node]; speed > 0 {
-		return speed
-	}
-	return in.AnyBandwidth
+	return cmp.Or(in.Bandwidth[node], in.AnyBandwidth)
 }
 
 // assignGreedily assigns each move to the sources that would complete it soonest.
@@ -106,26 +104,14 @@ func (t *trafficModel) assignGreedily(moves []replicaCopy) {
 		if len(mv.sources) < mv.needed {
 			continue
 		}
-		unused := slices.Clone(mv.sources)
-		for range mv.needed {
-			i := t.soonestSource(unused, mv)
-			t.out[unused[i]].load += float64(mv.bytes)
-			unused = slices.Delete(unused, i, i+1)
+		sources := slices.Clone(mv.sources)
+		finish := func(from int) float64 { return (t.out[from].load + float64(mv.bytes)) / t.out[from].speed }
+		slices.SortStableFunc(sources, func(a, b int) int { return cmp.Compare(finish(a), finish(b)) })
+		for _, from := range sources[:mv.needed] {
+			t.out[from].load += float64(mv.bytes)
 		}
 	}
 	t.findBottleneck(byGreedy)
-}
-
-// soonestSource returns the index of the source that would finish sending the move's bytes first.
-func (t *trafficModel) soonestSource(sources []int, mv replicaCopy) (best int) {
-	least := 0.0
-	for i, from := range sources {
-		seconds := (t.out[from].load + float64(mv.bytes)) / t.out[from].speed
-		if i == 0 || seconds < least {
-			best, least = i, seconds
-		}
-	}
-	return best
 }
 
 // findBottleneck sets the duration and the bottleneck from the slowest link. On a tie it prefers a receiving

@@ -27,11 +27,8 @@ func (rb *reportBuilder) fillMigration() {
 	for p, bytes := range rb.in.RowBytes {
 		sizes[p*len(sizes)/len(rb.in.RowBytes)] += bytes
 	}
-	for _, bytes := range sizes {
-		g.PartitionMax = max(g.PartitionMax, bytes)
-	}
-
 	if g.Measured {
+		g.PartitionMax = slices.Max(sizes)
 		g.PartitionMean = rb.Usable.Stored / uint64(len(rb.in.PartitionBytes))
 	}
 	rb.moves = rb.listMoves()

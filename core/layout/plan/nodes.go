@@ -65,11 +65,11 @@ func (t *nodeTable) indexOf(node rt.NodeID, among int) (int, bool) {
 	})
 }
 
-// indicesOf returns the index in members of each role's node.
-func (t *nodeTable) indicesOf(roles []layout.Role) []int {
-	out := make([]int, len(roles))
-	for i, r := range roles {
-		out[i], _ = t.indexOf(r.Node, len(t.members))
+// indicesOf returns the index in members of each node.
+func (t *nodeTable) indicesOf(nodes []rt.NodeID) []int {
+	out := make([]int, len(nodes))
+	for i, node := range nodes {
+		out[i], _ = t.indexOf(node, len(t.members))
 	}
 	return out
 }
@@ -77,24 +77,9 @@ func (t *nodeTable) indicesOf(roles []layout.Role) []int {
 // loadRows converts both tables to member indices and counts each node's partitions before and after the
 // change.
 func (t *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
-	translate := func(v *layout.Version, partition layout.Partition, number []int) []int {
-		row := v.ReplicaIndices(partition)
-		out := make([]int, len(row))
-		for i, index := range row {
-			out[i] = number[index]
-		}
-		return out
-	}
-
 	prev := in.Previous
-	number := t.indicesOf(next.Roles)
-	var old []int
-	if prev != nil {
-		old = t.indicesOf(prev.Roles)
-	}
-
 	for p := range layout.Partition(next.Params.Partitions) {
-		after := translate(next, p, number)
+		after := t.indicesOf(next.Replicas(p))
 		t.after = append(t.after, after)
 		bytes := in.partitionBytes(p, next.Params.Partitions)
 		for _, n := range after {
@@ -107,7 +92,7 @@ func (t *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 			continue
 		}
 		first, _ := p.Range(next.Params.Partitions)
-		before := translate(prev, prev.PartitionOf(first), old)
+		before := t.indicesOf(prev.Replicas(prev.PartitionOf(first)))
 		t.before = append(t.before, before)
 		for _, n := range after {
 			if !slices.Contains(before, n) {

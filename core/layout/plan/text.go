@@ -3,7 +3,6 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"math"
 	"strings"
 	"text/tabwriter"
@@ -31,8 +30,7 @@ func (r *Report) BriefText() string {
 
 // render surrounds the figures with the headline and the warnings. A refused plan has no figures.
 func (r *Report) render(writeFigures func(*textWriter)) string {
-	var b strings.Builder
-	w := &textWriter{out: &b}
+	w := &textWriter{}
 	if r.Survives != "" {
 		w.writeLine("%s", r.Headline())
 	}
@@ -40,14 +38,14 @@ func (r *Report) render(writeFigures func(*textWriter)) string {
 	w.writeLine("")
 	if len(r.Refusals) > 0 {
 		w.writeNotices("refused", r.Refusals)
-		return b.String()
+		return w.String()
 	}
 	writeFigures(w)
 	if len(r.Warnings) > 0 {
 		w.writeLine("")
 		w.writeNotices("warning", r.Warnings)
 	}
-	return b.String()
+	return w.String()
 }
 
 // Headline returns one line stating the failures that the layout survives. It also names any offline nodes
@@ -65,10 +63,10 @@ func (r *Report) Headline() string {
 	return text
 }
 
-// textWriter formats a report. It writes to memory, so write errors are ignored.
-type textWriter struct{ out io.Writer }
+// textWriter builds a report or an explanation line by line.
+type textWriter struct{ strings.Builder }
 
-func (w *textWriter) writeLine(format string, args ...any) { fmt.Fprintf(w.out, format+"\n", args...) }
+func (w *textWriter) writeLine(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 
 // writeTable writes rows of tab-separated cells as aligned columns.
 func (w *textWriter) writeTable(rows []string) {
@@ -338,11 +336,10 @@ func (w *textWriter) writeLosses(r *Report) {
 
 // Text renders the order for operators.
 func (p *ExpansionPlan) Text() string {
-	var b strings.Builder
-	w := &textWriter{out: &b}
+	w := &textWriter{}
 	if len(p.Items) == 0 {
 		w.writeLine("nothing to buy: %s are usable already", formatBytes(p.Before))
-		return b.String()
+		return w.String()
 	}
 
 	w.writeLine("%s usable (now %s) after adding %s of capacity at a cost of %s; the lower bound on the cost is %s",
@@ -358,5 +355,5 @@ func (p *ExpansionPlan) Text() string {
 			formatBytes(i.CapacityBefore+i.Added), formatNumber(i.Cost)))
 	}
 	w.writeTable(rows)
-	return b.String()
+	return w.String()
 }

@@ -29,7 +29,7 @@ func (rb *reportBuilder) fillToleranceTradeoffs() {
 	all := append(slices.Clip(frontierTolerances), chosen)
 	slices.Sort(all)
 	for _, tolerance := range slices.Compact(all) {
-		if rb.in.checkInterrupt() != nil {
+		if rb.in.Interrupt() != nil {
 			return
 		}
 		f := ToleranceTradeoff{
@@ -66,7 +66,7 @@ func evaluateTolerance(in ReportInput, tolerance int) ToleranceTradeoff {
 // fillCapacityAfterLosses evaluates the cluster without each single zone and node, and sets Report.Losses.
 func (rb *reportBuilder) fillCapacityAfterLosses() {
 	for _, z := range rb.Zones {
-		if rb.in.checkInterrupt() != nil {
+		if rb.in.Interrupt() != nil {
 			return
 		}
 		if z.Nodes > 0 {
@@ -76,13 +76,7 @@ func (rb *reportBuilder) fillCapacityAfterLosses() {
 		}
 	}
 
-	var storing []layout.Role
-	for _, r := range rb.in.Roles {
-		if r.IsStorageNode() {
-			storing = append(storing, r)
-		}
-	}
-
+	storing := slices.DeleteFunc(slices.Clone(rb.in.Roles), func(r layout.Role) bool { return !r.IsStorageNode() })
 	if len(storing) > lossesMax {
 		return
 	}
@@ -91,7 +85,7 @@ func (rb *reportBuilder) fillCapacityAfterLosses() {
 	})
 
 	for _, lost := range storing {
-		if rb.in.checkInterrupt() != nil {
+		if rb.in.Interrupt() != nil {
 			return
 		}
 		l := CapacityAfterLoss{Zone: string(lost.Zone), Node: rb.in.nodeName(lost.Node)}
