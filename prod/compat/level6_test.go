@@ -45,7 +45,7 @@ func (g *generator) acknowledgePlainHTTP() {
 // show them, because an acknowledgement of plain-http holds only for the port that the generator has used.
 func (c *cluster) checkAcknowledgements(d *daemon.Daemon) {
 	n := d.NodeForTest()
-	stored := health.Acknowledgements{Cluster: n.Cluster(), Files: n.Buckets().Cluster()}
+	stored := health.Acknowledgements{Files: n.Buckets().Cluster()}
 	for _, w := range c.AcknowledgedWarnings {
 		list := health.Warnings{{Kind: w.Kind, Node: w.Node, Subject: w.Subject, Basis: w.Basis}}
 		stored.Apply(list)

@@ -133,7 +133,7 @@ func summarizeDestination(d backuplog.Destination) *BackupSummary {
 // missingBackupWarnings reports a cluster that has data, but has never completed a backup. A restored cluster starts
 // without any record of runs, so it has this warning until its backups have resumed.
 func (h *Service) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
-	getSurvey surveyFunc) (list health.Warnings) {
+	survey health.ClusterSurvey) (list health.Warnings) {
 	canBackUp := hasCurrentLayout(f, c) && !h.Cluster.Origin().IsRestoring()
 	if !canBackUp || h.Backups.IsReminderOff() {
 		return nil
@@ -142,8 +142,7 @@ func (h *Service) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
 	if err == nil && slices.ContainsFunc(all, func(d backuplog.Destination) bool { return len(d.Runs) > 0 }) {
 		return nil
 	}
-	survey, err := getSurvey()
-	if err == nil && survey.HasContent() {
+	if survey.HasContent() {
 		list.Add(health.Warning{
 			Kind:  warning.BackupMissing,
 			Title: "the cluster has data but no complete backup",

@@ -14,12 +14,8 @@ import (
 func (h *Service) delayedRequestWarnings() (warnings health.Warnings) {
 	all, err := h.Buckets.Cluster().DelayedRequests()
 	if err != nil {
-		warnings.Add(health.Warning{
-			Kind:   warning.RequestDelayed,
-			Title:  "the admin requests that object lock has delayed cannot be read",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
+		warnings.Add(unreadableWarning(warning.RequestDelayed, "",
+			"the admin requests that object lock has delayed cannot be read", err))
 		return warnings
 	}
 	for _, d := range all {

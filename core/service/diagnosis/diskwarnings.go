@@ -15,9 +15,6 @@ import (
 const hangRemedy = "Check its cable, power supply or network mount, and the kernel log. The node uses the disk " +
 	"again as soon as it responds. If it does not, see docs/how-to/disks.md."
 
-// surveyFunc returns the reports of all nodes, which can take a round trip.
-type surveyFunc func() (health.ClusterSurvey, error)
-
 // diskWarnings returns warnings about the faults and the free space of this node's disks.
 func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	blocks, writes := "Its blocks are fetched from other nodes", "new blocks go to other disks"
@@ -34,101 +31,70 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 	const makeWritable = "Check the file system and mount it read-write, or correct the owner and permissions."
 	for _, d := range f.DiskFaults {
 		cause := health.Sentence("the node reports: " + d.Cause)
+		w := health.Warning{Subject: d.Path, Cause: cause}
 		switch d.Kind {
 		case nodeinfo.DiskAbsent:
-			list.Add(health.Warning{
-				Kind:    warning.DiskFailed,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s is offline", d.Path),
-				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
-				Remedy: fmt.Sprintf("Check its cable or file server, its path and permissions, and mount it. The node "+
-					"then uses it without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run "+
-					"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(c, d.Path),
-					phrase.QuoteForShell(d.Path)),
-				Actions: []warning.Action{replaceDisk(d.Path)},
-			})
+			w.Kind = warning.DiskFailed
+			w.Title = fmt.Sprintf("the disk at %s is offline", d.Path)
+			w.Cause = fmt.Sprintf("%s %s.", cause, blocks+delay)
+			w.Remedy = fmt.Sprintf("Check its cable or file server, its path and permissions, and mount it. The node "+
+				"then uses it without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run "+
+				"`granary disk adopt %s`, and start it again.", diskReplacementRemedy(c, d.Path),
+				phrase.QuoteForShell(d.Path))
+			w.Actions = []warning.Action{replaceDisk(d.Path)}
 		case nodeinfo.DiskBroken:
-			list.Add(health.Warning{
-				Kind:    warning.DiskFailed,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s is offline after errors", d.Path),
-				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
-				Remedy: "Check the disk, and its cable or file server. The node uses it again once it passes a test, " +
-					"but waits longer after each failure; to try it at once, restart the node.\n" +
-					diskReplacementRemedy(c, d.Path),
-				Actions: []warning.Action{replaceDisk(d.Path)},
-			})
+			w.Kind = warning.DiskFailed
+			w.Title = fmt.Sprintf("the disk at %s is offline after errors", d.Path)
+			w.Cause = fmt.Sprintf("%s %s.", cause, blocks)
+			w.Remedy = "Check the disk, and its cable or file server. The node uses it again once it passes a test, " +
+				"but waits longer after each failure; to try it at once, restart the node.\n" +
+				diskReplacementRemedy(c, d.Path)
+			w.Actions = []warning.Action{replaceDisk(d.Path)}
 		case nodeinfo.DiskHung:
-			list.Add(health.Warning{
-				Kind:    warning.DiskHung,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s does not respond", d.Path),
-				Cause:   fmt.Sprintf("%s Meanwhile, %s. %s.", cause, writes, blocks+delay),
-				Remedy:  hangRemedy,
-			})
+			w.Kind = warning.DiskHung
+			w.Title = fmt.Sprintf("the disk at %s does not respond", d.Path)
+			w.Cause = fmt.Sprintf("%s Meanwhile, %s. %s.", cause, writes, blocks+delay)
+			w.Remedy = hangRemedy
 		case nodeinfo.DataDirHung:
-			list.Add(health.Warning{
-				Kind:    warning.DiskHung,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk of the data directory %s does not respond", d.Path),
-				Cause:   cause + " This node cannot store anything.",
-				Remedy:  hangRemedy,
-			})
+			w.Kind = warning.DiskHung
+			w.Title = fmt.Sprintf("the disk of the data directory %s does not respond", d.Path)
+			w.Cause = cause + " This node cannot store anything."
+			w.Remedy = hangRemedy
 		case nodeinfo.DiskWritesFail:
-			list.Add(health.Warning{
-				Kind:    warning.DiskFailed,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("writes to the disk at %s fail", d.Path),
-				Cause:   cause,
-				Remedy: "Check the disk and its file system. The next successful write clears this warning.\n" +
-					diskReplacementRemedy(c, d.Path),
-				Actions: []warning.Action{replaceDisk(d.Path)},
-			})
+			w.Kind = warning.DiskFailed
+			w.Title = fmt.Sprintf("writes to the disk at %s fail", d.Path)
+			w.Remedy = "Check the disk and its file system. The next successful write clears this warning.\n" +
+				diskReplacementRemedy(c, d.Path)
+			w.Actions = []warning.Action{replaceDisk(d.Path)}
 		case nodeinfo.DiskReadOnly:
-			list.Add(health.Warning{
-				Kind:    warning.DiskReadOnly,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s is read-only", d.Path),
-				Cause:   fmt.Sprintf("%s Its blocks are still served, but %s.", cause, writes),
-				Remedy:  makeWritable + " No restart is needed.",
-			})
+			w.Kind = warning.DiskReadOnly
+			w.Title = fmt.Sprintf("the disk at %s is read-only", d.Path)
+			w.Cause = fmt.Sprintf("%s Its blocks are still served, but %s.", cause, writes)
+			w.Remedy = makeWritable + " No restart is needed."
 		case nodeinfo.DiskOutOfInodes:
-			list.Add(health.Warning{
-				Kind:    warning.DiskOutOfInodes,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s is out of inodes", d.Path),
-				Cause: "Its file system cannot create more files, so it accepts no blocks despite its free " +
-					"space (see `df -i`).",
-				Remedy: "Delete files of other programs, enlarge the file system, or delete objects and run " +
-					"`granary gc --now --yes`.",
-			})
+			w.Kind = warning.DiskOutOfInodes
+			w.Title = fmt.Sprintf("the disk at %s is out of inodes", d.Path)
+			w.Cause = "Its file system cannot create more files, so it accepts no blocks despite its free " +
+				"space (see `df -i`)."
+			w.Remedy = "Delete files of other programs, enlarge the file system, or delete objects and run " +
+				"`granary gc --now --yes`."
 		case nodeinfo.DiskFileUnreadable:
-			list.Add(health.Warning{
-				Kind:    warning.DiskPermissions,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the node may not read some blocks on the disk at %s", d.Path),
-				Cause:   cause,
-				Remedy: fmt.Sprintf("Give the files in %s to the node's user, with `chown -R` and `chmod -R "+
-					"u+rwX`.", d.Path),
-			})
+			w.Kind = warning.DiskPermissions
+			w.Title = fmt.Sprintf("the node may not read some blocks on the disk at %s", d.Path)
+			w.Remedy = fmt.Sprintf("Give the files in %s to the node's user, with `chown -R` and `chmod -R "+
+				"u+rwX`.", d.Path)
 		case nodeinfo.DataDirLost:
-			list.Add(health.Warning{
-				Kind:    warning.DiskFailed,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s has failed, and the node cannot work without it", d.Path),
-				Cause:   cause,
-				Remedy: "Repair the disk, and restart the node. If it cannot be repaired, see " +
-					"docs/how-to/recover.md.",
-			})
+			w.Kind = warning.DiskFailed
+			w.Title = fmt.Sprintf("the disk at %s has failed, and the node cannot work without it", d.Path)
+			w.Remedy = "Repair the disk, and restart the node. If it cannot be repaired, see " +
+				"docs/how-to/recover.md."
 		case nodeinfo.DataDirReadOnly:
-			list.Add(health.Warning{
-				Kind:    warning.DiskReadOnly,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the data directory %s is read-only", d.Path),
-				Cause:   cause + " The node stops as soon as a write fails.",
-				Remedy:  makeWritable,
-			})
+			w.Kind = warning.DiskReadOnly
+			w.Title = fmt.Sprintf("the data directory %s is read-only", d.Path)
+			w.Cause = cause + " The node stops as soon as a write fails."
+			w.Remedy = makeWritable
 		}
+		list.Add(w)
 	}
 	return append(list, freeSpaceWarnings(f)...)
 }

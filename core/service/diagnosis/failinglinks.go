@@ -73,27 +73,19 @@ func failingLinkWarnings(c membership.Status) (list health.Warnings) {
 			}
 		}
 
-		if !onlySync {
-			list.Add(health.Warning{
-				Kind:    warning.TransfersFailing,
-				Subject: n.ID.String(),
-				Title: fmt.Sprintf("node %s is online, but its transfers with %s keep failing",
-					members.DisplayName(n), peers),
-				Cause: fmt.Sprintf("The network between them probably drops large packets, blocks new "+
-					"connections or is overloaded.%s", evidence),
-				Remedy: "Check the MTU of any VPN or PPPoE link, and the firewalls.",
-			})
-		} else {
-			list.Add(health.Warning{
-				Kind:    warning.AntiEntropyFailing,
-				Subject: n.ID.String(),
-				Title: fmt.Sprintf("node %s is online, but its anti-entropy with %s keeps failing",
-					members.DisplayName(n), peers),
-				Cause: fmt.Sprintf("The nodes cannot compare their metadata, so missed writes are not repaired. "+
-					"A metadata disk may be failing, or the network may be unreliable.%s", evidence),
-				Remedy: "Check the logs of these nodes.",
-			})
+		w := health.Warning{Kind: warning.TransfersFailing, Subject: n.ID.String()}
+		failure := "transfers with " + peers + " keep failing"
+		w.Cause = "The network between them probably drops large packets, blocks new connections or is overloaded."
+		w.Remedy = "Check the MTU of any VPN or PPPoE link, and the firewalls."
+		if onlySync {
+			w.Kind, failure = warning.AntiEntropyFailing, "anti-entropy with "+peers+" keeps failing"
+			w.Cause = "The nodes cannot compare their metadata, so missed writes are not repaired. A metadata disk " +
+				"may be failing, or the network may be unreliable."
+			w.Remedy = "Check the logs of these nodes."
 		}
+		w.Title = fmt.Sprintf("node %s is online, but its %s", members.DisplayName(n), failure)
+		w.Cause += evidence
+		list.Add(w)
 	}
 	return list
 }

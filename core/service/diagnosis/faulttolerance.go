@@ -70,13 +70,9 @@ func faultTolerance(f nodeinfo.Process, c membership.Status,
 // projectedFaultTolerance reports which failures a cluster without a layout will survive, assuming that each
 // node still to join is in a separate zone.
 func projectedFaultTolerance(c membership.Status) *FaultTolerance {
-	roles, zones := slices.Clone(c.Roles), map[layout.ZoneName]bool{}
-	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.IsStorageNode() })
-	for _, r := range roles {
-		zones[r.Zone] = true
-	}
-
-	missing := max(0, c.Params.Replicas-len(roles), c.Params.MinZones-len(zones))
+	roles := slices.DeleteFunc(slices.Clone(c.Roles), func(r layout.Role) bool { return !r.IsStorageNode() })
+	nodes, zones, _ := layout.CountDomains(roles)
+	missing := max(0, c.Params.Replicas-nodes, c.Params.MinZones-zones)
 	for i := range missing {
 		name := fmt.Sprintf("new zone %d", i+1)
 		roles = append(roles, layout.Role{

@@ -110,13 +110,10 @@ func replicaHealthText(s health.ClusterSurvey) string {
 
 // FormatReplicas formats a replica count for messages, for example "1 replica" or "3 replicas".
 func FormatReplicas(n int) string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return "no replica"
-	case 1:
-		return "1 replica"
 	}
-	return fmt.Sprintf("%d replicas", n)
+	return phrase.Count(n, "replica")
 }
 
 func lastVerificationText(last, complete *verify.Report) string {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"granary/core/lib/phrase"
-	"granary/core/rt"
 	"granary/core/service/bucketworker"
 	"granary/core/service/health"
 	"granary/core/service/warning"
@@ -23,12 +22,7 @@ func (h *Service) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 	if err != nil || len(some) == 0 {
 		return nil // the status must work on a damaged node, whose corruption has its own warning
 	}
-	var nodes []rt.NodeID
-	for _, n := range h.Cluster.Status().Nodes {
-		if n.Connected && !n.Removed {
-			nodes = append(nodes, n.ID)
-		}
-	}
+	nodes := h.Health.ConnectedMembers()
 	warnings = describeLags(h.Webhooks.Lags(ctx, nodes), "notify")
 	return append(warnings, describeLags(h.Replicator.Lags(ctx, nodes), "replicate")...)
 }

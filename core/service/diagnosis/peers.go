@@ -18,6 +18,16 @@ const askNodeRemedy = "For details and advice, run `granary status` on that node
 const fullGatewayRemedy = "It has no partitions, so wait until their data has left it, or remove other files from " +
 	"its disks."
 
+// faultOfPeer returns the warning about a fault whose details only the affected node knows.
+func faultOfPeer(kind, title, cause string) health.Warning {
+	return health.Warning{
+		Kind:   kind,
+		Title:  title,
+		Cause:  cause,
+		Remedy: askNodeRemedy,
+	}
+}
+
 // peerWarnings returns the warnings of another node. If it has not sent a current list, they are supplemented by those
 // that its pings and its report reveal. survey is the zero value if there is none.
 func peerWarnings(c membership.Status, n membership.NodeStatus, sent health.PeerWarnings, space *health.ClusterSpace,
@@ -102,20 +112,13 @@ func inferPeerWarnings(c membership.Status, n membership.NodeStatus, survey heal
 		list.Add(w)
 	}
 	if n.Disks&membership.MetadataSlow != 0 {
-		list.Add(health.Warning{
-			Kind:   warning.MetadataDiskSlow,
-			Title:  fmt.Sprintf("the metadata disk of node %s cannot keep up with the writes", name),
-			Cause:  "Writes are delayed, or that replica falls behind.",
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.MetadataDiskSlow,
+			fmt.Sprintf("the metadata disk of node %s cannot keep up with the writes", name),
+			"Writes are delayed, or that replica falls behind."))
 	}
-	if survey.CorruptBlocks()[n.ID.String()] > 0 {
-		list.Add(health.Warning{
-			Kind:   warning.DiskCorruption,
-			Title:  fmt.Sprintf("a disk of node %s has returned corrupt blocks", name),
-			Cause:  corruptionCause,
-			Remedy: askNodeRemedy,
-		})
+	if survey.CorruptBlocks(n.ID) > 0 {
+		list.Add(faultOfPeer(warning.DiskCorruption, fmt.Sprintf("a disk of node %s has returned corrupt blocks", name),
+			corruptionCause))
 	}
 	return list
 }
@@ -144,12 +147,8 @@ func peerDiskWarnings(n membership.NodeStatus, survey health.ClusterSurvey) (lis
 		cause = "The fault affects " + strings.Join(paths, ", ") + "."
 	}
 	if len(paths) > 0 || len(list) == 0 {
-		list.Add(health.Warning{
-			Kind:   warning.DiskFailed,
-			Title:  fmt.Sprintf("a disk of node %s failed or is read-only", members.DisplayName(n)),
-			Cause:  cause,
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.DiskFailed,
+			fmt.Sprintf("a disk of node %s failed or is read-only", members.DisplayName(n)), cause))
 	}
 	return list
 }
@@ -167,51 +166,27 @@ func describeFaults(node string, f health.DataFaults, isRechecking, transfersFai
 		})
 	}
 	if f.RowsLost {
-		list.Add(health.Warning{
-			Kind:   warning.RowsLost,
-			Title:  fmt.Sprintf("some metadata of node %s is lost", node),
-			Cause:  "It is damaged, and no replica can repair it.",
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.RowsLost, fmt.Sprintf("some metadata of node %s is lost", node),
+			"It is damaged, and no replica can repair it."))
 	}
 	if f.DiskReadErrors {
-		list.Add(health.Warning{
-			Kind:   warning.DiskReadErrors,
-			Title:  fmt.Sprintf("a disk of node %s has failed to read data", node),
-			Cause:  readErrorCause,
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.DiskReadErrors, fmt.Sprintf("a disk of node %s has failed to read data", node),
+			readErrorCause))
 	}
 	if f.RowsAwaitDisk {
-		list.Add(health.Warning{
-			Kind:   warning.RowsReadErrors,
-			Title:  fmt.Sprintf("some metadata of node %s is unavailable because of read errors", node),
-			Cause:  readErrorCause,
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.RowsReadErrors,
+			fmt.Sprintf("some metadata of node %s is unavailable because of read errors", node), readErrorCause))
 	} else if f.RowsUnreadable {
-		list.Add(health.Warning{
-			Kind:   warning.RowsUnreadable,
-			Title:  fmt.Sprintf("metadata rows of node %s are unreadable", node),
-			Cause:  "Its disk has returned damaged data or read errors.",
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.RowsUnreadable, fmt.Sprintf("metadata rows of node %s are unreadable", node),
+			"Its disk has returned damaged data or read errors."))
 	}
 	if f.RowsUnsupported {
-		list.Add(health.Warning{
-			Kind:   warning.RowsUnsupported,
-			Title:  fmt.Sprintf("node %s has rows in an unsupported format", node),
-			Cause:  "A newer version of granary may have written them.",
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.RowsUnsupported, fmt.Sprintf("node %s has rows in an unsupported format", node),
+			"A newer version of granary may have written them."))
 	}
 	if f.MetadataDamaged {
-		list.Add(health.Warning{
-			Kind:   warning.MetadataDamaged,
-			Title:  fmt.Sprintf("the metadata store of node %s is damaged", node),
-			Cause:  "The node has found faults in it.",
-			Remedy: askNodeRemedy,
-		})
+		list.Add(faultOfPeer(warning.MetadataDamaged, fmt.Sprintf("the metadata store of node %s is damaged", node),
+			"The node has found faults in it."))
 	}
 	return list
 }

@@ -11,11 +11,7 @@ import (
 
 // incompleteReplicaWarnings returns a warning for each node that is online and in sync with the layout, but is not
 // known to have all of its data.
-func incompleteReplicaWarnings(c membership.Status, getSurvey surveyFunc) (list health.Warnings) {
-	survey, err := getSurvey()
-	if err != nil { // the caller has reported it
-		return nil
-	}
+func incompleteReplicaWarnings(c membership.Status, survey health.ClusterSurvey) (list health.Warnings) {
 	for _, n := range c.Nodes {
 		cause := "it is searching its disks, as it does after every start and disk failure."
 		remedy := "Wait. If this persists, look at the scrub in `granary job list` on that node."

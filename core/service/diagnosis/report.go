@@ -48,7 +48,7 @@ func (h *Service) Diagnose(ctx context.Context, f nodeinfo.Process, q Query) (Re
 	if s.FaultTolerance, err = faultTolerance(f, c, h.Buckets.LocalBuckets); err != nil {
 		return s, err
 	}
-	migration, err := h.addSurvey(ctx, &s)
+	migration, err := h.addSurvey(ctx, c, &s)
 	if err != nil {
 		return s, err
 	}
@@ -186,7 +186,7 @@ func (h *Service) DescribeNodes(f nodeinfo.Process, c membership.Status) []Node 
 			Starts:           n.Starts,
 			Connecting:       !n.Connected && !n.Removed && !n.TooOld && f.Uptime < ConnectGracePeriod,
 			TooOld:           n.TooOld,
-			RTTMillis:        float64(n.RTT) / float64(time.Millisecond),
+			RTTMillis:        toMillis(n.RTT),
 			Removed:          n.Removed,
 			Lost:             n.Lost,
 			Leaving:          n.Leaving,
@@ -243,13 +243,8 @@ func migrationProgress(c membership.Status, estimate health.MigrationEstimate) *
 		return nil
 	}
 	names := func(ids []rt.NodeID) []string {
-		list := []string{}
-		for _, n := range c.Nodes {
-			if slices.Contains(ids, n.ID) {
-				list = append(list, members.DisplayName(n))
-			}
-		}
-		return list
+		isListed := func(n membership.NodeStatus) bool { return slices.Contains(ids, n.ID) }
+		return append([]string{}, members.NamesWhere(c, isListed)...)
 	}
 	return &MigrationProgress{
 		From:         p.From,
@@ -266,8 +261,8 @@ func migrationProgress(c membership.Status, estimate health.MigrationEstimate) *
 	}
 }
 
-// addSurvey adds space usage and data integrity to a status. It returns the estimate for a running migration.
-func (h *Service) addSurvey(ctx context.Context, to *Report) (health.MigrationEstimate, error) {
+// addSurvey adds space usage and data integrity to the status of c. It returns the estimate for a migration.
+func (h *Service) addSurvey(ctx context.Context, c membership.Status, to *Report) (health.MigrationEstimate, error) {
 	s, err := h.Health.Survey(ctx)
 	if errors.Is(err, membership.ErrNoLayout) {
 		return health.MigrationEstimate{}, nil
@@ -279,9 +274,8 @@ func (h *Service) addSurvey(ctx context.Context, to *Report) (health.MigrationEs
 	to.Space = s.Space()
 	to.Integrity = h.DescribeIntegrity(s)
 	to.Coding = s.Coding()
-	corrupt := s.CorruptBlocks()
-	for i, n := range to.Nodes {
-		to.Nodes[i].CorruptBlocks = corrupt[n.ID]
+	for i, n := range c.Nodes {
+		to.Nodes[i].CorruptBlocks = s.CorruptBlocks(n.ID)
 	}
 
 	if b := s.ForwardBacklog(); b.Blocks > 0 {

@@ -426,12 +426,7 @@ func formatCapacity(bytes int64) string {
 }
 
 // handoverWarnings returns a warning for each node that has left the layout, but whose blocks are still needed.
-func handoverWarnings(c membership.Status, getSurvey surveyFunc) (list health.Warnings) {
-	survey, err := getSurvey()
-	if err != nil { // the caller has reported it
-		return nil
-	}
-
+func handoverWarnings(c membership.Status, survey health.ClusterSurvey) (list health.Warnings) {
 	// A former replica may still have blocks in its repair queue, but nobody needs it to get them. A replica that has
 	// missed the migration lacks blocks before it can report any.
 	lacking := members.NamesWhere(c, func(n membership.NodeStatus) bool {

@@ -25,10 +25,13 @@ func (h *Service) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	peers map[rt.NodeID]health.PeerWarnings) (health.Warnings, error) {
 	// The survey is taken once, because a peer that does not respond delays each new one.
 	survey, surveyErr := h.Health.Survey(ctx)
-	getSurvey := func() (health.ClusterSurvey, error) { return survey, surveyErr }
 
 	local, err := h.localWarnings(f, c)
-	list := slices.Concat(local, h.clusterWarnings(ctx, f, c, s, getSurvey))
+	list := slices.Concat(local, h.clusterWarnings(ctx, f, c, s))
+	if surveyErr == nil { // otherwise the caller has reported it
+		list = slices.Concat(list, handoverWarnings(c, survey), incompleteReplicaWarnings(c, survey),
+			h.missingBackupWarnings(f, c, survey))
+	}
 	for _, n := range c.Nodes {
 		if n.ID == h.Env.Self() {
 			list = append(list, SpaceWarnings(c, findNodeSpace(s.Space, n.ID), &f)...)
@@ -48,9 +51,9 @@ func (h *Service) finishWarnings(list health.Warnings, c membership.Status) heal
 	})
 }
 
-// clusterWarnings returns the warnings that every node can derive for itself.
-func (h *Service) clusterWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status, s *Report,
-	getSurvey surveyFunc) health.Warnings {
+// clusterWarnings returns the warnings that every node can derive for itself, without a survey.
+func (h *Service) clusterWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status,
+	s *Report) health.Warnings {
 	list := slices.Concat(
 		h.rollbackWarnings(ctx, c),
 		layoutWarnings(f, c),
@@ -65,10 +68,7 @@ func (h *Service) clusterWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		h.plainDestinationWarnings(),
 		h.unservedWarnings(c),
 		h.Alerts.Warnings(),
-		handoverWarnings(c, getSurvey),
-		incompleteReplicaWarnings(c, getSurvey),
 		h.reclaimWarnings(ctx, f, c),
-		h.missingBackupWarnings(f, c, getSurvey),
 		h.backupWarnings(),
 		h.restoredReplicationWarnings(),
 		h.importWarnings(),
@@ -104,22 +104,10 @@ func (h *Service) localWarnings(f nodeinfo.Process, c membership.Status) (health
 // processWarnings returns warnings about the settings and disks of this node's process.
 func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	if !f.MetadataFsync {
-		list.Add(health.Warning{
-			Kind:    warning.FsyncOff,
-			Subject: "metadata",
-			Title:   "the setting metadata.fsync is off",
-			Cause:   "A power failure can destroy acknowledged writes, or all metadata of this node.",
-			Remedy:  "Turn the setting on, and restart the node.",
-		})
+		list.Add(fsyncWarning("metadata", "acknowledged writes, or all metadata of this node"))
 	}
 	if !f.BlocksFsync {
-		list.Add(health.Warning{
-			Kind:    warning.FsyncOff,
-			Subject: "data",
-			Title:   "the setting data.fsync is off",
-			Cause:   "A power failure can destroy acknowledged objects.",
-			Remedy:  "Turn the setting on, and restart the node.",
-		})
+		list.Add(fsyncWarning("data", "acknowledged objects"))
 	}
 	if f.S3Plain {
 		list.Add(plainHTTPWarning("S3", f.S3Listen))
@@ -128,6 +116,16 @@ func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warni
 		list.Add(plainHTTPWarning("K2V", f.K2VListen))
 	}
 	return slices.Concat(list, diskWarnings(f, c), f.Warnings)
+}
+
+func fsyncWarning(section, atRisk string) health.Warning {
+	return health.Warning{
+		Kind:    warning.FsyncOff,
+		Subject: section,
+		Title:   fmt.Sprintf("the setting %s.fsync is off", section),
+		Cause:   fmt.Sprintf("A power failure can destroy %s.", atRisk),
+		Remedy:  "Turn the setting on, and restart the node.",
+	}
 }
 
 func plainHTTPWarning(api, listen string) health.Warning {
@@ -445,7 +443,7 @@ func (h *Service) listWarnings(ctx context.Context,
 	collectPeers func(context.Context) map[rt.NodeID]health.PeerWarnings) (health.Warnings, error) {
 	f, c := h.ProcessInfo(ctx), h.Health.Status(ctx)
 	s := Report{Nodes: h.DescribeNodes(f, c)}
-	_, surveyErr := h.addSurvey(ctx, &s)
+	_, surveyErr := h.addSurvey(ctx, c, &s)
 	list, err := h.collectWarnings(ctx, f, c, &s, collectPeers(ctx))
 	return list, errors.Join(surveyErr, err)
 }
@@ -494,5 +492,5 @@ func unreadableWarning(kind string, subject, title string, err error) health.War
 
 // Acknowledgements returns the record of the warnings that operators have acknowledged.
 func (h *Service) Acknowledgements() health.Acknowledgements {
-	return health.Acknowledgements{Cluster: h.Cluster, Files: h.Buckets.Cluster()}
+	return health.Acknowledgements{Files: h.Buckets.Cluster()}
 }

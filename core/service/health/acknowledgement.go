@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
@@ -34,8 +33,7 @@ func acknowledgementOf(w Warning) acknowledgement {
 // caller must have caught up before a change. Of two concurrent changes to one kind, only one takes effect. Changes
 // fail with *quorum.Error, and can be repeated.
 type Acknowledgements struct {
-	Cluster *membership.Cluster
-	Files   *bucket.ClusterStore
+	Files *bucket.ClusterStore
 }
 
 // Apply sets CanAcknowledge and Acknowledged in the warnings of a list, and turns the acknowledged ones into notes. A

@@ -174,11 +174,5 @@ func (s ClusterSurvey) IsCatchingUp(n membership.NodeStatus) bool {
 	return s.lacksRows[n.ID] && n.Connected && n.Partitions > 0 && n.Disks&membership.NoRoomForRows == 0
 }
 
-// CorruptBlocks returns the number of corrupt blocks that each node reports, by the text form of its ID.
-func (s ClusterSurvey) CorruptBlocks() map[string]int64 {
-	counts := map[string]int64{}
-	for _, n := range s.cluster.Nodes {
-		counts[n.ID.String()] = s.reports[n.ID].Corrupt
-	}
-	return counts
-}
+// CorruptBlocks returns the number of corrupt blocks that a node reports.
+func (s ClusterSurvey) CorruptBlocks(id rt.NodeID) int64 { return s.reports[id].Corrupt }

@@ -9,13 +9,7 @@ type FailedDisk struct {
 }
 
 // SetFailedDisks records the disks that this node reports to others.
-func (m *Monitor) SetFailedDisks(disks []FailedDisk) {
-	if len(disks) == 0 {
-		m.failedDisks.Store(nil)
-		return
-	}
-	m.failedDisks.Store(&disks)
-}
+func (m *Monitor) SetFailedDisks(disks []FailedDisk) { m.failedDisks.Store(&disks) }
 
 // FailedDisks returns the failed disks that a node has reported.
 func (s ClusterSurvey) FailedDisks(node rt.NodeID) []FailedDisk { return s.reports[node].FailedDisks }

@@ -83,7 +83,7 @@ type Monitor struct {
 	guestSpace      atomic.Int64 // the bytes that guests may still upload through this node
 	guestSpaceUntil atomic.Int64 // on the Env.Now clock
 
-	failedDisks atomic.Pointer[[]FailedDisk] // nil if there are none
+	failedDisks atomic.Pointer[[]FailedDisk] // nil until SetFailedDisks is called
 
 	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact
 

@@ -110,7 +110,7 @@ func (m *Monitor) startQuorumQueries(g *rt.Group) {
 	if !m.mayLackQuorumsOfPeers() {
 		return
 	}
-	for _, peer := range m.connectedMembers() {
+	for _, peer := range m.ConnectedMembers() {
 		if peer != m.Env.Self() {
 			g.Go("compare quorums", func(ctx context.Context) error {
 				m.queryQuorums(ctx, peer)
@@ -139,7 +139,7 @@ func (m *Monitor) CheckQuorums() error {
 	if !m.mayLackQuorumsOfPeers() {
 		return nil
 	}
-	peers := m.connectedMembers()
+	peers := m.ConnectedMembers()
 	m.comparisonMu.Lock()
 	defer m.comparisonMu.Unlock()
 	for _, peer := range peers {

@@ -57,7 +57,7 @@ type RowSurvey struct {
 func (m *Monitor) SurveyRows(ctx context.Context, partitions int) RowSurvey {
 	ctx, cancel := m.Env.WithTimeout(ctx, rowSizesTimeout)
 	defer cancel()
-	nodes := m.connectedMembers()
+	nodes := m.ConnectedMembers()
 	responses := make([]*rowSizesResponse, len(nodes))
 	err := rt.Each(ctx, m.Env, "row sizes", reportTasks, len(nodes), func(ctx context.Context, i int) error {
 		resp, err := methodRowSizes.Call(ctx, m.Endpoint, nodes[i], &rowSizesRequest{Partitions: partitions})
@@ -89,8 +89,8 @@ func (m *Monitor) SurveyRows(ctx context.Context, partitions int) RowSurvey {
 	return survey
 }
 
-// connectedMembers returns this node and the members that it is connected to.
-func (m *Monitor) connectedMembers() []rt.NodeID {
+// ConnectedMembers returns this node and the members that it is connected to.
+func (m *Monitor) ConnectedMembers() []rt.NodeID {
 	isDisconnected := func(id rt.NodeID) bool { return !m.Cluster.Reaches(id) }
 	return slices.DeleteFunc(slices.Clone(m.Cluster.MemberIDs()), isDisconnected)
 }

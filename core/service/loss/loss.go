@@ -13,6 +13,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 
 	"granary/core/rt"
 	"granary/core/service/verify"
@@ -229,10 +230,8 @@ func stateOfRow(row repair.UnreadableRow) string {
 
 // printableKey returns a sort key as it is if it is a name, and otherwise in hexadecimal.
 func printableKey(sort []byte) string {
-	for _, c := range sort {
-		if c < ' ' || c > '~' {
-			return hex.EncodeToString(sort)
-		}
+	if slices.ContainsFunc(sort, func(c byte) bool { return c < ' ' || c > '~' }) {
+		return hex.EncodeToString(sort)
 	}
 	return string(sort)
 }

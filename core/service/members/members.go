@@ -1,6 +1,8 @@
 package members
 
 import (
+	"cmp"
+
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 )
@@ -20,14 +22,7 @@ func NamesWhere(c membership.Status, match func(membership.NodeStatus) bool) (na
 
 // Namer returns a function that maps a node ID to its display name.
 func Namer(c membership.Status) func(rt.NodeID) string {
-	return func(id rt.NodeID) string {
-		for _, n := range c.Nodes {
-			if n.ID == id {
-				return DisplayName(n)
-			}
-		}
-		return id.Short()
-	}
+	return func(id rt.NodeID) string { return cmp.Or(Name(c, id), id.Short()) }
 }
 
 // Name returns the name of the node with the given ID, or "" if it has none.
@@ -44,9 +39,4 @@ func Name(c membership.Status, id rt.NodeID) string {
 func QualifiedName(n membership.NodeStatus) string { return n.Member.Name + "-" + n.ID.Short() }
 
 // DisplayName returns the name of a node, or its short ID if it has none.
-func DisplayName(n membership.NodeStatus) string {
-	if n.Member.Name != "" {
-		return n.Member.Name
-	}
-	return n.ID.Short()
-}
+func DisplayName(n membership.NodeStatus) string { return cmp.Or(n.Member.Name, n.ID.Short()) }

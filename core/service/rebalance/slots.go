@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"granary/core/layout"
@@ -46,11 +47,7 @@ func newTransferSlots(capacity int) transferSlots {
 
 // tryLease grants or renews a node's lease, and reports whether the node now holds a slot.
 func (s transferSlots) tryLease(node rt.NodeID, now time.Duration) bool {
-	for id, until := range s.expiry {
-		if until <= now {
-			delete(s.expiry, id)
-		}
-	}
+	maps.DeleteFunc(s.expiry, func(_ rt.NodeID, until time.Duration) bool { return until <= now })
 	if _, has := s.expiry[node]; !has && len(s.expiry) >= s.capacity {
 		return false
 	}

@@ -283,6 +283,7 @@ func (vf *verification) tallyItem(item *inspectedItem) {
 // inspectItemRanges has the replicas of each range read it, with one concurrent request per node.
 func (vf *verification) inspectItemRanges(ctx context.Context, wanted []k2v.InspectRange) ([]inspectedRange, error) {
 	ranges, assigned := make([]inspectedRange, len(wanted)), map[rt.NodeID][]int{}
+	requests := map[rt.NodeID]*inspectItemsRequest{}
 	for i, q := range wanted {
 		view, err := vf.Cluster.View(k2v.HashPrefixOf(vf.At.ID, q.PK))
 		if err != nil {
@@ -290,37 +291,19 @@ func (vf *verification) inspectItemRanges(ctx context.Context, wanted []k2v.Insp
 		}
 		ranges[i] = inspectedRange{q, view, map[rt.NodeID]k2v.InspectPage{}}
 		for _, node := range view.Targets() {
+			if requests[node] == nil {
+				requests[node] = &inspectItemsRequest{Bucket: vf.At.ID}
+			}
+			requests[node].Ranges = append(requests[node].Ranges, q)
 			assigned[node] = append(assigned[node], i)
 		}
 	}
 
-	nodes := slices.SortedFunc(maps.Keys(assigned), rt.NodeID.Compare)
-	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !vf.Cluster.Reaches(node) })
-	if len(nodes) == 0 {
-		return ranges, ctx.Err()
-	}
-
-	calls, cancel := vf.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
-	defer cancel()
-
-	lock := vf.Env.NewLock()
-	err := rt.Each(calls, vf.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
-		node, req := nodes[i], &inspectItemsRequest{Bucket: vf.At.ID}
-		for _, at := range assigned[node] {
-			req.Ranges = append(req.Ranges, wanted[at])
-		}
-		resp, err := methodInspectItems.Call(ctx, vf.Endpoint, node, req)
-		if err != nil {
-			return err
-		}
-		lock.Lock()
-		defer lock.Unlock()
-
+	err := inspectNodes(ctx, vf, methodInspectItems, requests, func(node rt.NodeID, resp *inspectItemsResponse) {
 		// The response comes from another node, so its length is not trusted.
-		for j, page := range resp.Pages[:min(len(resp.Pages), len(req.Ranges))] {
+		for j, page := range resp.Pages[:min(len(resp.Pages), len(assigned[node]))] {
 			ranges[assigned[node][j]].pages[node] = page
 		}
-		return nil
 	})
 
 	// A failed node only lacks its pages. The caller decides whether the remaining replicas suffice.

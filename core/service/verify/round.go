@@ -226,22 +226,30 @@ func (r replicaResults) popNextPerNode(nodes []rt.NodeID) []copyResult {
 // inspectReplicas sends each node its request concurrently. The copies of a node that fails count as
 // unanswered.
 func (vf *verification) inspectReplicas(ctx context.Context, requests map[rt.NodeID]*inspectRequest) replicaResults {
-	ctx, cancel := vf.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
-	defer cancel()
-	nodes := slices.SortedFunc(maps.Keys(requests), rt.NodeID.Compare)
-	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !vf.Cluster.Reaches(node) })
-	all, lock := replicaResults{}, vf.Env.NewLock()
-	err := rt.Each(ctx, vf.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
-		resp, err := methodInspect.Call(ctx, vf.Endpoint, nodes[i], requests[nodes[i]])
-		if err == nil {
-			lock.Lock()
-			defer lock.Unlock()
-			all[nodes[i]] = resp.Copies
-		}
-		return err
-	})
+	all := replicaResults{}
+	err := inspectNodes(ctx, vf, methodInspect, requests,
+		func(node rt.NodeID, resp *inspectResponse) { all[node] = resp.Copies })
 	if err != nil {
 		vf.Env.Warn("a node failed to read its copies for a verification", "err", err)
 	}
 	return all
+}
+
+// inspectNodes sends each reachable node its request concurrently, and passes the responses to collect one at a time.
+func inspectNodes[Req, Resp any](ctx context.Context, vf *verification, method rpc.Method[Req, Resp],
+	requests map[rt.NodeID]*Req, collect func(rt.NodeID, *Resp)) error {
+	nodes := slices.SortedFunc(maps.Keys(requests), rt.NodeID.Compare)
+	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !vf.Cluster.Reaches(node) })
+	ctx, cancel := vf.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
+	defer cancel()
+	lock := vf.Env.NewLock()
+	return rt.Each(ctx, vf.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
+		resp, err := method.Call(ctx, vf.Endpoint, nodes[i], requests[nodes[i]])
+		if err == nil {
+			lock.Lock()
+			defer lock.Unlock()
+			collect(nodes[i], resp)
+		}
+		return err
+	})
 }
