@@ -99,22 +99,14 @@ func (d document) firstLayoutBlocker() string {
 		return "this node belongs to no cluster yet: run granary init or granary join"
 	}
 	roles, params := d.effectiveStaged().DesiredRoles(nil)
-	storing, zones := 0, map[layout.ZoneName]bool{}
-	for _, r := range roles {
-		if r.IsStorageNode() {
-			storing++
-			zones[r.Zone] = true
-		}
-	}
-
-	switch {
+	switch storing, zones, _ := layout.CountDomains(roles); {
 	case storing < params.Replicas:
 		return fmt.Sprintf("%s needed: %d of %d storage nodes have joined",
 			phrase.Count(params.Replicas-storing, "more node"), storing, params.Replicas)
-	case len(zones) < params.MinZones:
+	case zones < params.MinZones:
 		return fmt.Sprintf("%s needed: the storage nodes are in %d of %d zones; if one was given the wrong zone, "+
 			"run granary layout assign NODE --zone ZONE",
-			phrase.Count(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
+			phrase.Count(params.MinZones-zones, "more zone"), zones, params.MinZones)
 	}
 	return ""
 }

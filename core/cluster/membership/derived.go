@@ -72,11 +72,7 @@ func (c *Cluster) Encrypted() bool {
 }
 
 // LayoutNumber returns the number of the newest layout version known to this node, or 0 if there is none.
-func (c *Cluster) LayoutNumber() uint64 {
-	c.docs.lock.Lock()
-	defer c.docs.lock.Unlock()
-	return c.docs.doc.NewestNumber()
-}
+func (c *Cluster) LayoutNumber() uint64 { return c.docs.current().NewestNumber() }
 
 // Layouts returns the live versions of the layout.
 func (c *Cluster) Layouts() migration.Layouts { return c.docs.current().Layouts }
@@ -169,15 +165,7 @@ func (c *Cluster) GlobalView() (migration.View, error) {
 
 // DataHolders returns the members that may hold data from any layout version: all members that are neither
 // removed nor lost.
-func (c *Cluster) DataHolders() (ids []rt.NodeID) {
-	doc, _ := c.docs.snapshot()
-	for id, m := range doc.Members.All() {
-		if !m.Removed && !m.Progress.Lost {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
+func (c *Cluster) DataHolders() []rt.NodeID { return c.docs.current().activeMembers() }
 
 // SameZone reports whether node is this node or in its zone.
 func (c *Cluster) SameZone(node rt.NodeID) bool {

@@ -245,10 +245,7 @@ func (g *gossiper) broadcastDocument() {
 	if g.endpoint == nil {
 		return
 	}
-	g.docs.lock.Lock()
-	peers := g.docs.doc.otherMembers(g.env.Self())
-	g.docs.lock.Unlock()
-	g.startGossip(peers, true)
+	g.startGossip(g.docs.current().otherMembers(g.env.Self()), true)
 }
 
 // startGossip starts a background gossip exchange with each of the peers.

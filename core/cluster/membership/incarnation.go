@@ -67,13 +67,12 @@ func (d *RollbackDetector) load(r kv.Reader) (err error) {
 func MarkUnverified(w kv.Writer, self rt.NodeID) (trusted bool, err error) {
 	g, ok := migration.ReadGuard(w)
 	trusted = !g.Unverified
-	data := w.Get(keyDocument)
-	if !ok || data == nil {
+	if !ok {
 		return trusted, nil
 	}
-	doc, err := codec.Load[document](data, kindDocument)
-	if err != nil {
-		return trusted, fmt.Errorf("cluster document: %w", err)
+	doc, ok, err := readDocument(w)
+	if !ok {
+		return trusted, err
 	}
 	g.Unverified = len(doc.rollbackWitnesses(self)) > 0 && doc.witnessesNeeded(self) > 0
 	if g.Unverified {

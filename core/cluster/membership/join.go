@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -92,8 +93,7 @@ func (t issuedToken) isValid(doc document, now time.Time) bool {
 // store restored from a backup are treated as expired, since they may have been used after the backup was
 // made.
 func (i *Inviter) loadTokens(r kv.Reader) {
-	end := append(bytes.Clone(keyTokens[:len(keyTokens)-1]), keyTokens[len(keyTokens)-1]+1)
-	r.Ascend(keyTokens, end, func(k, v []byte) bool {
+	r.Ascend(keyTokens, kv.PrefixEnd(keyTokens), func(k, v []byte) bool {
 		if raw := k[len(keyTokens):]; len(raw) == len(rt.NodeID{}) && len(v) >= 8 {
 			var t issuedToken
 			if rest, ok := bytes.CutPrefix(v[8:], i.storeID); ok && (len(rest) == 0 || len(rest) >= len(t.requester)) {
@@ -197,15 +197,11 @@ func (i *Inviter) expireTokens(ctx context.Context) {
 	now := i.env.Wall()
 	i.docs.lock.Lock()
 	var expired []rt.NodeID
-	for key, token := range i.tokens { //det:ok sorted below
-		if !token.isValid(i.docs.doc, now) {
+	for _, key := range slices.SortedFunc(maps.Keys(i.tokens), rt.NodeID.Compare) {
+		if !i.tokens[key].isValid(i.docs.doc, now) {
 			expired = append(expired, key)
+			delete(i.tokens, key)
 		}
-	}
-
-	slices.SortFunc(expired, rt.NodeID.Compare)
-	for _, key := range expired {
-		delete(i.tokens, key)
 	}
 	i.docs.lock.Unlock()
 

@@ -104,14 +104,9 @@ func (r peerStoreRecord) rollbackEvidence(inc StoreIncarnation, base uint64) str
 //
 // Errors: codec.ErrCorrupt.
 func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest StoreIncarnation, err error) {
-	data := r.Get(keyDocument)
-	if data == nil {
-		return 0, newest, nil
-	}
-
-	doc, err := codec.Load[document](data, kindDocument)
-	if err != nil {
-		return 0, newest, fmt.Errorf("cluster document: %w", err)
+	doc, ok, err := readDocument(r)
+	if !ok {
+		return 0, newest, err
 	}
 
 	progress := doc.progressOf(node)

@@ -72,12 +72,7 @@ func (p *peerTracker) nearest(nodes []rt.NodeID) []rt.NodeID {
 		rank[i] = ranked{id, p.distanceTo(cache, self, id)}
 	}
 
-	slices.SortFunc(rank, func(a, b ranked) int {
-		if a.rank != b.rank {
-			return cmp.Compare(a.rank, b.rank)
-		}
-		return a.id.Compare(b.id)
-	})
+	slices.SortFunc(rank, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.rank, b.rank), a.id.Compare(b.id)) })
 
 	out := make([]rt.NodeID, len(nodes))
 	for i := range rank {

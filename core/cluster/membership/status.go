@@ -142,17 +142,15 @@ type NodeStatus struct {
 // Status returns a snapshot of the cluster from this node's point of view.
 func (c *Cluster) Status() Status {
 	doc, cache := c.docs.snapshot()
-	s := Status{
-		ID:          doc.ID,
-		Founder:     doc.Founder,
-		Layout:      doc.Layout,
-		Missing:     c.NotReadyReason(),
-		ClockOffset: c.clocks.ClockOffset(),
-		Date:        c.clocks.dateStatus(),
-		Removed:     doc.isRemoved(c.env.Self()),
-	}
+	s := doc.layoutStatus()
+	s.ID = doc.ID
+	s.Founder = doc.Founder
+	s.Layout = doc.Layout
+	s.Missing = c.NotReadyReason()
+	s.ClockOffset = c.clocks.ClockOffset()
+	s.Date = c.clocks.dateStatus()
+	s.Removed = doc.isRemoved(c.env.Self())
 	s.GossipError = c.filter.rejectedDocumentError()
-	s.Level = doc.Level
 	s.Growth = doc.growthStatus()
 	s.Uplink = c.endpoint.Uplink()
 	if doc.Migrating() {
@@ -166,12 +164,7 @@ func (c *Cluster) Status() Status {
 	s.Needs = cache.QuorumRequirements(c.isReachable,
 		func(id rt.NodeID) bool { return c.disks.DiskStateOf(id).AcceptsWrites() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
-	staged := doc.effectiveStaged()
-	desired := doc.layoutStatus()
-	s.Roles = desired.Roles
-	s.Params = desired.Params
-	s.formerRoles = desired.formerRoles
-	s.Pending, s.PendingParams = staged.Pending(doc.Layout)
+	s.Pending, s.PendingParams = doc.effectiveStaged().Pending(doc.Layout)
 	for _, r := range s.Roles {
 		capacity[r.Node] = r.Capacity
 	}

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -53,10 +54,8 @@ func (d *documentReplica) memberAddr(id rt.NodeID) (addr string, ok bool) {
 // describe implements Cluster.Describe.
 func (d *documentReplica) describe(id rt.NodeID) string {
 	doc, cache := d.snapshot()
-	name := id.Short()
-	if m, ok := doc.Members.Get(id); ok && m.Info.Value.Name != "" {
-		name = m.Info.Value.Name
-	}
+	m, _ := doc.Members.Get(id)
+	name := cmp.Or(m.Info.Value.Name, id.Short())
 	if zone := cache.zones[id]; zone != "" {
 		return fmt.Sprintf("%s (zone %s)", name, zone)
 	}

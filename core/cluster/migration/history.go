@@ -28,9 +28,9 @@ type HistoryEntry struct {
 	Hash    layout.Hash         `cbor:"1,keyasint"`
 	Parent  layout.Hash         `cbor:"2,keyasint"`
 	Params  layout.Params       `cbor:"3,keyasint"`
-	Changes []layout.RoleChange `cbor:"4,keyasint,omitempty"`
-	Usable  uint64              `cbor:"5,keyasint"`
-	Moves   int                 `cbor:"6,keyasint"`
+	Changes []layout.RoleChange `cbor:"4,keyasint,omitempty"` // sorted by node
+	Usable  uint64              `cbor:"5,keyasint"`           // usable capacity in bytes, not counting replication
+	Moves   int                 `cbor:"6,keyasint"`           // replicas moved; all of them for the first version
 }
 
 // joinHistory merges two histories and keeps the newest PastMax versions. This is still a lattice join,
@@ -41,14 +41,10 @@ func joinHistory(a, b History) History {
 	if excess <= 0 {
 		return all
 	}
-	var newest History
-	for number, made := range all.All() {
+	return all.FilterMap(func(_ crdt.UintKey, made crdt.LWW[HistoryEntry]) (crdt.LWW[HistoryEntry], bool) {
 		excess--
-		if excess < 0 {
-			newest = newest.JoinKey(number, made)
-		}
-	}
-	return newest
+		return made, excess < 0
+	})
 }
 
 // FilterPeerHistory returns the acceptable part of another node's history: its versions newer than l's, up to its
@@ -158,30 +154,16 @@ func (l Layouts) historyRange() string {
 
 // PastVersion describes a version in the layout history.
 type PastVersion struct {
+	HistoryEntry
 	Number uint64
-	Hash   layout.Hash
 	Made   hlc.Stamp
-	Params layout.Params
-	// Changes lists the role changes relative to the previous version, sorted by node.
-	Changes []layout.RoleChange
-	Usable  uint64 // usable capacity in bytes, not counting replication
-	Moves   int    // number of replicas moved; all of them for the first version
 }
 
 // History returns up to PastMax of the most recent layout versions, oldest first.
 func (l Layouts) History() []PastVersion {
 	var list []PastVersion
 	for number, made := range l.Past.All() {
-		v := made.Value
-		list = append(list, PastVersion{
-			Number:  uint64(number),
-			Hash:    v.Hash,
-			Made:    made.Stamp,
-			Params:  v.Params,
-			Changes: v.Changes,
-			Usable:  v.Usable,
-			Moves:   v.Moves,
-		})
+		list = append(list, PastVersion{HistoryEntry: made.Value, Number: uint64(number), Made: made.Stamp})
 	}
 	return list
 }

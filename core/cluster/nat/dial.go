@@ -1,6 +1,7 @@
 package nat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -169,10 +170,7 @@ func (r *dialRace) finish() (rpc.Conn, error) {
 	if r.winner != nil {
 		return r.winner, nil
 	}
-	err := r.directErr
-	if err == nil {
-		err = r.ctx.Err()
-	}
+	err := cmp.Or(r.directErr, r.ctx.Err())
 	if r.indirectErr != nil {
 		err = fmt.Errorf("%w; indirectly: %w", err, r.indirectErr)
 	}
