@@ -65,7 +65,6 @@ func (n *Node) createComponents(c Config) error {
 	n.createRecoveryServices(c)
 	n.createBucketServices(c)
 	n.createFeedConsumers(c, rows)
-	n.workers = []worker{n.expirer, n.notifier, n.replicator}
 
 	n.oidc = oidc.NewClient(n.Env(), c.Outbound)
 	n.createAdminComponents(c)

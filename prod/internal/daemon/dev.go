@@ -107,15 +107,11 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 			_, err = n.Buckets().Create(ctx, DevBucket, id)
 		}
 		if errors.Is(err, bucket.ErrBucketExists) { // an earlier key owns the bucket: grant access to the new key
-			var b bucket.Bucket
-			if b, err = n.Buckets().ByName(ctx, DevBucket); err == nil {
-				_, err = n.Buckets().ChangeGrant(ctx, b.Name, id,
-					func(g *bucket.Grant) {
-						g.Read = true
-						g.Write = true
-						g.Owner = true
-					})
-			}
+			_, err = n.Buckets().ChangeGrant(ctx, DevBucket, id, func(g *bucket.Grant) {
+				g.Read = true
+				g.Write = true
+				g.Owner = true
+			})
 		}
 		if errors.Is(err, bucket.ErrBucketOwned) {
 			err = nil

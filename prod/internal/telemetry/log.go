@@ -193,16 +193,13 @@ func (l *Log) allowBytes(limits *messageLimits, size, suppressed int) bool {
 func (l *Log) allowLine(k messageKey) (_ *messageLimits, suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.kinds[k] == nil && len(l.kinds) >= kindsMax {
+		k = messageKey{}
+	}
 	a := l.kinds[k]
 	if a == nil {
-		if len(l.kinds) >= kindsMax {
-			k = messageKey{}
-		}
-		a = l.kinds[k]
-		if a == nil {
-			a = &messageLimits{}
-			l.kinds[k] = a
-		}
+		a = &messageLimits{}
+		l.kinds[k] = a
 	}
 
 	if !l.take(&a.lines, 1, logBurst, logBurst*logInterval) {

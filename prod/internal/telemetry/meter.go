@@ -52,9 +52,7 @@ const (
 type metricFamily struct {
 	kind   metricKind
 	labels []string
-	vec    interface {
-		prometheus.Collector
-	}
+	vec    *prometheus.MetricVec
 
 	mu     sync.RWMutex
 	series map[string]any // by label values; a prometheus.Counter, Gauge or Observer
@@ -96,18 +94,20 @@ func (m *Meter) gatherWithoutBuckets() ([]*dto.MetricFamily, error) {
 
 // RegisterGaugeFunc registers a gauge that calls f on each scrape. Registering a name twice is logged as misuse.
 func (m *Meter) RegisterGaugeFunc(name string, f func() float64) {
-	g := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: findHelpText(name)}, f)
-	if err := m.registry.Register(g); err != nil {
+	m.register(name, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: findHelpText(name)}, f))
+}
+
+// register adds a collector to the registry, and logs a refusal as misuse of the named metric.
+func (m *Meter) register(name string, c prometheus.Collector) {
+	if err := m.registry.Register(c); err != nil {
 		m.reportMisuse(name, err.Error())
 	}
 }
 
 // RegisterCounterFunc is like RegisterGaugeFunc for a value that never decreases.
 func (m *Meter) RegisterCounterFunc(name string, f func() float64) {
-	c := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: prefix + name, Help: findHelpText(name)}, f)
-	if err := m.registry.Register(c); err != nil {
-		m.reportMisuse(name, err.Error())
-	}
+	opts := prometheus.CounterOpts{Name: prefix + name, Help: findHelpText(name)}
+	m.register(name, prometheus.NewCounterFunc(opts, f))
 }
 
 // RegisterGaugeTable registers one gauge per column, all with the same label. On each scrape, rows yields
@@ -119,9 +119,7 @@ func (m *Meter) RegisterGaugeTable(label string, columns []string, rows iter.Seq
 	for _, name := range columns {
 		t.columns = append(t.columns, prometheus.NewDesc(prefix+name, findHelpText(name), []string{label}, nil))
 	}
-	if err := m.registry.Register(t); err != nil {
-		m.reportMisuse(t.name, err.Error())
-	}
+	m.register(t.name, t)
 }
 
 // tableCollector is the prometheus.Collector behind RegisterGaugeTable.
@@ -245,14 +243,7 @@ func (f *metricFamily) addSeries(key string, values []string) (s any, err error)
 	for i, v := range values {
 		values[i] = strings.ToValidUTF8(v, "\uFFFD")
 	}
-	switch vec := f.vec.(type) {
-	case *prometheus.CounterVec:
-		s, err = vec.GetMetricWithLabelValues(values...)
-	case *prometheus.GaugeVec:
-		s, err = vec.GetMetricWithLabelValues(values...)
-	case *prometheus.HistogramVec:
-		s, err = vec.GetMetricWithLabelValues(values...)
-	}
+	s, err = f.vec.GetMetricWithLabelValues(values...)
 	if err != nil {
 		return nil, err
 	}
@@ -281,16 +272,15 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 	full, help := prefix+name, findHelpText(name)
 	switch kind {
 	case counter:
-		x.vec = prometheus.NewCounterVec(prometheus.CounterOpts{Name: full, Help: help}, x.labels)
+		x.vec = prometheus.NewCounterVec(prometheus.CounterOpts{Name: full, Help: help}, x.labels).MetricVec
 	case gauge:
-		x.vec = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: full, Help: help}, x.labels)
+		x.vec = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: full, Help: help}, x.labels).MetricVec
 	case histogram:
 		x.vec = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    full,
 			Help:    help,
 			Buckets: histogramBuckets(name),
-		},
-			x.labels)
+		}, x.labels).MetricVec
 	}
 
 	if err := m.registry.Register(x.vec); err != nil {
