@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/statusapi"
+	"granary/core/service/diagnosis"
 	"granary/prod/internal/storage/datadir/adminsock"
 )
 
@@ -94,6 +96,32 @@ func TestInitReportsFailedStatus(t *testing.T) {
 	go server.Serve(listener)
 	defer server.Close()
 	s.find("not your node", "! granary init --zone paris -d .")
+}
+
+// A removed node that still runs can enter no cluster. The commands name the step that works.
+func TestJoinOnRemovedNode(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startSingleNode("alpha")
+	s.startNode("beta", "granary join TOKEN --zone lyon --gateway")
+	s.awaitSettled()
+	s.run("granary node remove beta --yes")
+	s.at = "beta"
+	s.awaitStatus(func(status statusapi.Status) bool {
+		return slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return n.Self && n.Removed })
+	})
+
+	s.at = "alpha"
+	join := "join " + s.find(`granary-join-\S+`, "granary node invite")
+	for _, command := range []string{join, join + " --replace alpha", "init"} {
+		s.find("was removed from its cluster.*nothing was changed\n.*stop the node.*empty data directory",
+			"! granary "+command+" -d beta")
+	}
+	s.find(`"code":"already_in_cluster"`, "! granary --json "+join+" -d beta")
+
+	s.stopNode("beta")
+	s.run("rm -r beta")
+	s.startNode("beta", "granary join TOKEN --zone lyon --gateway")
 }
 
 func TestInitRefusesUnreachableCluster(t *testing.T) {

@@ -48,9 +48,7 @@ func (c nodeRestartCmd) Run(a *app.App) error {
 		if err := RestartNode(a, n.ID, time.Now().Add(c.Wait)); err != nil {
 			return fmt.Errorf("%d of %d nodes were restarted; %s: %w", i, len(todo), name, err)
 		}
-		if !a.JSON {
-			a.Printf("restarted %s (%d of %d)\n", name, i+1, len(todo))
-		}
+		a.PrintfUnlessJSON("restarted %s (%d of %d)\n", name, i+1, len(todo))
 	}
 	return a.PrintResult(route.EmptyResponse{}, func() {})
 }

@@ -49,7 +49,7 @@ func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 	}
 
 	a.FromDev = true
-	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+	return enterCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
 		s statusapi.Status, err error) {
 		if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 			return s, err
@@ -78,7 +78,7 @@ func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 		s = awaitLayoutAndPrintMembership(a, server, s,
 			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
 		return s, printJoinCommands(a, server, s, i.Replicas-1)
-	})
+	}, nil)
 }
 
 // Init is the command granary init.
@@ -154,10 +154,10 @@ func (i Init) Run(a *app.App, line *kong.Context) error {
 		return err
 	}
 	params := layoutapi.Params{Replicas: i.Replicas, MinZones: zones, Code: coded.CodeName()}
-	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+	return enterCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
 		statusapi.Status, error) {
 		return i.createCluster(a, server, clusterapi.InitRequest{Params: params, InitialRole: o})
-	})
+	}, nil)
 }
 
 // createCluster makes a node the first of a new cluster, and prints the join commands for the others.
@@ -223,6 +223,9 @@ func checkEntry(a *app.App, loaded *config.Loaded, p entryPlan) error {
 		return err
 	}
 
+	if err := refuseRemovedNode(s); err != nil {
+		return err
+	}
 	isDevStore := datadir.IsDevDataDir(dir) // it is yet to enter a real cluster
 	hasAddress := !s.Node.PeersAddressIsDefault
 	if !isRunning {
@@ -266,6 +269,18 @@ func checkStoppedMember(a *app.App, loaded *config.Loaded, m membership.StoreMem
 
 const nothingChanged = "nothing was changed"
 
+// refuseRemovedNode fails if s is the status of a node that was removed from its cluster, and says how to go on.
+func refuseRemovedNode(s statusapi.Status) error {
+	if !slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Self && n.Removed }) {
+		return nil
+	}
+	e := route.ToError(membership.ErrInCluster)
+	e.Message = "this node was removed from its cluster permanently; " + nothingChanged
+	e.Hint = "To reuse the machine, stop the node, and repeat this command with an empty data directory and empty " +
+		"block disks."
+	return e
+}
+
 // errAlreadyMember says what the command has done, and how to go on with a node that has its cluster.
 func errAlreadyMember(a *app.App, isRunning bool, outcome string) error {
 	e := route.ToError(fmt.Errorf("%w; %s", membership.ErrInCluster, outcome))
@@ -274,19 +289,14 @@ func errAlreadyMember(a *app.App, isRunning bool, outcome string) error {
 	return e
 }
 
-// initOrJoinCluster runs action, which creates or joins a cluster, against the server in the data directory. If no
-// server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
-// creating a cluster.
-func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, action entryAction) error {
-	return enterCluster(a, s, token, action, nil)
-}
-
 // entryAction makes the node behind a client a member of a cluster, and returns its status.
 type entryAction func(*app.Client, clusterapi.InitialRole) (statusapi.Status, error)
 
-// enterCluster is initOrJoinCluster with a followUp, which may be nil. That takes the place of the advice on the next
-// step, and may last for hours. If this process is the node, it therefore runs beside it, and its failure stops
-// nothing.
+// enterCluster runs action, which creates or joins a cluster, against the server in the data directory. If no server is
+// running, it starts one and runs it until it is stopped. token is the join token, or nil when creating a cluster.
+//
+// followUp, unless nil, takes the place of the advice on the next step, and may last for hours. If this process is the
+// node, it therefore runs beside it, and its failure stops nothing.
 func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, action entryAction,
 	followUp func(*app.Client, statusapi.Status) error) error {
 	loaded, err := a.LoadConfig(s)
@@ -365,10 +375,8 @@ func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, ac
 	if err != nil || interrupted != nil {
 		return errors.Join(err, d.StopWithShortTimeout())
 	}
-	if !a.JSON {
-		a.Printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
-			a.ProgramName(), a.FormatDataDirFlag())
-	}
+	a.PrintfUnlessJSON("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
+		a.ProgramName(), a.FormatDataDirFlag())
 	if followUp != nil {
 		go func() {
 			if err := followUp(server, status); err != nil {
@@ -379,21 +387,16 @@ func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, ac
 	return next.runDaemon(d)
 }
 
-// chooseAdvertiseAddr returns the address of a joining node that has none configured, or nil if it is unknown.
+// chooseAdvertiseAddr returns the address of a joining node that has none configured: the one in the token, or else
+// this machine's on the route to the inviter. It returns nil if the inviter is at a loopback address or has no route.
 func chooseAdvertiseAddr(a *app.App, token membership.JoinToken) *string {
 	if token.JoinerAddr != "" {
 		return &token.JoinerAddr
 	}
-	return detectAdvertiseAddr(a, token.Addr)
-}
-
-// detectAdvertiseAddr returns this machine's address on the route to peer, with the default peer port. It
-// returns nil if peer is a loopback address or the route cannot be determined.
-func detectAdvertiseAddr(a *app.App, peer string) *string {
-	if config.IsLoopback(peer) {
+	if config.IsLoopback(token.Addr) {
 		return nil
 	}
-	c, err := net.Dial("udp", peer) // selects a route without sending a packet
+	c, err := net.Dial("udp", token.Addr) // selects a route without sending a packet
 	if err != nil {
 		return nil
 	}

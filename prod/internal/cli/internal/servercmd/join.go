@@ -48,6 +48,9 @@ func (j Join) Run(a *app.App) error {
 	var before statusapi.Status
 	statusErr := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &before)
 	isMember := statusErr == nil && before.Cluster != nil
+	if err := refuseRemovedNode(before); err != nil {
+		return err
+	}
 
 	word := j.Token
 	if word == "" || word == "-" {
@@ -87,7 +90,7 @@ func (j Join) Run(a *app.App) error {
 		if err := checkEntry(a, loaded, entryPlan{}); err != nil {
 			return err
 		}
-		return initOrJoinCluster(a, j.ConfigFlags, &token, action)
+		return enterCluster(a, j.ConfigFlags, &token, action, nil)
 	}
 	if j.Gateway {
 		return app.UsageError(errors.New("a gateway stores no data, so it cannot replace a node"))

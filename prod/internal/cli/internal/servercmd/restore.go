@@ -59,12 +59,12 @@ func (i Init) restoreCluster(a *app.App, loaded *config.Loaded, hasReplicas bool
 	if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
 		i.Confirm = append(i.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
 	}
-	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+	return enterCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
 		statusapi.Status, error) {
 		defer recovery.Close()
 		return i.runRecovery(a, server, recovery,
 			clusterapi.InitRequest{Params: params, InitialRole: o, From: recovery.Origin()})
-	})
+	}, nil)
 }
 
 // runRecovery creates the cluster unless an earlier attempt has, waits for its nodes, and restores the backup.
