@@ -35,10 +35,8 @@ func TestHeaderFields(t *testing.T) {
 		const head = "PUT /bucket/key HTTP/1.1\r\nHost: a\r\n"
 		allowed := head + headerLines(inbound.HeaderFieldsMax-2) + "Content-Length: 9000\r\n\r\n" +
 			strings.Repeat("\n", 9000)
-		for last, status := range map[string]int{
-			head + headerLines(inbound.HeaderFieldsMax+1):          http.StatusBadRequest,
-			head + headerLines(inbound.HeaderFieldsMax+1) + "\r\n": http.StatusRequestHeaderFieldsTooLarge,
-		} {
+		tooMany := head + headerLines(inbound.HeaderFieldsMax+1)
+		for _, last := range []string{tooMany, tooMany + "\r\n"} {
 			c, err := net.Dial("tcp", d.listeners.s3.Addr().String())
 			if err != nil {
 				t.Fatal(err)
@@ -48,11 +46,11 @@ func TestHeaderFields(t *testing.T) {
 				c = tls.Client(c, conf)
 			}
 			in := bufio.NewReader(c)
-			if status == http.StatusBadRequest {
+			if last == tooMany {
 				exchange(t, c, in, allowed, http.StatusForbidden)
 				exchange(t, c, in, allowed, http.StatusForbidden)
 			}
-			exchange(t, c, in, last, status)
+			exchange(t, c, in, last, http.StatusRequestHeaderFieldsTooLarge)
 		}
 	}
 }

@@ -1,33 +1,29 @@
 package inbound
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
 )
 
-// HeaderFieldsMax is the maximum number of header fields in a request. net/http limits only their total size, and a
-// short field occupies twenty times its size in memory.
+// HeaderFieldsMax is the maximum number of header fields in a request. A short field occupies twenty times its size in
+// memory.
 const HeaderFieldsMax = 256
 
-// errTooManyFields aborts reading a header that exceeds HeaderFieldsMax.
-var errTooManyFields = errors.New("too many header fields")
-
 // RunHTTPServer is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
-// ConnLimiter. It stops reading an HTTP/1 header after HeaderFieldsMax fields, although the handler may still see
-// somewhat more. TLS handshakes time out after s.ReadHeaderTimeout. It extends s.ConnContext, to give HTTP/1
-// requests an rt.Input.
+// ConnLimiter, and applies HeaderFieldsMax. TLS handshakes time out after s.ReadHeaderTimeout. It extends
+// s.ConnContext, to give HTTP/1 requests an rt.Input.
 func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
+	s.MaxHeaderValueCount = HeaderFieldsMax
 	hook := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
-		trackConnState(c, state)
+		if state == http.StateActive || state == http.StateIdle {
+			SetIdle(c, state == http.StateIdle)
+		}
 		if hook != nil {
 			hook(c, state)
 		}
@@ -53,7 +49,8 @@ func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 // withInput adds an HTTP/1 connection to its context. HTTP/2 reads ahead for all of its requests, so its stalls say
 // nothing about any one of them.
 func withInput(ctx context.Context, c net.Conn) context.Context {
-	_, isHTTP2 := c.(*tls.Conn) // see handshake
+	secure, isTLS := c.(*tls.Conn)
+	isHTTP2 := isTLS && secure.ConnectionState().NegotiatedProtocol == "h2"
 	if accepted := unwrapConn(c); accepted != nil && !isHTTP2 {
 		return rt.WithInput(ctx, accepted)
 	}
@@ -71,19 +68,8 @@ func AbortOnPanic(env rt.Env) {
 	}
 }
 
-// trackConnState records whether a connection is waiting for a request header.
-func trackConnState(c net.Conn, state http.ConnState) {
-	if state != http.StateActive && state != http.StateIdle {
-		return
-	}
-	SetIdle(c, state == http.StateIdle)
-	if h, ok := c.(interface{ await(bool) }); ok {
-		h.await(state == http.StateIdle)
-	}
-}
-
-// httpListener wraps connections so that their header lines are counted. It performs TLS handshakes itself,
-// because the HTTP version is known only after the handshake.
+// httpListener performs TLS handshakes itself, because the HTTP version is known only after the handshake. Its Accept
+// ends with Close even during a Pause, which http.Server.Shutdown relies on.
 type httpListener struct {
 	net.Listener
 	timeout time.Duration
@@ -103,10 +89,8 @@ func (l *httpListener) run() {
 		c, err := l.Listener.Accept()
 		if secure, ok := c.(*tls.Conn); ok {
 			go l.acceptTLS(secure)
-		} else if err != nil {
-			l.deliverConn(nil, err)
 		} else {
-			l.deliverConn(&headerLimitedConn{Conn: c}, nil)
+			l.deliverConn(c, err)
 		}
 	}
 }
@@ -120,21 +104,10 @@ func (l *httpListener) acceptTLS(c *tls.Conn) {
 			c.NetConn().Close()
 		}
 	}()
-	l.deliverConn(l.handshake(c), nil)
-}
-
-// handshake performs the TLS handshake and returns the connection for net/http. For HTTP/2 and for a failed
-// handshake it returns c unwrapped, because net/http needs the *tls.Conn in those cases.
-func (l *httpListener) handshake(c *tls.Conn) net.Conn {
 	c.SetDeadline(time.Now().Add(l.timeout))
-	defer c.SetDeadline(time.Time{})
-	if c.HandshakeContext(l.ctx) != nil {
-		return c
-	}
-	if p := c.ConnectionState().NegotiatedProtocol; p != "" && p != "http/1.1" {
-		return c
-	}
-	return &headerLimitedTLSConn{Conn: c}
+	_ = c.HandshakeContext(l.ctx) // c keeps the error for net/http
+	c.SetDeadline(time.Time{})
+	l.deliverConn(c, nil)
 }
 
 // deliverConn passes a connection or an error to Accept.
@@ -163,49 +136,3 @@ func (l *httpListener) Close() error {
 	l.stop()
 	return l.Listener.Close()
 }
-
-// headerLineCounter counts the lines read from a connection while it waits for a request header.
-type headerLineCounter struct {
-	lines atomic.Int32 // negative while a request is being served
-}
-
-func (h *headerLineCounter) await(waits bool) {
-	if waits {
-		h.lines.Store(0)
-	} else {
-		h.lines.Store(-1)
-	}
-}
-
-// read reads from c and enforces HeaderFieldsMax. The limit is checked before reading: if the server needs more of
-// the header, all lines counted so far are header lines.
-func (h *headerLineCounter) read(c net.Conn, p []byte) (int, error) {
-	lines := h.lines.Load()
-	if lines > 1+HeaderFieldsMax { // one extra for the request line
-		return 0, errTooManyFields
-	}
-	n, err := c.Read(p)
-	if lines >= 0 {
-		h.lines.Add(int32(bytes.Count(p[:n], []byte("\n"))))
-	}
-	return n, err
-}
-
-type headerLimitedConn struct {
-	net.Conn
-	headerLineCounter
-}
-
-// Read reads from the connection, and fails once a request header has more than HeaderFieldsMax fields.
-func (c *headerLimitedConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
-
-// NetConn returns the wrapped connection, for unwrapConn.
-func (c *headerLimitedConn) NetConn() net.Conn { return c.Conn }
-
-type headerLimitedTLSConn struct {
-	*tls.Conn
-	headerLineCounter
-}
-
-// Read reads from the connection, and fails once a request header has more than HeaderFieldsMax fields.
-func (c *headerLimitedTLSConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }

@@ -119,8 +119,8 @@ func (c *slotConn) Close() error {
 // SetIdle marks a connection from a Listener as idle, and therefore evictable, or as active. c may be a
 // wrapper such as *tls.Conn.
 func SetIdle(c net.Conn, idle bool) {
-	if p := slotOf(c); p != nil {
-		p.SetIdle(idle)
+	if accepted := unwrapConn(c); accepted != nil {
+		accepted.slot.SetIdle(idle)
 	}
 }
 
@@ -128,24 +128,17 @@ func SetIdle(c net.Conn, idle bool) {
 // wrapper, as for
 // SetIdle.
 func CountConnsFromSameAddress(c net.Conn) int {
-	p := slotOf(c)
-	if p == nil {
+	accepted := unwrapConn(c)
+	if accepted == nil {
 		return 0
 	}
+	p := accepted.slot
 	p.limiter.mu.Lock()
 	defer p.limiter.mu.Unlock()
 	if p.owner == nil {
 		return 0
 	}
 	return p.owner.open
-}
-
-// slotOf returns the ConnSlot of a connection, or nil if the connection is not from a Listener.
-func slotOf(c net.Conn) *ConnSlot {
-	if accepted := unwrapConn(c); accepted != nil {
-		return accepted.slot
-	}
-	return nil
 }
 
 // unwrapConn returns the connection that a Listener has accepted below c, or nil if there is none.

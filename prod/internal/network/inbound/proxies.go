@@ -55,12 +55,10 @@ func (p TrustedProxies) ApplyForwardedHeaders(r *http.Request) {
 // forwardedClient returns the last address in an X-Forwarded-For list that is not a trusted proxy, or the
 // first address if all are. The search stops at a malformed entry.
 func (p TrustedProxies) forwardedClient(hops string) (client netip.Addr) {
-	for more := true; more; {
-		var last string
+	for hops != "" {
 		at := strings.LastIndexByte(hops, ',')
-		last = hops[at+1:]
+		last := hops[at+1:]
 		hops = hops[:max(at, 0)]
-		more = at >= 0
 		hop, err := parseHop(strings.TrimSpace(last))
 		if err != nil {
 			return client

@@ -5,6 +5,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -13,9 +15,6 @@ const (
 	unreadMax = 208 << 10
 	// nearRTT is the round-trip time up to which unreadMax still allows about 1 Gbit/s.
 	nearRTT = 2 * time.Millisecond
-	// optionBufferLock is SO_BUF_LOCK, which package syscall lacks. Clearing it restores automatic buffer
-	// sizing. It requires Linux 5.14.
-	optionBufferLock = 72
 )
 
 // limitUnreadBytes limits the receive buffer of a TCP connection to unreadMax, or lets it grow again. It
@@ -25,7 +24,8 @@ func limitUnreadBytes(c net.Conn, on bool) (ok bool) {
 		return false
 	}
 	withDescriptor(c, func(fd uintptr) {
-		ok = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, optionBufferLock, 0) == nil
+		// Clearing this option restores automatic buffer sizing. It requires Linux 5.14.
+		ok = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, unix.SO_BUF_LOCK, 0) == nil
 		if ok && on {
 			ok = isNear(fd) && syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, unreadMax) == nil
 		}
@@ -35,14 +35,8 @@ func limitUnreadBytes(c net.Conn, on bool) (ok bool) {
 
 // isNear reports whether the lowest round-trip time of a TCP socket is at most nearRTT.
 func isNear(fd uintptr) bool {
-	var info struct { // struct tcp_info, up to tcpi_min_rtt
-		_            [148]byte
-		minRTTMicros uint32
-	}
-	size := uint32(unsafe.Sizeof(info))
-	_, _, errno := syscall.Syscall6(syscall.SYS_GETSOCKOPT, fd, syscall.IPPROTO_TCP, syscall.TCP_INFO,
-		uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
-	return errno == 0 && time.Duration(info.minRTTMicros)*time.Microsecond <= nearRTT
+	info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+	return err == nil && time.Duration(info.Min_rtt)*time.Microsecond <= nearRTT
 }
 
 // hasUnreadBytes reports whether a read of the connection is known not to wait.

@@ -9,7 +9,7 @@ import (
 func TestUnsentDataIsLimited(t *testing.T) {
 	l, _, idle := serve(t, 4)
 	sendRequest(t, dial(t, l), nil, "/")
-	raw, err := (<-idle).(*headerLimitedConn).Conn.(*slotConn).Conn.(syscall.Conn).SyscallConn()
+	raw, err := (<-idle).(*slotConn).Conn.(syscall.Conn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}

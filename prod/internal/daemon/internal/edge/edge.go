@@ -103,20 +103,16 @@ func expectsContinue(r *http.Request) bool {
 	return r.Header.Get("Expect") != "" && r.ProtoMajor == 1 && r.ProtoAtLeast(1, 1)
 }
 
-// admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
-// handler. The caller has set the deadlines.
+// admitRequest rejects disallowed plain HTTP, and passes other requests to the next handler. The caller has set the
+// deadlines.
 func (h *Handler) admitRequest(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case r.TLS == nil && !h.AllowPlainHTTP && !h.Proxies.IsLocalOrTrusted(r):
+	if r.TLS == nil && !h.AllowPlainHTTP && !h.Proxies.IsLocalOrTrusted(r) {
 		http.Error(w, "This port accepts plain HTTP only from trusted proxies. Connect through a proxy. "+
 			"Operators: see s3.trusted_proxies, s3.allow_http and admin.allow_http.", http.StatusForbidden)
-	case len(r.Header) > inbound.HeaderFieldsMax:
-		w.Header().Set("Connection", "close")
-		http.Error(w, "The request has too many header fields.", http.StatusRequestHeaderFieldsTooLarge)
-	default:
-		h.Proxies.ApplyForwardedHeaders(r)
-		h.Next.ServeHTTP(w, r)
+		return
 	}
+	h.Proxies.ApplyForwardedHeaders(r)
+	h.Next.ServeHTTP(w, r)
 }
 
 // serveBody serves a request that has a body. The handler gets a copy of the request in which reading the
