@@ -107,9 +107,6 @@ func (t *Transport) acceptLoop() {
 	for {
 		raw, err := t.listener.Accept()
 		if err != nil {
-			if t.ctx.Err() != nil {
-				return
-			}
 			select {
 			case <-time.After(acceptRetryDelay):
 				continue
