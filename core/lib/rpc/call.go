@@ -1,11 +1,14 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+
+	"granary/core/lib/codec"
 )
 
 // outgoingCall is an encoded request and its body, ready to be sent.
@@ -130,7 +133,7 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 	c.streams[st.id] = st
 	c.resetSilenceIfIdle()
 	c.activeStreams.Add(1)
-	c.enqueueHeadFrame(st, frame)
+	c.enqueueFrame(queuedFrame{buf: frame, st: st})
 	c.lock.Unlock()
 	return rest, nil
 }
@@ -171,32 +174,27 @@ func (c *conn) cancelCall(st *stream) (kind error) {
 	kind = ErrUnknown
 	c.lock.Lock()
 	var err error
-	done := false
 	if !st.sent {
 		kind = ErrUnsent
-		if c.closeErr == nil {
-			c.dropQueuedFrames(st)
-		}
-	} else if c.closeErr == nil && st.recvErr == nil && !st.ended {
+		c.dropQueuedFrames(st)
+	} else if st.recvErr == nil && !st.ended {
 		err = c.enqueueControlFrame(wireError{
 			code: codeCanceled,
 			text: "cancelled by the caller",
 		}.encodeResetFrame(st.id))
 	}
 
-	if c.closeErr == nil {
-		done = c.removeStream(st)
-	}
+	err = cmp.Or(err, c.removeStream(st))
 	st.discardUnread()
-	c.lock.Unlock()
-	c.closeIfNeeded(err, done)
+	c.unlockAndCloseIf(err)
 	return kind
 }
 
-// checkMessageSize returns ErrTooLarge if msg exceeds MessageMax.
-func checkMessageSize(msg []byte) error {
+// encodeMessage encodes a request or a response. It returns ErrTooLarge if the result exceeds MessageMax.
+func encodeMessage(v any) ([]byte, error) {
+	msg, err := codec.Marshal(v)
 	if len(msg) > MessageMax {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), MessageMax)
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), MessageMax)
 	}
-	return nil
+	return msg, err
 }

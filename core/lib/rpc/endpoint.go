@@ -388,52 +388,10 @@ func (c *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, to rt.Node
 	ep.env.Count("rpc_failed_calls_total", 1, "method", info.name, "kind", kind)
 }
 
-// callLocal runs a local handler in the caller's task, without encoding the messages.
+// callLocal runs a local handler in the caller's task, through invoke, and returns the body of its response.
 func (ep *Endpoint) callLocal(
-	ctx context.Context, info *methodInfo, req any, b Body,
-) (any, io.ReadCloser, error) {
-	h, err := ep.localHandler(ctx, info)
-	if err != nil {
-		return nil, nil, err
-	}
-	var resp any
-	var out Body
-	err = rt.Guard(ep.env, h.task, func() (err error) {
-		resp, out, err = h.local(ctx, ep.self, req, b.localReader())
-		return err
-	})
-	if err != nil {
-		out.close()
-		return nil, nil, ep.localError(info, err)
-	}
-	return resp, out.localReader(), nil
-}
-
-// callLocalEncoded is like callLocal, but passes encoded messages; see Config.EncodeSelf.
-func (ep *Endpoint) callLocalEncoded(
-	ctx context.Context, info *methodInfo, msg []byte, b Body,
-) ([]byte, io.ReadCloser, error) {
-	h, err := ep.localHandler(ctx, info)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	var out encodedResponse
-	err = rt.Guard(ep.env, h.task, func() (err error) {
-		out, err = h.run(ctx, ep.self, msg, b.localReader())
-		return err
-	})
-	if err == nil && checkMessageSize(out.msg) != nil {
-		out.body.close()
-		err = checkMessageSize(out.msg)
-	}
-	if err != nil {
-		return nil, nil, ep.localError(info, err)
-	}
-	return out.msg, out.body.localReader(), nil
-}
-
-func (ep *Endpoint) localHandler(ctx context.Context, info *methodInfo) (*handler, error) {
+	ctx context.Context, info *methodInfo, invoke func(*handler) (Body, error),
+) (io.ReadCloser, error) {
 	h := ep.handlers[info.name]
 	switch {
 	case h == nil:
@@ -441,10 +399,16 @@ func (ep *Endpoint) localHandler(ctx context.Context, info *methodInfo) (*handle
 	case ctx.Err() != nil:
 		return nil, &Error{Method: info.name, Peer: ep.self, Kind: ErrUnsent, Cause: ctx.Err()}
 	}
-	return h, nil
-}
 
-func (ep *Endpoint) localError(info *methodInfo, err error) error {
-	f := handlerWireError(err)
-	return &Error{Method: info.name, Peer: ep.self, Kind: ErrRemote, Code: f.code, Cause: f.toError()}
+	var out Body
+	err := rt.Guard(ep.env, h.task, func() (err error) {
+		out, err = invoke(h)
+		return err
+	})
+	if err != nil {
+		out.close()
+		f := handlerWireError(err)
+		return nil, &Error{Method: info.name, Peer: ep.self, Kind: ErrRemote, Code: f.code, Cause: f.toError()}
+	}
+	return out.localReader(), nil
 }

@@ -67,28 +67,6 @@ func HandleBody[Req, Resp any](
 		}
 	}
 
-	run := func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (encodedResponse, error) {
-		req := new(Req)
-		if err := codec.Unmarshal(msg, req); err != nil {
-			return encodedResponse{}, fmt.Errorf("%w: %w", ErrMalformed, err)
-		}
-
-		resp, out, err := f(ctx, from, req, body)
-		if err != nil {
-			out.close()
-			return encodedResponse{}, err
-		}
-		if resp == nil {
-			resp = new(Resp)
-		}
-		b, err := codec.Marshal(resp)
-		if err != nil {
-			out.close()
-			return encodedResponse{}, err
-		}
-		return encodedResponse{msg: b, body: out}, nil
-	}
-
 	// A call from this node to itself skips the encoding.
 	local := func(ctx context.Context, from rt.NodeID, req any, body io.Reader) (any, Body, error) {
 		resp, out, err := f(ctx, from, req.(*Req), body)
@@ -96,6 +74,23 @@ func HandleBody[Req, Resp any](
 			resp = new(Resp)
 		}
 		return resp, out, err
+	}
+
+	run := func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (encodedResponse, error) {
+		req := new(Req)
+		if err := codec.Unmarshal(msg, req); err != nil {
+			return encodedResponse{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+
+		resp, out, err := local(ctx, from, req, body)
+		if err == nil {
+			msg, err = encodeMessage(resp)
+		}
+		if err != nil {
+			out.close()
+			return encodedResponse{}, err
+		}
+		return encodedResponse{msg: msg, body: out}, nil
 	}
 
 	ep.registerHandler(&handler{info: m.info, task: "rpc " + m.info.name, run: run, local: local})
@@ -132,25 +127,30 @@ func (m Method[Req, Resp]) callBody(
 	ctx context.Context, ep *Endpoint, to rt.NodeID, req *Req, b Body,
 ) (*Resp, io.ReadCloser, error) {
 	if to == ep.self && !ep.cfg.EncodeSelf {
-		resp, body, err := ep.callLocal(ctx, m.info, req, b)
+		var resp any
+		body, err := ep.callLocal(ctx, m.info, func(h *handler) (out Body, err error) {
+			resp, out, err = h.local(ctx, to, req, b.localReader())
+			return out, err
+		})
 		if err != nil {
 			return nil, nil, err
 		}
 		return resp.(*Resp), body, nil
 	}
 
-	msg, err := codec.Marshal(req)
-	if err == nil {
-		err = checkMessageSize(msg)
-	}
+	msg, err := encodeMessage(req)
 	if err != nil {
 		return nil, nil, &Error{Method: m.info.name, Peer: to, Kind: ErrUnsent, Cause: err}
 	}
 
 	var answer []byte
-	var body io.ReadCloser = noBody{}
+	var body io.ReadCloser
 	if to == ep.self {
-		answer, body, err = ep.callLocalEncoded(ctx, m.info, msg, b)
+		body, err = ep.callLocal(ctx, m.info, func(h *handler) (Body, error) {
+			out, err := h.run(ctx, to, msg, b.localReader())
+			answer = out.msg
+			return out.body, err
+		})
 	} else {
 		answer, body, err = ep.callPeer(ctx, to, outgoingCall{info: m.info, msg: msg, body: b})
 	}

@@ -97,26 +97,13 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		ep.startParallelDials(p, now)
 	}
 
-	raw, err := ep.dialRaw(p, Bulk, true)
-	if err != nil {
-		ep.env.Count("rpc_dial_errors_total", 1)
-		dialled(nil)
-		return
-	}
-
-	c := ep.registerConn(raw, true, true)
-	if c == nil {
-		dialled(nil)
-		return
-	}
-
 	open := false
-	c.handshakeAndRead(func() {
+	_ = ep.dialAndRead(p, Bulk, true, func(c *conn) {
 		open = true
 		dialled(c)
 	})
-
 	if !open {
+		ep.env.Count("rpc_dial_errors_total", 1)
 		dialled(nil)
 	}
 }

@@ -175,15 +175,10 @@ func (c *parallelCall) cancelPending() (kind error) {
 // detachPending stops waiting for the unanswered calls without notifying the peer. Late responses are
 // discarded.
 func (c *parallelCall) detachPending() {
-	for i, st := range c.streams {
-		if st == nil {
-			continue
+	for _, st := range c.streams {
+		if st != nil {
+			st.c.lock.Lock()
+			st.c.unlockAndCloseIf(st.c.removeStream(st))
 		}
-		st.c.lock.Lock()
-		done := st.c.closeErr == nil && st.c.removeStream(st)
-		st.c.lock.Unlock()
-		st.c.closeIfNeeded(nil, done)
-		c.streams[i] = nil
 	}
-	c.pending = 0
 }

@@ -97,8 +97,7 @@ func (ep *Endpoint) RequestCallback(id rt.NodeID) {
 	}
 	c.lock.Lock()
 	err := c.enqueueControlFrame(finishFrame(newFrame(0), kindCallback, 0, 0))
-	c.lock.Unlock()
-	c.closeIfNeeded(err, false)
+	c.unlockAndCloseIf(err)
 }
 
 func (c *conn) onCallback() error {
@@ -145,7 +144,5 @@ func (c *conn) retire() {
 		c.retired = true
 		c.unusable.Store(true)
 	}
-	done := c.retired && len(c.streams) == 0
-	c.lock.Unlock()
-	c.closeIfNeeded(nil, done)
+	c.unlockAndCloseIf(c.checkRetired())
 }

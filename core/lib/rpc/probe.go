@@ -106,8 +106,7 @@ func (c *conn) sendProbe(rate int64) {
 	if c.ready {
 		err = c.enqueueControlFrame(encodeWordsFrame(kindProbe, int64(c.env.Now()), rate))
 	}
-	c.lock.Unlock()
-	c.closeIfNeeded(err, false)
+	c.unlockAndCloseIf(err)
 }
 
 // onProbe answers a probe with a report.

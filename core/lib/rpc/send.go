@@ -57,15 +57,14 @@ func (q *frameQueue) pop() (queuedFrame, bool) {
 // stopped, the connection closes or ctx is done, it returns that error and makes no reservation.
 func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 	c.lock.Lock()
+	defer c.lock.Unlock()
 
 	// One stream may queue only a few frames, so that a large body cannot keep the others waiting.
 	for st.queued >= streamFramesMax && st.sendErr == nil && c.closeErr == nil {
 		if err := st.waitForSendEvent(ctx); err != nil {
-			c.lock.Unlock()
 			return err
 		}
 	}
-	defer c.lock.Unlock()
 
 	if err := c.checkSendable(st); err != nil {
 		return err
@@ -93,12 +92,9 @@ func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 			return nil
 		case err == nil:
 			continue
-		case c.closeErr != nil:
-			return err
 		case st.granted:
 			// The space was granted just as the wait failed. Pass it on, or it would stay reserved forever.
-			c.queuedBytes -= n
-			c.grantQueueSpace()
+			c.releaseQueueSpace(n)
 		default:
 			c.removeSpaceWaiter(st)
 		}
@@ -141,18 +137,35 @@ func (c *conn) removeSpaceWaiter(st *stream) {
 	}
 }
 
-// enqueueHeadFrame queues the first frame of a message, and enqueueDataFrame queues a data frame. For both,
-// the caller must
-// hold c.lock and a reservation, and the connection must be open.
-func (c *conn) enqueueHeadFrame(st *stream, buf []byte) {
-	c.priorityQueue.push(queuedFrame{buf: buf, st: st})
-	c.wakeWriter()
+// sendFrame waits for space in the send queue, and queues a head or data frame of an open stream.
+func (c *conn) sendFrame(ctx context.Context, f queuedFrame) error {
+	if err := c.reserveQueueSpace(ctx, f.st, len(f.buf)); err != nil {
+		return err
+	}
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if err := c.checkSendable(f.st); err != nil {
+		c.releaseQueueSpace(len(f.buf))
+		return err
+	}
+	c.enqueueFrame(f)
+	return nil
 }
 
-func (c *conn) enqueueDataFrame(st *stream, buf []byte) {
-	st.queued++
-	c.dataQueue.push(queuedFrame{buf: buf, st: st, data: true})
-	c.wakeWriter()
+// enqueueFrame queues a frame on an open connection, and wakes the writer. The caller must hold c.lock, and must have
+// accounted for the frame's size.
+func (c *conn) enqueueFrame(f queuedFrame) {
+	if f.data {
+		f.st.credit.take(len(f.buf) - headerSize)
+		f.st.queued++
+		c.dataQueue.push(f)
+	} else {
+		c.priorityQueue.push(f)
+	}
+	if c.writerIdle {
+		c.writerIdle = false
+		c.writer.Unpark()
+	}
 }
 
 // enqueueControlFrame queues a small control frame without a reservation. An error means that the peer has stopped
@@ -165,16 +178,8 @@ func (c *conn) enqueueControlFrame(buf []byte) error {
 		return ErrConnLost
 	}
 	c.controlBytes += len(buf)
-	c.priorityQueue.push(queuedFrame{buf: buf})
-	c.wakeWriter()
+	c.enqueueFrame(queuedFrame{buf: buf})
 	return nil
-}
-
-func (c *conn) wakeWriter() {
-	if c.writerIdle {
-		c.writerIdle = false
-		c.writer.Unpark()
-	}
 }
 
 // dropQueuedFrames removes the frames of st that are still queued. The caller must hold c.lock.
@@ -344,29 +349,16 @@ func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 
 // sendDataFrame queues a data frame. buf holds space for the header, followed by the payload.
 func (st *stream) sendDataFrame(ctx context.Context, buf []byte, last bool) error {
-	c := st.c
-	err := c.awaitUplink(ctx, len(buf))
-	if err == nil {
-		err = c.reserveQueueSpace(ctx, st, len(buf))
-	}
-	if err != nil {
-		c.ep.bufs.put(buf)
-		return err
-	}
-
 	flags := uint8(0)
 	if last {
 		flags = flagEnd
 	}
-
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if err := c.checkSendable(st); err != nil {
-		c.releaseQueueSpace(len(buf))
-		return err
+	err := st.c.awaitUplink(ctx, len(buf))
+	if err == nil {
+		err = st.c.sendFrame(ctx, queuedFrame{buf: finishFrame(buf, kindData, flags, st.id), st: st, data: true})
 	}
-
-	st.credit.take(len(buf) - headerSize)
-	c.enqueueDataFrame(st, finishFrame(buf, kindData, flags, st.id))
-	return nil
+	if err != nil {
+		st.c.ep.bufs.put(buf)
+	}
+	return err
 }

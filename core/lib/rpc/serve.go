@@ -137,9 +137,6 @@ func (c *conn) serveRequest(st *stream) {
 // sendResponse sends the handler's result. If the body fails partway, it resets the stream so that the caller
 // gets an error.
 func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
-	if err == nil && len(out.msg) > MessageMax {
-		err = fmt.Errorf("%w: response of %d bytes, at most %d", ErrTooLarge, len(out.msg), MessageMax)
-	}
 	head := responseHead{envelope: c.ep.currentEnvelope()}
 	if err != nil {
 		head.status = statusError
@@ -148,7 +145,7 @@ func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 
 	flags := out.body.firstFrameFlags()
 	frame, rest := encodeResponseFrame(st.id, flags, head, out.msg)
-	if c.sendHead(st.ctx, st, frame) != nil {
+	if c.awaitUplinkForHead(st.ctx, len(frame)) != nil || c.sendFrame(st.ctx, queuedFrame{buf: frame, st: st}) != nil {
 		return // the caller has cancelled
 	}
 
@@ -158,13 +155,11 @@ func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 	}
 
 	c.lock.Lock()
-	if st.sendErr == nil && c.closeErr == nil {
-		err = c.enqueueControlFrame(handlerWireError(err).encodeResetFrame(st.id))
-	} else {
-		err = nil
+	var stuck error
+	if c.checkSendable(st) == nil {
+		stuck = c.enqueueControlFrame(handlerWireError(err).encodeResetFrame(st.id))
 	}
-	c.lock.Unlock()
-	c.closeIfNeeded(err, false)
+	c.unlockAndCloseIf(stuck)
 }
 
 // handlerWireError converts a handler's error to its wire form. A panic is reported as ErrInternal, without
@@ -174,24 +169,6 @@ func handlerWireError(err error) wireError {
 		err = ErrInternal
 	}
 	return toWireError(err)
-}
-
-// sendHead queues the first frame of a response.
-func (c *conn) sendHead(ctx context.Context, st *stream, frame []byte) error {
-	if err := c.awaitUplinkForHead(ctx, len(frame)); err != nil {
-		return err
-	}
-	if err := c.reserveQueueSpace(ctx, st, len(frame)); err != nil {
-		return err
-	}
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if err := c.checkSendable(st); err != nil {
-		c.releaseQueueSpace(len(frame))
-		return err
-	}
-	c.enqueueHeadFrame(st, frame)
-	return nil
 }
 
 // sendRemainderAndBody sends the part of the message that did not fit into the first frame, followed by the body.
@@ -218,9 +195,8 @@ func (st *stream) sendRemainderAndBody(ctx context.Context, rest []byte, b Body)
 // finishRequest removes a served request from the connection and releases its memory.
 func (c *conn) finishRequest(st *stream) {
 	c.lock.Lock()
-	done := c.removeStream(st)
+	_ = c.removeStream(st) // only a dialled connection can be retired
 	st.discardUnread()
 	c.lock.Unlock()
 	c.ep.releaseRequest(st)
-	c.closeIfNeeded(nil, done)
 }

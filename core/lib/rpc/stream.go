@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -239,10 +240,7 @@ func (b *bodyReader) returnCredit(n int) {
 			err = c.enqueueControlFrame(encodeCreditFrame(st.id, more))
 		}
 	}
-	c.lock.Unlock()
-	if err != nil {
-		c.closeWithError(err)
-	}
+	c.unlockAndCloseIf(err)
 }
 
 // Close discards unread data. On the calling side, it cancels the call if the body has not ended.
@@ -256,23 +254,10 @@ func (b *bodyReader) Close() error {
 	st.discardUnread()
 	st.wake()
 	var err error
-	done := false
 	if !st.server && !st.ended && st.recvErr == nil && c.closeErr == nil {
 		err = c.enqueueControlFrame(wireError{code: codeCanceled}.encodeResetFrame(st.id))
-		done = c.removeStream(st)
+		err = cmp.Or(err, c.removeStream(st))
 	}
-	c.lock.Unlock()
-	c.closeIfNeeded(err, done)
+	c.unlockAndCloseIf(err)
 	return nil
-}
-
-// closeIfNeeded closes the connection if err is not nil, which means that the peer has stopped reading, or if
-// done reports that the connection has run out of stream numbers and finished its last call.
-func (c *conn) closeIfNeeded(err error, done bool) {
-	switch {
-	case err != nil:
-		c.closeWithError(err)
-	case done:
-		c.closeWithError(errRetired)
-	}
 }
