@@ -33,16 +33,8 @@ func (g *Group) Go(name string, f func(ctx context.Context) error) {
 	g.live++
 	g.lock.Unlock()
 	g.env.Spawn(name, func() {
-		finished := false
-		var err error
-		defer func() {
-			if !finished {
-				return // node killed, or a Broken panic: no task awaits the result
-			}
-			g.finishTask(err)
-		}()
-		err = Guard(g.env, name, func() error { return f(g.ctx) })
-		finished = true
+		// If the node is killed or the panic is Broken, Guard does not return, and no task awaits the result.
+		g.finishTask(Guard(g.env, name, func() error { return f(g.ctx) }))
 	})
 }
 

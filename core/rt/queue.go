@@ -151,13 +151,7 @@ func (q *queueState) awaitItemFor(ctx context.Context, d time.Duration, pop func
 			return err
 		}
 		if err := node.waiter.ParkFor(ctx, end-q.env.Now()); err != nil {
-			q.lock.Lock()
-			if node.granted {
-				q.wakeNextGetter()
-			} else {
-				q.getters.remove(node)
-			}
-			q.lock.Unlock()
+			q.getters.abandon(q.lock, node, q.wakeNextGetter)
 			return err
 		}
 	}

@@ -60,13 +60,17 @@ func (l *waitList) grantAndWake(n *waitNode) {
 	n.waiter.Unpark()
 }
 
-// awaitGrant blocks until n is granted. If the wait fails, it removes n from the list, or calls undo if n was
-// granted concurrently, so that the grant is not lost.
+// awaitGrant blocks until n is granted. If the wait fails, it abandons n.
 func (l *waitList) awaitGrant(ctx context.Context, lock Locker, n *waitNode, undo func()) error {
 	err := n.waiter.Park(ctx)
-	if err == nil {
-		return nil
+	if err != nil {
+		l.abandon(lock, n, undo)
 	}
+	return err
+}
+
+// abandon removes n from the list, or calls undo if n was granted concurrently, so that the grant is not lost.
+func (l *waitList) abandon(lock Locker, n *waitNode, undo func()) {
 	lock.Lock()
 	defer lock.Unlock()
 	if n.granted {
@@ -74,5 +78,4 @@ func (l *waitList) awaitGrant(ctx context.Context, lock Locker, n *waitNode, und
 	} else {
 		l.remove(n)
 	}
-	return err
 }

@@ -49,20 +49,22 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
+// wantError checks that err matches target, which may be nil.
+func wantError(t *testing.T, what string, err, target error) {
+	t.Helper()
+	if !errors.Is(err, target) {
+		t.Errorf("%s: %v, want %v", what, err, target)
+	}
+}
+
 func testWaiterKeepsOneToken(t *testing.T, env rt.Env) {
 	w := env.NewWaiter()
 	w.Unpark()
 	w.Unpark()
-	if err := w.ParkFor(env.Background(), 0); err != nil {
-		t.Errorf("token not taken: %v", err)
-	}
-	if err := w.ParkFor(env.Background(), 0); !errors.Is(err, rt.ErrTimeout) {
-		t.Errorf("a second token appeared: %v", err)
-	}
+	wantError(t, "taking the token", w.ParkFor(env.Background(), 0), nil)
+	wantError(t, "a second token", w.ParkFor(env.Background(), 0), rt.ErrTimeout)
 	before := env.Now()
-	if err := w.ParkFor(rt.Forever, 3*time.Millisecond); !errors.Is(err, rt.ErrTimeout) {
-		t.Errorf("ParkFor = %v, want ErrTimeout", err)
-	}
+	wantError(t, "ParkFor", w.ParkFor(rt.Forever, 3*time.Millisecond), rt.ErrTimeout)
 	if d := env.Now() - before; d < 3*time.Millisecond {
 		t.Errorf("gave up after %v, want at least 3ms", d)
 	}
@@ -73,12 +75,8 @@ func testParkCancelled(t *testing.T, env rt.Env) {
 	w := env.NewWaiter()
 	g := rt.NewGroup(env, env.Background())
 	g.Go("cancel", func(context.Context) error { cancel(); return nil })
-	if err := w.Park(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("Park = %v, want Canceled", err)
-	}
-	if err := w.Park(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("Park on an ended context = %v, want Canceled", err)
-	}
+	wantError(t, "Park", w.Park(ctx), context.Canceled)
+	wantError(t, "Park on an ended context", w.Park(ctx), context.Canceled)
 	g.Wait()
 }
 
@@ -90,9 +88,7 @@ func testDeadlineInherited(t *testing.T, env rt.Env) {
 	if d, ok := env.Remaining(child); !ok || d > 5*time.Millisecond {
 		t.Errorf("Remaining = %v, %v, want at most the parent's 5ms", d, ok)
 	}
-	if err := env.NewWaiter().Park(child); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Park = %v, want DeadlineExceeded", err)
-	}
+	wantError(t, "Park", env.NewWaiter().Park(child), context.DeadlineExceeded)
 	if _, ok := env.Remaining(env.Background()); ok {
 		t.Error("the background context has a deadline")
 	}
@@ -122,12 +118,8 @@ func testCancelPropagates(t *testing.T, env rt.Env) {
 func testSleepCancelled(t *testing.T, env rt.Env) {
 	ctx, cancel := env.WithTimeout(env.Background(), time.Millisecond)
 	defer cancel()
-	if err := env.Sleep(ctx, time.Hour); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Sleep = %v, want DeadlineExceeded", err)
-	}
-	if err := env.Sleep(env.Background(), time.Millisecond); err != nil {
-		t.Errorf("Sleep = %v", err)
-	}
+	wantError(t, "Sleep", env.Sleep(ctx, time.Hour), context.DeadlineExceeded)
+	wantError(t, "Sleep", env.Sleep(env.Background(), time.Millisecond), nil)
 }
 
 func testQueueBounded(t *testing.T, env rt.Env) {
@@ -152,9 +144,7 @@ func testQueueBounded(t *testing.T, env rt.Env) {
 		}
 	}
 
-	if err := g.Wait(); err != nil {
-		t.Error(err)
-	}
+	wantError(t, "Wait", g.Wait(), nil)
 	if _, err := q.GetFor(env.Background(), time.Millisecond); !errors.Is(err, rt.ErrTimeout) {
 		t.Errorf("GetFor = %v, want ErrTimeout", err)
 	}
@@ -178,9 +168,7 @@ func testQueueDrainsAfterClose(t *testing.T, env rt.Env) {
 	if _, err := q.Get(env.Background()); !errors.Is(err, rt.ErrQueueClosed) {
 		t.Errorf("Get = %v, want ErrQueueClosed", err)
 	}
-	if err := q.Put(env.Background(), 1); !errors.Is(err, rt.ErrQueueClosed) {
-		t.Errorf("Put = %v, want ErrQueueClosed", err)
-	}
+	wantError(t, "Put", q.Put(env.Background(), 1), rt.ErrQueueClosed)
 }
 
 func testCancelledGetLosesNoItem(t *testing.T, env rt.Env) {
@@ -242,9 +230,7 @@ func testSemaphoreLosesNoUnits(t *testing.T, env rt.Env) {
 		})
 	}
 
-	if err := g.Wait(); err != nil {
-		t.Error(err)
-	}
+	wantError(t, "Wait", g.Wait(), nil)
 	if s.InUse() != 0 || !s.TryAcquire(3) {
 		t.Errorf("%d units were lost", s.InUse())
 	}
@@ -299,9 +285,7 @@ func testFutureWakesAll(t *testing.T, env rt.Env) {
 	if !f.Set("x", nil) || f.Set("y", nil) || !f.Done() {
 		t.Error("the first Set must win, and only it")
 	}
-	if err := g.Wait(); err != nil {
-		t.Error(err)
-	}
+	wantError(t, "Wait", g.Wait(), nil)
 }
 
 func testAwait(t *testing.T, env rt.Env) {
@@ -314,13 +298,9 @@ func testAwait(t *testing.T, env rt.Env) {
 		cancel()
 		return 0, release.Park(rt.Forever)
 	})
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("await with a cancelled context: %v", err)
-	}
+	wantError(t, "Await with a cancelled context", err, context.Canceled)
 	release.Unpark()
-	if err := g.Wait(); err != nil {
-		t.Error(err)
-	}
+	wantError(t, "Wait", g.Wait(), nil)
 }
 
 func testGroupWait(t *testing.T, env rt.Env) {
@@ -336,9 +316,7 @@ func testGroupWait(t *testing.T, env rt.Env) {
 		panic(rt.InjectedPanic("boom"))
 	})
 
-	if err := g.Wait(); !errors.Is(err, first) {
-		t.Errorf("Wait = %v, want the first error", err)
-	}
+	wantError(t, "Wait", g.Wait(), first)
 	if g.Live() != 0 {
 		t.Errorf("%d tasks live after Wait", g.Live())
 	}
@@ -404,9 +382,7 @@ func testKeepRestarts(t *testing.T, env rt.Env) {
 	ended := rt.NewGroup(env, env.Background())
 	ended.Cancel()
 	ended.Keep("worker", func(context.Context) error { panic(rt.InjectedPanic("boom")) })
-	if err := ended.Wait(); !errors.Is(err, context.Canceled) {
-		t.Errorf("Wait = %v, want a cancelled group not to restart its worker", err)
-	}
+	wantError(t, "Wait", ended.Wait(), context.Canceled)
 }
 
 func testStreamsIndependent(t *testing.T, env rt.Env) {
