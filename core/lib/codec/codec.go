@@ -86,18 +86,6 @@ func Marshal(v any) ([]byte, error) {
 	return bytes.Clone(b.Bytes()), nil
 }
 
-// Append appends the encoding of v to dst and returns the extended slice; on an error it returns dst.
-//
-// Errors: as Marshal.
-func Append(dst []byte, v any) ([]byte, error) {
-	b := getEncodeBuffer()
-	defer putEncodeBuffer(b)
-	if err := encodeChecked(b, v); err != nil {
-		return dst, err
-	}
-	return append(dst, b.Bytes()...), nil
-}
-
 // encodeChecked appends the encoding of v to b and verifies that Unmarshal would accept it.
 func encodeChecked(b *bytes.Buffer, v any) error {
 	start := b.Len()

@@ -84,11 +84,6 @@ func TestRoundTrip(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Fatalf("wire (-want +got):\n%s", diff)
 		}
-		prefix := []byte("prefix")
-		appended, err := Append(prefix, want)
-		if err != nil || !bytes.Equal(appended, append(prefix, wire...)) {
-			t.Fatalf("Append = %x, %v; want prefix and %x", appended, err, wire)
-		}
 		sealed, err := Seal(kindRow, 2, want)
 		if err != nil {
 			t.Fatal(err)
@@ -218,7 +213,6 @@ func TestEncodeAllocs(t *testing.T) {
 	for name, f := range map[string]func(){
 		"Marshal": func() { _, _ = Marshal(&r) },
 		"Seal":    func() { _, _ = Seal(kindRow, 1, &r) },
-		"Append":  func() { _, _ = Append(buf, &r) },
 		"Open":    func() { _, _, _ = Open(buf, kindRow) },
 	} {
 		limit := 1.0
