@@ -139,17 +139,11 @@ func (l Layouts) WasStorageNode(id rt.NodeID) bool {
 
 // historyRange describes the range of versions in the history, for error messages.
 func (l Layouts) historyRange() string {
-	first, last := crdt.UintKey(0), crdt.UintKey(0)
-	for number := range l.Past.All() {
-		if first == 0 {
-			first = number
-		}
-		last = number
-	}
-	if first == 0 {
+	past := l.History()
+	if len(past) == 0 {
 		return "it is empty"
 	}
-	return fmt.Sprintf("it has %d to %d", first, last)
+	return fmt.Sprintf("it has %d to %d", past[0].Number, past[len(past)-1].Number)
 }
 
 // PastVersion describes a version in the layout history.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/codec"
@@ -221,16 +220,15 @@ func (r *Registers) OnAccept(f func(key string)) { r.onAccept = f }
 // Errors: codec.ErrCorrupt, store errors.
 func (r *Registers) ScanAccepted(prefix string, f func(key string, value []byte) bool) error {
 	return r.store.View(func(snap kv.Reader) error {
-		return scanStates(snap, prefix,
+		return scanStates(snap, prefix, prefix+"\xff",
 			func(key string, s acceptorState) bool { return s.Value == nil || f(key, s.Value) })
 	})
 }
 
-// scanStates is like ScanAccepted, but passes the whole acceptor state, and includes the registers without a value.
-func scanStates(r kv.Reader, prefix string, f func(key string, s acceptorState) bool) (failed error) {
-	start := []byte(keyPrefix + prefix)
-	end := append(slices.Clone(start), 0xff)
-	r.Ascend(start, end, func(k, raw []byte) bool {
+// scanStates is like ScanAccepted for the keys in [start, end), but passes the whole acceptor state, and includes the
+// registers without a value.
+func scanStates(r kv.Reader, start, end string, f func(key string, s acceptorState) bool) (failed error) {
+	r.Ascend([]byte(keyPrefix+start), []byte(keyPrefix+end), func(k, raw []byte) bool {
 		s, err := codec.Load[acceptorState](raw, kindState)
 		if err != nil {
 			failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)

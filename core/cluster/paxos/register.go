@@ -168,7 +168,7 @@ func (r *Registers) TransferToNewVoters(ctx context.Context) error {
 		if guard, _ := migration.ReadGuard(snap); guard.Unverified {
 			return fmt.Errorf("%w: its store may have been rolled back", migration.ErrSyncing)
 		}
-		return scanStates(snap, "", func(key string, s acceptorState) bool {
+		return scanStates(snap, "", "\xff", func(key string, s acceptorState) bool {
 			promises = append(promises, keyedAcceptorState{key, acceptorState{Promised: s.Promised}})
 			return true
 		})

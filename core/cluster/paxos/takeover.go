@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"granary/core/cluster/migration"
-	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -40,25 +39,17 @@ var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("pax
 func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
 	req *listStatesRequest) (*listStatesResponse, error) {
 	resp, limit := &listStatesResponse{}, r.env.BatchLimit("paxos: registers per message", statesMax)
-	start := append([]byte(keyPrefix+req.After), 0)
-	end := append([]byte(keyPrefix), 0xff)
 	err := r.store.View(func(w kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, w, req.Source); err != nil {
 			return err
 		}
-		size, failed := 0, error(nil)
-		w.Ascend(start, end, func(k, raw []byte) bool {
-			s, err := codec.Load[acceptorState](raw, kindState)
-			if err != nil {
-				failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)
-				return false
-			}
+		size := 0
+		return scanStates(w, req.After+"\x00", "\xff", func(key string, s acceptorState) bool {
 			s.Value = slices.Clone(s.Value)
-			resp.States = append(resp.States, keyedAcceptorState{string(k[len(keyPrefix):]), s})
-			size += len(k) + len(s.Value)
+			resp.States = append(resp.States, keyedAcceptorState{key, s})
+			size += len(keyPrefix) + len(key) + len(s.Value)
 			return size < statesBytesMax && len(resp.States) < limit
 		})
-		return failed
 	})
 	return resp, err
 }
