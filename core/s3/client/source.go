@@ -19,6 +19,11 @@ func (b *Bucket) PutDeleteMarker(ctx context.Context, key string, h http.Header)
 	return b.doRequest(ctx, request{method: http.MethodDelete, key: key, header: h}, nil)
 }
 
+// GetHeader starts a GET of a version, and discards the content. It is for stores that answer Head wrongly.
+func (b *Bucket) GetHeader(ctx context.Context, key, id string) (http.Header, error) {
+	return b.requestHeader(ctx, request{method: http.MethodGet, key: key, query: versionQuery(id)})
+}
+
 // FirstPartSize returns the size of part 1 of an object, or of one version if id is not empty. It starts a GET
 // and discards the content, for stores such as SeaweedFS that ignore the part number in HeadFirstPart.
 func (b *Bucket) FirstPartSize(ctx context.Context, key, id string) (size int64, err error) {

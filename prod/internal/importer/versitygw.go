@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
 )
 
@@ -41,35 +40,15 @@ func (t *BucketTask) orderVersions(ctx context.Context, listed []s3client.Versio
 }
 
 // headVersion returns the headers and the size of a listed version. While the null version of a key is current,
-// versitygw answers HEAD for any of its version IDs with 404, so the headers then come from a GET of the first byte.
+// versitygw answers HEAD for any of its version IDs with 404, so the headers then come from a GET.
 func (b *Bucket) headVersion(ctx context.Context, v *s3client.Version) (http.Header, int64, error) {
 	h, size, err := b.Head(ctx, v.Key, v.VersionId)
 	if v.VersionId == "" || !s3client.IsNotFound(err) {
 		return h, size, err
 	}
 
-	recorder := &headerRecorder{Client: b.HTTP}
-	recorded := Bucket{Bucket: b.Bucket, Prefix: b.Prefix}
-	recorded.HTTP = recorder
-	if err := recorded.readByte(ctx, v, 0); err != nil {
-		return nil, 0, err
-	}
-	return recorder.header, v.Size, nil
-}
-
-// headerRecorder is an HTTP client that keeps the headers of its last response.
-type headerRecorder struct {
-	outbound.Client
-	header http.Header
-}
-
-// Do implements outbound.Client.
-func (r *headerRecorder) Do(request *http.Request) (*http.Response, error) {
-	response, err := r.Client.Do(request)
-	if err == nil {
-		r.header = response.Header
-	}
-	return response, err
+	h, err = b.GetHeader(ctx, b.Prefix+v.Key, v.VersionId)
+	return h, v.Size, err
 }
 
 // readSubresource calls read with the full key and the ID of a version. versitygw does not find the tags or the lock of
