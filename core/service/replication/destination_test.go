@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -74,7 +75,7 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	env, remote := s.NewEnv(rt.NodeID{1}, "a"), &lockedDestination{}
 	none := func() (lost, removed []rt.NodeID) { return nil, nil }
 	resumed := func(context.Context, bucket.ReplicationTarget) error { return nil }
-	config := Config{Env: env, HTTP: remote, DepartedNodes: none, CheckResumed: resumed}
+	config := Config{Env: env, HTTP: remote, DepartedNodes: none, CheckResumed: resumed, Jobs: job.NewRegistry(env)}
 	c := &bucketReplicator{w: &Worker{Config: config}, lock: env.NewLock()}
 	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
 	type outcome struct{ probed, versions, locks bool }

@@ -328,6 +328,7 @@ func TestComparisonRefillsReplica(t *testing.T) {
 	}
 	w.mustRun(t, 2*time.Minute)
 	w.Crash(w.Machines[0])
+	w.mustRun(t, time.Second)
 	w.Boot(w.Machines[0])
 	w.mustRun(t, 2*time.Minute)
 	if !hasWarning(t, w, 0, warning) {
