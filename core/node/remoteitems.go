@@ -39,7 +39,7 @@ func remoteItemsDialer(env rt.Env) func(bucket.ReplicationTarget, outbound.Clien
 func (r *remoteItems) Replace(ctx context.Context, pk string, items []k2v.Item) error {
 	entries := make([]client.Entry, len(items))
 	for i, item := range items {
-		entries[i] = client.Entry{PK: pk, SK: item.SortKey}
+		entries[i] = client.Entry{PK: pk, SK: item.SortKey, IsOriginal: item.OriginalTime != 0}
 		for _, dot := range item.Context {
 			entries[i].Time = max(entries[i].Time, dot.Time)
 		}

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,10 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin"
+	"granary/core/api/admin/contentapi"
 	"granary/core/api/k2v/client"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/sim/world"
 )
 
@@ -138,83 +142,173 @@ func TestReplicationAndPromotion(t *testing.T) {
 	}, "replication: items do not wait for objects")
 }
 
+// itemReplication is a pair of buckets, of which the first can replicate its items to the second.
+type itemReplication struct {
+	*scene
+	source, replica client.Client
+}
+
+// newItemReplication creates the buckets. The replica's K2V endpoint fails the requests for which refuse is true.
+func newItemReplication(s *scene, refuse func(*http.Request) bool) itemReplication {
+	c := s.MailConfig(s.Env, 1, s.Key)
+	r := itemReplication{s, c.K2V, c.K2V}
+	r.source.Bucket, r.replica.Bucket = "source", "replica"
+	for _, c.S3.Name = range []string{"source", "replica"} {
+		check(c.S3.CreateBucket(s.ctx))
+	}
+	s.Outside["s3.example.org"] = forwardTo(c.S3.HTTP, refuseNone)
+	s.Outside["k2v.example.org"] = forwardTo(c.K2V.HTTP, refuse)
+	return r
+}
+
+func refuseNone(*http.Request) bool { return false }
+
+func (r itemReplication) write(c client.Client, pk, sk string, values ...client.Value) {
+	check(c.Replace(r.ctx, []client.Entry{{PK: pk, SK: sk, Values: values}}))
+}
+
+func (r itemReplication) expectReplica(want string) {
+	r.sleep(3 * time.Minute)
+	var got []string
+	for _, pk := range []string{"added", "copied", "deleted", "overwritten"} {
+		items, _, err := r.replica.ReadPage(r.ctx, pk, "")
+		check(err)
+		for _, item := range items {
+			got = append(got, fmt.Sprintf("%s/%s%s", pk, item.SortKey, item.LiveValues()))
+		}
+	}
+	r.want("the replica", strings.Join(got, " "), want)
+}
+
+// setTarget starts the replication. A target with another path is compared in full, as after a restart.
+func (r itemReplication) setTarget(path string) {
+	m, done := r.Machines[0], rt.NewFuture[struct{}](r.Env)
+	m.Env.Go("configure replication", func() {
+		b, err := m.Node.Buckets().ByName(m.Env.Background(), "source")
+		done.Set(struct{}{}, errors.Join(err, m.Node.Buckets().SetReplication(m.Env.Background(), b,
+			&bucket.ReplicationTarget{
+				Endpoint:    "http://s3.example.org",
+				K2VEndpoint: "http://k2v.example.org" + path,
+				Bucket:      "replica",
+				Region:      world.Region,
+				Key:         string(r.Key.ID),
+				Secret:      r.Key.Secret,
+			})))
+	})
+	must(done.Get(r.ctx))
+}
+
 // A source that returns after a failover neither overwrites nor deletes the items that applications have written at
 // the replica. It still replaces its own copies, however late they have arrived.
 func TestFailoverKeepsNewerItems(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		c := s.MailConfig(s.Env, 1, s.Key)
-		source, replica := c.K2V, c.K2V
-		source.Bucket, replica.Bucket = "source", "replica"
-		for _, c.S3.Name = range []string{"source", "replica"} {
-			check(c.S3.CreateBucket(s.ctx))
-		}
-		write := func(c client.Client, pk, sk string, values ...client.Value) {
-			check(c.Replace(s.ctx, []client.Entry{{PK: pk, SK: sk, Values: values}}))
-		}
-		expectReplica := func(want string) {
-			s.sleep(3 * time.Minute)
-			var got []string
-			for _, pk := range []string{"added", "copied", "deleted", "overwritten"} {
-				items, _, err := replica.ReadPage(s.ctx, pk, "")
-				check(err)
-				for _, item := range items {
-					got = append(got, fmt.Sprintf("%s/%s%s", pk, item.SortKey, item.LiveValues()))
-				}
-			}
-			s.want("the replica", strings.Join(got, " "), want)
-		}
 		down, overtakes := false, true
-		s.Outside["s3.example.org"] = forwardTo(c.S3.HTTP, func(*http.Request) bool { return false })
-		s.Outside["k2v.example.org"] = forwardTo(c.K2V.HTTP, func(r *http.Request) bool {
-			if overtakes && r.URL.RawQuery == "" { // the copy of the first value arrives after the second was written
+		var r itemReplication
+		r = newItemReplication(s, func(req *http.Request) bool {
+			if overtakes && req.URL.RawQuery == "" { // the first value's copy arrives after the second was written
 				overtakes = false
-				write(source, "copied", "a", client.Value("2"))
+				r.write(r.source, "copied", "a", client.Value("2"))
 				s.sleep(2 * time.Second)
 			}
 			return down
 		})
-		setTarget := func(path string) { // a changed target is compared in full, as after a restart
-			m, done := s.Machines[0], rt.NewFuture[struct{}](s.Env)
-			m.Env.Go("configure replication", func() {
-				b, err := m.Node.Buckets().ByName(m.Env.Background(), "source")
-				done.Set(struct{}{}, errors.Join(err, m.Node.Buckets().SetReplication(m.Env.Background(), b,
-					&bucket.ReplicationTarget{
-						Endpoint:    "http://s3.example.org",
-						K2VEndpoint: "http://k2v.example.org" + path,
-						Bucket:      "replica",
-						Region:      world.Region,
-						Key:         string(s.Key.ID),
-						Secret:      s.Key.Secret,
-					})))
-			})
-			must(done.Get(s.ctx))
-		}
-		write(source, "copied", "a", client.Value("1"))
-		setTarget("")
-		expectReplica("copied/a[2]")
+		r.write(r.source, "copied", "a", client.Value("1"))
+		r.setTarget("")
+		r.expectReplica("copied/a[2]")
 		for _, pk := range []string{"added", "deleted", "overwritten"} {
-			write(source, pk, "a", client.Value("1"))
+			r.write(r.source, pk, "a", client.Value("1"))
 		}
-		expectReplica("added/a[1] copied/a[2] deleted/a[1] overwritten/a[1]")
+		r.expectReplica("added/a[1] copied/a[2] deleted/a[1] overwritten/a[1]")
 
 		down = true
-		write(source, "copied", "a")
-		write(source, "deleted", "a")
-		write(source, "overwritten", "a", client.Value("backlog"))
+		r.write(r.source, "copied", "a")
+		r.write(r.source, "deleted", "a")
+		r.write(r.source, "overwritten", "a", client.Value("backlog"))
 		s.sleep(10 * time.Second)
-		write(replica, "added", "b", client.Value("new"))
-		write(replica, "deleted", "a", client.Value("new"))
-		write(replica, "overwritten", "a", client.Value("new"))
+		r.write(r.replica, "added", "b", client.Value("new"))
+		r.write(r.replica, "deleted", "a", client.Value("new"))
+		r.write(r.replica, "overwritten", "a", client.Value("new"))
 		down = false
 		const kept = "added/a[1] added/b[new] deleted/a[new] overwritten/a[new]"
-		expectReplica(kept)
-		setTarget("/")
-		expectReplica(kept)
+		r.expectReplica(kept)
+		r.setTarget("/")
+		r.expectReplica(kept)
 
 		// Later writes at the source win.
-		write(source, "overwritten", "a", client.Value("again"))
-		write(source, "deleted", "a", client.Value("new"))
-		write(source, "deleted", "a")
-		expectReplica("added/a[1] added/b[new] overwritten/a[again]")
+		r.write(r.source, "overwritten", "a", client.Value("again"))
+		r.write(r.source, "deleted", "a", client.Value("new"))
+		r.write(r.source, "deleted", "a")
+		r.expectReplica("added/a[1] added/b[new] overwritten/a[again]")
+	})
+}
+
+// An item that is kept holds back neither the writes nor the deletions of its partition key.
+func TestNewerItemHoldsNothingBack(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		r := newItemReplication(s, refuseNone)
+		for _, sk := range []string{"a", "b", "c"} {
+			r.write(r.source, "copied", sk, client.Value("1"))
+		}
+		s.sleep(10 * time.Second)
+		r.write(r.replica, "copied", "a", client.Value("new"))
+		r.setTarget("")
+		r.expectReplica("copied/a[new] copied/b[1] copied/c[1]")
+		r.write(r.source, "copied", "b", client.Value("2"))
+		r.write(r.source, "copied", "c")
+		r.expectReplica("copied/a[new] copied/b[2]")
+
+		r.write(r.replica, "copied", "a")
+		r.expectReplica("copied/a[1] copied/b[2]")
+	})
+}
+
+// After a replica was restored from its backup, replication replaces its own copies, but no write of an application.
+func TestRestoredReplicaCatchesUp(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		r := newItemReplication(s, refuseNone)
+		for _, pk := range []string{"copied", "deleted", "overwritten"} {
+			r.write(r.source, pk, "a", client.Value("1"))
+		}
+		r.setTarget("")
+		r.expectReplica("copied/a[1] deleted/a[1] overwritten/a[1]")
+		r.write(r.replica, "overwritten", "a", client.Value("new"))
+
+		var backup []contentapi.Item
+		api := s.AdminClient(s.Machines[0])
+		for q, more := (contentapi.ItemsQuery{Bucket: "replica"}), true; more; more = q.Cursor != "" {
+			var page contentapi.ItemsPage
+			check(admin.ExportItems.Call(s.ctx, api, q, &page))
+			backup, q.Cursor = append(backup, page.Items...), page.Next
+		}
+		r.write(r.source, "copied", "a", client.Value("2"))
+		r.write(r.source, "deleted", "a")
+		r.write(r.replica, "overwritten", "a")
+		r.expectReplica("copied/a[2]")
+
+		q := contentapi.RestoreItemsQuery{Bucket: "replica", Mode: object.RestoreReplace}
+		must(admin.RestoreItems.Upload(s.ctx, api, q, bytes.NewReader(must(json.Marshal(backup)))))
+		r.setTarget("/")
+		r.expectReplica("copied/a[2] overwritten/a[new]")
+	})
+}
+
+// A comparison marks the copies of an earlier release, so that they can be deleted without a tombstone. It does not
+// mark an application's value that was copied to the source.
+func TestComparisonMarksOldCopies(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		r := newItemReplication(s, refuseNone)
+		toSource, toReplica := r.source, r.replica
+		toSource.Replicates, toReplica.Replicates = true, true
+		r.write(r.source, "copied", "a", client.Value("1"))
+		r.write(r.replica, "copied", "a", client.Value("1"))
+		r.write(r.replica, "added", "a", client.Value("new"))
+		r.write(toSource, "added", "a", client.Value("new"))
+		r.setTarget("")
+		r.expectReplica("added/a[new] copied/a[1]")
+
+		// A comparison sends these deletions, which have no time, once the tombstones are purged.
+		err := toReplica.Replace(s.ctx, []client.Entry{{PK: "copied", SK: "a"}, {PK: "added", SK: "a"}})
+		s.want("a deletion is refused", err != nil, true)
+		r.expectReplica("added/a[new]")
 	})
 }

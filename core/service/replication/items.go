@@ -29,17 +29,19 @@ const (
 
 // RemoteItems is the K2V API of a destination bucket. Its methods have their own timeouts.
 type RemoteItems interface {
-	// Replace gives items exactly the given live values, and deletes those that have none. It fails at an item
-	// that an application has written at the destination after the last write in its Context.
+	// Replace gives items exactly the given live values, and deletes those that have none. It keeps an item
+	// that an application has written at the destination after the last write in its Context, and returns
+	// k2v.ErrNewerAtDestination once it has written the others.
 	Replace(ctx context.Context, pk string, items []k2v.Item) error
 	// ListSortKeys returns a page of the live items' keys from start on, and the start of the next page or "".
 	ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error)
 }
 
-// itemDestination is the destination of one pass over the items.
+// itemDestination is the destination of one pass over the items. Each partition key has its own copy.
 type itemDestination struct {
 	RemoteItems
 	target bucket.ReplicationTarget
+	kept   error // reports an item that is newer at the destination, which must not hold back the others
 }
 
 var errTargetChanged = errors.New("the destination has been changed")
@@ -96,7 +98,7 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 
 		br.w.markActive(br)
 		began := br.w.Env.Wall()
-		dest := itemDestination{br.w.DialItems(target, suspendableClient{br, target}), target}
+		dest := itemDestination{RemoteItems: br.w.DialItems(target, suspendableClient{br, target}), target: target}
 		err := errItemsRestored
 		if !target.Restored {
 			err = br.syncChangedPartitions(ctx, dest, progress)
@@ -194,7 +196,7 @@ func (br *bucketReplicator) syncPartition(ctx context.Context, dest itemDestinat
 			break
 		}
 		if err == nil && incremental {
-			err = br.sendItems(ctx, dest, pk, changes.Items)
+			err = br.sendItems(ctx, &dest, pk, changes.Items)
 		}
 		if err != nil {
 			return err
@@ -203,20 +205,25 @@ func (br *bucketReplicator) syncPartition(ctx context.Context, dest itemDestinat
 	}
 
 	if !incremental {
-		if err := br.comparePartition(ctx, dest, pk); err != nil {
+		if err := br.comparePartition(ctx, &dest, pk); err != nil {
 			return err
 		}
 	}
-	p.marker = marker
-	return nil
+	if dest.kept == nil { // otherwise the next pass has to find that item again
+		p.marker = marker
+	}
+	return dest.kept
 }
 
 // comparePartition sends all live items of a partition key, and then deletes the destination's other items.
-func (br *bucketReplicator) comparePartition(ctx context.Context, dest itemDestination, pk string) error {
+//
+// It also marks the copies of earlier releases, whose deletion would be refused once no tombstone dates it. Only
+// originals do that, so replication in the opposite direction never rewrites an application's value.
+func (br *bucketReplicator) comparePartition(ctx context.Context, dest *itemDestination, pk string) error {
 	limit := br.w.Env.BatchLimit("replication: items per page", itemPageSize)
 	for page := (k2v.SearchResult{More: true}); page.More; {
 		found, err := br.w.Items.ReadBatch(ctx, br.id,
-			[]k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: page.Next, Limit: limit}}})
+			[]k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: page.Next, Limit: limit}, OriginalTimes: true}})
 		if err != nil {
 			return err
 		}
@@ -259,7 +266,7 @@ func (br *bucketReplicator) comparePartition(ctx context.Context, dest itemDesti
 
 // sendItems writes items to the destination, once it has the objects that were written before them. Items
 // often refer to objects, as those of mail do.
-func (br *bucketReplicator) sendItems(ctx context.Context, dest itemDestination, pk string, items []k2v.Item) error {
+func (br *bucketReplicator) sendItems(ctx context.Context, dest *itemDestination, pk string, items []k2v.Item) error {
 	if len(items) == 0 {
 		return nil
 	}
@@ -275,7 +282,12 @@ func (br *bucketReplicator) sendItems(ctx context.Context, dest itemDestination,
 	if b.Replication == nil || *b.Replication != dest.target {
 		return errTargetChanged
 	}
-	return dest.Replace(ctx, pk, items)
+	err = dest.Replace(ctx, pk, items)
+	if errors.Is(err, k2v.ErrNewerAtDestination) {
+		dest.kept = err
+		return nil
+	}
+	return err
 }
 
 // awaitObjects waits until the objects that have been written so far have been replicated, or have failed.

@@ -18,7 +18,7 @@ const (
 // ExportPosition is the key at which a page of an export starts. The zero value is the start of the bucket.
 type ExportPosition struct{ PK, SK string }
 
-// ExportedPartition holds consecutive live items of one partition key.
+// ExportedPartition holds consecutive live items of one partition key, with their OriginalTime.
 type ExportedPartition struct {
 	PK    string
 	Items []Item
@@ -89,14 +89,14 @@ func (s *Store) planExportPage(ctx context.Context, b bucket.BucketID, from Expo
 	items := s.env.BatchLimit("k2v: items per export page", exportItemsMax)
 	_, err = s.walkIndex(ctx, b, KeyRange{Start: from.PK, Limit: n}, false, nil,
 		func(sort []byte, _ indexRow) (bool, error) {
-			switch pk := string(sort); {
-			case pk == "": // see ListPartitionVersions
-			case len(searches) == n:
-				nextPK = pk
-			case pk == from.PK:
-				searches = append(searches, Search{PK: pk, KeyRange: KeyRange{Start: from.SK, Limit: items}})
-			default:
-				searches = append(searches, Search{PK: pk, KeyRange: KeyRange{Limit: items}})
+			q := Search{PK: string(sort), KeyRange: KeyRange{Limit: items}, OriginalTimes: true}
+			if q.PK == from.PK {
+				q.Start = from.SK
+			}
+			if len(searches) == n {
+				nextPK = q.PK
+			} else if q.PK != "" { // see ListPartitionVersions
+				searches = append(searches, q)
 			}
 			return nextPK == "", nil
 		})

@@ -56,6 +56,9 @@ var (
 		"again without a marker")
 	// ErrTooManyPolls means that PollsMax polls are already waiting on this node.
 	ErrTooManyPolls = errors.New("too many polls are waiting on this node")
+	// ErrNewerAtDestination means that bucket replication has left out an item because of its OriginalTime.
+	ErrNewerAtDestination = errors.New("it was written or restored later at the destination, and is kept: delete it " +
+		"there or write it again at the source, or copy it back if that value is the right one")
 )
 
 // Value is one of the concurrent values of an item. Bytes is nil if Deleted.

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
+	"granary/core/cluster/feature"
 	"granary/core/rt"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
@@ -37,7 +38,12 @@ type Item struct {
 	Values [][]byte `json:"values,omitempty"`
 	// Lost is set, without values, if no replica can read the item.
 	Lost bool `json:"lost,omitempty"`
+	// Copy is set if replication or an import has written all values. Those may overwrite it after a restore too.
+	Copy bool `json:"copy,omitempty"`
 }
+
+// featureCopyMarks lets an export set Item.Copy. An older node would refuse to restore such an item.
+const featureCopyMarks feature.Feature = 8
 
 // compareValues orders values by their bytes, and a deletion before the empty value.
 func compareValues(a, b []byte) int {
@@ -82,9 +88,12 @@ func (h *Handler) ExportItems(r route.Request, q ItemsQuery) (out ItemsPage, err
 		return out, err
 	}
 	page, next, err := h.readItemsPage(r.Ctx, b.ID, q.Cursor)
+	marksCopies := h.Cluster.RequireFeature(featureCopyMarks) == nil
 	for _, partition := range page {
 		for _, item := range partition.Items {
-			out.Items = append(out.Items, Item{PK: partition.PK, SK: item.SortKey, Values: sortedValues(item)})
+			exported := Item{PK: partition.PK, SK: item.SortKey, Values: sortedValues(item)}
+			exported.Copy = marksCopies && item.OriginalTime == 0
+			out.Items = append(out.Items, exported)
 		}
 		if partition.Lost != "" {
 			out.Items = append(out.Items, Item{PK: partition.PK, SK: partition.Lost, Lost: true})
@@ -217,6 +226,7 @@ func (h *Handler) restoreItem(ctx context.Context, b *bucket.Bucket, item Item, 
 			Seen:       current.Context,
 			Value:      k2v.Value{Deleted: value == nil, Bytes: value},
 			FromBackup: true,
+			IsCopy:     item.Copy,
 		}
 		writes, size.Bytes = append(writes, w), size.Bytes+w.EstimateQuotaBytes()
 	}

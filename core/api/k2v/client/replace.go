@@ -2,10 +2,13 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+
+	"granary/core/store/k2v"
 )
 
 // Entry is the content of an item without its causality token, which has a meaning only in the bucket that
@@ -16,6 +19,9 @@ type Entry struct {
 	Values []Value `json:"values"` // the concurrent values; empty for a deleted item
 	// Time is the item's last write in Unix milliseconds, or 0 if it is unknown. Only Client.Replicates uses it.
 	Time uint64 `json:"-"`
+	// IsOriginal means that the values are known not to be copies. Client.Replicates then writes them even over equal
+	// values that are not marked as copies, as those of earlier releases are not.
+	IsOriginal bool `json:"-"`
 }
 
 // LiveValues returns the item's distinct values other than tombstones, sorted.
@@ -38,7 +44,8 @@ const (
 // another is never absent from both. An item that the server has lost is overwritten.
 //
 // Replace is idempotent but not atomic. A value that is written concurrently is kept next to the entry's.
-// With Client.Replicates, it fails at the first item that another client has given a value after Entry.Time.
+// With Client.Replicates, it keeps each item that another client has given a value after Entry.Time, and fails
+// once it has written the others.
 // Cost: a read and at most two writes for every 500 entries.
 func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 	return c.replace(ctx, entries, nil)
@@ -47,6 +54,7 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 // replace is Replace, unless onConflict is set. An item that has other values is then passed to it, and left alone.
 func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(Entry)) error {
 	var deletions []BatchWrite
+	var kept error
 	for part := range slices.Chunk(entries, replaceItemsMax) {
 		current, err := c.readEntries(ctx, part)
 		if err != nil {
@@ -56,16 +64,18 @@ func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(E
 		var writes []BatchWrite
 		for i, e := range part {
 			want := Item{Values: e.Values}.LiveValues()
-			if !current[i].lost && slices.EqualFunc(want, current[i].LiveValues(), equalValues) {
+			isEqual := !current[i].lost && slices.EqualFunc(want, current[i].LiveValues(), equalValues)
+			lacksMark := e.IsOriginal && current[i].OriginalTime != 0
+			if isEqual && !lacksMark {
 				continue
 			}
 			if onConflict != nil && len(current[i].LiveValues()) > 0 {
 				onConflict(e)
 				continue
 			}
-			if current[i].OriginalTime > e.Time {
-				return fmt.Errorf("the item %.80q is newer at the destination, and is kept: copy it back, delete it "+
-					"there, or write it again at the source", e.SK)
+			if !isEqual && current[i].OriginalTime > e.Time {
+				kept = cmp.Or(kept, fmt.Errorf("item %.80q: %w", e.SK, k2v.ErrNewerAtDestination))
+				continue
 			}
 			w := BatchWrite{PK: e.PK, SK: e.SK}
 			if current[i].Token != "" {
@@ -83,7 +93,7 @@ func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(E
 			return err
 		}
 	}
-	return c.insertInBatches(ctx, deletions)
+	return cmp.Or(c.insertInBatches(ctx, deletions), kept)
 }
 
 // currentItem is the state that Replace has found for an entry. Item is zero if there is none, or if it is lost.
