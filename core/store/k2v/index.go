@@ -123,17 +123,8 @@ func (c replicaCount) lessThan(o replicaCount) bool {
 		return c.Progress.less(o.Progress)
 	}
 	a, b := c.Counts, o.Counts
-	switch {
-	case a.Entries != b.Entries:
-		return a.Entries < b.Entries
-	case a.Conflicts != b.Conflicts:
-		return a.Conflicts < b.Conflicts
-	case a.Values != b.Values:
-		return a.Values < b.Values
-	case a.Bytes != b.Bytes:
-		return a.Bytes < b.Bytes
-	}
-	return c.SortKeyBytes < o.SortKeyBytes
+	return cmp.Or(cmp.Compare(a.Entries, b.Entries), cmp.Compare(a.Conflicts, b.Conflicts),
+		cmp.Compare(a.Values, b.Values), cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(c.SortKeyBytes, o.SortKeyBytes)) < 0
 }
 
 // indexRow is a row of the index table, holding each replica's count for one K2V partition key. Its table
@@ -145,14 +136,9 @@ type indexRow struct {
 // Join merges two replicas' copies of the row. It implements crdt.Lattice.
 func (r indexRow) Join(o indexRow) indexRow { return indexRow{r.Replicas.Join(o.Replicas)} }
 
-// mostCurrentStats returns the statistics from the most up-to-date of the current replicas. A former replica may
-// have a write that was never acknowledged, so its count is used only until a current replica has reported.
-func (r indexRow) mostCurrentStats(replicas []rt.NodeID) PartitionStats {
-	return r.mostCurrentCount(replicas).Counts
-}
-
-// mostCurrentCount returns the count with the greatest progress, preferring the given replicas. If replicas is
-// empty, all counts are considered.
+// mostCurrentCount returns the count with the greatest progress among the current replicas. A former replica may
+// have a write that was never acknowledged, so its count is used only until a current replica has reported. If
+// replicas is empty, all counts are considered.
 func (r indexRow) mostCurrentCount(replicas []rt.NodeID) (best replicaCount) {
 	for _, present := range []bool{true, false} {
 		for id, c := range r.Replicas.All() {
@@ -192,6 +178,15 @@ func loadCount(records kv.Reader, pk []byte) (local localCount, intact bool) {
 	return local, err == nil
 }
 
+// readCount is loadCount in a transaction of its own.
+func (s *Store) readCount(pk []byte) (local localCount, intact bool, err error) {
+	err = s.store.View(func(r kv.Reader) error {
+		local, intact = loadCount(r, pk)
+		return nil
+	})
+	return local, intact, err
+}
+
 // onItemMerge updates the local count and the journal after an item was merged, and notifies waiting polls.
 func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined itemRow) error {
 	var before crdt.DVVS
@@ -206,7 +201,8 @@ func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, jo
 	records := tx.Records()
 	local, intact := loadCount(records, at.PK)
 	if !intact {
-		return s.rebuildCount(tx, at.PK)
+		_, err := s.rows.rebuildCount(tx, at.PK, "")
+		return err
 	}
 
 	c := &local.Count
@@ -270,19 +266,23 @@ func (t *Tables) recountItems(r *replica.Reader, pk []byte) (localCount, error) 
 	return local, err
 }
 
-// rebuildCount replaces the local count of a partition key with a recount, and marks it as dirty.
-func (s *Store) rebuildCount(tx *replica.Tx, pk []byte) error {
-	local, err := s.rows.recountItems(&tx.Reader, pk)
+// rebuildCount replaces the local count of a partition key with a recount, and marks it as dirty. name is the client's
+// partition key, or empty if the caller does not know it.
+func (t *Tables) rebuildCount(tx *replica.Tx, pk []byte, name string) (localCount, error) {
+	local, err := t.recountItems(&tx.Reader, pk)
 	if err != nil {
-		return err
+		return local, err
 	}
-	return local.putDirty(tx.Records(), pk, s.nowMillis())
+	local.PK = cmp.Or(local.PK, name)
+	err = local.putDirty(tx.Records(), pk, t.store.nowMillis())
+	return local, err
 }
 
 // repairCount runs rebuildCount in a transaction of its own.
-func (s *Store) repairCount(ctx context.Context, pk []byte) error {
+func (s *Store) repairCount(ctx context.Context, pk []byte, name string) error {
 	return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		return s.rebuildCount(rows(pk), pk)
+		_, err := s.rows.rebuildCount(rows(pk), pk, name)
+		return err
 	})
 }
 
@@ -328,11 +328,7 @@ func (t *Tables) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (
 	}
 	local, intact := loadCount(records, at.PK)
 	if !intact {
-		if local, err = t.recountItems(&tx.Reader, at.PK); err != nil {
-			return local, false, err
-		}
-		local.PK = cmp.Or(local.PK, old.PK)
-		err = local.putDirty(records, at.PK, t.store.nowMillis())
+		local, err = t.rebuildCount(tx, at.PK, old.PK)
 		return local, true, err
 	}
 
@@ -413,7 +409,7 @@ func (f *indexFlusher) flush(ctx context.Context) (failed error) {
 
 		// Unreadable counts are rebuilt, and left to the next flush.
 		for _, pk := range page.unreadable {
-			failed = cmp.Or(failed, f.s.repairCount(ctx, pk))
+			failed = cmp.Or(failed, f.s.repairCount(ctx, pk, ""))
 		}
 		if len(page.counts) > 0 {
 			err = f.s.sendCounts(ctx, page.counts)
@@ -477,20 +473,6 @@ func (s *Store) readDirtyPage(from []byte, limit int) (page dirtyPage, err error
 }
 
 func (s *Store) countPageSize() int { return s.env.BatchLimit("k2v: counts per flush", indexPageSize) }
-
-// listRecordPage returns the partition keys of one page of the records with a prefix, starting at the key from. next is
-// the start of the following page, or nil.
-func (s *Store) listRecordPage(r kv.Reader, prefix, from []byte) (pks [][]byte, next []byte) {
-	pageSize := s.countPageSize()
-	r.Ascend(from, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
-		pks = append(pks, slices.Clone(k[len(prefix):]))
-		return len(pks) < pageSize
-	})
-	if len(pks) == pageSize {
-		next = append(prefixedKey(prefix, pks[pageSize-1]), 0)
-	}
-	return pks, next
-}
 
 func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket.BucketID{})]) }
 
@@ -571,7 +553,7 @@ func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r KeyRange) (p
 			if err != nil {
 				return false, err
 			}
-			c := row.mostCurrentStats(view.Targets())
+			c := row.mostCurrentCount(view.Targets()).Counts
 			if c.Entries <= 0 {
 				return true, nil
 			}

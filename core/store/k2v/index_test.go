@@ -26,7 +26,7 @@ func TestIndexOfFormerReplicas(t *testing.T) {
 		{replicas: []rt.NodeID{behind}, want: 1},
 		{replicas: []rt.NodeID{{4}}, want: 3},
 	} {
-		if got := row.mostCurrentStats(c.replicas).Entries; got != c.want {
+		if got := row.mostCurrentCount(c.replicas).Counts.Entries; got != c.want {
 			t.Errorf("replicas %v: %d entries, want %d", c.replicas, got, c.want)
 		}
 	}

@@ -3,7 +3,6 @@ package k2v
 import (
 	"context"
 
-	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
 
@@ -28,11 +27,6 @@ func (s *Store) onItemLoss(tx *replica.Tx, at replica.Address) error {
 // KeyOfRow returns the key of the item in a local row, without reading that row. The partition key is empty if this
 // replica has never counted the item, or cannot read its count.
 func (s *Store) KeyOfRow(at replica.Address) (Key, error) {
-	key := Key{Bucket: bucket.BucketID(at.PK[:len(bucket.BucketID{})]), SK: string(at.Sort)}
-	err := s.tables.Store.ViewLocal(at.PK, func(r *replica.Reader) error {
-		local, _ := loadCount(r.Records(), at.PK)
-		key.PK = local.PK
-		return nil
-	})
-	return key, err
+	local, _, err := s.readCount(at.PK)
+	return Key{Bucket: bucketOf(at.PK), PK: local.PK, SK: string(at.Sort)}, err
 }

@@ -98,6 +98,7 @@ func (m pollMarker) afterReplicaAnswer(node uint64, items []seenItem, upto uint6
 // join returns the union of two markers, in canonical form.
 func (m pollMarker) join(o pollMarker) pollMarker {
 	out := pollMarker{Clock: m.Clock.Join(o.Clock), Floor: max(m.Floor, o.Floor)}
+	isCovered := func(d crdt.Dot) bool { return d.Time <= out.Clock.TimeOf(d.Node) }
 	a, b := m.Items, o.Items
 	for len(a) > 0 || len(b) > 0 {
 		var t seenItem
@@ -111,33 +112,11 @@ func (m pollMarker) join(o pollMarker) pollMarker {
 			a = a[1:]
 			b = b[1:]
 		}
-		if beyond := t.withoutCoveredWrites(out.Clock); len(beyond.Seen) > 0 {
-			out.Items = append(out.Items, beyond)
+		if t.Seen.HasWritesNotIn(out.Clock) {
+			out.Items = append(out.Items, seenItem{t.SK, slices.DeleteFunc(slices.Clone(t.Seen), isCovered)})
 		}
 	}
 	return out
-}
-
-// withoutCoveredWrites returns the item without the context entries that clock covers.
-func (i seenItem) withoutCoveredWrites(clock crdt.Context) seenItem {
-	var rest crdt.Context
-	for _, d := range i.Seen {
-		if d.Time > clock.TimeOf(d.Node) {
-			rest = append(rest, d)
-		}
-	}
-	return seenItem{i.SK, rest}
-}
-
-// filterItems returns the marker with only the items whose sort keys satisfy keep.
-func (m pollMarker) filterItems(keep func(sk string) bool) pollMarker {
-	var items []seenItem
-	for _, t := range m.Items {
-		if keep(t.SK) {
-			items = append(items, t)
-		}
-	}
-	return pollMarker{m.Clock, items, m.Floor, m.Cursors}
 }
 
 // encode serializes the marker for clients. It returns ErrInvalid if the result exceeds MarkerMax.
@@ -157,12 +136,9 @@ func parsePollMarker(text string) (pollMarker, error) {
 	if len(text) > base64.RawURLEncoding.EncodedLen(MarkerMax) {
 		return pollMarker{}, invalidf("seenMarker: %d bytes; at most %d", len(text), MarkerMax)
 	}
-	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil {
-		return pollMarker{}, invalidf("seenMarker: not one that PollRange returned")
-	}
+	b, textErr := base64.RawURLEncoding.Strict().DecodeString(text)
 	m, err := codec.Load[pollMarker](b, kindMarker)
-	if err != nil || !m.isCanonical() {
+	if textErr != nil || err != nil || !m.isCanonical() {
 		return pollMarker{}, invalidf("seenMarker: not one that PollRange returned")
 	}
 	return m, nil

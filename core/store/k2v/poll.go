@@ -12,6 +12,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -152,10 +153,10 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 
 		resp.Cursor = s.currentCursor(r, req)
 		return s.eachPossiblyChangedRow(r, req, resp.Cursor, func(row replica.Row) bool {
-			var state crdt.DVVS
-			state, failed = decodeItemState(row)
-			if failed == nil && req.Marker.hasUnseenWrites(string(row.Sort), polledContext(state)) {
-				page.addRow(row, state.Context())
+			var item itemRow
+			failed = codec.Unmarshal(row.Value, &item)
+			if failed == nil && req.Marker.hasUnseenWrites(string(row.Sort), polledContext(item.State)) {
+				page.addRow(row, item.State.Context())
 			}
 			return failed == nil
 		})
@@ -190,7 +191,7 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r K
 		}
 	}
 
-	m = m.filterItems(r.containsKey)
+	m.Items = slices.DeleteFunc(m.Items, func(item seenItem) bool { return !r.containsKey(item.SK) })
 	floor := m.Floor
 
 	check := func(ctx context.Context) (bool, error) {

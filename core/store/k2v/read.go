@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"granary/core/lib/codec"
-	"granary/core/lib/crdt"
 	"granary/core/lib/kv"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -176,11 +174,4 @@ func (s *Store) registerFetch() {
 		}
 		return []replica.Row{row}, nil
 	})
-}
-
-// decodeItemState decodes an item's row and returns its dotted version vector set.
-func decodeItemState(row replica.Row) (crdt.DVVS, error) {
-	var r itemRow
-	err := codec.Unmarshal(row.Value, &r)
-	return r.State, err
 }

@@ -3,6 +3,7 @@ package k2v
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -78,25 +79,12 @@ func (s *Store) markMisreportedCounts(ctx context.Context, b bucket.BucketID) er
 			return true, nil
 		}
 
-		pk, matches := itemPK(b, string(sort)), false
-		err := s.store.View(func(r kv.Reader) error {
-			local, intact := loadCount(r, pk)
-			matches = !intact || local.Count.Counts == reported.Counts // a scrub rebuilds an unreadable count
-			return nil
-		})
-		if err != nil || matches {
+		pk := itemPK(b, string(sort))
+		local, intact, err := s.readCount(pk)
+		if err != nil || !intact || local.Count.Counts == reported.Counts { // a scrub rebuilds an unreadable count
 			return true, err
 		}
-
-		return true, s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-			tx := rows(pk)
-			local, err := s.rows.recountItems(&tx.Reader, pk)
-			if err != nil {
-				return err
-			}
-			local.PK = string(sort)
-			return local.putDirty(tx.Records(), pk, s.nowMillis())
-		})
+		return true, s.repairCount(ctx, pk, string(sort))
 	})
 	return err
 }
@@ -138,20 +126,23 @@ func (s *Store) compareCounts(ctx context.Context) error {
 
 // eachCountPage calls f with the partition keys of all local counts, one page at a time.
 func (s *Store) eachCountPage(ctx context.Context, f func(context.Context, [][]byte) error) error {
-	for from := prefixCount; from != nil; {
+	for from, pageSize := prefixCount, s.countPageSize(); ; {
 		var pks [][]byte
 		err := s.store.View(func(r kv.Reader) error {
-			pks, from = s.listRecordPage(r, prefixCount, from)
+			r.Ascend(from, kv.PrefixEnd(prefixCount), func(k, _ []byte) bool {
+				pks = append(pks, slices.Clone(k[len(prefixCount):]))
+				return len(pks) < pageSize
+			})
 			return ctx.Err()
 		})
 		if err != nil || len(pks) == 0 {
 			return err
 		}
-		if err := f(ctx, pks); err != nil {
+		if err := f(ctx, pks); err != nil || len(pks) < pageSize {
 			return err
 		}
+		from = append(prefixedKey(prefixCount, pks[pageSize-1]), 0)
 	}
-	return nil
 }
 
 // markCounts marks counts as dirty. It skips those that have been deleted, and leaves unreadable ones to correctCounts.
@@ -184,7 +175,7 @@ func (s *Store) correctCounts(ctx context.Context, pks [][]byte) error {
 			return ctx.Err()
 		})
 		if err == nil && wrong {
-			err = s.repairCount(ctx, pk)
+			err = s.repairCount(ctx, pk, "")
 		}
 		if err != nil {
 			return err
@@ -195,11 +186,7 @@ func (s *Store) correctCounts(ctx context.Context, pks [][]byte) error {
 
 // throttleComparison charges the row scrub for the items of a partition key, whose size it estimates from their count.
 func (s *Store) throttleComparison(ctx context.Context, pk []byte) error {
-	var local localCount
-	err := s.store.View(func(r kv.Reader) error {
-		local, _ = loadCount(r, pk)
-		return nil
-	})
+	local, _, err := s.readCount(pk)
 	if err != nil {
 		return err
 	}

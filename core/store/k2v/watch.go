@@ -240,20 +240,13 @@ func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest)
 	defer w.lock.Unlock()
 	if at := w.pks[string(req.PK)]; at != nil {
 		for _, p := range at.polls {
-			if req.All || p.matchesAny(req.Sorts) {
-				p.wakeUp()
+			if req.All || slices.ContainsFunc(req.Sorts, func(sort []byte) bool { return p.matches(string(sort)) }) {
+				p.wake.Unpark() // a poll that is not waiting returns from its next wait immediately
 			}
 		}
 	}
 	return nil, nil
 }
-
-func (p *waitingPoll) matchesAny(sorts [][]byte) bool {
-	return slices.ContainsFunc(sorts, func(sort []byte) bool { return p.matches(string(sort)) })
-}
-
-// wakeUp wakes the poll or, if it is not waiting, makes its next wait return immediately.
-func (p *waitingPoll) wakeUp() { p.wake.Unpark() }
 
 // addPoll registers a poll on a partition key. It returns ErrTooManyPolls if no slot is available for the
 // client.

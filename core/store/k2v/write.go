@@ -98,9 +98,6 @@ func (s *Store) Insert(ctx context.Context, w Write) (crdt.Context, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !done[0].Only {
-		return nil, nil
-	}
 	return done[0].Seen, nil
 }
 
