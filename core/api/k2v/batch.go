@@ -1,6 +1,8 @@
 package k2v
 
 import (
+	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"net/http"
 
@@ -124,8 +126,10 @@ func (r *request) insertBatch() error {
 // toWrite validates one element of an InsertBatch request and converts it to a write for the store.
 func (r *request) toWrite(in insertBatchEntry) (w k2v.Write, err error) {
 	w.Key = k2v.Key{Bucket: r.bucket.ID, PK: in.PK, SK: in.SK}
-	if w.Value.Bytes, err = decodeValue("v", in.V); err != nil {
-		return w, err
+	if in.V != nil {
+		if w.Value.Bytes, err = base64.StdEncoding.DecodeString(*in.V); err != nil {
+			return w, badRequest("v: not base64")
+		}
 	}
 	w.Value.Deleted = in.V == nil
 	w.IsCopy = r.http.Header.Get(ReplicationHeader) == "true"
@@ -134,13 +138,7 @@ func (r *request) toWrite(in insertBatchEntry) (w k2v.Write, err error) {
 			return w, badRequest("ct: %v", err)
 		}
 	}
-	if err = k2v.CheckKey("pk", in.PK); err == nil {
-		err = k2v.CheckKey("sk", in.SK)
-	}
-	if err != nil {
-		err = badRequest("%v", err)
-	}
-	return w, err
+	return w, cmp.Or(k2v.CheckKey("pk", in.PK), k2v.CheckKey("sk", in.SK))
 }
 
 // readBatchQuery is one element of a ReadBatch request, and is echoed in the response. DeleteBatch uses it for
@@ -209,7 +207,7 @@ func (q readBatchQuery) toStoreSearch() (search k2v.Search, err error) {
 		Nearest:       q.Nearest,
 	}
 	if err := k2v.CheckKey("partitionKey", search.PK); err != nil {
-		return search, badRequest("%v", err)
+		return search, err
 	}
 	if q.Limit != nil && *q.Limit < 1 {
 		return search, badRequest("limit: %d; want a positive integer", *q.Limit)
@@ -331,11 +329,11 @@ func (r *request) deleteBatch() error {
 
 // pollRangeRequest is the body of a PollRange request.
 type pollRangeRequest struct {
-	Prefix     *string      `json:"prefix"`
-	Start      *string      `json:"start"`
-	End        *string      `json:"end"`
-	Timeout    *json.Number `json:"timeout"`
-	SeenMarker *string      `json:"seenMarker"`
+	Prefix     *string     `json:"prefix"`
+	Start      *string     `json:"start"`
+	End        *string     `json:"end"`
+	Timeout    json.Number `json:"timeout"`
+	SeenMarker string      `json:"seenMarker"`
 }
 
 // pollRangeResponse is the body of a PollRange response.
@@ -351,12 +349,8 @@ func (r *request) pollRange() error {
 		return err
 	}
 
-	seconds := ""
-	if q.Timeout != nil {
-		seconds = q.Timeout.String()
-	}
-	limit, err := parsePollTimeout(seconds)
-	if seconds == "0" {
+	limit, err := parsePollTimeout(q.Timeout.String())
+	if q.Timeout == "0" {
 		limit = k2v.PollNow
 	} else if err != nil {
 		return err
@@ -367,7 +361,7 @@ func (r *request) pollRange() error {
 		return err
 	}
 
-	changes, err := r.Items.PollRange(r.ctx, r.bucket.ID, r.pk, keys, derefString(q.SeenMarker), limit)
+	changes, err := r.Items.PollRange(r.ctx, r.bucket.ID, r.pk, keys, q.SeenMarker, limit)
 	if err != nil {
 		return err
 	}

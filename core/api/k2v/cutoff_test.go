@@ -49,13 +49,9 @@ func TestCancelledRequestGets503(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.env.Go("request", func() {
-		New(Config{
-			Env:     wallEnv{w.env},
-			Items:   nothing{t},
-			Buckets: cutOffBuckets{nothing{t}, cancel},
-			Keys:    nothing{t},
-			Region:  "r",
-		}).ServeHTTP(rec, r)
+		c := w.newConfig(t)
+		c.Buckets = cutOffBuckets{nothing{t}, cancel}
+		New(c).ServeHTTP(rec, r)
 	})
 	if err := w.s.Run(time.Minute); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package k2v
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,13 +94,6 @@ func (e *apiError) Error() string { return e.code + ": " + e.message }
 // Unwrap returns the cause.
 func (e *apiError) Unwrap() error { return e.cause }
 
-func (e *apiError) httpStatus() int {
-	if s, ok := statusByCode[e.code]; ok {
-		return s
-	}
-	return http.StatusBadRequest // other codes from package auth
-}
-
 func newError(code, format string, args ...any) *apiError {
 	return &apiError{code: code, message: fmt.Sprintf(format, args...)}
 }
@@ -162,7 +156,7 @@ func toAPIError(err error, writes bool) *apiError {
 // begun or the client has disconnected.
 func (r *request) sendError(err error) error {
 	f := toAPIError(err, r.op != nil && r.op.writes)
-	status := f.httpStatus()
+	status := cmp.Or(statusByCode[f.code], http.StatusBadRequest) // for the other codes of package auth
 	if status >= 500 && rt.Abandoned(r.Env, r.http.Context()) && !r.interrupter.Interrupted() {
 		r.status = 499 // client closed the request, as in nginx
 		return errAborted
@@ -197,7 +191,7 @@ func (r *request) sendError(err error) error {
 	}
 
 	message := f.message
-	if status >= 500 && r.id != "" {
+	if status >= 500 {
 		message += redact.Remark(r.id)
 	}
 	path, _ := intake.RawPathAndQuery(r.http)

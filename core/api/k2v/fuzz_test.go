@@ -173,6 +173,20 @@ func newSigned() *signed {
 	return &signed{s: s, env: env, documents: intake.NewMemoryBudget(env)}
 }
 
+func (s *signed) newConfig(t *testing.T) Config {
+	return Config{
+		Env:          wallEnv{s.env},
+		Items:        nothing{t},
+		Buckets:      nothing{t},
+		Keys:         nothing{t},
+		Region:       "r",
+		Ready:        func() error { return nil },
+		Documents:    s.documents,
+		NewRequestID: func() string { return "id" },
+		FeatureLevel: func() int { return 1 },
+	}
+}
+
 // ask returns the answer to a request; nil if the request cannot be made.
 func (s *signed) ask(t *testing.T, method, path, query string, body []byte) *httptest.ResponseRecorder {
 	t.Helper()
@@ -208,8 +222,7 @@ func (s *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	}
 	rec := httptest.NewRecorder()
 	s.env.Go("request", func() {
-		n := nothing{t}
-		c := Config{Env: wallEnv{s.env}, Items: n, Buckets: n, Keys: n, Region: "r", Documents: s.documents}
+		c := s.newConfig(t)
 		if s.configure != nil {
 			s.configure(&c)
 		}

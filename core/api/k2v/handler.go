@@ -87,7 +87,8 @@ type Buckets interface {
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
 }
 
-// Config holds the dependencies and settings of a Handler. Env, Items, Buckets, Keys and Region are required.
+// Config holds the dependencies and settings of a Handler. A function or pointer may be nil only if its comment
+// says so.
 type Config struct {
 	Env     rt.Env
 	Items   ItemStore
@@ -98,12 +99,12 @@ type Config struct {
 	AnyRegion bool
 	// DefaultCORS applies to buckets that have no CORS rules.
 	DefaultCORS cors.Rules
-	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
+	// Ready returns an error while requests cannot be served.
 	Ready func() error
 	// OnClientTime, if not nil, receives the signing time of each authentic request that was not presigned.
 	OnClientTime func(time.Time)
 	// Documents is the memory budget for request and response bodies, which may be shared with other
-	// endpoints. If nil, the handler creates its own.
+	// endpoints.
 	Documents *intake.MemoryBudget
 	// Rates limits each client's request rate and bandwidth, and may be shared with other endpoints. If nil,
 	// there are no limits.
@@ -112,13 +113,13 @@ type Config struct {
 	Audit audit.Sink
 	// Tracer, if not nil, times each request.
 	Tracer *tracing.Tracer
-	// NewRequestID, if not nil, returns the X-Amz-Request-Id of a response.
+	// NewRequestID returns the X-Amz-Request-Id of a response.
 	NewRequestID func() string
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas *quota.Enforcer
 	// ReserveKey is the only access key that may send UseReserveHeader. Any other could use up the allowance.
 	ReserveKey identity.KeyID
-	// FeatureLevel, if not nil, returns the value of FeatureLevelHeader.
+	// FeatureLevel returns the value of FeatureLevelHeader.
 	FeatureLevel func() int
 }
 
@@ -128,16 +129,10 @@ type Handler struct {
 	verifier auth.Verifier
 }
 
-// New returns a Handler. It panics if a required field of the Config is not set.
+// New returns a Handler. It panics if Env, Items, Buckets, Keys or Region is not set.
 func New(c Config) *Handler {
 	if c.Env == nil || c.Items == nil || c.Buckets == nil || c.Keys == nil || c.Region == "" {
 		rt.Break("k2v: Env, Items, Buckets, Keys and Region must be set; region is %q", c.Region)
-	}
-	if c.Ready == nil {
-		c.Ready = func() error { return nil }
-	}
-	if c.Documents == nil {
-		c.Documents = intake.NewMemoryBudget(c.Env)
 	}
 	return &Handler{
 		Config: c,
@@ -167,7 +162,7 @@ type request struct {
 	status        int // 0 until the response header is sent
 	sent          int // size of the response body in bytes
 
-	id          string                // request ID, or empty
+	id          string                // request ID
 	timing      *timing.Record        // nil without a tracer
 	timedWriter timing.ResponseWriter // the writer below w
 }
@@ -182,10 +177,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.w, c.http = h.Rates.Throttle(&c.timedWriter, r, &c.ctx)
 	start := h.Env.Now()
 
-	if h.NewRequestID != nil {
-		c.id = h.NewRequestID()
-		w.Header()["X-Amz-Request-Id"] = []string{c.id}
-	}
+	c.id = h.NewRequestID()
+	w.Header()["X-Amz-Request-Id"] = []string{c.id}
 	w.Header()["Server"] = []string{"granary"}
 	w.Header()["X-Content-Type-Options"] = []string{"nosniff"}
 
@@ -290,9 +283,7 @@ func (r *request) authenticateAndAuthorize() error {
 	if r.ctx, r.caller, err = signer.AdmitCaller(r.ctx, r.Env, r.Rates, r.Keys, &v, r.caller); err != nil {
 		return err
 	}
-	if r.FeatureLevel != nil {
-		r.w.Header()[FeatureLevelHeader] = []string{strconv.Itoa(r.FeatureLevel())}
-	}
+	r.w.Header()[FeatureLevelHeader] = []string{strconv.Itoa(r.FeatureLevel())}
 
 	if r.bucket, err = r.Buckets.Resolve(r.ctx, r.bucketName); err != nil {
 		return err

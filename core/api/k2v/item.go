@@ -89,13 +89,7 @@ func (r *request) sendItem(f acceptedFormats, item k2v.Item) error {
 func encodeValues(values []k2v.Value) [][]byte {
 	list := make([][]byte, len(values))
 	for i, v := range values {
-		switch {
-		case v.Deleted:
-		case v.Bytes == nil:
-			list[i] = []byte{}
-		default:
-			list[i] = v.Bytes
-		}
+		list[i] = v.Bytes
 	}
 	return list
 }

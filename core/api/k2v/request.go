@@ -1,7 +1,6 @@
 package k2v
 
 import (
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -89,8 +88,9 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 		return r, badRequest("query: %v", err)
 	}
 
-	if r.op, err = selectOperation(h.Method, &r); err != nil {
-		return r, err
+	if r.op = selectOperation(h.Method, &r); r.op == nil {
+		return r, newError("MethodNotAllowed",
+			"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", h.Method)
 	}
 	if r.bucketName == "" {
 		return r, badRequest("path: want /<bucket> or /<bucket>/<partition key>")
@@ -107,58 +107,31 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 	return r, nil
 }
 
-// selectOperation determines the K2V operation from the method, path and parameters.
-func selectOperation(method string, r *parsedRequest) (*operation, error) {
-	var op *operation
+// selectOperation determines the K2V operation from the method, path and parameters. It returns nil if there is none.
+func selectOperation(method string, r *parsedRequest) *operation {
+	hasPK, isPost := r.pk != "", method == http.MethodPost
+	isGet := method == http.MethodGet || method == http.MethodHead
 	switch {
 	case method == http.MethodOptions:
-		op = opPreflight
-	case r.pk != "":
-		op = selectPartitionOperation(method, r)
-	default:
-		op = selectBucketOperation(method, r)
-	}
-	if op == nil {
-		return nil, newError("MethodNotAllowed",
-			"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", method)
-	}
-	return op, nil
-}
-
-// selectPartitionOperation returns the operation of a request whose path has a partition key, or nil if there is none.
-func selectPartitionOperation(method string, r *parsedRequest) *operation {
-	switch method {
-	case http.MethodGet, http.MethodHead:
-		if r.params.Has("causality_token") {
-			return opPollItem
-		}
+		return opPreflight
+	case hasPK && isGet && r.params.Has("causality_token"):
+		return opPollItem
+	case hasPK && isGet:
 		return opReadItem
-	case http.MethodPut:
+	case hasPK && method == http.MethodPut:
 		return opInsertItem
-	case http.MethodDelete:
+	case hasPK && method == http.MethodDelete:
 		return opDeleteItem
-	case http.MethodPost, "SEARCH":
-		if r.params.Has("poll_range") {
-			return opPollRange
-		}
-	}
-	return nil
-}
-
-// selectBucketOperation returns the operation of a request whose path names only a bucket, or nil if there is none.
-func selectBucketOperation(method string, r *parsedRequest) *operation {
-	switch method {
-	case http.MethodGet, http.MethodHead:
+	case hasPK && (isPost || method == "SEARCH") && r.params.Has("poll_range"):
+		return opPollRange
+	case hasPK:
+	case isGet:
 		return opReadIndex
-	case "SEARCH":
+	case method == "SEARCH", isPost && r.params.Has("search"):
 		return opReadBatch
-	case http.MethodPost:
-		if r.params.Has("search") {
-			return opReadBatch
-		}
-		if r.params.Has("delete") {
-			return opDeleteBatch
-		}
+	case isPost && r.params.Has("delete"):
+		return opDeleteBatch
+	case isPost:
 		return opInsertBatch
 	}
 	return nil
@@ -300,8 +273,9 @@ func decodeJSONArray[T any](c *request, noun string, f func(v T) error) error {
 		if err := convertJSONError(d.Decode(&v)); err != nil {
 			return err
 		}
-		if err := withElementIndex(i, f(v)); err != nil {
-			return err
+		if err := f(v); err != nil {
+			failure := toAPIError(err, true)
+			return &apiError{code: failure.code, message: fmt.Sprintf("[%d].%s", i, failure.message), cause: err}
 		}
 	}
 
@@ -309,18 +283,6 @@ func decodeJSONArray[T any](c *request, noun string, f func(v T) error) error {
 		return convertJSONError(err)
 	}
 	return expectEOF(d)
-}
-
-// decodeValue decodes a base64 value. A nil text, which is a deletion, yields nil.
-func decodeValue(field string, text *string) ([]byte, error) {
-	if text == nil {
-		return nil, nil
-	}
-	b, err := base64.StdEncoding.DecodeString(*text)
-	if err != nil {
-		return nil, badRequest("%s: not base64", field)
-	}
-	return b, nil
 }
 
 // parsePollTimeout parses a poll timeout of 1 to 600 seconds. It returns 0 for empty text.
@@ -357,13 +319,4 @@ func (r *parsedRequest) intParam(name string) (int, error) {
 		return 0, badRequest("%s: %.20q; want a positive integer", name, v)
 	}
 	return n, nil
-}
-
-// withElementIndex prefixes an error message with the index of the batch element that caused it.
-func withElementIndex(i int, err error) error {
-	if err == nil {
-		return nil
-	}
-	f := toAPIError(err, true)
-	return &apiError{code: f.code, message: fmt.Sprintf("[%d].%s", i, f.message), cause: err}
 }
