@@ -333,15 +333,7 @@ func (r *request) run() error {
 // authRequest returns the parts of the request that the signature covers.
 func (r *request) authRequest() auth.Request {
 	path, query := intake.RawPathAndQuery(r.http)
-	return auth.Request{
-		Method:           r.http.Method,
-		Path:             path,
-		Query:            query,
-		Host:             r.http.Host,
-		Header:           r.http.Header,
-		ContentLength:    r.http.ContentLength,
-		TransferEncoding: r.http.TransferEncoding,
-	}
+	return auth.NewRequest(r.http, path, query)
 }
 
 // itemKey returns the key of the item that the request addresses.

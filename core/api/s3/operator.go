@@ -44,14 +44,8 @@ func (o *OperatorHandler) ServeOperator(w http.ResponseWriter, r *http.Request, 
 	path, query := intake.RawPathAndQuery(r)
 	s := auth.Signer{Key: auth.KeyID(as.ID), Secret: operatorSecret, Region: o.handler.config.Region, Service: "s3"}
 	payload := cmp.Or(r.Header.Get("X-Amz-Content-Sha256"), auth.PayloadHash(auth.Unsigned, [32]byte{}))
-	_, err := s.Sign(&auth.Request{
-		Method:        r.Method,
-		Path:          path,
-		Query:         query,
-		Host:          r.Host,
-		Header:        r.Header,
-		ContentLength: r.ContentLength,
-	}, o.handler.config.Env.Wall(), payload)
+	parts := auth.NewRequest(r, path, query)
+	_, err := s.Sign(&parts, o.handler.config.Env.Wall(), payload)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return

@@ -33,6 +33,19 @@ type Request struct {
 	PayloadHash string
 }
 
+// NewRequest returns the parts of r. path and query are those of its request line. The result shares r's headers.
+func NewRequest(r *http.Request, path, query string) Request {
+	return Request{
+		Method:           r.Method,
+		Path:             path,
+		Query:            query,
+		Host:             r.Host,
+		Header:           r.Header,
+		ContentLength:    r.ContentLength,
+		TransferEncoding: r.TransferEncoding,
+	}
+}
+
 // firstHeader returns the first value of a header and the number of its values. name must be in canonical
 // case.
 func (r *Request) firstHeader(name string) (value string, n int) {

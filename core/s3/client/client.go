@@ -316,15 +316,8 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 		Region:  b.SigningRegion(),
 		Service: "s3",
 	}
-	_, err = signer.Sign(&auth.Request{
-		Method:        q.method,
-		Path:          r.URL.EscapedPath(),
-		Query:         r.URL.RawQuery,
-		Host:          r.URL.Host,
-		Header:        r.Header,
-		ContentLength: q.size,
-	}, b.Env.Wall(),
-		auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	parts := auth.NewRequest(r, r.URL.EscapedPath(), r.URL.RawQuery)
+	_, err = signer.Sign(&parts, b.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	return r, body.closed, err
 }
 

@@ -110,15 +110,8 @@ func (g *Gateway) signRequest(r *http.Request) error {
 		Service:   r.Host,
 		PathTwice: r.Host == k2v.SigningService,
 	}
-	_, err = signer.Sign(&auth.Request{
-		Method:        r.Method,
-		Path:          r.URL.EscapedPath(),
-		Query:         r.URL.RawQuery,
-		Host:          r.Host,
-		Header:        r.Header,
-		ContentLength: r.ContentLength,
-	}, g.Env.Wall(),
-		r.Header.Get("X-Amz-Content-Sha256"))
+	parts := auth.NewRequest(r, r.URL.EscapedPath(), r.URL.RawQuery)
+	_, err = signer.Sign(&parts, g.Env.Wall(), r.Header.Get("X-Amz-Content-Sha256"))
 	return err
 }
 

@@ -129,15 +129,8 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 		Service:   k2v.SigningService,
 		PathTwice: true,
 	}
-	_, err = signer.Sign(&auth.Request{
-		Method:        method,
-		Path:          u.EscapedPath(),
-		Query:         u.RawQuery,
-		Host:          u.Host,
-		Header:        header,
-		ContentLength: req.ContentLength,
-	}, c.Now(),
-		auth.PayloadHash(auth.Hashed, sha256.Sum256(body)))
+	parts := auth.NewRequest(req, u.EscapedPath(), u.RawQuery)
+	_, err = signer.Sign(&parts, c.Now(), auth.PayloadHash(auth.Hashed, sha256.Sum256(body)))
 	if err != nil {
 		return Response{}, err
 	}

@@ -98,16 +98,9 @@ func (r *Request) NewSubrequest(ctx context.Context, op *operation.Operation, ke
 
 // SignedParts returns the parts of the request that the signature covers.
 func (r *Request) SignedParts() auth.Request {
-	return auth.Request{
-		Method:           r.HTTP.Method,
-		Path:             r.Path,
-		Query:            r.Query,
-		Host:             r.HTTP.Host,
-		Header:           r.HTTP.Header,
-		ContentLength:    r.HTTP.ContentLength,
-		TransferEncoding: r.HTTP.TransferEncoding,
-		HostBucket:       r.VirtualHostBucket(),
-	}
+	parts := auth.NewRequest(r.HTTP, r.Path, r.Query)
+	parts.HostBucket = r.VirtualHostBucket()
+	return parts
 }
 
 // IsAnonymous reports whether the request is unsigned.
