@@ -109,8 +109,7 @@ const unknownOutcomeSuffix = "; the write may have happened, or may still happen
 
 // toAPIError converts any error to a K2V error. writes must be set if the request may have modified data.
 func toAPIError(err error, writes bool) *apiError {
-	var f *apiError
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*apiError](err); ok {
 		return f
 	}
 	if a, ok := errors.AsType[*auth.Error](err); ok {
@@ -124,29 +123,20 @@ func toAPIError(err error, writes bool) *apiError {
 		return &apiError{code: a.Code(), message: message, cause: err}
 	}
 
+	f := &apiError{code: "InternalError", message: "internal server error; see the server log for details", cause: err}
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		f.code, f.message = "ServiceUnavailable", "the request exceeded its deadline"
+		if writes {
+			f.code = "OutcomeUnknown"
+		}
+	}
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) && (writes || k.code != "OutcomeUnknown") {
-			f = &apiError{code: k.code, message: redact.Text(err, k.kind, statusByCode[k.code]), cause: err}
-			if k.code == "OutcomeUnknown" {
-				f.message += unknownOutcomeSuffix
-			}
-			return f
+			f.code, f.message = k.code, redact.Text(err, k.kind, statusByCode[k.code])
+			break
 		}
 	}
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		f := &apiError{
-			code:    "ServiceUnavailable",
-			message: "the request exceeded its deadline",
-			cause:   err,
-		}
-		if writes {
-			f.code, f.message = "OutcomeUnknown", f.message+unknownOutcomeSuffix
-		}
-		return f
-	}
-
-	f = &apiError{code: "InternalError", message: "internal server error; see the server log for details", cause: err}
-	if writes {
+	if f.code == "OutcomeUnknown" || (writes && f.code == "InternalError") {
 		f.message += unknownOutcomeSuffix
 	}
 	return f

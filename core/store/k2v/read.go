@@ -9,7 +9,6 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // KeyRange selects an ordered range of keys. The zero value selects all keys in ascending order.
@@ -164,14 +163,3 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 
 // fetchItem is the name of the table.Fetcher that reads a single item.
 const fetchItem = "k2v_item"
-
-// registerFetch registers the table.Fetcher that reads a single item.
-func (s *Store) registerFetch() {
-	s.tables.RegisterFetch(fetchItem, func(r *replica.Reader, sk []byte) ([]replica.Row, error) {
-		row, ok, err := s.rows.items.GetRow(r, sk)
-		if !ok || err != nil {
-			return nil, err
-		}
-		return []replica.Row{row}, nil
-	})
-}

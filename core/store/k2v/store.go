@@ -81,18 +81,17 @@ func New(c Config) *Store {
 		quorum:        c.Quorum,
 		endpoint:      c.Endpoint,
 		group:         c.Group,
-		valueMax:      c.ValueMax,
+		valueMax:      cmp.Or(c.ValueMax, ValueMax),
 		actor:         actorOf(c.Env.Self(), c.StoreID),
 		throttleScrub: c.ThrottleScrub,
 		listBuckets:   c.ListBuckets,
 		space:         c.Space,
 	}
-	s.valueMax = cmp.Or(s.valueMax, ValueMax)
 	s.watchers = newPollRegistry(c.Env)
 	s.subscriptions = newSubscriptions(c.Env)
 	s.journal = newChangeJournal(c.Env)
 	s.rows.store = s
-	s.registerFetch()
+	s.tables.RegisterFetch(fetchItem, table.RowFetcher(s.rows.items))
 	rpc.Handle(c.Endpoint, methodWriteItems, s.handleWriteItems)
 	rpc.Handle(c.Endpoint, methodMerge, s.handleMerge)
 	rpc.Handle(c.Endpoint, methodHasItems, s.handleHasItems)

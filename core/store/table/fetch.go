@@ -55,6 +55,17 @@ var methodFetch = rpc.NewMethod[fetchRequest, replica.FetchResponse]("table.fetc
 // starts.
 func (t *Tables) RegisterFetch(name string, f Fetcher) { t.fetchers[name] = f }
 
+// RowFetcher returns a Fetcher of the one row of t whose sort key is the query's argument.
+func RowFetcher[T any](t replica.Table[T]) Fetcher {
+	return func(r *replica.Reader, sort []byte) ([]replica.Row, error) {
+		row, ok, err := t.GetRow(r, sort)
+		if !ok || err != nil {
+			return nil, err
+		}
+		return []replica.Row{row}, nil
+	}
+}
+
 // RegisterPruner registers a filter for the Fetcher with the given name. The filter runs on a copy of a
 // read's merged rows before read repair or write-back sends them to replicas. It calls PruneRows to remove
 // rows that must not be replicated: rows of a superseded state, and dependents without their owning row.

@@ -111,7 +111,9 @@ func (h *Handler) readItemsPage(ctx context.Context, b bucket.BucketID, cursor s
 		return nil, "", err
 	}
 	if cursor == "" {
-		h.flushIndex(ctx)
+		// The members add their newest partition keys to the index now, and not within a second. Failures are
+		// ignored: one replica of each partition key is enough, and a degraded cluster needs its backup most.
+		_, _, _ = peer.AskAll[peer.NodeRef](ctx, h.Peers, peer.Request{Action: peer.ActionFlushIndex})
 	}
 
 	page, end, err := h.Items.Export(ctx, b, from)
@@ -119,12 +121,6 @@ func (h *Handler) readItemsPage(ctx context.Context, b bucket.BucketID, cursor s
 		next = encodeCursor(end.PK, end.SK)
 	}
 	return page, next, err
-}
-
-// flushIndex asks the members to add their newest partition keys to the index now, and not within a second. It ignores
-// failures, because one replica of each partition key is enough, and a degraded cluster needs its backup most.
-func (h *Handler) flushIndex(ctx context.Context) {
-	_, _, _ = peer.AskAll[peer.NodeRef](ctx, h.Peers, peer.Request{Action: peer.ActionFlushIndex})
 }
 
 // RestoreItemsQuery says where and how to restore K2V items.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"net/url"
 	"strconv"
 	"time"
@@ -46,6 +47,9 @@ func (c *Client) ReadBatch(ctx context.Context, list []Search) ([]SearchResult, 
 	var results []SearchResult
 	if err := c.doJSON(ctx, "POST", "", url.Values{"search": {""}}, list, &results); err != nil {
 		return nil, err
+	}
+	if len(results) != len(list) {
+		return nil, fmt.Errorf("k2v: %d results for %d searches", len(results), len(list))
 	}
 	return results, nil
 }

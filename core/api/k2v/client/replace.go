@@ -124,9 +124,6 @@ func (c *Client) readEntries(ctx context.Context, entries []Entry) ([]currentIte
 		return append(first, second...), err
 	}
 
-	if err == nil && len(found) != len(entries) {
-		err = fmt.Errorf("k2v: %d results for %d searches", len(found), len(entries))
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -158,9 +155,6 @@ func (c *Client) insertInBatches(ctx context.Context, writes []BatchWrite) error
 // the start of the following page, or empty after the last one.
 func (c *Client) ReadPage(ctx context.Context, pk, start string) (items []Item, next string, err error) {
 	found, err := c.ReadBatch(ctx, []Search{{PK: pk, Start: start, Limit: 1000}})
-	if err == nil && len(found) != 1 {
-		err = fmt.Errorf("k2v: %d results for one search", len(found))
-	}
 	if err != nil {
 		return nil, "", err
 	}

@@ -40,16 +40,7 @@ func NewClient(env rt.Env, tables *table.Tables, clock *hlc.Clock) *Client {
 
 // RegisterFetch makes this node answer the quorum reads of a table, which refer to it by the name fetch.
 func RegisterFetch[T any](c *Client, t replica.Table[T], fetch string) {
-	c.tables.RegisterFetch(fetch, func(r *replica.Reader, sort []byte) ([]replica.Row, error) {
-		row, ok, err := t.GetRow(r, sort)
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			return nil, nil
-		}
-		return []replica.Row{row}, nil
-	})
+	c.tables.RegisterFetch(fetch, table.RowFetcher(t))
 }
 
 // ReadLocal reads a row of a global table from this node's copy. It returns the zero value if the row is
