@@ -87,8 +87,8 @@ type Buckets interface {
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
 }
 
-// Config holds the dependencies and settings of a Handler. A function or pointer may be nil only if its comment
-// says so.
+// Config holds the dependencies and settings of a Handler. A function or pointer may be nil only if its
+// comment says so.
 type Config struct {
 	Env     rt.Env
 	Items   ItemStore

@@ -107,7 +107,8 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 	return r, nil
 }
 
-// selectOperation determines the K2V operation from the method, path and parameters. It returns nil if there is none.
+// selectOperation determines the K2V operation from the method, path and parameters. It returns nil if there
+// is none.
 func selectOperation(method string, r *parsedRequest) *operation {
 	hasPK, isPost := r.pk != "", method == http.MethodPost
 	isGet := method == http.MethodGet || method == http.MethodHead

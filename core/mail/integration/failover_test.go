@@ -148,7 +148,8 @@ type itemReplication struct {
 	source, replica client.Client
 }
 
-// newItemReplication creates the buckets. The replica's K2V endpoint fails the requests for which refuse is true.
+// newItemReplication creates the buckets. The replica's K2V endpoint fails the requests for which refuse is
+// true.
 func newItemReplication(s *scene, refuse func(*http.Request) bool) itemReplication {
 	c := s.MailConfig(s.Env, 1, s.Key)
 	r := itemReplication{s, c.K2V, c.K2V}
@@ -262,7 +263,8 @@ func TestNewerItemHoldsNothingBack(t *testing.T) {
 	})
 }
 
-// After a replica was restored from its backup, replication replaces its own copies, but no write of an application.
+// After a replica was restored from its backup, replication replaces its own copies, but no write of an
+// application.
 func TestRestoredReplicaCatchesUp(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		r := newItemReplication(s, refuseNone)
@@ -292,8 +294,8 @@ func TestRestoredReplicaCatchesUp(t *testing.T) {
 	})
 }
 
-// A comparison marks the copies of an earlier release, so that they can be deleted without a tombstone. It does not
-// mark an application's value that was copied to the source.
+// A comparison marks the copies of an earlier release, so that they can be deleted without a tombstone. It
+// does not mark an application's value that was copied to the source.
 func TestComparisonMarksOldCopies(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		r := newItemReplication(s, refuseNone)

@@ -33,7 +33,8 @@ type Request struct {
 	PayloadHash string
 }
 
-// NewRequest returns the parts of r. path and query are those of its request line. The result shares r's headers.
+// NewRequest returns the parts of r. path and query are those of its request line. The result shares r's
+// headers.
 func NewRequest(r *http.Request, path, query string) Request {
 	return Request{
 		Method:           r.Method,

@@ -217,8 +217,8 @@ func (br *bucketReplicator) syncPartition(ctx context.Context, dest itemDestinat
 
 // comparePartition sends all live items of a partition key, and then deletes the destination's other items.
 //
-// It also marks the copies of earlier releases, whose deletion would be refused once no tombstone dates it. Only
-// originals do that, so replication in the opposite direction never rewrites an application's value.
+// It also marks the copies of earlier releases, whose deletion would be refused once no tombstone dates it.
+// Only originals do that, so replication in the opposite direction never rewrites an application's value.
 func (br *bucketReplicator) comparePartition(ctx context.Context, dest *itemDestination, pk string) error {
 	limit := br.w.Env.BatchLimit("replication: items per page", itemPageSize)
 	for page := (k2v.SearchResult{More: true}); page.More; {

@@ -136,9 +136,9 @@ type indexRow struct {
 // Join merges two replicas' copies of the row. It implements crdt.Lattice.
 func (r indexRow) Join(o indexRow) indexRow { return indexRow{r.Replicas.Join(o.Replicas)} }
 
-// mostCurrentCount returns the count with the greatest progress among the current replicas. A former replica may
-// have a write that was never acknowledged, so its count is used only until a current replica has reported. If
-// replicas is empty, all counts are considered.
+// mostCurrentCount returns the count with the greatest progress among the current replicas. A former replica
+// may have a write that was never acknowledged, so its count is used only until a current replica has
+// reported. If replicas is empty, all counts are considered.
 func (r indexRow) mostCurrentCount(replicas []rt.NodeID) (best replicaCount) {
 	for _, present := range []bool{true, false} {
 		for id, c := range r.Replicas.All() {
@@ -266,8 +266,8 @@ func (t *Tables) recountItems(r *replica.Reader, pk []byte) (localCount, error) 
 	return local, err
 }
 
-// rebuildCount replaces the local count of a partition key with a recount, and marks it as dirty. name is the client's
-// partition key, or empty if the caller does not know it.
+// rebuildCount replaces the local count of a partition key with a recount, and marks it as dirty. name is the
+// client's partition key, or empty if the caller does not know it.
 func (t *Tables) rebuildCount(tx *replica.Tx, pk []byte, name string) (localCount, error) {
 	local, err := t.recountItems(&tx.Reader, pk)
 	if err != nil {

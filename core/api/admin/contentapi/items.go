@@ -38,7 +38,8 @@ type Item struct {
 	Values [][]byte `json:"values,omitempty"`
 	// Lost is set, without values, if no replica can read the item.
 	Lost bool `json:"lost,omitempty"`
-	// Copy is set if replication or an import has written all values. Those may overwrite it after a restore too.
+	// Copy is set if replication or an import has written all values. Those may overwrite it after a restore
+	// too.
 	Copy bool `json:"copy,omitempty"`
 }
 

@@ -19,8 +19,8 @@ type Entry struct {
 	Values []Value `json:"values"` // the concurrent values; empty for a deleted item
 	// Time is the item's last write in Unix milliseconds, or 0 if it is unknown. Only Client.Replicates uses it.
 	Time uint64 `json:"-"`
-	// IsOriginal means that the values are known not to be copies. Client.Replicates then writes them even over equal
-	// values that are not marked as copies, as those of earlier releases are not.
+	// IsOriginal means that the values are known not to be copies. Client.Replicates then writes them even
+	// over equal values that are not marked as copies, as those of earlier releases are not.
 	IsOriginal bool `json:"-"`
 }
 
@@ -44,8 +44,8 @@ const (
 // another is never absent from both. An item that the server has lost is overwritten.
 //
 // Replace is idempotent but not atomic. A value that is written concurrently is kept next to the entry's.
-// With Client.Replicates, it keeps each item that another client has given a value after Entry.Time, and fails
-// once it has written the others.
+// With Client.Replicates, it keeps each item that another client has given a value after Entry.Time, and
+// fails once it has written the others.
 // Cost: a read and at most two writes for every 500 entries.
 func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 	return c.replace(ctx, entries, nil)
