@@ -1,6 +1,7 @@
 package k2v
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,13 +94,6 @@ func (e *apiError) Error() string { return e.code + ": " + e.message }
 // Unwrap returns the cause.
 func (e *apiError) Unwrap() error { return e.cause }
 
-func (e *apiError) httpStatus() int {
-	if s, ok := statusByCode[e.code]; ok {
-		return s
-	}
-	return http.StatusBadRequest // other codes from package auth
-}
-
 func newError(code, format string, args ...any) *apiError {
 	return &apiError{code: code, message: fmt.Sprintf(format, args...)}
 }
@@ -115,8 +109,7 @@ const unknownOutcomeSuffix = "; the write may have happened, or may still happen
 
 // toAPIError converts any error to a K2V error. writes must be set if the request may have modified data.
 func toAPIError(err error, writes bool) *apiError {
-	var f *apiError
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*apiError](err); ok {
 		return f
 	}
 	if a, ok := errors.AsType[*auth.Error](err); ok {
@@ -130,29 +123,20 @@ func toAPIError(err error, writes bool) *apiError {
 		return &apiError{code: a.Code(), message: message, cause: err}
 	}
 
+	f := &apiError{code: "InternalError", message: "internal server error; see the server log for details", cause: err}
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		f.code, f.message = "ServiceUnavailable", "the request exceeded its deadline"
+		if writes {
+			f.code = "OutcomeUnknown"
+		}
+	}
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) && (writes || k.code != "OutcomeUnknown") {
-			f = &apiError{code: k.code, message: redact.Text(err, k.kind, statusByCode[k.code]), cause: err}
-			if k.code == "OutcomeUnknown" {
-				f.message += unknownOutcomeSuffix
-			}
-			return f
+			f.code, f.message = k.code, redact.Text(err, k.kind, statusByCode[k.code])
+			break
 		}
 	}
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		f := &apiError{
-			code:    "ServiceUnavailable",
-			message: "the request exceeded its deadline",
-			cause:   err,
-		}
-		if writes {
-			f.code, f.message = "OutcomeUnknown", f.message+unknownOutcomeSuffix
-		}
-		return f
-	}
-
-	f = &apiError{code: "InternalError", message: "internal server error; see the server log for details", cause: err}
-	if writes {
+	if f.code == "OutcomeUnknown" || (writes && f.code == "InternalError") {
 		f.message += unknownOutcomeSuffix
 	}
 	return f
@@ -162,7 +146,7 @@ func toAPIError(err error, writes bool) *apiError {
 // begun or the client has disconnected.
 func (r *request) sendError(err error) error {
 	f := toAPIError(err, r.op != nil && r.op.writes)
-	status := f.httpStatus()
+	status := cmp.Or(statusByCode[f.code], http.StatusBadRequest) // for the other codes of package auth
 	if status >= 500 && rt.Abandoned(r.Env, r.http.Context()) && !r.interrupter.Interrupted() {
 		r.status = 499 // client closed the request, as in nginx
 		return errAborted
@@ -197,7 +181,7 @@ func (r *request) sendError(err error) error {
 	}
 
 	message := f.message
-	if status >= 500 && r.id != "" {
+	if status >= 500 {
 		message += redact.Remark(r.id)
 	}
 	path, _ := intake.RawPathAndQuery(r.http)

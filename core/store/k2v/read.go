@@ -6,12 +6,9 @@ import (
 	"fmt"
 	"strings"
 
-	"granary/core/lib/codec"
-	"granary/core/lib/crdt"
 	"granary/core/lib/kv"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // KeyRange selects an ordered range of keys. The zero value selects all keys in ascending order.
@@ -166,21 +163,3 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 
 // fetchItem is the name of the table.Fetcher that reads a single item.
 const fetchItem = "k2v_item"
-
-// registerFetch registers the table.Fetcher that reads a single item.
-func (s *Store) registerFetch() {
-	s.tables.RegisterFetch(fetchItem, func(r *replica.Reader, sk []byte) ([]replica.Row, error) {
-		row, ok, err := s.rows.items.GetRow(r, sk)
-		if !ok || err != nil {
-			return nil, err
-		}
-		return []replica.Row{row}, nil
-	})
-}
-
-// decodeItemState decodes an item's row and returns its dotted version vector set.
-func decodeItemState(row replica.Row) (crdt.DVVS, error) {
-	var r itemRow
-	err := codec.Unmarshal(row.Value, &r)
-	return r.State, err
-}

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
+	"granary/core/cluster/feature"
 	"granary/core/rt"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
@@ -37,7 +38,13 @@ type Item struct {
 	Values [][]byte `json:"values,omitempty"`
 	// Lost is set, without values, if no replica can read the item.
 	Lost bool `json:"lost,omitempty"`
+	// Copy is set if replication or an import has written all values. Those may overwrite it after a restore
+	// too.
+	Copy bool `json:"copy,omitempty"`
 }
+
+// featureCopyMarks lets an export set Item.Copy. An older node would refuse to restore such an item.
+const featureCopyMarks feature.Feature = 8
 
 // compareValues orders values by their bytes, and a deletion before the empty value.
 func compareValues(a, b []byte) int {
@@ -82,9 +89,12 @@ func (h *Handler) ExportItems(r route.Request, q ItemsQuery) (out ItemsPage, err
 		return out, err
 	}
 	page, next, err := h.readItemsPage(r.Ctx, b.ID, q.Cursor)
+	marksCopies := h.Cluster.RequireFeature(featureCopyMarks) == nil
 	for _, partition := range page {
 		for _, item := range partition.Items {
-			out.Items = append(out.Items, Item{PK: partition.PK, SK: item.SortKey, Values: sortedValues(item)})
+			exported := Item{PK: partition.PK, SK: item.SortKey, Values: sortedValues(item)}
+			exported.Copy = marksCopies && item.OriginalTime == 0
+			out.Items = append(out.Items, exported)
 		}
 		if partition.Lost != "" {
 			out.Items = append(out.Items, Item{PK: partition.PK, SK: partition.Lost, Lost: true})
@@ -102,7 +112,9 @@ func (h *Handler) readItemsPage(ctx context.Context, b bucket.BucketID, cursor s
 		return nil, "", err
 	}
 	if cursor == "" {
-		h.flushIndex(ctx)
+		// The members add their newest partition keys to the index now, and not within a second. Failures are
+		// ignored: one replica of each partition key is enough, and a degraded cluster needs its backup most.
+		_, _, _ = peer.AskAll[peer.NodeRef](ctx, h.Peers, peer.Request{Action: peer.ActionFlushIndex})
 	}
 
 	page, end, err := h.Items.Export(ctx, b, from)
@@ -110,12 +122,6 @@ func (h *Handler) readItemsPage(ctx context.Context, b bucket.BucketID, cursor s
 		next = encodeCursor(end.PK, end.SK)
 	}
 	return page, next, err
-}
-
-// flushIndex asks the members to add their newest partition keys to the index now, and not within a second. It ignores
-// failures, because one replica of each partition key is enough, and a degraded cluster needs its backup most.
-func (h *Handler) flushIndex(ctx context.Context) {
-	_, _, _ = peer.AskAll[peer.NodeRef](ctx, h.Peers, peer.Request{Action: peer.ActionFlushIndex})
 }
 
 // RestoreItemsQuery says where and how to restore K2V items.
@@ -217,6 +223,7 @@ func (h *Handler) restoreItem(ctx context.Context, b *bucket.Bucket, item Item, 
 			Seen:       current.Context,
 			Value:      k2v.Value{Deleted: value == nil, Bytes: value},
 			FromBackup: true,
+			IsCopy:     item.Copy,
 		}
 		writes, size.Bytes = append(writes, w), size.Bytes+w.EstimateQuotaBytes()
 	}
