@@ -56,6 +56,23 @@ func TestApplyRevokesBeforeUnblocking(t *testing.T) {
 	}
 }
 
+// The node may refuse to enable ACLs without a confirmation, which ends the command.
+func TestApplyRevokesBeforeEnablingACLs(t *testing.T) {
+	p := settingsPlan{
+		applyPlan: &applyPlan{},
+		now:       bucketapi.Bucket{Name: "b", PublicPrefixes: []bucketapi.PublicPrefix{{Prefix: "old/"}}},
+		want:      bucketManifest{ACLs: new(true), BlockPublic: new(true), Public: &[]bucketapi.PublicPrefix{}},
+	}
+	p.planPublicAccess()
+	var steps string
+	for _, s := range p.steps {
+		steps += s.description + "\n"
+	}
+	if !regexp.MustCompile(`revoke .*old/.*\n.*block all public access\n.*enable ACLs`).MatchString(steps) {
+		t.Errorf("the steps are\n%s", steps)
+	}
+}
+
 // TestApplyRepeatsEnablingOfVersioning checks that apply completes an interrupted change, which it cannot tell from a
 // finished one.
 func TestApplyRepeatsEnablingOfVersioning(t *testing.T) {

@@ -262,8 +262,10 @@ func (p *settingsPlan) planPublicAccess() {
 			addChange(p, admin.SetPublicAccessBlock, editable, "turn off BlockPublicPolicy")
 		}
 	}
-	publicList := *cmp.Or(p.want.ACLPublicList, new(false))
-	if !publicList {
+	// Enabling ACLs can stop at a request for confirmation, for which neither a revocation nor the block may wait.
+	enablesACLs := !p.now.ACLs && *cmp.Or(p.want.ACLs, new(false))
+	grantsByACL := enablesACLs || *cmp.Or(p.want.ACLPublicList, new(false))
+	if !grantsByACL {
 		p.planACLs(unblocks && now.IgnorePublicAcls)
 	}
 
@@ -280,11 +282,11 @@ func (p *settingsPlan) planPublicAccess() {
 	}
 
 	unblock()
-	if publicList {
-		p.planACLs(false)
-	}
 	if block != now && *p.want.BlockPublic {
 		addChange(p, admin.SetPublicAccessBlock, block, "block all public access")
+	}
+	if grantsByACL {
+		p.planACLs(false)
 	}
 }
 
