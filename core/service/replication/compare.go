@@ -2,7 +2,9 @@ package replication
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -84,7 +86,7 @@ func (br *bucketReplicator) compareListings(ctx context.Context) error {
 			if err == nil && !found && !br.isRetrying(e.Key) {
 				if remote.hasLost(e, deliveredUntil) {
 					dest.noteOmitted(omittedObjects)
-					br.w.Jobs.StartCountdown(br.lossCountdown(), compareInterval)
+					br.w.Jobs.StartCountdown(br.lossCountdown(dest), compareInterval)
 				}
 				err = br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, e.Key, "")
 			}
@@ -138,8 +140,11 @@ func (l *remoteListing) hasObject(ctx context.Context, e object.ListEntry) (foun
 // again.
 const omittedObjects = "objects, which a monthly comparison sends again"
 
-// lossCountdown returns the name of the countdown that carries omittedObjects across a restart.
-func (br *bucketReplicator) lossCountdown() string { return "replica loss/" + br.id.String() }
+// lossCountdown returns the name of the countdown that carries a destination's omittedObjects across a restart.
+func (br *bucketReplicator) lossCountdown(dest *destination) string {
+	sum := sha256.Sum256([]byte(dest.target.String()))
+	return fmt.Sprintf("replica loss/%s/%x", br.id, sum[:8])
+}
 
 // hasLost reports whether the listing lacks the key at its position, although that was written early enough to have
 // been delivered.

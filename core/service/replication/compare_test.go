@@ -9,6 +9,7 @@ import (
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
+	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/sim/sched"
 )
@@ -70,5 +71,16 @@ func TestLossDespiteFailedRead(t *testing.T) {
 		if got := l.hasLost(object.ListEntry{Key: "a", Modified: time.Unix(1, 0)}, time.Unix(2, 0)); got != want {
 			t.Errorf("after %v, the object counts as lost: %v", readErr, got)
 		}
+	}
+}
+
+// A destination that is set while the node is down must not inherit the warning about its predecessor.
+func TestLossConcernsOneDestination(t *testing.T) {
+	countdownOf := func(name, key string) string {
+		target := bucket.ReplicationTarget{Bucket: name, Key: key}
+		return new(bucketReplicator).lossCountdown(&destination{target: target})
+	}
+	if old := countdownOf("old", "a"); old == countdownOf("new", "a") || old != countdownOf("old", "b") {
+		t.Errorf("the name %q must depend on the destination, and not on its credentials", old)
 	}
 }

@@ -165,9 +165,9 @@ func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Buck
 		dest.observations, dest.Traits = old.observations, old.Traits
 		dest.Traits.NoTags.Store(false) // a provider may add them
 	} else if old != nil {
-		br.w.Jobs.StopCountdown(br.lossCountdown())
+		br.w.Jobs.StopCountdown(br.lossCountdown(old))
 	}
-	if _, hasLost := br.w.Jobs.ReadCountdown(br.lossCountdown()); hasLost {
+	if _, hasLost := br.w.Jobs.ReadCountdown(br.lossCountdown(dest)); hasLost {
 		dest.noteOmitted(omittedObjects)
 	}
 
