@@ -35,10 +35,14 @@ func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 	}
 	c.mustRun("import", "first", "moved")
 	writeFiles(c.T, c.dir, map[string]string{"later/z": "1"})
+	laterDate := fakeVersion{day: 2}.date()
+	if err := os.Chtimes(filepath.Join(c.dir, "later/z"), laterDate, laterDate); err != nil {
+		c.Fatal(err)
+	}
 	c.mustRun("import", "later", "moved", "--apply-rules") // it has finished, with a later watermark
 	c.expectDeletion("z", "")
 	writeFiles(c.T, c.dir, map[string]string{"first/new": "1"})
-	newDate := fakeVersion{day: 2}.date()
+	newDate := fakeVersion{day: 3}.date()
 	if err := os.Chtimes(filepath.Join(c.dir, "first/new"), newDate, newDate); err != nil {
 		c.Fatal(err)
 	}
@@ -51,7 +55,32 @@ func testImportOfMovedDirectory(c importCase, _ *fakeSource) {
 		c.Errorf("exit %d: %s", code, text)
 	}
 	c.mustRun("import", "unrelated", "moved")
-	c.expectVersions("b:1@1 c:1@1 new:1@2")
+	c.expectVersions("b:1@1 c:1@1 new:1@3")
+}
+
+// A deletion holds even if no copy is left from the path that has imported the key.
+func testImportOfDirectoryMovedTwice(c importCase, _ *fakeSource) {
+	addFile := func(file string, day int) {
+		writeFiles(c.T, c.dir, map[string]string{file: "1"})
+		date := fakeVersion{day: day}.date()
+		if err := os.Chtimes(filepath.Join(c.dir, file), date, date); err != nil {
+			c.Fatal(err)
+		}
+	}
+	addFile("first/a", 1)
+	c.mustRun("import", "first", "twice")
+	addFile("second/a", 1)
+	addFile("second/b", 2)
+	c.mustRun("import", "second", "twice")
+	c.expectDeletion("b", "")
+	if err := os.Rename(filepath.Join(c.dir, "second"), filepath.Join(c.dir, "third")); err != nil {
+		c.Fatal(err)
+	}
+	code, text := startGranary(c.T, c.dir, "import", "third", "twice").awaitExit()
+	if code != 1 || !strings.Contains(text, "twice/b: absent here") {
+		c.Errorf("exit %d: %s", code, text)
+	}
+	c.expectVersions("a:1@1")
 }
 
 // The copies from another store's bucket of the same name have not left this source.
@@ -65,6 +94,17 @@ func testImportMergesNamesakes(c importCase, f *fakeSource) {
 	c.expectImport(0, "all found")
 	c.expectImport(0, "all found", "--apply-rules", "--prune", "--yes")
 	c.expectVersions("first:1@1 second:1@2")
+
+	// The watermark and the state that both share hide no missing key from the receipt.
+	f.update(func() {
+		f.versions = []fakeVersion{{key: "new", content: "1", day: 3, latest: true},
+			{key: "old", content: "1", day: 1, latest: true}}
+	})
+	third := httptest.NewServer(f)
+	defer third.Close()
+	c.url = third.URL
+	c.expectImport(1, "all but 2 keys")
+	c.expectImport(1, "all but 1 key.*merged/old: absent here", "--reopen")
 }
 
 // A copy is replaced neither from another store's bucket of the same name, nor after a client has tagged it.

@@ -201,6 +201,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"rewritten":     testImportCopiesRewrittenKey,
 		"merged":        testImportMergesNamesakes,
 		"moved":         testImportOfMovedDirectory,
+		"twice":         testImportOfDirectoryMovedTwice,
 		"namesake":      testImportKeepsCopyOfNamesake,
 		"unmarked":      testImportKeepsUnmarkedCopy,
 		"retyped":       testImportChangedHeaders,

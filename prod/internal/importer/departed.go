@@ -26,6 +26,8 @@ type Departure struct {
 
 	// remove returns a permanent error if the departure no longer qualifies. It is needed only if Kept is empty.
 	remove func(context.Context) error
+	// doubtfulWriter, if not empty, is the writerID of another address, which may be that of another store.
+	doubtfulWriter string
 }
 
 const (
@@ -83,7 +85,7 @@ func (t *BucketTask) findDepartedObject(ctx context.Context, p keyVersions) (d *
 	// A copy without a mark is recognized by its date alone, which is enough to name it.
 	date, dateErr := http.ParseTime(h.Get(s3client.HeaderModified))
 	mark := h.Get(importstate.HeaderMark)
-	isMarked := t.isOwnWriter(t.writerOf(h))
+	isMarked := strings.HasPrefix(mark, t.markPrefix())
 	mayBeCopy := dateErr == nil && mark == "" && h.Get(s3client.HeaderDateRestored) == "" &&
 		t.objectWatermark.covers(date)
 	if !isMarked && !mayBeCopy && !t.isFailback {
@@ -100,6 +102,9 @@ func (t *BucketTask) findDepartedObject(ctx context.Context, p keyVersions) (d *
 
 	d = &Departure{Kind: "object", Name: key}
 	d.remove = func(ctx context.Context) error { return t.removeDepartedObject(ctx, p) }
+	if isMarked && !strings.HasPrefix(mark, t.writerID()) && !t.isSoleSource() && !t.isFailback {
+		d.doubtfulWriter = t.writerOf(h)
+	}
 	isUnchanged, err := t.isUnchangedCopy(ctx, key, "", h)
 	if t.isFailback && !isMarked {
 		d.Kept = keptOriginal

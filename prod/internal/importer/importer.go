@@ -164,7 +164,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m := &tasks[n]
 		m.job = i.job
 		m.compared = map[string]bool{}
-		m.tally = tally{writers: map[string]bool{}}
+		m.tally = tally{}
 		m.report = Report{Bucket: m.To.Name}
 		m.unreadable, m.unverified = new(sync.Map), new(sync.Map)
 		m.versioningSent = ""
@@ -247,8 +247,8 @@ func (i *Importer) measureWork(ctx context.Context, tasks []BucketTask) (objects
 			if d < 0 || p.from[s].IsDeleteMarker() {
 				continue
 			}
-			if m.remote != nil && !m.isSoleSource() && keptDate(&p.from[s]).Equal(keptDate(&p.to[d])) {
-				i.noteWriter(ctx, m, &p.to[d])
+			if keptDate(&p.from[s]).Equal(keptDate(&p.to[d])) {
+				i.updateTally(m, func(t *tally) { t.hasDatedCopy = true })
 			}
 			if !i.skips(propertyReadback) {
 				costSeen.Add(p.from[s].Size + objectOverhead)
@@ -267,6 +267,9 @@ func (i *Importer) finishBuckets(ctx context.Context, tasks []BucketTask) ([]Rep
 		err := i.importExtraKeys(ctx, &tasks[n])
 		if err == nil {
 			err = i.endCopies(ctx, &tasks[n])
+		}
+		if err == nil {
+			err = i.dropDeparturesOfNamesakes(ctx, &tasks[n])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	s3client "granary/core/s3/client"
 	"granary/core/s3/importstate"
 )
 
@@ -57,7 +56,7 @@ func (t *BucketTask) hasNewAddress() bool {
 func (t *BucketTask) stageWriter() {
 	writer := severalWriters
 	isFirstRun := !t.isRepetition && !t.hasOtherSources() && !t.tally.hasOtherObjects
-	hasMoved := t.hasNewAddress() && (len(t.tally.writers) > 0 || !t.tally.hasOtherObjects)
+	hasMoved := t.hasNewAddress() && (t.tally.hasDatedCopy || !t.tally.hasOtherObjects)
 	if isFirstRun || hasMoved || t.isSoleSource() {
 		writer = t.writerID()
 	}
@@ -70,56 +69,80 @@ func (t *BucketTask) writerOf(h http.Header) string {
 	return mark[:min(len(mark), len(t.writerID()))]
 }
 
-// noteWriter records who has written a destination version that has the size and date of a source version. That writer
-// is the source itself, perhaps at an earlier address or path.
-func (i *Importer) noteWriter(ctx context.Context, m *BucketTask, v *s3client.Version) {
-	h, _, _ := m.To.Head(ctx, v.Key, v.VersionId) // after an error, the writer is unknown, as it is without a mark
-	i.updateTally(m, func(t *tally) { t.writers[m.writerOf(h)] = true })
-}
-
-// isOwnWriter reports whether a writerID is that of the task's source, at this or an earlier address.
-func (t *BucketTask) isOwnWriter(writer string) bool {
-	isEarlierAddress := strings.HasPrefix(writer, t.markPrefix()) && (t.isSoleSource() || t.tally.writers[writer])
-	return writer == t.writerID() || isEarlierAddress
-}
-
-// inheritState gives a directory the tags that it had under an earlier path, so that deleted keys stay away. That path
-// is recognized by the marks on the copies of its files, or else by their dates. A coincidence only makes the receipt
-// ask for a flag, because the copies keep the marks of the earlier path.
-func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
-	if len(m.tags) == 0 {
-		return nil
-	}
-	var copyDate time.Time // the earliest date of a file that has a copy
-	err := i.forEachKey(ctx, []BucketTask{*m}, func(ctx context.Context, _ *BucketTask, p keyVersions) error {
+// findWriters returns who has written the copies that have the size and date of their originals, and the earliest of
+// those dates. Each such writer is the source itself, perhaps at an earlier address or path, or "" if it is unknown.
+//
+// Cost: both listings, and one request per copy.
+func (i *Importer) findWriters(ctx context.Context, m *BucketTask) (writers map[string]bool, earliest time.Time,
+	err error) {
+	writers = map[string]bool{}
+	err = i.forEachKey(ctx, []BucketTask{*m}, func(ctx context.Context, _ *BucketTask, p keyVersions) error {
 		isPair := len(p.from) > 0 && len(p.to) > 0
 		if !isPair || p.to[0].Size != p.from[0].Size || !keptDate(&p.to[0]).Equal(keptDate(&p.from[0])) {
 			return nil
 		}
-		i.noteWriter(ctx, m, &p.to[0])
+		h, _, _ := m.To.Head(ctx, p.key, p.to[0].VersionId) // after an error, the writer is unknown
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		if date := p.from[0].LastModified; copyDate.IsZero() || date.Before(copyDate) {
-			copyDate = date
+		writers[m.writerOf(h)] = true
+		if date := p.from[0].LastModified; earliest.IsZero() || date.Before(earliest) {
+			earliest = date
 		}
 		return nil
 	})
+	return writers, earliest, err
+}
+
+// dropDeparturesOfNamesakes removes the copies from another store's bucket of the same name from the departures.
+func (i *Importer) dropDeparturesOfNamesakes(ctx context.Context, m *BucketTask) error {
+	if !slices.ContainsFunc(m.report.Departed, func(d Departure) bool { return d.doubtfulWriter != "" }) {
+		return nil
+	}
+	writers, _, err := i.findWriters(ctx, m)
+	m.report.Departed = slices.DeleteFunc(m.report.Departed, func(d Departure) bool {
+		return d.doubtfulWriter != "" && !writers[d.doubtfulWriter]
+	})
+	return err
+}
+
+// inheritState keeps deleted keys away from a directory that has been imported under an earlier path. That path is
+// recognized by the marks on the copies of its files, or else by their dates. A coincidence only makes the receipt ask
+// for a flag, because the copies keep the marks of the earlier path.
+//
+// Any other source may be a further path, all of whose copies have been deleted. The directory therefore gets the
+// bucket's latest watermark, and counts as stopped if any import is.
+func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
+	if len(m.tags) == 0 {
+		return nil
+	}
+	writers, copyDate, err := i.findWriters(ctx, m)
 
 	var earlier string
-	var latest time.Time
+	var earlierDate, latest time.Time
 	for _, name := range slices.Sorted(maps.Keys(m.tags)) {
 		date, dateErr := time.Parse(time.RFC3339Nano, m.tags[name])
+		if dateErr != nil || strings.HasSuffix(name, suffixItems) {
+			continue
+		}
 		coversCopy := !copyDate.IsZero() && !copyDate.Truncate(time.Second).After(date)
 		writer := strings.TrimPrefix(name, importstate.TagPrefix) + "." + fingerprint("") // if it is a directory
-		mayBeWriter := m.tally.writers[writer] || (m.tally.writers[""] && coversCopy)
-		if dateErr == nil && date.After(latest) && mayBeWriter && !strings.HasSuffix(name, suffixItems) {
-			earlier, latest = name, date
+		mayBeWriter := writers[writer] || (writers[""] && coversCopy)
+		if mayBeWriter && date.After(earlierDate) {
+			earlier, earlierDate = name, date
+		}
+		if date.After(latest) {
+			latest = date
 		}
 	}
-	if earlier != "" {
-		for _, suffix := range []string{"", suffixState} {
-			m.stageTag(m.objectWatermark.tag+suffix, m.tags[earlier+suffix])
-		}
+	if earlier == "" {
+		return err
 	}
+
+	state := m.tags[earlier+suffixState]
+	if slices.Contains(slices.Collect(maps.Values(m.tags)), importstate.Stopped) {
+		state = importstate.Stopped
+	}
+	m.stageTag(m.objectWatermark.tag, latest.Format(time.RFC3339Nano))
+	m.stageTag(m.objectWatermark.tag+suffixState, state)
 	return err
 }

@@ -160,8 +160,8 @@ type tally struct {
 	eventHolds     bool // a version in the source has an event hold
 	// hasOtherObjects is set if the first pass has found an object that is no copy of the source's.
 	hasOtherObjects bool
-	// writers has the results of noteWriter. The passes after the first only read it.
-	writers map[string]bool
+	// hasDatedCopy is set if it has found a copy with the date of its original.
+	hasDatedCopy bool
 }
 
 func (t *tally) addLostClass(class string) {
