@@ -1,9 +1,11 @@
 package bucketapi
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"granary/core/api/admin/route"
+	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
@@ -29,7 +31,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.Aliases, _ = h.Buckets.Names().Aliases(b.ID) // the store has just returned the bucket
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
-	h.describeStorageClass(&b, &out)
+	out.StorageClass, out.ErasureCoding = cmp.Or(b.StorageClass, lifecycle.ClassStandard), h.CodeEnabled()
 	out.ACLs, out.PublicList = b.Ownership.EnablesACLs(), b.PublicRead && b.HonorsPublicACLs()
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
 	out.OwnerName, out.Versioning = h.Keys.KeyName(b.Owner), VersioningNames[b.Versioning]
@@ -39,8 +41,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	out.PublicAccess = b.DescribeAccess(nil)
 	h.describePrefixGrants(&b, &out)
 	if b.Replication != nil {
-		to := ReplicationTargetOf(b.Replication)
-		out.Replication = &to
+		out.Replication = new(ReplicationTargetOf(b.Replication))
 	}
 
 	out.TrashDays = TrashDaysOf(&b)
@@ -124,15 +125,10 @@ func (h *Handler) TransferBucket(r route.Request, in TransferBucketRequest) (Buc
 
 // SetCORS serves PUT /v1/buckets/{name}/cors.
 func (h *Handler) SetCORS(r route.Request, in CORS) (Bucket, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
-	if err := h.Buckets.SetCORS(r.Ctx, b, in.Rules); err != nil {
-		return Bucket{}, err
-	}
-	b.CORS = in.Rules
-	return h.bucketOf(b), nil
+	return h.replaceSetting(r, func(b *bucket.Bucket) error {
+		b.CORS = in.Rules
+		return h.Buckets.SetCORS(r.Ctx, *b, in.Rules)
+	})
 }
 
 // SetConsistency serves PUT /v1/buckets/{name}/consistency.
@@ -141,15 +137,10 @@ func (h *Handler) SetConsistency(r route.Request, in SetConsistencyRequest) (Buc
 	if err != nil {
 		return Bucket{}, err
 	}
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
-	if err := h.Buckets.SetConsistency(r.Ctx, b, level); err != nil {
-		return Bucket{}, err
-	}
-	b.Consistency, b.HasDefaultConsistency = level, false
-	return h.bucketOf(b), nil
+	return h.replaceSetting(r, func(b *bucket.Bucket) error {
+		b.Consistency, b.HasDefaultConsistency = level, false
+		return h.Buckets.SetConsistency(r.Ctx, *b, level)
+	})
 }
 
 // GrantPermissions serves POST /v1/buckets/{name}/allow.

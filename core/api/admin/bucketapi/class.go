@@ -1,12 +1,10 @@
 package bucketapi
 
 import (
-	"cmp"
 	"net/http"
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 )
 
@@ -22,12 +20,6 @@ func (h *Handler) SetStorageClass(r route.Request, in SetStorageClassRequest) (B
 		b.StorageClass = in.Class
 		return h.Buckets.SetStorageClass(r.Ctx, *b, in.Class)
 	})
-}
-
-// describeStorageClass fills in a bucket's default storage class, and the code that applies to the coded classes.
-func (h *Handler) describeStorageClass(b *bucket.Bucket, out *Bucket) {
-	out.StorageClass = cmp.Or(b.StorageClass, lifecycle.ClassStandard)
-	out.ErasureCoding = h.CodeEnabled()
 }
 
 // RunLifecycle asks the node that is responsible for a bucket to apply its lifecycle rules now.

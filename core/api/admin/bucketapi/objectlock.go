@@ -16,15 +16,10 @@ func (h *Handler) SetMaxRetention(r route.Request, in lockapi.SetMaxRetentionReq
 	if in.Days == nil {
 		return Bucket{}, route.BadRequest("no max_retention_days given")
 	}
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
-	if err := h.Buckets.SetMaxRetention(r.Ctx, b, *in.Days); err != nil {
-		return Bucket{}, err
-	}
-	b.MaxRetentionDays = *in.Days
-	return h.bucketOf(b), nil
+	return h.replaceSetting(r, func(b *bucket.Bucket) error {
+		b.MaxRetentionDays = *in.Days
+		return h.Buckets.SetMaxRetention(r.Ctx, *b, *in.Days)
+	})
 }
 
 // Retention is the default retention of a bucket with object lock.

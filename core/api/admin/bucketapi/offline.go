@@ -25,13 +25,9 @@ func (h *Handler) SetOfflineReads(r route.Request, in OfflineReads) (Bucket, err
 	if in.MaxAgeSeconds < 0 || in.MaxAgeSeconds > int64(bucket.OfflineAgeMax/time.Second) {
 		return Bucket{}, route.BadRequest("the maximum age must be between 1 minute and 365 days")
 	}
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
-	b.OfflineReads = bucket.OfflineReads{MaxAge: time.Duration(in.MaxAgeSeconds) * time.Second, Listings: in.Listings}
-	if err := h.Buckets.SetOfflineReads(r.Ctx, b, b.OfflineReads); err != nil {
-		return Bucket{}, err
-	}
-	return h.bucketOf(b), nil
+	return h.replaceSetting(r, func(b *bucket.Bucket) error {
+		maxAge := time.Duration(in.MaxAgeSeconds) * time.Second
+		b.OfflineReads = bucket.OfflineReads{MaxAge: maxAge, Listings: in.Listings}
+		return h.Buckets.SetOfflineReads(r.Ctx, *b, b.OfflineReads)
+	})
 }

@@ -42,6 +42,18 @@ func (h *Handler) changeBucket(r route.Request, change func(route.Request, *buck
 	return h.bucketOf(changed), nil
 }
 
+// replaceSetting is like changeBucket for a change that depends on nothing that it reads, and so holds no lock.
+func (h *Handler) replaceSetting(r route.Request, replace func(*bucket.Bucket) error) (Bucket, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return Bucket{}, err
+	}
+	if err := replace(&b); err != nil {
+		return Bucket{}, err
+	}
+	return h.bucketOf(b), nil
+}
+
 // errNoSuchRule returns the error for a request to remove a part of a setting that the bucket does not have.
 func errNoSuchRule(b *bucket.Bucket, format string, args ...any) *route.Error {
 	return &route.Error{
