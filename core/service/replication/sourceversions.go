@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strings"
 
@@ -70,12 +71,7 @@ func (l *sourceVersionList) readPage(ctx context.Context) error {
 
 // readAll reads the remaining pages.
 func (l *sourceVersionList) readAll(ctx context.Context) error {
-	for !l.complete {
-		if err := l.readPage(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+	return l.readWrittenSince(ctx, math.MinInt64)
 }
 
 // readWrittenSince reads pages until it has all versions that were written at or after a time in Unix seconds.

@@ -153,8 +153,7 @@ type Importer struct {
 // New returns an Importer limited to rate bytes per second. Zero means unlimited.
 func New(env rt.Env, rate int64) *Importer {
 	spec := job.Spec{Name: "import", Unit: "objects", CanThrottle: true, Speed: rate}
-	i := &Importer{env: env, job: job.NewRegistry(env).NewJob(spec), errorsByKey: map[string]string{}}
-	return i
+	return &Importer{env: env, job: job.NewRegistry(env).NewJob(spec), errorsByKey: map[string]string{}}
 }
 
 // Run copies all missing objects and then compares both sides. After an error, calling Run again continues
@@ -179,10 +178,8 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	}
 
 	// Read-through does not serve K2V items, so they must be complete before clients arrive.
-	for n := range tasks {
-		if err := i.importItems(ctx, &tasks[n]); err != nil {
-			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
-		}
+	if err := forEachTask(ctx, tasks, i.importItems); err != nil {
+		return nil, err
 	}
 
 	for n := range tasks {
@@ -204,10 +201,8 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	if err != nil {
 		return nil, err
 	}
-	for n := range tasks {
-		if err := i.prepareCopies(ctx, &tasks[n]); err != nil {
-			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
-		}
+	if err := forEachTask(ctx, tasks, i.prepareCopies); err != nil {
+		return nil, err
 	}
 
 	i.beginPhase("copying", cost)
@@ -226,6 +221,18 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	}
 
 	return i.finishBuckets(ctx, tasks)
+}
+
+// forEachTask takes the steps for one task after the other. It stops at the first error, which names the bucket.
+func forEachTask(ctx context.Context, tasks []BucketTask, steps ...func(context.Context, *BucketTask) error) error {
+	for n := range tasks {
+		for _, step := range steps {
+			if err := step(ctx, &tasks[n]); err != nil {
+				return fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // measureWork makes the first pass, which copies nothing. It counts the source's versions and the bytes to transfer.
@@ -263,17 +270,8 @@ func (i *Importer) measureWork(ctx context.Context, tasks []BucketTask) (objects
 
 // finishBuckets takes the steps that follow the comparison of the listings, and returns the receipts.
 func (i *Importer) finishBuckets(ctx context.Context, tasks []BucketTask) ([]Report, error) {
-	for n := range tasks {
-		err := i.importExtraKeys(ctx, &tasks[n])
-		if err == nil {
-			err = i.endCopies(ctx, &tasks[n])
-		}
-		if err == nil {
-			err = i.dropDeparturesOfNamesakes(ctx, &tasks[n])
-		}
-		if err != nil {
-			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
-		}
+	if err := forEachTask(ctx, tasks, i.importExtraKeys, i.endCopies, i.dropDeparturesOfNamesakes); err != nil {
+		return nil, err
 	}
 
 	if len(tasks) > 0 && tasks[0].garage != nil && !i.skips(propertyKeys) {

@@ -28,21 +28,13 @@ func (b *Bucket) Head(ctx context.Context, key, id string) (http.Header, int64, 
 }
 
 // Tags returns the tags of a version.
-func (b *Bucket) Tags(ctx context.Context, key, id string) (tags tagging.Set, err error) {
-	err = b.readSubresource(ctx, key, id, func(key, id string) (err error) {
-		tags, err = b.Bucket.Tags(ctx, key, id)
-		return err
-	})
-	return tags, err
+func (b *Bucket) Tags(ctx context.Context, key, id string) (tagging.Set, error) {
+	return readSubresource(ctx, b, key, id, b.Bucket.Tags)
 }
 
 // ReadLock returns the retention and the legal hold of a version.
-func (b *Bucket) ReadLock(ctx context.Context, key, id string) (lock s3client.VersionLock, err error) {
-	err = b.readSubresource(ctx, key, id, func(key, id string) (err error) {
-		lock, err = b.Bucket.ReadLock(ctx, key, id)
-		return err
-	})
-	return lock, err
+func (b *Bucket) ReadLock(ctx context.Context, key, id string) (s3client.VersionLock, error) {
+	return readSubresource(ctx, b, key, id, b.Bucket.ReadLock)
 }
 
 // withPrefix returns a copy of a version that has its full key.

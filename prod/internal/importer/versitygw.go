@@ -53,23 +53,22 @@ func (b *Bucket) headVersion(ctx context.Context, v *s3client.Version) (http.Hea
 
 // readSubresource calls read with the full key and the ID of a version. versitygw does not find the tags or the lock of
 // a current null version by its ID, so these are then read without one.
-func (b *Bucket) readSubresource(ctx context.Context, key, id string, read func(key, id string) error) error {
+func readSubresource[T any](ctx context.Context, b *Bucket, key, id string,
+	read func(ctx context.Context, key, id string) (T, error)) (T, error) {
 	key = b.Prefix + key
-	errWithID := read(key, id)
+	value, errWithID := read(ctx, key, id)
 	if id != nullVersion || !s3client.IsNotFound(errWithID) {
-		return errWithID
+		return value, errWithID
 	}
-	if err := read(key, ""); err != nil {
-		return err
+	value, err := read(ctx, key, "")
+	if err != nil {
+		return value, err
 	}
 
 	// The null version may really be gone, and the result then describes another one.
 	h, _, err := b.Bucket.Head(ctx, key, "")
-	if err != nil {
-		return err
+	if err == nil && cmp.Or(h.Get("X-Amz-Version-Id"), nullVersion) != nullVersion {
+		return value, errWithID
 	}
-	if cmp.Or(h.Get("X-Amz-Version-Id"), nullVersion) != nullVersion {
-		return errWithID
-	}
-	return nil
+	return value, err
 }
