@@ -1,8 +1,6 @@
 package accesscmd
 
 import (
-	"cmp"
-
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/prod/internal/cli/internal/app"
@@ -32,7 +30,7 @@ func (tokenListCmd) Run(a *app.App) error {
 		t := a.NewTable("TOKEN", "SCOPE", "CREATED", "EXPIRES", "OWNER")
 		for _, token := range list {
 			t.AddRow(token.Name, token.Scope, display.Time(token.Created), display.FormatExpiry(token.Expires),
-				cmp.Or(token.Owner, "-"))
+				token.Owner)
 		}
 		t.Flush("no tokens; create one with granary token create NAME --scope SCOPE")
 	})

@@ -8,17 +8,6 @@ import (
 	"granary/prod/internal/config"
 )
 
-func parseSetFlags(sets []string) (list []config.FlagSetting, err error) {
-	for _, s := range sets {
-		key, value, ok := strings.Cut(s, "=")
-		if !ok {
-			return nil, fmt.Errorf("--set %s: expected section.key=value", key)
-		}
-		list = append(list, config.FlagSetting{Key: key, Value: value})
-	}
-	return list, nil
-}
-
 // GlobalFlags are the flags that every command accepts.
 type GlobalFlags struct {
 	Data   string `short:"d" placeholder:"DIR" help:"Data directory (default: ./granary-data)."`
@@ -63,8 +52,14 @@ func (c ConfigFlags) Overrides() ([]config.FlagSetting, error) {
 	if c.AllowHTTP {
 		list = append(list, config.FlagSetting{Key: "s3.allow_http", Value: "true", Flag: "--allow-http"})
 	}
-	sets, err := parseSetFlags(c.Set)
-	return append(list, sets...), err
+	for _, s := range c.Set {
+		key, value, ok := strings.Cut(s, "=")
+		if !ok {
+			return nil, fmt.Errorf("--set %s: expected section.key=value", key)
+		}
+		list = append(list, config.FlagSetting{Key: key, Value: value})
+	}
+	return list, nil
 }
 
 // CheckNoServerFlags rejects configuration flags that cannot take effect on an already running server, which

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
@@ -224,9 +223,9 @@ func (c bucketLifecycleCmd) previewExpiration(a *app.App) error {
 
 	return a.PrintResult(all, func() {
 		t := a.NewTable("WOULD EXPIRE TODAY", "AMOUNT")
-		t.AddRow("objects", strconv.FormatInt(all.Objects, 10))
-		t.AddRow("noncurrent versions and delete markers", strconv.FormatInt(all.Versions, 10))
-		t.AddRow("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
+		t.AddRow("objects", all.Objects)
+		t.AddRow("noncurrent versions and delete markers", all.Versions)
+		t.AddRow("incomplete multipart uploads", all.Uploads)
 		t.AddRow("space freed", display.Size(all.Bytes))
 		t.Flush("")
 		if all.Transitions > 0 {

@@ -1,7 +1,6 @@
 package monitorcmd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -70,7 +69,7 @@ func (alertListCmd) Run(a *app.App) error {
 			if d.Pending > 0 {
 				pending = fmt.Sprintf("%d, for %v", d.Pending, time.Duration(d.PendingSeconds)*time.Second)
 			}
-			t.AddRow(d.Name, d.Service, pending, cmp.Or(d.Error, "-"))
+			t.AddRow(d.Name, d.Service, pending, d.Error)
 		}
 		t.Flush(noAlertDestinations)
 	})

@@ -26,14 +26,8 @@ func isIdle(j monitorapi.Job) bool {
 
 // printJobs prints the busy jobs before the idle ones, and otherwise keeps their order.
 func printJobs(a *app.App, list []monitorapi.Job) {
-	var busy, idle []monitorapi.Job
-	for _, j := range list {
-		if isIdle(j) {
-			idle = append(idle, j)
-		} else {
-			busy = append(busy, j)
-		}
-	}
+	busy := slices.DeleteFunc(slices.Clone(list), isIdle)
+	idle := slices.DeleteFunc(slices.Clone(list), func(j monitorapi.Job) bool { return !isIdle(j) })
 
 	t := a.NewTable("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
 	for _, j := range slices.Concat(busy, idle) {

@@ -1,7 +1,6 @@
 package peoplecmd
 
 import (
-	"cmp"
 	"errors"
 
 	"granary/core/api/admin"
@@ -86,7 +85,7 @@ func (providerListCmd) Run(a *app.App) error {
 			if p.JWKS != "" {
 				keys = "fixed"
 			}
-			t.AddRow(p.Name, p.Issuer, cmp.Or(p.ClientID, "-"), cmp.Or(p.Audience, "-"), keys)
+			t.AddRow(p.Name, p.Issuer, p.ClientID, p.Audience, keys)
 		}
 		t.Flush("no providers; add one with granary provider add")
 	})

@@ -57,11 +57,7 @@ func (c shareCreateCmd) Run(a *app.App) (err error) {
 		needs += " and its password"
 	}
 
-	var l peopleapi.ShareLink
-	if err := app.Call(a, admin.CreateShareLink, in, &l); err != nil {
-		return err
-	}
-	return a.PrintResult(l, func() {
+	return app.CallAndPrint(a, admin.CreateShareLink, in, func(l peopleapi.ShareLink) {
 		a.Printf("%s\n\nAnybody with %s can %s %s/%s until %s.\nTo revoke it: granary share delete %s\n", l.URL, needs,
 			map[bool]string{false: "read", true: "upload to"}[l.Upload], l.Bucket, l.Prefix,
 			display.Time(l.Expires), l.ID)
@@ -80,7 +76,7 @@ func (shareListCmd) Run(a *app.App) error {
 				access = "none (" + l.InactiveReason + ")"
 			}
 			t.AddRow(l.ID, l.Bucket+"/"+l.Prefix, access, l.Owner,
-				display.Time(l.Expires), map[bool]string{false: "no", true: "yes"}[l.HasPassword])
+				display.Time(l.Expires), display.YesNo(l.HasPassword))
 		}
 		t.Flush("no share links; create one with granary share create BUCKET/FOLDER --expires 7d")
 	})
