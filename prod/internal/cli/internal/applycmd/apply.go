@@ -149,6 +149,7 @@ func newPlan(a *app.App, file string, d applyManifest, state clusterState, o pla
 	p.resolveOwners(d, state.keys)
 	p.freeAliases(d, state.buckets)
 	p.planBuckets(d, state.buckets)
+	p.steps = append(p.steps, p.lastSteps...)
 	return p
 }
 
@@ -176,6 +177,8 @@ type applyPlan struct {
 	newIDs       map[string]string // the chosen IDs of the keys, users, groups and roles to create, by section
 	steps        []applyStep
 	problems     []string
+	// lastSteps enable ACLs. The node may refuse that without a confirmation, for which no revocation may wait.
+	lastSteps []applyStep
 }
 
 type applyStep struct {

@@ -58,17 +58,24 @@ func TestApplyRevokesBeforeUnblocking(t *testing.T) {
 
 // The node may refuse to enable ACLs without a confirmation, which ends the command.
 func TestApplyRevokesBeforeEnablingACLs(t *testing.T) {
-	p := settingsPlan{
-		applyPlan: &applyPlan{},
-		now:       bucketapi.Bucket{Name: "b", PublicPrefixes: []bucketapi.PublicPrefix{{Prefix: "old/"}}},
-		want:      bucketManifest{ACLs: new(true), BlockPublic: new(true), Public: &[]bucketapi.PublicPrefix{}},
+	state := clusterState{keys: []accessapi.Key{{ID: "k"}}}
+	d := applyManifest{Buckets: map[string]bucketManifest{}}
+	for _, name := range []string{"first", "second"} {
+		public := []bucketapi.PublicPrefix{{Prefix: "old/"}}
+		state.buckets = append(state.buckets, bucketapi.Bucket{Name: name, Owner: "k", PublicPrefixes: public})
+		d.Buckets[name] = bucketManifest{
+			Owner:       "k",
+			ACLs:        new(name == "first"),
+			BlockPublic: new(true),
+			Public:      &[]bucketapi.PublicPrefix{},
+		}
 	}
-	p.planPublicAccess()
 	var steps string
-	for _, s := range p.steps {
+	for _, s := range newPlan(nil, "f.toml", d, state, planOptions{}).steps {
 		steps += s.description + "\n"
 	}
-	if !regexp.MustCompile(`revoke .*old/.*\n.*block all public access\n.*enable ACLs`).MatchString(steps) {
+	const want = `(?s)first: revoke .*first: block .*second: revoke .*second: block .*first: enable ACLs`
+	if !regexp.MustCompile(want).MatchString(steps) {
 		t.Errorf("the steps are\n%s", steps)
 	}
 }

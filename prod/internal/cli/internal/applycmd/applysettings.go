@@ -262,10 +262,8 @@ func (p *settingsPlan) planPublicAccess() {
 			addChange(p, admin.SetPublicAccessBlock, editable, "turn off BlockPublicPolicy")
 		}
 	}
-	// Enabling ACLs can stop at a request for confirmation, for which neither a revocation nor the block may wait.
-	enablesACLs := !p.now.ACLs && *cmp.Or(p.want.ACLs, new(false))
-	grantsByACL := enablesACLs || *cmp.Or(p.want.ACLPublicList, new(false))
-	if !grantsByACL {
+	publicList := *cmp.Or(p.want.ACLPublicList, new(false))
+	if !publicList {
 		p.planACLs(unblocks && now.IgnorePublicAcls)
 	}
 
@@ -282,11 +280,11 @@ func (p *settingsPlan) planPublicAccess() {
 	}
 
 	unblock()
+	if publicList {
+		p.planACLs(false)
+	}
 	if block != now && *p.want.BlockPublic {
 		addChange(p, admin.SetPublicAccessBlock, block, "block all public access")
-	}
-	if grantsByACL {
-		p.planACLs(false)
 	}
 }
 
@@ -301,6 +299,9 @@ func (p *settingsPlan) planACLs(hidden bool) {
 		addChange(p, admin.SetACLs, bucketapi.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
 			"listings", display.Choose(acls, "enable", "disable"),
 			display.Choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
+		if n := len(p.steps) - 1; acls && !p.now.ACLs {
+			p.steps, p.lastSteps = p.steps[:n], append(p.lastSteps, p.steps[n])
+		}
 	}
 }
 
