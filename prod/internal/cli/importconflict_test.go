@@ -107,6 +107,21 @@ func testImportMergesNamesakes(c importCase, f *fakeSource) {
 	c.expectImport(1, "all but 1 key.*merged/old: absent here", "--reopen")
 }
 
+// In a bucket with several sources, a store is recognized at a new address by the copies of what it still has.
+func testImportNamesDepartureAtNewAddress(c importCase, f *fakeSource) {
+	for _, key := range []string{"kept", "left"} {
+		f.versions = append(f.versions, fakeVersion{key: key, content: "1", day: 1, latest: true})
+	}
+	c.expectImport(0, "all found")
+	writeFiles(c.T, c.dir, map[string]string{"further/file": "1"})
+	c.mustRun("import", "further", "readdressed")
+	f.update(func() { f.versions = f.versions[:1] })
+	server := httptest.NewServer(f)
+	defer server.Close()
+	c.url = server.URL
+	c.expectImport(0, "left the source: object left")
+}
+
 // A copy is replaced neither from another store's bucket of the same name, nor after a client has tagged it.
 func testImportKeepsCopyOfNamesake(c importCase, f *fakeSource) {
 	f.versions = []fakeVersion{{key: "k", content: "1", day: 1, latest: true}}

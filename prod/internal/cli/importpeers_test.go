@@ -202,6 +202,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"merged":        testImportMergesNamesakes,
 		"moved":         testImportOfMovedDirectory,
 		"twice":         testImportOfDirectoryMovedTwice,
+		"readdressed":   testImportNamesDepartureAtNewAddress,
 		"namesake":      testImportKeepsCopyOfNamesake,
 		"unmarked":      testImportKeepsUnmarkedCopy,
 		"retyped":       testImportChangedHeaders,
