@@ -107,6 +107,22 @@ func testImportMergesNamesakes(c importCase, f *fakeSource) {
 	c.expectImport(1, "all but 1 key.*merged/old: absent here", "--reopen")
 }
 
+// An import is incomplete when one from another store's bucket of the same name allows deletions again.
+func testImportOvertakenByNamesake(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "denied", content: "1", day: 1, latest: true, unreadable: true},
+		{key: "late", content: "1", day: 5, latest: true}}
+	c.expectImport(1, "overtaken/denied")
+	server := httptest.NewServer(&fakeSource{versions: []fakeVersion{{key: "other", content: "1", day: 2, latest: true}}})
+	defer server.Close()
+	elsewhere := c
+	elsewhere.url = server.URL
+	elsewhere.expectImport(0, "all found")
+	c.expectDeletion("late", "")
+	c.expectImport(1, "only compares")
+	c.expectImport(1, "overtaken/late: absent here", "--reopen")
+	c.expectVersions("other:1@2")
+}
+
 // In a bucket with several sources, a store is recognized at a new address by the copies of what it still has.
 func testImportNamesDepartureAtNewAddress(c importCase, f *fakeSource) {
 	for _, key := range []string{"kept", "left"} {

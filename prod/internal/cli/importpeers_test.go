@@ -200,6 +200,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"state":         testImportState,
 		"rewritten":     testImportCopiesRewrittenKey,
 		"merged":        testImportMergesNamesakes,
+		"overtaken":     testImportOvertakenByNamesake,
 		"moved":         testImportOfMovedDirectory,
 		"twice":         testImportOfDirectoryMovedTwice,
 		"readdressed":   testImportNamesDepartureAtNewAddress,

@@ -34,12 +34,24 @@ func (i *Importer) stageState(m *BucketTask, suffix, value string) {
 	}
 }
 
+// uncoveredTag returns the name of the tag that is set while copies from the source's present address may lie beyond
+// the watermark. The state alone cannot show that, because another store's bucket of the same name shares it.
+func (t *BucketTask) uncoveredTag() string { return importstate.TagPrefix + t.writerID() }
+
 // setState records the state of the import in the destination, with all staged tags. The empty state is that between
 // two runs.
 func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) error {
-	if m.state == state || i.skips(propertyState) {
+	if i.skips(propertyState) {
 		return nil
 	}
+	var uncovered string
+	if state == importstate.Running || state == importstate.Stopped {
+		uncovered = "uncovered"
+	}
+	if m.state == state && m.tags[m.uncoveredTag()] == uncovered {
+		return nil
+	}
+	m.stageTag(m.uncoveredTag(), uncovered)
 	i.stageState(m, suffixState, state)
 	if err := i.saveTags(ctx, m); err != nil {
 		return fmt.Errorf("record the state of the import in the bucket's tags, which needs the owner permission "+

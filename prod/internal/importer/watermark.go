@@ -156,6 +156,9 @@ func (i *Importer) loadState(ctx context.Context, t *BucketTask) error {
 	}
 
 	t.state = t.tags[name+suffixState]
+	if t.tags[t.uncoveredTag()] != "" && t.state != importstate.Running {
+		t.state = importstate.Stopped
+	}
 	t.coversUnlisted = t.tags[name+suffixUnlisted] != ""
 	t.appliedSettings = strings.Fields(t.tags[name+suffixSettings])
 	t.isRepetition = t.tags[name] != "" || t.state != ""
