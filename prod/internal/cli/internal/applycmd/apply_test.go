@@ -56,6 +56,30 @@ func TestApplyRevokesBeforeUnblocking(t *testing.T) {
 	}
 }
 
+// The node may refuse to enable ACLs without a confirmation, which ends the command.
+func TestApplyRevokesBeforeEnablingACLs(t *testing.T) {
+	state := clusterState{keys: []accessapi.Key{{ID: "k"}}}
+	d := applyManifest{Buckets: map[string]bucketManifest{}}
+	for _, name := range []string{"first", "second"} {
+		public := []bucketapi.PublicPrefix{{Prefix: "old/"}}
+		state.buckets = append(state.buckets, bucketapi.Bucket{Name: name, Owner: "k", PublicPrefixes: public})
+		d.Buckets[name] = bucketManifest{
+			Owner:       "k",
+			ACLs:        new(name == "first"),
+			BlockPublic: new(true),
+			Public:      &[]bucketapi.PublicPrefix{},
+		}
+	}
+	var steps string
+	for _, s := range newPlan(nil, "f.toml", d, state, planOptions{}).steps {
+		steps += s.description + "\n"
+	}
+	const want = `(?s)first: revoke .*first: block .*second: revoke .*second: block .*first: enable ACLs`
+	if !regexp.MustCompile(want).MatchString(steps) {
+		t.Errorf("the steps are\n%s", steps)
+	}
+}
+
 // TestApplyRepeatsEnablingOfVersioning checks that apply completes an interrupted change, which it cannot tell from a
 // finished one.
 func TestApplyRepeatsEnablingOfVersioning(t *testing.T) {
