@@ -54,14 +54,20 @@ func (c *searchCandidate) message() *mail.Message { return c.box.messages.At(c.i
 // searchKey is a compiled SEARCH criterion (RFC 9051 §6.4.4).
 type searchKey func(c *searchCandidate) matchResult
 
+// searchFeatures records the features that the keys of a search use.
+type searchFeatures struct {
+	usesModSeq     bool // a key tests MODSEQ, so the response must include it
+	usesSeqNums    bool // a key refers to sequence numbers
+	usesIndex      bool // the search index can rule out one of the search strings
+	usesHeaderKeys bool // mime.HeaderKeys can decide a key
+}
+
 // searchKeyParser parses search keys and records which features they use.
 type searchKeyParser struct {
 	*parser
-	charset        string // charset of the search strings
-	count          int
-	usesModSeq     bool
-	usesHeaderKeys bool // mime.HeaderKeys can decide a key
-	usesSeqNums    bool // a key refers to sequence numbers
+	charset string // charset of the search strings
+	count   int
+	searchFeatures
 	// needles holds the search strings of the BODY keys at index 0 and of the TEXT keys at index 1. One pass
 	// over a message searches for all strings of a kind.
 	needles [2][]string
@@ -256,6 +262,7 @@ func (p *searchKeyParser) headerFieldKey(name, text string) searchKey {
 func (p *searchKeyParser) fullTextKey(kind int, text string) searchKey {
 	i := len(p.needles[kind])
 	p.needles[kind] = append(p.needles[kind], text)
+	p.usesIndex = p.usesIndex || len(text) >= mime.GramSize
 	return func(c *searchCandidate) matchResult {
 		switch {
 		case text == "":

@@ -18,11 +18,8 @@ const searchConcurrency = 16
 
 // searchCommand holds the arguments of a SEARCH command.
 type searchCommand struct {
-	key            searchKey
-	usesModSeq     bool // a key tests MODSEQ, so the response must include it
-	usesSeqNums    bool // a key refers to sequence numbers
-	usesIndex      bool // the search index can rule out one of the search strings
-	usesHeaderKeys bool // mime.HeaderKeys can decide a key
+	key searchKey
+	searchFeatures
 	// respond sends the response, given the indexes of the matches. It is different for SORT and THREAD.
 	respond func(s *session, found []int) error
 	// extended is true if the response is ESEARCH (RFC 4731). The following fields are its return options.
@@ -66,11 +63,7 @@ func parseSearch(p *parser) commandFunc {
 func (c *searchCommand) parseKeys(p *parser, charset string) commandFunc {
 	keys := searchKeyParser{parser: p.expectSpace(), charset: charset}
 	c.key = keys.readSearchKeys()
-	c.usesModSeq, c.usesSeqNums = keys.usesModSeq, keys.usesSeqNums
-	c.usesHeaderKeys = keys.usesHeaderKeys
-	c.usesIndex = slices.ContainsFunc(slices.Concat(keys.needles[:]...), func(needle string) bool {
-		return len(needle) >= mime.GramSize
-	})
+	c.searchFeatures = keys.searchFeatures
 	if _, known := mime.DecodeCharset("", charset); !known {
 		return func(s *session) error {
 			c.saveResult(s, nil)

@@ -20,14 +20,14 @@ type sortKeyFunc func(dst []byte, m *mail.Message, header mime.HeaderKeys) []byt
 // sortKeyFuncs has the sort keys of RFC 5256 §3 and RFC 5957.
 var sortKeyFuncs = map[string]sortKeyFunc{
 	"ARRIVAL":     numberSortKey(func(m *mail.Message, _ mime.HeaderKeys) int64 { return m.Date().Unix() }),
-	"CC":          textSortKey(func(k mime.SortKeys) string { return k.Cc }),
+	"CC":          textSortKey(mime.CcKey),
 	"DATE":        numberSortKey(sortDate),
-	"DISPLAYFROM": textSortKey(func(k mime.SortKeys) string { return k.DisplayFrom }),
-	"DISPLAYTO":   textSortKey(func(k mime.SortKeys) string { return k.DisplayTo }),
-	"FROM":        textSortKey(func(k mime.SortKeys) string { return k.From }),
+	"DISPLAYFROM": textSortKey(mime.DisplayFromKey),
+	"DISPLAYTO":   textSortKey(mime.DisplayToKey),
+	"FROM":        textSortKey(mime.FromKey),
 	"SIZE":        numberSortKey(func(m *mail.Message, _ mime.HeaderKeys) int64 { return int64(m.Size) }),
-	"SUBJECT":     textSortKey(func(k mime.SortKeys) string { return k.Subject }),
-	"TO":          textSortKey(func(k mime.SortKeys) string { return k.To }),
+	"SUBJECT":     textSortKey(mime.SubjectKey),
+	"TO":          textSortKey(mime.ToKey),
 }
 
 // sortDate returns the sent date of a message in Unix seconds, or its internal date if it has none (RFC 5256 §2.2).
@@ -44,9 +44,9 @@ func numberSortKey(number func(*mail.Message, mime.HeaderKeys) int64) sortKeyFun
 	}
 }
 
-func textSortKey(text func(mime.SortKeys) string) sortKeyFunc {
+func textSortKey(position mime.KeyPosition) sortKeyFunc {
 	return func(dst []byte, _ *mail.Message, header mime.HeaderKeys) []byte {
-		for _, c := range []byte(text(header.SortKeys())) {
+		for _, c := range []byte(header.SortKey(position)) {
 			dst = append(dst, c+1) // frees 0 for the end; UTF-8 has no byte 0xff
 		}
 		return append(dst, 0)

@@ -27,7 +27,7 @@ func TestEncodedSortKeysHaveTheOrderOfTheirValues(t *testing.T) {
 	subject, date := sortKeyFuncs["SUBJECT"], sortKeyFuncs["DATE"]
 	for range 1000 {
 		a, b := drawHeader(), drawHeader()
-		bySubject := cmp.Compare(a.SortKeys().Subject, b.SortKeys().Subject)
+		bySubject := cmp.Compare(a.SortKey(mime.SubjectKey), b.SortKey(mime.SubjectKey))
 		byDate := cmp.Compare(sortDate(m, a), sortDate(m, b))
 		for _, c := range []struct {
 			name          string

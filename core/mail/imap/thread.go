@@ -43,8 +43,8 @@ func parseThread(p *parser) commandFunc {
 		linker := threadLinker{byID: make(map[mime.MessageID]*threadNode, len(found))}
 		var items []*threadItem
 		err := s.visitMessages(found, true, func(index int, m *mail.Message, header mime.HeaderKeys) error {
-			keys := header.SortKeys()
-			item := &threadItem{index, sortDate(m, header), strings.Clone(keys.Subject), keys.IsReply}
+			subject, isReply := header.SortKey(mime.SubjectKey), header.SortKey(mime.IsReplyKey) != ""
+			item := &threadItem{index, sortDate(m, header), strings.Clone(subject), isReply}
 			if algorithm == "REFERENCES" {
 				return linker.linkMessage(item, header)
 			}

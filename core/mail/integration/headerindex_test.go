@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/mail"
+	"granary/core/mail/mime"
 	"granary/sim/world"
 )
 
@@ -46,7 +47,7 @@ func (s *scene) scanSubjects(want []string) (requests int) {
 	for range 2 { // the second time, the pages are cached
 		var subjects []string
 		for _, keys := range must(inbox.HeaderKeys(s.ctx, list)) {
-			subjects = append(subjects, keys.SortKeys().Subject)
+			subjects = append(subjects, keys.SortKey(mime.SubjectKey))
 		}
 		s.want("subjects", subjects, want)
 	}

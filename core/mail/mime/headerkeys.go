@@ -20,17 +20,21 @@ type HeaderKeys string
 // number whenever NewHeaderKeys returns something else for any header.
 const HeaderKeysVersion = "1 " + unicode.Version + " " + norm.Version
 
-// The positions of the strings in HeaderKeys.
+// KeyPosition is the position of a string in HeaderKeys.
+type KeyPosition int
+
+// The strings in HeaderKeys. SORT and THREAD order a message by the exported ones, which are folded, and truncated to
+// 256 bytes.
 const (
-	dateKey = iota // Unix seconds in eight bytes and the zone's offset in four, or empty
-	idsKey         // the MessageID of the message, and then those of its ancestors
-	subjectKey
-	isReplyKey
-	fromKey
-	toKey
-	ccKey
-	displayFromKey
-	displayToKey
+	dateKey    KeyPosition = iota // Unix seconds in eight bytes and the zone's offset in four, or empty
+	idsKey                        // the MessageID of the message, and then those of its ancestors
+	SubjectKey                    // the base subject (RFC 5256 §2.1)
+	IsReplyKey                    // not empty if the subject marks a reply or a forwarded message
+	FromKey                       // the local part of the first address, like the next two
+	ToKey
+	CcKey
+	DisplayFromKey // the display name of the first address, or the address if it has none (RFC 5957)
+	DisplayToKey
 	firstTextKey // the texts of searchedFields follow, unless the header is incomplete
 )
 
@@ -71,11 +75,8 @@ func NewHeaderKeys(header []byte, isComplete bool) HeaderKeys {
 		ids = append(ids, hash[:]...)
 	}
 
-	k, isReply := parseSortKeys(header), ""
-	if k.IsReply {
-		isReply = "1"
-	}
-	values := []string{string(date), string(ids), k.Subject, isReply, k.From, k.To, k.Cc, k.DisplayFrom, k.DisplayTo}
+	values := parseSortKeys(header)
+	values[dateKey], values[idsKey] = string(date), string(ids)
 	if isComplete {
 		values = append(values, foldSearchedFields(header)...)
 	}
@@ -122,7 +123,7 @@ func foldValues(fields []Field, sizeMax int) string {
 }
 
 // valueAt returns the string at a position, and whether there is one.
-func (k HeaderKeys) valueAt(position int) (string, bool) {
+func (k HeaderKeys) valueAt(position KeyPosition) (string, bool) {
 	for rest := string(k); len(rest) >= 2; position-- {
 		end := min(2+(int(rest[0])<<8|int(rest[1])), len(rest))
 		if position == 0 {
@@ -150,22 +151,10 @@ func (k HeaderKeys) SentDate() (time.Time, bool) {
 	return time.Unix(int64(binary.BigEndian.Uint64(date)), 0).UTC().In(zone), true
 }
 
-// SortKeys returns the keys by which SORT and THREAD order the message, apart from its date.
-func (k HeaderKeys) SortKeys() SortKeys {
-	var values [firstTextKey]string
-	for i := range values {
-		values[i], _ = k.valueAt(0)
-		k = k[min(2+len(values[i]), len(k)):]
-	}
-	return SortKeys{
-		Subject:     values[subjectKey],
-		IsReply:     values[isReplyKey] != "",
-		From:        values[fromKey],
-		To:          values[toKey],
-		Cc:          values[ccKey],
-		DisplayFrom: values[displayFromKey],
-		DisplayTo:   values[displayToKey],
-	}
+// SortKey returns one of the keys by which SORT and THREAD order the message.
+func (k HeaderKeys) SortKey(position KeyPosition) string {
+	value, _ := k.valueAt(position)
+	return value
 }
 
 // References returns the message's ID and the IDs of its ancestors, oldest first. Of a long list it returns the first
@@ -182,14 +171,14 @@ func (k HeaderKeys) References() (own MessageID, ancestors []MessageID) {
 
 // FieldSearch searches HeaderKeys for a string in one header field.
 type FieldSearch struct {
-	position int
+	position KeyPosition
 	needle   string
 }
 
 // NewFieldSearch returns the search for a folded string. ok is false if HeaderKeys never have the field.
 func NewFieldSearch(name, needle string) (s FieldSearch, ok bool) {
 	i := slices.IndexFunc(searchedFields, Field{Name: []byte(name)}.HasName)
-	return FieldSearch{firstTextKey + i, needle}, i >= 0
+	return FieldSearch{firstTextKey + KeyPosition(i), needle}, i >= 0
 }
 
 // Match reports whether the string occurs in any folded SearchValues of the field. If isDecided is false, only the

@@ -9,8 +9,13 @@ import (
 // checkHeaderKeys compares the keys of a header with the results of parsing and searching the header itself.
 func checkHeaderKeys(t *testing.T, header []byte) {
 	keys := NewHeaderKeys(header, true)
-	if len(keys) > 12<<10 || !keys.IsComplete() || keys.SortKeys() != parseSortKeys(header) {
-		t.Fatalf("keys of %d bytes: %+v, want %+v", len(keys), keys.SortKeys(), parseSortKeys(header))
+	var sortKeys []string
+	for position := SubjectKey; position < firstTextKey; position++ {
+		sortKeys = append(sortKeys, keys.SortKey(position))
+	}
+	wantKeys := parseSortKeys(header)[SubjectKey:]
+	if len(keys) > 12<<10 || !keys.IsComplete() || !slices.Equal(sortKeys, wantKeys) {
+		t.Fatalf("keys of %d bytes: %q, want %q", len(keys), sortKeys, wantKeys)
 	}
 	got, _ := keys.SentDate()
 	if want, _ := SentDate(header); got.String() != want.String() {
@@ -62,7 +67,7 @@ func TestTruncatedHeaderKeysAreSafe(t *testing.T) {
 	for n := range len(keys) {
 		keys[:n].SentDate()
 		keys[:n].References()
-		if got := keys[:n].SortKeys().Subject; !strings.HasPrefix(keys.SortKeys().Subject, got) {
+		if got := keys[:n].SortKey(SubjectKey); !strings.HasPrefix(keys.SortKey(SubjectKey), got) {
 			t.Errorf("the first %d bytes have the subject %q", n, got)
 		}
 	}

@@ -16,28 +16,22 @@ const (
 	referencesMax = 100
 )
 
-// SortKeys holds the folded header values by which SORT and THREAD order a message. Each is truncated to 256
-// bytes.
-type SortKeys struct {
-	Subject string // the base subject (RFC 5256 §2.1)
-	IsReply bool   // the subject marks a reply or a forwarded message
-	// The local part of the first address in each field.
-	From, To, Cc string
-	// The display name of the first address, or the address if it has none (RFC 5957).
-	DisplayFrom, DisplayTo string
-}
-
-// parseSortKeys returns the sort keys of a message header.
-func parseSortKeys(header []byte) (k SortKeys) {
+// parseSortKeys returns the sort keys of a message header, indexed by KeyPosition.
+func parseSortKeys(header []byte) []string {
 	value := func(name string) []byte {
 		v := lookupField(header, name)
 		return v[:min(len(v), sortFieldMax)]
 	}
-	k.Subject, k.IsReply = baseSubject(Field{Value: value("Subject")}.DecodedValue())
-	k.From, k.DisplayFrom = addressSortKeys(value("From"))
-	k.To, k.DisplayTo = addressSortKeys(value("To"))
-	k.Cc, _ = addressSortKeys(value("Cc"))
-	return k
+	subject, isReply := baseSubject(Field{Value: value("Subject")}.DecodedValue())
+	keys := make([]string, firstTextKey)
+	keys[SubjectKey] = subject
+	if isReply {
+		keys[IsReplyKey] = "1"
+	}
+	keys[FromKey], keys[DisplayFromKey] = addressSortKeys(value("From"))
+	keys[ToKey], keys[DisplayToKey] = addressSortKeys(value("To"))
+	keys[CcKey], _ = addressSortKeys(value("Cc"))
+	return keys
 }
 
 func truncateSortKey(key string) string { return key[:min(len(key), sortKeyMax)] }
