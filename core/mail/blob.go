@@ -39,11 +39,7 @@ func (id BlobID) String() string { return hex.EncodeToString(id[:]) }
 
 // CreationTime returns the time at which newID generated the ID.
 func (id BlobID) CreationTime() time.Time {
-	var ms int64
-	for _, b := range id[:6] {
-		ms = ms<<8 | int64(b)
-	}
-	return time.UnixMilli(ms).UTC()
+	return time.UnixMilli(int64(binary.BigEndian.Uint64(id[:]) >> 16)).UTC()
 }
 
 // summaryPartition returns the K2V partition key of a blob's summary. Summaries are spread over 256

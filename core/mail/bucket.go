@@ -154,6 +154,17 @@ func decodeUnencrypted[T any](value []byte, kind codec.Kind) (v T, err error) {
 	return v, err
 }
 
+// readUnencrypted reads and decodes an item, and also returns its causality token. An absent item yields the zero T.
+func readUnencrypted[T any](ctx context.Context, b *bucketClient, pk, sk string, kind codec.Kind) (v T,
+	token client.CausalityToken, err error) {
+	found, err := b.readBatch(ctx, itemSearch(pk, sk))
+	if err != nil {
+		return v, "", err
+	}
+	v, err = decodeUnencrypted[T](firstLiveValue(found[0]...), kind)
+	return v, causalityTokenOf(found[0]), err
+}
+
 // insertItem writes a K2V value that supersedes the values covered by the causality token.
 func (b *bucketClient) insertItem(ctx context.Context, pk, sk string, token client.CausalityToken,
 	v []byte) (client.CausalityToken, error) {

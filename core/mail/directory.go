@@ -86,10 +86,7 @@ func (d *directory) readAddress(ctx context.Context, text string) (a addressEntr
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", ErrNoUser, err)
 	}
-	found, err := d.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(addressPartition, name))
-	if err == nil {
-		a, err = decodeUnencrypted[addressEntry](firstLiveValue(found[0]...), kindAddress)
-	}
+	a, _, err = readUnencrypted[addressEntry](ctx, d.newBucket(DirectoryBucket), addressPartition, name, kindAddress)
 	if isNoSuchBucket(err) {
 		err = fmt.Errorf("mail has no users yet: %w", err)
 	} else if err == nil && a.Bucket == "" {

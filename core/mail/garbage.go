@@ -39,12 +39,7 @@ const (
 func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	ctx, cancel := a.env.WithTimeout(ctx, gcTimeout)
 	defer cancel()
-	found, err := a.bucket.readBatch(ctx, itemSearch(accountPartition, lastGCKey))
-	if err != nil {
-		return err
-	}
-
-	last, err := decodeUnencrypted[int64](firstLiveValue(found[0]...), kindLastGC)
+	last, token, err := readUnencrypted[int64](ctx, a.bucket, accountPartition, lastGCKey, kindLastGC)
 	if err != nil {
 		return err
 	}
@@ -60,17 +55,9 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 
 	value, err := codec.Seal(kindLastGC, 1, a.env.Wall().Unix())
 	if err == nil {
-		_, err = a.bucket.insertItem(ctx, accountPartition, lastGCKey, causalityTokenOf(found[0]), value)
+		_, err = a.bucket.insertItem(ctx, accountPartition, lastGCKey, token, value)
 	}
 	return err
-}
-
-// checkResumed returns the reason why no garbage may be collected at present, or nil.
-func (a *Account) checkResumed() error {
-	if a.config.CheckResumed == nil {
-		return nil
-	}
-	return a.config.CheckResumed()
 }
 
 // retentionStart returns the time before which deleted mail is too old for any server to restore or copy it.
@@ -83,16 +70,11 @@ func (s *server) retentionStart() time.Time {
 //
 // Source: DESIGN.md, "Garbage collection".
 func (a *Account) CollectGarbage(ctx context.Context) error {
-	if err := a.checkResumed(); err != nil {
+	if err := a.config.CheckResumed(); err != nil {
 		return err
 	}
 	scan, err := a.scanAccount(ctx, deletionSet{})
 	if err != nil {
-		return err
-	}
-
-	// A node that was restored since the first check may have served mailboxes that lack some references.
-	if err := a.checkResumed(); err != nil {
 		return err
 	}
 
@@ -109,6 +91,11 @@ func (a *Account) CollectGarbage(ctx context.Context) error {
 // deleteExpiredMessages deletes the blobs that are garbage, and returns their number. It starts from a listing, so
 // that it does not repeat the work of a collection that has timed out.
 func (a *Account) deleteExpiredMessages(ctx context.Context, scan *accountScan) (int, error) {
+	// A node that was restored since the caller's check may have served mailboxes that lack some references.
+	if err := a.config.CheckResumed(); err != nil {
+		return 0, err
+	}
+
 	blobs, err := a.bucket.listBlobs(ctx)
 	if err != nil {
 		return 0, err
@@ -212,18 +199,15 @@ func (a *Account) retainedMailboxes(ctx context.Context, t *mailboxTree) ([]Mail
 // swap fail.
 func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) error {
 	return m.retryOnConflict(ctx, func(int) error {
-		found, err := m.bucket.readBatch(ctx, itemSearch(mailboxPartition(m.id), pointerKey))
-		if err != nil {
-			return err
-		}
-		p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(found[0]...), kindPointer)
+		p, token, err := readUnencrypted[checkpointPointer](ctx, m.bucket, mailboxPartition(m.id), pointerKey,
+			kindPointer)
 		if err != nil {
 			return err
 		}
 		if checkpointObjectKey(m.id, p.ID) == key {
 			return nil
 		}
-		if _, err := m.swapCheckpointPointer(ctx, causalityTokenOf(found[0]), p); err != nil {
+		if _, err := m.swapCheckpointPointer(ctx, token, p); err != nil {
 			return err
 		}
 		m.env.Sometimes("mail checkpoint swept", true)

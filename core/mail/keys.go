@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/cipher"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -49,10 +50,7 @@ func (id keyID) String() string { return hex.EncodeToString(id[:]) }
 
 // newID returns a time-ordered unique ID: 6 bytes of Unix milliseconds followed by 10 random bytes.
 func (s *server) newID() (id [16]byte) {
-	ms := s.env.Wall().UnixMilli()
-	for i := range 6 {
-		id[i] = byte(ms >> (40 - 8*i))
-	}
+	binary.BigEndian.PutUint64(id[:], uint64(s.env.Wall().UnixMilli())<<16)
 	copy(id[6:], s.env.Secret(10))
 	return id
 }

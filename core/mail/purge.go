@@ -39,7 +39,7 @@ var errPurged = fmt.Errorf("%w: it was deleted and purged", ErrNoMessage)
 //
 // Source: DESIGN.md, "A full store".
 func (a *Account) PurgeDeleted(ctx context.Context) (int, error) {
-	if err := a.checkResumed(); err != nil {
+	if err := a.config.CheckResumed(); err != nil {
 		return 0, err
 	}
 
@@ -51,11 +51,6 @@ func (a *Account) PurgeDeleted(ctx context.Context) (int, error) {
 	}
 	scan, err := a.scanAccount(ctx, purged)
 	if err != nil {
-		return 0, err
-	}
-
-	// A node that was restored since the first check may have served mailboxes that lack some references.
-	if err := a.checkResumed(); err != nil {
 		return 0, err
 	}
 	return a.deleteExpiredMessages(ctx, scan)
@@ -111,11 +106,8 @@ func (a *Account) raisePurgeMarks(ctx context.Context, marks purgeMarks) error {
 }
 
 func (a *Account) readPurgeMarks(ctx context.Context) (purgeMarks, error) {
-	found, err := a.bucket.readBatch(ctx, itemSearch(accountPartition, purgedKey))
-	if err != nil {
-		return nil, err
-	}
-	return decodeUnencrypted[purgeMarks](firstLiveValue(found[0]...), kindPurged)
+	marks, _, err := readUnencrypted[purgeMarks](ctx, a.bucket, accountPartition, purgedKey, kindPurged)
+	return marks, err
 }
 
 // confirmCopies must follow the addition of list to a mailbox under the given UIDs. If a purge may delete the content

@@ -76,6 +76,9 @@ func New(env rt.Env, c Config) *Store {
 	if c.ConfirmedDate == nil {
 		c.ConfirmedDate = env.Wall
 	}
+	if c.CheckResumed == nil {
+		c.CheckResumed = func() error { return nil }
+	}
 
 	s := &server{
 		env:    env,

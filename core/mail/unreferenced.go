@@ -113,7 +113,7 @@ func (a *Account) RestoreUnreferenced(ctx context.Context, name string) (restore
 // PurgeUnreferenced permanently deletes the unreferenced messages. It keeps those of the last hour, whose
 // delivery may be in progress, and returns both numbers.
 func (a *Account) PurgeUnreferenced(ctx context.Context) (purged, kept int, err error) {
-	if err := a.checkResumed(); err != nil {
+	if err := a.config.CheckResumed(); err != nil {
 		return 0, 0, err
 	}
 	before := a.deliveryCutoff()
@@ -123,7 +123,7 @@ func (a *Account) PurgeUnreferenced(ctx context.Context) (purged, kept int, err 
 	}
 
 	// A node that was restored since the first check may have served mailboxes that lack some references.
-	if err := a.checkResumed(); err != nil {
+	if err := a.config.CheckResumed(); err != nil {
 		return 0, 0, err
 	}
 	total := len(blobs)
