@@ -6,8 +6,6 @@ import (
 	"crypto/md5"
 	"encoding/base64"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -79,20 +77,11 @@ func (s *S3Archive) Put(ctx context.Context, name string, content []byte) error 
 
 // Get implements mail.Archive.
 func (s *S3Archive) Get(ctx context.Context, name string) ([]byte, error) {
-	_, size, err := s.Bucket.Head(ctx, s.Prefix+name, "")
-	switch {
-	case s3client.IsNotFound(err):
-		return nil, s.Bucket.ConfirmAbsence(ctx, s.Prefix+name, err)
-	case err != nil:
-		return nil, err
-	case size < 0 || size > archiveFileMax:
-		return nil, fmt.Errorf("%s has an implausible size of %d bytes", name, size)
+	content, err := s.Bucket.Get(ctx, s.Prefix+name, archiveFileMax)
+	if s3client.IsAbsent(err) {
+		return nil, nil
 	}
-	content := make([]byte, size)
-	return content, s.Bucket.GetRange(ctx, &s3client.Version{Key: s.Prefix + name}, 0, size, func(r io.Reader) error {
-		_, err := io.ReadFull(r, content)
-		return err
-	})
+	return content, err
 }
 
 // List implements mail.Archive.
