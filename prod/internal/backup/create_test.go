@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/contentapi"
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
@@ -214,10 +215,10 @@ func TestUnreadableObjects(t *testing.T) {
 // A version that vanishes, or whose lock is shortened, is a loss only while it is under a compliance lock.
 func TestVanishedVersions(t *testing.T) {
 	testtier.SkipSlow(t)
-	compliance := contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
+	compliance := contentapi.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	remove := func(f *fixture) { delete(f.keys, "locked") }
 	for name, c := range map[string]struct {
-		lock     contents.Lock
+		lock     contentapi.Lock
 		change   func(*fixture)
 		wantKept []int // the numbers of the runs
 	}{
@@ -238,8 +239,8 @@ func TestVanishedVersions(t *testing.T) {
 			f.listErr = nil
 			delete(f.keys, "added")
 		}, []int{2}},
-		"expired":    {contents.Lock{Mode: "COMPLIANCE", Until: testTime}, remove, nil},
-		"governance": {contents.Lock{Mode: "GOVERNANCE", Until: compliance.Until}, remove, nil},
+		"expired":    {contentapi.Lock{Mode: "COMPLIANCE", Until: testTime}, remove, nil},
+		"governance": {contentapi.Lock{Mode: "GOVERNANCE", Until: compliance.Until}, remove, nil},
 		"marker":     {compliance, func(f *fixture) { f.putDeleteMarker("locked") }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -437,7 +438,7 @@ func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {
 func TestOnlyRestoredClusterContinuesBackup(t *testing.T) {
 	f := newFixture(t)
 	for _, key := range []string{"a", "a", "b"} {
-		f.put(key, "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
+		f.put(key, "1").Lock = contentapi.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	}
 	f.createCompleteRun()
 
@@ -520,7 +521,7 @@ func TestRunAfterLossOfPacks(t *testing.T) {
 
 func TestNewExclusionKeepsEarlierRun(t *testing.T) {
 	f := newFixture(t)
-	f.put("dir/a", "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
+	f.put("dir/a", "1").Lock = contentapi.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	f.put("other", "1")
 	f.createCompleteRun()
 

@@ -182,7 +182,7 @@ func (b *bucketRestore) checkListed(ctx context.Context, e contents.Entry, saved
 	}
 
 	if hasSameContent {
-		err := b.repairVersion(ctx, e, saved.Content)
+		err := b.repairVersion(ctx, e, func() (io.ReadCloser, error) { return b.openContent(ctx, saved.Content) })
 		if err == nil {
 			return b.mode == contents.Missing, nil
 		}
@@ -260,7 +260,8 @@ func (b *bucketRestore) repairFromAny(ctx context.Context, e contents.Entry, can
 	}
 
 	for _, content := range candidates {
-		if err := b.repairVersion(ctx, e, content); !isBeyondRepair(err) {
+		open := func() (io.ReadCloser, error) { return b.openContent(ctx, content) }
+		if err := b.repairVersion(ctx, e, open); !isBeyondRepair(err) {
 			return err
 		}
 	}
@@ -273,9 +274,9 @@ func (b *bucketRestore) noteUnreadable(e contents.Entry) {
 	b.Result.Notes.Addf("%s is unreadable, and this run cannot repair it", describeVersion(b.bucket.Name, e))
 }
 
-func (b *bucketRestore) repairVersion(ctx context.Context, e contents.Entry, content repository.ContentID) error {
+func (b *bucketRestore) repairVersion(ctx context.Context, e contents.Entry, open func() (io.ReadCloser, error)) error {
 	defer b.inFlight.acquire(e.Size)()
-	err := b.target.Repair(ctx, e, func() (io.ReadCloser, error) { return b.openContent(ctx, content) })
+	err := b.target.Repair(ctx, e, open)
 	if err == nil {
 		b.countVersion(&b.Result.Versions.Repaired)
 	}

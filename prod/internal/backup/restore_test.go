@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/contentapi"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
@@ -160,7 +161,7 @@ func TestPowerCutAfterRestoreToDirectory(t *testing.T) {
 // TestFormat pins the names and the fields of a run's files, which later versions must be able to read.
 func TestFormat(t *testing.T) {
 	f := newFixture(t)
-	f.put("a", "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime, LegalHold: true}
+	f.put("a", "1").Lock = contentapi.Lock{Mode: "COMPLIANCE", Until: testTime, LegalHold: true}
 	f.putDeleteMarker("a")
 	f.put("b", "1").readErr = contents.ErrEncrypted
 	f.items = []contents.Item{newItem("a", "1")}

@@ -110,24 +110,16 @@ func (b *bucketRestore) repairMailObject(ctx context.Context, archive mail.Archi
 		return err
 	}
 
-	defer b.inFlight.acquire(e.Size)()
-	saved, err := mail.ReadArchivedObject(ctx, archive, b.bucket.Name, e.Key)
-	if err != nil {
-		return err
-	}
-	if int64(len(saved)) != e.Size {
+	err = b.repairVersion(ctx, e, func() (io.ReadCloser, error) {
+		saved, err := mail.ReadArchivedObject(ctx, archive, b.bucket.Name, e.Key)
+		if err == nil && int64(len(saved)) != e.Size {
+			err = contents.ErrNotRepairable
+		}
+		return io.NopCloser(bytes.NewReader(saved)), err
+	})
+	if isBeyondRepair(err) {
 		b.noteUnreadable(e)
 		return nil
 	}
-
-	err = b.target.Repair(ctx, e, func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(saved)), nil })
-	switch {
-	case isBeyondRepair(err):
-		b.noteUnreadable(e)
-	case err != nil:
-		return err
-	default:
-		b.countVersion(&b.Result.Versions.Repaired)
-	}
-	return nil
+	return err
 }

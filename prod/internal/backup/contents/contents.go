@@ -27,12 +27,6 @@ type (
 	Former = contentapi.FormerVersion
 	// Header is a header, user metadata, the tags, the ACL or the storage class.
 	Header = contentapi.Header
-	// Checksum is an additional checksum of S3.
-	Checksum = contentapi.Checksum
-	// Part is a part of a multipart object.
-	Part = contentapi.Part
-	// Lock is a retention and a legal hold.
-	Lock = contentapi.Lock
 	// Item is a K2V item.
 	Item = contentapi.Item
 )

@@ -16,6 +16,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"granary/core/api/admin/contentapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
 	"granary/core/s3/auth"
@@ -287,11 +288,11 @@ func TestRestoreRejectsBadInput(t *testing.T) {
 			v.Headers = nil
 		},
 		func(v *contents.Version) { v.Headers = []contents.Header{{Name: "Set-Cookie"}} },
-		func(v *contents.Version) { v.Checksums = []contents.Checksum{{Algo: "none"}} },
+		func(v *contents.Version) { v.Checksums = []contentapi.Checksum{{Algo: "none"}} },
 		func(v *contents.Version) { v.Lock.Mode = "COMPLIANCE" },
-		func(v *contents.Version) { v.Parts = []contents.Part{{Number: 1}} },
-		func(v *contents.Version) { v.Parts = []contents.Part{{Number: 1}, {Number: 1, Size: v.Size}} },
-		func(v *contents.Version) { v.Size, v.Parts = 1, []contents.Part{{Number: 1, Size: 1}} },
+		func(v *contents.Version) { v.Parts = []contentapi.Part{{Number: 1}} },
+		func(v *contents.Version) { v.Parts = []contentapi.Part{{Number: 1}, {Number: 1, Size: v.Size}} },
+		func(v *contents.Version) { v.Size, v.Parts = 1, []contentapi.Part{{Number: 1, Size: 1}} },
 	} {
 		v := saved
 		change(&v.Version)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/contentapi"
 	"granary/prod/internal/backup/contents"
 )
 
@@ -37,7 +38,7 @@ func TestRestoreAppliesDefaultRetention(t *testing.T) {
 		c.s3("PUT /"+b.Name+"?object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"+
 			"<Rule><DefaultRetention><Mode>"+test.defaultMode+"</Mode><Days>30</Days></DefaultRetention></Rule>"+
 			"</ObjectLockConfiguration>")
-		saved.Version.Lock = contents.Lock{Mode: test.saved.Mode}
+		saved.Version.Lock = contentapi.Lock{Mode: test.saved.Mode}
 		if test.saved.Mode != "" {
 			saved.Version.Lock.Until = now.Add(test.saved.Days * day).Truncate(time.Second)
 		}

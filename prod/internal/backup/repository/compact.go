@@ -35,16 +35,17 @@ func (p *pruner) compactIndex(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{
-		withoutStats(epochs.MaybeCompactSingleEpoch),
-		withoutStats(epochs.MaybeAdvanceWriteEpoch),
-		withoutStats(epochs.CleanupMarkers),
-		withoutStats(epochs.CleanupSupersededIndexes),
+	if _, err := epochs.MaybeCompactSingleEpoch(ctx); err != nil {
+		return err
 	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return err
-		}
+	if _, err := epochs.MaybeAdvanceWriteEpoch(ctx); err != nil {
+		return err
+	}
+	if _, err := epochs.CleanupMarkers(ctx); err != nil {
+		return err
+	}
+	if _, err := epochs.CleanupSupersededIndexes(ctx); err != nil {
+		return err
 	}
 	if p.anyLost { // an index blob may be missing, and must still count if it returns
 		return nil
@@ -62,14 +63,6 @@ func (p *pruner) compactIndex(ctx context.Context) error {
 		}
 	}
 	return p.rewriteIndexIfDue(ctx, state.WriteEpoch-unsettledEpochs, rewritten)
-}
-
-// withoutStats discards the statistics that a step of Kopia's maintenance returns.
-func withoutStats[S any](step func(context.Context) (S, error)) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := step(ctx)
-		return err
-	}
 }
 
 // rewriteIndexIfDue writes all entries but the expired tombstones as Kopia's range checkpoint of the settled epochs,
