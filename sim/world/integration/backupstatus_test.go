@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/backupapi"
+	"granary/core/service/backuplog"
 	"granary/core/service/diagnosis"
 )
 
@@ -75,9 +76,9 @@ func TestBackupFindings(t *testing.T) {
 		}, "")
 	}
 	failEverything := func() {
-		report("/disk", "odd", backupapi.TopicDamage, "rot")
-		report("/disk", "", backupapi.TopicPrune, "not mounted")
-		report("/copy", "odd", backupapi.TopicCheck, "an unknown destination is ignored")
+		report("/disk", "odd", backuplog.TopicDamage, "rot")
+		report("/disk", "", backuplog.TopicPrune, "not mounted")
+		report("/copy", "odd", backuplog.TopicCheck, "an unknown destination is ignored")
 		c.post("/v1/backup/jobs", backupapi.JobReport{Name: "nightly", Failed: true}, "")
 	}
 
@@ -87,13 +88,13 @@ func TestBackupFindings(t *testing.T) {
 	// Neither a complete run, nor the health of another disk, nor a restart ends a problem.
 	failEverything()
 	c.reportBackupRun(backupapi.RunCompleted, "even")
-	report("/disk", "even", backupapi.TopicDamage, "")
+	report("/disk", "even", backuplog.TopicDamage, "")
 	c.crashAndBootAll()
 	w.mustRun(t, 10*time.Second)
 	c.expectBackupWarnings("backup-damaged", "backup-job-failed", "backup-prune-failed")
 
-	report("/disk", "odd", backupapi.TopicDamage, "")
-	report("/disk", "even", backupapi.TopicPrune, "")
+	report("/disk", "odd", backuplog.TopicDamage, "")
+	report("/disk", "even", backuplog.TopicPrune, "")
 	c.post("/v1/backup/jobs", backupapi.JobReport{Name: "nightly"}, "")
 	c.expectBackupWarnings()
 

@@ -12,17 +12,6 @@ import (
 	"granary/core/service/diagnosis"
 )
 
-// The values of diagnosis.BackupFinding.Topic.
-const (
-	TopicCheck     = backuplog.TopicCheck
-	TopicPrune     = backuplog.TopicPrune
-	TopicRetention = backuplog.TopicRetention
-	TopicDamage    = backuplog.TopicDamage
-	TopicShrunk    = backuplog.TopicShrunk
-	TopicNested    = backuplog.TopicNested
-	TopicLocal     = backuplog.TopicLocal
-)
-
 // FindingsReport describes what a run, a check or a prune has found out about a backup. It must contain no secrets and
 // no object keys, because the scope read can see it.
 type FindingsReport struct {

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/route"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/backuplog"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
@@ -196,7 +197,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	c.findings.reviewRun(run, report)
 	if refusal := repo.Refusal(); refusal != nil {
 		printWarning(a, refusal.Error())
-		c.findings.setOutcome(backupapi.TopicCheck, refusal)
+		c.findings.setOutcome(backuplog.TopicCheck, refusal)
 	}
 	c.findings.reviewPassphrase(c.secrets)
 	c.findings.reviewShrinkages(a, runs)
@@ -228,7 +229,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 // reviewLocation warns about a local backup that was moved there, or that an earlier version has started.
 func (c createCmd) reviewLocation(a *app.App, isAllowed bool) {
 	if isAllowed {
-		c.findings.setProblem(backupapi.TopicLocal, "")
+		c.findings.setProblem(backuplog.TopicLocal, "")
 		return
 	}
 	reason, err := explainLocal(a.Ctx, c.Location, c.source)
@@ -238,7 +239,7 @@ func (c createCmd) reviewLocation(a *app.App, isAllowed bool) {
 	if reason != "" {
 		printWarning(a, "the backup would be lost together with the data, because "+reason)
 	}
-	c.findings.setProblem(backupapi.TopicLocal, reason)
+	c.findings.setProblem(backuplog.TopicLocal, reason)
 }
 
 func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error {

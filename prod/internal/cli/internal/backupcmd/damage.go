@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/backuplog"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -31,7 +31,7 @@ func (f *findings) reviewDamage(a *app.App, repo *repository.Repository, isFinis
 		printWarning(a, "the next run or prune will repeat the search for damaged runs: "+err.Error())
 	}
 	if repo.HasFoundDamage() {
-		f.setProblem(backupapi.TopicDamage, unreviewedDamage)
+		f.setProblem(backuplog.TopicDamage, unreviewedDamage)
 	}
 }
 
@@ -54,7 +54,7 @@ func (f *findings) reviewRuns(a *app.App, repo *repository.Repository, isWarning
 	cluster := ""
 	switch {
 	case len(damaged) == 0:
-		f.setProblem(backupapi.TopicDamage, "")
+		f.setProblem(backuplog.TopicDamage, "")
 	case !mustReport && receipt.Covers(damaged):
 		// The cluster has heard of this damage and no longer warns, so the owner has accepted it with backup forget.
 		cluster = receipt.Cluster
@@ -73,7 +73,7 @@ func (f *findings) reportDamagedRuns(a *app.App, damaged []repository.DamagedRun
 	text := fmt.Sprintf("%s cannot be restored in full, most recently run %d", display.Count(len(damaged), "run"),
 		damaged[len(damaged)-1].Run.Number)
 	printWarning(a, text)
-	f.setProblem(backupapi.TopicDamage, text)
+	f.setProblem(backuplog.TopicDamage, text)
 
 	// The command's final report repeats the finding, and explains any failure. A successful request is not enough
 	// here, because the cluster ignores findings about a destination that it knows under another name, or not at all.
@@ -100,7 +100,7 @@ func (f *findings) listKnownDamage(a *app.App) (texts []string) {
 		isThisDisk := d.Repository == f.Repository || d.Repository == ""
 		for _, found := range d.Findings {
 			isRelevant := isThisDisk || found.Text != unrecordedDamage
-			if d.Destination == f.Destination && found.Topic == backupapi.TopicDamage && isRelevant {
+			if d.Destination == f.Destination && found.Topic == backuplog.TopicDamage && isRelevant {
 				texts = append(texts, found.Text)
 			}
 		}

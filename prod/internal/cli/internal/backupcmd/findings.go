@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/route"
+	"granary/core/service/backuplog"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
@@ -58,27 +59,32 @@ func (f *findings) setOutcome(topic string, err error) {
 // setCheckOutcome records the result of a check.
 func (f *findings) setCheckOutcome(err error) {
 	if f.hasUnrecordedDamage {
-		f.setProblem(backupapi.TopicDamage, unrecordedDamage)
+		f.setProblem(backuplog.TopicDamage, unrecordedDamage)
 		return
 	}
 	if errors.Is(err, repository.ErrDamaged) {
-		f.setProblem(backupapi.TopicDamage, "a check has found missing or changed files")
+		f.setProblem(backuplog.TopicDamage, "a check has found missing or changed files")
 		return
 	}
-	f.setOutcome(backupapi.TopicCheck, err)
+	f.setOutcome(backuplog.TopicCheck, err)
 	if err == nil {
 		f.CheckPassed = true
-		f.setProblem(backupapi.TopicDamage, "")
+		f.setProblem(backuplog.TopicDamage, "")
 	}
+}
+
+// reportProblem sends the cluster, if there is one, a single finding about an open backup; see findings.setProblem.
+func (d Destination) reportProblem(a *app.App, repo *repository.Repository, topic, text string) {
+	f := newFindings(d.Location)
+	f.Repository = repo.ID()
+	f.setProblem(topic, text)
+	f.trySendReport(a)
 }
 
 // reportReadDamage tells the cluster, if there is one, about the damage that a restore has met.
 func (d Destination) reportReadDamage(a *app.App, repo *repository.Repository) {
 	if repo.HasFoundDamage() {
-		f := newFindings(d.Location)
-		f.Repository = repo.ID()
-		f.setProblem(backupapi.TopicDamage, unrecordedDamage)
-		f.trySendReport(a)
+		d.reportProblem(a, repo, backuplog.TopicDamage, unrecordedDamage)
 	}
 }
 
@@ -95,7 +101,7 @@ func (f *findings) reviewShrinkages(a *app.App, runs []repository.Run) {
 		printWarning(a, "most of the contents have disappeared from "+text)
 	}
 	slices.Sort(kept)
-	f.setProblem(backupapi.TopicShrunk, text, "--release", joinNumbers(slices.Compact(kept)))
+	f.setProblem(backuplog.TopicShrunk, text, "--release", joinNumbers(slices.Compact(kept)))
 }
 
 // reviewRun records what a committed run has found.
@@ -103,21 +109,21 @@ func (f *findings) reviewRun(run repository.Run, r *backup.Report) {
 	f.RoundRuns = &r.Verified.RoundRuns
 	if run.Complete && r.Verified.RoundRuns > 0 {
 		// The backup can be opened and read again, and has the cluster's last run.
-		f.setProblem(backupapi.TopicCheck, "")
+		f.setProblem(backuplog.TopicCheck, "")
 	}
 
 	var buckets []string // without folders, which the readers of the status may not be allowed to see
 	for _, folder := range r.Nested {
 		buckets = append(buckets, folder.Bucket)
 	}
-	f.setProblem(backupapi.TopicNested, strings.Join(slices.Compact(buckets), ", "))
+	f.setProblem(backuplog.TopicNested, strings.Join(slices.Compact(buckets), ", "))
 }
 
 // reviewPassphrase records a flaw of the passphrase as a failed check, which nodes of every version can store and show.
 // It omits the cause, which would tell the readers of the status something about the passphrase.
 func (f *findings) reviewPassphrase(s *secrets) {
 	if s.hasFlaw {
-		f.setProblem(backupapi.TopicCheck, "the file or variable with the passphrase may have changed it, "+
+		f.setProblem(backuplog.TopicCheck, "the file or variable with the passphrase may have changed it, "+
 			doubtfulPassphraseAdvice)
 	}
 }

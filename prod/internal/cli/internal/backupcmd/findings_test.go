@@ -14,6 +14,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/route"
+	"granary/core/service/backuplog"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 )
@@ -83,7 +84,7 @@ func TestOlderNodeGetsReports(t *testing.T) {
 	node.expectAccepted(t, `^/v1/backup/runs .*"started"`)
 
 	f := newFindings(c.Location)
-	f.setProblem(backupapi.TopicShrunk, "photos", "--release", "1")
+	f.setProblem(backuplog.TopicShrunk, "photos", "--release", "1")
 	if err := f.sendReport(a); err != nil {
 		t.Error(err)
 	}

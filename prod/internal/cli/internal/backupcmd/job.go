@@ -15,6 +15,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
+	"granary/core/service/backuplog"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -140,7 +141,7 @@ func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.R
 		printWarning(a, "the status will not show that the job has ended: "+err.Error())
 	}
 
-	f.setOutcome(backupapi.TopicPrune, err)
+	f.setOutcome(backuplog.TopicPrune, err)
 	f.trySendReport(a)
 	return err
 }
@@ -163,10 +164,10 @@ func (c runCmd) pruneByStoredRetention(a *app.App, repo *repository.Repository, 
 	problem := describeRetentionProblem(c.toRequest(), stored)
 	if stored.IsZero() {
 		printWarning(a, problem+". To state one, run: "+c.Create.formatRetentionCommand(anyRetention))
-		f.setProblem(backupapi.TopicRetention, problem)
+		f.setProblem(backuplog.TopicRetention, problem)
 		return nil
 	}
-	f.setProblem(backupapi.TopicRetention, problem, strings.Fields(c.toRequest().Override(stored).String())...)
+	f.setProblem(backuplog.TopicRetention, problem, strings.Fields(c.toRequest().Override(stored).String())...)
 	prune := pruneCmd{Destination: c.Create.Destination, RetentionFlags: c.RetentionFlags, followsRun: true}
 	return prune.pruneRepository(a, repo, f)
 }

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/core/api/admin/backupapi"
+	"granary/core/service/backuplog"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -177,7 +177,7 @@ func (c retentionCmd) Run(a *app.App) error {
 			if err := c.storeRetention(a, repo); err != nil {
 				return err
 			}
-			c.endRetentionWarning(a, repo.ID())
+			c.reportProblem(a, repo, backuplog.TopicRetention, "") // a warning about a failed prune remains
 		}
 		s, err := loadStoredSettings(a, repo)
 		if err != nil {
@@ -206,12 +206,4 @@ func (c retentionCmd) storeRetention(a *app.App, repo *repository.Repository) er
 		return app.UsageError(errors.New("the backup has no stored retention yet: pass both --keep and --keep-monthly"))
 	}
 	return repo.SetRetention(a.Ctx, c.toRequest().Override(stored))
-}
-
-// endRetentionWarning ends the cluster's warning about the retention of a backup, but not that about a failed prune.
-func (c retentionCmd) endRetentionWarning(a *app.App, repositoryID string) {
-	f := newFindings(c.Location)
-	f.Repository = repositoryID
-	f.setProblem(backupapi.TopicRetention, "")
-	f.trySendReport(a)
 }

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
+	"granary/core/service/backuplog"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
@@ -228,7 +229,7 @@ func (c pruneCmd) Run(a *app.App) error {
 		return c.pruneRepository(a, repo, f)
 	})
 	if !c.onlyReleases() {
-		f.setOutcome(backupapi.TopicPrune, err)
+		f.setOutcome(backuplog.TopicPrune, err)
 	}
 	f.trySendReport(a)
 	return err
