@@ -154,7 +154,7 @@ func decodeUnencrypted[T any](value []byte, kind codec.Kind) (v T, err error) {
 	return v, err
 }
 
-// readUnencrypted reads and decodes an item, and also returns its causality token. An absent item yields the zero T.
+// readUnencrypted returns an item's decoded value and its causality token. An absent value is the zero T.
 func readUnencrypted[T any](ctx context.Context, b *bucketClient, pk, sk string, kind codec.Kind) (v T,
 	token client.CausalityToken, err error) {
 	found, err := b.readBatch(ctx, itemSearch(pk, sk))

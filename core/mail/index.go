@@ -19,11 +19,11 @@ type filterPage = indexPage[mime.TextFilter]
 
 // LoadIndex reads the filters of the given messages. A page that cannot be read is treated as empty. Cost: one S3
 // request for each page of 256 UIDs.
-func (m *Mailbox) LoadIndex(ctx context.Context, uids []UID) *SearchIndex {
+func (m *Mailbox) LoadIndex(ctx context.Context, list []*Message) *SearchIndex {
 	x := &SearchIndex{box: m}
-	for _, uid := range uids {
-		if x.pageOf(uid) == nil {
-			x.pages = append(x.pages, newIndexPage[mime.TextFilter](textIndex, uid))
+	for _, msg := range list {
+		if x.pageOf(msg.UID) == nil {
+			x.pages = append(x.pages, newIndexPage[mime.TextFilter](textIndex, msg.UID))
 		}
 	}
 	forEachIndexPage(ctx, m, "read the search index", x.pages, (*filterPage).read)

@@ -54,13 +54,17 @@ func (a *Account) ChangePassword(ctx context.Context, current, next string) erro
 	})
 }
 
-// AddDevicePassword generates a password with 100 random bits for a new device. current is as for
-// ChangePassword.
+// GeneratePassword returns a password with 100 random bits that is easy to type on a phone.
+func (a *Account) GeneratePassword() string {
+	t := strings.ToLower(base32.StdEncoding.EncodeToString(a.env.Secret(15)))
+	return t[:5] + "-" + t[5:10] + "-" + t[10:15] + "-" + t[15:20]
+}
+
+// AddDevicePassword generates a password for a new device. current is as for ChangePassword.
 //
 // Errors: ErrPassword, ErrExists, ErrInvalid, ErrLimit.
 func (a *Account) AddDevicePassword(ctx context.Context, current, device string) (string, error) {
-	t := strings.ToLower(base32.StdEncoding.EncodeToString(a.env.Secret(15)))
-	password := t[:5] + "-" + t[5:10] + "-" + t[10:15] + "-" + t[15:20]
+	password := a.GeneratePassword()
 	err := a.updateProfileAsOwner(ctx, current, func(p *profile, roots []byte) error {
 		if p.Passwords[device] != nil || !isDeviceName(device) {
 			return fmt.Errorf("a password named %q %w", device, ErrExists)

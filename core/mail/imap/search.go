@@ -208,7 +208,7 @@ func (c *searchCommand) matchPending(s *session, indexes []int, enough int64) (f
 
 	var index *mail.SearchIndex
 	if c.usesIndex && len(pending) > 0 {
-		index = s.box.LoadIndex(s.ctx, s.box.uidList(pending))
+		index = s.box.LoadIndex(s.ctx, s.box.messagesAt(pending))
 		matches, pending = c.matchByIndexes(s, indexes, keys, index)
 	}
 
@@ -255,14 +255,6 @@ func (m *selectedMailbox) messagesAt(indexes []int) []*mail.Message {
 		list[k] = m.messages.At(i)
 	}
 	return list
-}
-
-// uidList returns the UIDs of the messages at the given indexes.
-func (m *selectedMailbox) uidList(indexes []int) (uids []mail.UID) {
-	for _, i := range indexes {
-		uids = append(uids, m.messages.At(i).UID)
-	}
-	return uids
 }
 
 // matchByContent returns the indexes of the given messages that match. It loads their summaries, and then the
@@ -377,10 +369,9 @@ func sendMessageNumbers(s *session, name string, found []int, modSeq uint64) {
 
 func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
 	out := &s.out
-	uid := s.command.uid
 	nonEmpty := len(found) > 0
 	out.writeText("* ESEARCH (TAG ", formatString(s.command.tag, false), ")")
-	if uid {
+	if s.command.uid {
 		out.writeText(" UID")
 	}
 	if c.min && nonEmpty {
@@ -390,11 +381,11 @@ func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
 		fmt.Fprint(out, " MAX ", s.messageNumber(found[len(found)-1]))
 	}
 	if c.all && nonEmpty {
-		fmt.Fprint(out, " ALL ", s.box.numbersOf(found, uid))
+		fmt.Fprint(out, " ALL ", s.numbersOf(found))
 	}
 
 	if c.partial.first > 0 {
-		numbers := cmp.Or(s.box.numbersOf(c.partial.applyTo(found), uid).String(), "NIL")
+		numbers := cmp.Or(s.numbersOf(c.partial.applyTo(found)).String(), "NIL")
 		fmt.Fprintf(out, " PARTIAL (%s %s)", c.partial.text, numbers)
 	}
 	if c.count {

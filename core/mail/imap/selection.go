@@ -79,14 +79,10 @@ func (m *selectedMailbox) uidsOf(indexes []int) (uids mail.UIDSet) {
 	return uids
 }
 
-// numbersOf returns the UIDs, or the sequence numbers if uid is false, of the messages at the given ascending
-// indexes.
-func (m *selectedMailbox) numbersOf(indexes []int, uid bool) (numbers mail.UIDSet) {
-	if uid {
-		return m.uidsOf(indexes)
-	}
+// numbersOf returns the messageNumber of the messages at the given ascending indexes.
+func (s *session) numbersOf(indexes []int) (numbers mail.UIDSet) {
 	for _, i := range indexes {
-		numbers = numbers.Add(mail.UID(i + 1))
+		numbers = numbers.Add(mail.UID(s.messageNumber(i)))
 	}
 	return numbers
 }

@@ -103,7 +103,7 @@ func (c *storeCommand) runConditional(s *session, indexes []int) error {
 		return !modified.Has(m.UID)
 	})
 	if len(failed) > 0 {
-		s.command.code = fmt.Sprint("MODIFIED ", b.numbersOf(failed, s.command.uid))
+		s.command.code = fmt.Sprint("MODIFIED ", s.numbersOf(failed))
 	}
 	return nil
 }

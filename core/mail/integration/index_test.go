@@ -12,14 +12,14 @@ import (
 func TestIndexIsSharedRebuiltAndCollected(t *testing.T) {
 	play(t, func(s *scene) {
 		const text = "\r\nparsnip"
-		a, uid := s.login(0), []mail.UID{1}
+		a, first := s.login(0), []*mail.Message{{UID: 1}}
 		s.add(a, mail.Inbox, text)
 		here, there := s.open(a, mail.Inbox), s.open(s.login(1), mail.Inbox)
 		m := here.View().Messages.At(0)
-		excludes := func(word string) bool { return there.LoadIndex(s.ctx, uid).Filter(m).Excludes(word) }
+		excludes := func(word string) bool { return there.LoadIndex(s.ctx, first).Filter(m).Excludes(word) }
 		build := func() {
 			s.want("an absent filter excludes a word", excludes("TURNIP"), false)
-			index := here.LoadIndex(s.ctx, uid)
+			index := here.LoadIndex(s.ctx, first)
 			index.Add(m, must(a.Summaries(s.ctx, []mail.BlobID{m.Blob}))[0], []byte(text))
 			index.Save(s.ctx)
 			s.want("excluded words", []bool{excludes("TURNIP"), excludes("ARSNI")}, []bool{true, false})
@@ -43,7 +43,7 @@ func TestPurgeDeletesTextFilter(t *testing.T) {
 		s.add(a, mail.Inbox, text)
 		s.add(a, mail.Inbox, "\r\nturnip")
 		box := s.open(a, mail.Inbox)
-		m, index := box.View().Messages.At(0), box.LoadIndex(s.ctx, []mail.UID{1})
+		m, index := box.View().Messages.At(0), box.LoadIndex(s.ctx, []*mail.Message{{UID: 1}})
 		index.Add(m, must(a.Summaries(s.ctx, []mail.BlobID{m.Blob}))[0], []byte(text))
 		index.Save(s.ctx)
 		s.sleep(time.Minute)
@@ -62,7 +62,7 @@ func TestPurgeDeletesTextFilterOfMovedMessage(t *testing.T) {
 		a := s.login(0)
 		s.add(a, mail.Inbox, text)
 		box := s.open(a, mail.Inbox)
-		m, index := box.View().Messages.At(0), box.LoadIndex(s.ctx, []mail.UID{1})
+		m, index := box.View().Messages.At(0), box.LoadIndex(s.ctx, []*mail.Message{{UID: 1}})
 		index.Add(m, must(a.Summaries(s.ctx, []mail.BlobID{m.Blob}))[0], []byte(text))
 		index.Save(s.ctx)
 		s.sleep(time.Minute)

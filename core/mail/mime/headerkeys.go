@@ -23,8 +23,8 @@ const HeaderKeysVersion = "1 " + unicode.Version + " " + norm.Version
 // KeyPosition is the position of a string in HeaderKeys.
 type KeyPosition int
 
-// The strings in HeaderKeys. SORT and THREAD order a message by the exported ones, which are folded, and truncated to
-// 256 bytes.
+// The strings in HeaderKeys. SORT and THREAD order a message by the exported ones, which are folded, and
+// truncated to 256 bytes.
 const (
 	dateKey    KeyPosition = iota // Unix seconds in eight bytes and the zone's offset in four, or empty
 	idsKey                        // the MessageID of the message, and then those of its ancestors

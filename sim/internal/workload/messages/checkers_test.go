@@ -97,7 +97,7 @@ func (s *session) saveWrongFilter() error {
 		return err
 	}
 	m, text := v.Messages.At(0), []byte("\r\nanother text")
-	index := s.box.LoadIndex(s.ctx, []mail.UID{m.UID})
+	index := s.box.LoadIndex(s.ctx, []*mail.Message{m})
 	index.Add(m, &mail.Summary{Root: mime.Parse(text)}, text)
 	index.Save(s.ctx)
 	return nil

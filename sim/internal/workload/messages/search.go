@@ -13,11 +13,11 @@ import (
 // filter of each message must be that of its content, and must pass the message's subject. Like a search, it
 // adds the missing filters.
 func (s *session) verifyIndex(list []mail.Message) {
-	var uids []mail.UID
-	for _, m := range list {
-		uids = append(uids, m.UID)
+	var messages []*mail.Message
+	for i := range list {
+		messages = append(messages, &list[i])
 	}
-	index := s.box.LoadIndex(s.ctx, uids)
+	index := s.box.LoadIndex(s.ctx, messages)
 	for _, m := range list {
 		text := messageContent(int(m.Size))
 		root := mime.Parse(text)

@@ -73,7 +73,7 @@ func (f *findings) setCheckOutcome(err error) {
 	}
 }
 
-// reportProblem sends the cluster, if there is one, a single finding about an open backup; see findings.setProblem.
+// reportProblem sends the cluster, if there is one, a single finding about an open backup; see setProblem.
 func (d Destination) reportProblem(a *app.App, repo *repository.Repository, topic, text string) {
 	f := newFindings(d.Location)
 	f.Repository = repo.ID()

@@ -2,10 +2,8 @@ package mailcmd
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
 
 	"granary/core/api/admin/bucketapi"
 	"granary/core/mail"
@@ -154,7 +152,7 @@ func (c mailPasswdCmd) Run(a *app.App) error {
 		case c.Remove:
 			done = "Removed the password of " + c.Device + ". Its sessions end within about a minute."
 		case c.Device != "":
-			password = generatePassword()
+			password = account.GeneratePassword()
 			shown["password"] = password
 			done = "The password of " + c.Device + " is shown only once:\n\n  " + password
 		default:
@@ -169,12 +167,6 @@ func (c mailPasswdCmd) Run(a *app.App) error {
 		}
 		return a.PrintResult(shown, func() { a.Printf("%s\n", done) })
 	})
-}
-
-// generatePassword returns a password with 100 random bits that is easy to type on a phone.
-func generatePassword() string {
-	t := strings.ToLower(rand.Text())
-	return t[:5] + "-" + t[5:10] + "-" + t[10:15] + "-" + t[15:20]
 }
 
 type mailRekeyCmd struct {
