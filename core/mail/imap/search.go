@@ -18,11 +18,8 @@ const searchConcurrency = 16
 
 // searchCommand holds the arguments of a SEARCH command.
 type searchCommand struct {
-	key            searchKey
-	usesModSeq     bool // a key tests MODSEQ, so the response must include it
-	usesSeqNums    bool // a key refers to sequence numbers
-	usesIndex      bool // the search index can rule out one of the search strings
-	usesHeaderKeys bool // mime.HeaderKeys can decide a key
+	key searchKey
+	searchFeatures
 	// respond sends the response, given the indexes of the matches. It is different for SORT and THREAD.
 	respond func(s *session, found []int) error
 	// extended is true if the response is ESEARCH (RFC 4731). The following fields are its return options.
@@ -66,11 +63,7 @@ func parseSearch(p *parser) commandFunc {
 func (c *searchCommand) parseKeys(p *parser, charset string) commandFunc {
 	keys := searchKeyParser{parser: p.expectSpace(), charset: charset}
 	c.key = keys.readSearchKeys()
-	c.usesModSeq, c.usesSeqNums = keys.usesModSeq, keys.usesSeqNums
-	c.usesHeaderKeys = keys.usesHeaderKeys
-	c.usesIndex = slices.ContainsFunc(slices.Concat(keys.needles[:]...), func(needle string) bool {
-		return len(needle) >= mime.GramSize
-	})
+	c.searchFeatures = keys.searchFeatures
 	if _, known := mime.DecodeCharset("", charset); !known {
 		return func(s *session) error {
 			c.saveResult(s, nil)
@@ -215,7 +208,7 @@ func (c *searchCommand) matchPending(s *session, indexes []int, enough int64) (f
 
 	var index *mail.SearchIndex
 	if c.usesIndex && len(pending) > 0 {
-		index = s.box.LoadIndex(s.ctx, s.box.uidList(pending))
+		index = s.box.LoadIndex(s.ctx, s.box.messagesAt(pending))
 		matches, pending = c.matchByIndexes(s, indexes, keys, index)
 	}
 
@@ -262,14 +255,6 @@ func (m *selectedMailbox) messagesAt(indexes []int) []*mail.Message {
 		list[k] = m.messages.At(i)
 	}
 	return list
-}
-
-// uidList returns the UIDs of the messages at the given indexes.
-func (m *selectedMailbox) uidList(indexes []int) (uids []mail.UID) {
-	for _, i := range indexes {
-		uids = append(uids, m.messages.At(i).UID)
-	}
-	return uids
 }
 
 // matchByContent returns the indexes of the given messages that match. It loads their summaries, and then the
@@ -384,10 +369,9 @@ func sendMessageNumbers(s *session, name string, found []int, modSeq uint64) {
 
 func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
 	out := &s.out
-	uid := s.command.uid
 	nonEmpty := len(found) > 0
 	out.writeText("* ESEARCH (TAG ", formatString(s.command.tag, false), ")")
-	if uid {
+	if s.command.uid {
 		out.writeText(" UID")
 	}
 	if c.min && nonEmpty {
@@ -397,11 +381,11 @@ func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
 		fmt.Fprint(out, " MAX ", s.messageNumber(found[len(found)-1]))
 	}
 	if c.all && nonEmpty {
-		fmt.Fprint(out, " ALL ", s.box.numbersOf(found, uid))
+		fmt.Fprint(out, " ALL ", s.numbersOf(found))
 	}
 
 	if c.partial.first > 0 {
-		numbers := cmp.Or(s.box.numbersOf(c.partial.applyTo(found), uid).String(), "NIL")
+		numbers := cmp.Or(s.numbersOf(c.partial.applyTo(found)).String(), "NIL")
 		fmt.Fprintf(out, " PARTIAL (%s %s)", c.partial.text, numbers)
 	}
 	if c.count {
