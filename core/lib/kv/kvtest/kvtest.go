@@ -40,25 +40,19 @@ type CrashHarness interface {
 
 // Run runs the conformance suite. open must return a new, empty harness that reports failures to t.
 func Run(t *testing.T, open func(t T) Harness) {
-	simple := []struct {
-		name string
-		f    func(t *testing.T, env rt.Env, s kv.Store)
-	}{
-		{"an empty value is not an absent one", testEmptyValue},
-		{"writer keeps no reference to its arguments", testArgumentsNotRetained},
-		{"bounds of scans", testScanBounds},
-		{"an update reads its own writes", testReadsOwnWrites},
-		{"exceeding a limit fails only that update", testLimits},
-		{"errors and panics fail only their own update", testFailedUpdateIsolation},
-		{"a view is a stable snapshot", testSnapshotIsolation},
-		{"stats count", testStats},
-	}
-
-	for _, tt := range simple {
-		t.Run(tt.name, func(t *testing.T) {
-			open(t).Do(t, func(env rt.Env, s kv.Store) { tt.f(t, env, s) })
+	run := func(name string, test func(*testing.T, rt.Env, kv.Store)) {
+		t.Run(name, func(t *testing.T) {
+			open(t).Do(t, func(env rt.Env, s kv.Store) { test(t, env, s) })
 		})
 	}
+	run("an empty value is not an absent one", testEmptyValue)
+	run("writer keeps no reference to its arguments", testArgumentsNotRetained)
+	run("bounds of scans", testScanBounds)
+	run("an update reads its own writes", testReadsOwnWrites)
+	run("exceeding a limit fails only that update", testLimits)
+	run("errors and panics fail only their own update", testFailedUpdateIsolation)
+	run("a view is a stable snapshot", testSnapshotIsolation)
+	run("stats count", testStats)
 
 	t.Run("close", func(t *testing.T) { testClose(t, open(t)) })
 	t.Run("close commits what is queued", func(t *testing.T) { testCloseDrainsQueue(t, open(t)) })
@@ -250,33 +244,26 @@ func testReadsOwnWrites(t *testing.T, env rt.Env, s kv.Store) {
 func testLimits(t *testing.T, env rt.Env, s kv.Store) {
 	longest := bytes.Repeat([]byte("k"), kv.KeyMax)
 	mustUpdate(t, env, s, func(w kv.Writer) { w.Put(longest, make([]byte, 1<<20)) })
-	bad := []struct {
-		name string
-		f    func(w kv.Writer)
-	}{
-		{"empty key", func(w kv.Writer) { w.Put(nil, []byte("v")) }},
-		{"key too long", func(w kv.Writer) { w.Put(append(longest, 'k'), nil) }},
-		{"value too long", func(w kv.Writer) { w.Put([]byte("k"), make([]byte, kv.ValueMax+1)) }},
-		{"delete in a scan up", func(w kv.Writer) {
-			w.Ascend(nil, nil, func(k, _ []byte) bool { w.Delete(k); return true })
-		}},
-		{"put in a scan down", func(w kv.Writer) {
-			w.Descend(nil, nil, func(k, _ []byte) bool { w.Put(k, k); return true })
-		}},
-	}
-
-	for _, tt := range bad {
+	wantPanic := func(name string, f func(w kv.Writer)) {
 		err := s.Update(env.Background(), func(w kv.Writer) error {
 			defer markPanicAsInjected()
-			w.Put([]byte("spoiled"), []byte(tt.name))
-			tt.f(w)
+			w.Put([]byte("spoiled"), []byte(name))
+			f(w)
 			return nil
 		})
-		var p *rt.PanicError
-		if !errors.As(err, &p) {
-			t.Errorf("%s: %v, want a PanicError", tt.name, err)
+		if _, ok := errors.AsType[*rt.PanicError](err); !ok {
+			t.Errorf("%s: %v, want a PanicError", name, err)
 		}
 	}
+	wantPanic("empty key", func(w kv.Writer) { w.Put(nil, []byte("v")) })
+	wantPanic("key too long", func(w kv.Writer) { w.Put(append(longest, 'k'), nil) })
+	wantPanic("value too long", func(w kv.Writer) { w.Put([]byte("k"), make([]byte, kv.ValueMax+1)) })
+	wantPanic("delete in a scan up", func(w kv.Writer) {
+		w.Ascend(nil, nil, func(k, _ []byte) bool { w.Delete(k); return true })
+	})
+	wantPanic("put in a scan down", func(w kv.Writer) {
+		w.Descend(nil, nil, func(k, _ []byte) bool { w.Put(k, k); return true })
+	})
 
 	mustView(t, s, func(r kv.Reader) {
 		if n := len(r.Get(longest)); n != 1<<20 {
@@ -333,9 +320,7 @@ func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 				t.Errorf("update %d applied: %v", i, got)
 			}
 		}
-		var last int
-		fmt.Sscan(string(r.Get([]byte("last"))), &last)
-		if last%3 != 0 {
+		if last := parseNumber(r.Get([]byte("last"))); last%3 != 0 {
 			t.Errorf("last is %d, from an update that failed", last)
 		}
 	})

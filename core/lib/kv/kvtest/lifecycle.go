@@ -53,7 +53,7 @@ func testClose(t *testing.T, h Harness) {
 func testCloseDrainsQueue(t *testing.T, h Harness) {
 	var acked [20]bool
 	h.Do(t, func(env rt.Env, s kv.Store) {
-		g, lock := rt.NewGroup(env, env.Background()), env.NewLock()
+		g := rt.NewGroup(env, env.Background())
 		for i := range acked {
 			g.Go("update", func(ctx context.Context) error {
 				err := s.Update(ctx, func(w kv.Writer) error {
@@ -63,8 +63,6 @@ func testCloseDrainsQueue(t *testing.T, h Harness) {
 				if err != nil && !errors.Is(err, kv.ErrClosed) {
 					t.Errorf("update: %v", err)
 				}
-				lock.Lock()
-				defer lock.Unlock()
 				acked[i] = err == nil
 				return nil
 			})

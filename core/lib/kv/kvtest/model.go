@@ -19,13 +19,8 @@ import (
 type referenceStore map[string]string
 
 func (rs referenceStore) keysInRange(start, end []byte) []string {
-	var keys []string
-	for _, k := range slices.Sorted(maps.Keys(rs)) {
-		if k >= string(start) && (end == nil || k < string(end)) {
-			keys = append(keys, k)
-		}
-	}
-	return keys
+	isOutside := func(k string) bool { return k < string(start) || (end != nil && k >= string(end)) }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(rs)), isOutside)
 }
 
 // scriptOp is one read or write inside a transaction.

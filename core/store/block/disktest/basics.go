@@ -1,6 +1,7 @@
 package disktest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,31 +16,18 @@ import (
 func testBasics(t *testing.T, m DiskHarness) {
 	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		h := testHash(7)
-		steps := []func() error{
-			func() error { return wantFile(ctx, d, h, nil) },
-			func() error { return d.Remove(ctx, h) },
-			func() error { return d.Write(ctx, h, testContent(1, 10_000)) },
-			func() error { return wantFile(ctx, d, h, testContent(1, 10_000)) },
-			// a shorter file must leave no tail of the old one
-			func() error { return d.Write(ctx, h, testContent(2, 3)) },
-			func() error { return wantFile(ctx, d, h, testContent(2, 3)) },
-			func() error { return d.Write(ctx, h, nil) },
-			func() error { return wantFile(ctx, d, h, []byte{}) },
-			func() error { return d.Write(ctx, h, testContent(3, 1<<20)) },
-			func() error { return wantFile(ctx, d, h, testContent(3, 1<<20)) },
-			func() error { return d.Remove(ctx, h) },
-			func() error { return wantFile(ctx, d, h, nil) },
-			func() error { return d.Remove(ctx, h) },
-			func() error { return d.Write(ctx, h, testContent(4, 5)) },
-			func() error { return wantFile(ctx, d, h, testContent(4, 5)) },
+		write := func(data []byte) error {
+			want := append([]byte{}, data...)
+			return cmp.Or(d.Write(ctx, h, data), wantFile(ctx, d, h, want))
 		}
-
-		for i, step := range steps {
-			if err := step(); err != nil {
-				return fmt.Errorf("step %d: %w", i, err)
-			}
-		}
-		return nil
+		remove := func() error { return cmp.Or(d.Remove(ctx, h), wantFile(ctx, d, h, nil)) }
+		return errors.Join(wantFile(ctx, d, h, nil), remove(),
+			write(testContent(1, 10_000)),
+			write(testContent(2, 3)), // a shorter file must leave no tail of the old one
+			write(nil),
+			write(testContent(3, 1<<20)),
+			remove(), remove(),
+			write(testContent(4, 5)))
 	})
 }
 
@@ -66,21 +54,14 @@ func testEndedContext(t *testing.T, m DiskHarness) {
 		}
 		ended, cancel := env.WithCancel(ctx)
 		cancel()
-		calls := []struct {
-			name string
-			call func() error
-		}{
-			{"write", func() error { return d.Write(ended, testHash(3), testContent(2, 100)) }},
-			{"remove", func() error { return d.Remove(ended, testHash(3)) }},
-			{"read", func() error { _, err := d.Read(ended, testHash(3), nil); return err }},
-			{"walk", func() error { _, _, err := d.Walk(ended, block.Position{}); return err }},
-			{"list", func() error { _, err := d.List(ended, 0); return err }},
-			{"usage", func() error { _, err := d.Usage(ended); return err }},
-		}
-
-		for _, c := range calls {
-			if err := c.call(); !errors.Is(err, context.Canceled) {
-				return fmt.Errorf("%s with an ended context: %v", c.name, err)
+		_, readErr := d.Read(ended, testHash(3), nil)
+		_, _, walkErr := d.Walk(ended, block.Position{})
+		_, listErr := d.List(ended, 0)
+		_, usageErr := d.Usage(ended)
+		writeErr, removeErr := d.Write(ended, testHash(3), testContent(2, 100)), d.Remove(ended, testHash(3))
+		for i, err := range []error{readErr, walkErr, listErr, usageErr, writeErr, removeErr} {
+			if !errors.Is(err, context.Canceled) {
+				return fmt.Errorf("ended context, call %d of read, walk, list, usage, write, remove: %v", i, err)
 			}
 		}
 		return wantFile(ctx, d, testHash(3), testContent(1, 100))

@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
@@ -41,42 +43,32 @@ const crashPointsMax = 20_000
 
 // Run runs the suite. open returns a new machine with an empty disk.
 func Run(t *testing.T, open func(t *testing.T) DiskHarness) {
-	tests := []struct {
-		name string
-		run  func(t *testing.T, m DiskHarness)
-		can  func(m DiskHarness) bool
-	}{
-		{"Basics", testBasics, nil},
-		{"NoAlias", testNoBufferAliasing, nil},
-		{"EndedContext", testEndedContext, nil},
-		{"List", testList, nil},
-		{"Walk", testWalk, nil},
-		{"Usage", testUsage, nil},
-		{"Reopen", testReopen, nil},
-		{"Model", testAgainstModel, nil},
-		{"Concurrent", testConcurrent, nil},
-		{"Full", testFullDisk, func(m DiskHarness) bool { return m.Fill != nil }},
-		{"FullBatch", testBatchOnFullDisk, func(m DiskHarness) bool { return m.Fill != nil }},
-		{"ReadOnly", testReadOnlyDisk, func(m DiskHarness) bool { return m.SetReadOnly != nil }},
-		{"FailedSync", testFailedSync, func(m DiskHarness) bool { return m.FailSync != nil }},
-		{"Crash", testCrash, func(m DiskHarness) bool { return m.Crash != nil }},
-		{"CrashRandom", testCrashRandom, func(m DiskHarness) bool { return m.Crash != nil }},
-	}
-
-	for _, test := range tests {
-		if test.can != nil && !test.can(open(t)) {
-			continue
+	run := func(name string, test func(*testing.T, DiskHarness), isSupported bool) {
+		if isSupported {
+			t.Run(name, func(t *testing.T) { test(t, open(t)) })
 		}
-		t.Run(test.name, func(t *testing.T) { test.run(t, open(t)) })
 	}
+	hooks := open(t)
+	run("Basics", testBasics, true)
+	run("NoAlias", testNoBufferAliasing, true)
+	run("EndedContext", testEndedContext, true)
+	run("List", testList, true)
+	run("Walk", testWalk, true)
+	run("Usage", testUsage, true)
+	run("Reopen", testReopen, true)
+	run("Model", testAgainstModel, true)
+	run("Concurrent", testConcurrent, true)
+	run("Full", testFullDisk, hooks.Fill != nil)
+	run("FullBatch", testBatchOnFullDisk, hooks.Fill != nil)
+	run("ReadOnly", testReadOnlyDisk, hooks.SetReadOnly != nil)
+	run("FailedSync", testFailedSync, hooks.FailSync != nil)
+	run("Crash", testCrash, hooks.Crash != nil)
+	run("CrashRandom", testCrashRandom, hooks.Crash != nil)
 }
 
 // mustRunOnMachine runs f on m and fails t if f returns an error. The assertion is made outside the task, which may
 // run as a coroutine.
-func mustRunOnMachine(t interface {
-	Helper()
-	Fatal(...any)
-}, m DiskHarness, f func(ctx context.Context, env rt.Env, d block.Disk) error) {
+func mustRunOnMachine(t rapid.TB, m DiskHarness, f func(ctx context.Context, env rt.Env, d block.Disk) error) {
 	t.Helper()
 	err := errors.New("the task did not end")
 	m.Run(func(ctx context.Context, env rt.Env, d block.Disk) { err = f(ctx, env, d) })
