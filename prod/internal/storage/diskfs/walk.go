@@ -7,7 +7,6 @@ import (
 
 	"granary/core/store/block"
 	"granary/core/store/block/local"
-	"granary/prod/internal/storage/pack"
 )
 
 // Walk implements block.Disk. It walks the packs, and then the block files. The places of those are unknown, so they
@@ -19,10 +18,7 @@ func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Pos
 	defer func() { <-d.reads }()
 
 	if after.Pack != 0 || after == (block.Position{}) {
-		for _, at := range d.packs.Walk(byPath, pack.Position(after)) {
-			page = append(page, block.Position(at))
-		}
-		if len(page) > 0 {
+		if page = d.packs.Walk(byPath, after); len(page) > 0 {
 			return page, page[len(page)-1], nil
 		}
 		after = block.Position{}

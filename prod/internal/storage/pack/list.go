@@ -185,12 +185,9 @@ func (c *catalog) findSuccessors(records []record) (successors []record) {
 	return successors
 }
 
-// Position is the place of a record in a walk. It stays valid when the store is reopened.
-type Position struct {
-	Pack   uint64 // never zero
-	Offset int64
-	Hash   block.Hash
-}
+// Position is the place of a record in a walk. Its Pack is never zero. It stays valid when the store is
+// reopened.
+type Position = block.Position
 
 // Walk returns some records that follow a position, or none at the end. It begins at the zero Position, and visits the
 // packs from the newest to the oldest, so that writes cannot prolong it. It can therefore miss a record that
@@ -280,7 +277,7 @@ func (l *lister) identify(dir durable.Dir, records []record, headerTimeMax time.
 			e, ok := parseEntry(entries)
 			i, isWanted := wanted[place{e.packID, e.page}]
 			if ok && isWanted && e.kind == uint32(live) && l.catalog.keyOf(e.hash) == records[i].key {
-				found[i] = Position{packs[records[i].slot].rank(), offsetOf(e.page), e.hash}
+				found[i] = Position{Pack: packs[records[i].slot].rank(), Offset: offsetOf(e.page), Hash: e.hash}
 				delete(wanted, place{e.packID, e.page})
 			}
 		}
@@ -295,7 +292,7 @@ func (l *lister) identify(dir durable.Dir, records []record, headerTimeMax time.
 			continue
 		}
 		if h, ok := l.restoreEntry(dir, r); ok {
-			found[i] = Position{packs[r.slot].rank(), offsetOf(r.page), h}
+			found[i] = Position{Pack: packs[r.slot].rank(), Offset: offsetOf(r.page), Hash: h}
 			if time.Since(began) > headerTimeMax {
 				found = found[:i+1]
 				break
