@@ -69,11 +69,8 @@ func statSpace(path string) (total, free int64, err error) {
 }
 
 func statFileSystem(path string) (s syscall.Statfs_t, err error) {
-	for {
-		if err = syscall.Statfs(path, &s); err == nil {
-			return s, nil
-		} else if err != syscall.EINTR {
-			return syscall.Statfs_t{}, &os.PathError{Op: "statfs", Path: path, Err: err}
-		}
+	if err := durable.IgnoreEINTR(func() error { return syscall.Statfs(path, &s) }); err != nil {
+		return syscall.Statfs_t{}, &os.PathError{Op: "statfs", Path: path, Err: err}
 	}
+	return s, nil
 }

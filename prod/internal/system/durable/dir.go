@@ -51,13 +51,18 @@ func (d Dir) LeadsTo(path string, f *os.File) bool {
 	return stat.Dev == current.Dev && stat.Ino == current.Ino
 }
 
-// callAt makes a system call with the directory's descriptor, and the name of path relative to it.
-func (d Dir) callAt(op, path string, call func(dir int, name string) error) (err error) {
-	retry := func(dir int) {
-		for err = unix.EINTR; err == unix.EINTR; {
-			err = call(dir, d.relativeName(path))
+// IgnoreEINTR repeats a system call for as long as a signal interrupts it.
+func IgnoreEINTR(call func() error) error {
+	for {
+		if err := call(); err != unix.EINTR {
+			return err
 		}
 	}
+}
+
+// callAt makes a system call with the directory's descriptor, and the name of path relative to it.
+func (d Dir) callAt(op, path string, call func(dir int, name string) error) (err error) {
+	retry := func(dir int) { err = IgnoreEINTR(func() error { return call(dir, d.relativeName(path)) }) }
 	if d.file == nil {
 		retry(unix.AT_FDCWD)
 	} else if conn, _ := d.file.SyscallConn(); conn.Control(func(fd uintptr) { retry(int(fd)) }) != nil {

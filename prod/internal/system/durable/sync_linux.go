@@ -17,12 +17,7 @@ func fdatasync(f *os.File) error {
 	}
 	var failed error
 	err = conn.Control(func(fd uintptr) {
-		for {
-			failed = syscall.Fdatasync(int(fd))
-			if failed != syscall.EINTR {
-				return
-			}
-		}
+		failed = IgnoreEINTR(func() error { return syscall.Fdatasync(int(fd)) })
 	})
 	if failed != nil {
 		failed = &os.PathError{Op: "fdatasync", Path: f.Name(), Err: failed}
@@ -41,11 +36,8 @@ func allocate(f *os.File, offset, size int64) error {
 	if err := syscall.Fstatfs(int(f.Fd()), &fs); err != nil || fs.Type == zfsMagic {
 		return errors.ErrUnsupported // fallocate on ZFS succeeds without reserving space
 	}
-	for {
-		if err := syscall.Fallocate(int(f.Fd()), 0, offset, size); err != syscall.EINTR {
-			return os.NewSyscallError("fallocate", err)
-		}
-	}
+	err := IgnoreEINTR(func() error { return syscall.Fallocate(int(f.Fd()), 0, offset, size) })
+	return os.NewSyscallError("fallocate", err)
 }
 
 // systemReadErrors extends readErrors. Direct reads and XFS pass on the block layer's errors for a bad medium, link or
