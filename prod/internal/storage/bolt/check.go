@@ -126,10 +126,8 @@ type interruption struct{ cause error }
 // Ascend implements kv.Reader.
 func (r interruptibleReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	r.Reader.Ascend(start, end, func(key, value []byte) bool {
-		if r.interrupt != nil {
-			if err := r.interrupt(); err != nil {
-				panic(interruption{err})
-			}
+		if err := r.interrupt(); err != nil {
+			panic(interruption{err})
 		}
 		return f(key, value)
 	})

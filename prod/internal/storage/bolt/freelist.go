@@ -233,17 +233,8 @@ func (p *pageFile) checkFreelist(free []uint64) error {
 // write.
 func (p *pageFile) commitFreelist(free []uint64) error {
 	first := native.Uint64(p.meta[metaPagesAt:])
-	span := (pageHeaderSize + 8*int64(1+len(free)) + p.pageSize - 1) / p.pageSize
-	list := make([]byte, pageHeaderSize, span*p.pageSize)
-	native.PutUint64(list, first)
-	native.PutUint16(list[pageFlagsAt:], freelistPage)
-	native.PutUint16(list[pageCountAt:], math.MaxUint16) // means that the first element is the count
-	native.PutUint32(list[pageOverflowAt:], uint32(span-1))
-	list = native.AppendUint64(list, uint64(len(free)))
-	for _, id := range free {
-		list = native.AppendUint64(list, id)
-	}
-	if err := p.writePage(list[:cap(list)]); err != nil {
+	list := EncodeFreelist(first, free, int(p.pageSize))
+	if err := p.writePage(list); err != nil {
 		return err
 	}
 	if err := errors.Join(durable.SyncFile(p.File), failpoint.Pass("bolt/freelist-written")); err != nil {
@@ -253,10 +244,25 @@ func (p *pageFile) commitFreelist(free []uint64) error {
 	tx := uint64(p.tx.ID()) + 1
 	native.PutUint64(p.meta, tx%2)
 	native.PutUint64(p.meta[metaFreelistAt:], first)
-	native.PutUint64(p.meta[metaPagesAt:], first+uint64(span))
+	native.PutUint64(p.meta[metaPagesAt:], first+rawNode(list).span())
 	native.PutUint64(p.meta[metaTxAt:], tx)
 	native.PutUint64(p.meta[metaChecksumAt:], p.metaChecksum())
 	return p.writePage(p.meta)
+}
+
+// EncodeFreelist returns the pages of a freelist that begins at the page first.
+func EncodeFreelist(first uint64, free []uint64, pageSize int) []byte {
+	span := (pageHeaderSize + 8*(1+len(free)) + pageSize - 1) / pageSize
+	list := make([]byte, pageHeaderSize, span*pageSize)
+	native.PutUint64(list, first)
+	native.PutUint16(list[pageFlagsAt:], freelistPage)
+	native.PutUint16(list[pageCountAt:], math.MaxUint16) // means that the first element is the count
+	native.PutUint32(list[pageOverflowAt:], uint32(span-1))
+	list = native.AppendUint64(list, uint64(len(free)))
+	for _, id := range free {
+		list = native.AppendUint64(list, id)
+	}
+	return list[:cap(list)]
 }
 
 // writePage writes a page at the position that its header names.

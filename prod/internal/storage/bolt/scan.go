@@ -92,7 +92,7 @@ func newCheckReader(t treeFile, pending pendingWrites, files *valueFileCache, op
 	// Some checks skip through the whole store with short scans, which profit from readahead like one long scan.
 	tree := &verifyingReader{bucket: t.tx.Bucket(bucketName), readahead: r.readahead, seekWeight: sampleRecords / 4}
 	r.decodingReader = decodingReader{
-		base:  pending.overlayOn(interruptibleReader{tree, t.interrupt}),
+		base:  pending.overlayOn(interruptibleReader{tree, t.checkInterrupt}),
 		key:   opts.valueKey(),
 		files: files,
 	}

@@ -7,13 +7,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/fnv"
-	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
 	"syscall"
 
 	"go.etcd.io/bbolt"
+
+	"granary/prod/internal/storage/bolt"
 )
 
 // A tree that is loaded in key order has its leaves in file order and no free pages, so a hard disk could scan it and
@@ -40,7 +41,6 @@ const (
 	metaChecksumAt = 72
 
 	branchPage     = 1
-	freelistPage   = 16
 	nestedTreeFlag = 1
 )
 
@@ -89,19 +89,6 @@ func shuffleNodes(ids []uint64, random *rand.Rand) []uint64 {
 	return slices.Concat(runs...)
 }
 
-func encodeFreelist(id uint64, free []uint64) []byte {
-	pages := (headerSize + 8*(1+len(free)) + pageSize - 1) / pageSize
-	list := make([]byte, pages*pageSize)
-	native.PutUint64(list, id)
-	native.PutUint16(list[typeAt:], freelistPage)
-	native.PutUint16(list[countAt:], math.MaxUint16) // means that the first element is the count
-	native.PutUint32(list[overflowAt:], uint32(pages-1))
-	for i, element := range append([]uint64{uint64(len(free))}, free...) {
-		native.PutUint64(list[headerSize+8*i:], element)
-	}
-	return list
-}
-
 // writeScattered replaces the file at path with a copy of db whose pages are in random order.
 func writeScattered(db *bbolt.DB, path string, random *rand.Rand) error {
 	from, err := os.Open(db.Path())
@@ -141,7 +128,7 @@ func (p pageImage) copyScattered(w *bufio.Writer, metaID uint64, random *rand.Ra
 	}
 	renumber := func(link []byte) { native.PutUint64(link, newIDs[native.Uint64(link)]) }
 
-	freelist := encodeFreelist(next, free)
+	freelist := bolt.EncodeFreelist(next, free, pageSize)
 	renumber(meta[metaRootAt:])
 	native.PutUint64(meta[metaFreelistAt:], next)
 	native.PutUint64(meta[metaPagesAt:], next+uint64(len(freelist)/pageSize))
