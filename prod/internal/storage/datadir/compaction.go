@@ -59,7 +59,7 @@ func (st *Storage) startCompaction() {
 func (st *Storage) compactMetadata(ctx context.Context, pace func(context.Context, int64) error) error {
 	st.snapshots.compactableBytes.Store(0) // this compaction may free them
 	err := st.kv.Compact(ctx, pace)
-	st.compactionError.set(err)
+	st.compactionError.Set(err)
 	st.linkedGarbage.Store(st.snapshots.yieldToCompaction(st.kv.LinkedGarbage()))
 	return err
 }
@@ -72,7 +72,7 @@ func (st *Storage) compactionWarnings() (list health.Warnings) {
 		resumeAdvice = " The job is paused, so also run `granary job resume metadata-compaction` on this node."
 	}
 
-	err := st.compactionError.get()
+	err := st.compactionError.Get()
 	if errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err) {
 		list.Add(health.Warning{
 			Kind:  warning.CompactionStalled,

@@ -19,6 +19,7 @@ import (
 	"granary/core/store/block/local"
 	"granary/prod/internal/storage/bolt"
 	"granary/prod/internal/storage/diskfs"
+	"granary/prod/internal/system/durable"
 )
 
 var diskSnapshotSpec = job.Declare(job.Spec{Name: "disk-snapshot", Unit: "bytes"})
@@ -35,7 +36,7 @@ var errSnapshotEvicted = fmt.Errorf("%w: it was deleted to make room for blocks"
 type diskSnapshotter struct {
 	*Storage
 	job     *job.Job
-	failure lastError
+	failure durable.AtomicError
 	bytes   atomic.Int64                            // the space that evict would free
 	place   atomic.Pointer[diskSnapshot]            // where that space is; nil if there was never any
 	abort   atomic.Pointer[context.CancelCauseFunc] // ends the latest update
@@ -65,7 +66,7 @@ func (st *Storage) startDiskSnapshots() {
 	}
 
 	_, err := s.reconcileDisks()
-	s.failure.set(err)
+	s.failure.Set(err)
 	st.disk.snapshotter.Store(s)
 	retry := func() time.Duration { return st.dir.tuning.SnapshotRetry }
 	s.job.StartEvery(rt.NewGroup(st.env, st.env.Background()), retry,
@@ -232,7 +233,7 @@ func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
 		s.attemptErr = errors.New("it was deleted or interrupted, and the next attempt is within a day")
 	}
 	err = errors.Join(err, s.attemptErr)
-	s.failure.set(err)
+	s.failure.Set(err)
 	return err
 }
 
@@ -329,7 +330,7 @@ func (s *diskSnapshotter) evict() bool {
 	}
 
 	s.env.Warn("the block disks have no metadata snapshot any more: free up space", "cause", s.attemptErr)
-	s.failure.set(s.attemptErr)
+	s.failure.Set(s.attemptErr)
 	s.bytes.Store(0)
 	return true
 }

@@ -233,7 +233,7 @@ func (st *Storage) assessDamage(s node.StoreSummary) damageLevel {
 	if corrupt > 0 || st.countMetadataFaults() > 0 {
 		st.kv.DisableKeyFilter() // the store itself cannot recognize a damaged row
 	}
-	failure := st.snapshotFailure.get()
+	failure := st.snapshotFailure.Get()
 	switch {
 	case st.rowsMissing.Load():
 		return damageStopsNode

@@ -12,6 +12,7 @@ import (
 	"granary/core/store/table/rowkey"
 	"granary/prod/internal/storage/bolt"
 	"granary/prod/internal/storage/refusal"
+	"granary/prod/internal/system/durable"
 )
 
 // A store that loses rows while the node runs keeps its good snapshot. The node then refuses to start until the loss is
@@ -136,7 +137,7 @@ func TestDamagedStoreDisplacesNoSnapshot(t *testing.T) {
 	deleteRowsOf(t, d, "vanishing")
 
 	s, total := newTestSnapshotter(d), snapshotBytes(d.dir.path)*3/2
-	s.prefix, s.failure = upgradePrefix, &lastError{}
+	s.prefix, s.failure = upgradePrefix, &durable.AtomicError{}
 	s.space = &snapshotSpace{
 		env:               d.env,
 		dataDir:           d.dir.path,

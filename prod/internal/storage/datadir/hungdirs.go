@@ -25,13 +25,8 @@ func isHungDir(path string) bool {
 	return found
 }
 
-// probeDir waits for probe. After the timeout it returns, and the directory counts as hung until probe ends.
-func probeDir(path string, timeout time.Duration, probe func()) {
-	runUnlessHung(path, timeout, nil, probe, func() {})
-}
-
-// runUnlessHung is like probeDir, but each signal on progress restarts the timeout. It reports whether work has ended
-// in time. If work ends later, undo follows it, while the directory still counts as hung.
+// runUnlessHung waits for work, and reports whether it has ended within the timeout, which each signal on
+// progress restarts. Otherwise the directory counts as hung until work has ended, and undo has followed it.
 func runUnlessHung(path string, timeout time.Duration, progress <-chan struct{}, work, undo func()) bool {
 	if isHungDir(path) {
 		return false
@@ -74,7 +69,7 @@ func SkipHungDisks(opts Options) {
 			_ = diskfs.CheckDrive(k.path, k.id) // opening the disk reports the errors
 			_, _ = diskfs.HasBlocks(k.path)     // Inspect repeats this read without a time limit
 		}
-		wg.Go(func() { probeDir(k.path, in.tuning.DiskTimeout, probe) })
+		wg.Go(func() { runUnlessHung(k.path, in.tuning.DiskTimeout, nil, probe, func() {}) })
 	}
 	wg.Wait()
 }
@@ -99,7 +94,7 @@ func SkipHungSnapshots(c config.Data) error {
 	var wg sync.WaitGroup
 	for i, root := range roots {
 		wg.Go(func() {
-			probeDir(root, listingTimeout, func() { diskSnapshot(root).size(nil) })
+			runUnlessHung(root, listingTimeout, nil, func() { diskSnapshot(root).size(nil) }, func() {})
 			if isHungDir(root) {
 				errs[i] = fmt.Errorf("the disk at %s does not respond, so a snapshot on it is not listed", root)
 			}

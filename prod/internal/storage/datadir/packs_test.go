@@ -98,7 +98,7 @@ func TestPackCompactionJob(t *testing.T) {
 func TestStalledCompactionNamesPause(t *testing.T) {
 	d := startUnjoined(t)
 	d.node.Jobs().Find(compactionSpec.Name).Pause()
-	d.compactionError.set(bolt.ErrNoRoom)
+	d.compactionError.Set(bolt.ErrNoRoom)
 	d.linkedGarbage.Store(1)
 	list := d.compactionWarnings()
 	if len(list) != 2 {

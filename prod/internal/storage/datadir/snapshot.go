@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -131,7 +130,7 @@ type snapshotter struct {
 	pause    time.Duration // sleep after every snapshotStep bytes written
 	space    *snapshotSpace
 	noSync   bool
-	failure  *lastError
+	failure  *durable.AtomicError
 	// verify checks a new snapshot; see checkSnapshotQuickly.
 	verify        func(ctx context.Context, path, valueDir string) error
 	checkPresence func() error // see dataDir.checkPresence
@@ -212,7 +211,7 @@ func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
 func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	// The result is recorded for the status. A new snapshot that is damaged suggests that the store itself is.
 	defer func() {
-		s.failure.set(err)
+		s.failure.Set(err)
 		if err != nil && ctx.Err() == nil {
 			s.env.Warn("metadata snapshot failed", "err", err)
 		}
@@ -414,8 +413,6 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 	}
 	return n, err
 }
-
-var _ io.Writer = (*pacedSnapshotWriter)(nil)
 
 // createPrivateDir durably creates a directory with mode 0700, unless it exists.
 func createPrivateDir(path string) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
@@ -103,21 +102,9 @@ func (s *snapshotter) takeSnapshotIfDue(ctx context.Context) error {
 	return s.removeOldSnapshots(max(1, s.keep-s.skips))
 }
 
-// lastError holds the result of the latest attempt at something. It is safe for concurrent use.
-type lastError struct{ err atomic.Pointer[error] }
-
-func (l *lastError) set(err error) { l.err.Store(&err) }
-
-func (l *lastError) get() error {
-	if err := l.err.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
 // snapshotWarnings reports failed snapshots. A lack of space in the data directory has its own warning.
 func (st *Storage) snapshotWarnings() (list health.Warnings) {
-	err := st.snapshotFailure.get()
+	err := st.snapshotFailure.Get()
 	if err != nil && !errors.Is(err, block.ErrDiskFull) {
 		list.Add(health.Warning{
 			Kind:   warning.SnapshotFailed,
@@ -127,7 +114,7 @@ func (st *Storage) snapshotWarnings() (list health.Warnings) {
 		})
 	}
 	if s := st.disk.snapshotter.Load(); s != nil {
-		err := s.failure.get()
+		err := s.failure.Get()
 		if err != nil {
 			list.Add(health.Warning{
 				Kind:    warning.SnapshotFailed,

@@ -88,7 +88,7 @@ func (st *Storage) checkMetadata(ctx context.Context) (report *node.CheckReport,
 // countMetadataFaults returns the number of known faults. A damaged snapshot counts as one, because it is a copy of the
 // store.
 func (st *Storage) countMetadataFaults() int64 {
-	if st.rowsMissing.Load() || errors.Is(st.snapshotFailure.get(), ErrSnapshotDamaged) {
+	if st.rowsMissing.Load() || errors.Is(st.snapshotFailure.Get(), ErrSnapshotDamaged) {
 		return max(1, st.metadataFaults.Load())
 	}
 	return st.metadataFaults.Load()

@@ -104,12 +104,12 @@ type Disk struct {
 	temps    atomic.Uint64
 	spools   atomic.Int64 // number of open spool files
 	syncs    [local.Shards]durable.Coalescer
-	failure  atomic.Pointer[error] // set by the first failed sync
+	failure  durable.AtomicError // set by the first failed sync
 	closed   atomic.Bool
 	failOnce sync.Once
 
-	readOnly atomic.Pointer[error] // why the disk rejects changes; see readonly.go
-	resuming sync.Mutex            // held during an attempt to clear readOnly
+	readOnly durable.AtomicError // why the disk rejects changes; see readonly.go
+	resuming sync.Mutex          // held during an attempt to clear readOnly
 
 	denied atomic.Pointer[block.Hash] // the last block whose file could not be read for lack of permission
 
@@ -191,7 +191,7 @@ func (d *Disk) writeBlockFile(dir durable.Dir, h block.Hash, data []byte) error 
 		return nil
 	}
 
-	return cmp.Or(d.syncBlockDir(dir, h), d.failureErr())
+	return cmp.Or(d.syncBlockDir(dir, h), d.failure.Get())
 }
 
 // syncBlockDir syncs the directory of a block's file. A failure is recorded before the next sync of that directory can
@@ -271,15 +271,8 @@ func (d *Disk) markFailed(cause error) error {
 	return err
 }
 
-func (d *Disk) failureErr() error {
-	if err := d.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
 // FailureCause returns the error that made the disk reject writes, or nil if it is healthy.
-func (d *Disk) FailureCause() error { return d.failureErr() }
+func (d *Disk) FailureCause() error { return d.failure.Get() }
 
 // checkFreeSpace returns block.ErrDiskFull if a new file of n bytes would use the reserve.
 func (d *Disk) checkFreeSpace(n int64) error {
@@ -368,7 +361,7 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 		return fmt.Errorf("remove block %s: %w", h, err)
 	}
 	defer func() { <-d.writes }()
-	if err := d.readOnlyErr(); err != nil {
+	if err := d.readOnly.Get(); err != nil {
 		return fmt.Errorf("remove block %s: %w", h, err)
 	}
 	dir, err := d.openRoot()

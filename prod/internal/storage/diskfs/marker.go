@@ -140,7 +140,7 @@ func (d *Disk) updateWrappedKey(dir durable.Dir, m diskMarker) error {
 	if d.opts.WrappedKey == nil || bytes.Equal(m.wrappedKey, d.opts.WrappedKey) {
 		return nil
 	}
-	d.wrappedKeyErr = d.readOnlyErr()
+	d.wrappedKeyErr = d.readOnly.Get()
 	if d.wrappedKeyErr != nil {
 		return nil
 	}

@@ -82,7 +82,7 @@ func (d *Disk) openPacks(dir durable.Dir) (err error) {
 // isHardDisk reports whether the disk has a single arm. The kernel also calls most virtual disks rotational, so the
 // disk must confirm that by never completing a sync within 5 ms. A revolution takes 8 ms at 7,200 rpm.
 func (d *Disk) isHardDisk() bool {
-	if d.opts.NoSync || d.readOnlyErr() != nil || !d.device.isOneRotationalDrive() {
+	if d.opts.NoSync || d.readOnly.Get() != nil || !d.device.isOneRotationalDrive() {
 		return false
 	}
 	slow, _ := durable.IsSyncSlow(filepath.Join(d.opts.Root, "tmp", spoolPrefix+"0"), 16, 5*time.Millisecond)
@@ -91,7 +91,7 @@ func (d *Disk) isHardDisk() bool {
 
 // runSync performs a sync that must not be retried (rule 4).
 func (d *Disk) runSync(sync func() error) error {
-	if err := d.failureErr(); err != nil {
+	if err := d.failure.Get(); err != nil {
 		return err
 	}
 	if err := d.syncAndRecordLatency(sync); err != nil {
@@ -137,13 +137,13 @@ func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {
 
 	for i, h := range hashes {
 		if errs[i] != nil {
-			errs[i] = cmp.Or(d.failureErr(), d.noteRefusal(wrapDiskError(errs[i]), nil))
+			errs[i] = cmp.Or(d.failure.Get(), d.noteRefusal(wrapDiskError(errs[i]), nil))
 			continue
 		}
 		if mayHideFile[i] {
 			_ = d.removeHiddenFile(dir, h)
 		}
-		errs[i] = d.failureErr()
+		errs[i] = d.failure.Get()
 	}
 	return errs
 }
@@ -307,7 +307,7 @@ func (d *Disk) changePacksInSlot(ctx context.Context, change func(durable.Dir) e
 
 // changePacks calls change with the disk's directory, unless the disk rejects changes.
 func (d *Disk) changePacks(change func(durable.Dir) error) error {
-	if d.failureErr() != nil || d.readOnlyErr() != nil {
+	if d.failure.Get() != nil || d.readOnly.Get() != nil {
 		return nil
 	}
 	dir, err := d.openRoot()

@@ -37,28 +37,20 @@ func isRefusal(err error) bool {
 	return errors.Is(err, syscall.EROFS) || errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrNotExist)
 }
 
-// readOnlyErr returns the reason why the disk is read-only, or nil.
-func (d *Disk) readOnlyErr() error {
-	if err := d.readOnly.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
 // markReadOnly makes the disk reject changes until refreshReadOnly finds it writable, and returns the resulting error.
 func (d *Disk) markReadOnly(cause error) error {
 	if pathErr, ok := errors.AsType[*os.PathError](cause); ok {
 		cause = pathErr
 	}
 	err := fmt.Errorf("%w: %w", block.ErrDiskReadOnly, cause)
-	d.readOnly.Store(&err)
+	d.readOnly.Set(err)
 	return err
 }
 
 // noteRefusal returns the error for a change that failed with err, and whose cleanup returned cleanupErr. If the file
 // system refused the change, the disk becomes read-only.
 func (d *Disk) noteRefusal(err, cleanupErr error) error {
-	if d.failureErr() != nil || !isRefusal(err) || !d.isPresent() {
+	if d.failure.Get() != nil || !isRefusal(err) || !d.isPresent() {
 		return errors.Join(err, cleanupErr)
 	}
 	return d.markReadOnly(err)
@@ -70,17 +62,17 @@ func (d *Disk) isPresent() bool {
 	return err == nil && id == d.id && d.checkSameRoot(byPath) == nil
 }
 
-// refreshReadOnly notices whether the disk has become read-only or writable, and returns readOnlyErr.
+// refreshReadOnly notices whether the disk has become read-only or writable, and returns why it is read-only.
 func (d *Disk) refreshReadOnly() error {
-	if d.readOnlyErr() == nil {
+	if d.readOnly.Get() == nil {
 		if err := d.checkTempWritable(); err != nil {
 			_ = d.noteRefusal(err, nil) // other errors are left to Probe
 		}
-	} else if !d.opts.ReadOnly && d.failureErr() == nil && d.resuming.TryLock() {
+	} else if !d.opts.ReadOnly && d.failure.Get() == nil && d.resuming.TryLock() {
 		defer d.resuming.Unlock()
 		d.resumeWrites()
 	}
-	return d.readOnlyErr()
+	return d.readOnly.Get()
 }
 
 func (d *Disk) checkTempWritable() error {
@@ -90,7 +82,7 @@ func (d *Disk) checkTempWritable() error {
 // resumeWrites does the part of Open that needs a writable disk, and then lets the disk accept changes. The caller
 // must hold d.resuming.
 func (d *Disk) resumeWrites() {
-	if d.readOnlyErr() == nil || !d.isPresent() {
+	if d.readOnly.Get() == nil || !d.isPresent() {
 		return
 	}
 	dir, err := d.openRoot()
@@ -107,7 +99,7 @@ func (d *Disk) resumeWrites() {
 	}
 	switch {
 	case err == nil:
-		d.readOnly.Store(nil)
+		d.readOnly.Set(nil)
 	case errors.Is(err, syscall.EIO): // possibly a failed sync, which must not be retried (rule 4)
 		_ = d.markFailed(err)
 	default:

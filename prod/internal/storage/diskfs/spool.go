@@ -27,7 +27,7 @@ func (d *Disk) Spool() (transfer.SpoolFile, error) {
 
 // createUnlinked creates an unlinked temporary file, provided that the given number of bytes is free.
 func (d *Disk) createUnlinked(free int64) (*os.File, error) {
-	if err := errors.Join(d.failureErr(), d.readOnlyErr(), d.checkFreeSpace(free)); err != nil {
+	if err := errors.Join(d.failure.Get(), d.readOnly.Get(), d.checkFreeSpace(free)); err != nil {
 		return nil, err
 	}
 	dir, err := d.openRoot()

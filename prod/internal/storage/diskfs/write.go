@@ -50,7 +50,7 @@ func (d *Disk) writeInSlot(ctx context.Context, files []local.File) (errs []erro
 }
 
 func (d *Disk) writeBlocks(files []local.File) []error {
-	if err := cmp.Or(d.failureErr(), d.readOnlyErr()); err != nil {
+	if err := cmp.Or(d.failure.Get(), d.readOnly.Get()); err != nil {
 		return slices.Repeat([]error{err}, len(files))
 	}
 	dir, err := d.openRoot()

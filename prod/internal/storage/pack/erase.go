@@ -308,7 +308,7 @@ func (e *eraser) commitErasures(dir durable.Dir) (more bool, err error) {
 			return err == nil && len(packs) > 0
 		})
 	}
-	return more, cmp.Or(err, e.syncer.failureErr())
+	return more, cmp.Or(err, e.syncer.failure.Get())
 }
 
 // commitPackErasures makes the holes of a pack durable, and drops their records from the table.

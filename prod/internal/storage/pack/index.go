@@ -293,7 +293,7 @@ func (x *indexFile) stampPack(dir durable.Dir, p *pack) {
 	x.catalog.mu.Lock()
 	defer x.catalog.mu.Unlock()
 	isQuiet := isIdle && p.appends == 0 && p.next == next && p.digest == digest && !p.isSuspect
-	isQuiet = isQuiet && x.syncer.failureErr() == nil // or else the file has a record that the table lacks
+	isQuiet = isQuiet && x.syncer.failure.Get() == nil // or else the file has a record that the table lacks
 	if err == nil && isQuiet && uint64(stat.Ino) == p.inode && stat.Size == p.size {
 		p.stamp, p.isChanged = computeStamp(stat, digest), false
 		x.catalog.unsaved = p.stampEntry().appendTo(x.catalog.unsaved)

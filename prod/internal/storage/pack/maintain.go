@@ -54,7 +54,7 @@ func (s *Store) Close(dir durable.Dir) error {
 			return err
 		}
 	}
-	if err := s.syncer.failureErr(); err != nil {
+	if err := s.syncer.failure.Get(); err != nil {
 		return err
 	}
 	s.index.save(dir)

@@ -1,10 +1,6 @@
 package pack
 
-import (
-	"sync/atomic"
-
-	"granary/prod/internal/system/durable"
-)
+import "granary/prod/internal/system/durable"
 
 // syncer performs the syncs of the packs and their directory that follow Open, and refuses all of them once one has
 // failed. It needs no lock of its own.
@@ -12,15 +8,19 @@ type syncer struct {
 	opts    *Options
 	catalog *catalog
 
-	failure atomic.Pointer[error] // set by the first failed sync
+	failure durable.AtomicError // set by the first failed sync
 }
 
-// runSync performs a sync, unless one has failed.
+// runSync performs a sync between the failpoints of a step, unless one has failed.
 func (s *syncer) runSync(name string, sync func() error) error {
-	if err := s.failureErr(); err != nil {
+	return s.runUnlessFailed(func() error { return step(name, sync) })
+}
+
+func (s *syncer) runUnlessFailed(sync func() error) error {
+	if err := s.failure.Get(); err != nil {
 		return err
 	}
-	err := s.opts.RunSync(func() error { return step(name, sync) })
+	err := s.opts.RunSync(sync)
 	if err != nil {
 		s.failure.CompareAndSwap(nil, &err)
 	}
@@ -29,11 +29,8 @@ func (s *syncer) runSync(name string, sync func() error) error {
 
 // runPackSync is runSync for the content of a pack. A refusal for lack of space ends only that pack.
 func (s *syncer) runPackSync(p *pack, sync func() error) error {
-	if err := s.failureErr(); err != nil {
-		return err
-	}
 	var refusal error
-	err := s.opts.RunSync(func() error {
+	err := s.runUnlessFailed(func() error {
 		err := step("sync", sync)
 		if durable.IsOutOfSpace(err) {
 			refusal, err = err, nil
@@ -41,7 +38,6 @@ func (s *syncer) runPackSync(p *pack, sync func() error) error {
 		return err
 	})
 	if err != nil {
-		s.failure.CompareAndSwap(nil, &err)
 		return err
 	}
 	if refusal != nil {
@@ -50,11 +46,4 @@ func (s *syncer) runPackSync(p *pack, sync func() error) error {
 		p.syncErr, p.isSuspect = refusal, true
 	}
 	return refusal
-}
-
-func (s *syncer) failureErr() error {
-	if err := s.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
 }

@@ -132,7 +132,7 @@ func (a *appender) finishWrite(dir durable.Dir, w pendingWrite) error {
 		// The record may be complete in the file, where a scan after a restart would find it, although the
 		// caller was told that it failed. It is therefore erased, unless the store has stopped after a failed
 		// sync, and could not make the hole durable.
-		if a.syncer.failureErr() == nil {
+		if a.syncer.failure.Get() == nil {
 			w.state = torn
 			a.catalog.add(w.hash, w.record)
 			_ = a.eraser.erase(dir, w.record) // or else Maintain does
@@ -178,7 +178,7 @@ func (a *appender) appendRecord(dir durable.Dir, head header, content []byte) (*
 	defer func() { <-a.appendTurn }()
 
 	// After a failed sync the kernel may have dropped pages, and would report success for the next one.
-	if err := a.syncer.failureErr(); err != nil {
+	if err := a.syncer.failure.Get(); err != nil {
 		return nil, record{}, err
 	}
 	p, err := a.openActivePack(dir)
