@@ -139,10 +139,10 @@ func (s StagedChanges) Pending(current *Version) (roles []RoleChange, params boo
 // result. The returned changes point into the arguments.
 func DiffRoles(from, to []Role) (list []RoleChange) {
 	for len(from) > 0 || len(to) > 0 {
-		switch order := compareFirstRoles(from, to); {
-		case order < 0:
+		switch {
+		case len(to) == 0, len(from) > 0 && compareRoles(from[0], to[0]) < 0:
 			list, from = append(list, RoleChange{Node: from[0].Node, From: &from[0]}), from[1:]
-		case order > 0:
+		case len(from) == 0, compareRoles(from[0], to[0]) > 0:
 			list, to = append(list, RoleChange{Node: to[0].Node, To: &to[0]}), to[1:]
 		default:
 			if !equalRoles(from[0], to[0]) {
@@ -152,18 +152,6 @@ func DiffRoles(from, to []Role) (list []RoleChange) {
 		}
 	}
 	return list
-}
-
-// compareFirstRoles compares the first nodes of two role lists, at least one of which must be non-empty. An empty
-// list sorts last.
-func compareFirstRoles(a, b []Role) int {
-	switch {
-	case len(a) == 0:
-		return 1
-	case len(b) == 0:
-		return -1
-	}
-	return compareRoles(a[0], b[0])
 }
 
 func equalRoles(a, b Role) bool {

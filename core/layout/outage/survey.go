@@ -116,32 +116,25 @@ func (t FaultTolerance) Survives() SurvivableFailure {
 // WorseThan reports whether the loss of a single zone, or of a single node, fails a kind of request that it
 // did not fail in before.
 func (t FaultTolerance) WorseThan(before FaultTolerance) bool {
-	zone, node := t.vulnerableKinds()
-	zoneBefore, nodeBefore := before.vulnerableKinds()
-	return zone&^zoneBefore|node&^nodeBefore != 0
+	zone, node := t.worstFailures()
+	zoneBefore, nodeBefore := before.worstFailures()
+	return zone.hasKindBeyond(zoneBefore) || node.hasKindBeyond(nodeBefore)
 }
 
-// vulnerableKinds returns the kinds of requests that the loss of some zone would fail, and the same for the
-// loss of some node.
-func (t FaultTolerance) vulnerableKinds() (zone, node requestKinds) {
+// worstFailures returns the most requests of each kind that the loss of some zone would fail,
+// and the same for the loss of some node.
+func (t FaultTolerance) worstFailures() (zone, node FailedRequests) {
 	for _, l := range t.Losses {
 		if l.Node.IsZero() {
-			zone |= l.Stops.affectedKinds()
+			zone = zone.worst(l.Stops)
 		} else {
-			node |= l.Stops.affectedKinds()
+			node = node.worst(l.Stops)
 		}
 	}
 	return zone, node
 }
 
-// requestKinds is a bit set of request kinds: reads, writes and changes to the global tables.
-type requestKinds uint8
-
-func (r FailedRequests) affectedKinds() (k requestKinds) {
-	for i, stops := range []bool{r.Reads > 0, r.Writes > 0, r.Changes} {
-		if stops {
-			k |= 1 << i
-		}
-	}
-	return k
+// hasKindBeyond reports whether r includes a kind of request of which none fails in o.
+func (r FailedRequests) hasKindBeyond(o FailedRequests) bool {
+	return (r.Reads > 0 && o.Reads == 0) || (r.Writes > 0 && o.Writes == 0) || (r.Changes && !o.Changes)
 }

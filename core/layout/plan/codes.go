@@ -244,10 +244,6 @@ func (rb *reportBuilder) warnCodeChange() {
 
 // writeCodes writes the table of possible erasure codes.
 func (w *textWriter) writeCodes(r *Report) {
-	if len(r.Codes) == 0 {
-		return
-	}
-	w.writeLine("")
 	rows := []string{"code\tusable\tafter a zone is lost\trebuild of a full node\t"}
 	for _, o := range r.Codes {
 		name := o.Code
@@ -268,5 +264,5 @@ func (w *textWriter) writeCodes(r *Report) {
 		}
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s", name, formatBytes(o.Usable), spare, rebuild, chosen))
 	}
-	w.writeTable(rows)
+	w.writeSection(rows)
 }

@@ -81,6 +81,14 @@ func (w *textWriter) writeTable(rows []string) {
 	}
 }
 
+// writeSection writes a table after a blank line, unless it has no row besides its headings.
+func (w *textWriter) writeSection(rows []string) {
+	if len(rows) > 1 {
+		w.writeLine("")
+		w.writeTable(rows)
+	}
+}
+
 func (w *textWriter) writeNotices(kind string, notices []Notice) {
 	for _, n := range notices {
 		ask := ""
@@ -210,7 +218,6 @@ func (d *Dispersion) text() string {
 
 // writeZones writes the table of zones and their nodes.
 func (w *textWriter) writeZones(r *Report) {
-	w.writeLine("")
 	rows := []string{"zone\tnode\tcapacity\tused\tpartitions\tgained\tlost\t+1 TB gives\tLP share\tshadow price\t"}
 	for _, z := range r.Zones {
 		rows = append(rows, fmt.Sprintf("%s\t\t%s\t%s\t%d\t%d\t%d\t\t\t\t%s", z.Name, formatBytes(z.Capacity),
@@ -221,7 +228,7 @@ func (w *textWriter) writeZones(r *Report) {
 			}
 		}
 	}
-	w.writeTable(rows)
+	w.writeSection(rows)
 }
 
 func (z *ZoneSummary) annotation() string {
@@ -272,16 +279,12 @@ func (n *NodeSummary) shadowPriceText() string {
 
 // writeWhatIf writes the table of possible further changes.
 func (w *textWriter) writeWhatIf(r *Report) {
-	if len(r.WhatIf) == 0 {
-		return
-	}
-	w.writeLine("")
 	rows := []string{"what if\tusable\tchange\t"}
 	for _, v := range r.WhatIf {
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s", v.Text, formatBytes(v.Usable), formatByteDelta(v.Gain),
 			v.untilText()))
 	}
-	w.writeTable(rows)
+	w.writeSection(rows)
 }
 
 func (w *WhatIf) untilText() string {
@@ -296,10 +299,9 @@ func (w *WhatIf) untilText() string {
 
 // writeToleranceTradeoffs writes the table of moved replicas and usable capacity for each tolerance.
 func (w *textWriter) writeToleranceTradeoffs(r *Report) {
-	if len(r.Frontier) == 0 || r.Migration.Replicas == 0 {
+	if r.Migration.Replicas == 0 {
 		return
 	}
-	w.writeLine("")
 	rows := []string{"tolerance\tmoves\tusable\t"}
 	for _, f := range r.Frontier {
 		chosen := ""
@@ -309,15 +311,11 @@ func (w *textWriter) writeToleranceTradeoffs(r *Report) {
 		rows = append(rows, fmt.Sprintf("%s\t%d\t%s\t%s", formatTolerance(f.Tolerance), f.Replicas,
 			formatBytes(f.Usable), chosen))
 	}
-	w.writeTable(rows)
+	w.writeSection(rows)
 }
 
 // writeLosses writes the table of usable capacity after each single failure.
 func (w *textWriter) writeLosses(r *Report) {
-	if len(r.Losses) == 0 {
-		return
-	}
-	w.writeLine("")
 	rows := []string{"without\tusable\t"}
 	for _, l := range r.Losses {
 		name, usable := l.Node, formatBytes(l.Usable)
@@ -331,7 +329,7 @@ func (w *textWriter) writeLosses(r *Report) {
 		}
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", name, usable, zones))
 	}
-	w.writeTable(rows)
+	w.writeSection(rows)
 }
 
 // Text renders the order for operators.
@@ -348,12 +346,11 @@ func (p *ExpansionPlan) Text() string {
 		w.writeLine("this holds %s of erasure-coded data", formatBytes(p.Coded))
 	}
 
-	w.writeLine("")
 	rows := []string{"zone\tnode\tadd\tthen\tcost"}
 	for _, i := range p.Items {
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s", i.Zone, i.Node, formatBytes(i.Added),
 			formatBytes(i.CapacityBefore+i.Added), formatNumber(i.Cost)))
 	}
-	w.writeTable(rows)
+	w.writeSection(rows)
 	return w.String()
 }
