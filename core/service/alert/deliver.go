@@ -167,14 +167,7 @@ func (w *Worker) Status(d Destination) (s DeliveryStatus) {
 // sends no messages.
 func (w *Worker) Warnings() (list health.Warnings) {
 	destinations, err := w.Destinations()
-	if err != nil {
-		list.Add(health.Warning{
-			Kind:   warning.AlertsUndelivered,
-			Title:  "the alert destinations cannot be read",
-			Cause:  health.Sentence(err.Error()),
-			Remedy: health.UnreadableRemedy,
-		})
-	}
+	list.AddReadError(warning.AlertsUndelivered, "", "the alert destinations cannot be read", err)
 	for _, d := range destinations {
 		s := w.Status(d)
 		cause := fmt.Sprintf("They have been waiting for %v to be delivered", s.Age.Truncate(time.Second))

@@ -115,12 +115,6 @@ func (w *Worker) mergeLocked(other ledger) {
 	w.unsaved = true
 }
 
-// updateLocked joins one record into the ledger, and schedules its replication.
-func (w *Worker) updateLocked(key crdt.StringKey, r record) {
-	w.mergeLocked(ledger{}.JoinKey(key, r))
-	w.unpublished = true
-}
-
 // currentLedger returns this node's copy of the ledger.
 func (w *Worker) currentLedger() ledger {
 	w.lock.Lock()

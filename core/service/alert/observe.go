@@ -182,7 +182,8 @@ func (o *observer) recordChange(key crdt.StringKey, last crdt.LWW[change], w hea
 
 	o.lock.Lock()
 	defer o.lock.Unlock()
-	o.updateLocked(key, record{Change: next})
+	o.mergeLocked(ledger{}.JoinKey(key, record{Change: next}))
+	o.unpublished = true
 }
 
 // contradicts reports whether this node is about to reverse a record's latest change. Such a change is stale: it

@@ -126,9 +126,7 @@ func (h *Service) scrubWarnings() (list health.Warnings) {
 	}
 
 	rows, err := h.Tables.Repairer.CorruptRows()
-	if err != nil {
-		list.Add(unreadableWarning(warning.MetadataCorruption, "", "the state of the row scrub is unreadable", err))
-	}
+	list.AddReadError(warning.MetadataCorruption, "", "the state of the row scrub is unreadable", err)
 	if rows > 0 {
 		list.Add(health.Warning{
 			Kind: warning.MetadataCorruption,

@@ -13,11 +13,8 @@ import (
 // lock, so that an operator can cancel an unexpected one.
 func (h *Service) delayedRequestWarnings() (warnings health.Warnings) {
 	all, err := h.Buckets.Cluster().DelayedRequests()
-	if err != nil {
-		warnings.Add(unreadableWarning(warning.RequestDelayed, "",
-			"the admin requests that object lock has delayed cannot be read", err))
-		return warnings
-	}
+	warnings.AddReadError(warning.RequestDelayed, "", "the admin requests that object lock has delayed cannot be read",
+		err)
 	for _, d := range all {
 		warnings.Add(health.Warning{
 			Kind:    warning.RequestDelayed,

@@ -54,9 +54,7 @@ func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (li
 // is deleted, because it must not be reported as resolved at the moment when the token stops working.
 func (h *Service) tokenWarnings() (list health.Warnings) {
 	tokens, err := h.Keys.AdminTokens.List()
-	if err != nil {
-		list.Add(unreadableWarning(warning.TokenExpiry, "", "the admin tokens cannot be read", err))
-	}
+	list.AddReadError(warning.TokenExpiry, "", "the admin tokens cannot be read", err)
 	now := h.Env.Wall()
 	for _, t := range tokens {
 		if t.Expires.IsZero() || t.Expires.Sub(t.Created) < temporaryTokenLifetime ||
@@ -78,9 +76,7 @@ func (h *Service) tokenWarnings() (list health.Warnings) {
 // signInWarnings returns a warning for each user of a provider whose keys and links are about to pause, or have.
 func (h *Service) signInWarnings() (list health.Warnings) {
 	pauses, err := h.Keys.DuePauses()
-	if err != nil {
-		list.Add(unreadableWarning(warning.SignInDue, "", "the sign-ins of the users cannot be read", err))
-	}
+	list.AddReadError(warning.SignInDue, "", "the sign-ins of the users cannot be read", err)
 	for _, p := range pauses {
 		list.Add(health.Warning{
 			Kind:    warning.SignInDue,

@@ -32,9 +32,7 @@ func guessingWarnings(f password.Failures) (list health.Warnings) {
 // thousands of them.
 func (h *Service) shortSecretWarnings() (list health.Warnings) {
 	ids, err := h.Keys.KeysWithShortSecrets()
-	if err != nil {
-		list.Add(unreadableWarning(warning.ShortSecret, "", "the secrets of the access keys cannot be checked", err))
-	}
+	list.AddReadError(warning.ShortSecret, "", "the secrets of the access keys cannot be checked", err)
 	if len(ids) == 0 {
 		return list
 	}

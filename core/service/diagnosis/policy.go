@@ -19,9 +19,7 @@ const policyWarningsMax = 10
 // policyWarnings returns a warning for each bucket policy that allows access to a deleted user, group, role or key.
 func (h *Service) policyWarnings() (list health.Warnings) {
 	stale, err := h.Buckets.StaleStatements()
-	if err != nil {
-		list.Add(unreadableWarning(warning.StalePolicy, "", "the bucket policies cannot be checked", err))
-	}
+	list.AddReadError(warning.StalePolicy, "", "the bucket policies cannot be checked", err)
 	for _, s := range stale[:min(len(stale), policyWarningsMax)] {
 		state := "which has been deleted"
 		if s.Inherited {
@@ -45,15 +43,10 @@ func (h *Service) conditionWarnings() (list health.Warnings) {
 	for _, b := range buckets {
 		list.Add(misplacedKeyWarning("bucket "+b.Name, b.Policy.DescribeMisplacedKey()))
 	}
-	if err != nil {
-		list.Add(unreadableWarning(warning.PolicyCondition, "buckets", "the bucket policies cannot be checked", err))
-	}
+	list.AddReadError(warning.PolicyCondition, "buckets", "the bucket policies cannot be checked", err)
 
 	problems, err := h.Keys.MisplacedConditionKeys(policyWarningsMax)
-	if err != nil {
-		list.Add(unreadableWarning(warning.PolicyCondition, "identities", "the identity policies cannot be checked",
-			err))
-	}
+	list.AddReadError(warning.PolicyCondition, "identities", "the identity policies cannot be checked", err)
 	for _, p := range problems {
 		list.Add(misplacedKeyWarning(p.ID.Describe(), p.Problem))
 	}

@@ -479,17 +479,6 @@ func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
 	return warnings
 }
 
-// unreadableWarning reports that the data for a kind of warning could not be read.
-func unreadableWarning(kind string, subject, title string, err error) health.Warning {
-	return health.Warning{
-		Kind:    kind,
-		Subject: subject,
-		Title:   title,
-		Cause:   health.Sentence(err.Error()),
-		Remedy:  health.UnreadableRemedy,
-	}
-}
-
 // Acknowledgements returns the record of the warnings that operators have acknowledged.
 func (h *Service) Acknowledgements() health.Acknowledgements {
 	return health.Acknowledgements{Files: h.Buckets.Cluster()}

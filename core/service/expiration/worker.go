@@ -74,7 +74,7 @@ type Buckets interface {
 	AwaitLease(context.Context) error
 }
 
-// Config holds the dependencies of a Worker. All fields except Day and CheckResumed are required.
+// Config holds the dependencies of a Worker. All fields except Day are required.
 type Config struct {
 	Env      rt.Env // its wall clock determines the current day, and must never be ahead
 	KV       kv.Store
@@ -118,16 +118,12 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	w := &Worker{
+	return &Worker{
 		Config: c,
 		job:    c.Jobs.NewJob(jobSpec),
 		done:   map[bucket.BucketID]bool{},
 		lock:   c.Env.NewLock(),
 	}
-	if w.CheckResumed == nil {
-		w.CheckResumed = func() error { return nil }
-	}
-	return w
 }
 
 // Start runs the job in group g.

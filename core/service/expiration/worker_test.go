@@ -85,12 +85,13 @@ func (tw *town) start(id rt.NodeID, image *memkv.DiskImage) (*sched.Env, *job.Re
 	jobs := job.NewRegistry(env)
 	env.Go("start", func() {
 		New(Config{
-			Env:      env,
-			KV:       memkv.Open(env, image, memkv.Options{}),
-			Objects:  node{tw, env},
-			Buckets:  tw,
-			Topology: tw,
-			Jobs:     jobs,
+			Env:          env,
+			KV:           memkv.Open(env, image, memkv.Options{}),
+			Objects:      node{tw, env},
+			Buckets:      tw,
+			Topology:     tw,
+			Jobs:         jobs,
+			CheckResumed: func() error { return nil },
 		}).Start(rt.NewGroup(env, env.Background()))
 	})
 	return env, jobs

@@ -10,9 +10,6 @@ import (
 	"granary/core/service/warning"
 )
 
-// UnreadableRemedy is the advice for a record that a node fails to read from its own metadata store.
-const UnreadableRemedy = "Check the log and the metadata disk of this node."
-
 // Warning describes a setting or state that needs an operator's attention. Kind, Subject and Node identify it
 // for as long as it lasts, whereas the other fields may change. Alerts have only those three and Text.
 type Warning struct {
@@ -98,6 +95,19 @@ func (ws *Warnings) Add(w Warning) {
 	w.Text = w.JoinFields()
 	w.Severity = cmp.Or(w.Severity, w.Spec().Severity)
 	*ws = append(*ws, w)
+}
+
+// AddReadError reports that this node cannot read the records for a kind of warning, unless err is nil.
+func (ws *Warnings) AddReadError(kind, subject, title string, err error) {
+	if err != nil {
+		ws.Add(Warning{
+			Kind:    kind,
+			Subject: subject,
+			Title:   title,
+			Cause:   Sentence(err.Error()),
+			Remedy:  "Check the log and the metadata disk of this node.",
+		})
+	}
 }
 
 // HasKind reports whether the list has a warning of one of the kinds.

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"granary/core/store/bucket"
-	"granary/core/store/object"
 	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 )
@@ -73,29 +72,25 @@ type s3Entity struct {
 
 // eventName returns the S3 event type of a change, or "" if S3 has none, as for a change of an object lock.
 func eventName(c *changefeed.Change) string {
-	switch {
-	case c.Cause == object.CauseForm:
-		return bucket.EventPost
-	case c.Cause == model.CauseCopy:
-		return bucket.EventCopy
-	case c.Cause == model.CauseExpiration && c.Kind == model.MarkerCreated:
+	if c.Cause == model.CauseExpiration && c.Kind == model.MarkerCreated {
 		return bucket.EventExpiredMarker
-	case c.Cause == model.CauseExpiration:
-		return bucket.EventExpired
-	case c.Cause == model.CauseTransition:
-		return bucket.EventTransition
-	case c.Cause == model.CauseTagging:
-		return bucket.EventTagging
-	case c.Cause == model.CauseUntagging:
-		return bucket.EventTagsDeleted
-	case c.Cause == model.CauseACL:
-		return bucket.EventACL
 	}
-	return eventNames[c.Kind]
+	return cmp.Or(eventsByCause[c.Cause], eventsByKind[c.Kind])
 }
 
-// eventNames maps the kinds of changes without a cause to their S3 event types.
-var eventNames = map[model.ChangeKind]string{
+// eventsByCause maps the causes of changes to their S3 event types.
+var eventsByCause = map[model.Cause]string{
+	model.CauseForm:       bucket.EventPost,
+	model.CauseCopy:       bucket.EventCopy,
+	model.CauseExpiration: bucket.EventExpired,
+	model.CauseTransition: bucket.EventTransition,
+	model.CauseTagging:    bucket.EventTagging,
+	model.CauseUntagging:  bucket.EventTagsDeleted,
+	model.CauseACL:        bucket.EventACL,
+}
+
+// eventsByKind maps the kinds of changes without a cause to their S3 event types.
+var eventsByKind = map[model.ChangeKind]string{
 	model.Created:          bucket.EventPut,
 	model.CreatedMultipart: bucket.EventCompleted,
 	model.Deleted:          bucket.EventDeleted,

@@ -132,10 +132,9 @@ type Config struct {
 	Outbound outbound.Client
 	Jobs     *job.Registry
 	Region   string // reported as awsRegion in events
-	// ConfirmedDate returns a time that is not ahead of the true time, by which old changes are dropped. Nil means
-	// the wall clock.
+	// ConfirmedDate returns a time that is not ahead of the true time, by which old changes are dropped.
 	ConfirmedDate func() time.Time
-	// IsPaused, if not nil, reports whether events must stay in their feeds for now.
+	// IsPaused reports whether events must stay in their feeds for now.
 	IsPaused func() bool
 }
 
@@ -178,9 +177,6 @@ func (h *webhookState) lastError() error { return cmp.Or(h.err, h.first.err) }
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	if c.ConfirmedDate == nil {
-		c.ConfirmedDate = c.Env.Wall
-	}
 	w := &Worker{Config: c, job: c.Jobs.NewJob(jobSpec), lock: c.Env.NewLock()}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
@@ -215,7 +211,7 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 		}
 		w.discoverAt = w.Env.Now() + rt.UntilTick(w.Env, discoverInterval)
 	}
-	if w.IsPaused != nil && w.IsPaused() {
+	if w.IsPaused() {
 		return rt.UntilTick(w.Env, pollInterval), nil
 	}
 

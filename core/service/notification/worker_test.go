@@ -105,15 +105,17 @@ func (tc *testCluster) start(i int, name string, id rpc.Identity) {
 		}})
 		servers := outside.Servers{"photos": tc.hooks["photos"], "docs": tc.hooks["docs"]}
 		tc.workers[i] = New(Config{
-			Env:      env,
-			Changes:  tc,
-			Buckets:  tc,
-			Topology: tc,
-			Watcher:  tc,
-			Endpoint: ep,
-			Outbound: servers.Client(env),
-			Jobs:     job.NewRegistry(env),
-			Region:   "north",
+			Env:           env,
+			Changes:       tc,
+			Buckets:       tc,
+			Topology:      tc,
+			Watcher:       tc,
+			Endpoint:      ep,
+			Outbound:      servers.Client(env),
+			Jobs:          job.NewRegistry(env),
+			Region:        "north",
+			ConfirmedDate: env.Wall,
+			IsPaused:      func() bool { return false },
 		})
 		ep.Start()
 		tc.workers[i].Start(rt.NewGroup(env, env.Background()))
