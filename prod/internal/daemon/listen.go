@@ -66,10 +66,8 @@ type listeners struct {
 }
 
 func (l *listeners) close() {
-	for _, listener := range []net.Listener{l.s3, l.k2v, l.web, l.http, l.socket, l.admin, l.members} {
-		if listener != nil {
-			listener.Close()
-		}
+	for _, listener := range l.allHTTP {
+		listener.Close()
 	}
 	for _, listener := range l.mail {
 		listener.Close()

@@ -55,10 +55,8 @@ func ParsePreviousLayout(path string, raw []byte, f *ClusterDescription) (*layou
 		names[layout.NodeIDFromName(n.Name)] = n.Name
 	}
 
-	for _, row := range t.Table {
-		for _, name := range row {
-			names[layout.NodeIDFromName(name)] = name
-		}
+	for _, name := range slices.Concat(t.Table...) {
+		names[layout.NodeIDFromName(name)] = name
 	}
 	return v, names, nil
 }
@@ -140,17 +138,9 @@ const versionMax = 1 << 62
 
 // isOtherCluster reports whether the new description has nodes, none of which appears in the partition table.
 func (l *previousLayout) isOtherCluster(f *ClusterDescription) bool {
-	if len(f.Nodes) == 0 {
-		return false
-	}
-	for _, row := range l.Table {
-		for _, name := range row {
-			if slices.ContainsFunc(f.Nodes, func(n Node) bool { return n.Name == name }) {
-				return false
-			}
-		}
-	}
-	return true
+	names := slices.Concat(l.Table...)
+	isInTable := func(n Node) bool { return slices.Contains(names, n.Name) }
+	return len(f.Nodes) > 0 && !slices.ContainsFunc(f.Nodes, isInTable)
 }
 
 // collectRoles returns a role for every node in Table or Nodes, sorted by node ID.
@@ -166,17 +156,15 @@ func (l *previousLayout) collectRoles(f *ClusterDescription) []layout.Role {
 		in[layout.NodeIDFromName(n.Name)] = known[n.Name]
 	}
 
-	for _, row := range l.Table {
-		for _, name := range row {
-			r, ok := known[name]
-			if !ok {
-				r = layout.Role{Zone: layout.NormalizeZoneName(name)}
-			}
-			if r.Capacity == 0 { // unknown, or now a gateway: assume that its old capacity was sufficient
-				r.Capacity = layout.CapacityMax
-			}
-			in[layout.NodeIDFromName(name)] = r
+	for _, name := range slices.Concat(l.Table...) {
+		r, ok := known[name]
+		if !ok {
+			r = layout.Role{Zone: layout.NormalizeZoneName(name)}
 		}
+		if r.Capacity == 0 { // unknown, or now a gateway: assume that its old capacity was sufficient
+			r.Capacity = layout.CapacityMax
+		}
+		in[layout.NodeIDFromName(name)] = r
 	}
 
 	roles := make([]layout.Role, 0, len(in))

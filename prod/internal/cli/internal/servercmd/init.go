@@ -482,19 +482,12 @@ func faultToleranceAfterJoin(s statusapi.Status) *diagnosis.FaultTolerance {
 // returns at once if there are too few storage nodes for a layout. The result is the latest status.
 func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.Status {
 	for range maxLayoutPolls {
-		storageNodes := 0
-		for _, n := range s.Nodes {
-			if capacityAfterStaging(n) > 0 && !n.Removed {
-				storageNodes++
-			}
-		}
-
 		tolerance := faultToleranceAfterJoin(s)
 		known := tolerance == nil || tolerance.Survives != ""
 
 		// The status is not one snapshot. A node that became ready while it was collected still lacks its partitions.
 		hasLayout := slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Partitions > 0 })
-		if (s.Ready && known && hasLayout) || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
+		if (s.Ready && known && hasLayout) || s.Cluster == nil || countStorageNodes(s.Nodes, "") < s.Cluster.Replicas {
 			break
 		}
 

@@ -155,7 +155,7 @@ func checkEnoughNodesRemain(a *app.App, server *app.Client, old diagnosis.Node) 
 		return err
 	}
 
-	if s.Cluster == nil || len(listRemainingNodes(s.Nodes, old)) >= s.Cluster.Replicas {
+	if s.Cluster == nil || countStorageNodes(s.Nodes, old.ID) >= s.Cluster.Replicas {
 		return nil
 	}
 	return fmt.Errorf("this node already stores data, and without %s the cluster would have too few nodes for its %d "+
@@ -163,11 +163,11 @@ func checkEnoughNodesRemain(a *app.App, server *app.Client, old diagnosis.Node) 
 		"--replace %s%s", old.Name, s.Cluster.Replicas, display.ShortID(old.ID), a.FormatDataDirFlag())
 }
 
-// listRemainingNodes returns the nodes other than old that store data once the staged changes are applied.
-func listRemainingNodes(nodes []diagnosis.Node, old diagnosis.Node) []diagnosis.Node {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n diagnosis.Node) bool {
-		return n.ID == old.ID || n.Removed || capacityAfterStaging(n) == 0
-	})
+// countStorageNodes counts the nodes other than exceptID that store data once the staged changes are applied.
+func countStorageNodes(nodes []diagnosis.Node, exceptID string) int {
+	return len(slices.DeleteFunc(slices.Clone(nodes), func(n diagnosis.Node) bool {
+		return n.ID == exceptID || n.Removed || capacityAfterStaging(n) == 0
+	}))
 }
 
 // capacityAfterStaging returns the capacity that a node has once the staged changes are applied.
@@ -241,16 +241,7 @@ func stageHandover(a *app.App, server *app.Client, self, oldID, repeat string) e
 	if err := checkHasCapacity(a, successor, repeat); err != nil {
 		return err
 	}
-	return stageRoleRemoval(a, server, oldID)
-}
 
-// isRemovalStaged reports whether the staged changes take away the role of a node.
-func isRemovalStaged(live layoutapi.Layout, id string) bool {
-	return slices.ContainsFunc(live.Staged, func(c layoutapi.RoleChange) bool { return c.Node == id && c.To == nil })
-}
-
-// stageRoleRemoval stages the removal of a node's role, unless that has been done.
-func stageRoleRemoval(a *app.App, server *app.Client, oldID string) error {
 	old, err := FindNode(a, server, oldID)
 	if err != nil {
 		return err
@@ -259,7 +250,8 @@ func stageRoleRemoval(a *app.App, server *app.Client, oldID string) error {
 	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
 		return err
 	}
-	if isRemovalStaged(live, oldID) || old.Removed || !hasRole(live, oldID) {
+	isRemoval := func(c layoutapi.RoleChange) bool { return c.Node == oldID && c.To == nil }
+	if slices.ContainsFunc(live.Staged, isRemoval) || old.Removed || !hasRole(live, oldID) {
 		return nil
 	}
 	return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: oldID}, nil)
