@@ -131,7 +131,7 @@ func (a *replicaAudit) checkParts(m *Machine) {
 		if u.Part == nil || !a.isReplica(m, at.PK) {
 			return true
 		}
-		upload, found, _ := a.objects.Uploads.GetKV(store, at.PK, model.UploadSortKeyOfPart(at.Sort))
+		upload, found, _ := a.objects.Uploads.Get(replica.NewReader(store, at.PK), model.UploadSortKeyOfPart(at.Sort))
 		if found && upload.IsOpen() {
 			_, owner := model.ParsePartSortKey(at.Sort)
 			a.checkContent(m, at.PK, model.ObjectKeyOf(at.Sort), model.Version{

@@ -261,7 +261,7 @@ func (t *Tables) CheckIndex(store kv.Reader, fault func(format string, args ...a
 		}
 		s, name := parseIndexEntry(key)
 		if !expected[string(key)] {
-			if _, _, err := t.buckets.GetKV(store, replica.GlobalPK(), []byte(name)); err == nil {
+			if _, _, err := t.buckets.Get(replica.NewReader(store, replica.GlobalPK()), []byte(name)); err == nil {
 				fault("bucket %q does not belong in set %x of the bucket index", name, s.encode())
 			}
 		}

@@ -448,8 +448,8 @@ func TestVerifyReportsDisplacedWriteAfterUpgrade(t *testing.T) {
 	tables := model.RegisterTables(registry, bucket.RegisterTables(registry))
 	c.ok(w.WithBucket("photos", func(ctx context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		m, pk := w.Machines[0], model.PartitionKeyOf(b.ID)
-		null, _, errNull := tables.Versions.GetKV(m.KV.Reader(), pk, model.NullSortKey("displaced"))
-		object, _, errObject := tables.Objects.GetKV(m.KV.Reader(), pk, []byte("displaced"))
+		null, _, errNull := tables.Versions.Get(replica.NewReader(m.KV.Reader(), pk), model.NullSortKey("displaced"))
+		object, _, errObject := tables.Objects.Get(replica.NewReader(m.KV.Reader(), pk), []byte("displaced"))
 		written := replica.Head{Stamp: null.Winner.Stamp, ID: null.Winner.ID}
 		object.Lasted = written.Next(written.Stamp+1, [16]byte{9}).Position()
 		row, err := tables.Objects.EncodeRow([]byte("displaced"), object)

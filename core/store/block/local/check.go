@@ -208,7 +208,7 @@ func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte,
 
 // isReferenced reports whether a block has a live reference.
 func (c *OfflineChecker) isReferenced(h Hash) (live bool) {
-	err := c.Rows.refs.ScanKV(c.KV, h[:], func(_ []byte, v refRow) bool {
+	err := c.Rows.refs.Scan(replica.NewReader(c.KV, h[:]), nil, nil, func(_ []byte, v refRow) bool {
 		live = v.isLive()
 		return !live
 	})
@@ -247,7 +247,7 @@ func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone
 // IsLost reports whether the store of a stopped node should have a reference, but has not even a deleted or unreadable
 // one. Unless the node stores all blocks of its cluster, that is known only for a block that is recorded as present.
 func (r *RefTable) IsLost(store kv.Reader, ref BlockRef, storesAllBlocks bool) bool {
-	if _, exists, err := r.refs.GetKV(store, ref.Hash[:], ref.Ref.Owner[:]); exists || err != nil {
+	if _, exists, err := r.refs.Get(replica.NewReader(store, ref.Hash[:]), ref.Ref.Owner[:]); exists || err != nil {
 		return false
 	}
 	return storesAllBlocks || store.Get(presenceKey(ref.Hash)) != nil

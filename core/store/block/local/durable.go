@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // AwaitDurable waits until IsDurable reports true, or until an attempt to store the block fails.
@@ -90,7 +91,7 @@ func (ix *Index) IsDurable(h Hash, owner Owner, p migration.Plan) (held bool, er
 		}
 
 		// The file alone is not enough. Without this owner's reference, it could be removed with another owner.
-		ref, ok, err := ix.rows.refs.GetKV(r, h[:], owner[:])
+		ref, ok, err := ix.rows.refs.Get(replica.NewReader(r, h[:]), owner[:])
 		if err == nil && ok && !ref.isLive() {
 			err = fmt.Errorf("block %v: %w", h, ErrReferenceDeleted)
 		}

@@ -49,7 +49,7 @@ func (r *RecordReader) BlockOfKey(key []byte) (h Hash, ok bool) {
 func (r *RecordReader) Read(store kv.Reader, h Hash) (found Records, err error) {
 	record, present := readPresence(store, h)
 	found.Present, found.Holding = present, record.Holding
-	err = r.rows.refs.ScanKV(store, h[:], func(owner []byte, row refRow) bool {
+	err = r.rows.refs.Scan(replica.NewReader(store, h[:]), nil, nil, func(owner []byte, row refRow) bool {
 		if row.isLive() {
 			found.Live = append(found.Live, row.toRef(owner))
 		} else {

@@ -296,7 +296,7 @@ func (r *RefTable) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
 // clearLostRows returns the rows that clear the lost mark from a block's live references.
 func (r *RefTable) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err error) {
 	var failed error
-	err = r.refs.ScanKV(at, h[:], func(sort []byte, v refRow) bool {
+	err = r.refs.Scan(replica.NewReader(at, h[:]), nil, nil, func(sort []byte, v refRow) bool {
 		if !v.isLive() || !v.isMarkedLost() {
 			return true
 		}

@@ -126,7 +126,7 @@ func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, A
 // lasting proposals have additional rows in the range.
 func (r *Registry) RowsWithProposals(at kv.Reader, table TableID, pk, start, end []byte, limit int) ([]RowQuery,
 	error) {
-	rows, err := r.findProposals(at, table, pk, start, end, limit, func(*Proposal) bool { return true })
+	rows, err := r.findPending(at, table, pk, start, end, limit, func(p *Proposal) bool { return p != nil })
 	if err != nil {
 		return nil, err
 	}
@@ -138,20 +138,16 @@ func (r *Registry) RowsWithProposals(at kv.Reader, table TableID, pk, start, end
 // without a proposal.
 func (r *Registry) RowsWithPromises(at kv.Reader, table TableID, pk, start, end []byte, limit int) (rows []RowQuery,
 	err error) {
-	lo, hi := NewReader(at, pk).KeyBounds(table, start, end)
-	err = r.EachPending(at, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery, _ Acceptor) bool {
-		rows = append(rows, row)
-		return len(rows) < limit
-	})
-	return rows, err
+	return r.findPending(at, table, pk, start, end, limit, func(*Proposal) bool { return true })
 }
 
-// findProposals returns up to limit rows among the sort keys [start, end) of a table whose accepted proposals match.
-func (r *Registry) findProposals(at kv.Reader, table TableID, pk, start, end []byte, limit int,
+// findPending returns up to limit rows among the sort keys [start, end) of a table whose accepted proposals match. For
+// a row that has only a promise, match receives nil.
+func (r *Registry) findPending(at kv.Reader, table TableID, pk, start, end []byte, limit int,
 	match func(*Proposal) bool) (rows []RowQuery, err error) {
 	lo, hi := NewReader(at, pk).KeyBounds(table, start, end)
 	err = r.EachPending(at, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery, a Acceptor) bool {
-		if len(rows) < limit && a.Accepted != nil && match(a.Accepted) {
+		if len(rows) < limit && match(a.Accepted) {
 			rows = append(rows, row)
 		}
 		return len(rows) < limit

@@ -157,16 +157,6 @@ func (r *Registry) TableName(id TableID) string {
 	return name
 }
 
-// ScanKV implements Table.
-func (t *typedTable[T]) ScanKV(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
-	return t.Scan(NewReader(r, pk), nil, nil, f)
-}
-
-// GetKV implements Table.
-func (t *typedTable[T]) GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
-	return t.Get(NewReader(r, pk), sort)
-}
-
 // InsertKV implements Table.
 func (t *typedTable[T]) InsertKV(w kv.Writer, pk, sort []byte, v T) error {
 	row, err := codec.Marshal(v)

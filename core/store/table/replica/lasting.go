@@ -59,14 +59,14 @@ func (r *Registry) rowsWithLastingProposals(at kv.Reader, table TableID, pk, sta
 		return row.Table == table && bytes.Compare(row.Sort, start) >= 0 &&
 			(end == nil || bytes.Compare(row.Sort, end) < 0)
 	}
-	reachesRange := func(p *Proposal) bool { return p.Lasting && slices.ContainsFunc(p.Rows, inRange) }
+	reachesRange := func(p *Proposal) bool { return p != nil && p.Lasting && slices.ContainsFunc(p.Rows, inRange) }
 
 	// Acceptors exist only while a write is pending, so there are few even in a whole partition key.
 	for _, id := range r.lasting {
 		if id == table {
 			continue
 		}
-		rows, err := r.findProposals(at, id, pk, nil, nil, limit-len(all), reachesRange)
+		rows, err := r.findPending(at, id, pk, nil, nil, limit-len(all), reachesRange)
 		if err != nil {
 			return nil, err
 		}

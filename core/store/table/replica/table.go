@@ -95,13 +95,6 @@ type Table[T any] interface {
 	// skips rows that cannot be decoded; Check reports them.
 	Each(r kv.Reader, f func(at Address, v T) bool)
 
-	// ScanKV is like Scan, but reads all rows of a partition key directly from a kv store that is not in use by a
-	// node.
-	ScanKV(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error
-
-	// GetKV is like Get, but reads from a kv transaction that the caller supplies.
-	GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err error)
-
 	// InsertKV adds an absent row to a kv store that is not in use by a node. It runs no hooks, and leaves the Merkle
 	// tree as it is, so RebuildDigests must follow.
 	InsertKV(w kv.Writer, pk, sort []byte, v T) error
