@@ -87,7 +87,7 @@ func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
 	return &antiEntropy{
 		r:        r,
 		job:      j,
-		lock:     r.env.NewLock(),
+		lock:     r.Env.NewLock(),
 		hinted:   map[rt.NodeID]bool{},
 		caughtUp: map[rt.NodeID]bool{},
 		behind:   map[rt.NodeID]rt.NodeID{},
@@ -103,7 +103,7 @@ func (e *antiEntropy) nextInterval() time.Duration {
 	if e.anyHinted() {
 		mean = hintedSyncInterval
 	}
-	return rt.JitterOnTick(e.r.env, "table/anti-entropy", mean)
+	return rt.JitterOnTick(e.r.Env, "table/anti-entropy", mean)
 }
 
 // syncNextPeer runs an anti-entropy session with the next peer. If every peer is backing off, it returns the
@@ -137,9 +137,9 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 
 // syncWithPeer syncs the key ranges that this node shares with a peer, for at most sessionTimeMax.
 func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *sharedRanges) error {
-	session := matchedSession{at: e.r.env.Now(), ranges: shared.ranges, changes: e.r.rows.DigestChanges()}
+	session := matchedSession{at: e.r.Env.Now(), ranges: shared.ranges, changes: e.r.Rows.DigestChanges()}
 	last, ok := e.matched[peer]
-	matchedRecently := ok && session.at-last.at < unchangedSyncInterval && e.r.endpoint.Connected(peer)
+	matchedRecently := ok && session.at-last.at < unchangedSyncInterval && e.r.Endpoint.Connected(peer)
 
 	// Computing the digest reads a record for each of up to 65,536 hash prefixes, which an idle node should avoid.
 	isSameRange := func(a, b rowkey.Range) bool { return bytes.Equal(a.Lo, b.Lo) && bytes.Equal(a.Hi, b.Hi) }
@@ -148,7 +148,7 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 	}
 	err := e.r.store.View(func(snap kv.Reader) error {
 		for _, at := range shared.ranges {
-			session.rows = session.rows.Add(e.r.rows.MerkleView(snap).Digest(at))
+			session.rows = session.rows.Add(e.r.Rows.MerkleView(snap).Digest(at))
 		}
 		return nil
 	})
@@ -170,7 +170,7 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 	running := &syncSession{r: e.r, peer: peer}
 	running.pace = func(ctx context.Context, bytes int) error {
 		e.trackCatchUp(running, session.at)
-		if e.r.env.Now() > deadline {
+		if e.r.Env.Now() > deadline {
 			return errSessionTimeLimit
 		}
 		return throttle(ctx, bytes)
@@ -186,7 +186,7 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 }
 
 func (e *antiEntropy) recordStats(s SyncStats) {
-	env := e.r.env
+	env := e.r.Env
 	env.Count("anti_entropy_rounds_total", float64(s.Rounds))
 	env.Count("anti_entropy_bytes_total", float64(s.Bytes))
 	env.Count("anti_entropy_rows_total", float64(s.Received), "direction", "received")
@@ -204,7 +204,7 @@ func (e *antiEntropy) choosePeer(shared map[rt.NodeID]*sharedRanges) (peer rt.No
 	ready := func(n rt.NodeID) bool { return shared[n] != nil && e.backoffElapsed(n) }
 	for _, n := range sortedNodes(e.hinted) {
 		if ready(n) && !e.timedOut {
-			e.r.env.Sometimes("anti-entropy after a hint", true)
+			e.r.Env.Sometimes("anti-entropy after a hint", true)
 			return n, true
 		}
 	}
@@ -229,7 +229,7 @@ func (e *antiEntropy) startPass(shared map[rt.NodeID]*sharedRanges) {
 	for _, n := range e.remaining {
 		total += shared[n].partitions
 	}
-	e.r.env.Rand("table/anti-entropy").Shuffle(len(e.remaining), func(i, j int) {
+	e.r.Env.Rand("table/anti-entropy").Shuffle(len(e.remaining), func(i, j int) {
 		e.remaining[i], e.remaining[j] = e.remaining[j], e.remaining[i]
 	})
 	e.job.BeginPass(int64(total))
@@ -251,14 +251,14 @@ func (e *antiEntropy) recordResult(peer rt.NodeID, err error) error {
 		return nil
 	}
 	f := e.failed[peer]
-	f.until = e.r.env.Now() + sessionBackoff.Delay(f.failures)
+	f.until = e.r.Env.Now() + sessionBackoff.Delay(f.failures)
 	f.failures++
 	e.failed[peer] = f
-	e.lastErr = fmt.Errorf("sync with %s: %w", e.r.topology.Describe(peer), err)
+	e.lastErr = fmt.Errorf("sync with %s: %w", e.r.Topology.Describe(peer), err)
 	return e.lastErr
 }
 
 // backoffElapsed reports whether a peer may be contacted again. The caller must hold e.lock.
 func (e *antiEntropy) backoffElapsed(peer rt.NodeID) bool {
-	return e.failed[peer].until <= e.r.env.Now()
+	return e.failed[peer].until <= e.r.Env.Now()
 }

@@ -54,7 +54,7 @@ var methodPull = rpc.NewMethod[pullRequest, pullResponse]("table.pull", rpc.Bulk
 func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullRequest) (*pullResponse, error) {
 	// Two old images can confirm each other, and are then in sync until they meet a node with a newer one. That node
 	// must not take the rows whose tombstones it has purged before it has exposed the rollback.
-	unconfirmed := r.isConfirmedBy != nil && !r.isConfirmedBy(from)
+	unconfirmed := r.IsConfirmedBy != nil && !r.IsConfirmedBy(from)
 	resp, err := r.readRowsForPull(req.Keys, req.Skip, req.Source)
 	if err == nil && unconfirmed && req.Source == (migration.SourceRequirement{}) {
 		for i := range resp.Batches {
@@ -70,9 +70,9 @@ func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullReques
 func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
 	out := &pullResponse{}
 	size := 0
-	deadline := r.env.Now() + answerTimeMax
+	deadline := r.Env.Now() + answerTimeMax
 	err := r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitSyncSource(r.env, snap, source); err != nil {
+		if err := migration.AdmitSyncSource(r.Env, snap, source); err != nil {
 			return err
 		}
 		for _, key := range keys {
@@ -80,7 +80,7 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 				return nil
 			}
 			b, n, err := r.readRowWithDependents(snap, key, skip, r.limits.answerBytes-size)
-			if !errors.Is(err, replica.ErrUnknownTable) && r.rows.ReportRowError(err) {
+			if !errors.Is(err, replica.ErrUnknownTable) && r.Rows.ReportRowError(err) {
 				b = rowBatch{Skipped: true}
 			} else if err != nil {
 				return err
@@ -94,7 +94,7 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 			out.Batches = append(out.Batches, b)
 			size = size + n
 			skip = 0
-			if b.Next != 0 || r.env.Now() >= deadline {
+			if b.Next != 0 || r.Env.Now() >= deadline {
 				return nil
 			}
 		}
@@ -108,11 +108,11 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 
 // inSync reports whether this node serves reads for a hash prefix in at least one live layout.
 func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
-	view, err := r.topology.View(p)
+	view, err := r.Topology.View(p)
 	return err == nil && slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool {
 		plan := view.Plan()
 		plan.Anchor, plan.Emergency = set.Version, false
-		return slices.Contains(set.Nodes, r.env.Self()) && migration.AdmitRead(r.env, snap, plan) == nil
+		return slices.Contains(set.Nodes, r.Env.Self()) && migration.AdmitRead(r.Env, snap, plan) == nil
 	})
 }
 
@@ -123,7 +123,7 @@ func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 // dependent is the only one that need not be on a quorum yet, so every batch includes it, outside the budget.
 func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
 	skip, budget int) (b rowBatch, size int, err error) {
-	s, at, err := r.rows.Registry().ParseKey(key)
+	s, at, err := r.Rows.Registry().ParseKey(key)
 	if err == nil && s.Derived() {
 		err = fmt.Errorf("row %x is derived and cannot be pulled on its own: %w", key, replica.ErrMalformedRow)
 	}
@@ -195,13 +195,13 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 	admit := func(kv.Reader) error {
 		// The peer may have read these rows before the sync step of a GC round, and their tombstones may since have
 		// been purged. The pull's timeout does not rule that out, because it can exceed the purge delay.
-		if r.rows.GCStepCount() != gcSteps {
+		if r.Rows.GCStepCount() != gcSteps {
 			return errGCDuringPull
 		}
 		return nil
 	}
 
-	err = r.rows.UpdateInSlices(ctx, len(in.Batches), admit,
+	err = r.Rows.UpdateInSlices(ctx, len(in.Batches), admit,
 		func(rows func(pk []byte) *replica.Tx, i int) error {
 			b := in.Batches[i]
 			tx := rows(b.PK)
@@ -214,7 +214,7 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 				// count.
 				from = replica.Unsynced
 				if !r.inSync(tx.Records(), layout.PrefixOf(b.PK)) {
-					r.rows.AssumeClosed(tx)
+					r.Rows.AssumeClosed(tx)
 				}
 			}
 
@@ -225,7 +225,7 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 			switch {
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):
 				skipped = err
-			case r.rows.ReportRowError(err):
+			case r.Rows.ReportRowError(err):
 				in.Batches[i].Skipped, in.Batches[i].Next = true, 0 // the row must not follow without these dependents
 			case err != nil:
 				return err

@@ -62,11 +62,9 @@ func withManyDependents(t *testing.T, mutant string, f func(*Repairer, replica.T
 	store := memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})
 	rows := replica.NewStore(replica.StoreConfig{Env: env, KV: store, Registry: registry})
 	r := &Repairer{
-		env:      env,
-		rows:     rows,
-		store:    store,
-		topology: newCluster(t, 0).nodes[0].topology,
-		limits:   newSyncLimits(env),
+		Config: Config{Env: env, Rows: rows, Topology: newCluster(t, 0).nodes[0].Topology},
+		store:  store,
+		limits: newSyncLimits(env),
 	}
 	env.Go("test", func() {
 		err := rows.UpdateLocal(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {

@@ -25,7 +25,7 @@ func (r *Repairer) NodesCatchingUp() (nodes []rt.NodeID) {
 
 	shared := r.sharedRangesByPeer()
 	for _, peer := range sortedNodes(behind) {
-		if shared[peer] != nil && r.endpoint.Connected(peer) && !slices.Contains(nodes, behind[peer]) {
+		if shared[peer] != nil && r.Endpoint.Connected(peer) && !slices.Contains(nodes, behind[peer]) {
 			nodes = append(nodes, behind[peer])
 		}
 	}
@@ -37,7 +37,7 @@ func (r *Repairer) NodesCatchingUp() (nodes []rt.NodeID) {
 // A hint for an offline peer shows at once that it is behind, but hints do not survive a restart. The first session
 // after a start or an outage therefore counts too: the side that receives more rows is behind.
 func (e *antiEntropy) trackCatchUp(s *syncSession, began time.Duration) {
-	isConnected := e.r.endpoint.Connected(s.peer)
+	isConnected := e.r.Endpoint.Connected(s.peer)
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	switch {
@@ -46,10 +46,10 @@ func (e *antiEntropy) trackCatchUp(s *syncSession, began time.Duration) {
 		delete(e.behind, s.peer)
 	case !isConnected:
 		delete(e.caughtUp, s.peer)
-	case e.caughtUp[s.peer] || e.r.env.Now()-began < catchUpTimeMin:
+	case e.caughtUp[s.peer] || e.r.Env.Now()-began < catchUpTimeMin:
 	case s.stats.Sent > s.stats.Received:
 		e.behind[s.peer] = s.peer
 	case s.stats.Received > s.stats.Sent:
-		e.behind[s.peer] = e.r.env.Self()
+		e.behind[s.peer] = e.r.Env.Self()
 	}
 }

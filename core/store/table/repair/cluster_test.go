@@ -145,7 +145,7 @@ func (n *node) registerObjects(registry *replica.Registry) {
 func (c *cluster) mergeRows(n *node, tab replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	n.Do(func(ctx context.Context) {
-		err := n.rows.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
+		err := n.Rows.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range sorted(rows) {
 				row, err := tab.EncodeRow([]byte(k), rows[k])
 				if err == nil {
@@ -168,7 +168,7 @@ func (c *cluster) localRows(n *node, tab replica.Table[mark], pk []byte) marks {
 	c.T.Helper()
 	all := marks{}
 	n.Do(func(context.Context) {
-		err := n.rows.ViewLocal(pk, func(r *replica.Reader) error {
+		err := n.Rows.ViewLocal(pk, func(r *replica.Reader) error {
 			return tab.Scan(r, nil, nil, func(sort []byte, v mark) bool {
 				all[string(sort)] = v
 				return true
@@ -205,7 +205,7 @@ func (c *cluster) mustSync(a, b *node) SyncStats {
 func (c *cluster) checkDigests(n *node) {
 	c.T.Helper()
 	n.Do(func(context.Context) {
-		if err := n.rows.CheckDigests(); err != nil {
+		if err := n.Rows.CheckDigests(); err != nil {
 			c.T.Errorf("%s: %v", n.Env.Name(), err)
 		}
 	})

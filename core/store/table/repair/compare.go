@@ -66,18 +66,18 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 		}
 	}
 
-	size, deadline := 0, r.env.Now()+answerTimeMax
+	size, deadline := 0, r.Env.Now()+answerTimeMax
 	err := r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
+		if err := migration.AdmitSyncSource(r.Env, snap, req.Source); err != nil {
 			return err
 		}
 		for i, ask := range req.Queries {
-			isOverdue := i > 0 && r.env.Now() >= deadline
+			isOverdue := i > 0 && r.Env.Now() >= deadline
 			if size > r.limits.compareBytes || isOverdue {
 				resp.Answers[i].Deferred = true
 				continue
 			}
-			resp.Answers[i] = compareRange(r.rows.MerkleView(snap), ask, r.limits.listPage)
+			resp.Answers[i] = compareRange(r.Rows.MerkleView(snap), ask, r.limits.listPage)
 			size += resp.Answers[i].size()
 		}
 		return nil

@@ -17,12 +17,12 @@ func (r *Repairer) ReportFutureStamp(member rt.NodeID, err error) error {
 	if !errors.Is(err, hlc.ErrAhead) {
 		return err
 	}
-	r.env.Count("future_timestamps_rejected_total", 1)
-	now, last := int64(r.env.Now()), r.lastClockWarning.Load()
+	r.Env.Count("future_timestamps_rejected_total", 1)
+	now, last := int64(r.Env.Now()), r.lastClockWarning.Load()
 	if last == 0 || now-last >= int64(clockWarningInterval) {
 		r.lastClockWarning.Store(now)
-		r.env.Warn("a member is sending timestamps from the future: check the clocks of both nodes; if they are "+
-			"correct, the member may be compromised", "member", r.topology.Describe(member), "err", err)
+		r.Env.Warn("a member is sending timestamps from the future: check the clocks of both nodes; if they are "+
+			"correct, the member may be compromised", "member", r.Topology.Describe(member), "err", err)
 	}
 	return err
 }

@@ -35,9 +35,9 @@ func (r *Repairer) handleHint(_ context.Context, _ rt.NodeID, req *hintRequest) 
 // handoff; source: Dynamo). A hint names only the node, not the write, so memory use is bounded. If the hint
 // is lost, the next regular anti-entropy session finds the difference.
 func (r *Repairer) HintMissedWrite(node rt.NodeID, view migration.View) {
-	targets := r.topology.Nearest(view.Targets())
-	if slices.Contains(targets, r.env.Self()) {
-		if node != r.env.Self() {
+	targets := r.Topology.Nearest(view.Targets())
+	if slices.Contains(targets, r.Env.Self()) {
+		if node != r.Env.Self() {
 			r.antiEntropy.addHint(node)
 		}
 		return
@@ -46,15 +46,15 @@ func (r *Repairer) HintMissedWrite(node rt.NodeID, view migration.View) {
 	if !r.hints.TryAcquire(1) {
 		return
 	}
-	r.group.Go("hint", func(ctx context.Context) error {
+	r.Group.Go("hint", func(ctx context.Context) error {
 		defer r.hints.Release(1)
-		ctx, cancel := r.env.WithTimeout(ctx, replica.WriteTimeout)
+		ctx, cancel := r.Env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
 		for _, n := range targets {
 			if n == node {
 				continue
 			}
-			if _, err := methodHint.Call(ctx, r.endpoint, n, &hintRequest{node}); err == nil {
+			if _, err := methodHint.Call(ctx, r.Endpoint, n, &hintRequest{node}); err == nil {
 				return nil
 			}
 		}
@@ -64,7 +64,7 @@ func (r *Repairer) HintMissedWrite(node rt.NodeID, view migration.View) {
 
 // addHint records that a peer missed a write, which gives it priority for the next session.
 func (e *antiEntropy) addHint(peer rt.NodeID) {
-	isConnected := e.r.endpoint.Connected(peer)
+	isConnected := e.r.Endpoint.Connected(peer)
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	e.hinted[peer] = true

@@ -48,7 +48,7 @@ func (m DiscardMode) Covers(loss replica.Loss) bool {
 // CountLostRows returns the number of this node's rows that are known to be beyond repair. The node remembers only a
 // few thousand of them.
 func (r *Repairer) CountLostRows() int {
-	return r.unreadable.countVerdicts(replica.Loss.IsBeyondRepair)
+	return r.Unreadable.countVerdicts(replica.Loss.IsBeyondRepair)
 }
 
 // DamageObserver receives the local keys of damaged rows. Its methods must not block.
@@ -65,7 +65,7 @@ func (r *Repairer) SetDamageObserver(o DamageObserver) { r.observer = o }
 
 // HasRowsAwaitingRepair reports whether there are unreadable rows that are not known to be beyond repair.
 func (r *Repairer) HasRowsAwaitingRepair() bool {
-	waiting, _ := r.unreadable.peek()
+	waiting, _ := r.Unreadable.peek()
 	return waiting.key != nil
 }
 
@@ -73,7 +73,7 @@ func (r *Repairer) HasRowsAwaitingRepair() bool {
 func (r *Repairer) QueueIfUnreadable(key []byte) (unreadable bool, err error) {
 	cause, err := r.rereadRow(key)
 	if cause != nil {
-		r.unreadable.add(key, cause)
+		r.Unreadable.add(key, cause)
 	}
 	return cause != nil, err
 }
@@ -93,7 +93,7 @@ func (r *Repairer) rereadRow(key []byte) (cause, err error) {
 // isOnlyReplica reports whether no other node stores the row at a local key.
 func (r *Repairer) isOnlyReplica(key []byte) bool {
 	_, _, view, err := r.locateRow(key)
-	return err == nil && slices.Equal(view.Targets(), []rt.NodeID{r.env.Self()})
+	return err == nil && slices.Equal(view.Targets(), []rt.NodeID{r.Env.Self()})
 }
 
 // assessLoss asks all other replicas for an unreadable row. It returns NoLoss if repairRow would succeed with their
@@ -101,7 +101,7 @@ func (r *Repairer) isOnlyReplica(key []byte) bool {
 // the local read.
 func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (loss replica.Loss, remains peerRows) {
 	s, _, view, err := r.locateRow(key)
-	isAbsent := func(n rt.NodeID) bool { return n != r.env.Self() && !r.endpoint.Connected(n) }
+	isAbsent := func(n rt.NodeID) bool { return n != r.Env.Self() && !r.Endpoint.Connected(n) }
 	if err != nil || slices.ContainsFunc(view.Targets(), isAbsent) {
 		return replica.NoLoss, peerRows{}
 	}
@@ -113,7 +113,7 @@ func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (los
 	if theirs.joined != nil {
 		provable := s.IsImmutable(theirs.joined)
 		err = r.store.View(func(snap kv.Reader) error {
-			provable = provable || theirs.findLostRow(r.rows.MerkleView(snap).RecordedRange(key)) != nil
+			provable = provable || theirs.findLostRow(r.Rows.MerkleView(snap).RecordedRange(key)) != nil
 			return nil
 		})
 		if provable || err != nil {
@@ -137,8 +137,8 @@ func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (los
 // isUnneeded reports whether the row at a local key is a derived row that no other row needs, such as the block list
 // of a deleted object. Such a row would otherwise keep its damaged file in use until it is garbage collected.
 func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
-	s, at, err := r.rows.Registry().ParseKey(key)
-	return err == nil && s.Derived() && r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
+	s, at, err := r.Rows.Registry().ParseKey(key)
+	return err == nil && s.Derived() && r.Rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
 		owners, err := s.DependentOf(rows, at)
 		unneeded = len(owners) == 0 && err == nil
 		return nil // an unreadable owner has its own place in the queue
@@ -150,11 +150,11 @@ func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
 //
 // Errors: replica.ErrUnreadable if the row is a dependent whose owner is unreadable too; errors of the store.
 func (r *Repairer) replaceLostRow(ctx context.Context, key []byte, remains peerRows, mode DiscardMode) error {
-	s, at, err := r.rows.Registry().ParseKey(key)
+	s, at, err := r.Rows.Registry().ParseKey(key)
 	if err != nil {
 		return err
 	}
-	return r.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+	return r.Rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		stored := tx.Records().Get(key)
 		if _, err := s.Unseal(stored); stored == nil || !codec.IsUnreadable(err) {
@@ -163,7 +163,7 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key []byte, remains peerR
 		if codec.IsReadErrorPlaceholder(stored) && !mode.Covers(replica.ReadFailed) {
 			return errChangedDuringRepair
 		}
-		r.env.Count("table_discarded_rows_total", 1)
+		r.Env.Count("table_discarded_rows_total", 1)
 		if remains.joined != nil {
 			return remains.replaceLocalRow(tx, s, key, stored, nil)
 		}
@@ -183,7 +183,7 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key []byte, remains peerR
 func (r *Repairer) markIncomplete(tx *replica.Tx, keys [][]byte) error {
 	for _, key := range keys {
 		stored := bytes.Clone(tx.Records().Get(key))
-		s, row, err := r.rows.Registry().Unseal(key, stored)
+		s, row, err := r.Rows.Registry().Unseal(key, stored)
 		if err != nil {
 			return replica.WrapUnreadable(key, err)
 		}
@@ -205,7 +205,7 @@ func (r *Repairer) examineRow(ctx context.Context, key []byte, cause error, mode
 		r.finishAttempt(key, loss, nil)
 
 		// Another task may have removed the row meanwhile. The job is then idle, but must check this verdict again.
-		r.unreadable.job.Wake()
+		r.Unreadable.job.Wake()
 		return loss, nil
 	}
 	if err := r.replaceLostRow(ctx, key, remains, mode); err != nil {
@@ -217,8 +217,8 @@ func (r *Repairer) examineRow(ctx context.Context, key []byte, cause error, mode
 
 // isReplaceable reports whether a client may overwrite the row at a local key if it is beyond repair.
 func (r *Repairer) isReplaceable(key []byte) (replaceable bool) {
-	s, at, err := r.rows.Registry().ParseKey(key)
-	return err == nil && r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
+	s, at, err := r.Rows.Registry().ParseKey(key)
+	return err == nil && r.Rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
 		replaceable = s.IsReplaceable(rows, at)
 		return nil
 	}) == nil && replaceable
@@ -252,7 +252,7 @@ func (r *Repairer) RunDespiteLoss(ctx context.Context, overwrites func(replica.T
 		if key == nil || examined[string(key)] {
 			return err
 		}
-		s, at, parseErr := r.rows.Registry().ParseKey(key)
+		s, at, parseErr := r.Rows.Registry().ParseKey(key)
 		if parseErr != nil {
 			return err
 		}
@@ -300,18 +300,18 @@ func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, mode Discard
 	if bytes.Compare(next, []byte{rowkey.First}) < 0 {
 		next = []byte{rowkey.First}
 	}
-	for end := r.env.Now() + scanTimeMax; next != nil && len(rows) == 0 && r.env.Now() < end; {
+	for end := r.Env.Now() + scanTimeMax; next != nil && len(rows) == 0 && r.Env.Now() < end; {
 		if next, _, rows, err = r.scrub.findUnreadableRows(next); err != nil {
 			return nil, nil, err
 		}
-		if limit := r.env.BatchLimit("unreadable rows per page", scanRowsMax); len(rows) > limit {
+		if limit := r.Env.BatchLimit("unreadable rows per page", scanRowsMax); len(rows) > limit {
 			rows, next = rows[:limit], rows[limit].Key
 		}
 	}
 
-	err = rt.Each(ctx, r.env, "examine row", scanTasks, len(rows), func(ctx context.Context, i int) (err error) {
+	err = rt.Each(ctx, r.Env, "examine row", scanTasks, len(rows), func(ctx context.Context, i int) (err error) {
 		row := &rows[i]
-		r.unreadable.Add(row.Key, row.cause)
+		r.Unreadable.Add(row.Key, row.cause)
 		row.Loss, err = r.examineRow(ctx, row.Key, row.cause, mode)
 
 		// A dependent can be removed only once the rows that may own it are readable or gone.

@@ -30,7 +30,7 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 	isUnknown := func(key []byte) bool { return unknown[string(key)] }
 	missing, differing = slices.DeleteFunc(missing, isUnknown), slices.DeleteFunc(differing, isUnknown)
 
-	left, err = s.r.rows.MirrorDeletions(ctx, missing, differing, marks, held)
+	left, err = s.r.Rows.MirrorDeletions(ctx, missing, differing, marks, held)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 // lacksOnlyDependents reports whether the row that was just pulled equals the local one. If their digests differ
 // nevertheless, the peer lacks some dependents.
 func (s *syncSession) lacksOnlyDependents(snap kv.Reader, theirs merkle.Leaf) bool {
-	_, row, err := s.r.rows.Registry().Unseal(theirs.Key, snap.Get(theirs.Key)) // also fails if the row is missing
+	_, row, err := s.r.Rows.Registry().Unseal(theirs.Key, snap.Get(theirs.Key)) // also fails if the row is missing
 	return err == nil && merkle.DigestOfRow(theirs.Key, row, false).Sum == s.pulledSums[string(theirs.Key)]
 }
 
@@ -67,7 +67,7 @@ func (s *syncSession) watermarksToMirror(keys [][]byte) (map[layout.Prefix]hlc.S
 
 // mayBeStandIn reports whether a hash prefix has an emergency set, whose members need not have been replicas.
 func (r *Repairer) mayBeStandIn(p layout.Prefix) bool {
-	view, err := r.topology.View(p)
+	view, err := r.Topology.View(p)
 	return err != nil || slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return set.Emergency })
 }
 
@@ -82,7 +82,7 @@ func (s *syncSession) pullConvertibleRows(ctx context.Context, keys [][]byte,
 	// A state moves only from the original to the converted row, so reading them in this order cannot miss it.
 	var pairs [][]byte
 	for _, key := range keys {
-		schema, _, err := s.r.rows.Registry().ParseKey(key)
+		schema, _, err := s.r.Rows.Registry().ParseKey(key)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -128,7 +128,7 @@ func (s *syncSession) recordPulledRows(keys [][]byte, got *pullResponse) {
 }
 
 func (s *syncSession) headOf(row replica.Row) (replica.Head, error) {
-	schema, err := s.r.rows.Registry().Schema(row.Table)
+	schema, err := s.r.Rows.Registry().Schema(row.Table)
 	if err != nil {
 		return replica.Head{}, err
 	}

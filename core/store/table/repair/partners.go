@@ -18,21 +18,21 @@ type sharedRanges struct {
 // sharedRangesByPeer returns, for every other node, the key ranges that it shares with this node: the global
 // tables, and the partitions for which both nodes are in a live replica set.
 func (r *Repairer) sharedRangesByPeer() map[rt.NodeID]*sharedRanges {
-	self := r.env.Self()
+	self := r.Env.Self()
 	all := map[rt.NodeID]*sharedRanges{}
-	view, err := r.topology.GlobalView()
+	view, err := r.Topology.GlobalView()
 	if err != nil {
 		return all
 	}
 
-	global := r.rows.GlobalRanges()
+	global := r.Rows.GlobalRanges()
 	for _, n := range view.Targets() {
 		if n != self && len(global) > 0 {
 			all[n] = &sharedRanges{ranges: slices.Clone(global), partitions: 1}
 		}
 	}
 
-	r.topology.EachView(func(first, last layout.Prefix, v migration.View) {
+	r.Topology.EachView(func(first, last layout.Prefix, v migration.View) {
 		nodes := v.Targets()
 		if !slices.Contains(nodes, self) {
 			return

@@ -128,21 +128,21 @@ func (r *Repairer) readReplacement(ctx context.Context, s replica.Schema, view m
 func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
 	rows peerRows, err error) {
 	set := view.ReadSet()
-	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
+	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.Env.Self() })
 	if len(others) == 0 {
 		return peerRows{complete: true}, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
 	}
 
 	// Both flags mean that an operator has declared replicas lost. If the rest cannot form a quorum without
 	// this node, all of them together are the best evidence that will ever exist.
-	if (set.Reduced || set.Emergency) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
+	if (set.Reduced || set.Emergency) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.Env.Self() }) {
 		set = layout.QuorumSet{Nodes: others, Read: len(others)}
 	}
 
 	req := &rowRequest{Key: key, Plan: view.Plan()}
-	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
+	ctx, cancel := r.Env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	round := quorum.StartRound(r.quorum, r.topology.Nearest(others), 0, replica.ReadTimeout,
+	round := quorum.StartRound(r.Quorum, r.Topology.Nearest(others), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (peerCopy, error) { return r.fetchCopy(ctx, to, req) })
 	defer round.Close()
 
@@ -189,7 +189,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		view.ReadSet().HasWriteQuorum(func(n rt.NodeID) bool { return slices.Contains(rows.readers, n) })
 
 	if tally.Verdict(false) != quorum.Acked {
-		return rows, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
+		return rows, tally.QuorumError("the row from other replicas", r.Topology.Describe, false)
 	}
 	return rows, nil
 }
@@ -201,20 +201,20 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 // Errors: those of the calls; replica.ErrReadFailed if the peer cannot read a dependent; hlc.ErrAhead.
 // Cost: one round trip, one more if this replica lacks a dependent of the copy, and one if it may lack a converted row.
 func (r *Repairer) fetchCopy(ctx context.Context, peer rt.NodeID, req *rowRequest) (c peerCopy, err error) {
-	s, at, err := r.rows.Registry().ParseKey(req.Key)
+	s, at, err := r.Rows.Registry().ParseKey(req.Key)
 	if err != nil {
 		return c, err
 	}
-	if c.rowResponse, err = methodGetRow.Call(ctx, r.endpoint, peer, req); err != nil || c.Value == nil {
+	if c.rowResponse, err = methodGetRow.Call(ctx, r.Endpoint, peer, req); err != nil || c.Value == nil {
 		return c, err
 	}
 
 	// A dependent that is here but unreadable has its own place in the queue, and may be waiting for this row.
 	lacksDependents, isLostRow := false, false
-	err = r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
+	err = r.Rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
 		whole, err := s.Dependents(rows, at, c.Value, func(replica.Row) {})
 		lacksDependents = !whole && err == nil
-		isLostRow = whole && c.Range.Rows > 0 && c.Range == r.rows.MerkleView(rows.Records()).RecordedRange(req.Key)
+		isLostRow = whole && c.Range.Rows > 0 && c.Range == r.Rows.MerkleView(rows.Records()).RecordedRange(req.Key)
 		return nil
 	})
 	if err == nil && lacksDependents {
@@ -230,13 +230,13 @@ func (r *Repairer) fetchCopy(ctx context.Context, peer rt.NodeID, req *rowReques
 
 	// A copy with a timestamp from the far future could never be overwritten.
 	table, _, _ := s.Describe()
-	return c, r.ReportFutureStamp(peer, r.rows.CheckStamp(replica.Row{Table: table, Value: c.Value}))
+	return c, r.ReportFutureStamp(peer, r.Rows.CheckStamp(replica.Row{Table: table, Value: c.Value}))
 }
 
 // pullFirstDependent adds the first dependent to a peer's copy of the row at a local key. The row may have changed
 // since it was read, so c is updated to the state that the dependent belongs to.
 func (r *Repairer) pullFirstDependent(ctx context.Context, peer rt.NodeID, key []byte, c *peerCopy) error {
-	got, err := methodPull.Call(ctx, r.endpoint, peer, &pullRequest{Keys: [][]byte{key}, Skip: math.MaxInt32})
+	got, err := methodPull.Call(ctx, r.Endpoint, peer, &pullRequest{Keys: [][]byte{key}, Skip: math.MaxInt32})
 	if err != nil {
 		return err
 	}
@@ -261,7 +261,7 @@ func (r *Repairer) pullFirstDependent(ctx context.Context, peer rt.NodeID, key [
 // pullConvertedRow returns a peer's row at a local key, after its first dependent. It returns no rows if the peer lacks
 // the row, cannot read it, or is not in sync and may therefore still have it after its deletion.
 func (r *Repairer) pullConvertedRow(ctx context.Context, peer rt.NodeID, key []byte) ([]replica.Row, error) {
-	got, err := methodPull.Call(ctx, r.endpoint, peer, &pullRequest{Keys: [][]byte{key}, Skip: math.MaxInt32})
+	got, err := methodPull.Call(ctx, r.Endpoint, peer, &pullRequest{Keys: [][]byte{key}, Skip: math.MaxInt32})
 	if err != nil || len(got.Batches) != 1 || got.Batches[0].Syncing {
 		return nil, err
 	}
@@ -298,7 +298,7 @@ func (r *Repairer) addUnsyncedCopies(ctx context.Context, s replica.Schema, view
 		return err == nil && newest <= gc.Watermark
 	}
 
-	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
+	ctx, cancel := r.Env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
 
@@ -340,14 +340,14 @@ type rowResponse struct {
 var methodGetRow = rpc.NewMethod[rowRequest, rowResponse]("table.get_row", rpc.Meta)
 
 func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
-	s, at, err := r.rows.Registry().ParseKey(req.Key)
+	s, at, err := r.Rows.Registry().ParseKey(req.Key)
 	if err != nil {
 		return nil, err
 	}
 
 	resp := &rowResponse{}
 	return resp, r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitRead(r.env, snap, req.Plan); err != nil {
+		if err := migration.AdmitRead(r.Env, snap, req.Plan); err != nil {
 			return err
 		}
 
@@ -359,7 +359,7 @@ func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest)
 		if stored := snap.Get(req.Key); stored != nil {
 			row, err := s.Unseal(stored)
 			resp.Value = bytes.Clone(row)
-			tree := r.rows.MerkleView(snap)
+			tree := r.Rows.MerkleView(snap)
 			if err == nil && tree.Hash(req.Key, stored).Sum == merkle.DigestOfRow(req.Key, row, false).Sum {
 				resp.Range = tree.RecordedRange(req.Key)
 			}

@@ -31,7 +31,7 @@ func TestProgressMatchesQueueDespiteConcurrentChange(t *testing.T) {
 	} {
 		n := newCluster(t, 1).nodes[0]
 		n.Do(func(context.Context) {
-			q := n.unreadable
+			q := n.Unreadable
 			q.env = interruptingEnv{n.Env, func() { test.interrupt(q) }}
 			q.Add(first, codec.ErrCorrupt)
 			if s := q.job.State(); s.Total-s.Done != test.want {

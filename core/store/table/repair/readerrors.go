@@ -111,12 +111,12 @@ func HasRecordedReadErrors(r kv.Reader) bool {
 // Errors: errors of the store.
 func (r *Repairer) CountReadErrors() (int64, error) {
 	stored, _, err := r.scrub.loadState()
-	state, _ := r.unreadable.readErrors.current()
+	state, _ := r.Unreadable.readErrors.current()
 	return max(state.Rows, stored.inferReadErrors().Rows), err
 }
 
 // CountRowsAwaitingDisk returns the number of this node's rows that can be neither read nor repaired until a disk
 // recovers from its read errors. The node remembers only a few thousand of them.
 func (r *Repairer) CountRowsAwaitingDisk() int {
-	return r.unreadable.countVerdicts(func(l replica.Loss) bool { return l == replica.ReadFailed })
+	return r.Unreadable.countVerdicts(func(l replica.Loss) bool { return l == replica.ReadFailed })
 }

@@ -47,18 +47,11 @@ type Config struct {
 
 // Repairer runs anti-entropy, row repair and the row scrub for one node.
 type Repairer struct {
-	env              rt.Env
-	rows             *replica.Store
-	store            kv.Store // kv store underlying rows
-	topology         Topology
-	quorum           *quorum.RoundRunner
-	endpoint         *rpc.Endpoint
-	group            *rt.Group
-	isConfirmedBy    func(rt.NodeID) bool
+	Config
+	store            kv.Store // kv store underlying Rows
 	limits           syncLimits
 	antiEntropy      *antiEntropy
 	hints            *rt.Semaphore // limits the hint RPCs in flight
-	unreadable       *UnreadableQueue
 	scrub            *rowScrubber
 	observer         DamageObserver // may be nil
 	onReadsRecovered func()         // may be nil
@@ -68,17 +61,10 @@ type Repairer struct {
 // New returns a node's Repairer and registers its RPC handlers with the endpoint.
 func New(c Config) *Repairer {
 	r := &Repairer{
-		env:           c.Env,
-		rows:          c.Rows,
-		store:         c.Rows.KV(),
-		topology:      c.Topology,
-		quorum:        c.Quorum,
-		endpoint:      c.Endpoint,
-		group:         c.Group,
-		hints:         rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("sync: hints in flight", hintsMax))),
-		unreadable:    c.Unreadable,
-		isConfirmedBy: c.IsConfirmedBy,
-		limits:        newSyncLimits(c.Env),
+		Config: c,
+		store:  c.Rows.KV(),
+		hints:  rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("sync: hints in flight", hintsMax))),
+		limits: newSyncLimits(c.Env),
 	}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
 	c.Unreadable.onFound = r.scrub.job.Wake
@@ -93,11 +79,11 @@ func New(c Config) *Repairer {
 
 // StartAntiEntropy starts the job that syncs this node's rows with each peer in turn.
 func (r *Repairer) StartAntiEntropy() {
-	r.antiEntropy.job.StartEvery(r.group, r.antiEntropy.nextInterval, r.antiEntropy.syncNextPeer)
+	r.antiEntropy.job.StartEvery(r.Group, r.antiEntropy.nextInterval, r.antiEntropy.syncNextPeer)
 }
 
 // StartRowRepair starts the repair of unreadable rows, and the scrub that finds them.
 func (r *Repairer) StartRowRepair() {
-	r.unreadable.job.Start(r.group, r.repairNextRow)
-	r.scrub.job.Start(r.group, r.scrub.runStep)
+	r.Unreadable.job.Start(r.Group, r.repairNextRow)
+	r.scrub.job.Start(r.Group, r.scrub.runStep)
 }

@@ -76,7 +76,7 @@ type rowScrubber struct {
 }
 
 func newRowScrubber(r *Repairer, jobs *job.Registry) *rowScrubber {
-	return &rowScrubber{r: r, job: jobs.NewJob(scrubSpec), lock: r.env.NewLock()}
+	return &rowScrubber{r: r, job: jobs.NewJob(scrubSpec), lock: r.Env.NewLock()}
 }
 
 // StartScrub immediately starts a scrub pass over all local rows.
@@ -91,7 +91,7 @@ func (r *Repairer) StartScrub() {
 // have been repaired. A row that both have found may be counted twice.
 func (r *Repairer) CorruptRows() (int64, error) {
 	state, _, err := r.scrub.loadState()
-	return max(state.Corrupt+r.unreadable.uncounted.Load(), state.CorruptBefore), err
+	return max(state.Corrupt+r.Unreadable.uncounted.Load(), state.CorruptBefore), err
 }
 
 // EnsureScrub starts a scrub pass unless a pass is already in progress, so that frequent restarts do not keep
@@ -111,14 +111,14 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 		return 0, err
 	}
 	if damage != nil {
-		rs.r.env.Warn("the saved state of the row scrub is damaged, so the scrub starts over", "err", damage)
+		rs.r.Env.Warn("the saved state of the row scrub is damaged, so the scrub starts over", "err", damage)
 		rs.progressShown = false
 		return 0, rs.saveState(ctx, state)
 	}
 	if !rs.started && len(state.Resume) > 0 {
 		state.Next = state.Resume
 	}
-	readErrors := &rs.r.unreadable.readErrors
+	readErrors := &rs.r.Unreadable.readErrors
 	if !rs.started {
 		readErrors.restore(state.inferReadErrors())
 	}
@@ -132,7 +132,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 		return 0, rs.saveState(ctx, state)
 	}
 
-	now := rs.r.env.Wall().UnixMilli()
+	now := rs.r.Env.Wall().UnixMilli()
 	due := job.UntilDue(state.Began, now, scrubInterval)
 	if _, needsPass := readErrors.current(); needsPass {
 		due = 0
@@ -148,7 +148,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 		})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
 		return 0, rs.saveState(ctx, scrubState{Began: now})
-	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty():
+	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.Unreadable.isEmpty():
 		state.Resume = nil
 		return 0, rs.saveState(ctx, state)
 	case len(state.Next) == 0:
@@ -166,14 +166,14 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 // repair, and so that a restarted node finds those again that were not repaired. A failing disk must not cost one more
 // commit per row, so further rows wait for the next pass.
 func (rs *rowScrubber) recordFindings(ctx context.Context, state *scrubState) error {
-	found := rs.r.unreadable.uncounted.Load()
+	found := rs.r.Unreadable.uncounted.Load()
 	if found == 0 || (state.Corrupt > 0 && len(state.Resume) > 0 && len(state.Next) == 0 && !rs.isRequested()) {
 		return nil
 	}
 	state.Corrupt, state.Resume = state.Corrupt+found, []byte{rowkey.First}
 	err := rs.saveState(ctx, *state)
 	if err == nil {
-		rs.r.unreadable.uncounted.Add(-found)
+		rs.r.Unreadable.uncounted.Add(-found)
 	}
 	return err
 }
@@ -195,30 +195,34 @@ func (rs *rowScrubber) takeRequest() bool {
 
 // scrubNextPage verifies the next page of rows, queues unreadable rows for repair, and saves the progress.
 func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest time.Duration, err error) {
-	if rs.r.unreadable.isFull() {
+	if rs.r.Unreadable.isFull() {
 		return scrubRetry, nil
 	}
 	next, size, bad, err := rs.findUnreadableRows(state.Next)
 	if err != nil {
 		return 0, err
 	}
-	if err := rs.correctDependentMismatches(ctx, state.Next, next); err != nil {
+	end := next
+	if end == nil {
+		end = []byte{rowkey.First + 1}
+	}
+	if err := rs.correctDependentMismatches(ctx, state.Next, end); err != nil {
 		return 0, err
 	}
 
-	if err := rs.correctDigests(ctx, state.Next, next); err != nil {
+	if err := rs.correctDigests(ctx, state.Next, end); err != nil {
 		return 0, err
 	}
 
 	for _, row := range bad {
-		rs.r.unreadable.add(row.Key, row.cause)
+		rs.r.Unreadable.add(row.Key, row.cause)
 		if errors.Is(row.cause, codec.ErrCorrupt) {
 			state.Corrupt++
 		}
 	}
 
 	switch {
-	case rs.r.unreadable.isEmpty():
+	case rs.r.Unreadable.isEmpty():
 		state.Resume = nil
 	case len(state.Resume) == 0 && len(bad) > 0:
 		state.Resume = state.Next
@@ -232,7 +236,7 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	if next == nil {
 		rs.job.AddDone(prefixCount - before)
 		state.CorruptBefore = 0
-		if rs.r.unreadable.readErrors.endPass() && rs.r.onReadsRecovered != nil {
+		if rs.r.Unreadable.readErrors.endPass() && rs.r.onReadsRecovered != nil {
 			rs.r.onReadsRecovered()
 		}
 	} else {
@@ -241,21 +245,17 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	return 0, rs.saveState(ctx, state)
 }
 
-// correctDigests corrects the Merkle digests of a page if there have been read errors. next is the end of the page, or
-// nil for the last one.
-func (rs *rowScrubber) correctDigests(ctx context.Context, from, next []byte) error {
-	if state, _ := rs.r.unreadable.readErrors.current(); state.Rows == 0 {
+// correctDigests corrects the Merkle digests of a page if there have been read errors.
+func (rs *rowScrubber) correctDigests(ctx context.Context, from, end []byte) error {
+	if state, _ := rs.r.Unreadable.readErrors.current(); state.Rows == 0 {
 		return nil
 	}
-	if next == nil {
-		next = []byte{rowkey.First + 1}
-	}
-	return rs.r.rows.CorrectDigests(ctx, from, next)
+	return rs.r.Rows.CorrectDigests(ctx, from, end)
 }
 
 // findUnreadableRows reads a page of rows and returns the unreadable ones in bad. next is nil after the last page.
 func (rs *rowScrubber) findUnreadableRows(from []byte) (next []byte, size int64, bad []UnreadableRow, err error) {
-	pageBytes := int64(rs.r.env.BatchLimit("row scrub: bytes per page", scrubPageBytes))
+	pageBytes := int64(rs.r.Env.BatchLimit("row scrub: bytes per page", scrubPageBytes))
 	err = kv.Ascend(rs.r.store, from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
 		if size >= pageBytes {
 			next = bytes.Clone(key)
@@ -270,15 +270,11 @@ func (rs *rowScrubber) findUnreadableRows(from []byte) (next []byte, size int64,
 	return next, size, bad, err
 }
 
-// correctDependentMismatches finds and corrects the rows of a page that disagree with their dependents. next is the end
-// of the page, or nil for the last one.
-func (rs *rowScrubber) correctDependentMismatches(ctx context.Context, from, next []byte) error {
-	if next == nil {
-		next = []byte{rowkey.First + 1}
-	}
+// correctDependentMismatches finds and corrects the rows of a page that disagree with their dependents.
+func (rs *rowScrubber) correctDependentMismatches(ctx context.Context, from, end []byte) error {
 	var keys [][]byte
 	err := rs.r.store.View(func(snap kv.Reader) error {
-		snap.Ascend(from, next, func(key, stored []byte) bool {
+		snap.Ascend(from, end, func(key, stored []byte) bool {
 			if rs.hasDependentMismatch(snap, key, stored) {
 				keys = append(keys, bytes.Clone(key))
 			}
@@ -291,23 +287,23 @@ func (rs *rowScrubber) correctDependentMismatches(ctx context.Context, from, nex
 	}
 
 	missing := 0
-	limit := rs.r.env.BatchLimit("row scrub: corrections per batch", scrubCorrectionsMax)
+	limit := rs.r.Env.BatchLimit("row scrub: corrections per batch", scrubCorrectionsMax)
 	for batch := range slices.Chunk(keys, limit) {
-		incomplete, abandoned, err := rs.r.rows.CorrectDependentMismatches(ctx, batch)
+		incomplete, abandoned, err := rs.r.Rows.CorrectDependentMismatches(ctx, batch)
 		if err != nil {
 			return err
 		}
 		missing += incomplete
-		rs.r.env.Count("table_part_mismatches_total", float64(incomplete+abandoned))
+		rs.r.Env.Count("table_part_mismatches_total", float64(incomplete+abandoned))
 	}
 	for _, key := range keys {
-		if s, _, err := rs.r.rows.Registry().ParseKey(key); err == nil && !s.Derived() && rs.r.observer != nil {
+		if s, _, err := rs.r.Rows.Registry().ParseKey(key); err == nil && !s.Derived() && rs.r.observer != nil {
 			rs.r.observer.ReportIncompleteRow(key)
 		}
 	}
-	rs.r.env.Sometimes("scrub found a row without its content", missing > 0)
+	rs.r.Env.Sometimes("scrub found a row without its content", missing > 0)
 	if missing > 0 {
-		rs.r.env.Warn("rows lack their content, which is fetched if another replica has it: "+
+		rs.r.Env.Warn("rows lack their content, which is fetched if another replica has it: "+
 			"run granary verify --full after the row scrub", "rows", missing)
 	}
 	return nil
@@ -316,11 +312,11 @@ func (rs *rowScrubber) correctDependentMismatches(ctx context.Context, from, nex
 // hasDependentMismatch reports whether a row needs a correction. It returns false if that depends on an unreadable row,
 // which the scrub finds by itself.
 func (rs *rowScrubber) hasDependentMismatch(snap kv.Reader, key, stored []byte) bool {
-	s, at, err := rs.r.rows.Registry().ParseKey(key)
+	s, at, err := rs.r.Rows.Registry().ParseKey(key)
 	if err != nil {
 		return false
 	}
-	found, err := s.HasDependentMismatch(rs.r.rows, replica.NewReader(snap, at.PK), at, stored)
+	found, err := s.HasDependentMismatch(rs.r.Rows, replica.NewReader(snap, at.PK), at, stored)
 	if !found || err != nil {
 		return false
 	}
@@ -330,9 +326,9 @@ func (rs *rowScrubber) hasDependentMismatch(snap kv.Reader, key, stored []byte) 
 
 // checkReadable returns codec.ErrCorrupt, codec.ErrReadFailed or nil. It reports an unsupported row to the operator.
 func (rs *rowScrubber) checkReadable(key, stored []byte) error {
-	_, _, err := rs.r.rows.Registry().Unseal(key, stored)
+	_, _, err := rs.r.Rows.Registry().Unseal(key, stored)
 	if errors.Is(err, replica.ErrUnsupportedRow) {
-		rs.r.rows.ReportRowError(replica.WrapUnreadable(key, err))
+		rs.r.Rows.ReportRowError(replica.WrapUnreadable(key, err))
 	}
 	if codec.IsUnreadable(err) {
 		return err
@@ -352,12 +348,12 @@ func prefixesBefore(key []byte) int64 {
 func (rs *rowScrubber) loadState() (state scrubState, damage, err error) {
 	state, exists, err := scrubRecord.Load(rs.r.store)
 	if exists && err != nil {
-		return scrubState{Began: rs.r.env.Wall().UnixMilli(), Next: []byte{rowkey.First}}, err, nil
+		return scrubState{Began: rs.r.Env.Wall().UnixMilli(), Next: []byte{rowkey.First}}, err, nil
 	}
 	return state, nil, err
 }
 
 func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {
-	state.ReadErrors, _ = rs.r.unreadable.readErrors.current()
+	state.ReadErrors, _ = rs.r.Unreadable.readErrors.current()
 	return scrubRecord.Save(ctx, rs.r.store, state)
 }

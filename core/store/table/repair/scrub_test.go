@@ -23,7 +23,7 @@ func TestScrubFindsCorruptionInUnreadRows(t *testing.T) {
 		}
 		a.Do(func(ctx context.Context) {
 			a.Env.Sleep(ctx, time.Minute)
-			if n := len(a.unreadable.rows); n != 0 {
+			if n := len(a.Unreadable.rows); n != 0 {
 				t.Errorf("seed %d: %d rows to be repaired before any scrub", seed, n)
 			}
 			a.StartScrub()
@@ -94,7 +94,7 @@ func TestScrubResumes(t *testing.T) {
 	a.Do(func(ctx context.Context) {
 		var s *rowScrubber
 		restart := func() {
-			a.unreadable.rows = nil
+			a.Unreadable.rows = nil
 			s = newRowScrubber(a.Repairer, job.NewRegistry(a.Env))
 		}
 		pass := func() (found int) {
@@ -104,7 +104,7 @@ func TestScrubResumes(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			return len(a.unreadable.rows)
+			return len(a.Unreadable.rows)
 		}
 		restart()
 		s.requested = true

@@ -143,7 +143,7 @@ func (s *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats
 	s.finished = err == nil
 
 	if s.readableOnly && s.undecoded.OrNil() != nil {
-		s.r.env.Warn("damaged rows were left out of a merge", "peer", s.r.topology.Describe(s.peer),
+		s.r.Env.Warn("damaged rows were left out of a merge", "peer", s.r.Topology.Describe(s.peer),
 			"hash_prefixes", len(s.undecoded.Prefixes))
 		return s.stats, cmp.Or(err, s.skipped)
 	}
@@ -157,12 +157,7 @@ func partitionedRanges(ranges []rowkey.Range) []rowkey.Range {
 
 // syncRanges compares key ranges once, and transfers the rows that differ.
 func (s *syncSession) syncRanges(ctx context.Context, ranges []rowkey.Range) error {
-	err := s.r.store.View(func(snap kv.Reader) error {
-		for _, at := range slices.Backward(ranges) {
-			s.stack = append(s.stack, rangeQuery{at, s.r.rows.MerkleView(snap).Digest(at).Fingerprint()})
-		}
-		return nil
-	})
+	err := s.queueRanges(ranges...)
 
 	for err == nil && len(s.stack) > 0 {
 		err = s.compareNextRanges(ctx)
@@ -192,7 +187,7 @@ func (s *syncSession) compareNextRanges(ctx context.Context) error {
 
 	cctx, cancel := s.r.syncContext(ctx, s.peer)
 	defer cancel()
-	resp, err := methodCompare.Call(cctx, s.r.endpoint, s.peer, &compareRequest{asks, s.source})
+	resp, err := methodCompare.Call(cctx, s.r.Endpoint, s.peer, &compareRequest{asks, s.source})
 	if err != nil {
 		return err
 	}
@@ -238,8 +233,7 @@ func (s *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 	rest := ask.Range
 	if len(a.Next) > 0 {
 		rest.Hi = a.Next
-		s.stack = append(s.stack, rangeQuery{Range: rowkey.Range{Lo: a.Next, Hi: ask.Hi}})
-		if err := s.refreshDigest(&s.stack[len(s.stack)-1]); err != nil {
+		if err := s.queueRanges(rowkey.Range{Lo: a.Next, Hi: ask.Hi}); err != nil {
 			return err
 		}
 	}
@@ -251,10 +245,12 @@ func (s *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 	return s.compareRows(ctx, rest, theirs)
 }
 
-// refreshDigest sets the digest of a range query from the current local rows.
-func (s *syncSession) refreshDigest(ask *rangeQuery) error {
+// queueRanges pushes key ranges onto the stack with their current local digests, so that the first is compared next.
+func (s *syncSession) queueRanges(ranges ...rowkey.Range) error {
 	return s.r.store.View(func(snap kv.Reader) error {
-		ask.Digest = s.r.rows.MerkleView(snap).Digest(ask.Range).Fingerprint()
+		for _, at := range slices.Backward(ranges) {
+			s.stack = append(s.stack, rangeQuery{at, s.r.Rows.MerkleView(snap).Digest(at).Fingerprint()})
+		}
 		return nil
 	})
 }
@@ -270,7 +266,7 @@ func (s *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 			if bytes.Compare(subrange.Lo, subrange.Hi) >= 0 {
 				return fmt.Errorf("invalid subrange [%x, %x): %w", subrange.Lo, subrange.Hi, replica.ErrMalformedRow)
 			}
-			if mine := s.r.rows.MerkleView(snap).Digest(subrange).Fingerprint(); mine != a.Digests[i] {
+			if mine := s.r.Rows.MerkleView(snap).Digest(subrange).Fingerprint(); mine != a.Digests[i] {
 				s.stack = append(s.stack, rangeQuery{subrange, mine})
 			}
 		}
@@ -284,7 +280,7 @@ func (s *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 		var mine []merkle.Leaf
 		var next []byte
 		err := s.r.store.View(func(snap kv.Reader) error {
-			mine, next = s.r.rows.MerkleView(snap).ListLeaves(at, s.r.limits.listPage)
+			mine, next = s.r.Rows.MerkleView(snap).ListLeaves(at, s.r.limits.listPage)
 			return nil
 		})
 		if err != nil {
@@ -343,6 +339,6 @@ func (s *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 
 // syncContext returns the context for one Bulk call of a sync session, which yields to clients' traffic.
 func (r *Repairer) syncContext(ctx context.Context, peer rt.NodeID) (context.Context, context.CancelFunc) {
-	timeout := r.endpoint.Estimate(peer).ExtendTimeout(syncTimeout, answerBytesMax)
-	return r.env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), timeout)
+	timeout := r.Endpoint.Estimate(peer).ExtendTimeout(syncTimeout, answerBytesMax)
+	return r.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), timeout)
 }

@@ -121,7 +121,7 @@ func TestSyncedRowsGetTheirVotes(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			answers, err := b.rows.Merge(ctx, replica.Batch{
+			answers, err := b.Rows.Merge(ctx, replica.Batch{
 				PK:       markPK,
 				Items:    [][]replica.Row{{row}},
 				StampMax: hlc.StampMax,

@@ -31,8 +31,8 @@ func (e *antiEntropy) recordProgress(s *syncSession, err error) {
 	// replica would otherwise keep all nodes from being restarted.
 	madeProgress := s.finished || s.stats.Received+s.stats.Sent > 0
 	isSlow := errors.Is(err, errSessionTimeLimit) || errors.Is(err, rpc.ErrOverloaded)
-	hasOwnWarning := errors.Is(err, replica.ErrFull) || !e.r.endpoint.Connected(s.peer)
-	now := e.r.env.Now()
+	hasOwnWarning := errors.Is(err, replica.ErrFull) || !e.r.Endpoint.Connected(s.peer)
+	now := e.r.Env.Now()
 
 	e.lock.Lock()
 	defer e.lock.Unlock()
@@ -52,7 +52,7 @@ func (e *antiEntropy) recordProgress(s *syncSession, err error) {
 // SyncFailure returns the latest error of anti-entropy with a connected peer, if its sessions have failed for two
 // minutes without transferring a row. Otherwise it returns nil. It does not block.
 func (r *Repairer) SyncFailure(peer rt.NodeID) error {
-	e, now := r.antiEntropy, r.env.Now()
+	e, now := r.antiEntropy, r.Env.Now()
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	stall := e.stalls[peer]

@@ -38,9 +38,9 @@ type gcStateResponse struct {
 var methodGCState = rpc.NewMethod[gcStateRequest, gcStateResponse]("table.gc_state", rpc.Meta)
 
 func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateRequest) (*gcStateResponse, error) {
-	resp, limit := &gcStateResponse{}, r.env.BatchLimit("sync: GC states per message", gcStatesMax)
+	resp, limit := &gcStateResponse{}, r.Env.BatchLimit("sync: GC states per message", gcStatesMax)
 	err := r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
+		if err := migration.AdmitSyncSource(r.Env, snap, req.Source); err != nil {
 			return err
 		}
 		for _, keys := range req.Ranges {
@@ -73,8 +73,8 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 	req := &gcStateRequest{Ranges: partitionedRanges(ranges), Source: source} // global tables have no GC states
 	slices.SortFunc(req.Ranges, func(a, b rowkey.Range) int { return bytes.Compare(a.Lo, b.Lo) })
 	for more := len(req.Ranges) > 0; more; {
-		cctx, cancel := r.env.WithTimeout(ctx, syncTimeout)
-		got, err := methodGCState.Call(cctx, r.endpoint, peer, req)
+		cctx, cancel := r.Env.WithTimeout(ctx, syncTimeout)
+		got, err := methodGCState.Call(cctx, r.Endpoint, peer, req)
 		cancel()
 		if err != nil {
 			return nil, err
@@ -99,7 +99,7 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 // Errors: migration.ErrSyncing; kv store errors.
 // Cost: one round trip if the upload took more than a minute, and this node is not in sync.
 func (r *Repairer) CheckUploadAge(ctx context.Context, pk []byte, began hlc.Stamp, plan migration.Plan) error {
-	if !r.rows.MayBeClosed(began) {
+	if !r.Rows.MayBeClosed(began) {
 		return nil
 	}
 	prefix, inSync := layout.PrefixOf(pk), false
@@ -119,7 +119,7 @@ func (r *Repairer) CheckUploadAge(ctx context.Context, pk []byte, began hlc.Stam
 		return fmt.Errorf("%w: the closed timestamp of prefix %04x is unknown: %v", migration.ErrSyncing, prefix, err)
 	}
 	if began <= closed {
-		r.env.Sometimes("a new replica refused a late upload", true)
+		r.Env.Sometimes("a new replica refused a late upload", true)
 		return fmt.Errorf("%w: the upload began before the closed timestamp %v", migration.ErrSyncing, closed)
 	}
 	return nil
@@ -128,7 +128,7 @@ func (r *Repairer) CheckUploadAge(ctx context.Context, pk []byte, began hlc.Stam
 // fetchClosedStamp returns the closed timestamp of a hash prefix at the nearest replica that is in sync. The replica
 // must know the layout version newest, so that it cannot close a later timestamp during the migration.
 func (r *Repairer) fetchClosedStamp(ctx context.Context, p layout.Prefix, newest uint64) (hlc.Stamp, error) {
-	view, err := r.topology.View(p)
+	view, err := r.Topology.View(p)
 	if err != nil {
 		return 0, err
 	}
@@ -141,8 +141,8 @@ func (r *Repairer) fetchClosedStamp(ctx context.Context, p layout.Prefix, newest
 	}
 
 	failed := errors.New("no replica is connected")
-	for _, peer := range r.topology.Nearest(view.ReadSet().Nodes) {
-		if peer != r.env.Self() && !r.endpoint.Connected(peer) {
+	for _, peer := range r.Topology.Nearest(view.ReadSet().Nodes) {
+		if peer != r.Env.Self() && !r.Endpoint.Connected(peer) {
 			continue
 		}
 		states, err := r.fetchGCStates(ctx, peer, []rowkey.Range{rowkey.RangeOfPrefixes(p, p)}, source)
@@ -260,8 +260,8 @@ func (s *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowke
 
 // adoptGCStates adopts a peer's closed timestamps and, if the copy is complete, its watermarks.
 func (r *Repairer) adoptGCStates(ctx context.Context, states []replica.GCState, copied bool) error {
-	for page := range slices.Chunk(states, r.env.BatchLimit("sync: GC states per transaction", gcStatesMax)) {
-		if err := r.rows.AdoptGCStates(ctx, page, copied); err != nil {
+	for page := range slices.Chunk(states, r.Env.BatchLimit("sync: GC states per transaction", gcStatesMax)) {
+		if err := r.Rows.AdoptGCStates(ctx, page, copied); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ var replacedStore = migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}
 func (c *cluster) raiseWatermark(n *node, at hlc.Stamp) {
 	c.T.Helper()
 	n.Do(func(ctx context.Context) {
-		err := n.rows.ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(markPK)}, func(s *replica.GCState) error {
+		err := n.Rows.ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(markPK)}, func(s *replica.GCState) error {
 			s.Closed, s.Watermark = at, at
 			return nil
 		})
@@ -40,7 +40,7 @@ func (c *cluster) putObjects(n *node, rows marks) {
 func (c *cluster) localObject(n *node, sort string) (m mark, ok bool) {
 	c.T.Helper()
 	n.Do(func(context.Context) {
-		err := n.rows.ViewLocal(markPK, func(r *replica.Reader) (err error) {
+		err := n.Rows.ViewLocal(markPK, func(r *replica.Reader) (err error) {
 			m, ok, err = n.objects.Get(r, []byte(sort))
 			return err
 		})

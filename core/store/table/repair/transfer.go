@@ -86,7 +86,7 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 	err := s.r.store.View(func(snap kv.Reader) error {
 		for _, l := range s.toPull {
 			switch {
-			case s.r.rows.MerkleView(snap).RowHash(l.Key) == l.Sum:
+			case s.r.Rows.MerkleView(snap).RowHash(l.Key) == l.Sum:
 			case s.watermarks != nil && s.lacksOnlyDependents(snap, l):
 				// Such a row was not deleted. Removing it would destroy what may be the last copy of its dependents.
 				incomplete = append(incomplete, l.Key)
@@ -139,9 +139,9 @@ func (s *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
 		// Read the count before the call, so that the merge notices a step at any time during the pull.
-		gcSteps := s.r.rows.GCStepCount()
+		gcSteps := s.r.Rows.GCStepCount()
 		cctx, cancel := s.r.syncContext(ctx, s.peer)
-		got, err := methodPull.Call(cctx, s.r.endpoint, s.peer, &pullRequest{keys, skip, s.source})
+		got, err := methodPull.Call(cctx, s.r.Endpoint, s.peer, &pullRequest{keys, skip, s.source})
 		cancel()
 		if err != nil {
 			return p, err
@@ -156,7 +156,7 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		s.distrustFormerReplica(got)
 		p.Purged, err = s.r.mergePulledRows(ctx, got, s.originOf, gcSteps)
 		if errors.Is(err, errGCDuringPull) {
-			s.r.env.Sometimes("a pull began before a step of a GC round", true)
+			s.r.Env.Sometimes("a pull began before a step of a GC round", true)
 			continue
 		}
 
@@ -199,7 +199,7 @@ func (s *syncSession) distrustFormerReplica(got *pullResponse) {
 		return
 	}
 	for i, b := range got.Batches {
-		if !s.r.topology.IsInSyncReplica(s.peer, layout.PrefixOf(b.PK)) {
+		if !s.r.Topology.IsInSyncReplica(s.peer, layout.PrefixOf(b.PK)) {
 			got.Batches[i].Syncing = true
 		}
 	}
@@ -218,7 +218,7 @@ func (s *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
 	}
 	own, err := tx.GCState()
 	if s.watermarks[own.Prefix] < own.Watermark {
-		s.r.env.Sometimes("rows were salvaged from before a GC round", true)
+		s.r.Env.Sometimes("rows were salvaged from before a GC round", true)
 		return replica.Outdated, err
 	}
 	return replica.Bootstrap, err
@@ -244,13 +244,13 @@ func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 		s.undecoded.Add(got.Skipped)
 		if got.Full && s.watermarks != nil {
 			// A copy needs only the rows of its source. What the source lacks is left to anti-entropy.
-			s.r.env.Sometimes("the source of a copy was full", true)
+			s.r.Env.Sometimes("the source of a copy was full", true)
 			return nil
 		}
 		if got.Full {
 			// Continue, because later rows may be deletions that free space. The session no longer counts as a
 			// complete sync.
-			s.skipped = fmt.Errorf("%s: %w", s.r.topology.Describe(s.peer), replica.ErrFull)
+			s.skipped = fmt.Errorf("%s: %w", s.r.Topology.Describe(s.peer), replica.ErrFull)
 			s.recordRefusal(keys[:min(got.Whole+1, len(keys))])
 		}
 
@@ -258,7 +258,7 @@ func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 		// would offer them again. A copy adopts its source's marks only when it is complete.
 		if s.watermarks == nil {
 			for _, p := range got.Purged {
-				if err := s.r.rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
+				if err := s.r.Rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
 					return err
 				}
 			}
@@ -286,7 +286,7 @@ func (s *syncSession) recordRefusal(keys [][]byte) {
 func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerRequest) (*offerResponse, error) {
 	ctx, cancel := r.syncContext(ctx, to)
 	defer cancel()
-	got, err := methodOffer.Call(ctx, r.endpoint, to, req)
+	got, err := methodOffer.Call(ctx, r.Endpoint, to, req)
 	if err == nil && (got.Whole < 0 || got.Whole > len(req.Keys) || (got.Whole == 0 && got.Next <= req.Skip)) {
 		err = fmt.Errorf("%d rows of %d, part %d: %w", got.Whole, len(req.Keys), got.Next, replica.ErrMalformedRow)
 	}
@@ -316,7 +316,7 @@ func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRe
 	}
 	x := &syncSession{r: r, peer: cmp.Or(req.From, from), source: req.Source}
 	keys := req.Keys
-	if r.rows.Pacer().Congested {
+	if r.Rows.Pacer().Congested {
 		keys = keys[:min(len(keys), congestedOfferRows)]
 	}
 	got, err := x.pullOnce(ctx, keys, req.Skip)

@@ -23,25 +23,25 @@ import (
 // repairNextRow repairs the first row in the repair queue, if it is due. Otherwise it tries a row that was beyond
 // repair again, since the row may have been deleted, or an operator may have restored a file.
 func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err error) {
-	next, lost := r.unreadable.peek()
+	next, lost := r.Unreadable.peek()
 	if next.key != nil && next.err == nil && r.isOnlyReplica(next.key) {
 		next.due = 0 // there is nothing to wait for
 	}
 	isLostRowFirst := lost.key != nil && lost.due < next.due
-	if next.key == nil || (isLostRowFirst && r.env.Now() < next.due) {
+	if next.key == nil || (isLostRowFirst && r.Env.Now() < next.due) {
 		next, err = lost, next.err
 	}
 	if next.key == nil {
 		return job.Idle, nil
 	}
-	if wait := next.due - r.env.Now(); wait > 0 {
+	if wait := next.due - r.Env.Now(); wait > 0 {
 		return wait, cmp.Or(next.err, err)
 	}
 
 	cause, err := r.rereadRow(next.key)
 	if cause != nil {
 		err = r.repairRow(ctx, next.key, cause)
-	} else if r.unreadable.readErrors.recordRecovery() {
+	} else if r.Unreadable.readErrors.recordRecovery() {
 		r.scrub.job.Wake()
 	}
 	loss := replica.NoLoss
@@ -63,7 +63,7 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 
 // finishAttempt records the outcome of an attempt in the queue; see UnreadableQueue.finishAttempt.
 func (r *Repairer) finishAttempt(key []byte, loss replica.Loss, err error) {
-	if r.unreadable.finishAttempt(key, loss, err) {
+	if r.Unreadable.finishAttempt(key, loss, err) {
 		r.StartScrub()
 	}
 	if loss != replica.NoLoss && r.observer != nil {
@@ -73,12 +73,12 @@ func (r *Repairer) finishAttempt(key []byte, loss replica.Loss, err error) {
 
 // locateRow returns the table, the address and the replica sets of the row at a local key.
 func (r *Repairer) locateRow(key []byte) (s replica.Schema, at replica.Address, view migration.View, err error) {
-	switch s, at, err = r.rows.Registry().ParseKey(key); {
+	switch s, at, err = r.Rows.Registry().ParseKey(key); {
 	case err != nil:
 	case s.Global():
-		view, err = r.topology.GlobalView()
+		view, err = r.Topology.GlobalView()
 	default:
-		view, err = r.topology.View(layout.PrefixOf(at.PK))
+		view, err = r.Topology.View(layout.PrefixOf(at.PK))
 	}
 	return s, at, view, err
 }
@@ -112,7 +112,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte, cause error) error
 
 	// The row may have been removed or repaired while the peers were read. Replacing it then could undo a
 	// newer write, so it is replaced only if it is still unreadable.
-	return r.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+	return r.Rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		stored := tx.Records().Get(key)
 		if stored == nil {
@@ -128,7 +128,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte, cause error) error
 		// Without a quorum, the join may lack an acknowledged write. It is safe only if a copy provably equals
 		// the lost row, or if the row never changes. The proof is the Merkle tree, which still has the hash
 		// from before the damage.
-		lost := theirs.findLostRow(r.rows.MerkleView(tx.Records()).RecordedRange(key))
+		lost := theirs.findLostRow(r.Rows.MerkleView(tx.Records()).RecordedRange(key))
 		if noQuorum != nil && lost == nil && !s.IsImmutable(theirs.joined) {
 			return fmt.Errorf("repair a row of table %s: %w", name, noQuorum)
 		}
@@ -142,7 +142,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte, cause error) error
 		}
 
 		// The row and those that need it change in one transaction, so no read or crash finds them without it.
-		r.env.Count("table_repaired_rows_total", 1)
+		r.Env.Count("table_repaired_rows_total", 1)
 		if err := theirs.replaceLocalRow(tx, s, key, stored, lost); err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ var errChangedDuringRepair = errors.New("row changed during repair")
 // findRowsWithLostDependent finds the local rows that need a lost dependent, and reads them from the other replicas.
 func (r *Repairer) findRowsWithLostDependent(ctx context.Context, s replica.Schema, view migration.View,
 	dependent replica.Address) (broken []rowWithLostDependent, err error) {
-	err = r.rows.ViewLocal(dependent.PK, func(rows *replica.Reader) error {
+	err = r.Rows.ViewLocal(dependent.PK, func(rows *replica.Reader) error {
 		keys, err := s.DependentOf(rows, dependent)
 		for _, key := range keys {
 			broken = append(broken, rowWithLostDependent{stored: bytes.Clone(rows.Records().Get(key)), key: key})
@@ -177,7 +177,7 @@ func (r *Repairer) findRowsWithLostDependent(ctx context.Context, s replica.Sche
 	})
 	for i := 0; i < len(broken) && err == nil; i++ {
 		b := &broken[i]
-		if b.Schema, _, err = r.rows.Registry().ParseKey(b.key); err == nil {
+		if b.Schema, _, err = r.Rows.Registry().ParseKey(b.key); err == nil {
 			b.theirs, err = r.readRowFromPeers(ctx, b.Schema, view, b.key)
 		}
 	}

@@ -28,7 +28,7 @@ func (n *node) corruptRecord(t *testing.T, key []byte) {
 
 // read reads a node's stored row.
 func (n *node) read(sort string) error {
-	return n.rows.ViewLocal(markPK, func(r *replica.Reader) error {
+	return n.Rows.ViewLocal(markPK, func(r *replica.Reader) error {
 		_, _, err := n.voted.Get(r, []byte(sort))
 		return err
 	})
@@ -62,7 +62,7 @@ func TestRowRepair(t *testing.T) {
 			a.corruptRow(t, k)
 		}
 		a.Do(func(ctx context.Context) {
-			err := a.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			err := a.Rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				return a.voted.Merge(rows(markPK), []byte("0000"), mark{Stamp: 9})
 			})
 			if !errors.Is(err, replica.ErrUnreadable) {
