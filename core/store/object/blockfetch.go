@@ -12,20 +12,12 @@ import (
 	"granary/core/store/object/model"
 )
 
-// blockFetcher reads the blocks of objects in the background.
-type blockFetcher struct {
-	env         rt.Env
-	group       *rt.Group
-	blocks      *block.Store
-	isBlockLost func(context.Context, block.Hash) bool // may be nil
-}
-
 // errFetchAborted is the result of a fetch task that panicked before producing a result.
 var errFetchAborted = errors.New("block fetch ended without a result")
 
 // pendingBlock is a block fetch in progress. Its holder must either await it successfully once or release it.
 type pendingBlock struct {
-	fetcher  *blockFetcher
+	s        *sharedState
 	future   *rt.Future[*block.Buffer]
 	hash     block.Hash // valid once await has succeeded
 	reserved bool       // read-ahead memory is reserved for the block; see transfer.ClientBuffers
@@ -50,10 +42,10 @@ func newBlockRead(b bucket.BucketID, v *model.Version, at model.BlockPosition, n
 }
 
 // startBlockFetch starts to fetch a block in the background. The hash function resolves the block's hash.
-func (f *blockFetcher) startBlockFetch(ctx context.Context, read blockRead,
+func (s *sharedState) startBlockFetch(ctx context.Context, read blockRead,
 	hash func(context.Context) (block.Hash, error)) *pendingBlock {
-	p := &pendingBlock{fetcher: f, future: rt.NewFuture[*block.Buffer](f.env)}
-	f.group.Go("fetch block", func(context.Context) error {
+	p := &pendingBlock{s: s, future: rt.NewFuture[*block.Buffer](s.env)}
+	s.group.Go("fetch block", func(context.Context) error {
 		defer p.future.Set(nil, errFetchAborted) // takes effect only after a panic
 		h, err := hash(ctx)
 		if err != nil {
@@ -61,7 +53,7 @@ func (f *blockFetcher) startBlockFetch(ctx context.Context, read blockRead,
 			return nil
 		}
 		p.hash = h
-		p.future.Set(f.readBlock(ctx, h, read))
+		p.future.Set(s.readBlock(ctx, h, read))
 		return nil
 	})
 	return p
@@ -69,17 +61,17 @@ func (f *blockFetcher) startBlockFetch(ctx context.Context, read blockRead,
 
 // readBlock reads a block. It fails with block.ErrLost if the block exists nowhere, so that the client is not told to
 // retry.
-func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, read blockRead) (buf *block.Buffer, err error) {
+func (s *sharedState) readBlock(ctx context.Context, h block.Hash, read blockRead) (buf *block.Buffer, err error) {
 	// Whole blocks bypass the cache. They would displace those of ranges, and checks must reach the replicas.
 	opts := transfer.ReadOptions{Coded: read.coded}
 	if read.partial {
-		buf, err = f.blocks.Fetcher.ReadCached(ctx, transfer.CacheKey{Bucket: read.bucket, Hash: h}, read.size, opts)
+		buf, err = s.blocks.Fetcher.ReadCached(ctx, transfer.CacheKey{Bucket: read.bucket, Hash: h}, read.size, opts)
 	} else {
-		buf, err = f.blocks.Fetcher.Read(ctx, h, read.size, opts)
+		buf, err = s.blocks.Fetcher.Read(ctx, h, read.size, opts)
 	}
 	missing := errors.Is(err, block.ErrNotFound) || errors.Is(err, block.ErrCorrupt) ||
 		errors.Is(err, block.ErrTooFewFragments)
-	if missing && f.isBlockLost != nil && f.isBlockLost(ctx, h) {
+	if missing && s.config.IsBlockLost != nil && s.config.IsBlockLost(ctx, h) {
 		err = lostBlockError{h}
 	}
 	return buf, err
@@ -89,19 +81,19 @@ func (p *pendingBlock) await(ctx context.Context) (*block.Buffer, error) {
 	defer timing.From(ctx).Begin(timing.Blocks).End()
 	buf, err := p.future.Get(ctx)
 	if err == nil && p.reserved {
-		p.fetcher.blocks.Buffers.ReleaseReadAhead()
+		p.s.blocks.Buffers.ReleaseReadAhead()
 	}
 	return buf, err
 }
 
 // release frees the block's buffer as soon as the fetch ends. The caller should have cancelled the fetch.
 func (p *pendingBlock) release() {
-	p.fetcher.group.Go("drop block", func(context.Context) error {
+	p.s.group.Go("drop block", func(context.Context) error {
 		if buf, err := p.future.Get(rt.Forever); err == nil {
 			buf.Release()
 		}
 		if p.reserved {
-			p.fetcher.blocks.Buffers.ReleaseReadAhead()
+			p.s.blocks.Buffers.ReleaseReadAhead()
 		}
 		return nil
 	})

@@ -66,5 +66,5 @@ func (c LostContent) proveLoss(ctx context.Context, l SuspectedLoss, v model.Ver
 	if !needsBlock {
 		return false, err
 	}
-	return c.s.fetcher.isBlockLost != nil && c.s.fetcher.isBlockLost(ctx, l.Block), nil
+	return c.s.config.IsBlockLost != nil && c.s.config.IsBlockLost(ctx, l.Block), nil
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
@@ -308,14 +307,7 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 			if f.AllReplied() && o.isWinnerOf(f) {
 				return fmt.Errorf("content of object %s: %w", model.QuoteKey(o.key), replica.ErrLost)
 			}
-			return &quorum.Error{
-				Op:      "read",
-				Subject: "content of object " + model.QuoteKey(o.key),
-				Need:    1,
-				Got:     0,
-				Of:      f.ReplicaCount(),
-				Causes:  []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}},
-			}
+			return newContentError(f, "content of object "+model.QuoteKey(o.key), errContentMissing)
 		}
 		o.s.env.Sometimes("winner's content came from a later reply", true)
 	}
@@ -394,7 +386,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 		return nil
 	}
 
-	future := s.fetcher.startBlockFetch(ctx, newBlockRead(b, &v, at, cmp.Or(opts.Length, v.Size)),
+	future := s.startBlockFetch(ctx, newBlockRead(b, &v, at, cmp.Or(opts.Length, v.Size)),
 		func(context.Context) (block.Hash, error) { return h, nil })
 	return &prefetchedBlock{owner: at.Owner, block: at.Block, future: future}
 }

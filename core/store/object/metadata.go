@@ -116,7 +116,7 @@ func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags
 	}
 	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *model.Version) {
 		v.FormerTags = 0
-		if b.Replication != nil && s.features.Has(featureFormerTags) {
+		if b.Replication != nil && s.config.Features.Has(featureFormerTags) {
 			v.FormerTags = model.ChecksumTags(TaggingOf(v.Headers))
 		}
 		v.Headers, v.Cause = WithTagging(v.Headers, tags), cause

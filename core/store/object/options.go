@@ -117,7 +117,7 @@ func (s *Store) refreshSettings(ctx context.Context, w *objectWrite) error {
 	if w.restoreMode == RestoreExact {
 		return nil
 	}
-	current, err := s.lookUpBucket(ctx, w.bucketName)
+	current, err := s.config.LookUpBucket(ctx, w.bucketName)
 	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
 		return err
 	}

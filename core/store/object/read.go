@@ -102,14 +102,19 @@ func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, so
 			if f.AllReplied() {
 				cause = errContentNowhere
 			}
-			return row, &quorum.Error{
-				Op:      "read",
-				Subject: subject,
-				Need:    1,
-				Of:      f.ReplicaCount(),
-				Causes:  []quorum.ReplicaCause{{Node: "every replica that responded", Err: cause}},
-			}
+			return row, newContentError(f, subject, cause)
 		}
+	}
+}
+
+// newContentError returns the error of a read in which no reply has a content row.
+func newContentError(f *table.FetchResult, subject string, cause error) error {
+	return &quorum.Error{
+		Op:      "read",
+		Subject: subject,
+		Need:    1,
+		Of:      f.ReplicaCount(),
+		Causes:  []quorum.ReplicaCause{{Node: "every replica that responded", Err: cause}},
 	}
 }
 
@@ -232,7 +237,7 @@ func (r *blockReader) fetchBlock(at model.BlockPosition) *pendingBlock {
 		g.release()
 	}
 	read := newBlockRead(r.o.bucket, &r.o.version, at, r.end-r.next)
-	return r.o.s.fetcher.startBlockFetch(r.ctx, read, r.o.hashResolver(at))
+	return r.o.s.startBlockFetch(r.ctx, read, r.o.hashResolver(at))
 }
 
 // nextBlock waits for the next block. Errors are sticky.

@@ -81,8 +81,8 @@ type Store struct {
 
 // sharedState is common to all Stores of a node, whatever their options.
 type sharedState struct {
+	config   Config
 	env      rt.Env
-	features feature.Gates
 	tables   *table.Tables
 	rows     *model.Tables
 	blocks   *block.Store
@@ -93,18 +93,14 @@ type sharedState struct {
 	copies       *limit.Semaphore
 	wideDeletion *rt.Semaphore // held by the one request that deletes versions in wide waves
 	retention    retentionClock
-	fetcher      *blockFetcher
 	releaseSlots *rt.Semaphore // one for each failed upload whose references are being released
 	versions     *versionRepairJob
-
-	lookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
 	space        *space.Admission
 
 	blockSize   int64
 	partSizeMin int64
 	readMax     time.Duration // the longest time for which garbage collection spares the blocks of a read
 
-	onSuspectedLoss func(SuspectedLoss) // may be nil
 	// alterVersionWrite is nil except in tests, where it leaves behind the lasting proposals of earlier versions.
 	alterVersionWrite func(*table.ConditionalWrite)
 }
@@ -117,8 +113,8 @@ const copiesMax = 8
 // New returns a node's object store and registers its fetch handlers.
 func New(c Config) *Store {
 	s := &Store{sharedState: &sharedState{
+		config:       c,
 		env:          c.Env,
-		features:     c.Features,
 		tables:       c.Tables,
 		rows:         c.Rows,
 		blocks:       c.Blocks,
@@ -126,10 +122,8 @@ func New(c Config) *Store {
 		group:        c.Group,
 		topology:     c.Topology,
 		space:        c.Space,
-		lookUpBucket: c.LookUpBucket,
 		copies:       limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention:    retentionClock{clock: c.Clock, topology: c.Topology},
-		fetcher:      &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
 		releaseSlots: rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("object: failed uploads", failedUploadsMax))),
 		blockSize:    cmp.Or(c.BlockSize, block.SizeMax),
 		partSizeMin:  cmp.Or(c.PartSizeMin, PartSizeMin),
@@ -162,7 +156,6 @@ func New(c Config) *Store {
 	c.Tables.RegisterPruner(model.QueryNextVersion, func(f *table.FetchResult) {
 		table.PruneRows(f, s.rows.Versions, func([]byte) bool { return false })
 	})
-	s.onSuspectedLoss = c.OnSuspectedLoss
 	return s
 }
 

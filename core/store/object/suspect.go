@@ -50,11 +50,11 @@ func isContentRowLost(err error) bool {
 
 // reportIfLost calls Config.OnSuspectedLoss if err means that no node has some of the object's content.
 func (o *Object) reportIfLost(err error) {
-	if err == nil || o.s.onSuspectedLoss == nil {
+	if err == nil || o.s.config.OnSuspectedLoss == nil {
 		return
 	}
 	if lost, isBlock := errors.AsType[lostBlockError](err); isBlock || isContentRowLost(err) {
-		o.s.onSuspectedLoss(SuspectedLoss{
+		o.s.config.OnSuspectedLoss(SuspectedLoss{
 			Bucket:  o.bucket,
 			Key:     o.key,
 			ID:      o.version.ID,
@@ -152,7 +152,7 @@ func (c LostContent) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v m
 		return false, nil
 	case errors.Is(err, block.ErrLost): // an operator has given it up
 		return false, nil
-	case c.s.fetcher.isBlockLost != nil && c.s.fetcher.isBlockLost(ctx, h):
+	case c.s.config.IsBlockLost != nil && c.s.config.IsBlockLost(ctx, h):
 		return true, nil
 	}
 	return false, err
