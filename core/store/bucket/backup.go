@@ -287,7 +287,7 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 	}
 	record := nameRecord{Incarnation: saved.Incarnation.Value, ObjectLock: saved.ObjectLock.Value != nil}
 	record.Incarnation.Created = 0
-	record.Incarnation.NoOwnerGrant = !slices.ContainsFunc(s.reservations, func(r Reservation) bool {
+	record.Incarnation.NoOwnerGrant = !slices.ContainsFunc(s.config.Reservations, func(r Reservation) bool {
 		return r.Owner == record.Incarnation.Owner
 	})
 

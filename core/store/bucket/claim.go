@@ -19,7 +19,7 @@ func (s *Store) Names() NameStore { return NameStore{s} }
 
 // checkNewName checks that a name is valid, and not reserved for another owner.
 func (ns NameStore) checkNewName(name string, owner identity.KeyID) error {
-	if r, reserved := findReservedName(ns.s.reservations, name); reserved && owner != r.Owner {
+	if r, reserved := findReservedName(ns.s.config.Reservations, name); reserved && owner != r.Owner {
 		return fmt.Errorf("bucket name %q: %w: it is reserved for %s", name, ErrInvalidName, r.Application)
 	}
 	return CheckName(name)

@@ -38,8 +38,8 @@ const deletionTimeMax = 10 * time.Second
 // position.
 func (s *Store) runDeletionSteps(ctx context.Context, b Bucket, lock *table.Barrier,
 	p deletionProgress) (_ deletionProgress, err error) {
-	for start := s.env.Now(); int(p.Step) < len(s.deletion); {
-		if p.Cursor, err = s.deletion[p.Step](ctx, b.ID, lock, p.Cursor); err != nil {
+	for start := s.env.Now(); int(p.Step) < len(s.config.DeletionSteps); {
+		if p.Cursor, err = s.config.DeletionSteps[p.Step](ctx, b.ID, lock, p.Cursor); err != nil {
 			return p, fmt.Errorf("bucket %q: %w", b.Name, err)
 		}
 		if p.Cursor == nil {

@@ -65,7 +65,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 		return Bucket{}, fmt.Errorf("%w: it needs a quota greater than zero", ErrInvalidPlace)
 	}
 
-	name = cmp.Or(name, defaultPlaceName(owner, s.reservations))
+	name = cmp.Or(name, defaultPlaceName(owner, s.config.Reservations))
 	place := bucketIncarnation{Owner: owner, PlaceBytes: size, Trash: true}
 	b, err := s.createBucket(ctx, name, nameRecord{Incarnation: place})
 	if !errors.Is(err, ErrBucketOwned) {

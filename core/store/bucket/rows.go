@@ -247,7 +247,7 @@ func (s *Store) toBucket(row bucketRow, name string) (Bucket, bool) {
 	if b.HasDefaultConsistency && !s.features.Has(replica.FeatureLinearizable) {
 		b.Consistency = table.ReadAfterWrite
 	}
-	for _, r := range s.reservations {
+	for _, r := range s.config.Reservations {
 		if b.Owner == r.Owner {
 			b.ReservedFor = r.Application
 		}

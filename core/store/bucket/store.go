@@ -46,12 +46,10 @@ type Config struct {
 // Store is a node's interface to buckets and grants. It is safe for concurrent use.
 type Store struct {
 	*dependencies
-	rows         *Tables
-	identities   *identity.Store
-	cluster      *ClusterStore
-	reservations []Reservation
-	deletion     []DeletionStep
-	finishWrites func(context.Context, BucketID, *table.Barrier) error
+	config     Config
+	rows       *Tables
+	identities *identity.Store
+	cluster    *ClusterStore
 
 	buckets    *global.RowCache[bucketRow]
 	policies   *global.PolicyCache
@@ -83,11 +81,9 @@ func New(c Config) *Store {
 	}
 	s := &Store{
 		dependencies: d,
+		config:       c,
 		rows:         c.Rows,
 		identities:   c.Identities,
-		reservations: c.Reservations,
-		deletion:     c.DeletionSteps,
-		finishWrites: c.FinishConditionalWrites,
 		buckets:      global.NewRowCache[bucketRow](c.Env),
 		policies:     global.NewPolicyCache(c.Env),
 		features:     c.Features,
@@ -296,7 +292,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	if err == nil {
 		progress, err = s.runDeletionSteps(ctx, b, barrier, progress)
 	}
-	if err == nil && int(progress.Step) < len(s.deletion) {
+	if err == nil && int(progress.Step) < len(s.config.DeletionSteps) {
 		return s.suspendDeletion(ctx, b, count, progress)
 	}
 	if err != nil {

@@ -25,9 +25,9 @@ func (s *Store) Transfer(ctx context.Context, name string, to identity.KeyID) (B
 	row, err := s.editRow(ctx, name, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
 		b, _ := s.toBucket(row, name)
 		isReserving := func(r Reservation) bool { return r.Owner == b.Owner || r.Owner == to }
-		if i := slices.IndexFunc(s.reservations, isReserving); i >= 0 {
+		if i := slices.IndexFunc(s.config.Reservations, isReserving); i >= 0 {
 			return fmt.Errorf("bucket %q: %w: the buckets of %s are reserved for %s", name, ErrNotTransferable,
-				s.reservations[i].Owner, s.reservations[i].Application)
+				s.config.Reservations[i].Owner, s.config.Reservations[i].Application)
 		}
 		if b.Place {
 			return fmt.Errorf("bucket %q: %w: it is the place of %s", name, ErrNotTransferable, b.Owner)

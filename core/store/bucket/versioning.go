@@ -90,7 +90,7 @@ func (s *Store) publishVersioning(ctx context.Context, b Bucket, v Versioning) (
 
 	// A pending unversioned write would otherwise be recovered later, and replace an object without keeping it. The
 	// state may have been enabled by a request that failed here, so this step does not depend on the previous state.
-	err = s.finishWrites(ctx, b.ID, barrier)
+	err = s.config.FinishConditionalWrites(ctx, b.ID, barrier)
 	return barrier, quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
 }
 

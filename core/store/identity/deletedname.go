@@ -60,7 +60,7 @@ func (s *Store) removeAccess(ctx context.Context, id KeyID) error {
 	if err != nil {
 		return err
 	}
-	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
+	return s.config.RemoveFromBuckets(ctx, id, policyPrincipals(id, namesake))
 }
 
 // prepareCreation is called before k is created, with its tombstone or the zero row as read from a quorum. It is the
@@ -80,7 +80,7 @@ func (s *Store) prepareCreation(ctx context.Context, k Key, row *keyRow) error {
 	if !k.ReuseName {
 		return fmt.Errorf("%s: %w", k.Describe(), ErrDeletedName)
 	}
-	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
+	return s.config.RemoveFromBuckets(ctx, id, policyPrincipals(id, namesake))
 }
 
 func (k keyRow) isTombstone() bool { return k.Generation > 0 && !k.State.Value.Live }

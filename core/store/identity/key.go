@@ -328,7 +328,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	k.Policy, k.Limit = policy.Compact(k.Policy), policy.Compact(k.Limit)
 	err := errors.Join(k.Validate(), k.validateIdentity())
 	if k.Share != nil {
-		err = errors.Join(err, s.checkBucketName(k.Share.Bucket))
+		err = errors.Join(err, s.config.CheckBucketName(k.Share.Bucket))
 	}
 	if err != nil {
 		return k, err

@@ -102,7 +102,7 @@ func (s *Store) checkSignedOut(ctx context.Context) error {
 	if err := s.tables.AwaitLease(ctx); err != nil { // that declaration may arrive during this wait
 		return err
 	}
-	if !s.signedOutAfterRollback.Load() && s.isUncorrectable() {
+	if !s.signedOutAfterRollback.Load() && s.config.IsUncorrectable() {
 		return errSignOutPending
 	}
 	return nil

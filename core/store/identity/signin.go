@@ -37,9 +37,8 @@ type claimedGroup struct {
 // caller verifies the token. It is safe for concurrent use.
 type SingleSignOn struct {
 	*dependencies
-	providers    *Providers
-	store        *Store // reserves the name of a new user
-	defaultQuota func() (int64, error)
+	providers *Providers
+	store     *Store // reserves the name of a new user
 }
 
 // SignIn returns the user who signs in with the verified claims of a token, and the user's trust rule for them.
@@ -155,7 +154,7 @@ func (sso *SingleSignOn) newUserRow(ctx context.Context, id KeyID, row keyRow, r
 		return row, taken
 	}
 
-	quota, err := sso.defaultQuota()
+	quota, err := sso.store.config.DefaultQuota()
 	if err != nil {
 		return row, err
 	}

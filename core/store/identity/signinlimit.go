@@ -28,7 +28,7 @@ type SignInLimit struct {
 //
 // Errors: *quorum.Error.
 func (s *Store) StartSignInLimit(ctx context.Context) error {
-	start, err := s.signInLimit.Read()
+	start, err := s.config.SignInLimit.Read()
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (s *Store) StartSignInLimit(ctx context.Context) error {
 	if !slices.ContainsFunc(users, namedRow.usesProvider) {
 		return err
 	}
-	return s.signInLimit.Start(ctx)
+	return s.config.SignInLimit.Start(ctx)
 }
 
 // pauseTime returns the time at which the keys and links of a principal pause, or the zero time if they never do.
@@ -47,7 +47,7 @@ func (s *Store) pauseTime(principal namedRow) (time.Time, error) {
 	if principal.id.Kind() != KindUser || !principal.usesProvider() {
 		return time.Time{}, nil
 	}
-	start, err := s.signInLimit.Read()
+	start, err := s.config.SignInLimit.Read()
 	if start.IsZero() {
 		return time.Time{}, err
 	}
@@ -70,7 +70,7 @@ type Pause struct {
 // and those who have no valid key, link or token.
 func (s *Store) DuePauses() (due []Pause, err error) {
 	now := s.env.Wall()
-	start, err := s.signInLimit.Read()
+	start, err := s.config.SignInLimit.Read()
 	if start.IsZero() || now.Sub(start) < SignInInterval-PauseNotice {
 		return nil, err
 	}

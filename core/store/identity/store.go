@@ -109,15 +109,10 @@ type Store struct {
 	Backup          *Backup
 
 	*dependencies
+	config   Config
 	policies *global.PolicyCache
 	limits   *global.PolicyCache // separate, because any client can fill it with session policies
 
-	linkLifetime      func() (time.Duration, error)
-	signInLimit       SignInLimit
-	checkBucketName   func(string) error
-	removeFromBuckets func(context.Context, KeyID, []string) error
-
-	isUncorrectable        func() bool
 	signedOutAfterRollback atomic.Bool
 
 	shortSecrets atomic.Pointer[shortSecretScan] // nil before the first scan
@@ -152,20 +147,16 @@ func New(c Config) *Store {
 		keys:      keys,
 	}
 	s := &Store{
-		dependencies:      d,
-		policies:          global.NewPolicyCache(c.Env),
-		limits:            global.NewPolicyCache(c.Env),
-		linkLifetime:      c.LinkLifetime,
-		signInLimit:       c.SignInLimit,
-		checkBucketName:   c.CheckBucketName,
-		removeFromBuckets: c.RemoveFromBuckets,
-		isUncorrectable:   c.IsUncorrectable,
+		dependencies: d,
+		config:       c,
+		policies:     global.NewPolicyCache(c.Env),
+		limits:       global.NewPolicyCache(c.Env),
 	}
 	s.Providers = &Providers{dependencies: d, table: c.Rows.providers, cache: global.NewRowCache[providerRow](c.Env)}
 	s.Passwords = &Passwords{dependencies: d, hasher: c.Passwords}
 	s.Passkeys = &Passkeys{dependencies: d, passwords: s.Passwords, challenges: c.Challenges}
 	s.Invitations = &Invitations{dependencies: d, passwords: s.Passwords, store: s}
-	s.SingleSignOn = &SingleSignOn{dependencies: d, providers: s.Providers, store: s, defaultQuota: c.DefaultQuota}
+	s.SingleSignOn = &SingleSignOn{dependencies: d, providers: s.Providers, store: s}
 	useRecords := limit.NewLimiter(c.Env, 1, useRetryInterval)
 	s.ConsoleSessions = &ConsoleSessions{dependencies: d, store: s, useRecords: useRecords}
 	s.AdminTokens = &AdminTokens{dependencies: d, table: c.Rows.tokens, store: s}
