@@ -107,14 +107,10 @@ type notificationRuleElement struct {
 	Queue         string   `xml:"Queue"`
 	CloudFunction string   `xml:"CloudFunction"`
 	Event         []string `xml:"Event"`
-	Filter        struct {
-		S3Key struct {
-			FilterRule []struct {
-				Name  string `xml:"Name"`
-				Value string `xml:"Value"`
-			} `xml:"FilterRule"`
-		} `xml:"S3Key"`
-	} `xml:"Filter"`
+	FilterRule    []struct {
+		Name  string `xml:"Name"`
+		Value string `xml:"Value"`
+	} `xml:"Filter>S3Key>FilterRule"`
 }
 
 // parseNotification parses the body of a PutBucketNotificationConfiguration request.
@@ -180,7 +176,7 @@ func (e notificationRuleElement) toRule(kind destinationKind, arn string) (n buc
 
 	// Each filter may be given once, so its entry is cleared when it is used.
 	unset := map[string]*string{"prefix": &n.Prefix, "suffix": &n.Suffix}
-	for _, f := range e.Filter.S3Key.FilterRule {
+	for _, f := range e.FilterRule {
 		name := strings.ToLower(strings.TrimSpace(f.Name))
 		switch {
 		case name != "prefix" && name != "suffix":

@@ -48,7 +48,7 @@ func claimUpload(r *request.Request, who *identity.Caller) bool {
 
 // storeUpload stores a guest's file without replacing any object.
 func (h *Handlers) storeUpload(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	form, err := h.Ingester.PrepareForm(r, a)
+	form, err := h.Ingester.PrepareObject(r, a)
 	if err != nil {
 		return err
 	}

@@ -24,23 +24,34 @@ type Ingester struct {
 	Imports *readthrough.Sources
 }
 
-// FormUpload is the validated and authorized content of a POST form.
-type FormUpload struct {
+// NewObject is the validated and authorized object that a request writes.
+type NewObject struct {
 	Headers []object.Header
 	Options object.WriteOptions
 	Body    *request.Body
-	MaxSize int64 // an upper bound of the file's size, in bytes
+	MaxSize int64 // an upper bound of the content's size, in bytes
 }
 
-// PrepareForm returns the object that a PostObject request writes. The file stays unread.
-func (in *Ingester) PrepareForm(r *request.Request, a *access.Authorization) (f FormUpload, err error) {
-	if f.Headers, err = NewObjectHeaders(r, a); err != nil {
-		return f, err
+// PrepareObject returns the object that a PutObject or PostObject request writes. Its content stays unread.
+func (in *Ingester) PrepareObject(r *request.Request, a *access.Authorization) (o NewObject, err error) {
+	if o.Headers, err = NewObjectHeaders(r, a); err != nil {
+		return o, err
 	}
-	f.Options.Cause = object.CauseForm
-	if f.Options.Lock, err = in.ParseLockHeaders(r, a); err != nil {
-		return f, err
+	if o.Options.Lock, err = in.ParseLockHeaders(r, a); err != nil {
+		return o, err
 	}
-	f.Body, f.MaxSize, err = r.OpenFormFile()
-	return f, err
+	if r.Form != nil {
+		o.Options.Cause = object.CauseForm
+		o.Body, o.MaxSize, err = r.OpenFormFile()
+		return o, err
+	}
+
+	if o.Body, err = r.OpenBody(request.FullObject); err != nil {
+		return o, err
+	}
+	o.MaxSize = o.Body.Size
+	o.Options.Condition = r.Condition
+	o.Options.Deduplicate = a.MayDeduplicate()
+	o.Options.Modified = r.Modified
+	return o, nil
 }

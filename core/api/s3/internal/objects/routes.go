@@ -31,7 +31,7 @@ func (h *Handlers) Routes() []access.Route {
 		access.NewRoute(operation.HeadObject, headObject),
 		access.NewRoute(operation.GetObjectAttributes, getObjectAttributes),
 		access.NewRoute(operation.PutObject, h.putObject),
-		access.NewRoute(operation.PostObject, h.postObject),
+		access.NewRoute(operation.PostObject, h.putObject),
 		access.NewRoute(operation.CopyObject, h.copyObject),
 		access.NewRoute(operation.DeleteObject, h.deleteObject),
 

@@ -118,21 +118,26 @@ func (r *Request) OpenBody(typ string) (*Body, error) {
 		}
 	}
 
-	// An SSE-C object gets a random ETag, so its MD5 is needed only to verify Content-MD5.
-	spec.SkipMD5 = r.SSEC != nil
-	r.body = &Body{
-		env:      r.Env,
-		work:     hashingCPUWork(spec, r.Signature.Payload.Mode),
-		ssec:     r.SSEC,
-		verifier: auth.NewBodyVerifier(r.rawBody(), r.Signature.Payload, spec),
-		Size:     spec.Length,
-		typ:      typ,
-	}
+	r.body = r.newBody(r.rawBody(), r.Signature.Payload, spec, typ)
 	if typ == "" {
 		r.body.spare = extraPartHashers(sent)
 	}
 	r.body.usePipeline(r.Hashes, r.Signature.Payload.Mode)
 	return r.body, nil
+}
+
+// newBody returns the object data in content, with the request's SSE-C key.
+func (r *Request) newBody(content io.Reader, payload auth.Payload, spec auth.BodySpec, typ string) *Body {
+	// An SSE-C object gets a random ETag, so its MD5 is needed only to verify Content-MD5.
+	spec.SkipMD5 = r.SSEC != nil
+	return &Body{
+		env:      r.Env,
+		work:     hashingCPUWork(spec, payload.Mode),
+		ssec:     r.SSEC,
+		verifier: auth.NewBodyVerifier(content, payload, spec),
+		Size:     spec.Length,
+		typ:      typ,
+	}
 }
 
 // usePipeline lets a large body use several cores for its digests. The signatures of chunks stay in the request's task.
@@ -201,16 +206,11 @@ func (r *Request) NewCopyBody(content io.Reader, algo auth.Algorithm, typ string
 	spec := auth.BodySpec{
 		Length:   -1,
 		Checksum: auth.Checksum{Algorithm: cmp.Or(algo, DefaultChecksum)},
-		SkipMD5:  r.SSEC != nil,
 	}
-	return &Body{
-		env:      r.Env,
-		verifier: auth.NewBodyVerifier(content, auth.Payload{}, spec),
-		Size:     -1,
-		typ:      typ,
-		ssec:     r.SSEC,
-		fromCopy: true,
-	}
+	b := r.newBody(content, auth.Payload{}, spec, typ)
+	b.fromCopy = true
+	b.work = nil // the simulator charges only the hashes of request bodies
+	return b
 }
 
 // FullObject is the checksum type of an object that was written in one request.

@@ -159,18 +159,10 @@ func (r *Request) OpenFormFile() (body *Body, maxSize int64, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	spec.SkipMD5 = r.SSEC != nil
 	if spec.Checksum.Algorithm, err = r.storedChecksumAlgorithm(spec.Checksum.Algorithm); err != nil {
 		return nil, 0, err
 	}
-	r.body = &Body{
-		env:      r.Env,
-		work:     hashingCPUWork(spec, auth.Unsigned),
-		Size:     -1,
-		typ:      FullObject,
-		ssec:     r.SSEC,
-		verifier: auth.NewBodyVerifier(r.Form, auth.Payload{}, spec),
-	}
+	r.body = r.newBody(r.Form, auth.Payload{}, spec, FullObject)
 
 	maxSize = r.HTTP.ContentLength
 	if maxSize < 0 || maxSize > object.PutMax {

@@ -64,8 +64,7 @@ func (w *Writer) sendKeepAlive() {
 		w.WriteHeader(http.StatusOK, -1)
 		w.keepAliveStarted, text = true, s3xml.Declaration
 	}
-	n, _ := io.WriteString(w.HTTP, text)
-	w.Sent += int64(n)
+	_, _ = io.WriteString(w, text)
 	http.NewResponseController(w.HTTP).Flush()
 }
 

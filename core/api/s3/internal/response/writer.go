@@ -119,9 +119,7 @@ func (w *Writer) SendXML(status int, d *s3xml.Writer) error {
 	if w.request.HTTP.Method == http.MethodHead {
 		return nil
 	}
-	n, err := w.HTTP.Write(text)
-	w.Sent += int64(n)
-	if err != nil {
+	if _, err := w.Write(text); err != nil {
 		return ErrAborted
 	}
 	return nil
