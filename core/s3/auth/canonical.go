@@ -40,18 +40,10 @@ func AppendEscapedPath(dst []byte, path string) []byte {
 // queryParam is a query parameter whose name and value are canonically escaped.
 type queryParam struct{ name, value string }
 
-// parseQuery splits a query at '&' and escapes names and values canonically. A parameter without '=' has an
-// empty value, empty parameters are dropped, and '+' means a space, as in all S3 clients and servers.
-func parseQuery(raw string) ([]queryParam, error) {
-	if raw == "" {
-		return nil, nil
-	}
-	n := strings.Count(raw, "&") + 1
-	if n > queryParamsMax {
-		return nil, verifyError(ErrTooLarge, "query", "send at most 1024 parameters")
-	}
-
-	params := make([]queryParam, 0, n)
+// SplitQuery calls add with the decoded name and value of each parameter in turn, and reports whether all escapes are
+// well-formed. A parameter without '=' has an empty value, empty parameters are dropped, and '+' means a space, as in
+// all S3 clients and servers.
+func SplitQuery(raw string, add func(name, value string)) bool {
 	for piece := range strings.SplitSeq(raw, "&") {
 		if piece == "" {
 			continue
@@ -60,9 +52,21 @@ func parseQuery(raw string) ([]queryParam, error) {
 		name, nameErr := url.QueryUnescape(name)
 		value, valueErr := url.QueryUnescape(value)
 		if nameErr != nil || valueErr != nil {
-			return nil, verifyError(ErrMalformedURI, "query", "escape % as %25")
+			return false
 		}
-		params = append(params, queryParam{EscapeQuery(name), EscapeQuery(value)})
+		add(name, value)
+	}
+	return true
+}
+
+// parseQuery splits a query like SplitQuery, and escapes names and values canonically.
+func parseQuery(raw string) (params []queryParam, err error) {
+	if strings.Count(raw, "&") >= queryParamsMax {
+		return nil, verifyError(ErrTooLarge, "query", "send at most 1024 parameters")
+	}
+	add := func(name, value string) { params = append(params, queryParam{EscapeQuery(name), EscapeQuery(value)}) }
+	if !SplitQuery(raw, add) {
+		return nil, verifyError(ErrMalformedURI, "query", "escape % as %25")
 	}
 	return params, nil
 }

@@ -2,11 +2,11 @@ package request
 
 import (
 	"encoding/hex"
-	"net/url"
 	"strconv"
 	"strings"
 
 	"granary/core/api/s3/internal/s3err"
+	"granary/core/s3/auth"
 	"granary/core/store/object"
 )
 
@@ -66,31 +66,16 @@ type Param struct{ Name, Value string }
 // Params holds a request's query parameters in their original order.
 type Params []Param
 
-// ParseParams splits and decodes a raw query. A parameter without '=' has an empty value, and empty
-// parameters are dropped.
-func ParseParams(raw string) (Params, error) {
-	if raw == "" {
-		return nil, nil
-	}
-	n := strings.Count(raw, "&") + 1
-	if n > paramsMax {
+// ParseParams splits and decodes a raw query; see auth.SplitQuery.
+func ParseParams(raw string) (params Params, err error) {
+	if strings.Count(raw, "&") >= paramsMax {
 		return nil, s3err.New("InvalidURI", "The request has more than 256 parameters.")
 	}
-
-	out := make(Params, 0, n)
-	for piece := range strings.SplitSeq(raw, "&") {
-		if piece == "" {
-			continue
-		}
-		name, value, _ := strings.Cut(piece, "=")
-		name, nameErr := url.QueryUnescape(name)
-		value, valueErr := url.QueryUnescape(value)
-		if nameErr != nil || valueErr != nil {
-			return nil, s3err.New("InvalidURI", "The query contains a malformed percent escape.")
-		}
-		out = append(out, Param{name, value})
+	add := func(name, value string) { params = append(params, Param{name, value}) }
+	if !auth.SplitQuery(raw, add) {
+		return nil, s3err.New("InvalidURI", "The query contains a malformed percent escape.")
 	}
-	return out, nil
+	return params, nil
 }
 
 // Get returns the value of a parameter, or "" if it is absent.
