@@ -175,14 +175,7 @@ var conditionKeys = []conditionKey{
 			return strconv.FormatBool(r.TLS), true
 		},
 	},
-	{
-		name:    "s3:TlsVersion",
-		typ:     numberType,
-		actions: s3Actions,
-		value: func(r *Request) (string, bool) {
-			return r.TLSVersion, r.TLSVersion != ""
-		},
-	},
+	optionalS3Key("s3:TlsVersion", numberType, func(r *Request) string { return r.TLSVersion }),
 	{name: "aws:CurrentTime", typ: dateType, actions: allActions, value: currentTime},
 	{name: epochTimeKey, typ: dateType, actions: allActions, value: currentTime},
 	{name: "aws:Referer", actions: allActions, value: headerGetter("Referer")},
@@ -197,20 +190,8 @@ var conditionKeys = []conditionKey{
 			return "false", r.Key != ""
 		},
 	},
-	{
-		name:    "s3:authType",
-		actions: s3Actions,
-		value: func(r *Request) (string, bool) {
-			return r.Signature.AuthType, r.Signature.AuthType != ""
-		},
-	},
-	{
-		name:    "s3:signatureversion",
-		actions: s3Actions,
-		value: func(r *Request) (string, bool) {
-			return r.Signature.Version, r.Signature.Version != ""
-		},
-	},
+	optionalS3Key("s3:authType", stringType, func(r *Request) string { return r.Signature.AuthType }),
+	optionalS3Key("s3:signatureversion", stringType, func(r *Request) string { return r.Signature.Version }),
 	{
 		name:    "s3:signatureAge",
 		typ:     numberType,
@@ -219,13 +200,7 @@ var conditionKeys = []conditionKey{
 			return strconv.FormatInt(r.Signature.Age.Milliseconds(), 10), r.Signature.HasAge
 		},
 	},
-	{
-		name:    "s3:x-amz-content-sha256",
-		actions: s3Actions,
-		value: func(r *Request) (string, bool) {
-			return r.Signature.Payload, r.Signature.Payload != ""
-		},
-	},
+	optionalS3Key("s3:x-amz-content-sha256", stringType, func(r *Request) string { return r.Signature.Payload }),
 	listingKey("s3:prefix", stringType, "prefix"),
 	listingKey("s3:delimiter", stringType, "delimiter"),
 	listingKey("s3:max-keys", numberType, "max-keys"),
@@ -288,6 +263,12 @@ func etagGetter(name string) func(*Request) (string, bool) {
 		value, ok := firstValue(r.Header, name)
 		return strings.Trim(value, `" `), ok
 	}
+}
+
+// optionalS3Key returns the condition key for a property of all S3 requests, which counts as absent if it is empty.
+func optionalS3Key(name string, typ valueType, get func(*Request) string) conditionKey {
+	value := func(r *Request) (string, bool) { return get(r), get(r) != "" }
+	return conditionKey{name: name, typ: typ, actions: s3Actions, value: value}
 }
 
 // objectHeaderKey returns the condition key for one of UploadHeaderNames.
