@@ -27,16 +27,12 @@ func describeToken(t identity.AdminToken) Token {
 }
 
 // ListTokens serves GET /v1/tokens.
-func (h *Handler) ListTokens(route.Request, route.NoBody) ([]Token, error) {
+func (h *Handler) ListTokens(route.Request, route.NoBody) (out []Token, err error) {
 	all, err := h.Keys.AdminTokens.List()
-	if err != nil {
-		return nil, err
-	}
-	list := []Token{}
 	for _, t := range all {
-		list = append(list, describeToken(t))
+		out = append(out, describeToken(t))
 	}
-	return list, nil
+	return out, err
 }
 
 // CreateToken serves POST /v1/tokens.

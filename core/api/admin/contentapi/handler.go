@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"granary/core/api/admin/route"
@@ -55,12 +56,7 @@ func (h *Handler) respond(w http.ResponseWriter, r *http.Request, out any, err e
 }
 
 func isAny(err error, kinds ...error) bool {
-	for _, kind := range kinds {
-		if errors.Is(err, kind) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 
 // convertError converts the errors of the stores that the rest of the admin API does not know.

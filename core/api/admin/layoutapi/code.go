@@ -1,7 +1,6 @@
 package layoutapi
 
 import (
-	"net/http"
 	"slices"
 
 	"granary/core/api/admin/route"
@@ -41,13 +40,10 @@ func requireConfirmation(warnings []plan.Notice, confirmed []string) error {
 	for _, n := range warnings {
 		if !slices.Contains(confirmed, string(n.Code)) {
 			notices := []plan.Notice{n}
-			return &route.Error{
-				Status:  http.StatusConflict,
-				Code:    route.CodeConfirmationRequired,
-				Message: formatNotices(notices),
-				Hint:    "if this is intended, confirm it with --confirm " + string(n.Code),
-				Notices: notices,
-			}
+			e := route.ConfirmationRequired(formatNotices(notices),
+				"if this is intended, confirm it with --confirm "+string(n.Code))
+			e.Notices = notices
+			return e
 		}
 	}
 	return nil

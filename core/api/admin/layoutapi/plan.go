@@ -226,13 +226,11 @@ func (c Confirmation) checkPlan(r *plan.Report) error {
 	if len(unconfirmed) == 0 {
 		return nil
 	}
-	return &route.Error{
-		Status:  http.StatusConflict,
-		Code:    route.CodeConfirmationRequired,
-		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
-		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ",") + " --plan " + r.ID,
-		Notices: unconfirmed,
-	}
+	e := route.ConfirmationRequired(
+		fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
+		"if this is intended, confirm it with --confirm "+strings.Join(codes, ",")+" --plan "+r.ID)
+	e.Notices = unconfirmed
+	return e
 }
 
 // CheckFeasible returns an error that explains why the layout in a report is infeasible, or nil if it is

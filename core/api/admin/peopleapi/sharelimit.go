@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -41,10 +42,8 @@ func (l ShareLimits) DescribeLifetime() string {
 	switch seconds := l.MaxLifetimeSeconds; {
 	case seconds == 0:
 		return "unlimited"
-	case seconds == day:
-		return "1 day"
 	case seconds%day == 0:
-		return fmt.Sprint(seconds/day, " days")
+		return phrase.Count(seconds/day, "day")
 	}
 	return (time.Duration(l.MaxLifetimeSeconds) * time.Second).String()
 }
