@@ -91,7 +91,7 @@ func (g *Group) Wait() error {
 		}
 		node := g.waiters.push(g.env, 0)
 		g.lock.Unlock()
-		if err := g.waiters.awaitGrant(Forever, g.lock, node, func() {}); err != nil {
+		if err := g.waiters.awaitGrant(Forever, g.lock, node, func(bool) {}); err != nil {
 			return err
 		}
 	}

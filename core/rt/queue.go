@@ -56,13 +56,15 @@ func (q *Queue[T]) TryPut(v T) bool {
 
 // Get removes and returns the oldest item, blocking while the queue is empty.
 func (q *Queue[T]) Get(ctx context.Context) (v T, err error) {
-	err = q.state.awaitItem(ctx, func() { v = popItem(q) })
+	err = q.state.awaitItem(func(w Waiter) error { return w.Park(ctx) }, func() { v = popItem(q) })
 	return v, err
 }
 
 // GetFor is like Get, but returns ErrTimeout after d.
 func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (v T, err error) {
-	err = q.state.awaitItemFor(ctx, d, func() { v = popItem(q) })
+	end := AddDurations(q.state.env.Now(), d)
+	park := func(w Waiter) error { return w.ParkFor(ctx, end-q.state.env.Now()) }
+	err = q.state.awaitItem(park, func() { v = popItem(q) })
 	return v, err
 }
 
@@ -129,28 +131,14 @@ func (q *queueState) awaitRoom(ctx context.Context, push func()) error {
 	}
 }
 
-// awaitItem calls pop under the lock, once the queue is not empty.
-func (q *queueState) awaitItem(ctx context.Context, pop func()) error {
+// awaitItem calls pop under the lock, once the queue is not empty. It waits with park.
+func (q *queueState) awaitItem(park func(Waiter) error, pop func()) error {
 	for {
 		node, err := q.popOrEnqueueGetter(pop)
 		if err != nil || node == nil {
 			return err
 		}
-		if err := q.getters.awaitGrant(ctx, q.lock, node, q.wakeNextGetter); err != nil {
-			return err
-		}
-	}
-}
-
-// awaitItemFor is like awaitItem, but returns ErrTimeout after d.
-func (q *queueState) awaitItemFor(ctx context.Context, d time.Duration, pop func()) error {
-	end := AddDurations(q.env.Now(), d)
-	for {
-		node, err := q.popOrEnqueueGetter(pop)
-		if err != nil || node == nil {
-			return err
-		}
-		if err := node.waiter.ParkFor(ctx, end-q.env.Now()); err != nil {
+		if err := park(node.waiter); err != nil {
 			q.getters.abandon(q.lock, node, q.wakeNextGetter)
 			return err
 		}
@@ -187,15 +175,15 @@ func (q *queueState) popOrEnqueueGetter(pop func()) (*waitNode, error) {
 }
 
 // wakeNextGetter forwards a wake-up that a cancelled getter did not use.
-func (q *queueState) wakeNextGetter() {
-	if q.length > 0 {
+func (q *queueState) wakeNextGetter(wasWoken bool) {
+	if wasWoken && q.length > 0 {
 		q.getters.wakeOne()
 	}
 }
 
 // wakeNextPutter forwards a wake-up that a cancelled putter did not use.
-func (q *queueState) wakeNextPutter() {
-	if q.length < q.capacity {
+func (q *queueState) wakeNextPutter(wasWoken bool) {
+	if wasWoken && q.length < q.capacity {
 		q.putters.wakeOne()
 	}
 }

@@ -28,7 +28,12 @@ func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
 	}
 	node := s.waiters.push(s.env, n)
 	s.lock.Unlock()
-	return s.waiters.awaitGrant(ctx, s.lock, node, func() { s.releaseLocked(n) })
+	return s.waiters.awaitGrant(ctx, s.lock, node, func(wasGranted bool) {
+		if wasGranted {
+			s.free += n
+		}
+		s.releaseLocked(0) // smaller requests may have been waiting only for this one
+	})
 }
 
 // TryAcquire takes n units if they are free and no task is waiting, and reports whether it did.
@@ -126,7 +131,7 @@ func (f *Future[T]) Get(ctx context.Context) (T, error) {
 	}
 	node := f.waiters.push(f.env, 0)
 	f.lock.Unlock()
-	if err := f.waiters.awaitGrant(ctx, f.lock, node, func() {}); err != nil {
+	if err := f.waiters.awaitGrant(ctx, f.lock, node, func(bool) {}); err != nil {
 		var zero T
 		return zero, err
 	}

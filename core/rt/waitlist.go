@@ -61,7 +61,7 @@ func (l *waitList) grantAndWake(n *waitNode) {
 }
 
 // awaitGrant blocks until n is granted. If the wait fails, it abandons n.
-func (l *waitList) awaitGrant(ctx context.Context, lock Locker, n *waitNode, undo func()) error {
+func (l *waitList) awaitGrant(ctx context.Context, lock Locker, n *waitNode, undo func(wasGranted bool)) error {
 	err := n.waiter.Park(ctx)
 	if err != nil {
 		l.abandon(lock, n, undo)
@@ -69,13 +69,13 @@ func (l *waitList) awaitGrant(ctx context.Context, lock Locker, n *waitNode, und
 	return err
 }
 
-// abandon removes n from the list, or calls undo if n was granted concurrently, so that the grant is not lost.
-func (l *waitList) abandon(lock Locker, n *waitNode, undo func()) {
+// abandon removes n from the list, unless it was granted concurrently. It then calls undo under the lock, so that
+// such a grant is not lost.
+func (l *waitList) abandon(lock Locker, n *waitNode, undo func(wasGranted bool)) {
 	lock.Lock()
 	defer lock.Unlock()
-	if n.granted {
-		undo()
-	} else {
+	if !n.granted {
 		l.remove(n)
 	}
+	undo(n.granted)
 }

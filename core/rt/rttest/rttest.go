@@ -34,6 +34,7 @@ func Run(t *testing.T, h Harness) {
 		{"queue drains after close", testQueueDrainsAfterClose},
 		{"a cancelled Get loses no item", testCancelledGetLosesNoItem},
 		{"semaphore is granted in order and never lost", testSemaphoreLosesNoUnits},
+		{"a cancelled Acquire lets smaller ones pass", testCancelledAcquire},
 		{"mutex excludes", testMutexExcludes},
 		{"future wakes all waiters once", testFutureWakesAll},
 		{"group joins, keeps the first error, survives a panic", testGroupWait},
@@ -240,6 +241,22 @@ func testSemaphoreLosesNoUnits(t *testing.T, env rt.Env) {
 	if s.InUse() != 3 || s.TryAcquire(1) {
 		t.Errorf("%d units in use after an overdraft was paid back, want 3", s.InUse())
 	}
+}
+
+func testCancelledAcquire(t *testing.T, env rt.Env) {
+	s := rt.NewSemaphore(env, 2)
+	s.Overdraw(1)
+	ctx, cancel := env.WithTimeout(env.Background(), time.Minute)
+	defer cancel()
+	short, cancelShort := env.WithTimeout(ctx, 20*time.Millisecond)
+	defer cancelShort()
+	g := rt.NewGroup(env, ctx)
+	g.Go("small", func(ctx context.Context) error {
+		env.Sleep(ctx, 10*time.Millisecond) // so that it waits behind the large request
+		return s.Acquire(ctx, 1)
+	})
+	wantError(t, "the large request", s.Acquire(short, 2), context.DeadlineExceeded)
+	wantError(t, "the small request", g.Wait(), nil)
 }
 
 func testMutexExcludes(t *testing.T, env rt.Env) {
