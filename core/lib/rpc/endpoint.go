@@ -241,35 +241,20 @@ func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 	c.peer = p
 	ep.conns = append(ep.conns, c)
 	p.conns++
-	var surplus *conn
+	var accepted []*conn
 	if !dialled {
-		surplus = ep.acceptedConnToEvict(p, c.class)
+		accepted = ep.connsWhere(func(o *conn) bool { return o.peer == p && o.class == c.class && !o.dialled })
 	}
 	ep.lock.Unlock()
-
-	if surplus != nil {
-		surplus.closeWithError(ErrConnLost)
+	if len(accepted) > ep.cfg.AcceptedMax {
+		accepted[0].closeWithError(ErrConnLost)
 	}
 	return c
 }
 
-// acceptedConnToEvict returns a peer's oldest accepted connection of a class if there are more than AcceptedMax, and
-// nil otherwise. The caller must hold ep.lock.
-func (ep *Endpoint) acceptedConnToEvict(p *peer, class Class) *conn {
-	var oldest *conn
-	n := 0
-	for _, c := range ep.conns {
-		if c.peer == p && c.class == class && !c.dialled {
-			n++
-			if oldest == nil {
-				oldest = c
-			}
-		}
-	}
-	if n > ep.cfg.AcceptedMax {
-		return oldest
-	}
-	return nil
+// connsWhere returns the connections that match, oldest first. The caller must hold ep.lock.
+func (ep *Endpoint) connsWhere(match func(*conn) bool) []*conn {
+	return slices.DeleteFunc(slices.Clone(ep.conns), func(c *conn) bool { return !match(c) })
 }
 
 // unregisterConn removes a closed connection from the endpoint, and closes the connections that depend on it.
@@ -407,7 +392,7 @@ func (ep *Endpoint) callLocal(
 	})
 	if err != nil {
 		out.close()
-		f := handlerWireError(err)
+		f := toWireError(err)
 		return nil, &Error{Method: info.name, Peer: ep.self, Kind: ErrRemote, Code: f.code, Cause: f.toError()}
 	}
 	return out.localReader(), nil

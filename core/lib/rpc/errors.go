@@ -128,8 +128,11 @@ func RegisterError(code string, err error) error {
 	return errcode.Register(code, err)
 }
 
-// toWireError converts an error to its code and message for transmission.
+// toWireError converts a handler's error to its wire form. A panic is reported as ErrInternal, without details.
 func toWireError(err error) wireError {
+	if p := (*rt.PanicError)(nil); errors.As(err, &p) {
+		err = ErrInternal
+	}
 	f := wireError{text: err.Error()}
 	if codes := errcode.Matching(err); len(codes) > 0 {
 		// A package that does not import this one may have registered its errors earlier.
@@ -163,7 +166,7 @@ func (s responseStatus) errorKind() error {
 
 // EncodeError returns the wire form of a handler's error, for a response that has a separate result for each item of
 // its request. [Method.DecodeError] reverses it.
-func EncodeError(err error) []byte { return handlerWireError(err).encode() }
+func EncodeError(err error) []byte { return toWireError(err).encode() }
 
 // DecodeError returns the *Error that a call of m would have returned if the handler on peer had failed with the error
 // that EncodeError has encoded.

@@ -121,13 +121,10 @@ func (ep *Endpoint) Serve(raw Conn) {
 // ReplaceWorsePaths replaces the connections for calls to a peer whose paths are less preferred than best.
 // Calls in progress finish on the old connections. It does not block.
 func (ep *Endpoint) ReplaceWorsePaths(id rt.NodeID, best PathKind) {
-	var worse []*conn
 	ep.lock.Lock()
-	for _, c := range ep.conns {
-		if c.peer.id == id && c.dialled && !c.unusable.Load() && c.path().Kind > best {
-			worse = append(worse, c)
-		}
-	}
+	worse := ep.connsWhere(func(c *conn) bool {
+		return c.peer.id == id && c.dialled && !c.unusable.Load() && c.path().Kind > best
+	})
 	ep.lock.Unlock()
 	for _, c := range worse {
 		c.retire()

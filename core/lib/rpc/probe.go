@@ -240,13 +240,10 @@ func (p *prober) probeOnce() bool {
 // paced peers. backlogged reports whether data for each active peer is waiting for TCP.
 func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlogged bool) {
 	// Collect the connections first, so that the endpoint's lock is released before theirs are taken.
-	var conns []*conn
 	ep.lock.Lock()
-	for _, c := range ep.conns {
-		if c.peer.isPaced() && (c == c.peer.meta.c || (c.class == Bulk && !c.parallel.Load() && !c.isIdleBulk())) {
-			conns = append(conns, c)
-		}
-	}
+	conns := ep.connsWhere(func(c *conn) bool {
+		return c.peer.isPaced() && (c == c.peer.meta.c || (c.class == Bulk && !c.parallel.Load() && !c.isIdleBulk()))
+	})
 	ep.lock.Unlock()
 
 	var blocked []*peer

@@ -140,7 +140,7 @@ func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 	head := responseHead{envelope: c.ep.currentEnvelope()}
 	if err != nil {
 		head.status = statusError
-		out = encodedResponse{msg: handlerWireError(err).encode()}
+		out = encodedResponse{msg: toWireError(err).encode()}
 	}
 
 	flags := out.body.firstFrameFlags()
@@ -157,18 +157,9 @@ func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 	c.lock.Lock()
 	var stuck error
 	if c.checkSendable(st) == nil {
-		stuck = c.enqueueControlFrame(handlerWireError(err).encodeResetFrame(st.id))
+		stuck = c.enqueueControlFrame(toWireError(err).encodeResetFrame(st.id))
 	}
 	c.unlockAndCloseIf(stuck)
-}
-
-// handlerWireError converts a handler's error to its wire form. A panic is reported as ErrInternal, without
-// details.
-func handlerWireError(err error) wireError {
-	if p := (*rt.PanicError)(nil); errors.As(err, &p) {
-		err = ErrInternal
-	}
-	return toWireError(err)
 }
 
 // sendRemainderAndBody sends the part of the message that did not fit into the first frame, followed by the body.
