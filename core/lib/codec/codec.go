@@ -93,7 +93,7 @@ func encodeChecked(b *bytes.Buffer, v any) error {
 		return &Error{Op: "encode", Subject: typeName(v), Kind: ErrType, Cause: err}
 	}
 	if err := checkDecodable(b.Bytes()[start:]); err != nil {
-		return &Error{Op: "encode", Subject: typeName(v), Kind: err.kind, Cause: err}
+		return &Error{Op: "encode", Subject: typeName(v), Kind: err.Kind, Cause: err.Cause}
 	}
 	return nil
 }

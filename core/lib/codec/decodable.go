@@ -6,14 +6,6 @@ import (
 	"unicode/utf8"
 )
 
-// decodabilityError describes why Unmarshal would reject an encoding.
-type decodabilityError struct {
-	kind   error
-	detail string
-}
-
-func (e *decodabilityError) Error() string { return e.detail }
-
 // CBOR major types and the first additional-information value that announces length bytes (RFC 8949 §3).
 const (
 	majorUint     = 0
@@ -30,10 +22,10 @@ const (
 
 // checkDecodable verifies that Unmarshal will accept data: all text is UTF-8 and no limit is exceeded. data
 // comes from the encoder and is assumed to be well-formed. The check reads only item heads and text, and does
-// not allocate.
-func checkDecodable(data []byte) *decodabilityError {
+// not allocate. An error has only its Kind and Cause set.
+func checkDecodable(data []byte) *Error {
 	if len(data)+SealSize > SizeMax {
-		return &decodabilityError{ErrLimit, fmt.Sprintf("%d bytes, at most %d", len(data), SizeMax-SealSize)}
+		return &Error{Kind: ErrLimit, Cause: fmt.Errorf("%d bytes, at most %d", len(data), SizeMax-SealSize)}
 	}
 
 	var remaining [DepthMax + 1]uint64 // items remaining in each open array or map
@@ -44,26 +36,26 @@ func checkDecodable(data []byte) *decodabilityError {
 		switch major {
 		case majorText:
 			if !utf8.Valid(data[:arg]) {
-				return &decodabilityError{ErrText, fmt.Sprintf("string %.80q", data[:arg])}
+				return &Error{Kind: ErrText, Cause: fmt.Errorf("string %.80q", data[:arg])}
 			}
 			data = data[arg:]
 		case majorBytes:
 			data = data[arg:]
 		case majorArray:
 			if arg > ArrayMax {
-				return &decodabilityError{ErrLimit, fmt.Sprintf("array of %d elements, at most %d", arg, ArrayMax)}
+				return &Error{Kind: ErrLimit, Cause: fmt.Errorf("array of %d elements, at most %d", arg, ArrayMax)}
 			}
 			children = arg
 		case majorMap:
 			if arg > MapMax {
-				return &decodabilityError{ErrLimit, fmt.Sprintf("map of %d pairs, at most %d", arg, MapMax)}
+				return &Error{Kind: ErrLimit, Cause: fmt.Errorf("map of %d pairs, at most %d", arg, MapMax)}
 			}
 			children = 2 * arg
 		}
 
 		container := major == majorArray || major == majorMap
 		if container && depth == DepthMax {
-			return &decodabilityError{ErrLimit, fmt.Sprintf("nested deeper than %d", DepthMax)}
+			return &Error{Kind: ErrLimit, Cause: fmt.Errorf("nested deeper than %d", DepthMax)}
 		}
 
 		// A container counts as one item of its parent as soon as it opens.
