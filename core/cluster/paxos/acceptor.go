@@ -88,10 +88,10 @@ var (
 // Errors: hlc.ErrAhead.
 func (r *Registers) checkRoundLimit(key string, s acceptorState) error {
 	at := hlc.Stamp(max(s.Promised.Round, s.Accepted.Round))
-	if s.Value != nil && r.stamp != nil {
-		at = max(at, r.stamp(key, s.Value))
+	if s.Value != nil && r.Stamp != nil {
+		at = max(at, r.Stamp(key, s.Value))
 	}
-	if limit := r.clock.Horizon(); at > limit {
+	if limit := r.Clock.Horizon(); at > limit {
 		return fmt.Errorf("register %.300q: round or timestamp %d exceeds this node's limit of %d: %w", key, at, limit,
 			hlc.ErrAhead)
 	}
@@ -105,7 +105,7 @@ func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepare
 	}
 
 	if req.Ballot == (ballot{}) {
-		err := r.store.View(func(w kv.Reader) (err error) {
+		err := r.Store.View(func(w kv.Reader) (err error) {
 			if err = r.admitVote(w, req.Key, req.Plan); err == nil {
 				before, err = loadAcceptorState(w, req.Key)
 			}
@@ -148,8 +148,8 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
 func (r *Registers) admitVote(w kv.Reader, key string, p migration.Plan) error {
-	_, err := migration.AdmitWrite(r.env, w, p)
-	decidesFence := errors.Is(err, migration.ErrNoWriteFence) && r.isLayout != nil && r.isLayout(key)
+	_, err := migration.AdmitWrite(r.Env, w, p)
+	decidesFence := errors.Is(err, migration.ErrNoWriteFence) && r.IsLayout != nil && r.IsLayout(key)
 	if err != nil && !decidesFence {
 		return err
 	}
@@ -163,7 +163,7 @@ func (r *Registers) admitVote(w kv.Reader, key string, p migration.Plan) error {
 
 // mayVoteEarly reports whether a replacement store votes on a register although it is not in sync yet.
 func (r *Registers) mayVoteEarly(key string) bool {
-	return r.hasCopiedVotes.Load() && r.isUrgent != nil && r.isUrgent(key)
+	return r.hasCopiedVotes.Load() && r.IsUrgent != nil && r.IsUrgent(key)
 }
 
 // updateAcceptorState durably replaces a register's acceptor state with the result of f, if f returns true. It
@@ -171,7 +171,7 @@ func (r *Registers) mayVoteEarly(key string) bool {
 func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migration.Plan,
 	f func(acceptorState) (acceptorState, bool)) (
 	before acceptorState, err error) {
-	err = r.store.Update(ctx, func(w kv.Writer) (err error) {
+	err = r.Store.Update(ctx, func(w kv.Writer) (err error) {
 		if err = r.admitVote(w, key, p); err != nil {
 			return err
 		}
@@ -186,7 +186,7 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 
 		// After the loss of most voters, the survivors may not know that a ballot has been used.
 		keepsValue := p.Emergency || after.Accepted != before.Accepted || bytes.Equal(after.Value, before.Value)
-		if !r.env.Always(keepsValue, "a ballot of a register carries a single value") {
+		if !r.Env.Always(keepsValue, "a ballot of a register carries a single value") {
 			return rt.ErrAssertion
 		}
 		return r.putAcceptorState(w, key, before, after)
@@ -197,8 +197,8 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 // putAcceptorState replaces a register's acceptor state, and asserts the order of its ballots.
 func (r *Registers) putAcceptorState(w kv.Writer, key string, before, after acceptorState) error {
 	advances := after.Promised.compare(before.Promised) >= 0 && after.Accepted.compare(before.Accepted) >= 0
-	if !r.env.Always(advances, "the ballots of a register never decrease") ||
-		!r.env.Always(after.Promised.compare(after.Accepted) >= 0, "the promise for a register covers its value") {
+	if !r.Env.Always(advances, "the ballots of a register never decrease") ||
+		!r.Env.Always(after.Promised.compare(after.Accepted) >= 0, "the promise for a register covers its value") {
 		return rt.ErrAssertion
 	}
 
@@ -219,7 +219,7 @@ func (r *Registers) OnAccept(f func(key string)) { r.onAccept = f }
 //
 // Errors: codec.ErrCorrupt, store errors.
 func (r *Registers) ScanAccepted(prefix string, f func(key string, value []byte) bool) error {
-	return r.store.View(func(snap kv.Reader) error {
+	return r.Store.View(func(snap kv.Reader) error {
 		return scanStates(snap, prefix, prefix+"\xff",
 			func(key string, s acceptorState) bool { return s.Value == nil || f(key, s.Value) })
 	})

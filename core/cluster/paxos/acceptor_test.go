@@ -35,7 +35,7 @@ func TestBallotsNeverDecrease(t *testing.T) {
 				}
 			case 2:
 				copied := []keyedAcceptorState{{"k", acceptorState{Promised: b, Accepted: b, Value: value}}}
-				err = r.store.Update(ctx, func(w kv.Writer) error { return r.mergeAcceptorStates(w, copied) })
+				err = r.Store.Update(ctx, func(w kv.Writer) error { return r.mergeAcceptorStates(w, copied) })
 				accepted = max(accepted, round)
 			}
 			promised = max(promised, round)

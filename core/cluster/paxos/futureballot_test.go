@@ -32,7 +32,7 @@ func TestLiarBlocksNoRegister(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 0)
 			liar, honest := c.homes[len(c.homes)-1], c.homes[:len(c.homes)-1]
-			at := round(honest[0].registers.clock)
+			at := round(honest[0].registers.Clock)
 			lie := ballot{Round: at, Node: liar.env.Self()}
 			value := append([]byte("at"), binary.BigEndian.AppendUint64(nil, at)...)
 			do := func(h *testNode, f func(ctx context.Context, r *Registers)) {
@@ -46,8 +46,8 @@ func TestLiarBlocksNoRegister(t *testing.T) {
 				})
 				for _, h := range honest {
 					to := h.env.Self()
-					_, prepared := methodPrepare.Call(ctx, r.endpoint, to, &prepareRequest{"k", lie, plan})
-					_, accepted := methodAccept.Call(ctx, r.endpoint, to,
+					_, prepared := methodPrepare.Call(ctx, r.Endpoint, to, &prepareRequest{"k", lie, plan})
+					_, accepted := methodAccept.Call(ctx, r.Endpoint, to,
 						&acceptRequest{"k", ballot{Round: 1}, value, plan})
 					if taken := prepared == nil; taken != (at < math.MaxUint64) {
 						t.Errorf("prepare: %v, accept: %v", prepared, accepted)

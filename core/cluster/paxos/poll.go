@@ -29,8 +29,8 @@ type polledVote struct {
 // Errors: those of the voters, if neither a read quorum nor all of them have answered.
 func (r *Registers) PollVoters(ctx context.Context, key string, set layout.QuorumSet, plan migration.Plan) (
 	value []byte, isCertain bool, failures error) {
-	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(id rt.NodeID) bool { return id == r.env.Self() })
-	round := quorum.StartRound(r.quorum, others, 0, r.endpoint.StretchTimeout(pollTimeout, others...),
+	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(id rt.NodeID) bool { return id == r.Env.Self() })
+	round := quorum.StartRound(r.Quorum, others, 0, r.Endpoint.StretchTimeout(pollTimeout, others...),
 		func(ctx context.Context, to rt.NodeID) (polledVote, error) { return r.pollVoter(ctx, to, key, plan) })
 	defer round.Close()
 
@@ -41,7 +41,7 @@ func (r *Registers) PollVoters(ctx context.Context, key string, set layout.Quoru
 			return nil, false, err
 		}
 		if reply.Err != nil {
-			failures = errors.Join(failures, fmt.Errorf("%s: %w", r.topology.Describe(reply.Node), reply.Err))
+			failures = errors.Join(failures, fmt.Errorf("%s: %w", r.Topology.Describe(reply.Node), reply.Err))
 			continue
 		}
 		remembers[reply.Node] = !reply.Value.mayHaveForgotten
@@ -55,10 +55,10 @@ func (r *Registers) PollVoters(ctx context.Context, key string, set layout.Quoru
 // pollVoter reads one voter's accepted value. The emergency flag distinguishes a replacement store, which then answers,
 // from one that has merely restarted and is worth waiting for.
 func (r *Registers) pollVoter(ctx context.Context, to rt.NodeID, key string, plan migration.Plan) (polledVote, error) {
-	resp, err := methodPrepare.Call(ctx, r.endpoint, to, &prepareRequest{Key: key, Plan: plan})
+	resp, err := methodPrepare.Call(ctx, r.Endpoint, to, &prepareRequest{Key: key, Plan: plan})
 	if errors.Is(err, migration.ErrSyncing) {
 		plan.Emergency = true
-		resp, err = methodPrepare.Call(ctx, r.endpoint, to, &prepareRequest{Key: key, Plan: plan})
+		resp, err = methodPrepare.Call(ctx, r.Endpoint, to, &prepareRequest{Key: key, Plan: plan})
 	}
 	if err != nil {
 		return polledVote{}, err

@@ -63,34 +63,18 @@ type Config struct {
 // Registers provides a node with access to the cluster's registers, acting as both proposer and acceptor. It
 // is safe for concurrent use.
 type Registers struct {
-	env           rt.Env
-	store         kv.Store
-	clock         *hlc.Clock
-	stamp         func(key string, value []byte) hlc.Stamp
-	topology      Topology
-	quorum        *quorum.RoundRunner
-	endpoint      *rpc.Endpoint
+	Config
 	expectedDelay quorum.ExpectedDelay
 	onAccept      func(key string)
 
-	isUrgent       func(key string) bool
-	isLayout       func(key string) bool
 	hasCopiedVotes atomic.Bool
 }
 
 // New returns a node's Registers and installs the acceptor's RPC handlers on the endpoint.
 func New(c Config) *Registers {
 	r := &Registers{
-		env:           c.Env,
-		store:         c.Store,
-		clock:         c.Clock,
-		stamp:         c.Stamp,
-		topology:      c.Topology,
-		quorum:        c.Quorum,
-		endpoint:      c.Endpoint,
+		Config:        c,
 		onAccept:      func(string) {},
-		isUrgent:      c.IsUrgent,
-		isLayout:      c.IsLayout,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
 	}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
@@ -111,7 +95,7 @@ func New(c Config) *Registers {
 // Round trips: 2, plus 2 for each concurrent change of the same register.
 func (r *Registers) Change(ctx context.Context, key string,
 	f func(current []byte) ([]byte, error)) (decided []byte, err error) {
-	ctx, cancel := r.endpoint.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := r.Endpoint.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	return (&proposal{Registers: r, key: key}).run(ctx, f)
 }
@@ -126,7 +110,7 @@ func (r *Registers) Read(ctx context.Context, key string) ([]byte, error) {
 
 // readAndPromise is like Read, and also ensures that a quorum of each live set has promised at least the given ballot.
 func (r *Registers) readAndPromise(ctx context.Context, key string, least ballot) ([]byte, error) {
-	ctx, cancel := r.endpoint.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := r.Endpoint.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	c := &proposal{Registers: r, key: key, idempotent: true, round: least.Round, promisedMin: least}
 	newest, decided, err := c.prepare(ctx, ballot{})
@@ -163,7 +147,7 @@ func (r *Registers) Decide(ctx context.Context, key string, value []byte) ([]byt
 // Errors: as for Read; codec.ErrCorrupt; migration.ErrSyncing until the store has passed its rollback check.
 func (r *Registers) TransferToNewVoters(ctx context.Context) error {
 	var promises []keyedAcceptorState
-	err := r.store.View(func(snap kv.Reader) error {
+	err := r.Store.View(func(snap kv.Reader) error {
 		// An old image lacks some of its votes, and its replacement would inherit the report of the transfer.
 		if guard, _ := migration.ReadGuard(snap); guard.Unverified {
 			return fmt.Errorf("%w: its store may have been rolled back", migration.ErrSyncing)
@@ -229,7 +213,7 @@ func (pr *proposal) run(ctx context.Context, f func([]byte) ([]byte, error)) ([]
 func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
 	// newest has the highest accepted ballot in the quorum, so it reflects every change that may have been
 	// decided.
-	b := ballot{Round: pr.round + 1, Node: pr.env.Self()}
+	b := ballot{Round: pr.round + 1, Node: pr.Env.Self()}
 	newest, decided, err := pr.prepare(ctx, b)
 	if err != nil {
 		return nil, err
@@ -294,7 +278,7 @@ func (pr *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState
 	accepted := map[rt.NodeID]ballot{}
 	view, err := callVoters(ctx, pr, 0, func(ctx context.Context, to rt.NodeID, p migration.Plan) (
 		*prepareResponse, error) {
-		resp, err := methodPrepare.Call(ctx, pr.endpoint, to, &prepareRequest{Key: pr.key, Ballot: b, Plan: p})
+		resp, err := methodPrepare.Call(ctx, pr.Endpoint, to, &prepareRequest{Key: pr.key, Ballot: b, Plan: p})
 		if err == nil {
 			err = pr.checkRoundLimit(pr.key, resp.State)
 		}
@@ -338,7 +322,7 @@ func (pr *proposal) accept(ctx context.Context, b ballot, value []byte) error {
 	pr.sent, pr.ballots = cmp.Or(pr.sent, b), append(pr.ballots, b)
 	call := func(ctx context.Context, to rt.NodeID, p migration.Plan) (*acceptResponse, error) {
 		req := &acceptRequest{Key: pr.key, Ballot: b, Value: value, Plan: p}
-		resp, err := methodAccept.Call(ctx, pr.endpoint, to, req)
+		resp, err := methodAccept.Call(ctx, pr.Endpoint, to, req)
 		if err == nil {
 			err = pr.checkRoundLimit(pr.key, acceptorState{Promised: resp.Promised})
 		}
@@ -358,7 +342,7 @@ func (pr *proposal) accept(ctx context.Context, b ballot, value []byte) error {
 func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 	call func(context.Context, rt.NodeID, migration.Plan) (R, error), counts func(rt.NodeID, R) bool) (
 	migration.View, error) {
-	view, err := c.topology.GlobalView()
+	view, err := c.Topology.GlobalView()
 	if err != nil {
 		return view, err
 	}
@@ -367,7 +351,7 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 	view.Learners = nil
 	plan := view.Plan()
 	plan.Emergency = plan.Emergency || view.Live[0].Emergency // unlike for rows, the votes of both live sets count
-	round := quorum.StartRound(c.quorum, view.Targets(), 0, changeTimeout,
+	round := quorum.StartRound(c.Quorum, view.Targets(), 0, changeTimeout,
 		func(ctx context.Context, to rt.NodeID) (R, error) {
 			return call(ctx, to, plan)
 		})
@@ -400,16 +384,16 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 // refreshLayout fetches the layout from voters that rejected the request's layout as outdated, and reports
 // whether the plan has changed.
 func (pr *proposal) refreshLayout(ctx context.Context, view migration.View, tally *quorum.Tally) bool {
-	return quorum.RefreshLayout(ctx, pr.topology, tally.Failures(),
-		quorum.PlanChanged(view.Plan(), pr.topology.GlobalView))
+	return quorum.RefreshLayout(ctx, pr.Topology, tally.Failures(),
+		quorum.PlanChanged(view.Plan(), pr.Topology.GlobalView))
 }
 
 // quorumError returns the error for a failed change. Its outcome is unknown only if an accept request was
 // sent.
 func (pr *proposal) quorumError(tally *quorum.Tally, cause error) error {
-	pr.quorum.CountFailure("paxos")
+	pr.Quorum.CountFailure("paxos")
 	sent := pr.sent != (ballot{})
-	e := tally.QuorumError(fmt.Sprintf("register %q", pr.key), pr.topology.Describe, sent)
+	e := tally.QuorumError(fmt.Sprintf("register %q", pr.key), pr.Topology.Describe, sent)
 	e.Op, e.Unknown = "change", sent
 	if cause != nil && len(e.Causes) == 0 {
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: cause})
@@ -421,5 +405,5 @@ func (pr *proposal) quorumError(tally *quorum.Tally, cause error) error {
 // competing proposers succeeds.
 func (pr *proposal) backOff(ctx context.Context) error {
 	pr.backoff = conflictBackoff.Next(pr.backoff)
-	return pr.env.Sleep(ctx, rt.Jitter(pr.env.Rand("register/rest"), pr.backoff))
+	return pr.Env.Sleep(ctx, rt.Jitter(pr.Env.Rand("register/rest"), pr.backoff))
 }

@@ -66,7 +66,7 @@ func (c *retryCluster) preempt(ctx context.Context, voters ...*testNode) {
 	c.round += 10
 	for _, h := range voters {
 		req := &prepareRequest{Key: "name", Ballot: ballot{Round: c.round}, Plan: c.view.Plan()}
-		_, err := methodPrepare.Call(ctx, c.proposer.registers.endpoint, h.env.Self(), req)
+		_, err := methodPrepare.Call(ctx, c.proposer.registers.Endpoint, h.env.Self(), req)
 		c.check(err)
 	}
 }

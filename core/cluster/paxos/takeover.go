@@ -38,9 +38,9 @@ var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("pax
 // handleListAcceptorStates returns a page of this voter's acceptor states, starting after the requested key.
 func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
 	req *listStatesRequest) (*listStatesResponse, error) {
-	resp, limit := &listStatesResponse{}, r.env.BatchLimit("paxos: registers per message", statesMax)
-	err := r.store.View(func(w kv.Reader) error {
-		if err := migration.AdmitSyncSource(r.env, w, req.Source); err != nil {
+	resp, limit := &listStatesResponse{}, r.Env.BatchLimit("paxos: registers per message", statesMax)
+	err := r.Store.View(func(w kv.Reader) error {
+		if err := migration.AdmitSyncSource(r.Env, w, req.Source); err != nil {
 			return err
 		}
 		size := 0
@@ -62,7 +62,7 @@ func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
 // errors.
 func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source migration.SourceRequirement) error {
 	for req := (&listStatesRequest{Source: source}); ; {
-		resp, err := methodListStates.Call(ctx, r.endpoint, peer, req)
+		resp, err := methodListStates.Call(ctx, r.Endpoint, peer, req)
 		if err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 			}
 		}
 
-		if err := r.store.Update(ctx, func(w kv.Writer) error {
+		if err := r.Store.Update(ctx, func(w kv.Writer) error {
 			return r.mergeAcceptorStates(w, resp.States)
 		}); err != nil {
 			return err

@@ -27,7 +27,7 @@ func (c *testCluster) decide(h *testNode, value string) (decided string, err err
 
 func (c *testCluster) guard(h *testNode, g migration.Guard) {
 	c.do(h, func(ctx context.Context) {
-		err := h.registers.store.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
+		err := h.registers.Store.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
 		if err != nil {
 			c.t.Error(err)
 		}
