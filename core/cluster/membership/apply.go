@@ -43,8 +43,7 @@ type LayoutChanger struct {
 	*localNode
 	gossip         *gossiper
 	updateDocument updateFunc
-	agreement      Consensus                                    // nil before Start
-	checkGrowth    func(context.Context, *layout.Version) error // see Config.CheckDataFits
+	agreement      Consensus // nil before Start
 
 	applyMu *rt.Mutex // held by applyVersion
 

@@ -15,9 +15,6 @@ import (
 // ClockWarn is the offset between this node's wall clock and the cluster median above which the node logs a warning.
 const ClockWarn = timekeeping.ClockWarn
 
-// ErrClocks indicates that the time remaining until a date cannot be determined reliably from the nodes' clocks.
-var ErrClocks = timekeeping.ErrClocks
-
 // Clocks compares this node's clocks with those of its peers, and persists its dates and its compliance clock. It is
 // safe for concurrent use.
 type Clocks struct {
@@ -119,7 +116,7 @@ func (c *Cluster) RetentionTime() time.Duration { return c.clocks.timekeeper.Ret
 
 // RetentionEnd converts a date to a compliance clock reading that no node's clock will reach before that date.
 //
-// Errors: ErrClocks while the wall clocks of a majority are unknown or disagree.
+// Errors: timekeeping.ErrClocks while the wall clocks of a majority are unknown or disagree.
 func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	return c.clocks.timekeeper.RetentionEnd(date)
 }

@@ -66,7 +66,7 @@ func TestRetentionClocks(t *testing.T) {
 	}
 	w.machines[1].env.Kill()
 	w.run(2 * timekeeping.RetentionReadingMaxAge)
-	if end, err := a.c.RetentionEnd(date); !errors.Is(err, ErrClocks) {
+	if end, err := a.c.RetentionEnd(date); !errors.Is(err, timekeeping.ErrClocks) {
 		t.Errorf("two clocks that differ by 50 minutes, and a silent one: %v, %v", end, err)
 	}
 }

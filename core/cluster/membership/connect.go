@@ -92,9 +92,3 @@ func (j *Joiner) overrideRoute(peer rt.NodeID, route rpc.Route) (restore func())
 		delete(j.routeOverrides, peer)
 	}
 }
-
-// overriddenRoute returns the route that overrideRoute has set for a peer. The caller must hold docs.lock.
-func (j *Joiner) overriddenRoute(peer rt.NodeID) (route rpc.Route, ok bool) {
-	route, ok = j.routeOverrides[peer]
-	return route, ok
-}

@@ -199,8 +199,8 @@ func (c *Cluster) continueDeparture(ctx context.Context, id rt.NodeID) error {
 		return err
 	}
 
-	if c.remover.checkDrained != nil {
-		if err := c.remover.checkDrained(ctx, id); err != nil {
+	if c.config.CheckDrained != nil {
+		if err := c.config.CheckDrained(ctx, id); err != nil {
 			return err
 		}
 	}

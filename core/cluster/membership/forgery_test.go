@@ -262,7 +262,7 @@ func (l *lied) fault(m *machine) string {
 		switch s := is.Progress; {
 		case is.Removed || s.Lost:
 			return fmt.Sprintf("%v is removed or lost", o)
-		case is.Info.Value != o.c.self:
+		case is.Info.Value != o.c.config.Self:
 			return fmt.Sprintf("%v is at %q, called %q", o, is.Info.Value.Addr, is.Info.Value.Name)
 		case s.Generation != 1 || !bytes.Equal(s.Store, o.store) || s.Synced != doc.NewestNumber():
 			return fmt.Sprintf("%v has made progress %+v", o, s)

@@ -65,11 +65,17 @@ type encodedDocument struct {
 }
 
 func encodeDocument(d document) encodedDocument {
-	raw, err := codec.Marshal(d)
-	if err != nil {
-		rt.Break("cluster document cannot be encoded: %v", err)
-	}
+	raw := mustMarshal(d)
 	return encodedDocument{raw, blake3.Sum256(raw)}
+}
+
+// mustMarshal encodes a value whose fields have been validated.
+func mustMarshal(v any) []byte {
+	raw, err := codec.Marshal(v)
+	if err != nil {
+		rt.Break("%v", err)
+	}
+	return raw
 }
 
 // gossiper exchanges the cluster document with the other members. The exchanges also carry clock readings, last-heard
@@ -113,7 +119,7 @@ func (g *gossiper) handleGossip(ctx context.Context, from rt.NodeID, req *gossip
 		Stamp:      g.clock.Reached(),
 		LastHeard:  g.rollback.peerStoreRecordOf(from),
 		Compliance: g.clocks.ComplianceTime(),
-		Version:    g.program.Version,
+		Version:    g.config.Program.Version,
 	}
 	// While the record describes the same incarnation, only its Seq changes, which is no evidence against that
 	// incarnation. The record and its signatures would be most of the response.
@@ -133,7 +139,7 @@ func (g *gossiper) handleGossip(ctx context.Context, from rt.NodeID, req *gossip
 // message carries the whole document instead of only its digest.
 func (g *gossiper) gossipWith(ctx context.Context, peer rt.NodeID, full bool) error {
 	_, cache := g.docs.snapshot()
-	req := &gossipRequest{Digest: cache.digest, Version: g.program.Version}
+	req := &gossipRequest{Digest: cache.digest, Version: g.config.Program.Version}
 	if full {
 		req.Doc = cache.raw
 	}
@@ -162,7 +168,7 @@ func (g *gossiper) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRe
 	}
 
 	_, err = methodGossip.Call(ctx, g.endpoint, peer,
-		&gossipRequest{Digest: cache.digest, Doc: cache.raw, Version: g.program.Version})
+		&gossipRequest{Digest: cache.digest, Doc: cache.raw, Version: g.config.Program.Version})
 	return err
 }
 
@@ -277,7 +283,8 @@ func (g *gossiper) fetchDocument(ctx context.Context, node rt.NodeID) error {
 		return g.docs.awaitCommit(ctx)
 	}
 	_, cache := g.docs.snapshot()
-	return g.sendGossip(ctx, node, &gossipRequest{Digest: cache.digest, Version: g.program.Version, Refused: true})
+	req := &gossipRequest{Digest: cache.digest, Version: g.config.Program.Version, Refused: true}
+	return g.sendGossip(ctx, node, req)
 }
 
 // probeNode reports whether a node responds to a call, even if only with an error, and returns the call's error.

@@ -116,7 +116,7 @@ func TestAnnounceSelf(t *testing.T) {
 	second.label = "renamed"
 	w.boot(second)
 	second.env.SetWallOffset(-time.Hour)
-	second.c.self.Addr = "elsewhere"
+	second.c.config.Self.Addr = "elsewhere"
 	w.must(second, func(ctx context.Context, c *Cluster) error { return c.AnnounceSelf(ctx) })
 	w.within(time.Minute, func() bool { return w.agree(3) })
 	for _, m := range w.machines {
@@ -378,7 +378,7 @@ func TestDamagedDocument(t *testing.T) {
 			Clock:    c.clock,
 			Group:    c.group,
 			Identity: m.id,
-			Self:     c.self,
+			Self:     c.config.Self,
 		})
 		return nil
 	})

@@ -7,7 +7,6 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
@@ -149,11 +148,7 @@ func (f *gossipFilter) newestClaimAboutSelf() hlc.Stamp {
 
 // progressMessage returns the message that a node signs to authenticate its migration progress.
 func progressMessage(s migration.NodeProgress) []byte {
-	raw, err := codec.Marshal(s.SignedFields())
-	if err != nil {
-		rt.Break("progress cannot be encoded: %v", err)
-	}
-	return append([]byte("granary progress\x00"), raw...)
+	return append([]byte("granary progress\x00"), mustMarshal(s.SignedFields())...)
 }
 
 // isProgressSigned reports whether s carries a valid signature of node id.

@@ -65,8 +65,8 @@ func (l *LayoutChanger) maybeGrowToThreeReplicas(doc document) {
 
 // applyIfDataFits applies a version with more replicas, provided that it has capacity for the stored data.
 func (l *LayoutChanger) applyIfDataFits(ctx context.Context, v *layout.Version) error {
-	if l.checkGrowth != nil {
-		if err := l.checkGrowth(ctx, v); err != nil {
+	if l.config.CheckDataFits != nil {
+		if err := l.config.CheckDataFits(ctx, v); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
 	}

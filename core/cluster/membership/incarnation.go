@@ -26,10 +26,7 @@ type RollbackDetector struct {
 	guardOf      func(*derivedState) migration.Guard
 	persistClock func(context.Context) error // see Clocks.persistComplianceClock
 
-	current    func() StoreIncarnation // this node's incarnation; nil disables detection
-	base       uint64                  // see Config.BaseSeq
-	inDocument bool                    // whether the document listed this store at startup
-	onRollback func(error)
+	inDocument bool      // whether the document listed this store at startup
 	wake       rt.Waiter // signaled when a new incarnation must be persisted
 
 	// Guarded by docs.lock.
@@ -109,10 +106,10 @@ func (d document) witnessesNeeded(self rt.NodeID) int {
 // Heartbeat returns the signed store incarnation to include in this node's pings. It returns the zero value
 // while the store is unverified, so that peers record only states in which the store served requests.
 func (d *RollbackDetector) Heartbeat() (inc StoreIncarnation) {
-	if d.current == nil || !d.StoreVerified() {
+	if d.config.Incarnation == nil || !d.StoreVerified() {
 		return inc
 	}
-	inc = d.current()
+	inc = d.config.Incarnation()
 	d.docs.lock.Lock()
 	last := d.lastReported
 	d.docs.lock.Unlock()
@@ -157,8 +154,8 @@ func (d *RollbackDetector) peerStoreRecordOf(peer rt.NodeID) *peerStoreRecord {
 
 // bootCount returns the number of times a node's store was started, or 0 if unknown.
 func (d *RollbackDetector) bootCount(id rt.NodeID) uint64 {
-	if id == d.env.Self() && d.current != nil {
-		return d.current().Boot
+	if id == d.env.Self() && d.config.Incarnation != nil {
+		return d.config.Incarnation().Boot
 	}
 	if heard := d.peerStoreRecordOf(id); heard != nil {
 		return heard.Boot
@@ -169,11 +166,11 @@ func (d *RollbackDetector) bootCount(id rt.NodeID) uint64 {
 // checkForRollback checks this node's store against a peer's last-heard record of it. The store becomes
 // verified once enough witnesses have shown no evidence of a rollback.
 func (d *RollbackDetector) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerStoreRecord) error {
-	if d.current == nil {
+	if d.config.Incarnation == nil {
 		return nil
 	}
 
-	inc, doc := d.current(), d.docs.current()
+	inc, doc := d.config.Incarnation(), d.docs.current()
 	reason := ""
 	if m != nil {
 		if self := d.env.Self(); !m.isSignedBy(self) || !m.Earlier.isSignedBy(self) {
@@ -181,7 +178,7 @@ func (d *RollbackDetector) checkForRollback(ctx context.Context, peer rt.NodeID,
 				d.docs.describe(peer))
 			return nil
 		}
-		reason = m.rollbackEvidence(inc, d.base)
+		reason = m.rollbackEvidence(inc, d.config.BaseSeq)
 	}
 
 	if d.isStoreReplaced(doc) {
@@ -240,7 +237,7 @@ func (d *RollbackDetector) reportRollback(why error) error {
 	d.docs.lock.Unlock()
 	if first {
 		d.env.Sometimes("a store was set back", true)
-		d.onRollback(why)
+		d.config.OnRollback(why)
 	}
 	return why
 }
@@ -305,7 +302,7 @@ func (d *RollbackDetector) gossipWithPendingWitnesses(startGossip func(peers []r
 func (d *RollbackDetector) pendingWitnesses() []rt.NodeID {
 	d.docs.lock.Lock()
 	defer d.docs.lock.Unlock()
-	if !d.unverified && (d.current == nil || !d.inDocument) {
+	if !d.unverified && (d.config.Incarnation == nil || !d.inDocument) {
 		return nil
 	}
 	return slices.DeleteFunc(d.docs.doc.rollbackWitnesses(d.env.Self()),

@@ -160,7 +160,7 @@ func (i *Inviter) issueJoinToken(ctx context.Context, record issuedToken) (JoinT
 
 	i.expireTokens(ctx)
 	t := JoinToken{
-		Addr:       i.self.Addr,
+		Addr:       i.config.Self.Addr,
 		Node:       i.env.Self(),
 		Secret:     i.env.Secret(ed25519.SeedSize),
 		JoinerAddr: record.joinerAddr,

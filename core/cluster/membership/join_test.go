@@ -192,7 +192,7 @@ func TestJoinRequestSizeLimit(t *testing.T) {
 	if first.c.inviter.permitCall(nodeIDFromSeed(token.Secret), methodJoin.Name(), joinBytesMax+1) {
 		t.Error("a token may reserve any memory")
 	}
-	m.c.self = MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
+	m.c.config.Self = MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
 	join := func(ctx context.Context, c *Cluster) error {
 		return c.Joiner().JoinWith(ctx, token, layout.Role{
 			Zone: layout.ZoneName(name),
@@ -307,7 +307,7 @@ func (tc *testCluster) visitor(m *machine, as rpc.Identity,
 		tc.t.Fatal(err)
 	}
 	host, done := tc.machines[0], false
-	addr := host.c.self.Addr
+	addr := host.c.config.Self.Addr
 	env.Go("visit", func() {
 		cfg := rpc.DefaultConfig()
 		cfg.Feature = uint32(LevelMax)
@@ -399,7 +399,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 		}
 		// At the same moment the node announces another name, by a clock that is ahead.
 		gone.env.SetWallOffset(30 * time.Second)
-		gone.c.self.Name = "new name"
+		gone.c.config.Self.Name = "new name"
 		errs := w.all([]*machine{gone, w.machines[1]}, func(ctx context.Context, c *Cluster) error {
 			if c == gone.c {
 				return c.AnnounceSelf(ctx)

@@ -51,7 +51,7 @@ func (j *Joiner) bootstrap(ctx context.Context, params layout.Params, role layou
 		if len(doc.ID) > 0 {
 			return doc, ErrInCluster
 		}
-		if err := j.self.Validate(); err != nil {
+		if err := j.config.Self.Validate(); err != nil {
 			return doc, err
 		}
 		if err := params.Validate(); err != nil {
@@ -63,9 +63,9 @@ func (j *Joiner) bootstrap(ctx context.Context, params layout.Params, role layou
 		return document{
 			ID:      j.env.Secret(16),
 			Founder: self,
-			Level:   j.program.Level,
+			Level:   j.config.Program.Level,
 			Origin:  origin,
-			Members: memberDelta(self, stamp, j.self, migration.NodeProgress{Generation: 1, Store: j.storeID}),
+			Members: memberDelta(self, stamp, j.config.Self, migration.NodeProgress{Generation: 1, Store: j.storeID}),
 			Staged:  layout.StagedChanges{}.WithParams(stamp, params).WithRole(stamp, role),
 		}, nil
 	})
@@ -99,7 +99,7 @@ func (j *Joiner) JoinWith(ctx context.Context, t JoinToken, role layout.Role) er
 	role.Node = self
 	req := &joinRequest{
 		Node:   self,
-		Member: j.self,
+		Member: j.config.Self,
 		Role:   role,
 		Store:  j.storeID,
 		Proof:  j.signMessage(joinProofMessage(nodeIDFromSeed(t.Secret), self)),

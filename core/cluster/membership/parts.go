@@ -17,39 +17,33 @@ import (
 // localNode holds what all parts of a Cluster share: the node's identity, its dependencies and its copy of the cluster
 // document. Its fields need no lock, because only Open and Start assign them.
 type localNode struct {
+	config    Config
 	env       rt.Env
 	store     kv.Store
 	uncounted kv.Store // see Config.UncountedStore
 	clock     *hlc.Clock
 	group     *rt.Group
-	identity  rpc.Identity
-	self      MemberInfo
-	services  Services
 	storeID   []byte
-	program   BuildInfo
 	endpoint  *rpc.Endpoint // nil before Start
 	docs      *documentReplica
 }
 
 func newLocalNode(c Config) *localNode {
 	return &localNode{
+		config:    c,
 		env:       c.Env,
 		store:     c.Store,
 		uncounted: cmp.Or(c.UncountedStore, c.Store),
 		clock:     c.Clock,
 		group:     c.Group,
-		identity:  c.Identity,
-		self:      c.Self,
-		services:  c.Services,
 		storeID:   c.StoreID,
-		program:   c.Program,
 		docs:      &documentReplica{writeMu: rt.NewMutex(c.Env), lock: c.Env.NewLock()},
 	}
 }
 
 // signMessage signs message with this node's private key.
 func (n *localNode) signMessage(message []byte) []byte {
-	return ed25519.Sign(ed25519.NewKeyFromSeed(n.identity.Seed[:]), message)
+	return ed25519.Sign(ed25519.NewKeyFromSeed(n.config.Identity.Seed[:]), message)
 }
 
 // isReachable reports whether id is this node or is connected to it.
@@ -109,9 +103,6 @@ func newCluster(config Config) *Cluster {
 		localNode:    c.localNode,
 		guardOf:      c.guardOf,
 		persistClock: c.clocks.persistComplianceClock,
-		current:      config.Incarnation,
-		base:         config.BaseSeq,
-		onRollback:   config.OnRollback,
 		wake:         env.NewWaiter(),
 		compared:     map[rt.NodeID]bool{},
 		checked:      map[rt.NodeID]uint64{},
@@ -132,17 +123,16 @@ func newCluster(config Config) *Cluster {
 		localNode:      c.localNode,
 		gossip:         c.gossip,
 		updateDocument: c.updateDocument,
-		checkGrowth:    config.CheckDataFits,
 		applyMu:        rt.NewMutex(env),
 	}
 	c.writeFence = &writeFenceRecovery{localNode: c.localNode, layouts: c.layouts, guardOf: c.guardOf}
 
-	c.addMemberParts(config)
+	c.addMemberParts()
 	return c
 }
 
 // addMemberParts creates the parts that verify, remove, admit and upgrade members.
-func (c *Cluster) addMemberParts(config Config) {
+func (c *Cluster) addMemberParts() {
 	c.consents = &removalConsents{
 		localNode: c.localNode,
 		gossip:    c.gossip,
@@ -165,7 +155,6 @@ func (c *Cluster) addMemberParts(config Config) {
 		consents:       c.consents,
 		updateDocument: c.updateDocument,
 		reassign:       c.layouts.reassignRemovedNodes,
-		checkDrained:   config.CheckDrained,
 		inProgress:     map[rt.NodeID]bool{},
 		notified:       map[rt.NodeID]bool{},
 	}
@@ -191,7 +180,6 @@ func (c *Cluster) addMemberParts(config Config) {
 		gossip:         c.gossip,
 		updateDocument: c.updateDocument,
 		isGossipPeer:   c.joiner.isGossipPeer,
-		recordLevel:    config.RecordLevel,
 		lock:           c.env.NewLock(),
 		versions:       map[rt.NodeID]string{},
 	}

@@ -43,8 +43,8 @@ func TestDocumentWithUnknownField(t *testing.T) {
 			Clock:    c.clock,
 			Group:    c.group,
 			Identity: m.id,
-			Self:     c.self,
-			Program:  c.program,
+			Self:     c.config.Self,
+			Program:  c.config.Program,
 		})
 		if !errors.Is(err, want) {
 			t.Errorf("start: %v, want %v", err, want)

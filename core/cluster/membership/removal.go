@@ -7,10 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/zeebo/blake3"
-
 	"granary/core/layout"
-	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 )
@@ -27,8 +24,7 @@ type Remover struct {
 	gossip         *gossiper
 	consents       *removalConsents
 	updateDocument updateFunc
-	reassign       func(context.Context) (uint64, error)  // see LayoutChanger.reassignRemovedNodes
-	checkDrained   func(context.Context, rt.NodeID) error // see Config.CheckDrained
+	reassign       func(context.Context) (uint64, error) // see LayoutChanger.reassignRemovedNodes
 
 	// inProgress holds the removed members that are being notified, and notified holds the ones that need no
 	// further notice. Both are guarded by docs.lock.
@@ -183,10 +179,8 @@ func (rm *Remover) disconnectRemoved() {
 func (rm *Remover) notifyRemoved(ctx context.Context, cluster []byte, id rt.NodeID) {
 	ctx, cancel := rm.env.WithTimeout(ctx, notifyRemovedTimeout)
 	defer cancel()
-	raw, err := codec.Marshal(document{ID: cluster, Members: memberMap{}.JoinKey(id, memberEntry{Removed: true})})
-	if err == nil {
-		_, err = methodGossip.Call(ctx, rm.endpoint, id, &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
-	}
+	notice := encodeDocument(document{ID: cluster, Members: memberMap{}.JoinKey(id, memberEntry{Removed: true})})
+	_, err := methodGossip.Call(ctx, rm.endpoint, id, &gossipRequest{Digest: notice.digest, Doc: notice.raw})
 	if err != nil {
 		rm.env.Debug("a removed node could not be notified", "node", id.Short(), "err", err)
 	}

@@ -31,7 +31,7 @@ func TestStoreRebuiltDuringMigration(t *testing.T) {
 		m := w.machines[1]
 		w.restore(m, m.image)
 		w.must(m, func(ctx context.Context, c *Cluster) error {
-			c.program.Level = LevelMax
+			c.config.Program.Level = LevelMax
 			return c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
 				return document{Level: LevelMax}, nil
 			})

@@ -87,7 +87,7 @@ func (d *sharedKeyDetector) isKeyShared(id rt.NodeID) bool {
 // and have been offline until now.
 func (d *RollbackDetector) rollbackError(reason string, peer rt.NodeID, record *peerStoreRecord) error {
 	err := fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, d.docs.describe(peer))
-	hasLaterStart := record != nil && record.Boot > d.current().Boot
+	hasLaterStart := record != nil && record.Boot > d.config.Incarnation().Boot
 	isReplaced := !bytes.Equal(d.docs.current().progressOf(d.env.Self()).Store, d.storeID)
 	if d.StoreVerified() && (hasLaterStart || isReplaced) {
 		return fmt.Errorf("%w; this node was already in service, so a second machine is probably running with its "+

@@ -49,11 +49,7 @@ var (
 
 // String encodes the token as a single word for use on a command line.
 func (t JoinToken) String() string {
-	raw, err := codec.Marshal(t)
-	if err != nil {
-		rt.Break("join token for %q: %v", t.Addr, err)
-	}
-	return tokenPrefix + base64.RawURLEncoding.EncodeToString(raw)
+	return tokenPrefix + base64.RawURLEncoding.EncodeToString(mustMarshal(t))
 }
 
 // ParseToken parses a token encoded by JoinToken.String.

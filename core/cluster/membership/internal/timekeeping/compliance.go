@@ -31,14 +31,14 @@ type complianceClock struct {
 	stored time.Duration // last persisted reading
 }
 
-// load restores the state written by Put. The caller merges reached into the HLC, so that
+// Load restores the state written by Put. The caller merges reached into the HLC, so that
 // restarting all nodes does not set back clocks that were once far ahead.
-func (c *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stamp) {
+func (k *Keeper) Load(r kv.Reader) (reached hlc.Stamp) {
 	if raw := r.Get(keyCompliance); len(raw) == 16 {
-		c.stored = time.Duration(binary.BigEndian.Uint64(raw))
+		k.compliance.stored = time.Duration(binary.BigEndian.Uint64(raw))
 		reached = hlc.Stamp(binary.BigEndian.Uint64(raw[8:]))
 	}
-	c.offset = rt.AddDurations(c.stored, -now)
+	k.compliance.offset = rt.AddDurations(k.compliance.stored, -k.Env.Now())
 	return reached
 }
 
@@ -46,9 +46,9 @@ func (c *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stam
 // ignores wall clock changes and times object lock retention. After a restart the clock resumes from its last
 // persisted reading, and catches up once a majority of the members reports a later one.
 func (k *Keeper) ComplianceTime() time.Duration {
-	now := k.env.Now()
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	now := k.Env.Now()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
 	return rt.AddDurations(now, k.compliance.offset)
 }
 
@@ -68,10 +68,10 @@ const (
 // node's own. A jump in one machine's monotonic clock therefore cannot end a retention period early. It
 // returns zero while too few readings are available.
 func (k *Keeper) RetentionTime() time.Duration {
-	now := k.env.Now()
-	k.lock.Lock()
-	defer k.lock.Unlock()
-	voters := k.voters().Nodes
+	now := k.Env.Now()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
+	voters := k.Voters().Nodes
 	fresh := k.retentionReadings(voters, now, time.Time{})
 	var readings []time.Duration
 	for _, r := range fresh {
@@ -91,12 +91,12 @@ func (k *Keeper) RetentionTime() time.Duration {
 // Errors: ErrClocks while too few clock readings are available, or while they disagree by more than
 // hlc.SkewMax, or show a date that this node has not accepted.
 func (k *Keeper) RetentionEnd(date time.Time) (time.Duration, error) {
-	now := k.env.Now()
-	wall := k.env.Wall()
-	accepted := k.clock.Wall().Time()
-	k.lock.Lock()
-	defer k.lock.Unlock()
-	voters := k.voters().Nodes
+	now := k.Env.Now()
+	wall := k.Env.Wall()
+	accepted := k.Clock.Wall().Time()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
+	voters := k.Voters().Nodes
 	fresh := k.retentionReadings(voters, now, wall)
 	var dates []time.Time // wall clocks at local monotonic time zero
 	latest := k.compliance.offset
@@ -138,11 +138,11 @@ func highestAdoptableReading(voters int, fresh []clockReading) time.Duration {
 }
 
 // retentionReadings returns the fresh clock readings of the voters, including this node's. The
-// caller must hold k.lock.
+// caller must hold k.Lock.
 func (k *Keeper) retentionReadings(voters []rt.NodeID, now time.Duration, wall time.Time) (fresh []clockReading) {
 	for _, id := range voters {
 		r, ok := k.clocks.readings[id]
-		if id == k.env.Self() {
+		if id == k.Env.Self() {
 			r, ok = clockReading{at: now, wallAtZero: wall.Add(-now), compliance: k.compliance.offset}, true
 		}
 		if ok && now-r.at <= RetentionReadingMaxAge {
@@ -164,11 +164,11 @@ func majorityReading[T cmp.Ordered](nodes int, readings []T) (reading T, ok bool
 }
 
 // advanceComplianceClock advances the compliance clock, which measures the cluster's running time for object
-// lock retention, to the reading that a majority of the voters has reached. The caller must hold k.lock.
+// lock retention, to the reading that a majority of the voters has reached. The caller must hold k.Lock.
 func (k *Keeper) advanceComplianceClock(voters []rt.NodeID) {
 	var readings []time.Duration
 	for _, id := range voters {
-		if id == k.env.Self() {
+		if id == k.Env.Self() {
 			readings = append(readings, k.compliance.offset)
 		} else if r, ok := k.clocks.readings[id]; ok {
 			readings = append(readings, r.compliance)
@@ -182,8 +182,8 @@ func (k *Keeper) advanceComplianceClock(voters []rt.NodeID) {
 // IsStoreDue reports whether the persisted reading of the compliance clock is out of date.
 func (k *Keeper) IsStoreDue() bool {
 	now := k.ComplianceTime()
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
 	return now >= rt.AddDurations(k.compliance.stored, StoreInterval)
 }
 
@@ -192,14 +192,11 @@ func (k *Keeper) IsStoreDue() bool {
 func (k *Keeper) Put(w kv.Writer) {
 	now := k.ComplianceTime()
 	raw := binary.BigEndian.AppendUint64(nil, uint64(now))
-	w.Put(keyCompliance, binary.BigEndian.AppendUint64(raw, uint64(k.clock.Reached())))
-	dates, _ := k.clock.Dates()
+	w.Put(keyCompliance, binary.BigEndian.AppendUint64(raw, uint64(k.Clock.Reached())))
+	dates, _ := k.Clock.Dates()
 	PutDates(w, dates)
 
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
 	k.compliance.stored = now
 }
-
-// Load restores the compliance clock, and returns the HLC timestamp that had been reached when it was stored.
-func (k *Keeper) Load(r kv.Reader) (reached hlc.Stamp) { return k.compliance.load(r, k.env.Now()) }

@@ -30,30 +30,14 @@ type Config struct {
 
 // Keeper holds one node's readings of its peers' clocks, and its compliance clock. It is safe for concurrent use.
 type Keeper struct {
-	env      rt.Env
-	clock    *hlc.Clock
-	voters   func() layout.QuorumSet
-	sources  func() []rt.NodeID
-	isMember func(rt.NodeID) bool
-	isAlone  func() bool
-
-	lock       rt.Locker // guards the fields below
+	Config     // its Lock guards the fields below
 	clocks     peerClocks
 	compliance complianceClock
 }
 
 // New returns a Keeper that adjusts c.Clock. Call Load before any other method.
 func New(c Config) *Keeper {
-	return &Keeper{
-		env:      c.Env,
-		clock:    c.Clock,
-		voters:   c.Voters,
-		sources:  c.Sources,
-		isMember: c.IsMember,
-		isAlone:  c.IsAlone,
-		lock:     c.Lock,
-		clocks:   peerClocks{readings: map[rt.NodeID]clockReading{}},
-	}
+	return &Keeper{Config: c, clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}}
 }
 
 // HasReadings reports whether any peer's clocks are known. The caller must hold Config.Lock.
@@ -69,9 +53,9 @@ type Reading struct {
 
 // Record stores a peer's reading, and forgets those of nodes that are no longer members. Call Adjust afterwards.
 func (k *Keeper) Record(peer rt.NodeID, r Reading) {
-	now := k.env.Now()
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	now := k.Env.Now()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
 	k.clocks.readings[peer] = clockReading{
 		at:         now,
 		delay:      r.RoundTrip / 2,
@@ -80,7 +64,7 @@ func (k *Keeper) Record(peer rt.NodeID, r Reading) {
 		compliance: rt.AddDurations(r.Compliance, -now),
 	}
 	for id := range k.clocks.readings { //det:ok the keys are deleted, in any order
-		if !k.isMember(id) {
+		if !k.IsMember(id) {
 			delete(k.clocks.readings, id)
 		}
 	}
@@ -124,40 +108,40 @@ type clockReading struct {
 // more than hlc.SkewMax in the same direction, the node corrects its wall clock reading before it issues
 // timestamps.
 func (k *Keeper) Adjust() {
-	own := k.clock.Reached()
-	now, self := k.env.Now(), k.env.Self()
-	origin := k.env.Wall().Add(-now)
+	own := k.Clock.Reached()
+	now, self := k.Env.Now(), k.Env.Self()
+	origin := k.Env.Wall().Add(-now)
 
-	k.lock.Lock()
-	voters := k.voters()
+	k.Lock.Lock()
+	voters := k.Voters()
 	offset, correction := k.clocks.compareClocks(voters.Nodes, self, now, origin)
 	k.clocks.offset, k.clocks.corrected = offset, origin.Add(correction)
-	result := hlc.Comparison{Alone: k.isAlone()}
+	result := hlc.Comparison{Alone: k.IsAlone()}
 	if correction.Abs() > hlc.SkewMax {
 		result.Corrected = k.clocks.corrected
 	}
 	if k.clocks.hasAgreement(voters, self, now) {
 		result.Agreed = k.clocks.corrected
 	}
-	k.clock.SetComparison(result)
+	k.Clock.SetComparison(result)
 	var reached hlc.Stamp
-	for _, nodes := range [][]rt.NodeID{voters.Nodes, k.sources()} {
+	for _, nodes := range [][]rt.NodeID{voters.Nodes, k.Sources()} {
 		reached = max(reached, k.clocks.majorityStamp(nodes, self, own))
 		k.advanceComplianceClock(nodes)
 	}
 	warn := max(offset, -offset) > ClockWarn
 	changed := warn != k.clocks.warned
 	k.clocks.warned = warn
-	k.lock.Unlock()
+	k.Lock.Unlock()
 
-	k.clock.Merge(reached)
-	k.env.Gauge("clock_offset_seconds", offset.Seconds())
+	k.Clock.Merge(reached)
+	k.Env.Gauge("clock_offset_seconds", offset.Seconds())
 	switch {
 	case changed && warn:
-		k.env.Warn("this node's clock differs from its peers': synchronize it, for example with NTP", "offset", offset,
+		k.Env.Warn("this node's clock differs from its peers': synchronize it, for example with NTP", "offset", offset,
 			"tolerated", hlc.SkewMax)
 	case changed:
-		k.env.Info("this node's clock agrees with its peers' again", "offset", offset)
+		k.Env.Info("this node's clock agrees with its peers' again", "offset", offset)
 	}
 }
 
@@ -235,14 +219,14 @@ func (p *peerClocks) hasAgreement(voters layout.QuorumSet, self rt.NodeID, now t
 // Offset returns how far this node's wall clock is ahead of the median of the members' clocks, negative
 // if it is behind. It is zero before the first comparison.
 func (k *Keeper) Offset() time.Duration {
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
 	return k.clocks.offset
 }
 
 // HasWarned reports whether the latest message that Adjust has logged is its warning.
 func (k *Keeper) HasWarned() bool {
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	k.Lock.Lock()
+	defer k.Lock.Unlock()
 	return k.clocks.warned
 }
