@@ -62,16 +62,12 @@ func (e *Error) Error() string {
 		fmt.Fprintf(&b, ": %d of %d replicas needed, %d answered", e.Need, e.Of, e.Got)
 	}
 
-	for i, c := range e.Causes {
-		sep := "; "
-		if i == 0 {
-			sep = " ("
-		}
-		fmt.Fprintf(&b, "%s%s: %v", sep, c.Node, c.Err)
+	var causes []string
+	for _, c := range e.Causes {
+		causes = append(causes, fmt.Sprintf("%s: %v", c.Node, c.Err))
 	}
-
-	if len(e.Causes) > 0 {
-		b.WriteByte(')')
+	if len(causes) > 0 {
+		fmt.Fprintf(&b, " (%s)", strings.Join(causes, "; "))
 	}
 	if e.Unknown {
 		b.WriteString("; the write may have happened, or may still happen")

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -363,16 +364,12 @@ func (t *Tally) QuorumError(subject string, describe func(rt.NodeID) string, ear
 
 // causeOf returns the reason why a node's answer does not count in set i, or nil if it counts.
 func (t *Tally) causeOf(i int, node rt.NodeID) error {
-	a, ok := t.answerOf(node)
+	a, _ := t.answerOf(node) // without an answer, the vote is Failed
 	switch {
-	case !ok:
-		return ErrSilent
-	case a.Vote == TooOld && a.Err == nil:
-		return ErrTooOld
-	case a.Vote < Stored && a.Err == nil:
-		return ErrSilent
+	case a.Vote == TooOld:
+		return cmp.Or(a.Err, ErrTooOld)
 	case a.Vote < Stored:
-		return a.Err
+		return cmp.Or(a.Err, ErrSilent)
 	case t.voted && i == t.readSet && a.Vote == Superseded:
 		return errSuperseded
 	case t.voted && i == t.readSet && a.Vote == Stored:

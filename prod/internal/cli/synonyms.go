@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/alecthomas/kong"
 )
@@ -95,8 +96,5 @@ func commandPath(n *kong.Node) string {
 	if n.Parent == nil {
 		return ""
 	}
-	if n.Parent.Parent == nil {
-		return n.Name
-	}
-	return commandPath(n.Parent) + " " + n.Name
+	return strings.TrimSpace(commandPath(n.Parent) + " " + n.Name)
 }

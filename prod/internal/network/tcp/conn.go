@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"sync"
@@ -59,11 +60,7 @@ func (c *peerConn) writeCorked(p []byte) (int, error) {
 	}
 	c.raw.cork()
 	n, err := c.tls.Write(p)
-	flushErr := c.raw.flush()
-	if err == nil {
-		err = flushErr
-	}
-	return n, err
+	return n, cmp.Or(err, c.raw.flush())
 }
 
 // closeTimeout limits the time spent sending the TLS close alert.
