@@ -62,7 +62,7 @@ func (s *Store) asPendingBlock(h Hash, owner Owner, view migration.View, called 
 
 	// A replica that was not called may get a forwarded copy, but that never counts (invariant 13).
 	left := slices.DeleteFunc(slices.Clone(called), tally.Answered)
-	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.endpoint.Estimate(n).IsFar() })
+	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.Endpoint.Estimate(n).IsFar() })
 	return PendingBlock{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
 }
 
@@ -83,18 +83,18 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 	// since this replica has not merged the row.
 	near := make([]rt.NodeID, len(pending))
 	for i, p := range pending {
-		at := slices.IndexFunc(p.Holders, s.topology.SameZone)
+		at := slices.IndexFunc(p.Holders, s.Topology.SameZone)
 		if at < 0 || len(p.Holders) > holdersMax {
 			return table.ErrPrecondition
 		}
 		near[i] = p.Holders[at]
 	}
 
-	group := rt.NewGroup(s.env, ctx)
+	group := rt.NewGroup(s.Env, ctx)
 	defer group.Cancel()
 	for i, p := range pending {
 		group.Go("wait for a block", func(ctx context.Context) error {
-			_, err := methodAwaitDurable.Call(ctx, s.endpoint, near[i],
+			_, err := methodAwaitDurable.Call(ctx, s.Endpoint, near[i],
 				&awaitDurableRequest{Hash: p.Hash, Owner: p.Owner, Plan: p.Plan})
 			if err != nil {
 				group.Cancel() // one failure decides the outcome

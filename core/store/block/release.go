@@ -52,7 +52,7 @@ type RefID struct {
 // Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been released.
 // Cost: 1 round trip per ReleaseBatchMax references.
 func (s *Store) DeleteReferences(ctx context.Context, refs []RefID) error {
-	for batch := range slices.Chunk(refs, s.env.BatchLimit("block: releases per message", ReleaseBatchMax)) {
+	for batch := range slices.Chunk(refs, s.Env.BatchLimit("block: releases per message", ReleaseBatchMax)) {
 		if err := s.releaseBatch(ctx, batch); err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (s *Store) releaseBatch(ctx context.Context, refs []RefID) error {
 	for i, r := range refs {
 		page[i] = r.Hash
 	}
-	now, err := s.clock.Now(ctx)
+	now, err := s.Clock.Now(ctx)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (s *Store) releaseBatch(ctx context.Context, refs []RefID) error {
 		for _, at := range to.Indexes {
 			req.Hashes, req.Owners = append(req.Hashes, page[at][:]), append(req.Owners, refs[at].Owner)
 		}
-		_, err := methodRelease.Call(ctx, s.endpoint, to.Node, req)
+		_, err := methodRelease.Call(ctx, s.Endpoint, to.Node, req)
 		return err
 	})
 }
@@ -84,7 +84,7 @@ func (s *Store) releaseBatch(ctx context.Context, refs []RefID) error {
 // layout and retries. If a quorum needs a congested replica, the batch is divided into several messages.
 func (s *Store) UpdateReferences(ctx context.Context, page []Hash, call func(context.Context,
 	transfer.ReplicaBatch) error) error {
-	pacer := s.tables.Throttle().PacerFor(len(page), func(i int) []byte { return page[i][:] })
+	pacer := s.Tables.Throttle().PacerFor(len(page), func(i int) []byte { return page[i][:] })
 	for from, to := range pacer.Batches(len(page)) {
 		err := s.updateReferenceBatch(ctx, page[from:to], func(ctx context.Context, b transfer.ReplicaBatch) error {
 			b.Indexes = slices.Clone(b.Indexes)
@@ -101,7 +101,7 @@ func (s *Store) UpdateReferences(ctx context.Context, page []Hash, call func(con
 }
 
 // Pacer returns a Pacer for background work on the metadata of many blocks.
-func (s *Store) Pacer() replica.Pacer { return s.tables.Store.Pacer() }
+func (s *Store) Pacer() replica.Pacer { return s.Tables.Store.Pacer() }
 
 // updateReferenceBatch is UpdateReferences for the blocks of one message.
 func (s *Store) updateReferenceBatch(ctx context.Context, page []Hash,
@@ -119,10 +119,10 @@ func (s *Store) updateReferenceBatch(ctx context.Context, page []Hash,
 		// Repeating the change is harmless, because it is idempotent. It is repeated only if the plan has really
 		// changed, so the loop ends.
 		fails, err := s.updateReferencesOnce(ctx, page, batches, views, call)
-		if err == nil || !quorum.RefreshLayout(ctx, s.topology, fails, replanned) {
+		if err == nil || !quorum.RefreshLayout(ctx, s.Topology, fails, replanned) {
 			return err
 		}
-		s.env.Sometimes("references marked again with a newer layout", true)
+		s.Env.Sometimes("references marked again with a newer layout", true)
 	}
 }
 
@@ -137,7 +137,7 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 	for i, a := range batches {
 		nodes[i] = a.Node
 	}
-	round := quorum.StartRound(s.quorum, nodes, 0, markTimeout,
+	round := quorum.StartRound(s.Quorum, nodes, 0, markTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 			return struct{}{}, call(ctx, batches[slices.Index(nodes, to)])
 		})
@@ -159,7 +159,7 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 			round.Close()
 			return tally.Failures(), s.quorumError(page[i], tally, round.Err())
 		}
-		if !tally.AssertReadable(s.env) {
+		if !tally.AssertReadable(s.Env) {
 			round.Close()
 			return nil, rt.ErrAssertion
 		}
@@ -199,13 +199,13 @@ var methodMarkCoded = rpc.NewMethod[markCodedRequest, markCodedResponse]("block.
 // migration.ErrSyncing if a replica has not received the references yet.
 // Cost: 1 round trip per 256 hashes.
 func (s *Store) MarkCoded(ctx context.Context, owner Owner, hashes []Hash) error {
-	for page := range slices.Chunk(hashes, s.env.BatchLimit("block: coded marks per message", ReleaseBatchMax)) {
+	for page := range slices.Chunk(hashes, s.Env.BatchLimit("block: coded marks per message", ReleaseBatchMax)) {
 		err := s.UpdateReferences(ctx, page, func(ctx context.Context, to transfer.ReplicaBatch) error {
 			req := &markCodedRequest{Owner: owner, Plan: to.Plan}
 			for _, at := range to.Indexes {
 				req.Hashes = append(req.Hashes, page[at][:])
 			}
-			_, err := methodMarkCoded.Call(ctx, s.endpoint, to.Node, req)
+			_, err := methodMarkCoded.Call(ctx, s.Endpoint, to.Node, req)
 			return err
 		})
 		if err != nil {
@@ -227,7 +227,7 @@ func (s *Store) handleMarkCoded(ctx context.Context, _ rt.NodeID, req *markCoded
 func (s *Store) GroupByReplica(page []Hash) (all []transfer.ReplicaBatch, views []migration.View, err error) {
 	at := map[rt.NodeID]int{}
 	for i, h := range page {
-		view, err := s.topology.View(layout.PrefixOf(h[:]))
+		view, err := s.Topology.View(layout.PrefixOf(h[:]))
 		if err != nil {
 			return nil, nil, err
 		}

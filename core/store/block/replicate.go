@@ -27,23 +27,23 @@ type replicatedWrite struct {
 
 // writeToReplicas sends a copy or a bare reference to all replicas, and returns once it is durable in every live set.
 func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
-	view := func() (migration.View, error) { return s.topology.View(layout.PrefixOf(c.Hash[:])) }
+	view := func() (migration.View, error) { return s.Topology.View(layout.PrefixOf(c.Hash[:])) }
 	attempt := func(v migration.View) ([]quorum.ReplicaFailure, error) {
 		failures, err := s.writeToReplicasOnce(ctx, c, v, s.planCopies(v, c.affinity))
 
 		// In a rolling restart, a long transfer can find two replicas down that were never down together.
 		if err != nil && ctx.Err() == nil && c.Buffer != nil && len(s.Links.ReconnectedAmong(failures)) > 0 {
-			s.env.Sometimes("a block was sent again to a replica that had restarted", true)
+			s.Env.Sometimes("a block was sent again to a replica that had restarted", true)
 			return s.writeToReplicasOnce(ctx, c, v, s.planCopies(v, c.affinity))
 		}
 		return failures, err
 	}
-	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, attempt)
+	return quorum.RetryOnOldLayout(ctx, s.Env, s.Topology, view, attempt)
 }
 
 // planCopies plans a write without fragments from the current state of the links. affinity may be nil.
 func (s *Store) planCopies(view migration.View, affinity *transfer.ZoneAffinity) writePlan {
-	links := writeLinks{replicas: s.topology.Nearest(view.Targets())}
+	links := writeLinks{replicas: s.Topology.Nearest(view.Targets())}
 	if affinity != nil {
 		links.classes = s.Links.Classify(links.replicas)
 		if candidates := forwarderCandidates(view, links); candidates != nil {
@@ -81,7 +81,7 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, vie
 	err := a.gather(ctx)
 	if a.isAcked() {
 		a.fanout.Finish()
-		if !a.countsFragments() && !a.tally.AssertReadable(s.env) {
+		if !a.countsFragments() && !a.tally.AssertReadable(s.Env) {
 			return nil, rt.ErrAssertion
 		}
 		return nil, nil
@@ -90,7 +90,7 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, vie
 	a.fanout.Cancel()
 	if c.HasFallback {
 		// The caller will send copies, so this does not count as a failed quorum in the metrics.
-		return a.tally.Failures(), a.tally.QuorumError(c.Hash.String(), s.topology.Describe, false)
+		return a.tally.Failures(), a.tally.QuorumError(c.Hash.String(), s.Topology.Describe, false)
 	}
 
 	// The error lists the causes of only one replica set, but the caller must learn of any that needs the content.
@@ -214,8 +214,8 @@ func (a *writeAttempt) notifyPending() {
 // waiting. The outcome is never reported as unknown, because no object uses an unacknowledged block and a
 // release can be repeated.
 func (s *Store) quorumError(h Hash, tally *quorum.Tally, localErr error) error {
-	s.quorum.CountFailure("write")
-	e := tally.QuorumError(fmt.Sprintf("block %v", h), s.topology.Describe, false)
+	s.Quorum.CountFailure("write")
+	e := tally.QuorumError(fmt.Sprintf("block %v", h), s.Topology.Describe, false)
 	e.Unknown = false
 	if localErr != nil {
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: localErr})

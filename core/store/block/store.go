@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
@@ -24,17 +23,11 @@ type Config struct {
 
 // Store coordinates the writes of blocks and references with their replicas. It is safe for concurrent use.
 type Store struct {
-	// Local holds the blocks of which this node is a replica.
-	Local *local.Store
+	// Config.Local holds the blocks of which this node is a replica.
+	Config
 	// Transport moves blocks between this node, its clients and other nodes.
 	*transfer.Transport
 
-	env       rt.Env
-	clock     *hlc.Clock
-	topology  transfer.Topology
-	quorum    *quorum.RoundRunner
-	tables    *table.Tables
-	endpoint  *rpc.Endpoint
 	cutting   *local.BufferPool // fragments that this node sends as a coordinator
 	heldCalls *rt.Semaphore     // methodAwaitDurable calls that wait on this node
 }
@@ -45,12 +38,7 @@ const cuttingMax = 16
 // New returns a node's block store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
 	s := &Store{
-		Local:     c.Local,
-		env:       c.Env,
-		clock:     c.Clock,
-		topology:  c.Topology,
-		quorum:    c.Quorum,
-		endpoint:  c.Endpoint,
+		Config:    c,
 		cutting:   c.Local.Memory.NewFragmentPool("cutting", cuttingMax),
 		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax),
 	}
@@ -58,7 +46,6 @@ func New(c Config) *Store {
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)
-	s.tables = c.Tables
 	c.Tables.EnableSpeculativeWrites(s.awaitPending)
 	return s
 }
@@ -96,7 +83,7 @@ func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref, pending func(
 
 	// Some replicas lack the block, or hold a fragment where this reference needs a copy. The new owner must not
 	// depend on a later repair, so write the block in full.
-	s.env.Sometimes("reference needed a body", true)
+	s.Env.Sometimes("reference needed a body", true)
 	buf, err := s.Get(ctx, h, SizeMax)
 	if err != nil {
 		return err
@@ -108,8 +95,8 @@ func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref, pending func(
 // InLocalZone reports whether block h has a replica in this node's zone, so that reading it needs no round
 // trip to another zone.
 func (s *Store) InLocalZone(h Hash) bool {
-	view, err := s.topology.View(layout.PrefixOf(h[:]))
-	return err == nil && slices.ContainsFunc(view.Targets(), s.topology.SameZone)
+	view, err := s.Topology.View(layout.PrefixOf(h[:]))
+	return err == nil && slices.ContainsFunc(view.Targets(), s.Topology.SameZone)
 }
 
 // Get fetches and verifies a block of at most size bytes. It is [transfer.Fetcher.Read] without hints.
@@ -126,13 +113,13 @@ func (s *Store) BuffersUsed() int64 { return s.Local.Memory.InUse() + s.Buffers.
 // ReplicaIndex returns this node's index among the replicas of a block, and the number of replicas. ok is
 // false if this node is not a replica or the partition is migrating.
 func (s *Store) ReplicaIndex(h Hash) (index, replicas int, ok bool) {
-	view, err := s.topology.View(layout.PrefixOf(h[:]))
+	view, err := s.Topology.View(layout.PrefixOf(h[:]))
 	if err != nil || len(view.Live) != 1 {
 		return 0, 0, false
 	}
 	nodes := view.ReadSet().Nodes
 	for i, n := range nodes {
-		if n == s.env.Self() {
+		if n == s.Env.Self() {
 			return i, len(nodes), true
 		}
 	}

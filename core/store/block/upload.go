@@ -142,10 +142,10 @@ func (b *AdmittedBlock) putReference(ctx context.Context, c replicatedWrite) (do
 	s := b.upload.s
 	c.HasFallback = true
 	if err = s.writeToReplicas(ctx, &c); err == nil {
-		s.env.Count("block_deduplicated_bytes_total", float64(len(b.buf.Data)))
+		s.Env.Count("block_deduplicated_bytes_total", float64(len(b.buf.Data)))
 	}
 	done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted)
-	s.env.Sometimes("a duplicate block was sent again", !done)
+	s.Env.Sometimes("a duplicate block was sent again", !done)
 	return done, err
 }
 
@@ -153,7 +153,7 @@ func (b *AdmittedBlock) putReference(ctx context.Context, c replicatedWrite) (do
 // copies must be sent instead; stored is then the block's stored form if that has already been computed.
 func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (stored []byte, done bool, err error) {
 	s := b.upload.s
-	view, err := s.topology.View(layout.PrefixOf(b.hash[:]))
+	view, err := s.Topology.View(layout.PrefixOf(b.hash[:]))
 	if err != nil {
 		return nil, true, err
 	}
@@ -183,18 +183,18 @@ func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (st
 	// There is only one attempt, even if the layout is outdated, because the copies are the retry.
 	c.HasFallback, c.Slot = true, b.slot
 	s.Links.ResizeSlotForFragments(b.slot, view, len(c.Fragments[0]))
-	plan.Targets = s.topology.Nearest(plan.Targets)
+	plan.Targets = s.Topology.Nearest(plan.Targets)
 	if _, err = s.writeToReplicasOnce(ctx, &c, view, plan); err == nil {
-		s.env.Sometimes("a block was stored as fragments", true)
-		s.env.Count("block_coded_writes_total", 1)
+		s.Env.Sometimes("a block was stored as fragments", true)
+		s.Env.Count("block_coded_writes_total", 1)
 	}
 
 	// Copies need fewer replicas, so they may succeed. They cannot help an upload that was cancelled or aborted.
 	done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted)
 	if !done {
-		s.env.Sometimes("a write of fragments fell back to copies", true)
-		s.env.Count("block_coded_fallbacks_total", 1)
-		s.env.Debug("failed to store fragments; sending copies", "block", b.hash, "err", err)
+		s.Env.Sometimes("a write of fragments fell back to copies", true)
+		s.Env.Count("block_coded_fallbacks_total", 1)
+		s.Env.Debug("failed to store fragments; sending copies", "block", b.hash, "err", err)
 	}
 	return nil, done, err
 }

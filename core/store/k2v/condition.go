@@ -70,10 +70,10 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 		return nil, invalidf("value of %v: %d bytes; at most %d in a conditional write", w.Key, n, ConditionalMax)
 	}
 	if c.Request == (crdt.WriteID{}) {
-		c.Request = crdt.WriteID(s.env.Secret(len(c.Request)))
+		c.Request = crdt.WriteID(s.Env.Secret(len(c.Request)))
 	}
 
-	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
+	ctx, cancel := s.Env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	t := &conditionalWrite{Store: s, Write: w, Condition: c}
 	row := replica.RowQuery{
@@ -82,11 +82,11 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 		Sort:  []byte(w.SK),
 		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)},
 	}
-	probe, err := s.rows.items.EncodeRow(row.Sort, itemRow{})
+	probe, err := s.Rows.items.EncodeRow(row.Sort, itemRow{})
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{
+	_, err = s.Tables.WriteIf(ctx, table.ConditionalWrite{
 		Subject:    w.Key.String(),
 		Row:        row,
 		ID:         c.Request,
@@ -99,7 +99,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 		return nil, err
 	}
 
-	s.env.Sometimes("a conditional k2v write was repeated", err != nil)
+	s.Env.Sometimes("a conditional k2v write was repeated", err != nil)
 	item := t.proposed
 	if err != nil {
 		item = t.current
@@ -119,7 +119,7 @@ type conditionalWrite struct {
 // checkCondition evaluates the condition against the fetched item, and returns an error if the write must not
 // proceed.
 func (w *conditionalWrite) checkCondition(f *table.FetchResult) (err error) {
-	if w.current, _, err = table.DecodeRow(f, w.rows.items, []byte(w.SK)); err != nil {
+	if w.current, _, err = table.DecodeRow(f, w.Rows.items, []byte(w.SK)); err != nil {
 		return err
 	}
 	state, seen := w.current.State, w.current.State.Context()
@@ -150,6 +150,6 @@ func (w *conditionalWrite) buildRows(h replica.Head) ([]replica.Row, error) {
 	// The root of the chain of conditional writes is a purge mark, and every replica has seen all writes up
 	// to that mark.
 	w.proposed = itemRow{PK: w.PK, State: state.RaiseFloor(stampToDotTime(h.Root.Stamp)), Last: h}
-	row, err := w.rows.items.EncodeRow([]byte(w.SK), w.proposed)
+	row, err := w.Rows.items.EncodeRow([]byte(w.SK), w.proposed)
 	return []replica.Row{row}, err
 }

@@ -53,20 +53,20 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 	// layout change can cause that in the middle of the scan, so each of its transactions checks again.
 	admit := func(r kv.Reader) error {
 		for _, p := range req.Plans {
-			if err := migration.AdmitRead(s.env, r, p); err != nil {
+			if err := migration.AdmitRead(s.Env, r, p); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 
-	pending, err := s.tables.HasPendingWrite(replica.K2VItem, req.Bucket[:])
+	pending, err := s.Tables.HasPendingWrite(replica.K2VItem, req.Bucket[:])
 	if err != nil {
 		return nil, err
 	}
 
 	// Check the pending proposals first, so that a proposal decided in the meantime is found among the items.
-	err = table.EachProposedRow(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
+	err = table.EachProposedRow(s.Tables, s.Rows.items, func(at replica.Address, row itemRow) {
 		if bucketOf(at.PK) == req.Bucket && row.isLive() {
 			resp.Live = true
 		}
@@ -77,10 +77,10 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 
 	// An emptied bucket can have more deleted items than one request has time to scan. The caller then
 	// continues at resp.Next.
-	budget := s.tables.NewScanBudget()
-	pageRows := 4 * s.tables.ScanLimits().RunRows
+	budget := s.Tables.NewScanBudget()
+	pageRows := 4 * s.Tables.ScanLimits().RunRows
 	scanPage := func(context.Context) (err error) {
-		resp.Next, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], resp.Next, pageRows, admit,
+		resp.Next, err = s.Rows.items.WalkUnder(s.Tables.Store, req.Bucket[:], resp.Next, pageRows, admit,
 			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || statsOfItem(row.State).Entries > 0 })
 		return err
 	}
@@ -126,7 +126,7 @@ func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, lock *table
 		if !mayBeTransient || attempt == emptyAttempts {
 			return next, err
 		}
-		if err := s.env.Sleep(ctx, emptyRetryDelay); err != nil {
+		if err := s.Env.Sleep(ctx, emptyRetryDelay); err != nil {
 			return nil, err
 		}
 	}
@@ -134,7 +134,7 @@ func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, lock *table
 
 func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
 	from []byte) (next []byte, err error) {
-	err = quorum.RetryOnOldLayout(ctx, s.env, s.topology, s.topology.GlobalView,
+	err = quorum.RetryOnOldLayout(ctx, s.Env, s.Topology, s.Topology.GlobalView,
 		func(migration.View) (fails []quorum.ReplicaFailure, err error) {
 			next, fails, err = s.checkEmptyOnce(ctx, b, lock, from)
 			return fails, err
@@ -153,7 +153,7 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *tab
 	var tallies []*quorum.Tally
 	var nodes []rt.NodeID
 	plans := map[rt.NodeID][]migration.Plan{}
-	s.topology.EachView(func(_, _ layout.Prefix, v migration.View) {
+	s.Topology.EachView(func(_, _ layout.Prefix, v migration.View) {
 		set := v.ReadSet().ForReads()
 		tallies = append(tallies, quorum.NewReadTally(set))
 		for _, n := range set.Nodes {
@@ -166,18 +166,18 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *tab
 		}
 	})
 
-	round := quorum.StartRound(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
+	round := quorum.StartRound(s.Quorum, s.Topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
 			// The node must have stored the write lock first. Otherwise it could answer "no items", and then
 			// help to acknowledge a write.
 			if err := lock.Await(ctx, to); err != nil {
 				return nil, err
 			}
-			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to], from})
+			return methodHasItems.Call(ctx, s.Endpoint, to, &hasItemsRequest{b, plans[to], from})
 		})
 	defer round.Close()
 
-	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
+	ctx, cancel := s.Env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
 		// One node suffices, since it may be the only one in this quorum that has an acknowledged write.
@@ -198,9 +198,9 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *tab
 	// Silence is no evidence. Only a read quorum is certain to overlap the quorum of every acknowledged write.
 	for _, t := range tallies {
 		if t.Verdict(false) != quorum.Acked {
-			s.quorum.CountFailure("read")
+			s.Quorum.CountFailure("read")
 			subject := fmt.Sprintf("items of bucket %v", b)
-			return nil, t.Failures(), t.QuorumError(subject, s.topology.Describe, false)
+			return nil, t.Failures(), t.QuorumError(subject, s.Topology.Describe, false)
 		}
 	}
 	return next, nil, nil

@@ -32,7 +32,7 @@ type ExportedPartition struct {
 // Errors: ErrInvalid, *quorum.Error. Cost: 2 round trips, or more for large items.
 func (s *Store) Export(ctx context.Context, b bucket.BucketID, from ExportPosition) (page []ExportedPartition,
 	next ExportPosition, err error) {
-	partitions := s.env.BatchLimit("k2v: partition keys per export page", exportPartitionsMax)
+	partitions := s.Env.BatchLimit("k2v: partition keys per export page", exportPartitionsMax)
 	if from.SK != "" { // this partition key is large, and will probably fill the page
 		partitions = 1
 	}
@@ -51,7 +51,7 @@ func (s *Store) Export(ctx context.Context, b bucket.BucketID, from ExportPositi
 		q := &searches[0]
 		var lost []byte
 		items := table.ListRequest{PK: itemPK(b, q.PK)}
-		if lost, err = table.FindLostRow(ctx, s.tables, s.rows.items, items, []byte(q.Start)); err != nil {
+		if lost, err = table.FindLostRow(ctx, s.Tables, s.Rows.items, items, []byte(q.Start)); err != nil {
 			return nil, next, err
 		}
 		q.End = string(lost)
@@ -86,7 +86,7 @@ func (s *Store) Export(ctx context.Context, b bucket.BucketID, from ExportPositi
 // ignores the counts in the index, because the most current replica may still lack an acknowledged item.
 func (s *Store) planExportPage(ctx context.Context, b bucket.BucketID, from ExportPosition, n int) (searches []Search,
 	nextPK string, err error) {
-	items := s.env.BatchLimit("k2v: items per export page", exportItemsMax)
+	items := s.Env.BatchLimit("k2v: items per export page", exportItemsMax)
 	_, err = s.walkIndex(ctx, b, KeyRange{Start: from.PK, Limit: n}, false, nil,
 		func(sort []byte, _ indexRow) (bool, error) {
 			q := Search{PK: string(sort), KeyRange: KeyRange{Limit: items}, OriginalTimes: true}

@@ -180,7 +180,7 @@ func loadCount(records kv.Reader, pk []byte) (local localCount, intact bool) {
 
 // readCount is loadCount in a transaction of its own.
 func (s *Store) readCount(pk []byte) (local localCount, intact bool, err error) {
-	err = s.store.View(func(r kv.Reader) error {
+	err = s.KV.View(func(r kv.Reader) error {
 		local, intact = loadCount(r, pk)
 		return nil
 	})
@@ -201,7 +201,7 @@ func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, jo
 	records := tx.Records()
 	local, intact := loadCount(records, at.PK)
 	if !intact {
-		_, err := s.rows.rebuildCount(tx, at.PK, "")
+		_, err := s.Rows.rebuildCount(tx, at.PK, "")
 		return err
 	}
 
@@ -227,7 +227,7 @@ func (local *localCount) putDirty(records kv.Writer, pk []byte, now uint64) erro
 // onItemRepair updates the local count after an unreadable item was repaired. The item's previous content is
 // unknown, so all items of the partition key are recounted.
 func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemRow) error {
-	local, err := s.rows.recountItems(&tx.Reader, at.PK)
+	local, err := s.Rows.recountItems(&tx.Reader, at.PK)
 	if err != nil {
 		return err
 	}
@@ -280,8 +280,8 @@ func (t *Tables) rebuildCount(tx *replica.Tx, pk []byte, name string) (localCoun
 
 // repairCount runs rebuildCount in a transaction of its own.
 func (s *Store) repairCount(ctx context.Context, pk []byte, name string) error {
-	return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		_, err := s.rows.rebuildCount(rows(pk), pk, name)
+	return s.Tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		_, err := s.Rows.rebuildCount(rows(pk), pk, name)
 		return err
 	})
 }
@@ -365,9 +365,9 @@ const (
 // runIndexFlusher periodically sends changed counts to the index, until ctx ends.
 func (s *Store) runIndexFlusher(ctx context.Context) error {
 	flusher := indexFlusher{s: s, failuresMax: indexFailuresMax}
-	for s.env.Sleep(ctx, rt.UntilTick(s.env, indexFlushInterval)) == nil {
+	for s.Env.Sleep(ctx, rt.UntilTick(s.Env, indexFlushInterval)) == nil {
 		if err := flusher.flush(ctx); err != nil {
-			s.env.Debug("failed to update the k2v index; will retry", "err", err)
+			s.Env.Debug("failed to update the k2v index; will retry", "err", err)
 		}
 	}
 	return nil
@@ -444,7 +444,7 @@ type dirtyPage struct {
 
 // readDirtyPage reads up to limit dirty counts, starting at the record from.
 func (s *Store) readDirtyPage(from []byte, limit int) (page dirtyPage, err error) {
-	err = s.store.View(func(r kv.Reader) error {
+	err = s.KV.View(func(r kv.Reader) error {
 		var pks [][]byte
 		r.Ascend(from, kv.PrefixEnd(prefixDirty), func(k, _ []byte) bool {
 			if len(pks) == limit || !bytes.HasPrefix(k, page.bucketPrefix) {
@@ -472,7 +472,7 @@ func (s *Store) readDirtyPage(from []byte, limit int) (page dirtyPage, err error
 	return page, err
 }
 
-func (s *Store) countPageSize() int { return s.env.BatchLimit("k2v: counts per flush", indexPageSize) }
+func (s *Store) countPageSize() int { return s.Env.BatchLimit("k2v: counts per flush", indexPageSize) }
 
 func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket.BucketID{})]) }
 
@@ -483,8 +483,8 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		for _, d := range dirty {
 			c := d.local.Count
 			c.At = uint64(stamp)
-			v := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.JoinKey(s.env.Self(), c)}
-			row, err := s.rows.index.EncodeRow([]byte(d.local.PK), v)
+			v := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.JoinKey(s.Env.Self(), c)}
+			row, err := s.Rows.index.EncodeRow([]byte(d.local.PK), v)
 			if err != nil {
 				return nil, err
 			}
@@ -493,7 +493,7 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		return rows, nil
 	}
 
-	_, err := s.tables.WriteOne(ctx, table.Write{
+	_, err := s.Tables.WriteOne(ctx, table.Write{
 		Subject: "k2v index of bucket " + b.String(),
 		PK:      b[:],
 		Items:   []table.WriteItem{{Voted: stamped, Unvoted: true}},
@@ -502,14 +502,14 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		return err
 	}
 
-	return s.store.Update(ctx, func(w kv.Writer) error {
+	return s.KV.Update(ctx, func(w kv.Writer) error {
 		for _, d := range dirty {
 			key := prefixedKey(prefixDirty, d.pk)
 			if raw := w.Get(key); len(raw) != 8 || binary.BigEndian.Uint64(raw) != d.local.Count.At {
 				continue
 			}
 			w.Delete(key)
-			if err := s.rows.deleteCountIfEmpty(w, d.pk); err != nil {
+			if err := s.Rows.deleteCountIfEmpty(w, d.pk); err != nil {
 				return err
 			}
 		}
@@ -547,9 +547,9 @@ type IndexPage struct {
 // Errors: ErrInvalid, *quorum.Error.
 func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r KeyRange) (page IndexPage, err error) {
 	left := AnswerMax
-	next, err := s.walkIndex(ctx, b, r, true, s.tables.NewScanBudget(),
+	next, err := s.walkIndex(ctx, b, r, true, s.Tables.NewScanBudget(),
 		func(sort []byte, row indexRow) (bool, error) {
-			view, err := s.topology.View(layout.PrefixOf(itemPK(b, string(sort))))
+			view, err := s.Topology.View(layout.PrefixOf(itemPK(b, string(sort))))
 			if err != nil {
 				return false, err
 			}

@@ -78,7 +78,7 @@ func HashPrefixOf(b bucket.BucketID, pk string) layout.Prefix { return layout.Pr
 // Errors: errors of the metadata store.
 func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage, error) {
 	pages := make([]InspectPage, len(ranges))
-	itemsMax := s.env.BatchLimit("verify: items per response", inspectItemsMax)
+	itemsMax := s.Env.BatchLimit("verify: items per response", inspectItemsMax)
 	items := 0
 	dots := 0
 	bytes := int64(0)
@@ -119,7 +119,7 @@ func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage
 // listLocalSortKeys returns up to limit sort keys of this node's items, from start on. It decodes no rows, so a
 // corrupt one does not hide the rows after it.
 func (s *Store) listLocalSortKeys(pk []byte, start string, limit int) (sorts []string, err error) {
-	err = s.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
+	err = s.Tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
 		lo, hi := r.KeyBounds(replica.K2VItem, []byte(start), nil)
 		header := len(r.KeyOf(replica.K2VItem, nil))
 		r.Records().Ascend(lo, hi, func(key, _ []byte) bool {
@@ -135,9 +135,9 @@ func (s *Store) listLocalSortKeys(pk []byte, start string, limit int) (sorts []s
 // a transaction fails on it. ok is false if this node has no such row.
 func (s *Store) inspectItem(pk []byte, sk string) (c ItemCopy, ok bool, err error) {
 	c.SK = sk
-	err = s.tables.Store.ViewLocal(pk, func(r *replica.Reader) (err error) {
+	err = s.Tables.Store.ViewLocal(pk, func(r *replica.Reader) (err error) {
 		var row itemRow
-		row, ok, err = s.rows.items.Get(r, []byte(sk))
+		row, ok, err = s.Rows.items.Get(r, []byte(sk))
 		c.Seen = row.State.Context()
 		for node, v := range row.State.AllValues {
 			if !v.Deleted {

@@ -123,11 +123,11 @@ func (s *Store) eachPossiblyChangedRow(r *replica.Reader, req *changesRequest, n
 	}
 	if !known {
 		start, end := within.keyBounds()
-		return s.rows.items.ScanRows(r, start, end, f)
+		return s.Rows.items.ScanRows(r, start, end, f)
 	}
 
 	for _, sk := range slices.DeleteFunc(sorts, func(sk string) bool { return !within.containsKey(sk) }) {
-		if row, ok, err := s.rows.items.GetRow(r, []byte(sk)); err != nil || (ok && !f(row)) {
+		if row, ok, err := s.Rows.items.GetRow(r, []byte(sk)); err != nil || (ok && !f(row)) {
 			return err
 		}
 	}

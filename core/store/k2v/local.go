@@ -35,19 +35,19 @@ func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeIte
 
 	// The write is planned on this node, so this node's own fence may refuse it and force a new plan.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
-	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.ReplicaFailure, error) {
+	err := quorum.RetryOnOldLayout(ctx, s.Env, s.Topology, view, func(migration.View) ([]quorum.ReplicaFailure, error) {
 		err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			l := &localWriter{Store: s, rows: rows}
 			partitions, err = l.applyWrites(req.Writes, resp.Written)
 			return err
 		})
-		return []quorum.ReplicaFailure{{Node: s.env.Self(), Err: err}}, err
+		return []quorum.ReplicaFailure{{Node: s.Env.Self(), Err: err}}, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if s.env.Buggify("k2v write stays local for long", 0.02) {
-		s.env.Sleep(ctx, replica.WriteTimeout/2)
+	if s.Env.Buggify("k2v write stays local for long", 0.02) {
+		s.Env.Sleep(ctx, replica.WriteTimeout/2)
 	}
 
 	// The values are durable here, and anti-entropy will spread them. The error's kind is dropped on purpose,
@@ -72,11 +72,11 @@ func (s *Store) checkMayWrite(tx *replica.Tx) (p migration.Plan, share int, err 
 		return p, 0, err
 	}
 	nodes := s.eligibleWriters(view)
-	inSync, err := migration.AdmitWrite(s.env, tx.Records(), view.Plan())
+	inSync, err := migration.AdmitWrite(s.Env, tx.Records(), view.Plan())
 	switch {
 	case err != nil:
 		return p, 0, err
-	case !slices.Contains(nodes, s.env.Self()):
+	case !slices.Contains(nodes, s.Env.Self()):
 		return p, 0, errNoReplica
 	case !inSync:
 		return p, 0, migration.ErrSyncing
@@ -87,7 +87,7 @@ func (s *Store) checkMayWrite(tx *replica.Tx) (p migration.Plan, share int, err 
 // checkWriteLock refuses writes to a bucket that is locked on this node. It also applies to writes replicated
 // from another node, because they count toward that node's write quorum.
 func (s *Store) checkWriteLock(rows func([]byte) *replica.Tx, b bucket.BucketID) error {
-	return s.rows.writeLocks.CheckWritable(&rows(replica.GlobalPK()).Reader, b)
+	return s.Rows.writeLocks.CheckWritable(&rows(replica.GlobalPK()).Reader, b)
 }
 
 // localWriter applies a batch of writes to this replica's items in one transaction.
@@ -147,7 +147,7 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]par
 
 	// Each write advances the clock by at least a millisecond. Stop well before the horizon, beyond which the
 	// other replicas would refuse every write.
-	if l.now > stampToDotTime(l.clock.Horizon().Add(-hlc.StoredSkewMax/2)) {
+	if l.now > stampToDotTime(l.Clock.Horizon().Add(-hlc.StoredSkewMax/2)) {
 		return nil, errClockAhead
 	}
 
@@ -167,7 +167,7 @@ func (l *localWriter) loadItem(pk []byte, w *wireWrite) (*itemWrite, error) {
 	if err := l.checkWriteLock(l.rows, w.Bucket); err != nil {
 		return nil, err
 	}
-	old, _, err := l.Store.rows.items.Get(&item.tx.Reader, []byte(w.SK))
+	old, _, err := l.Rows.items.Get(&item.tx.Reader, []byte(w.SK))
 	if err != nil {
 		return nil, err
 	}
@@ -184,12 +184,12 @@ func (l *localWriter) storeItems() (partitions []partitionRows, err error) {
 		if item.changed {
 			row := itemRow{PK: item.keys.PK, State: item.state}
 			item.tx.UseReserve(item.keys.UseReserve)
-			if err := l.Store.rows.items.Merge(item.tx, sk, row); err != nil {
+			if err := l.Rows.items.Merge(item.tx, sk, row); err != nil {
 				return nil, err
 			}
 		}
 
-		row, _, err := l.Store.rows.items.GetRow(&item.tx.Reader, sk)
+		row, _, err := l.Rows.items.GetRow(&item.tx.Reader, sk)
 		if err != nil {
 			return nil, err
 		}
@@ -214,20 +214,20 @@ func (l *localWriter) initClock(tx *replica.Tx) {
 	if len(raw) == 8 {
 		l.now = max(l.now, binary.BigEndian.Uint64(raw))
 	}
-	l.now = max(l.now, stampToDotTime(l.tables.Store.MaxClosedStamp()))
+	l.now = max(l.now, stampToDotTime(l.Tables.Store.MaxClosedStamp()))
 	l.tokenLimit = max(l.now, l.maxTokenTime())
 }
 
 // maxTokenTime returns the latest time that a causality token may contain. It does not depend on the times of
 // K2V writes, because tokens can advance those.
 func (s *Store) maxTokenTime() uint64 {
-	return max(s.nowMillis(), stampToDotTime(s.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
+	return max(s.nowMillis(), stampToDotTime(s.Clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
 }
 
 // writeOne applies a write to its item, unless the item already contains the write's ID.
 func (l *localWriter) writeOne(item *itemWrite, w *wireWrite) (out writeResult, err error) {
 	if item.state.HasWrite(w.ID) {
-		l.env.Sometimes("k2v write was there already", true)
+		l.Env.Sometimes("k2v write was there already", true)
 		if w.Retried { // another attempt may have made a second copy, which this replica has not seen
 			item.state = item.state.MarkRetried(w.ID)
 			item.changed = true
@@ -291,7 +291,7 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 		Retried: w.Retried,
 	})
 	l.now = t
-	l.env.Sometimes("an item kept the old ID of a retried write", len(next.Superseded) > crdt.SupersededMax)
+	l.Env.Sometimes("an item kept the old ID of a retried write", len(next.Superseded) > crdt.SupersededMax)
 	values, length := next.UsageByNode(l.actor)
 	if size := length + values*valueOverhead; !w.FromBackup && (values > ValuesMax || size > item.share) {
 		return state, fmt.Errorf("%w: %v would hold %d concurrent values of %d bytes of one "+
@@ -304,7 +304,7 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 		return state, fmt.Errorf("%w: %v would hold %d bytes of concurrent values; at most %d; read it and write "+
 			"with its causality token", ErrFull, w.key(), size, ItemMax)
 	}
-	l.env.Sometimes("an item was written again after it was forgotten",
+	l.Env.Sometimes("an item was written again after it was forgotten",
 		len(state.Entries) == 0 && item.watermark > 0)
 
 	next = next.RaiseFloor(item.watermark)

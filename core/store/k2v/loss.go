@@ -10,13 +10,13 @@ import (
 // item, because no client can ever obtain the token of its values.
 func (s *Store) updateItems(ctx context.Context, f func(rows func([]byte) *replica.Tx) error) error {
 	isItem := func(table replica.TableID, _ replica.Address) bool { return table == replica.K2VItem }
-	return s.tables.Repairer.RunDespiteLoss(ctx, isItem, func() error { return s.tables.Store.UpdateLocal(ctx, f) })
+	return s.Tables.Repairer.RunDespiteLoss(ctx, isItem, func() error { return s.Tables.Store.UpdateLocal(ctx, f) })
 }
 
 // onItemLoss updates the local count after a lost item was removed. A recount reads the whole partition key, so it is
 // left to the last of its unreadable items.
 func (s *Store) onItemLoss(tx *replica.Tx, at replica.Address) error {
-	err := s.rows.items.ScanRows(&tx.Reader, at.Sort, nil, func(replica.Row) bool { return true })
+	err := s.Rows.items.ScanRows(&tx.Reader, at.Sort, nil, func(replica.Row) bool { return true })
 	if later, _ := replica.UnreadableRow(err); later != nil {
 		tx.AfterCommit(func() { s.notifySubscribers(at) })
 		return nil

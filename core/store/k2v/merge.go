@@ -43,7 +43,7 @@ func (s *Store) replicateItems(ctx context.Context, partitions []partitionRows, 
 	if err != nil {
 		return err
 	}
-	return rt.Each(ctx, s.env, "k2v merge", parallelMax, len(merges), func(ctx context.Context, i int) error {
+	return rt.Each(ctx, s.Env, "k2v merge", parallelMax, len(merges), func(ctx context.Context, i int) error {
 		return s.sendMerge(ctx, merges[i], subject)
 	})
 }
@@ -70,7 +70,7 @@ func (s *Store) batchMerges(partitions []partitionRows) (all []*mergeCall, err e
 		byPlace[name] = append(byPlace[name], p)
 	}
 
-	sizeMax := s.env.BatchLimit("k2v: bytes per merge request", chunkMax)
+	sizeMax := s.Env.BatchLimit("k2v: bytes per merge request", chunkMax)
 	for _, name := range order {
 		for _, req := range splitIntoMessages(byPlace[name], sizeMax) {
 			req.Plan = views[name].Plan()
@@ -119,8 +119,8 @@ func (r *mergeRequest) size() (n int64) {
 // replica sets.
 func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) error {
 	tally := s.broadcastMerge(ctx, m.view, &m.mergeRequest)
-	if tally.Verdict(false) == quorum.Acked && quorum.BeforeDeadline(s.env, ctx) {
-		if !tally.AssertReadable(s.env) {
+	if tally.Verdict(false) == quorum.Acked && quorum.BeforeDeadline(s.Env, ctx) {
+		if !tally.AssertReadable(s.Env) {
 			return quorum.CoordinatorError("write", subject, rt.ErrAssertion, true)
 		}
 		return nil
@@ -128,15 +128,15 @@ func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) err
 	if s.learnNewerLayout(ctx, m, tally) {
 		return s.replicateItems(ctx, m.Partitions, subject)
 	}
-	s.quorum.CountFailure("k2v_write")
-	return tally.QuorumError(subject, s.topology.Describe, true)
+	s.Quorum.CountFailure("k2v_write")
+	return tally.QuorumError(subject, s.Topology.Describe, true)
 }
 
 // learnNewerLayout fetches the layout from a replica that rejected an outdated plan, and reports whether the
 // plan of the items has changed. All items of a call share one plan, so checking the first is sufficient.
 func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quorum.Tally) bool {
 	current := func() (migration.View, error) { return s.viewOf(m.Partitions[0].PK) }
-	return quorum.RefreshLayout(ctx, s.topology, tally.Failures(), quorum.PlanChanged(m.Plan, current))
+	return quorum.RefreshLayout(ctx, s.Topology, tally.Failures(), quorum.PlanChanged(m.Plan, current))
 }
 
 // broadcastMerge sends items to the replicas and tallies their answers. Success requires W in-sync replicas
@@ -144,15 +144,15 @@ func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quoru
 // under the current plan, it also sends the request to itself, if it is a replica.
 func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *mergeRequest) *quorum.Tally {
 	tally := quorum.NewTally(view, true)
-	to := slices.Clone(s.topology.Nearest(view.Targets()))
+	to := slices.Clone(s.Topology.Nearest(view.Targets()))
 	if !slices.ContainsFunc(req.Partitions, func(p partitionRows) bool { return p.plan != req.Plan }) {
-		tally.Add(s.env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
-		to = slices.DeleteFunc(to, func(n rt.NodeID) bool { return n == s.env.Self() })
+		tally.Add(s.Env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
+		to = slices.DeleteFunc(to, func(n rt.NodeID) bool { return n == s.Env.Self() })
 	}
 
-	round := quorum.StartRound(s.quorum, to, 0, replica.WriteTimeout,
+	round := quorum.StartRound(s.Quorum, to, 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*mergeResponse, error) {
-			return methodMerge.Call(ctx, s.endpoint, to, req)
+			return methodMerge.Call(ctx, s.Endpoint, to, req)
 		})
 
 	for reply := range round.Gather(ctx, 0, tally) {
@@ -175,7 +175,7 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 	// A node that has not heard of that layout could acknowledge the items, and then drop them as belonging to
 	// other nodes. Fetching the layout takes the network, so it precedes the transaction.
 	for _, p := range req.Partitions {
-		if err := s.tables.LearnLayout(ctx, from, p.PK, req.Plan); err != nil {
+		if err := s.Tables.LearnLayout(ctx, from, p.PK, req.Plan); err != nil {
 			return nil, err
 		}
 	}
@@ -189,7 +189,7 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 
 			// An outdated plan is refused in the transaction that stores the items. A new replica that copies
 			// this one therefore either finds them, or the sender has to plan again and include it.
-			inSync, err := migration.AdmitWrite(s.env, rows(p.PK).Records(), req.Plan)
+			inSync, err := migration.AdmitWrite(s.Env, rows(p.PK).Records(), req.Plan)
 			if err != nil {
 				return err
 			}
@@ -211,5 +211,5 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 		}
 		return nil
 	})
-	return resp, s.tables.Repairer.ReportFutureStamp(from, err)
+	return resp, s.Tables.Repairer.ReportFutureStamp(from, err)
 }

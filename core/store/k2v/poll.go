@@ -59,7 +59,7 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *waitingPoll, timeout 
 		return invalidf("timeout: %v; want %v to %v", timeout, PollMin, PollMax)
 	}
 
-	p.wake, p.client = s.env.NewWaiter(), limit.ClientFrom(ctx)
+	p.wake, p.client = s.Env.NewWaiter(), limit.ClientFrom(ctx)
 	at, err := s.watchers.addPoll(pk, p)
 	if err != nil {
 		return err
@@ -68,13 +68,13 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *waitingPoll, timeout 
 
 	// The poll is registered before the first check, so that a change between a check and the wait is not
 	// missed.
-	for ends := s.env.Now() + timeout; ; {
+	for ends := s.Env.Now() + timeout; ; {
 		done, err := false, s.renewSubscriptions(ctx, pk, at)
 		if err == nil {
 			done, err = check(ctx)
 		}
 
-		left := ends - s.env.Now()
+		left := ends - s.Env.Now()
 		switch {
 		case done || errors.Is(err, ErrInvalid) || errors.Is(err, ErrMarkerExpired):
 			return err
@@ -86,9 +86,9 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *waitingPoll, timeout 
 			return err
 		}
 
-		wctx, cancel := s.env.WithTimeout(ctx, min(left, watchRenewInterval))
+		wctx, cancel := s.Env.WithTimeout(ctx, min(left, watchRenewInterval))
 		if p.wake.Park(wctx) == nil {
-			s.env.Sometimes("k2v poll woken", true)
+			s.Env.Sometimes("k2v poll woken", true)
 		}
 		cancel()
 	}
@@ -133,11 +133,11 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 	if len(req.PK) != itemPKLen {
 		return nil, fmt.Errorf("partition key of %d bytes: %w", len(req.PK), rpc.ErrMalformed)
 	}
-	pageBytes := s.env.BatchLimit("k2v: bytes per poll response", changesBytesMax)
+	pageBytes := s.Env.BatchLimit("k2v: bytes per poll response", changesBytesMax)
 	resp, page := &changesResponse{Actor: s.actor}, newChangesPage(s.actor, req.Marker, pageBytes)
 	var failed error
-	err := s.tables.Store.ViewLocal(req.PK, func(r *replica.Reader) error {
-		if err := migration.AdmitRead(s.env, r.Records(), req.Plan); err != nil {
+	err := s.Tables.Store.ViewLocal(req.PK, func(r *replica.Reader) error {
+		if err := migration.AdmitRead(s.Env, r.Records(), req.Plan); err != nil {
 			return err
 		}
 		gc, err := r.GCState()
@@ -263,7 +263,7 @@ func (c *polledChanges) hasWriteQuorum(set layout.QuorumSet) bool {
 // next marker.
 func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollMarker) (items []Item,
 	next pollMarker, more bool, err error) {
-	view, err := s.topology.View(layout.PrefixOf(pk))
+	view, err := s.Topology.View(layout.PrefixOf(pk))
 	if err != nil {
 		return nil, m, false, err
 	}
@@ -289,7 +289,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 	next, more = changes.advanceMarker(m)
 
 	// Without a write-back, a later poll could return the superseded value, and never the write that has replaced it.
-	if s.features.Has(featureShortMarkers) && changes.hasWriteQuorum(view.ReadSet()) {
+	if s.Features.Has(featureShortMarkers) && changes.hasWriteQuorum(view.ReadSet()) {
 		next.Items = changes.forgetSupersededWrites(next.Items)
 	}
 	return items, next, more, nil
@@ -320,12 +320,12 @@ func (s *Store) gatherChanges(ctx context.Context, view migration.View, req *cha
 			return pollGrace
 		}
 		// With an even number of replicas, a read quorum cannot show that a write quorum has the items.
-		return pollGrace + s.topology.HedgeDelay(set.Nodes)
+		return pollGrace + s.Topology.HedgeDelay(set.Nodes)
 	}
 
 	err := callReadQuorum(ctx, s, view, grace, fmt.Sprintf("changes of partition %x", req.PK),
 		func(ctx context.Context, to rt.NodeID) (*changesResponse, error) {
-			return methodChanges.Call(ctx, s.endpoint, to, req)
+			return methodChanges.Call(ctx, s.Endpoint, to, req)
 		}, func(from rt.NodeID, resp *changesResponse) error {
 			answer := changesAnswer{changesResponse: resp, node: from}
 			for _, row := range resp.Rows {

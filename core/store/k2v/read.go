@@ -121,7 +121,7 @@ func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, sk
 		var page table.RangeResult[indexRow]
 		scan.rest.Bytes = table.RoundBytes(rounds)
 		completed, err := budget.RunRound(ctx, scan.hasAdvanced(), func(ctx context.Context) (err error) {
-			page, err = table.ReadRange(ctx, s.tables, s.rows.index, scan.rest)
+			page, err = table.ReadRange(ctx, s.Tables, s.Rows.index, scan.rest)
 			return err
 		})
 		if !completed {
@@ -146,12 +146,12 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 	if err := errors.Join(CheckKey("partition key", k.PK), CheckKey("sort key", k.SK)); err != nil {
 		return Item{}, err
 	}
-	f, err := s.tables.Fetch(ctx, fetchItem, itemPK(k.Bucket, k.PK), []byte(k.SK), k.String(), table.ReadOptions{})
+	f, err := s.Tables.Fetch(ctx, fetchItem, itemPK(k.Bucket, k.PK), []byte(k.SK), k.String(), table.ReadOptions{})
 	if err != nil {
 		return Item{}, err
 	}
 	defer f.Close()
-	row, ok, err := table.DecodeRow(f, s.rows.items, []byte(k.SK))
+	row, ok, err := table.DecodeRow(f, s.Rows.items, []byte(k.SK))
 	if err != nil {
 		return Item{}, err
 	}

@@ -27,7 +27,7 @@ type polledItem struct {
 // joinCopy joins a copy into an item, and reports whether that has changed the item.
 func (s *Store) joinCopy(item *polledItem, value itemRow) (changed bool, err error) {
 	joined := item.value.Join(value)
-	row, err := s.rows.items.EncodeRow(item.row.Sort, joined)
+	row, err := s.Rows.items.EncodeRow(item.row.Sort, joined)
 	if err != nil || bytes.Equal(row.Value, item.row.Value) {
 		return false, err
 	}
@@ -39,7 +39,7 @@ func (s *Store) joinCopy(item *polledItem, value itemRow) (changed bool, err err
 
 // addPolledRow adds a row from a replica's answer to the items found so far, and returns the decoded row.
 func (s *Store) addPolledRow(found map[string]*polledItem, from rt.NodeID, row replica.Row) (itemRow, error) {
-	value, err := s.rows.items.Decode(row.Value)
+	value, err := s.Rows.items.Decode(row.Value)
 	if err != nil {
 		return value, err
 	}
@@ -94,7 +94,7 @@ func (s *Store) reconcileItems(ctx context.Context, pk []byte, view migration.Vi
 	// wait for it.
 	rows := changes.rowsToWriteBack(view, unwritten)
 	var extended []*polledItem
-	err := rt.Each(ctx, s.env, "k2v reconcile", 2, 2, func(ctx context.Context, i int) (err error) {
+	err := rt.Each(ctx, s.Env, "k2v reconcile", 2, 2, func(ctx context.Context, i int) (err error) {
 		if i == 0 {
 			return s.writeBackRows(ctx, pk, rows)
 		}
@@ -140,7 +140,7 @@ const polledItemsSubject = "polled items"
 // changed. These copies can be far larger than the polled ones, so it defers the remaining items once the changed
 // rows reach AnswerMax.
 func (s *Store) rereadItems(ctx context.Context, pk []byte, items []*polledItem) (extended []*polledItem, err error) {
-	sizeMax := s.env.BatchLimit("k2v: bytes reread per poll", AnswerMax)
+	sizeMax := s.Env.BatchLimit("k2v: bytes reread per poll", AnswerMax)
 	for size := 0; len(items) > 0 && size < sizeMax; {
 		ranges := make([]table.RangeRequest, len(items))
 		for i, item := range items {
@@ -151,7 +151,7 @@ func (s *Store) rereadItems(ctx context.Context, pk []byte, items []*polledItem)
 				End:     append(slices.Clone(item.row.Sort), 0),
 			}
 		}
-		results, err := table.ReadRanges(ctx, s.tables, s.rows.items, ranges)
+		results, err := table.ReadRanges(ctx, s.Tables, s.Rows.items, ranges)
 		if err != nil {
 			return nil, err
 		}

@@ -24,15 +24,15 @@ import (
 // Errors: store and context errors. Cost: a transaction for every 1,000 partition keys, and a read of all local items.
 func (s *Store) ResendCounts(ctx context.Context) error {
 	s.WithdrawLostCounts()
-	marked := rt.NewFuture[struct{}](s.env)
-	s.group.Go("k2v counts", func(ctx context.Context) error {
+	marked := rt.NewFuture[struct{}](s.Env)
+	s.Group.Go("k2v counts", func(ctx context.Context) error {
 		err := s.eachCountPage(ctx, s.markCounts)
 		marked.Set(struct{}{}, err)
 		if err == nil {
 			err = s.compareCounts(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			s.env.Warn("failed to rebuild the K2V index; repeat granary scrub start", "err", err)
+			s.Env.Warn("failed to rebuild the K2V index; repeat granary scrub start", "err", err)
 		}
 		return nil
 	})
@@ -51,20 +51,20 @@ var withdrawalBackoff = rt.Backoff{Min: time.Second, Max: time.Minute}
 //
 // Cost: a quorum read of each bucket's whole index.
 func (s *Store) WithdrawLostCounts() {
-	s.group.Go("k2v lost counts", func(ctx context.Context) error {
+	s.Group.Go("k2v lost counts", func(ctx context.Context) error {
 		ctx, cancel := s.supersede(ctx, &s.cancelWithdrawal)
 		defer cancel()
 
 		done := map[bucket.BucketID]bool{}
 		for retry := 0; ; retry++ {
-			buckets, err := s.listBuckets(ctx)
+			buckets, err := s.ListBuckets(ctx)
 			for _, b := range buckets {
 				if !done[b] {
 					failure := s.markMisreportedCounts(ctx, b)
 					done[b], err = failure == nil, cmp.Or(err, failure)
 				}
 			}
-			if err == nil || s.env.Sleep(ctx, withdrawalBackoff.Delay(retry)) != nil {
+			if err == nil || s.Env.Sleep(ctx, withdrawalBackoff.Delay(retry)) != nil {
 				return nil
 			}
 		}
@@ -74,7 +74,7 @@ func (s *Store) WithdrawLostCounts() {
 // markMisreportedCounts marks the counts of a bucket as dirty for which the index has other numbers from this node.
 func (s *Store) markMisreportedCounts(ctx context.Context, b bucket.BucketID) error {
 	_, err := s.walkIndex(ctx, b, KeyRange{}, true, nil, func(sort []byte, row indexRow) (bool, error) {
-		reported, ok := row.Replicas.Get(s.env.Self())
+		reported, ok := row.Replicas.Get(s.Env.Self())
 		if !ok {
 			return true, nil
 		}
@@ -93,7 +93,7 @@ func (s *Store) markMisreportedCounts(ctx context.Context, b bucket.BucketID) er
 func (s *Store) supersede(
 	ctx context.Context, latest *atomic.Pointer[context.CancelFunc],
 ) (context.Context, context.CancelFunc) {
-	ctx, cancel := s.env.WithCancel(ctx)
+	ctx, cancel := s.Env.WithCancel(ctx)
 	if previous := latest.Swap(&cancel); previous != nil {
 		(*previous)()
 	}
@@ -103,9 +103,9 @@ func (s *Store) supersede(
 // StartCountComparison compares the local counts with the items in the background, and corrects them, as the second
 // part of ResendCounts does.
 func (s *Store) StartCountComparison() {
-	s.group.Go("k2v counts", func(ctx context.Context) error {
+	s.Group.Go("k2v counts", func(ctx context.Context) error {
 		if err := s.compareCounts(ctx); err != nil {
-			s.env.Warn("failed to check the K2V counts; run granary scrub start", "err", err)
+			s.Env.Warn("failed to check the K2V counts; run granary scrub start", "err", err)
 		}
 		return nil
 	})
@@ -128,7 +128,7 @@ func (s *Store) compareCounts(ctx context.Context) error {
 func (s *Store) eachCountPage(ctx context.Context, f func(context.Context, [][]byte) error) error {
 	for from, pageSize := prefixCount, s.countPageSize(); ; {
 		var pks [][]byte
-		err := s.store.View(func(r kv.Reader) error {
+		err := s.KV.View(func(r kv.Reader) error {
 			r.Ascend(from, kv.PrefixEnd(prefixCount), func(k, _ []byte) bool {
 				pks = append(pks, slices.Clone(k[len(prefixCount):]))
 				return len(pks) < pageSize
@@ -147,7 +147,7 @@ func (s *Store) eachCountPage(ctx context.Context, f func(context.Context, [][]b
 
 // markCounts marks counts as dirty. It skips those that have been deleted, and leaves unreadable ones to correctCounts.
 func (s *Store) markCounts(ctx context.Context, pks [][]byte) error {
-	return s.store.Update(ctx, func(w kv.Writer) error {
+	return s.KV.Update(ctx, func(w kv.Writer) error {
 		for _, pk := range pks {
 			local, _ := loadCount(w, pk)
 			if local == (localCount{}) {
@@ -170,7 +170,7 @@ func (s *Store) correctCounts(ctx context.Context, pks [][]byte) error {
 		}
 
 		wrong := false
-		err := s.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
+		err := s.Tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
 			wrong = s.isMiscounted(r, pk)
 			return ctx.Err()
 		})
@@ -192,7 +192,7 @@ func (s *Store) throttleComparison(ctx context.Context, pk []byte) error {
 	}
 	c := local.Count
 	size := valueCharge + max(0, c.Counts.Bytes+c.SortKeyBytes+c.Counts.Values*valueCharge)
-	return s.throttleScrub(ctx, job.Work{Bytes: size})
+	return s.ThrottleScrub(ctx, job.Work{Bytes: size})
 }
 
 // isMiscounted reports whether the local count of a partition key is known to be wrong.
@@ -201,11 +201,11 @@ func (s *Store) isMiscounted(r *replica.Reader, pk []byte) bool {
 	if !intact {
 		return true
 	}
-	actual, err := s.rows.recountItems(r, pk)
+	actual, err := s.Rows.recountItems(r, pk)
 	if err != nil || actual == stored {
 		return false
 	}
 
 	// An unreadable item explains the difference. The stored count may still include its values, unlike a recount.
-	return s.rows.items.ScanRows(r, nil, nil, func(replica.Row) bool { return true }) == nil
+	return s.Rows.items.ScanRows(r, nil, nil, func(replica.Row) bool { return true }) == nil
 }

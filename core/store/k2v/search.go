@@ -134,7 +134,7 @@ func (s *Store) readSearchRound(ctx context.Context, open []*searchState, budget
 		}
 	}
 	_, err = budget.RunRound(ctx, optional, func(ctx context.Context) (err error) {
-		pages, err = table.ReadRanges(ctx, s.tables, s.rows.items, asks)
+		pages, err = table.ReadRanges(ctx, s.Tables, s.Rows.items, asks)
 		return err
 	})
 	return pages, err
@@ -168,7 +168,7 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 
 // runSearches is ReadBatch without validation, so that a range can start right after a key of the maximum length.
 func (s *Store) runSearches(ctx context.Context, b bucket.BucketID, searches []Search) ([]SearchResult, error) {
-	answerMax := s.env.BatchLimit("k2v: bytes per batch of searches", AnswerMax)
+	answerMax := s.Env.BatchLimit("k2v: bytes per batch of searches", AnswerMax)
 	found, left := make([]SearchResult, len(searches)), answerMax
 	var open []*searchState
 	for i, q := range searches {
@@ -181,7 +181,7 @@ func (s *Store) runSearches(ctx context.Context, b bucket.BucketID, searches []S
 		}
 	}
 
-	budget := s.tables.NewScanBudget()
+	budget := s.Tables.NewScanBudget()
 	for rounds := 0; len(open) > 0; rounds++ {
 		pages, err := s.readSearchRound(ctx, open, budget, rounds)
 		if err != nil {
@@ -245,7 +245,7 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		}
 
 		for len(writes) > 0 && err == nil {
-			n := min(len(writes), s.env.BatchLimit("k2v: deletions per batch", BatchMax))
+			n := min(len(writes), s.Env.BatchLimit("k2v: deletions per batch", BatchMax))
 			wrote = true // even a batch that fails may take effect
 			err = s.InsertBatch(ctx, writes[:n])
 			writes = writes[n:]

@@ -18,7 +18,7 @@ func dotTimeToStamp(t uint64) hlc.Stamp {
 func stampToDotTime(s hlc.Stamp) uint64 { return uint64(max((s+1).Time().UnixMilli()-1, 0)) }
 
 // nowMillis returns the wall clock in Unix milliseconds, the unit of dot times.
-func (s *Store) nowMillis() uint64 { return uint64(max(s.clock.Wall().Time().UnixMilli(), 0)) }
+func (s *Store) nowMillis() uint64 { return uint64(max(s.Clock.Wall().Time().UnixMilli(), 0)) }
 
 // newestStamp returns the newest timestamp in the item's causal context and its decided ballot.
 func (r itemRow) newestStamp() hlc.Stamp {

@@ -45,53 +45,25 @@ type Config struct {
 
 // Store is a node's interface to the cluster's K2V items. It is safe for concurrent use.
 type Store struct {
-	env           rt.Env
-	store         kv.Store
-	tables        *table.Tables
-	rows          *Tables
-	clock         *hlc.Clock
-	topology      table.Topology
-	features      feature.Gates
-	quorum        *quorum.RoundRunner
-	endpoint      *rpc.Endpoint
-	group         *rt.Group
-	valueMax      int
+	Config
 	actor         uint64 // identifies this node and its kv store in dots
 	watchers      *pollRegistry
 	subscriptions *subscriptions
 	journal       *changeJournal
 
-	space            *space.Admission
-	throttleScrub    func(context.Context, job.Work) error
 	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
-	listBuckets      func(context.Context) ([]bucket.BucketID, error)
 	cancelWithdrawal atomic.Pointer[context.CancelFunc] // ends the latest run of WithdrawLostCounts
 }
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
-	s := &Store{
-		env:           c.Env,
-		store:         c.KV,
-		tables:        c.Tables,
-		rows:          c.Rows,
-		clock:         c.Clock,
-		topology:      c.Topology,
-		features:      c.Features,
-		quorum:        c.Quorum,
-		endpoint:      c.Endpoint,
-		group:         c.Group,
-		valueMax:      cmp.Or(c.ValueMax, ValueMax),
-		actor:         actorOf(c.Env.Self(), c.StoreID),
-		throttleScrub: c.ThrottleScrub,
-		listBuckets:   c.ListBuckets,
-		space:         c.Space,
-	}
+	c.ValueMax = cmp.Or(c.ValueMax, ValueMax)
+	s := &Store{Config: c, actor: actorOf(c.Env.Self(), c.StoreID)}
 	s.watchers = newPollRegistry(c.Env)
 	s.subscriptions = newSubscriptions(c.Env)
 	s.journal = newChangeJournal(c.Env)
-	s.rows.store = s
-	s.tables.RegisterFetch(fetchItem, table.RowFetcher(s.rows.items))
+	s.Rows.store = s
+	s.Tables.RegisterFetch(fetchItem, table.RowFetcher(s.Rows.items))
 	rpc.Handle(c.Endpoint, methodWriteItems, s.handleWriteItems)
 	rpc.Handle(c.Endpoint, methodMerge, s.handleMerge)
 	rpc.Handle(c.Endpoint, methodHasItems, s.handleHasItems)
@@ -110,11 +82,11 @@ func actorOf(node rt.NodeID, storeID []byte) uint64 {
 
 // Start starts the background task that sends item counts to the index.
 func (s *Store) Start() {
-	s.group.Keep("k2v index", func(ctx context.Context) error { return s.runIndexFlusher(ctx) })
+	s.Group.Keep("k2v index", func(ctx context.Context) error { return s.runIndexFlusher(ctx) })
 }
 
 // ValueMax returns the maximum size of a value in bytes.
-func (s *Store) ValueMax() int { return s.valueMax }
+func (s *Store) ValueMax() int { return s.Config.ValueMax }
 
 // WaitingPolls returns the number of polls that are waiting on this node.
 func (s *Store) WaitingPolls() int { return s.watchers.waitingCount() }

@@ -47,7 +47,7 @@ func usageOfIndex(pk, row []byte) merkle.Usage {
 //
 // Errors: *quorum.Error. Cost: one round trip, regardless of the number of items.
 func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (merkle.Usage, error) {
-	all, err := s.tables.Usage(ctx, b[:], "k2v usage of bucket "+b.String(),
+	all, err := s.Tables.Usage(ctx, b[:], "k2v usage of bucket "+b.String(),
 		table.UsageSpan{Table: replica.K2VIndex})
 	if err != nil {
 		return merkle.Usage{}, err

@@ -92,7 +92,7 @@ func newSubscriptions(env rt.Env) *subscriptions {
 
 func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest) (*watchResponse, error) {
 	w := s.subscriptions
-	now := s.env.Now()
+	now := s.Env.Now()
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	had, known := w.pks[string(req.PK)]
@@ -120,7 +120,7 @@ func (s *subscriptions) dropExpired(now time.Duration) {
 // notifySubscribers notifies the nodes subscribed to an item's partition key that the item has durably changed.
 func (s *Store) notifySubscribers(at replica.Address) {
 	w := s.subscriptions
-	now := s.env.Now()
+	now := s.Env.Now()
 	w.lock.Lock()
 	leases := slices.DeleteFunc(w.pks[string(at.PK)], func(l subscriptionLease) bool { return l.expires < now })
 	if len(leases) == 0 {
@@ -138,7 +138,7 @@ func (s *Store) notifySubscribers(at replica.Address) {
 	w.lock.Unlock()
 
 	for _, node := range idle {
-		s.group.Go("k2v notify", func(ctx context.Context) error { return s.sendOutbox(ctx, node) })
+		s.Group.Go("k2v notify", func(ctx context.Context) error { return s.sendOutbox(ctx, node) })
 	}
 }
 
@@ -192,11 +192,11 @@ func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
 		delete(box.seen, pk)
 		w.lock.Unlock()
 
-		nctx, cancel := s.endpoint.WithTimeout(ctx, notifyTimeout, node)
-		_, err := methodNotify.Call(nctx, s.endpoint, node, n)
+		nctx, cancel := s.Endpoint.WithTimeout(ctx, notifyTimeout, node)
+		_, err := methodNotify.Call(nctx, s.Endpoint, node, n)
 		cancel()
 		if err != nil {
-			s.env.Sometimes("k2v notification lost", true)
+			s.Env.Sometimes("k2v notification lost", true)
 		}
 	}
 }
@@ -285,17 +285,17 @@ func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partition
 	}
 	defer at.renew.Unlock()
 
-	if at.renewed > 0 && s.env.Now()-at.renewed < watchRenewInterval {
+	if at.renewed > 0 && s.Env.Now()-at.renewed < watchRenewInterval {
 		return nil
 	}
-	view, err := s.topology.View(layout.PrefixOf(pk))
+	view, err := s.Topology.View(layout.PrefixOf(pk))
 	if err != nil {
 		return err
 	}
 
-	now := s.env.Now()
+	now := s.Env.Now()
 	err = callReadQuorum(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse, error) {
-		return methodWatch.Call(ctx, s.endpoint, to, &watchRequest{PK: pk})
+		return methodWatch.Call(ctx, s.Endpoint, to, &watchRequest{PK: pk})
 	}, func(rt.NodeID, *watchResponse) error { return nil })
 	if err == nil {
 		at.renewed = now
@@ -308,10 +308,10 @@ func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partition
 // onReply returns an error does not count toward the quorum.
 func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, grace func() time.Duration,
 	subject string, call func(context.Context, rt.NodeID) (R, error), onReply func(rt.NodeID, R) error) error {
-	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
+	ctx, cancel := s.Env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set := view.ReadSet()
-	round := quorum.StartRound(s.quorum, s.topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
+	round := quorum.StartRound(s.Quorum, s.Topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
 	defer round.Close()
 
 	tally := quorum.NewReadTally(set.ForReads())
@@ -320,7 +320,7 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, g
 			reply.Err = onReply(reply.Node, reply.Value)
 		}
 		if errors.Is(reply.Err, migration.ErrOldLayout) {
-			_ = s.topology.FetchDocument(ctx, reply.Node) // so that the next attempt uses the newer layout
+			_ = s.Topology.FetchDocument(ctx, reply.Node) // so that the next attempt uses the newer layout
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
@@ -329,8 +329,8 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, g
 		count(reply)
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		s.quorum.CountFailure("k2v_poll")
-		return tally.QuorumError(subject, s.topology.Describe, false)
+		s.Quorum.CountFailure("k2v_poll")
+		return tally.QuorumError(subject, s.Topology.Describe, false)
 	}
 
 	for grace != nil && grace() > 0 {

@@ -20,7 +20,7 @@ import (
 func TestWatchesBounded(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	store := &Store{env: env, subscriptions: newSubscriptions(env)}
+	store := &Store{Env: env, subscriptions: newSubscriptions(env)}
 	store.subscriptions.limit = 3
 	env.Go("watch", func() {
 		ctx := env.Background()
@@ -119,9 +119,9 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	env.Go("ask", func() {
 		store := &Store{
-			env:      env,
-			topology: fakeTopology{},
-			quorum:   quorum.New(env, rt.NewGroup(env, env.Background())),
+			Env:      env,
+			Topology: fakeTopology{},
+			Quorum:   quorum.New(env, rt.NewGroup(env, env.Background())),
 		}
 		view := migration.View{Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, []rt.NodeID{{1}, {2}, {3}})}}
 		no := errors.New("no")

@@ -125,7 +125,7 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 			PK:         w.PK,
 			SK:         w.SK,
 			Seen:       w.Seen,
-			ID:         crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))),
+			ID:         crdt.WriteID(s.Env.Secret(len(crdt.WriteID{}))),
 			Deleted:    w.Value.Deleted,
 			Bytes:      w.Value.Bytes,
 			UseReserve: w.UseReserve,
@@ -138,8 +138,8 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 
 	written := 0
 	pkOf := func(i int) []byte { return itemPK(writes[needed[i]].Bucket, writes[needed[i]].PK) }
-	sent, err := s.tables.Throttle().WriteInBatches(ctx, len(needed), pkOf, func(from, to int) error {
-		ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
+	sent, err := s.Tables.Throttle().WriteInBatches(ctx, len(needed), pkOf, func(from, to int) error {
+		ctx, cancel := s.Env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
 		err := s.dispatchWrites(ctx, b, needed[from:to], false)
 		if err == nil {
@@ -173,7 +173,7 @@ func (s *Store) selectNeededWrites(ctx context.Context, writes []Write) (needed 
 		}
 	}
 
-	needless, err := s.tables.FindNeedlessDeletions(ctx, deletions)
+	needless, err := s.Tables.FindNeedlessDeletions(ctx, deletions)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (s *Store) dispatchWrites(ctx context.Context, b *writeBatch, index []int, 
 	if err != nil {
 		return err
 	}
-	err = rt.Each(ctx, s.env, "k2v batch", parallelMax, len(groups), func(ctx context.Context, i int) error {
+	err = rt.Each(ctx, s.Env, "k2v batch", parallelMax, len(groups), func(ctx context.Context, i int) error {
 		return s.sendWriteGroup(ctx, groups[i], maybeWritten)
 	})
 	if err != nil && len(groups) > 1 {
@@ -242,8 +242,8 @@ func (s *Store) validateWrites(writes []Write) error {
 		if err := errors.Join(CheckKey("partition key", w.PK), CheckKey("sort key", w.SK)); err != nil {
 			return err
 		}
-		if n := len(w.Value.Bytes); n > s.valueMax && (!w.FromBackup || n > ItemMax) {
-			return invalidf("value of %v: %d bytes; at most %d", w.Key, n, s.valueMax)
+		if n := len(w.Value.Bytes); n > s.Config.ValueMax && (!w.FromBackup || n > ItemMax) {
+			return invalidf("value of %v: %d bytes; at most %d", w.Key, n, s.Config.ValueMax)
 		}
 		if err := s.admitValue(w); err != nil {
 			return err
@@ -257,17 +257,17 @@ func (s *Store) admitValue(w Write) error {
 	if w.Value.Deleted {
 		return nil
 	}
-	full := s.space.CheckContentFits(itemPK(w.Bucket, w.PK))
+	full := s.Space.CheckContentFits(itemPK(w.Bucket, w.PK))
 	if full == nil || !w.UseReserve {
 		return full
 	}
-	return s.tables.Store.ChargeCoordinatedValue(replica.RowCharge(len(w.SK), len(w.PK)+len(w.Value.Bytes)), full)
+	return s.Tables.Store.ChargeCoordinatedValue(replica.RowCharge(len(w.SK), len(w.PK)+len(w.Value.Bytes)), full)
 }
 
 // groupByReplicas splits the writes at the given indexes into groups with the same replicas, each of at most
 // chunkMax bytes.
 func (s *Store) groupByReplicas(b *writeBatch, index []int) (groups []*writeGroup, err error) {
-	open, sizeMax := map[string]*writeGroup{}, s.env.BatchLimit("k2v: bytes per write request", chunkMax)
+	open, sizeMax := map[string]*writeGroup{}, s.Env.BatchLimit("k2v: bytes per write request", chunkMax)
 	for _, i := range index {
 		w := &b.writes[i]
 		view, err := s.viewOf(itemPK(w.Bucket, w.PK))
@@ -286,7 +286,7 @@ func (s *Store) groupByReplicas(b *writeBatch, index []int) (groups []*writeGrou
 }
 
 func (s *Store) viewOf(pk []byte) (migration.View, error) {
-	return s.topology.View(layout.PrefixOf(pk))
+	return s.Topology.View(layout.PrefixOf(pk))
 }
 
 // replicaSetKey returns a map key for the replicas and the plan of a view. Writes with equal keys can share a
@@ -313,7 +313,7 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 	// Only replicas that hold all data of the partition may write. The causality token that a replica returns
 	// covers its own earlier writes, so it has to have them.
 	missed := &quorum.Error{Op: "write", Subject: req.subject(), Unknown: maybeWritten}
-	nodes := s.topology.Nearest(s.eligibleWriters(g.view))
+	nodes := s.Topology.Nearest(s.eligibleWriters(g.view))
 	for i, node := range nodes {
 		// An earlier replica may return with its copy long after the value was superseded. The mark makes the
 		// item keep the write's ID for that case.
@@ -323,8 +323,8 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 
 		// Every replica but the last gets half of the remaining time, so that a silent one leaves time for
 		// the next.
-		limit, _ := s.env.Remaining(ctx)
-		actx, cancel := s.env.WithTimeout(ctx, limit/time.Duration(min(2, len(nodes)-i)))
+		limit, _ := s.Env.Remaining(ctx)
+		actx, cancel := s.Env.WithTimeout(ctx, limit/time.Duration(min(2, len(nodes)-i)))
 		resp, err := s.callWriteItems(actx, node, req)
 		cancel()
 
@@ -347,15 +347,15 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 
 		// After a timeout, for example, this replica may have stored the values, and repair would then spread
 		// them. The outcome stays unknown unless another replica succeeds.
-		s.env.Sometimes("k2v write tried at another replica", true)
+		s.Env.Sometimes("k2v write tried at another replica", true)
 		missed.Unknown = missed.Unknown || !isDefiniteFailure(err)
-		missed.Causes = append(missed.Causes, quorum.ReplicaCause{Node: s.topology.Describe(node), Err: err})
+		missed.Causes = append(missed.Causes, quorum.ReplicaCause{Node: s.Topology.Describe(node), Err: err})
 		if ctx.Err() != nil {
 			break
 		}
 	}
 
-	s.quorum.CountFailure("k2v_write")
+	s.Quorum.CountFailure("k2v_write")
 	return missed
 }
 
@@ -363,21 +363,21 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 // separate task, because a slow local commit would otherwise keep the caller from trying the next replica.
 func (s *Store) callWriteItems(ctx context.Context, node rt.NodeID, req *writeItemsRequest) (*writeItemsResponse,
 	error) {
-	call := func() (*writeItemsResponse, error) { return methodWriteItems.Call(ctx, s.endpoint, node, req) }
+	call := func() (*writeItemsResponse, error) { return methodWriteItems.Call(ctx, s.Endpoint, node, req) }
 	record := timing.From(ctx)
 	defer record.Begin(timing.Commit).End()
-	if node != s.env.Self() {
+	if node != s.Env.Self() {
 		since := record.Now()
 		defer record.AddReplicaWait(node, since, since)
 		return call()
 	}
-	return rt.Await(ctx, s.group, "k2v local write", call)
+	return rt.Await(ctx, s.Group, "k2v local write", call)
 }
 
 // refreshLayout fetches the layout from a node that rejected this node's layout, and reports whether the
 // group's plan has changed.
 func (s *Store) refreshLayout(ctx context.Context, g *writeGroup, node rt.NodeID) bool {
-	_ = s.topology.FetchDocument(ctx, node) // the layout may have arrived by another path despite an error
+	_ = s.Topology.FetchDocument(ctx, node) // the layout may have arrived by another path despite an error
 	w := &g.writes[g.index[0]]
 	view, err := s.viewOf(itemPK(w.Bucket, w.PK))
 	return err == nil && view.Plan() != g.view.Plan()

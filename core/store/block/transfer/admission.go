@@ -26,10 +26,10 @@ const (
 // AcquireSlot waits for space in the uplink's window for block h, and returns a slot that the caller must release.
 // It returns nil immediately if the block is small or has no remote replica. All methods accept a nil slot.
 func (l *Links) AcquireSlot(ctx context.Context, h local.Hash, size int) (*Slot, error) {
-	if size <= smallBlockMax && !l.env.Buggify("block: small blocks are forwarded", 0.9) {
+	if size <= smallBlockMax && !l.Env.Buggify("block: small blocks are forwarded", 0.9) {
 		return nil, nil
 	}
-	view, err := l.topology.View(layout.PrefixOf(h[:]))
+	view, err := l.Topology.View(layout.PrefixOf(h[:]))
 	if err != nil || !slices.ContainsFunc(view.Targets(), l.isRemote) {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (l *Links) ReleaseSlot(slot *Slot) { l.ResizeSlot(slot, 0) }
 // ShouldForward reports whether a block should cross the uplink as rarely as possible. The only block of an upload
 // has the lowest latency if it is sent to all replicas, unless the copies would compete for the uplink.
 func (l *Links) ShouldForward(slot *Slot, singleBlock bool) bool {
-	return slot != nil && (slot.waited || !singleBlock || l.endpoint.Uplink().Bottleneck) && l.uplink.isLimited()
+	return slot != nil && (slot.waited || !singleBlock || l.Endpoint.Uplink().Bottleneck) && l.uplink.isLimited()
 }
 
 // ZoneAffinity keeps the blocks of one upload with one remote zone. It is safe for concurrent use.
@@ -70,7 +70,7 @@ type ZoneAffinity struct {
 
 // NewZoneAffinity returns the state for an upload that has not chosen a zone yet.
 func (l *Links) NewZoneAffinity() *ZoneAffinity {
-	return &ZoneAffinity{links: l, lock: l.env.NewLock()}
+	return &ZoneAffinity{links: l, lock: l.Env.NewLock()}
 }
 
 // ChooseForwarder selects one of the remote replicas, which are sorted by distance. Successive uploads
@@ -84,12 +84,12 @@ func (z *ZoneAffinity) ChooseForwarder(remote []rt.NodeID) rt.NodeID {
 
 	// Rotate among the zones at a similar distance. They are sorted by name, so that the order does not change with
 	// the measurements.
-	nearest := z.links.endpoint.Estimate(usable[0]).RTT
+	nearest := z.links.Endpoint.Estimate(usable[0]).RTT
 	zones := make([]layout.ZoneName, len(usable))
 	var rotation []layout.ZoneName
 	for i, id := range usable {
-		zones[i] = z.links.topology.Zone(id)
-		if i == 0 || z.links.endpoint.Estimate(id).RTT.Least <= 2*nearest.Least+rttSpread {
+		zones[i] = z.links.Topology.Zone(id)
+		if i == 0 || z.links.Endpoint.Estimate(id).RTT.Least <= 2*nearest.Least+rttSpread {
 			rotation = append(rotation, zones[i])
 		}
 	}
@@ -127,7 +127,7 @@ func (l *Links) dropSlowReplicas(replicas []rt.NodeID, explore bool) []rt.NodeID
 func (l *Links) keepFastest(nodes []rt.NodeID, rateOf func(link.Estimate) int64) (kept []rt.NodeID) {
 	rates := make([]int64, len(nodes))
 	for i, id := range nodes {
-		rates[i] = rateOf(l.endpoint.Estimate(id))
+		rates[i] = rateOf(l.Endpoint.Estimate(id))
 	}
 	for i, rate := range rates {
 		if rate == 0 || 2*rate >= slices.Max(rates) {

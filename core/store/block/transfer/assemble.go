@@ -54,8 +54,8 @@ func (a *assembler) close() {
 // withOtherMembers appends the remaining members to a block's replicas. A former replica keeps its file until
 // all new replicas have theirs, which may be long after its layout version was retired.
 func (f *Fetcher) withOtherMembers(replicas []rt.NodeID) []rt.NodeID {
-	others := slices.DeleteFunc(f.topology.DataHolders(), func(id rt.NodeID) bool {
-		return slices.Contains(replicas, id) || (id != f.env.Self() && !f.endpoint.Connected(id))
+	others := slices.DeleteFunc(f.Topology.DataHolders(), func(id rt.NodeID) bool {
+		return slices.Contains(replicas, id) || (id != f.Env.Self() && !f.Endpoint.Connected(id))
 	})
 	return slices.Concat(replicas, others)
 }
@@ -80,7 +80,7 @@ func (a *assembler) askInOrder(ctx context.Context, view migration.View, nodes [
 	read := a.fetcher.newHedgedRead(nodes)
 	read.sequential = a.k == 1
 	read.prepare = func(_ *fetchCall, isHedge bool) (bool, error) {
-		a.fetcher.env.Sometimes("a read of fragments was hedged", isHedge)
+		a.fetcher.Env.Sometimes("a read of fragments was hedged", isHedge)
 		return true, nil // each fetch acquires its own buffer
 	}
 	read.start(ctx, a.timeout, a.fetchFrom)
@@ -149,21 +149,21 @@ func (a *assembler) addReply(ctx context.Context, reply quorum.Reply[*local.Buff
 	if errors.Is(err, local.ErrCorrupt) {
 		a.fetcher.logCorruptReply(reply.Node, err)
 	}
-	if err != nil && reply.Node == a.fetcher.env.Self() {
-		a.fetcher.local.ReportUnreadable(a.hash, err)
+	if err != nil && reply.Node == a.fetcher.Env.Self() {
+		a.fetcher.Local.ReportUnreadable(a.hash, err)
 	}
 	if err != nil && (isReplica || !errors.Is(err, local.ErrNotFound)) {
-		a.causes = append(a.causes, quorum.ReplicaCause{Node: a.fetcher.topology.Describe(reply.Node), Err: err})
+		a.causes = append(a.causes, quorum.ReplicaCause{Node: a.fetcher.Topology.Describe(reply.Node), Err: err})
 		a.failures = append(a.failures, quorum.ReplicaFailure{Node: reply.Node, Err: err})
 	}
-	a.fetcher.env.Sometimes("a fragment came from a former replica", err == nil && !isReplica)
+	a.fetcher.Env.Sometimes("a fragment came from a former replica", err == nil && !isReplica)
 }
 
 // addStored verifies what a node has sent, and takes ownership of buf.
 func (a *assembler) addStored(ctx context.Context, from rt.NodeID, buf *local.Buffer) error {
 	if _, isFragment := erasure.Peek(buf.Data); !isFragment {
 		defer buf.Release()
-		content, err := a.fetcher.local.Codec.DecodeStored(ctx, buf.Data, a.hash, buf.Scratch())
+		content, err := a.fetcher.Local.Codec.DecodeStored(ctx, buf.Data, a.hash, buf.Scratch())
 		if err == nil {
 			a.dst.Data, a.restored = append(a.dst.Scratch(), content...), true
 		}
@@ -194,7 +194,7 @@ func (a *assembler) decodeWith(chosen []erasure.Fragment, candidates []receivedF
 	if len(chosen) == first.Data {
 		content, err := erasure.Decode(a.dst.Scratch(), chosen)
 		if err == nil {
-			err = a.fetcher.local.Codec.CheckHash(content, a.hash)
+			err = a.fetcher.Local.Codec.CheckHash(content, a.hash)
 		}
 		a.dst.Data, a.mismatch = content, a.mismatch || err != nil
 		return err == nil
@@ -238,7 +238,7 @@ func (a *assembler) failure(replicas int) error {
 // findWrongFragments compares the received fragments with the restored content. It returns the nodes whose
 // fragments differ although their checksums are valid.
 func (a *assembler) findWrongFragments(ctx context.Context) (wrong []rt.NodeID, err error) {
-	mem, err := a.fetcher.local.Codec.AcquireFragmentBuffer(ctx)
+	mem, err := a.fetcher.Local.Codec.AcquireFragmentBuffer(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +250,7 @@ func (a *assembler) findWrongFragments(ctx context.Context) (wrong []rt.NodeID, 
 			return nil, err
 		}
 		if !slices.Equal(right[f.Position], f.buf.Data) {
-			a.fetcher.env.Sometimes("a fragment with a valid checksum was wrong", true)
+			a.fetcher.Env.Sometimes("a fragment with a valid checksum was wrong", true)
 			a.fetcher.logCorruptReply(f.from, fmt.Errorf("block %v: %v does not match the block: %w", a.hash,
 				local.HoldingOf(f.buf.Data), local.ErrCorrupt))
 			wrong = append(wrong, f.from)

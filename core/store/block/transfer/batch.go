@@ -94,10 +94,10 @@ func (s *Sender) sendBatch(ctx context.Context, to rt.NodeID, blocks []*outgoing
 		req.Blocks = append(req.Blocks, batchedBlock{Put: *b.req, Size: len(b.stored)})
 		parts = append(parts, b.stored)
 	}
-	s.env.Sometimes("blocks shared a call", true)
-	s.env.Count("block_batched_total", float64(len(blocks)))
+	s.Env.Sometimes("blocks shared a call", true)
+	s.Env.Count("block_batched_total", float64(len(blocks)))
 
-	resp, body, err := methodPutBatch.CallBody(ctx, s.endpoint, to, req, rpc.PartsBody(parts))
+	resp, body, err := methodPutBatch.CallBody(ctx, s.Endpoint, to, req, rpc.PartsBody(parts))
 	if err != nil && (ctx.Err() != nil || isConnReset(err)) {
 		return nil, errBatchInterrupted
 	} else if err != nil {
@@ -121,8 +121,8 @@ func (s *Sender) sendBatch(ctx context.Context, to rt.NodeID, blocks []*outgoing
 // storeOwnCopy stores a block on this node, together with others if it has been corked. It calls b.releaseBuffer
 // exactly once.
 func (s *Sender) storeOwnCopy(ctx context.Context, b *outgoingBlock) (PutResponse, error) {
-	b.cork = cmp.Or(newForcedCork(s.env), b.cork)
-	window := s.links.sendTargetFor(s.env.Self()).window
+	b.cork = cmp.Or(newForcedCork(s.Env), b.cork)
+	window := s.links.sendTargetFor(s.Env.Self()).window
 	shared, err := window.acquire(ctx, b)
 	if err != nil {
 		b.releaseBuffer()
@@ -134,11 +134,11 @@ func (s *Sender) storeOwnCopy(ctx context.Context, b *outgoingBlock) (PutRespons
 		result := s.putLocally(ctx, []*outgoingBlock{b})[0]
 		return PutResponse{Held: result.Held}, result.Err
 	}
-	return shared.join(ctx, s.env, b, func(context.Context) ([]local.PutResult, error) {
+	return shared.join(ctx, s.Env, b, func(context.Context) ([]local.PutResult, error) {
 		// One block must not cancel the others, which could not be stored again once their buffers are released.
-		ctx, cancel := s.env.WithTimeout(s.env.Background(), putTimeout)
+		ctx, cancel := s.Env.WithTimeout(s.Env.Background(), putTimeout)
 		defer cancel()
-		s.env.Sometimes("a coordinator stored its own copies in a batch", true)
+		s.Env.Sometimes("a coordinator stored its own copies in a batch", true)
 		return s.putLocally(ctx, shared.blocks), nil
 	})
 }
@@ -148,7 +148,7 @@ func (s *Sender) putLocally(ctx context.Context, blocks []*outgoingBlock) []loca
 	for i, b := range blocks {
 		own[i] = b.req.withData(b.stored, b.buffer)
 	}
-	return s.local.Put(ctx, own, func() {
+	return s.Local.Put(ctx, own, func() {
 		for _, b := range blocks {
 			b.releaseBuffer()
 		}
@@ -187,7 +187,7 @@ func (s *server) handlePutBatch(ctx context.Context, from rt.NodeID, req *putBat
 		admittedResults = append(admittedResults, &results[i])
 	}
 
-	for i, result := range s.local.Put(ctx, admitted, func() {}) {
+	for i, result := range s.Local.Put(ctx, admitted, func() {}) {
 		if result.Err != nil {
 			admittedResults[i].Error = rpc.EncodeError(result.Err)
 			continue

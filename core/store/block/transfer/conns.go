@@ -41,7 +41,7 @@ func suitsStripes(e link.Estimate) bool {
 
 // connsForSend returns the number of connections over which a block of size bytes should be sent now.
 func (l *Links) connsForSend(to rt.NodeID, size int) int {
-	estimate := l.endpoint.Estimate(to)
+	estimate := l.Endpoint.Estimate(to)
 	_, measured := l.uplink.limits()
 	rate, most := cmp.Or(estimate.SendLimit, uploadHeadroom*measured), stripeCount(size)
 	if estimate.SendLimit != 0 && estimate.ConnsFor(rate, most) > 1 {
@@ -50,14 +50,14 @@ func (l *Links) connsForSend(to rt.NodeID, size int) int {
 		rate = max(rate, singleBlockHeadroom*l.uplink.singleBlockRate())
 	}
 
-	uplink, conns := l.endpoint.Uplink(), estimate.ConnsFor(rate, most)
+	uplink, conns := l.Endpoint.Uplink(), estimate.ConnsFor(rate, most)
 	switch {
 	case uplink.Competing:
 		return min(most, link.CompetingConns)
 	case rate == 0 && size >= largeBlockMin:
 		// The initial windows of all connections would hold a whole block, which takes seconds on a slow uplink. They
 		// are opened for the next one.
-		l.endpoint.EnsureParallelConns(to, most)
+		l.Endpoint.EnsureParallelConns(to, most)
 		return link.ConnsMin
 	case uplink.ShortQueue && uplink.Bottleneck:
 		// The link is full, so the margin for finding a higher rate would only cause losses. Where a few connections
@@ -76,7 +76,7 @@ func (l *Links) connsForSend(to rt.NodeID, size int) int {
 // uplink. A download therefore begins with whole blocks while the connections are being opened, and a repair with a
 // single block.
 func (l *Links) connsForFetch(c *fetchCall) int {
-	estimate, measured := l.endpoint.Estimate(c.from), l.recentRate(c)
+	estimate, measured := l.Endpoint.Estimate(c.from), l.recentRate(c)
 	rate, most := estimate.ReceiveLimit, stripeCount(c.sizeMax)
 	switch {
 	case c.isRepair && measured == 0:
@@ -85,7 +85,7 @@ func (l *Links) connsForFetch(c *fetchCall) int {
 		// A repair may run for hours over a slow downlink, whose rate no peer announces.
 		rate = link.LowerLimit(rate, repairHeadroom*measured)
 	case measured == 0 && rate == 0 && most > 1 && estimate.IsFar():
-		if open, _ := l.endpoint.EnsureParallelConns(c.from, most); open < most {
+		if open, _ := l.Endpoint.EnsureParallelConns(c.from, most); open < most {
 			return 1
 		}
 	}
@@ -105,7 +105,7 @@ func (l *Links) admitStripedRepair(ctx context.Context, c *fetchCall) (units int
 	}
 
 	// Without a limit, the fetches from a source that hangs would time out one after another.
-	ctx, cancel := l.env.WithTimeout(ctx, getTimeout)
+	ctx, cancel := l.Env.WithTimeout(ctx, getTimeout)
 	defer cancel()
 	units = 1
 	if rate == 0 {
@@ -124,15 +124,15 @@ func (l *Links) admitStripedRepair(ctx context.Context, c *fetchCall) (units int
 // awaitConns reports whether a block should travel in stripes over up to want connections, and opens the missing ones
 // in the background.
 func (l *Links) awaitConns(ctx context.Context, peer rt.NodeID, size, want int) bool {
-	estimate := l.endpoint.Estimate(peer)
-	deadline := l.env.Now() + dialRoundTrips*estimate.RTT.Mean
+	estimate := l.Endpoint.Estimate(peer)
+	deadline := l.Env.Now() + dialRoundTrips*estimate.RTT.Mean
 	for want > 1 && suitsStripes(estimate) {
-		open, dialling := l.endpoint.EnsureParallelConns(peer, want)
+		open, dialling := l.Endpoint.EnsureParallelConns(peer, want)
 		if open >= min(want, link.ConnsMin) {
 			return true
 		}
-		mayWait := dialling && size >= largeBlockMin && l.env.Now() < deadline
-		if !mayWait || l.env.Sleep(ctx, estimate.RTT.Mean/8) != nil {
+		mayWait := dialling && size >= largeBlockMin && l.Env.Now() < deadline
+		if !mayWait || l.Env.Sleep(ctx, estimate.RTT.Mean/8) != nil {
 			break
 		}
 	}
@@ -148,13 +148,13 @@ func (l *Links) isFinal(ctx context.Context, peer rt.NodeID, err error) bool {
 
 	// A NAT may have forgotten an idle connection, which only a probe can tell from the loss of the peer.
 	if errors.Is(err, rpc.ErrSilent) {
-		l.endpoint.ProbeLiveness(peer)
-		if l.env.Sleep(ctx, l.responseTimeout(peer)+hedgeCheckInterval) != nil || l.isUnresponsive(peer, 0) {
+		l.Endpoint.ProbeLiveness(peer)
+		if l.Env.Sleep(ctx, l.responseTimeout(peer)+hedgeCheckInterval) != nil || l.isUnresponsive(peer, 0) {
 			return true
 		}
 	}
 	if !errors.Is(err, rpc.ErrOverloaded) {
-		l.env.Sometimes("a block's lanes failed it", true)
+		l.Env.Sometimes("a block's lanes failed it", true)
 	}
 	return false
 }

@@ -32,26 +32,26 @@ var methodFindDuplicate = rpc.NewMethod[bucketQuery, bucketResponse]("block.find
 // bucket. The result is only a hint, since the replicas verify their copies before they accept a reference. It
 // never costs a round trip to another zone, and another node is asked only if the uplink is slow.
 func (s *Sender) IsInBucket(ctx context.Context, h local.Hash, bucket [16]byte) (bool, error) {
-	view, err := s.topology.View(layout.PrefixOf(h[:]))
+	view, err := s.Topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return false, err
 	}
 	replicas := view.Targets()
-	if slices.Contains(replicas, s.env.Self()) {
-		return s.local.Index.HoldsForBucket(h, bucket)
+	if slices.Contains(replicas, s.Env.Self()) {
+		return s.Local.Index.HoldsForBucket(h, bucket)
 	}
 	i := slices.IndexFunc(replicas,
-		func(id rt.NodeID) bool { return s.topology.SameZone(id) && s.endpoint.Connected(id) })
+		func(id rt.NodeID) bool { return s.Topology.SameZone(id) && s.Endpoint.Connected(id) })
 	if i < 0 || !slices.ContainsFunc(replicas, s.links.isRemote) || !s.links.uplink.isLimited() {
 		return false, nil
 	}
-	ctx, cancel := s.env.WithTimeout(ctx, bucketQueryTimeout)
+	ctx, cancel := s.Env.WithTimeout(ctx, bucketQueryTimeout)
 	defer cancel()
-	resp, err := methodFindDuplicate.Call(ctx, s.endpoint, replicas[i], &bucketQuery{Hash: h, Bucket: bucket})
+	resp, err := methodFindDuplicate.Call(ctx, s.Endpoint, replicas[i], &bucketQuery{Hash: h, Bucket: bucket})
 	return err == nil && resp.Found, nil // without an answer, the block is sent
 }
 
 func (s *server) handleBucketQuery(_ context.Context, _ rt.NodeID, req *bucketQuery) (*bucketResponse, error) {
-	found, err := s.local.Index.HoldsForBucket(req.Hash, req.Bucket)
+	found, err := s.Local.Index.HoldsForBucket(req.Hash, req.Bucket)
 	return &bucketResponse{Found: found}, err
 }

@@ -111,7 +111,7 @@ func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Repl
 		called:  route.Direct,
 		ended:   make([]atomic.Bool, len(route.Targets)),
 	}
-	f.started = s.env.Now()
+	f.started = s.Env.Now()
 	f.hedgedAt = f.started
 
 	// All copies are in transit from now on, including those to be forwarded. Otherwise a replica that learns of
@@ -124,7 +124,7 @@ func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Repl
 		}
 	}
 
-	f.round = quorum.StartRound(s.quorum, route.Targets, route.Direct, timeout, f.callReplica)
+	f.round = quorum.StartRound(s.Quorum, route.Targets, route.Direct, timeout, f.callReplica)
 	return f
 }
 
@@ -145,7 +145,7 @@ func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, er
 		assigned, _ := local.AssignedHolding(f.view, to)
 		stored = p.Fragments[assigned.Position]
 	}
-	if to == s.env.Self() {
+	if to == s.Env.Self() {
 		return s.storeOwnCopy(ctx, &outgoingBlock{
 			req:           req,
 			stored:        stored,
@@ -159,9 +159,9 @@ func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, er
 	defer f.releaseBuffer(i)
 	if i == f.route.Forwarder {
 		req.Forward = f.route.Targets[f.route.Direct:]
-	} else if i >= f.route.Urgent && s.endpoint.Estimate(to).IsFar() {
+	} else if i >= f.route.Urgent && s.Endpoint.Estimate(to).IsFar() {
 		// Copies that leave simultaneously over a shared uplink would all finish as late as the last one.
-		if err := s.env.Sleep(ctx, blockTime); err != nil {
+		if err := s.Env.Sleep(ctx, blockTime); err != nil {
 			return PutResponse{}, err
 		}
 	}
@@ -205,9 +205,9 @@ func (f *Fanout) NextReply(ctx context.Context) (quorum.Reply[PutResponse], erro
 		}
 
 		if f.needsHedge() {
-			s.env.Sometimes("block write hedged", true)
-			s.env.Count("block_write_hedges_total", 1)
-			f.hedgedAt = s.env.Now()
+			s.Env.Sometimes("block write hedged", true)
+			s.Env.Count("block_write_hedges_total", 1)
+			f.hedgedAt = s.Env.Now()
 			f.CallNext()
 		}
 	}
@@ -223,7 +223,7 @@ func (f *Fanout) awaitReply(ctx context.Context, wait time.Duration) (quorum.Rep
 		f.forwarded = f.forwarded || (reply.Err == nil && reply.Value.Held.IsCopy() && reply.Value.Forwarding)
 	} else if errors.Is(err, rt.ErrTimeout) {
 		for _, id := range f.outstandingReplicas() {
-			f.s.endpoint.ProbeLiveness(id)
+			f.s.Endpoint.ProbeLiveness(id)
 		}
 	}
 	return reply, err
@@ -235,7 +235,7 @@ func (f *Fanout) outstandingReplicas() []rt.NodeID {
 
 // needsHedge reports whether the write is overdue, or is waiting for an unresponsive replica.
 func (f *Fanout) needsHedge() bool {
-	links, waited := f.s.links, f.s.env.Now()-f.hedgedAt
+	links, waited := f.s.links, f.s.Env.Now()-f.hedgedAt
 	if waited > links.uplink.hedgeDelay() {
 		return true
 	}
@@ -254,7 +254,7 @@ func (f *Fanout) Finish() {
 
 	// Unless the forwarder has undertaken to send the remaining copies, they are still this node's duty.
 	for !f.forwarded && f.CallNext() {
-		s.env.Sometimes("a coordinator sent a copy that was not forwarded", true)
+		s.Env.Sometimes("a coordinator sent a copy that was not forwarded", true)
 	}
 
 	// The outstanding calls keep the buffer only while no other request needs it (invariant 3).
@@ -271,7 +271,7 @@ func (f *Fanout) updateUplinkEstimates() {
 	}
 
 	// The duration of a write measures the uplink only if it was not hedged, and a remote replica ended it.
-	if last := f.s.endpoint.Estimate(f.last); f.called == f.route.Direct && last.Class == link.Remote {
+	if last := f.s.Endpoint.Estimate(f.last); f.called == f.route.Direct && last.Class == link.Remote {
 		if sample := f.s.links.uplink.recordQuorum(f.payload.Slot, last.RTT); sample != 0 {
 			f.s.links.recordWriteRate(f.last, sample)
 		}
@@ -295,8 +295,8 @@ func (f *Fanout) Release() {
 	s := f.s
 	for i := f.called; i < len(f.route.Targets); i++ {
 		f.releaseBuffer(i)
-		s.group.Go("hand over a copy", func(ctx context.Context) error {
-			_ = s.env.Sleep(ctx, handoverGrace)
+		s.Group.Go("hand over a copy", func(ctx context.Context) error {
+			_ = s.Env.Sleep(ctx, handoverGrace)
 			s.transit.endSend(blockCopy{f.payload.Hash, f.route.Targets[i]})
 			return nil
 		})

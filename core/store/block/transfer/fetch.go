@@ -25,7 +25,7 @@ const (
 
 // Fetcher reads blocks from the nodes that hold them, for clients and for repairs.
 type Fetcher struct {
-	dependencies
+	Config
 	links      *Links
 	reading    *local.BufferPool // downloads that this node coordinates
 	gathering  *local.BufferPool // fragments being fetched
@@ -48,11 +48,11 @@ func (f *Fetcher) readCopy(ctx context.Context, view migration.View, h local.Has
 	if others := f.withOtherMembers(replicas)[len(replicas):]; len(others) > 0 {
 		buf, err := f.readCopyFrom(ctx, f.links.orderForRead(others), h, size)
 		if _, allFailed := errors.AsType[*quorum.Error](err); !allFailed {
-			f.env.Sometimes("a block was read from a former replica", err == nil)
+			f.Env.Sometimes("a block was read from a former replica", err == nil)
 			return buf, err
 		}
 	}
-	f.quorum.CountFailure("read")
+	f.Quorum.CountFailure("read")
 	return nil, err
 }
 
@@ -68,7 +68,7 @@ func (f *Fetcher) readCopyFrom(ctx context.Context, nodes []rt.NodeID, h local.H
 		// A failed fetch has released its buffer, so its replacement may wait.
 		if isHedge {
 			call.buf = f.reading.TryAcquire(ctx)
-			f.env.Sometimes("block read hedged", call.buf != nil)
+			f.Env.Sometimes("block read hedged", call.buf != nil)
 		} else {
 			call.buf, err = f.reading.Acquire(ctx)
 		}
@@ -99,7 +99,7 @@ func (f *Fetcher) readCopyFrom(ctx context.Context, nodes []rt.NodeID, h local.H
 			// once.
 			return reply.Value, reply.Err
 		}
-		causes = append(causes, quorum.ReplicaCause{Node: f.topology.Describe(reply.Node), Err: reply.Err})
+		causes = append(causes, quorum.ReplicaCause{Node: f.Topology.Describe(reply.Node), Err: reply.Err})
 	}
 }
 
@@ -116,14 +116,14 @@ func (f *Fetcher) fetchCopy(ctx context.Context, h local.Hash, call *fetchCall, 
 
 	stored, err := f.readStoredFrom(ctx, h, call, size, buf)
 	if err == nil {
-		buf.Data, err = f.local.Codec.DecodeStored(ctx, stored, h, buf.Scratch())
+		buf.Data, err = f.Local.Codec.DecodeStored(ctx, stored, h, buf.Scratch())
 	}
 	if errors.Is(err, local.ErrCorrupt) {
 		f.logCorruptReply(from, err)
 	}
 	if err != nil {
-		if from == f.env.Self() {
-			f.local.ReportUnreadable(h, err)
+		if from == f.Env.Self() {
+			f.Local.ReportUnreadable(h, err)
 		}
 		return nil, err
 	}
@@ -134,8 +134,8 @@ func (f *Fetcher) fetchCopy(ctx context.Context, h local.Hash, call *fetchCall, 
 // readStoredFrom reads a block's stored form into buf, from the local disk or from another node.
 func (f *Fetcher) readStoredFrom(ctx context.Context, h local.Hash, call *fetchCall, size int64,
 	buf *local.Buffer) (stored []byte, err error) {
-	if call.from == f.env.Self() {
-		return f.local.ReadStored(ctx, h, buf.Data[:0])
+	if call.from == f.Env.Self() {
+		return f.Local.ReadStored(ctx, h, buf.Data[:0])
 	}
 	isBusy := f.links.beginFetch(call, int(min(size, local.SizeMax))+local.TrailerLen)
 	defer func() { f.links.endFetch(call, len(stored)) }()
@@ -148,14 +148,14 @@ func (f *Fetcher) readStoredFrom(ctx context.Context, h local.Hash, call *fetchC
 }
 
 func (f *Fetcher) logCorruptReply(from rt.NodeID, err error) {
-	f.env.Error("a replica returned a corrupt block", "node", f.topology.Describe(from), "err", err)
-	f.env.Count("block_corrupt_total", 1)
-	f.env.Sometimes("replica delivered a damaged block", true)
+	f.Env.Error("a replica returned a corrupt block", "node", f.Topology.Describe(from), "err", err)
+	f.Env.Count("block_corrupt_total", 1)
+	f.Env.Sometimes("replica delivered a damaged block", true)
 }
 
 // receiveWhole fetches a block's stored form into dst, in a single call.
 func (f *Fetcher) receiveWhole(ctx context.Context, req *getRequest, call *fetchCall, dst []byte) ([]byte, error) {
-	_, body, err := methodGet.CallBody(ctx, f.endpoint, call.from, req, rpc.Body{})
+	_, body, err := methodGet.CallBody(ctx, f.Endpoint, call.from, req, rpc.Body{})
 	if err != nil {
 		return nil, err
 	}

@@ -80,25 +80,25 @@ func (f *Forwarder) currentBacklog() ForwardBacklog {
 func (f *Forwarder) addToBacklog(sign, size int64) {
 	f.backlog.Blocks, f.backlog.Bytes = f.backlog.Blocks+sign, f.backlog.Bytes+sign*size
 	b := f.currentBacklog()
-	f.s.env.Gauge("block_forward_backlog_bytes", float64(b.Bytes))
-	f.s.env.Gauge("block_forward_backlog_seconds", b.TimeLeft.Seconds())
+	f.s.Env.Gauge("block_forward_backlog_bytes", float64(b.Bytes))
+	f.s.Env.Gauge("block_forward_backlog_seconds", b.TimeLeft.Seconds())
 }
 
 // canForward reports whether it is useful for this node to forward a block of a coordinator to another node.
 // It is not if the block would pass through a relay in the coordinator's zone, and so over the same uplink.
 func (s *Sender) canForward(h local.Hash, coordinator, to rt.NodeID) bool {
-	view, err := s.topology.View(layout.PrefixOf(h[:]))
-	if err != nil || to == s.env.Self() || !slices.Contains(view.Targets(), to) {
+	view, err := s.Topology.View(layout.PrefixOf(h[:]))
+	if err != nil || to == s.Env.Self() || !slices.Contains(view.Targets(), to) {
 		return false
 	}
-	path, connected := s.endpoint.PathTo(to)
-	return connected && (path.Kind != rpc.Relayed || s.topology.Zone(path.Relay) != s.topology.Zone(coordinator))
+	path, connected := s.Endpoint.PathTo(to)
+	return connected && (path.Kind != rpc.Relayed || s.Topology.Zone(path.Relay) != s.Topology.Zone(coordinator))
 }
 
 // accept queues the copies that a request asks this node to forward, once it has stored the block. It reports
 // whether it did; otherwise the coordinator sends them itself.
 func (f *Forwarder) accept(coordinator rt.NodeID, req *putRequest, size int) bool {
-	s, now := f.s, f.s.env.Now()
+	s, now := f.s, f.s.Env.Now()
 	unsuitable := func(to rt.NodeID) bool { return !s.canForward(req.Hash, coordinator, to) }
 	if len(req.Forward) == 0 || slices.ContainsFunc(req.Forward, unsuitable) {
 		return false
@@ -110,7 +110,7 @@ func (f *Forwarder) accept(coordinator rt.NodeID, req *putRequest, size int) boo
 	if f.backlog.Blocks+int64(len(req.Forward)) > forwardMax ||
 		(len(f.queue) > 0 && now-f.queue[0].queuedAt > forwardWaitMax) {
 		f.lock.Unlock()
-		s.env.Sometimes("the forwarding backlog was full", true)
+		s.Env.Sometimes("the forwarding backlog was full", true)
 		return false
 	}
 
@@ -132,7 +132,7 @@ func (f *Forwarder) accept(coordinator rt.NodeID, req *putRequest, size int) boo
 	f.tasks += start
 	f.lock.Unlock()
 	for range start {
-		s.group.Go("forward blocks", f.run)
+		s.Group.Go("forward blocks", f.run)
 	}
 	return true
 }
@@ -149,22 +149,22 @@ func (f *Forwarder) run(ctx context.Context) error {
 		c := f.queue[0]
 		f.queue = slices.Delete(f.queue, 0, 1)
 		f.lock.Unlock()
-		f.finish(c, rt.Guard(f.s.env, "forward a block", func() error { return f.send(ctx, c) }))
+		f.finish(c, rt.Guard(f.s.Env, "forward a block", func() error { return f.send(ctx, c) }))
 	}
 }
 
 // send reads a block from the local disk and sends it to a replica, which verifies it.
 func (f *Forwarder) send(ctx context.Context, c forwardedCopy) error {
 	s, h := f.s, c.req.Hash
-	left := c.queuedAt + forwardTimeout - s.env.Now()
+	left := c.queuedAt + forwardTimeout - s.Env.Now()
 	if left <= 0 {
 		return context.DeadlineExceeded
 	}
 
-	ctx, cancel := s.env.WithTimeout(ctx, left)
+	ctx, cancel := s.Env.WithTimeout(ctx, left)
 	defer cancel()
 	if len(c.req.Ref.Sort) == len(local.Owner{}) { // skip the blocks of uploads that were aborted in the meantime
-		if _, err := s.local.Index.IsDurable(h, local.Owner(c.req.Ref.Sort), c.req.Plan); err != nil {
+		if _, err := s.Local.Index.IsDurable(h, local.Owner(c.req.Ref.Sort), c.req.Plan); err != nil {
 			return err
 		}
 	}
@@ -175,27 +175,27 @@ func (f *Forwarder) send(ctx context.Context, c forwardedCopy) error {
 	}
 	defer buf.Release()
 
-	stored, err := s.local.ReadFile(ctx, h, buf.Data[:0])
+	stored, err := s.Local.ReadFile(ctx, h, buf.Data[:0])
 	if err == nil && !local.HoldingOf(stored).IsCopy() {
 		return local.ErrFragment // the copy was trimmed, so the receiver has had the block
 	}
 	if err == nil {
 		_, err = s.sendBlock(ctx, c.to, &c.req, stored, nil)
 	}
-	s.local.ReportUnreadable(h, err)
+	s.Local.ReportUnreadable(h, err)
 	return err
 }
 
 // finish removes a copy from the backlog after it was sent, or failed with err.
 func (f *Forwarder) finish(c forwardedCopy, err error) {
-	s, now := f.s, f.s.env.Now()
+	s, now := f.s, f.s.Env.Now()
 	s.transit.endSend(blockCopy{c.req.Hash, c.to})
 	if err == nil {
-		s.env.Count("block_forwarded_total", 1)
+		s.Env.Count("block_forwarded_total", 1)
 	} else if !errors.Is(err, local.ErrReferenceDeleted) {
-		s.env.Debug("failed to forward a block; resync will fetch it", "block", c.req.Hash,
-			"node", s.topology.Describe(c.to), "err", err)
-		s.env.Count("block_forwards_dropped_total", 1)
+		s.Env.Debug("failed to forward a block; resync will fetch it", "block", c.req.Hash,
+			"node", s.Topology.Describe(c.to), "err", err)
+		s.Env.Count("block_forwards_dropped_total", 1)
 	}
 
 	f.lock.Lock()

@@ -30,7 +30,7 @@ const (
 // Errors: ErrNoMoreReplies; the context's error.
 func (f *Fanout) NextFragmentReply(ctx context.Context, mostStored bool,
 	canSucceed func(expected func(rt.NodeID) bool) bool) (quorum.Reply[PutResponse], error) {
-	env := f.s.env
+	env := f.s.Env
 	responsive := func(id rt.NodeID) bool { return !f.s.links.isUnresponsive(id, fragmentPatienceMin) }
 
 	// Until most replicas have responded, a slow replica cannot be told from a slow uplink, so there is no deadline.
@@ -56,7 +56,7 @@ func (f *Fanout) NextFragmentReply(ctx context.Context, mostStored bool,
 // would take at that rate.
 func (f *Fanout) patience() time.Duration {
 	s := f.s
-	patience := max(fragmentPatienceMin, s.env.Now()-f.started)
+	patience := max(fragmentPatienceMin, s.Env.Now()-f.started)
 	if f.payload.Slot == nil {
 		return patience
 	}
@@ -65,7 +65,7 @@ func (f *Fanout) patience() time.Duration {
 		return max(patience, s.links.uplink.hedgeDelay())
 	}
 	fragmentsInFlight := s.links.uplink.bytesInFlight() / f.payload.size()
-	return max(patience, 2*(s.env.Now()-f.started)*time.Duration(fragmentsInFlight))
+	return max(patience, 2*(s.Env.Now()-f.started)*time.Duration(fragmentsInFlight))
 }
 
 // avoidUnhelpful keeps the following writes of fragments from relying on the replicas that failed, and on the
@@ -73,7 +73,7 @@ func (f *Fanout) patience() time.Duration {
 func (f *Fanout) avoidUnhelpful(late func(rt.NodeID) bool) {
 	for _, id := range f.route.Targets {
 		if !f.replies.Answered(id) && late(id) {
-			f.s.env.Sometimes("a replica was too slow for a fragment quorum", true)
+			f.s.Env.Sometimes("a replica was too slow for a fragment quorum", true)
 			f.s.links.avoidForFragments(id)
 		}
 	}

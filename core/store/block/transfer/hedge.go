@@ -43,7 +43,7 @@ func (f *Fetcher) newHedgedRead(nodes []rt.NodeID) *hedgedRead {
 func (r *hedgedRead) start(ctx context.Context, timeout time.Duration, fetch fetchFunc) {
 	priority := rpc.PriorityOf(ctx)
 	r.activateNext()
-	r.round = quorum.StartRound(r.f.quorum, r.nodes, 1, timeout,
+	r.round = quorum.StartRound(r.f.Quorum, r.nodes, 1, timeout,
 		func(ctx context.Context, from rt.NodeID) (*local.Buffer, error) {
 			return fetch(rpc.WithPriority(ctx, priority), r.callTo(from))
 		})
@@ -74,7 +74,7 @@ func (r *hedgedRead) nextReply(ctx context.Context, wanted int) (reply quorum.Re
 				break
 			}
 			if isHedge {
-				r.f.env.Count("block_read_hedges_total", 1)
+				r.f.Env.Count("block_read_hedges_total", 1)
 			}
 			r.activateNext()
 			r.round.CallNext()

@@ -14,7 +14,7 @@ import (
 // Links applies the estimates of package link to blocks, and tracks the blocks in flight on each link. It
 // influences which nodes are asked and when, but never whether a write is durable.
 type Links struct {
-	dependencies
+	Config
 	uplink     *uplinkWindow
 	uploadTurn atomic.Uint64 // rotates the zone that receives an upload
 
@@ -25,17 +25,17 @@ type Links struct {
 
 func newLinks(c Config) *Links {
 	return &Links{
-		dependencies: c.dependencies(),
-		uplink:       newUplinkWindow(c.Env, c.Endpoint),
-		lock:         c.Env.NewLock(),
-		sources:      map[sourceKey]*sourceStats{},
-		targets:      map[rt.NodeID]*sendTarget{},
+		Config:  c,
+		uplink:  newUplinkWindow(c.Env, c.Endpoint),
+		lock:    c.Env.NewLock(),
+		sources: map[sourceKey]*sourceStats{},
+		targets: map[rt.NodeID]*sendTarget{},
 	}
 }
 
 // HasSingleReplica reports whether the cluster keeps only one copy of each block.
 func (l *Links) HasSingleReplica() bool {
-	view, err := l.topology.View(0)
+	view, err := l.Topology.View(0)
 	return err == nil && len(view.Targets()) == 1
 }
 
@@ -54,7 +54,7 @@ func (l *Links) Classify(nodes []rt.NodeID) []LinkClass {
 	classes := make([]LinkClass, len(nodes))
 	for i, id := range nodes {
 		switch {
-		case !l.topology.SameZone(id) && !l.endpoint.Connected(id):
+		case !l.Topology.SameZone(id) && !l.Endpoint.Connected(id):
 			classes[i] = Offline
 		case l.isRemote(id):
 			classes[i] = Remote
@@ -68,9 +68,9 @@ func (l *Links) Classify(nodes []rt.NodeID) []LinkClass {
 func (l *Links) transferTimeout(nodes []rt.NodeID, base time.Duration, size int64) time.Duration {
 	timeout := base
 	for _, id := range nodes {
-		if size > smallBlockMax && id != l.env.Self() {
-			extended := l.endpoint.Estimate(id).ExtendTimeout(base, size)
-			timeout = max(timeout, extended, l.endpoint.StretchTimeout(base, id))
+		if size > smallBlockMax && id != l.Env.Self() {
+			extended := l.Endpoint.Estimate(id).ExtendTimeout(base, size)
+			timeout = max(timeout, extended, l.Endpoint.StretchTimeout(base, id))
 		}
 	}
 	return timeout
@@ -81,22 +81,22 @@ func (l *Links) transferTimeout(nodes []rt.NodeID, base time.Duration, size int6
 func (l *Links) ReconnectedAmong(failures []quorum.ReplicaFailure) (nodes []rt.NodeID) {
 	for _, f := range failures {
 		wasDown := errors.Is(f.Err, rpc.ErrUnreachable) || errors.Is(f.Err, rpc.ErrBackoff)
-		if wasDown && l.endpoint.Connected(f.Node) {
+		if wasDown && l.Endpoint.Connected(f.Node) {
 			nodes = append(nodes, f.Node)
 		}
 	}
 	return nodes
 }
 
-func (l *Links) isRemote(id rt.NodeID) bool { return l.endpoint.Estimate(id).Class == link.Remote }
+func (l *Links) isRemote(id rt.NodeID) bool { return l.Endpoint.Estimate(id).Class == link.Remote }
 
 // responseTimeout returns the time within which all the nodes normally begin to respond.
 func (l *Links) responseTimeout(nodes ...rt.NodeID) time.Duration {
-	return l.topology.HedgeDelay(nodes) + hedgeSlack
+	return l.Topology.HedgeDelay(nodes) + hedgeSlack
 }
 
 // isUnresponsive reports whether a node's response to a liveness probe is late by at least grace.
 func (l *Links) isUnresponsive(id rt.NodeID, grace time.Duration) bool {
-	silence := l.endpoint.Estimate(id).Silence
+	silence := l.Endpoint.Estimate(id).Silence
 	return silence > 0 && silence >= l.responseTimeout(id)+grace
 }

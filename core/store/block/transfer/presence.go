@@ -108,7 +108,7 @@ func (s *server) handlePresenceQuery(ctx context.Context, from rt.NodeID, req *P
 	if err != nil {
 		return nil, err
 	}
-	resp := &PresenceResponse{Have: make([]byte, len(hashes)), Adopting: s.local.IsAdopting()}
+	resp := &PresenceResponse{Have: make([]byte, len(hashes)), Adopting: s.Local.IsAdopting()}
 	for i, h := range hashes {
 		if s.transit.isSending(blockCopy{h, from}) {
 			resp.Sending = append(resp.Sending, i)
@@ -117,8 +117,8 @@ func (s *server) handlePresenceQuery(ctx context.Context, from rt.NodeID, req *P
 		}
 	}
 
-	trust := s.local.PresenceTrust()
-	states, fence, err := s.local.Index.DescribeBlocks(hashes, req.Digests)
+	trust := s.Local.PresenceTrust()
+	states, fence, err := s.Local.Index.DescribeBlocks(hashes, req.Digests)
 	resp.Layout, resp.Unconfirmed = fence, trust != local.PresenceConfirmed
 	isRecorded := func(b local.BlockState) bool { return b.Present }
 	if trust == local.PresenceNoDisk && slices.ContainsFunc(states, isRecorded) {
@@ -131,7 +131,7 @@ func (s *server) handlePresenceQuery(ctx context.Context, from rt.NodeID, req *P
 		if state.Present {
 			resp.SetHolding(i, state.Held)
 		}
-		if state.Digest != nil && !s.local.HasIntactFile(ctx, hashes[i]) {
+		if state.Digest != nil && !s.Local.HasIntactFile(ctx, hashes[i]) {
 			state.Digest = nil
 		}
 		if req.Digests {
@@ -169,14 +169,14 @@ func (f *Fetcher) QueryPresence(ctx context.Context, page []local.Hash, batches 
 		if digests {
 			timeout += time.Duration(len(req.Hashes)) * verificationTimeout
 		}
-		ctx, cancel := f.endpoint.WithTimeout(ctx, timeout, batches[i].Node)
+		ctx, cancel := f.Endpoint.WithTimeout(ctx, timeout, batches[i].Node)
 		defer cancel()
-		if resp, err := methodPresenceQuery.Call(ctx, f.endpoint, batches[i].Node, req); err == nil {
+		if resp, err := methodPresenceQuery.Call(ctx, f.Endpoint, batches[i].Node, req); err == nil {
 			answers[i] = *resp
 		}
 		return nil
 	}
-	return answers, rt.Each(ctx, f.env, "resync survey", len(batches), len(batches), ask)
+	return answers, rt.Each(ctx, f.Env, "resync survey", len(batches), len(batches), ask)
 }
 
 // ReplicaBatch is the subset of a batch of blocks for which one node is a replica.

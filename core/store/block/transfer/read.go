@@ -23,7 +23,7 @@ type ReadOptions struct {
 // Errors: *quorum.Error if no replica delivered the block, wrapping ErrTooFewFragments if some fragments were
 // found; rpc.ErrOverloaded; the context's error.
 func (f *Fetcher) Read(ctx context.Context, h local.Hash, size int64, opts ReadOptions) (*local.Buffer, error) {
-	view, err := f.topology.View(layout.PrefixOf(h[:]))
+	view, err := f.Topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func (f *Fetcher) Read(ctx context.Context, h local.Hash, size int64, opts ReadO
 		if !errors.Is(err, local.ErrFragment) {
 			return buf, err
 		}
-		f.env.Sometimes("a reader that expected a copy got a fragment", true)
+		f.Env.Sometimes("a reader that expected a copy got a fragment", true)
 	}
 
 	buf, err := f.reading.Acquire(ctx)
@@ -59,7 +59,7 @@ func (f *Fetcher) ReadCached(ctx context.Context, key CacheKey, size int64, opts
 			return nil, err
 		}
 		if f.ranges.lendBlock(key, buf) {
-			f.env.Sometimes("a range was served from memory", true)
+			f.Env.Sometimes("a range was served from memory", true)
 			return buf, nil
 		}
 		buf.Release() // the block was evicted during the wait
@@ -75,10 +75,10 @@ func (f *Fetcher) ReadCached(ctx context.Context, key CacheKey, size int64, opts
 
 // expectsFragments reports whether a block with a coded reference must probably be assembled from fragments.
 func (f *Fetcher) expectsFragments(view migration.View, h local.Hash, size int64) bool {
-	if !f.local.Codec.MayBeCoded(size) || dataFragmentsIn(view) == 0 {
+	if !f.Local.Codec.MayBeCoded(size) || dataFragmentsIn(view) == 0 {
 		return false
 	}
-	held, present, err := f.local.Index.Holding(h)
+	held, present, err := f.Local.Index.Holding(h)
 	return err != nil || !present || !held.IsCopy()
 }
 
@@ -114,12 +114,12 @@ func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h loca
 
 	if err := a.run(ctx, view, nodes); err != nil {
 		if ctx.Err() == nil {
-			f.quorum.CountFailure("read")
+			f.Quorum.CountFailure("read")
 		}
 		return err
 	}
 
-	f.env.Sometimes("a block was decoded from fragments", len(a.fragments) >= k)
+	f.Env.Sometimes("a block was decoded from fragments", len(a.fragments) >= k)
 	if a.mismatch {
 		_, _ = a.correctWrongFragments(ctx) // the content is verified, so the read succeeds regardless
 	}

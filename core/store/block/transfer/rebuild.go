@@ -33,8 +33,8 @@ func (f *Fetcher) newRepairAssembler(h local.Hash, dst *local.Buffer) *assembler
 		k:       1,
 		timeout: rebuildFetchTimeout,
 		fetch: func(ctx context.Context, call *fetchCall, buf *local.Buffer) ([]byte, error) {
-			if call.from == f.env.Self() {
-				return f.local.ReadStored(ctx, h, buf.Scratch())
+			if call.from == f.Env.Self() {
+				return f.Local.ReadStored(ctx, h, buf.Scratch())
 			}
 			return f.fetchStored(ctx, h, call.from, buf)
 		},
@@ -47,7 +47,7 @@ func (f *Fetcher) rebuild(ctx context.Context, view migration.View, h local.Hash
 	buf *local.Buffer) ([]byte, error) {
 	nodes := f.links.orderForRead(view.Targets())
 	if i := slices.IndexFunc(nodes, func(id rt.NodeID) bool {
-		return !want.IsCopy() && local.HoldingInSet(view.Live[0], id) == want && f.endpoint.Connected(id)
+		return !want.IsCopy() && local.HoldingInSet(view.Live[0], id) == want && f.Endpoint.Connected(id)
 	}); i > 0 {
 		nodes = slices.Concat(nodes[i:i+1], nodes[:i], nodes[i+1:])
 	}
@@ -58,15 +58,15 @@ func (f *Fetcher) rebuild(ctx context.Context, view migration.View, h local.Hash
 	if err := a.run(ctx, view, f.withOtherMembers(nodes)); err != nil {
 		return nil, err
 	}
-	f.env.Sometimes("a fragment moved to the new holder of its position", a.accepted)
+	f.Env.Sometimes("a fragment moved to the new holder of its position", a.accepted)
 	if a.accepted {
 		return buf.Data, nil
 	}
 	if a.mismatch {
 		_, _ = a.correctWrongFragments(ctx) // the content is verified, so the repair proceeds regardless
 	}
-	f.env.Sometimes("a fragment was rebuilt", !want.IsCopy())
-	return f.local.Codec.EncodeAs(ctx, h, buf, want)
+	f.Env.Sometimes("a fragment was rebuilt", !want.IsCopy())
+	return f.Local.Codec.EncodeAs(ctx, h, buf, want)
 }
 
 // VerifyFragments restores a block, cuts it again, and compares the result with the fragments of all reachable
@@ -76,7 +76,7 @@ func (f *Fetcher) rebuild(ctx context.Context, view migration.View, h local.Hash
 // Errors: ErrCorrupt if a fragment is wrong; *quorum.Error if the block cannot be restored; rpc.ErrOverloaded; the
 // context's error. Cost: the transfer of every replica's file.
 func (f *Fetcher) VerifyFragments(ctx context.Context, h local.Hash) error {
-	view, err := f.topology.View(layout.PrefixOf(h[:]))
+	view, err := f.Topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (f *Fetcher) VerifyFragments(ctx context.Context, h local.Hash) error {
 
 	wrong, err := a.correctWrongFragments(ctx)
 	for _, id := range wrong {
-		node := f.topology.Describe(id)
+		node := f.Topology.Describe(id)
 		err = errors.Join(err, fmt.Errorf("block %v: %s has a wrong fragment: %w", h, node, local.ErrCorrupt))
 	}
 	return err
@@ -108,12 +108,12 @@ func (a *assembler) correctWrongFragments(ctx context.Context) ([]rt.NodeID, err
 	h := a.hash
 	wrong, err := a.findWrongFragments(ctx)
 	for _, id := range wrong {
-		a.fetcher.group.Go("report a wrong fragment", func(ctx context.Context) error {
-			ctx, cancel := a.fetcher.env.WithTimeout(ctx, rebuildTimeout)
+		a.fetcher.Group.Go("report a wrong fragment", func(ctx context.Context) error {
+			ctx, cancel := a.fetcher.Env.WithTimeout(ctx, rebuildTimeout)
 			defer cancel()
-			if _, err := MethodRebuildFragment.Call(ctx, a.fetcher.endpoint, id, &RebuildRequest{Hash: h}); err != nil {
-				a.fetcher.env.Warn("failed to replace a wrong fragment", "block", h, "node",
-					a.fetcher.topology.Describe(id),
+			if _, err := MethodRebuildFragment.Call(ctx, a.fetcher.Endpoint, id, &RebuildRequest{Hash: h}); err != nil {
+				a.fetcher.Env.Warn("failed to replace a wrong fragment", "block", h, "node",
+					a.fetcher.Topology.Describe(id),
 					"err", err)
 			}
 			return nil
@@ -142,24 +142,24 @@ func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h loc
 		return f.rebuild(ctx, view, h, need.Want, buf)
 	}
 	sources := f.withOtherMembers(f.orderForRepair(view.Targets()))
-	sources = slices.DeleteFunc(sources, func(id rt.NodeID) bool { return id == f.env.Self() })
+	sources = slices.DeleteFunc(sources, func(id rt.NodeID) bool { return id == f.Env.Self() })
 
 	failures := []error{local.ErrNotFound}
 	for _, from := range sources {
 		stored, err := f.fetchStored(ctx, h, from, buf)
 		if err == nil {
-			err = f.local.Codec.VerifyStored(ctx, stored, h)
+			err = f.Local.Codec.VerifyStored(ctx, stored, h)
 		}
 		switch {
 		case err == nil && !local.HoldingOf(stored).IsCopy() && !buf.IsFullSize():
 			// The replica was trimmed after the survey. The next survey asks for a larger buffer.
-			failures = append(failures, fmt.Errorf("%s: %w", f.topology.Describe(from), local.ErrFragment))
+			failures = append(failures, fmt.Errorf("%s: %w", f.Topology.Describe(from), local.ErrFragment))
 		case err == nil && !local.HoldingOf(stored).IsCopy():
 			return f.rebuild(ctx, view, h, need.Want, buf)
 		case err == nil || ctx.Err() != nil:
 			return stored, err
 		case !errors.Is(err, local.ErrNotFound):
-			failures = append(failures, fmt.Errorf("%s: %w", f.topology.Describe(from), err))
+			failures = append(failures, fmt.Errorf("%s: %w", f.Topology.Describe(from), err))
 		}
 	}
 	return nil, errors.Join(failures...)
@@ -172,10 +172,10 @@ func (f *Fetcher) orderForRepair(replicas []rt.NodeID) []rt.NodeID {
 	var near, remote, offline []rt.NodeID
 	for _, id := range f.links.orderForRead(replicas) {
 		switch {
-		case id == f.env.Self():
-		case !f.endpoint.Connected(id):
+		case id == f.Env.Self():
+		case !f.Endpoint.Connected(id):
 			offline = append(offline, id)
-		case f.topology.SameZone(id):
+		case f.Topology.SameZone(id):
 			near = append(near, id)
 		default:
 			remote = append(remote, id)
@@ -203,18 +203,18 @@ func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
 
 	// Just after a start, the round trip is unknown. Without a turn, all fetches would then begin in one piece.
 	var turn int64
-	if e := f.endpoint.Estimate(from); sizeMax > smallBlockMax && (suitsStripes(e) || !e.RTT.IsKnown()) {
+	if e := f.Endpoint.Estimate(from); sizeMax > smallBlockMax && (suitsStripes(e) || !e.RTT.IsKnown()) {
 		turn = f.links.admitStripedRepair(ctx, call)
 		defer call.source.stripedRepairs.Release(turn)
 	}
 
 	f.links.beginFetch(call, sizeMax)
 	defer func() { f.links.endFetch(call, len(stored)) }()
-	ctx, cancel := f.env.WithCancel(ctx)
+	ctx, cancel := f.Env.WithCancel(ctx)
 	defer cancel()
-	f.group.Go("watch a fetch", func(context.Context) error {
+	f.Group.Go("watch a fetch", func(context.Context) error {
 		received := &call.source.received
-		for seen := received.Load(); f.env.Sleep(ctx, getTimeout) == nil && received.Load() > seen; {
+		for seen := received.Load(); f.Env.Sleep(ctx, getTimeout) == nil && received.Load() > seen; {
 			seen = received.Load()
 		}
 		cancel()
@@ -225,7 +225,7 @@ func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID,
 	// missing or corrupt, that request follows, so that the replica finds out and repairs it.
 	if conns := f.links.connsForFetch(call); turn > 0 && f.links.awaitConns(ctx, from, sizeMax, conns) {
 		stored, err = f.receiveStripes(ctx, h, call, conns, buf.Scratch())
-		if err == nil && f.local.Codec.VerifyStored(ctx, stored, h) == nil {
+		if err == nil && f.Local.Codec.VerifyStored(ctx, stored, h) == nil {
 			return stored, nil
 		}
 		if errors.Is(err, rpc.ErrUnknown) && f.links.isFinal(ctx, from, err) {

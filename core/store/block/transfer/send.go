@@ -21,7 +21,7 @@ const (
 
 // Sender sends blocks and references to replicas.
 type Sender struct {
-	dependencies
+	Config
 	links   *Links
 	transit *transitTracker
 }
@@ -37,12 +37,12 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 	cork *Cork) (resp PutResponse, err error) {
 	target := s.links.sendTargetFor(to)
 	window := target.window
-	estimate := s.endpoint.Estimate(to)
+	estimate := s.Endpoint.Estimate(to)
 
 	// The uplink's window, its rate samples and hedging all need the reply to each block as soon as it has arrived.
 	mayStripe := suitsStripes(estimate)
 	isRemote := estimate.Class == link.Remote
-	if forced := newForcedCork(s.env); forced != nil {
+	if forced := newForcedCork(s.Env); forced != nil {
 		cork = forced
 		mayStripe = false
 		isRemote = false
@@ -61,7 +61,7 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 	defer window.release(b)
 
 	if shared != nil {
-		resp, err := shared.join(ctx, s.env, b, func(ctx context.Context) ([]local.PutResult, error) {
+		resp, err := shared.join(ctx, s.Env, b, func(ctx context.Context) ([]local.PutResult, error) {
 			return s.sendBatch(ctx, to, shared.blocks)
 		})
 		if !errors.Is(err, errBatchInterrupted) {
@@ -70,7 +70,7 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		if err := ctx.Err(); err != nil {
 			return resp, &rpc.Error{Method: methodPutBatch.Name(), Peer: to, Kind: rpc.ErrUnknown, Cause: err}
 		}
-		s.env.Sometimes("a block of an interrupted batch was sent by itself", true)
+		s.Env.Sometimes("a block of an interrupted batch was sent by itself", true)
 	}
 
 	if mayStripe && s.links.awaitConns(ctx, to, len(raw), s.links.connsForSend(to, len(raw))) {
@@ -89,7 +89,7 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 // It is not repeated after silence or a failed dial, which suggest that the node is down.
 func (s *Sender) sendWhole(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (PutResponse, error) {
 	for resent := 0; ; resent++ {
-		reply, body, err := methodPut.CallBody(ctx, s.endpoint, to, req, rpc.BytesBody(raw))
+		reply, body, err := methodPut.CallBody(ctx, s.Endpoint, to, req, rpc.BytesBody(raw))
 		if err == nil {
 			body.Close()
 			return *reply, nil
@@ -107,11 +107,11 @@ func isConnReset(err error) bool {
 
 // addReferenceOnReplica stores only the reference on one replica, which must already have the block.
 func (s *Sender) addReferenceOnReplica(ctx context.Context, to rt.NodeID, req *putRequest) (PutResponse, error) {
-	if to == s.env.Self() {
-		held, err := s.local.AddReference(ctx, req.Hash, req.Ref, req.Coded, req.Plan)
+	if to == s.Env.Self() {
+		held, err := s.Local.AddReference(ctx, req.Hash, req.Ref, req.Coded, req.Plan)
 		return PutResponse{Held: held}, err
 	}
-	resp, err := methodAddRef.Call(ctx, s.endpoint, to, req)
+	resp, err := methodAddRef.Call(ctx, s.Endpoint, to, req)
 	if err != nil {
 		return PutResponse{}, err
 	}

@@ -15,7 +15,7 @@ import (
 
 // server handles the block transfers that other nodes start.
 type server struct {
-	dependencies
+	Config
 	transit        *transitTracker
 	forwarder      *Forwarder
 	inbound        *local.BufferPool                               // blocks being received from other nodes
@@ -31,7 +31,7 @@ type server struct {
 func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 	memory := c.Local.Memory
 	return &server{
-		dependencies:   c.dependencies(),
+		Config:         c,
 		stretchTimeout: c.Endpoint.StretchTimeout,
 		transit:        transit,
 		forwarder:      f,
@@ -51,14 +51,14 @@ func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 // Errors: migration.ErrSyncing if the layout could not be fetched.
 func (s *server) learnLayout(ctx context.Context, from rt.NodeID, p migration.Plan) error {
 	isCurrent := func() bool {
-		view, _ := s.topology.View(0) // without a layout, the version is 0
+		view, _ := s.Topology.View(0) // without a layout, the version is 0
 		return view.Layout >= p.Newest
 	}
 	if isCurrent() {
 		return nil
 	}
-	s.env.Sometimes("a replica learned the layout of a block write", true)
-	err := s.topology.FetchDocument(ctx, from)
+	s.Env.Sometimes("a replica learned the layout of a block write", true)
+	err := s.Topology.FetchDocument(ctx, from)
 	if !isCurrent() {
 		return errors.Join(fmt.Errorf("%w: it lacks layout version %d", migration.ErrSyncing, p.Newest), err)
 	}
@@ -89,7 +89,7 @@ func (s *server) receiveBlock(ctx context.Context, from rt.NodeID, req *putReque
 	if err := s.admitBlock(ctx, from, b); err != nil {
 		return nil, err
 	}
-	result := s.local.Put(ctx, []local.Incoming{b}, func() {})[0]
+	result := s.Local.Put(ctx, []local.Incoming{b}, func() {})[0]
 	if result.Err != nil {
 		return nil, result.Err
 	}
@@ -100,7 +100,7 @@ func (s *server) receiveBlock(ctx context.Context, from rt.NodeID, req *putReque
 
 // admitBlock performs the checks that must precede the storing of a block from another node.
 func (s *server) admitBlock(ctx context.Context, from rt.NodeID, b local.Incoming) error {
-	if err := s.local.Codec.VerifyStored(ctx, b.Data, b.Hash); err != nil {
+	if err := s.Local.Codec.VerifyStored(ctx, b.Data, b.Hash); err != nil {
 		return err
 	}
 
@@ -116,7 +116,7 @@ func (s *server) handleRefer(ctx context.Context, from rt.NodeID, req *putReques
 	if err := s.learnLayout(ctx, from, req.Plan); err != nil {
 		return nil, err
 	}
-	held, err := s.local.AddReference(ctx, req.Hash, req.Ref, req.Coded, req.Plan)
+	held, err := s.Local.AddReference(ctx, req.Hash, req.Ref, req.Coded, req.Plan)
 	return &PutResponse{Held: held}, err
 }
 
@@ -128,15 +128,15 @@ func (s *server) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ 
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
-	stored, err := s.local.ReadStored(ctx, req.Hash, buf.Data[:0])
+	stored, err := s.Local.ReadStored(ctx, req.Hash, buf.Data[:0])
 	if err == nil && req.Resync {
-		err = s.local.Codec.VerifyStored(ctx, stored, req.Hash)
+		err = s.Local.Codec.VerifyStored(ctx, stored, req.Hash)
 	}
 	if err != nil {
 		buf.Release()
-		s.local.ReportUnreadable(req.Hash, err)
+		s.Local.ReportUnreadable(req.Hash, err)
 		if req.Resync && errors.Is(err, local.ErrNotFound) {
-			s.local.ReportCorruption(req.Hash) // a survey told the caller that this node has the block
+			s.Local.ReportCorruption(req.Hash) // a survey told the caller that this node has the block
 		}
 		return nil, rpc.Body{}, err
 	}
@@ -148,7 +148,7 @@ func (s *server) acquireServingBuffer(ctx context.Context, req *getRequest) (*lo
 		return s.serving.Acquire(ctx)
 	}
 	// After an interrupted trim, the file is larger than its record. The read then allocates its own memory.
-	size, err := s.local.Index.StoredSize(req.Hash)
+	size, err := s.Local.Index.StoredSize(req.Hash)
 	if err != nil {
 		return nil, err
 	}

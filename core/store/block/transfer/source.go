@@ -53,7 +53,7 @@ func (l *Links) unwatchFetch(c *fetchCall) {
 func (l *Links) isStalled(c *fetchCall, alternatives []rt.NodeID) bool {
 	seen := c.bytesSeen
 	c.bytesSeen = c.source.received.Load()
-	estimate, now := l.endpoint.Estimate(c.from), l.env.Now()
+	estimate, now := l.Endpoint.Estimate(c.from), l.Env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
 
@@ -104,7 +104,7 @@ type sourceStats struct {
 func (l *Links) sourceStatsFor(key sourceKey) *sourceStats {
 	r := l.sources[key]
 	if r == nil {
-		r = &sourceStats{stripedRepairs: rt.NewSemaphore(l.env, stripedRepairsMax)}
+		r = &sourceStats{stripedRepairs: rt.NewSemaphore(l.Env, stripedRepairsMax)}
 		l.sources[key] = r
 	}
 	return r
@@ -117,15 +117,15 @@ func (l *Links) sourceStatsFor(key sourceKey) *sourceStats {
 // A replica that is 2n times slower than the fastest counts as n times as far, for whole n. Smaller differences are
 // noise, and so are those above slowRate. An unknown rate counts as that, so that the replica gets measured.
 func (l *Links) orderForRead(replicas []rt.NodeID) []rt.NodeID {
-	nodes := l.topology.Nearest(replicas)
+	nodes := l.Topology.Nearest(replicas)
 	cost, rates := map[rt.NodeID]time.Duration{}, map[rt.NodeID]int64{}
-	now, fastest := l.env.Now(), int64(0)
+	now, fastest := l.Env.Now(), int64(0)
 	for _, id := range nodes {
-		connected := id == l.env.Self() || l.endpoint.Connected(id)
-		if connected && l.topology.SameZone(id) {
+		connected := id == l.Env.Self() || l.Endpoint.Connected(id)
+		if connected && l.Topology.SameZone(id) {
 			continue
 		}
-		estimate := l.endpoint.Estimate(id)
+		estimate := l.Endpoint.Estimate(id)
 		rtt := estimate.RTT
 		if !rtt.IsKnown() || !connected {
 			rtt.Mean = unknownRTT
@@ -148,7 +148,7 @@ func (l *Links) orderForRead(replicas []rt.NodeID) []rt.NodeID {
 // beginFetch counts a block of at most sizeMax bytes as in flight from a node. It reports whether the link is fast and
 // already busy, so that stripes would not help.
 func (l *Links) beginFetch(c *fetchCall, sizeMax int) (isBusy bool) {
-	now, meter := l.env.Now(), &c.source.meter
+	now, meter := l.Env.Now(), &c.source.meter
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	isBusy = meter.RecentRate(now) >= slowRate && meter.InFlight() > stripedBytesMax
@@ -159,8 +159,8 @@ func (l *Links) beginFetch(c *fetchCall, sizeMax int) (isBusy bool) {
 
 // endFetch ends a fetch that delivered size bytes, or 0 if it failed, and updates the node's rate.
 func (l *Links) endFetch(c *fetchCall, size int) {
-	rtt := l.endpoint.Estimate(c.from).RTT
-	now, meter := l.env.Now(), &c.source.meter
+	rtt := l.Endpoint.Estimate(c.from).RTT
+	now, meter := l.Env.Now(), &c.source.meter
 	l.lock.Lock()
 	defer l.lock.Unlock()
 
@@ -181,7 +181,7 @@ func (l *Links) repairLoad(id rt.NodeID) int {
 
 // recentRate returns the measured rate of the source of a fetch, or 0.
 func (l *Links) recentRate(c *fetchCall) int64 {
-	now := l.env.Now()
+	now := l.Env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	return c.source.meter.RecentRate(now)
@@ -190,19 +190,19 @@ func (l *Links) recentRate(c *fetchCall) int64 {
 // ReadAheadDepth returns how many blocks must be in flight to sustain 1 Gbit/s from the nearest replica of
 // h or, for an erasure-coded block, from the k nearest. The result is in [2, 16].
 func (l *Links) ReadAheadDepth(h local.Hash, opts ReadOptions) int {
-	view, err := l.topology.View(layout.PrefixOf(h[:]))
+	view, err := l.Topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return 2
 	}
-	replicas := l.topology.Nearest(view.Targets())
+	replicas := l.Topology.Nearest(view.Targets())
 	nearest := replicas[0]
 	if k := dataFragmentsIn(view); opts.Coded && k > 0 {
 		nearest = replicas[min(k, len(replicas))-1]
 	}
-	if l.topology.SameZone(nearest) {
+	if l.Topology.SameZone(nearest) {
 		return 2
 	}
-	rtt := l.endpoint.Estimate(nearest).RTT
+	rtt := l.Endpoint.Estimate(nearest).RTT
 	depth := min(max(2, 1+int(rtt.Least/blockTime)), depthMax)
 	if opts.Coded {
 		depth -= depth % 2 // two other zones share the fetches, and an odd one would delay the first block

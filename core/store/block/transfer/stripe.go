@@ -37,7 +37,7 @@ func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
 
 func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
 	raw []byte) (resp PutResponse, err error) {
-	id := s.env.Rand("block/transfer").Uint64()
+	id := s.Env.Rand("block/transfer").Uint64()
 	var reqs []*writeStripeRequest
 	for off := 0; off < len(raw); off += stripeBytes {
 		reqs = append(reqs, &writeStripeRequest{
@@ -51,12 +51,12 @@ func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
 	}
 	reqs[0].Ref, reqs[0].Forward = &req.Ref, req.Forward
 
-	s.env.Count("block_stripes_total", float64(len(reqs)))
-	s.env.Sometimes("block sent in pieces", true)
+	s.Env.Count("block_stripes_total", float64(len(reqs)))
+	s.Env.Sometimes("block sent in pieces", true)
 
 	conns := func() int { return s.links.connsForSend(to, len(raw)) }
 	// The receiver responds once, for the whole block.
-	err = methodWriteStripe.CallParallel(ctx, s.endpoint, to, conns, reqs,
+	err = methodWriteStripe.CallParallel(ctx, s.Endpoint, to, conns, reqs,
 		func(_ int, r *PutResponse) (enough bool, err error) { resp = *r; return true, nil })
 	return resp, err
 }
@@ -146,8 +146,8 @@ func (s *server) joinTransfer(id transferID, req *writeStripeRequest) (t *stripe
 			size:      req.Size,
 			remaining: req.Size,
 			seen:      make([]bool, stripeCount(req.Size)),
-			buf:       rt.NewFuture[*local.Buffer](s.env),
-			result:    rt.NewFuture[struct{}](s.env),
+			buf:       rt.NewFuture[*local.Buffer](s.Env),
+			result:    rt.NewFuture[struct{}](s.Env),
 		}
 		s.transfers[id] = t
 	}
@@ -193,7 +193,7 @@ func (s *server) leaveTransfer(id transferID, t *stripedWrite) {
 	if !last || !t.buf.Done() {
 		return
 	}
-	if buf, err := t.buf.Get(s.env.Background()); err == nil {
+	if buf, err := t.buf.Get(s.Env.Background()); err == nil {
 		buf.Release()
 	}
 }

@@ -80,15 +80,15 @@ func (s *server) beginStripedRead(id transferID, req *readStripeRequest) *stripe
 	known := l != nil
 	if !known {
 		l = &stripedRead{
-			stored:    rt.NewFuture[*local.Buffer](s.env),
-			served:    rt.NewFuture[struct{}](s.env),
+			stored:    rt.NewFuture[*local.Buffer](s.Env),
+			served:    rt.NewFuture[struct{}](s.Env),
 			remaining: req.Stripes,
 		}
 		s.stripedReads[id] = l
 	}
 	s.lock.Unlock()
 	if !known {
-		s.group.Go("striped read", func(ctx context.Context) error {
+		s.Group.Go("striped read", func(ctx context.Context) error {
 			s.serveStripedRead(ctx, id, l, req.Hash)
 			return nil
 		})
@@ -120,21 +120,21 @@ func (s *server) serveStripedRead(ctx context.Context, id transferID, l *striped
 // loadForStripedRead reads a block into a serving buffer. It belongs to no single call, so it needs a timeout of its
 // own. That is the reader's, because a slow uplink can keep all buffers busy, and a sleeping disk must spin up first.
 func (s *server) loadForStripedRead(ctx context.Context, h local.Hash) (*local.Buffer, error) {
-	ctx, cancel := s.env.WithTimeout(ctx, getTimeout)
+	ctx, cancel := s.Env.WithTimeout(ctx, getTimeout)
 	defer cancel()
 	buf, err := s.serving.Acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
-	buf.Data, err = s.local.ReadStored(ctx, h, buf.Data[:0])
-	s.local.ReportUnreadable(h, err)
+	buf.Data, err = s.Local.ReadStored(ctx, h, buf.Data[:0])
+	s.Local.ReportUnreadable(h, err)
 	return buf, err
 }
 
 // awaitAllStripesRequested waits until the reader has requested every stripe of a block, or the timeout
 // expires.
 func (s *server) awaitAllStripesRequested(ctx context.Context, l *stripedRead, timeout time.Duration) {
-	ctx, cancel := s.env.WithTimeout(ctx, timeout)
+	ctx, cancel := s.Env.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, _ = l.served.Get(ctx)
 }
@@ -159,7 +159,7 @@ func (s *server) recordStripeRequest(l *stripedRead, buf *local.Buffer) (ok bool
 func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, call *fetchCall, conns int,
 	dst []byte) ([]byte, error) {
 	n := stripeCount(call.sizeMax)
-	id := f.env.Rand("block/transfer").Uint64()
+	id := f.Env.Rand("block/transfer").Uint64()
 	reqs := make([]*readStripeRequest, n)
 	for i := range reqs {
 		reqs[i] = &readStripeRequest{Hash: h, Transfer: id, Stripes: n, Offset: i * stripeBytes}
@@ -179,12 +179,12 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, call *fetchC
 		call.source.received.Add(int64(len(resp.Data)))
 		return false, nil
 	}
-	err := methodReadStripe.CallParallel(ctx, f.endpoint, call.from, func() int { return conns }, reqs, take)
+	err := methodReadStripe.CallParallel(ctx, f.Endpoint, call.from, func() int { return conns }, reqs, take)
 	if err != nil {
 		return nil, err
 	}
 
-	f.env.Count("block_stripes_total", float64(n))
-	f.env.Sometimes("block fetched in pieces", true)
+	f.Env.Count("block_stripes_total", float64(n))
+	f.Env.Sometimes("block fetched in pieces", true)
 	return dst[:size], nil
 }

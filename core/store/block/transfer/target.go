@@ -11,10 +11,10 @@ import (
 
 // AcceptsFragments reports whether a node is connected and has not made a write of fragments fail recently.
 func (l *Links) AcceptsFragments(id rt.NodeID) bool {
-	if id != l.env.Self() && !l.endpoint.Connected(id) {
+	if id != l.Env.Self() && !l.Endpoint.Connected(id) {
 		return false
 	}
-	t, now := l.sendTargetFor(id), l.env.Now()
+	t, now := l.sendTargetFor(id), l.Env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	return now >= t.avoidUntil
@@ -22,7 +22,7 @@ func (l *Links) AcceptsFragments(id rt.NodeID) bool {
 
 // avoidForFragments stops fragment quorums from relying on a node for a while.
 func (l *Links) avoidForFragments(id rt.NodeID) {
-	t, until := l.sendTargetFor(id), l.env.Now()+avoidTime
+	t, until := l.sendTargetFor(id), l.Env.Now()+avoidTime
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	t.avoidUntil = until
@@ -34,7 +34,7 @@ func (l *Links) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	open, silent := 0, 0
 	for i, to := range targets {
 		if !ended[i].Load() {
-			l.endpoint.ProbeLiveness(to)
+			l.Endpoint.ProbeLiveness(to)
 			open++
 			if l.isUnresponsive(to, 0) {
 				silent++
@@ -62,16 +62,16 @@ type sendTarget struct {
 
 func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
 	limit := int64(sendWindowBytes)
-	if id == l.env.Self() {
+	if id == l.Env.Self() {
 		limit = math.MaxInt64 // this node's own copies need no further memory
-	} else if l.env.Buggify("block: tiny window", 0.5) {
+	} else if l.Env.Buggify("block: tiny window", 0.5) {
 		limit = 1
 	}
 
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	if l.targets[id] == nil {
-		l.targets[id] = &sendTarget{window: newSendWindow(l.env, limit)}
+		l.targets[id] = &sendTarget{window: newSendWindow(l.Env, limit)}
 	}
 	return l.targets[id]
 }
@@ -79,19 +79,19 @@ func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
 // stagger waits for a block's turn, or until ctx is done, and makes the next block start interval later. Striped blocks
 // that start together also end together, which would leave a long link idle for a round trip.
 func (l *Links) stagger(ctx context.Context, t *sendTarget, interval time.Duration) {
-	now := l.env.Now()
+	now := l.Env.Now()
 	l.lock.Lock()
 	start := max(now, t.nextStart)
 	t.nextStart = start + interval
 	l.lock.Unlock()
 	if start > now {
-		_ = l.env.Sleep(ctx, start-now) // the transfer will notice the context
+		_ = l.Env.Sleep(ctx, start-now) // the transfer will notice the context
 	}
 }
 
 // avoidAsForwarder notes that a write had to reach its quorum without the replica that was chosen first.
 func (l *Links) avoidAsForwarder(id rt.NodeID) {
-	t, until := l.sendTargetFor(id), l.env.Now()+forwarderAvoidTime
+	t, until := l.sendTargetFor(id), l.Env.Now()+forwarderAvoidTime
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	t.bypassUntil = until
@@ -100,7 +100,7 @@ func (l *Links) avoidAsForwarder(id rt.NodeID) {
 // recordWriteRate records a rate sample of a write whose quorum a replica completed, which also makes the replica
 // eligible as a forwarder again.
 func (l *Links) recordWriteRate(id rt.NodeID, sample int64) {
-	l.endpoint.RecordWriteRate(id, sample)
+	l.Endpoint.RecordWriteRate(id, sample)
 	t := l.sendTargetFor(id)
 	l.lock.Lock()
 	defer l.lock.Unlock()
@@ -108,7 +108,7 @@ func (l *Links) recordWriteRate(id rt.NodeID, sample int64) {
 }
 
 func (l *Links) isAvoidedAsForwarder(id rt.NodeID) bool {
-	t, now := l.sendTargetFor(id), l.env.Now()
+	t, now := l.sendTargetFor(id), l.Env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	return now < t.bypassUntil

@@ -70,7 +70,7 @@ func (t *transitTracker) coordinatorOf(h local.Hash) (rt.NodeID, bool) {
 // recordCoordinator remembers the sender of a block unless it is a replica. A survey asks only replicas, and
 // they refer it to such a coordinator.
 func (s *server) recordCoordinator(h local.Hash, from rt.NodeID) {
-	if view, err := s.topology.View(layout.PrefixOf(h[:])); err != nil || slices.Contains(view.Targets(), from) {
+	if view, err := s.Topology.View(layout.PrefixOf(h[:])); err != nil || slices.Contains(view.Targets(), from) {
 		return
 	}
 	s.transit.lock.Lock()

@@ -65,20 +65,6 @@ type Config struct {
 	SpoolCipher aead.Cipher
 }
 
-// dependencies holds the parts of a Config that the components of a Transport share.
-type dependencies struct {
-	env      rt.Env
-	local    *local.Store
-	topology Topology
-	quorum   *quorum.RoundRunner
-	endpoint *rpc.Endpoint
-	group    *rt.Group
-}
-
-func (c Config) dependencies() dependencies {
-	return dependencies{c.Env, c.Local, c.Topology, c.Quorum, c.Endpoint, c.Group}
-}
-
 // Transport holds the components that move the blocks of one node. All of them are safe for concurrent use.
 type Transport struct {
 	Links     *Links
@@ -93,14 +79,14 @@ func New(c Config) *Transport {
 	memory := c.Local.Memory
 	links, transit := newLinks(c), newTransitTracker(c.Env)
 	buffers := newClientBuffers(c.Env, memory, c.Spool, c.SpoolCipher, links.HasSingleReplica)
-	sender := &Sender{dependencies: c.dependencies(), links: links, transit: transit}
+	sender := &Sender{Config: c, links: links, transit: transit}
 	fetcher := &Fetcher{
-		dependencies: c.dependencies(),
-		links:        links,
-		reading:      buffers.reading,
-		gathering:    memory.NewPool("gathering", gatheringMax),
-		assembling:   rt.NewSemaphore(c.Env, assemblingMax),
-		ranges:       &rangeCache{env: c.Env, group: c.Group, lock: c.Env.NewLock()},
+		Config:     c,
+		links:      links,
+		reading:    buffers.reading,
+		gathering:  memory.NewPool("gathering", gatheringMax),
+		assembling: rt.NewSemaphore(c.Env, assemblingMax),
+		ranges:     &rangeCache{env: c.Env, group: c.Group, lock: c.Env.NewLock()},
 	}
 	fwd := &Forwarder{s: sender, buffers: memory.NewPool("forwarding", forwardTasks), lock: c.Env.NewLock()}
 
