@@ -21,6 +21,11 @@ type View struct {
 // ReadSet returns the replica set that serves reads.
 func (v View) ReadSet() layout.QuorumSet { return v.Live[v.Read] }
 
+// HasWriteQuorums reports whether the nodes that satisfy has are a write quorum of every live set.
+func (v View) HasWriteQuorums(has func(rt.NodeID) bool) bool {
+	return !slices.ContainsFunc(v.Live, func(set layout.QuorumSet) bool { return !set.HasWriteQuorum(has) })
+}
+
 // MayHaveFormerReplicas reports whether nodes outside the live sets may still hold the partition, because its old set
 // is retired while some node is not yet in sync.
 func (v View) MayHaveFormerReplicas() bool { return len(v.Live) == 1 && v.Step > 0 }

@@ -193,9 +193,7 @@ func (a *writeAttempt) isDurableWith(expected func(rt.NodeID) bool) bool {
 
 // hasWriteQuorumOfAnything reports whether a write quorum of every live set has stored a copy or some fragment.
 func (a *writeAttempt) hasWriteQuorumOfAnything() bool {
-	return !slices.ContainsFunc(a.view.Live, func(set layout.QuorumSet) bool {
-		return !set.HasWriteQuorum(func(id rt.NodeID) bool { _, ok := a.held[id]; return ok })
-	})
+	return a.view.HasWriteQuorums(func(id rt.NodeID) bool { _, ok := a.held[id]; return ok })
 }
 
 // notifyPending calls the pending callback if the block is now one copy short of its quorum and all outstanding

@@ -348,12 +348,7 @@ func (f *FetchResult) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, erro
 		}
 	}
 
-	var rest []rt.NodeID
-	for _, node := range f.view.Targets() {
-		if !holds[node] {
-			rest = append(rest, node)
-		}
-	}
+	rest := slices.DeleteFunc(slices.Clone(f.view.Targets()), func(node rt.NodeID) bool { return holds[node] })
 	return tally, rest, nil
 }
 

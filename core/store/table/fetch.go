@@ -566,12 +566,8 @@ func (f *FetchResult) Close() {
 
 // repliesAgree reports whether every reply already contains all joined rows.
 func (f *FetchResult) repliesAgree() bool {
-	for i := range f.replies {
-		if len(f.rowsMissingFrom(f.replies[i].Value.Rows)) > 0 {
-			return false
-		}
-	}
-	return true
+	isStale := func(r conditional.Reply) bool { return len(f.rowsMissingFrom(r.Value.Rows)) > 0 }
+	return !slices.ContainsFunc(f.replies, isStale)
 }
 
 // rowsMissingFrom returns the joined rows that are missing or stale in a replica's reply.

@@ -39,7 +39,7 @@ func (t *Tables) newRowJudge(schema replica.Schema, view migration.View, opts Re
 
 // needsFurtherAnswer reports whether another replica's answer may spare the listing a write-back.
 func (j *rowJudge) needsFurtherAnswer(answers [][]replicaPage) bool {
-	j.isQuorum = coversLiveSets(j.view, func(id rt.NodeID) bool {
+	j.isQuorum = j.view.HasWriteQuorums(func(id rt.NodeID) bool {
 		return slices.ContainsFunc(answers, func(pages []replicaPage) bool { return pages[0].node == id })
 	})
 	isSameRow := func(a, b pageRow) bool { return bytes.Equal(a.sort, b.sort) && bytes.Equal(a.row, b.row) }
@@ -70,7 +70,7 @@ func (j *rowJudge) needsFurtherAnswer(answers [][]replicaPage) bool {
 // isSettled reports whether no later read can miss a projected row that the holders have returned.
 func (j *rowJudge) isSettled(row []byte, holders []holder, isUnanimous bool) bool {
 	isMarked := func(h holder) bool { return h.standing == replica.Marked }
-	if slices.ContainsFunc(holders, isMarked) || coversLiveSets(j.view, isAmong(holders)) {
+	if slices.ContainsFunc(holders, isMarked) || j.view.HasWriteQuorums(isAmong(holders)) {
 		return true
 	}
 	state, err := j.schema.State(row)

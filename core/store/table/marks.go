@@ -9,7 +9,6 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
-	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -28,11 +27,6 @@ const inheritedAgeMin = time.Hour
 type holder struct {
 	node     rt.NodeID
 	standing replica.Standing
-}
-
-// coversLiveSets reports whether the nodes are a write quorum of every live replica set.
-func coversLiveSets(view migration.View, has func(rt.NodeID) bool) bool {
-	return !slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return !set.HasWriteQuorum(has) })
 }
 
 // isVouchedFor reports whether the standings of a state's holders show that no later read can miss it. The age of an

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
-	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -58,13 +56,14 @@ func (c *client) storeProposal(ctx context.Context, p *replica.Proposal) error {
 	round := c.sendLearn(view, p.Ballot, &replica.Proposal{Head: p.Head, Rows: p.Rows}, nil)
 	defer round.FinishInBackground(p.Size())
 	merged := map[rt.NodeID]bool{}
+	isMerged := func(n rt.NodeID) bool { return merged[n] }
 	err = c.awaitQuorum(ctx, view, round, func(reply Reply) { merged[reply.Node] = hasMerged(reply) })
 	switch {
 	case err != nil && c.layoutChanged(view):
 		return errPreempted
 	case err != nil:
 		return err
-	case !c.Env.Always(hasWriteQuorums(view, merged), "a write quorum stores an acknowledged conditional write"):
+	case !c.Env.Always(view.HasWriteQuorums(isMerged), "a write quorum stores an acknowledged conditional write"):
 		return rt.ErrAssertion
 	}
 	return nil
@@ -73,13 +72,6 @@ func (c *client) storeProposal(ctx context.Context, p *replica.Proposal) error {
 // hasMerged reports whether a replica has merged the rows of a Learn message, as its newest state or into a newer one.
 func hasMerged(reply Reply) bool {
 	return reply.Err == nil && reply.Value.Code == "" && (reply.Value.OK || !reply.Value.Promised.IsClosedStamp())
-}
-
-// hasWriteQuorums reports whether nodes include a write quorum of every live replica set.
-func hasWriteQuorums(view migration.View, nodes map[rt.NodeID]bool) bool {
-	return !slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool {
-		return !set.HasWriteQuorum(func(n rt.NodeID) bool { return nodes[n] })
-	})
 }
 
 // storeReadProposal ensures that a read does not reveal a write which a plain write could still erase. The state in
