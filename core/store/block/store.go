@@ -118,10 +118,8 @@ func (s *Store) ReplicaIndex(h Hash) (index, replicas int, ok bool) {
 		return 0, 0, false
 	}
 	nodes := view.ReadSet().Nodes
-	for i, n := range nodes {
-		if n == s.Env.Self() {
-			return i, len(nodes), true
-		}
+	if i := slices.Index(nodes, s.Env.Self()); i >= 0 {
+		return i, len(nodes), true
 	}
 	return 0, 0, false
 }

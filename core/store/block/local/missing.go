@@ -54,7 +54,7 @@ func (q *RepairQueue) ListUsedByRank(rank Rank, after Hash, limit int) (page []H
 	err = q.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), func(k, _ []byte) bool {
 			h := Hash(k[len(k)-len(Hash{}):])
-			if why, _ := repairReason(r, h); why != reasonUnused {
+			if readRepairRecord(r, h).cause != reasonUnused {
 				page = append(page, h)
 			}
 			return len(page) < limit

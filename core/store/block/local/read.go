@@ -22,8 +22,7 @@ func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 		err := s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
 			live, err := s.rows.hasLiveRef(r)
 			kept = live && r.Records().Get(presenceKey(h)) != nil
-			why, _ := repairReason(r.Records(), h)
-			wasDropped = live && why == reasonLost
+			wasDropped = live && readRepairRecord(r.Records(), h).cause == reasonLost
 			return err
 		})
 		if err != nil {

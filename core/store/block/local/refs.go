@@ -172,7 +172,7 @@ func (r *RefTable) onRepair(tx *replica.Tx, at replica.Address, is *refRow) erro
 // that owner, but the owner's bucket and key are unknown.
 func (r *RefTable) onLoss(tx *replica.Tx, at replica.Address) error {
 	h, w := Hash(at.PK), tx.Records()
-	if _, wanted := repairReason(w, h); !wanted && w.Get(presenceKey(h)) == nil {
+	if wanted := readRepairRecord(w, h).isQueued; !wanted && w.Get(presenceKey(h)) == nil {
 		return r.onRepair(tx, at, nil)
 	}
 	return r.refs.Merge(tx, at.Sort, refRow{Created: tx.Now()})

@@ -34,8 +34,7 @@ func (q *RepairQueue) requestRepair(tx *replica.Tx, h Hash) {
 // isMarkedLost reports whether this node's repair queue has the block marked as lost.
 func (q *RepairQueue) isMarkedLost(h Hash) (lost bool) {
 	err := q.kv.View(func(r kv.Reader) error {
-		why, needed := repairReason(r, h)
-		lost = needed && why == reasonMarkedLost
+		lost = readRepairRecord(r, h).cause == reasonMarkedLost
 		return nil
 	})
 	return err == nil && lost
@@ -193,12 +192,6 @@ func (q *RepairQueue) unqueueRepair(tx *replica.Tx, h Hash) repairCause {
 	return old.cause
 }
 
-// repairReason returns why a block is in the repair queue; ok is false if it is not queued.
-func repairReason(r kv.Reader, h Hash) (why repairCause, ok bool) {
-	e := readRepairRecord(r, h)
-	return e.cause, e.isQueued
-}
-
 // setRank changes the rank of a block if it is still in the repair queue.
 func (q *RepairQueue) setRank(tx *replica.Tx, h Hash, to Rank) {
 	if old := readRepairRecord(tx.Records(), h); old.isQueued {
@@ -225,8 +218,7 @@ func (q *RepairQueue) SetRanks(ctx context.Context, hashes []Hash, rank Rank) er
 // hasSpaceFor reports whether a queued block may be stored. Replacing a corrupt or vanished block is always
 // allowed, since its space was already allocated.
 func (q *RepairQueue) hasSpaceFor(r kv.Reader, h Hash) bool {
-	why, _ := repairReason(r, h)
-	return why == reasonLost || q.checkSpace() == nil
+	return readRepairRecord(r, h).cause == reasonLost || q.checkSpace() == nil
 }
 
 // PostponeIfFull defers a queued block to the next retry if the node has no space for it, and reports whether

@@ -404,7 +404,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int,
 
 		// A corrupt file has lost its record when the damage was first found. Once nobody waits for its repair, it must
 		// not keep the disk from passing a scrub.
-		why, _ := repairReason(w, h)
+		why := readRepairRecord(w, h).cause
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
 
 		// Normally the deletion of the last reference queues a removal. A block of other nodes has no reference

@@ -69,12 +69,6 @@ type Route struct {
 	Urgent int
 }
 
-// Replies is the caller's count of the replies that a Fanout has returned. *quorum.Tally implements it.
-type Replies interface {
-	Answered(rt.NodeID) bool
-	Failures() []quorum.ReplicaFailure
-}
-
 // ErrNoMoreReplies means that a Fanout expects no further reply that is worth waiting for.
 var ErrNoMoreReplies = errors.New("no further replica is expected to reply")
 
@@ -86,7 +80,7 @@ type Fanout struct {
 	payload *Payload
 	route   Route
 	view    migration.View
-	replies Replies
+	replies *quorum.Tally // the caller's count of the replies that the Fanout has returned
 	round   *quorum.Round[PutResponse]
 	ended   []atomic.Bool // whether the call to each target has released the buffer
 
@@ -101,7 +95,7 @@ type Fanout struct {
 }
 
 // Send starts to send a payload to the direct targets of a route, under the layout plan of view.
-func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Replies) *Fanout {
+func (s *Sender) Send(p *Payload, view migration.View, route Route, replies *quorum.Tally) *Fanout {
 	f := &Fanout{
 		s:       s,
 		payload: p,

@@ -108,21 +108,12 @@ func (s *spoolStream) loadChunk() error {
 	if s.next == s.size {
 		return io.EOF
 	}
-	nonce, off := s.chunkLocation(s.next)
-	n := min(spoolChunk, s.size-s.next)
-	sealed := s.chunk[:n+int64(s.aead.Overhead())]
-	_, err := s.file.ReadAt(sealed, off)
-	if err == nil || err == io.EOF {
-		s.rest, err = s.aead.Open(sealed[:0], nonce, sealed, nil)
-	}
-	if err != nil {
-		return corruptSpoolError(err)
-	}
-	s.next += n
-	return nil
+	n, err := s.readChunks(s.chunk[:min(spoolChunk, s.size-s.next)+int64(s.aead.Overhead())])
+	s.rest = s.chunk[:n]
+	return err
 }
 
-// readChunks fills p with whole encrypted chunks, decrypts them to its start, and returns the size of their content.
+// readChunks fills p with complete encrypted chunks, decrypts them to its start, and returns the size of their content.
 func (s *spoolStream) readChunks(p []byte) (n int, _ error) {
 	_, off := s.chunkLocation(s.next)
 	if _, err := s.file.ReadAt(p, off); err != nil && err != io.EOF {
@@ -135,7 +126,7 @@ func (s *spoolStream) readChunks(p []byte) (n int, _ error) {
 			return n, corruptSpoolError(err)
 		}
 		n += copy(p[n:], content)
-		s.next += spoolChunk
+		s.next += int64(len(content))
 	}
 	return n, nil
 }
