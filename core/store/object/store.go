@@ -137,8 +137,8 @@ func New(c Config) *Store {
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)
 	c.Tables.RegisterFetch(model.QueryVersion, server.FetchVersion)
 	c.Tables.RegisterFetch(model.QueryNextVersion, server.FetchNextVersion)
-	c.Tables.RegisterFetch(model.QuerySegment, server.FetchSegment)
-	c.Tables.RegisterFetch(model.QueryUpload, server.FetchUpload)
+	c.Tables.RegisterFetch(model.QuerySegment, table.RowFetcher(c.Rows.Contents))
+	c.Tables.RegisterFetch(model.QueryUpload, table.RowFetcher(c.Rows.Uploads))
 	c.Tables.RegisterFetch(model.QueryParts, server.FetchParts)
 
 	c.Tables.RegisterPruner(model.QueryObject, func(f *table.FetchResult) { s.pruneContent(f, s.rows.Objects) })

@@ -149,11 +149,6 @@ func appendRow[T any](rows []replica.Row, t replica.Table[T], r *replica.Reader,
 	return rows, err
 }
 
-// FetchSegment returns one segment of a block list; its argument is the row's sort key.
-func (s QueryServer) FetchSegment(r *replica.Reader, sort []byte) ([]replica.Row, error) {
-	return appendRow(nil, s.rows.Contents, r, sort)
-}
-
 // FetchNextVersion runs at a replica. It returns the listing projection of the first existing version of a key
 // after a sort key.
 func (s QueryServer) FetchNextVersion(r *replica.Reader, after []byte) ([]replica.Row, error) {
@@ -166,11 +161,6 @@ func (s QueryServer) FetchNextVersion(r *replica.Reader, after []byte) ([]replic
 		row.Value, _, err = projectEncodedObject(nil, row.Value)
 	}
 	return []replica.Row{row}, err
-}
-
-// FetchUpload returns an upload's row; its argument is the sort key.
-func (s QueryServer) FetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, error) {
-	return appendRow(nil, s.rows.Uploads, r, sort)
 }
 
 // PartsPerFetch is the number of part numbers that one fetch covers. The response fits in a message even with

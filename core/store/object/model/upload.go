@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/zeebo/blake3"
 
@@ -202,7 +203,8 @@ func (t *Tables) admitUpload(tx *replica.Tx, at replica.Address, old *UploadRow,
 	if in.Part != nil {
 		return t.admitPart(tx, at, old)
 	}
-	if _, _, ok := ParseUploadSortKey(at.Sort); !ok {
+	k, _, ok := ParseUploadSortKey(at.Sort)
+	if !ok {
 		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
 
@@ -222,7 +224,7 @@ func (t *Tables) admitUpload(tx *replica.Tx, at replica.Address, old *UploadRow,
 	case in.State == UploadAborted || in.Completion == nil || in.Completion.ID != old.Completion.ID:
 		return &replica.Refusal{Code: RefusedCompleted, Msg: "the upload was completed"}
 	case in.CompletionNonce != old.CompletionNonce && in.Completion.Stamp > old.Completion.Stamp:
-		return t.admitRecompletion(tx, at, *old.Completion)
+		return t.admitRecompletion(tx, k, *old.Completion)
 	}
 	return nil
 }
@@ -263,11 +265,7 @@ func (t *Tables) admitPart(tx *replica.Tx, at replica.Address, old *UploadRow) e
 // admitRecompletion refuses a later timestamp for an upload that another CompleteUpload call has already
 // completed, if a newer write has since overwritten the object. Accepting it would resurrect the overwritten
 // object.
-func (t *Tables) admitRecompletion(tx *replica.Tx, at replica.Address, done Version) error {
-	k, _, ok := ParseUploadSortKey(at.Sort)
-	if !ok {
-		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
-	}
+func (t *Tables) admitRecompletion(tx *replica.Tx, k Key, done Version) error {
 	now, ok, err := t.Objects.Get(&tx.Reader, []byte(k))
 	head := now.Winner.Head()
 	if err == nil && !ok {
@@ -298,14 +296,7 @@ const (
 
 // EscapePrefix encodes a prefix of an object key for use in a sort key: each zero byte becomes 0x00 0xff.
 func EscapePrefix(p string) []byte {
-	out := make([]byte, 0, len(p)+2)
-	for i := range len(p) {
-		out = append(out, p[i])
-		if p[i] == 0 {
-			out = append(out, 0xff)
-		}
-	}
-	return out
+	return append(make([]byte, 0, len(p)+2), strings.ReplaceAll(p, "\x00", "\x00\xff")...)
 }
 
 // UnescapePrefix reverses EscapePrefix.
@@ -419,17 +410,14 @@ func (t *Tables) CompletedUploadRow(k Key, id UploadID, up UploadRow, v Version)
 // CompletedVersionID derives the version ID of a completed upload from the upload ID and the part list, so that a
 // retry produces the same version.
 func CompletedVersionID(id UploadID, parts []PartRef) VersionID {
-	h := blake3.New()
-	h.Write([]byte("granary complete"))
-	h.Write(id[:])
+	text := append([]byte("granary complete"), id[:]...)
 	for _, p := range parts {
-		var head [6]byte
-		binary.BigEndian.PutUint16(head[:], uint16(p.Number))
-		binary.BigEndian.PutUint32(head[2:], uint32(len(p.ETag)))
-		h.Write(head[:])
-		h.Write([]byte(p.ETag))
+		text = binary.BigEndian.AppendUint16(text, uint16(p.Number))
+		text = binary.BigEndian.AppendUint32(text, uint32(len(p.ETag)))
+		text = append(text, p.ETag...)
 	}
-	return VersionID(h.Sum(nil)[:16])
+	sum := blake3.Sum256(text)
+	return VersionID(sum[:16])
 }
 
 // TypicalRowBytes approximates the encoded size of an object, version or part row, excluding stored headers.

@@ -64,12 +64,7 @@ func (v Version) S3VersionID() string {
 	case bucket.Suspended:
 		return NullVersion
 	}
-	p := v.OrderKey()
-	text := p[:]
-	if v.Chain == (replica.Chain{}) {
-		text = p[:BallotOrderLen]
-	}
-	return base64.RawURLEncoding.EncodeToString(text)
+	return base64.RawURLEncoding.EncodeToString(v.OrderKey().Bytes())
 }
 
 // Sort keys of version rows:
