@@ -37,6 +37,9 @@ const (
 	ReserveMax = 4 << 30
 )
 
+// blockDirs is the number of block directories, one for each value of a hash's first byte.
+const blockDirs = 256
+
 // Options configures a Disk.
 type Options struct {
 	// Root is the disk's directory, which must lie on a single file system. It is created if ID is zero.
@@ -103,7 +106,7 @@ type Disk struct {
 	reads    chan struct{}
 	temps    atomic.Uint64
 	spools   atomic.Int64 // number of open spool files
-	syncs    [local.Shards]durable.Coalescer
+	syncs    [blockDirs]durable.Coalescer
 	failure  durable.AtomicError // set by the first failed sync
 	closed   atomic.Bool
 	failOnce sync.Once

@@ -17,8 +17,11 @@ import (
 // The DISK file consists of a header and of lines of the form "NAME VALUE", in any order. A later version may add
 // lines that this one can safely ignore; any other change needs a new number in the header.
 const (
-	markerName  = "DISK"
-	markerMagic = "granary disk "
+	markerName   = "DISK"
+	markerMagic  = "granary disk "
+	markerHeader = markerMagic + "2\n"
+	packsHeader  = markerMagic + "3\n"
+	chachaHeader = markerMagic + "4\n"
 )
 
 // diskFormat is the number in the header of the DISK file. Each format includes the earlier ones, and a disk keeps the
@@ -31,8 +34,12 @@ const (
 	formatChaCha     diskFormat = 4 // its blocks may be encrypted with ChaCha20-Poly1305
 )
 
-// header returns the first line of a DISK file.
-func (f diskFormat) header() string { return fmt.Sprintf("%s%d\n", markerMagic, f) }
+// markerHeaders holds the first line of the DISK file for each supported format.
+var markerHeaders = [...]string{
+	formatBlockFiles: markerHeader,
+	formatPacks:      packsHeader,
+	formatChaCha:     chachaHeader,
+}
 
 // diskMarker is the content of the DISK file.
 type diskMarker struct {
@@ -46,7 +53,10 @@ type diskMarker struct {
 }
 
 func (m diskMarker) encode() string {
-	text := max(m.format, formatBlockFiles).header() + "id " + m.id.String() + "\n"
+	text := markerHeader + "id " + m.id.String() + "\n"
+	if m.format > formatBlockFiles {
+		text = markerHeaders[m.format] + strings.TrimPrefix(text, markerHeader)
+	}
 	if m.keyCheck != nil {
 		text += "key-check " + hex.EncodeToString(m.keyCheck) + "\n"
 	}
@@ -59,8 +69,8 @@ func (m diskMarker) encode() string {
 // cutHeader splits the text of a DISK file into its format and the remaining lines. If it does not begin with the
 // header of a supported format, the format is zero and rest is the whole text.
 func cutHeader(text string) (format diskFormat, rest string) {
-	for format = formatBlockFiles; format <= formatChaCha; format++ {
-		if rest, ok := strings.CutPrefix(text, format.header()); ok {
+	for format = formatBlockFiles; int(format) < len(markerHeaders); format++ {
+		if rest, ok := strings.CutPrefix(text, markerHeaders[format]); ok {
 			return format, rest
 		}
 	}
@@ -80,7 +90,7 @@ func parseMarker(text string) (m diskMarker, err error) {
 	valid := m.format != 0
 	if header, _, _ := strings.Cut(text, "\n"); !valid && strings.HasPrefix(header, markerMagic) {
 		return m, fmt.Errorf("%w: its format is %.40q, but this version supports %q: use the version of granary "+
-			"that wrote it", ErrWrongDisk, header, strings.TrimSpace(formatChaCha.header()))
+			"that wrote it", ErrWrongDisk, header, strings.TrimSpace(markerHeaders[len(markerHeaders)-1]))
 	}
 
 	var id []byte

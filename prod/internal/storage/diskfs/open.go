@@ -290,7 +290,7 @@ func lockFile(dir durable.Dir, path string, access int) (*os.File, error) {
 func (d *Disk) prepareDirs(dir durable.Dir) error {
 	root := d.opts.Root
 	paths := []string{filepath.Join(root, "tmp"), filepath.Join(root, "blocks")}
-	for first := range local.Shards {
+	for first := range blockDirs {
 		paths = append(paths, d.blockDir(block.Hash{byte(first)}))
 	}
 	if _, err := dir.Stat(packDir(root)); err == nil {
@@ -459,7 +459,7 @@ func HasBlocks(root string) (bool, error) {
 		return found, err
 	}
 	d := &Disk{opts: Options{Root: root}}
-	for shard := range local.Shards {
+	for shard := range blockDirs {
 		found, err := listBlockDir(d.blockDir(block.Hash{byte(shard)}), byte(shard))
 		isUnreadable := err != nil && !errors.Is(err, os.ErrNotExist)
 		if len(found) > 0 || isUnreadable {

@@ -36,7 +36,7 @@ func TestDiskLeavesAndReturnsDuringOpen(t *testing.T) {
 	})
 
 	// Open reports progress for each directory that it syncs, and then for each pack.
-	const syncedDirs = local.Shards + 4
+	const syncedDirs = blockDirs + 4
 	var steps atomic.Int64
 	var unmountErr error
 	remountErr := errors.New("Open has found no pack")
