@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	s3client "granary/core/s3/client"
@@ -83,6 +84,42 @@ func testImportOfDirectoryMovedTwice(c importCase, _ *fakeSource) {
 	c.expectVersions("a:1@1")
 }
 
+// A deletion holds at another path even if the first run was killed before it saved a watermark.
+func testImportOfDirectoryMovedAfterKill(c importCase, _ *fakeSource) {
+	for _, file := range []string{"before/a", "before/b"} {
+		writeFiles(c.T, c.dir, map[string]string{file: "1"})
+		date := fakeVersion{day: 1}.date()
+		if err := os.Chtimes(filepath.Join(c.dir, file), date, date); err != nil {
+			c.Fatal(err)
+		}
+	}
+	c.mustRun("import", "before", "killed")
+
+	// A killed run leaves its state instead of a watermark.
+	asImporter := c.to
+	asImporter.NoReadThrough = true
+	doc, _, err := asImporter.GetSubresource(c.Context(), "tagging")
+	watermark := regexp.MustCompile(`<Key>(granary-import-[0-9a-f]{8})</Key><Value>[^<]*`)
+	if err != nil || !watermark.Match(doc) {
+		c.Fatalf("tags %s, %v; want a watermark", doc, err)
+	}
+	doc = watermark.ReplaceAll(doc, []byte("<Key>${1}-state</Key><Value>running"))
+	if _, err := asImporter.PutSubresource(c.Context(), "tagging", doc); err != nil {
+		c.Fatal(err)
+	}
+
+	c.mustRun("bucket", "end-import", "killed")
+	c.expectDeletion("a", "")
+	if err := os.Rename(filepath.Join(c.dir, "before"), filepath.Join(c.dir, "after")); err != nil {
+		c.Fatal(err)
+	}
+	code, text := startGranary(c.T, c.dir, "import", "after", "killed", "--reopen").awaitExit()
+	if code != 1 || !strings.Contains(text, "killed/a: absent here") {
+		c.Errorf("exit %d: %s", code, text)
+	}
+	c.expectVersions("b:1@1")
+}
+
 // The copies from another store's bucket of the same name have not left this source.
 func testImportMergesNamesakes(c importCase, f *fakeSource) {
 	f.versions = []fakeVersion{{key: "first", content: "1", day: 1, latest: true}}
@@ -112,15 +149,25 @@ func testImportOvertakenByNamesake(c importCase, f *fakeSource) {
 	f.versions = []fakeVersion{{key: "denied", content: "1", day: 1, latest: true, unreadable: true},
 		{key: "late", content: "1", day: 5, latest: true}}
 	c.expectImport(1, "overtaken/denied")
-	server := httptest.NewServer(&fakeSource{versions: []fakeVersion{{key: "other", content: "1", day: 2, latest: true}}})
+	namesake := &fakeSource{versions: []fakeVersion{{key: "other", content: "1", day: 2, latest: true}}}
+	server := httptest.NewServer(namesake)
 	defer server.Close()
 	elsewhere := c
 	elsewhere.url = server.URL
 	elsewhere.expectImport(0, "all found")
 	c.expectDeletion("late", "")
 	c.expectImport(1, "only compares")
+
+	// The state that both share is running again, but not since before the deletion.
+	namesake.update(func() {
+		namesake.versions = append(namesake.versions,
+			fakeVersion{key: "refused", content: "1", day: 3, latest: true, unreadable: true},
+			fakeVersion{key: "second", content: "1", day: 4, latest: true})
+	})
+	elsewhere.expectImport(1, "refuses deletions until")
+	c.expectImport(1, "only compares")
 	c.expectImport(1, "overtaken/late: absent here", "--reopen")
-	c.expectVersions("other:1@2")
+	c.expectVersions("other:1@2 second:1@4")
 }
 
 // In a bucket with several sources, a store is recognized at a new address by the copies of what it still has.
@@ -131,6 +178,21 @@ func testImportNamesDepartureAtNewAddress(c importCase, f *fakeSource) {
 	c.expectImport(0, "all found")
 	writeFiles(c.T, c.dir, map[string]string{"further/file": "1"})
 	c.mustRun("import", "further", "readdressed")
+	f.update(func() { f.versions = f.versions[:1] })
+	server := httptest.NewServer(f)
+	defer server.Close()
+	c.url = server.URL
+	c.expectImport(0, "left the source: object left")
+}
+
+// The copy by which a store is recognized need not be the oldest version.
+func testImportAtNewAddressAfterExpiry(c importCase, f *fakeSource) {
+	f.settings = map[string]string{"versioning": versioningEnabled}
+	f.versions = []fakeVersion{{key: "kept", id: "2", content: "22", day: 2, latest: true},
+		{key: "kept", id: "1", content: "1", day: 1}, {key: "left", id: "3", content: "1", day: 1, latest: true}}
+	c.expectImport(0, "all found")
+	writeFiles(c.T, c.dir, map[string]string{"beside/file": "1"})
+	c.mustRun("import", "beside", "thinned")
 	f.update(func() { f.versions = f.versions[:1] })
 	server := httptest.NewServer(f)
 	defer server.Close()

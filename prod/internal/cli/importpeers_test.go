@@ -204,6 +204,8 @@ func TestImportFromOtherStores(t *testing.T) {
 		"moved":         testImportOfMovedDirectory,
 		"twice":         testImportOfDirectoryMovedTwice,
 		"readdressed":   testImportNamesDepartureAtNewAddress,
+		"killed":        testImportOfDirectoryMovedAfterKill,
+		"thinned":       testImportAtNewAddressAfterExpiry,
 		"namesake":      testImportKeepsCopyOfNamesake,
 		"unmarked":      testImportKeepsUnmarkedCopy,
 		"retyped":       testImportChangedHeaders,

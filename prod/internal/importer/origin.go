@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	s3client "granary/core/s3/client"
 	"granary/core/s3/importstate"
 )
 
@@ -77,16 +78,19 @@ func (i *Importer) findWriters(ctx context.Context, m *BucketTask) (writers map[
 	err error) {
 	writers = map[string]bool{}
 	err = i.forEachKey(ctx, []BucketTask{*m}, func(ctx context.Context, _ *BucketTask, p keyVersions) error {
-		isPair := len(p.from) > 0 && len(p.to) > 0
-		if !isPair || p.to[0].Size != p.from[0].Size || !keptDate(&p.to[0]).Equal(keptDate(&p.from[0])) {
-			return nil
-		}
-		h, _, _ := m.To.Head(ctx, p.key, p.to[0].VersionId) // after an error, the writer is unknown
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		writers[m.writerOf(h)] = true
-		if date := p.from[0].LastModified; earliest.IsZero() || date.Before(earliest) {
-			earliest = date
+		for _, to := range p.to {
+			isPair := func(v s3client.Version) bool { return v.Size == to.Size && keptDate(&v).Equal(keptDate(&to)) }
+			n := slices.IndexFunc(p.from, isPair)
+			if n < 0 {
+				continue
+			}
+			h, _, _ := m.To.Head(ctx, p.key, to.VersionId) // after an error, the writer is unknown
+			i.mu.Lock()
+			writers[m.writerOf(h)] = true
+			if date := p.from[n].LastModified; earliest.IsZero() || date.Before(earliest) {
+				earliest = date
+			}
+			i.mu.Unlock()
 		}
 		return nil
 	})
@@ -119,15 +123,16 @@ func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 
 	var earlier string
 	var earlierDate, latest time.Time
-	for _, name := range slices.Sorted(maps.Keys(m.tags)) {
+	for _, tag := range slices.Sorted(maps.Keys(m.tags)) {
+		name, isState := strings.CutSuffix(tag, suffixState) // an interrupted first run has saved no date
 		date, dateErr := time.Parse(time.RFC3339Nano, m.tags[name])
-		if dateErr != nil || strings.HasSuffix(name, suffixItems) {
+		if (dateErr != nil && !isState) || strings.HasSuffix(name, suffixItems) {
 			continue
 		}
-		coversCopy := !copyDate.IsZero() && !copyDate.Truncate(time.Second).After(date)
+		coversCopy := !copyDate.IsZero() && (dateErr != nil || !copyDate.Truncate(time.Second).After(date))
 		writer := strings.TrimPrefix(name, importstate.TagPrefix) + "." + fingerprint("") // if it is a directory
 		mayBeWriter := writers[writer] || (writers[""] && coversCopy)
-		if mayBeWriter && date.After(earlierDate) {
+		if mayBeWriter && (earlier == "" || date.After(earlierDate)) {
 			earlier, earlierDate = name, date
 		}
 		if date.After(latest) {

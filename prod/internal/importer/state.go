@@ -34,6 +34,9 @@ func (i *Importer) stageState(m *BucketTask, suffix, value string) {
 	}
 }
 
+// overtaken is the value of an uncoveredTag whose import has stopped, even if the shared state is Running.
+const overtaken = "overtaken"
+
 // uncoveredTag returns the name of the tag that is set while copies from the source's present address may lie beyond
 // the watermark. The state alone cannot show that, because another store's bucket of the same name shares it.
 func (t *BucketTask) uncoveredTag() string { return importstate.TagPrefix + t.writerID() }
@@ -50,6 +53,13 @@ func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) er
 	}
 	if m.state == state && m.tags[m.uncoveredTag()] == uncovered {
 		return nil
+	}
+	// Deletions have been allowed until now, which the new state would hide from the other addresses.
+	isStart := state == importstate.Running && m.state != state
+	for name, value := range m.tags {
+		if isStart && value != "" && strings.HasPrefix(name, importstate.TagPrefix+m.markPrefix()) {
+			m.stageTag(name, overtaken)
+		}
 	}
 	m.stageTag(m.uncoveredTag(), uncovered)
 	i.stageState(m, suffixState, state)

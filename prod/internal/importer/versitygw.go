@@ -48,6 +48,9 @@ func (b *Bucket) headVersion(ctx context.Context, v *s3client.Version) (http.Hea
 	}
 
 	h, err = b.GetHeader(ctx, b.Prefix+v.Key, v.VersionId)
+	if err == nil && v.VersionId == nullVersion {
+		err = b.readByte(ctx, v, 0) // fails if the version has been overwritten since it was listed
+	}
 	return h, v.Size, err
 }
 

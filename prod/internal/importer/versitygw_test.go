@@ -25,6 +25,23 @@ func TestVersionThatOnlyGetFinds(t *testing.T) {
 	}
 }
 
+func TestOverwrittenNullVersionThatOnlyGetFinds(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodHead {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		w.Header().Set("ETag", `"new"`)
+		io.WriteString(w, "x")
+	})
+	for listed, isOverwritten := range map[string]bool{"old": true, "new": false} {
+		v := s3client.Version{Key: "k", VersionId: nullVersion, ETag: listed, Size: 1}
+		if _, _, err := b.headVersion(t.Context(), &v); (err != nil) != isOverwritten {
+			t.Errorf("listed with the ETag %s: %v", listed, err)
+		}
+	}
+}
+
 // The tags of the current object stand in for those of the null version only if it is that version.
 func TestNullVersionThatIsNotFoundByID(t *testing.T) {
 	for currentID, isNull := range map[string]bool{"": true, "null": true, "01B": false} {

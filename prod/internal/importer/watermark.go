@@ -156,7 +156,7 @@ func (i *Importer) loadState(ctx context.Context, t *BucketTask) error {
 	}
 
 	t.state = t.tags[name+suffixState]
-	if t.tags[t.uncoveredTag()] != "" && t.state != importstate.Running {
+	if own := t.tags[t.uncoveredTag()]; own == overtaken || (own != "" && t.state != importstate.Running) {
 		t.state = importstate.Stopped
 	}
 	t.coversUnlisted = t.tags[name+suffixUnlisted] != ""
