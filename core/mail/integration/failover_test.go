@@ -263,6 +263,22 @@ func TestNewerItemHoldsNothingBack(t *testing.T) {
 	})
 }
 
+// While an item is kept, only that one is tried again. A comparison would also refill the other.
+func TestKeptItemIsRetriedAlone(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		r := newItemReplication(s, refuseNone)
+		r.write(r.source, "copied", "a", client.Value("1"))
+		r.write(r.source, "copied", "b", client.Value("1"))
+		s.sleep(10 * time.Second)
+		r.write(r.replica, "copied", "a", client.Value("new"))
+		r.setTarget("")
+		r.expectReplica("copied/a[new] copied/b[1]")
+		r.write(r.replica, "copied", "b")
+		r.write(r.replica, "copied", "a")
+		r.expectReplica("copied/a[1]")
+	})
+}
+
 // After a replica was restored from its backup, replication replaces its own copies, but no write of an
 // application.
 func TestRestoredReplicaCatchesUp(t *testing.T) {
@@ -295,22 +311,26 @@ func TestRestoredReplicaCatchesUp(t *testing.T) {
 }
 
 // A comparison marks the copies of an earlier release, so that they can be deleted without a tombstone. It
-// does not mark an application's value that was copied to the source.
+// does not mark an application's value that was copied to the source, with or without a mark.
 func TestComparisonMarksOldCopies(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		r := newItemReplication(s, refuseNone)
 		toSource, toReplica := r.source, r.replica
 		toSource.Replicates, toReplica.Replicates = true, true
 		r.write(r.source, "copied", "a", client.Value("1"))
+		r.write(r.replica, "overwritten", "a", client.Value("new"))
+		s.sleep(10 * time.Second)
 		r.write(r.replica, "copied", "a", client.Value("1"))
+		r.write(r.source, "overwritten", "a", client.Value("new"))
 		r.write(r.replica, "added", "a", client.Value("new"))
 		r.write(toSource, "added", "a", client.Value("new"))
 		r.setTarget("")
-		r.expectReplica("added/a[new] copied/a[1]")
+		r.expectReplica("added/a[new] copied/a[1] overwritten/a[new]")
 
 		// A comparison sends these deletions, which have no time, once the tombstones are purged.
-		err := toReplica.Replace(s.ctx, []client.Entry{{PK: "copied", SK: "a"}, {PK: "added", SK: "a"}})
+		err := toReplica.Replace(s.ctx, []client.Entry{{PK: "copied", SK: "a"}, {PK: "added", SK: "a"},
+			{PK: "overwritten", SK: "a"}})
 		s.want("a deletion is refused", err != nil, true)
-		r.expectReplica("added/a[new]")
+		r.expectReplica("added/a[new] overwritten/a[new]")
 	})
 }

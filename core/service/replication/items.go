@@ -31,7 +31,7 @@ const (
 type RemoteItems interface {
 	// Replace gives items exactly the given live values, and deletes those that have none. It keeps an item
 	// that an application has written at the destination after the last write in its Context, and returns
-	// k2v.ErrNewerAtDestination once it has written the others.
+	// a k2v.KeptError once it has written the others.
 	Replace(ctx context.Context, pk string, items []k2v.Item) error
 	// ListSortKeys returns a page of the live items' keys from start on, and the start of the next page or "".
 	ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error)
@@ -41,7 +41,7 @@ type RemoteItems interface {
 type itemDestination struct {
 	RemoteItems
 	target bucket.ReplicationTarget
-	kept   error // reports an item that is newer at the destination, which must not hold back the others
+	kept   k2v.KeptError // the items that are newer at the destination, which must not hold back the others
 }
 
 var errTargetChanged = errors.New("the destination has been changed")
@@ -58,6 +58,7 @@ type ItemStatus struct {
 type partitionProgress struct {
 	version [32]byte // the version that the destination has
 	marker  string   // poll marker of the replicated writes; empty if all items must be compared
+	kept    []string // the sort keys that the marker has passed although their items were not written
 }
 
 // replicateItems makes a pass over the bucket's K2V items whenever they may have changed, but at most once
@@ -184,8 +185,8 @@ func (br *bucketReplicator) syncChangedPartitions(ctx context.Context, dest item
 	})
 }
 
-// syncPartition sends the items that have changed since p.marker. Without a usable marker, it obtains a new one
-// and then compares all items.
+// syncPartition sends the items that have changed since p.marker, and those in p.kept. Without a usable
+// marker, it obtains a new one and then compares all items.
 func (br *bucketReplicator) syncPartition(ctx context.Context, dest itemDestination, pk string,
 	p *partitionProgress) error {
 	incremental, marker := p.marker != "", p.marker
@@ -209,16 +210,28 @@ func (br *bucketReplicator) syncPartition(ctx context.Context, dest itemDestinat
 			return err
 		}
 	}
-	if dest.kept == nil { // otherwise the next pass has to find that item again
-		p.marker = marker
+	for keys := range slices.Chunk(p.kept, itemPageSize) {
+		items, err := br.readItems(ctx, pk, keys)
+		if err == nil {
+			err = br.sendItems(ctx, &dest, pk, items)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return dest.kept
+
+	p.marker, p.kept = marker, slices.Compact(slices.Sorted(slices.Values(dest.kept)))
+	if dest.kept != nil {
+		return dest.kept
+	}
+	return nil
 }
 
 // comparePartition sends all live items of a partition key, and then deletes the destination's other items.
 //
 // It also marks the copies of earlier releases, whose deletion would be refused once no tombstone dates it.
-// Only originals do that, so replication in the opposite direction never rewrites an application's value.
+// Only an unmarked value that is older than the destination's does that, so that replication in the opposite
+// direction does not rewrite an application's value.
 func (br *bucketReplicator) comparePartition(ctx context.Context, dest *itemDestination, pk string) error {
 	limit := br.w.Env.BatchLimit("replication: items per page", itemPageSize)
 	for page := (k2v.SearchResult{More: true}); page.More; {
@@ -240,28 +253,34 @@ func (br *bucketReplicator) comparePartition(ctx context.Context, dest *itemDest
 		if err != nil {
 			return err
 		}
-		searches := make([]k2v.Search, len(keys))
-		for i, sk := range keys {
-			searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true, Tombstones: true}
-		}
-		found, err := br.w.Items.ReadBatch(ctx, br.id, searches)
+		items, err := br.readItems(ctx, pk, keys)
 		if err != nil {
 			return err
 		}
-
-		var deleted []k2v.Item
-		for i, f := range found {
-			if len(f.Items) == 0 {
-				deleted = append(deleted, k2v.Item{SortKey: keys[i]})
-			} else if !f.Items[0].Live() {
-				deleted = append(deleted, f.Items[0]) // the tombstone dates the deletion
-			}
-		}
-		if err := br.sendItems(ctx, dest, pk, deleted); err != nil {
+		if err := br.sendItems(ctx, dest, pk, slices.DeleteFunc(items, k2v.Item.Live)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// readItems returns an item for each sort key. A deleted one has its tombstone, which dates the deletion,
+// unless that has been purged.
+func (br *bucketReplicator) readItems(ctx context.Context, pk string, keys []string) ([]k2v.Item, error) {
+	searches := make([]k2v.Search, len(keys))
+	for i, sk := range keys {
+		searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true, Tombstones: true}
+	}
+	found, err := br.w.Items.ReadBatch(ctx, br.id, searches)
+
+	items := make([]k2v.Item, len(found))
+	for i, f := range found {
+		items[i].SortKey = keys[i]
+		if len(f.Items) > 0 {
+			items[i] = f.Items[0]
+		}
+	}
+	return items, err
 }
 
 // sendItems writes items to the destination, once it has the objects that were written before them. Items
@@ -283,8 +302,8 @@ func (br *bucketReplicator) sendItems(ctx context.Context, dest *itemDestination
 		return errTargetChanged
 	}
 	err = dest.Replace(ctx, pk, items)
-	if errors.Is(err, k2v.ErrNewerAtDestination) {
-		dest.kept = err
+	if kept, ok := errors.AsType[k2v.KeptError](err); ok {
+		dest.kept = append(dest.kept, kept...)
 		return nil
 	}
 	return err

@@ -56,10 +56,17 @@ var (
 		"again without a marker")
 	// ErrTooManyPolls means that PollsMax polls are already waiting on this node.
 	ErrTooManyPolls = errors.New("too many polls are waiting on this node")
-	// ErrNewerAtDestination means that bucket replication has left out an item because of its OriginalTime.
-	ErrNewerAtDestination = errors.New("it was written or restored later at the destination, and is kept: delete it " +
-		"there or write it again at the source, or copy it back if that value is the right one")
 )
+
+// KeptError holds the sort keys, at least one, that bucket replication has left out because of the
+// OriginalTime of their items at the destination.
+type KeptError []string
+
+// Error names the first item.
+func (e KeptError) Error() string {
+	return fmt.Sprintf("item %.80q: it was written or restored later at the destination, and is kept: delete it "+
+		"there or write it again at the source, or copy it back if that value is the right one", e[0])
+}
 
 // Value is one of the concurrent values of an item. Bytes is nil if Deleted.
 type Value struct {

@@ -2,10 +2,8 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"granary/core/store/k2v"
@@ -19,8 +17,9 @@ type Entry struct {
 	Values []Value `json:"values"` // the concurrent values; empty for a deleted item
 	// Time is the item's last write in Unix milliseconds, or 0 if it is unknown. Only Client.Replicates uses it.
 	Time uint64 `json:"-"`
-	// IsOriginal means that the values are known not to be copies. Client.Replicates then writes them even
-	// over equal values that are not marked as copies, as those of earlier releases are not.
+	// IsOriginal means that the values lack the mark of a copy. Client.Replicates then writes them even over
+	// equal values that lack it too, as the copies of earlier releases do, but only over newer ones. An older
+	// value may be the original of the entry's.
 	IsOriginal bool `json:"-"`
 }
 
@@ -45,7 +44,8 @@ const (
 //
 // Replace is idempotent but not atomic. A value that is written concurrently is kept next to the entry's.
 // With Client.Replicates, it keeps each item that another client has given a value after Entry.Time, and
-// fails once it has written the others.
+// returns a k2v.KeptError once it has written the others. The kept value counts as having overwritten the
+// entry's, so it holds back no deletion, even of the item from which the entry's data has moved.
 // Cost: a read and at most two writes for every 500 entries.
 func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 	return c.replace(ctx, entries, nil)
@@ -54,7 +54,7 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 // replace is Replace, unless onConflict is set. An item that has other values is then passed to it, and left alone.
 func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(Entry)) error {
 	var deletions []BatchWrite
-	var kept error
+	var kept k2v.KeptError
 	for part := range slices.Chunk(entries, replaceItemsMax) {
 		current, err := c.readEntries(ctx, part)
 		if err != nil {
@@ -65,7 +65,8 @@ func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(E
 		for i, e := range part {
 			want := Item{Values: e.Values}.LiveValues()
 			isEqual := !current[i].lost && slices.EqualFunc(want, current[i].LiveValues(), equalValues)
-			lacksMark := e.IsOriginal && current[i].OriginalTime != 0
+			isNewer := current[i].OriginalTime > e.Time
+			lacksMark := e.IsOriginal && isNewer
 			if isEqual && !lacksMark {
 				continue
 			}
@@ -73,8 +74,8 @@ func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(E
 				onConflict(e)
 				continue
 			}
-			if !isEqual && current[i].OriginalTime > e.Time {
-				kept = cmp.Or(kept, fmt.Errorf("item %.80q: %w", e.SK, k2v.ErrNewerAtDestination))
+			if !isEqual && isNewer {
+				kept = append(kept, e.SK)
 				continue
 			}
 			w := BatchWrite{PK: e.PK, SK: e.SK}
@@ -93,7 +94,10 @@ func (c *Client) replace(ctx context.Context, entries []Entry, onConflict func(E
 			return err
 		}
 	}
-	return cmp.Or(c.insertInBatches(ctx, deletions), kept)
+	if err := c.insertInBatches(ctx, deletions); err != nil || kept == nil {
+		return err
+	}
+	return kept
 }
 
 // currentItem is the state that Replace has found for an entry. Item is zero if there is none, or if it is lost.
