@@ -88,7 +88,8 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 		return r, badRequest("query: %v", err)
 	}
 
-	if r.op = selectOperation(h.Method, &r); r.op == nil {
+	r.op = selectOperation(h.Method, &r)
+	if r.op == nil {
 		return r, newError("MethodNotAllowed",
 			"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", h.Method)
 	}

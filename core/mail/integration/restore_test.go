@@ -122,7 +122,8 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 // A restore names each damaged later snapshot, and applies the revocations of the newest intact one.
 func TestRestoreNotesDamagedLaterSnapshots(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		older, intact, damaged := memoryArchive{}, memoryArchive{}, memoryArchive{}
+		older, intact := memoryArchive{}, memoryArchive{}
+		damaged := memoryArchive{}
 		onlyResult(s.newServer().BackUp(s.ctx, older, 0))
 		must(s.loginAtNewServer().RotateRootKey(s.ctx, "later"))
 		onlyResult(s.newServer().BackUp(s.ctx, intact, 0))

@@ -119,7 +119,8 @@ func (g *GarageMove) findDepartedGrants(ctx context.Context, m *BucketTask, prun
 			continue
 		}
 
-		d := Departure{Kind: "grant", Name: fmt.Sprintf("%s (%s): %s", has.Key, has.KeyName, excess.FormatPermissions())}
+		name := fmt.Sprintf("%s (%s): %s", has.Key, has.KeyName, excess.FormatPermissions())
+		d := Departure{Kind: "grant", Name: name}
 		if isOwner {
 			d.Kept = "the key owns the bucket here: see granary bucket transfer"
 		} else if has.Prefix != "" || !strings.Contains(t.accessRecord, grantFingerprint(has)) {

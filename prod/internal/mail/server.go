@@ -129,7 +129,8 @@ func (l listener) Accept() (net.Conn, error) {
 				return nil, err
 			}
 		default:
-			if c = l.admit(c); c != nil {
+			c = l.admit(c)
+			if c != nil {
 				return c, nil
 			}
 		}

@@ -18,7 +18,8 @@ func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Pos
 	defer func() { <-d.reads }()
 
 	if after.Pack != 0 || after == (block.Position{}) {
-		if page = d.packs.Walk(byPath, after); len(page) > 0 {
+		page = d.packs.Walk(byPath, after)
+		if len(page) > 0 {
 			return page, page[len(page)-1], nil
 		}
 		after = block.Position{}

@@ -299,7 +299,8 @@ func (p *settingsPlan) planACLs(hidden bool) {
 		addChange(p, admin.SetACLs, bucketapi.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
 			"listings", display.Choose(acls, "enable", "disable"),
 			display.Choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
-		if n := len(p.steps) - 1; acls && !p.now.ACLs {
+		if acls && !p.now.ACLs {
+			n := len(p.steps) - 1
 			p.steps, p.lastSteps = p.steps[:n], append(p.lastSteps, p.steps[n])
 		}
 	}
