@@ -198,9 +198,9 @@ scenario_volume_owners() {
 	expect_failure 'user: "1000:1000"' docker run --rm --volume "$work/mine:/data" --user 0:0 "$image"
 }
 
-# run_version IMAGE replaces the node of compose.yaml with one that runs as root.
+# run_version IMAGE [SETTING] replaces the node of compose.yaml.
 run_version() {
-	echo "services: {granary: {image: '$1', user: '0:0'}}" >compose.override.yaml
+	echo "services: {granary: {image: '$1', ${2:-}}}" >compose.override.yaml
 	docker compose up --wait
 }
 
@@ -213,12 +213,6 @@ scenario_upgrade() {
 	"${node[@]}" granary init --replicas 1 --zone home
 	create_key_and_bucket $s3 "${node[@]}"
 	put_object $s3 before
-	docker compose stop
-
-	echo "-- the new image names the setting, and changes no owner"
-	rm compose.override.yaml
-	expect_failure 'user: "0:0"' docker compose run --rm granary
-	[ -z "$(find "$volume" ! -user root)" ] || fail "the owner of the volume has changed"
 
 	echo "-- upgrade, rollback, and upgrade for good"
 	run_version "$image"
@@ -230,6 +224,14 @@ scenario_upgrade() {
 	run_version "$image"
 	"${node[@]}" granary upgrade finish
 	for name in before upgraded rolled-back; do has_object $s3 $name; done
+	docker compose stop
+
+	echo "-- for a volume of root, as the first image made it, the new one names the setting, and changes no owner"
+	chown -R 0:0 "$volume"
+	expect_failure 'user: "0:0"' docker compose run --rm granary
+	[ -z "$(find "$volume" ! -user root)" ] || fail "the owner of the volume has changed"
+	run_version "$image" "user: '0:0'"
+	has_object $s3 before
 	docker compose down --volumes
 }
 
