@@ -18,7 +18,9 @@ import (
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/sim/testtier"
 	"granary/sim/world"
 )
 
@@ -276,6 +278,29 @@ func TestKeptItemIsRetriedAlone(t *testing.T) {
 		r.write(r.replica, "copied", "b")
 		r.write(r.replica, "copied", "a")
 		r.expectReplica("copied/a[1]")
+	})
+}
+
+// The kept items of a partition key are tried again even if one batch cannot return them all.
+func TestLargeKeptItemsAreRetried(t *testing.T) {
+	testtier.SkipSlow(t)
+	playWithMutants(t, func(s *scene) {
+		r := newItemReplication(s, refuseNone)
+		var kept []client.Entry
+		for i := range 2 + k2v.AnswerLimit/k2v.ValueMax {
+			r.write(r.source, "large", fmt.Sprint(i), make(client.Value, k2v.ValueMax))
+			kept = append(kept, client.Entry{PK: "large", SK: fmt.Sprint(i), Values: []client.Value{{1}}})
+		}
+		s.sleep(10 * time.Second)
+		check(r.replica.Replace(s.ctx, kept))
+		r.setTarget("")
+		s.sleep(time.Minute)
+		r.write(r.replica, "large", "0")
+		s.sleep(90 * time.Second)
+		items, _, err := r.replica.ReadPage(s.ctx, "large", "")
+		check(err)
+		r.want("the first item", fmt.Sprint(items[0].SortKey, " ", len(items[0].LiveValues()[0])),
+			fmt.Sprint("0 ", k2v.ValueMax))
 	})
 }
 

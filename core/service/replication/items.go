@@ -272,6 +272,14 @@ func (br *bucketReplicator) readItems(ctx context.Context, pk string, keys []str
 		searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true, Tombstones: true}
 	}
 	found, err := br.w.Items.ReadBatch(ctx, br.id, searches)
+	if errors.Is(err, k2v.ErrInvalid) && len(keys) > 1 { // the items exceed k2v.AnswerLimit
+		first, err := br.readItems(ctx, pk, keys[:len(keys)/2])
+		if err != nil {
+			return nil, err
+		}
+		second, err := br.readItems(ctx, pk, keys[len(keys)/2:])
+		return append(first, second...), err
+	}
 
 	items := make([]k2v.Item, len(found))
 	for i, f := range found {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	s3client "granary/core/s3/client"
 	"granary/core/s3/importstate"
 )
 
@@ -78,16 +77,19 @@ func (i *Importer) findWriters(ctx context.Context, m *BucketTask) (writers map[
 	err error) {
 	writers = map[string]bool{}
 	err = i.forEachKey(ctx, []BucketTask{*m}, func(ctx context.Context, _ *BucketTask, p keyVersions) error {
+		originalDates := map[[2]int64]time.Time{} // by size and kept date
+		for _, from := range p.from {
+			originalDates[[2]int64{from.Size, keptDate(&from).UnixNano()}] = from.LastModified
+		}
 		for _, to := range p.to {
-			isPair := func(v s3client.Version) bool { return v.Size == to.Size && keptDate(&v).Equal(keptDate(&to)) }
-			n := slices.IndexFunc(p.from, isPair)
-			if n < 0 {
+			date, isCopy := originalDates[[2]int64{to.Size, keptDate(&to).UnixNano()}]
+			if !isCopy {
 				continue
 			}
 			h, _, _ := m.To.Head(ctx, p.key, to.VersionId) // after an error, the writer is unknown
 			i.mu.Lock()
 			writers[m.writerOf(h)] = true
-			if date := p.from[n].LastModified; earliest.IsZero() || date.Before(earliest) {
+			if earliest.IsZero() || date.Before(earliest) {
 				earliest = date
 			}
 			i.mu.Unlock()

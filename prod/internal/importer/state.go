@@ -51,7 +51,7 @@ func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) er
 	if state == importstate.Running || state == importstate.Stopped {
 		uncovered = "uncovered"
 	}
-	if m.state == state && m.tags[m.uncoveredTag()] == uncovered {
+	if m.state == state && (m.tags[m.uncoveredTag()] == "") == (uncovered == "") {
 		return nil
 	}
 	// Deletions have been allowed until now, which the new state would hide from the other addresses.
