@@ -208,10 +208,8 @@ scenario_upgrade() {
 	local node=(docker compose exec -T granary) s3=127.0.0.1:3900 volume=$work/docker/volumes/upgrade_data/_data
 	docker build --quiet -t granary:previous-release "$cache/$previous_release"
 	enter_project upgrade
+	echo "GRANARY_INIT_SECRET=$secret" >.env
 	run_version granary:previous-release
-	await "${node[@]}" granary status
-	"${node[@]}" granary init --replicas 1 --zone home
-	create_key_and_bucket $s3 "${node[@]}"
 	put_object $s3 before
 
 	echo "-- upgrade, rollback, and upgrade for good"
