@@ -228,7 +228,8 @@ func (w *textWriter) writeZones(r *Report) {
 			}
 		}
 	}
-	w.writeSection(rows)
+	w.writeLine("")
+	w.writeTable(rows)
 }
 
 func (z *ZoneSummary) annotation() string {

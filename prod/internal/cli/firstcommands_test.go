@@ -103,7 +103,7 @@ func TestJoinOnRemovedNode(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t)
 	s.startSingleNode("alpha")
-	s.startNode("beta", "granary join TOKEN --zone lyon --gateway")
+	s.startNode("beta", "granary join TOKEN --zone lyon")
 	s.awaitSettled()
 	s.run("granary node remove beta --yes")
 	s.at = "beta"
@@ -121,7 +121,7 @@ func TestJoinOnRemovedNode(t *testing.T) {
 
 	s.stopNode("beta")
 	s.run("rm -r beta")
-	s.startNode("beta", "granary join TOKEN --zone lyon --gateway")
+	s.startNode("beta", "granary join TOKEN --zone lyon")
 }
 
 func TestInitRefusesUnreachableCluster(t *testing.T) {

@@ -173,7 +173,7 @@ func TestEnablingACLsNeedsConsentToRepublish(t *testing.T) {
 	c.run(0, "", "bucket private family")
 	c.run(ExitFailed, `(?s)"passport".*--yes`, "bucket acls family --enable")
 	writeFiles(t, c.dir, map[string]string{"acls.toml": "[buckets.family]\nowner = 'main'\nacls = true"})
-	c.run(ExitFailed, `(?s)"passport".*bucket acls family --enable --yes`, "apply -f DIR/acls.toml --yes")
+	c.run(ExitFailed, `(?s)"passport".*bucket acls family --enable`, "apply -f DIR/acls.toml --yes")
 	c.expectPublic(false, "family/passport")
 	c.run(0, "enabled", "bucket acls family --enable --yes")
 	c.expectPublic(true, "family/passport")

@@ -25,7 +25,7 @@ func (h *Handler) checkDormantACLs(ctx context.Context, name string) error {
 	}
 	if err := h.ruleOutPublicACLs(ctx, b.ID); err != nil {
 		return route.ConfirmationRequired("enabling ACLs lets anybody read what has kept an earlier public ACL: "+
-			err.Error(), "confirm with granary bucket acls "+b.Name+` --enable --yes, or with "confirm": true`)
+			err.Error(), `send "confirm": true, or answer the question of granary bucket acls `+b.Name+" --enable")
 	}
 	return nil
 }

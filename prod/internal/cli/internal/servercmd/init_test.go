@@ -91,7 +91,7 @@ func TestInitAwaitsFirstLayout(t *testing.T) {
 		return statusapi.Status{
 			Ready:   true,
 			Cluster: &diagnosis.ClusterStatus{Replicas: 1},
-			Nodes:   []diagnosis.Node{{Self: true, Connected: true, Capacity: 1, Partitions: partitions}},
+			Nodes:   []diagnosis.Node{{ID: "a1", Self: true, Connected: true, Capacity: 1, Partitions: partitions}},
 		}
 	}
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
