@@ -67,6 +67,23 @@ func TestOpenKeepsCompleteTemporaryFiles(t *testing.T) {
 	}
 }
 
+// A temporary file that is kept because of a read error does not block a new write of its block.
+func TestWriteAvoidsKeptTemporaryFile(t *testing.T) {
+	h, whole := newStoredBlock()
+	m := newMachine(t)
+	_, d, stop := m.open()
+	stop()
+	temp := filepath.Join(m.opts.Root, "tmp", h.String()+".1")
+	mustSucceed(t, os.WriteFile(temp, whole, 0o600), os.MkdirAll(d.blockPath(h), 0o700)) // a directory cannot be read
+
+	_, d, stop = m.open()
+	defer stop()
+	mustSucceed(t, os.Remove(d.blockPath(h)), d.Write(t.Context(), h, whole))
+	if _, err := os.Stat(temp); err != nil {
+		t.Errorf("the temporary file was not kept: %v", err)
+	}
+}
+
 // A crash can cut an encrypted temporary file anywhere, also within the overhead of its cipher.
 func TestOpenRemovesTruncatedTemporaryFiles(t *testing.T) {
 	h, _ := newStoredBlock()

@@ -331,7 +331,7 @@ func (d *Disk) prepareDirs(dir durable.Dir) error {
 // synced. The metadata is not asked, because it may have lost its latest commits too. A block that it does not know is
 // removed by the scrub, like that of a write that was interrupted just after its rename.
 func (d *Disk) resolveTempFile(dir durable.Dir, temp string) error {
-	stem, _, _ := strings.Cut(filepath.Base(temp), ".")
+	stem, suffix, _ := strings.Cut(filepath.Base(temp), ".")
 	h, isBlock := parseBlockFileName(stem)
 	if !isBlock {
 		return dir.Remove(temp)
@@ -341,6 +341,8 @@ func (d *Disk) resolveTempFile(dir durable.Dir, temp string) error {
 	present, presentErr := d.assessFile(dir, d.blockPath(h), h)
 	if err := errors.Join(tempErr, presentErr); err != nil {
 		d.env.Warn("keeping a temporary file, because it or its block cannot be read", "file", temp, "err", err)
+		number, _ := strconv.ParseUint(suffix, 10, 64)
+		d.temps.Store(max(d.temps.Load(), number)) // a new write of the block must not choose this name
 		return nil
 	}
 	if value <= present {
