@@ -281,6 +281,29 @@ func TestKeptItemIsRetriedAlone(t *testing.T) {
 	})
 }
 
+// Setting the same destination again sends the items that it has lost.
+func TestRepeatedCommandRefillsItems(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		r := newItemReplication(s, refuseNone)
+		r.write(r.source, "copied", "a", client.Value("1"))
+		r.setTarget("")
+		r.expectReplica("copied/a[1]")
+		r.write(r.replica, "copied", "a")
+		r.expectReplica("")
+
+		m, done := s.Machines[0], rt.NewFuture[struct{}](s.Env)
+		m.Env.Go("repeat the command", func() {
+			b, err := m.Node.Buckets().ByName(m.Env.Background(), "source")
+			if err == nil {
+				err = m.Node.Replicator().SetDestination(m.Env.Background(), b, b.Replication)
+			}
+			done.Set(struct{}{}, err)
+		})
+		must(done.Get(s.ctx))
+		r.expectReplica("copied/a[1]")
+	})
+}
+
 // The kept items of a partition key are tried again even if one batch cannot return them all.
 func TestLargeKeptItemsAreRetried(t *testing.T) {
 	testtier.SkipSlow(t)

@@ -84,6 +84,8 @@ type bucketReplicator struct {
 
 	// changesLeft is the backlog plus the keys that the backfill has yet to queue, for the job's ETA.
 	changesLeft atomic.Int64
+	// mustCompareItems makes the next pass over the K2V items a full comparison.
+	mustCompareItems atomic.Bool
 }
 
 // wake makes the replicator reread the bucket's settings and look for changes.
@@ -446,6 +448,10 @@ func (br *bucketReplicator) continueBackfill(ctx context.Context, cursor changef
 	br.backfilling, br.backfilled = more, n
 	br.mustRescan = true
 	br.lock.Unlock()
+	if cursor.Key == "" { // the items are compared whenever the objects are
+		br.mustCompareItems.Store(true)
+		br.wakeItems.Unpark()
+	}
 	return br.w.Changes.AckChanges(ctx, br.id, bucket.Replicator, []changefeed.Change{cursor})
 }
 
@@ -523,8 +529,11 @@ func (br *bucketReplicator) isUpToDate() bool {
 func (br *bucketReplicator) jobError() error {
 	br.lock.Lock()
 	defer br.lock.Unlock()
-	if br.err != nil || br.items.Error != "" {
+	if br.err != nil {
 		return fmt.Errorf("bucket %q: replication has stopped: see granary bucket replicate %[1]s", br.name)
+	}
+	if br.items.Error != "" {
+		return fmt.Errorf("bucket %q: K2V items failed to replicate: see granary bucket replicate %[1]s", br.name)
 	}
 	if n := len(br.failed); n > 0 {
 		return fmt.Errorf("bucket %q: %d keys failed to replicate: see granary bucket replicate %[1]s", br.name, n)

@@ -91,7 +91,8 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 
 		// The progress describes one destination. It is also discarded regularly, which forces a full
 		// comparison.
-		if *to != target || br.w.Env.Now() > compareAt {
+		isRequested := br.mustCompareItems.Swap(false)
+		if isRequested || *to != target || br.w.Env.Now() > compareAt {
 			target = *to
 			progress = map[string]*partitionProgress{}
 			compareAt = br.w.Env.Now() + itemCompareInterval
