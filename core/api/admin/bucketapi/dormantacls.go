@@ -25,7 +25,7 @@ func (h *Handler) checkDormantACLs(ctx context.Context, name string) error {
 	}
 	if err := h.ruleOutPublicACLs(ctx, b.ID); err != nil {
 		return route.ConfirmationRequired("enabling ACLs lets anybody read what has kept an earlier public ACL: "+
-			err.Error(), `send "confirm": true, or answer the question of granary bucket acls `+b.Name+" --enable")
+			err.Error(), "run granary bucket acls "+b.Name+` --enable and answer its question, or send "confirm": true`)
 	}
 	return nil
 }
