@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -84,6 +85,34 @@ func testImportOfDirectoryMovedTwice(c importCase, _ *fakeSource) {
 	c.expectVersions("a:1@1")
 }
 
+// A directory is recognized even if no copy is left, and if it has more files than its sample.
+func testImportOfDirectoryWithoutCopies(c importCase, _ *fakeSource) {
+	const files = 40
+	for n := range files {
+		file := fmt.Sprint("emptied0/", n)
+		writeFiles(c.T, c.dir, map[string]string{file: "1"})
+		date := fakeVersion{day: 1}.date()
+		if err := os.Chtimes(filepath.Join(c.dir, file), date, date); err != nil {
+			c.Fatal(err)
+		}
+	}
+	c.mustRun("import", "emptied0", "emptied")
+	for n := range files {
+		c.expectDeletion(fmt.Sprint(n), "")
+	}
+	for n := range 2 {
+		from, to := fmt.Sprint("emptied", n), fmt.Sprint("emptied", n+1)
+		if err := os.Rename(filepath.Join(c.dir, from), filepath.Join(c.dir, to)); err != nil {
+			c.Fatal(err)
+		}
+		code, text := startGranary(c.T, c.dir, "import", to, "emptied").awaitExit()
+		if code != 1 || !strings.Contains(text, "emptied/0: absent here") {
+			c.Errorf("%s: exit %d: %s", to, code, text)
+		}
+		c.expectVersions("")
+	}
+}
+
 // A deletion holds at another path even if the first run was killed before it saved a watermark.
 func testImportOfDirectoryMovedAfterKill(c importCase, _ *fakeSource) {
 	for _, file := range []string{"before/a", "before/b"} {
@@ -156,7 +185,7 @@ func testImportOvertakenByNamesake(c importCase, f *fakeSource) {
 	elsewhere.url = server.URL
 	elsewhere.expectImport(0, "all found")
 	c.expectDeletion("late", "")
-	c.expectImport(1, "only compares")
+	c.expectImport(1, "only compares.*it was incomplete.*deleted or never copied")
 
 	// The state that both share is running again, but not since before the deletion.
 	namesake.update(func() {

@@ -204,6 +204,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"moved":         testImportOfMovedDirectory,
 		"twice":         testImportOfDirectoryMovedTwice,
 		"readdressed":   testImportNamesDepartureAtNewAddress,
+		"emptied":       testImportOfDirectoryWithoutCopies,
 		"killed":        testImportOfDirectoryMovedAfterKill,
 		"thinned":       testImportAtNewAddressAfterExpiry,
 		"namesake":      testImportKeepsCopyOfNamesake,
@@ -327,7 +328,7 @@ func testImportRevokedGrant(c importCase, f *fakeSource) {
 	if code, text := startGranary(c.T, c.dir, "bucket", "policy", c.to.Name, "--delete").awaitExit(); code != 0 {
 		c.Fatalf("exit %d: %s", code, text)
 	}
-	c.expectImport(1, "has finished.*--reopen", "--apply-rules")
+	c.expectImport(1, "has ended.*--reopen", "--apply-rules")
 	c.expectSetting("policy", "")
 	c.expectImport(1, "policy: it has been removed here", "--apply-rules", "--reopen")
 	c.expectImport(0, "imported settings: policy", "--apply-rules", "--replace")

@@ -65,7 +65,7 @@ func testImportState(c importCase, f *fakeSource) {
 	}
 	c.expectDeletion("b", "")
 	f.update(func() { f.versions[0].unreadable = false })
-	c.expectImport(1, "state/b: missing.*has finished.*--reopen")
+	c.expectImport(1, "state/b: missing.*has ended.*--reopen.*it was incomplete")
 	c.expectVersions("c:1@3")
 
 	// Nothing tells the key that was never copied from the deleted one.
@@ -193,7 +193,7 @@ func testImportFinished(c importCase, f *fakeSource) {
 		"Resource":"arn:aws:s3:::old/*"}]}`}
 	c.expectImport(0, "read-through is disabled", "--read-through", "--apply-rules")
 	c.mustRun("bucket", "policy", "finished", "--delete")
-	c.expectImport(1, "not imported: policy: .*has finished", "--read-through", "--apply-rules")
+	c.expectImport(1, "not imported: policy: .*has ended", "--read-through", "--apply-rules")
 	c.expectDeletion("a", "")
 	c.expectImport(1, "finished/a: absent here", "--read-through", "--apply-rules")
 	c.expectSetting("policy", "")
@@ -286,7 +286,7 @@ func testImportPrune(c importCase, f *fakeSource) {
 	// After the move, the old store is emptied.
 	all[1].unlisted = false
 	f.update(func() { f.versions = all[1:2] })
-	c.expectImport(1, "object kept .*has finished", prune...)
+	c.expectImport(1, "object kept .*has ended", prune...)
 	c.expectVersions(others)
 }
 

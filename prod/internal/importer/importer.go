@@ -246,6 +246,9 @@ func (i *Importer) measureWork(ctx context.Context, tasks []BucketTask) (objects
 		i.updateTally(m, func(t *tally) {
 			t.hasWork = t.hasWork || len(plan.missing) > 0 || planErr != nil || (plan.kept != "" && m.hasNewAddress())
 			t.hasOtherObjects = t.hasOtherObjects || len(p.from) == 0 || plan.kept != ""
+			if m.remote == nil && len(p.from) > 0 && p.err == nil {
+				t.sampleFile(fileID(p.from[0]))
+			}
 		})
 		for _, v := range plan.missing {
 			costSeen.Add(v.Size + objectOverhead)

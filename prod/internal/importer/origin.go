@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	s3client "granary/core/s3/client"
 	"granary/core/s3/importstate"
 )
 
@@ -111,15 +112,32 @@ func (i *Importer) dropDeparturesOfNamesakes(ctx context.Context, m *BucketTask)
 	return err
 }
 
+// sampleMax is the number of fingerprints that fit into the value of a tag.
+const sampleMax = 28
+
+// fileID returns a fingerprint that survives the move of a file's directory, even to another disk.
+func fileID(v s3client.Version) string { return fingerprint(v.Key, v.Size, v.LastModified.Unix()) }
+
+// sampleFile keeps the smallest fileIDs. They are spread over the whole directory, and rarely change between runs.
+func (t *tally) sampleFile(id string) {
+	n, _ := slices.BinarySearch(t.sample, id)
+	t.sample = slices.Insert(t.sample, n, id)[:min(len(t.sample)+1, sampleMax)]
+}
+
 // inheritState keeps deleted keys away from a directory that has been imported under an earlier path. That path is
-// recognized by the marks on the copies of its files, or else by their dates. A coincidence only makes the receipt ask
-// for a flag, because the copies keep the marks of the earlier path.
+// recognized by any file of its sample. If all of those have changed, or an earlier release has recorded none,
+// the marks on the copies decide, or else their dates. A coincidence only makes the receipt ask for a flag,
+// because the copies keep the marks of the earlier path.
 //
-// Any other source may be a further path, all of whose copies have been deleted. The directory therefore gets the
-// bucket's latest watermark, and counts as stopped if any import is.
+// Any other source may be a further path that is no longer recognized. The directory therefore gets the bucket's
+// latest watermark, and counts as stopped if any import is.
 func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
-	if len(m.tags) == 0 {
-		return nil
+	values := strings.Join(slices.Collect(maps.Values(m.tags)), " ")
+	var present []string               // the sampled files that the directory has
+	for v := range m.listSource(ctx) { // findWriters reports an unreadable directory
+		if id := fileID(v); strings.Contains(values, id) {
+			present = append(present, id)
+		}
 	}
 	writers, copyDate, err := i.findWriters(ctx, m)
 
@@ -133,7 +151,9 @@ func (i *Importer) inheritState(ctx context.Context, m *BucketTask) error {
 		}
 		coversCopy := !copyDate.IsZero() && (dateErr != nil || !copyDate.Truncate(time.Second).After(date))
 		writer := strings.TrimPrefix(name, importstate.TagPrefix) + "." + fingerprint("") // if it is a directory
-		mayBeWriter := writers[writer] || (writers[""] && coversCopy)
+		sample := m.tags[name+suffixSample]
+		hasFile := slices.ContainsFunc(present, func(id string) bool { return strings.Contains(sample, id) })
+		mayBeWriter := hasFile || writers[writer] || (writers[""] && coversCopy)
 		if mayBeWriter && (earlier == "" || date.After(earlierDate)) {
 			earlier, earlierDate = name, date
 		}

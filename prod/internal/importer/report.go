@@ -3,6 +3,8 @@ package importer
 import (
 	"fmt"
 	"slices"
+
+	"granary/core/s3/importstate"
 )
 
 // The properties of objects that an import can be told to skip. The names of bucket settings are also valid.
@@ -162,6 +164,8 @@ type tally struct {
 	hasOtherObjects bool
 	// hasDatedCopy is set if it has found a copy with the date of its original.
 	hasDatedCopy bool
+	// sample has the smallest fileIDs of a directory, sorted.
+	sample []string
 }
 
 func (t *tally) addLostClass(class string) {
@@ -176,6 +180,10 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	r.Skipped = i.Skip
 	if m.isFinished {
 		r.addNote(reasonFinished)
+	}
+	if m.isFinished && m.state == importstate.Stopped {
+		r.addNote("it was incomplete when granary bucket end-import or another import allowed deletions, so an " +
+			"absent key was either deleted or never copied (--copy-absent copies both kinds)")
 	}
 	if i.Latest && m.versioning != "" {
 		r.Skipped = append(slices.Clip(r.Skipped), "old versions")

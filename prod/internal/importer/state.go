@@ -16,12 +16,13 @@ const (
 	suffixItems    = "-k2v"
 	suffixState    = "-state"
 	suffixAccess   = "-access"
+	suffixSample   = "-files"
 	suffixSettings = "-settings"
 	suffixUnlisted = "-unlisted"
 )
 
 // reasonFinished explains why a run has changed nothing.
-const reasonFinished = "the import of this bucket has finished, so this run only compares (--reopen continues it)"
+const reasonFinished = "the import of this bucket has ended, so this run only compares (--reopen continues it)"
 
 // IsFinished reports whether the run only compares, because an earlier one has ended the move. It is valid once
 // Importer.Prepared is called.
@@ -146,6 +147,9 @@ func (i *Importer) beginCopies(ctx context.Context, m *BucketTask) error {
 func (i *Importer) prepareCopies(ctx context.Context, m *BucketTask) error {
 	if !i.skips(propertyState) {
 		m.stageWriter()
+	}
+	if len(m.tally.sample) > 0 { // an empty directory may be a disk that is not mounted
+		i.stageState(m, suffixSample, strings.Join(m.tally.sample, " "))
 	}
 	if !m.tally.hasWork {
 		return nil

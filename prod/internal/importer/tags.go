@@ -69,11 +69,8 @@ func readBucketTags(ctx context.Context, b *Bucket) (tagging.Set, error) {
 	if s3client.IsAbsent(err) {
 		return nil, nil
 	}
-	if err != nil {
+	if err != nil || raw == nil {
 		return nil, err
-	}
-	if raw == nil {
-		return nil, nil
 	}
 	return parseBucketTags(raw)
 }

@@ -149,7 +149,7 @@ func (i *Importer) loadState(ctx context.Context, t *BucketTask) error {
 	for _, tag := range importstate.ImportTags(tags) {
 		t.tags[tag.Key] = tag.Value
 	}
-	if t.remote == nil && !slices.ContainsFunc(tags, t.isOwnTag) {
+	if t.remote == nil && len(t.tags) > 0 && !slices.ContainsFunc(tags, t.isOwnTag) {
 		if err := i.inheritState(ctx, t); err != nil {
 			return err
 		}
