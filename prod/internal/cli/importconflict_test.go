@@ -149,6 +149,15 @@ func testImportOfDirectoryMovedAfterKill(c importCase, _ *fakeSource) {
 	c.expectVersions("b:1@1")
 }
 
+// A bucket has room for the tags of 20 finished imports.
+func testImportOfTwentyDirectories(c importCase, _ *fakeSource) {
+	for n := range 20 {
+		name := fmt.Sprint("directory", n)
+		writeFiles(c.T, c.dir, map[string]string{name + "/" + name: "1"})
+		c.mustRun("import", name, "twenty", "--apply-rules")
+	}
+}
+
 // The copies from another store's bucket of the same name have not left this source.
 func testImportMergesNamesakes(c importCase, f *fakeSource) {
 	f.versions = []fakeVersion{{key: "first", content: "1", day: 1, latest: true}}

@@ -201,6 +201,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"rewritten":     testImportCopiesRewrittenKey,
 		"merged":        testImportMergesNamesakes,
 		"overtaken":     testImportOvertakenByNamesake,
+		"twenty":        testImportOfTwentyDirectories,
 		"moved":         testImportOfMovedDirectory,
 		"twice":         testImportOfDirectoryMovedTwice,
 		"readdressed":   testImportNamesDepartureAtNewAddress,

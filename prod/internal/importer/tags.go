@@ -41,7 +41,7 @@ func (i *Importer) saveTags(ctx context.Context, m *BucketTask) error {
 		}
 		// A new import leaves room for the further tags of those that have begun.
 		isNew := !slices.ContainsFunc(tags, m.isOwnTag)
-		if isNew && len(importstate.ImportTags(tags)) >= importTagsMax {
+		if isNew && len(slices.DeleteFunc(importstate.ImportTags(tags), isSampleTag)) >= importTagsMax {
 			return refuse("it has too many tags of other imports: remove some that start with " +
 				importstate.TagPrefix + " with granary bucket tags")
 		}
@@ -52,8 +52,17 @@ func (i *Importer) saveTags(ctx context.Context, m *BucketTask) error {
 				tags = append(tags, tagging.Tag{Key: name, Value: value})
 			}
 		}
+		// Samples make room for the other tags, because a directory is also recognized by its copies.
+		for len(tags) > importTagsMax && slices.ContainsFunc(tags, isSampleTag) {
+			n := slices.IndexFunc(tags, isSampleTag)
+			tags = slices.Delete(tags, n, n+1)
+		}
 		return writeBucketTags(ctx, m.To, tags)
 	})
+}
+
+func isSampleTag(tag tagging.Tag) bool {
+	return importstate.IsTag(tag) && strings.HasSuffix(tag.Key, suffixSample)
 }
 
 func parseBucketTags(raw []byte) (tagging.Set, error) {
