@@ -69,16 +69,16 @@ func testImportOfDirectoryMovedTwice(c importCase, _ *fakeSource) {
 			c.Fatal(err)
 		}
 	}
-	addFile("first/a", 1)
-	c.mustRun("import", "first", "twice")
-	addFile("second/a", 1)
-	addFile("second/b", 2)
-	c.mustRun("import", "second", "twice")
+	addFile("twice-1/a", 1)
+	c.mustRun("import", "twice-1", "twice")
+	addFile("twice-2/a", 1)
+	addFile("twice-2/b", 2)
+	c.mustRun("import", "twice-2", "twice")
 	c.expectDeletion("b", "")
-	if err := os.Rename(filepath.Join(c.dir, "second"), filepath.Join(c.dir, "third")); err != nil {
+	if err := os.Rename(filepath.Join(c.dir, "twice-2"), filepath.Join(c.dir, "twice-3")); err != nil {
 		c.Fatal(err)
 	}
-	code, text := startGranary(c.T, c.dir, "import", "third", "twice").awaitExit()
+	code, text := startGranary(c.T, c.dir, "import", "twice-3", "twice").awaitExit()
 	if code != 1 || !strings.Contains(text, "twice/b: absent here") {
 		c.Errorf("exit %d: %s", code, text)
 	}
