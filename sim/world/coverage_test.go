@@ -67,7 +67,15 @@ func TestEveryWriteIsGeneratedOrListed(t *testing.T) {
 
 // listWrites returns the operations that may change something, each as its API and its name or route.
 func listWrites(t *testing.T) (writes []string) {
-	for _, fields := range readLiterals(t, "../../core/api/s3/internal/operation/table.go", "Operation") {
+	const s3Table = "../../core/api/s3/internal/operation/table.go"
+	for _, fields := range readLiterals(t, s3Table, "subresource") {
+		for _, verb := range []string{"Put", "Delete"} {
+			if fields[verb] != "" {
+				writes = append(writes, "s3 "+verb+fields["Name"])
+			}
+		}
+	}
+	for _, fields := range readLiterals(t, s3Table, "Operation") {
 		if fields["Method"] != "get" && fields["Method"] != "head" {
 			writes = append(writes, "s3 "+fields["Name"])
 		}
