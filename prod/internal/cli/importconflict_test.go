@@ -208,7 +208,7 @@ func testImportOvertakenByNamesake(c importCase, f *fakeSource) {
 	c.expectVersions("other:1@2 second:1@4")
 }
 
-// In a bucket with several sources, a store is recognized at a new address by the copies of what it still has.
+// In a bucket with several sources, a store is recognized at a new address by the copies of its remaining objects.
 func testImportNamesDepartureAtNewAddress(c importCase, f *fakeSource) {
 	for _, key := range []string{"kept", "left"} {
 		f.versions = append(f.versions, fakeVersion{key: key, content: "1", day: 1, latest: true})

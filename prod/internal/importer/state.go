@@ -52,7 +52,9 @@ func (i *Importer) setState(ctx context.Context, m *BucketTask, state string) er
 	if state == importstate.Running || state == importstate.Stopped {
 		uncovered = "uncovered"
 	}
-	if m.state == state && (m.tags[m.uncoveredTag()] == "") == (uncovered == "") {
+	// An overtaken import counts as tagged. Saving its state again would stop the import that has overtaken it.
+	isTagged, needsTag := m.tags[m.uncoveredTag()] != "", uncovered != ""
+	if m.state == state && isTagged == needsTag {
 		return nil
 	}
 	// Deletions have been allowed until now, which the new state would hide from the other addresses.

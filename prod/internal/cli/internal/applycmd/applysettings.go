@@ -299,7 +299,7 @@ func (p *settingsPlan) planACLs(hidden bool) {
 		addChange(p, admin.SetACLs, bucketapi.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
 			"listings", display.Choose(acls, "enable", "disable"),
 			display.Choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
-		if acls && !p.now.ACLs {
+		if acls && !p.now.ACLs { // the node may refuse this step, which must not hold up a revocation
 			n := len(p.steps) - 1
 			p.steps, p.lastSteps = p.steps[:n], append(p.lastSteps, p.steps[n])
 		}

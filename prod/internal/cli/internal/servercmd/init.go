@@ -269,7 +269,7 @@ func checkStoppedMember(a *app.App, loaded *config.Loaded, m membership.StoreMem
 
 const nothingChanged = "nothing was changed"
 
-// refuseRemovedNode fails if s is the status of a node that was removed from its cluster, and says how to go on.
+// refuseRemovedNode returns an error with a remedy if s is the status of a node that was removed from its cluster.
 func refuseRemovedNode(s statusapi.Status) error {
 	if !slices.ContainsFunc(s.Nodes, func(n diagnosis.Node) bool { return n.Self && n.Removed }) {
 		return nil
