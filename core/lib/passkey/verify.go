@@ -1,6 +1,7 @@
 package passkey
 
 import (
+	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -98,7 +99,8 @@ func (p RelyingParty) VerifyRegistration(r Registration) (Credential, error) {
 			Algorithm: webauthncose.COSEAlgorithmIdentifier(id),
 		})
 	}
-	if _, err := data.Verify(base64.RawURLEncoding.EncodeToString(r.Challenge), p.ID, []string{p.Origin}, nil, nil,
+	challenge := base64.RawURLEncoding.EncodeToString(r.Challenge)
+	if _, err := data.Verify(context.Background(), challenge, p.ID, []string{p.Origin}, nil, nil,
 		protocol.TopOriginExplicitVerificationMode, allowCrossOrigin, requireVerification, requirePresence, nil,
 		algorithms, protocol.AttestationPolicy{}, protocol.SignaturePolicy{}); err != nil {
 		return Credential{}, wrapInvalid(err)
