@@ -5,15 +5,15 @@ import (
 	"sync/atomic"
 )
 
-// decodeCacheRows is the number of large rows that a table keeps in decoded form. The largest rows, those of objects
+// decodeCacheRows is the number of rows that a decodeCache holds. The largest rows, those of objects
 // with 10,000 parts, take under 2 MB each.
 const decodeCacheRows = 4
 
-// decodeCache holds the large rows that a table has decoded most recently. It is safe for concurrent use.
+// decodeCache holds the rows that a table has decoded most recently. It is safe for concurrent use.
 //
-// An operation on a large row is usually one of a long series: a client downloads an object in thousands of ranges, or
-// a job visits each of its parts. Entries are identified by their whole encoding, so they can never be stale, and the
-// cache has no effect on a simulation.
+// One request decodes its row several times. An operation on a large row is also usually one of a long series: a client
+// downloads an object in thousands of ranges, or a job visits each of its parts. Entries are identified by their whole
+// encoding, so they can never be stale, and the cache has no effect on a simulation.
 type decodeCache[T any] struct {
 	entries [decodeCacheRows]atomic.Pointer[decodedRow[T]]
 	added   atomic.Uint32

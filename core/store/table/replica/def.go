@@ -33,7 +33,7 @@ type TableDef[T any] struct {
 	// Table.ScanIndex reads. No two entries under a partition key may be equal.
 	Index func(sort []byte, v T) [][]byte
 	// Clone, if not nil, returns a copy of a row that shares only immutable memory with the original. The table then
-	// caches a few large rows in decoded form, which pays if copying them is much cheaper than decoding them.
+	// caches a few rows in decoded form, which pays if copying them is much cheaper than decoding them.
 	Clone func(T) T
 	// View, if not nil, is a faster decoder for reads, whose result may alias row. It must accept only what the codec
 	// accepts, with an equal result, and may leave any row to the codec by returning false; see Cursor.

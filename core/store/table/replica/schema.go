@@ -54,7 +54,8 @@ type typedTable[T any] struct {
 	splitsByAge bool // rows hold values of different ages, which the Above hook separates
 	// lastLargeRecord is the length and checksum of the latest large record that Unseal accepted.
 	lastLargeRecord atomic.Uint64
-	largeRows       decodeCache[T] // used only if the table has a Clone hook
+	// These are used only if the table has a Clone hook. Small rows would soon displace the large ones.
+	smallRows, largeRows decodeCache[T]
 }
 
 // Schema is the type-erased form of a Table. A row argument is encoded like Row.Value, and a stored argument
@@ -231,9 +232,12 @@ func (t *typedTable[T]) EncodeRow(sort []byte, v T) (Row, error) {
 
 // Decode implements Table.
 func (t *typedTable[T]) Decode(value []byte) (T, error) {
-	isCacheable := t.def.Clone != nil && len(value) >= largeRecordBytes
+	isCacheable, cache := t.def.Clone != nil, &t.smallRows
+	if len(value) >= largeRecordBytes {
+		cache = &t.largeRows
+	}
 	if isCacheable {
-		if cached, ok := t.largeRows.find(value); ok {
+		if cached, ok := cache.find(value); ok {
 			return t.def.Clone(cached), nil
 		}
 	}
@@ -243,7 +247,7 @@ func (t *typedTable[T]) Decode(value []byte) (T, error) {
 		return *new(T), t.wrapDecodeError(err)
 	}
 	if isCacheable {
-		t.largeRows.add(value, t.def.Clone(v))
+		cache.add(value, t.def.Clone(v))
 	}
 	return v, nil
 }
