@@ -498,12 +498,16 @@ func DecodeRow[T any](f *FetchResult, t replica.Table[T], sort []byte) (v T, ok 
 
 // DecodeRows is like DecodeRow for all rows of table t, ordered by sort key.
 func DecodeRows[T any](f *FetchResult, t replica.Table[T]) (sorts [][]byte, values []T, err error) {
-	for _, row := range f.sortedRows() {
+	return decodeRows(f.sortedRows(), t)
+}
+
+func decodeRows[T any](rows []replica.Row, t replica.Table[T]) (sorts [][]byte, values []T, err error) {
+	for _, row := range rows {
 		if row.Table != t.ID() {
 			continue
 		}
 		if sorts == nil {
-			sorts, values = make([][]byte, 0, len(f.rows)), make([]T, 0, len(f.rows))
+			sorts, values = make([][]byte, 0, len(rows)), make([]T, 0, len(rows))
 		}
 		v, err := t.View(row.Value)
 		if err != nil {

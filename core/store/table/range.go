@@ -194,7 +194,8 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		if runs.absorbRow(last, sort, row, !live) {
 			size, skipped = deadRowCharge, skipped+1
 		} else {
-			page.Rows = append(page.Rows, replica.Row{Table: id, Sort: bytes.Clone(sort), Value: bytes.Clone(row)})
+			both, n := slices.Concat(sort, row), len(sort)
+			page.Rows = append(page.Rows, replica.Row{Table: id, Sort: both[:n:n], Value: both[n:]})
 		}
 		if live {
 			counted++
@@ -392,7 +393,6 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 			view:          a.view,
 			pk:            a.req.Ranges[n].PK,
 			subject:       a.subject,
-			rows:          make(map[rowKey]replica.Row, len(pages[0].Value.Rows)),
 			replies:       pages,
 			round:         emptyRound(t),
 			stampsChecked: true,
@@ -507,21 +507,20 @@ func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q Ra
 	out.Rest, out.Last = q, c.edge
 	defer f.Close()
 	isBeyondCut := func(r replica.Row) bool { return c.cut && c.sortsAfter(r.Sort, c.edge) }
-	for i := range f.replies {
-		v := f.replies[i].Value
-		v.Rows = slices.DeleteFunc(slices.Clone(v.Rows), isBeyondCut) // the replies may share their rows
-		if err := f.joinAll(v.Rows); err != nil {
-			return out, err
+	for _, reply := range f.replies {
+		v := reply.Value
+		if end := slices.IndexFunc(v.Rows, isBeyondCut); end >= 0 {
+			v.Rows = v.Rows[:end]
 		}
 		f.purged = max(f.purged, v.Purged)
 	}
 
-	if out.Sorts, out.Rows, err = DecodeRows(f, tab); err != nil {
+	rows, err := f.joinPages(q.Reverse)
+	if err != nil {
 		return out, err
 	}
-	if q.Reverse {
-		slices.Reverse(out.Sorts)
-		slices.Reverse(out.Rows)
+	if out.Sorts, out.Rows, err = decodeRows(rows, tab); err != nil {
+		return out, err
 	}
 	out.Whole = !c.cut
 	if c.cut && q.Reverse {
@@ -530,6 +529,31 @@ func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q Ra
 		out.Rest.Start = append(bytes.Clone(c.edge), 0)
 	}
 	return out, nil
+}
+
+// joinPages returns the joined rows of replies that are in the requested order. If the replies are equal, f.rows stays
+// empty, so there is nothing to repair.
+func (f *FetchResult) joinPages(reverse bool) ([]replica.Row, error) {
+	rows := f.replies[0].Value.Rows
+	differs := func(other quorum.Reply[*replica.FetchResponse]) bool {
+		return !slices.EqualFunc(rows, other.Value.Rows, func(a, b replica.Row) bool {
+			return bytes.Equal(a.Sort, b.Sort) && bytes.Equal(a.Value, b.Value)
+		})
+	}
+	if !slices.ContainsFunc(f.replies[1:], differs) {
+		return rows, nil
+	}
+
+	f.rows = make(map[rowKey]replica.Row, len(rows))
+	for _, reply := range f.replies {
+		if err := f.joinAll(reply.Value.Rows); err != nil {
+			return nil, err
+		}
+	}
+	if rows = f.sortedRows(); reverse {
+		slices.Reverse(rows)
+	}
+	return rows, nil
 }
 
 // emptyRound returns a quorum round without any calls, for a FetchResult that already has all its replies.
