@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"net/http"
 	"slices"
 	"strings"
@@ -341,6 +342,14 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 
 // hasSameContent reports whether a source version and a destination version of equal size have the same bytes.
 func (k *keyMatcher) hasSameContent(ctx context.Context, from, to *s3client.Version) (bool, error) {
+	// A file's ETag takes longer to compute than a comparison with a copy that is read back anyway. After a failure,
+	// the ETag still identifies the copy, and isReadable classifies the error.
+	if k.m.remote == nil && k.readBack != nil && !k.readBack[to.VersionId] {
+		if same, err := k.hasSameSum(ctx, from, to); err == nil {
+			return same, nil
+		}
+	}
+
 	etag, err := k.m.From.ETag(ctx, from)
 	if err != nil {
 		return false, err
@@ -349,6 +358,11 @@ func (k *keyMatcher) hasSameContent(ctx context.Context, from, to *s3client.Vers
 		return true, nil
 	}
 	// Equal content has different ETags if it was encrypted or uploaded with different part sizes.
+	return k.hasSameSum(ctx, from, to)
+}
+
+// hasSameSum is like hasSameContent, but always reads both versions.
+func (k *keyMatcher) hasSameSum(ctx context.Context, from, to *s3client.Version) (bool, error) {
 	sourceSum, err := k.hashContent(ctx, k.m.From, from)
 	if err != nil {
 		return false, err
@@ -357,14 +371,23 @@ func (k *keyMatcher) hasSameContent(ctx context.Context, from, to *s3client.Vers
 	return err == nil && destinationSum == sourceSum, err
 }
 
-func (k *keyMatcher) hashContent(ctx context.Context, in Source, v *s3client.Version) (sum string, err error) {
-	sum = k.sums[v]
-	if sum == "" {
-		if sum, err = md5Range(ctx, k.m.job, in, v, 0, v.Size); err == nil {
-			k.sums[v] = sum
+// sumSeed is random, so nobody can prepare two files with the same sum.
+var sumSeed = maphash.MakeSeed()
+
+func (k *keyMatcher) hashContent(ctx context.Context, in Source, v *s3client.Version) (string, error) {
+	if k.sums[v] == "" {
+		j := k.m.job
+		if _, isLocal := in.(*DirectorySource); isLocal {
+			j = nil
 		}
+		var h maphash.Hash
+		h.SetSeed(sumSeed)
+		if err := copyRange(ctx, &h, j, in, v, 0, v.Size); err != nil {
+			return "", err
+		}
+		k.sums[v] = string(h.Sum(nil))
 	}
-	return sum, err
+	return k.sums[v], nil
 }
 
 // compareKey compares a key's versions in the source and the destination, and adds the result to the report.

@@ -117,11 +117,11 @@ func (s *DirectorySource) filePath(key string) string {
 // ETag implements Source. It reads the whole file.
 func (s *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string, error) {
 	if v.Size <= partSize {
-		return md5Range(ctx, nil, s, v, 0, v.Size)
+		return md5Range(ctx, s, v, 0, v.Size)
 	}
 	var parts []s3client.Part
 	for off, size := int64(0), partSizeFor(v.Size); off < v.Size; off += size {
-		etag, err := md5Range(ctx, nil, s, v, off, min(size, v.Size-off))
+		etag, err := md5Range(ctx, s, v, off, min(size, v.Size-off))
 		if err != nil {
 			return "", err
 		}

@@ -180,7 +180,7 @@ func TestCopyParamsWhenHeadIgnoresParts(t *testing.T) {
 // TestOverwrittenNullVersion checks that new content is never read as the listed null version.
 func TestOverwrittenNullVersion(t *testing.T) {
 	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Etag", `"new"`) })
-	_, err := md5Range(t.Context(), nil, b, &s3client.Version{Key: "k", VersionId: nullVersion, ETag: "old"}, 0, 0)
+	_, err := md5Range(t.Context(), b, &s3client.Version{Key: "k", VersionId: nullVersion, ETag: "old"}, 0, 0)
 	if !isPreconditionFailed(err) {
 		t.Errorf("got %v, want status 412", err)
 	}

@@ -191,11 +191,10 @@ func partSizeFor(size int64) int64 {
 	return max(partSize, (size+partsMax-1)/partsMax)
 }
 
-// md5Range returns the hexadecimal MD5 of a byte range of a version. Reads are throttled by j unless it is
-// nil.
-func md5Range(ctx context.Context, j *job.Job, s Source, v *s3client.Version, off, n int64) (string, error) {
+// md5Range returns the hexadecimal MD5 of a byte range of a version.
+func md5Range(ctx context.Context, s Source, v *s3client.Version, off, n int64) (string, error) {
 	h := md5.New()
-	err := copyRange(ctx, h, j, s, v, off, n)
+	err := copyRange(ctx, h, nil, s, v, off, n)
 	return hex.EncodeToString(h.Sum(nil)), err
 }
 
