@@ -74,11 +74,7 @@ func (t *Table) UnmarshalCBOR(data []byte) error {
 // Hash returns the hash of v's encoding, which identifies v. It makes a pass over the table, so callers
 // should cache the result.
 func (v *Version) Hash() Hash {
-	raw, err := codec.Marshal(v)
-	if err != nil {
-		rt.Break("layout: version %d cannot be encoded: %v", v.Number, err)
-	}
-	return blake3.Sum256(raw)
+	return blake3.Sum256(codec.MustMarshal(v))
 }
 
 // ReplicaIndices returns the partition's replicas as ascending indices into Roles. The result aliases Table.

@@ -65,17 +65,8 @@ type encodedDocument struct {
 }
 
 func encodeDocument(d document) encodedDocument {
-	raw := mustMarshal(d)
+	raw := codec.MustMarshal(d)
 	return encodedDocument{raw, blake3.Sum256(raw)}
-}
-
-// mustMarshal encodes a value whose fields have been validated.
-func mustMarshal(v any) []byte {
-	raw, err := codec.Marshal(v)
-	if err != nil {
-		rt.Break("%v", err)
-	}
-	return raw
 }
 
 // gossiper exchanges the cluster document with the other members. The exchanges also carry clock readings, last-heard

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
@@ -148,7 +149,7 @@ func (f *gossipFilter) newestClaimAboutSelf() hlc.Stamp {
 
 // progressMessage returns the message that a node signs to authenticate its migration progress.
 func progressMessage(s migration.NodeProgress) []byte {
-	return append([]byte("granary progress\x00"), mustMarshal(s.SignedFields())...)
+	return append([]byte("granary progress\x00"), codec.MustMarshal(s.SignedFields())...)
 }
 
 // isProgressSigned reports whether s carries a valid signature of node id.

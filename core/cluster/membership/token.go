@@ -49,7 +49,7 @@ var (
 
 // String encodes the token as a single word for use on a command line.
 func (t JoinToken) String() string {
-	return tokenPrefix + base64.RawURLEncoding.EncodeToString(mustMarshal(t))
+	return tokenPrefix + base64.RawURLEncoding.EncodeToString(codec.MustMarshal(t))
 }
 
 // ParseToken parses a token encoded by JoinToken.String.

@@ -110,11 +110,7 @@ func (d *Detector) EncodeReport(peer rt.NodeID) []byte {
 	if !ok {
 		return nil
 	}
-	raw, err := codec.Marshal(report{Run: known.run, AtLeast: known.lowerBound(now)})
-	if err != nil {
-		rt.Break("cannot encode the report about a peer's clock: %v", err)
-	}
-	return raw
+	return codec.MustMarshal(report{Run: known.run, AtLeast: known.lowerBound(now)})
 }
 
 // CheckReport examines the result of a peer's EncodeReport, and calls Config.Restart if it shows a pause of this node.

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"granary/core/rt"
 )
 
 // Limits on a single encoded value.
@@ -84,6 +86,15 @@ func Marshal(v any) ([]byte, error) {
 		return nil, err
 	}
 	return bytes.Clone(b.Bytes()), nil
+}
+
+// MustMarshal is like Marshal for a value that is known to be valid. An error is a broken invariant.
+func MustMarshal(v any) []byte {
+	raw, err := Marshal(v)
+	if err != nil {
+		rt.Break("a value of type %T cannot be encoded: %v", v, err)
+	}
+	return raw
 }
 
 // encodeChecked appends the encoding of v to b and verifies that Unmarshal would accept it.

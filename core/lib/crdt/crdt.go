@@ -6,7 +6,6 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
-	"granary/core/rt"
 )
 
 // Lattice is a type whose values can be merged with Join. The package documentation lists the laws that Join
@@ -50,21 +49,13 @@ func (r LWW[T]) Join(o LWW[T]) LWW[T] {
 // winsTie reports whether register a prevails over register b, which has the same timestamp. It is not generic, so that
 // it is compiled only once.
 func winsTie(a, b any) bool {
-	return reflect.DeepEqual(a, b) || bytes.Compare(mustEncode(a), mustEncode(b)) >= 0
+	return reflect.DeepEqual(a, b) || bytes.Compare(codec.MustMarshal(a), codec.MustMarshal(b)) >= 0
 }
 
 // Set returns r joined with a write of value at stamp. The write is certain to win only if stamp exceeds
 // r.Stamp.
 func (r LWW[T]) Set(stamp hlc.Stamp, value T) LWW[T] {
 	return r.Join(LWW[T]{Stamp: stamp, Value: value})
-}
-
-func mustEncode(v any) []byte {
-	b, err := codec.Marshal(v)
-	if err != nil {
-		rt.Break("crdt: a register's value cannot be encoded: %v", err)
-	}
-	return b
 }
 
 // Deletable wraps a lattice value so that it can be deleted permanently: no later join restores it. The zero
