@@ -166,9 +166,11 @@ var (
 	// CreateBucket creates a bucket.
 	CreateBucket = route.JSON(route.ScopeKeys, "POST /v1/buckets", (*bucketapi.Handler).CreateBucket)
 	// GetBucket returns a bucket's settings, grants and usage.
-	GetBucket = route.Resource(route.ScopeRead, "GET /v1/buckets/{name}", (*bucketapi.Handler).GetBucket)
+	GetBucket = route.Resource(route.ScopeRead, "GET /v1/buckets/{name}",
+		bucketapi.WithBucket((*bucketapi.Handler).GetBucket))
 	// DeleteBucket deletes an empty bucket.
-	DeleteBucket = route.Resource(route.ScopeKeys, "DELETE /v1/buckets/{name}", (*bucketapi.Handler).DeleteBucket)
+	DeleteBucket = route.Resource(route.ScopeKeys, "DELETE /v1/buckets/{name}",
+		bucketapi.WithBucket((*bucketapi.Handler).DeleteBucket))
 	// PlanPurge returns what a purge of a bucket would delete. It changes nothing.
 	PlanPurge = route.Resource(route.ScopeAdmin, "GET /v1/buckets/{name}/purge", (*contentapi.Handler).PlanPurge)
 	// PurgeBucket permanently deletes one page of a bucket's unlocked contents, or the emptied bucket.
@@ -177,10 +179,11 @@ var (
 	TransferBucket = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/owner",
 		(*bucketapi.Handler).TransferBucket)
 	// AddAlias gives a bucket a further name, for S3, K2V, websites and the paths of this API.
-	AddAlias = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/aliases", (*bucketapi.Handler).AddAlias)
+	AddAlias = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/aliases",
+		bucketapi.WithBucket((*bucketapi.Handler).AddAlias))
 	// RemoveAlias removes a further name of a bucket.
 	RemoveAlias = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/aliases/remove",
-		(*bucketapi.Handler).RemoveAlias)
+		bucketapi.WithBucket((*bucketapi.Handler).RemoveAlias))
 	// SetCORS replaces a bucket's CORS rules.
 	SetCORS = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/cors", (*bucketapi.Handler).SetCORS)
 	// PutCORSRule adds a CORS rule, or replaces the one with the same origins.
@@ -211,7 +214,7 @@ var (
 		(*bucketapi.Handler).PreviewLifecycleRule)
 	// RunLifecycle starts to apply a bucket's lifecycle rules now, and returns the node that does so.
 	RunLifecycle = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/lifecycle/run",
-		(*bucketapi.Handler).RunLifecycle)
+		bucketapi.WithBucket((*bucketapi.Handler).RunLifecycle))
 	// SetStorageClass sets the storage class of a bucket's new objects.
 	SetStorageClass = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/storage-class",
 		(*bucketapi.Handler).SetStorageClass)
@@ -222,7 +225,8 @@ var (
 	SetOfflineReads = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/offline-reads",
 		(*bucketapi.Handler).SetOfflineReads)
 	// SetQuota changes a bucket's quota.
-	SetQuota = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/quota", (*bucketapi.Handler).SetQuota)
+	SetQuota = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/quota",
+		bucketapi.WithBucket((*bucketapi.Handler).SetQuota))
 	// SetWebsite enables static website hosting for a bucket.
 	SetWebsite = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/website", (*bucketapi.Handler).SetWebsite)
 	// EditWebsite enables or changes website hosting, unless it has changed since the client read it.
@@ -254,7 +258,7 @@ var (
 	MakePrivate = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/private", (*bucketapi.Handler).MakePrivate)
 	// PreviewPrivate returns the public access that MakePrivate with the same input would leave.
 	PreviewPrivate = route.Resource(route.ScopeRead, "GET /v1/buckets/{name}/private/preview",
-		(*bucketapi.Handler).PreviewPrivate)
+		bucketapi.WithBucket((*bucketapi.Handler).PreviewPrivate))
 	// SetPublicAccessBlock replaces a bucket's public access block. If no option is set, it removes the block.
 	SetPublicAccessBlock = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/public-access-block",
 		(*bucketapi.Handler).SetPublicAccessBlock)
@@ -355,10 +359,10 @@ var (
 var (
 	// GetNotifications returns a bucket's webhooks with their delivery status.
 	GetNotifications = route.Resource(route.ScopeKeys, "GET /v1/buckets/{name}/notifications",
-		(*bucketapi.Handler).GetNotifications)
+		bucketapi.WithBucket((*bucketapi.Handler).GetNotifications))
 	// SetNotification adds a private webhook to a bucket, or changes the one with the same URL.
 	SetNotification = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/notifications",
-		(*bucketapi.Handler).SetNotification)
+		bucketapi.WithBucket((*bucketapi.Handler).SetNotification))
 	// SubscribeWebhook sends a bucket's events to a shared webhook.
 	SubscribeWebhook = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/notifications/shared",
 		(*bucketapi.Handler).SubscribeWebhook)
@@ -380,22 +384,22 @@ var (
 var (
 	// GetReplication returns a bucket's replication target and backlog.
 	GetReplication = route.Resource(route.ScopeRead, "GET /v1/buckets/{name}/replication",
-		(*bucketapi.Handler).GetReplication)
+		bucketapi.WithBucket((*bucketapi.Handler).GetReplication))
 	// SetReplication sets a bucket's replication target.
 	SetReplication = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/replication",
-		(*bucketapi.Handler).SetReplication)
+		bucketapi.WithBucket((*bucketapi.Handler).SetReplication))
 	// DisableReplication disables the replication of a bucket.
 	DisableReplication = route.Resource(route.ScopeAdmin, "DELETE /v1/buckets/{name}/replication",
-		(*bucketapi.Handler).DisableReplication)
+		bucketapi.WithBucket((*bucketapi.Handler).DisableReplication))
 	// SetReadThrough sets the source from which a bucket reads objects that have not been imported yet.
 	SetReadThrough = route.Resource(route.ScopeAdmin, "PUT /v1/buckets/{name}/read-through",
-		(*bucketapi.Handler).SetReadThrough)
+		bucketapi.WithBucket((*bucketapi.Handler).SetReadThrough))
 	// DisableReadThrough ends the running imports of a bucket, and stops it from reading from their source.
 	DisableReadThrough = route.Resource(route.ScopeAdmin, "DELETE /v1/buckets/{name}/read-through",
 		(*bucketapi.Handler).DisableReadThrough)
 	// ListUnlistedKeys lists the object keys that read-through has found although the source's listings omit them.
 	ListUnlistedKeys = route.Resource(route.ScopeAdmin, "GET /v1/buckets/{name}/read-through/unlisted",
-		(*bucketapi.Handler).ListUnlistedKeys)
+		bucketapi.WithBucket((*bucketapi.Handler).ListUnlistedKeys))
 )
 
 // Maintenance: verification, scrubs, lost blocks and background jobs.

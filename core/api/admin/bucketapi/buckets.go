@@ -92,20 +92,12 @@ func (h *Handler) CreateBucket(r route.Request, in CreateBucketRequest) (Bucket,
 }
 
 // GetBucket serves GET /v1/buckets/{name}.
-func (h *Handler) GetBucket(r route.Request, _ route.NoBody) (Bucket, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
+func (h *Handler) GetBucket(r route.Request, b bucket.Bucket, _ route.NoBody) (Bucket, error) {
 	return h.DescribeBucketWithUsage(r.Ctx, b), nil
 }
 
 // DeleteBucket serves DELETE /v1/buckets/{name}.
-func (h *Handler) DeleteBucket(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return route.EmptyResponse{}, err
-	}
+func (h *Handler) DeleteBucket(r route.Request, b bucket.Bucket, _ route.NoBody) (route.EmptyResponse, error) {
 	return route.EmptyResponse{}, h.Buckets.Delete(r.Ctx, b)
 }
 

@@ -23,11 +23,7 @@ func (h *Handler) SetStorageClass(r route.Request, in SetStorageClassRequest) (B
 }
 
 // RunLifecycle asks the node that is responsible for a bucket to apply its lifecycle rules now.
-func (h *Handler) RunLifecycle(r route.Request, _ route.NoBody) (peer.NodeRef, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return peer.NodeRef{}, err
-	}
+func (h *Handler) RunLifecycle(r route.Request, b bucket.Bucket, _ route.NoBody) (peer.NodeRef, error) {
 	node, err := h.Lifecycle.NodeFor(b.ID)
 	if err != nil {
 		return peer.NodeRef{}, &route.Error{

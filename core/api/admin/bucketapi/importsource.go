@@ -36,7 +36,10 @@ func importSourceOf(s *bucket.ImportSource) *ImportSource {
 }
 
 // SetReadThrough serves PUT /v1/buckets/{name}/read-through.
-func (h *Handler) SetReadThrough(r route.Request, in ImportSource) (route.EmptyResponse, error) {
+func (h *Handler) SetReadThrough(r route.Request, b bucket.Bucket, in ImportSource) (route.EmptyResponse, error) {
+	if err := route.CheckTransport(in.Endpoint, in.AllowHTTP, diagnosis.ListDestinationURLs(&b)...); err != nil {
+		return route.EmptyResponse{}, err
+	}
 	source := &bucket.ImportSource{
 		Endpoint:         in.Endpoint,
 		Bucket:           in.Bucket,
@@ -46,7 +49,7 @@ func (h *Handler) SetReadThrough(r route.Request, in ImportSource) (route.EmptyR
 		Since:            in.Since,
 		AllowDotSegments: in.AllowDotSegments,
 	}
-	return route.EmptyResponse{}, h.updateImportSource(r, source, in.AllowHTTP)
+	return route.EmptyResponse{}, h.Buckets.SetImportSource(r.Ctx, b, source)
 }
 
 // DisableReadThrough serves DELETE /v1/buckets/{name}/read-through.
@@ -61,26 +64,12 @@ func (h *Handler) DisableReadThrough(r route.Request, _ route.NoBody) (route.Emp
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
-	return route.EmptyResponse{}, h.updateImportSource(r, nil, false)
-}
-
-func (h *Handler) updateImportSource(r route.Request, s *bucket.ImportSource, allowHTTP bool) error {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err == nil && s != nil {
-		err = route.CheckTransport(s.Endpoint, allowHTTP, diagnosis.ListDestinationURLs(&b)...)
-	}
-	if err != nil {
-		return err
-	}
-	return h.Buckets.SetImportSource(r.Ctx, b, s)
+	_, err = h.replaceSetting(r, func(b *bucket.Bucket) error { return h.Buckets.SetImportSource(r.Ctx, *b, nil) })
+	return route.EmptyResponse{}, err
 }
 
 // ListUnlistedKeys returns the keys that read-through has found in the source although its listings omit them.
-func (h *Handler) ListUnlistedKeys(r route.Request, _ route.NoBody) ([]string, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return nil, err
-	}
+func (h *Handler) ListUnlistedKeys(r route.Request, b bucket.Bucket, _ route.NoBody) ([]string, error) {
 	keys, err := h.Buckets.UnlistedKeys(r.Ctx, b.ID)
 	return append([]string{}, keys...), err
 }

@@ -63,12 +63,8 @@ func describeDestination(rules ...bucket.NotificationRule) NotificationDestinati
 }
 
 // GetNotifications returns the rules and the delivery status of each webhook of a bucket.
-func (h *Handler) GetNotifications(r route.Request, _ route.NoBody) (Notifications, error) {
+func (h *Handler) GetNotifications(r route.Request, b bucket.Bucket, _ route.NoBody) (Notifications, error) {
 	out := Notifications{Destinations: []NotificationDestination{}}
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return out, err
-	}
 	for _, feed := range b.NotificationFeeds().Split() {
 		s, err := h.Webhooks.Status(r.Ctx, b.ID, feed)
 		if err != nil {
@@ -82,12 +78,9 @@ func (h *Handler) GetNotifications(r route.Request, _ route.NoBody) (Notificatio
 }
 
 // SetNotification adds or changes a private webhook. The response includes the secret that signs its events.
-func (h *Handler) SetNotification(r route.Request, in SetNotificationRequest) (NotificationDestination, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err == nil {
-		err = route.CheckTransport(in.URL, in.AllowHTTP, diagnosis.ListDestinationURLs(&b)...)
-	}
-	if err != nil {
+func (h *Handler) SetNotification(r route.Request, b bucket.Bucket, in SetNotificationRequest) (
+	NotificationDestination, error) {
+	if err := route.CheckTransport(in.URL, in.AllowHTTP, diagnosis.ListDestinationURLs(&b)...); err != nil {
 		return NotificationDestination{}, err
 	}
 	n, err := h.Buckets.SetPrivateWebhook(r.Ctx, b,

@@ -184,11 +184,9 @@ type PreviewPrivateQuery struct {
 }
 
 // PreviewPrivate serves GET /v1/buckets/{name}/private/preview.
-func (h *Handler) PreviewPrivate(r route.Request, in PreviewPrivateQuery) ([]bucket.FolderAccess, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return nil, err
-	}
+func (h *Handler) PreviewPrivate(r route.Request, b bucket.Bucket, in PreviewPrivateQuery) (
+	[]bucket.FolderAccess, error) {
+	var err error
 	if in.All {
 		b.Ownership = bucket.OwnerEnforced
 		b.Policy, err = b.Policy.WithoutPublicAccess(b.Name)

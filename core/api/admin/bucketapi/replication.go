@@ -71,10 +71,9 @@ func ReplicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 }
 
 // GetReplication returns a bucket's replication target and backlog.
-func (h *Handler) GetReplication(r route.Request, _ route.NoBody) (ReplicationTarget, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || b.Replication == nil {
-		return ReplicationTarget{}, err
+func (h *Handler) GetReplication(r route.Request, b bucket.Bucket, _ route.NoBody) (ReplicationTarget, error) {
+	if b.Replication == nil {
+		return ReplicationTarget{}, nil
 	}
 	s, err := h.Replicator.Status(r.Ctx, b.ID)
 	if err != nil {
@@ -115,7 +114,13 @@ func (h *Handler) GetReplication(r route.Request, _ route.NoBody) (ReplicationTa
 }
 
 // SetReplication serves PUT /v1/buckets/{name}/replication.
-func (h *Handler) SetReplication(r route.Request, in ReplicationTarget) (ReplicationTarget, error) {
+func (h *Handler) SetReplication(r route.Request, b bucket.Bucket, in ReplicationTarget) (ReplicationTarget, error) {
+	stored := diagnosis.ListDestinationURLs(&b)
+	err := cmp.Or(route.CheckTransport(in.Endpoint, in.AllowHTTP, stored...),
+		route.CheckTransport(in.K2VEndpoint, in.AllowHTTP, stored...))
+	if err != nil {
+		return ReplicationTarget{}, err
+	}
 	to := &bucket.ReplicationTarget{
 		Endpoint:         in.Endpoint,
 		Bucket:           in.Bucket,
@@ -127,23 +132,10 @@ func (h *Handler) SetReplication(r route.Request, in ReplicationTarget) (Replica
 		AllowDotSegments: in.AllowDotSegments,
 		K2VEndpoint:      in.K2VEndpoint,
 	}
-	return ReplicationTargetOf(to), h.updateReplication(r, to, in.AllowHTTP)
+	return ReplicationTargetOf(to), h.Replicator.SetDestination(r.Ctx, b, to)
 }
 
 // DisableReplication serves DELETE /v1/buckets/{name}/replication.
-func (h *Handler) DisableReplication(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.updateReplication(r, nil, false)
-}
-
-func (h *Handler) updateReplication(r route.Request, to *bucket.ReplicationTarget, allowHTTP bool) error {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err == nil && to != nil {
-		stored := diagnosis.ListDestinationURLs(&b)
-		err = cmp.Or(route.CheckTransport(to.Endpoint, allowHTTP, stored...),
-			route.CheckTransport(to.K2VEndpoint, allowHTTP, stored...))
-	}
-	if err != nil {
-		return err
-	}
-	return h.Replicator.SetDestination(r.Ctx, b, to)
+func (h *Handler) DisableReplication(r route.Request, b bucket.Bucket, _ route.NoBody) (route.EmptyResponse, error) {
+	return route.EmptyResponse{}, h.Replicator.SetDestination(r.Ctx, b, nil)
 }

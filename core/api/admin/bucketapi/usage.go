@@ -1,6 +1,7 @@
 package bucketapi
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -56,22 +57,15 @@ func ChargesOf(u quota.Usage, b *bucket.Bucket) (charged int64, trash *int64) {
 }
 
 // SetQuota changes the quota limits that are set in the request, and keeps the others.
-func (h *Handler) SetQuota(r route.Request, in SetQuotaRequest) (Bucket, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
+func (h *Handler) SetQuota(r route.Request, b bucket.Bucket, in SetQuotaRequest) (Bucket, error) {
 	if in.Bytes == nil && in.Objects == nil {
 		return Bucket{}, route.BadRequest("no quota specified")
 	}
 
+	var err error
 	b.Quota, err = h.Buckets.SetQuota(r.Ctx, b, func(q *bucket.Quota) {
-		if in.Bytes != nil {
-			q.Bytes = *in.Bytes
-		}
-		if in.Objects != nil {
-			q.Objects = *in.Objects
-		}
+		q.Bytes = *cmp.Or(in.Bytes, &q.Bytes)
+		q.Objects = *cmp.Or(in.Objects, &q.Objects)
 	})
 	if err != nil {
 		return Bucket{}, err
