@@ -29,12 +29,7 @@ func (s *RoutingState) HasDeadlock() bool {
 	if s.Layout == nil {
 		return false
 	}
-	for view := range s.allViews() {
-		if s.IsDeadlocked(view) {
-			return true
-		}
-	}
-	return false
+	return s.hasView(s.IsDeadlocked)
 }
 
 // MergeTarget returns the sources of a deadlocked partition that an operator has decided to merge: all of the given

@@ -118,10 +118,5 @@ func (s *RoutingState) hasGlobalSourceFor(self rt.NodeID) bool {
 // readsUseVersion reports whether reads of any partition, or of the global tables, are served by the given
 // version.
 func (s *RoutingState) readsUseVersion(version uint64) bool {
-	for view := range s.allViews() {
-		if view.ReadSet().Version == version {
-			return true
-		}
-	}
-	return false
+	return s.hasView(func(view View) bool { return view.ReadSet().Version == version })
 }

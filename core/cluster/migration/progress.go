@@ -57,12 +57,9 @@ func (s *RoutingState) canRetireWith(reachable func(rt.NodeID) bool) bool {
 	for _, id := range s.outgoing {
 		available[id] = reachable(id) && !s.Node(id).Lost
 	}
-	for v := range s.allViews() {
-		if len(v.Live) > 1 && !v.Live[0].HasWriteQuorum(func(id rt.NodeID) bool { return available[id] }) {
-			return false
-		}
-	}
-	return true
+	isAvailable := func(id rt.NodeID) bool { return available[id] }
+	lacksQuorum := func(v View) bool { return len(v.Live) > 1 && !v.Live[0].HasWriteQuorum(isAvailable) }
+	return !s.hasView(lacksQuorum)
 }
 
 // FirstInSyncReplica returns the first replica of a partition that is reachable and holds all acknowledged

@@ -49,12 +49,8 @@ func (s *RoutingState) mayHaveBeenReadable(newest layout.QuorumSet, step int) bo
 // MayHaveEnded reports whether a peer's claim that the running migration has ended is credible: all sets of the newest
 // version can have been readable.
 func (s *RoutingState) MayHaveEnded() bool {
-	for view := range s.allViews() {
-		if len(view.Live) > 1 && !s.mayHaveBeenReadable(view.Live[1], view.Step) {
-			return false
-		}
-	}
-	return true
+	wasNeverReadable := func(v View) bool { return len(v.Live) > 1 && !s.mayHaveBeenReadable(v.Live[1], v.Step) }
+	return !s.hasView(wasNeverReadable)
 }
 
 // isReadable reports whether a write quorum of a replica set of the newest version is in sync.
@@ -194,13 +190,10 @@ func (s *RoutingState) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
 	if !slices.ContainsFunc(s.Before.StorageNodes(), func(id rt.NodeID) bool { return !reachable(id) }) {
 		return false
 	}
-	for view := range s.allViews() {
-		if view.ReadSet().Version < view.Layout && !s.hasReadQuorum(view.Live[0], view.Step, reachable) &&
-			s.hasReadQuorum(view.Live[1], view.Step, reachable) {
-			return true
-		}
-	}
-	return false
+	return s.hasView(func(view View) bool {
+		return view.ReadSet().Version < view.Layout && !s.hasReadQuorum(view.Live[0], view.Step, reachable) &&
+			s.hasReadQuorum(view.Live[1], view.Step, reachable)
+	})
 }
 
 // hasReadQuorum reports whether a read quorum of set is reachable and holds all acknowledged data for the

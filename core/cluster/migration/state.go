@@ -148,14 +148,14 @@ func (s *RoutingState) allViews() iter.Seq[View] {
 	}
 }
 
+// hasView reports whether the view of any partition, or that of the global tables, matches.
+func (s *RoutingState) hasView(matches func(View) bool) bool {
+	return slices.ContainsFunc(s.Partitions, matches) || matches(s.Global)
+}
+
 // PreviousRetired reports whether the previous version is retired in every partition and in the global tables.
 func (s *RoutingState) PreviousRetired() bool {
-	for view := range s.allViews() {
-		if len(view.Live) > 1 {
-			return false
-		}
-	}
-	return true
+	return !s.hasView(func(view View) bool { return len(view.Live) > 1 })
 }
 
 // Guard returns the record against which a node's store must check each request: the layout versions that it
