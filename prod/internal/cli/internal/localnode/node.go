@@ -132,12 +132,17 @@ func (n *Node) DataDirOptions() datadir.Options {
 	return opts
 }
 
-// Inspect becomes the node's user, and then locks and examines the data directory.
-func (n *Node) Inspect() (*datadir.Inspection, error) {
+// Inspect becomes the node's user, and then locks and examines the data directory. Each adjustment
+// changes the options first.
+func (n *Node) Inspect(adjustments ...func(*datadir.Options)) (*datadir.Inspection, error) {
 	if err := n.BecomeUser(); err != nil {
 		return nil, err
 	}
-	return datadir.Inspect(n.a.Ctx, n.DataDirOptions())
+	opts := n.DataDirOptions()
+	for _, adjust := range adjustments {
+		adjust(&opts)
+	}
+	return datadir.Inspect(n.a.Ctx, opts)
 }
 
 // RunCommand runs another granary command on this node, and returns its message if it fails. That lets a command which

@@ -39,12 +39,7 @@ func (c Check) Run(a *app.App) error {
 		return err
 	}
 
-	if err := node.BecomeUser(); err != nil {
-		return err
-	}
-	opts := node.DataDirOptions()
-	opts.BypassCache = true
-	dir, err := datadir.Inspect(a.Ctx, opts)
+	dir, err := node.Inspect(func(o *datadir.Options) { o.BypassCache = true })
 	if err != nil {
 		return err
 	}

@@ -55,12 +55,7 @@ func (c snapshotReleaseCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	if err := node.BecomeUser(); err != nil {
-		return err
-	}
-	opts := node.DataDirOptions()
-	opts.Depth = datadir.RecordsOnly
-	dir, err := datadir.Inspect(a.Ctx, opts)
+	dir, err := node.Inspect(func(o *datadir.Options) { o.Depth = datadir.RecordsOnly })
 	if err != nil {
 		return err
 	}
