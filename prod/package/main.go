@@ -10,7 +10,6 @@ package main
 import (
 	"bytes"
 	"debug/buildinfo"
-	"embed"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,8 +20,8 @@ import (
 	"granary/prod/internal/cli"
 )
 
-//go:embed debian completion monitoring
-var files embed.FS
+// sourceDir holds the package's other files.
+const sourceDir = "prod/package/"
 
 func main() {
 	version := flag.String("version", "", "the version with which the binaries were linked")
@@ -84,36 +83,32 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	add := func(path string, mode int64, body []byte, readErr error) {
 		list, err = append(list, archiveFile{path, mode, body}), errors.Join(err, readErr)
 	}
-	addEmbedded := func(path, name string) {
-		body, readErr := files.ReadFile(name)
-		add(path, 0o644, body, readErr)
-	}
-
 	addFromDisk := func(path, name string, mode int64) {
 		body, readErr := os.ReadFile(name)
 		add(path, mode, body, readErr)
 	}
+	addSource := func(path, name string) { addFromDisk(path, sourceDir+name, 0o644) }
 
 	addFromDisk("usr/bin/granary", program, 0o755)
-	addEmbedded(configFile, "debian/granary.toml")
-	addEmbedded("usr/lib/systemd/system/granary.service", "debian/granary.service")
-	addEmbedded("usr/lib/systemd/system/granary-backup.service", "debian/granary-backup.service")
-	addEmbedded("usr/lib/systemd/system/granary-backup-failed.service", "debian/granary-backup-failed.service")
-	addEmbedded("usr/lib/systemd/system/granary-backup.timer", "debian/granary-backup.timer")
-	addEmbedded("usr/share/granary/backup.env", "debian/backup.env")
-	addEmbedded("usr/lib/sysusers.d/granary.conf", "debian/sysusers.conf")
-	addEmbedded("usr/lib/tmpfiles.d/granary.conf", "debian/tmpfiles.conf")
-	addEmbedded("usr/share/bash-completion/completions/granary", "completion/granary.bash")
-	addEmbedded("usr/share/zsh/vendor-completions/_granary", "completion/granary.zsh")
-	addEmbedded("usr/share/fish/vendor_completions.d/granary.fish", "completion/granary.fish")
-	addEmbedded(docDir+"examples/alerts.yaml", "monitoring/alerts.yaml")
-	addEmbedded(docDir+"examples/dashboard.json", "monitoring/dashboard.json")
+	addSource(configFile, "debian/granary.toml")
+	addSource("usr/lib/systemd/system/granary.service", "debian/granary.service")
+	addSource("usr/lib/systemd/system/granary-backup.service", "debian/granary-backup.service")
+	addSource("usr/lib/systemd/system/granary-backup-failed.service", "debian/granary-backup-failed.service")
+	addSource("usr/lib/systemd/system/granary-backup.timer", "debian/granary-backup.timer")
+	addSource("usr/share/granary/backup.env", "debian/backup.env")
+	addSource("usr/lib/sysusers.d/granary.conf", "debian/sysusers.conf")
+	addSource("usr/lib/tmpfiles.d/granary.conf", "debian/tmpfiles.conf")
+	addSource("usr/share/bash-completion/completions/granary", "completion/granary.bash")
+	addSource("usr/share/zsh/vendor-completions/_granary", "completion/granary.zsh")
+	addSource("usr/share/fish/vendor_completions.d/granary.fish", "completion/granary.fish")
+	addSource(docDir+"examples/alerts.yaml", "monitoring/alerts.yaml")
+	addSource(docDir+"examples/dashboard.json", "monitoring/dashboard.json")
 
 	const separation = "usr/share/granary/separate-backup/" // copied to /etc/systemd/system
-	addEmbedded(separation+"granary-backup.service.d/10-separate-user.conf", "debian/separate-user.conf")
-	addEmbedded(separation+"granary-backup-proxy.socket", "debian/granary-backup-proxy.socket")
-	addEmbedded(separation+"granary-backup-proxy.service", "debian/granary-backup-proxy.service")
-	addFromDisk("usr/sbin/granary-backup-setup", "prod/package/debian/granary-backup-setup", 0o755)
+	addSource(separation+"granary-backup.service.d/10-separate-user.conf", "debian/separate-user.conf")
+	addSource(separation+"granary-backup-proxy.socket", "debian/granary-backup-proxy.socket")
+	addSource(separation+"granary-backup-proxy.service", "debian/granary-backup-proxy.service")
+	addFromDisk("usr/sbin/granary-backup-setup", sourceDir+"debian/granary-backup-setup", 0o755)
 
 	addFromDisk(docDir+"copyright", "LICENSE", 0o644)
 	pages, readErr := listDocumentation(os.DirFS("."))
