@@ -70,8 +70,7 @@ func parseCORS(b []byte) (cors.Rules, error) {
 				return nil, s3err.New("InvalidRequest", "MaxAgeSeconds must be a number no greater than 2147483647.").
 					AddDetail("MaxAgeSeconds", s3err.Sanitize(*r.MaxAgeSeconds))
 			}
-			age := int32(n)
-			rule.MaxAge = &age
+			rule.MaxAge = new(int32(n))
 		}
 		rules = append(rules, rule)
 	}

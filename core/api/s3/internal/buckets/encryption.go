@@ -18,14 +18,10 @@ func (h *Handlers) getEncryption(w *response.Writer, r *request.Request, a *acce
 
 	return w.SendXMLResult("ServerSideEncryptionConfiguration", func(d *s3xml.Writer) {
 		d.Open("Rule")
-		d.Open("ApplyServerSideEncryptionByDefault")
-		d.WriteText("SSEAlgorithm", "AES256")
-		d.Close("ApplyServerSideEncryptionByDefault")
+		d.WriteNestedText("ApplyServerSideEncryptionByDefault", "SSEAlgorithm", "AES256")
 		d.WriteBool("BucketKeyEnabled", a.Bucket.Encryption.BucketKey)
 		if blocked := a.Bucket.Encryption.Blocked; blocked != "" {
-			d.Open("BlockedEncryptionTypes")
-			d.WriteText("EncryptionType", blocked)
-			d.Close("BlockedEncryptionTypes")
+			d.WriteNestedText("BlockedEncryptionTypes", "EncryptionType", blocked)
 		}
 		d.Close("Rule")
 	})

@@ -342,8 +342,6 @@ func writeLifecycleActions(d *s3xml.Writer, r *lifecycle.Rule) {
 	}
 
 	if r.UploadDays > 0 {
-		d.Open("AbortIncompleteMultipartUpload")
-		d.WriteInt("DaysAfterInitiation", int64(r.UploadDays))
-		d.Close("AbortIncompleteMultipartUpload")
+		d.WriteNestedText("AbortIncompleteMultipartUpload", "DaysAfterInitiation", strconv.Itoa(r.UploadDays))
 	}
 }

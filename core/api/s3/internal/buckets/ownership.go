@@ -17,9 +17,7 @@ func getOwnership(w *response.Writer, r *request.Request, a *access.Authorizatio
 		return s3err.New("OwnershipControlsNotFoundError", "").AddDetail("BucketName", r.BucketName)
 	}
 	return w.SendXMLResult("OwnershipControls", func(d *s3xml.Writer) {
-		d.Open("Rule")
-		d.WriteText("ObjectOwnership", a.Bucket.Ownership.String())
-		d.Close("Rule")
+		d.WriteNestedText("Rule", "ObjectOwnership", a.Bucket.Ownership.String())
 	})
 }
 

@@ -156,14 +156,10 @@ func writeWebsite(d *s3xml.Writer, s *website.Config) {
 		d.Close("RedirectAllRequestsTo")
 	}
 	if s.Index != "" {
-		d.Open("IndexDocument")
-		d.WriteText("Suffix", s.Index)
-		d.Close("IndexDocument")
+		d.WriteNestedText("IndexDocument", "Suffix", s.Index)
 	}
 	if s.Error != "" {
-		d.Open("ErrorDocument")
-		d.WriteText("Key", s.Error)
-		d.Close("ErrorDocument")
+		d.WriteNestedText("ErrorDocument", "Key", s.Error)
 	}
 
 	if len(s.Rules) > 0 {

@@ -50,6 +50,13 @@ func (w *Writer) WriteText(name, value string) {
 	w.Close(name)
 }
 
+// WriteNestedText appends an element whose only child is a text element.
+func (w *Writer) WriteNestedText(parent, name, value string) {
+	w.Open(parent)
+	w.WriteText(name, value)
+	w.Close(parent)
+}
+
 // WriteTextIfNotEmpty appends a text element unless value is empty.
 func (w *Writer) WriteTextIfNotEmpty(name, value string) {
 	if value != "" {
