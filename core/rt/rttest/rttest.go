@@ -146,9 +146,8 @@ func testQueueBounded(t *testing.T, env rt.Env) {
 	}
 
 	wantError(t, "Wait", g.Wait(), nil)
-	if _, err := q.GetFor(env.Background(), time.Millisecond); !errors.Is(err, rt.ErrTimeout) {
-		t.Errorf("GetFor = %v, want ErrTimeout", err)
-	}
+	_, err := q.GetFor(env.Background(), time.Millisecond)
+	wantError(t, "GetFor", err, rt.ErrTimeout)
 }
 
 func testQueueDrainsAfterClose(t *testing.T, env rt.Env) {
@@ -166,9 +165,8 @@ func testQueueDrainsAfterClose(t *testing.T, env rt.Env) {
 		}
 	}
 
-	if _, err := q.Get(env.Background()); !errors.Is(err, rt.ErrQueueClosed) {
-		t.Errorf("Get = %v, want ErrQueueClosed", err)
-	}
+	_, err := q.Get(env.Background())
+	wantError(t, "Get", err, rt.ErrQueueClosed)
 	wantError(t, "Put", q.Put(env.Background(), 1), rt.ErrQueueClosed)
 }
 

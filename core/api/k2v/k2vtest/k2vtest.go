@@ -12,10 +12,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -155,10 +153,10 @@ func (s *suiteRunner) runBlock(text string) string {
 	}
 
 	head := strings.Join(requestLines, "\n")
-	send, rest := s.senderFor(line)
+	c, rest := s.clientFor(line)
 	rest, later := strings.CutPrefix(rest, "later ")
 	method, target, _ := strings.Cut(rest, " ")
-	ask := func() string { return s.sendRequest(send, method, target, header, strings.Join(body, "\n"), keep) }
+	ask := func() string { return s.sendRequest(c, method, target, header, strings.Join(body, "\n"), keep) }
 
 	if line == "wait" {
 		return head + s.waitBackground()
@@ -193,38 +191,31 @@ func (s *suiteRunner) runDirective(line string) bool {
 	return true
 }
 
-// sendFunc sends a raw K2V request.
-type sendFunc func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Response, error)
-
-// senderFor returns the sender that a request line selects, and the rest of the line.
-func (s *suiteRunner) senderFor(line string) (sendFunc, string) {
+// clientFor returns the client that a request line selects, and the rest of the line.
+func (s *suiteRunner) clientFor(line string) (*client.Client, string) {
 	who, rest, _ := strings.Cut(line, " ")
 	switch who {
 	case "reader":
-		return s.w.Reader.DoRaw, rest
+		return s.w.Reader, rest
 	case "writer":
-		return s.w.Writer.DoRaw, rest
+		return s.w.Writer, rest
 	case "unsigned":
-		return s.sendUnsigned, rest
+		unsigned := *s.w.Client
+		unsigned.HTTP = unsignedSender{unsigned.HTTP}
+		return &unsigned, rest
 	}
-	return s.w.Client.DoRaw, line
+	return s.w.Client, line
 }
 
-// sendUnsigned sends a request without a signature, as a browser does for a CORS preflight.
-func (s *suiteRunner) sendUnsigned(ctx context.Context, method, target string, header http.Header, _ []byte) (
-	client.Response, error) {
-	u, err := url.Parse(s.w.Client.Endpoint + target)
-	if err != nil {
-		return client.Response{}, err
+// unsignedSender sends requests without their signatures, as a browser sends a CORS preflight.
+type unsignedSender struct{ client.HTTPDoer }
+
+// Do implements client.HTTPDoer.
+func (u unsignedSender) Do(r *http.Request) (*http.Response, error) {
+	for _, name := range []string{"Authorization", "X-Amz-Date", "X-Amz-Content-Sha256"} {
+		r.Header.Del(name)
 	}
-	req := &http.Request{Method: method, URL: u, Host: u.Host, Header: header, Body: http.NoBody}
-	resp, err := s.w.Client.HTTP.Do(req.WithContext(ctx))
-	if err != nil {
-		return client.Response{}, err
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	return client.Response{Status: resp.StatusCode, Header: resp.Header, Body: b}, err
+	return u.HTTPDoer.Do(r)
 }
 
 var (
@@ -232,8 +223,8 @@ var (
 	errorPath = regexp.MustCompile(`"region":"[^"]*"`)
 )
 
-func (s *suiteRunner) sendRequest(send sendFunc, method, target string, header http.Header, body, keep string) string {
-	a, err := send(s.w.Ctx, method, target, header, []byte(body))
+func (s *suiteRunner) sendRequest(c *client.Client, method, target string, header http.Header, body, keep string) string {
+	a, err := c.DoRaw(s.w.Ctx, method, target, header, []byte(body))
 	if err != nil {
 		return "\n=> " + err.Error()
 	}

@@ -30,10 +30,10 @@ func CheckLaws[T crdt.Lattice[T]](t *testing.T, gen *rapid.Generator[T]) {
 
 // CheckLawsOn checks the lattice laws on three values. t may be a testing.T, a rapid.T, or a fake that records
 // failures.
-func CheckLawsOn[T crdt.Lattice[T]](t Reporter, a, b, c T) {
+func CheckLawsOn[T crdt.Lattice[T]](t rapid.TB, a, b, c T) {
 	t.Helper()
 	l := lawChecker[T]{t}
-	before := [][]byte{l.mustEncode(a), l.mustEncode(b), l.mustEncode(c)}
+	before := [][]byte{codec.MustMarshal(a), codec.MustMarshal(b), codec.MustMarshal(c)}
 	ab := a.Join(b)
 	l.checkEqual("commutative: a⊔b, b⊔a", ab, b.Join(a))
 	l.checkEqual("associative: (a⊔b)⊔c, a⊔(b⊔c)", ab.Join(c), a.Join(b.Join(c)))
@@ -45,7 +45,7 @@ func CheckLawsOn[T crdt.Lattice[T]](t Reporter, a, b, c T) {
 	l.checkEqual("bottom: 0⊔a, a", zero.Join(a), a)
 	l.checkEqual("bottom: a⊔0, a", a.Join(zero), a)
 	for i, v := range []T{a, b, c} {
-		if after := l.mustEncode(v); !bytes.Equal(before[i], after) {
+		if after := codec.MustMarshal(v); !bytes.Equal(before[i], after) {
 			t.Errorf("Join changed operand %d: %x became %x", i, before[i], after)
 		}
 		l.checkRoundTrip(v)
@@ -53,27 +53,11 @@ func CheckLawsOn[T crdt.Lattice[T]](t Reporter, a, b, c T) {
 	l.checkRoundTrip(ab)
 }
 
-// Reporter is the subset of testing.T that CheckLawsOn uses.
-type Reporter interface {
-	Helper()
-	Errorf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
-
-type lawChecker[T any] struct{ t Reporter }
-
-func (l lawChecker[T]) mustEncode(v T) []byte {
-	l.t.Helper()
-	b, err := codec.Marshal(v)
-	if err != nil {
-		l.t.Fatalf("encode %+v: %v", v, err)
-	}
-	return b
-}
+type lawChecker[T any] struct{ t rapid.TB }
 
 func (l lawChecker[T]) checkEqual(lawName string, x, y T) {
 	l.t.Helper()
-	if bx, by := l.mustEncode(x), l.mustEncode(y); !bytes.Equal(bx, by) {
+	if bx, by := codec.MustMarshal(x), codec.MustMarshal(y); !bytes.Equal(bx, by) {
 		l.t.Errorf("%s differ:\n%+v %x\n%+v %x", lawName, x, bx, y, by)
 	}
 }
@@ -81,7 +65,7 @@ func (l lawChecker[T]) checkEqual(lawName string, x, y T) {
 func (l lawChecker[T]) checkRoundTrip(v T) {
 	l.t.Helper()
 	var back T
-	if err := codec.Unmarshal(l.mustEncode(v), &back); err != nil {
+	if err := codec.Unmarshal(codec.MustMarshal(v), &back); err != nil {
 		l.t.Errorf("decode %+v: %v", v, err)
 		return
 	}

@@ -4,9 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"pgregory.net/rapid"
 )
 
-type recorder struct{ faults []string }
+type recorder struct {
+	rapid.TB
+	faults []string
+}
 
 func (r *recorder) Helper() {}
 func (r *recorder) Errorf(format string, args ...any) {
@@ -38,17 +43,17 @@ func (p private) Join(o private) private { return private{max(p.v, o.v)} }
 // TestCheckDetectsBrokenLattices runs Check on types that each violate a lattice law.
 func TestCheckDetectsBrokenLattices(t *testing.T) {
 	var r recorder
-	check := func(name, want string, f func(Reporter)) {
+	check := func(name, want string, f func(rapid.TB)) {
 		r = recorder{}
 		f(&r)
 		if all := strings.Join(r.faults, "\n"); !strings.Contains(all, want) {
 			t.Errorf("%s: want a fault with %q, got:\n%s", name, want, all)
 		}
 	}
-	check("first", "commutative", func(r Reporter) { CheckLawsOn(r, first{1}, first{2}, first{3}) })
-	check("sum", "idempotent", func(r Reporter) { CheckLawsOn(r, sum{1}, sum{2}, sum{3}) })
-	check("vandal", "changed operand", func(r Reporter) {
+	check("first", "commutative", func(r rapid.TB) { CheckLawsOn(r, first{1}, first{2}, first{3}) })
+	check("sum", "idempotent", func(r rapid.TB) { CheckLawsOn(r, sum{1}, sum{2}, sum{3}) })
+	check("vandal", "changed operand", func(r rapid.TB) {
 		CheckLawsOn(r, vandal{[]uint64{1}}, vandal{[]uint64{2}}, vandal{[]uint64{3}})
 	})
-	check("private", "decoded", func(r Reporter) { CheckLawsOn(r, private{1}, private{2}, private{3}) })
+	check("private", "decoded", func(r rapid.TB) { CheckLawsOn(r, private{1}, private{2}, private{3}) })
 }

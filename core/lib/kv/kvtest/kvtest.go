@@ -13,16 +13,14 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"granary/core/lib/kv"
 	"granary/core/rt"
 )
 
-// T is the subset of testing.T and rapid.T that the suite uses.
-type T interface {
-	Helper()
-	Errorf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
+// T is what testing.T and rapid.T have in common.
+type T = rapid.TB
 
 // Harness holds the persistent data of one store, which is initially empty.
 type Harness interface {

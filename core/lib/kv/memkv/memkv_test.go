@@ -366,7 +366,7 @@ func TestFlipBitWhileCommitting(t *testing.T) {
 		}
 		env.Go("rot", func() {
 			env.Sleep(env.Background(), time.Second/2)
-			if !image.FlipValueBit(rand.New(rand.NewPCG(1, 2)).Uint64) {
+			if !image.FlipValueBitFrom(nil, rand.New(rand.NewPCG(1, 2)).Uint64) {
 				t.Error("there is no row")
 			}
 		})
@@ -391,7 +391,7 @@ func TestFlipBit(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
 	env, image := s.NewEnv(rt.NodeID{1}, "node"), memkv.NewDiskImage()
-	if r := rand.New(rand.NewPCG(1, 2)); image.FlipValueBit(r.Uint64) {
+	if r := rand.New(rand.NewPCG(1, 2)); image.FlipValueBitFrom(nil, r.Uint64) {
 		t.Error("an empty store has a row")
 	}
 	done := false
@@ -401,7 +401,7 @@ func TestFlipBit(t *testing.T) {
 			w.Put([]byte("k"), make([]byte, 8))
 			return nil
 		})
-		if err != nil || !image.FlipValueBit(rand.New(rand.NewPCG(1, 2)).Uint64) {
+		if err != nil || !image.FlipValueBitFrom(nil, rand.New(rand.NewPCG(1, 2)).Uint64) {
 			t.Error(err)
 		}
 		for _, reader := range []*memkv.Store{store, memkv.Open(env, image, memkv.Options{})} {
