@@ -136,15 +136,10 @@ func (tun *tunnel) sendHeader(h header) error {
 }
 
 // tunnelsWhere returns the open tunnels that match, oldest first. match runs under t.lock.
-func (t *Transport) tunnelsWhere(match func(*tunnel) bool) (list []*tunnel) {
+func (t *Transport) tunnelsWhere(match func(*tunnel) bool) []*tunnel {
 	t.lock.Lock()
 	defer t.lock.Unlock()
-	for _, tun := range t.tunnels {
-		if match(tun) {
-			list = append(list, tun)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(t.tunnels), func(tun *tunnel) bool { return !match(tun) })
 }
 
 // closeTunnelsOfRemoved closes the tunnels with removed members. That ends the streams that this node relays

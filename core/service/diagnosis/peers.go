@@ -48,11 +48,7 @@ func peerWarnings(c membership.Status, n membership.NodeStatus, sent health.Peer
 	}
 
 	inferred := slices.Concat(inferPeerWarnings(c, n, survey), SpaceWarnings(c, findNodeSpace(space, n.ID), nil))
-	for _, w := range inferred {
-		if !isSuperseded(w, sent) {
-			list = append(list, w)
-		}
-	}
+	list = append(list, slices.DeleteFunc(inferred, func(w health.Warning) bool { return isSuperseded(w, sent) })...)
 	return list.ObservedBy(n.ID.String())
 }
 

@@ -76,17 +76,12 @@ func hasID(id rt.NodeID) func(membership.NodeStatus) bool {
 }
 
 // listStorageNodes returns the members that store data with the given roles.
-func listStorageNodes(c membership.Status, roles []layout.Role) (nodes []membership.NodeStatus) {
+func listStorageNodes(c membership.Status, roles []layout.Role) []membership.NodeStatus {
 	isStoring := map[rt.NodeID]bool{}
 	for _, r := range roles {
 		isStoring[r.Node] = r.IsStorageNode()
 	}
-	for _, n := range c.Nodes {
-		if isStoring[n.ID] {
-			nodes = append(nodes, n)
-		}
-	}
-	return nodes
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool { return !isStoring[n.ID] })
 }
 
 func isNewcomer(c membership.Status, n membership.NodeStatus) bool {

@@ -35,8 +35,7 @@ func (h *Handler) GetLayout(r route.Request, _ route.NoBody) (Layout, error) {
 			l.Roles = append(l.Roles, roleOf(c, role))
 		}
 		if c.PendingParams {
-			wanted := paramsOf(c.Params)
-			l.StagedParams = &wanted
+			l.StagedParams = new(paramsOf(c.Params))
 		}
 	}
 	return l, nil
@@ -70,12 +69,10 @@ func changesOf(c membership.Status, changes []layout.RoleChange) []RoleChange {
 	for _, p := range changes {
 		change := RoleChange{Node: p.Node.String(), Name: members.Name(c, p.Node)}
 		if p.From != nil {
-			from := roleOf(c, *p.From)
-			change.From = &from
+			change.From = new(roleOf(c, *p.From))
 		}
 		if p.To != nil {
-			to := roleOf(c, *p.To)
-			change.To = &to
+			change.To = new(roleOf(c, *p.To))
 		}
 		list = append(list, change)
 	}
@@ -180,12 +177,10 @@ func (r StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
 	p, err := WithCode(p, r.Code, r.Replicas)
 	p.MinZones = layout.FitMinZones(p.MinZones, p.Replicas)
 	p.MinRegions = min(p.MinRegions, p.Replicas) // zero would not spread the replicas over regions at all
-	for _, f := range []struct{ from, to *int }{{r.MinZones, &p.MinZones},
-		{r.MinRegions, &p.MinRegions}, {r.Partitions, &p.Partitions}, {r.Tolerance, &p.Tolerance}} {
-		if f.from != nil {
-			*f.to = *f.from
-		}
-	}
+	p.MinZones = *cmp.Or(r.MinZones, &p.MinZones)
+	p.MinRegions = *cmp.Or(r.MinRegions, &p.MinRegions)
+	p.Partitions = *cmp.Or(r.Partitions, &p.Partitions)
+	p.Tolerance = *cmp.Or(r.Tolerance, &p.Tolerance)
 	return p, err
 }
 

@@ -249,7 +249,7 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 	if err == nil && k.Kind() == identity.KindUser {
 		k.QuotaBytes, err = h.Buckets.Cluster().DefaultQuota()
 	}
-	assignIfSet(&k.QuotaBytes, in.QuotaBytes)
+	k.QuotaBytes = *cmp.Or(in.QuotaBytes, &k.QuotaBytes)
 	if err == nil {
 		err = h.applyIdentityChange(r, &k, in.IdentityChange, providers)
 	}
@@ -346,12 +346,6 @@ func groupIDsOf(names []string) (ids []identity.KeyID) {
 	return ids
 }
 
-func assignIfSet[T any](to *T, from *T) {
-	if from != nil {
-		*to = *from
-	}
-}
-
 // applyIdentityChange checks that the request may make a change, and applies it to k.
 func (h *Handler) applyIdentityChange(r route.Request, k *identity.Key, in IdentityChange,
 	providers []identity.Provider) error {
@@ -393,11 +387,11 @@ func (h *Handler) applyIdentityChange(r route.Request, k *identity.Key, in Ident
 			return err
 		}
 	}
-	assignIfSet(&k.Policy, in.Policy)
-	assignIfSet(&k.Scope, in.Scope)
-	assignIfSet(&k.Disabled, in.Disabled)
-	assignIfSet(&k.CreateBuckets, in.CreateBuckets)
-	assignIfSet(&k.EnableObjectLock, in.EnableObjectLock)
+	k.Policy = *cmp.Or(in.Policy, &k.Policy)
+	k.Scope = *cmp.Or(in.Scope, &k.Scope)
+	k.Disabled = *cmp.Or(in.Disabled, &k.Disabled)
+	k.CreateBuckets = *cmp.Or(in.CreateBuckets, &k.CreateBuckets)
+	k.EnableObjectLock = *cmp.Or(in.EnableObjectLock, &k.EnableObjectLock)
 	return h.changeTrustRules(k, in, providers)
 }
 

@@ -84,8 +84,7 @@ func scrubPassOf(p repair.ScrubPass) *ScrubPass {
 		Disks:     []ScrubDisk{},
 	}
 	if p.Ended != 0 {
-		ended := time.UnixMilli(p.Ended).UTC()
-		out.Ended = &ended
+		out.Ended = new(time.UnixMilli(p.Ended).UTC())
 	}
 	for _, d := range p.Disks {
 		out.Disks = append(out.Disks, ScrubDisk{
