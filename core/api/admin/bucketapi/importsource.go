@@ -64,8 +64,11 @@ func (h *Handler) DisableReadThrough(r route.Request, _ route.NoBody) (route.Emp
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
-	_, err = h.replaceSetting(r, func(b *bucket.Bucket) error { return h.Buckets.SetImportSource(r.Ctx, *b, nil) })
-	return route.EmptyResponse{}, err
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return route.EmptyResponse{}, err
+	}
+	return route.EmptyResponse{}, h.Buckets.SetImportSource(r.Ctx, b, nil)
 }
 
 // ListUnlistedKeys returns the keys that read-through has found in the source although its listings omit them.

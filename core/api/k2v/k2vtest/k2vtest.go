@@ -223,7 +223,8 @@ var (
 	errorPath = regexp.MustCompile(`"region":"[^"]*"`)
 )
 
-func (s *suiteRunner) sendRequest(c *client.Client, method, target string, header http.Header, body, keep string) string {
+func (s *suiteRunner) sendRequest(c *client.Client, method, target string, header http.Header,
+	body, keep string) string {
 	a, err := c.DoRaw(s.w.Ctx, method, target, header, []byte(body))
 	if err != nil {
 		return "\n=> " + err.Error()
