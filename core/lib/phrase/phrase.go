@@ -28,6 +28,14 @@ func AlwaysQuoteForShell(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
+// FormatEach formats each element of a list. It returns nil for an empty list.
+func FormatEach[E any](list []E, format func(E) string) (texts []string) {
+	for _, e := range list {
+		texts = append(texts, format(e))
+	}
+	return texts
+}
+
 // JoinNames formats names as a list, such as "a, b and c".
 func JoinNames(names []string) string { return JoinList(names, " and ") }
 

@@ -253,10 +253,7 @@ func formatDestination(d backuplog.Destination) string {
 
 // formatFlags returns the flags of a finding for a shell, or the placeholder if it has none.
 func formatFlags(f backuplog.Finding, placeholder string) string {
-	var quoted []string
-	for _, flag := range f.Flags {
-		quoted = append(quoted, phrase.QuoteForShell(flag))
-	}
+	quoted := phrase.FormatEach(f.Flags, phrase.QuoteForShell)
 	return cmp.Or(strings.Join(quoted, " "), placeholder)
 }
 

@@ -239,10 +239,8 @@ func (n fullNode) otherFilesRemedy() string {
 		return "remove the files of other programs from its disks, if there are any"
 	}
 
-	var paths []string
-	for _, fs := range n.fileSystems {
-		paths = append(paths, phrase.QuoteForShell(fs.MountPoint))
-	}
+	quoteMountPoint := func(fs nodeinfo.FileSystem) string { return phrase.QuoteForShell(fs.MountPoint) }
+	paths := phrase.FormatEach(n.fileSystems, quoteMountPoint)
 	// The ballast file is left out of the list, where it would look like junk.
 	return fmt.Sprintf("remove the files of other programs, but none of granary's (`sudo du -axh -d 2 --exclude "+
 		"BALLAST %s | sort -h | tail` lists the largest files and folders; no restart is needed)",

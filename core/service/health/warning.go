@@ -7,6 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"granary/core/lib/phrase"
 	"granary/core/service/warning"
 )
 
@@ -125,9 +126,6 @@ func (ws Warnings) ObservedBy(node string) Warnings {
 
 // String returns the texts, one per line.
 func (ws Warnings) String() string {
-	texts := make([]string, len(ws))
-	for i, w := range ws {
-		texts[i] = w.Text
-	}
+	texts := phrase.FormatEach(ws, func(w Warning) string { return w.Text })
 	return strings.Join(texts, "\n")
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/lib/phrase"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 )
 
@@ -16,10 +18,7 @@ var errItemsRestored = errors.New("the bucket was restored from a backup, and th
 // withDepartedNodes returns a copy of a target that the losses so far do not pause. It includes the removed nodes,
 // because other members may know one of them as lost.
 func (w *Worker) withDepartedNodes(to bucket.ReplicationTarget) *bucket.ReplicationTarget {
-	var ids []string
-	for _, id := range slices.Concat(w.DepartedNodes()) {
-		ids = append(ids, id.Short())
-	}
+	ids := phrase.FormatEach(slices.Concat(w.DepartedNodes()), rt.NodeID.Short)
 	to.DepartedNodes = strings.Join(ids, " ")
 	return &to
 }

@@ -377,10 +377,7 @@ func (k keySpec) formatTOML() string {
 	case *time.Duration:
 		return quoteTOML(shortDuration(*t))
 	case *[]string:
-		items := make([]string, len(*t))
-		for i, item := range *t {
-			items[i] = quoteTOML(item)
-		}
+		items := phrase.FormatEach(*t, quoteTOML)
 		return "[" + strings.Join(items, ", ") + "]"
 	case *bool:
 		return strconv.FormatBool(*t)

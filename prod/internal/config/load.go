@@ -12,6 +12,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
 
+	"granary/core/lib/phrase"
 	"granary/prod/textfile"
 )
 
@@ -319,10 +320,7 @@ func (l *loader) loadEnv(env []string) {
 }
 
 func (l *loader) suggestKey(name string) string {
-	names := make([]string, len(l.keys))
-	for i, k := range l.keys {
-		names[i] = k.name
-	}
+	names := phrase.FormatEach(l.keys, func(k keySpec) string { return k.name })
 	for _, s := range sections {
 		if !strings.Contains(name, ".") {
 			names = append(names, s.name)

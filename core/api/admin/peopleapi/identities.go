@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 )
@@ -115,11 +116,8 @@ type CreateIdentityRequest struct {
 }
 
 // NamesOf returns the names in the IDs of users, groups or roles.
-func NamesOf(ids []identity.KeyID) (names []string) {
-	for _, id := range ids {
-		names = append(names, id.Name())
-	}
-	return names
+func NamesOf(ids []identity.KeyID) []string {
+	return phrase.FormatEach(ids, identity.KeyID.Name)
 }
 
 func identityOf(k identity.Key, providers []identity.Provider) Identity {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 )
 
@@ -69,10 +70,7 @@ func (d *Description) decodeQuery(rawQuery string, in any) error {
 func (d *Description) errUnknownParam(name string) error {
 	e := BadRequest("unknown query parameter %.40q", name)
 	e.Hint = d.Pattern() + " has no query parameters"
-	var known []string
-	for _, p := range d.Query {
-		known = append(known, p.Name)
-	}
+	known := phrase.FormatEach(d.Query, func(p QueryParam) string { return p.Name })
 	if len(known) > 0 {
 		e.Hint = d.Pattern() + " accepts " + strings.Join(known, ", ")
 	}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"text/tabwriter"
 	"time"
+
+	"granary/core/lib/phrase"
 )
 
 // PrintfUnlessJSON prints an informational message, unless --json is set.
@@ -83,10 +85,7 @@ func (t *Table) AddRow(cells ...any) {
 		fmt.Fprintln(t.W, strings.Join(t.header, "\t"))
 	}
 	t.rows++
-	texts := make([]string, len(cells))
-	for i, c := range cells {
-		texts[i] = cmp.Or(EscapeTerminalLine(fmt.Sprint(c)), "-")
-	}
+	texts := phrase.FormatEach(cells, func(c any) string { return cmp.Or(EscapeTerminalLine(fmt.Sprint(c)), "-") })
 	fmt.Fprintln(t.W, strings.Join(texts, "\t"))
 }
 

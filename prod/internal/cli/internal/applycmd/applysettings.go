@@ -16,6 +16,7 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/s3/cors"
 	"granary/core/s3/importstate"
 	"granary/core/s3/lifecycle"
@@ -377,7 +378,7 @@ func (p *settingsPlan) planCORS() {
 	if isInvalid || sameJSON(want, p.now.CORS) {
 		return
 	}
-	format := func(rules cors.Rules) []string { return bucketcmd.FormatEach(rules, bucketcmd.FormatCORSRule) }
+	format := func(rules cors.Rules) []string { return phrase.FormatEach(rules, bucketcmd.FormatCORSRule) }
 	addChange(p, admin.SetCORS, want, "replace the CORS rules %q with %q", format(p.now.Rules), format(want.Rules))
 }
 

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/route"
+	"granary/core/lib/phrase"
 	"granary/core/service/backuplog"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/backup"
@@ -112,10 +113,8 @@ func (f *findings) reviewRun(run repository.Run, r *backup.Report) {
 		f.setProblem(backuplog.TopicCheck, "")
 	}
 
-	var buckets []string // without folders, which the readers of the status may not be allowed to see
-	for _, folder := range r.Nested {
-		buckets = append(buckets, folder.Bucket)
-	}
+	// The folders are left out, because the readers of the status may not be allowed to see them.
+	buckets := phrase.FormatEach(r.Nested, func(folder backup.Selector) string { return folder.Bucket })
 	f.setProblem(backuplog.TopicNested, strings.Join(slices.Compact(buckets), ", "))
 }
 
@@ -180,11 +179,7 @@ func callPastCancel[In, Out any](ctx context.Context, server *app.Client, op rou
 
 // joinNumbers formats the numbers of runs as --release takes them.
 func joinNumbers(numbers []int) string {
-	var texts []string
-	for _, n := range numbers {
-		texts = append(texts, strconv.Itoa(n))
-	}
-	return strings.Join(texts, ",")
+	return strings.Join(phrase.FormatEach(numbers, strconv.Itoa), ",")
 }
 
 type reportCmd struct {

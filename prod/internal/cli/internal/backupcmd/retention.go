@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"granary/core/lib/phrase"
 	"granary/core/service/backuplog"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
@@ -139,10 +140,7 @@ func (d Destination) printStoredSettings(a *app.App, s storedSettings) {
 	}
 
 	if s.Job != nil && len(s.Job.Flags) > 0 {
-		var quoted []string
-		for _, flag := range s.Job.Flags {
-			quoted = append(quoted, display.ShellQuoteIfNeeded(flag))
-		}
+		quoted := phrase.FormatEach(s.Job.Flags, display.ShellQuoteIfNeeded)
 		a.PrintfUnlessJSON("Its job last ran with these flags (GRANARY_BACKUP_FLAGS): %s\n", strings.Join(quoted, " "))
 	}
 }

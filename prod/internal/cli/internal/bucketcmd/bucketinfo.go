@@ -103,14 +103,6 @@ func lineIf(set bool, format string, args ...any) []string {
 	return []string{fmt.Sprintf(format, args...)}
 }
 
-// FormatEach formats each element of a list.
-func FormatEach[E any](list []E, format func(E) string) (lines []string) {
-	for _, e := range list {
-		lines = append(lines, format(e))
-	}
-	return lines
-}
-
 func describeObjectLock(b bucketapi.Bucket) []string {
 	return lineIf(b.ObjectLock, "enabled, %s", FormatDefaultRetention(b.DefaultRetention))
 }
@@ -132,7 +124,7 @@ func DescribeMaxRetention(b bucketapi.Bucket) []string {
 }
 
 func describeLifecycle(b bucketapi.Bucket) []string {
-	return FormatEach(b.Lifecycle, FormatLifecycleRule)
+	return phrase.FormatEach(b.Lifecycle, FormatLifecycleRule)
 }
 
 // FormatLifecycleRule describes a lifecycle rule in one line.
@@ -167,7 +159,7 @@ func FormatPublicPrefix(p bucketapi.PublicPrefix) string {
 }
 
 func describePublicAccess(b bucketapi.Bucket) []string {
-	lines := FormatEach(b.PublicAccess, formatPublicAccess)
+	lines := phrase.FormatEach(b.PublicAccess, formatPublicAccess)
 	switch {
 	case b.Public && b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets:
 		return append(lines, "the public access block disables the policy's statements for everybody")
@@ -223,7 +215,7 @@ func DescribeWebsite(b bucketapi.Bucket) []string {
 	}
 }
 
-func describeCORS(b bucketapi.Bucket) []string { return FormatEach(b.Rules, FormatCORSRule) }
+func describeCORS(b bucketapi.Bucket) []string { return phrase.FormatEach(b.Rules, FormatCORSRule) }
 
 // FormatCORSRule describes a CORS rule in one line.
 func FormatCORSRule(r cors.Rule) string {
@@ -283,5 +275,6 @@ func describeTags(b bucketapi.Bucket) []string {
 	if len(b.Tags) == 0 {
 		return []string{"none"}
 	}
-	return FormatEach(slices.Sorted(maps.Keys(b.Tags)), func(key string) string { return key + "=" + b.Tags[key] })
+	formatTag := func(key string) string { return key + "=" + b.Tags[key] }
+	return phrase.FormatEach(slices.Sorted(maps.Keys(b.Tags)), formatTag)
 }

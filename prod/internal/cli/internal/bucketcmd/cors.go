@@ -12,6 +12,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
+	"granary/core/lib/phrase"
 	"granary/core/s3/cors"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -31,7 +32,7 @@ type CORSRuleSpec struct {
 func (s CORSRuleSpec) ToRule() cors.Rule {
 	r := cors.Rule{
 		Origins: s.Origins,
-		Methods: FormatEach(s.Methods, strings.ToUpper),
+		Methods: phrase.FormatEach(s.Methods, strings.ToUpper),
 		Headers: *cmp.Or(s.Headers, &[]string{"*"}),
 		Expose:  *cmp.Or(s.Expose, &[]string{"ETag"}),
 	}

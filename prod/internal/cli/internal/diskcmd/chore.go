@@ -15,6 +15,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/lib/phrase"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/clustercmd"
@@ -162,10 +163,7 @@ func (c *chore) addStep(run func() error, format string, args ...any) {
 
 // confirmAndRun shows the steps, asks, and carries them out.
 func (c *chore) confirmAndRun(heading string) error {
-	var texts []string
-	for _, s := range c.steps {
-		texts = append(texts, s.text)
-	}
+	texts := phrase.FormatEach(c.steps, func(s step) string { return s.text })
 	if err := c.a.ConfirmPlan(c.Yes, heading, texts); err != nil {
 		return err
 	}

@@ -8,9 +8,11 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/core/lib/phrase"
 	"granary/core/service/diagnosis"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
 	"granary/prod/internal/storage/datadir"
 	"granary/prod/internal/storage/diskfs"
 )
@@ -100,10 +102,7 @@ func (c *chore) findConfiguredDir(argument string) (string, error) {
 			return candidate, nil
 		}
 	}
-	var paths []string
-	for _, d := range c.configured {
-		paths = append(paths, d.Path)
-	}
+	paths := phrase.FormatEach(c.configured, func(d config.BlockDisk) string { return d.Path })
 	return "", fmt.Errorf("%s is not a disk of this node, which has %s. Mount the new disk in the place of the failed "+
 		"one, and name that directory", path, strings.Join(paths, ", "))
 }

@@ -11,6 +11,7 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/layout"
 	"granary/core/layout/plan"
+	"granary/core/lib/phrase"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/config"
@@ -246,10 +247,7 @@ func editRolesFile(path string, f *clusterfile.ClusterDescription, in layoutapi.
 		return slices.IndexFunc(f.Nodes, func(n clusterfile.Node) bool { return n.Name == name })
 	}
 	absent := func(flag, name string) error {
-		var names []string
-		for _, n := range f.Nodes {
-			names = append(names, n.Name)
-		}
+		names := phrase.FormatEach(f.Nodes, func(n clusterfile.Node) string { return n.Name })
 		return fmt.Errorf("%s %s: no such node in %s, which lists %.200s", flag, name, path, strings.Join(names, ", "))
 	}
 

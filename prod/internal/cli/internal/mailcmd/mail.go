@@ -15,6 +15,7 @@ import (
 	"granary/core/api/admin/mailapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/lib/phrase"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/core/service/nodeinfo"
@@ -52,11 +53,8 @@ type Mail struct {
 
 // FormatMailListeners formats a mail server's listen addresses as a comma-separated list of URLs.
 func FormatMailListeners(listen map[string]string) string {
-	var list []string
-	for _, protocol := range slices.Sorted(maps.Keys(listen)) {
-		list = append(list, protocol+"://"+listen[protocol])
-	}
-	return strings.Join(list, ", ")
+	formatURL := func(protocol string) string { return protocol + "://" + listen[protocol] }
+	return strings.Join(phrase.FormatEach(slices.Sorted(maps.Keys(listen)), formatURL), ", ")
 }
 
 // openMailStore returns a mail store that is backed by the server selected by the global flags.
