@@ -47,15 +47,13 @@ type SetProviderRequest struct {
 
 func (h *Handler) providerOf(p identity.Provider) Provider {
 	out := Provider{
-		Name: p.Name,
-		ProviderSettings: ProviderSettings{
-			Issuer:        p.Issuer,
-			Audience:      p.Audience,
-			ClientID:      p.ClientID,
-			Scopes:        p.Scopes,
-			UsernameClaim: p.UsernameClaim,
-			JWKS:          p.JWKS,
-		},
+		Name:          p.Name,
+		Issuer:        p.Issuer,
+		Audience:      p.Audience,
+		ClientID:      p.ClientID,
+		Scopes:        p.Scopes,
+		UsernameClaim: p.UsernameClaim,
+		JWKS:          p.JWKS,
 	}
 	if p.ClientID != "" && h.Console.URL != "" {
 		out.RedirectURL = h.Console.URL + "/"

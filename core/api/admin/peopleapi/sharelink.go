@@ -72,18 +72,16 @@ type CreateShareLinkRequest struct {
 
 func shareLinkOf(k identity.Key) ShareLink {
 	return ShareLink{
-		ID:          string(k.ID),
-		Owner:       string(k.Parent),
-		Created:     k.Created,
-		Expires:     k.Expires,
-		HasPassword: k.Share.Password != "",
-		ShareSettings: ShareSettings{
-			Bucket:       k.Share.Bucket,
-			Prefix:       k.Share.Prefix,
-			File:         k.Share.File,
-			Upload:       k.Share.Upload,
-			FileBytesMax: k.Share.FileBytesMax,
-		},
+		ID:           string(k.ID),
+		Owner:        string(k.Parent),
+		Created:      k.Created,
+		Expires:      k.Expires,
+		HasPassword:  k.Share.Password != "",
+		Bucket:       k.Share.Bucket,
+		Prefix:       k.Share.Prefix,
+		File:         k.Share.File,
+		Upload:       k.Share.Upload,
+		FileBytesMax: k.Share.FileBytesMax,
 	}
 }
 

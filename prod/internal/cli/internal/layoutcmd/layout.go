@@ -226,10 +226,8 @@ func (f layoutApplyFlags) applyRequest() layoutapi.ApplyRequest {
 	return layoutapi.ApplyRequest{
 		Version: f.Version,
 		Plan:    f.Plan,
-		Confirmation: layoutapi.Confirmation{
-			Confirm: f.Confirm,
-			Yes:     f.Yes,
-		},
+		Confirm: f.Confirm,
+		Yes:     f.Yes,
 	}
 }
 

@@ -34,14 +34,12 @@ func (c providerAddCmd) Run(a *app.App) (err error) {
 		return errors.New("specify --client-id for sign-in to the console, --audience for roles, or both")
 	}
 	in := peopleapi.SetProviderRequest{
-		SkipCheck: c.SkipCheck,
-		ProviderSettings: peopleapi.ProviderSettings{
-			Issuer:        c.Issuer,
-			Audience:      c.Audience,
-			ClientID:      c.ClientID,
-			Scopes:        c.Scopes,
-			UsernameClaim: c.UsernameClaim,
-		},
+		SkipCheck:     c.SkipCheck,
+		Issuer:        c.Issuer,
+		Audience:      c.Audience,
+		ClientID:      c.ClientID,
+		Scopes:        c.Scopes,
+		UsernameClaim: c.UsernameClaim,
 	}
 	if c.JWKS != "" {
 		raw, err := textfile.Read(c.JWKS, textfile.DocumentMax)

@@ -475,10 +475,8 @@ func (c userImportCmd) createEntry(a *app.App, k identity.Key) error {
 		ID:         string(k.ID),
 		QuotaBytes: new(int64), // imported users are not new, and may already have more than the default quota
 		ReuseName:  c.ReuseNames,
-		IdentityChange: peopleapi.IdentityChange{
-			Policy:    &k.Policy,
-			AddGroups: peopleapi.NamesOf(k.Groups),
-			Disabled:  &k.Disabled,
-		},
+		Policy:     &k.Policy,
+		AddGroups:  peopleapi.NamesOf(k.Groups),
+		Disabled:   &k.Disabled,
 	}, nil)
 }
