@@ -75,9 +75,9 @@ func (i *DiskImage) Copy() *DiskImage {
 // node. It does not see later commits.
 func (i *DiskImage) Reader() kv.Reader { return &snapshotReader{tree: i.durable.tree} }
 
-// FlipValueBitFrom simulates bit rot by flipping one bit in the value of a random record among those with keys
-// >= from, using draw as the source of randomness. An open store sees the change. It reports false if there is no
-// such record or its value is empty.
+// FlipValueBitFrom simulates bit rot by flipping one bit in the value of a random record among those with
+// keys >= from, using draw as the source of randomness. An open store sees the change. It reports false if
+// there is no such record or its value is empty.
 func (i *DiskImage) FlipValueBitFrom(from []byte, draw func() uint64) bool {
 	p := i.randomRecord(from, draw)
 	if p == nil || len(p.value) == 0 {
