@@ -70,6 +70,8 @@ type garageTask struct {
 	report  Report  // the findings before the run
 	// hadItems is set unless the destination is known to have had no K2V items before the run.
 	hadItems bool
+	// wasTagged is set if an earlier run may have written grants, even if it has recorded no state.
+	wasTagged bool
 	// accessTag and accessRecord are the name and the value of the tag with the access record.
 	accessTag, accessRecord string
 	newGrants               []string // the fingerprints of the grants that this run has added
@@ -157,23 +159,42 @@ func (g *GarageMove) survey(ctx context.Context) (placements []placement, keys [
 		return nil, nil, err
 	}
 	assignNames(placements, existing)
+	i := g.importer
+	for n, p := range placements {
+		if p.problem != "" {
+			continue
+		}
+		from, to := &Bucket{Bucket: g.From}, &Bucket{Bucket: g.To}
+		to.Name = p.name
+		m := BucketTask{From: from, To: to, remote: from, garage: &garageTask{placement: p}}
+		if err := i.loadState(ctx, &m); err != nil {
+			return nil, nil, fmt.Errorf("bucket %s: %w", p.name, err)
+		}
+		placements[n].isFinished = m.hasEnded() && !i.Reopen && !i.CopyAbsent && !i.Replace
+	}
 	return placements, keys, admin.GetStatus.Call(ctx, g.Cluster, statusapi.StatusQuery{Brief: true}, &g.status)
 }
 
 // importKeys imports all keys or, if buckets were selected, those with permissions on them. A key that the
-// destination refuses does not stop the others.
+// destination refuses does not stop the others. Once a bucket has finished, a key is only compared, unless an
+// unfinished bucket needs it. A key that no bucket needs is imported until all have finished.
 func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placements []placement) error {
 	g.keyResults = map[string]error{}
 	g.unrecorded = map[string]string{}
 	if g.importer.skips(propertyKeys) {
 		return nil
 	}
-	needed := map[string]bool{}
+	needed, neededByUnfinished := map[string]bool{}, map[string]bool{}
 	for _, p := range placements {
+		isUnfinished := !p.isFinished && p.problem == "" && g.chooseKey(p.garageBucket, mayRead) != nil
 		for _, grant := range p.Keys {
 			needed[grant.Key] = needed[grant.Key] || grant.Permissions.HasPermissions()
+			if isUnfinished && grant.Permissions.HasPermissions() {
+				neededByUnfinished[grant.Key] = true
+			}
 		}
 	}
+	hasFinished := slices.ContainsFunc(placements, func(p placement) bool { return p.isFinished })
 
 	for _, k := range keys {
 		var reason string
@@ -183,7 +204,8 @@ func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placemen
 		case len(g.Buckets) > 0 && !needed[k.ID]:
 			reason = "no permissions on the imported buckets"
 		default:
-			err := g.importKey(ctx, k)
+			isMoving := neededByUnfinished[k.ID] || (!needed[k.ID] && len(neededByUnfinished) > 0)
+			err := g.importKey(ctx, k, hasFinished && !isMoving)
 			g.keyResults[k.ID] = err
 			if err == nil {
 				continue
@@ -197,10 +219,11 @@ func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placemen
 	return nil
 }
 
-func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
+// importKey creates or updates a key. With onlyCompares, it returns a permanent error instead.
+func (g *GarageMove) importKey(ctx context.Context, k *garageKey, onlyCompares bool) error {
 	// A repeated import keeps the permissions that Garage does not have. The node refuses a key that was deleted.
 	var here accessapi.Key
-	if err := admin.GetKey.For(k.ID).Call(ctx, g.Cluster, nil, &here); err != nil && !IsPermanentError(err) {
+	if err := admin.GetKeySecret.For(k.ID).Call(ctx, g.Cluster, nil, &here); err != nil && !IsPermanentError(err) {
 		return err
 	}
 	in := accessapi.CreateKeyRequest{
@@ -223,6 +246,17 @@ func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
 	if !here.Expires.IsZero() && k.Expiration.Sub(here.Expires) > expiryTolerance {
 		in.ValidSeconds = 0
 		g.Log(fmt.Sprintf("key %s %q: expires earlier here than in Garage, which stays so", k.ID, k.Name))
+	}
+
+	expiresInTime := !here.Expires.IsZero() && here.Expires.Sub(k.Expiration) <= expiryTolerance
+	allowsMore := (!k.Expiration.IsZero() && !expiresInTime) || (here.CreateBuckets && !in.CreateBuckets)
+	switch {
+	case onlyCompares && here.Secret != k.Secret:
+		return refuse("it is absent here or has a different secret, and " + reasonFinished)
+	case onlyCompares && allowsMore:
+		return refuse("it expires later or may create buckets here, unlike in Garage, and " + reasonFinished)
+	case onlyCompares:
+		return nil
 	}
 	err := admin.ImportKey.Call(ctx, g.Cluster, in, nil)
 	if err == nil && here.ID == "" {
@@ -315,7 +349,8 @@ func (t *garageTask) createBucket(ctx context.Context) (here bucketapi.Bucket, e
 	if !missing && here.Name != t.name {
 		return here, errAliasAsDestination(t.name, here.Name)
 	}
-	if here.Tags[garageBucketTag] == t.ID {
+	t.wasTagged = here.Tags[garageBucketTag] == t.ID
+	if t.wasTagged {
 		return here, err
 	}
 
@@ -378,6 +413,7 @@ func (t *garageTask) chooseOwner(ctx context.Context) (string, error) {
 
 // importGrants adds the grants of the imported keys to the bucket, and returns its new state. A key that has or has had
 // a grant on the bucket gets no further permissions, because they may have been revoked here.
+// A finished bucket's grants are only compared.
 func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (bucketapi.Bucket, error) {
 	g := t.move
 	var granted []string
@@ -395,7 +431,7 @@ func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (b
 
 		in := bucketapi.Grant{Key: grant.Key, Read: p.Read, Write: p.Write, Owner: p.Owner, Initial: true}
 		isSufficient := func(has bucketapi.Grant) bool { return has.Key == in.Key && !in.Without(has).HasPermissions() }
-		if !slices.ContainsFunc(here.Grants, isSufficient) {
+		if !t.isFinished && !slices.ContainsFunc(here.Grants, isSufficient) {
 			var updated bucketapi.Bucket
 			if err := admin.GrantPermissions.For(t.name).Call(ctx, g.Cluster, in, &updated); err != nil {
 				return here, err

@@ -91,12 +91,12 @@ func (g *GarageMove) findDepartedAccess(ctx context.Context, tasks []BucketTask)
 
 // findDepartedGrants compares a bucket's grants with those that Garage has now.
 func (g *GarageMove) findDepartedGrants(ctx context.Context, m *BucketTask, prunable map[[2]string]bool) error {
-	if !m.isRepetition {
+	t := m.garage
+	if !m.isRepetition && !t.wasTagged {
 		return nil
 	}
 	var here bucketapi.Bucket
 	var there garageBucket
-	t := m.garage
 	err := errors.Join(admin.GetBucket.For(t.name).Call(ctx, g.Cluster, nil, &here),
 		g.Garage.get(ctx, "GetBucketInfo?id="+url.QueryEscape(t.ID), &there))
 	if err != nil {
@@ -112,9 +112,12 @@ func (g *GarageMove) findDepartedGrants(ctx context.Context, m *BucketTask, prun
 			want = there.grantOf(has.Key).Permissions
 		}
 		excess := has.Without(want)
-		// The owner has all permissions here, and need not be a key of Garage.
+		// The owner has all permissions here. One that Garage lacks may have been deleted there, unless
+		// chooseOwner could have put it in place of a key of Garage.
 		isOwner := has.Key == here.Owner
-		isOwnerRevoked := g.keys[has.Key] != nil && !want.HasPermissions()
+		isNamed := g.Owner != "" && (has.Key == g.Owner || has.KeyName == g.Owner)
+		isSubstitute := isNamed || has.KeyName == fallbackOwnerName || strings.Contains(has.Key, "/")
+		isOwnerRevoked := !want.HasPermissions() && (g.keys[has.Key] != nil || !isSubstitute)
 		if !excess.HasPermissions() || (isOwner && !isOwnerRevoked) {
 			continue
 		}
@@ -122,12 +125,13 @@ func (g *GarageMove) findDepartedGrants(ctx context.Context, m *BucketTask, prun
 		name := fmt.Sprintf("%s (%s): %s", has.Key, has.KeyName, excess.FormatPermissions())
 		d := Departure{Kind: "grant", Name: name}
 		if isOwner {
-			d.Kept = "the key owns the bucket here: see granary bucket transfer"
+			d.Kept = "the key owns the bucket here: see granary bucket transfer, or --owner if Garage lacks the key"
 		} else if has.Prefix != "" || !strings.Contains(t.accessRecord, grantFingerprint(has)) {
 			d.Kept = keptUnproven
 		}
 		d.remove = func(ctx context.Context) error { return g.revokeGrant(ctx, m, has, excess) }
-		prunable[[2]string{has.Key, t.name}] = d.Kept == ""
+		// pruneDepartures keeps everything in a bucket that has finished or has failed keys.
+		prunable[[2]string{has.Key, t.name}] = d.Kept == "" && !m.isFinished && m.tally.failedKeys == 0
 		m.report.Departed = append(m.report.Departed, d)
 	}
 	return nil
