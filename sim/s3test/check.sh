@@ -24,7 +24,7 @@ check_tutorial() {
 	cd "$(mktemp -d "$work/ledger.XXXX")"
 	go mod init ledger
 	go mod edit -require granary@v0.0.0 -replace granary="$root"
-	go mod edit -require github.com/aws/aws-sdk-go-v2/service/s3@v1.119.2
+	go mod edit -require github.com/aws/aws-sdk-go-v2/service/s3@v1.119.10
 	cp "$data"/ledger/*.go .
 	cp "$1" store.go
 	go mod tidy
@@ -119,7 +119,7 @@ for check; do
 		;;
 	delta)
 		python3 -m venv "$work/venv"
-		"$work/venv/bin/pip" install --quiet --no-compile deltalake==1.7.0 pyarrow==26.0.1
+		"$work/venv/bin/pip" install --quiet --no-compile deltalake==1.8.0 pyarrow==27.0.0
 		run_under_faults "$work/venv/bin/python" "$data/programs/delta.py"
 		;;
 	tensorstore)
