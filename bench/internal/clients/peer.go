@@ -24,7 +24,7 @@ var (
 	seaweedfsPeer = peerStore{"seaweedfs", "4.18", "weed", cluster.StartSeaweedFS}
 	garagePeer    = peerStore{"garage", "2.2.0", "garage", startGarageNode}
 	cephPeer      = peerStore{"ceph", "16.2.15", "ceph.sh", cluster.StartCeph}
-	versitygwPeer = peerStore{"versitygw", "1.8.0", "versitygw", cluster.StartVersitygw}
+	versitygwPeer = peerStore{"versitygw", "1.12.0", "versitygw", cluster.StartVersitygw}
 )
 
 func startGarageNode(ctx context.Context, o cluster.Options) (*cluster.Cluster, error) {

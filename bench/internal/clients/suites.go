@@ -27,13 +27,13 @@ type externalSuite struct {
 }
 
 var suites = []externalSuite{
-	{"gocloud", "gocloud.dev@v0.49.0"},
-	{"distribution", "github.com/distribution/distribution/v3@v3.1.3"},
+	{"gocloud", "gocloud.dev@v0.51.0"},
+	{"distribution", "github.com/distribution/distribution/v3@v3.2.0"},
 	{"rclone-tests", "github.com/rclone/rclone@v1.76.1"},
 	{"minio-go", "github.com/minio/minio-go/v7@v7.4.1"},
 	{"objstore", "github.com/thanos-io/objstore@v0.0.0-20260817070452-e42d91c337ee"},
-	{"s3fs-tests", "s3fs==2026.9.0"},
-	{"object_store", "object_store@0.14.2"},
+	{"s3fs-tests", "s3fs==2027.1.0"},
+	{"object_store", "object_store@0.14.3"},
 	{"opendal", "opendal==0.47.12"},
 }
 
