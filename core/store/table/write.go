@@ -37,7 +37,7 @@ type WriteItem struct {
 func (i *WriteItem) isVoted() bool { return i.Voted != nil && !i.Unvoted }
 
 // Write is a batch of items with the same partition key. Each replica receives the batch in one RPC, unless the
-// quorum needs a congested replica.
+// quorum needs a congested replica, or some of its rows have timestamps from the future.
 type Write struct {
 	// Subject describes the write in error messages.
 	Subject string
@@ -362,7 +362,8 @@ func (t *Tables) writeWithRetries(ctx context.Context, w Write, resumed *writeAt
 	// Each attempt sends the items that lost their vote again, above every timestamp that beat them.
 	for len(pending) > 0 {
 		a := &writeAttempt{Write: w, isRetry: last != nil}
-		if err := t.prepareWriteAttempt(ctx, a, pending, floor); err != nil {
+		sent, err := t.prepareWriteAttempt(ctx, a, pending, floor)
+		if err != nil {
 			if a.isRetry {
 				// This attempt sent nothing, but replicas may have stored an earlier one, so the outcome is
 				// unknown.
@@ -374,24 +375,27 @@ func (t *Tables) writeWithRetries(ctx context.Context, w Write, resumed *writeAt
 			return results, last
 		}
 		last = a
-		pending, floor = t.runWriteAttempt(ctx, a, pending, results)
+		pending, floor = t.runWriteAttempt(ctx, a, sent, results)
+		pending = append(pending, a.postponed...)
 	}
 	return results, last
 }
 
 // prepareWriteAttempt chooses the replica sets, the mode and a timestamp above floor, and builds the request for the
-// pending items.
-func (t *Tables) prepareWriteAttempt(ctx context.Context, a *writeAttempt, pending []int, floor hlc.Stamp) error {
-	read, err := t.chooseMode(ctx, a, pending)
+// pending items that it does not postpone. It returns those items.
+func (t *Tables) prepareWriteAttempt(ctx context.Context, a *writeAttempt, pending []int,
+	floor hlc.Stamp) ([]int, error) {
+	floors, err := t.chooseMode(ctx, a, pending)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	pending, read := t.postponeFutureItems(a, pending, floors)
 	floor = max(floor, read)
 	if a.stamp, err = t.clock.NowAfter(ctx, floor); err != nil {
-		return err
+		return nil, err
 	}
 	if a.req, err = a.buildRequest(pending, a.stamp); err != nil {
-		return err
+		return nil, err
 	}
 
 	a.req.StampFloor, a.req.Plan = floor, a.view.Plan()
@@ -405,7 +409,7 @@ func (t *Tables) prepareWriteAttempt(ctx context.Context, a *writeAttempt, pendi
 		a.marker = &writeMarker{}
 		a.isOnce = !t.MayRepeatWrites(a.Consistency)
 	}
-	return nil
+	return pending, nil
 }
 
 // buildRequest builds the request for the pending items with the given timestamp. Each item's voted row comes
@@ -458,6 +462,8 @@ type writeAttempt struct {
 	stampFixed bool
 	// mayBeStored is set if an earlier broadcast of this attempt may have reached a replica.
 	mayBeStored bool
+	// postponed lists the pending items that are left to a later attempt; see postponeFutureItems.
+	postponed []int
 }
 
 // runWriteAttempt broadcasts a write attempt and fills in the results of the finished items. It returns the items

@@ -74,6 +74,42 @@ func TestWriteExceedsAcknowledgedRow(t *testing.T) {
 	}
 }
 
+// Rows from the future raise the timestamps of their own items, and not those of the rest of the batch.
+func TestFutureStampStaysWithItsItems(t *testing.T) {
+	for _, readsFirst := range []bool{false, true} {
+		c := newLinearizableCluster(t, "")
+		future := marks{"b": futureMark(c, 24*time.Hour), "d": futureMark(c, 48*time.Hour)}
+		for _, n := range c.nodes {
+			c.mergeRows(n, n.marks, markPK, future)
+		}
+
+		n, keys := c.nodes[0], []string{"a", "b", "c", "d"}
+		w := Write{PK: markPK, ReadsFirst: readsFirst}
+		attempts := 0
+		for _, key := range keys {
+			voted := func(s hlc.Stamp) ([]replica.Row, error) {
+				attempts++
+				row, err := n.marks.EncodeRow([]byte(key), mark{Stamp: uint64(s), Dead: true})
+				return []replica.Row{row}, err
+			}
+			target := replica.RowID{Table: n.marks.ID(), Sort: []byte(key)}
+			w.Items = append(w.Items, WriteItem{Voted: voted, Target: target})
+		}
+		c.do(n, func(ctx context.Context) {
+			for i, r := range n.tables.Write(ctx, w) {
+				head, wantAhead := future[keys[i]]
+				isAhead := r.Stamp > hlc.At(n.Env.Wall()).Add(hlc.SkewMax)
+				if r.Err != nil || uint64(r.Stamp) <= head.Stamp || isAhead != wantAhead {
+					t.Errorf("reads first %v: %s has the timestamp %v: %v", readsFirst, keys[i], r.Stamp, r.Err)
+				}
+			}
+		})
+		if attempts != len(keys) {
+			t.Errorf("reads first %v: %d attempts for %d items", readsFirst, attempts, len(keys))
+		}
+	}
+}
+
 // A newer row reaches the coordinator's replica while the only peer's vote is on its way. The replica casts the vote
 // that it held at the start, and so decides the write.
 func TestHeldVoteIgnoresLaterRows(t *testing.T) {

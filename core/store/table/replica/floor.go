@@ -33,13 +33,13 @@ type FloorQuery struct {
 	Space SpaceNeed      `cbor:"4,keyasint,omitempty"`
 }
 
-// ReadFloor returns the timestamp that the write must exceed for this replica to accept it as the newest.
+// ReadFloor returns, for each row, the timestamp that a write must exceed to be the newest on this replica.
 //
 // Errors: ErrFull if the replica would refuse the write for lack of space; those of any read.
-func (s *Store) ReadFloor(q *FloorQuery) (floor hlc.Stamp, err error) {
+func (s *Store) ReadFloor(q *FloorQuery) (floors []hlc.Stamp, err error) {
 	if q.Space != NeedsNoSpace {
 		if err := s.space.checkFreeSpace(q.Space == NeedsContentSpace); err != nil {
-			return 0, err
+			return nil, err
 		}
 	}
 	err = s.kv.View(func(r kv.Reader) error {
@@ -51,15 +51,14 @@ func (s *Store) ReadFloor(q *FloorQuery) (floor hlc.Stamp, err error) {
 		if err != nil {
 			return err
 		}
-		floor = gc.Closed
 		for _, row := range q.Rows {
 			head, err := s.readLocalHead(reader, Row{Table: row.Table, Sort: row.Sort})
 			if err != nil {
 				return WrapUnreadable(reader.KeyOf(row.Table, row.Sort), err)
 			}
-			floor = max(floor, head.RootStamp())
+			floors = append(floors, max(gc.Closed, head.RootStamp()))
 		}
 		return nil
 	})
-	return floor, err
+	return floors, err
 }
