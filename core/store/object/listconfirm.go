@@ -13,14 +13,16 @@ import (
 )
 
 // listRows reads a page of object rows, or of version rows. A monotonic listing confirms the rows that a later read
-// could miss, and lists again if one has appeared or vanished. Concurrent writes can keep replicas diverging, so from
-// the second attempt on, the page may be cut short before the first such row.
+// could miss, and lists again if one has appeared or vanished. That listing is given the confirmed states, because
+// full replicas may never agree on them. Concurrent writes can keep replicas diverging, so from the second attempt on,
+// the page may be cut short before the first row in doubt.
 //
 // Source: ../table/DESIGN.md, "Monotonic listings".
 func listRows[V any](ctx context.Context, l Lister, tab replica.Table[model.ObjectRow], decode func([]byte) (V, error),
 	q table.ListRequest) (table.ListResult[V], error) {
 	ctx, cancel := l.s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
 	defer cancel()
+	q.Confirmed = map[string][]byte{}
 	for isRepeated := false; ; isRepeated = true {
 		res, err := table.ListRowsAs(ctx, l.s.tables, tab.Schema(), q, l.s.options, decode)
 		if err != nil || len(res.Diverged) == 0 || l.s.options.Consistency != table.Monotonic {
@@ -74,7 +76,7 @@ func updateItems[V any](items []table.ListItem[V], confirmed []table.DivergedRow
 const writeBackBatch = 64
 
 // confirmLeadingRows reads as many of the rows as the listing's budget allows, and at least one batch. It returns the
-// number of leading rows that confirmRow has accepted.
+// number of leading rows that confirmRow has accepted, and adds the states of all that it has read to q.Confirmed.
 func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
 	rows []table.DivergedRow) (int, error) {
 	var confirmed []bool
@@ -93,14 +95,18 @@ func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.
 		if !completed {
 			break
 		}
+		for _, row := range batch {
+			q.Confirmed[string(row.Sort)] = row.Row
+		}
 		confirmed = append(confirmed, results...)
 	}
 	return slices.Index(append(confirmed, false), false), nil
 }
 
 // confirmRow reads the object of a listed row monotonically, which brings its state to a write quorum, and reports
-// whether the page is right. If the object has only been overwritten, row gets its new state, because a busy key would
-// have changed again in any further listing. A version that has a row of its own need only be known to the object row.
+// whether the page is right. row gets the confirmed state. An object that has only been overwritten is accepted,
+// because a busy key would have changed again in any further listing. A version that has a row of its own need only
+// be known to the object row.
 func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
 	row *table.DivergedRow) (bool, error) {
 	listed, err := tab.Decode(row.Row)
@@ -117,16 +123,19 @@ func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRo
 		return false, err
 	}
 	f.Close()
-	if isVersionRow {
-		return !current.MissedWriteOf(listed.Winner), nil
+	if isVersionRow && !current.MissedWriteOf(listed.Winner) {
+		return true, nil
 	}
 
-	// In a listing of versions, a write with versioning has added a row instead of overwriting this one.
-	hasOtherRow := tab.ID() == replica.Version && current.Versioning != bucket.Unversioned
-	if current.Exists() != listed.Winner.Exists() || hasOtherRow {
-		return false, nil
+	// In a listing of versions, the object row may not show the state of this row, such as an earlier null version.
+	name := listed.Winner.RowVersionID()
+	hasOtherRow := tab.ID() == replica.Version && (name != NullVersion || current.Versioning != bucket.Unversioned)
+	if hasOtherRow {
+		if current, err = l.s.readMetadata(ctx, model.BucketOf(q.PK), k, name); err != nil {
+			return false, err
+		}
 	}
 	confirmed, err := l.s.rows.Objects.EncodeRow(row.Sort, model.ObjectRow{Winner: current})
 	row.Row = confirmed.Value
-	return true, err
+	return !isVersionRow && !hasOtherRow && current.Exists() == listed.Winner.Exists(), err
 }

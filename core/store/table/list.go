@@ -54,6 +54,9 @@ type ListRequest struct {
 	FromWriteQuorum bool
 	// WithOriginals includes the table's replica.Originals.
 	WithOriginals bool
+	// Confirmed has the states that monotonic reads have returned during this request, by sort key. They replace rows
+	// that would otherwise count as diverged.
+	Confirmed map[string][]byte
 
 	// awaitsMarks makes a monotonic listing wait for the marks that it adds.
 	awaitsMarks bool
@@ -214,6 +217,7 @@ func newListMerger(s replica.ListSchema, q ListRequest, all bool, runRows int) *
 		all:         all,
 		max:         q.Max,
 		runRows:     runRows,
+		confirmed:   q.Confirmed,
 		deadLimit:   initialDeadLimit(runRows, q.WithOriginals),
 		queriesMax:  pageQueriesMax,
 		divergedMax: divergedRowsMax,

@@ -45,6 +45,7 @@ type listMerger struct {
 	runRows   int                // see ScanLimits
 	originals *replica.Originals // nil unless the listing includes them
 	judge     *rowJudge          // that of the current round; nil unless the listing is monotonic
+	confirmed map[string][]byte  // see ListRequest
 	// queriesMax and divergedMax are the values in effect of pageQueriesMax and divergedRowsMax.
 	queriesMax, divergedMax int
 
@@ -347,6 +348,10 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 		var chosen pageRow
 		chosen, isSettled = l.judge.chooseRow(pageRow{row: row, live: live}, l.states, heads)
 		row, live = chosen.row, chosen.live
+	}
+	if confirmed := l.confirmed[string(k)]; confirmed != nil && !isSettled {
+		row, isSettled = confirmed, true
+		live, err = l.schema.Visible(row)
 	}
 	if anyLive && !live {
 		l.stale++

@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -156,6 +157,59 @@ func TestReadsWithoutWriteQuorum(t *testing.T) {
 			t.Errorf("at read-after-write, the interrupted write has the status %d", a.Code)
 		}
 	})
+}
+
+// Failed writes remain on one of two replicas, because the other is full. Listings pass over them, as reads do.
+func TestListingOfRefusedWrites(t *testing.T) {
+	for _, versioning := range []bucket.Versioning{bucket.Unversioned, bucket.Versioned, bucket.Suspended} {
+		t.Run(fmt.Sprint(versioning), func(t *testing.T) {
+			o, losesReplies := withFullFirstNode(replicaPerZone(2)), false
+			o.PauseAntiEntropy = true
+			o.Intercept = func(ctx context.Context, _ rt.NodeID, _ *world.Machine, method string,
+				handle func(context.Context) error) error {
+				err := handle(ctx)
+				if losesReplies && method == "table.write" {
+					return errors.New("the reply is lost")
+				}
+				return err
+			}
+			w, c := withBucket(t, o)
+			full, holder := c.from(0), c.from(1)
+			full.expect(200, "PUT", "/photos/k/original", []byte("x"))
+			if versioning != bucket.Unversioned {
+				c.ok(w.SetVersioning("photos", versioning))
+			}
+			full.expect(200, "PUT", "/photos/k/dir/kept", []byte("x"))
+			full.expect(200, "PUT", "/photos/k/kept", []byte("x"))
+
+			queries := []string{"list-type=2", "list-type=2&delimiter=/", "versions", "versions&delimiter=/"}
+			list := func() (pages []string) {
+				for _, q := range queries {
+					pages = append(pages, holder.expect(200, "GET", "/photos?prefix=k/&"+q, nil).Body.String())
+				}
+				return pages
+			}
+			want := list()
+
+			losesReplies = true
+			for _, key := range []string{"cut", "dir/cut", "empty/cut", "kept", "original"} {
+				full.expect(503, "PUT", "/photos/k/"+key, []byte("failed"))
+			}
+			losesReplies = false
+			disk := w.Machines[0].DiskSizeForTest()
+			disk.Reserve = 3 * disk.Metadata // repair may use only half of it
+
+			if a := holder.do("GET", "/photos/k/cut", nil, "X-Granary-Consistency", "eventual"); a.Code != 200 {
+				t.Fatalf("the replica with free space lacks the failed write: status %d", a.Code)
+			}
+			holder.expect(404, "GET", "/photos/k/cut", nil)
+			for i, got := range list() {
+				if got != want[i] {
+					t.Errorf("got the page\n%s\nwant\n%s", got, want[i])
+				}
+			}
+		})
+	}
 }
 
 // Concurrent writes share the messages that mark them.
