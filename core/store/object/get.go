@@ -272,7 +272,7 @@ func (s *Store) readUnversionedAsNull(ctx context.Context, b bucket.BucketID, k 
 
 		// A null version without an object row is either a write that has just arrived, which the repetition finds, or
 		// one that has lost its object row.
-		v, f, err = s.atLevel(table.ReadAfterWrite).readRowState(ctx, b, k, NullVersion, args)
+		v, f, err = s.WithOptions(f.ReadAfterWriteOptions()).readRowState(ctx, b, k, NullVersion, args)
 		if err != nil {
 			return v, f, err
 		}

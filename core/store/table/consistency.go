@@ -95,6 +95,7 @@ func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult,
 	for {
 		held, err := f.writeBack(ctx)
 		if held {
+			f.avoided = avoided
 			return f, nil
 		}
 		f.round.Close()
@@ -112,6 +113,9 @@ func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult,
 		}
 	}
 }
+
+// ReadAfterWriteOptions returns the options for a ReadAfterWrite read that passes over the same refused write as f.
+func (f *FetchResult) ReadAfterWriteOptions() ReadOptions { return ReadOptions{avoided: &f.avoided} }
 
 // writeBack sends the joined rows to the replicas that may lack them, and reports whether a write quorum now
 // holds them. It returns false without an error if the read must be repeated, because a replica has a newer

@@ -171,6 +171,8 @@ type FetchResult struct {
 	isRowOnly bool
 	// standingOf is the row whose standing the replies have, or zero.
 	standingOf replica.RowID
+	// avoided lists the replicas that a monotonic read has left out, because they hold a write that the others refuse.
+	avoided []rt.NodeID
 	// skipRepair is set by SkipReadRepair.
 	skipRepair bool
 	// hedgeDelay is the delay before the read is hedged to another replica. It is 0 if all replicas were

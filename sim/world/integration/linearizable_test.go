@@ -203,6 +203,7 @@ func TestListingOfRefusedWrites(t *testing.T) {
 				t.Fatalf("the replica with free space lacks the failed write: status %d", a.Code)
 			}
 			holder.expect(404, "GET", "/photos/k/cut", nil)
+			holder.expect(404, "GET", "/photos/k/cut?versionId=null", nil)
 			for i, got := range list() {
 				if got != want[i] {
 					t.Errorf("got the page\n%s\nwant\n%s", got, want[i])
