@@ -9,7 +9,7 @@ import (
 )
 
 // Release is the number of the latest release. See docs/internals/releasing.md.
-const Release = "0.7.0"
+const Release = "0.8.0"
 
 // The Makefile sets these at link time, so that a checkout without tags can build a release.
 var version, commit string

@@ -1,5 +1,5 @@
 # The image contains only the granary binary; see docs/how-to/containers.md. To build it:
-#   make package && docker build -t granary:0.7.0 -f prod/package/container/Dockerfile bin/release
+#   make package && docker build -t granary:0.8.0 -f prod/package/container/Dockerfile bin/release
 
 # The image has no mkdir, so this stage supplies an empty directory.
 FROM scratch AS skeleton

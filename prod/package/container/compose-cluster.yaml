@@ -1,6 +1,6 @@
 # A test cluster of three nodes on one machine; see docs/how-to/containers.md.
 x-node: &node
-  image: granary:0.7.0
+  image: granary:0.8.0
   restart: unless-stopped
   stop_grace_period: 45s
   read_only: true

@@ -3,7 +3,7 @@
 #   docker compose exec granary granary console             # prints a sign-in link
 services:
   granary:
-    image: granary:0.7.0
+    image: granary:0.8.0
     hostname: granary
     environment:
       # These create the store. Later starts apply only a changed secret, which replaces the key's. Remove GRANARY_INIT
