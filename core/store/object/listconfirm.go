@@ -104,9 +104,9 @@ func (l Lister) confirmLeadingRows(ctx context.Context, tab replica.Table[model.
 }
 
 // confirmRow reads the object of a listed row monotonically, which brings its state to a write quorum, and reports
-// whether the page is right. row gets the confirmed state. An object that has only been overwritten is accepted,
-// because a busy key would have changed again in any further listing. A version that has a row of its own need only
-// be known to the object row.
+// whether the page is right. row gets the confirmed state, or nil. An object that has only been overwritten is
+// accepted, because a busy key would have changed again in any further listing. A version that has a row of its own
+// need only be known to the object row.
 func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
 	row *table.DivergedRow) (bool, error) {
 	listed, err := tab.Decode(row.Row)
@@ -131,6 +131,11 @@ func (l Lister) confirmRow(ctx context.Context, tab replica.Table[model.ObjectRo
 	name := listed.Winner.RowVersionID()
 	hasOtherRow := tab.ID() == replica.Version && (name != NullVersion || current.Versioning != bucket.Unversioned)
 	if hasOtherRow {
+		// Reading the row could write it back without its object row, unless full replicas refuse that.
+		if !f.HasPassedOverWrite() {
+			row.Row = nil
+			return false, nil
+		}
 		if current, err = l.s.readMetadata(ctx, model.BucketOf(q.PK), k, name); err != nil {
 			return false, err
 		}

@@ -114,6 +114,9 @@ func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult,
 	}
 }
 
+// HasPassedOverWrite reports whether a monotonic read has left out a write that full replicas refuse.
+func (f *FetchResult) HasPassedOverWrite() bool { return len(f.avoided) > 0 }
+
 // ReadAfterWriteOptions returns the options for a ReadAfterWrite read that passes over the same refused write as f.
 func (f *FetchResult) ReadAfterWriteOptions() ReadOptions { return ReadOptions{avoided: &f.avoided} }
 
