@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -149,6 +151,9 @@ func TestACME(t *testing.T) {
 			return "", err
 		} else if size, _ := first.(*http2.SettingsFrame).Value(http2.SettingMaxFrameSize); size != 16<<10 {
 			t.Errorf("a connection may keep a frame of %d bytes", size)
+		}
+		if key, ok := state.PeerCertificates[0].PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
+			t.Errorf("the key of %s is not on the curve P-256", host)
 		}
 		return state.PeerCertificates[0].SerialNumber.String(), nil
 	}

@@ -138,6 +138,8 @@ func New(o Options) (*CertManager, error) {
 		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: decide},
 		ShouldEmitFunc:      func(event string) bool { return event == eventObtaining },
 		OnEvent:             c.limitOrders,
+		// The library's default, P-384, makes handshakes slower, and some clients lack it.
+		KeySource: certmagic.StandardKeyGenerator{KeyType: certmagic.P256},
 	})
 	c.issuer = certmagic.NewACMEIssuer(c.config, certmagic.ACMEIssuer{
 		CA:                      o.Directory,
