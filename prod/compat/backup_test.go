@@ -114,7 +114,7 @@ func (c *cluster) mapVersionIDs(m manifest) (mapped manifest) {
 }
 
 const (
-	// backupFlags leaves out the large objects, because a backup does not compress content.
+	// backupFlags gives the runs and the job exclusions of both kinds to store.
 	backupFlags  = "--allow-local --exclude-sse-c --exclude objects/compressible --exclude objects/multipart "
 	createBackup = "backup create " + backupFlags
 )
@@ -129,8 +129,8 @@ var (
 	// unsavedRequest matches the requests for data that the backup leaves out.
 	unsavedRequest = regexp.MustCompile(`sse-c|\?upload|/nested/|/objects(\?list-type|/compressible|/multipart)`)
 	// unsavedField matches the fields that a restore changes: causality tokens, the IDs of buckets and of removed
-	// versions, and the order of the values of the first K2V item, which has a conflict.
-	unsavedField = regexp.MustCompile(`/ct=|^/id=|/FormerVersionId=|^/0/items/0/v/\d`)
+	// versions, the order of the values of the first K2V item, which has a conflict, and the mark of an import.
+	unsavedField = regexp.MustCompile(`/ct=|^/id=|/FormerVersionId=|^/0/items/0/v/\d|^X-Granary-Import=`)
 )
 
 // finishBackup adds an incremental run and prunes the repository. It then saves it with the configuration of a node to

@@ -166,14 +166,25 @@ func (g *generator) writeContent() {
 	g.writeSettings()
 	g.writeItems()
 	g.writeTransfer()
+	g.writeAliases()
+	g.probeConsistency()
+	g.writeCopiedItem()
 	if g.isPlain() { // each login costs a slow hash
 		g.writeAccount()
 		g.writeTrash()
 		g.writeTrashAllowance()
 		g.writeLinks()
+		g.writeLargePolicy()
+		g.writeImport()
+		g.writeHeaderIndex()
+		g.writeMailImport()
 	}
 	if g.encrypted { // the restore in the plain fixture has paused replication
 		g.writeDatedDeletion()
+		g.writeReplacedTags()
+	}
+	if g.coded {
+		g.writeMarkedRow()
 	}
 	g.putObject(logBucket+"/overwritten", "before the snapshot")
 	g.putObject(logBucket+"/deleted", "before the snapshot")

@@ -116,6 +116,7 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 		g.startBackup()
 		g.writeBackupFindings()
 		g.writeFailedBackup()
+		g.writeBackupAccess()
 	}
 	if g.encrypted {
 		g.disableBackupReminder()

@@ -31,6 +31,10 @@ type manifest struct {
 	SnapshotOnDisk bool `json:"snapshot_on_block_disk,omitempty"`
 	// PasskeyUser is a user who can sign in with the passkey of newAuthenticator.
 	PasskeyUser string `json:"passkey_user,omitempty"`
+	// IndexedMailbox has a stored page of header keys, and the messages that checkHeaderSearch expects.
+	IndexedMailbox string `json:"indexed_mailbox,omitempty"`
+	// MailImportSource is an account of the same node whose mail has been imported, and must not be copied again.
+	MailImportSource string `json:"mail_import_source,omitempty"`
 	// Warnings are the kinds of warnings that the first node's status must have.
 	Warnings []string `json:"warnings,omitempty"`
 	// AbsentWarnings are the kinds that it must not have, because they have been switched off.
