@@ -39,15 +39,19 @@ func (c *populatedCluster) upgradeToThisBuild(release string) {
 	c.installUnderLoad(t.Binary, 1, 2)
 	c.exerciseBuckets()
 	c.transferBucket()
+	c.prepareLevel8()
+	backup := c.backUpImport()
 
-	t.Log("all nodes are rolled back, and hold nothing new")
+	t.Log("all nodes are rolled back, hold nothing new, and can restore a compressed backup")
 	c.installUnderLoad(release, 0, 1, 2)
+	c.restoreImport(backup)
 
 	t.Log("all nodes are upgraded again, and the upgrade is finished")
 	c.installUnderLoad(t.Binary, 0, 1, 2)
 	c.expectUpgraded()
 	t.Command(first, "upgrade", "finish")
 	c.exerciseBuckets()
+	c.useLevel8()
 	c.writeAndVerify()
 	awaitOutput(t, first, "compression saves", "status", "--details")
 }
