@@ -97,7 +97,9 @@ func measureS3(t *trial) {
 	})
 	link := must(s3.PresignedGetObject(t.ctx, bucket, small(0), time.Hour, nil))
 	presigned := must(http.NewRequestWithContext(t.ctx, "GET", link.String(), nil))
-	t.measure("presigned GET", requestCount, func(int) error { return fetch(presigned, http.StatusOK, 4<<10) })
+	if t.System != report.MinIOWithTLS { // only the cluster's own client adds the TLS
+		t.measure("presigned GET", requestCount, func(int) error { return fetch(presigned, http.StatusOK, 4<<10) })
+	}
 	t.measure("list 1,000 keys", 32, func(int) error {
 		page, err := s3.ListObjectsV2(bucket, "4 KiB/", "", "", "", 1000)
 		return expect(len(page.Contents), 1000, err)
