@@ -7,7 +7,7 @@ import (
 
 const (
 	// cacheBytesMax is the capacity of a server's cache, which all accounts share.
-	cacheBytesMax = 64 << 20
+	cacheBytesMax = 48 << 20
 	// cacheProtection is how long an entry of the main segment cannot be evicted after its use.
 	cacheProtection = time.Minute
 )
