@@ -73,7 +73,7 @@ type Assertion struct {
 // VerifyRegistration returns the credential that an authenticator has created.
 //
 // Errors: ErrInvalid.
-func (p RelyingParty) VerifyRegistration(r Registration) (Credential, error) {
+func (p RelyingParty) VerifyRegistration(ctx context.Context, r Registration) (Credential, error) {
 	if size := len(r.ClientData) + len(r.AttestationObject); size > registrationMax {
 		return Credential{}, fmt.Errorf("%w: it has %d bytes; at most %d", ErrInvalid, size, registrationMax)
 	}
@@ -100,7 +100,7 @@ func (p RelyingParty) VerifyRegistration(r Registration) (Credential, error) {
 		})
 	}
 	challenge := base64.RawURLEncoding.EncodeToString(r.Challenge)
-	if _, err := data.Verify(context.Background(), challenge, p.ID, []string{p.Origin}, nil, nil,
+	if _, err := data.Verify(ctx, challenge, p.ID, []string{p.Origin}, nil, nil,
 		protocol.TopOriginExplicitVerificationMode, allowCrossOrigin, requireVerification, requirePresence, nil,
 		algorithms, protocol.AttestationPolicy{}, protocol.SignaturePolicy{}); err != nil {
 		return Credential{}, wrapInvalid(err)

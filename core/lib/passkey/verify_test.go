@@ -20,7 +20,7 @@ type authenticator = securitykey.Authenticator
 func registerPhone(t testing.TB) (*authenticator, passkey.Credential) {
 	t.Helper()
 	phone := securitykey.New(party, "anna", "phone")
-	c, err := party.VerifyRegistration(phone.Register(challenge))
+	c, err := party.VerifyRegistration(t.Context(), phone.Register(challenge))
 	if err = errors.Join(err, party.VerifyAssertion(c, phone.Assert(challenge))); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestBothCeremoniesReject(t *testing.T) {
 	} {
 		phone, credential := registerPhone(t)
 		c.change(phone)
-		if _, err := party.VerifyRegistration(phone.Register(challenge)); !errors.Is(err, passkey.ErrInvalid) {
+		if _, err := party.VerifyRegistration(t.Context(), phone.Register(challenge)); !errors.Is(err, passkey.ErrInvalid) {
 			t.Errorf("registration with %s: %v", c.name, err)
 		}
 		if err := party.VerifyAssertion(credential, phone.Assert(challenge)); !errors.Is(err, passkey.ErrInvalid) {
@@ -70,7 +70,7 @@ func TestResponseIsBoundToChallengeAndHost(t *testing.T) {
 	phone, credential := registerPhone(t)
 	r, a := phone.Register(challenge), phone.Assert(challenge)
 	r.Challenge, a.Challenge = []byte("another"), []byte("another")
-	_, err := party.VerifyRegistration(r)
+	_, err := party.VerifyRegistration(t.Context(), r)
 	phone.Party, _ = passkey.NewRelyingParty("https://other.example")
 	for i, err := range []error{err, party.VerifyAssertion(credential, a),
 		phone.Party.VerifyAssertion(credential, phone.Assert(challenge))} {
@@ -92,7 +92,7 @@ func TestPublicKeyLimits(t *testing.T) {
 	} {
 		a := securitykey.New(party, "anna", "laptop")
 		a.PublicKey = map[int]any{1: 3, 3: c.algorithm, -1: bytes.Repeat([]byte{0xc1}, c.bits/8), -2: []byte{1, 0, 1}}
-		if _, err := party.VerifyRegistration(a.Register(challenge)); !errors.Is(err, c.want) {
+		if _, err := party.VerifyRegistration(t.Context(), a.Register(challenge)); !errors.Is(err, c.want) {
 			t.Errorf("algorithm %d with %d bits: got %v, want %v", c.algorithm, c.bits, err, c.want)
 		}
 	}
@@ -126,7 +126,7 @@ func FuzzRegistration(f *testing.F) {
 	f.Fuzz(func(t *testing.T, client, object []byte) {
 		r := seed
 		r.ClientData, r.AttestationObject = client, object
-		c, err := party.VerifyRegistration(r)
+		c, err := party.VerifyRegistration(t.Context(), r)
 		if err == nil {
 			forged.CredentialID = c.ID
 			err = party.VerifyAssertion(c, forged)

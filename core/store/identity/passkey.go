@@ -134,7 +134,7 @@ func (ps *Passkeys) StartRegistration(c *Caller, name string) ([]byte, error) {
 // Errors: those of StartRegistration and passkey.Challenges.Redeem; passkey.ErrInvalid, ErrDenied; *quorum.Error.
 func (ps *Passkeys) Add(ctx context.Context, c *Caller, p passkey.RelyingParty, name string,
 	r passkey.Registration) (added Passkey, err error) {
-	created, err := p.VerifyRegistration(r)
+	created, err := p.VerifyRegistration(ctx, r)
 	if err != nil {
 		return added, err
 	}
