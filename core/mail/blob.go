@@ -264,7 +264,8 @@ func (s *server) decryptMessage(summary *Summary, offset, n int64, w io.Writer,
 	end := offset + min(n, summary.Size-offset)
 	name, c := rawPrefix+summary.blob.String(), s.config.Vault.Cipher(summary.Key)
 	starts := append([]int64{0}, summary.ChunkEnds...)
-	var buffers plainBuffers
+	buffers := rt.Reuse[plainBuffers](s.coders.buffers)
+	defer s.coders.buffers.Put(buffers)
 	for offset < end {
 		first := offset / chunkSize
 		limit := min(first+chunksPerRequest, (end+chunkSize-1)/chunkSize)
@@ -275,7 +276,7 @@ func (s *server) decryptMessage(summary *Summary, offset, n int64, w io.Writer,
 
 		for i := first; i < limit; i++ {
 			chunk, err := s.coders.decryptAndDecompress(c, name, chunkNonce(i),
-				raw[starts[i]-starts[first]:starts[i+1]-starts[first]], &buffers)
+				raw[starts[i]-starts[first]:starts[i+1]-starts[first]], buffers)
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {
 				err = fmt.Errorf("%s is %w: chunk %d is truncated", name, ErrDamaged, i)

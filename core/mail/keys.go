@@ -289,7 +289,8 @@ type zstdCoder struct {
 
 // coderPool compresses and decompresses stored values. It is safe for concurrent use.
 type coderPool struct {
-	pool rt.Pool // of *zstdCoder
+	pool    rt.Pool // of *zstdCoder
+	buffers rt.Pool // of *plainBuffers
 }
 
 // Format tags, stored in the first byte of the output of compress.

@@ -84,7 +84,7 @@ func New(env rt.Env, c Config) *Store {
 		env:    env,
 		config: c,
 		tasks:  rt.NewGroup(env, env.Background()),
-		coders: coderPool{pool: env.NewPool()},
+		coders: coderPool{pool: env.NewPool(), buffers: env.NewPool()},
 		lock:   env.NewLock(),
 		users:  map[string]*user{},
 		cache:  newCache(env.BatchLimit("mail: bytes in the cache", cacheBytesMax)),
