@@ -550,7 +550,8 @@ func (f *FetchResult) joinPages(reverse bool) ([]replica.Row, error) {
 			return nil, err
 		}
 	}
-	if rows = f.sortedRows(); reverse {
+	rows = f.sortedRows()
+	if reverse {
 		slices.Reverse(rows)
 	}
 	return rows, nil
