@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/tagging"
 	"granary/prod/internal/storage/diskfs"
 	"granary/prod/internal/storage/pack"
 )
@@ -120,11 +121,19 @@ func TestImportUnreadableVersions(t *testing.T) {
 	const large = 4<<20 + 100_000
 	first := put("a", large, nil)
 	run(0, "all found", "old:plain", "--latest", "--skip", "versioning")
+	plain, clientTags := *to, tagging.Set{{Key: "keep", Value: "yes"}}
+	plain.Name = "plain"
+	if err := plain.SetTags(ctx, "a", "", clientTags); err != nil {
+		t.Fatal(err)
+	}
 	loseShortestBlock(t, here, nil)
 	run(0, "by ETag.*not verified: that the objects which this run did not copy are readable: 1", "old:plain",
 		"--latest", "--skip", "versioning,readback")
 	run(0, "by checksum.*copied 1 lost object again", "old:plain", "--latest", "--skip", "versioning")
 	expectNewest("plain", "a", 1, first)
+	if tags, err := plain.Tags(ctx, "a", ""); err != nil || !slices.Equal(tags, clientTags) {
+		t.Errorf("the repaired object has the tags %v, %v; want the client's", tags, err)
+	}
 
 	second := put("a", 10, nil)
 	run(0, "all found")

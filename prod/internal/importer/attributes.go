@@ -85,6 +85,23 @@ func (i *Importer) addTags(ctx context.Context, m *BucketTask, v *s3client.Versi
 	return err
 }
 
+// keepTagsOfLostCopy replaces the tags in h with those of v's lost copy, which a client may have changed.
+func (t *BucketTask) keepTagsOfLostCopy(ctx context.Context, p *keyVersions, v *s3client.Version, h http.Header) error {
+	for _, lost := range slices.Backward(p.to) {
+		_, isUnreadable := t.unreadable.Load(versionName{lost.Key, lost.VersionId})
+		if !isUnreadable || (t.versions && !keptDate(&lost).Equal(keptDate(v))) {
+			continue
+		}
+		tags, err := t.To.Tags(ctx, lost.Key, lost.VersionId)
+		h.Del("X-Amz-Tagging")
+		if len(tags) > 0 {
+			h.Set("X-Amz-Tagging", tags.String())
+		}
+		return err
+	}
+	return nil
+}
+
 func (i *Importer) updateTally(m *BucketTask, update func(*tally)) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

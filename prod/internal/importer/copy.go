@@ -123,7 +123,7 @@ func (i *Importer) appendVersions(ctx context.Context, m *BucketTask, p *keyVers
 			break
 		}
 
-		err := i.copyVersion(ctx, m, p, v, staysNull)
+		err := i.copyVersion(ctx, m, p, v, staysNull, plan.lost[s])
 		switch {
 		case err == nil:
 			appended = true
@@ -177,9 +177,9 @@ func isPreconditionFailed(err error) bool {
 }
 
 // copyVersion copies an object version or a delete marker, and records the copy's ETag in p. staysNull is set
-// if the copy must become the key's null version.
+// if the copy must become the key's null version, and isRepair if an earlier copy has lost its content.
 func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersions, v *s3client.Version,
-	staysNull bool) error {
+	staysNull, isRepair bool) error {
 	release, err := m.holdVersioning(ctx, staysNull)
 	if err != nil {
 		return err
@@ -199,6 +199,11 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 		return blameSource(err)
 	}
 	h.Set(importstate.HeaderMark, m.markOf(v.Key, h))
+	if isRepair && !i.SyncTags { // after the mark, which must not vouch for a client's tags
+		if err := m.keepTagsOfLostCopy(ctx, p, v, h); err != nil {
+			return err
+		}
+	}
 
 	var etag string
 	if part > 0 {
