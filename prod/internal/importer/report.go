@@ -190,7 +190,7 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	}
 	if t.otherDates > 0 {
 		r.addOmission(propertyDates, "objects that have another modification date here: %d. --replace copies them "+
-			"again, unless old versions are imported", t.otherDates)
+			"again, unless old versions are imported, but also overwrites what clients have changed", t.otherDates)
 	}
 	if t.nullsWithID > 0 {
 		r.addNote("objects that an earlier import has given version IDs, so that deleting or overwriting them frees "+
