@@ -21,7 +21,7 @@ func TestReadAfterWriteDuringLayoutChangeUnderLoad(t *testing.T) {
 	}{
 		{"all", "", 1},
 		{"no fences or lease", "global lease: endless", 3}, // the anomaly has a window of a few round trips
-		{"at once", "migration: a syncing store votes", 1},
+		{"at once", "migration: a syncing store votes", 3},
 	} {
 		if !sched.MutantRunsInThisBuild(c.harmfulMutant) {
 			continue
