@@ -57,7 +57,8 @@ func TestBothCeremoniesReject(t *testing.T) {
 	} {
 		phone, credential := registerPhone(t)
 		c.change(phone)
-		if _, err := party.VerifyRegistration(t.Context(), phone.Register(challenge)); !errors.Is(err, passkey.ErrInvalid) {
+		_, err := party.VerifyRegistration(t.Context(), phone.Register(challenge))
+		if !errors.Is(err, passkey.ErrInvalid) {
 			t.Errorf("registration with %s: %v", c.name, err)
 		}
 		if err := party.VerifyAssertion(credential, phone.Assert(challenge)); !errors.Is(err, passkey.ErrInvalid) {
