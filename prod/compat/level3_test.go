@@ -95,8 +95,8 @@ func (g *generator) createReplicaPair(source, destination string) {
 // while the node is its own proxy.
 func (g *generator) startReplication(source, destination string) {
 	g.restartProcesses("HTTP_PROXY=" + g.addrs[0]["s3"])
-	g.runCommand(0, fmt.Sprintf("bucket replicate %s http://replica.invalid --bucket %s --deletions --key %s",
-		source, destination, mainKeyID), g.Secrets[mainKeyID])
+	g.runCommand(0, fmt.Sprintf("bucket replicate %s http://replica.invalid --allow-http --bucket %s --deletions "+
+		"--key %s", source, destination, mainKeyID), g.Secrets[mainKeyID])
 }
 
 // writeDatedDeletion leaves the deletion of a version with an explicit date in the backlog of bucket replication.
