@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/json"
@@ -121,6 +122,12 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	if g.encrypted {
 		g.disableBackupReminder()
 	}
+
+	// The scan begins a few seconds after a start, and an earlier stop may have moved its cursor out of the log.
+	g.awaitLogRecord("the cursor of the scan of null versions", func(log []byte) bool {
+		stored := readFile(t, filepath.Join(g.dataDir(0), "metadata.db"))
+		return bytes.Contains(slices.Concat(log, stored), []byte(keyspace.NullVersionScan))
+	})
 
 	// A clean stop moves the log into the bbolt file and the value files.
 	g.stopProcesses(syscall.SIGTERM)
