@@ -374,6 +374,7 @@ func (k *keyMatcher) hasSameSum(ctx context.Context, from, to *s3client.Version)
 // sumSeed is random, so nobody can prepare two files with the same sum.
 var sumSeed = maphash.MakeSeed()
 
+// hashContent returns a sum of a version's bytes that is valid within this process. Only downloads are throttled.
 func (k *keyMatcher) hashContent(ctx context.Context, in Source, v *s3client.Version) (string, error) {
 	if k.sums[v] == "" {
 		j := k.m.job

@@ -29,7 +29,7 @@ type placement struct {
 	alias     string // the name by which the operator has selected the bucket, or empty
 	requested bool   // the operator has given the destination's name, so a bucket that exists may be used
 	problem   string // the reason why the bucket cannot be imported, or empty
-	// isFinished is what BucketTask.isFinished will be. It is needed before keys and grants are written.
+	// isFinished is set if this run may only compare the bucket. Keys and grants are written before its task starts.
 	isFinished bool
 }
 

@@ -19,7 +19,7 @@ import (
 	"granary/core/rt"
 )
 
-// T is what testing.T and rapid.T have in common.
+// T is the common interface of testing.T and rapid.T.
 type T = rapid.TB
 
 // Harness holds the persistent data of one store, which is initially empty.
